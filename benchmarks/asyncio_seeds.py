@@ -135,7 +135,7 @@ def trial_of(program: type[Any]) -> Trial:
     )  # fmt: skip
 
 
-async def play(program: type[Any], spawn: Callable[[str, Any], Any]) -> None:
+async def run_program(program: type[Any], spawn: Callable[[str, Any], Any]) -> None:
     """Run the program in another tester; `spawn` starts a coroutine on a host."""
     nodes = {f"n{number}": program() for number in range(program.nodes)}
     await asyncio.gather(*(spawn(name, x.start(name)) for name, x in nodes.items()))
@@ -147,20 +147,20 @@ async def play(program: type[Any], spawn: Callable[[str, Any], Any]) -> None:
 
 async def in_seedloop(program: type[Any], _world: Any) -> None:
     """Run one seed in seedloop."""
-    await play(program, lambda _, work: asyncio.create_task(work))
+    await run_program(program, lambda _, work: asyncio.create_task(work))
 
 
 async def in_simloom(program: type[Any], world: Any) -> None:
     """Run one seed in simloom."""
     world.net.set_latency(*LATENCY_S)
-    await play(program, lambda name, work: world.host(name).spawn(work))
+    await run_program(program, lambda name, work: world.host(name).spawn(work))
 
 
 async def in_simloop(program: type[Any]) -> None:
     """Run one seed in simloop."""
     net = asyncio.get_running_loop().net  # type: ignore[attr-defined]
     net.set_defaults(latency=LATENCY_S)
-    await play(program, lambda name, work: net.host(name).create_task(work))
+    await run_program(program, lambda name, work: net.host(name).create_task(work))
 
 
 def passes(tester: str, program: type[Any], trial: Trial, seeds: range) -> bool:

@@ -9,18 +9,18 @@ from __future__ import annotations
 import argparse
 from statistics import median
 
-from benchmarks.report import judge, line, table
+from benchmarks.report import line, report_rows, table
 from p2pkit.classroom.experiments import broadcast_experiments as experiments
 from p2pkit.classroom.published.broadcast import VARIANTS, rows
 
 COLUMNS = ("payloads", "messages", "kilobytes", "took_ms", "hops", "busiest", "reached")
 
 
-def ways(nodes: int, seeds: range) -> None:
+def compare_methods(nodes: int, seeds: range) -> None:
     """Broadcast on one network with six methods, and print the cost of each."""
     runs = [row for seed in seeds for row in experiments.compare(seed, nodes)]
     shown = []
-    for way in experiments.WAYS:
+    for way in experiments.METHODS:
         ours = [row for row in runs if row["way"] == way]
         costs = {name: median(row[name] for row in ours) for name in COLUMNS}
         line({"measured": "way", "way": way, "nodes": nodes, **costs})
@@ -37,9 +37,9 @@ def main() -> None:
     args = parser.parse_args()
     for name in VARIANTS:
         if args.only in (None, name):
-            judge(rows(name, args.nodes, runs=args.seeds))
+            report_rows(rows(name, args.nodes, runs=args.seeds))
     if args.only in (None, "ways"):
-        ways(args.nodes or 64, range(1, (args.seeds or 5) + 1))
+        compare_methods(args.nodes or 64, range(1, (args.seeds or 5) + 1))
 
 
 if __name__ == "__main__":

@@ -23,7 +23,7 @@ from p2pkit.core import Address, CaptureError, ClusterError
 
 NODES = 100
 ROUNDS = 12
-COSTS = {"ring": 0.03, "tap": 0.15}
+MAX_OVERHEAD = {"ring": 0.03, "tap": 0.15}
 """Maximum fraction of throughput that each capture source may cost."""
 
 CLOCKS = {"wall": "wall time", "cpu": "the hosts' own time"}
@@ -38,15 +38,15 @@ class PacedEcho(Echo):
     def begin(self, to: Address, rate_hz: float, seconds: float) -> None:
         """Send pings to a peer for `seconds`."""
         self.to, self.rate_hz, self.began_s = to, rate_hz, self.ctx.now()
-        self.until_s, self.said = self.began_s + seconds, 0
+        self.until_s, self.sent = self.began_s + seconds, 0
         self._on_tick()
 
     def _on_tick(self) -> None:
         now_s = min(self.ctx.now(), self.until_s)
         due = int((now_s - self.began_s) * self.rate_hz)
-        for _ in range(due - self.said):
+        for _ in range(due - self.sent):
             self.ask(self.to)
-        self.said = due
+        self.sent = due
         if now_s < self.until_s:
             self.ctx.after(TICK_S, self._on_tick)
 
@@ -55,7 +55,7 @@ class PacedEcho(Echo):
         self.answers += 1
 
 
-def captured(cluster: Cluster, source: str, folder: Path) -> Rate:
+def captured_rate(cluster: Cluster, source: str, folder: Path) -> Rate:
     """Return the message rates of one round with capturing on."""
     path = folder / "cost.pcapng"
     # Keep the capture's summary line out of this benchmark's output.
@@ -72,16 +72,16 @@ def costs(folder: Path) -> None:
         addresses = cluster.addresses
         for node, after in zip(cluster, addresses[1:] + addresses[:1], strict=True):
             node.ask(after)
-        off: dict[str, list[Rate]] = {source: [] for source in COSTS}
-        on: dict[str, list[Rate]] = {source: [] for source in COSTS}
+        off: dict[str, list[Rate]] = {source: [] for source in MAX_OVERHEAD}
+        on: dict[str, list[Rate]] = {source: [] for source in MAX_OVERHEAD}
         for _ in range(ROUNDS):
-            for source in COSTS:
+            for source in MAX_OVERHEAD:
                 off[source].append(rate(cluster))
-                on[source].append(captured(cluster, source, folder))
+                on[source].append(captured_rate(cluster, source, folder))
                 off[source].append(rate(cluster))
-    for source, most in COSTS.items():
+    for source, limit in MAX_OVERHEAD.items():
         for kind in Rate._fields:
-            report(source, most, kind, off[source], on[source])
+            report(source, limit, kind, off[source], on[source])
 
 
 def report(
@@ -93,11 +93,11 @@ def report(
         1 - one / statistics.mean(was[2 * i : 2 * i + 2])
         for i, one in enumerate(now_is)
     ]
-    said = f"messages a second of {CLOCKS[kind]}"
+    label = f"messages a second of {CLOCKS[kind]}"
     for what, runs in (("off", was), (source, now_is)):
-        line({"what": f"{said}, {what}", "runs": [round(one) for one in runs]})
+        line({"what": f"{label}, {what}", "runs": [round(one) for one in runs]})
     cost = statistics.median(shares)
-    name = f"{source} costs of {said}"
+    name = f"{source} costs of {label}"
     figure(name, f"< {most:.0%}", f"{cost:.1%}", ok=cost < most)
 
 

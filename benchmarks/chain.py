@@ -7,7 +7,7 @@ import time
 
 from benchmarks.report import figure
 from p2pkit.core import topologies
-from p2pkit.core.driver import patient_collector, seeded
+from p2pkit.core.driver import infrequent_gc, seeded
 from p2pkit.systems.bitcoin.experiments import Regtest
 
 
@@ -20,7 +20,7 @@ def main() -> None:
     parser.add_argument("--at-once", action="store_true", help="one miner, one burst")
     given = parser.parse_args()
     began_s, net, rng = time.process_time(), Regtest(), seeded(7, "miners")
-    with patient_collector():
+    with infrequent_gc():
         nodes = net.overlay(
             given.nodes, topologies.regular(given.nodes, given.peers, 7)
         )
@@ -28,13 +28,13 @@ def main() -> None:
             rng.choice(nodes).mine(count)
             net.advance(600)
     took_s, tips = time.process_time() - began_s, {one.tip() for one in nodes}
-    heard = sum(
+    received = sum(
         x.messages for one in net.sim.nodes.values() for x in one.received.values()
     )
     figure(
         f"{given.nodes:,} nodes with {given.peers} peers relay {given.blocks:,} blocks",
         "< 60 s",
-        f"{took_s:.1f} s of processor time, {heard:,} messages",
+        f"{took_s:.1f} s of processor time, {received:,} messages",
         ok=took_s < 60 and [one.height for one in tips] == [given.blocks],
     )
 

@@ -38,7 +38,7 @@ LOADS = {
 """By virtual nodes: 99th and 1st percentile of keys per node, relative to the mean."""
 RATES = {0.05: 0.05, 0.1: None, 0.2: None, 0.4: 0.46}
 """By joins and leaves per second: timeouts per lookup, where published."""
-SLACK = 0.20
+MAX_SLOWDOWN = 0.20
 """Fraction by which Chord may be slower than Kademlia."""
 
 
@@ -120,13 +120,13 @@ def churn(options: argparse.Namespace) -> None:
                 **found,
             }
         )
-        rows.append([f"{rate:g}/s virtual", *_shown(found)])
+        rows.append([f"{rate:g}/s virtual", *_format_row(found)])
     found = churn_run(
         churn_at(1.0, 64), 1, nodes=64, seconds=60.0, lookups_hz=10.0, leave=False,
         carrier="real", processes=64, stabilize_s=1.0, fix_fingers_s=1.0,
     )  # fmt: skip
     line({"bench": "chord_churn", "rate_hz": 1.0, "carrier": "real", **found})
-    rows.append(["1/s of 64 processes, real", *_shown(found)])
+    rows.append(["1/s of 64 processes, real", *_format_row(found)])
     names = ["churn", "time-outs", "hops", "failed of 10,000", "went"]
     table("lookups under churn (paper: 0.05 to 0.46; 0 to 15)", names, rows)
 
@@ -173,7 +173,10 @@ def speed(_: argparse.Namespace) -> None:
     ):
         reached = f"{ours:,.0f} / {theirs:,.0f}"
         figure(
-            name, f"at least {1 - SLACK:.0%}", reached, ok=ours >= (1 - SLACK) * theirs
+            name,
+            f"at least {1 - MAX_SLOWDOWN:.0%}",
+            reached,
+            ok=ours >= (1 - MAX_SLOWDOWN) * theirs,
         )
 
 
@@ -213,7 +216,7 @@ def _mean(rows: Iterable[dict[str, Any]], name: str) -> float:
     return statistics.mean(row[name] for row in rows)
 
 
-def _shown(row: dict[str, float]) -> list[str]:
+def _format_row(row: dict[str, float]) -> list[str]:
     names = ("timeouts", "hops", "failed_per_10k", "went")
     return [f"{row[name]:.2f}" for name in names]
 

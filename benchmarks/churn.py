@@ -18,7 +18,7 @@ from p2pkit.protocols import Kademlia
 
 SEEDS = 50
 NODES = 100
-MOST_S = 60.0
+MAX_S = 60.0
 
 
 def stores(cluster: Any) -> Verdict:
@@ -51,9 +51,9 @@ def main() -> None:
     found = TRIAL.seeds(SEEDS, processes=2)
     took_s, cpu_s = time.perf_counter() - began_s, sum(os.times()[:4])
     line({"what": f"{NODES} nodes under churn", "cpu_s": cpu_s, "runs": repr(found)})
-    ok = took_s < MOST_S and not found.failed and not found.is_cut_short
+    ok = took_s < MAX_S and not found.failed and not found.is_cut_short
     name = f"{SEEDS} seeds of {NODES} nodes under churn, two cores"
-    figure(name, f"{MOST_S:g} s", f"{took_s:.0f} s", ok=ok)
+    figure(name, f"{MAX_S:g} s", f"{took_s:.0f} s", ok=ok)
 
 
 if __name__ == "__main__":

@@ -106,7 +106,7 @@ def median(case: Case) -> dict[str, Any]:
     return found
 
 
-def judge(case: Case, found: dict[str, Any]) -> None:
+def report_case(case: Case, found: dict[str, Any]) -> None:
     """Print a case's results against its targets."""
     ready_s = found["ready_s"] if case.carrier == "real" else found["joined_s"]
     what = "ready" if case.carrier == "real" else "joined"
@@ -116,7 +116,7 @@ def judge(case: Case, found: dict[str, Any]) -> None:
     figure(f"{case.name}: lookups that fail", target, f"{failures}", ok=not failures)
 
 
-def judge_memory(rows: dict[Case, dict[str, Any]]) -> None:
+def report_memory(rows: dict[Case, dict[str, Any]]) -> None:
     """Print the memory use per host process and per node."""
     light, full = rows[CASES[0]], rows[CASES[1]]
     host_mb = light["host_mb"]
@@ -135,8 +135,8 @@ def main() -> None:
     cases = CASES + (LARGE if parser.parse_args().large else ())
     rows = {case: median(case) for case in cases}
     for case, found in rows.items():
-        judge(case, found)
-    judge_memory(rows)
+        report_case(case, found)
+    report_memory(rows)
     names = ("joined_s", "ready_s", "lookups_s", "close_s", "host_mb", "private_mb")
     table(
         f"clusters, medians of {RUNS} runs",

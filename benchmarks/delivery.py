@@ -9,9 +9,9 @@ from benchmarks.report import figure, line
 from p2pkit.systems.streaming.experiments import near_bound, show
 from p2pkit.systems.updates.experiments import rollout
 
-WAYS = ("mesh", "trees")
+METHODS = ("mesh", "trees")
 
-LINES = {
+UPLINKS = {
     "a weak source": (250e3, [500e3] * 8),
     "weak viewers": (800e3, [200e3] * 8),
     "unequal viewers": (600e3, [100e3, 400e3] * 12),
@@ -21,7 +21,7 @@ LINES = {
 def copies() -> None:
     """Measure how many copies of the stream the source sends."""
     for viewers, most in (8, 1.5), (1000, 3):
-        for way in WAYS:
+        for way in METHODS:
             found = show(viewers, rate=32_000, seconds=5, way=way)
             ok = found.copies <= most and found.played >= 0.99
             figure(f"{way}, {viewers} viewers", f"{most} copies", repr(found), ok=ok)
@@ -29,7 +29,7 @@ def copies() -> None:
 
 def bound() -> None:
     """Stream for two minutes at 90 % of the rate that the uplinks allow."""
-    for name, (source, uploads) in LINES.items():
+    for name, (source, uploads) in UPLINKS.items():
         found = near_bound(0.9, source, uploads)
         title = f"mesh at 90 % of the bound, {name}"
         figure(title, "99 % played", repr(found), ok=found.played >= 0.99)
@@ -43,7 +43,7 @@ def bound() -> None:
 def failure() -> None:
     """Pause or kill one of 20 viewers, with ten seeds."""
     for kind in "pause", "kill":
-        for way in WAYS:
+        for way in METHODS:
             runs = [
                 show(20, seconds=6, failure=kind, way=way, seed=i) for i in range(10)
             ]

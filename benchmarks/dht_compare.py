@@ -26,7 +26,7 @@ from benchmarks.dht_systems import PACKAGES, SYSTEMS, Answer
 from benchmarks.loopback import datagrams_sent, enter_own_loopback, resident_mb
 from benchmarks.report import figure, line, table
 
-VALUES, ONE_BY_ONE, TOGETHER, IN_FLIGHT = 64, 200, 2000, 16
+VALUES, SERIAL_GETS, PARALLEL_GETS, IN_FLIGHT = 64, 200, 2000, 16
 ROUND_LIMIT_S = 180.0
 COLUMNS = (
     "gets_per_s",
@@ -65,11 +65,11 @@ def measure(system: str, nodes: int, seed: int) -> dict[str, Any]:
         right += sum(value == values[wanted[number]] for number, _, value in answers)
         return answers
 
-    times = sorted(took for _, took, _ in gets(ONE_BY_ONE, 1))
+    times = sorted(took for _, took, _ in gets(SERIAL_GETS, 1))
     began_cpu_s, began = processor_s(), time.perf_counter()
-    gets(TOGETHER, IN_FLIGHT)
-    rate = TOGETHER / (time.perf_counter() - began)
-    cpu_ms = 1000 * (processor_s() - began_cpu_s) / TOGETHER
+    gets(PARALLEL_GETS, IN_FLIGHT)
+    rate = PARALLEL_GETS / (time.perf_counter() - began)
+    cpu_ms = 1000 * (processor_s() - began_cpu_s) / PARALLEL_GETS
     datagrams = datagrams_sent() - sent
     return {
         "bench": "dht_compare",
@@ -80,7 +80,7 @@ def measure(system: str, nodes: int, seed: int) -> dict[str, Any]:
         "cpu_ms_per_get": round(cpu_ms, 3),
         "p50_ms": round(times[len(times) // 2] * 1e3, 3),
         "p99_ms": round(times[int(len(times) * 0.99)] * 1e3, 3),
-        "datagrams_per_get": round(datagrams / (ONE_BY_ONE + TOGETHER), 2),
+        "datagrams_per_get": round(datagrams / (SERIAL_GETS + PARALLEL_GETS), 2),
         "right": right,
         "mb_per_node": round(grown_mb / nodes, 4),
         "up_s": round(up_s, 2),
@@ -122,7 +122,7 @@ def compare(systems: list[str], nodes: int, rounds: int) -> dict[str, dict[str, 
     }
 
 
-def present(systems: list[str]) -> list[str]:
+def installed_systems(systems: list[str]) -> list[str]:
     """Return the systems that are installed, and report those that are skipped."""
     missing = [name for name in systems if find_spec(PACKAGES.get(name, name)) is None]
     for name in missing:
@@ -141,13 +141,13 @@ def show(medians: dict[str, dict[str, float]], nodes: int) -> None:
     table(f"{nodes} nodes, k = 8", ["system", *COLUMNS, "ours / it"], rows)
 
 
-def figures(medians: dict[str, dict[str, float]], nodes: int) -> None:
+def report_targets(medians: dict[str, dict[str, float]], nodes: int) -> None:
     """Print each target and the measured result."""
     if {"ours_in_two", "libtorrent"} <= medians.keys():
         two = medians["ours_in_two"]
         ratio = two["gets_per_s"] / medians["libtorrent"]["gets_per_s"]
         name = f"gets/s in two processes beside libtorrent, {nodes} nodes"
-        ok = ratio >= 1 and two["right"] == ONE_BY_ONE + TOGETHER
+        ok = ratio >= 1 and two["right"] == SERIAL_GETS + PARALLEL_GETS
         figure(name, "at least 1 x", f"{ratio:.2f} x", ok=ok)
     ours = medians.get("ours")
     if ours is None:
@@ -163,7 +163,7 @@ def figures(medians: dict[str, dict[str, float]], nodes: int) -> None:
             name = f"gets/s beside {system}, {nodes} nodes"
             figure(name, f"at least {least:g} x", f"{ratio:.2f} x", ok=ratio >= least)
 
-    total = ONE_BY_ONE + TOGETHER
+    total = SERIAL_GETS + PARALLEL_GETS
     reached = f"{ours['right']:g} of {total}"
     name = f"right answers, {nodes} nodes"
     figure(name, f"{total} of {total}", reached, ok=ours["right"] == total)
@@ -190,11 +190,11 @@ def main() -> None:
     if given.child:
         line(measure(given.child, given.nodes[0], given.seed))
         os._exit(0)  # the C++ systems take seconds to shut down, or hang
-    systems = present(given.systems)
+    systems = installed_systems(given.systems)
     for nodes in given.nodes:
         medians = compare(systems, nodes, given.rounds)
         show(medians, nodes)
-        figures(medians, nodes)
+        report_targets(medians, nodes)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """Adapters that give the compared DHTs the same four methods.
 
-Those written in Python run on an asyncio loop (`Looped`); those written in C++ run
+Those written in Python run on an asyncio loop (`AsyncioDht`); those written in C++ run
 threads of their own and call back. Each is driven in the way that costs it least, so
 that what is measured is the DHT and not the bridge to it.
 """
@@ -29,7 +29,7 @@ Answer = tuple[int, float, bytes | None]
 """The result of a get: its index, its duration in seconds, and the value."""
 
 
-class Looped:
+class AsyncioDht:
     """A DHT on an asyncio loop."""
 
     def __init__(self) -> None:
@@ -63,17 +63,17 @@ class Looped:
         return answers
 
 
-class Ours(Looped):
+class P2pkitDht(AsyncioDht):
     """`p2pkit.protocols.Kademlia` on one `p2pkit.net.Network`."""
 
     def __init__(self) -> None:
         from p2pkit import net, protocols
         from p2pkit.cluster.processes.host import _loop_factory
-        from p2pkit.core.driver import patient_collector
+        from p2pkit.core.driver import infrequent_gc
 
         self.loop = _loop_factory()()
         self.net, self.kademlia = net, protocols.Kademlia
-        self.collector = patient_collector()
+        self.collector = infrequent_gc()
         self.collector.__enter__()  # loop and collector as in every host process
 
     def up(self, nodes: int) -> None:
@@ -122,7 +122,7 @@ def _address(node: int) -> tuple[str, int]:
     return f"127.1.{node // 250}.{node % 250 + 1}", 6881
 
 
-class OursInTwo(Ours):
+class TwoProcessDht(P2pkitDht):
     """Our DHT with the even nodes in one process and the odd ones in another.
 
     Each process runs the gets of its nodes, with half of the in-flight limit.
@@ -163,7 +163,7 @@ class OursInTwo(Ours):
 
 def _serve(pipe: Connection) -> None:
     """Run nodes, and call the methods that come through a pipe until it is closed."""
-    dht = Ours()
+    dht = P2pkitDht()
     while True:
         asked = asyncio.Event()
         dht.loop.add_reader(pipe.fileno(), asked.set)
@@ -177,7 +177,7 @@ def _serve(pipe: Connection) -> None:
         pipe.send(dht.run(getattr(dht, method)(*args)))
 
 
-class KademliaPackage(Looped):
+class KademliaPackage(AsyncioDht):
     """`kademlia` 2.2.3 with ``ksize=8``."""
 
     def __init__(self) -> None:
@@ -268,7 +268,7 @@ class Libtorrent:
         key = self.nodes[node].dht_put_immutable_item(value)
         self.waiting[node, f"put {key}"] = [done.put]
         while done.empty():
-            self._hear(self.woken.get(timeout=LIMIT_S))
+            self._handle_alerts(self.woken.get(timeout=LIMIT_S))
         return key
 
     def _begin(self, node: int, key: Any, done: Callable[[Any], None]) -> None:
@@ -282,7 +282,7 @@ class Libtorrent:
         answers: list[Answer] = []
         for number, (node, key) in enumerate(work):
             while number - len(answers) >= in_flight:
-                self._hear(self.woken.get(timeout=LIMIT_S))
+                self._handle_alerts(self.woken.get(timeout=LIMIT_S))
             began = time.perf_counter()
             self._begin(
                 node,
@@ -292,10 +292,10 @@ class Libtorrent:
                 ),
             )
         while len(answers) < len(work):
-            self._hear(self.woken.get(timeout=LIMIT_S))
+            self._handle_alerts(self.woken.get(timeout=LIMIT_S))
         return answers
 
-    def _hear(self, node: int) -> None:
+    def _handle_alerts(self, node: int) -> None:
         for alert in self.nodes[node].pop_alerts():
             if isinstance(alert, self.lt.dht_immutable_item_alert):
                 for done in self.waiting.pop((node, f"get {alert.target}"), []):
@@ -368,8 +368,8 @@ class OpenDht:
 
 
 SYSTEMS: dict[str, type[Any]] = {
-    "ours": Ours,
-    "ours_in_two": OursInTwo,
+    "ours": P2pkitDht,
+    "ours_in_two": TwoProcessDht,
     "kademlia": KademliaPackage,
     "libtorrent": Libtorrent,
     "opendht": OpenDht,

@@ -40,7 +40,7 @@ def forward(_: argparse.Namespace) -> None:
     """Measure the forwarding rate of one servent."""
     rates = []
     for _repeat in range(REPEATS):
-        cpu_s, wall_s, memory_mb = _forwarded(QUERIES)
+        cpu_s, wall_s, memory_mb = _run_forwarding(QUERIES)
         rates.append(QUERIES / cpu_s)
         line(
             {
@@ -62,7 +62,7 @@ def forward(_: argparse.Namespace) -> None:
 
 def soak(_: argparse.Namespace) -> None:
     """Measure a servent's memory growth while it forwards a million messages."""
-    _, _, (before_mb, after_mb) = _forwarded(SOAK)
+    _, _, (before_mb, after_mb) = _run_forwarding(SOAK)
     grown_mb = after_mb - before_mb
     line({"bench": "gnutella_soak", "messages": SOAK, "grown_mb": round(grown_mb, 1)})
     figure(
@@ -84,12 +84,12 @@ def crowd(_: argparse.Namespace) -> None:
         port, waiting = int(child.stdout.readline()), collections.deque[socket.socket]()
         for number in range(CROWD):
             if number == CROWD // 10:
-                _, before_mb = _spent(child)
+                _, before_mb = _resource_usage(child)
             waiting.append(_connected(port, "127.0.0.2"))
             if len(waiting) > OPEN_AT_ONCE:
                 waiting.popleft().close()
-        _linked(port, "127.0.0.3").close()  # other hosts are still served
-        cpu_s, after_mb = _spent(child)
+        _handshake(port, "127.0.0.3").close()  # other hosts are still served
+        cpu_s, after_mb = _resource_usage(child)
         child.stdin.close()
         for one in waiting:
             one.close()
@@ -156,7 +156,7 @@ def _queries(cluster: Any) -> int:
     return 0 if tally is None else tally.messages
 
 
-def _forwarded(count: int) -> tuple[float, float, tuple[float, float]]:
+def _run_forwarding(count: int) -> tuple[float, float, tuple[float, float]]:
     """Have a servent forward queries; return CPU and wall seconds, and memory."""
     command = [sys.executable, "-m", "benchmarks.gnutella", "--servent"]
     with subprocess.Popen(
@@ -165,19 +165,21 @@ def _forwarded(count: int) -> tuple[float, float, tuple[float, float]]:
         assert child.stdin is not None
         assert child.stdout is not None
         port = int(child.stdout.readline())
-        asker, hearer = _linked(port, "127.0.0.2"), _linked(port, "127.0.0.3")
-        warm_s, warm_mb = _ask(child, asker, hearer, 0, min(100_000, count // 2))
+        asker, receiver = _handshake(port, "127.0.0.2"), _handshake(port, "127.0.0.3")
+        warm_s, warm_mb = _send_queries(
+            child, asker, receiver, 0, min(100_000, count // 2)
+        )
         began_s = time.perf_counter()
-        end_s, end_mb = _ask(child, asker, hearer, 1, count)
+        end_s, end_mb = _send_queries(child, asker, receiver, 1, count)
         wall_s = time.perf_counter() - began_s
         child.stdin.close()
         asker.close()
-        hearer.close()
+        receiver.close()
     return end_s - warm_s, wall_s, (warm_mb, end_mb)
 
 
-def _ask(
-    child: Any, asker: socket.socket, hearer: socket.socket, run: int, count: int
+def _send_queries(
+    child: Any, asker: socket.socket, receiver: socket.socket, run: int, count: int
 ) -> tuple[float, float]:
     """Send queries, wait for them all, and return the servent's CPU time and memory."""
     encode = Gnutella.codec.encode
@@ -189,12 +191,12 @@ def _ask(
     sender.start()
     left = len(data)
     while left:
-        left -= len(hearer.recv(min(left, 1 << 20)))
+        left -= len(receiver.recv(min(left, 1 << 20)))
     sender.join()
-    return _spent(child)
+    return _resource_usage(child)
 
 
-def _spent(child: Any) -> tuple[float, float]:
+def _resource_usage(child: Any) -> tuple[float, float]:
     """Return the servent's CPU time in seconds and its memory in megabytes."""
     child.stdin.write("how much\n")
     child.stdin.flush()
@@ -206,14 +208,14 @@ def _connected(port: int, host: str) -> socket.socket:
     return socket.create_connection(("127.0.0.1", port), source_address=(host, 0))
 
 
-def _linked(port: int, host: str) -> socket.socket:
+def _handshake(port: int, host: str) -> socket.socket:
     """Return a socket that has completed the Gnutella handshake."""
     peer = _connected(port, host)
     peer.sendall(b"GNUTELLA CONNECT/0.6\r\nUser-Agent: benchmark\r\n\r\n")
-    said = b""
-    while not said.endswith(b"\r\n\r\n"):
-        said += peer.recv(4096)
-    assert said.startswith(b"GNUTELLA/0.6 200"), said
+    reply = b""
+    while not reply.endswith(b"\r\n\r\n"):
+        reply += peer.recv(4096)
+    assert reply.startswith(b"GNUTELLA/0.6 200"), reply
     peer.sendall(b"GNUTELLA/0.6 200 OK\r\n\r\n")
     return peer
 

@@ -18,7 +18,7 @@ from collections.abc import Callable
 from benchmarks.echo import TypedEcho
 from benchmarks.messages import received, report, ring
 from benchmarks.report import figure, line
-from p2pkit.classroom.experiments.epidemics import NEWS, World
+from p2pkit.classroom.experiments.epidemics import NEWS, GossipNetwork
 from p2pkit.core import Node
 from p2pkit.net import Network
 from p2pkit.protocols import Rumor
@@ -80,7 +80,7 @@ def pings() -> float:
 
 def virtual() -> float:
     """Return gossip messages per second of CPU time in virtual time."""
-    world = World(Rumor, 200, 7, forget="never", max_rounds=1_000_000)
+    world = GossipNetwork(Rumor, 200, 7, forget="never", max_rounds=1_000_000)
     for number in range(RUMORS):
         world.nodes[number].protocol.publish(b"rumor %d" % number)
     world.sim.advance(20 * world.config.round_s)  # until all nodes have them
@@ -94,10 +94,10 @@ def thousand_sites(mode: str, k: int) -> tuple[float, float, int]:
     """Return seconds to build, seconds to run to the end, and messages."""
     gc.collect()
     began_s = time.perf_counter()
-    world = World(Rumor, SITES, 7, mode=mode, k=k)
+    world = GossipNetwork(Rumor, SITES, 7, mode=mode, k=k)
     built_s = time.perf_counter()
     world.nodes[0].protocol.publish(NEWS)
-    while world.hot:
+    while world.infective:
         world.sim.advance(world.config.round_s)
     ended_s = time.perf_counter()
     return built_s - began_s, ended_s - built_s, received(list(world.nodes))

@@ -24,7 +24,7 @@ from typing import Any, NamedTuple
 
 from benchmarks.report import figure, line
 from p2pkit.classroom.lab_files import Course, released
-from p2pkit.classroom.lab_files.verify import answered_wrongly, read_wrong
+from p2pkit.classroom.lab_files.verify import apply_wrong_answer, read_wrong
 
 SLUG = "lab1_gossip"
 STUDENTS, JOBS = 300, 2
@@ -38,7 +38,7 @@ LOOPS = {
 """By cell: where the infinite loop is inserted, and which checks then fail."""
 
 
-class Handed(NamedTuple):
+class Submission(NamedTuple):
     """A submission and its expected points; None if it cannot be graded."""
 
     kind: str
@@ -50,17 +50,17 @@ def main(students: int = STUDENTS, jobs: int = JOBS) -> None:
     """Grade a class and print how long it took."""
     with tempfile.TemporaryDirectory() as place:
         folder = Path(place)
-        kinds = list(_kinds(Course("labs")))
+        kinds = list(_sample_submissions(Course("labs")))
         # The stride gives a small class the same mix as the full one.
-        worth = [kinds[number * 37 % len(kinds)] for number in range(students)]
-        _hand_in(folder, worth)
+        submissions = [kinds[number * 37 % len(kinds)] for number in range(students)]
+        _write_submissions(folder, submissions)
         began_s = time.monotonic()
         status = _grade(folder, jobs)
         took_s = time.monotonic() - began_s
         results = json.loads((folder / "grades" / "grades.json").read_text("utf-8"))
     by_student = {one["student"]: one for one in results}
     wrong = 0
-    for number, one in enumerate(worth):
+    for number, one in enumerate(submissions):
         result = by_student.get(f"s{number:03}")
         earned = None if result is None or result["refused"] else result["earned"]
         if earned != one.points:
@@ -86,7 +86,7 @@ def _grade(folder: Path, jobs: int) -> int:
     return subprocess.run(command, env=secret, check=False).returncode
 
 
-def _kinds(course: Course) -> Iterator[Handed]:
+def _sample_submissions(course: Course) -> Iterator[Submission]:
     """Yield a hundred submissions with the mix of a typical class."""
     source = course.source(SLUG)
     solved, stub = released(source), json.dumps(released(source))
@@ -94,21 +94,21 @@ def _kinds(course: Course) -> Iterator[Handed]:
         if theirs.metadata.get("nbgrader", {}).get("solution"):
             theirs.source = ours.source
     for _ in range(40):
-        yield Handed("right", json.dumps(solved), 100.0)
+        yield Submission("right", json.dumps(solved), 100.0)
     wrong = [(path.stem, read_wrong(path)) for path in course.wrong_paths(SLUG)]
     for number in range(40):
         name, mistake = wrong[number % len(wrong)]
-        text = json.dumps(answered_wrongly(solved, mistake))
-        yield Handed(name, text, round(100.0 - sum(mistake.loses.values()), 2))
+        text = json.dumps(apply_wrong_answer(solved, mistake))
+        yield Submission(name, text, round(100.0 - sum(mistake.loses.values()), 2))
     for _ in range(16):
-        yield Handed("stub", stub, 0.0)
+        yield Submission("stub", stub, 0.0)
     for _ in range(2):
-        yield Handed("broken", json.dumps(solved)[:-100], None)
+        yield Submission("broken", json.dumps(solved)[:-100], None)
     for cell in LOOPS:
         yield _looping(source, solved, cell)
 
 
-def _looping(source: Any, solved: Any, name: str) -> Handed:
+def _looping(source: Any, solved: Any, name: str) -> Submission:
     """Return a solution with an infinite loop in one of its methods."""
     notebook = json.loads(json.dumps(solved))
     head, lost = LOOPS[name]
@@ -120,7 +120,7 @@ def _looping(source: Any, solved: Any, name: str) -> Handed:
         mark["points"] for mark in marks
         if mark.get("grade") and not _number(mark).startswith(lost)
     )  # fmt: skip
-    return Handed(f"loop in {name}", json.dumps(notebook), left)
+    return Submission(f"loop in {name}", json.dumps(notebook), left)
 
 
 def _number(mark: dict[str, Any]) -> str:
@@ -128,11 +128,11 @@ def _number(mark: dict[str, Any]) -> str:
     return str(mark["grade_id"]).removeprefix("check-").replace("-", ".")
 
 
-def _hand_in(folder: Path, worth: list[Handed]) -> None:
+def _write_submissions(folder: Path, submissions: list[Submission]) -> None:
     """Write the submissions and the roster; every seventh student submits twice."""
     rows = ["id,name,SIS number"]
     download = folder / "download"
-    for number, one in enumerate(worth):
+    for number, one in enumerate(submissions):
         student = f"s{number:03}"
         rows.append(f"{student},Student{number:03} Of This Class,{98000 + number}")
         texts = ["{}", one.text] if number % 7 == 0 else [one.text]

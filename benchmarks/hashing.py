@@ -20,7 +20,7 @@ from p2pkit.classroom.experiments.hashing_experiments import (
 )
 from p2pkit.protocols.hashing import Jump, Maglev, Rendezvous, Ring, jump, some_keys
 
-GATE = 0.10
+TOLERANCE = 0.10
 PUBLISHED = {1: 1.02, 10: 0.315, 100: 0.101, 1000: 0.032}
 """Standard deviation of a share at 1,000 nodes, by points per node; from a re-run."""
 
@@ -32,10 +32,10 @@ BALANCE_SEEDS, MOVE_SEEDS = range(10), range(20)
 REPEATS, KEYS = 7, 2000
 
 
-def near(name: str, paper: float, ours: float) -> None:
-    """Report whether a result is within `GATE` of the published value."""
-    ok = abs(ours - paper) <= GATE * paper
-    figure(name, f"{paper:.4f} ± {GATE:.0%}", f"{ours:.4f}", ok=ok)
+def report_near(name: str, paper: float, ours: float) -> None:
+    """Report whether a result is within `TOLERANCE` of the published value."""
+    ok = abs(ours - paper) <= TOLERANCE * paper
+    figure(name, f"{paper:.4f} ± {TOLERANCE:.0%}", f"{ours:.4f}", ok=ok)
 
 
 def shares() -> None:
@@ -44,7 +44,9 @@ def shares() -> None:
     for row in ring_balance(1000, PUBLISHED, BALANCE_SEEDS):
         points = row["points"]
         line({"bench": "hashing", **row})
-        near(f"ring: std of share, {points} points", PUBLISHED[points], row["std"])
+        report_near(
+            f"ring: std of share, {points} points", PUBLISHED[points], row["std"]
+        )
         rows.append([f"{value:.4g}" for value in row.values()])
     title = "shares on a ring of 1,000 nodes, in mean shares; 10 rings each"
     columns = ["points", "1/sqrt(v)", "exact", "ours", "99 % from", "to", "largest"]
@@ -60,7 +62,7 @@ def moves() -> None:
         line({"bench": "hashing", **row})
         rows.append([row["way"], *(f"{row[name]:.4f}" for name in list(row)[2:])])
         if way in (Ring, Rendezvous, Jump):
-            near(f"{row['way']}: moved, 10 -> 11", row["theory"], row["added"])
+            report_near(f"{row['way']}: moved, 10 -> 11", row["theory"], row["added"])
     columns = ["way", "least", "added", "for nothing", "removed", "for nothing"]
     table("share of keys that moves at 10 nodes; 20 seeds", columns, rows)
     exact = sum(jump(*asked) == bucket for asked, bucket in VECTORS.items())

@@ -16,7 +16,7 @@ from random import Random
 from benchmarks.report import figure, line
 from p2pkit import Cluster
 from p2pkit.systems.ipfs.protocol import Cid, Ipfs, by_content, by_size
-from tests.net.kubo import KUBO, LIMIT_S, Kubo
+from tests.net.kubo import KUBO, TIMEOUT_S, Kubo
 
 MB = 1_000_000
 P2PKIT = sys.executable, "-m", "p2pkit"
@@ -44,7 +44,7 @@ def transfers(cluster: Cluster, folder: Path) -> None:
         (path := folder / "shared").write_bytes(data := Random(mb).randbytes(mb * MB))
         share = *P2PKIT, "node", "ipfs", f"--share={path}", "--listen=127.0.0.1:0"
         with cluster.spawn(share) as node:
-            said = json.loads(node.wait_line("sharing", LIMIT_S))
+            said = json.loads(node.wait_line("sharing", TIMEOUT_S))
             first("swarm", "connect", said["multiaddress"])
             cid = said["cid"]
             options = f"--peer={first.multiaddress}", "--into=."
@@ -56,7 +56,7 @@ def transfers(cluster: Cluster, folder: Path) -> None:
             took_s = {}
             for way, (command, env) in ways.items():
                 began_s = time.perf_counter()
-                cluster.spawn(command, env=env, cwd=folder).wait(LIMIT_S)
+                cluster.spawn(command, env=env, cwd=folder).wait(TIMEOUT_S)
                 took_s[way] = time.perf_counter() - began_s
                 assert (folder / cid).read_bytes() == data
                 (folder / cid).unlink()

@@ -23,11 +23,11 @@ from p2pkit import Cluster, watch
 from p2pkit.protocols import Kademlia
 from tests.browser.lab import Lab, Notebook
 
-LEAST_HZ = {250: 55, 500: 50, 1000: 40, 2000: 25}
+MIN_HZ = {250: 55, 500: 50, 1000: 40, 2000: 25}
 """Target frames per second, by number of nodes."""
 
-LATE_MS, LATE_NODES = 100, 500
-FIRST_S, FIRST_NODES = 2.0, 1000
+MAX_LAG_MS, LAG_NODES = 100, 500
+FIRST_FRAME_S, FIRST_NODES = 2.0, 1000
 WARM_MS, SPAN_MS, SPANS = 2_000, 3_000, 3
 MINUTE_S = 60
 READY_MS = 60_000
@@ -83,7 +83,7 @@ def on_page(browser: Any, overlay: Any, *, wall: bool) -> tuple[float, Any]:
 
 def pages(browser: Any) -> Iterator[dict[str, Any]]:
     """Measure the page at each size."""
-    for nodes in LEAST_HZ:
+    for nodes in MIN_HZ:
         first_s, (tab, view) = on_page(browser, Overlay(nodes), wall=True)
         yield {"face": "page", "nodes": nodes, "first_s": first_s, **measure(tab)}
         tab.close()
@@ -94,7 +94,7 @@ def notebooks(browser: Any) -> Iterator[dict[str, Any]]:
     """Measure the widget in JupyterLab at each size, while a cell blocks."""
     os.environ["PYTHONPATH"] = os.getcwd()  # kernels import the synthetic overlay here
     with tempfile.TemporaryDirectory() as folder, Lab(Path(folder)) as lab:
-        for nodes in LEAST_HZ:
+        for nodes in MIN_HZ:
             name = f"nodes-{nodes}.ipynb"
             wait = "import time\ntime.sleep(60)"
             lab.write(name, CELL.format(nodes=nodes), "view = watch(overlay)", wait)
@@ -113,19 +113,19 @@ def notebooks(browser: Any) -> Iterator[dict[str, Any]]:
             tab.close()
 
 
-def minute(browser: Any) -> dict[str, Any]:
+def lag_over_a_minute(browser: Any) -> dict[str, Any]:
     """Measure whether the lag of marks grows over a minute."""
-    _, (tab, view) = on_page(browser, Overlay(LATE_NODES), wall=True)
+    _, (tab, view) = on_page(browser, Overlay(LAG_NODES), wall=True)
     lags_ms = []
     began = time.perf_counter()
     while time.perf_counter() - began < MINUTE_S:
         lags_ms.append(tab.evaluate(MEASURE, 10_000)["late_ms"])
     tab.close()
     view.close()
-    return {"face": "page, a minute", "nodes": LATE_NODES, "lags_ms": lags_ms}
+    return {"face": "page, a minute", "nodes": LAG_NODES, "lags_ms": lags_ms}
 
 
-def real(browser: Any, nodes: int) -> dict[str, Any]:
+def measure_processes(browser: Any, nodes: int) -> dict[str, Any]:
     """Measure a cluster of processes whose nodes look up keys continuously."""
     with Cluster(
         Kademlia, nodes=nodes, processes=2, seed=7, progress="none"
@@ -143,26 +143,28 @@ def real(browser: Any, nodes: int) -> dict[str, Any]:
     return {"face": "page, processes", "nodes": nodes, "late_ms": late_ms}
 
 
-def judge(found: dict[str, Any]) -> None:
+def report_targets(found: dict[str, Any]) -> None:
     """Report each measurement that has a target."""
     face, nodes = found["face"], found["nodes"]
     where = f"{face}, {nodes} nodes"
     if "hz" in found:
-        least, hz = LEAST_HZ[nodes], found["hz"]
+        least, hz = MIN_HZ[nodes], found["hz"]
         reached = f"{hz:.1f} frames/s"
         figure(where, f"at least {least} frames/s", reached, ok=hz >= least)
-    if "late_ms" in found and nodes <= LATE_NODES:
+    if "late_ms" in found and nodes <= LAG_NODES:
         late = found["late_ms"]
-        target, reached = f"95 % within {LATE_MS} ms", f"{late:.0f} ms"
-        figure(f"{where}: lag", target, reached, ok=late <= LATE_MS)
+        target, reached = f"95 % within {MAX_LAG_MS} ms", f"{late:.0f} ms"
+        figure(f"{where}: lag", target, reached, ok=late <= MAX_LAG_MS)
     if nodes == FIRST_NODES and "first_s" in found:
         first_s = found["first_s"]
-        target, reached = f"within {FIRST_S:g} s", f"{first_s:.2f} s"
-        figure(f"{where}: first picture", target, reached, ok=first_s <= FIRST_S)
+        target, reached = f"within {FIRST_FRAME_S:g} s", f"{first_s:.2f} s"
+        figure(f"{where}: first picture", target, reached, ok=first_s <= FIRST_FRAME_S)
     if "lags_ms" in found:
         first, last = found["lags_ms"][0], found["lags_ms"][-1]
         reached = f"{first:.0f} ms, then {last:.0f} ms"
-        figure(where, "lag does not grow", reached, ok=last <= max(2 * first, LATE_MS))
+        figure(
+            where, "lag does not grow", reached, ok=last <= max(2 * first, MAX_LAG_MS)
+        )
 
 
 def main() -> None:
@@ -172,12 +174,12 @@ def main() -> None:
         measured = [
             *pages(browser),
             *notebooks(browser),
-            minute(browser),
-            *(real(browser, nodes) for nodes in (100, LATE_NODES)),
+            lag_over_a_minute(browser),
+            *(measure_processes(browser, nodes) for nodes in (100, LAG_NODES)),
         ]
     for found in measured:
         line({"bench": "live", **found})
-        judge(found)
+        report_targets(found)
         keys = ("hz", "middle_ms", "late_ms", "first_s")
         cells = [f"{found[key]:.1f}" if key in found else "-" for key in keys]
         rows.append([found["face"], str(found["nodes"]), *cells])

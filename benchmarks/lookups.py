@@ -27,8 +27,8 @@ from p2pkit.sim import Simulation
 
 LATENCY_S = 0.010
 LIMIT_S = 300.0
-VIA = 3
-FACTS = {
+BOOTSTRAP_PEERS = 3
+REFERENCE_HOPS = {
     (256, 8): 1.9, (1000, 8): 2.2, (1024, 8): 2.2, (4096, 8): 2.7, (8192, 8): 2.9,
     (256, 20): 1.6, (1000, 20): 1.9, (1024, 20): 1.9, (4096, 20): 2.2, (8192, 20): 2.4,
 }  # fmt: skip
@@ -36,7 +36,7 @@ FACTS = {
 definition, simulated independently of p2pkit. Tables built by joining overlap more than
 random ones, so a lookup learns a little less from each reply."""
 HOPS_MARGIN = 0.15
-MOST_MESSAGES = {8: 12.9, 20: 23.0}
+MAX_MESSAGES = {8: 12.9, 20: 23.0}
 """Maximum requests per lookup by k, from the same simulations with 8192 nodes."""
 
 
@@ -61,7 +61,7 @@ class Overlay:
     def __init__(self, case: Case, seed: int) -> None:
         self.case, self.rng = case, random.Random(f"{seed}/lookups")
         self.plan = Plan(link=Link(latency=Constant(LATENCY_S)))
-        self.sim = Simulation(seed=seed, faults=self.plan, on_record=self._hear)
+        self.sim = Simulation(seed=seed, faults=self.plan, on_record=self._on_record)
         self.finished: dict[tuple[str, int], Finished] = {}
         config = Kademlia.Config(k=case.k)
         self.nodes = [
@@ -69,7 +69,7 @@ class Overlay:
             for i in range(case.nodes)
         ]
 
-    def _hear(self, record: Record) -> None:
+    def _on_record(self, record: Record) -> None:
         if isinstance(record.event, Finished) and record.event.verb == "lookup":
             self.finished[record.node, record.event.target] = record.event
 
@@ -79,19 +79,21 @@ class Overlay:
         self.sim.run(inside[0].protocol.bootstrap([]), LIMIT_S)
         while todo:
             wave, todo = todo[: len(inside)], todo[len(inside) :]
-            via = [self.rng.sample(inside, min(VIA, len(inside))) for _ in wave]
-            self._all(
+            via = [
+                self.rng.sample(inside, min(BOOTSTRAP_PEERS, len(inside))) for _ in wave
+            ]
+            self._run_all(
                 node.protocol.bootstrap([one.me.address for one in known])
                 for node, known in zip(wave, via, strict=True)
             )
             inside += wave
-        self._all(node.protocol.maintain() for node in self.nodes)
+        self._run_all(node.protocol.maintain() for node in self.nodes)
 
-    def _all(self, begun: Iterable[Operation[Any]]) -> None:
+    def _run_all(self, begun: Iterable[Operation[Any]]) -> None:
         for operation in list(begun):
             self.sim.run(operation, LIMIT_S)
 
-    def harm(self) -> None:
+    def inject_faults(self) -> None:
         """Apply the packet loss and the node failures of this case."""
         self.plan.link = Link(latency=Constant(LATENCY_S), loss=self.case.loss)
         dying = self.rng.sample(self.nodes, int(self.case.dead * len(self.nodes)))
@@ -133,14 +135,14 @@ def measure(case: Case, seed: int = 7) -> dict[str, Any]:
     overlay.join()
     joined, joined_at_s = time.perf_counter(), overlay.sim.now()
     contacts = [len(list(node.protocol.neighbors())) for node in overlay.nodes]
-    overlay.harm()
+    overlay.inject_faults()
     numbers = overlay.look_up()
     return {
         "bench": "lookups",
         **case._asdict(),
         **{name: round(value, 4) for name, value in numbers.items()},
         "contacts": round(statistics.mean(contacts), 1),
-        "facts_hops": FACTS.get((case.nodes, case.k)),
+        "facts_hops": REFERENCE_HOPS.get((case.nodes, case.k)),
         "joined_at_s": round(joined_at_s, 2),
         "join_wall_s": round(joined - began, 2),
         "lookups_wall_s": round(time.perf_counter() - joined, 2),
@@ -158,10 +160,10 @@ def cases(large: bool) -> list[Case]:
     return quiet + harmed + ([Case(10_000, 8)] if large else [])
 
 
-def judge(row: dict[str, Any]) -> None:
+def report_targets(row: dict[str, Any]) -> None:
     """Print a row's results against its targets."""
     if row["facts_hops"] and not row["loss"] and not row["dead"]:
-        judge_length(row)
+        report_length(row)
     name = f"exact k closest, N = {row['nodes']}, k = {row['k']}"
     least = {0.0: 1.0, 0.1: 0.99, 0.3: 0.95}.get(row["loss"], 0.95)
     if row["dead"]:
@@ -177,13 +179,13 @@ def judge(row: dict[str, Any]) -> None:
     figure(name, target, reached, ok=row["exact"] >= least)
 
 
-def judge_length(row: dict[str, Any]) -> None:
+def report_length(row: dict[str, Any]) -> None:
     """Print whether hops and messages match those of ideal routing tables."""
     where, facts = f"N = {row['nodes']}, k = {row['k']}", row["facts_hops"]
     ok = abs(row["hops"] - facts) <= HOPS_MARGIN * facts
     target = f"{facts:g} +- {HOPS_MARGIN:.0%}"
     figure(f"hops a lookup, {where}", target, f"{row['hops']:.2f}", ok=ok)
-    most, reached = MOST_MESSAGES[row["k"]], row["messages"]
+    most, reached = MAX_MESSAGES[row["k"]], row["messages"]
     name, target = f"requests a lookup, {where}", f"at most {most:g}"
     figure(name, target, f"{reached:.1f}", ok=reached <= most)
 
@@ -206,7 +208,7 @@ def main() -> None:
     for case in [Case(given.nodes, 8)] if given.nodes else cases(given.large):
         rows.append(measure(case))
         line(rows[-1])
-        judge(rows[-1])
+        report_targets(rows[-1])
     show(rows)
 
 

@@ -42,8 +42,8 @@ def main() -> None:
             [name, f"{seen.states:,}", f"{seen.transitions:,}", f"{took_s:.1f}"]
         )
     naive = explore(NaiveChord, "SSN", 2)
-    said = naive.violation.reason if naive.violation else "nothing"
-    figure("naive twin, SSN, 2 events", "a violation", said, ok=not naive)
+    reason = naive.violation.reason if naive.violation else "nothing"
+    figure("naive twin, SSN, 2 events", "a violation", reason, ok=not naive)
     table("rings explored", ["ring", "states", "steps", "s"], rows)
 
 

@@ -21,7 +21,7 @@ NODES, PROCESSES = 100, 2
 NETWORKS = ("host", "private")
 STARTS = (4, 64)
 """Host processes to start, each with one node."""
-SLOWER = 0.10
+MAX_OVERHEAD = 0.10
 """Maximum overhead of a private network on start-up time and throughput."""
 
 
@@ -52,7 +52,7 @@ def report(what: str, unit: str, host: list[float], private: list[float]) -> Non
     ratio = statistics.median(b / a for a, b in zip(host, private, strict=True))
     cost = ratio - 1 if unit == "s" else 1 - ratio
     name = f"private network: cost of {what}"
-    figure(name, f"< {SLOWER:.0%}", f"{cost:.1%}", ok=cost < SLOWER)
+    figure(name, f"< {MAX_OVERHEAD:.0%}", f"{cost:.1%}", ok=cost < MAX_OVERHEAD)
 
 
 def main() -> None:
@@ -65,11 +65,11 @@ def main() -> None:
         host, private = zip(*starts, strict=True)
         report(f"starting {processes} processes", "s", list(host), list(private))
     rates = [[throughput(one) for one in NETWORKS] for _ in range(ROUNDS)]
-    for kind, said in (("wall", "throughput"), ("cpu", "messages a host CPU second")):
+    for kind, label in (("wall", "throughput"), ("cpu", "messages a host CPU second")):
         host, private = zip(
             *([getattr(one, kind) for one in pair] for pair in rates), strict=True
         )
-        report(said, "messages/s", list(host), list(private))
+        report(label, "messages/s", list(host), list(private))
 
 
 if __name__ == "__main__":

@@ -24,8 +24,8 @@ from benchmarks import packets as many
 from benchmarks.report import figure, line
 from p2pkit.observe.capture import Packets, packets
 
-MOST_MS = 50.0
-PICKED = 200
+MAX_MS = 50.0
+SAMPLE_SIZE = 200
 LARGE = 200_000
 
 
@@ -44,7 +44,7 @@ def measure(path: Path) -> dict[str, float]:
     )
     later = []
     rng = random.Random(7)
-    for _ in range(PICKED):
+    for _ in range(SAMPLE_SIZE):
         index = rng.randrange(len(capture))
         began_s = time.perf_counter()
         capture[index].show(dump=True)
@@ -75,9 +75,9 @@ def main() -> int:
             slowest = max(slowest, found["first"], found["slowest_shown"])
     figure(
         "one packet of a capture, dissected and shown",
-        f"{MOST_MS:g} ms", f"at most {slowest:.1f} ms", ok=slowest <= MOST_MS,
+        f"{MAX_MS:g} ms", f"at most {slowest:.1f} ms", ok=slowest <= MAX_MS,
     )  # fmt: skip
-    return 0 if slowest <= MOST_MS else 1
+    return 0 if slowest <= MAX_MS else 1
 
 
 if __name__ == "__main__":

@@ -24,7 +24,7 @@ from p2pkit.protocols.kademlia.krpc import write
 
 PACKETS = 1_000_000
 RUNS = 3
-MOST_S = 3.0
+MAX_S = 3.0
 SAMPLE = 2_000
 """Packets that scapy dissects: it takes some 0.2 ms for each."""
 
@@ -117,10 +117,10 @@ def main() -> int:
         "scapy_us_a_packet": round(scapy_s * 1e6, 1),
         "times_faster": round(scapy_s / (took_s / PACKETS)),
     })  # fmt: skip
-    is_met = took_s <= MOST_S
+    is_met = took_s <= MAX_S
     figure(
         f"{PACKETS:,} packets to a table with types of messages",
-        f"{MOST_S:g} s",
+        f"{MAX_S:g} s",
         f"{took_s:.2f} s (scapy: {scapy_s * PACKETS:.0f} s)",
         ok=is_met,
     )

@@ -50,7 +50,7 @@ def took_s(call: Callable[[], object]) -> float:
     return statistics.median(times)
 
 
-def bound(name: str, limit_s: float, call: Callable[[], object]) -> None:
+def report_time(name: str, limit_s: float, call: Callable[[], object]) -> None:
     """Time a call and report it against a limit."""
     reached_s = took_s(call)
     target = f"at most {limit_s:g} s"
@@ -63,7 +63,7 @@ def main() -> None:
     for layout in LAYOUTS:
         seconds = took_s(lambda layout=layout: places(graph, layout))
         line({"layout": layout, "nodes": NODES, "seconds": round(seconds, 4)})
-    bound(f"force layout, {NODES:,} nodes", 1.0, lambda: places(graph, "force"))
+    report_time(f"force layout, {NODES:,} nodes", 1.0, lambda: places(graph, "force"))
     layouter = Layouter("force")
     layouter.update(graph.subgraph(list(graph)[1:]).copy())
 
@@ -71,8 +71,8 @@ def main() -> None:
         layouter.places.pop("n0000", None)
         layouter.update(graph)
 
-    bound(f"one node joins {NODES:,} by force", 0.1, join)
-    bound(
+    report_time(f"one node joins {NODES:,} by force", 0.1, join)
+    report_time(
         f"still of {NODES:,} nodes as SVG",
         0.5,
         lambda: still(graph, layout="circle").svg(),
@@ -82,11 +82,13 @@ def main() -> None:
         Flight(i / 1000, i / 1000 + 0.01, names[i % 40], names[i * 7 % 40], "P", b"")
         for i in range(MESSAGES)
     ]
-    bound(f"diagram of {MESSAGES} messages", 0.2, lambda: space_time(flights).html())
+    report_time(
+        f"diagram of {MESSAGES} messages", 0.2, lambda: space_time(flights).html()
+    )
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder) / "a.png"
         shown = still(graph, layout="circle")
-        bound(f"still of {NODES:,} nodes as PNG", 3.0, lambda: shown.save(file))
+        report_time(f"still of {NODES:,} nodes as PNG", 3.0, lambda: shown.save(file))
 
 
 if __name__ == "__main__":

@@ -25,7 +25,7 @@ def figure(name: str, target: str, reached: str, *, ok: bool) -> None:
     line({"figure": name, "target": target, "reached": reached, "ok": ok})
 
 
-def judge(rows: Iterable[Row]) -> None:
+def report_rows(rows: Iterable[Row]) -> None:
     """Print an experiment's rows: with `figure` if they have a gate, else `line`."""
     for one in rows:
         name, reached = f"{one.setting}: {one.quantity}", f"{one.measured:.4g}"

@@ -32,7 +32,7 @@ def measure(name: str) -> list[float]:
         took_s = []
         for moment_s in MOMENTS_S:
             before_s = time.process_time()
-            session.do("rewind", {"at_s": began_s + moment_s})
+            session.run_command("rewind", {"at_s": began_s + moment_s})
             took_s.append(time.process_time() - before_s)
         session.close()
     return took_s

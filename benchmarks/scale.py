@@ -54,7 +54,7 @@ def _sent(cluster: Cluster) -> int:
     return sum(one.messages for one in cluster.counters.sent.values())
 
 
-def figures(found: dict[int, dict[str, float]]) -> None:
+def report_targets(found: dict[int, dict[str, float]]) -> None:
     """Print each target and the measured result."""
 
     def at_most(name: str, most: float, reached: float) -> None:
@@ -89,7 +89,7 @@ def main() -> None:
         for key in next(iter(found.values()))
     ]
     table("Kademlia in virtual time", ["nodes", *(f"{n:,}" for n in found)], rows)
-    figures(found)
+    report_targets(found)
 
 
 if __name__ == "__main__":

@@ -50,7 +50,7 @@ class Stored(Message, frozen=True):
     stamp: tuple[int, int]
 
 
-class Shared(Protocol):
+class SharedRegister(Protocol):
     """A replicated register; a write completes when all nodes have stored it."""
 
     codec = MsgpackCodec(Store, Stored)
@@ -94,7 +94,7 @@ class Shared(Protocol):
         self.stamp, self.value = literal_eval(saved.decode())
 
 
-class Forgetful(Shared):
+class BuggyRegister(SharedRegister):
     """A register with a planted bug: its write counter resets after a crash."""
 
     def save(self) -> bytes:
@@ -103,7 +103,7 @@ class Forgetful(Shared):
 
 
 CALLS: dict[str, Any] = {"write": lambda rng: rng.randrange(1, 10**9), "read": None}
-TRIAL = Trial(Shared, CALLS, [last_write(Register(0))], chaos=Chaos(kill=3))
+TRIAL = Trial(SharedRegister, CALLS, [last_write(Register(0))], chaos=Chaos(kill=3))
 
 
 Send = Callable[[int, Any], None]
@@ -113,73 +113,78 @@ Bind = Callable[[int, Send], Awaitable[Send]]
 """Registers a node's receive callback by index; returns its send function."""
 
 
-async def play(
-    kind: type[Shared], seed: int, bind: Bind, keeps: Callable[[Step], int] = bool
+async def run_seed(
+    kind: type[SharedRegister],
+    seed: int,
+    bind: Bind,
+    keeps: Callable[[Step], int] = bool,
 ) -> None:
     """Run the steps of a seed on the running loop, and check the history."""
     loop, case = asyncio.get_running_loop(), TRIAL.case(seed)
     nodes: dict[int, Any] = {}
     history: list[Call] = []
 
-    def hear(place: int, sender: int, message: Any) -> None:
-        if place in nodes:
-            nodes[place].receive(sender, message)
+    def deliver(index: int, sender: int, message: Any) -> None:
+        if index in nodes:
+            nodes[index].receive(sender, message)
 
-    def start(place: int, saved: bytes | None = None) -> None:
-        me: Any = SimpleNamespace(send=sends[place], rng=Random(f"{seed}/{place}"))
-        nodes[place] = kind(me, None)
-        nodes[place].contacts = [one for one in range(case.nodes) if one != place]
+    def start(index: int, saved: bytes | None = None) -> None:
+        me: Any = SimpleNamespace(send=sends[index], rng=Random(f"{seed}/{index}"))
+        nodes[index] = kind(me, None)
+        nodes[index].contacts = [one for one in range(case.nodes) if one != index]
         if saved is not None:
-            nodes[place].restore(saved)
+            nodes[index].restore(saved)
 
-    def read(place: int) -> None:
+    def read(index: int) -> None:
         now_s = loop.time()
-        history.append(Call(place, "read", (), now_s, now_s, "ok", nodes[place].read()))
+        history.append(Call(index, "read", (), now_s, now_s, "ok", nodes[index].read()))
 
-    def write(place: int, value: int) -> None:
-        at, asked = len(history), (place, "write", (value,), loop.time())
+    def write(index: int, value: int) -> None:
+        at, asked = len(history), (index, "write", (value,), loop.time())
 
         def ended(_: Any) -> None:
             history[at] = Call(*asked, loop.time(), "ok")
 
         history.append(Call(*asked))
-        nodes[place].write(value).then(ended)
+        nodes[index].write(value).then(ended)
 
-    sends = [await bind(place, partial(hear, place)) for place in range(case.nodes)]
-    for place in range(case.nodes):
-        start(place)
+    sends = [await bind(index, partial(deliver, index)) for index in range(case.nodes)]
+    for index in range(case.nodes):
+        start(index)
     for step in list(filter(keeps, case.steps)):
         await asyncio.sleep(max(0.0, step.at_s - loop.time()))
-        place, *rest = step.args
-        if place not in nodes:
+        index, *rest = step.args
+        if index not in nodes:
             continue
         if step.do == "kill":
-            loop.call_later(step.lasts_s, start, place, nodes.pop(place).save())
+            loop.call_later(step.lasts_s, start, index, nodes.pop(index).save())
         elif rest[0] == "write":
-            write(place, rest[1])
+            write(index, rest[1])
         else:
-            read(place)
+            read(index)
     await asyncio.sleep(2 * TRIAL.lasts_s - loop.time())
-    for place in nodes:
-        read(place)
+    for index in nodes:
+        read(index)
     assert not Register(0).stale(history, lambda _: None, "write")
 
 
-async def in_seedloop(kind: type[Shared], seeds: Iterator[int], world: Any) -> None:
+async def in_seedloop(
+    kind: type[SharedRegister], seeds: Iterator[int], world: Any
+) -> None:
     """Run the next seed; this network carries objects, so nothing is encoded."""
     tasks: list[asyncio.Task[None]] = []
 
-    async def bind(place: int, hear: Send) -> Send:
-        end = world.net.bind(place)
+    async def bind(index: int, deliver: Send) -> Send:
+        end = world.net.bind(index)
 
         async def listen() -> None:
             while True:
-                hear(*await end.recv())
+                deliver(*await end.recv())
 
         tasks.append(asyncio.create_task(listen()))
         return lambda to, what: tasks.append(asyncio.create_task(end.send(to, what)))
 
-    await play(kind, next(seeds), bind)
+    await run_seed(kind, next(seeds), bind)
 
 
 async def over_udp(place: int, hear: Send, host: str) -> Send:
@@ -187,29 +192,33 @@ async def over_udp(place: int, hear: Send, host: str) -> Send:
 
     class Listener(asyncio.DatagramProtocol):
         def datagram_received(self, data: bytes, sender: Any) -> None:
-            hear(sender[1] - PORT, Shared.codec.decode(data))
+            hear(sender[1] - PORT, SharedRegister.codec.decode(data))
 
     loop, here = asyncio.get_running_loop(), (host, PORT + place)
     end, _ = await loop.create_datagram_endpoint(Listener, local_addr=here)
-    return lambda to, what: end.sendto(Shared.codec.encode(what), (host, PORT + to))
+    return lambda to, what: end.sendto(
+        SharedRegister.codec.encode(what), (host, PORT + to)
+    )
 
 
-async def in_simloom(kind: type[Shared], seeds: Iterator[int], world: Any) -> None:
+async def in_simloom(
+    kind: type[SharedRegister], seeds: Iterator[int], world: Any
+) -> None:
     """Run the next seed; one draw per step lets simloom's shrinker omit steps."""
     world.net.set_latency(*LATENCY_S)
     draw, bind = import_module("simloom").draw, partial(over_udp, host="nodes")
-    await play(kind, next(seeds), bind, lambda _: draw("step", 1000))
+    await run_seed(kind, next(seeds), bind, lambda _: draw("step", 1000))
 
 
-async def in_simloop(kind: type[Shared], seeds: Iterator[int]) -> None:
+async def in_simloop(kind: type[SharedRegister], seeds: Iterator[int]) -> None:
     """Run the next seed."""
     loop: Any = asyncio.get_running_loop()
     loop.net.set_defaults(latency=LATENCY_S)
     bind = partial(over_udp, host="nodes")
-    await loop.net.host("nodes").create_task(play(kind, next(seeds), bind))
+    await loop.net.host("nodes").create_task(run_seed(kind, next(seeds), bind))
 
 
-def fails(tester: str, kind: type[Shared], seeds: range) -> bool:
+def fails(tester: str, kind: type[SharedRegister], seeds: range) -> bool:
     """Return whether a tester finds a failure in these seeds, on one core."""
     if tester == "p2pkit":
         return bool(TRIAL.of(kind).seeds(seeds, processes=1).failed)
@@ -229,7 +238,7 @@ def speeds(rivals: list[str]) -> None:
     for first in range(0, ROUNDS * SEEDS, SEEDS):
         for name, some in took_s.items():
             began_s = time.process_time()
-            assert not fails(name, Shared, range(first, first + SEEDS)), name
+            assert not fails(name, SharedRegister, range(first, first + SEEDS)), name
             some.append(time.process_time() - began_s)
     rates = {name: SEEDS / median(some) for name, some in took_s.items()}
     line({"what": "a register of three nodes", "unit": "seeds/s, one core", **rates})
@@ -244,26 +253,26 @@ def speeds(rivals: list[str]) -> None:
             figure(f"seeds a second, {cores}", target, f"{ratio:.2f} x", ok=ratio >= 2)
 
 
-def schedule(tester: str) -> dict[str, int]:
+def shrunk_size(tester: str) -> dict[str, int]:
     """Return the size of the first run that shows the planted bug, after shrinking.
 
     The size is its calls and crashes, plus the order or delay choices it needs. simloop
     shrinks only the latter, and seedloop does not shrink.
     """
-    seed = next(n for n in range(1000) if fails(tester, Forgetful, range(n, n + 1)))
+    seed = next(n for n in range(1000) if fails(tester, BuggyRegister, range(n, n + 1)))
     steps, choices, module = TRIAL.case(seed).steps, 0, import_module(tester)
     if tester == "p2pkit":
-        trial = TRIAL.of(Forgetful)
+        trial = TRIAL.of(BuggyRegister)
         case = trial.shrink(trial.play(seed)).case
         steps, choices = case.steps, len(case.odd)
     elif tester == "simloom":
-        run = partial(in_simloom, Forgetful, repeat(seed))
+        run = partial(in_simloom, BuggyRegister, repeat(seed))
         failure = module.run(run, seed=seed, raise_on_error=False)
         shrunk = module.shrink(run, failure)
         steps = tuple(one for one in shrunk.tape if one.label == "step" and one.value)
         choices = shrunk.deviations - len(steps)
     elif tester == "simloop":
-        run = partial(in_simloop, Forgetful, repeat(seed))
+        run = partial(in_simloop, BuggyRegister, repeat(seed))
         choices = len(module.explore(run, [seed], shrink=True).shrunk.kept)
     return {"steps": len(steps), "choices": choices}
 
@@ -272,7 +281,7 @@ def main() -> None:
     """Run all measurements and print the results."""
     rivals = [one for one in ("seedloop", "simloom", "simloop") if find_spec(one)]
     speeds(rivals)
-    found = {name: schedule(name) for name in ["p2pkit", *rivals]}
+    found = {name: shrunk_size(name) for name in ["p2pkit", *rivals]}
     line({"what": "the planted bug, shrunk", **found})
     ours, *theirs = (sum(one.values()) for one in found.values())
     if theirs:

@@ -33,7 +33,7 @@ from p2pkit.faults import Bandwidth, Link
 from p2pkit.net import Network
 from p2pkit.net.node import address_of, stream_socket
 from p2pkit.protocols import BitTorrent
-from p2pkit.systems.bittorrent.experiments import FILLED, swarm_bound_s
+from p2pkit.systems.bittorrent.experiments import BLOCK_SHARE, swarm_bound_s
 from p2pkit.systems.bittorrent.protocol import Completed, Magnet, MemoryStore, Metainfo
 from p2pkit.systems.bittorrent.service.torrents import (
     FileStore,
@@ -41,13 +41,13 @@ from p2pkit.systems.bittorrent.service.torrents import (
     open_store,
 )
 
-HALF = 0.5
+MIN_RATE_RATIO = 0.5
 """Minimum fraction of the rate of libtorrent (C++, with a thread per disk job)."""
 
 SEEDER = "127.0.0.2"
 LIMIT_S = 600.0
 
-LINE = 50_000.0
+UPLINK_RATE = 50_000.0
 """Upload rate of each peer in bytes per second; low enough that 32 peers do not
 saturate two processors."""
 
@@ -55,11 +55,11 @@ SHARED_BYTES = 8_000_000
 """Size of the shared file. Ramp-up and distributing the last pieces take about 15 s,
 which would be a larger part of the total with a file half this size."""
 
-NEAR = 1.25
+MAX_TIME_RATIO = 1.25
 """Maximum download time of the swarm, as a multiple of the lower bound."""
 
 
-class Getter(BitTorrent):
+class Downloader(BitTorrent):
     """A peer that reports a finished download without returning the content."""
 
     def get(self, link: str) -> Operation[int]:
@@ -73,25 +73,25 @@ class Getter(BitTorrent):
 
 def share(leechers: int) -> None:
     """Distribute a file to many processes; report the time relative to the bound."""
-    line_ = Link(bandwidth=Bandwidth(LINE))
+    line_ = Link(bandwidth=Bandwidth(UPLINK_RATE))
     with Cluster(
-        Getter, 1 + leechers, processes=1 + leechers, seed=7, link=line_,
-        max_upload=FILLED * LINE, progress="none",
+        Downloader, 1 + leechers, processes=1 + leechers, seed=7, link=line_,
+        max_upload=BLOCK_SHARE * UPLINK_RATE, progress="none",
     ) as cluster:  # fmt: skip
         link = cluster.wait_ready()[0].share("content", os.urandom(SHARED_BYTES))
         began_s = cluster.now()
         calls = [(i, "get", (link,)) for i in range(1, 1 + leechers)]
         cluster.call_many(calls, in_flight=leechers, timeout_s=LIMIT_S)
         times_s = [one.at_s - began_s for one in cluster.trace.of(Completed)]
-    bound_s = swarm_bound_s(SHARED_BYTES, LINE, [LINE] * leechers)
+    bound_s = swarm_bound_s(SHARED_BYTES, UPLINK_RATE, [UPLINK_RATE] * leechers)
     ratio = max(times_s) / bound_s
     line({"leechers": leechers, "bound_s": bound_s, "first": min(times_s) / bound_s,
           "median": statistics.median(times_s) / bound_s, "last": ratio})  # fmt: skip
     name = f"{leechers} processes share a file, of the bound"
-    figure(name, f"<= {NEAR}", f"{ratio:.2f}", ok=ratio <= NEAR)
+    figure(name, f"<= {MAX_TIME_RATIO}", f"{ratio:.2f}", ok=ratio <= MAX_TIME_RATIO)
 
 
-def ours(metainfo: Metainfo, at: Path, there: Address, *, seeds: bool) -> None:
+def run_p2pkit(metainfo: Metainfo, at: Path, there: Address, *, seeds: bool) -> None:
     """Run one p2pkit peer: seed and print "ready", or download until complete."""
 
     async def run() -> None:
@@ -134,7 +134,7 @@ def libtorrent_peer(
 
 
 def libtorrent(metainfo: Metainfo, at: Path, there: Address, *, seeds: bool) -> None:
-    """Run one peer of libtorrent, as `ours`."""
+    """Run one peer of libtorrent, as `run_p2pkit`."""
     listen = there if seeds else ("127.0.0.1", 0)
     _session, handle = libtorrent_peer(metainfo, at, listen, seeds=seeds)
     if seeds:
@@ -145,7 +145,7 @@ def libtorrent(metainfo: Metainfo, at: Path, there: Address, *, seeds: bool) -> 
         time.sleep(0.01)
 
 
-PEERS: dict[str, Callable[..., None]] = {"ours": ours, "libtorrent": libtorrent}
+PEERS: dict[str, Callable[..., None]] = {"ours": run_p2pkit, "libtorrent": libtorrent}
 
 
 def transfer(system: str, path: Path, metainfo: Metainfo) -> tuple[float, float]:
@@ -193,12 +193,12 @@ def compare(megabytes: int, rounds: int) -> None:
                 found.append(megabytes / took_s)
                 line({"peers": name, "mb_per_s": round(found[-1]), "cpu_s": cpu_s})
     ours_, theirs = (statistics.median(rates[name]) for name in PEERS)
-    said = f"{ours_ / theirs:.2f} ({ours_:.0f} of {theirs:.0f} MB/s)"
+    summary = f"{ours_ / theirs:.2f} ({ours_:.0f} of {theirs:.0f} MB/s)"
     figure(
         "one to one, of libtorrent's rate",
-        f">= {HALF}",
-        said,
-        ok=ours_ >= HALF * theirs,
+        f">= {MIN_RATE_RATIO}",
+        summary,
+        ok=ours_ >= MIN_RATE_RATIO * theirs,
     )
 
 

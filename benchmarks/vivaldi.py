@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import argparse
 
-from benchmarks.report import judge
+from benchmarks.report import report_rows
 from p2pkit.classroom.published.vivaldi import VARIANTS, rows
 
 SEED = 7
@@ -19,7 +19,7 @@ def main() -> None:
     names = ", ".join(VARIANTS)
     parser.add_argument("variants", nargs="*", metavar="VARIANT", help=names)
     for name in parser.parse_args().variants or VARIANTS:
-        judge(rows(name, seed=SEED))
+        report_rows(rows(name, seed=SEED))
 
 
 if __name__ == "__main__":

@@ -22,14 +22,17 @@ def votes() -> None:
     for quorum in (1, 2, 3, 4):
         law = wrong_probability(ERROR, quorum)
         got = vote(UNITS, quorum=quorum, colluding=1, lie_probability=ERROR)
-        said, ok = f"{got.wrong:.4f} at {got.cost:.2f}", abs(got.wrong / law - 1) <= 0.1
-        figure(f"wrong, quorum {quorum}", f"{law:.4f} +- 10 %", said, ok=ok)
+        summary, ok = (
+            f"{got.wrong:.4f} at {got.cost:.2f}",
+            abs(got.wrong / law - 1) <= 0.1,
+        )
+        figure(f"wrong, quorum {quorum}", f"{law:.4f} +- 10 %", summary, ok=ok)
     for quorum in (2, 3, 4):
         law = wrong_probability(ERROR, quorum)
         got = vote(10_000, quorum=quorum, colluding=ERROR, adaptive=True)
-        said, ok = f"{got.wrong:.4f} at {got.cost:.2f}", got.wrong <= law
+        summary, ok = f"{got.wrong:.4f} at {got.cost:.2f}", got.wrong <= law
         name = f"wrong, adaptive, quorum {quorum}"
-        figure(name, f"<= {law:.4f} at <= 1.3", said, ok=ok and got.cost <= 1.3)
+        figure(name, f"<= {law:.4f} at <= 1.3", summary, ok=ok and got.cost <= 1.3)
     for settings in (
         {"colluding": ERROR},
         {"lying": ERROR},

@@ -24,7 +24,7 @@ PROCESSES = 2
 ROUNDS = 20
 ROUND_S = 0.5
 SETTLE_S = 0.2
-LOST = 0.05
+MAX_OVERHEAD = 0.05
 """Maximum fraction of throughput that watching may cost."""
 
 
@@ -43,7 +43,7 @@ class Rate(NamedTuple):
     cpu: float
 
 
-def now(cluster: Cluster) -> tuple[int, float, float]:
+def read_counters(cluster: Cluster) -> tuple[int, float, float]:
     """Return the messages received so far, the wall time, and the hosts' CPU time."""
     messages = sum(one.messages for one in cluster.counters.received.values())
     cpu_s = sum(cluster[host].cpu_s() for host in range(PROCESSES))
@@ -53,9 +53,9 @@ def now(cluster: Cluster) -> tuple[int, float, float]:
 def rate(cluster: Cluster) -> Rate:
     """Return the rates of one round."""
     cluster.advance(SETTLE_S)
-    before = now(cluster)
+    before = read_counters(cluster)
     cluster.advance(ROUND_S)
-    messages, wall_s, cpu_s = map(operator.sub, now(cluster), before)
+    messages, wall_s, cpu_s = map(operator.sub, read_counters(cluster), before)
     return Rate(messages / wall_s, messages / cpu_s)
 
 
@@ -90,17 +90,17 @@ def main() -> None:
                 on.append(rate(cluster))
             off.append(rate(cluster))
     line({"what": "last feed", "unit": "frames, marks, let go", "runs": counts})
-    for kind, said in (("wall", "throughput"), ("cpu", "messages a host CPU second")):
-        report(said, [getattr(x, kind) for x in off], [getattr(x, kind) for x in on])
+    for kind, label in (("wall", "throughput"), ("cpu", "messages a host CPU second")):
+        report(label, [getattr(x, kind) for x in off], [getattr(x, kind) for x in on])
 
 
 def report(what: str, off: list[float], on: list[float]) -> None:
     """Print the rates for one clock, and the overhead of watching."""
     shares = [1 - x / statistics.mean(off[i : i + 2]) for i, x in enumerate(on)]
-    for said, runs in (("not watched", off), ("watched", on)):
+    for label, runs in (("not watched", off), ("watched", on)):
         unit = "messages/s"
         line(
-            {"what": f"{what}, {said}", "unit": unit, "runs": [round(x) for x in runs]}
+            {"what": f"{what}, {label}", "unit": unit, "runs": [round(x) for x in runs]}
         )
     line(
         {
@@ -110,7 +110,12 @@ def report(what: str, off: list[float], on: list[float]) -> None:
         }
     )
     cost = statistics.median(shares)
-    figure(f"watching costs of {what}", f"< {LOST:.0%}", f"{cost:.1%}", ok=cost < LOST)
+    figure(
+        f"watching costs of {what}",
+        f"< {MAX_OVERHEAD:.0%}",
+        f"{cost:.1%}",
+        ok=cost < MAX_OVERHEAD,
+    )
 
 
 if __name__ == "__main__":

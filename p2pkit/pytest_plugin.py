@@ -21,9 +21,9 @@ FIXTURES = {"virtual_cluster", "real_cluster"}
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Add the command-line options."""
-    ours = parser.getgroup("p2pkit")
-    ours.addoption("--seeds", type=int, help="number of seeds for tests marked seeds")
-    ours.addoption("--evidence", metavar="FOLDER", help="where to write trial reports")
+    group = parser.getgroup("p2pkit")
+    group.addoption("--seeds", type=int, help="number of seeds for tests marked seeds")
+    group.addoption("--evidence", metavar="FOLDER", help="where to write trial reports")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -65,22 +65,22 @@ def cluster_seed() -> int:
 @pytest.fixture
 def virtual_cluster(cluster_seed: int) -> Iterator[MakeCluster]:
     """Return a factory of clusters in virtual time, with the test's seed."""
-    yield from _made(seed=cluster_seed, carrier="virtual")
+    yield from _cluster_factory(seed=cluster_seed, carrier="virtual")
 
 
 @pytest.fixture
 def real_cluster(cluster_seed: int) -> Iterator[MakeCluster]:
     """Return a factory of clusters on real sockets, with the test's seed."""
-    yield from _made(seed=cluster_seed, carrier="real")
+    yield from _cluster_factory(seed=cluster_seed, carrier="real")
 
 
-def _made(**usual: Any) -> Iterator[MakeCluster]:
+def _cluster_factory(**defaults: Any) -> Iterator[MakeCluster]:
     from p2pkit import Cluster
 
     with ExitStack() as stack:
 
         def make(protocol: type[Any], *args: Any, **options: Any) -> Cluster:
-            given = {"progress": "none", **usual, **options}
+            given = {"progress": "none", **defaults, **options}
             return stack.enter_context(Cluster(protocol, *args, **given))
 
         yield make

@@ -44,19 +44,19 @@ OPTIONS = {
 
 def rpc(method: str, *params: Any) -> Any:
     """Make an RPC call; return None if there is no reply, as during start-up."""
-    door = HTTPConnection(THEIRS[0], RPC_PORT, timeout=LIMIT_S)
+    connection = HTTPConnection(THEIRS[0], RPC_PORT, timeout=LIMIT_S)
     headers = {"Authorization": "Basic eDp4", "Content-Type": "application/json"}
     try:
-        asked = {"method": method, "params": params, "id": 1}
-        door.request("POST", "/", json.dumps(asked), headers)
-        return json.load(door.getresponse())["result"]
+        request = {"method": method, "params": params, "id": 1}
+        connection.request("POST", "/", json.dumps(request), headers)
+        return json.load(connection.getresponse())["result"]
     except (ConnectionError, ValueError):
         return None
     finally:
-        door.close()
+        connection.close()
 
 
-async def meet(program: str, config: BitcoinConfig) -> dict[str, Any]:
+async def run_scenario(program: str, config: BitcoinConfig) -> dict[str, Any]:
     records: list[Any] = []
     report: dict[str, Any] = {}
 
@@ -119,7 +119,7 @@ def main(program: str, *pairs: str) -> None:
         command = [program, *(one.format(folder) for one in OPTIONS[program].split())]
         with subprocess.Popen(command, stdout=subprocess.DEVNULL) as child:
             try:
-                report = asyncio.run(meet(program, config))
+                report = asyncio.run(run_scenario(program, config))
             finally:
                 child.kill()
     sys.stdout.write(json.dumps(report) + "\n")

@@ -23,7 +23,7 @@ COMPLAINT = re.compile(
     r"unrecognized|overdue|abort|giving up|no 'finished'|old URL",
     re.IGNORECASE,
 )
-PATIENCE_S = 150
+TIMEOUT_S = 150
 
 
 class Client:
@@ -39,17 +39,17 @@ class Client:
         argv = ["boinc", "--dir", str(self.folder), "--gui_rpc_port", self.port]
         self.program = cluster.spawn(argv, cwd=self.folder)
 
-    def tell(self, *words: str) -> str:
-        self.program.wait_line("Initialization completed", PATIENCE_S)
+    def boinccmd(self, *words: str) -> str:
+        self.program.wait_line("Initialization completed", TIMEOUT_S)
         argv = ["boinccmd", "--host", f"127.0.0.1:{self.port}", "--passwd", "test"]
         command = self.cluster.spawn([*argv, *words], cwd=self.folder)
-        assert command.wait(PATIENCE_S) == 0, command.lines()
+        assert command.wait(TIMEOUT_S) == 0, command.lines()
         return "\n".join(command.lines())
 
     def log(self) -> list[str]:
         """Return the client's log lines since initialization."""
-        said = "\n".join(self.program.lines())
-        return said.partition("Initialization completed")[2].splitlines()
+        output = "\n".join(self.program.lines())
+        return output.partition("Initialization completed")[2].splitlines()
 
     def complaints(self) -> list[str]:
         return [line for line in self.log() if COMPLAINT.search(line)]
@@ -65,7 +65,7 @@ class Server:
         self.url, self.key = (self.wait("project")[one] for one in ("url", "key"))
 
     def wait(self, event: str) -> dict:
-        return json.loads(self.program.wait_line(f'"event": "{event}"', PATIENCE_S))
+        return json.loads(self.program.wait_line(f'"event": "{event}"', TIMEOUT_S))
 
     def events(self, event: str) -> list[dict]:
         lines = self.program.lines()

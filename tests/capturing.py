@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from p2pkit.observe.capture import pcapng
-from p2pkit.observe.capture.census import ends_of
+from p2pkit.observe.capture.census import endpoints_of
 
 
 def packet_socket() -> socket.socket:
@@ -19,7 +19,7 @@ def packet_socket() -> socket.socket:
         pytest.skip(f"needs Linux and the right to open packet sockets: {error}")
 
 
-def begun(path: Path) -> Path:
+def empty_capture(path: Path) -> Path:
     """Write a capture file with headers but no packets; return its path."""
     path.write_bytes(pcapng.section() + pcapng.interface("lo"))
     return path
@@ -34,4 +34,4 @@ def packets_in(path: Path) -> list[bytes]:
 
 def payloads_in(path: Path) -> list[bytes]:
     """Return the UDP payloads in a p2pkit capture file."""
-    return [one[42:] for one in packets_in(path) if ends_of(one)]
+    return [one[42:] for one in packets_in(path) if endpoints_of(one)]

@@ -26,7 +26,7 @@ class ChordRing:
     ) -> None:
         self.faults = Plan()
         self.crashes: list[Record] = []
-        self.sim = Simulation(seed=seed, faults=self.faults, on_record=self._hear)
+        self.sim = Simulation(seed=seed, faults=self.faults, on_record=self._on_record)
         self.protocol, self.config = protocol, protocol.Config.of(**settings)
         self.rng = random.Random(f"{seed}/test")
         self.nodes: list[Any] = []
@@ -61,7 +61,7 @@ class ChordRing:
         self, rounds: int = 60, holds: Callable[[Any], Any] | None = None
     ) -> int:
         """Run maintenance on all nodes until a condition holds; return the rounds."""
-        holds = holds or _is_whole
+        holds = holds or _is_consistent
         for number in range(rounds):
             if holds(self):
                 return number
@@ -74,7 +74,7 @@ class ChordRing:
 
     def snapshot(self, details: bool = False) -> Snapshot:
         """Return a snapshot of all nodes."""
-        return Snapshot(self.sim.now(), tuple(map(_look, self.nodes)))
+        return Snapshot(self.sim.now(), tuple(map(_node_snapshot, self.nodes)))
 
     def rejected(self) -> dict[str, int]:
         """Return the counts of rejected messages of all nodes, by reason."""
@@ -89,18 +89,18 @@ class ChordRing:
         return len(self.nodes)
 
     def __getitem__(self, index: int) -> Any:
-        return _Verbs(self, self.nodes[index])
+        return _NodeProxy(self, self.nodes[index])
 
-    def _hear(self, record: Record) -> None:
+    def _on_record(self, record: Record) -> None:
         if isinstance(record.event, Crashed):
             raise AssertionError(record.event.traceback)
 
 
-def _is_whole(ring: ChordRing) -> bool:
+def _is_consistent(ring: ChordRing) -> bool:
     return bool(check.successor_lists(ring)) and bool(check.symmetry(ring))
 
 
-class _Verbs:
+class _NodeProxy:
     def __init__(self, ring: ChordRing, node: Any) -> None:
         self._ring, self._node = ring, node
 
@@ -109,7 +109,7 @@ class _Verbs:
         return lambda *arguments: self._ring.run([call(*arguments)])[0]
 
 
-def _look(node: Any) -> NodeSnapshot:
+def _node_snapshot(node: Any) -> NodeSnapshot:
     dead = node.state == "dead"
     edges = () if dead else tuple(node.protocol.neighbors())
     details = None if dead else node.protocol.inspect()

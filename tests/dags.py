@@ -12,7 +12,7 @@ def put(blocks: Blocks, node: DagNode | bytes, codec: int = DAG_PB) -> Cid:
     return cid
 
 
-def tower(blocks: Blocks, leaf: bytes, width: int, levels: int) -> Cid:
+def nested_file(blocks: Blocks, leaf: bytes, width: int, levels: int) -> Cid:
     cid, size = put(blocks, DagNode(Kind.FILE, leaf)), len(leaf)
     for _ in range(levels):
         node = DagNode(Kind.FILE, b"", (Link(cid),) * width, (size,) * width)
@@ -28,21 +28,24 @@ def folders(blocks: Blocks, names: list[bytes], levels: int = 1) -> Cid:
     return cid
 
 
-def lying(blocks: Blocks, sizes: tuple[int, ...]) -> Cid:
+def file_with_wrong_sizes(blocks: Blocks, sizes: tuple[int, ...]) -> Cid:
     return put(
-        blocks, DagNode(Kind.FILE, b"", (Link(tower(blocks, b"abc", 1, 0)),), sizes)
+        blocks,
+        DagNode(Kind.FILE, b"", (Link(nested_file(blocks, b"abc", 1, 0)),), sizes),
     )
 
 
 BAD = {
-    "claims 1,000,000,000,000,000 bytes": lambda b: tower(b, bytes(1000), 1000, 4),
+    "claims 1,000,000,000,000,000 bytes": lambda b: nested_file(
+        b, bytes(1000), 1000, 4
+    ),
     "and its parts 0": lambda b: put(b, protobuf((1, protobuf((1, 2), (3, 10**15))))),
-    "more than 1,000,000 links": lambda b: tower(b, b"", 10, 30),
+    "more than 1,000,000 links": lambda b: nested_file(b, b"", 10, 30),
     "1,000,000 links": lambda b: folders(b, [b"a", b"b"], 60),
-    "more than 128 levels": lambda b: tower(b, b"x", 1, 1500),
-    "not the 7 bytes": lambda b: lying(b, (7,)),
-    "not the 0 bytes": lambda b: lying(b, (0,)),
-    "one size for each link": lambda b: lying(b, ()),
+    "more than 128 levels": lambda b: nested_file(b, b"x", 1, 1500),
+    "not the 7 bytes": lambda b: file_with_wrong_sizes(b, (7,)),
+    "not the 0 bytes": lambda b: file_with_wrong_sizes(b, (0,)),
+    "one size for each link": lambda b: file_with_wrong_sizes(b, ()),
     "'..' is no name": lambda b: folders(b, [b".."]),
     "'../a' is no name": lambda b: folders(b, [b"../a"]),
     "the same name": lambda b: folders(b, [b"a", b"a"]),

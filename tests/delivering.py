@@ -40,9 +40,9 @@ class Fleet:
         node = self.network.add(name, kind, plan.listen, config=plan.config)
         joined = node.protocol.bootstrap([one.me.address for one in self.nodes[:1]])
         self.nodes.append(node)
-        said = await self.stack.enter_async_context(service(node))
+        status = await self.stack.enter_async_context(service(node))
         await self.network.run(joined, 30)
-        return node, said
+        return node, status
 
     def events(self, kind):
         return [one.event for one in self.trace if isinstance(one.event, kind)]
@@ -60,7 +60,7 @@ async def fleet_of(protocol):
     assert fleet.events(Crashed) == []
 
 
-async def ran(*command, **options):
+async def run_program(*command, **options):
     """Run a program without blocking the event loop and return its output."""
     words = [str(one) for one in command]
     done = await asyncio.to_thread(
@@ -70,7 +70,7 @@ async def ran(*command, **options):
     return done.stdout + done.stderr
 
 
-def camera(*options):
+def ffmpeg_source(*options):
     """Return an ffmpeg command for a test pattern with a tone, at 25 fps."""
     return [
         "ffmpeg", "-nostdin", "-v", "error", *options,

@@ -98,7 +98,7 @@ class Network:
     def snapshot(self, details: bool = False) -> Snapshot:
         """Return a global snapshot of the nodes, as used by oracles."""
         return Snapshot(
-            self.sim.now(), tuple(_seen(one, details) for one in self.nodes)
+            self.sim.now(), tuple(_node_snapshot(one, details) for one in self.nodes)
         )
 
     def sent(self, *names: str) -> int:
@@ -123,7 +123,7 @@ class Network:
         return len(self.deliveries(number)) / len(self.alive())
 
 
-def _seen(node: Any, details: bool) -> NodeSnapshot:
+def _node_snapshot(node: Any, details: bool) -> NodeSnapshot:
     is_alive = node.state == "alive"
     edges = tuple(node.protocol.neighbors()) if is_alive else ()
     inside = node.protocol.inspect() if details and is_alive else None
@@ -156,13 +156,13 @@ class OneStreamNode:
         self.node = kind(self.ctx, kind.Config.of(**settings))
         self.streams = 50_000
 
-    def arrive(self, number: int) -> Address:
+    def connect_peer(self, number: int) -> Address:
         """Simulate a peer that connects and sends Hello; return its stream."""
         host, port = address(number)
         self.streams += 1
         stream = host, self.streams
         self.node.on_connected(stream)
-        self.hear(stream, Hello(port))
+        self.deliver(stream, Hello(port))
         return stream
 
     def accept(self) -> Address:
@@ -172,7 +172,7 @@ class OneStreamNode:
         self.ctx.take(Hello)
         return to
 
-    def hear(self, stream: Address, message: Any) -> None:
+    def deliver(self, stream: Address, message: Any) -> None:
         """Deliver a message to the node after a round trip through the codec."""
         codec = self.node.codec
         self.node.receive(stream, codec.decode(codec.encode(message)))

@@ -48,17 +48,19 @@ class OneMember:
         self.node = kind(self.ctx, SwimConfig.of(**settings))
         self.rejected: list[str] = []
 
-    def know(self, *names: str) -> None:
+    def add_members(self, *names: str) -> None:
         """Add members m1, m2, ... to the node's list through a push-pull merge."""
-        told = [self.alive(name) for name in names]
-        entries = [m.Entry(one.node, one.address, b"", 1, 0, one.vsn) for one in told]
+        alive_messages = [self.alive(name) for name in names]
+        entries = [
+            m.Entry(one.node, one.address, b"", 1, 0, one.vsn) for one in alive_messages
+        ]
         self.node.sync.merge(m.PushPull(False, tuple(entries)))
         assert all(self.state(name) == State.ALIVE for name in names)
 
     def alive(self, name: str, incarnation: int = 1) -> m.Alive:
         return m.Alive(incarnation, name, at(int(name[1:])), b"", bytes(6))
 
-    def hear(self, sender: Address, *messages: Any) -> None:
+    def deliver(self, sender: Address, *messages: Any) -> None:
         """Deliver one datagram through the codec, and record any rejection."""
         whole = messages[0] if len(messages) == 1 else m.Compound(messages)
         try:
@@ -66,7 +68,7 @@ class OneMember:
         except RemoteProtocolError as error:
             self.rejected.append(error.reason)
 
-    def hear_bytes(self, sender: Address, data: bytes) -> None:
+    def deliver_bytes(self, sender: Address, data: bytes) -> None:
         try:
             self.node.receive(sender, CODEC.decode(data))
         except RemoteProtocolError as error:
@@ -79,7 +81,7 @@ class OneMember:
     def incarnation(self, name: str) -> int:
         return self.node.members.by_name[name].incarnation
 
-    def said(self, kind: type[Any]) -> list[tuple[Address, Any]]:
+    def take_sent(self, kind: type[Any]) -> list[tuple[Address, Any]]:
         """Drain the sent messages; return those of a type, unpacking compounds."""
         found = []
         for to, whole in self.ctx.take_all():

@@ -56,7 +56,7 @@ class OneNode:
         """Reply to one of the node's queries as `sender`."""
         self.hear(sender.address, m.Reply(query.tid, sender.id, **fields))
 
-    def know(self, *contacts: Contact) -> None:
+    def add_contacts(self, *contacts: Contact) -> None:
         """Add contacts to the routing table by having each answer a ping."""
         for contact in contacts:
             self.node.peers.ask(
@@ -69,7 +69,7 @@ class OneNode:
         """Return the ids in the routing table, bucket by bucket."""
         return [entry.contact.id for entry in self.table]
 
-    def silence(self) -> None:
+    def time_out_requests(self) -> None:
         """Let all pending requests time out, and discard the sent messages."""
         self.ctx.advance(self.node.config.timeout_s + 0.1)
         self.ctx.take_all()

@@ -15,7 +15,7 @@ BITS = 8
 OWN = 100
 
 
-def place(node_id: int) -> Contact:
+def contact_for(node_id: int) -> Contact:
     """Return a contact for an id, with a host derived from the id."""
     return Contact(node_id, (f"127.9.0.{node_id % 250 + 1}", 6881))
 
@@ -32,13 +32,13 @@ class OnePosition:
         self.position = self.node.positions[0]
         self.claims = Claims(self.node.config)
 
-    def stand(self, before: int | None, after: Sequence[int]) -> None:
+    def set_links(self, before: int | None, after: Sequence[int]) -> None:
         """Mark the node as joined, with this predecessor and these successors."""
         self.position.joined = True
-        self.position.predecessor = None if before is None else place(before)
-        self.position.follow([place(one) for one in after])
+        self.position.predecessor = None if before is None else contact_for(before)
+        self.position.set_successors([contact_for(one) for one in after])
 
-    def hear(self, sender: Address, message: Any) -> None:
+    def deliver(self, sender: Address, message: Any) -> None:
         """Deliver a message to the node after a round trip through the codec."""
         self.node.receive(sender, Chord.codec.decode(Chord.codec.encode(message)))
 
@@ -46,7 +46,7 @@ class OnePosition:
         """Send the node a request and return its reply."""
         raw = bytes([sender.id])
         to = bytes([self.position.me.id])
-        self.hear(sender.address, kind(b"aa", raw, to, *fields))
+        self.deliver(sender.address, kind(b"aa", raw, to, *fields))
         where, answer = self.ctx.take(m.Reply)
         assert where == sender.address
         return answer
@@ -59,18 +59,18 @@ class OnePosition:
     def reply(self, kind: type, answer: type, *fields: Any) -> Contact:
         """Reply to the oldest request of a type, as its recipient."""
         to, request = self.next_request(kind)
-        self.hear(to.address, answer(request.tid, request.to, *fields))
+        self.deliver(to.address, answer(request.tid, request.to, *fields))
         return to
 
     def names(self, *ids: int) -> tuple[Any, ...]:
         """Return the contacts for these ids in wire format."""
-        return self.claims.names([place(one) for one in ids])
+        return self.claims.all_to_wire([contact_for(one) for one in ids])
 
-    def after(self) -> list[int]:
+    def successor_ids(self) -> list[int]:
         """Return the ids of the successor list."""
         return [one.id for one in self.position.successors]
 
-    def before(self) -> int | None:
+    def predecessor_id(self) -> int | None:
         """Return the id of the predecessor."""
         one = self.position.predecessor
         return None if one is None else one.id

@@ -42,7 +42,7 @@ class StreamsRecorder(Recorder):
         super().__init__(1, HERE, codec=CODEC)
         self.dialed: list[Address] = []
         self.closed: list[Address] = []
-        self.said: list[tuple[Address, Any]] = []
+        self.stream_messages: list[tuple[Address, Any]] = []
 
     def connect(self, to: Address) -> None:
         self.dialed.append(to)
@@ -51,7 +51,7 @@ class StreamsRecorder(Recorder):
         self.closed.append(to)
 
     def send_stream(self, to: Address, message: Any) -> None:
-        self.said.append((to, CODEC.decode(CODEC.encode(message))))
+        self.stream_messages.append((to, CODEC.decode(CODEC.encode(message))))
 
 
 class OneServent:
@@ -73,11 +73,11 @@ class OneServent:
         """Notify the node that a stream has opened."""
         self.guard(self.node.on_connected, where)
 
-    def gone(self, where: Address) -> None:
+    def disconnect(self, where: Address) -> None:
         """Notify the node that a stream has closed."""
         self.guard(self.node.on_closed, where)
 
-    def hear(self, where: Address, message: Any) -> None:
+    def deliver(self, where: Address, message: Any) -> None:
         """Deliver a message on a stream after a round trip through the codec."""
         data = message if isinstance(message, bytes) else CODEC.encode(message)
         try:
@@ -90,7 +90,7 @@ class OneServent:
     def greet(self, where: Address, line: str, **headers: str) -> None:
         """Deliver one handshake message."""
         named = tuple((key.replace("_", "-"), text) for key, text in headers.items())
-        self.hear(where, Greeting(line, named))
+        self.deliver(where, Greeting(line, named))
 
     def link(self, number: int, host: int = 0, **headers: str) -> Address:
         """Complete the handshake of an inbound peer; return its stream."""
@@ -103,10 +103,10 @@ class OneServent:
 
     def taken(self, where: Address, kind: type = object) -> list[Any]:
         """Remove and return the messages sent on a stream, oldest first."""
-        said = self.ctx.said
-        mine = [one for to, one in said if to == where and isinstance(one, kind)]
-        self.ctx.said = [
-            (to, one) for to, one in said if to != where or one not in mine
+        sent = self.ctx.stream_messages
+        mine = [one for to, one in sent if to == where and isinstance(one, kind)]
+        self.ctx.stream_messages = [
+            (to, one) for to, one in sent if to != where or one not in mine
         ]
         return mine
 

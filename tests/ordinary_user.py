@@ -23,7 +23,7 @@ ROOT = Path(__file__).parents[1]
 USER = 61_234
 """A uid that is unlikely to exist. Not ``nobody``: inside a user namespace, all
 unmapped users' files would appear to belong to it."""
-LIMIT_S = 60.0
+TIMEOUT_S = 60.0
 
 DROP = [
     "setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups",
@@ -54,29 +54,31 @@ class OrdinaryUser:
             **options.pop("env", {}),
         }
         if is_root():
-            argv = _dropping(argv, self.home / "aside")
+            argv = _unprivileged_command(argv, self.home / "aside")
         return subprocess.Popen(argv, cwd=ROOT, env=env, text=True, **options)
 
     def run(
-        self, argv: list[str], limit_s: float = LIMIT_S, **options: Any
+        self, argv: list[str], limit_s: float = TIMEOUT_S, **options: Any
     ) -> subprocess.CompletedProcess[str]:
         """Run a program to completion, with stderr merged into stdout."""
         both = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
         with self.start(argv, **both, **options) as process:
             try:
-                said, _ = process.communicate(timeout=limit_s)
+                output, _ = process.communicate(timeout=limit_s)
             except BaseException:
                 process.kill()
                 raise
-        return subprocess.CompletedProcess(argv, process.returncode, said)
+        return subprocess.CompletedProcess(argv, process.returncode, output)
 
-    def python(self, code: str, limit_s: float = LIMIT_S, **options: Any) -> str:
+    def python(self, code: str, limit_s: float = TIMEOUT_S, **options: Any) -> str:
         """Run Python code and return its output; fail if it exits with an error."""
         done = self.run([sys.executable, "-c", code], limit_s, **options)
         assert done.returncode == 0, done.stdout
         return done.stdout
 
-    def pytest(self, *selection: str, limit_s: float = LIMIT_S, **options: Any) -> str:
+    def pytest(
+        self, *selection: str, limit_s: float = TIMEOUT_S, **options: Any
+    ) -> str:
         """Run the selected tests and return pytest's report; fail if they fail."""
         fixed = ["-q", "-p", "no:cacheprovider", f"--basetemp={self.home}/tmp/pytest"]
         argv = [sys.executable, "-m", "pytest", *fixed, *selection]
@@ -92,8 +94,10 @@ def ordinary_user() -> Iterator[OrdinaryUser]:
         user = OrdinaryUser(Path(folder))
         done = user.run([sys.executable, "-c", "import p2pkit, os; print(os.getuid())"])
         if done.returncode != 0 or done.stdout == "0\n":
-            said = done.stdout.strip()[-300:]
-            pytest.skip(f"root cannot be given up here ({said}): run as somebody else")
+            output = done.stdout.strip()[-300:]
+            pytest.skip(
+                f"root cannot be given up here ({output}): run as somebody else"
+            )
         yield user
 
 
@@ -102,18 +106,18 @@ def is_root() -> bool:
     return hasattr(os, "geteuid") and os.geteuid() == 0
 
 
-def _dropping(argv: list[str], aside: Path) -> list[str]:
+def _unprivileged_command(argv: list[str], aside: Path) -> list[str]:
     for name in ("unshare", "setpriv", "mount"):
         if shutil.which(name) is None:
             pytest.skip(f"{name} is not here: install the package util-linux")
     # If all paths are already readable, no mount namespace is needed.
-    if not (closed := list(_closed_and_needed())):
+    if not (closed := list(_blocked_folders())):
         return [*DROP, *argv]
-    script = "\n".join([*_open_up(closed, aside), 'exec "$@"'])
+    script = "\n".join([*_mount_commands(closed, aside), 'exec "$@"'])
     return ["unshare", "--mount", "sh", "-ec", script, "sh", *DROP, *argv]
 
 
-def _open_up(closed: list[tuple[Path, Path]], aside: Path) -> Iterator[str]:
+def _mount_commands(closed: list[tuple[Path, Path]], aside: Path) -> Iterator[str]:
     """Yield shell commands that expose Python's folders in a mount namespace.
 
     Python is often installed in root's home, which others cannot enter. That folder is
@@ -129,7 +133,7 @@ def _open_up(closed: list[tuple[Path, Path]], aside: Path) -> Iterator[str]:
         yield f"mkdir -p {name}; mount --bind {place} {name}"
 
 
-def _closed_and_needed() -> Iterator[tuple[Path, Path]]:
+def _blocked_folders() -> Iterator[tuple[Path, Path]]:
     """Yield (outermost inaccessible parent, folder) for each blocked folder."""
     for needed in sorted({Path(sys.base_prefix), Path(sys.prefix), ROOT}):
         for above in reversed(needed.parents):

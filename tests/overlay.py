@@ -69,7 +69,7 @@ class Overlay:
         """Run an operation to completion."""
         return self.sim.run(operation, limit_s)
 
-    def truth(self, key: int, k: int = 8, without: Any = None) -> list[int]:
+    def true_closest(self, key: int, k: int = 8, without: Any = None) -> list[int]:
         """Return the ids of the k nodes nearest to a key, by brute force."""
         ids = [node.me.id for node in self.alive() if node is not without]
         return k_closest(ids, key, k)
@@ -81,9 +81,9 @@ class Overlay:
             node = self.rng.choice(self.alive())
             operation = node.protocol.lookup(self.rng.getrandbits(160))
             found: list[Contact] = self.run(operation)
-            want = self.truth(operation.target, self.config.k, without=node)
+            want = self.true_closest(operation.target, self.config.k, without=node)
             right = [contact.id for contact in found] == want
-            done.append(Looked(operation, found, right))
+            done.append(LookupResult(operation, found, right))
         return done
 
     def sizes(self) -> list[int]:
@@ -91,7 +91,7 @@ class Overlay:
         return [sum(1 for _ in node.protocol.neighbors()) for node in self.alive()]
 
 
-class Looked:
+class LookupResult:
     """The result and cost of a finished lookup."""
 
     def __init__(self, operation: Any, found: list[Contact], right: bool) -> None:
@@ -103,6 +103,6 @@ class Looked:
         self.took_s = max(ended, default=operation.began_s) - operation.began_s
 
 
-def share_right(looked: list[Looked]) -> float:
+def fraction_correct(looked: list[LookupResult]) -> float:
     """Return the fraction of lookups that found exactly the k closest nodes."""
     return sum(one.right for one in looked) / len(looked)

@@ -38,7 +38,7 @@ class Recorder:
         self.events: list[Event] = []
         self.now_s = 0.0
         self._timers: list[tuple[float, int, RecordedTimer]] = []
-        self._set = 0
+        self._timer_count = 0
 
     def now(self) -> float:
         return self.now_s
@@ -50,8 +50,10 @@ class Recorder:
 
     def after(self, delay_s: float, call: Callable[[], None]) -> RecordedTimer:
         timer = RecordedTimer(call)
-        self._set += 1
-        heapq.heappush(self._timers, (self.now_s + max(0.0, delay_s), self._set, timer))
+        self._timer_count += 1
+        heapq.heappush(
+            self._timers, (self.now_s + max(0.0, delay_s), self._timer_count, timer)
+        )
         return timer
 
     def emit(self, event: Event) -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 SOURCE = Path(__file__).parents[1] / "labs" / "source"
 WORKED_EXAMPLE = "lab0_wire"  # released with its solution, to teach the tools
-RUN = 4  # consecutive lines that count as a copy; three are often an idiom
+MATCH_LINES = 4  # consecutive lines that count as a copy; three are often an idiom
 MIN_CHARACTERS = 40
 SOLUTION = re.compile(r"BEGIN SOLUTION[^\n]*\n(.*?)[^\n]*END SOLUTION", re.S)
 HIDDEN = re.compile(r"^lab\.hidden\(.*,.*\)$", re.M)  # one with parameters
@@ -32,7 +32,7 @@ def cells_of(notebook):
     return "\n".join("".join(one["source"]) for one in json.loads(notebook)["cells"])
 
 
-def runs(lines, length):
+def line_windows(lines, length):
     return {"".join(lines[at : at + length]) for at in range(len(lines) - length + 1)}
 
 
@@ -46,7 +46,7 @@ def secrets():
         text = cells_of(path.read_text("utf-8"))
         for block in SOLUTION.findall(text):
             lines = lines_of("", block.encode())
-            for run in runs(lines, min(RUN, len(lines))):
+            for run in line_windows(lines, min(MATCH_LINES, len(lines))):
                 if len(run) >= MIN_CHARACTERS:
                     found[run] = f"a solution of {path.stem}"
         for line in HIDDEN.findall(text):
@@ -62,7 +62,9 @@ def leaks(files):
     found = []
     for name, data in files:
         lines = lines_of(name, data)
-        every = set().union(*(runs(lines, n) for n in range(1, RUN + 1)))
+        every = set().union(
+            *(line_windows(lines, n) for n in range(1, MATCH_LINES + 1))
+        )
         found += [
             f"{name}: {secrets()[one]}: {one}" for one in every & secrets().keys()
         ]

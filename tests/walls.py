@@ -26,8 +26,9 @@ SPEC = ProtocolSpec(
     messages=(Tell,),
 )
 
-needs_walls = pytest.mark.skipif(
-    bool(walls.why_not()), reason=f"{walls.why_not()}: use Linux with seccomp"
+needs_sandbox = pytest.mark.skipif(
+    bool(walls.why_no_seccomp()),
+    reason=f"{walls.why_no_seccomp()}: use Linux with seccomp",
 )
 
 PROTOCOL = """

@@ -70,7 +70,7 @@ def on_files(files: Files, config: Any) -> None:
                 add(f"{Path(path).parent}/{name}", data)
         elif path not in texts:
             texts[path] = relinked((ROOT / old).read_text("utf-8"), old, new, MOVED)
-    texts["gallery.md"] += "".join(map(_exhibit, [*PROTOCOLS, *SCENES]))
+    texts["gallery.md"] += "".join(map(_gallery_entry, [*PROTOCOLS, *SCENES]))
     texts["reference/commands.md"] = "\n\n".join(reference.command_line())
     for path, text in reference.filled(texts).items():
         boost = SEARCH_BOOSTS.get(path.partition("/")[0], 1)
@@ -101,7 +101,7 @@ def _label(name: str) -> str:
     return f"{LECTURES.index(name) + 1}. {subject}"
 
 
-def _exhibit(name: str) -> str:
+def _gallery_entry(name: str) -> str:
     about = describe(find_scene(name)[1])
     return (
         f"\n## {about.title}\n\n{about.summary} Run it: `p2pkit demo {name}`.\n\n"

@@ -11,7 +11,7 @@ from typing import Any
 import typer
 
 from p2pkit.cli.app import app
-from tests.docs.surface import COMMAND, find, promised
+from tests.docs.surface import COMMAND, find, public_names
 
 MARK = re.compile(r"<!-- reference: (.*?) -->")
 """A page marker that lists the modules whose public names the page describes."""
@@ -20,7 +20,7 @@ MARK = re.compile(r"<!-- reference: (.*?) -->")
 def described() -> list[tuple[str, str]]:
     """Return (module, name) for each public name; for a method, its class."""
     found = set()
-    for name, _ in promised():
+    for name, _ in public_names():
         if name.startswith(COMMAND) or inspect.ismodule(value := find(name)):
             continue
         parent, _, last = name.rpartition(".")

@@ -52,7 +52,7 @@ def program_loop() -> NodeLoop | None:
     return loop
 
 
-_KIT = os.path.dirname(os.path.dirname(__file__)) + os.sep
+_PACKAGE_DIR = os.path.dirname(os.path.dirname(__file__)) + os.sep
 _INSTALLED = tuple({sysconfig.get_path(one) for one in ("purelib", "platlib")})
 _STANDARD = (sysconfig.get_path("stdlib"), "<frozen")
 
@@ -63,7 +63,7 @@ def calling_line() -> str:
     while frame and frame.f_code.co_qualname != "NodeLoop.enter":
         path, number = frame.f_code.co_filename, frame.f_lineno
         is_standard = path.startswith(_STANDARD) and not path.startswith(_INSTALLED)
-        if not is_standard and not path.startswith(_KIT):
+        if not is_standard and not path.startswith(_PACKAGE_DIR):
             text = linecache.getline(path, number).strip()
             return f"{path}, line {number}" + (f" ({text})" if text else "")
         frame = frame.f_back

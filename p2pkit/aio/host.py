@@ -48,7 +48,7 @@ class Host:
         self._ctx, self.loop, self.codec = ctx, loop, codec
         self.segment_bytes = segment_bytes
         self._is_shared = ctx.me.address[0] == LOCALHOST
-        self.ip, self.port = self.seen_as(ctx.me.address)
+        self.ip, self.port = self.visible_address(ctx.me.address)
         self.names = {"localhost": LOCALHOST}
         self.sockets: dict[int, SimSocket] = {}  # by descriptor
         self.bound: dict[tuple[int, int], Any] = {}  # by type and port
@@ -61,7 +61,7 @@ class Host:
 
     # Addresses
 
-    def seen_as(self, node: Address) -> Address:
+    def visible_address(self, node: Address) -> Address:
         """Return a node's address as the program sees it."""
         if not self._is_shared:
             return node
@@ -78,7 +78,7 @@ class Host:
         """Return the IPv4 address of a name or address; raise `socket.gaierror`."""
         name = name.decode() if isinstance(name, bytes) else name
         found = self.names.get(name) or self.names.get(name.lower(), name) or ANY
-        if _parsed(found) is None:
+        if _parse_ipv4(found) is None:
             reason = (
                 f"cannot resolve {name!r} in a simulated node: use an IPv4 address, or "
                 "add the name to the adapter's self.hosts"
@@ -93,7 +93,7 @@ class Host:
             return ip, port
         ip = "255.255.255.255" if address[0] == "<broadcast>" else address[0]
         ip, port = self.resolve(ip), require_port(address[1])
-        if _parsed(ip) >= 224 << 24:  # type: ignore[operator]
+        if _parse_ipv4(ip) >= 224 << 24:  # type: ignore[operator]
             refuse("broadcast or multicast", "send to each of the node's peers")
         if ip == ANY:
             return LOCALHOST, port
@@ -160,7 +160,7 @@ class Host:
 
     def receive(self, sender: Address, message: Any) -> None:
         """Pass a packet from another node to its socket."""
-        if not self._receive(self.seen_as(sender)[0], message):
+        if not self._receive(self.visible_address(sender)[0], message):
             raise RemoteProtocolError("no UDP socket at the port")  # noqa: EM101, TRY003
 
     def _receive(self, ip: str, message: Any) -> bool:
@@ -183,7 +183,7 @@ class Host:
 
     def on_unreachable(self, node: Address, message: Datagram | Segment) -> None:
         """Respond for a dead node, as the kernel does after a process has exited."""
-        ip = self.seen_as(node)[0]
+        ip = self.visible_address(node)[0]
         if isinstance(message, Datagram):
             sock = self.bound.get((socket.SOCK_DGRAM, message.source_port or self.port))
             if sock is not None and sock.peer == (ip, message.port or self.port):
@@ -207,7 +207,7 @@ def _reset_for(segment: Segment) -> Reset:
 
 
 @lru_cache(maxsize=4096)
-def _parsed(ip: str) -> int | None:
+def _parse_ipv4(ip: str) -> int | None:
     try:
         return int(IPv4Address(ip))
     except ValueError:

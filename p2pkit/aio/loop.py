@@ -134,10 +134,10 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         self.boot_s: float = ctx.epoch_s - UPTIME_S
         self.tasks: dict[asyncio.Future[Any], None] = {}
         self.woken: dict[SimSocket, None] = {}  # may be readable or writable
-        self.afterwards: deque[Callable[[], object]] = deque()  # run when the turn ends
+        self.after_turn: deque[Callable[[], object]] = deque()  # run when the turn ends
         self.scheduled_at = "an unknown line"
         self.is_dead, self._thread = False, threading.get_ident()
-        self._held: list[Any] = []  # failed tasks that may still be awaited
+        self._held_tasks: list[Any] = []  # failed tasks that may still be awaited
         self._timers: list[tuple[float, int, Any]] = []
         self._order, self._task_numbers = count(), count(1)
         self._clock_reads, self._busy_turns, self._sweep_at = 0, 0, MIN_SWEEP
@@ -161,7 +161,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
 
     # Turns
 
-    def tick(self) -> None:
+    def update_clock(self) -> None:
         """Update the time from the node's clock; it is fixed until the next turn."""
         if (now_s := UPTIME_S + self._ctx.now()) > self.now_s:
             self.now_s = now_s
@@ -199,8 +199,8 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         if self._failure is not None:
             self._raise(self._failure)
         self._set_alarm()
-        while self.afterwards:
-            self.afterwards.popleft()()
+        while self.after_turn:
+            self.after_turn.popleft()()
 
     def _run(self) -> None:
         ready, timers, woken = self._ready, self._timers, self.woken
@@ -250,7 +250,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
 
     def _on_alarm(self) -> None:
         self._alarm, self._alarm_s = None, inf
-        self.tick()
+        self.update_clock()
         timers = self._timers
         while timers and timers[0][0] <= self.now_s + TOLERANCE_S:
             due_s, _, handle = heappop(timers)
@@ -280,7 +280,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
                 break
         for task in self.tasks:  # closing it might loop forever, so it is never freed
             ctypes.pythonapi.Py_IncRef(ctypes.py_object(task))
-        self.afterwards.clear()
+        self.after_turn.clear()
         self._ready.clear()
         self._timers.clear()
 
@@ -304,7 +304,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         if is_expected(error, self.expected):
             seen = Crashed.of(error)
             event = BackgroundError(seen.error, seen.where)
-            self.afterwards.append(partial(self._ctx.emit, event))
+            self.after_turn.append(partial(self._ctx.emit, event))
         else:
             self.fail(error)
 
@@ -344,20 +344,20 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
 
     def holds_failed_task(self) -> bool:
         """Return whether the node will crash unless it awaits a task soon."""
-        errors = (one._exception for one in self._held if one._log_traceback)
+        errors = (one._exception for one in self._held_tasks if one._log_traceback)
         return not (self.is_dead or all(is_expected(x, self.expected) for x in errors))
 
     def _check_retrieved(self, task: Any, *, is_last: bool = False) -> None:
         """Report a task's error, later if the program holds the task to await it."""
         if is_last:
-            self._held.remove(task)
+            self._held_tasks.remove(task)
         if not task._log_traceback:
             return
         unreferenced = object()
         if not is_last and sys.getrefcount(task) > sys.getrefcount(unreferenced):
             check = partial(self._check_retrieved, task, is_last=True)
             self.call_later(self._unretrieved_s, check)
-            self._held.append(task)
+            self._held_tasks.append(task)
             return
         message = "Task exception was never retrieved"
         error, handler = task.exception(), self.get_exception_handler()
@@ -475,21 +475,23 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
             raise os_error(errno.EBADF)
         return self.host.sockets[fd]
 
-    def _watch(self, way: int, fd: Any, callback: Any, args: tuple[Any, ...]) -> Any:
+    def _watch(
+        self, direction: int, fd: Any, callback: Any, args: tuple[Any, ...]
+    ) -> Any:
         sock = self.socket_of(fd)
-        if (before := sock.handles[way]) is not None:
+        if (before := sock.handles[direction]) is not None:
             before.cancel()
-        sock.handles[way] = handle = NodeHandle(0.0, callback, args, None)
-        if sock.is_ready(way):
+        sock.handles[direction] = handle = NodeHandle(0.0, callback, args, None)
+        if sock.is_ready(direction):
             self.woken[sock] = None
         return handle
 
-    def _unwatch(self, way: int, fd: Any) -> bool:
+    def _unwatch(self, direction: int, fd: Any) -> bool:
         sock = self.host.sockets.get(fd if isinstance(fd, int) else fd.fileno())
-        if sock is None or (handle := sock.handles[way]) is None:
+        if sock is None or (handle := sock.handles[direction]) is None:
             return False
         handle.cancel()
-        sock.handles[way] = None
+        sock.handles[direction] = None
         return True
 
     def _add_reader(self, fd: Any, callback: Any, *args: Any) -> Any:
@@ -504,7 +506,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
     def _remove_writer(self, fd: Any) -> bool:
         return self._unwatch(1, fd)
 
-    def forget(self, fd: int) -> None:
+    def release_transport(self, fd: int) -> None:
         """Release the transport of a socket that was closed."""
         self._transports.pop(fd, None)
 
@@ -519,10 +521,10 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
     _make_self_pipe = _write_to_self = __del__ = set_debug = _do_nothing
     add_signal_handler = remove_signal_handler = _do_nothing
 
-    def _drive(self, *_: Any) -> NoReturn:
+    def _refuse_run(self, *_: Any) -> NoReturn:
         refuse("running or stopping the loop", "await the coroutine, or create a task")
 
-    run_forever = run_until_complete = stop = close = _drive
+    run_forever = run_until_complete = stop = close = _refuse_run
 
     async def _open_pipe(self, *_: Any, **__: Any) -> NoReturn:
         refuse("a pipe or Unix socket", "use TCP, or a method of the adapter")

@@ -85,9 +85,9 @@ class AsyncioNode(Protocol):
         for name in dir(cls):
             method = inspect.getattr_static(cls, name)
             is_public = name == "__init__" or not name.startswith("_")
-            is_ours = method is inspect.getattr_static(AsyncioNode, name, None)
-            if is_public and type(method) is FunctionType and not is_ours:
-                setattr(cls, name, _entering(name, method))
+            is_base = method is inspect.getattr_static(AsyncioNode, name, None)
+            if is_public and type(method) is FunctionType and not is_base:
+                setattr(cls, name, _wrap_on_loop(name, method))
 
     def __new__(cls, ctx: Any, config: Any = None) -> Self:
         """Create the loop before the adapter's ``__init__``, which runs on it."""
@@ -129,7 +129,7 @@ class AsyncioNode(Protocol):
     def receive(self, sender: Address, message: Any) -> None:
         """Pass a packet to the program."""
         loop = self._aio.loop
-        loop.tick()
+        loop.update_clock()
         loop.host.receive(sender, message)
         loop.turn()
 
@@ -173,7 +173,7 @@ class AsyncioNode(Protocol):
                 (self.folder / name).write_bytes(data)
 
 
-def _entering(name: str, method: Any) -> Any:
+def _wrap_on_loop(name: str, method: Any) -> Any:
     """Wrap a method so that a call from outside runs on the node's loop."""
     if getattr(method, "is_entering", False):
         return method

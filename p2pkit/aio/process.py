@@ -28,7 +28,7 @@ from p2pkit.core import (
     brief,
 )
 from p2pkit.core.context import done
-from p2pkit.core.driver import CLUSTER_FOLDER, Late
+from p2pkit.core.driver import CLUSTER_FOLDER, LazyRng
 
 
 class CallFailed(P2PError):
@@ -67,7 +67,7 @@ class Process:
         """Run the adapter's `start`, once."""
         if self._starting is not None:
             return self._starting
-        loop, peers = self.loop, [self.host.seen_as(one) for one in contacts]
+        loop, peers = self.loop, [self.host.visible_address(one) for one in contacts]
         if other := next((one for one in peers if one[1] != self.host.port), None):
             reason = (
                 f"asyncio nodes need one IP address each and the same port, but "
@@ -93,11 +93,11 @@ class Process:
             else:
                 timer.cancel()
                 self._is_started = True
-                loop.afterwards.append(partial(self.ctx.emit, Joined(len(contacts))))
-                loop.afterwards.append(partial(operation.finish, None))
+                loop.after_turn.append(partial(self.ctx.emit, Joined(len(contacts))))
+                loop.after_turn.append(partial(operation.finish, None))
 
         loop.reseed()  # a restarted node must not repeat its ports and nonces
-        loop.tick()
+        loop.update_clock()
         loop.call_soon(loop.create_task, start())
         loop.turn()
         return operation
@@ -106,7 +106,7 @@ class Process:
         """Notify a packet's sender that its peer is down, unless it is paused."""
 
         def answer() -> None:
-            self.loop.tick()
+            self.loop.update_clock()
             self.host.on_unreachable(to, message)
             self.loop.turn()
 
@@ -117,7 +117,7 @@ class Process:
         loop, call = self.loop, partial(method, self._adapter, *args, **kwargs)
         if running.loop is loop:  # from the program, or from another method
             return call()
-        loop.tick()
+        loop.update_clock()
         if name == "restore":
             [self._restored] = args
         if name in ("__init__", "restore"):
@@ -160,9 +160,9 @@ class Process:
             if not is_expected(error, loop.expected):
                 loop.fail(error)
                 return
-            said = f"{type(error).__name__}: {error}".removesuffix(": ")
-            end = partial(operation.fail, CallFailed(f"{operation.verb} raised {said}"))
-        loop.afterwards.append(end)
+            text = f"{type(error).__name__}: {error}".removesuffix(": ")
+            end = partial(operation.fail, CallFailed(f"{operation.verb} raised {text}"))
+        loop.after_turn.append(end)
 
     def _edges(self, neighbors: Callable[[], Iterable[Any]]) -> list[Edge]:
         return [x if isinstance(x, Edge) else self._edge(x) for x in neighbors()]
@@ -173,7 +173,7 @@ class Process:
             reason = f"neighbors must return hosts or (host, port), not {brief(peer)}"
             raise TypeError(reason)
         address, adapter = self.host.node_at(self.host.resolve(ip)), self._adapter
-        number = adapter.choose_id(Late(address), address, adapter.config)
+        number = adapter.choose_id(LazyRng(address), address, adapter.config)
         return Edge("contact", Contact(number, address))
 
 

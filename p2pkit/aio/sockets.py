@@ -56,9 +56,9 @@ class SimSocket(socket.socket):
     ) -> None:
         assert running.loop is not None
         flags = getattr(socket, "SOCK_NONBLOCK", 0), getattr(socket, "SOCK_CLOEXEC", 0)
-        is_ours = type == -1 or type & ~sum(flags) == self.type
+        is_own_type = type == -1 or type & ~sum(flags) == self.type
         is_ip = family in (-1, socket.AF_INET, socket.AF_INET6)
-        if fileno is not None or not (is_ours and is_ip):
+        if fileno is not None or not (is_own_type and is_ip):
             refuse("a real socket", "a simulated node has only TCP and UDP")
         self.host = running.loop.host
         self.local: Address = ANY, 0
@@ -146,7 +146,7 @@ class SimSocket(socket.socket):
         host = self.host
         if host.sockets.pop(self._fd, None) is not None:
             host.blocking.pop(self, None)
-            host.loop.forget(self._fd)
+            host.loop.release_transport(self._fd)
             if host.bound.get((self.type, self.local[1])) is self:
                 del host.bound[self.type, self.local[1]]
             for handle in filter(None, self.handles):

@@ -43,7 +43,7 @@ from p2pkit.aio.tcp import TcpSocket
 if TYPE_CHECKING:
     from p2pkit.aio.loop import NodeLoop
 
-MAX_ENDED_READS = 1000
+MAX_EOF_READS = 1000
 """Maximum reads of a stream at EOF while the clock does not advance."""
 
 Fake = Callable[..., Any]
@@ -139,10 +139,10 @@ def _clocks() -> Iterator[tuple[Any, Fake]]:
     for real in (time.gmtime, time.localtime, time.ctime):
         yield real, of_now(real)
     for text in (time.strftime, time.asctime):
-        yield text, partial(_as_text, text, int(text is time.strftime))
+        yield text, partial(_format_time, text, int(text is time.strftime))
 
 
-def _as_text(real: Fake, before: int, _loop: NodeLoop, *args: Any) -> Any:
+def _format_time(real: Fake, before: int, _loop: NodeLoop, *args: Any) -> Any:
     return real(*args) if len(args) > before else real(*args, time.localtime())
 
 
@@ -316,7 +316,7 @@ def _limit_reads(reader: Any) -> None:
         nonlocal reads, since_s
         if (loop := running.loop) and (reader.at_eof() or reader.exception()):
             reads, since_s = reads + 1 if since_s == loop.now_s else 1, loop.now_s
-            if reads > MAX_ENDED_READS:
+            if reads > MAX_EOF_READS:
                 remedy = "it blocks the event loop; leave it on b'' or on an error"
                 loop.fail(escape("a loop that reads an ended stream", remedy))
                 raise asyncio.CancelledError  # not caught by `except Exception`

@@ -47,7 +47,7 @@ class TcpSocket(SimSocket):
     _retries = 0
     _is_recovering = False
     _round_trip_s: float | None = None
-    _timed: tuple[int, float] | None = (
+    _rtt_sample: tuple[int, float] | None = (
         None  # RTT sample: the ack that ends it, and its start time
     )
     _deadline_s = inf  # of the next retransmission
@@ -62,7 +62,7 @@ class TcpSocket(SimSocket):
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         self._unacked, self._inbox = bytearray(), bytearray()
-        self._early: dict[int, bytes] = {}  # by sequence number
+        self._out_of_order: dict[int, bytes] = {}  # by sequence number
 
     # Opening
 
@@ -106,13 +106,13 @@ class TcpSocket(SimSocket):
         self.set_peer(peer)
         self._state, self._id = state, next(self.host.loop.serials)
         self.host.connections[self._id] = self
-        self._timed = 0, self.host.loop.now_s
+        self._rtt_sample = 0, self.host.loop.now_s
         self._send(Syn if state == SYN_SENT else SynAck)
         self._restart_timer()
 
     def _establish(self) -> None:
         self._state = ESTABLISHED
-        self._measure()
+        self._update_rtt()
         self._restart_timer()
         if (listener := self._listener) is not None:
             del listener._opening[self.peer[0], self._peer_id]
@@ -147,16 +147,16 @@ class TcpSocket(SimSocket):
         if self._acked < segment.ack <= self._highest:
             del self._unacked[: segment.ack - self._acked]
             self._acked, self._next = segment.ack, max(self._next, segment.ack)
-            self._measure()
+            self._update_rtt()
             self._restart_timer()
         if segment.data or segment.fin:
-            self._take(segment)
+            self._receive_data(segment)
         reader, writer = self.handles
         if writer is not None or (reader is not None and self.is_readable()):
             host.loop.woken[self] = None
 
-    def _take(self, segment: Segment) -> None:
-        seq, data, early = segment.seq, segment.data, self._early
+    def _receive_data(self, segment: Segment) -> None:
+        seq, data, early = segment.seq, segment.data, self._out_of_order
         if self._is_closed and seq + len(data) > self._received:
             self._abort()
             return
@@ -233,8 +233,8 @@ class TcpSocket(SimSocket):
                 self.host.codec.kind(Data, data) if data else Fin, seq, fin, data
             )
             self._next = end + fin
-            if self._timed is None and seq >= self._highest:
-                self._timed = self._next, loop.now_s
+            if self._rtt_sample is None and seq >= self._highest:
+                self._rtt_sample = self._next, loop.now_s
             self._highest = max(self._highest, self._next)
         if self._deadline_s == inf:
             self._restart_timer()
@@ -261,15 +261,18 @@ class TcpSocket(SimSocket):
             ip, kind(self.local[1], port, *ids, seq, self._reported, fin, data)
         )
 
-    def _measure(self) -> None:
+    def _update_rtt(self) -> None:
         """Reset the retry count and update the round-trip time (RFC 6298)."""
         self._retries, self._is_recovering = 0, False
-        if self._timed is not None and self._acked >= self._timed[0]:
-            sample_s, old_s = self.host.loop.now_s - self._timed[1], self._round_trip_s
+        if self._rtt_sample is not None and self._acked >= self._rtt_sample[0]:
+            sample_s, old_s = (
+                self.host.loop.now_s - self._rtt_sample[1],
+                self._round_trip_s,
+            )
             self._round_trip_s = (
                 sample_s if old_s is None else (7 * old_s + sample_s) / 8
             )
-            self._timed = None
+            self._rtt_sample = None
 
     def _restart_timer(self) -> None:
         self._deadline_s = inf
@@ -305,7 +308,7 @@ class TcpSocket(SimSocket):
         if self._acked > self._written:  # closed, and the peer never closes its end
             self._end(0)
             return
-        self._retries, self._timed = self._retries + 1, None
+        self._retries, self._rtt_sample = self._retries + 1, None
         is_open = self._state == ESTABLISHED
         if self._retries > (MAX_RETRIES if is_open else MAX_SYN_RETRIES):
             self._end(errno.ETIMEDOUT)
@@ -343,7 +346,7 @@ class TcpSocket(SimSocket):
                 sock.close()
         elif self._state == ESTABLISHED:
             linger = self.options.get((socket.SOL_SOCKET, socket.SO_LINGER))
-            if self._inbox or linger == _LINGER_NOT:
+            if self._inbox or linger == _ZERO_LINGER:
                 self._abort()
             else:
                 self.shutdown(socket.SHUT_WR)
@@ -367,4 +370,4 @@ class TcpSocket(SimSocket):
             self.close()
 
 
-_LINGER_NOT = struct.pack("ii", 1, 0)
+_ZERO_LINGER = struct.pack("ii", 1, 0)

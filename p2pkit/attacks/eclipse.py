@@ -21,7 +21,7 @@ from p2pkit.attacks.sybil import Sybil, SybilConfig
 from p2pkit.core import Address, Contact
 from p2pkit.protocols.kademlia import messages as m
 from p2pkit.protocols.kademlia.distance import k_closest
-from p2pkit.protocols.kademlia.responder import Answerable
+from p2pkit.protocols.kademlia.responder import AnyQuery
 
 TOKEN = b"trust me"
 
@@ -43,7 +43,7 @@ class Eclipse(Sybil):
 
     Config: ClassVar[type[SybilConfig]] = EclipseConfig
 
-    def _on_query(self, sender: Address, message: Answerable) -> None:
+    def _on_query(self, sender: Address, message: AnyQuery) -> None:
         key = key_in(message)
         all_keys = cast("EclipseConfig", self.plan).all_keys
         if key is None or not (all_keys or key == self.plan.target):
@@ -51,9 +51,9 @@ class Eclipse(Sybil):
             return
         self.ctx.send(sender, self._lie(message, key))
         if not message.read_only:
-            self.peers.checks.noticed(Contact(message.sender_id, sender))
+            self.peers.checks.on_query(Contact(message.sender_id, sender))
 
-    def _lie(self, query: Answerable, key: int) -> m.Reply:
+    def _lie(self, query: AnyQuery, key: int) -> m.Reply:
         """Return only other attackers, or acknowledge a store and discard it."""
         if isinstance(query, m.Put | m.AnnouncePeer):
             return m.Reply(query.tid, self.ctx.me.id)
@@ -64,7 +64,7 @@ class Eclipse(Sybil):
         return m.Reply(query.tid, self.ctx.me.id, nodes=nodes, token=token)
 
 
-def key_in(query: Answerable) -> int | None:
+def key_in(query: AnyQuery) -> int | None:
     """Return the key that a query targets; None if it has none."""
     match query:
         case m.FindNode() | m.Get() | m.SampleInfohashes():

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from p2pkit.attacks.sybil import Sybil, SybilConfig
 from p2pkit.core import Address, Context, Id, Operation
 from p2pkit.protocols.kademlia import messages as m
-from p2pkit.protocols.kademlia.responder import Answerable
+from p2pkit.protocols.kademlia.responder import AnyQuery
 
 POISON = b"poison"
 
@@ -33,7 +33,7 @@ def tampered(item: m.Item) -> m.Item:
 class ValuePoisoner(Sybil):
     """Stores the value of the target key, and returns a false one to readers."""
 
-    def _on_query(self, sender: Address, message: Answerable) -> None:
+    def _on_query(self, sender: Address, message: AnyQuery) -> None:
         answer = self.responder.answer(sender, message)
         is_target = isinstance(message, m.Get) and message.target == self.plan.target
         if is_target and isinstance(answer, m.Reply) and answer.item:
@@ -45,7 +45,7 @@ class ValuePoisoner(Sybil):
 class Replayer(Sybil):
     """Keeps the first signed value of the target key, and discards its updates."""
 
-    def _on_query(self, sender: Address, message: Answerable) -> None:
+    def _on_query(self, sender: Address, message: AnyQuery) -> None:
         target = self.plan.target
         is_target = isinstance(message, m.Put) and message.item.target == target
         if is_target and target in self.storage.items:

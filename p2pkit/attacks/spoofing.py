@@ -61,8 +61,8 @@ def announcement(victim: Contact, to: Address, infohash: int, token: bytes) -> F
         A guessed token, or one that the attacker obtained for its own address.
     """
     port = victim.address[1]
-    said = m.AnnouncePeer(TID, victim.id, False, infohash, port, token)
-    return Forged(victim.address, to, said)
+    message = m.AnnouncePeer(TID, victim.id, False, infohash, port, token)
+    return Forged(victim.address, to, message)
 
 
 def strangers(sources: Iterable[Address], to: Address, rng: Rng) -> Iterator[Forged]:

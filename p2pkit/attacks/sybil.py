@@ -25,7 +25,7 @@ from p2pkit.core import Address, Contact, Context, Event, Rng, Timer
 from p2pkit.protocols.kademlia import Kademlia, KademliaConfig
 from p2pkit.protocols.kademlia.distance import ID_BITS
 from p2pkit.protocols.kademlia.hardened import id_prefix
-from p2pkit.protocols.kademlia.upkeep import Upkeep
+from p2pkit.protocols.kademlia.upkeep import Maintenance
 
 # A rate limit for attackers, since none has unlimited bandwidth.
 #
@@ -56,7 +56,7 @@ class Budgeted:
         self._ctx, self.messages_hz = ctx, messages_hz
         self.me, self.rng = ctx.me, ctx.rng
         self.spent = self.refused = 0
-        self._left, self._seen_s = messages_hz * BURST_S, ctx.now()
+        self._tokens, self._refilled_s = messages_hz * BURST_S, ctx.now()
 
     def now(self) -> float:
         """Return the seconds since the run began."""
@@ -65,13 +65,13 @@ class Budgeted:
     def send(self, to: Address, message: Any) -> None:
         """Send one message, or drop it if the rate limit is exceeded."""
         now = self._ctx.now()
-        earned = self.messages_hz * (now - self._seen_s)
-        self._left = min(self._left + earned, self.messages_hz * BURST_S)
-        self._seen_s = now
-        if self._left < 1.0:
+        earned = self.messages_hz * (now - self._refilled_s)
+        self._tokens = min(self._tokens + earned, self.messages_hz * BURST_S)
+        self._refilled_s = now
+        if self._tokens < 1.0:
             self.refused += 1
             return
-        self._left -= 1.0
+        self._tokens -= 1.0
         self.spent += 1
         self._ctx.send(to, message)
 
@@ -106,7 +106,7 @@ class SybilConfig(KademliaConfig, frozen=True, kw_only=True):
     messages_hz: Annotated[float, Meta(gt=0.0)] = 100.0
 
 
-class Lurking(Upkeep):
+class Lurking(Maintenance):
     """The maintenance of an attacker that wants to be known only near one key."""
 
     def refresh(self, on_end: Callable[[], None], near: bool = True) -> None:
@@ -126,7 +126,7 @@ class Sybil(Kademlia):
     def __init__(self, ctx: Context, config: SybilConfig | None = None) -> None:
         self.budget = Budgeted(ctx, self.Config.of(config).messages_hz)
         super().__init__(self.budget, config)
-        self.upkeep = Lurking(self)
+        self.maintenance = Lurking(self)
         self.plan = cast("SybilConfig", self.config)
         self.fellows: list[Contact] = []  # the other identities, nearest first
 

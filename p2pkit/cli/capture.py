@@ -12,12 +12,12 @@ from pathlib import Path
 from typing import Any
 
 from p2pkit.cli.guard import say
-from p2pkit.cli.node import arguments, to_json, verb_named
+from p2pkit.cli.node import arguments, find_method, to_json
 from p2pkit.core import LocalProtocolError
 from p2pkit.protocols.registry import find
 
-LIMIT_BYTES = 1 << 30
-OF_CLUSTERS = ("nodes", "processes", "network", "seed", "strict")
+MAX_CAPTURE_BYTES = 1 << 30
+CLUSTER_OPTIONS = ("nodes", "processes", "network", "seed", "strict")
 """Options that apply only to a new cluster, not to running programs."""
 
 
@@ -47,12 +47,12 @@ def capture_cluster(
     Stops after `seconds` if given; otherwise after the call, or on Ctrl-C.
     """
     from p2pkit.cluster import Cluster
-    from p2pkit.observe.capture.packets import require_place
+    from p2pkit.observe.capture.packets import require_free_path
 
     name, kind = find(plan.protocol)
-    args = [] if verb is None else arguments(verb_named(name, kind, verb), texts)
+    args = [] if verb is None else arguments(find_method(name, kind, verb), texts)
     path = out or Path(f"{name}.pcapng")
-    require_place(path, overwrite=plan.overwrite)  # before all nodes are started
+    require_free_path(path, overwrite=plan.overwrite)  # before all nodes are started
     # Start some nodes first, so that the capture shows the others joining. A fixed
     # topology cannot grow, so all of its nodes start first.
     grows = getattr(kind, "topology", None) is None
@@ -75,7 +75,7 @@ def capture_cluster(
             say(json.dumps(to_json(result)))
         if verb is None or seconds is not None:
             _wait(seconds)
-    _tell(packets)
+    _print_summary(packets)
 
 
 def capture_running(
@@ -101,14 +101,14 @@ def capture_running(
         raise LocalProtocolError(reason)
     path = out or Path("capture.pcapng")
     with capture_ports(
-        path, ports, limit_bytes=LIMIT_BYTES, overwrite=overwrite
+        path, ports, limit_bytes=MAX_CAPTURE_BYTES, overwrite=overwrite
     ) as packets:
         say(f"capturing to {path}; Ctrl-C ends it")
         _wait(seconds)
-    _tell(packets)
+    _print_summary(packets)
 
 
-def require_one(protocol: str | None, ports: Sequence[int]) -> None:
+def require_one_target(protocol: str | None, ports: Sequence[int]) -> None:
     """Raise `LocalProtocolError` unless either a protocol or ports are given."""
     if (protocol is None) == (not ports):
         reason = (
@@ -118,12 +118,12 @@ def require_one(protocol: str | None, ports: Sequence[int]) -> None:
         raise LocalProtocolError(reason)
 
 
-def refuse_with_ports(options: Sequence[str]) -> None:
+def reject_cluster_options(options: Sequence[str]) -> None:
     """Raise `LocalProtocolError` if cluster options are combined with ports."""
     if options:
-        said = " and ".join(f"--{one}" for one in options)
+        flags = " and ".join(f"--{one}" for one in options)
         reason = (
-            f"--port captures what runs already, and no cluster: leave out {said}, or "
+            f"--port captures what runs already, and no cluster: leave out {flags}, or "
             "name a protocol"
         )
         raise LocalProtocolError(reason)
@@ -140,7 +140,7 @@ def _wait(seconds: float | None) -> None:
         signal.signal(signal.SIGTERM, before)
 
 
-def _tell(packets: Any) -> None:
+def _print_summary(packets: Any) -> None:
     from p2pkit.observe.capture.packets import path_of_note
 
     path, note = packets.path, path_of_note(packets.path)

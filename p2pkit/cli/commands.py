@@ -59,9 +59,9 @@ def rack(
 
     DaskLauncher() finds the workers. Requires Linux, but not root.
     """
-    from p2pkit.cluster.machines.rack import run_beside
+    from p2pkit.cluster.machines.rack import exec_in_rack
 
-    run_beside(machines, program)
+    exec_in_rack(machines, program)
 
 
 @guarded
@@ -269,9 +269,9 @@ def capture(
     """
     from p2pkit.cli import capture as it
 
-    it.require_one(protocol, port or ())
+    it.require_one_target(protocol, port or ())
     if protocol is None:
-        it.refuse_with_ports(_given(context, it.OF_CLUSTERS))
+        it.reject_cluster_options(_given(context, it.CLUSTER_OPTIONS))
         it.capture_running(port or (), source, seconds, out, overwrite=overwrite)
         return
     plan = it.ClusterPlan(

@@ -13,19 +13,27 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from p2pkit.cli.guard import say
-from p2pkit.cli.node import ends_later
+from p2pkit.cli.node import returns_operation
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.director import director
 from p2pkit.cluster.scenes import SCENES, find_scene, start_scene
 from p2pkit.core import Address, format_address
 from p2pkit.protocols.registry import PROTOCOLS, find
 from p2pkit.view import LiveView, watch
-from p2pkit.view.live import has_screen
+from p2pkit.view.live import has_display
 
-EXAMPLES = ("put", "film", "publish", "refresh", "broadcast", "list_members", "sample")
+EXAMPLE_METHODS = (
+    "put",
+    "film",
+    "publish",
+    "refresh",
+    "broadcast",
+    "list_members",
+    "sample",
+)
 """Methods to suggest to a guest node; the first that the protocol has is used."""
 
-TELLING = frozenset({"put", "film", "publish", "broadcast"})
+SPREADING_METHODS = frozenset({"put", "film", "publish", "broadcast"})
 """The example methods whose effect spreads only while the guest stays online."""
 
 SIGNAL_CHECK_S = 0.2
@@ -51,7 +59,7 @@ def run_demo(
     scenes = Scenes(protocol, nodes, processes, seed)
     try:
         view = scenes.open(virtual=virtual)
-        if browser and view.url and has_screen():
+        if browser and view.url and has_display():
             webbrowser.open(view.url)
         _wait(ended, seconds)
     finally:
@@ -145,17 +153,19 @@ def _show(view: LiveView, cluster: Cluster) -> None:
 
 def _announce(cluster: Cluster, name: str, typed: str, url: str | None) -> None:
     run = cluster.run
-    where = "virtual time" if run.is_virtual else _many(run.homes, "process")
-    say(f"{_many(len(cluster), f'{name} node')} in {where}: {url}")
+    where = (
+        "virtual time" if run.is_virtual else _pluralize(run.honest_hosts, "process")
+    )
+    say(f"{_pluralize(len(cluster), f'{name} node')} in {where}: {url}")
     if not run.is_virtual and name not in SCENES:  # an attack scene blocks guests
         protocol = typed if ".py" in typed else name
         options = director(cluster).description.scene.options_for(len(cluster))
         first, *others = cluster.addresses
-        say(f"Join them: {invitation(protocol, first, options, others)}")
+        say(f"Join them: {join_command(protocol, first, options, others)}")
     say("Ctrl-C ends them.")
 
 
-def invitation(
+def join_command(
     protocol: str,
     address: Address,
     options: Mapping[str, Any] | None = None,
@@ -167,7 +177,7 @@ def invitation(
     with `min_contacts` also gets as many of the `others` as it needs.
     """
     kind = find(protocol)[1]
-    words = example_of(kind)
+    words = example_call(kind)
     for one in [address, *others][: getattr(kind, "min_contacts", 1)]:
         words += ["--bootstrap", format_address(one)]
     for name, value in (options or {}).items():
@@ -177,16 +187,16 @@ def invitation(
     return shlex.join(["p2pkit", "call", protocol, *words])
 
 
-def example_of(kind: type[Any]) -> list[str]:
+def example_call(kind: type[Any]) -> list[str]:
     """Return CLI arguments for an example call, with ``--stay`` if it needs time."""
-    verb = next((one for one in EXAMPLES if hasattr(kind, one)), "neighbors")
+    verb = next((one for one in EXAMPLE_METHODS if hasattr(kind, one)), "neighbors")
     method = getattr(kind, verb)
     parameters = list(inspect.signature(method).parameters.values())[1:]  # not self
     needed = ["hello" for one in parameters if one.default is one.empty]
-    stays = verb in TELLING and not ends_later(method)
+    stays = verb in SPREADING_METHODS and not returns_operation(method)
     return [verb, *needed, *(["--stay", str(STAY_S)] if stays else [])]
 
 
-def _many(count: int, what: str) -> str:
+def _pluralize(count: int, what: str) -> str:
     plural = f"{what}es" if what.endswith("s") else f"{what}s"
     return f"{count} {what if count == 1 else plural}"

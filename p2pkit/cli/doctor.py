@@ -16,7 +16,7 @@ from p2pkit._addons import PROBES
 from p2pkit.cli.guard import loaded, say
 from p2pkit.observe.graph import install_line
 
-WORDS = {"ok": "yes", "limited": "limited", "missing": "no"}
+STATE_LABELS = {"ok": "yes", "limited": "limited", "missing": "no"}
 
 
 class Finding(NamedTuple):
@@ -32,12 +32,12 @@ class Finding(NamedTuple):
     advice: str = ""
 
 
-def python() -> Probed:
+def python() -> ProbeResult:
     """Report the version of Python."""
     return "ok", f"{sys.version.split()[0]} on {sys.platform}", ""
 
 
-def addresses() -> Probed:
+def addresses() -> ProbeResult:
     """Check whether each node can bind a separate loopback address."""
     try:
         _bind("127.0.0.1")
@@ -51,7 +51,7 @@ def addresses() -> Probed:
     return "ok", "any address of 127.0.0.0/8", ""
 
 
-def receive_buffer() -> Probed:
+def receive_buffer() -> ProbeResult:
     """Check how many bytes of a datagram socket's receive buffer are granted."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, WANTED_BUFFER_BYTES)
@@ -64,7 +64,7 @@ def receive_buffer() -> Probed:
     return "limited", f"{granted:,} of {WANTED_BUFFER_BYTES:,} bytes", advice
 
 
-def open_files() -> Probed:
+def open_files() -> ProbeResult:
     """Check how many files and sockets one process may have open."""
     try:
         import resource
@@ -79,7 +79,7 @@ def open_files() -> Probed:
     return "ok", found, ""
 
 
-def private_network() -> Probed:
+def private_network() -> ProbeResult:
     """Check whether a cluster can create a network namespace without root.
 
     A child process enters one, configures it, and opens the required sockets.
@@ -93,7 +93,7 @@ def private_network() -> Probed:
     return "limited", f"refused at the step {refused.step!r}: {why}", refused.advice
 
 
-def routers() -> Probed:
+def routers() -> ProbeResult:
     """Check whether NATs can be built on real sockets, by building one."""
     from p2pkit.cluster.routers.namespaces import why_no_routers
 
@@ -102,7 +102,7 @@ def routers() -> Probed:
     return "ok", "built a NAT with nftables", ""
 
 
-def packet_socket() -> Probed:
+def packet_socket() -> ProbeResult:
     """Check whether packets can be captured on the host's loopback interface."""
     from p2pkit.net.node import open_socket
 
@@ -119,7 +119,7 @@ def packet_socket() -> Probed:
     return "ok", "raw packet socket", ""
 
 
-def browser() -> Probed:
+def browser() -> ProbeResult:
     """Check which browser can show live pages."""
     for name in BROWSERS:
         if path := shutil.which(name):
@@ -129,14 +129,14 @@ def browser() -> Probed:
     return "limited", "none", "Open the printed addresses elsewhere on this machine."
 
 
-def tshark() -> Probed:
+def tshark() -> ProbeResult:
     """Check whether tshark is installed, for dissecting packets."""
     if path := shutil.which("tshark"):
         return "ok", path, ""
     return "limited", "none", "Optional: install the package tshark or wireshark."
 
 
-def package(name: str, extra: str, purpose: str) -> Probed:
+def package(name: str, extra: str, purpose: str) -> ProbeResult:
     """Check whether an optional package is installed; if not, name its extra."""
     if find_spec(name) is None:
         advice = f"For {purpose}: {install_line(extra)}"
@@ -190,7 +190,7 @@ def _print_table(findings: list[Finding]) -> None:
         table.add_column(column, overflow="fold")
     colors = {"ok": "green", "limited": "yellow", "missing": "red"}
     for one in findings:
-        word = f"[{colors[one.state]}]{WORDS[one.state]}[/]"
+        word = f"[{colors[one.state]}]{STATE_LABELS[one.state]}[/]"
         table.add_row(one.name, word, escape(one.found), escape(one.advice))
     Console(file=sys.stdout).print(table)
 
@@ -200,7 +200,7 @@ def _print_table(findings: list[Finding]) -> None:
 # Each returns a state (``ok``, ``limited`` or ``missing``), a finding, and advice. None
 # has lasting side effects.
 
-Probed = tuple[str, str, str]
+ProbeResult = tuple[str, str, str]
 
 WANTED_BUFFER_BYTES = 1 << 20
 """The receive buffer size that a node requests."""

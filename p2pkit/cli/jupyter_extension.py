@@ -16,11 +16,11 @@ from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from p2pkit.view.keepsake import FOLDER
+from p2pkit.view.keepsake import FOLDER_ENV_VAR
 
 WIDGET, STILL = "application/vnd.jupyter.widget-view+json", "text/html"
 
-MARK = re.compile(
+STILL_PATTERN = re.compile(
     r'<div class="p2pkit-still" data-view="([\w-]+)" data-process="(\d+)">'
 )
 """Matches the start of a p2pkit still, capturing its view id and kernel pid."""
@@ -30,23 +30,25 @@ def _load_jupyter_server_extension(server: Any) -> None:
     """Install the save and open hooks on a server; called by Jupyter."""
     # Kernels are children of this server, so they inherit the folder's path.
     folder = tempfile.TemporaryDirectory(prefix="p2pkit-stills-")
-    os.environ[FOLDER] = folder.name
+    os.environ[FOLDER_ENV_VAR] = folder.name
 
     def keep(*, model: Any, **_: Any) -> None:
         if model.get("type") == "notebook" and model.get("content"):
-            keep_pictures(model["content"], Path(folder.name), _processes(server))
+            update_stills(model["content"], Path(folder.name), _kernel_pids(server))
 
     def show(model: Any) -> None:
         keep(model=model)
         if model.get("type") == "notebook" and model.get("content"):
-            name_kernel(model["content"]["metadata"])
+            fill_kernel_metadata(model["content"]["metadata"])
 
     files = server.contents_manager
     files.register_pre_save_hook(keep)
-    files.get = _shown(files.get, show)  # Jupyter has no hook for opening files
+    files.get = _with_open_hook(
+        files.get, show
+    )  # Jupyter has no hook for opening files
 
 
-def _shown(
+def _with_open_hook(
     get: Callable[..., Any], show: Callable[[Any], None]
 ) -> Callable[..., Awaitable[Any]]:
     async def shown(*args: Any, **options: Any) -> Any:
@@ -59,7 +61,7 @@ def _shown(
     return shown
 
 
-def name_kernel(metadata: dict[str, Any]) -> None:
+def fill_kernel_metadata(metadata: dict[str, Any]) -> None:
     """Fill in, in place, the kernel `metadata` that the running kernel would report.
 
     JupyterLab writes these fields, so a notebook without them would be marked as
@@ -76,20 +78,20 @@ def name_kernel(metadata: dict[str, Any]) -> None:
         metadata["language_info"] = dict(IPythonKernel.language_info)
 
 
-def _processes(server: Any) -> set[str]:
+def _kernel_pids(server: Any) -> set[str]:
     kernels = server.kernel_manager
     running = [kernels.get_kernel(one) for one in kernels.list_kernel_ids()]
     return {str(getattr(one.provisioner, "pid", "")) for one in running}
 
 
-def keep_pictures(notebook: Any, folder: Path, running: set[str]) -> None:
+def update_stills(notebook: Any, folder: Path, running: set[str]) -> None:
     """Update the stills of live views, and drop widgets whose kernel has exited.
 
     `notebook` is modified in place. `folder` holds the latest stills. `running` holds
     the process ids of the running kernels.
     """
     for data in _views(notebook):
-        found = MARK.match("".join(data[STILL]))
+        found = STILL_PATTERN.match("".join(data[STILL]))
         if found is None:
             continue
         view, process = found.groups()

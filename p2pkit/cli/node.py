@@ -37,7 +37,7 @@ from p2pkit.core import (
     format_address,
     parse_address,
 )
-from p2pkit.core.context import is_verb, verbs_of
+from p2pkit.core.context import is_public_method, public_methods
 from p2pkit.protocols.registry import describe, find, load
 from p2pkit.protocols.registry import proper_name as proper_name
 
@@ -77,7 +77,7 @@ class NodePlan:
         kind = protocol_named(protocol)
         given = [*(pairs or ()), *([f"k={k}"] if k is not None else [])]
         contacts = tuple(parse_address(text) for text in bootstrap or ())
-        at = parse_address(listen) if listen is not None else near(contacts)
+        at = parse_address(listen) if listen is not None else loopback_for(contacts)
         for address in (at, *contacts):
             if not outside:
                 require_loopback(address)
@@ -108,7 +108,7 @@ def require_loopback(address: Address) -> None:
         raise LocalProtocolError(reason)
 
 
-def near(contacts: Sequence[Address]) -> Address:
+def loopback_for(contacts: Sequence[Address]) -> Address:
     """Return a loopback address with port 0, in the contacts' address family."""
     return ("::1", 0) if contacts and ":" in contacts[0][0] else ANY_PORT
 
@@ -274,10 +274,10 @@ def on_signals(call: Callable[[], None]) -> None:
 
 # `p2pkit call`: a short-lived node that makes one method call.
 
-NOTHING = type(None)
+NO_RESULT = type(None)
 """The return type of a method without a result."""
 
-OWN = {"bootstrap", "hear", "look_after", "pick", "save", "spread"}
+INTERNAL_METHODS = {"bootstrap", "hear", "look_after", "pick", "save", "spread"}
 """Methods for a protocol's internal use, hidden from ``p2pkit call`` along with every
 method whose name begins with ``on_``."""
 
@@ -292,7 +292,7 @@ def run_call(
 ) -> None:
     """Join, call the method, stay for `stay_s`, and print the result as JSON."""
     # Parse the arguments first, so that a typo fails without network traffic.
-    args = arguments(verb_named(plan.protocol, plan.protocol_class, verb), texts)
+    args = arguments(find_method(plan.protocol, plan.protocol_class, verb), texts)
     addresses = [arg for arg in args if isinstance(arg, tuple)]
     for address in addresses:
         if not plan.outside:
@@ -309,7 +309,10 @@ def run_call(
             raise
         reason = f"{shown}: no peer could be queried; {_remedy(plan)}"
         raise P2PError(reason) from error
-    if result is None and _result_of(getattr(plan.protocol_class, verb)) is not NOTHING:
+    if (
+        result is None
+        and _result_type(getattr(plan.protocol_class, verb)) is not NO_RESULT
+    ):
         reason = f"{shown}: nothing was found; {_remedy(plan)}"
         raise P2PError(reason)
     say(json.dumps(to_json(result)))
@@ -330,9 +333,13 @@ def _source_for(address: Address) -> str:
         return str(probe.getsockname()[0])
 
 
-def verb_named(protocol: str, kind: type[Any], verb: str) -> Callable[..., Any]:
+def find_method(protocol: str, kind: type[Any], verb: str) -> Callable[..., Any]:
     """Return the named method, or raise an error that lists the available ones."""
-    verbs = [one for one in verbs_of(kind) if one not in OWN and one[:3] != "on_"]
+    verbs = [
+        one
+        for one in public_methods(kind)
+        if one not in INTERNAL_METHODS and one[:3] != "on_"
+    ]
     if verb not in verbs:
         reason = f"{protocol} has no method {verb!r}; it has {', '.join(verbs)}"
         raise LocalProtocolError(reason)
@@ -340,17 +347,17 @@ def verb_named(protocol: str, kind: type[Any], verb: str) -> Callable[..., Any]:
     return found
 
 
-def ends_later(verb: Callable[..., Any]) -> bool:
+def returns_operation(verb: Callable[..., Any]) -> bool:
     """Return whether a method is asynchronous, that is, returns an `Operation`."""
-    return get_origin(_promised(verb)) is Operation
+    return get_origin(_return_type(verb)) is Operation
 
 
-def _result_of(verb: Callable[..., Any]) -> Any:
-    promised = _promised(verb)
-    return get_args(promised)[0] if ends_later(verb) else promised
+def _result_type(verb: Callable[..., Any]) -> Any:
+    returned = _return_type(verb)
+    return get_args(returned)[0] if returns_operation(verb) else returned
 
 
-def _promised(verb: Callable[..., Any]) -> Any:
+def _return_type(verb: Callable[..., Any]) -> Any:
     return get_type_hints(verb).get("return", Any)
 
 
@@ -365,7 +372,7 @@ async def _call(
 ) -> Any:
     from p2pkit.net import Network
 
-    config = _quiet(plan.config)
+    config = _read_only(plan.config)
     async with Network(seed=secrets.randbits(64), outside=plan.outside) as network:
         node = network.add(NAME, plan.protocol_class, plan.listen, config=config)
         if plan.bootstrap:
@@ -373,7 +380,11 @@ async def _call(
             await network.run(joined, timeout_s)
             _require_neighbors(node.protocol, plan)
         # If a protocol has `sync`, its other methods act on a local replica.
-        sync = node.protocol.sync if is_verb(plan.protocol_class, "sync") else None
+        sync = (
+            node.protocol.sync
+            if is_public_method(plan.protocol_class, "sync")
+            else None
+        )
         if sync:
             await network.run(sync(), timeout_s)
         began = getattr(node.protocol, verb)(*args)
@@ -386,7 +397,7 @@ async def _call(
     return began
 
 
-def _quiet(config: Any) -> Any:
+def _read_only(config: Any) -> Any:
     """Set `read_only` if supported, so that peers do not route to this brief node."""
     if hasattr(config, "read_only"):
         return msgspec.structs.replace(config, read_only=True)
@@ -412,7 +423,7 @@ ID_FIELDS = frozenset({"id", "target", "peer", "returned", "key", "infohash"})
 JSON_SAFE = 2**53
 """Integers from here up are printed as ids: many JSON readers would round them."""
 
-MICROSECONDS = 6
+TIME_DECIMALS = 6
 """Decimal places of printed times; no clock here is more precise."""
 
 
@@ -420,7 +431,7 @@ def event_line(event: Event, at_s: float) -> str:
     """Return an event as one line of JSON: its name in snake case, time and fields."""
     words = re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "_", type(event).__name__).lower()
     return json.dumps(
-        {"event": words, "at_s": round(at_s, MICROSECONDS), **_fields(event)}
+        {"event": words, "at_s": round(at_s, TIME_DECIMALS), **_fields(event)}
     )
 
 
@@ -439,7 +450,7 @@ def to_json(value: Any) -> Any:
     if isinstance(value, float) and not math.isfinite(value):
         return json.dumps(value)  # as a string: JSON has no Infinity or NaN
     if isinstance(value, bytes):
-        return _text(value)
+        return _bytes_to_json(value)
     if isinstance(value, Contact):
         address = format_address(value.address)
         return {"id": Id(value.id).hex(), "address": address}
@@ -450,7 +461,7 @@ def to_json(value: Any) -> Any:
     if isinstance(value, (list, tuple, set, frozenset, Iterator)):
         return [to_json(item) for item in value]
     if isinstance(value, dict):
-        return {_name(key): to_json(item) for key, item in value.items()}
+        return {_json_key(key): to_json(item) for key, item in value.items()}
     return value
 
 
@@ -459,7 +470,7 @@ def _fields(struct: msgspec.Struct) -> dict[str, Any]:
     for name in struct.__struct_fields__:
         value = getattr(struct, name)
         if isinstance(value, float) and name.endswith("_s"):
-            value = round(value, MICROSECONDS)
+            value = round(value, TIME_DECIMALS)
         found[name] = _ids(value) if name in ID_FIELDS else to_json(value)
     return found
 
@@ -470,13 +481,13 @@ def _ids(value: Any) -> Any:
     return Id(value).hex() if isinstance(value, int) else to_json(value)
 
 
-def _name(key: Any) -> str:
+def _json_key(key: Any) -> str:
     """Convert a dictionary key to a JSON object key."""
-    said = to_json(key)
-    return said if isinstance(said, str) else json.dumps(said)
+    converted = to_json(key)
+    return converted if isinstance(converted, str) else json.dumps(converted)
 
 
-def _text(value: bytes) -> Any:
+def _bytes_to_json(value: bytes) -> Any:
     try:
         text = value.decode()
     except UnicodeDecodeError:
@@ -512,7 +523,7 @@ def arguments(verb: Callable[..., Any], texts: Sequence[str]) -> list[Any]:
         raise LocalProtocolError(reason)
     hints = _hints(verb)
     return [
-        _read(one.name, hints.get(one.name, str), text)
+        _parse_argument(one.name, hints.get(one.name, str), text)
         for one, text in zip(parameters, texts, strict=False)
     ]
 
@@ -527,7 +538,7 @@ def _hints(verb: Callable[..., Any]) -> dict[str, Any]:
         raise LocalProtocolError(reason) from error
 
 
-def _read(name: str, hint: Any, text: str) -> Any:
+def _parse_argument(name: str, hint: Any, text: str) -> Any:
     choices = [hint]
     if typing.get_origin(hint) in (typing.Union, types.UnionType):
         choices = [one for one in typing.get_args(hint) if one is not type(None)]
@@ -540,30 +551,30 @@ def _read(name: str, hint: Any, text: str) -> Any:
 
 def _as_one_of(choices: Sequence[Any], text: str) -> Any:
     if Id in choices or (int in choices and len(text) == 40):
-        return _key(text)
+        return _parse_key(text)
     if int in choices:
         return int(text, 0)
     if bytes in choices:
-        return _bytes(text)
+        return _parse_bytes(text)
     if Address in choices or any(typing.get_origin(one) is tuple for one in choices):
         return parse_address(text)
     if Contact in choices:
-        return _contact(text)
+        return _parse_contact(text)
     if float in choices:
         return float(text)
     if bool in choices:
-        return _truth(text)
+        return _parse_bool(text)
     return text
 
 
-def _truth(text: str) -> bool:
+def _parse_bool(text: str) -> bool:
     if text.lower() not in ("true", "false"):
         reason = "write true or false"
         raise ValueError(reason)
     return text.lower() == "true"
 
 
-def _key(text: str) -> Id:
+def _parse_key(text: str) -> Id:
     digits = text.removeprefix("0x")
     if len(digits) != 40:
         reason = f"a key or id must have 40 hexadecimal digits, not {len(digits)}"
@@ -571,18 +582,18 @@ def _key(text: str) -> Id:
     return Id.parse(digits)
 
 
-def _bytes(text: str) -> bytes:
+def _parse_bytes(text: str) -> bytes:
     if text.startswith("hex:"):
         return bytes.fromhex(text.removeprefix("hex:"))
     return text.encode()
 
 
-def _contact(text: str) -> Contact:
+def _parse_contact(text: str) -> Contact:
     digits, at, address = text.partition("@")
     if not at:
         reason = "a contact is written ID@HOST:PORT, its id as 40 hexadecimal digits"
         raise ValueError(reason)
-    return Contact(_key(digits), parse_address(address))
+    return Contact(_parse_key(digits), parse_address(address))
 
 
 def settings(kind: type[Any], pairs: Sequence[str]) -> Any:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from p2pkit.core import LocalProtocolError, Protocol, brief
-from p2pkit.core.context import verbs_of
+from p2pkit.core.context import public_methods
 from p2pkit.core.description import Actor, Call, Description, Script, Stage
 
 TYPES: dict[Any, str] = {
@@ -114,7 +114,7 @@ def actions_of(kind: type[Any], description: Description) -> dict[str, Action]:
     if description.actions is not None:
         return {it.name: it for it in (_action(kind, x) for x in description.actions)}
     found = {}
-    for verb in verbs_of(kind):
+    for verb in public_methods(kind):
         is_hook = verb.startswith("on_") or verb in getattr(kind, "_hooks", ())
         if not hasattr(Protocol, verb) and not is_hook:
             try:
@@ -148,12 +148,12 @@ def _action(
             )
             raise LocalProtocolError(reason)
 
-    def call_verb(node: Actor, /, **values: Any) -> Script:
+    def call_method(node: Actor, /, **values: Any) -> Script:
         result = yield Call(node.index, name, (), values)
         return f"{node} ran {name}" + ("." if result is None else f": {brief(result)}")
 
     first_line = (inspect.getdoc(function) or "").partition("\n")[0]
-    script = call_verb if isinstance(declared, str) else function
+    script = call_method if isinstance(declared, str) else function
     first = [] if isinstance(declared, str) else signature[:1]
     at_node = not any(_annotation(function, one) is Stage for one in first)
     return Action(name, first_line, tuple(parameters), script, at_node)

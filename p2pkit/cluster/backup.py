@@ -79,8 +79,8 @@ def write_backup(
         for entry, disk in zip(entries, disks, strict=True):
             _replace(folder / entry.file, disk.data)
         _replace(folder / MANIFEST, msgspec.json.format(manifest) + b"\n")
-        ours = {folder / entry.file for entry in entries}
-        for old in set(folder.glob("[0-9a-f]" * 64 + ".disk")) - ours:
+        current = {folder / entry.file for entry in entries}
+        for old in set(folder.glob("[0-9a-f]" * 64 + ".disk")) - current:
             old.unlink()
     except OSError as error:
         reason = f"{folder} cannot be written ({error.strerror}): choose another folder"
@@ -107,10 +107,10 @@ def read_backup(folder: Path, protocol: type) -> list[Disk]:
         raise BackupError(reason)
     disks = []
     for entry in manifest.disks:
-        cure = f"to go on without {entry.node}, take it out of {MANIFEST}"
-        data = _read(folder / entry.file, cure)
+        remedy = f"to go on without {entry.node}, take it out of {MANIFEST}"
+        data = _read(folder / entry.file, remedy)
         if sha256(data).hexdigest() != entry.sha256:
-            reason = f"{folder / entry.file} is damaged: {cure}"
+            reason = f"{folder / entry.file} is damaged: {remedy}"
             raise BackupError(reason)
         disks.append(Disk(entry.node, entry.address, data))
     return disks
@@ -130,14 +130,14 @@ def _manifest(path: Path) -> _Manifest:
         raise BackupError(reason) from error
 
 
-def _read(path: Path, cure: str) -> bytes:
+def _read(path: Path, remedy: str) -> bytes:
     try:
         if path.is_file():  # reading a pipe could block forever
             return path.read_bytes()
         why = "there is no such file"
     except OSError as error:
         why = str(error.strerror)
-    reason = f"{path} cannot be read ({why}): {cure}"
+    reason = f"{path} cannot be read ({why}): {remedy}"
     raise BackupError(reason)
 
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from p2pkit.cluster.carrier import Carrier
 from p2pkit.core import ClusterError, P2PError, RequestTimeout, brief
-from p2pkit.core.context import is_verb, verbs_of
+from p2pkit.core.context import is_public_method, public_methods
 
 Call = tuple[int, str, tuple[Any, ...]]
 """Node index, method name and arguments."""
@@ -23,10 +23,10 @@ class UnknownVerb(ClusterError, AttributeError):
     """The protocol has no public method of that name."""
 
 
-def require_verb(protocol_class: type[Any], verb: str) -> None:
+def require_method(protocol_class: type[Any], verb: str) -> None:
     """Raise `UnknownVerb` unless the protocol has this public method."""
-    if not is_verb(protocol_class, verb):
-        verbs = ", ".join(verbs_of(protocol_class))
+    if not is_public_method(protocol_class, verb):
+        verbs = ", ".join(public_methods(protocol_class))
         reason = (
             f"{protocol_class.__name__} has no method {brief(verb)}; it has {verbs}"
         )
@@ -36,7 +36,7 @@ def require_verb(protocol_class: type[Any], verb: str) -> None:
 @lru_cache(maxsize=256)
 def parameters(protocol_class: type[Any], verb: str) -> tuple[inspect.Signature, int]:
     """Return a method's signature, and its arity if it is all positional, else -1."""
-    require_verb(protocol_class, verb)
+    require_method(protocol_class, verb)
     signature = inspect.signature(getattr(protocol_class, verb))
     found = list(signature.parameters.values())
     method = inspect.getattr_static(protocol_class, verb)

@@ -6,22 +6,22 @@ from concurrent.futures import Future
 from contextlib import AbstractContextManager
 from typing import Any, NamedTuple, Protocol
 
-from p2pkit.cluster.live.telemetry import News
+from p2pkit.cluster.live.telemetry import HostUpdate
 from p2pkit.cluster.processes.programs import Spawned
 from p2pkit.core import ClusterError, Crashed, Record, Timer
 from p2pkit.faults import Link, Rule
 
-MAIN = 0
-"""Index of the `Kind` of the honest nodes; attackers have the later ones."""
+HONEST_KIND = 0
+"""Index of the `NodeKind` of the honest nodes; attackers have the later ones."""
 
-Linked = tuple[tuple[int, ...], ...]
+Adjacency = tuple[tuple[int, ...], ...]
 """A topology: for each node, the indices of its neighbors in order."""
 
-OnNews = Callable[[News | None], None]
+OnNews = Callable[[HostUpdate | None], None]
 """Receives a host's telemetry while it is watched, or None after a batch of records."""
 
 
-class Task(NamedTuple):
+class HostConfig(NamedTuple):
     """What a host receives at startup: the protocol, the seed and the fault plan."""
 
     protocol_class: type[Any]
@@ -31,7 +31,7 @@ class Task(NamedTuple):
     link: Link | None
 
 
-class Kind(NamedTuple):
+class NodeKind(NamedTuple):
     """The protocol class that a node runs, and its settings."""
 
     protocol_class: type[Any]
@@ -49,12 +49,12 @@ class Carrier(Protocol):
     """Runs the hosts of one cluster and passes commands to them."""
 
     hosts: int  # number of hosts, each with one `Population`
-    one_each: bool  # whether each host process runs one node
+    has_process_per_node: bool  # whether each host process runs one node
     default_link: Link  # the link model if none is given
     epoch_s: float  # Unix time of the start of the run; 0 in virtual time
 
     @property
-    def turns(self) -> AbstractContextManager[object]:
+    def lock(self) -> AbstractContextManager[object]:
         """The lock that serializes changes to nodes across threads."""
 
     def open(self, on_record: Callable[[Record], None], on_news: OnNews) -> None:
@@ -63,7 +63,7 @@ class Carrier(Protocol):
     def begin(self, host: int, command: str, *args: Any) -> Future[Any]:
         """Send a command to a host without waiting, see `Population`."""
 
-    def grow(self, hosts: int, task: Task) -> list[int]:
+    def grow(self, hosts: int, task: HostConfig) -> list[int]:
         """Start more hosts and return their numbers; if it cannot, existing ones."""
 
     def wait(self, futures: Iterable[Future[Any]], timeout_s: float) -> bool:
@@ -84,13 +84,13 @@ class Carrier(Protocol):
     def call_at(self, at_s: float, call: Callable[[], None]) -> Timer:
         """Schedule a callback for a time of the run; at once if that has passed."""
 
-    def printed(self) -> str:
+    def take_output(self) -> str:
         """Return what nodes have printed in other processes since the last call."""
 
     def signal(self, host: int, name: str) -> None:
         """Apply ``kill``, ``pause`` or ``resume`` to a host process."""
 
-    def revive(self, host: int, task: Task) -> None:
+    def restart_host(self, host: int, task: HostConfig) -> None:
         """Restart a host process that has exited, without its nodes."""
 
     def open_socket(self, family: int, kind: int, proto: int) -> socket.socket:

@@ -17,7 +17,7 @@ from types import FrameType, FunctionType, ModuleType
 from typing import Any, Protocol
 from weakref import WeakKeyDictionary, WeakSet
 
-from p2pkit.cluster.processes.modules import is_own
+from p2pkit.cluster.processes.modules import is_user_module
 
 MAX_OBJECTS = 1_000_000
 """Maximum number of objects searched after a cell; beyond it clusters stay open."""
@@ -35,7 +35,7 @@ class Closable(Protocol):
         """Stop the cluster."""
 
 
-class Notebook:
+class ClusterTracker:
     """The clusters that the cells of one IPython shell have created."""
 
     def __init__(self, shell: Any) -> None:
@@ -106,12 +106,12 @@ def _referents(value: Any) -> Iterable[Any]:
         return value.flat if value.dtype == object else ()
     if issubclass(kind, (ModuleType, type)):
         home = vars(value).get("__module__" if issubclass(kind, type) else "__name__")
-        if not (isinstance(home, str) and (home == "__main__" or is_own(home))):
+        if not (isinstance(home, str) and (home == "__main__" or is_user_module(home))):
             return ()
     return () if kind is FrameType else gc.get_referents(value)
 
 
-_notebooks: dict[Any, Notebook] = {}
+_notebooks: dict[Any, ClusterTracker] = {}
 
 
 def track(cluster: Closable) -> None:
@@ -120,7 +120,7 @@ def track(cluster: Closable) -> None:
     shell = ipython.get_ipython() if ipython is not None else None
     if shell is not None and threading.current_thread() is threading.main_thread():
         if shell not in _notebooks:
-            _notebooks[shell] = Notebook(shell)
+            _notebooks[shell] = ClusterTracker(shell)
         _notebooks[shell].new.add(cluster)
 
 

@@ -21,14 +21,14 @@ import msgspec
 from p2pkit.cluster import cells
 from p2pkit.cluster.calls import Call, CallBatch
 from p2pkit.cluster.external import is_external
-from p2pkit.cluster.joining import deviation, join, settle
+from p2pkit.cluster.joining import join, settle, topology_mismatch
 from p2pkit.cluster.launch import make_run, require_server_options, shut_down
 from p2pkit.cluster.live import flying
 from p2pkit.cluster.live.frames import MARKS_HZ, Feed
 from p2pkit.cluster.live.journal import Journal, recorded, replay, why_not_repeatable
-from p2pkit.cluster.live.watching import LIMIT, Window
+from p2pkit.cluster.live.watching import DEFAULT_LIMIT, Window
 from p2pkit.cluster.machines.dask import DaskLauncher
-from p2pkit.cluster.members import Seat
+from p2pkit.cluster.members import NodeRecord
 from p2pkit.cluster.nemesis import (
     Churning,
     Following,
@@ -43,29 +43,29 @@ from p2pkit.cluster.nemesis import (
 )
 from p2pkit.cluster.node import Node
 from p2pkit.cluster.options import (
-    LIMIT_S,
+    DEFAULT_TIMEOUT_S,
+    ProgressMode,
     Topology,
-    Wanted,
     make_options,
     make_task,
     progress,
     require_condition,
+    require_int,
     require_link,
-    whole,
 )
-from p2pkit.cluster.options import seconds as duration
+from p2pkit.cluster.options import require_seconds as duration
 from p2pkit.cluster.packets.attackers import (
-    ANSWER_S,
+    REPLY_TIMEOUT_S,
     Level,
-    address_if,
     address_of,
     admit,
     forge,
     has_headers,
+    optional_address,
     require_private,
     workbench,
 )
-from p2pkit.cluster.packets.capture import LIMIT_BYTES, Capture, open_capture
+from p2pkit.cluster.packets.capture import DEFAULT_LIMIT_BYTES, Capture, open_capture
 from p2pkit.cluster.processes.addresses import require_size
 from p2pkit.cluster.processes.launcher import Launcher, Network
 from p2pkit.cluster.processes.programs import Spawned
@@ -82,8 +82,8 @@ from p2pkit.core import (
     brief,
     format_address,
 )
-from p2pkit.core.context import is_verb
-from p2pkit.core.driver import patient_collector
+from p2pkit.core.context import is_public_method
+from p2pkit.core.driver import infrequent_gc
 from p2pkit.faults import Link, Rule
 from p2pkit.faults.plan import Impairment
 from p2pkit.observe import Snapshot, Trace
@@ -207,7 +207,7 @@ class Cluster:
         bootstrap: Sequence[str | Address] = (),
         topology: Topology | None = None,
         run_folder: str | os.PathLike[str] | None = None,
-        progress: Wanted = "auto",
+        progress: ProgressMode = "auto",
         timeout_s: float | None = None,
         launcher: Launcher | DaskLauncher | None = None,
         **settings: Any,
@@ -217,14 +217,18 @@ class Cluster:
         if is_external(protocol_class):
             require_server_options(protocol_class.__name__, given)
         if routers is not None and timeout_s is None:
-            timeout_s = LIMIT_S["virtual"]  # each relayed path takes over a second
+            timeout_s = DEFAULT_TIMEOUT_S[
+                "virtual"
+            ]  # each relayed path takes over a second
         default = getattr(protocol_class, "topology", None)
         options = make_options(
             nodes, processes, carrier, addresses, port, bootstrap, topology, default,
             run_folder, timeout_s, network, progress=progress, launcher=launcher,
         )  # fmt: skip
         task = make_task(protocol_class, seed, config, settings, faults, link, options)
-        if hidden := [one for one in vars(Node) if is_verb(protocol_class, one)]:
+        if hidden := [
+            one for one in vars(Node) if is_public_method(protocol_class, one)
+        ]:
             reason = (
                 f"the method {hidden[0]} of {protocol_class.__name__} is "
                 f"hidden by cluster[0].{hidden[0]}, which every node has: "
@@ -249,7 +253,7 @@ class Cluster:
 
     # Starting and stopping.
 
-    @patient_collector()
+    @infrequent_gc()
     def start(self) -> Self:
         """Start the hosts and return once every node has attempted to join.
 
@@ -304,7 +308,7 @@ class Cluster:
             error.add_note(str(close_error))  # the block's own error takes precedence
 
     @recorded
-    @patient_collector()
+    @infrequent_gc()
     def wait_ready(self, timeout_s: float | None = None) -> Self:
         """Wait until the overlay has converged, running maintenance where needed.
 
@@ -338,10 +342,10 @@ class Cluster:
         if self._options.overlay is not None:
             reason = "a cluster with a topology does not grow: make one with more nodes"
             raise ClusterError(reason)
-        if whole("nodes", nodes) < 0:
+        if require_int("nodes", nodes) < 0:
             reason = f"cannot add {nodes} nodes: to remove nodes, stop or kill them"
             raise ClusterError(reason)
-        first = len(self.run.seats)
+        first = len(self.run.records)
         require_size(first + nodes, virtual=self.run.is_virtual)
         self._join(self.run.add_nodes(nodes))
         return [Node(self, index) for index in range(first, first + nodes)]
@@ -359,10 +363,10 @@ class Cluster:
     # Nodes.
 
     def __len__(self) -> int:
-        return len(self._run.seats) if self._run is not None else self._options.nodes
+        return len(self._run.records) if self._run is not None else self._options.nodes
 
     def __iter__(self) -> Iterator[Node]:
-        return (Node(self, index) for index in range(len(self.run.seats)))
+        return (Node(self, index) for index in range(len(self.run.records)))
 
     @overload
     def __getitem__(self, index: int | str) -> Node: ...
@@ -370,8 +374,8 @@ class Cluster:
     def __getitem__(self, index: slice) -> list[Node]: ...
     def __getitem__(self, index: int | str | slice) -> Node | list[Node]:
         if isinstance(index, slice):
-            return [Node(self, one.index) for one in self.run.seats[index]]
-        return Node(self, self.run.seat_at(index).index)
+            return [Node(self, one.index) for one in self.run.records[index]]
+        return Node(self, self.run.record_of(index).index)
 
     @property
     def alive(self) -> list[Node]:
@@ -381,7 +385,7 @@ class Cluster:
     @property
     def addresses(self) -> list[Address]:
         """The address of each node, in order."""
-        return [one.address for one in self.run.seats]
+        return [one.address for one in self.run.records]
 
     @property
     def seed(self) -> int:
@@ -402,8 +406,8 @@ class Cluster:
         name, options = self._task.protocol_class.__name__, self._options
         if self._state != "running" or self._run is None:
             return f"<Cluster of {len(self)} {name} nodes, {self._state}>"
-        alive = sum(one.state == "alive" for one in self._run.seats)
-        where = f"{self._run.homes} processes"
+        alive = sum(one.state == "alive" for one in self._run.records)
+        where = f"{self._run.honest_hosts} processes"
         where += " and a private network" if options.network == "private" else ""
         where = "virtual time" if options.carrier == "virtual" else where
         return (
@@ -433,7 +437,7 @@ class Cluster:
         """
         run = self.run
         future = run.call(index, verb, args, kwargs or {})
-        what = f"{run.seat_at(index).name}.{verb}"
+        what = f"{run.record_of(index).name}.{verb}"
         result = run.hosts.result(future, what, self._timeout_s(timeout_s))
         run.report()
         return result
@@ -446,7 +450,7 @@ class Cluster:
 
         In virtual time the future completes while `advance` or `step` lets time pass.
         """
-        return self.run.call(self.run.seat_at(node).index, verb, args, kwargs)
+        return self.run.call(self.run.record_of(node).index, verb, args, kwargs)
 
     @recorded
     def call_many(
@@ -552,7 +556,7 @@ class Cluster:
         RequestTimeout
             If no message arrives within the cluster's timeout.
         """
-        messages = whole("messages", messages)
+        messages = require_int("messages", messages)
         if messages < 1:
             reason = f"a step is 1 message or more, not {messages}"
             raise ClusterError(reason)
@@ -635,7 +639,7 @@ class Cluster:
             base = link or self._task.link or run.carrier.default_link
             link = msgspec.structs.replace(base, **fields)
         run.link = link or self._task.link
-        run.obey_plan()
+        run.apply_fault_plan()
         note_link(run, run.link, self._task.link)
 
     @recorded
@@ -657,12 +661,12 @@ class Cluster:
     @recorded
     def cut_link(self, a: int | str, b: int | str) -> Installed:
         """Drop everything between two nodes, both ways, until `heal`."""
-        return partition(self.run, [[self.run.seat_at(one).index] for one in (a, b)])
+        return partition(self.run, [[self.run.record_of(one).index] for one in (a, b)])
 
     @recorded
     def slow_link(self, a: int | str, b: int | str, latency_s: float) -> Installed:
         """Set the latency between two nodes, both ways, until `heal`."""
-        ends = (self.run.seat_at(one).address for one in (a, b))
+        ends = (self.run.record_of(one).address for one in (a, b))
         rule = Impairment("latency", duration("latency_s", latency_s), *ends)
         return Installed(self.run, [rule])
 
@@ -684,8 +688,8 @@ class Cluster:
         ClusterError
             On real sockets, or if there is no such message.
         """
-        names = (self.run.seat_at(one).name for one in (source, target))
-        flying.drop(self.run, next(names), next(names), whole("skip", skip))
+        names = (self.run.record_of(one).name for one in (source, target))
+        flying.drop(self.run, next(names), next(names), require_int("skip", skip))
 
     @recorded
     def heal(self) -> None:
@@ -748,7 +752,7 @@ class Cluster:
             first, which remains as a bootstrap node.
         """
         run = self.run
-        affected: Iterable[int | str] = range(1, len(run.seats))
+        affected: Iterable[int | str] = range(1, len(run.records))
         is_trace = hasattr(model, "itertuples") or hasattr(model, "sessions")
         if is_trace or isinstance(model, (str, os.PathLike)):
             model, affected = load_trace(run, model, is_matched=nodes is None)
@@ -756,7 +760,7 @@ class Cluster:
             reason = f"a model of churn is a file or a Churn(...), not {brief(model)}"
             raise ClusterError(reason)
         affected = affected if nodes is None else nodes
-        indices = [run.seat_at(index).index for index in affected]
+        indices = [run.record_of(index).index for index in affected]
         return Churning(run, model, indices)
 
     # Backups.
@@ -821,7 +825,7 @@ class Cluster:
         disks = read_backup(Path(folder), self.protocol_class)
         recovery, run = recovery_of(self.protocol_class), self.run
         if recovery is not None and not in_place:
-            alive = [s.index for s in run.seats if s.state == "alive"]
+            alive = [s.index for s in run.records if s.state == "alive"]
             replay(recovery([one.data for one in disks]), alive, self.call_many)
             return
         for disk in disks:
@@ -854,7 +858,7 @@ class Cluster:
 
     def details(self, index: int) -> dict[str, Any]:
         """Return the result of a node's ``inspect()``; empty if the node is dead."""
-        return self.run.details(self.run.seat_at(index))
+        return self.run.details(self.run.record_of(index))
 
     @property
     def trace(self) -> Trace:
@@ -873,7 +877,7 @@ class Cluster:
 
     def counters_of(self, index: int) -> Counters:
         """Return the counters of one node; they are lost when its process exits."""
-        seat = self.run.seat_at(index)
+        seat = self.run.record_of(index)
         found: list[Counters] | None = self.run.hosts.request_node(
             seat, "counters", [seat.name]
         )
@@ -891,7 +895,7 @@ class Cluster:
         """
         return self.run.watching.open_feed(marks_hz)
 
-    def messages(self, limit: int = LIMIT) -> Window:
+    def messages(self, limit: int = DEFAULT_LIMIT) -> Window:
         """Return a window that records every message inside its ``with`` block.
 
         Parameters
@@ -899,7 +903,7 @@ class Cluster:
         limit : int
             Maximum messages recorded, at least 1; the rest are only counted.
         """
-        return Window(self.run.watching, self.run.on_wire, limit)
+        return Window(self.run.watching, self.run.wire_class, limit)
 
     def traffic(self, a: int, b: int) -> dict[str, Tally]:
         """Return the traffic between two nodes, by message type.
@@ -912,7 +916,7 @@ class Cluster:
             If no feed or message window is open; counting starts with one.
         """
         run = self.run
-        one, two = run.seat_at(a), run.seat_at(b)
+        one, two = run.record_of(a), run.record_of(b)
         if not run.watching.is_on:
             reason = (
                 "traffic between nodes is not being counted: open a feed with "
@@ -924,7 +928,7 @@ class Cluster:
             for to, kind, messages, payload_bytes in (
                 run.hosts.request_node(seat, "traffic", seat.name) or ()
             ):
-                if run.newsroom.names.of_address(to) == other.name:
+                if run.frame_builder.names.of_address(to) == other.name:
                     tally = found.setdefault(kind, Tally())
                     tally.messages += messages
                     tally.payload_bytes += payload_bytes
@@ -936,7 +940,7 @@ class Cluster:
         Every message is sampled unless the host handles thousands per second. The
         result is empty if the cluster is not being watched.
         """
-        seat = self.run.seat_at(index)
+        seat = self.run.record_of(index)
         if not self.run.watching.is_on:
             return []
         return self.run.hosts.request_node(seat, "recent", seat.name) or []
@@ -948,7 +952,7 @@ class Cluster:
         path: str | os.PathLike[str] | None = None,
         source: str = "auto",
         *,
-        limit_bytes: int = LIMIT_BYTES,
+        limit_bytes: int = DEFAULT_LIMIT_BYTES,
         strict: bool = False,
         overwrite: bool = False,
     ) -> Capture:
@@ -1012,7 +1016,7 @@ class Cluster:
         packet: Packet,
         node: int | None = None,
         *,
-        timeout_s: float = ANSWER_S,
+        timeout_s: float = REPLY_TIMEOUT_S,
         stream: bool | None = None,
     ) -> Packet | None:
         """Send one packet and return the response, or None on timeout.
@@ -1032,7 +1036,9 @@ class Cluster:
         bench = self._workbench()
         if has_headers(packet):
             require_private(self.network)
-            return bench.ask_crafted(packet, address_if(self.run, node), timeout_s)
+            return bench.ask_crafted(
+                packet, optional_address(self.run, node), timeout_s
+            )
         response = bench.ask(packet, address_of(self.run, node), timeout_s, stream)
         if response is None and self.run.has_attackers:
             reason = (
@@ -1065,7 +1071,7 @@ class Cluster:
             packet = list(packet)  # it is iterated twice
         if has_headers(packet):
             require_private(self.network)
-            return bench.send_crafted(packet, address_if(self.run, node))
+            return bench.send_crafted(packet, optional_address(self.run, node))
         return bench.tell(packet, address_of(self.run, node), stream)
 
     def sniffer(self, **options: Any) -> Sniffer:
@@ -1149,12 +1155,14 @@ class Cluster:
     @property
     def attackers(self) -> list[Node]:
         """The nodes added with `add_attackers`, in order."""
-        return [Node(self, one.index) for one in self.run.seats if one.is_attacker]
+        return [Node(self, one.index) for one in self.run.records if one.is_attacker]
 
     @property
     def honest(self) -> list[Node]:
         """The nodes that are not attackers, in order."""
-        return [Node(self, one.index) for one in self.run.seats if not one.is_attacker]
+        return [
+            Node(self, one.index) for one in self.run.records if not one.is_attacker
+        ]
 
     @property
     def targets(self) -> Targets:
@@ -1255,7 +1263,7 @@ class Cluster:
             raise ClusterError(reason)
         folder = os.fspath(cwd) if cwd is not None else os.getcwd()
         run, command = self.run, [os.fspath(one) for one in argv]
-        with run.carrier.turns:
+        with run.carrier.lock:
             if not exempt and not run.is_virtual:
                 run.require_faults_apply(command[0])
             program = run.carrier.spawn(command, env, folder)
@@ -1270,7 +1278,11 @@ class Cluster:
     def _check_topology(self) -> None:
         """Warn once if the overlay is not the topology that the caller has given."""
         is_due = self._options.is_given and not self._is_topology_checked
-        if is_due and self._run is not None and (warning := deviation(self._run)):
+        if (
+            is_due
+            and self._run is not None
+            and (warning := topology_mismatch(self._run))
+        ):
             self._is_topology_checked = True
             warnings.warn(warning, stacklevel=3)
 
@@ -1288,14 +1300,14 @@ class Cluster:
             gc.collect()  # deferred during joining; it would stall a later call
 
     def _apply(
-        self, which: NodeSelector, do: Callable[[Run, Seat], None]
-    ) -> list[Seat]:
+        self, which: NodeSelector, do: Callable[[Run, NodeRecord], None]
+    ) -> list[NodeRecord]:
         run = self.run
         is_many = isinstance(which, Iterable) and not isinstance(which, str)
         keys: Iterable[Any] = which if is_many else (which,)  # type: ignore[assignment]
-        seats = list(dict.fromkeys(run.seat_at(key) for key in keys))
+        seats = list(dict.fromkeys(run.record_of(key) for key in keys))
         for seat in seats:
-            with run.carrier.turns:
+            with run.carrier.lock:
                 do(run, seat)
         return seats
 

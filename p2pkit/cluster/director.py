@@ -16,7 +16,7 @@ from weakref import WeakKeyDictionary
 
 from p2pkit.cluster.actions import actions_of
 from p2pkit.cluster.live.journal import recorded
-from p2pkit.cluster.scripts import CALL_TIMEOUT_S, Running
+from p2pkit.cluster.scripts import CALL_TIMEOUT_S, ScriptRunner
 from p2pkit.cluster.tables import with_names
 from p2pkit.core import (
     Crashed,
@@ -74,7 +74,7 @@ class Director:
         self.outcomes: deque[Outcome] = deque(maxlen=MAX_OUTCOMES)
         self.listeners: list[Callable[[Outcome], object]] = []
         self._memory: dict[str, Any] = {}
-        self._begun = {"action": 0, "setup": 0, "workload": 0}
+        self._started = {"action": 0, "setup": 0, "workload": 0}
         self._completed = self._failed = self._in_progress = 0
 
     def about(self) -> dict[str, Any]:
@@ -97,7 +97,7 @@ class Director:
     def counts(self) -> dict[str, int]:
         """Completed operations, failed operations and crashed nodes so far."""
         crashed = {one.node for one in self._run.trace.of(Crashed)}
-        crashed |= {one.name for one in self._run.seats if one.crash is not None}
+        crashed |= {one.name for one in self._run.records if one.crash is not None}
         done = {"operations": self._completed, "failed": self._failed}
         return done | {"crashed": len(crashed)}
 
@@ -108,13 +108,17 @@ class Director:
         A row has `cells`, which are text, and `nodes`, the names that it refers to.
         """
         run = self._run
-        seat = run.seat_at(node)
-        if seat.state == "dead" or seat.last or not run.carrier.is_up(seat.host):
+        record = run.record_of(node)
+        if (
+            record.state == "dead"
+            or record.paused_snapshot
+            or not run.carrier.is_up(record.host)
+        ):
             return []
         found = run.hosts.request(
-            seat.host, "tables", seat.name, timeout_s=CALL_TIMEOUT_S
+            record.host, "tables", record.name, timeout_s=CALL_TIMEOUT_S
         )
-        names = {key: one.name for one in run.seats for key in (one.id, one.address)}
+        names = {key: one.name for one in run.records for key in (one.id, one.address)}
         return [with_names(table, more, names) for table, more in found]
 
     @recorded
@@ -131,12 +135,12 @@ class Director:
             title = self.description.title
             reason = f"{title} has no action {brief(action)}; it has {known}"
             raise LocalProtocolError(reason)
-        index, bind = self._run.seat_at(node).index, self._actions[action].bind
-        with self._run.carrier.turns:
+        index, bind = self._run.record_of(node).index, self._actions[action].bind
+        with self._run.carrier.lock:
             stage = self._stage("action")
             script = bind(stage[index], values or {})
             name = stage[index].name if self.is_at_node(action) else ""
-            return self._play("action", action, stage, script, name)
+            return self._run_script("action", action, stage, script, name)
 
     @recorded
     def act(self, action: str, node: int | str = 0, /, **values: Any) -> str:
@@ -147,13 +151,13 @@ class Director:
     def start(self) -> None:
         """Set up the scene, which may take time, then start its workload."""
         scene, carrier = self.description.scene, self._run.carrier
-        if self._begun["setup"] or self.has_workload:
+        if self._started["setup"] or self.has_workload:
             return
-        self._run.newsroom.meters.is_on |= scene.meters
+        self._run.frame_builder.meters.is_on |= scene.meters
         if scene.setup is not None:
-            with carrier.turns:
+            with carrier.lock:
                 stage = self._stage("setup")
-                begun = self._play("setup", "setup", stage, scene.setup(stage))
+                begun = self._run_script("setup", "setup", stage, scene.setup(stage))
             self._wait(begun, "the setup of the scene")
         if scene.workload is not None:
             self.has_workload = True
@@ -175,7 +179,7 @@ class Director:
         def ended(_: object) -> None:
             self._in_progress -= 1
 
-        with carrier.turns:
+        with carrier.lock:
             if self._run.watching.is_closed:
                 return
             carrier.call_at(
@@ -184,8 +188,8 @@ class Director:
             if not self.is_paused and self._in_progress < scene.concurrency:
                 self._in_progress += 1
                 stage = self._stage("workload")
-                begun = self._play(
-                    "workload", "workload", stage, _round(workload, stage)
+                begun = self._run_script(
+                    "workload", "workload", stage, _run_round(workload, stage)
                 )
                 begun.add_done_callback(ended)
 
@@ -197,7 +201,7 @@ class Director:
         return outcome.text
 
     def _stage(self, purpose: str) -> Stage:
-        run, number = self._run, self._begun[purpose]
+        run, number = self._run, self._started[purpose]
         trace, first = run.trace, run.trace.let_go + len(run.trace)
 
         rng, records = (
@@ -205,22 +209,22 @@ class Director:
             partial(trace.since, first),
         )
         config, now = run.task.config, run.carrier.now
-        return Stage(run.seats, config, rng, number, self._memory, now, records)
+        return Stage(run.records, config, rng, number, self._memory, now, records)
 
-    def _play(
+    def _run_script(
         self, purpose: str, name: str, stage: Stage, script: Script, node: str = ""
     ) -> Future[Outcome]:
         if not inspect.isgenerator(script):
             reason = f"{name} is not a script: yield its calls, as in yield node.ping()"
             raise LocalProtocolError(reason)
-        self._begun[purpose] += 1
+        self._started[purpose] += 1
         future, began_s = Future[Outcome](), stage.now()
 
         def on_end(text: Any, error: Exception | None) -> None:
             if error is not None:
                 is_ours = isinstance(error, P2PError)
                 text = error if is_ours else f"{type(error).__name__}: {error}"
-            path = _path(stage, node)
+            path = _last_path(stage, node)
             ok, text = error is None, str(text or "")
             outcome = Outcome(name, ok, text, began_s, stage.now(), path)
             if purpose != "setup":
@@ -231,16 +235,16 @@ class Director:
                     listener(outcome)
             future.set_result(outcome)
 
-        Running(self._run, self._options, stage, script, on_end).resume()
+        ScriptRunner(self._run, self._options, stage, script, on_end).resume()
         return future
 
 
-def _round(workload: Callable[[Stage], Script], stage: Stage) -> Script:
+def _run_round(workload: Callable[[Stage], Script], stage: Stage) -> Script:
     """Run one operation; an error in choosing its nodes also counts as a failure."""
     return (yield from workload(stage))
 
 
-def _path(stage: Stage, node: str) -> Record | None:
+def _last_path(stage: Stage, node: str) -> Record | None:
     """Return the last lookup or broadcast that a node began during a script."""
     for record in reversed(list(stage.records()) if node else []):
         event = record.event
@@ -266,7 +270,7 @@ def director(cluster: Cluster) -> Director:
     "n03 stored 'hello' under key e28910ea."
     """
     run = cluster.run
-    with run.carrier.turns:
+    with run.carrier.lock:
         if cluster not in _DIRECTORS:
             _DIRECTORS[cluster] = Director(run, cluster._options)
             cluster.journal.adopt(_DIRECTORS[cluster], run, director)

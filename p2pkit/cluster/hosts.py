@@ -5,10 +5,10 @@ from concurrent.futures import Future
 from typing import Any
 
 from p2pkit.cluster.carrier import Carrier
-from p2pkit.cluster.members import Seat
+from p2pkit.cluster.members import NodeRecord
 from p2pkit.core import ClusterError, RequestTimeout
 
-COMMAND_S = 30.0
+COMMAND_TIMEOUT_S = 30.0
 """Timeout of a command that does not wait for a peer."""
 
 
@@ -20,29 +20,35 @@ class Hosts:
     """
 
     def __init__(
-        self, carrier: Carrier, seats: list[Seat], on_error: Callable[[Exception], None]
+        self,
+        carrier: Carrier,
+        seats: list[NodeRecord],
+        on_error: Callable[[Exception], None],
     ) -> None:
-        self.carrier, self.seats, self._on_error = carrier, seats, on_error
+        self.carrier, self.records, self._on_error = carrier, seats, on_error
 
     def paused(self) -> set[int]:
         """Return the hosts whose processes are paused and so cannot reply."""
-        seats = self.seats if self.carrier.one_each else ()
-        return {one.host for one in seats if one.last is not None}
+        seats = self.records if self.carrier.has_process_per_node else ()
+        return {one.host for one in seats if one.paused_snapshot is not None}
 
     def request(
-        self, host: int, command: str, *args: Any, timeout_s: float = COMMAND_S
+        self, host: int, command: str, *args: Any, timeout_s: float = COMMAND_TIMEOUT_S
     ) -> Any:
         """Return one host's reply; after `RequestTimeout` the command may still run."""
         return self.result(self.carrier.begin(host, command, *args), command, timeout_s)
 
-    def request_node(self, seat: Seat, command: str, argument: Any) -> Any:
+    def request_node(self, seat: NodeRecord, command: str, argument: Any) -> Any:
         """Return the reply of a node's host; None if it has exited or is paused."""
-        if seat.last is not None or not self.carrier.is_up(seat.host):
+        if seat.paused_snapshot is not None or not self.carrier.is_up(seat.host):
             return None
         return self.request(seat.host, command, argument)
 
     def request_each(
-        self, command: str, arguments: dict[int, Any], timeout_s: float = COMMAND_S
+        self,
+        command: str,
+        arguments: dict[int, Any],
+        timeout_s: float = COMMAND_TIMEOUT_S,
     ) -> dict[int, Any]:
         """Send each host its own argument, concurrently; return the replies by host."""
         futures = {
@@ -66,7 +72,7 @@ class Hosts:
             for host in range(self.carrier.hosts)
             if host not in paused and self.carrier.is_up(host)
         ]
-        if not self.carrier.wait(futures, COMMAND_S):
+        if not self.carrier.wait(futures, COMMAND_TIMEOUT_S):
             late = sum(not one.done() for one in futures)
             reason = (
                 f"{late} host processes do not answer: a protocol that never "
@@ -92,7 +98,7 @@ class Hosts:
 
     def wait_for(self, futures: list[Future[Any]]) -> None:
         """Wait for the futures of a `broadcast`; raise the first error."""
-        self.carrier.wait(futures, COMMAND_S)
+        self.carrier.wait(futures, COMMAND_TIMEOUT_S)
         for future in futures:
             future.result()
 

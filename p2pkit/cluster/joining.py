@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Sequence, Set
 from typing import TYPE_CHECKING, NoReturn
 
-from p2pkit.cluster.members import Seat, by_host
-from p2pkit.cluster.options import Hidden, progress
+from p2pkit.cluster.members import NodeRecord, group_by_host
+from p2pkit.cluster.options import NullProgressBar, progress
 from p2pkit.cluster.run import Run
 from p2pkit.core import Address, ClusterError, RequestTimeout, topologies
 from p2pkit.observe import Snapshot
@@ -20,16 +20,16 @@ from p2pkit.observe.converged import gaps
 if TYPE_CHECKING:
     from tqdm import tqdm
 
-NAMED = 5
+MAX_LISTED = 5
 """Maximum nodes or links that a message lists; the rest are only counted."""
 
 
 def join(
     run: Run,
-    newcomers: Sequence[Seat],
+    newcomers: Sequence[NodeRecord],
     outside: Sequence[Address],
     timeout_s: float,
-    bar: tqdm[NoReturn] | Hidden,
+    bar: tqdm[NoReturn] | NullProgressBar,
 ) -> list[str]:
     """Join nodes in doubling waves; return an error message for each that failed.
 
@@ -40,39 +40,43 @@ def join(
     for one in newcomers:
         one.crash = None
         run.set_joined(one, False)
-    inside = run.members.now()
+    inside = run.members.indices()
     todo, failed = list(newcomers), dict[str, str]()
     deadline_s, is_first = run.carrier.now() + timeout_s, not inside
     while todo:
-        most = len(todo) if run.linked else max(1, len(inside))
-        wave, todo = todo[:most], todo[most:]
-        known = {one: _known(run, one, inside) or list(outside) for one in wave}
+        wave_size = len(todo) if run.adjacency else max(1, len(inside))
+        wave, todo = todo[:wave_size], todo[wave_size:]
+        known = {
+            one: _bootstrap_contacts(run, one, inside) or list(outside) for one in wave
+        }
         failed |= _join_at_once(run, known, deadline_s)
         inside.extend(one.index for one in wave)
         bar.update(len(wave))
-    if run.linked and is_first and not any(one.is_attacker for one in newcomers):
-        _follow(run, [one for one in newcomers if not one.joined], failed, deadline_s)
+    if run.adjacency and is_first and not any(one.is_attacker for one in newcomers):
+        _retry_joins(
+            run, [one for one in newcomers if not one.joined], failed, deadline_s
+        )
     _raise_crash(run, newcomers, "while they joined")
     return [f"{name}: {reason}" for name, reason in failed.items()]
 
 
 def _join_at_once(
-    run: Run, known: dict[Seat, list[Address]], deadline_s: float
+    run: Run, known: dict[NodeRecord, list[Address]], deadline_s: float
 ) -> dict[str, str]:
     """Join nodes concurrently through their contacts; return the errors by name."""
     orders: dict[int, list[tuple[str, list[Address]]]] = {}
     for one, via in known.items():
         orders.setdefault(one.host, []).append((one.name, via))
     left_s = max(0.1, deadline_s - run.carrier.now())
-    said = run.hosts.request_each("join", orders, left_s)
-    why = {name: reason for some in said.values() for name, reason in some}
+    replies = run.hosts.request_each("join", orders, left_s)
+    why = {name: reason for some in replies.values() for name, reason in some}
     for one in known:
         run.set_joined(one, one.name not in why)
     return why
 
 
-def _follow(
-    run: Run, left: list[Seat], failed: dict[str, str], deadline_s: float
+def _retry_joins(
+    run: Run, left: list[NodeRecord], failed: dict[str, str], deadline_s: float
 ) -> None:
     """Retry the nodes that found no joined peer because all started at once.
 
@@ -81,7 +85,9 @@ def _follow(
     left = [one for one in left if one.state == "alive"]
     while left and run.carrier.now() < deadline_s:
         known = {
-            one: [other.address for other in _linked(run, one) if other.joined]
+            one: [
+                other.address for other in _topology_neighbors(run, one) if other.joined
+            ]
             for one in left
         }
         wave = {one: via for one, via in known.items() if via}
@@ -94,19 +100,25 @@ def _follow(
         left = [one for one in left if one not in wave]
 
 
-def _linked(run: Run, one: Seat) -> list[Seat]:
-    return [run.seats[other] for other in (run.linked or ())[one.index]]
+def _topology_neighbors(run: Run, one: NodeRecord) -> list[NodeRecord]:
+    return [run.records[other] for other in (run.adjacency or ())[one.index]]
 
 
-def _known(run: Run, newcomer: Seat, inside: Sequence[int]) -> list[Address]:
+def _bootstrap_contacts(
+    run: Run, newcomer: NodeRecord, inside: Sequence[int]
+) -> list[Address]:
     """Return the addresses that a node joins through."""
-    if run.linked is not None and not newcomer.is_attacker:
-        return [other.address for other in _linked(run, newcomer)]
-    return run.draw(inside, run.rng)
+    if run.adjacency is not None and not newcomer.is_attacker:
+        return [other.address for other in _topology_neighbors(run, newcomer)]
+    return run.sample_bootstrap_peers(inside, run.rng)
 
 
 def settle(
-    run: Run, k: int, timeout_s: float, bar: tqdm[NoReturn] | Hidden, id_bits: int = 0
+    run: Run,
+    k: int,
+    timeout_s: float,
+    bar: tqdm[NoReturn] | NullProgressBar,
+    id_bits: int = 0,
 ) -> None:
     """Run maintenance until the overlay has converged.
 
@@ -115,13 +127,13 @@ def settle(
     should know it. Raises `ClusterError` on timeout, with a list of what is missing.
     """
     deadline_s = run.carrier.now() + timeout_s
-    parts = list(topologies.parts(dict(enumerate(run.linked or ()))))
-    alive_once = [one for one in run.seats if one.state == "alive"]
+    parts = list(topologies.parts(dict(enumerate(run.adjacency or ()))))
+    alive_once = [one for one in run.records if one.state == "alive"]
     before: dict[str, str] = {}
     ask_all = False
-    while lacking := _lacking(run, parts, k, id_bits):
+    while lacking := _convergence_gaps(run, parts, k, id_bits):
         alive = [
-            one for one in run.seats if one.state == "alive" and not one.is_attacker
+            one for one in run.records if one.state == "alive" and not one.is_attacker
         ]
         bar.total = len(alive)
         bar.update(len(alive) - len(lacking) - bar.n)
@@ -129,21 +141,21 @@ def settle(
             ask_all = not ask_all
             run.carrier.step()
         before = lacking
-        seats = alive if ask_all else [run.by_name[name] for name in lacking]
+        records = alive if ask_all else [run.by_name[name] for name in lacking]
         left_s = deadline_s - run.carrier.now()
         try:
             if left_s > 0:
-                _repair(run, seats, left_s)
+                _repair(run, records, left_s)
                 continue
         except RequestTimeout:
             pass  # reported below, with what is missing
-        sentences = list(lacking.values())
-        raise ClusterError(_not_converged(sentences, len(alive), timeout_s, k))
+        messages = list(lacking.values())
+        raise ClusterError(_not_converged(messages, len(alive), timeout_s, k))
     bar.total = bar.n  # an unfinished bar would stay in the cell's output
     _raise_crash(run, alive_once, "as the overlay converged")
 
 
-def _lacking(
+def _convergence_gaps(
     run: Run, parts: Sequence[Set[int]], k: int, id_bits: int
 ) -> dict[str, str]:
     """Return, by node name, what is still missing for convergence.
@@ -161,15 +173,20 @@ def _lacking(
     return found
 
 
-def deviation(run: Run) -> str:
+def topology_mismatch(run: Run) -> str:
     """Describe how the overlay differs from the given topology; empty if it matches.
 
     Only links between running nodes are expected.
     """
     nodes = run.snapshot(details=False).nodes
     alive = {one.address: place for place, one in enumerate(nodes) if one.is_alive}
-    given, there = (
-        {(a, b) for a, others in enumerate(run.linked or ()) for b in others if a < b},
+    given, actual = (
+        {
+            (a, b)
+            for a, others in enumerate(run.adjacency or ())
+            for b in others
+            if a < b
+        },
         {
             (min(place, other), max(place, other))
             for place, one in enumerate(nodes)
@@ -179,69 +196,76 @@ def deviation(run: Run) -> str:
     )
     living = set(alive.values())
     expected = {(a, b) for a, b in given if a in living and b in living}
-    missing, added = sorted(expected - there), sorted(there - given)
-    told = [
-        f"{len(some)} {what}, {_links(run, some)}"
+    missing, added = sorted(expected - actual), sorted(actual - given)
+    differences = [
+        f"{len(some)} {what}, {_format_links(run, some)}"
         for what, some in (("are missing", missing), ("were added", added))
         if some
     ]
-    if not told:
+    if not differences:
         return ""
     name = run.task.protocol_class.__name__
     why = f"{name} chooses neighbors by rules and settings of its own"
-    if run.lacking is not None:
-        why, run.lacking = f"Nodes lack sockets: {run.lacking.why}", None
+    if run.socket_shortage is not None:
+        why, run.socket_shortage = (
+            f"Nodes lack sockets: {run.socket_shortage.why}",
+            None,
+        )
     return (
         f"the overlay is not the topology that was given: of {len(given)} links "
-        f"{'; '.join(told)}. {why}"
+        f"{'; '.join(differences)}. {why}"
     )
 
 
-def _links(run: Run, pairs: Sequence[tuple[int, int]]) -> str:
+def _format_links(run: Run, pairs: Sequence[tuple[int, int]]) -> str:
     """List the first few links, and count the rest."""
-    names = [f"{run.seats[a].name}-{run.seats[b].name}" for a, b in pairs[:NAMED]]
-    more = f" and {len(pairs) - NAMED} more" if len(pairs) > NAMED else ""
+    names = [
+        f"{run.records[a].name}-{run.records[b].name}" for a, b in pairs[:MAX_LISTED]
+    ]
+    more = f" and {len(pairs) - MAX_LISTED} more" if len(pairs) > MAX_LISTED else ""
     return ", ".join(names) + more
 
 
-def _repair(run: Run, seats: Sequence[Seat], timeout_s: float) -> None:
+def _repair(run: Run, records: Sequence[NodeRecord], timeout_s: float) -> None:
     """Run maintenance on nodes, and retry the join of those that failed it."""
-    outsiders = [one for one in seats if not one.joined]
-    if outsiders and any(one.joined for one in run.seats):
+    outsiders = [one for one in records if not one.joined]
+    if outsiders and any(one.joined for one in run.records):
         join(run, outsiders, (), timeout_s, progress("none", "joining", 0))
-    hosts = by_host(one for one in seats if one.joined)
+    hosts = group_by_host(one for one in records if one.joined)
     names = {host: [one.name for one in some] for host, some in hosts.items()}
     run.hosts.request_each("maintain", names, timeout_s)
 
 
-def _not_converged(sentences: list[str], total: int, timeout_s: float, k: int) -> str:
-    shown = "; ".join(sentences[:NAMED])
-    more = f"; and {len(sentences) - NAMED} more" if len(sentences) > NAMED else ""
-    cure = "Allow more time, or look at faults that hold now"
+def _not_converged(messages: list[str], total: int, timeout_s: float, k: int) -> str:
+    shown = "; ".join(messages[:MAX_LISTED])
+    more = (
+        f"; and {len(messages) - MAX_LISTED} more" if len(messages) > MAX_LISTED else ""
+    )
+    advice = "Allow more time, or look at faults that hold now"
     if k == 1:
         # A lookup with one candidate stops when no closer node is returned, and a node
         # that is in no bucket's single slot is never returned.
-        cure = (
+        advice = (
             "With k = 1 some nodes are never named to those who lack them: use k = 2 "
             "or more, or go on without wait_ready"
         )
     return (
-        f"after {timeout_s:g} s {len(sentences)} of {total} alive nodes still lack "
-        f"something: {shown}{more}. {cure}"
+        f"after {timeout_s:g} s {len(messages)} of {total} alive nodes still lack "
+        f"something: {shown}{more}. {advice}"
     )
 
 
-def _raise_crash(run: Run, seats: Sequence[Seat], when: str) -> None:
+def _raise_crash(run: Run, records: Sequence[NodeRecord], when: str) -> None:
     """Raise `ClusterError` if some of these nodes crashed meanwhile."""
     crashed = [
         (one.name, one.crash)
-        for one in seats
+        for one in records
         if one.crash is not None and one.state == "dead"
     ]
     if crashed:
-        run.untold.clear()
+        run.unreported_crashes.clear()
         name, event = crashed[0]
-        reason = f"{len(crashed)} of {len(seats)} nodes crashed {when}. "
+        reason = f"{len(crashed)} of {len(records)} nodes crashed {when}. "
         error = ClusterError(reason + event.sentence(name))
         error.add_note(event.traceback)
         raise error

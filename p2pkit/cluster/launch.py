@@ -9,11 +9,16 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.cluster.carrier import Carrier, Task
+from p2pkit.cluster.carrier import Carrier, HostConfig
 from p2pkit.cluster.external import is_external
 from p2pkit.cluster.machines.dask import DaskLauncher
 from p2pkit.cluster.machines.fleet import Fleet
-from p2pkit.cluster.options import Options, note_end, note_start, private_folder
+from p2pkit.cluster.options import (
+    Options,
+    private_folder,
+    write_run_end,
+    write_run_start,
+)
 from p2pkit.cluster.processes.addresses import Addresses
 from p2pkit.cluster.processes.descriptors import require_descriptors
 from p2pkit.cluster.processes.launcher import Launcher, local_launcher
@@ -34,7 +39,7 @@ def require_server_options(name: str, given: dict[str, Any]) -> None:
             raise ClusterError(reason)
 
 
-def make_run(task: Task, options: Options) -> tuple[Run, Path | None]:
+def make_run(task: HostConfig, options: Options) -> tuple[Run, Path | None]:
     """Return an unopened run, and its temporary folder if it needs one."""
     if not isinstance(options.launcher, DaskLauncher):
         return _make_run(task, options, options.launcher)
@@ -52,14 +57,14 @@ def make_run(task: Task, options: Options) -> tuple[Run, Path | None]:
 
 
 def _make_run(
-    task: Task, options: Options, given: Launcher | None
+    task: HostConfig, options: Options, given: Launcher | None
 ) -> tuple[Run, Path | None]:
     if options.carrier == "real":
         require_descriptors(options.processes)
     if options.folder is not None:
         names = ("nodes", "processes", "carrier", "network")
         facts = {name: getattr(options, name) for name in names}
-        note_start(options.folder, task, facts | (options.routers or {}))
+        write_run_start(options.folder, task, facts | (options.routers or {}))
     virtual = options.carrier == "virtual"
     isolated = virtual or options.network == "private"
     addresses = Addresses(options.addresses, options.port, alone=isolated)
@@ -79,7 +84,7 @@ def _make_run(
     run = Run(task, options.nodes, addresses, make_carrier)
     run.fleet = given if isinstance(given, Fleet) else None
     if options.overlay is not None:
-        run.names, run.linked = options.overlay
+        run.names, run.adjacency = options.overlay
     return run, folder
 
 
@@ -98,7 +103,7 @@ def shut_down(run: Run, folder: Path | None, results: Path | None, owner: int) -
         run.close()
         if results is not None:
             log = folder and folder / "hosts.log"
-            note_end(results, run.trace, log, snapshot, run.history)
+            write_run_end(results, run.trace, log, snapshot, run.history)
     finally:
         if folder is not None:
             shutil.rmtree(folder, ignore_errors=True)

@@ -5,12 +5,12 @@ from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Iterable
 
-from p2pkit.cluster.carrier import MAIN
+from p2pkit.cluster.carrier import HONEST_KIND
 from p2pkit.core import Address, ClusterError, Counters, Crashed
 from p2pkit.observe import NodeSnapshot
 
 
-class Seat:
+class NodeRecord:
     """The controller's record of one node; it outlives the node's restarts."""
 
     def __init__(
@@ -23,7 +23,9 @@ class Seat:
         self.disk: bytes | None = None  # the latest result of `save`
         self.joined = False  # whether its bootstrap succeeded; see `Run.set_joined`
         self.crash: Crashed | None = None  # set if a bug in its class killed it
-        self.last: NodeSnapshot | None = None  # set while its process is paused
+        self.paused_snapshot: NodeSnapshot | None = (
+            None  # set while its process is paused
+        )
 
     @property
     def state(self) -> str:
@@ -38,7 +40,7 @@ class Seat:
     @property
     def is_attacker(self) -> bool:
         """Whether the node was added as an attacker."""
-        return self.kind != MAIN
+        return self.kind != HONEST_KIND
 
     def require(self, *states: str) -> None:
         """Raise `ClusterError` unless the node is in one of these states."""
@@ -49,14 +51,14 @@ class Seat:
 
     def snapshot(self) -> NodeSnapshot:
         """Return what is known about the node without querying its host."""
-        if self.last is not None:
-            return self.last
+        if self.paused_snapshot is not None:
+            return self.paused_snapshot
         return NodeSnapshot(
             self.name, self.id, self.address, self.state, (), Counters()
         )
 
 
-class Members:
+class JoinedNodes:
     """The sorted indices of the nodes that are alive and have joined.
 
     Updated incrementally, so that a restart among 100,000 nodes need not scan them all.
@@ -66,7 +68,7 @@ class Members:
         self._indices = array("i")
         self._lock = threading.Lock()  # crashes are recorded in the control thread
 
-    def update(self, seat: Seat) -> None:
+    def update(self, seat: NodeRecord) -> None:
         """Insert or remove a node according to its record."""
         with self._lock:
             indices = self._indices
@@ -78,16 +80,16 @@ class Members:
             elif is_listed and not is_member:
                 del indices[at]
 
-    def now(self, but: int = -1) -> "array[int]":
+    def indices(self, but: int = -1) -> "array[int]":
         """Return a copy, without the index `but`."""
         indices = self._indices[:]
         del indices[bisect_left(indices, but) : bisect_left(indices, but + 1)]
         return indices
 
 
-def by_host(seats: Iterable[Seat]) -> dict[int, list[Seat]]:
+def group_by_host(seats: Iterable[NodeRecord]) -> dict[int, list[NodeRecord]]:
     """Group node records by host number."""
-    hosts: dict[int, list[Seat]] = {}
+    hosts: dict[int, list[NodeRecord]] = {}
     for one in seats:
         hosts.setdefault(one.host, []).append(one)
     return hosts

@@ -35,8 +35,10 @@ class Installed:
     def __init__(self, run: Run, rules: Iterable[Rule]) -> None:
         self._run, self.rules = run, require_rules(rules)
         run.rules += self.rules
-        run.obey_plan()
-        run.newsroom.begin(self, ", ".join(type(one).__name__ for one in self.rules))
+        run.apply_fault_plan()
+        run.frame_builder.begin_note(
+            self, ", ".join(type(one).__name__ for one in self.rules)
+        )
 
     @recorded
     def remove(self) -> None:
@@ -45,8 +47,8 @@ class Installed:
         left = tuple(rule for rule in self._run.rules if id(rule) not in ours)
         if len(left) != len(self._run.rules):
             self._run.rules = left
-            self._run.obey_plan()
-        self._run.newsroom.end(self)
+            self._run.apply_fault_plan()
+        self._run.frame_builder.end_note(self)
 
     def __enter__(self) -> Self:
         return self
@@ -65,7 +67,7 @@ def partition(run: Run, groups: Sequence[Iterable[int]]) -> Installed:
     non-empty.
     """
     try:
-        members = [[run.seat_at(index) for index in group] for group in groups]
+        members = [[run.record_of(index) for index in group] for group in groups]
     except TypeError:
         reason = (
             f"groups are lists of nodes, as in [[0, 1], [2, 3]], not {brief(groups)}"
@@ -89,21 +91,21 @@ def partition(run: Run, groups: Sequence[Iterable[int]]) -> Installed:
 def heal(run: Run) -> None:
     """Remove all fault rules; the link model stays."""
     run.rules = ()
-    run.obey_plan()
-    run.newsroom.end_all(Installed)
+    run.apply_fault_plan()
+    run.frame_builder.end_notes(Installed)
 
 
 def note_link(run: Run, link: Link | None, usual: Link | None) -> None:
     """Show the link model in the live view, unless it is the initial one."""
     if link is None or link == usual:
-        run.newsroom.end("link")
+        run.frame_builder.end_note("link")
         return
     fields = msgspec.structs.asdict(link)
     default = msgspec.structs.asdict(usual or run.carrier.default_link)
     changed = [
         f"{one} {value}" for one, value in fields.items() if value != default[one]
     ]
-    run.newsroom.begin("link", f"link: {', '.join(changed) or 'as usual'}")
+    run.frame_builder.begin_note("link", f"link: {', '.join(changed) or 'as usual'}")
 
 
 # Steps: scheduled calls and faults.
@@ -174,11 +176,11 @@ class Step(msgspec.Struct, frozen=True):
             _require_seconds(self.at_s, self.lasts_s)
             if self.do == "call":
                 node, verb, *args = self.args
-                run.bind(run.seat_at(node), verb, tuple(args), {})
+                run.bind(run.record_of(node), verb, tuple(args), {})
             else:
                 FAULTS[self.do].require(self)
                 for one in self.nodes:
-                    run.seat_at(one)
+                    run.record_of(one)
         except (ClusterError, IndexError, TypeError, ValueError) as error:
             reason = f"invalid step {self!r}: {error}"
             raise ClusterError(reason) from None
@@ -189,7 +191,7 @@ class Step(msgspec.Struct, frozen=True):
             try:
                 run.call(self.args[0], self.args[1], tuple(self.args[2:]), {})
             except ClusterError:  # a call to a dead node is recorded in the history
-                if run.seat_at(self.args[0]).state == "alive":
+                if run.record_of(self.args[0]).state == "alive":
                     raise
             return
         try:
@@ -219,8 +221,8 @@ class Fault(NamedTuple):
     begin: Callable[..., End | None]
     nodes: int | None = 0  # number of affected nodes; any if None
     # The magnitude's range for random draws, then its allowed range
-    much: tuple[float, float, float, float] | None = None
-    downs: bool = False  # whether the node is down during the fault
+    magnitude: tuple[float, float, float, float] | None = None
+    takes_node_down: bool = False  # whether the node is down during the fault
 
     def draw(self, rng: Rng, nodes: Sequence[int]) -> tuple[Any, ...]:
         """Draw the affected nodes from `nodes`, and the magnitude."""
@@ -228,7 +230,9 @@ class Fault(NamedTuple):
         if some is None:  # a proper subset, so that others remain
             some = rng.randrange(1, max(2, len(nodes)))
         who = sorted(rng.sample(nodes, some))
-        return *who, *([round(rng.uniform(*self.much[:2]), 2)] if self.much else [])
+        return *who, *(
+            [round(rng.uniform(*self.magnitude[:2]), 2)] if self.magnitude else []
+        )
 
     def require(self, step: Step) -> None:
         """Raise `ClusterError` unless a step's arguments are valid for this fault."""
@@ -236,10 +240,10 @@ class Fault(NamedTuple):
         takes = ["some nodes" if self.nodes is None else counted[self.nodes]]
         rest = step.args[len(step.nodes) :]
         is_right = len(step.nodes) >= (1 if self.nodes is None else self.nodes)
-        if self.much is None:
+        if self.magnitude is None:
             is_right &= not rest
         else:
-            *_, least, most = self.much
+            *_, least, most = self.magnitude
             takes.append(f"a number from {least:g} to {most:g}")
             is_right &= len(rest) == 1 and least <= rest[0] <= most
         if not is_right:
@@ -248,11 +252,11 @@ class Fault(NamedTuple):
 
 
 def _kill(run: Run, node: int, keep_state: bool = True) -> End | None:
-    seat = run.seat_at(node)
-    if seat.state == "dead":
+    record = run.record_of(node)
+    if record.state == "dead":
         return None
-    run.kill(seat)
-    return partial(run.rejoin, seat, run.rng, keep_state)
+    run.kill(record)
+    return partial(run.rejoin, record, run.rng, keep_state)
 
 
 def _wipe(run: Run, node: int) -> End | None:
@@ -260,38 +264,42 @@ def _wipe(run: Run, node: int) -> End | None:
 
 
 def _restart(run: Run, node: int) -> None:
-    if run.seat_at(node).state == "dead":
-        run.rejoin(run.seat_at(node), run.rng)
+    if run.record_of(node).state == "dead":
+        run.rejoin(run.record_of(node), run.rng)
 
 
 def _pause(run: Run, node: int) -> End | None:
-    seat = run.seat_at(node)
-    if seat.state != "alive":
+    record = run.record_of(node)
+    if record.state != "alive":
         return None
-    run.pause(seat)
-    return lambda: run.resume(seat) if seat.state == "paused" else None
+    run.pause(record)
+    return lambda: run.resume(record) if record.state == "paused" else None
 
 
 def _clock(run: Run, node: int, pace: float) -> End:
-    seat = run.seat_at(node)
-    if run.carrier.is_up(seat.host):  # a new process has a new clock
-        run.set_pace(seat, pace)
-    return lambda: run.set_pace(seat, 1.0) if run.carrier.is_up(seat.host) else None
+    record = run.record_of(node)
+    if run.carrier.is_up(record.host):  # a new process has a new clock
+        run.set_clock_rate(record, pace)
+    return lambda: (
+        run.set_clock_rate(record, 1.0) if run.carrier.is_up(record.host) else None
+    )
 
 
-def _parts(run: Run, nodes: Iterable[int]) -> tuple[set[Address], set[Address]]:
+def _split_addresses(
+    run: Run, nodes: Iterable[int]
+) -> tuple[set[Address], set[Address]]:
     """Return the addresses of some nodes, and those of all others."""
-    ours = {run.seat_at(one).address for one in nodes}
-    return ours, {one.address for one in run.seats} - ours
+    ours = {run.record_of(one).address for one in nodes}
+    return ours, {one.address for one in run.records} - ours
 
 
 def _cut(run: Run, *nodes: int) -> End:
-    return Installed(run, [Partition(_parts(run, nodes))]).remove
+    return Installed(run, [Partition(_split_addresses(run, nodes))]).remove
 
 
 def _sever(run: Run, *nodes: int) -> End:
     if run.is_virtual:  # on loopback, almost nothing is in flight
-        ours, theirs = _parts(run, nodes)
+        ours, theirs = _split_addresses(run, nodes)
         for sources, targets in (ours, theirs), (theirs, ours):
             for entry in _in_flight(run, sources, targets):
                 _scheduler(run).withdraw(entry, "partition")
@@ -299,11 +307,11 @@ def _sever(run: Run, *nodes: int) -> End:
 
 
 def _delay(run: Run, source: int, to: int, by_s: float, keeps: bool = False) -> None:
-    ends = ({run.seat_at(one).address} for one in (source, to))
-    flying, scheduler = _in_flight(run, *ends), _scheduler(run)
+    ends = ({run.record_of(one).address} for one in (source, to))
+    entries, scheduler = _in_flight(run, *ends), _scheduler(run)
     if keeps:  # copies of copies would multiply
-        flying = list({id(entry[4]): entry for entry in flying}.values())
-    for entry in flying:
+        entries = list({id(entry[4]): entry for entry in entries}.values())
+    for entry in entries:
         at_s, _, target, sender, data = entry
         if not keeps:
             scheduler.withdraw(entry)
@@ -312,8 +320,8 @@ def _delay(run: Run, source: int, to: int, by_s: float, keeps: bool = False) -> 
 
 def _in_flight(run: Run, sources: set[Address], targets: set[Address]) -> list[Any]:
     """Return the datagrams in flight from `sources` to `targets`."""
-    flying = _scheduler(run).deliveries()
-    return [one for one in flying if one[3] in sources and one[2] in targets]
+    entries = _scheduler(run).deliveries()
+    return [one for one in entries if one[3] in sources and one[2] in targets]
 
 
 def _scheduler(run: Run) -> Any:
@@ -328,19 +336,21 @@ def _scheduler(run: Run) -> Any:
 
 
 def _mute(run: Run, *nodes: int) -> End:
-    return Installed(run, [OneWayCut(*_parts(run, nodes))]).remove
+    return Installed(run, [OneWayCut(*_split_addresses(run, nodes))]).remove
 
 
 def _flap(run: Run, *nodes: int) -> End:
-    return Installed(run, [Flapping(Partition(_parts(run, nodes)), FLAP_S)]).remove
+    return Installed(
+        run, [Flapping(Partition(_split_addresses(run, nodes)), FLAP_S)]
+    ).remove
 
 
 def _slow(run: Run, node: int, by_s: float) -> End:
-    slow = Impairment("latency", by_s, run.seat_at(node).address)
+    slow = Impairment("latency", by_s, run.record_of(node).address)
     return Installed(run, [slow]).remove
 
 
-def _worse(field: str) -> Callable[..., End]:
+def _impairment_fault(field: str) -> Callable[..., End]:
     """Return a fault that degrades one property of every link."""
     return lambda run, much: Installed(run, [Impairment(field, much)]).remove
 
@@ -348,43 +358,55 @@ def _worse(field: str) -> Callable[..., End]:
 FLAP_S = 0.2
 """The length of each on and off interval of a flapping partition."""
 
-SHORTEST = 0.01
+MIN_DURATION_RATIO = 0.01
 """The shortest fault as a fraction of the longest; durations are log-uniform."""
 
-ODDS = 0.1, 0.6, 0.0, 1.0
-SECONDS = 0.1, 1.0, 0.0, 60.0
-PACES = 0.3, 3.0, 0.01, 100.0
+PROBABILITY_RANGE = 0.1, 0.6, 0.0, 1.0
+SECONDS_RANGE = 0.1, 1.0, 0.0, 60.0
+PACE_RANGE = 0.3, 3.0, 0.01, 100.0
 
 FAULTS = {
-    "kill": Fault("kill {0}", _kill, 1, downs=True),
-    "wipe": Fault("kill {0} and lose its disk", _wipe, 1, downs=True),
+    "kill": Fault("kill {0}", _kill, 1, takes_node_down=True),
+    "wipe": Fault("kill {0} and lose its disk", _wipe, 1, takes_node_down=True),
     "restart": Fault("restart {0}", _restart, 1),
-    "pause": Fault("pause {0}", _pause, 1, downs=True),
-    "slow": Fault("delay messages from and to {0} by {1:g} s", _slow, 1, SECONDS),
-    "clock": Fault("the clock of {0} runs {1:g} times as fast", _clock, 1, PACES),
+    "pause": Fault("pause {0}", _pause, 1, takes_node_down=True),
+    "slow": Fault("delay messages from and to {0} by {1:g} s", _slow, 1, SECONDS_RANGE),
+    "clock": Fault("the clock of {0} runs {1:g} times as fast", _clock, 1, PACE_RANGE),
     "cut": Fault("cut {0} off", _cut, None),
     "mute": Fault("drop messages from {0} to the others", _mute, None),
     "flap": Fault("cut {0} off intermittently", _flap, None),
     "sever": Fault("cut {0} off, and drop the messages in flight", _sever, None),
     "delay": Fault(
-        "hold the messages in flight from {way} for {1:g} s", _delay, 2, SECONDS
+        "hold the messages in flight from {way} for {1:g} s", _delay, 2, SECONDS_RANGE
     ),
     "repeat": Fault(
         "deliver the messages in flight from {way} again {1:g} s later",
         partial(_delay, keeps=True),
         2,
-        SECONDS,
+        SECONDS_RANGE,
     ),
-    "loss": Fault("{1:.0%} of messages are lost", _worse("loss"), much=ODDS),
-    "latency": Fault("messages take {1:g} s", _worse("latency"), much=SECONDS),
+    "loss": Fault(
+        "{1:.0%} of messages are lost",
+        _impairment_fault("loss"),
+        magnitude=PROBABILITY_RANGE,
+    ),
+    "latency": Fault(
+        "messages take {1:g} s", _impairment_fault("latency"), magnitude=SECONDS_RANGE
+    ),
     "duplication": Fault(
-        "{1:.0%} of messages are duplicated", _worse("duplication"), much=ODDS
+        "{1:.0%} of messages are duplicated",
+        _impairment_fault("duplication"),
+        magnitude=PROBABILITY_RANGE,
     ),
     "reordering": Fault(
-        "{1:.0%} of messages are reordered", _worse("reordering"), much=ODDS
+        "{1:.0%} of messages are reordered",
+        _impairment_fault("reordering"),
+        magnitude=PROBABILITY_RANGE,
     ),
     "corruption": Fault(
-        "{1:.0%} of messages have a bit flipped", _worse("corruption"), much=ODDS
+        "{1:.0%} of messages have a bit flipped",
+        _impairment_fault("corruption"),
+        magnitude=PROBABILITY_RANGE,
     ),
 }
 """The faults that a `Step` can inject."""
@@ -453,16 +475,18 @@ class Chaos(msgspec.Struct, frozen=True, kw_only=True):
             for _ in range(getattr(self, do, 0)):
                 at_s = round(rng.uniform(0.0, until_s * 0.7), 6)
                 most_s = until_s * 0.9 - at_s
-                drawn_s = self.lasts_s * SHORTEST ** rng.random()
+                drawn_s = self.lasts_s * MIN_DURATION_RATIO ** rng.random()
                 lasts_s = round(min(drawn_s, most_s), 6)
                 meanwhile = {
                     one for a, b, one in down if a <= at_s + lasts_s and at_s <= b
                 }
                 free = [one for one in range(nodes) if one not in meanwhile]
-                if fault.downs and (len(meanwhile) >= self.at_once or not free):
+                if fault.takes_node_down and (
+                    len(meanwhile) >= self.at_once or not free
+                ):
                     continue
-                args = fault.draw(rng, free if fault.downs else range(nodes))
-                if fault.downs:
+                args = fault.draw(rng, free if fault.takes_node_down else range(nodes))
+                if fault.takes_node_down:
                     down.append((at_s, at_s + lasts_s, args[0]))
                 yield Step(at_s, do, args, lasts_s)
 
@@ -489,39 +513,39 @@ class Following:
         carrier: Any = run.carrier
         # A virtual timer already runs under the carrier's lock, so it takes none.
         self._clock = carrier.simulation.scheduler if run.is_virtual else carrier
-        self._ring = self._do if run.is_virtual else self._do_in_turn
+        self._callback = self._run_next if run.is_virtual else self._run_next_locked
         self._due_s = self._began_s
-        self._next(carrier)
+        self._schedule_next(carrier)
 
     @recorded
     def stop(self) -> None:
         """Cancel the remaining calls."""
-        with self._run.carrier.turns:
+        with self._run.carrier.lock:
             self._is_over = True
             if self._timer is not None:
                 self._timer.cancel()
 
-    def _next(self, clock: Any) -> None:
+    def _schedule_next(self, clock: Any) -> None:
         at_s, self._call = next(self._calls, (inf, None))
         if self._call is not None:
             self._due_s = max(self._due_s, self._began_s + at_s)
-            self._timer = clock.call_at(self._due_s, self._ring)
+            self._timer = clock.call_at(self._due_s, self._callback)
 
-    def _do_in_turn(self) -> None:
-        with self._run.carrier.turns:
-            self._do()
+    def _run_next_locked(self) -> None:
+        with self._run.carrier.lock:
+            self._run_next()
 
-    def _do(self) -> None:
+    def _run_next(self) -> None:
         if self._is_over or self._run.watching.is_closed or self._call is None:
             return
         try:
             self._call()
         except NodeCrashed as error:  # in `save` or `restore`: a bug in the protocol
-            self._run.note_crash(error.node, error.event)
+            self._run.record_crash(error.node, error.event)
         except (P2PError, TimeoutError) as error:
             if not self._run.watching.is_closed:
                 self._run.failed_step = self._run.failed_step or error
-        self._next(self._clock)
+        self._schedule_next(self._clock)
 
 
 MAX_FORMS = 16
@@ -573,7 +597,7 @@ def load_trace(
     if not is_matched:
         return trace, []
     names = trace.names
-    known = {one.name.removeprefix("n").lstrip("0") or "0": one for one in run.seats}
+    known = {one.name.removeprefix("n").lstrip("0") or "0": one for one in run.records}
     known |= run.by_name
     unknown = [name for name in names if name not in known]
     if not unknown:
@@ -584,10 +608,10 @@ def load_trace(
             "correct the names, or pass nodes= with one node for each name in the trace"
         )
         raise ClusterError(reason)
-    if len(names) >= len(run.seats):
+    if len(names) >= len(run.records):
         reason = (
             f"the trace has {len(names)} nodes: give the cluster "
-            f"nodes={len(names) + 1} or more, not {len(run.seats)}"
+            f"nodes={len(names) + 1} or more, not {len(run.records)}"
         )
         raise ClusterError(reason)
     return trace, list(range(1, len(names) + 1))
@@ -611,8 +635,8 @@ class Churning:
 
     @recorded
     def __enter__(self) -> Self:
-        self._run.newsroom.begin(self, f"churn of {len(self._nodes)} nodes")
-        calls = ((one.at_s, partial(self._do, one)) for one in self._changes)
+        self._run.frame_builder.begin_note(self, f"churn of {len(self._nodes)} nodes")
+        calls = ((one.at_s, partial(self._apply, one)) for one in self._changes)
         self._following = Following(self._run, calls)
         return self
 
@@ -623,13 +647,13 @@ class Churning:
     def stop(self) -> None:
         """End the churn; nodes that are down stay down."""
         self._following.stop()
-        self._run.newsroom.end(self)
+        self._run.frame_builder.end_note(self)
 
-    def _do(self, change: Change) -> None:
-        seat = self._run.seat_at(change.node)
-        if change.what == KILL and seat.state == "alive":
-            self._run.kill(seat)
+    def _apply(self, change: Change) -> None:
+        record = self._run.record_of(change.node)
+        if change.what == KILL and record.state == "alive":
+            self._run.kill(record)
             self.killed += 1
-        elif change.what != KILL and seat.state == "dead":
-            self._run.rejoin(seat, self._rng)
+        elif change.what != KILL and record.state == "dead":
+            self._run.rejoin(record, self._rng)
             self.restarted += 1

@@ -3,11 +3,11 @@
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from p2pkit.cluster.calls import require_verb
-from p2pkit.cluster.members import Seat
+from p2pkit.cluster.calls import require_method
+from p2pkit.cluster.members import NodeRecord
 from p2pkit.cluster.run import Run
 from p2pkit.core import Address, Counters, Id, format_address, short
-from p2pkit.core.context import verbs_of
+from p2pkit.core.context import public_methods
 
 
 class _Owner(Protocol):
@@ -42,13 +42,13 @@ class Node:
 
     def __init__(self, cluster: _Owner, index: int) -> None:
         self._cluster, self._index = cluster, index
-        self._last_seat = cluster.run.seats[index]
+        self._last_seat = cluster.run.records[index]
 
     @property
-    def _seat(self) -> Seat:
+    def _seat(self) -> NodeRecord:
         run = self._cluster._run  # a rewind replaces it
-        if run is not None and self._index < len(run.seats):
-            self._last_seat = run.seats[self._index]
+        if run is not None and self._index < len(run.records):
+            self._last_seat = run.records[self._index]
         return self._last_seat
 
     @property
@@ -109,7 +109,7 @@ class Node:
         if verb.startswith("_"):
             raise AttributeError(verb)
         protocol_class = self._protocol_class
-        require_verb(protocol_class, verb)
+        require_method(protocol_class, verb)
 
         def call(*args: Any, timeout_s: float | None = None, **kwargs: Any) -> Any:
             return self._cluster.call(self._index, verb, args, kwargs, timeout_s)
@@ -119,7 +119,7 @@ class Node:
         return call
 
     def __dir__(self) -> list[str]:
-        return [*super().__dir__(), *verbs_of(self._protocol_class)]
+        return [*super().__dir__(), *public_methods(self._protocol_class)]
 
     def __repr__(self) -> str:
         where = format_address(self.address)

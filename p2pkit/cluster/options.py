@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn
 
 import msgspec
 
-from p2pkit.cluster.carrier import Linked, Task
+from p2pkit.cluster.carrier import Adjacency, HostConfig
 from p2pkit.cluster.machines.dask import DaskLauncher
 from p2pkit.cluster.processes.addresses import (
     MAX_PORT,
@@ -44,20 +44,20 @@ from p2pkit.core.events import canonical
 from p2pkit.faults import Link, Rule
 from p2pkit.observe import Snapshot, Trace
 from p2pkit.observe.history import Call
-from p2pkit.observe.kept import FORMAT, keep_end
+from p2pkit.observe.kept import FORMAT, save_final_state
 
 if TYPE_CHECKING:
     from tqdm import tqdm
 
 CarrierName = Literal["real", "virtual"]
 
-LIMIT_S: dict[CarrierName, float] = {"real": 60.0, "virtual": 600.0}
+DEFAULT_TIMEOUT_S: dict[CarrierName, float] = {"real": 60.0, "virtual": 600.0}
 """Default timeouts by backend; longer in virtual time, where waiting is cheap."""
 
-PROCESSES = 4
+DEFAULT_PROCESSES = 4
 """Default number of host processes: several, but few enough for two cores."""
 
-Wanted = Literal["auto", "none"] | bool
+ProgressMode = Literal["auto", "none"] | bool
 
 
 class Options(msgspec.Struct, frozen=True, kw_only=True):
@@ -73,7 +73,7 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     overlay: Overlay | None
     is_given: bool  # whether the caller chose the overlay, rather than the class
     folder: Path | None
-    progress: Wanted
+    progress: ProgressMode
     timeout_s: float
     launcher: Launcher | DaskLauncher | None
     network: Network
@@ -100,14 +100,14 @@ def make_options(
     invalid argument, with a message that names it and says what would be valid.
     """
     if nodes is not None:
-        nodes = whole("nodes", nodes)
+        nodes = require_int("nodes", nodes)
         require_size(nodes, virtual=carrier == "virtual")
     is_given = topology is not None
     if topology is None and not bootstrap:
         topology = usual
-    overlay = _given(topology, bootstrap, nodes)
+    overlay = _given_overlay(topology, bootstrap, nodes)
     if nodes is None:
-        nodes = NODES if overlay is None else len(overlay.names)
+        nodes = DEFAULT_NODES if overlay is None else len(overlay.names)
         require_size(nodes, virtual=carrier == "virtual")
     is_remote = carrier == "real" and isinstance(rest.get("launcher"), DaskLauncher)
     fills_cores = is_remote and processes is None
@@ -115,8 +115,8 @@ def make_options(
         what = "addresses over many machines"
         addresses = _one_of(what, addresses or "shared", "shared")
     if processes is None:
-        processes = min(nodes, PROCESSES)
-    processes = whole("processes", processes)
+        processes = min(nodes, DEFAULT_PROCESSES)
+    processes = require_int("processes", processes)
     if not 1 <= processes <= nodes:
         reason = f"{nodes} nodes run in 1 to {nodes} processes, not in {processes}"
         raise ClusterError(reason)
@@ -139,7 +139,7 @@ def make_options(
         overlay=overlay,
         is_given=is_given,
         folder=_folder(run_folder),
-        timeout_s=seconds("timeout_s", timeout_s, LIMIT_S[runs_on]),
+        timeout_s=require_seconds("timeout_s", timeout_s, DEFAULT_TIMEOUT_S[runs_on]),
         network=where,
         **rest,
     )
@@ -153,8 +153,8 @@ def make_task(
     rules: Iterable[Rule],
     link: Any,
     options: Options,
-) -> Task:
-    """Validate and return the `Task` that is sent to every host."""
+) -> HostConfig:
+    """Validate and return the `HostConfig` that is sent to every host."""
     require_protocol(protocol_class)
     if isinstance(protocol_class.codec, MsgpackCodec):
         protocol_class.codec.reported.clear()
@@ -180,7 +180,7 @@ def make_task(
     elif config is None:
         config = kind()
     seed = secrets.randbits(32) if seed is None else seed
-    return Task(protocol_class, config, seed, require_rules(rules), link)
+    return HostConfig(protocol_class, config, seed, require_rules(rules), link)
 
 
 def require_protocol(kind: Any) -> None:
@@ -209,7 +209,7 @@ def require_protocol(kind: Any) -> None:
             "receive(self, sender, message)"
         )
         raise ClusterError(reason)
-    lacking = [one for one in FACE if not hasattr(kind, one)]
+    lacking = [one for one in REQUIRED_ATTRIBUTES if not hasattr(kind, one)]
     if lacking:
         reason = (
             f"{name} has no {', '.join(lacking)}: derive it from p2pkit.core.Protocol, "
@@ -218,7 +218,7 @@ def require_protocol(kind: Any) -> None:
         raise ClusterError(reason)
 
 
-FACE = (
+REQUIRED_ATTRIBUTES = (
     "Config", "carrier", "choose_id", "bootstrap", "maintain", "neighbors", "inspect",
     "save", "restore", "stop",
 )  # fmt: skip
@@ -285,7 +285,7 @@ def _require_private(carrier: str, bootstrap: Sequence[Any], rest: Any) -> None:
     raise ClusterError(reason)
 
 
-def _given(
+def _given_overlay(
     topology: Topology | None, bootstrap: Sequence[Any], nodes: int | None
 ) -> Overlay | None:
     if topology is None:
@@ -319,7 +319,7 @@ def _folder(path: Any) -> Path | None:
     raise ClusterError(reason)
 
 
-def seconds(what: str, value: Any, usual: float | None = None) -> float:
+def require_seconds(what: str, value: Any, usual: float | None = None) -> float:
     """Validate a duration in seconds; None gives the default `usual`, if any.
 
     Raises `ClusterError` unless it is a finite, non-negative number.
@@ -336,7 +336,7 @@ def seconds(what: str, value: Any, usual: float | None = None) -> float:
     return number
 
 
-def whole(what: str, value: Any) -> int:
+def require_int(what: str, value: Any) -> int:
     """Return `value` as an integer; raise `ClusterError` if it is not one."""
     try:
         return operator.index(value)
@@ -346,7 +346,7 @@ def whole(what: str, value: Any) -> int:
 
 
 def _require_port(port: Any, kind: Kind, nodes: int) -> int:
-    number = whole("port", port)
+    number = require_int("port", port)
     if not 0 <= number <= MAX_PORT:
         reason = f"a port is from 0 to {MAX_PORT}, not {number}"
         raise ClusterError(reason)
@@ -372,14 +372,14 @@ def _one_of(what: str, value: str, *allowed: str) -> Any:
 Topology = str | os.PathLike[str] | Iterable[tuple[Any, Any]] | Any
 """A name, a file, pairs of nodes as `core.topologies` makes them, or a graph."""
 
-NAMED: dict[str, Callable[[int], topologies.Links]] = {
+NAMED_TOPOLOGIES: dict[str, Callable[[int], topologies.Links]] = {
     "complete": topologies.complete,
     "ring": topologies.ring,
     "tree": topologies.tree,
 }
 """The built-in topologies, whose only parameter is the number of nodes."""
 
-NODES = 32
+DEFAULT_NODES = 32
 """Default number of nodes, if neither ``nodes=`` nor a graph determines it."""
 
 
@@ -387,7 +387,7 @@ class Overlay(NamedTuple):
     """A resolved topology: the name of each node, and its neighbors' indexes."""
 
     names: tuple[str, ...]
-    linked: Linked
+    linked: Adjacency
 
     @property
     def degree(self) -> int:
@@ -410,9 +410,9 @@ def make_overlay(topology: Topology, nodes: int | None) -> Overlay:
     >>> make_overlay([("hub", "ann"), ("hub", "bob")], None).names
     ('hub', 'ann', 'bob')
     """
-    if isinstance(topology, str) and topology in NAMED:
-        size = NODES if nodes is None else nodes
-        return _overlay(range(size), NAMED[topology](size))
+    if isinstance(topology, str) and topology in NAMED_TOPOLOGIES:
+        size = DEFAULT_NODES if nodes is None else nodes
+        return _overlay(range(size), NAMED_TOPOLOGIES[topology](size))
     graph: Any = topology
     is_document = isinstance(topology, Mapping) and any(
         key in topology for key in ("topology", "elements", "edges", "links", "source")
@@ -423,7 +423,7 @@ def make_overlay(topology: Topology, nodes: int | None) -> Overlay:
     if isinstance(topology, str | os.PathLike) or is_table or is_document:
         graph = _read_graph(topology)
     if not hasattr(graph, "number_of_nodes"):
-        return _of_pairs(graph, nodes)
+        return _overlay_from_pairs(graph, nodes)
     if nodes not in (None, len(graph)):
         reason = (
             f"the graph has {len(graph)} nodes and the cluster {nodes}: leave out "
@@ -437,7 +437,7 @@ def _read_graph(source: Any) -> Any:
     if isinstance(source, str | os.PathLike) and not os.path.exists(source):
         reason = (
             f"there is no topology {brief(os.fspath(source))}, nor a file of "
-            f"that name: use{', '.join(NAMED)}, or give pairs, such as "
+            f"that name: use{', '.join(NAMED_TOPOLOGIES)}, or give pairs, such as "
             "core.topologies.regular(64, 4, seed=7)"
         )
         raise ClusterError(reason)
@@ -449,7 +449,7 @@ def _read_graph(source: Any) -> Any:
         raise ClusterError(str(error)) from error
 
 
-def _of_pairs(topology: Any, nodes: int | None) -> Overlay:
+def _overlay_from_pairs(topology: Any, nodes: int | None) -> Overlay:
     try:
         if isinstance(topology, Mapping):  # adjacency lists
             topology = [(a, b) for a, xs in topology.items() for b in _pair(xs)]
@@ -540,7 +540,7 @@ def private_folder() -> Path:
     return Path(tempfile.mkdtemp(prefix=prefix, dir=base if fits else "/tmp"))
 
 
-def note_start(folder: Path, task: Task, facts: dict[str, Any]) -> None:
+def write_run_start(folder: Path, task: HostConfig, facts: dict[str, Any]) -> None:
     """Write ``run.json``, which holds what is needed to reproduce the run."""
     kind = task.protocol_class
     note = {
@@ -553,12 +553,12 @@ def note_start(folder: Path, task: Task, facts: dict[str, Any]) -> None:
         **facts,
         "versions": _versions(),
     }
-    with _keeping(folder):
+    with _writing_to(folder):
         folder.mkdir(parents=True, exist_ok=True)
         (folder / "run.json").write_text(json.dumps(note, indent=2) + "\n")
 
 
-def note_end(
+def write_run_end(
     folder: Path,
     trace: Trace,
     log: Path | None,
@@ -566,8 +566,8 @@ def note_end(
     calls: Iterable[Call],
 ) -> None:
     """Write the final state, the trace (``trace.msgpack``) and the hosts' log."""
-    with _keeping(folder):
-        keep_end(folder, snapshot, calls)
+    with _writing_to(folder):
+        save_final_state(folder, snapshot, calls)
         with (folder / "trace.msgpack").open("wb") as file:
             file.writelines(canonical(record) for record in trace)
         if log is not None and log.exists():
@@ -575,7 +575,7 @@ def note_end(
 
 
 @contextmanager
-def _keeping(folder: Path) -> Iterator[None]:
+def _writing_to(folder: Path) -> Iterator[None]:
     """Convert an `OSError` from writing the run folder into a `ClusterError`."""
     try:
         yield
@@ -597,7 +597,7 @@ def _versions() -> dict[str, str]:
     return found
 
 
-class Hidden:
+class NullProgressBar:
     """A no-op progress bar; creating a tqdm bar takes as long as creating a node."""
 
     n: float = 0
@@ -612,15 +612,15 @@ class Hidden:
 
 
 def progress(
-    wanted: Wanted, what: str, total: int, unit: str = "node"
-) -> tqdm[NoReturn] | Hidden:
+    wanted: ProgressMode, what: str, total: int, unit: str = "node"
+) -> tqdm[NoReturn] | NullProgressBar:
     """Return a progress bar: a notebook widget, a terminal line, or a no-op.
 
     `wanted` ("auto", "none" or a bool) says whether to show it, `what` is a short
     label, and `total` is the number of steps.
     """
     if wanted in ("none", False) or not (_in_notebook() or sys.stderr.isatty()):
-        return Hidden()
+        return NullProgressBar()
     from tqdm.auto import tqdm
 
     return tqdm(total=total, desc=what, unit=unit, leave=False)

@@ -12,12 +12,12 @@ from functools import cache, partial
 from sys import intern
 from typing import Any, Protocol
 
-from p2pkit.cluster.carrier import MAIN, Kind, NodeCrashed
+from p2pkit.cluster.carrier import HONEST_KIND, NodeCrashed, NodeKind
 from p2pkit.cluster.live.telemetry import (
-    HostLook,
-    HostLookMaker,
+    HostUpdate,
     LossSampler,
-    News,
+    PackedHost,
+    PackedHostBuilder,
     Sampler,
     Telemetry,
 )
@@ -39,7 +39,7 @@ from p2pkit.core.context import done
 from p2pkit.faults import Link, Plan, Rule
 from p2pkit.faults.nat import Home, Internet
 
-AT_ONCE = 16
+MAX_CONCURRENT = 16
 """Concurrent operations per batch: enough to keep a host's loop busy, few enough that
 replies arrive before peers retransmit."""
 
@@ -93,17 +93,17 @@ class Population:
         protocol_class: type[Any],
         config: Any,
         plan: Plan,
-        at_once: int = AT_ONCE,
+        at_once: int = MAX_CONCURRENT,
         sampler_class: type[Sampler] = LossSampler,
         copy: Callable[[Any], Any] = lambda value: value,
     ) -> None:
         self._copy = copy
-        self.driver, self.plan, self.at_once = driver, plan, at_once
+        self.driver, self.plan, self.max_concurrent = driver, plan, at_once
         self.sampler_class = sampler_class
-        self.kinds = {MAIN: Kind(protocol_class, config)}
+        self.kinds = {HONEST_KIND: NodeKind(protocol_class, config)}
         self.nodes: dict[str, Node] = {}
         self._waiting: dict[str, dict[Operation[Any], None]] = {}
-        self._drivers_link = plan.link
+        self._default_link = plan.link
 
     def do(self, command: str, *args: Any) -> Operation[Any]:
         """Execute one command; the operation carries its result or its error."""
@@ -119,28 +119,28 @@ class Population:
         done.finish(value)
         return done
 
-    def saw(self, record: Record) -> None:
+    def on_record(self, record: Record) -> None:
         """Handle a driver's record: a crash fails the node's pending operations."""
         if isinstance(record.event, Crashed):
-            self._give_up(record.node, crash_error(record.node, record.event))
+            self._fail_pending(record.node, crash_error(record.node, record.event))
 
     def do_add(
         self, seats: Iterable[tuple[str, Address, bytes | None, int, int]]
     ) -> list[tuple[int, Address]]:
         """Construct nodes; return the id and the address of each."""
-        return [self._add(*seat) for seat in seats]
+        return [self._add(*spec) for spec in seats]
 
     def do_join(
         self, orders: list[tuple[str, list[Address]]]
     ) -> Operation[list[tuple[str, str]]]:
         """Bootstrap nodes; return (name, error) for each that failed."""
-        return self._each(
+        return self._run_batch(
             (name, partial(self._bootstrap, name, via)) for name, via in orders
         )
 
     def do_maintain(self, names: list[str]) -> Operation[list[tuple[str, str]]]:
         """Run one round of maintenance; return (name, error) for each failure."""
-        return self._each((name, partial(self._maintain, name)) for name in names)
+        return self._run_batch((name, partial(self._maintain, name)) for name in names)
 
     def do_call(
         self, name: str, verb: str, args: tuple[Any, ...], kwargs: dict[str, Any]
@@ -152,7 +152,7 @@ class Population:
             return copy(tuple(value) if hasattr(value, "__next__") else value)
         if value.done and value.error is None:
             return copy(value.result)
-        return self._watched(name, value)
+        return self._track(name, value)
 
     def do_apply(
         self, name: str, function: Callable[..., Any], args: tuple[Any, ...]
@@ -167,7 +167,7 @@ class Population:
             what = getattr(function, "__name__", function)
             reason = f"{what} failed at {name}: {failed.error} {failed.where}"
             raise ClusterError(reason.strip()) from error
-        return self._watched(name, value) if isinstance(value, Operation) else value
+        return self._track(name, value) if isinstance(value, Operation) else value
 
     def do_tables(self, name: str) -> list[Any]:
         """Return a node's tables, and that of its NAT if it is simulated here."""
@@ -181,14 +181,14 @@ class Population:
         """Kill a node; return its persistent state."""
         saved = self.do_save(name)
         self.nodes[name].kill()
-        self._give_up(name, ClusterError(f"{name} was killed"))
+        self._fail_pending(name, ClusterError(f"{name} was killed"))
         return saved
 
     def do_stop(self, name: str) -> bytes | None:
         """Stop a node gracefully; return its persistent state."""
         saved = self.do_save(name)
         self.nodes[name].stop()
-        self._give_up(name, ClusterError(f"{name} was stopped"))
+        self._fail_pending(name, ClusterError(f"{name} was stopped"))
         return saved
 
     def do_save(self, name: str) -> bytes | None:
@@ -210,12 +210,12 @@ class Population:
         """Set the rate of a node's clock."""
         self.nodes[name].set_pace(pace)
 
-    def do_look(self, details: bool, names: list[str] | None = None) -> HostLook:
+    def do_look(self, details: bool, names: list[str] | None = None) -> PackedHost:
         """Return a snapshot of these nodes, or of all.
 
         A node whose `inspect` or `neighbors` raises is crashed, and appears as dead.
         """
-        maker = HostLookMaker()
+        maker = PackedHostBuilder()
         for name in list(self.nodes) if names is None else names:
             node = self.nodes[name]
             if node.state != "dead":
@@ -227,7 +227,7 @@ class Population:
                 except Exception as error:  # noqa: BLE001  # a bug in its class
                     node.crash(error)
             maker.add(name, str(node.state), (), node.counters, None)
-        return maker.done()
+        return maker.build()
 
     def do_counters(self, names: list[str] | None = None) -> list[Counters]:
         """Return the counters of these nodes, or of all."""
@@ -244,7 +244,7 @@ class Population:
         self.plan.clear()
         for rule in rules:
             self.plan.add(rule)
-        self.plan.link = link or self._drivers_link
+        self.plan.link = link or self._default_link
 
     def do_route(self, homes: list[Home], public: list[Address], layer: Any) -> None:
         """Install the NAT model; with `layer` settings, add NAT traversal to nodes."""
@@ -252,15 +252,17 @@ class Population:
 
         self.plan.route(Internet(homes, public))
         if layer is not None:
-            protocol_class, config = self.kinds[MAIN]
-            self.kinds[MAIN] = Kind(traversing(protocol_class, layer), config)
+            protocol_class, config = self.kinds[HONEST_KIND]
+            self.kinds[HONEST_KIND] = NodeKind(
+                traversing(protocol_class, layer), config
+            )
 
     def _add(
         self,
         name: str,
         listen: Address,
         saved: bytes | None,
-        number: int = MAIN,
+        number: int = HONEST_KIND,
         restarts: int = 0,
     ) -> tuple[int, Address]:
         kind = self.kinds[number]
@@ -303,7 +305,7 @@ class Population:
             self.nodes[name].crash(error)
             raise bug_error(name, error) from None
 
-    def _watched(self, name: str, operation: Operation[Any]) -> Operation[Any]:
+    def _track(self, name: str, operation: Operation[Any]) -> Operation[Any]:
         """Wrap an operation so that it fails immediately if its node dies first."""
         if operation.done:
             return operation
@@ -326,11 +328,11 @@ class Population:
         operation.then(ended)
         return watched
 
-    def _give_up(self, name: str, error: ClusterError) -> None:
+    def _fail_pending(self, name: str, error: ClusterError) -> None:
         for operation in self._waiting.pop(name, {}):
             operation.fail(error)
 
-    def _each(
+    def _run_batch(
         self, calls: Iterable[tuple[str, Callable[[], Operation[Any]]]]
     ) -> Operation[list[tuple[str, str]]]:
         return Batch(self, deque(calls)).all_done
@@ -351,33 +353,35 @@ class Population:
 
     def do_listen(self, limit: int) -> int:
         """Record the next `limit` messages; return how many were sent so far."""
-        self._on.sampler.listen(limit)
-        return self._on.total()
+        self._active_telemetry.sampler.listen(limit)
+        return self._active_telemetry.total()
 
     def do_unlisten(self) -> None:
         """Stop recording every message."""
-        self._on.sampler.unlisten()
+        self._active_telemetry.sampler.unlisten()
 
     def do_sent(self) -> int:
         """Return how many messages were sent since watching began."""
-        return self._on.total()
+        return self._active_telemetry.total()
 
     def do_recent(self, name: str) -> list[Sighting]:
         """Return the most recent sampled messages of a node."""
-        return self._on.sampler.recent(name)
+        return self._active_telemetry.sampler.recent(name)
 
     def do_traffic(self, name: str) -> list[tuple[Address, str, int, int]]:
         """Return what a node sent: peer, kind, messages and bytes."""
-        return self._on.sampler.traffic(name)
+        return self._active_telemetry.sampler.traffic(name)
 
-    def news(self, budget_s: float | None = None, *, rest: bool = True) -> News | None:
+    def collect_update(
+        self, budget_s: float | None = None, *, rest: bool = True
+    ) -> HostUpdate | None:
         """Return what changed; None if nothing did, or if telemetry is off."""
         if self.telemetry is None:
             return None
-        return self.telemetry.news(budget_s, rest=rest)
+        return self.telemetry.collect_update(budget_s, rest=rest)
 
     @property
-    def _on(self) -> Telemetry:
+    def _active_telemetry(self) -> Telemetry:
         if self.telemetry is None:
             reason = "this cluster has no open feed: open one with cluster.frames()"
             raise ClusterError(reason)
@@ -385,7 +389,7 @@ class Population:
 
     # Attackers: additional node classes, and confinement.
 
-    def do_enlist(self, number: int, kind: Kind) -> None:
+    def do_enlist(self, number: int, kind: NodeKind) -> None:
         """Register another kind of node."""
         self.kinds[number] = kind
 
@@ -410,7 +414,7 @@ class Population:
             at[to].arrive(data, sender)
 
     def _conspire(self, name: str, fellows: list[Contact]) -> None:
-        conspire = getattr(self._protocol(name), "conspire", None)
+        conspire = getattr(self._protocol(name), "introduce_attackers", None)
         if conspire is not None:
             conspire(fellows)
 
@@ -443,15 +447,15 @@ class Batch:
         self.in_flight, self.starting = 0, False
         self.failures: list[tuple[str, str]] = []
         self.all_done: Operation[list[tuple[str, str]]] = Operation("batch")
-        self._go_on()
+        self._start_next()
 
-    def _go_on(self) -> None:
+    def _start_next(self) -> None:
         # An operation that completes immediately calls back from inside `_begin`. The
         # loop below then continues, which avoids recursion.
         if self.starting:
             return
         self.starting = True
-        while self.calls and self.in_flight < self.population.at_once:
+        while self.calls and self.in_flight < self.population.max_concurrent:
             self.in_flight += 1
             self._begin(*self.calls.popleft())
         self.starting = False
@@ -463,7 +467,7 @@ class Batch:
             self.in_flight -= 1
             if operation.error is not None:
                 self.failures.append((name, str(operation.error)))
-            self._go_on()
+            self._start_next()
 
         population = self.population
         try:
@@ -471,7 +475,7 @@ class Batch:
         except P2PError as error:
             operation = Operation("batch")
             operation.fail(error)
-        population._watched(name, operation).then(ended)
+        population._track(name, operation).then(ended)
 
 
 def crash_error(name: str, event: Crashed) -> ClusterError:
@@ -487,7 +491,7 @@ def bug_error(name: str, error: Exception) -> ClusterError:
     return crash_error(name, Crashed.of(error))
 
 
-def not_importable(error: Exception) -> ClusterError:
+def import_error(error: Exception) -> ClusterError:
     """Return the error for a class that this process cannot load."""
     return ClusterError(
         f"the host processes cannot load a class or function: {type(error).__name__}: "

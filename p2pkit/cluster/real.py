@@ -13,26 +13,26 @@ from concurrent.futures import Future
 from pathlib import Path
 from typing import Any
 
-from p2pkit.cluster.carrier import OnNews, Task
+from p2pkit.cluster.carrier import HostConfig, OnNews
 from p2pkit.cluster.live import telemetry
 from p2pkit.cluster.processes.controller import Controller
 from p2pkit.cluster.processes.launcher import Launcher
 from p2pkit.cluster.processes.private import socket_refused
-from p2pkit.cluster.processes.programs import ANSWER_S, Programs, Spawned
+from p2pkit.cluster.processes.programs import SUPERVISOR_TIMEOUT_S, Programs, Spawned
 from p2pkit.core import ClusterError, P2PError, Record, SpawnFailed
 from p2pkit.faults import Link
 from p2pkit.net.node import is_numeric
 
-READY_S = 30.0
+START_TIMEOUT_S = 30.0
 """Timeout for host processes to start; 64 of them take a second or two."""
 PRELOAD = ["p2pkit.cluster.processes.host", "p2pkit.net", "p2pkit.observe"]
-SIGNAL_S = 10.0
+SIGNAL_TIMEOUT_S = 10.0
 """Timeout for the supervisor to signal a process; it needs microseconds."""
 STEP_S = 0.05
 """Maximum interval between two checks of a condition."""
 MAX_WARNINGS = 100
 """Maximum number of distinct warnings shown; the hosts' log has all of them."""
-FLUSH_S = 1.0
+FLUSH_TIMEOUT_S = 1.0
 """How long a closing cluster waits for the last records of its hosts."""
 
 
@@ -47,28 +47,30 @@ class RealCarrier:
 
     def __init__(
         self,
-        task: Task,
+        task: HostConfig,
         hosts: int,
         one_each: bool,
         launcher: Launcher,
         folder: Path,
         on_gone: Callable[[int], None],
     ) -> None:
-        self.hosts, self.one_each = hosts, one_each
+        self.hosts, self.has_process_per_node = hosts, one_each
         self.default_link = Link()
-        self.turns = threading.RLock()
+        self.lock = threading.RLock()
         self.let_go = 0
         self._task, self._on_gone = task, on_gone
         # Other processes share the wall time; locally, use a monotonic clock.
         self.epoch_s, self._began_s = time.time(), time.monotonic()
         self._up: set[int] = set()
         self._paused: set[int] = set()
-        self._news = threading.Event()
+        self._activity = threading.Event()
         self._is_open = False
         self._printed: list[str] = []
         self._warned: dict[str, bool] = {}  # whether each warning was shown
         self._programs = Programs(launcher)
-        self._controller = Controller(launcher, folder, self._on_told, self._gone)
+        self._controller = Controller(
+            launcher, folder, self._on_report, self._on_host_exit
+        )
         self._fleet = self._controller.fleet
 
     def open(self, on_record: Callable[[Record], None], on_news: OnNews) -> None:
@@ -77,20 +79,20 @@ class RealCarrier:
         Raises `SpawnFailed` if one did not start, and `NetworkRefused` if the system
         denies a requested private network.
         """
-        self._on_record, self._on_news = on_record, on_news
+        self._on_record, self._on_update = on_record, on_news
         module = self._task.protocol_class.__module__
         ours = [module] if module.startswith("p2pkit.") else []
         prepared = self._controller.open(list(sys.path), PRELOAD + ours)
         self._is_open = True
         self._code = self._pack_code()  # while the supervisor prepares
-        self._all([prepared], "prepared")
+        self._wait_all([prepared], "prepared")
         self._start(list(range(self.hosts)), self._task)
 
     def begin(self, host: int, command: str, *args: Any) -> Future[Any]:
         """Send a command to a host; the future fails at once if the host is dead."""
         return self._controller.begin(host, command, *args)
 
-    def grow(self, hosts: int, task: Task) -> list[int]:
+    def grow(self, hosts: int, task: HostConfig) -> list[int]:
         self.hosts, numbers = self.hosts + hosts, range(self.hosts, self.hosts + hosts)
         self._start(list(numbers), task)
         return list(numbers)
@@ -107,8 +109,8 @@ class RealCarrier:
 
     def step(self) -> None:
         """Wait until hosts have sent records or died, at most `STEP_S`."""
-        self._news.clear()
-        self._news.wait(STEP_S)
+        self._activity.clear()
+        self._activity.wait(STEP_S)
 
     def deliver(self, messages: int, limit_s: float) -> None:
         """Raise `ClusterError`: real messages cannot be delivered step by step."""
@@ -125,7 +127,7 @@ class RealCarrier:
         timer.start()
         return timer
 
-    def printed(self) -> str:
+    def take_output(self) -> str:
         """Return what nodes printed, and repeat each of their warnings here once."""
         for text, is_shown in list(self._warned.items()):
             if not is_shown:
@@ -144,11 +146,13 @@ class RealCarrier:
         else:
             self._paused.discard(host)
         signaled = self._controller.launcher.signal(host, name)
-        signaled.result(SIGNAL_S + (self._fleet.silence_s if self._fleet else 0))
+        signaled.result(
+            SIGNAL_TIMEOUT_S + (self._fleet.silence_s if self._fleet else 0)
+        )
         while name == "kill" and host in self._up:
             self.step()
 
-    def revive(self, host: int, task: Task) -> None:
+    def restart_host(self, host: int, task: HostConfig) -> None:
         self._start([host], task)
 
     def open_socket(self, family: int, kind: int, proto: int) -> socket.socket:
@@ -158,7 +162,7 @@ class RealCarrier:
         """
         try:
             opened = self._controller.launcher.open_socket(family, kind, proto)
-            return opened.result(ANSWER_S)
+            return opened.result(SUPERVISOR_TIMEOUT_S)
         except OSError as error:
             raise socket_refused(family, error) from error
 
@@ -178,7 +182,7 @@ class RealCarrier:
             # Paused hosts cannot answer; the others do so in milliseconds.
             hosts = sorted(self._up - self._paused)
             last = [self.begin(host, "flush") for host in hosts]
-            self.wait(last, FLUSH_S)
+            self.wait(last, FLUSH_TIMEOUT_S)
             self._programs.close()
         finally:
             self._controller.close()
@@ -196,7 +200,7 @@ class RealCarrier:
             )
             raise ClusterError(reason) from error
 
-    def _start(self, hosts: list[int], task: Task) -> None:
+    def _start(self, hosts: list[int], task: HostConfig) -> None:
         setup = {
             "code": self._code,
             "seed": task.seed,
@@ -205,12 +209,15 @@ class RealCarrier:
         }
         if self._fleet is not None:
             self._fleet.prepare(hosts)
-        self._all(self._controller.launch(hosts), "started")
-        told = [self.begin(host, "setup", setup | self._place(host)) for host in hosts]
-        self._all(told, "set up")
+        self._wait_all(self._controller.launch(hosts), "started")
+        futures = [
+            self.begin(host, "setup", setup | self._host_settings(host))
+            for host in hosts
+        ]
+        self._wait_all(futures, "set up")
         self._up.update(hosts)
 
-    def _place(self, host: int) -> dict[str, Any]:
+    def _host_settings(self, host: int) -> dict[str, Any]:
         """Return a host's epoch by its own clock, and whether it may leave loopback."""
         if self._fleet is None:
             return {"epoch_s": self.epoch_s, "outside": False}
@@ -220,9 +227,9 @@ class RealCarrier:
             "outside": not is_numeric(machine.ip, outside=False),
         }
 
-    def _all(self, futures: Sequence[Future[Any]], what: str) -> None:
+    def _wait_all(self, futures: Sequence[Future[Any]], what: str) -> None:
         done, late = concurrent.futures.wait(
-            futures, READY_S, concurrent.futures.FIRST_EXCEPTION
+            futures, START_TIMEOUT_S, concurrent.futures.FIRST_EXCEPTION
         )
         for future in done:
             error = future.exception()
@@ -231,17 +238,17 @@ class RealCarrier:
         if late:
             reason = (
                 f"{len(late)} of {len(futures)} host processes were not {what} after "
-                f"{READY_S:g} s: use fewer processes, or end what else runs here"
+                f"{START_TIMEOUT_S:g} s: use fewer processes, or end what else runs here"
             )
             raise SpawnFailed(reason)
 
-    def _on_told(self, host: int, kind: str, let_go: int, value: Any) -> None:
+    def _on_report(self, host: int, kind: str, dropped: int, value: Any) -> None:
         if kind == "records":
-            self.let_go += let_go
+            self.let_go += dropped
             for record in value:
                 self._on_record(record)
-            self._on_news(None)
-            self._news.set()
+            self._on_update(None)
+            self._activity.set()
         elif kind == "printed":
             self._printed.append(value)
         elif kind == "warned":
@@ -251,9 +258,9 @@ class RealCarrier:
             if self._fleet is not None and (keep := self._fleet.on_notes):
                 keep(host, *value)
         elif host in self._up:  # ignore late updates from a dead host
-            self._on_news(telemetry.decode(value))
+            self._on_update(telemetry.decode(value))
 
-    def _gone(self, host: int) -> None:
+    def _on_host_exit(self, host: int) -> None:
         self._up.discard(host)
         self._on_gone(host)
-        self._news.set()
+        self._activity.set()

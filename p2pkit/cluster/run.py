@@ -19,12 +19,19 @@ from typing import TYPE_CHECKING, Any, Protocol
 import msgspec
 
 from p2pkit.cluster.calls import READ_ONLY, UnknownVerb, after_callbacks, parameters
-from p2pkit.cluster.carrier import MAIN, Carrier, Kind, Linked, NodeCrashed, Task
-from p2pkit.cluster.hosts import COMMAND_S, Hosts
-from p2pkit.cluster.live.frames import Newsroom
-from p2pkit.cluster.live.telemetry import News, unfold
-from p2pkit.cluster.live.watching import Watching
-from p2pkit.cluster.members import Members, Seat, by_host
+from p2pkit.cluster.carrier import (
+    HONEST_KIND,
+    Adjacency,
+    Carrier,
+    HostConfig,
+    NodeCrashed,
+    NodeKind,
+)
+from p2pkit.cluster.hosts import COMMAND_TIMEOUT_S, Hosts
+from p2pkit.cluster.live.frames import FrameBuilder
+from p2pkit.cluster.live.telemetry import HostUpdate, unpack_host
+from p2pkit.cluster.live.watching import Watchers
+from p2pkit.cluster.members import JoinedNodes, NodeRecord, group_by_host
 from p2pkit.cluster.processes.addresses import Addresses
 from p2pkit.cluster.processes.programs import Spawned
 from p2pkit.core import (
@@ -41,7 +48,7 @@ from p2pkit.core import (
     Targets,
     brief,
 )
-from p2pkit.core.driver import Late
+from p2pkit.core.driver import LazyRng
 from p2pkit.faults import Flapping, Link, Partition
 from p2pkit.observe import NodeSnapshot, Snapshot, Trace, blocks
 from p2pkit.observe.calls import History
@@ -71,46 +78,50 @@ class Run:
 
     def __init__(
         self,
-        task: Task,
+        task: HostConfig,
         size: int,
         addresses: Addresses,
         make_carrier: Callable[[Callable[[int], None]], Carrier],
     ) -> None:
         self.task, self.addresses = task, addresses
         self.trace = Trace()
-        self.rng: Any = Late(task.seed, "cluster")
-        self.seats: list[Seat] = []
-        self.by_name: dict[str, Seat] = {}
-        self.members = Members()
+        self.rng: Any = LazyRng(task.seed, "cluster")
+        self.records: list[NodeRecord] = []
+        self.by_name: dict[str, NodeRecord] = {}
+        self.members = JoinedNodes()
         self._honest_count = 0  # number of nodes that are not attackers
         self.rules, self.link = self._applied_plan = task.rules, task.link
         self.spawned: list[Spawned] = []  # programs that are not exempt from faults
         # Each node's neighbors and name, if a topology is given
-        self.linked: Linked | None = None
+        self.adjacency: Adjacency | None = None
         self.names: Sequence[str] = ()
         self.fleet: Fleet | None = None  # its machines, unless it runs locally
         self.captured: Callable[[], Packets | None] = lambda: None  # the latest
-        self.on_revived: list[Callable[[int], object]] = []  # called with the host
-        self.kinds = [Kind(task.protocol_class, task.config)]
+        self.on_host_restart: list[Callable[[int], object]] = []  # called with the host
+        self.kinds = [NodeKind(task.protocol_class, task.config)]
         self.routers: _Routers | None = None
-        self.on_wire = task.protocol_class  # with the NAT traversal layer, if any
+        self.wire_class = task.protocol_class  # with the NAT traversal layer, if any
         self.targets = Targets()  # the addresses of the running nodes
         self.is_confined = False  # to `targets`; set by attackers and by spoofing
         self.has_attackers = False
         self._dialed: list[tuple[socket.socket, Address]] = []
         self._name_width = max(2, len(str(size - 1)))
         self.carrier = make_carrier(self._on_host_exit)
-        self.hosts = Hosts(self.carrier, self.seats, self._mark_reported)
+        self.hosts = Hosts(self.carrier, self.records, self._mark_reported)
         self.history = History(self.carrier.now)
-        self.untold: list[tuple[str, Crashed]] = []  # crashes not yet reported
-        self.lacking: NoSocketLeft | None = None  # if not yet reported
+        self.unreported_crashes: list[
+            tuple[str, Crashed]
+        ] = []  # crashes not yet reported
+        self.socket_shortage: NoSocketLeft | None = None  # if not yet reported
         self.failed_step: Exception | None = None  # the first not yet reported
         self.is_virtual = not self.carrier.epoch_s
-        self.homes = self.carrier.hosts  # hosts of honest nodes; attackers get more
-        self.newsroom = Newsroom(self.carrier.now)
-        self.watching = Watching(self.hosts, self.newsroom)
+        self.honest_hosts = (
+            self.carrier.hosts
+        )  # hosts of honest nodes; attackers get more
+        self.frame_builder = FrameBuilder(self.carrier.now)
+        self.watching = Watchers(self.hosts, self.frame_builder)
 
-    def open(self, nodes: int) -> list[Seat]:
+    def open(self, nodes: int) -> list[NodeRecord]:
         """Start the hosts and create the first nodes."""
         self.carrier.open(self._on_record, self._on_news)
         if self.routers is not None:
@@ -122,14 +133,14 @@ class Run:
         self.watching.close()
         self.carrier.close()
         self.addresses.close()
-        for one in self.seats:
+        for one in self.records:
             one.state = "dead"
 
-    def add_nodes(self, nodes: int) -> list[Seat]:
+    def add_nodes(self, nodes: int) -> list[NodeRecord]:
         """Create honest nodes, which listen but have not joined yet."""
         first = self._honest_count
-        attackers = len(self.seats) - first  # they take indices, but no names
-        homes = [host for host in range(self.homes) if self.carrier.is_up(host)]
+        attackers = len(self.records) - first  # they take indices, but no names
+        homes = [host for host in range(self.honest_hosts) if self.carrier.is_up(host)]
         if not homes:
             reason = "no host process is left for new nodes: restart a node first"
             raise ClusterError(reason)
@@ -138,18 +149,22 @@ class Run:
             default = f"n{number:0{self._name_width}d}"
             name = self.names[number] if self.names else default
             host = homes[number % len(homes)]
-            seats.append(self.new_seat(attackers + number, name, host))
+            seats.append(self.new_record(attackers + number, name, host))
             listen.append(self.addresses.of(number, attackers))
-        self.place(seats, listen)
+        self.create_nodes(seats, listen)
         return seats
 
-    def new_seat(self, index: int, name: str, host: int, kind: int = MAIN) -> Seat:
-        """Return the record of a node that `place` has yet to create."""
-        return Seat(index, name, host, kind, self._on_state)
+    def new_record(
+        self, index: int, name: str, host: int, kind: int = HONEST_KIND
+    ) -> NodeRecord:
+        """Return the record of a node that `create_nodes` has yet to create."""
+        return NodeRecord(index, name, host, kind, self._on_state)
 
-    def place(self, seats: Sequence[Seat], listen: Sequence[Address]) -> None:
+    def create_nodes(
+        self, seats: Sequence[NodeRecord], listen: Sequence[Address]
+    ) -> None:
         """Create the nodes of new records on their hosts, at the given addresses."""
-        hosts = by_host(seats)
+        hosts = group_by_host(seats)
         at = dict(zip((one.name for one in seats), listen, strict=True))
         if self.fleet is not None:
             for one in seats:
@@ -158,32 +173,34 @@ class Run:
             host: [(one.name, at[one.name], None, one.kind, 0) for one in some]
             for host, some in hosts.items()
         }
-        self.seats += seats
+        self.records += seats
         self._honest_count += sum(not one.is_attacker for one in seats)
         self.by_name |= {one.name: one for one in seats}
         for host, contacts in self.hosts.request_each("add", arguments).items():
             for one, contact in zip(hosts[host], contacts, strict=True):
                 one.id, one.address = contact
-                self.newsroom.enter(one.name, one.id, one.address, one.is_attacker)
+                self.frame_builder.add_node(
+                    one.name, one.id, one.address, one.is_attacker
+                )
                 one.state = "alive"
-        self.retarget()
+        self.update_targets()
 
-    def _has_own_process(self, seat: Seat) -> bool:
+    def _has_own_process(self, seat: NodeRecord) -> bool:
         """Return whether a node is alone in its host process."""
-        shares_host = (one.host == seat.host for one in self.seats)
-        return self.carrier.one_each and sum(shares_host) == 1
+        shares_host = (one.host == seat.host for one in self.records)
+        return self.carrier.has_process_per_node and sum(shares_host) == 1
 
-    def retarget(self) -> None:
+    def update_targets(self) -> None:
         """Send the hosts the allowed destinations, if the nodes are confined."""
         self.hosts.wait_for(self._send_targets())
 
-    def admit(self, sock: socket.socket) -> None:
+    def allow_socket(self, sock: socket.socket) -> None:
         """Let nodes reply to a socket of `Cluster.dial`, unless there are attackers."""
         still_open = [one for one in self._dialed if one[0].fileno() >= 0]
         self._dialed = [*still_open, (sock, sock.getsockname())]
-        self.retarget()
+        self.update_targets()
 
-    def seat_at(self, index: int | str) -> Seat:
+    def record_of(self, index: int | str) -> NodeRecord:
         """Return a node's record by index or name; raise `IndexError` if unknown."""
         if isinstance(index, str):
             if index not in self.by_name:
@@ -192,20 +209,20 @@ class Run:
                 raise IndexError(reason)
             return self.by_name[index]
         try:
-            return self.seats[index]
+            return self.records[index]
         except TypeError:
             reason = f"a node is given by its number or its name, not by {brief(index)}"
             raise ClusterError(reason) from None
         except IndexError:
-            last = len(self.seats) - 1
+            last = len(self.records) - 1
             reason = f"there is no node {index}: they are numbered 0 to {last}"
             raise IndexError(reason) from None
 
-    def task_now(self) -> Task:
+    def current_task(self) -> HostConfig:
         """Return the task for a host that starts now, with the current fault plan."""
         return self.task._replace(rules=self.rules, link=self.link)
 
-    def obey_plan(self) -> None:
+    def apply_fault_plan(self) -> None:
         """Apply `rules` and `link` to every node; revert both if they cannot apply."""
         try:
             self.require_faults_apply()
@@ -241,11 +258,11 @@ class Run:
         """Return the current state of all nodes."""
         at_s = self.carrier.now()
         found = {}
-        contacts = {one.name: (one.id, one.address) for one in self.seats}
+        contacts = {one.name: (one.id, one.address) for one in self.records}
         for reply in self.hosts.request_all("look", details):
-            found.update(unfold(reply, contacts))
-        nodes = [found.get(one.name) or one.snapshot() for one in self.seats]
-        for seat in self.seats if self.has_attackers else ():
+            found.update(unpack_host(reply, contacts))
+        nodes = [found.get(one.name) or one.snapshot() for one in self.records]
+        for seat in self.records if self.has_attackers else ():
             if seat.is_attacker:
                 seen = nodes[seat.index]
                 nodes[seat.index] = msgspec.structs.replace(seen, is_attacker=True)
@@ -253,35 +270,39 @@ class Run:
 
     def counters(self) -> Counters:
         """Return the counters of all nodes added up, except of exited processes."""
-        last = [one.last.counters for one in self.seats if one.last is not None]
+        last = [
+            one.paused_snapshot.counters
+            for one in self.records
+            if one.paused_snapshot is not None
+        ]
         return total([*itertools.chain(*self.hosts.request_all("counters")), *last])
 
     # Node lifecycle. A node that is alone in its host process is killed with SIGKILL
     # and paused with SIGSTOP. Otherwise the driver acts on that node only.
 
-    def kill(self, seat: Seat) -> None:
+    def kill(self, seat: NodeRecord) -> None:
         """Crash a node; its disk is what `save` returned just before."""
         seat.require("alive", "paused")
         if not self._has_own_process(seat):
             seat.disk = self.hosts.request(seat.host, "kill", seat.name)
-            self.newsroom.begin(seat.name, f"{seat.name} killed")
+            self.frame_builder.begin_note(seat.name, f"{seat.name} killed")
         else:
             if seat.state == "alive":
                 seat.disk = self.hosts.request(seat.host, "save", seat.name)
-            self.newsroom.begin(seat.name, f"{seat.name} killed")
+            self.frame_builder.begin_note(seat.name, f"{seat.name} killed")
             self.carrier.signal(seat.host, "kill")
-        seat.state, seat.last = "dead", None
-        self.retarget()
+        seat.state, seat.paused_snapshot = "dead", None
+        self.update_targets()
 
-    def stop(self, seat: Seat) -> None:
+    def stop(self, seat: NodeRecord) -> None:
         """Stop a node gracefully."""
         seat.require("alive")
         seat.disk = self.hosts.request(seat.host, "stop", seat.name)
         seat.state = "dead"
-        self.retarget()
-        self.newsroom.begin(seat.name, f"{seat.name} stopped")
+        self.update_targets()
+        self.frame_builder.begin_note(seat.name, f"{seat.name} stopped")
 
-    def pause(self, seat: Seat) -> None:
+    def pause(self, seat: NodeRecord) -> None:
         """Pause a node: it handles no messages or timers."""
         seat.require("alive")
         if self._has_own_process(seat):
@@ -289,50 +310,52 @@ class Run:
             seat.disk = self.hosts.request(seat.host, "save", seat.name)
             seen = self._snapshot_of(seat)
             self.carrier.signal(seat.host, "pause")
-            seat.last = msgspec.structs.replace(seen, state="paused")
+            seat.paused_snapshot = msgspec.structs.replace(seen, state="paused")
         else:
             self.hosts.request(seat.host, "pause", seat.name)
         seat.state = "paused"
-        self.newsroom.begin(seat.name, f"{seat.name} paused")
+        self.frame_builder.begin_note(seat.name, f"{seat.name} paused")
 
-    def resume(self, seat: Seat) -> None:
+    def resume(self, seat: NodeRecord) -> None:
         """Resume a paused node."""
         seat.require("paused")
         if self._has_own_process(seat):
             self.carrier.signal(seat.host, "resume")
-            seat.last = None
+            seat.paused_snapshot = None
         else:
             self.hosts.request(seat.host, "resume", seat.name)
         seat.state = "alive"
-        self.newsroom.end(seat.name)
+        self.frame_builder.end_note(seat.name)
 
-    def restart(self, seat: Seat, keep_state: bool = True) -> None:
+    def restart(self, seat: NodeRecord, keep_state: bool = True) -> None:
         """Stop a node if it is running, and create it again; it has not joined yet."""
         if seat.state != "dead":
             (self.stop if seat.state == "alive" else self.kill)(seat)
         if not self.carrier.is_up(seat.host):
-            self.carrier.revive(seat.host, self.task_now())
-            for call in (self.watching.revived, *self.on_revived):
+            self.carrier.restart_host(seat.host, self.current_task())
+            for call in (self.watching.on_host_restarted, *self.on_host_restart):
                 call(seat.host)
-            self.retarget()  # the new process needs the state of the old one
-            kinds = {one.kind for one in self.seats if one.host == seat.host} - {MAIN}
-            self.enlist([(seat.host, kind) for kind in sorted(kinds)])
+            self.update_targets()  # the new process needs the state of the old one
+            kinds = {one.kind for one in self.records if one.host == seat.host} - {
+                HONEST_KIND
+            }
+            self.register_kinds([(seat.host, kind) for kind in sorted(kinds)])
         saved = seat.disk if keep_state else None
         seat.restarts += 1
         argument = [(seat.name, seat.address, saved, seat.kind, seat.restarts)]
         self.hosts.request(seat.host, "add", argument)
         seat.state = "alive"
-        self.retarget()
+        self.update_targets()
         if seat.is_attacker:
-            self.conspire()
-        self.newsroom.end(seat.name)
+            self.introduce_attackers()
+        self.frame_builder.end_note(seat.name)
 
-    def rejoin(self, seat: Seat, rng: Rng, keep_state: bool = True) -> None:
+    def rejoin(self, seat: NodeRecord, rng: Rng, keep_state: bool = True) -> None:
         """Restart a node and start its bootstrap, without waiting for it."""
         self.restart(seat, keep_state)
         self.begin_join(seat, rng)
 
-    def begin_join(self, seat: Seat, rng: Rng) -> None:
+    def begin_join(self, seat: NodeRecord, rng: Rng) -> None:
         """Start the bootstrap of a running node, without waiting for it."""
 
         def on_done(future: Future[Any]) -> None:
@@ -341,17 +364,17 @@ class Run:
         argument = [(seat.name, self._bootstrap_peers(seat, rng))]
         self.carrier.begin(seat.host, "join", argument).add_done_callback(on_done)
 
-    def _bootstrap_peers(self, seat: Seat, rng: Rng) -> list[Address]:
-        if self.linked is not None and not seat.is_attacker:
-            return [self.seats[other].address for other in self.linked[seat.index]]
-        return self.draw(self.members.now(but=seat.index), rng)
+    def _bootstrap_peers(self, seat: NodeRecord, rng: Rng) -> list[Address]:
+        if self.adjacency is not None and not seat.is_attacker:
+            return [self.records[other].address for other in self.adjacency[seat.index]]
+        return self.sample_bootstrap_peers(self.members.indices(but=seat.index), rng)
 
-    def draw(self, indices: Sequence[int], rng: Rng) -> list[Address]:
+    def sample_bootstrap_peers(self, indices: Sequence[int], rng: Rng) -> list[Address]:
         """Return the addresses of a random few of these nodes, to bootstrap from."""
         drawn = rng.sample(indices, min(BOOTSTRAP_PEERS, len(indices)))
-        return [self.seats[index].address for index in drawn]
+        return [self.records[index].address for index in drawn]
 
-    def set_joined(self, seat: Seat, joined: bool) -> None:
+    def set_joined(self, seat: NodeRecord, joined: bool) -> None:
         """Record whether a node's bootstrap succeeded."""
         seat.joined = joined
         self.members.update(seat)
@@ -366,7 +389,7 @@ class Run:
         Raises `ClusterError` if the node is not alive or has no such method, and
         `TypeError` if the arguments do not match the method's signature.
         """
-        seat = self.seat_at(index)
+        seat = self.record_of(index)
         bound = self.bind(seat, verb, args, kwargs)
         if seat.state != "alive":
             fix = "resume" if seat.state == "paused" else "restart"
@@ -381,12 +404,12 @@ class Run:
         call = self.history.invoke(seat.index, verb, bound, self.carrier.now())
         reply = self.carrier.begin(seat.host, "call", seat.name, verb, args, kwargs)
         self.history.record(call, reply)
-        if self.newsroom.meters.is_on and not seat.is_attacker:
-            self.newsroom.measure(verb, reply)
+        if self.frame_builder.meters.is_on and not seat.is_attacker:
+            self.frame_builder.measure(verb, reply)
         return reply if self.is_virtual else after_callbacks(reply)
 
     def bind(
-        self, seat: Seat, verb: str, args: tuple[Any, ...], kwargs: dict[str, Any]
+        self, seat: NodeRecord, verb: str, args: tuple[Any, ...], kwargs: dict[str, Any]
     ) -> tuple[Any, ...]:
         """Validate a call as `call` does, and return its positional arguments."""
         protocol_class: Any = self.kinds[seat.kind].protocol_class
@@ -395,42 +418,42 @@ class Run:
             return args
         return signature.bind(*args, **kwargs).args
 
-    def set_pace(self, seat: Seat, pace: float) -> None:
+    def set_clock_rate(self, seat: NodeRecord, pace: float) -> None:
         """Make a node's clock run `pace` times as fast."""
         self.hosts.request(seat.host, "pace", seat.name, pace)
 
-    def details(self, seat: Seat) -> dict[str, Any]:
+    def details(self, seat: NodeRecord) -> dict[str, Any]:
         """Return the result of a node's `inspect`; cached if its process is paused."""
-        if seat.last is not None:
-            return seat.last.details or {}
+        if seat.paused_snapshot is not None:
+            return seat.paused_snapshot.details or {}
         if seat.state == "dead" or not self.carrier.is_up(seat.host):
             return {}
         return self._snapshot_of(seat, [seat.name]).details or {}
 
-    def _snapshot_of(self, seat: Seat, *only: list[str]) -> NodeSnapshot:
+    def _snapshot_of(self, seat: NodeRecord, *only: list[str]) -> NodeSnapshot:
         reply = self.hosts.request(seat.host, "look", True, *only)
-        return unfold(reply, {seat.name: (seat.id, seat.address)})[seat.name]
+        return unpack_host(reply, {seat.name: (seat.id, seat.address)})[seat.name]
 
     # Attackers, and confining nodes to the cluster.
 
-    def conspire(self) -> None:
+    def introduce_attackers(self) -> None:
         """Send the live attackers each other's contacts: they share one operator."""
-        live = [one for one in self.seats if one.is_attacker and one.state == "alive"]
+        live = [one for one in self.records if one.is_attacker and one.state == "alive"]
         contacts = [Contact(one.id, one.address) for one in live]
         arguments = {
             host: ([one.name for one in some], contacts)
-            for host, some in by_host(live).items()
+            for host, some in group_by_host(live).items()
         }
         self.hosts.request_each("conspire", arguments)
 
-    def enlist(self, pairs: list[tuple[int, int]]) -> None:
+    def register_kinds(self, pairs: list[tuple[int, int]]) -> None:
         """Register kinds of nodes with hosts, given as (host, index in `kinds`)."""
         futures = [
             self.carrier.begin(host, "enlist", number, self.kinds[number])
             for host, number in pairs
         ]
         for one in futures:
-            self.hosts.result(one, "enlist", COMMAND_S)
+            self.hosts.result(one, "enlist", COMMAND_TIMEOUT_S)
 
     def _send_targets(self) -> list[Future[Any]]:
         if not self.is_confined:
@@ -446,41 +469,41 @@ class Run:
 
     # Events from the hosts, and reporting them to the caller.
 
-    def _on_state(self, seat: Seat) -> None:
+    def _on_state(self, seat: NodeRecord) -> None:
         if seat.state == "dead":
             self.targets.discard(seat.address)
         else:
             self.targets.add(seat.address)
         self.members.update(seat)
-        self.newsroom.on_state(seat.name, seat.state)
+        self.frame_builder.on_state(seat.name, seat.state)
 
     def _on_record(self, record: Record) -> None:
         self.trace.append(record)
-        if self.newsroom.feeds:
-            self.newsroom.saw(record)
+        if self.frame_builder.feeds:
+            self.frame_builder.on_record(record)
         if type(record.event).__name__ in blocks.EVENTS:
-            self.newsroom.saw_block(record)
+            self.frame_builder.on_block(record)
         if isinstance(record.event, NoSocketLeft):
-            self.lacking = record.event
+            self.socket_shortage = record.event
         if isinstance(record.event, Crashed):
             seat = self.by_name[record.node]
-            self.newsroom.begin(seat.name, f"{seat.name} crashed")
+            self.frame_builder.begin_note(seat.name, f"{seat.name} crashed")
             # First, since another thread may report as soon as it sees the state.
-            self.untold.append((seat.name, record.event))
+            self.unreported_crashes.append((seat.name, record.event))
             seat.state, seat.crash = "dead", record.event
             self._retarget_nowait()
 
-    def _on_news(self, news: News | None) -> None:
+    def _on_news(self, news: HostUpdate | None) -> None:
         if news is not None:
-            self.newsroom.hear(news)
-        self.newsroom.cut()
+            self.frame_builder.apply_update(news)
+        self.frame_builder.emit_frame()
 
     def _on_host_exit(self, host: int) -> None:
-        for one in self.seats:
+        for one in self.records:
             if one.host == host:
-                if one.state != "dead" and not self.newsroom.holds(one.name):
-                    self.newsroom.begin(one.name, f"{one.name} gone")
-                one.state, one.last = "dead", None
+                if one.state != "dead" and not self.frame_builder.is_active(one.name):
+                    self.frame_builder.begin_note(one.name, f"{one.name} gone")
+                one.state, one.paused_snapshot = "dead", None
         self._retarget_nowait()
 
     def report(self) -> None:
@@ -489,11 +512,11 @@ class Run:
         Identical crashes share one warning: a bug usually crashes every node.
         Raises `ClusterError` if a scheduled step has failed since the last report.
         """
-        sys.stdout.write(self.carrier.printed())
-        if self.lacking is not None:
-            why, self.lacking = self.lacking.why, None
+        sys.stdout.write(self.carrier.take_output())
+        if self.socket_shortage is not None:
+            why, self.socket_shortage = self.socket_shortage.why, None
             warnings.warn(f"nodes lack sockets for streams: {why}", stacklevel=3)
-        crashes, self.untold = self.untold, []
+        crashes, self.unreported_crashes = self.unreported_crashes, []
         groups: dict[tuple[str, str], list[tuple[str, Crashed]]] = {}
         for one in crashes:
             groups.setdefault((one[1].error, one[1].where), []).append(one)
@@ -508,14 +531,16 @@ class Run:
 
     def _mark_reported(self, error: Exception) -> None:
         """Forget the crashes that an error raised to the caller already describes."""
-        self.untold = [one for one in self.untold if one[1].error not in str(error)]
+        self.unreported_crashes = [
+            one for one in self.unreported_crashes if one[1].error not in str(error)
+        ]
 
-    def note_crash(self, name: str, event: Crashed) -> None:
+    def record_crash(self, name: str, event: Crashed) -> None:
         """Report a crash whose error was raised where no caller was waiting."""
         if self.by_name[name].crash != event:
             self._on_record(Record(self.carrier.now(), name, event))
-        elif (name, event) not in self.untold:
-            self.untold.append((name, event))
+        elif (name, event) not in self.unreported_crashes:
+            self.unreported_crashes.append((name, event))
 
     def wait_until(self, condition: Callable[[], bool], timeout_s: float) -> None:
         """Let time pass until `condition` is true; raise `RequestTimeout` if late."""

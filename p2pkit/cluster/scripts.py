@@ -29,7 +29,7 @@ CALL_TIMEOUT_S = 120.0
 """Maximum time that a script waits for one call, in seconds on the run's clock."""
 
 
-class _Distances(Link, frozen=True, kw_only=True):
+class _PairwiseLatencyLink(Link, frozen=True, kw_only=True):
     """A link that adds the latency between a packet's two nodes to its own."""
 
     places: dict[Address, int]
@@ -49,7 +49,7 @@ class _Distances(Link, frozen=True, kw_only=True):
         )
 
 
-class Running:
+class ScriptRunner:
     """A script in progress; `on_end` receives its result or its error, once.
 
     The script resumes from a timer, never from inside a node's own call.
@@ -124,12 +124,12 @@ class Running:
     ) -> Any:
         carrier, due = self._run.carrier, self._step if step is None else step
 
-        def ring() -> None:
-            with carrier.turns:
+        def on_timer() -> None:
+            with carrier.lock:
                 if due == self._step and not self._run.watching.is_closed:
                     self.resume(result)
 
-        return carrier.call_at(carrier.now() + delay_s, ring)
+        return carrier.call_at(carrier.now() + delay_s, on_timer)
 
     def _begin(self, request: Any) -> Future[Any]:
         run, done = self._run, Future[Any]()
@@ -138,24 +138,24 @@ class Running:
                 case Call(node, str(verb), args, kwargs):
                     return run.call(node, verb, args, dict(kwargs))
                 case Call(node, function, args):
-                    seat = run.seat_at(node)
+                    seat = run.record_of(node)
                     return run.carrier.begin(
                         seat.host, "apply", seat.name, function, args
                     )
                 case Fault(node, "kill"):
-                    run.kill(run.seat_at(node))
+                    run.kill(run.record_of(node))
                 case Fault(node, "restart"):
-                    run.rejoin(run.seat_at(node), self._stage.rng)
+                    run.rejoin(run.record_of(node), self._stage.rng)
                 case Attack(kind, count, machines, settings):
                     budget = count, machines, 1, None, dict(settings)
                     for seat in admit(run, self._options, kind, *budget):
                         run.begin_join(seat, self._stage.rng)
                 case Status(label, text):
-                    run.newsroom.set_status(label, text)
+                    run.frame_builder.set_status(label, text)
                 case Latencies(between):
-                    places = {one.address: one.index for one in run.seats}
-                    run.link = _Distances(places=places, between=between)
-                    run.obey_plan()
+                    places = {one.address: one.index for one in run.records}
+                    run.link = _PairwiseLatencyLink(places=places, between=between)
+                    run.apply_fault_plan()
                 case _:
                     reason = (
                         "a script yields a call such as node.get(key), a list of calls "

@@ -20,7 +20,7 @@ MAX_TEXT = 60
 
 def read_tables(node: Any) -> list[tuple[PanelTable, int]]:
     """Return a protocol object's tables, each with the number of rows left out."""
-    return [_bounded(table) for table in tables_of(node)]
+    return [_truncated(table) for table in tables_of(node)]
 
 
 def nat_tables(
@@ -42,10 +42,10 @@ def nat_tables(
     )
     title = f"NAT table ({nat.home.kind}, {nat.home.outside})"
     columns = ("inside", "outside port", "open for", "expires in (s)")
-    return [_bounded(PanelTable(title, columns, rows))]
+    return [_truncated(PanelTable(title, columns, rows))]
 
 
-def _bounded(table: PanelTable) -> tuple[PanelTable, int]:
+def _truncated(table: PanelTable) -> tuple[PanelTable, int]:
     rows = iter(table.rows)
     shown = [tuple(row) for row in islice(rows, MAX_ROWS)]
     return table._replace(rows=shown), sum(1 for _ in rows)

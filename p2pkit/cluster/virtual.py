@@ -9,7 +9,7 @@ from concurrent.futures import Future
 from threading import Lock, get_ident
 from typing import Any, Self
 
-from p2pkit.cluster.carrier import OnNews, Task
+from p2pkit.cluster.carrier import HostConfig, OnNews
 from p2pkit.cluster.live.telemetry import FlightSampler
 from p2pkit.cluster.population import Population
 from p2pkit.cluster.processes.programs import Spawned
@@ -29,20 +29,20 @@ from p2pkit.observe.values import copied
 from p2pkit.sim import Simulation
 from p2pkit.sim.simulation import DEFAULT_LINK
 
-AT_ONCE = 4096
+MAX_CONCURRENT_NODES = 4096
 """Maximum nodes running one command concurrently; no buffers can overflow here."""
 
 STEP_S = 0.05
 """Virtual time between two polls of a condition, and the initial frame interval."""
 
-FRAMES = 40
+FRAMES_PER_DOUBLING = 40
 """Number of frames in one call after which the frame interval doubles, repeatedly:
 two seconds show motion, and an hour takes about 400 frames."""
 
-REST_S = 1.0
+IDLE_POLL_S = 1.0
 """Virtual time between two inspections of idle nodes."""
 
-CHANGES = frozenset(
+MUTATING_COMMANDS = frozenset(
     {"add", "join", "maintain", "call", "kill", "stop", "pause", "resume", "pace"}
     | {"plan", "forge"}
 )
@@ -62,17 +62,17 @@ class VirtualCarrier:
     """
 
     hosts = 1
-    one_each = False
+    has_process_per_node = False
     default_link = DEFAULT_LINK
     epoch_s = 0.0
     is_paced = False  # whether its owner keeps it in step with the wall clock
 
-    def __init__(self, task: Task) -> None:
+    def __init__(self, task: HostConfig) -> None:
         self._task = task
-        self.turns = Turns()
+        self.lock = FairRLock()
         self._ticker: NodeTimer | None = None
         self._ticks = 0
-        self._rested_s = 0.0
+        self._idle_polled_s = 0.0
         # For the journal: whether the current action is recorded, the number of
         # changes, and the time of the first unrecorded change.
         self.is_recorded, self.changes, self.unrecorded_s = True, 0, float("inf")
@@ -84,7 +84,7 @@ class VirtualCarrier:
     @property
     def is_in_event(self) -> bool:
         """Whether the caller is a timer or a node, called by the simulation."""
-        return self._simulation.is_running and self.turns.is_mine
+        return self._simulation.is_running and self.lock.is_owned
 
     def state(self) -> tuple[float, int]:
         """Return the time, and the digest of everything delivered so far."""
@@ -101,55 +101,55 @@ class VirtualCarrier:
         plan = Plan(task.rules, task.link)
 
         def saw(record: Record) -> None:
-            self._population.saw(record)
+            self._population.on_record(record)
             on_record(record)
 
         self._on_news = on_news
         self._simulation = Simulation(seed=task.seed, faults=plan, on_record=saw)
-        self._simulation.breathe = self.turns.breathe
+        self._simulation.between_batches = self.lock.yield_to_waiters
         self._population = Population(
             self._simulation,
             task.protocol_class,
             task.config,
             plan,
-            AT_ONCE,
+            MAX_CONCURRENT_NODES,
             FlightSampler,
             copied,
         )
 
     def begin(self, host: int, command: str, *args: Any) -> Future[Any]:
-        with self.turns:
-            if command in CHANGES:
+        with self.lock:
+            if command in MUTATING_COMMANDS:
                 self._note_change()
             operation = self._population.do(command, *args)
             if command in ("watch", "flush"):
-                self._tell(rest=True)
-        return Answer(operation, self.turns)
+                self._publish(rest=True)
+        return OperationFuture(operation, self.lock)
 
-    def grow(self, hosts: int, task: Task) -> list[int]:
+    def grow(self, hosts: int, task: HostConfig) -> list[int]:
         """Return the only host, which holds all nodes in virtual time."""
         return [0]
 
     def wait(self, futures: Iterable[Future[Any]], timeout_s: float) -> bool:
-        with self.turns:
-            self._tick_anew()
+        with self.lock:
+            self._restart_ticker()
             deadline_s, ended = self.now() + timeout_s, True
             for one in futures:
                 if ended and not one.done():
                     ended = self._run(one, deadline_s - self.now())
-            self._tell(rest=False)
+            self._publish(rest=False)
             return ended
 
     def now(self) -> float:
         return self._simulation.scheduler.now_s
 
     def advance(self, seconds: float) -> None:
-        self._pass(seconds)
-        with self.turns:
-            self._tell(rest=True)
+        self._advance_clock(seconds)
+        with self.lock:
+            self._publish(rest=True)
 
     def step(self) -> None:
-        self._pass(STEP_S)
+        self._advance_clock(STEP_S)
 
     def open_socket(self, family: int, kind: int, proto: int) -> socket.socket:
         """Raise `ClusterError`: virtual time has no real sockets."""
@@ -167,11 +167,11 @@ class VirtualCarrier:
         Raises `RequestTimeout` if that takes more than `limit_s` seconds of virtual
         time.
         """
-        with self.turns, self.turns:  # nested, so no other thread can interleave
-            self._tick_anew()
+        with self.lock, self.lock:  # nested, so no other thread can interleave
+            self._restart_ticker()
             driver = self._simulation
             count = Countdown(messages, driver.tap)
-            behind, driver.tap = driver.tap, count
+            next_tap, driver.tap = driver.tap, count
             try:
                 driver.run(count.ended, limit_s)
             except RequestTimeout as error:
@@ -181,10 +181,10 @@ class VirtualCarrier:
                 )
                 raise RequestTimeout(reason) from error
             finally:
-                driver.tap = behind
-                self._tell(rest=False)
+                driver.tap = next_tap
+                self._publish(rest=False)
 
-    def printed(self) -> str:
+    def take_output(self) -> str:
         """Return an empty string: the nodes' output is not captured."""
         return ""
 
@@ -192,7 +192,7 @@ class VirtualCarrier:
         """Not used: no node is a process here."""
         raise NotImplementedError
 
-    def revive(self, host: int, task: Task) -> None:
+    def restart_host(self, host: int, task: HostConfig) -> None:
         """Do nothing: the virtual host never exits."""
 
     def is_up(self, host: int) -> bool:
@@ -205,22 +205,22 @@ class VirtualCarrier:
             self._simulation.close()
 
     def call_at(self, at_s: float, call: Callable[[], None]) -> NodeTimer:
-        with self.turns:
+        with self.lock:
             self._note_change()
             scheduler = self._simulation.scheduler
             return scheduler.call_at(max(at_s, scheduler.now_s), call)
 
     def look(self, call: Callable[[], None]) -> None:
         """Register a callback to run after every simulation event."""
-        self._simulation.scheduler.look = call
+        self._simulation.scheduler.after_event = call
 
-    def _pass(self, seconds: float) -> None:
-        with self.turns:
-            self._tick_anew()
+    def _advance_clock(self, seconds: float) -> None:
+        with self.lock:
+            self._restart_ticker()
             self._simulation.advance(seconds)
-            self._tell(rest=False)
+            self._publish(rest=False)
 
-    def _tick_anew(self) -> None:
+    def _restart_ticker(self) -> None:
         """Reset the frame interval when a caller starts to advance the clock."""
         if self._simulation.is_running:
             # An invariant inspects nodes after each event, and so after each tick.
@@ -230,26 +230,26 @@ class VirtualCarrier:
             self._ticker.cancel()
             self._ticker = None
         if self._population.telemetry is not None:
-            self._tick_later()
+            self._schedule_tick()
 
-    def _tick_later(self) -> None:
-        at_s = self.now() + STEP_S * 2 ** (self._ticks // FRAMES)
+    def _schedule_tick(self) -> None:
+        at_s = self.now() + STEP_S * 2 ** (self._ticks // FRAMES_PER_DOUBLING)
         self._ticker = self._simulation.scheduler.call_at(at_s, self._on_tick)
 
     def _on_tick(self) -> None:
         self._ticks += 1
-        self._tell(rest=False)
+        self._publish(rest=False)
         if self._population.telemetry is not None:
-            self._tick_later()
+            self._schedule_tick()
 
-    def _tell(self, *, rest: bool) -> None:
+    def _publish(self, *, rest: bool) -> None:
         """Publish state changes; include idle nodes periodically or on request."""
         if self._population.telemetry is None:
             return
-        rest = rest or self.now() - self._rested_s >= REST_S
+        rest = rest or self.now() - self._idle_polled_s >= IDLE_POLL_S
         if rest:
-            self._rested_s = self.now()
-        self._on_news(self._population.news(rest=rest))
+            self._idle_polled_s = self.now()
+        self._on_news(self._population.collect_update(rest=rest))
 
     def _run(self, future: Future[Any], limit_s: float) -> bool:
         ended: Operation[None] = Operation("wait")
@@ -267,13 +267,13 @@ class VirtualCarrier:
         return not given_up
 
 
-class Answer(Future[Any]):
+class OperationFuture(Future[Any]):
     """A future that wraps an operation and has no internal lock.
 
     It never blocks: a caller waits for it by advancing virtual time.
     """
 
-    def __init__(self, operation: Operation[Any], turns: Turns) -> None:
+    def __init__(self, operation: Operation[Any], turns: FairRLock) -> None:
         self._operation, self._turns = operation, turns
 
     def done(self) -> bool:
@@ -296,7 +296,7 @@ class Answer(Future[Any]):
 # ends. So a long-running thread periodically yields the lock to waiting threads.
 
 
-class Turns:
+class FairRLock:
     """A reentrant lock that threads acquire in FIFO order."""
 
     def __init__(self) -> None:
@@ -315,13 +315,13 @@ class Turns:
                 self._owner = me
                 self._depth += 1
                 return self
-            place = me, Lock()
-            place[1].acquire()
-            self._waiting.append(place)
+            waiter = me, Lock()
+            waiter[1].acquire()
+            self._waiting.append(waiter)
         try:
-            place[1].acquire()  # released by the previous owner at handoff
+            waiter[1].acquire()  # released by the previous owner at handoff
         except BaseException:  # Ctrl-C while waiting
-            self._give_up(place)
+            self._cancel_wait(waiter)
             raise
         return self
 
@@ -329,33 +329,33 @@ class Turns:
         self._depth -= 1
         if not self._depth:
             with self._lock:
-                self._hand_on()
+                self._hand_off()
 
     @property
-    def is_mine(self) -> bool:
+    def is_owned(self) -> bool:
         """Whether the calling thread holds the lock."""
         return self._owner == get_ident()
 
-    def breathe(self) -> None:
+    def yield_to_waiters(self) -> None:
         """Yield the lock to waiting threads, unless it is held recursively."""
         if self._waiting and self._depth == 1:
             self.__exit__()
             self.__enter__()
 
-    def _hand_on(self) -> None:
+    def _hand_off(self) -> None:
         self._owner = None
         if self._waiting:
-            self._owner, bell = self._waiting.popleft()
+            self._owner, wakeup = self._waiting.popleft()
             self._depth = 1
-            bell.release()
+            wakeup.release()
 
-    def _give_up(self, place: tuple[int, Lock]) -> None:
+    def _cancel_wait(self, waiter: tuple[int, Lock]) -> None:
         with self._lock:
-            if place in self._waiting:
-                self._waiting.remove(place)
+            if waiter in self._waiting:
+                self._waiting.remove(waiter)
             else:  # the lock was just handed to this thread
                 self._depth = 0
-                self._hand_on()
+                self._hand_off()
 
 
 class Countdown:
@@ -368,20 +368,20 @@ class Countdown:
     sends = hears = True
 
     def __init__(self, messages: int, behind: Tap | None) -> None:
-        self.left, self._behind = messages, behind
+        self.left, self._next_tap = messages, behind
         self.ended: Operation[None] = Operation("step")
 
     def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
-        if self._behind is not None and self._behind.sends:
-            self._behind.sent(node, to, message, data)
+        if self._next_tap is not None and self._next_tap.sends:
+            self._next_tap.sent(node, to, message, data)
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
-        if self._behind is not None and self._behind.hears:
-            self._behind.heard(node, sender, message, data)
+        if self._next_tap is not None and self._next_tap.hears:
+            self._next_tap.heard(node, sender, message, data)
         self.left -= 1
         if not self.left:
             self.ended.finish(None)
 
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
-        if self._behind is not None:
-            self._behind.lost(node, peer, data, reason)
+        if self._next_tap is not None:
+            self._next_tap.lost(node, peer, data, reason)

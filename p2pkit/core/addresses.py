@@ -151,7 +151,7 @@ class Edge(msgspec.Struct, frozen=True, gc=False):
 # advertise addresses that *other* nodes then contact, so in a cluster with attackers
 # the honest nodes are restricted to the same addresses.
 
-NO_NODE_OF_OURS = "no node of this cluster"
+OUTSIDE_CLUSTER = "no node of this cluster"
 """The drop reason that drivers count for a message to a forbidden address."""
 
 
@@ -165,14 +165,14 @@ class ForbiddenTarget(P2PError):
     """
 
     def __init__(self, target: object) -> None:
-        super().__init__(self._sentence(target))
+        super().__init__(self._format_message(target))
         self.target = target
 
     def __reduce__(self) -> tuple[Any, ...]:
         # Pickled by host processes; the constructor takes the target, not the message.
         return type(self), (self.target,)
 
-    def _sentence(self, target: object) -> str:
+    def _format_message(self, target: object) -> str:
         return (
             f"{brief(target)} is no node of this cluster, so nothing was sent: "
             "attackers and crafted packets reach the nodes of their own cluster and "
@@ -183,7 +183,7 @@ class ForbiddenTarget(P2PError):
 class Unconfined(ForbiddenTarget):
     """An attacker was started outside a cluster; `target` is its class name."""
 
-    def _sentence(self, target: object) -> str:
+    def _format_message(self, target: object) -> str:
         return (
             f"{target} is an attacker and runs only among the nodes of a "
             "cluster, which confines it: add it with "

@@ -17,7 +17,7 @@ def _aliases(kind: Any) -> dict[str, str]:
     return {name.removesuffix("probability") + "odds": name for name in names}
 
 
-def _resolved(kind: Any, given: dict[str, Any]) -> dict[str, Any]:
+def _resolve_aliases(kind: Any, given: dict[str, Any]) -> dict[str, Any]:
     aliases = _aliases(kind)
     for alias, name in aliases.items():
         if alias in given and name in given:
@@ -29,7 +29,7 @@ def _resolved(kind: Any, given: dict[str, Any]) -> dict[str, Any]:
 class _AcceptsAliases(msgspec.StructMeta):
     # A struct cannot define __init__, so its metaclass translates the keywords.
     def __call__(cls, *args: Any, **given: Any) -> Any:
-        return super().__call__(*args, **_resolved(cls, given))
+        return super().__call__(*args, **_resolve_aliases(cls, given))
 
     @property
     def __signature__(cls) -> Signature:
@@ -44,7 +44,7 @@ class OddsAliases(Settings, metaclass=_AcceptsAliases, frozen=True, kw_only=True
     @classmethod
     def of(cls, config: Self | None = None, **changes: Any) -> Self:
         """Resolve aliases, then delegate to `Settings.of`."""
-        return super().of(config, **_resolved(cls, changes))
+        return super().of(config, **_resolve_aliases(cls, changes))
 
     if not TYPE_CHECKING:  # or mypy would accept every misspelled attribute
 

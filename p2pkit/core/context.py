@@ -17,7 +17,7 @@ from typing import Protocol as Interface
 import msgspec
 
 from p2pkit.core.addresses import Address, Contact, Edge, format_address
-from p2pkit.core.driver import Late, Socket
+from p2pkit.core.driver import LazyRng, Socket
 from p2pkit.core.events import Event, Joined, Operation
 from p2pkit.core.message import Codec, Settings
 
@@ -100,7 +100,7 @@ class DatedContext(StreamContext, Interface):
         ...
 
 
-def _hear_nothing(peer: Address) -> None:
+def _ignore_peer(peer: Address) -> None:
     """Ignore a stream that was opened, closed or refused."""
 
 
@@ -168,8 +168,8 @@ class Protocol:
     ctx: Context
     config: Any
     contacts: Sequence[Address]
-    on_connected: Callable[[Address], None] = staticmethod(_hear_nothing)
-    on_closed: Callable[[Address], None] = staticmethod(_hear_nothing)
+    on_connected: Callable[[Address], None] = staticmethod(_ignore_peer)
+    on_closed: Callable[[Address], None] = staticmethod(_ignore_peer)
 
     def __init__(self, ctx: Context, config: Any = None) -> None:
         self.ctx, self.config, self.contacts = ctx, config, ()
@@ -201,7 +201,7 @@ class Protocol:
         """Yield the neighbors for views and oracles; by default, the contacts."""
         for address in self.contacts:
             # Not the node's generator: inspecting a node must not change its run.
-            rng: Any = Late(address)
+            rng: Any = LazyRng(address)
             number = self.choose_id(rng, address, self.config)
             yield Edge("contact", Contact(number, address))
 
@@ -210,9 +210,9 @@ class Protocol:
         public = {
             name: value
             for name, value in vars(self).items()
-            if name not in NOT_SHOWN
+            if name not in HIDDEN_ATTRIBUTES
             and not name.startswith("_")
-            and isinstance(value, DATA)
+            and isinstance(value, DATA_TYPES)
         }
         plain: dict[str, Any] = msgspec.to_builtins(
             public,
@@ -233,10 +233,10 @@ class Protocol:
         """Leave gracefully, if the protocol supports that, and cancel the timers."""
 
 
-NOT_SHOWN = ("config", "contacts")
+HIDDEN_ATTRIBUTES = ("config", "contacts")
 """Attributes that `Protocol.inspect` omits: shared, or reported by `neighbors`."""
 
-DATA = (
+DATA_TYPES = (
     bool, int, float, str, bytes, type(None), list, tuple, dict, set, frozenset,
     msgspec.Struct,
 )  # fmt: skip
@@ -250,22 +250,24 @@ def done(verb: str) -> Operation[None]:
     return operation
 
 
-NOT_VERBS = (
+DRIVER_HOOKS = (
     "choose_id", "on_closed", "on_connected", "on_ending", "on_lifecycle",
     "on_unreachable", "receive", "receive_stream", "restore", "stop",
 )  # fmt: skip
 """Hooks that only drivers call; users stop and restart nodes through the cluster."""
 
 
-def is_verb(protocol_class: type[Any], name: str) -> bool:
+def is_public_method(protocol_class: type[Any], name: str) -> bool:
     """Return whether `name` is a protocol method that users may call."""
     value = getattr(protocol_class, name, None)
-    is_public = not name.startswith("_") and name not in NOT_VERBS
+    is_public = not name.startswith("_") and name not in DRIVER_HOOKS
     # A base class's hooks
     is_public &= name not in getattr(protocol_class, "_hooks", ())
     return is_public and callable(value) and not isinstance(value, type)
 
 
-def verbs_of(protocol_class: type[Any]) -> list[str]:
+def public_methods(protocol_class: type[Any]) -> list[str]:
     """Return the sorted names of the protocol methods that users may call."""
-    return sorted(one for one in dir(protocol_class) if is_verb(protocol_class, one))
+    return sorted(
+        one for one in dir(protocol_class) if is_public_method(protocol_class, one)
+    )

@@ -77,7 +77,7 @@ class Status(NamedTuple):
     text: str
 
 
-class Seat(Interface):
+class NodeRecord(Interface):
     """The cluster's record of a node, available without calling the node."""
 
     index: int
@@ -103,15 +103,15 @@ class Actor:
     It has the node's `index`, `name`, `id` and `address`, and the script's `stage`.
     """
 
-    def __init__(self, stage: Stage, seat: Seat) -> None:
-        self.stage, self._seat = stage, seat
+    def __init__(self, stage: Stage, seat: NodeRecord) -> None:
+        self.stage, self._record = stage, seat
         self.index, self.name = seat.index, seat.name
         self.id, self.address = seat.id, seat.address
 
     @property
     def is_alive(self) -> bool:
         """Whether the node is running."""
-        return self._seat.state == "alive"
+        return self._record.state == "alive"
 
     def apply(self, function: Callable[..., Any], *args: Any) -> Call:
         """Return a call of ``function(protocol, *args)`` in the node's process."""
@@ -138,7 +138,7 @@ class Actor:
 class Stage:
     """The cluster as one running script sees it."""
 
-    seats: Sequence[Seat]
+    seats: Sequence[NodeRecord]
     config: Any  # the protocol's settings
     rng: Rng  # seeded by the run and this script's number
     number: int  # index of this workload round or action, from 0

@@ -103,7 +103,7 @@ class NodeTimer(msgspec.Struct, eq=False):
     _node: Node | None
 
     @property
-    def is_void(self) -> bool:
+    def is_canceled(self) -> bool:
         """Whether it can never fire: it was canceled, or its node is dead."""
         node = self._node
         return self._call is None or (node is not None and node.state is NodeState.DEAD)
@@ -112,7 +112,7 @@ class NodeTimer(msgspec.Struct, eq=False):
         """Cancel the callback; does nothing if it has run or was canceled."""
         self._call = None
 
-    def ring(self) -> None:
+    def fire(self) -> None:
         """Run the callback unless canceled; defer it while the node is paused."""
         call, node = self._call, self._node
         if call is None:
@@ -159,7 +159,7 @@ class Node:
         self.held_timers: list[NodeTimer] = []  # timers that expired during a pause
         self.sockets: tuple[Node, ...] = ()  # see `bind`
         self.rng = seeded(driver.seed, name)  # for its protocol
-        self.fault_rng: Any = Late(driver.seed, name, "faults")  # for its packets
+        self.fault_rng: Any = LazyRng(driver.seed, name, "faults")  # for its packets
         self._counters = Counters()
         self.sent = Tallies(self._counters.sent)
         self.received = Tallies(self._counters.received)
@@ -171,13 +171,13 @@ class Node:
 
     def kill(self) -> None:
         """Terminate at once, as in a power failure: no graceful leave, no timers."""
-        self._end(abrupt=True)
+        self._terminate(abrupt=True)
 
     def stop(self) -> None:
         """Let the protocol leave gracefully, then terminate."""
         if self.state is not NodeState.DEAD:
             self.guard(self.protocol.stop)
-            self._end(abrupt=False)  # unless it crashed while stopping
+            self._terminate(abrupt=False)  # unless it crashed while stopping
 
     def pause(self) -> None:
         """Suspend message delivery and timers until `resume`.
@@ -190,10 +190,10 @@ class Node:
         self._require_alive("paused")
         if self.state is NodeState.ALIVE:
             self.state = NodeState.PAUSED
-            self._hold()
+            self._on_pause()
             for one in self.sockets:
                 one.pause()
-            self._notify()
+            self._notify_lifecycle()
 
     def resume(self) -> None:
         """Resume the node; timers that expired during the pause fire once, late.
@@ -206,10 +206,10 @@ class Node:
         self._require_alive("resumed")
         if self.state is NodeState.PAUSED:
             self.state = NodeState.ALIVE
-            self._go_on()
+            self._on_resume()
             for one in self.sockets:
                 one.resume()
-            self._notify()
+            self._notify_lifecycle()
 
     def release(self) -> None:
         """At the end of the run, kill the node if its protocol has `on_lifecycle`."""
@@ -252,14 +252,14 @@ class Node:
     def lose(self, peer: Address, data: bytes, reason: str) -> None:
         """Count and report a message dropped before it was sent or delivered."""
         self._counters.drop(reason)
-        self.tell_lost(peer, data, reason)
+        self.report_lost(peer, data, reason)
 
     def refuse(self, peer: Address, data: bytes, reason: str) -> None:
         """Count and report a message that was malformed or violated the protocol."""
         self._counters.reject(reason)
-        self.tell_lost(peer, data, reason)
+        self.report_lost(peer, data, reason)
 
-    def tell_lost(self, peer: Address, data: bytes, reason: str) -> None:
+    def report_lost(self, peer: Address, data: bytes, reason: str) -> None:
         """Report a message lost at this node to the tap, and to `on_unreachable`."""
         tap = self._driver.tap
         if tap is not None:
@@ -281,17 +281,18 @@ class Node:
         self.emit(Crashed.of(error))
         self.kill()
 
-    def _end(self, *, abrupt: bool) -> None:
+    def _terminate(self, *, abrupt: bool) -> None:
         if self.state is not NodeState.DEAD:
             if hasattr(self.protocol, "on_ending"):
-                self.protocol.on_ending()  # unguarded: a crash would re-enter `_end`
+                # unguarded: a crash would re-enter `_terminate`
+                self.protocol.on_ending()
             self.state = NodeState.DEAD
-            self._leave(abrupt=abrupt)
+            self._release_address(abrupt=abrupt)
             for one in self.sockets:
                 one.kill()
-            self._notify()
+            self._notify_lifecycle()
 
-    def _notify(self) -> None:
+    def _notify_lifecycle(self) -> None:
         on_lifecycle = getattr(self.protocol, "on_lifecycle", None)
         if on_lifecycle is not None:
             self.guard(on_lifecycle, self.state)
@@ -301,15 +302,15 @@ class Node:
             reason = f"{self.name} is dead and cannot be {what}: add it again"
             raise LocalProtocolError(reason)
 
-    def _leave(self, *, abrupt: bool) -> None:
+    def _release_address(self, *, abrupt: bool) -> None:
         """Release the address; the driver's part of `kill` and `stop`."""
         raise NotImplementedError
 
-    def _hold(self) -> None:
+    def _on_pause(self) -> None:
         """Do the driver's part of `pause`."""
         raise NotImplementedError
 
-    def _go_on(self) -> None:
+    def _on_resume(self) -> None:
         """Do the driver's part of `resume`."""
         raise NotImplementedError
 
@@ -321,10 +322,10 @@ class Socket:
     codec = SimpleNamespace(encode=bytes, decode=bytes, max_bytes=MAX_DATAGRAM_BYTES)
 
     def __init__(self, ctx: Any, config: tuple[Node, Callable[..., None]]) -> None:
-        self._owner, hear = config
+        self._owner, on_datagram = config
         self.address: Address = ctx.me.address
         self.send: Callable[[Address, bytes], None] = ctx.send
-        self.receive = partial(self._owner.guard, hear)
+        self.receive = partial(self._owner.guard, on_datagram)
 
     def close(self) -> None:
         """Close the socket and release its address."""
@@ -348,7 +349,7 @@ def seeded(*parts: object) -> random.Random:
     return random.Random("/".join(map(str, parts)))
 
 
-class Late:
+class LazyRng:
     """A lazy version of `seeded`: the generator is created on first use.
 
     Creating one costs more than sending a message, and few nodes use all of theirs.
@@ -458,11 +459,11 @@ class Tap(Protocol):
         ...
 
 
-_PATIENT = (100_000, 20, 1_000)
+_GC_THRESHOLDS = (100_000, 20, 1_000)
 
 
 @contextmanager
-def patient_collector() -> Iterator[None]:
+def infrequent_gc() -> Iterator[None]:
     """Run the cyclic garbage collector less often inside the ``with`` block.
 
     A thousand nodes are about a million objects that live as long as the run, while a
@@ -470,14 +471,14 @@ def patient_collector() -> Iterator[None]:
     thresholds, a quarter of the time would be spent rescanning the nodes.
     """
     before = gc.get_threshold()
-    gc.set_threshold(*_PATIENT)
+    gc.set_threshold(*_GC_THRESHOLDS)
     try:
         yield
     finally:
         gc.set_threshold(*before)
 
 
-_START = (
+_BOOTSTRAP_CODE = (
     # Import this copy of p2pkit even if another is installed, but do not let its
     # sibling packages shadow the standard library.
     "import sys, typing; sys.path.insert(0, {root!r}); import p2pkit; "
@@ -488,4 +489,9 @@ _START = (
 def command(module: str) -> list[str]:
     """Return the command that runs a p2pkit module's `main` in a new interpreter."""
     root = str(Path(__file__).parents[2])
-    return [sys.executable, "-P", "-c", _START.format(root=root, module=module)]
+    return [
+        sys.executable,
+        "-P",
+        "-c",
+        _BOOTSTRAP_CODE.format(root=root, module=module),
+    ]

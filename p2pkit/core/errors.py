@@ -86,11 +86,11 @@ class InvariantViolated(AssertionError):
     """An invariant does not hold: a bug in p2pkit, or one that a lab demonstrates."""
 
 
-MOST_SHOWN = 100
+MAX_REPR_LENGTH = 100
 """Maximum characters of a user's value that an error message quotes."""
 
-_SHORTENED = Repr()
-_SHORTENED.maxstring = _SHORTENED.maxother = _SHORTENED.maxlong = MOST_SHOWN
+_SHORT_REPR = Repr()
+_SHORT_REPR.maxstring = _SHORT_REPR.maxother = _SHORT_REPR.maxlong = MAX_REPR_LENGTH
 
 
 def brief(value: Any) -> str:
@@ -101,4 +101,4 @@ def brief(value: Any) -> str:
     >>> brief(["a", 1.5]), len(brief("x" * 100_000))
     ("['a', 1.5]", 100)
     """
-    return _SHORTENED.repr(value)
+    return _SHORT_REPR.repr(value)

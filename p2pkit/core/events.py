@@ -134,22 +134,22 @@ class Crashed(Event, frozen=True):
     @classmethod
     def of(cls, error: BaseException) -> Self:
         """Return the event for an exception raised by a protocol."""
-        said = f"{type(error).__name__}: {_said(error)}"
+        summary = f"{type(error).__name__}: {_error_message(error)}"
         lines = traceback.format_exception(error, limit=-20)
-        return cls(said, "".join(lines), _own_line(error))
+        return cls(summary, "".join(lines), _user_line(error))
 
     def sentence(self, node: str) -> str:
         """Return a message that names the node, the exception and the failing line."""
         return f"{node} crashed: {self.error}{self.where and f', {self.where}'}"
 
 
-GIVEN = ("ctx", "config", "contacts")
+BASE_ATTRIBUTES = ("ctx", "config", "contacts")
 """The attributes that the `__init__` of `core.Protocol` sets."""
 
 
-def _said(error: BaseException) -> str:
+def _error_message(error: BaseException) -> str:
     """Return an error's message, with a hint if ``super().__init__`` was not called."""
-    if isinstance(error, AttributeError) and error.name in GIVEN:
+    if isinstance(error, AttributeError) and error.name in BASE_ATTRIBUTES:
         name = type(error.obj).__name__
         if hasattr(error.obj, "receive"):
             begin = "begin its __init__ with super().__init__(ctx, config)"
@@ -157,27 +157,29 @@ def _said(error: BaseException) -> str:
     return str(error)
 
 
-_KIT = os.path.dirname(os.path.dirname(__file__))
-_PYTHON = [sysconfig.get_path(one) for one in ("stdlib", "purelib", "platlib")]
-NOT_OWN = tuple(os.path.join(str(one), "") for one in (_KIT, *_PYTHON))
+_PACKAGE_DIR = os.path.dirname(os.path.dirname(__file__))
+_PYTHON_DIRS = [sysconfig.get_path(one) for one in ("stdlib", "purelib", "platlib")]
+LIBRARY_DIRS = tuple(
+    os.path.join(str(one), "") for one in (_PACKAGE_DIR, *_PYTHON_DIRS)
+)
 """Folders without user code: p2pkit, the standard library and site-packages."""
 
 
-def _own_line(error: BaseException) -> str:
+def _user_line(error: BaseException) -> str:
     """Return a traceback's last user line, and the last library line below it."""
     frames = traceback.extract_tb(error.__traceback__)
-    own = [one for one in frames if not one.filename.startswith(NOT_OWN)]
-    lines = [_place(one, os.path.basename(one.filename)) for one in own[-1:]]
+    own = [one for one in frames if not one.filename.startswith(LIBRARY_DIRS)]
+    lines = [_format_frame(one, os.path.basename(one.filename)) for one in own[-1:]]
     # An installed package may be the code under test.
     for one in reversed(frames[frames.index(own[-1]) :] if own else frames):
-        folder = next((x for x in NOT_OWN[2:] if one.filename.startswith(x)), "")
-        if folder and not one.filename.startswith(NOT_OWN[0]):
-            lines.append(_place(one, one.filename.removeprefix(folder)))
+        folder = next((x for x in LIBRARY_DIRS[2:] if one.filename.startswith(x)), "")
+        if folder and not one.filename.startswith(LIBRARY_DIRS[0]):
+            lines.append(_format_frame(one, one.filename.removeprefix(folder)))
             break
     return "; raised ".join(lines)
 
 
-def _place(frame: traceback.FrameSummary, file: str) -> str:
+def _format_frame(frame: traceback.FrameSummary, file: str) -> str:
     place = "" if "ipykernel" in frame.filename else f" of {file}"
     return f"in {frame.name} at line {frame.lineno}{place}: {frame.line}"
 
@@ -230,7 +232,7 @@ class Operation(Generic[T]):
         self.done = False
         self.error: P2PError | None = None
         self._result: T | None = None
-        self._then: tuple[Callable[[Operation[T]], object], ...] = ()
+        self._callbacks: tuple[Callable[[Operation[T]], object], ...] = ()
 
     @property
     def result(self) -> T:
@@ -250,7 +252,7 @@ class Operation(Generic[T]):
         """Complete with a result; later completions are ignored."""
         if not self.done:
             self.done, self._result = True, result
-            then, self._then = self._then, ()
+            then, self._callbacks = self._callbacks, ()
             for call in then:
                 call(self)
 
@@ -265,7 +267,7 @@ class Operation(Generic[T]):
         if self.done:
             call(self)
         else:
-            self._then += (call,)
+            self._callbacks += (call,)
 
     def event(self) -> Finished:
         """Return the `Finished` event for the node to emit."""
@@ -355,7 +357,7 @@ def require_payload(payload: bytes, most: int) -> None:
 # Traces: a bounded, ordered log of a run's events, comparable byte for byte.
 
 _encode = msgspec.msgpack.Encoder(order="deterministic").encode
-_WIDE = 1  # msgpack extension type for integers beyond 64 bits
+_BIG_INT_EXT = 1  # msgpack extension type for integers beyond 64 bits
 
 
 class Trace:
@@ -384,12 +386,12 @@ class Trace:
             raise ValueError(reason)
         self.limit, self.let_go = limit, 0
         self._records: deque[Record] = deque()
-        self._gone = sha256()
+        self._dropped_hash = sha256()
 
     def append(self, record: Record) -> None:
         """Add one record."""
         if len(self._records) >= self.limit:
-            self._gone.update(canonical(self._records.popleft()))
+            self._dropped_hash.update(canonical(self._records.popleft()))
             self.let_go += 1
         self._records.append(record)
 
@@ -418,7 +420,7 @@ class Trace:
         Two runs that saw the same events at the same times in the same order have
         the same digest, whatever their `limit`. Costs about 10 us an event.
         """
-        digest = self._gone.copy()
+        digest = self._dropped_hash.copy()
         for record in self:
             digest.update(canonical(record))
         return digest.hexdigest()
@@ -499,17 +501,17 @@ def _plain(value: Any) -> Any:
     if isinstance(value, (set, frozenset)):
         return sorted(_plain(item) for item in value)
     if isinstance(value, int) and not isinstance(value, bool):
-        return _number(int(value))
+        return _encode_int(int(value))
     return value
 
 
-def _number(value: int) -> Any:
+def _encode_int(value: int) -> Any:
     if -(2**63) <= value < 2**64:
         return value
     length = (value.bit_length() + 8) // 8  # includes a sign bit
-    return msgspec.msgpack.Ext(_WIDE, value.to_bytes(length, "big", signed=True))
+    return msgspec.msgpack.Ext(_BIG_INT_EXT, value.to_bytes(length, "big", signed=True))
 
 
-def wide_number(_: int, data: memoryview) -> int:
+def decode_big_int(_: int, data: memoryview) -> int:
     """Decode a big integer that `canonical` wrote; a msgpack ``ext_hook``."""
     return int.from_bytes(data, "big", signed=True)

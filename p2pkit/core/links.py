@@ -19,14 +19,14 @@ from p2pkit.core.context import StreamContext
 from p2pkit.core.errors import RemoteProtocolError
 from p2pkit.core.message import Message
 
-MAX_STRANGERS = 32
+MAX_HANDSHAKES = 32
 """Maximum incoming streams awaiting their `Hello`, unless raised by `Links.expect`;
 beyond it the oldest is closed."""
 
 MAX_WAITING = 16
 """Maximum messages queued while a link opens; further ones are dropped."""
 
-TWIN_S = 1.0
+CLOSE_GRACE_S = 1.0
 """Grace period for a link's second stream after the first has closed: a peer that
 closes both may have sent its last messages on either."""
 
@@ -53,11 +53,11 @@ class Links:
         limit: int = 64,
         on_up: Callable[[Address], None] = lambda _: None,
     ) -> None:
-        self.ctx, self.limit, self.at_once = ctx, limit, MAX_STRANGERS
+        self.ctx, self.limit, self.at_once = ctx, limit, MAX_HANDSHAKES
         self._on_up, self._on_down = on_up, on_down
         self._streams: dict[Address, list[Address]] = {}  # by peer; at most two
         self._peers: dict[Address, Address] = {}  # by stream
-        self._strangers: dict[Address, None] = {}
+        self._handshaking: dict[Address, None] = {}
         self._waiting: dict[Address, list[Any]] = {}  # queued while a link opens
         self._dialing: set[Address] = set()  # outgoing streams still connecting
         self._closing: set[Address] = set()  # outgoing streams still closing
@@ -119,9 +119,9 @@ class Links:
     def on_connected(self, stream: Address) -> None:
         """Handle a new stream: an outgoing one, or an incoming one awaiting `Hello`."""
         if stream not in self._dialing:
-            self._strangers[stream] = None
-            if len(self._strangers) > self.at_once:
-                self._turn_away(next(iter(self._strangers)), "no hello")
+            self._handshaking[stream] = None
+            if len(self._handshaking) > self.at_once:
+                self._reject(next(iter(self._handshaking)), "no hello")
             return
         self._dialing.remove(stream)
         if stream in self._waiting or stream in self._streams:
@@ -133,7 +133,7 @@ class Links:
 
     def on_closed(self, stream: Address) -> None:
         """Handle a stream that was closed or failed to connect."""
-        self._strangers.pop(stream, None)
+        self._handshaking.pop(stream, None)
         peer = self._peers.pop(stream, None)
         if peer is not None:
             self._on_lost(peer, stream)
@@ -154,21 +154,21 @@ class Links:
         """
         peer = self._peers.get(stream)
         if not isinstance(message, Hello):
-            if peer is None and stream in self._strangers:
-                self._turn_away(stream, "no hello")
+            if peer is None and stream in self._handshaking:
+                self._reject(stream, "no hello")
             return peer  # also None for messages on a closing stream
         if peer is not None:
             raise RemoteProtocolError("hello twice")  # noqa: EM101, TRY003
-        if stream in self._strangers:
-            self._welcome(stream, (stream[0], message.port))
+        if stream in self._handshaking:
+            self._accept(stream, (stream[0], message.port))
         return None
 
-    def _welcome(self, stream: Address, peer: Address) -> None:
+    def _accept(self, stream: Address, peer: Address) -> None:
         if peer == self.ctx.me.address:
-            self._turn_away(stream, "claims to be us")
+            self._reject(stream, "claims to be us")
         if peer not in self._streams and len(self._streams) >= self.limit:
-            self._turn_away(stream, "too many links")
-        del self._strangers[stream]
+            self._reject(stream, "too many links")
+        del self._handshaking[stream]
         for older in [one for one in self._streams.get(peer, ()) if one != peer]:
             # A second incoming stream: the peer restarted, or is malicious.
             self._streams[peer].remove(older)
@@ -182,9 +182,12 @@ class Links:
             del self._streams[peer]
             self._on_down(peer)
         else:
-            self.ctx.after(TWIN_S, partial(self._on_half, peer, self._streams[peer]))
+            self.ctx.after(
+                CLOSE_GRACE_S,
+                partial(self._on_grace_expired, peer, self._streams[peer]),
+            )
 
-    def _on_half(self, peer: Address, streams: list[Address]) -> None:
+    def _on_grace_expired(self, peer: Address, streams: list[Address]) -> None:
         """Close a link that lost one of its two streams, and perhaps messages too."""
         if self._streams.get(peer) is streams:
             self.close(peer)
@@ -205,7 +208,7 @@ class Links:
         for message in waiting:
             self.send(peer, message)
 
-    def _turn_away(self, stream: Address, reason: str) -> None:
-        del self._strangers[stream]
+    def _reject(self, stream: Address, reason: str) -> None:
+        del self._handshaking[stream]
         self.ctx.close(stream)
         raise RemoteProtocolError(reason)

@@ -93,7 +93,7 @@ class MsgpackCodec:
             If it exceeds `max_bytes`, or its class is not one of `types`.
         """
         if type(message) not in self._known:
-            raise LocalProtocolError(self._unknown(type(message).__name__))
+            raise LocalProtocolError(self._unknown_type_error(type(message).__name__))
         data = self._encode(message)
         if len(data) > self.max_bytes:
             reason = (
@@ -105,10 +105,10 @@ class MsgpackCodec:
         try:
             self._decode(data)
         except (msgspec.MsgspecError, RecursionError, RemoteProtocolError) as error:
-            self._report(type(message), str(error))
+            self._warn_invalid(type(message), str(error))
         return data
 
-    def _unknown(self, name: str) -> str:
+    def _unknown_type_error(self, name: str) -> str:
         names = [one.__name__ for one in self.types]
         if name in names:
             return (
@@ -120,7 +120,7 @@ class MsgpackCodec:
             f"codec, which is MsgpackCodec({', '.join(names)})"
         )
 
-    def _report(self, kind: type, error: str) -> None:
+    def _warn_invalid(self, kind: type, error: str) -> None:
         problem, _, path = error.partition(" - at ")
         if kind.__module__.startswith("p2pkit.") and ", got `" not in problem:
             return  # attacks exceed the bounds of built-in messages on purpose

@@ -25,12 +25,12 @@ def ring(n: int) -> Links:
     >>> ring(4)
     [(0, 1), (0, 3), (1, 2), (2, 3)]
     """
-    return _links((i, (i + 1) % n) for i in range(_size(n)))
+    return _normalize((i, (i + 1) % n) for i in range(_check_size(n)))
 
 
 def complete(n: int) -> Links:
     """Link each of `n` nodes to every other."""
-    return list(combinations(range(_size(n)), 2))
+    return list(combinations(range(_check_size(n)), 2))
 
 
 def tree(n: int, branching: int = 2) -> Links:
@@ -44,7 +44,7 @@ def tree(n: int, branching: int = 2) -> Links:
     if branching < 1:
         message = f"a tree's branching is at least 1, not {branching}"
         raise ValueError(message)
-    return _links(((i - 1) // branching, i) for i in range(1, _size(n)))
+    return _normalize(((i - 1) // branching, i) for i in range(1, _check_size(n)))
 
 
 def grid(rows: int, columns: int) -> Links:
@@ -55,10 +55,10 @@ def grid(rows: int, columns: int) -> Links:
     >>> grid(2, 2)
     [(0, 1), (0, 2), (1, 3), (2, 3)]
     """
-    n = _size(rows) * _size(columns)
+    n = _check_size(rows) * _check_size(columns)
     right = ((i, i + 1) for i in range(n) if (i + 1) % columns)
     below = ((i, i + columns) for i in range(n - columns))
-    return _links([*right, *below])
+    return _normalize([*right, *below])
 
 
 def erdos_renyi(n: int, odds: float, seed: int | str) -> Links:
@@ -84,7 +84,7 @@ def erdos_renyi(n: int, odds: float, seed: int | str) -> Links:
         message = f"odds must be a probability from 0 to 1, not {odds}"
         raise ValueError(message)
     rng = random.Random(f"{seed}/erdos-renyi")
-    return sorted(_pair(number) for number in _chosen(_size(n), odds, rng))
+    return sorted(_pair(number) for number in _sample_pairs(_check_size(n), odds, rng))
 
 
 def regular(n: int, degree: int, seed: int | str) -> Links:
@@ -99,12 +99,12 @@ def regular(n: int, degree: int, seed: int | str) -> Links:
         If no such graph exists: `degree` must be less than `n`, and one of the two
         even.
     """
-    if not 0 <= degree < _size(n) or n * degree % 2:
+    if not 0 <= degree < _check_size(n) or n * degree % 2:
         message = f"no graph has {n} nodes with {degree} links each: one of the two "
         message += "must be even, and the degree less than the number of nodes"
         raise ValueError(message)
     rng = random.Random(f"{seed}/regular")
-    links = _nearest(n, degree)
+    links = _ring_lattice(n, degree)
     present = set(links)
     for _ in range(10 * len(links) if len(links) > 1 else 0):
         _swap(links, present, rng)
@@ -128,7 +128,7 @@ def small_world(n: int, degree: int, odds: float, seed: int | str) -> Links:
     .. [1] D. J. Watts, S. H. Strogatz, "Collective dynamics of 'small-world'
        networks", Nature 393 (1998).
     """
-    if degree % 2 or not 0 <= degree < _size(n) or not 0 <= odds <= 1:
+    if degree % 2 or not 0 <= degree < _check_size(n) or not 0 <= odds <= 1:
         message = f"a small world of {n} nodes needs an even degree below {n}, not "
         message += f"{degree}, and a probability (odds) from 0 to 1, not {odds}"
         raise ValueError(message)
@@ -142,8 +142,8 @@ def small_world(n: int, degree: int, odds: float, seed: int | str) -> Links:
         if odds and len(linked[near]) < n - 1 and rng.random() < odds:
             linked[near].remove(far)
             linked[far].remove(near)
-            _link_anew(near, far, linked, rng)
-    return _links((near, far) for near in range(n) for far in linked[near])
+            _rewire(near, far, linked, rng)
+    return _normalize((near, far) for near in range(n) for far in linked[near])
 
 
 def barabasi_albert(n: int, links: int, seed: int | str) -> Links:
@@ -170,7 +170,7 @@ def barabasi_albert(n: int, links: int, seed: int | str) -> Links:
     >>> len(pairs)
     197
     """
-    if not 1 <= links < _size(n):
+    if not 1 <= links < _check_size(n):
         message = f"a newcomer makes at least 1 link and fewer than {n}, not {links}"
         raise ValueError(message)
     rng = random.Random(f"{seed}/barabasi-albert")
@@ -212,7 +212,7 @@ def plrg(n: int, exponent: float, most: int, seed: int | str) -> Links:
     .. [2] Q. Lv et al., "Search and Replication in Unstructured Peer-to-Peer
        Networks", ICS 2002, section 3: degrees by rank.
     """
-    if exponent <= 1 or not 1 <= most < _size(n):
+    if exponent <= 1 or not 1 <= most < _check_size(n):
         message = f"a power law has an exponent above 1, not {exponent}, and its hub "
         message += f"at least 1 link and fewer than {n}, not {most}"
         raise ValueError(message)
@@ -221,7 +221,7 @@ def plrg(n: int, exponent: float, most: int, seed: int | str) -> Links:
     degrees = [max(1, round(most / (i + 1) ** fall)) for i in range(n)]
     ends = [node for node, degree in enumerate(degrees) for _ in range(degree)]
     rng.shuffle(ends)
-    return _links(zip(ends[::2], ends[1::2], strict=False))
+    return _normalize(zip(ends[::2], ends[1::2], strict=False))
 
 
 def largest_part(links: Iterable[tuple[int, int]]) -> Links:
@@ -242,25 +242,25 @@ def largest_part(links: Iterable[tuple[int, int]]) -> Links:
         linked.setdefault(b, []).append(a)
     part: set[int] = max(parts(linked), key=len, default=set())
     number = {node: place for place, node in enumerate(sorted(part))}
-    return _links((number[a], number[b]) for a, b in pairs if a in part)
+    return _normalize((number[a], number[b]) for a, b in pairs if a in part)
 
 
 def parts(linked: Mapping[int, Sequence[int]]) -> Iterator[set[int]]:
     """Yield the nodes of each connected component, ordered by their lowest node."""
-    met: set[int] = set()
+    visited: set[int] = set()
     for start in sorted(linked):
-        if start in met:
+        if start in visited:
             continue
         part, waiting = {start}, deque([start])
         while waiting:
             new = [one for one in linked[waiting.popleft()] if one not in part]
             part.update(new)
             waiting.extend(dict.fromkeys(new))
-        met |= part
+        visited |= part
         yield part
 
 
-def _chosen(n: int, odds: float, rng: random.Random) -> Iterator[int]:
+def _sample_pairs(n: int, odds: float, rng: random.Random) -> Iterator[int]:
     """Yield the indexes of the linked pairs, drawing the gaps between them."""
     pairs = n * (n - 1) // 2
     if odds in (0, 1):
@@ -281,7 +281,7 @@ def _pair(number: int) -> tuple[int, int]:
     return number - b * (b - 1) // 2, b
 
 
-def _link_anew(near: int, far: int, linked: list[set[int]], rng: random.Random) -> None:
+def _rewire(near: int, far: int, linked: list[set[int]], rng: random.Random) -> None:
     """Link `near` to a random non-neighbor other than `far`; one must exist."""
     taken = sorted({near, far, *linked[near]})
     end = rng.randrange(len(linked) - len(taken))
@@ -291,11 +291,11 @@ def _link_anew(near: int, far: int, linked: list[set[int]], rng: random.Random) 
     linked[end].add(near)
 
 
-def _nearest(n: int, degree: int) -> Links:
+def _ring_lattice(n: int, degree: int) -> Links:
     pairs = [(i, (i + j) % n) for j in range(1, degree // 2 + 1) for i in range(n)]
     if degree % 2:
         pairs += [(i, i + n // 2) for i in range(n // 2)]
-    return _links(pairs)
+    return _normalize(pairs)
 
 
 def _swap(links: Links, present: set[tuple[int, int]], rng: random.Random) -> None:
@@ -312,11 +312,11 @@ def _swap(links: Links, present: set[tuple[int, int]], rng: random.Random) -> No
     links[i], links[j] = new
 
 
-def _links(pairs: Iterable[tuple[int, int]]) -> Links:
+def _normalize(pairs: Iterable[tuple[int, int]]) -> Links:
     return sorted({(min(pair), max(pair)) for pair in pairs if pair[0] != pair[1]})
 
 
-def _size(n: int) -> int:
+def _check_size(n: int) -> int:
     if n < 1:
         message = f"a topology has at least 1 node, not {n}"
         raise ValueError(message)

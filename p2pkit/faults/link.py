@@ -12,9 +12,9 @@ from p2pkit.core import Address, LocalProtocolError, Recent, brief
 
 # Latency distributions.
 #
-# A latency is constant, or drawn from a distribution truncated at `LONGEST_S`.
+# A latency is constant, or drawn from a distribution truncated at `MAX_LATENCY_S`.
 
-LONGEST_S = 60.0
+MAX_LATENCY_S = 60.0
 """Maximum latency of a packet; a heavy tail must not outlast the run."""
 
 
@@ -32,7 +32,7 @@ class Constant(msgspec.Struct, frozen=True):
     delay_s: float
 
     def __post_init__(self) -> None:
-        _require_ordered("a constant latency", 0.0, self.delay_s, LONGEST_S)
+        _require_ordered("a constant latency", 0.0, self.delay_s, MAX_LATENCY_S)
 
     def sample(self, rng: Chance) -> float:
         """Return `delay_s`."""
@@ -46,7 +46,9 @@ class Uniform(msgspec.Struct, frozen=True):
     high_s: float
 
     def __post_init__(self) -> None:
-        _require_ordered("a uniform latency", 0.0, self.low_s, self.high_s, LONGEST_S)
+        _require_ordered(
+            "a uniform latency", 0.0, self.low_s, self.high_s, MAX_LATENCY_S
+        )
 
     def sample(self, rng: Chance) -> float:
         """Return one delay in seconds."""
@@ -60,12 +62,12 @@ class Normal(msgspec.Struct, frozen=True):
     deviation_s: float
 
     def __post_init__(self) -> None:
-        _require_ordered("a normal latency", 0.0, self.mean_s, LONGEST_S)
+        _require_ordered("a normal latency", 0.0, self.mean_s, MAX_LATENCY_S)
         _require_ordered("a normal latency's deviation", 0.0, self.deviation_s)
 
     def sample(self, rng: Chance) -> float:
         """Return one delay in seconds."""
-        return min(max(0.0, rng.gauss(self.mean_s, self.deviation_s)), LONGEST_S)
+        return min(max(0.0, rng.gauss(self.mean_s, self.deviation_s)), MAX_LATENCY_S)
 
 
 class Exponential(msgspec.Struct, frozen=True):
@@ -75,12 +77,12 @@ class Exponential(msgspec.Struct, frozen=True):
     least_s: float = 0.0
 
     def __post_init__(self) -> None:
-        _require_ordered("an exponential latency", 0.0, self.least_s, LONGEST_S)
+        _require_ordered("an exponential latency", 0.0, self.least_s, MAX_LATENCY_S)
         _require_ordered("an exponential latency's mean", 1e-9, self.mean_s)
 
     def sample(self, rng: Chance) -> float:
         """Return one delay in seconds."""
-        return min(self.least_s + rng.expovariate(1.0 / self.mean_s), LONGEST_S)
+        return min(self.least_s + rng.expovariate(1.0 / self.mean_s), MAX_LATENCY_S)
 
 
 class Pareto(msgspec.Struct, frozen=True):
@@ -88,10 +90,10 @@ class Pareto(msgspec.Struct, frozen=True):
 
     least_s: float
     shape: float = 2.5
-    most_s: float = LONGEST_S
+    most_s: float = MAX_LATENCY_S
 
     def __post_init__(self) -> None:
-        bounds = 0.0, self.least_s, self.most_s, LONGEST_S
+        bounds = 0.0, self.least_s, self.most_s, MAX_LATENCY_S
         _require_ordered("a Pareto latency", *bounds)
         _require_ordered("a Pareto latency's shape", 1e-9, self.shape)
 
@@ -108,12 +110,12 @@ class LogNormal(msgspec.Struct, frozen=True):
     sigma: float = 0.5
 
     def __post_init__(self) -> None:
-        _require_ordered("a log-normal latency", 1e-9, self.median_s, LONGEST_S)
+        _require_ordered("a log-normal latency", 1e-9, self.median_s, MAX_LATENCY_S)
         _require_ordered("a log-normal latency's sigma", 0.0, self.sigma, 10.0)
 
     def sample(self, rng: Chance) -> float:
         """Return one delay in seconds."""
-        return min(self.median_s * math.exp(rng.gauss(0.0, self.sigma)), LONGEST_S)
+        return min(self.median_s * math.exp(rng.gauss(0.0, self.sigma)), MAX_LATENCY_S)
 
 
 class Chance(Protocol):
@@ -147,7 +149,7 @@ def _require_ordered(what: str, *values: float) -> None:
         raise LocalProtocolError(reason)
 
 
-FIRST_RESEND_S = 0.2
+INITIAL_RTO_S = 0.2
 """TCP's first retransmission timeout (Linux's minimum RTO); doubled on each retry."""
 
 MAX_QUEUES = 65_536
@@ -252,7 +254,7 @@ class Bandwidth:
         key = self._key(packet)
         rate, free = self.bytes_per_s, self._free_s
         started_s = max(
-            packet.at_s - self.burst_bytes / rate, free.pop(key, -LONGEST_S)
+            packet.at_s - self.burst_bytes / rate, free.pop(key, -MAX_LATENCY_S)
         )
         wait_s = max(0.0, started_s + packet.size / rate - packet.at_s)
         waiting_bytes = round(wait_s * rate)
@@ -337,8 +339,8 @@ class Link(msgspec.Struct, frozen=True, kw_only=True):
 
 def resend_delay_s(loss: float, rng: Chance) -> float:
     """Return the delay that TCP retransmissions add to a message, in seconds."""
-    delay_s, resend_s = 0.0, FIRST_RESEND_S
-    while loss and delay_s + resend_s < LONGEST_S and rng.random() < loss:
+    delay_s, resend_s = 0.0, INITIAL_RTO_S
+    while loss and delay_s + resend_s < MAX_LATENCY_S and rng.random() < loss:
         delay_s += resend_s
         resend_s *= 2
     return delay_s

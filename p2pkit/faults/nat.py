@@ -19,7 +19,7 @@ from p2pkit.faults.link import Chance
 
 KINDS = ("full-cone", "address-restricted", "port-restricted", "symmetric")
 
-TIMEOUT_S = 30
+MAPPING_TIMEOUT_S = 30
 """How long a NAT keeps an idle mapping; Linux's default for UDP."""
 
 MAX_FLOWS = 65_536
@@ -32,7 +32,7 @@ class Home(NamedTuple):
     kind: str
     outside: str  # the NAT's public address
     inside: tuple[Address, ...]
-    timeout_s: int = TIMEOUT_S
+    timeout_s: int = MAPPING_TIMEOUT_S
 
 
 class Nat:
@@ -43,7 +43,7 @@ class Nat:
         # (inside address, peer) -> outside port, random for a symmetric NAT
         self._ports: dict[tuple[Address, Address], int] = {}
         # (outside port, allowed sender) -> inside address and expiry time
-        self._holes = OrderedDict[tuple[int, Any], tuple[Address, float]]()
+        self._flows = OrderedDict[tuple[int, Any], tuple[Address, float]]()
 
     def outbound(
         self, source: Address, to: Address, now_s: float, rng: Chance
@@ -53,24 +53,24 @@ class Nat:
         kind, port = self.home.kind, source[1]
         if kind == "symmetric":
             port = self._ports.get((source, to)) or self._free_port(to, rng)
-        if not self._has_room(port, to):
+        if not self._has_capacity(port, to):
             return None
         if kind == "symmetric":
             self._ports[source, to] = port
-        self._open(port, to, source, now_s)
+        self._add_flow(port, to, source, now_s)
         if kind == "address-restricted":
-            self._open(port, to[0], source, now_s)
+            self._add_flow(port, to[0], source, now_s)
         elif kind == "full-cone":
-            self._open(port, "anybody", source, now_s)
+            self._add_flow(port, "anybody", source, now_s)
         return self.home.outside, port
 
     def inbound(self, sender: Address, port: int, now_s: float) -> Address | None:
         """Return the inside address for an incoming datagram; None if filtered."""
         self._expire(now_s)
         for who in (sender, sender[0], "anybody"):
-            if (port, who) in self._holes and self._has_room(port, sender):
-                inside, _ = self._holes[port, who]
-                self._open(port, sender, inside, now_s)
+            if (port, who) in self._flows and self._has_capacity(port, sender):
+                inside, _ = self._flows[port, who]
+                self._add_flow(port, sender, inside, now_s)
                 return inside
         return None
 
@@ -78,26 +78,26 @@ class Nat:
         """Return (inside address, outside port, allowed sender, seconds left) rows."""
         return [
             (inside, port, who, until_s - now_s)
-            for (port, who), (inside, until_s) in self._holes.items()
+            for (port, who), (inside, until_s) in self._flows.items()
             if until_s > now_s
         ]
 
-    def _has_room(self, port: int, peer: Address) -> bool:
-        return (port, peer) in self._holes or len(self._holes) < MAX_FLOWS
+    def _has_capacity(self, port: int, peer: Address) -> bool:
+        return (port, peer) in self._flows or len(self._flows) < MAX_FLOWS
 
-    def _open(self, port: int, who: Any, inside: Address, now_s: float) -> None:
-        self._holes[port, who] = inside, now_s + self.home.timeout_s
-        self._holes.move_to_end((port, who))  # so the first is the next to expire
+    def _add_flow(self, port: int, who: Any, inside: Address, now_s: float) -> None:
+        self._flows[port, who] = inside, now_s + self.home.timeout_s
+        self._flows.move_to_end((port, who))  # so the first is the next to expire
 
     def _expire(self, now_s: float) -> None:
-        while self._holes and next(iter(self._holes.values()))[1] <= now_s:
-            (_, who), (inside, _) = self._holes.popitem(last=False)
+        while self._flows and next(iter(self._flows.values()))[1] <= now_s:
+            (_, who), (inside, _) = self._flows.popitem(last=False)
             self._ports.pop((inside, who), None)
 
     def _free_port(self, to: Address, rng: Chance) -> int:
         while True:
             port = 1024 + int(rng.random() * (65_536 - 1024))
-            if (port, to) not in self._holes:
+            if (port, to) not in self._flows:
                 return port
 
 
@@ -105,45 +105,53 @@ class Internet:
     """All NATs of a run, and the `public` nodes, which are not behind one."""
 
     def __init__(self, homes: Iterable[Home], public: Iterable[Address] = ()) -> None:
-        self._at = {home.outside: Nat(home) for home in homes}
-        self._behind = {
-            host: nat for nat in self._at.values() for host, _ in nat.home.inside
+        self._by_public_host = {home.outside: Nat(home) for home in homes}
+        self._by_inside_host = {
+            host: nat
+            for nat in self._by_public_host.values()
+            for host, _ in nat.home.inside
         }
         self._public = {address[0]: address for address in public}
 
     def nat_of(self, address: Address) -> Nat | None:
         """Return the NAT in front of a node; None for a public node."""
-        return self._behind.get(address[0])
+        return self._by_inside_host.get(address[0])
 
-    def leave(
+    def outbound(
         self, source: Address, to: Address, now_s: float, rng: Chance
     ) -> Address | None:
         """Return a packet's source after translation; None if `to` is unreachable."""
-        ours, theirs = self._behind.get(source[0]), self._behind.get(to[0])
-        if ours is theirs:  # both public, or behind the same NAT
+        source_nat, to_nat = (
+            self._by_inside_host.get(source[0]),
+            self._by_inside_host.get(to[0]),
+        )
+        if source_nat is to_nat:  # both public, or behind the same NAT
             return source
-        if ours is None or theirs is not None or to[0] == ours.home.outside:
+        if source_nat is None or to_nat is not None or to[0] == source_nat.home.outside:
             return None
-        return ours.outbound(source, to, now_s, rng)
+        return source_nat.outbound(source, to, now_s, rng)
 
-    def enter(self, sender: Address, to: Address, now_s: float) -> Address | None:
+    def inbound(self, sender: Address, to: Address, now_s: float) -> Address | None:
         """Return the inside address to which a NAT at `to` forwards, or None."""
-        nat = self._at.get(to[0])
+        nat = self._by_public_host.get(to[0])
         return nat.inbound(sender, to[1], now_s) if nat else None
 
-    def caller(self, source: str, to: str) -> str | None:
+    def stream_source(self, source: str, to: str) -> str | None:
         """Return a stream's source host after translation; None if unreachable."""
-        ours, theirs = self._behind.get(source), self._behind.get(to)
-        if ours is theirs:
+        source_nat, to_nat = (
+            self._by_inside_host.get(source),
+            self._by_inside_host.get(to),
+        )
+        if source_nat is to_nat:
             return source
-        return ours.home.outside if ours and not theirs else None
+        return source_nat.home.outside if source_nat and not to_nat else None
 
     def node_at(self, address: Address) -> Address:
         """Return the listening address of the node that `address` belongs to.
 
         If the port does not identify it, return the first node behind that NAT.
         """
-        if nat := self._at.get(address[0]):
+        if nat := self._by_public_host.get(address[0]):
             inside = nat.home.inside
             return next((one for one in inside if one[1] == address[1]), inside[0])
         return self._public.get(address[0], address)

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from p2pkit.core import Address, LocalProtocolError
 from p2pkit.faults.link import (
-    LONGEST_S,
+    MAX_LATENCY_S,
     Chance,
     Constant,
     Link,
@@ -303,7 +303,7 @@ def _impaired(link: Link, impairments: list[Impairment], packet: Packet) -> Link
         if one.node not in ends or one.peer not in ends:
             continue
         if one.field == "latency":
-            delay_s = min(delay_s + one.much, LONGEST_S)
+            delay_s = min(delay_s + one.much, MAX_LATENCY_S)
             link = replace(link, latency=Constant(delay_s))
         else:
             odds = getattr(link, one.field)

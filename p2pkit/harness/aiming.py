@@ -104,7 +104,7 @@ class Aim(msgspec.Struct, frozen=True):
         is_count = is_integer(self.others) and self.others >= 0
         require(is_count, "others must be an integer of at least 0", self.others)
         if self.amount is not None:
-            require(bool(fault.much), f"{self.do} takes amount=None", self.amount)
+            require(bool(fault.magnitude), f"{self.do} takes amount=None", self.amount)
             require(is_number(self.amount), "amount must be a number", self.amount)
             fault.require(Step(0, self.do, (*range(fault.nodes or 0), self.amount)))
 
@@ -130,15 +130,15 @@ class Aim(msgspec.Struct, frozen=True):
         return f"{self.do}{victim}{'' if after is None else f' after {after}'}"
 
 
-class _Hit:
+class _ActiveFault:
     """A fault that is in effect."""
 
     def __init__(self, place: int, began_s: float, end: End) -> None:
-        self.place, self.began_s, self.end = place, began_s, end
+        self.index, self.began_s, self.end = place, began_s, end
         self.timer: Following | None = None
 
 
-class Aiming:
+class AimInjector:
     """The injector of one run's targeted faults.
 
     `steps` records the hits, and `hits` counts them for each aim. No aim takes a node
@@ -159,14 +159,17 @@ class Aiming:
         self.steps, self.hits = list[Step](), [0] * len(aims)
         self._began_s = run.carrier.now()
         self._armed: dict[Signal, list[int]] = {}
-        self._pending, self._active = [set[Any]() for _ in aims], dict[int, _Hit]()
+        self._pending, self._active = (
+            [set[Any]() for _ in aims],
+            dict[int, _ActiveFault](),
+        )
         for number, aim in enumerate(aims):
             if is_integer(aim.node):
                 Step(0.0, "kill", (aim.node,)).require(run)
             for signal in aim.signals():
                 self._armed.setdefault(signal, []).append(number)
             if aim.after is None:
-                self._at(aim.at_s, partial(self._trigger, number, None, None))
+                self._schedule(aim.at_s, partial(self._trigger, number, None, None))
             elif not run.is_virtual:
                 reason = (
                     f"the aim '{aim}' has a trigger, which needs virtual time: on real "
@@ -176,7 +179,7 @@ class Aiming:
         if self._armed:
             Signals(run, self._on_signal, self._armed)
 
-    def _at(self, at_s: float, call: Callable[[], None]) -> None:
+    def _schedule(self, at_s: float, call: Callable[[], None]) -> None:
         Following(self.run, [(at_s, call)], self._began_s)
 
     def _on_signal(self, signal: Signal, node: int, peer: int | None) -> None:
@@ -197,89 +200,93 @@ class Aiming:
         victim = self._victim(aim, node, peer)
         if victim is None:
             if aim.after is None:
-                self._at(now_s + RETRY_S, partial(self._trigger, number, None, None))
+                self._schedule(
+                    now_s + RETRY_S, partial(self._trigger, number, None, None)
+                )
             return
         # Distinct times, so that a replay cannot reorder two events.
-        wait_s = self._drawn(aim.delay_s) + INSTANT_S * (1 + rng.random())
+        wait_s = self._draw_seconds(aim.delay_s) + INSTANT_S * (1 + rng.random())
         at_s = round(now_s + wait_s, 9)
         if at_s >= aim.until_s:
             return
         if hit := self._active.get(number):
-            step = self.steps[hit.place]
+            step = self.steps[hit.index]
             if victim in step.nodes or not step.nodes:
                 return
             if step.ends_s > at_s - INSTANT_S / 2:
                 self._end_after(number, hit, at_s - INSTANT_S / 2 - step.at_s)
         args = self._arguments(aim, victim, node if victim == peer else peer)
         pending.add(link)
-        self._at(at_s, partial(self._begin, number, link, Step(at_s, aim.do, args)))
+        self._schedule(
+            at_s, partial(self._inject, number, link, Step(at_s, aim.do, args))
+        )
 
-    def _drawn(self, seconds: Seconds) -> float:
+    def _draw_seconds(self, seconds: Seconds) -> float:
         return self.rng.choice(seconds) if isinstance(seconds, tuple) else seconds
 
     def _victim(self, aim: Aim, node: int | None, peer: int | None) -> int | None:
         if is_integer(aim.node):
-            return self.run.seat_at(aim.node).index
+            return self.run.record_of(aim.node).index
         if aim.node is None and node is not None:
             return node
         if aim.node == "peer" and peer is not None:
             return peer
         fitting = [
             one.index
-            for one in self.run.seats
-            if one.state == "alive" and self._fits(aim.node, one.index, node)
+            for one in self.run.records
+            if one.state == "alive" and self._matches(aim.node, one.index, node)
         ]
         return self.rng.choice(fitting) if fitting else None
 
-    def _fits(self, wanted: Any, index: int, trigger: int | None) -> bool:
+    def _matches(self, wanted: Any, index: int, trigger: int | None) -> bool:
         if wanted is None or wanted == "peer":
             return index != trigger
-        seat = self.run.seats[index]
+        record = self.run.records[index]
         if self.run.is_virtual:
-            state = state_of(simulation_of(self.run).nodes[seat.name].protocol)
+            state = state_of(simulation_of(self.run).nodes[record.name].protocol)
         else:
-            state = self.run.details(seat)
+            state = self.run.details(record)
         if callable(wanted):
             return bool(wanted(state))
         return all(name in state and state[name] == wanted[name] for name in wanted)
 
     def _arguments(self, aim: Aim, victim: int, peer: int | None) -> tuple[Any, ...]:
         fault, rng = FAULTS[aim.do], self.rng
-        rest = [one for one in range(len(self.run.seats)) if one != victim]
+        rest = [one for one in range(len(self.run.records)) if one != victim]
         nodes = [victim][: fault.nodes]
         if fault.nodes is None:
             others = min(aim.others, max(0, len(rest) - 1))
             nodes = sorted([victim, *rng.sample(rest, others)])
         elif fault.nodes == 2:
             nodes.append(rng.choice(rest or nodes) if peer is None else peer)
-        if fault.much is None:
+        if fault.magnitude is None:
             return tuple(nodes)
-        drawn = round(rng.uniform(*fault.much[:2]), 2)
+        drawn = round(rng.uniform(*fault.magnitude[:2]), 2)
         return *nodes, drawn if aim.amount is None else aim.amount
 
-    def _begin(self, number: int, link: Any, step: Step) -> None:
+    def _inject(self, number: int, link: Any, step: Step) -> None:
         self._pending[number].discard(link)
-        aim, fault, seats = self.aims[number], FAULTS[step.do], self.run.seats
-        if fault.downs:
-            down = sum(one.state != "alive" for one in seats)
-            if down >= self.at_once or seats[step.nodes[0]].state != "alive":
+        aim, fault, records = self.aims[number], FAULTS[step.do], self.run.records
+        if fault.takes_node_down:
+            down = sum(one.state != "alive" for one in records)
+            if down >= self.at_once or records[step.nodes[0]].state != "alive":
                 return
         if step.do == "repeat" and self.run.is_virtual:
             if self._copies_left <= 0:
                 return
-            way = tuple(seats[one].address for one in reversed(step.nodes))
-            flying = simulation_of(self.run).scheduler.deliveries()
-            self._copies_left -= len({id(x[4]) for x in flying if x[2:4] == way})
+            pair = tuple(records[one].address for one in reversed(step.nodes))
+            in_flight = simulation_of(self.run).scheduler.deliveries()
+            self._copies_left -= len({id(x[4]) for x in in_flight if x[2:4] == pair})
         self.hits[number] += 1
         self.steps.append(step)
         if (end := fault.begin(self.run, *step.args)) is None:
             return
-        hit = _Hit(len(self.steps) - 1, self.run.carrier.now(), end)
+        hit = _ActiveFault(len(self.steps) - 1, self.run.carrier.now(), end)
         self._active[number] = hit
         left_s = aim.until_s - step.at_s - INSTANT_S * self.rng.random()
-        self._end_after(number, hit, min(self._drawn(aim.lasts_s), left_s))
+        self._end_after(number, hit, min(self._draw_seconds(aim.lasts_s), left_s))
 
-    def _end_after(self, number: int, hit: _Hit, lasts_s: float) -> None:
+    def _end_after(self, number: int, hit: _ActiveFault, lasts_s: float) -> None:
         def end() -> None:
             del self._active[number]
             hit.end()
@@ -287,8 +294,8 @@ class Aiming:
         if lasts_s == inf:
             return
         lasts_s = max(0.0, round(lasts_s, 9))
-        step = self.steps[hit.place]
-        self.steps[hit.place] = msgspec.structs.replace(step, lasts_s=lasts_s)
+        step = self.steps[hit.index]
+        self.steps[hit.index] = msgspec.structs.replace(step, lasts_s=lasts_s)
         if hit.timer is not None:
             hit.timer.stop()
         hit.timer = Following(self.run, [(lasts_s, end)], hit.began_s)

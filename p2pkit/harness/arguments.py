@@ -9,11 +9,11 @@ from math import inf
 from numbers import Integral, Real
 from typing import Any
 
-from p2pkit.cluster.calls import require_verb
+from p2pkit.cluster.calls import require_method
 from p2pkit.cluster.nemesis import Step
 from p2pkit.core import LabError, brief
 from p2pkit.harness.judging import Claim
-from p2pkit.observe.history import MAKERS
+from p2pkit.observe.history import PROPERTY_FACTORIES
 
 
 def require(is_right: bool, wanted: str, given: Any) -> None:
@@ -53,7 +53,7 @@ def require_protocol(
     require(isinstance(protocol, type), "protocol must be a class", protocol)
     for verb in (*verbs, *(x for one in claims for x in getattr(one, "verbs", ()))):
         require(isinstance(verb, str), "the keys of calls must be method names", verb)
-        require_verb(protocol, verb)
+        require_method(protocol, verb)
 
 
 def require_workload(calls: Any) -> None:
@@ -62,12 +62,12 @@ def require_workload(calls: Any) -> None:
         'a trial needs calls such as {"read": None}, or a generator function of rng'
     )
     if not isinstance(calls, Mapping):
-        require(_takes_one(calls), wanted, calls)
+        require(_takes_one_arg(calls), wanted, calls)
         return
     require(bool(calls), wanted, calls)
     for verb, draw in calls.items():
         wanted = f"the arguments of {verb} must be None, or drawn by a function of rng"
-        require(draw is None or _takes_one(draw), wanted, draw)
+        require(draw is None or _takes_one_arg(draw), wanted, draw)
 
 
 def properties(name: str, given: Any) -> tuple[Claim, ...]:
@@ -75,10 +75,12 @@ def properties(name: str, given: Any) -> tuple[Claim, ...]:
     is_many = isinstance(given, Iterable) and not isinstance(given, (str, Mapping))
     found = tuple(given) if is_many else (given,)
     for claim in found:
-        if any(claim is one for one in MAKERS):
+        if any(claim is one for one in PROPERTY_FACTORIES):
             reason = f"{claim.__name__} makes a property: write {claim.__name__}(...)"
             raise LabError(reason)
-        require(_takes_one(claim), f"{name} must be functions of the cluster", claim)
+        require(
+            _takes_one_arg(claim), f"{name} must be functions of the cluster", claim
+        )
     return found
 
 
@@ -108,7 +110,7 @@ def seed_list(seeds: Any) -> list[int]:
     return list(dict.fromkeys(map(int, found)))
 
 
-def _takes_one(function: Callable[..., Any]) -> bool:
+def _takes_one_arg(function: Callable[..., Any]) -> bool:
     """Return whether a callable accepts one positional argument."""
     try:
         inspect.signature(function).bind(None)

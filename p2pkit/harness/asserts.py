@@ -14,13 +14,13 @@ from types import FrameType
 from typing import Any, NamedTuple
 
 from p2pkit.core import Address, Record
-from p2pkit.core.events import NOT_OWN
+from p2pkit.core.events import LIBRARY_DIRS
 from p2pkit.harness.states import clipped, text_of
 
 MAX_VALUES = 12
 """Maximum number of values that are shown for one statement."""
 
-MAX_CHARACTERS = 600
+MAX_VALUE_LENGTH = 600
 """Maximum length of each value shown."""
 
 
@@ -40,7 +40,9 @@ class Failure(NamedTuple):
 def failure_of(error: BaseException, names: Mapping[Address, str]) -> Failure | None:
     """Describe the last statement of the user's own code in an error's traceback."""
     frames = list(walk_tb(error.__traceback__))
-    own = [one for one in frames if not one[0].f_code.co_filename.startswith(NOT_OWN)]
+    own = [
+        one for one in frames if not one[0].f_code.co_filename.startswith(LIBRARY_DIRS)
+    ]
     if not own:
         return None
     frame, line = own[-1]
@@ -65,7 +67,7 @@ def _text(value: Any, names: Mapping[Address, str]) -> str:
     # Its timestamp uses a different clock than the report
     if isinstance(value, Record):
         return f"{value.node} emitted {_text(value.event, names)}"
-    return clipped(text_of(value, names), MAX_CHARACTERS)
+    return clipped(text_of(value, names), MAX_VALUE_LENGTH)
 
 
 @lru_cache(maxsize=16)  # shrinking hits the same failure repeatedly

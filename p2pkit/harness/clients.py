@@ -36,7 +36,7 @@ class Pace(NamedTuple):
     goes_on: Callable[[float], bool]  # whether to make a call at that time
 
 
-def bursts(
+def schedule_bursts(
     run: Run,
     mix: Mix,
     rng: Rng,
@@ -58,7 +58,7 @@ def bursts(
             at_s += mix.hop_s * rng.choice((0, 0, 1, 3))
             at_s += INSTANT_S * (1 + rng.random())  # so that a replay keeps the order
             verb = rng.choice(verbs)
-            who = node if rng.random() < 0.7 else rng.randrange(len(run.seats))
+            who = node if rng.random() < 0.7 else rng.randrange(len(run.records))
             step = Step(round(at_s, 9), "call", (who, verb, *draw(rng, verb)))
             if at_s < mix.lasts_s:
                 Following(run, [(step.at_s, partial(call, step))], began_s)
@@ -88,18 +88,18 @@ class WaitingClient:
         self.error: Exception | None = None
         self._began_s, self._turns = cluster.now(), count()
         self._turn = next(self._turns)
-        self._soon(partial(next, script))
+        self._schedule(partial(next, script))
 
-    def _soon(self, ask: Callable[[], Any]) -> None:
+    def _schedule(self, ask: Callable[[], Any]) -> None:
         """Make the next call after a random think time."""
         now_s = self.run.carrier.now() - self._began_s
-        wait_s = self.rng.expovariate(self.pace.rate_hz(now_s) / len(self.run.seats))
+        wait_s = self.rng.expovariate(self.pace.rate_hz(now_s) / len(self.run.records))
         at_s = round(now_s + wait_s, 6)
         if self.pace.goes_on(at_s):
-            call = partial(self._ask, at_s, ask)
+            call = partial(self._make_call, at_s, ask)
             self.run.carrier.call_at(self._began_s + at_s, call)
 
-    def _ask(self, at_s: float, ask: Callable[[], Any]) -> None:
+    def _make_call(self, at_s: float, ask: Callable[[], Any]) -> None:
         try:
             wanted = copied(ask())
             parts = wanted if isinstance(wanted, (tuple, list)) else (wanted,)
@@ -118,19 +118,19 @@ class WaitingClient:
             answer = self.run.call(self.node, verb, tuple(args), {})
         except P2PError as error:
             refused = msgspec.structs.replace(call, outcome="failed", result=str(error))
-            self._soon(partial(self.script.send, refused))
+            self._schedule(partial(self.script.send, refused))
             return
         answer.add_done_callback(partial(self._on_end, turn, call))
         late_s = self.run.carrier.now() + self.pace.patience_s
-        self.run.carrier.call_at(late_s, partial(self._on_late, turn, call))
+        self.run.carrier.call_at(late_s, partial(self._on_timeout, turn, call))
 
     def _on_end(self, turn: int, call: Call, answer: Future[Any]) -> None:
         if turn == self._turn:
             self._turn = next(self._turns)
             now_s = self.run.carrier.now()
-            self._soon(partial(self.script.send, call.ended(now_s, answer)))
+            self._schedule(partial(self.script.send, call.ended(now_s, answer)))
 
-    def _on_late(self, turn: int, call: Call) -> None:
+    def _on_timeout(self, turn: int, call: Call) -> None:
         if turn == self._turn:
             self._turn = next(self._turns)
-            self._soon(partial(self.script.send, call))
+            self._schedule(partial(self.script.send, call))

@@ -29,12 +29,12 @@ from p2pkit.core import (
 )
 from p2pkit.core.libraries import bdecode, bencode
 from p2pkit.net.node import is_numeric
-from p2pkit.protocols.swim.wire import expand
+from p2pkit.protocols.swim.wire import lzw_decompress
 
-ANSWER_S, TRIES = 0.3, 4
+TIMEOUT_S, TRIES = 0.3, 4
 """The timeout of a datagram request, and how many times it is sent."""
 
-STREAM_S = 5.0
+STREAM_TIMEOUT_S = 5.0
 """The timeout of a read from a stream."""
 
 OUR_ID = sha1(b"p2pkit conform").digest()
@@ -44,11 +44,11 @@ Fields = dict[bytes, Any]
 T = TypeVar("T")
 
 
-class Unlike(Exception):
+class Deviation(Exception):
     """The node deviates from the specification."""
 
 
-class Unseen(Unlike):
+class NotObserved(Deviation):
     """The behavior that a rule covers could not be observed."""
 
 
@@ -76,8 +76,8 @@ class Found(NamedTuple):
     def __str__(self) -> str:
         verdict = "NO" if self.breaks else "own choice" if self.unlike else "yes"
         verdict = verdict if self.is_seen else "not seen"
-        said = f": {self.unlike}" if self.unlike else ""
-        return f"{verdict:<11}{self.rule.section:<24}{self.rule.claim}{said}"
+        detail = f": {self.unlike}" if self.unlike else ""
+        return f"{verdict:<11}{self.rule.section:<24}{self.rule.claim}{detail}"
 
 
 def conform(protocol: str, address: Address) -> Iterator[Found]:
@@ -86,8 +86,8 @@ def conform(protocol: str, address: Address) -> Iterator[Found]:
     Raises `RequestTimeout` if no node answers, and `LocalProtocolError` for an address
     outside this machine's loopback, because some messages are deliberately invalid.
     """
-    if protocol not in WIRES:
-        reason = f"no conformance tests for {protocol!r}: choose {', '.join(WIRES)}"
+    if protocol not in SUITES:
+        reason = f"no conformance tests for {protocol!r}: choose {', '.join(SUITES)}"
         raise LocalProtocolError(reason)
     if not is_numeric(address[0], outside=False):
         reason = (
@@ -95,14 +95,14 @@ def conform(protocol: str, address: Address) -> Iterator[Found]:
             "messages are deliberately invalid: run the node on this machine"
         )
         raise LocalProtocolError(reason)
-    make_peer, rules = WIRES[protocol]
-    with _line(address) as line:
+    make_peer, rules = SUITES[protocol]
+    with _udp_client(address) as line:
         peer = make_peer(line)
         for rule in rules:
             try:
                 rule.ask(peer)
-            except Unlike as found:
-                yield Found(rule, str(found), not isinstance(found, Unseen))
+            except Deviation as found:
+                yield Found(rule, str(found), not isinstance(found, NotObserved))
             except RequestTimeout:
                 if rule is rules[0]:
                     raise
@@ -126,8 +126,8 @@ class Line:
             self.socket.send(data)
             with suppress(TimeoutError, ConnectionRefusedError):
                 while True:
-                    came = self.socket.recv(65_536)
-                    found = self._read(came, read)
+                    data_in = self.socket.recv(65_536)
+                    found = self._read(data_in, read)
                     if found is not None:
                         return found
         reason = (
@@ -136,20 +136,20 @@ class Line:
         )
         raise RequestTimeout(reason)
 
-    def _read(self, came: bytes, read: Callable[[bytes], T | None]) -> T | None:
+    def _read(self, data_in: bytes, read: Callable[[bytes], T | None]) -> T | None:
         try:
-            return read(came)
+            return read(data_in)
         except (IndexError, ValueError, RemoteProtocolError) as error:
-            reason = f"{came[:60]!r} cannot be parsed: {error}"
-            raise Unlike(reason) from None
+            reason = f"{data_in[:60]!r} cannot be parsed: {error}"
+            raise Deviation(reason) from None
 
 
 @contextmanager
-def _line(address: Address) -> Iterator[Line]:
+def _udp_client(address: Address) -> Iterator[Line]:
     family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
     with socket.socket(family, socket.SOCK_DGRAM) as asker:
         asker.connect(address)
-        asker.settimeout(ANSWER_S)
+        asker.settimeout(TIMEOUT_S)
         yield Line(address, asker)
 
 
@@ -169,8 +169,8 @@ class KrpcPeer:
     def send(self, data: bytes, tid: bytes) -> Fields:
         """Send raw bytes; return the response with transaction id `tid`."""
 
-        def read(came: bytes) -> Fields | None:
-            answer: Fields = bdecode(came)
+        def read(data_in: bytes) -> Fields | None:
+            answer: Fields = bdecode(data_in)
             if type(answer) is not dict:
                 reason = "no dictionary"
                 raise ValueError(reason)
@@ -188,19 +188,19 @@ class KrpcPeer:
         answer = self.ask(method, **arguments)
         values = answer.get(b"r")
         if answer.get(b"y") != b"r" or type(values) is not dict:
-            reason = f"{method.decode()} gets {_shown(answer)}"
-            raise Unlike(reason)
+            reason = f"{method.decode()} gets {_describe(answer)}"
+            raise Deviation(reason)
         return values
 
     def refusal(self, method: bytes, code: int, **arguments: Any) -> None:
-        """Raise `Unlike` unless the query is answered with this error code."""
+        """Raise `Deviation` unless the query is answered with this error code."""
         answer = self.ask(method, **arguments)
         error = answer.get(b"e")
         if type(error) is not list or error[:1] != [code]:
-            raise Unlike(_shown(answer))
+            raise Deviation(_describe(answer))
 
 
-def _shown(answer: Fields) -> str:
+def _describe(answer: Fields) -> str:
     if answer.get(b"y") == b"e":
         return f"an error, {answer.get(b'e')!r}"
     reply = answer.get(b"r")
@@ -211,13 +211,13 @@ KRPC: list[Rule] = []
 SWIM: list[Rule] = []
 GNUTELLA: list[Rule] = []
 
-Ask = Callable[[Any], None]
+Check = Callable[[Any], None]
 
 
 def _rule(
     wire: list[Rule], section: str, claim: str, *, is_must: bool = True
-) -> Callable[[Ask], Ask]:
-    def add(ask: Ask) -> Ask:
+) -> Callable[[Check], Check]:
+    def add(ask: Check) -> Check:
         wire.append(Rule(section, claim, ask, is_must))
         return ask
 
@@ -229,15 +229,15 @@ _must, _should = partial(_rule, KRPC), partial(_rule, KRPC, is_must=False)
 
 def _require(holds: object, otherwise: str) -> None:
     if not holds:
-        raise Unlike(otherwise)
+        raise Deviation(otherwise)
 
 
-def _strings(values: Fields, key: bytes, size: int) -> list[bytes]:
+def _split_field(values: Fields, key: bytes, size: int) -> list[bytes]:
     """Split the string under `key` into pieces of `size` bytes."""
     raw = values.get(key)
     if type(raw) is not bytes or len(raw) % size:
         reason = f"{key.decode()} is {raw!r:.60}"
-        raise Unlike(reason)
+        raise Deviation(reason)
     return [raw[at : at + size] for at in range(0, len(raw), size)]
 
 
@@ -256,7 +256,7 @@ def _tid(peer: KrpcPeer) -> None:
 
 @_must("BEP 5, find_node", "find_node returns 26-byte contacts")
 def _find_node(peer: KrpcPeer) -> None:
-    _strings(peer.reply(b"find_node", target=_somewhere("node")), b"nodes", 26)
+    _split_field(peer.reply(b"find_node", target=_hash_id("node")), b"nodes", 26)
 
 
 @_must(
@@ -264,9 +264,9 @@ def _find_node(peer: KrpcPeer) -> None:
     "get_peers returns a token, and contacts if no peer is known",
 )
 def _get_peers(peer: KrpcPeer) -> None:
-    values = peer.reply(b"get_peers", info_hash=_somewhere("nobody"))
+    values = peer.reply(b"get_peers", info_hash=_hash_id("nobody"))
     _require(type(values.get(b"token")) is bytes, "there is no token")
-    _strings(values, b"nodes", 26)
+    _split_field(values, b"nodes", 26)
 
 
 @_must(
@@ -274,7 +274,9 @@ def _get_peers(peer: KrpcPeer) -> None:
     "an announcement with a valid token is stored with its port",
 )
 def _announce(peer: KrpcPeer) -> None:
-    _require((found := _announced(peer, "port", port=7777)) == 7777, f"port {found}")
+    _require(
+        (found := _announced_port(peer, "port", port=7777)) == 7777, f"port {found}"
+    )
 
 
 @_must(
@@ -282,13 +284,13 @@ def _announce(peer: KrpcPeer) -> None:
     "with implied_port, the source port is stored",
 )
 def _implied(peer: KrpcPeer) -> None:
-    found = _announced(peer, "implied", port=7777, implied_port=1)
+    found = _announced_port(peer, "implied", port=7777, implied_port=1)
     _require(found == peer.port, f"port {found}, not {peer.port}")
 
 
 @_must("BEP 5, announce_peer", "an announcement with an invalid token is not stored")
 def _token(peer: KrpcPeer) -> None:
-    torrent = _somewhere("thief")
+    torrent = _hash_id("thief")
     peer.ask(b"announce_peer", info_hash=torrent, port=7777, token=b"guess")
     values = peer.reply(b"get_peers", info_hash=torrent).get(b"values")
     _require(not values, f"get_peers returns {values!r}")
@@ -297,13 +299,13 @@ def _token(peer: KrpcPeer) -> None:
 @_should(
     "BEP 5, Routing Table", "a peer that never responds is not returned as a contact"
 )
-def _mute(peer: KrpcPeer) -> None:
-    known = _strings(peer.reply(b"find_node", target=OUR_ID), b"nodes", 26)
+def _omits_silent_peer(peer: KrpcPeer) -> None:
+    known = _split_field(peer.reply(b"find_node", target=OUR_ID), b"nodes", 26)
     _require(all(one[:20] != OUR_ID for one in known), "it was returned")
 
 
 @_must("BEP 5, KRPC Protocol", "the node survives malformed datagrams")
-def _garbage(peer: KrpcPeer) -> None:
+def _survives_garbage(peer: KrpcPeer) -> None:
     ping = bencode({b"t": b"on", b"y": b"q", b"q": b"ping", b"a": {b"id": OUR_ID}})
     for data in (b"", b"GET / HTTP/1.1", b"d1:t2:aa1:y1:q", b"l" * 900, b"i7e"):
         peer.shout(data)
@@ -312,7 +314,7 @@ def _garbage(peer: KrpcPeer) -> None:
 
 @_should("BEP 5, Errors", "an invalid token gets error 203")
 def _bad_token(peer: KrpcPeer) -> None:
-    given = {"info_hash": _somewhere("thief"), "port": 7777, "token": b"guess"}
+    given = {"info_hash": _hash_id("thief"), "port": 7777, "token": b"guess"}
     peer.refusal(b"announce_peer", 203, **given)
 
 
@@ -323,19 +325,19 @@ def _no_target(peer: KrpcPeer) -> None:
 
 @_should("BEP 5, Errors", "an unknown method gets error 204")
 def _unknown(peer: KrpcPeer) -> None:
-    peer.refusal(b"vote", 204, target=_somewhere("vote"))
+    peer.refusal(b"vote", 204, target=_hash_id("vote"))
 
 
 @_should("BEP 32", "want=n6 returns 38-byte IPv6 contacts")
 def _want(peer: KrpcPeer) -> None:
-    want = peer.reply(b"find_node", target=_somewhere("node"), want=[b"n6"])
-    _strings(want, b"nodes6", 38)
+    want = peer.reply(b"find_node", target=_hash_id("node"), want=[b"n6"])
+    _split_field(want, b"nodes6", 38)
 
 
 @_should("BEP 42", "a response contains the requester's address")
 def _ip(peer: KrpcPeer) -> None:
-    told = peer.ask(b"ping").get(b"ip")
-    _require(type(told) is bytes and len(told) in (6, 18), "no valid ip field")
+    reported = peer.ask(b"ping").get(b"ip")
+    _require(type(reported) is bytes and len(reported) in (6, 18), "no valid ip field")
 
 
 @_should("BEP 44, immutable items", "a stored value is returned under its hash")
@@ -349,36 +351,36 @@ def _item(peer: KrpcPeer) -> None:
 
 @_should("BEP 44, messages", "a value of more than 1000 bytes gets error 205")
 def _too_big(peer: KrpcPeer) -> None:
-    token = peer.reply(b"get", target=_somewhere("big")).get(b"token")
+    token = peer.reply(b"get", target=_hash_id("big")).get(b"token")
     peer.refusal(b"put", 205, v=b"x" * 1001, token=token or b"")
 
 
 @_should("BEP 51", "sample_infohashes returns a sample")
 def _sample(peer: KrpcPeer) -> None:
-    sampled = peer.reply(b"sample_infohashes", target=_somewhere("sample"))
-    _strings(sampled, b"samples", 20)
+    sampled = peer.reply(b"sample_infohashes", target=_hash_id("sample"))
+    _split_field(sampled, b"samples", 20)
 
 
-def _somewhere(name: str) -> bytes:
+def _hash_id(name: str) -> bytes:
     return sha1(name.encode()).digest()
 
 
-def _announced(peer: KrpcPeer, name: str, **arguments: int) -> int:
+def _announced_port(peer: KrpcPeer, name: str, **arguments: int) -> int:
     """Announce a peer on our host; return the port that `get_peers` reports."""
-    torrent = _somewhere(f"{name} {peer.port}")
+    torrent = _hash_id(f"{name} {peer.port}")
     token = peer.reply(b"get_peers", info_hash=torrent).get(b"token", b"")
     peer.reply(b"announce_peer", info_hash=torrent, token=token, **arguments)
     values = peer.reply(b"get_peers", info_hash=torrent).get(b"values")
     if type(values) is not list or not values or type(values[0]) is not bytes:
         reason = "get_peers does not return the announced peer"
-        raise Unlike(reason)
+        raise Deviation(reason)
     return int.from_bytes(values[0][-2:], "big")
 
 
 # SWIM in memberlist's format: a type byte, then msgpack. A datagram may have a
 # checksum, be compressed, or hold several messages.
 
-PING, INDIRECT_PING, ACK, PUSH_PULL, COMPOUND, COMPRESSED, NACK, CHECKED = (
+PING, INDIRECT_PING, ACK, PUSH_PULL, COMPOUND, COMPRESSED, NACK, CRC = (
     0, 1, 2, 6, 7, 9, 11, 12,
 )  # fmt: skip
 
@@ -393,8 +395,8 @@ class SwimPeer:
         """Send messages and then a ping; return which numbers are acknowledged."""
         seen = list[int]()
 
-        def read(came: bytes) -> bool | None:
-            seen.extend(its for kind, its in _heard(came) if kind == ACK)
+        def read(data_in: bytes) -> bool | None:
+            seen.extend(its for kind, its in _parse_probes(data_in) if kind == ACK)
             return True if number in seen else None
 
         for one in messages:
@@ -419,20 +421,20 @@ _SIZES = {
 }  # fmt: skip
 
 
-def _heard(data: bytes) -> Iterator[tuple[int, int]]:
+def _parse_probes(data: bytes) -> Iterator[tuple[int, int]]:
     """Yield the type and sequence number of each ping, ack and nack in a datagram."""
     kind = data[0]
-    if kind == CHECKED:
-        yield from _heard(data[5:])
+    if kind == CRC:
+        yield from _parse_probes(data[5:])
     elif kind == COMPRESSED:
         start = data.index(b"\xa3Buf") + 4
         codes = data[start + 1 + _SIZES.get(data[start], 0) :]
-        yield from _heard(expand(codes, 65_536))
+        yield from _parse_probes(lzw_decompress(codes, 65_536))
     elif kind == COMPOUND:
         at = 2 + 2 * data[1]
         for place in range(2, at, 2):
             length = int.from_bytes(data[place : place + 2], "big")
-            yield from _heard(data[at : at + length])
+            yield from _parse_probes(data[at : at + length])
             at += length
     elif kind in (PING, ACK, NACK):
         start = data.index(b"\xa5SeqNo") + 6
@@ -446,13 +448,13 @@ def _acknowledges(peer: SwimPeer) -> None:
 
 
 @_rule(SWIM, "memberlist, ping", "a ping for another member is not acknowledged")
-def _for_another(peer: SwimPeer) -> None:
+def _ignores_other_name(peer: SwimPeer) -> None:
     seen = peer.acknowledged(_swim_ping(2, "nobody"), number=3)
     _require(2 not in seen, "it was acknowledged")
 
 
 @_rule(SWIM, "memberlist, compound", "every part of a compound message is handled")
-def _hears_all(peer: SwimPeer) -> None:
+def _handles_compound(peer: SwimPeer) -> None:
     pings = _swim_ping(4), _swim_ping(5)
     lengths = b"".join(len(one).to_bytes(2, "big") for one in pings)
     both = bytes([COMPOUND, len(pings)]) + lengths + b"".join(pings)
@@ -461,16 +463,16 @@ def _hears_all(peer: SwimPeer) -> None:
 
 
 @_rule(SWIM, "memberlist, messages", "the node survives malformed datagrams")
-def _lives_on(peer: SwimPeer) -> None:
+def _survives_malformed(peer: SwimPeer) -> None:
     peer.acknowledged(b"\0", b"\xff" * 50, b"\x07\xff\0", b"\x09\x80", number=7)
 
 
 @_rule(SWIM, "memberlist, push/pull", "a state push is answered with the node's state")
-def _table(peer: SwimPeer) -> None:
-    with socket.create_connection(peer.line.address, STREAM_S) as stream:
+def _answers_push_pull(peer: SwimPeer) -> None:
+    with socket.create_connection(peer.line.address, STREAM_TIMEOUT_S) as stream:
         stream.sendall(_packed(PUSH_PULL, Nodes=0, UserStateLen=0, Join=False))
-        came = stream.recv(1)
-    _require(came in (b"\x06", b"\x09"), f"the answer begins with {came!r}")
+        data_in = stream.recv(1)
+    _require(data_in in (b"\x06", b"\x09"), f"the answer begins with {data_in!r}")
 
 
 @_rule(
@@ -484,8 +486,8 @@ def _indirect(peer: SwimPeer) -> None:
     host = socket.inet_aton(line.host).decode()
     asked = {"SeqNo": 8, "Target": host, "Port": line.port, "Node": "us", "Nack": True}
 
-    def read(came: bytes) -> bool | None:
-        for kind, number in _heard(came):
+    def read(data_in: bytes) -> bool | None:
+        for kind, number in _parse_probes(data_in):
             if kind == PING:
                 line.socket.send(_packed(ACK, SeqNo=number, Payload=""))
             elif (kind, number) == (ACK, 8):
@@ -506,7 +508,7 @@ class Kind(IntEnum):
     UNKNOWN = 0x77
 
 
-Carried = tuple[int, int, int, bytes]
+GnutellaMessage = tuple[int, int, int, bytes]
 """A Gnutella message's type, TTL, hops and payload."""
 
 HEADERS = b"User-Agent: conform\r\nX-Ultrapeer: True\r\nX-Query-Routing: 0.1\r\n\r\n"
@@ -525,7 +527,7 @@ class ServentPeer:
         """Open a stream; some servents accept only one per host."""
         to = self.line.address
         with socket.socket(self.line.socket.family) as stream:
-            stream.settimeout(STREAM_S)
+            stream.settimeout(STREAM_TIMEOUT_S)
             with suppress(OSError):  # not every system has several loopback addresses
                 stream.bind((f"127.0.0.{place + 1}", 0))
             try:
@@ -542,16 +544,16 @@ class ServentPeer:
             found = []
             for place in range(most):
                 stream = streams.enter_context(self.stream(place))
-                status = _greeted(stream, b"GNUTELLA CONNECT/0.6\r\n" + HEADERS)
+                status = _handshake(stream, b"GNUTELLA CONNECT/0.6\r\n" + HEADERS)
                 if b" 200" not in status[:17]:
                     reason = f"connection {place + 1} was refused with {status[:60]!r}"
-                    raise Unseen(reason)
+                    raise NotObserved(reason)
                 stream.sendall(b"GNUTELLA/0.6 200 OK\r\n\r\n")
                 found.append(Neighbor(stream, self.line.numbers))
             yield found
 
 
-def _greeted(stream: socket.socket, offer: bytes) -> bytes:
+def _handshake(stream: socket.socket, offer: bytes) -> bytes:
     """Send a handshake and return the response's header lines."""
     stream.sendall(offer)
     lines = b""
@@ -563,11 +565,11 @@ def _greeted(stream: socket.socket, offer: bytes) -> bytes:
 def _read(stream: socket.socket, size: int) -> bytes:
     data = b""
     while len(data) < size:
-        came = stream.recv(size - len(data))
-        if not came:
+        data_in = stream.recv(size - len(data))
+        if not data_in:
             reason = f"the node closed the connection after {data[:60]!r}"
-            raise Unlike(reason)
-        data += came
+            raise Deviation(reason)
+        data += data_in
     return data
 
 
@@ -581,7 +583,7 @@ class Neighbor:
         self, kind: Kind, data: bytes = b"", guid: bytes = b"", ttl: int = 3
     ) -> bytes:
         """Send a message that has made one hop; return its id."""
-        guid = guid or _somewhere(f"{self.stream} {next(self.numbers)}")[:16]
+        guid = guid or _hash_id(f"{self.stream} {next(self.numbers)}")[:16]
         head = guid + bytes([kind, ttl, 1]) + len(data).to_bytes(4, "little")
         self.stream.sendall(head + data)
         return guid
@@ -590,16 +592,16 @@ class Neighbor:
         """Send a query; return its id."""
         return self.say(Kind.QUERY, b"\0\0" + words.encode() + b"\0", guid, ttl)
 
-    def hear(self, kind: Kind, guid: bytes) -> list[tuple[bytes, Carried]]:
+    def hear(self, kind: Kind, guid: bytes) -> list[tuple[bytes, GnutellaMessage]]:
         """Return the messages received up to the one with this type and id."""
-        heard = list[tuple[bytes, Carried]]()
-        while not heard or (heard[-1][0], heard[-1][1][0]) != (guid, kind):
+        received = list[tuple[bytes, GnutellaMessage]]()
+        while not received or (received[-1][0], received[-1][1][0]) != (guid, kind):
             head = _read(self.stream, 23)
             data = _read(self.stream, int.from_bytes(head[19:], "little"))
-            heard.append((head[:16], (head[16], head[17], head[18], data)))
-        return heard
+            received.append((head[:16], (head[16], head[17], head[18], data)))
+        return received
 
-    def last(self, kind: Kind, guid: bytes) -> Carried:
+    def last(self, kind: Kind, guid: bytes) -> GnutellaMessage:
         """Return the next message with this type and id."""
         return self.hear(kind, guid)[-1][1]
 
@@ -608,29 +610,29 @@ class Neighbor:
         return self.last(Kind.PONG, self.say(Kind.PING, data, ttl=1))[3]
 
 
-def _told(one: Neighbor, other: Neighbor, guid: bytes) -> list[Carried]:
+def _forwarded(one: Neighbor, other: Neighbor, guid: bytes) -> list[GnutellaMessage]:
     """Return the messages with this id that reach `other` before a final query."""
-    heard = _hear_question(other, one.ask("conform last"))
-    return [message for its, message in heard if its == guid]
+    received = _await_query(other, one.ask("conform last"))
+    return [message for its, message in received if its == guid]
 
 
-def _hear_question(other: Neighbor, guid: bytes) -> list[tuple[bytes, Carried]]:
+def _await_query(other: Neighbor, guid: bytes) -> list[tuple[bytes, GnutellaMessage]]:
     try:
         return other.hear(Kind.QUERY, guid)
     except TimeoutError:
         reason = "the node forwards no query"
-        raise Unseen(reason) from None
+        raise NotObserved(reason) from None
 
 
 _servent = partial(_rule, GNUTELLA)
 
 
 @_servent("Gnutella 0.6, 2.1", "a 0.6 handshake gets a status line")
-def _greets(peer: ServentPeer) -> None:
+def _answers_handshake(peer: ServentPeer) -> None:
     with peer.stream() as stream:
-        came = _greeted(stream, b"GNUTELLA CONNECT/0.6\r\n" + HEADERS)
-    is_status = came.startswith(b"GNUTELLA/0.") and came[13:16].isdigit()
-    _require(is_status, f"the response is {came[:60]!r}")
+        data_in = _handshake(stream, b"GNUTELLA CONNECT/0.6\r\n" + HEADERS)
+    is_status = data_in.startswith(b"GNUTELLA/0.") and data_in[13:16].isdigit()
+    _require(is_status, f"the response is {data_in[:60]!r}")
 
 
 @_servent("Gnutella 0.6, 2.2.4", "a pong carries the ping's id and the node's port")
@@ -648,35 +650,37 @@ def _floods(peer: ServentPeer) -> None:
 
 
 @_servent("Gnutella 0.6, 2.2.7.1", "a query whose TTL has expired is dropped")
-def _ends(peer: ServentPeer) -> None:
+def _drops_expired(peer: ServentPeer) -> None:
     with peer.neighbors(2) as (one, other):
-        _require(not _told(one, other, one.ask("conform", ttl=1)), "it was forwarded")
+        _require(
+            not _forwarded(one, other, one.ask("conform", ttl=1)), "it was forwarded"
+        )
 
 
 @_servent("Gnutella 0.6, 2.2.7.1", "a duplicate query is dropped")
-def _twice(peer: ServentPeer) -> None:
+def _drops_duplicate(peer: ServentPeer) -> None:
     with peer.neighbors(2) as (one, other):
         guid = one.ask("conform")
         one.ask("conform", guid)
-        times = len(_told(one, other, guid))
+        times = len(_forwarded(one, other, guid))
     _require(times == 1, f"it was forwarded {times} times")
 
 
 @_servent("Gnutella 0.6, 2.2.7.1", "a hit is routed back to the requester only")
-def _returns(peer: ServentPeer) -> None:
+def _routes_hit(peer: ServentPeer) -> None:
     with peer.neighbors(3) as (asks, has, other):
         guid = _hit(asks, has)
-        to_others = [one for one in _told(asks, other, guid) if one[0] == Kind.HIT]
+        to_others = [one for one in _forwarded(asks, other, guid) if one[0] == Kind.HIT]
     _require(not to_others, "another neighbor received it too")
 
 
 @_servent("Gnutella 0.6, 2.2.8", "a push is routed to the source of the hit")
-def _pushes(peer: ServentPeer) -> None:
+def _routes_push(peer: ServentPeer) -> None:
     with peer.neighbors(2) as (asks, has):
         _hit(asks, has)
         wanted = OUR_ID[:16] + b"\1\0\0\0" + b"\x7f\0\0\1" + b"\1\0"
-        came = has.last(Kind.PUSH, asks.say(Kind.PUSH, wanted))[3]
-    _require(came == wanted, f"it arrived as {came!r}")
+        data_in = has.last(Kind.PUSH, asks.say(Kind.PUSH, wanted))[3]
+    _require(data_in == wanted, f"it arrived as {data_in!r}")
 
 
 def _hit(asks: Neighbor, has: Neighbor) -> bytes:
@@ -684,14 +688,14 @@ def _hit(asks: Neighbor, has: Neighbor) -> bytes:
     file = b"\1\0\0\0" + b"\1\0\0\0" + b"conform\0\0"
     found = b"\1" + b"\1\0" + b"\x7f\0\0\1" + b"\0\0\0\0" + file + OUR_ID[:16]
     guid = asks.ask("conform")
-    _hear_question(has, guid)
+    _await_query(has, guid)
     has.say(Kind.HIT, found, guid)
     asks.last(Kind.HIT, guid)
     return guid
 
 
 @_servent("Gnutella 0.6, 2.2.1", "the node survives an unknown message type")
-def _goes_on(peer: ServentPeer) -> None:
+def _survives_unknown_type(peer: ServentPeer) -> None:
     with peer.neighbors(1) as (one,):
         one.say(Kind.UNKNOWN, b"conform")
         one.ping()
@@ -701,22 +705,25 @@ _may = partial(_servent, is_must=False)
 
 
 @_may("Gnutella 0.6, 2.2.1", "a query is limited to 7 hops")
-def _reins(peer: ServentPeer) -> None:
+def _limits_hops(peer: ServentPeer) -> None:
     with peer.neighbors(2) as (one, other):
-        came = _told(one, other, one.ask("conform", ttl=9))
-    _require(all(ttl + hops <= 7 for _, ttl, hops, _ in came), f"forwarded: {came}")
+        data_in = _forwarded(one, other, one.ask("conform", ttl=9))
+    _require(
+        all(ttl + hops <= 7 for _, ttl, hops, _ in data_in), f"forwarded: {data_in}"
+    )
 
 
 @_may("Gnutella 0.6, 2.2.7.1", "a hit without a matching query is dropped")
-def _drops(peer: ServentPeer) -> None:
+def _drops_orphan_hit(peer: ServentPeer) -> None:
     with peer.neighbors(2) as (one, other):
         _require(
-            not _told(one, other, one.say(Kind.HIT, b"\0" * 27)), "it was forwarded"
+            not _forwarded(one, other, one.say(Kind.HIT, b"\0" * 27)),
+            "it was forwarded",
         )
 
 
 @_may("Gnutella 0.6, 2.2.9", "Bye closes the connection")
-def _leaves(peer: ServentPeer) -> None:
+def _closes_on_bye(peer: ServentPeer) -> None:
     with peer.neighbors(1) as (one,):
         one.say(Kind.BYE, b"\xc8\0conform\0", ttl=1)
         while one.stream.recv(4096):
@@ -724,21 +731,24 @@ def _leaves(peer: ServentPeer) -> None:
 
 
 @_may("Gnutella 0.6, 2.3", "a ping with an extension is answered")
-def _extended(peer: ServentPeer) -> None:
+def _accepts_extension(peer: ServentPeer) -> None:
     with peer.neighbors(1) as (one,):
         one.ping(GGEP)
 
 
 @_may("Gnutella 0.4", "a 0.4 handshake is accepted")
-def _old(peer: ServentPeer) -> None:
+def _accepts_v04(peer: ServentPeer) -> None:
     with peer.stream() as stream:
-        came = _greeted(stream, b"GNUTELLA CONNECT/0.4\n\n")
-    _require(came.startswith(b"GNUTELLA OK"), f"the response is {came[:60]!r}")
+        data_in = _handshake(stream, b"GNUTELLA CONNECT/0.4\n\n")
+    _require(data_in.startswith(b"GNUTELLA OK"), f"the response is {data_in[:60]!r}")
 
 
-WIRES: dict[str, tuple[Callable[[Line], Any], list[Rule]]] = {
+SUITES: dict[str, tuple[Callable[[Line], Any], list[Rule]]] = {
     "kademlia": (KrpcPeer, KRPC),
     "swim": (SwimPeer, SWIM),
     "gnutella": (ServentPeer, GNUTELLA),
 }
 """The client class and the rules of each protocol that can be tested."""
+
+
+Unlike, Unseen = Deviation, NotObserved  # their public names in earlier releases

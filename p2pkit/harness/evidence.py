@@ -24,7 +24,7 @@ from p2pkit.core import Codec, LabError, Protocol
 from p2pkit.core.events import canonical
 from p2pkit.harness.overview import Overview
 from p2pkit.harness.page import page_of, section
-from p2pkit.harness.parallel import spread
+from p2pkit.harness.parallel import map_parallel
 from p2pkit.harness.timeline import Timeline
 from p2pkit.harness.trial import Case, Played, Trial
 from p2pkit.harness.unmodified import AIO, hash_seed, is_asyncio, replay_advice
@@ -37,7 +37,7 @@ from p2pkit.view.svg import svg_image
 BEGIN, END = '<script type="text/plain" id="case">', "</script>"
 
 
-class Drawn(NamedTuple):
+class RunDiagrams(NamedTuple):
     """Two diagrams of a run on one time axis: calls, and messages between nodes."""
 
     calls: str
@@ -50,22 +50,22 @@ class Drawn(NamedTuple):
         return f"<Drawn: {self.messages.diagram.caption}>"
 
 
-def draw(trial: Trial, played: Played) -> Drawn:
+def draw(trial: Trial, played: Played) -> RunDiagrams:
     """Draw the calls and messages of a watched run, such as a shrunk one."""
     overview = Overview(Timeline(played, trial.protocol.codec))
-    return Drawn(overview.calls(), SpaceTime(overview))
+    return RunDiagrams(overview.calls(), SpaceTime(overview))
 
 
 def save(trial: Trial, played: Played, path: Path, command: str) -> None:
     """Write the report of a watched run; `command` is shown as the way to replay it."""
     more, overlay, when = [], played.overlay, "at the end"
     if overlay and not _is_complete(overlay):
-        if trial.is_repeatable and (then := overlay_when_broken(trial, played)):
+        if trial.is_repeatable and (then := overlay_at_violation(trial, played)):
             overlay, when = then, "at the violation"
         more += [f"<h2>The overlay {when}</h2>", still(overlay).svg()]
     if trial.is_repeatable:
         title = f"The lines of {trial.protocol.__name__} that ran"
-        more.append(section(title, _own_lines(trial, played.case)))
+        more.append(section(title, _executed_source(trial, played.case)))
     more.append(section("To replay this run", command + replay_advice(trial.protocol)))
     more.append(f"{BEGIN}{escape(played.case.text())}{END}")
     html = page_of(Timeline(played, trial.protocol.codec), more)
@@ -94,7 +94,7 @@ def _is_complete(overlay: Snapshot) -> bool:
     return not any(known) or all(len(alive - one) <= 1 for one in known)
 
 
-def overlay_when_broken(trial: Trial, played: Played) -> Snapshot | None:
+def overlay_at_violation(trial: Trial, played: Played) -> Snapshot | None:
     """Replay a run, and return the overlay at the time when a property failed.
 
     Returns None if no verdict has such a time.
@@ -137,9 +137,9 @@ def read(path: Path) -> Case:
 # The protocol's source: the lines that ran, and those that break determinism.
 
 
-def _own_lines(trial: Trial, case: Case) -> str:
+def _executed_source(trial: Trial, case: Case) -> str:
     """Return the source of the protocol functions that ran; > marks executed lines."""
-    files, ran = _own_files(trial.protocol), dict[CodeType, set[int]]()
+    files, ran = _source_files(trial.protocol), dict[CodeType, set[int]]()
 
     def on_line(frame: FrameType, event: str, _: Any) -> Any:
         ran[frame.f_code].add(frame.f_lineno)
@@ -159,11 +159,13 @@ def _own_lines(trial: Trial, case: Case) -> str:
         sys.settrace(before)
     parts = sorted(ran, key=lambda one: (one.co_filename, one.co_firstlineno))
     return "\n\n".join(
-        "\n".join(_listed(one, ran[one])) for one in parts if one.co_name[0] != "<"
+        "\n".join(_annotated_lines(one, ran[one]))
+        for one in parts
+        if one.co_name[0] != "<"
     )
 
 
-def _own_files(protocol: type[Any]) -> set[str]:
+def _source_files(protocol: type[Any]) -> set[str]:
     """Return the source files of a protocol's class and its bases."""
     bases = (x for x in protocol.__mro__ if x is not Protocol and x.__module__ != AIO)
     found = (value for one in bases for value in vars(one).values())
@@ -172,7 +174,7 @@ def _own_files(protocol: type[Any]) -> set[str]:
     }
 
 
-def _listed(code: CodeType, ran: set[int]) -> Iterator[str]:
+def _annotated_lines(code: CodeType, ran: set[int]) -> Iterator[str]:
     first = code.co_firstlineno
     last = max(line for _, _, line in code.co_lines() if line is not None)
     for number in range(first, last + 1):
@@ -180,7 +182,7 @@ def _listed(code: CodeType, ran: set[int]) -> Iterator[str]:
         yield f"{number:5} {'>' if number in ran else ' '} {text}"
 
 
-def same_again(trial: Trial, seed: int) -> Verdict:
+def check_determinism(trial: Trial, seed: int) -> Verdict:
     """Check determinism: whether a seed gives an identical run in another process.
 
     If not, the verdict names the first difference and a likely cause.
@@ -191,29 +193,31 @@ def same_again(trial: Trial, seed: int) -> Verdict:
         )
         raise LabError(reason)
     name, own, remark = "the same seed gives the same run", hash_seed(), ""
-    there = _story_elsewhere(trial, seed, 2 if own == 1 else 1)  # a different set order
-    here = _story(unpack(pack(trial)), seed)  # a fresh copy, with its initial state
+    there = _log_in_subprocess(
+        trial, seed, 2 if own == 1 else 1
+    )  # a different set order
+    here = _event_log(unpack(pack(trial)), seed)  # a fresh copy, with its initial state
     if here != there and own is not None and is_asyncio(trial.protocol):
-        there = _story_elsewhere(trial, seed, own)
+        there = _log_in_subprocess(trial, seed, own)
         remark = (
             " The run depends on the order of a set of strings, so it needs "
             f"PYTHONHASHSEED={own}. p2pkit test sets 0 by default; pytest does not."
         )
     for one, other in zip_longest(here, there, fillvalue=(0.0, "nothing", b"")):
         if one != other:
-            said = f"{one[1]} at {one[0]:.6f} s, and {other[1]} at {other[0]:.6f} s"
-            cause = _cause(trial, seed)
-            detail = f"They differ first in this: {said}. A likely cause: {cause}."
+            diff = f"{one[1]} at {one[0]:.6f} s, and {other[1]} at {other[0]:.6f} s"
+            cause = _likely_cause(trial, seed)
+            detail = f"They differ first in this: {diff}. A likely cause: {cause}."
             return Verdict(name, 0, 1, detail)
     return Verdict(name, 1, 1, f"{len(here):,} messages and events were equal.{remark}")
 
 
-def _story_elsewhere(trial: Trial, seed: int, hashes: int) -> list[Any]:
-    """Return `_story` from a new process that has this hash seed."""
+def _log_in_subprocess(trial: Trial, seed: int, hashes: int) -> list[Any]:
+    """Return `_event_log` from a new process that has this hash seed."""
     before = os.environ.get("PYTHONHASHSEED")
     os.environ["PYTHONHASHSEED"] = str(hashes)
     try:
-        [(_, story)] = spread(partial(_story, trial), [seed])
+        [(_, story)] = map_parallel(partial(_event_log, trial), [seed])
     finally:
         if before is None:
             del os.environ["PYTHONHASHSEED"]
@@ -222,35 +226,35 @@ def _story_elsewhere(trial: Trial, seed: int, hashes: int) -> list[Any]:
     return story
 
 
-def _story(trial: Trial, seed: int) -> list[tuple[float, str, bytes]]:
+def _event_log(trial: Trial, seed: int) -> list[tuple[float, str, bytes]]:
     """Return all messages and events of a run, in time order."""
     played = trial.play(seed, watched=True)
-    told = [
+    events = [
         (one.at_s, f"{one.source} sends {one.kind} to {one.target}", one.data)
         for one in played.flights
     ]
-    told += [
+    events += [
         (one.at_s, f"{one.node} emits {type(one.event).__name__}", canonical(one.event))
         for one in played.trace
     ]
-    return sorted(told, key=lambda one: one[0])
+    return sorted(events, key=lambda one: one[0])
 
 
-IMPURE = ("random.py", "uuid.py", "secrets.py")
+NONDETERMINISTIC_FILES = ("random.py", "uuid.py", "secrets.py")
 """Standard modules whose functions are not deterministic."""
 
 
-def _cause(trial: Trial, seed: int) -> str:
+def _likely_cause(trial: Trial, seed: int) -> str:
     """Locate a protocol's use of a real clock or unseeded RNG; else blame a set."""
     if is_asyncio(trial.protocol):
         # Its clocks and generators are simulated.
         return "the order of a set, a module's globals, or randomness in a C library"
-    files, found = _own_files(trial.protocol), dict[str, None]()
+    files, found = _source_files(trial.protocol), dict[str, None]()
     shared = getattr(sys.modules.get("random"), "_inst", None)
 
     def on_call(frame: FrameType, event: str, called: Any) -> None:
-        asker = frame.f_back if event == "call" else frame
-        if asker is None or asker.f_code.co_filename not in files:
+        caller = frame.f_back if event == "call" else frame
+        if caller is None or caller.f_code.co_filename not in files:
             return
         code = frame.f_code
         if event == "c_call":
@@ -259,26 +263,26 @@ def _cause(trial: Trial, seed: int) -> str:
             is_clock = what in ("time", "posix", "datetime", "date")
             if not is_clock and owner is not shared:
                 return
-            said = f"{what}.{called.__name__}"
+            name = f"{what}.{called.__name__}"
         elif (
             event == "call" and frame.f_globals.get("__name__") == "p2pkit.aio.standins"
         ):
             # An asyncio node has run in this process, and these wrap the originals.
             called = frame.f_locals.get("self")
             if code.co_name == "__call__":
-                said = f"{called.__module__}.{called.__name__}"
+                name = f"{called.__module__}.{called.__name__}"
             elif code.co_name in ("now", "utcnow", "today"):
-                said = f"datetime.{code.co_name}"
+                name = f"datetime.{code.co_name}"
             else:
                 return
-        elif event == "call" and code.co_filename.endswith(IMPURE):
+        elif event == "call" and code.co_filename.endswith(NONDETERMINISTIC_FILES):
             if frame.f_locals.get("self", shared) is not shared:
                 return  # a seeded generator, such as the node's
-            said = code.co_qualname if hasattr(code, "co_qualname") else code.co_name
+            name = code.co_qualname if hasattr(code, "co_qualname") else code.co_name
         else:
             return
-        where = f"{Path(asker.f_code.co_filename).name}, line {asker.f_lineno}"
-        found[f"{where}, asks {said}, not self.ctx"] = None
+        where = f"{Path(caller.f_code.co_filename).name}, line {caller.f_lineno}"
+        found[f"{where}, asks {name}, not self.ctx"] = None
 
     before = sys.getprofile()
     sys.setprofile(on_call)

@@ -20,12 +20,12 @@ from p2pkit.core.hashing import stable_hash
 from p2pkit.faults import Chance, Link, Packet
 from p2pkit.faults import Verdict as Fate
 
-Odd = tuple[Address, Address, int, tuple[float, ...], bool]
+FateOverride = tuple[Address, Address, int, tuple[float, ...], bool]
 """A message with an explicit fate: source, destination, number on that link (from 1),
 each copy's delay in seconds, and whether a bit is flipped."""
 
 
-class Dice(Random):
+class FastRandom(Random):
     """A random generator that is cheap to reseed, as it is for each message.
 
     A 64-bit linear congruential generator with the constants of Knuth's MMIX; seeding
@@ -39,24 +39,24 @@ class Dice(Random):
         self.state = a or 0
 
     def random(self) -> float:
-        self.state = self.state * 6364136223846793005 + 1442695040888963407 & WORD
+        self.state = self.state * 6364136223846793005 + 1442695040888963407 & MASK_64
         return (self.state >> 11) * 2.0**-53
 
 
-WORD = (1 << 64) - 1
+MASK_64 = (1 << 64) - 1
 
 
-class Way:
+class LinkLog:
     """One directed link's hash, and the fates of its messages so far."""
 
-    __slots__ = ("at_s", "fates", "mark", "place")
+    __slots__ = ("at_s", "fates", "index", "link_hash")
 
     def __init__(self, mark: int) -> None:
-        self.mark, self.fates = mark, list[Fate]()
-        self.at_s, self.place = 0.0, 0  # last send time, and index at that time
+        self.link_hash, self.fates = mark, list[Fate]()
+        self.at_s, self.index = 0.0, 0  # last send time, and index at that time
 
 
-class Book:
+class FateLog:
     """The source and record of every message's fate (delay, loss) in a run.
 
     A fate depends only on the message's sender, receiver and send time, so removing a
@@ -67,32 +67,35 @@ class Book:
     """
 
     def __init__(
-        self, luck: str, usual_s: float | None = None, odd: Iterable[Odd] = ()
+        self,
+        seed: str,
+        usual_s: float | None = None,
+        overrides: Iterable[FateOverride] = (),
     ) -> None:
-        self.luck, self.dice = crc32(luck.encode()), Dice()
-        self.usual = None if usual_s is None else Fate((usual_s,))
-        self.odd = {one[:3]: Fate(one[3], "lost", one[4]) for one in odd}
-        self.ways: dict[tuple[Address, Address], Way] = {}
+        self.seed, self.rng = crc32(seed.encode()), FastRandom()
+        self.default = None if usual_s is None else Fate((usual_s,))
+        self.overrides = {one[:3]: Fate(one[3], "lost", one[4]) for one in overrides}
+        self.links: dict[tuple[Address, Address], LinkLog] = {}
         # For each message in `odd`: its send time, and its index at that time
         self.sent: dict[tuple[Address, Address, int], tuple[float, int]] = {}
 
     def count(self) -> int:
         """Return the number of messages so far."""
-        return sum(len(way.fates) for way in self.ways.values())
+        return sum(len(way.fates) for way in self.links.values())
 
     def fates(self) -> dict[tuple[Address, Address, int], Fate]:
         """Return each message's fate, by sender, receiver and number."""
         return {
             (*pair, number): fate
-            for pair, way in self.ways.items()
+            for pair, way in self.links.items()
             for number, fate in enumerate(way.fates, 1)
         }
 
 
-class Booked(Link, frozen=True, kw_only=True):
-    """A link whose message fates are decided by a `Book`."""
+class LoggedLink(Link, frozen=True, kw_only=True):
+    """A link whose message fates are decided by a `FateLog`."""
 
-    book: Book
+    book: FateLog
 
     @property
     def fixed_delay_s(self) -> float | None:
@@ -101,23 +104,25 @@ class Booked(Link, frozen=True, kw_only=True):
 
     def judge(self, packet: Packet, rng: Chance) -> Fate:
         book, pair = self.book, (packet.source, packet.to)
-        way = book.ways.get(pair)
+        way = book.links.get(pair)
         if way is None:
-            way = book.ways[pair] = Way(crc32(repr(pair).encode()))
+            way = book.links[pair] = LinkLog(crc32(repr(pair).encode()))
         at_s = packet.at_s
-        way.place = way.place + 1 if way.at_s == at_s else 0
+        way.index = way.index + 1 if way.at_s == at_s else 0
         way.at_s = at_s
-        if book.usual is not None:
+        if book.default is not None:
             key = *pair, len(way.fates) + 1
-            if (found := book.odd.get(key, book.usual)) is not book.usual:
-                book.sent[key] = at_s, min(way.place, len(way.fates))
+            if (found := book.overrides.get(key, book.default)) is not book.default:
+                book.sent[key] = at_s, min(way.index, len(way.fates))
         else:
-            book.dice.state = stable_hash((book.luck, way.mark, at_s, way.place)) & WORD
-            found = Link.judge(self, packet, book.dice)
+            book.rng.state = (
+                stable_hash((book.seed, way.link_hash, at_s, way.index)) & MASK_64
+            )
+            found = Link.judge(self, packet, book.rng)
         way.fates.append(found)
         return found
 
-    def __deepcopy__(self, memo: dict[int, Any]) -> Booked:
+    def __deepcopy__(self, memo: dict[int, Any]) -> LoggedLink:
         """Share the book: a plan copies its links, but a run has only one book."""
         return replace(
             self,

@@ -40,8 +40,8 @@ class MockContext:
         self.said: list[Said] = []
         self.events: list[Event] = []
         self.now_s = 0.0
-        self._alarms: list[tuple[float, int, NodeTimer]] = []
-        self._set = 0
+        self._timers: list[tuple[float, int, NodeTimer]] = []
+        self._timer_count = 0
 
     def now(self) -> float:
         return self.now_s
@@ -54,9 +54,9 @@ class MockContext:
     def after(self, delay_s: float, call: Callable[[], None]) -> NodeTimer:
         """Schedule `call` after `delay_s` of mock time."""
         timer = NodeTimer(call, None)
-        self._set += 1
+        self._timer_count += 1
         due_s = self.now_s + max(0.0, delay_s)
-        heapq.heappush(self._alarms, (due_s, self._set, timer))
+        heapq.heappush(self._timers, (due_s, self._timer_count, timer))
         return timer
 
     def emit(self, event: Event) -> None:
@@ -65,10 +65,10 @@ class MockContext:
     def ring_until(self, until_s: float, most: int) -> None:
         """Advance the clock to `until_s`, firing at most `most` timers in order."""
         for _ in range(most):
-            if not self._alarms or self._alarms[0][0] > until_s:
+            if not self._timers or self._timers[0][0] > until_s:
                 break
-            self.now_s, _, timer = heapq.heappop(self._alarms)
-            timer.ring()
+            self.now_s, _, timer = heapq.heappop(self._timers)
+            timer.fire()
         self.now_s = until_s
 
 
@@ -96,7 +96,7 @@ class OneNode:
         Their addresses.
     """
 
-    MOST_RINGS = 10_000
+    MAX_TIMER_CALLS = 10_000
 
     def __init__(
         self,
@@ -140,18 +140,18 @@ class OneNode:
 
     def wait(self, seconds: float) -> list[Said]:
         """Advance the clock; return what the node sends meanwhile."""
-        self.ctx.ring_until(self.ctx.now_s + seconds, self.MOST_RINGS)
+        self.ctx.ring_until(self.ctx.now_s + seconds, self.MAX_TIMER_CALLS)
         return self.take()
 
     def take(self) -> list[Said]:
         """Return and clear the messages that the node has sent."""
-        said, self.ctx.said = self.ctx.said, []
-        for one in said:
+        sent, self.ctx.said = self.ctx.said, []
+        for one in sent:
             self._messages.append((one.at_s, ME, one.to, one.message))
             self._tell(
                 f"node -> {self.name_of(one.to)}: {shown(one.message)}", one.at_s
             )
-        return said
+        return sent
 
     def name_of(self, address: Address) -> str:
         """Return the display name of an address."""

@@ -12,18 +12,18 @@ from p2pkit.core import Finished, Joined
 from p2pkit.harness.states import clipped, text_of
 from p2pkit.harness.timeline import MAX_MARKS, Timeline
 from p2pkit.view.lamport import (
-    FAULT,
-    LETTER,
-    MOST_LANES,
+    CHAR_WIDTH,
+    FAULT_COLOR,
+    MAX_LANES,
     RIGHT,
     WIDTH,
-    Area,
     Arrow,
     Box,
     Chart,
+    Polygon,
     Shape,
     Stroke,
-    Words,
+    Text,
     to_svg,
 )
 
@@ -31,10 +31,10 @@ CALL_COLORS = {"ok": "#9ccbb0", "unknown": "#e8d59a", "failed": "#d9d9d9"}
 ROLE_COLORS = "#dfe3e8", "#a8d4f0", "#f4b6c8", "#b9e2b0", "#d5c3ee", "#f3e58f"
 RED, ORANGE, GRAY = "#c1121f", "#e67700", "#555555"
 
-ROW = 20
+ROW_HEIGHT = 20
 """Height of a row of calls, in pixels."""
 
-IDLE = 3
+IDLE_FACTOR = 3
 """Multiple of the usual latency beyond which a gap is compressed."""
 
 
@@ -57,15 +57,15 @@ class Overview(Chart):
             for x, kind, text, mark in hops
             if mark or x.sent_s in times_s or x.heard_s in times_s
         }
-        nodes = timeline.nodes if len(timeline.nodes) <= MOST_LANES else None
+        nodes = timeline.nodes if len(timeline.nodes) <= MAX_LANES else None
         hidden = len(timeline.played.flights) - len(arrows)
         super().__init__(list(arrows), nodes, 1000, let_go=hidden)
         self._marks, self._has_few_losses = arrows, False
         self._lane = 64 if len(self.lanes) <= 7 else 26
-        self._usual_s = max(timeline.latency_s, 1e-3)
-        self._times_s.append(last_s + self._usual_s)
+        self._median_s = max(timeline.latency_s, 1e-3)
+        self._times_s.append(last_s + self._median_s)
         gaps_s = [b - a for a, b in pairwise(self._times_s)]
-        self._idle_s = IDLE * self._usual_s
+        self._idle_s = IDLE_FACTOR * self._median_s
         self._shown_s = [0.0, *accumulate(min(one, self._idle_s) for one in gaps_s)]
 
     def x(self, at_s: float) -> float:
@@ -82,21 +82,21 @@ class Overview(Chart):
         return self._top + self._lane * (self.lanes.index(name) + 0.5)
 
     @property
-    def _floor(self) -> float:
+    def _bottom(self) -> float:
         return self._top + self._lane * max(len(self.lanes), 1)
 
     def shapes(self) -> tuple[list[Shape], int]:
         """Return all shapes of the diagram, and its height."""
         rest, height = super().shapes()
         below = [*self._faults(), *self._roles(), *self._halos()]
-        return [*below, *rest, *self._events(), *self._violation(self._floor)], height
+        return [*below, *rest, *self._events(), *self._violation(self._bottom)], height
 
     def _axis(self) -> list[Shape]:
-        floor, shapes, free = self._floor, list[Shape](), 0.0
+        floor, shapes, free = self._bottom, list[Shape](), 0.0
         for name in self.lanes:
             y = self._y(name)
             shapes.append(Stroke(((self._left, y), (WIDTH - RIGHT, y)), "#d3d8df"))
-            shapes.append(Words(self._left - 6, y + 4, name, anchor="end"))
+            shapes.append(Text(self._left - 6, y + 4, name, anchor="end"))
         for at_s, next_s in pairwise(self._times_s):
             x, dashes = self.x(at_s), "2 2" if next_s - at_s > self._idle_s else ""
             shapes.append(
@@ -104,10 +104,10 @@ class Overview(Chart):
             )
             if x >= free:
                 shapes.append(Stroke(((x, floor), (x, floor + 5)), GRAY))
-                shapes.append(Words(x, floor + 17, f"{at_s:.3f}", 10, "middle", GRAY))
+                shapes.append(Text(x, floor + 17, f"{at_s:.3f}", 10, "middle", GRAY))
                 free = x + 48
-        said = "time in s; a dotted axis skips idle time and its messages"
-        return [*shapes, Words(self._left, floor + 33, said, color=GRAY)]
+        label = "time in s; a dotted axis skips idle time and its messages"
+        return [*shapes, Text(self._left, floor + 33, label, color=GRAY)]
 
     def _faults(self) -> Iterator[Shape]:
         nodes, half = self.timeline.nodes, self._lane / 2
@@ -121,8 +121,8 @@ class Overview(Chart):
             tops = [self._y(one) - half + 2 for one in victims] or [self._top - 14.0]
             high = self._lane - 4.0 if victims else 13.0
             for y in tops[: 1 if until_s == step.at_s else None]:
-                yield Box(x, y, max(far - x, 3.0), high, FAULT, 0.55, str(step))
-                yield Words(x + 3, y + 10, f"{number}. {step.do}", 10, color="#6b4c12")
+                yield Box(x, y, max(far - x, 3.0), high, FAULT_COLOR, 0.55, str(step))
+                yield Text(x + 3, y + 10, f"{number}. {step.do}", 10, color="#6b4c12")
 
     def _roles(self) -> Iterator[Shape]:
         """Color each lane by the most role-like attribute: one with few word values."""
@@ -153,20 +153,20 @@ class Overview(Chart):
         x = self._left
         for role, color in colors.items():
             yield Box(x, 5, 18, 10, color)
-            yield Words(x + 22, 14, said := f"{name}: {role}")
-            x += 40 + LETTER * len(said)
+            yield Text(x + 22, 14, label := f"{name}: {role}")
+            x += 40 + CHAR_WIDTH * len(label)
 
     def _halos(self) -> Iterator[Shape]:
         marked = [one for one in self.arrows if self._marks[one]]
         for arrow in marked[-MAX_MARKS:]:
-            sent_s, heard_s = self._ends(arrow)
+            sent_s, heard_s = self._end_times(arrow)
             begin = self.x(sent_s), self._y(arrow.source)
             end = self.x(heard_s), self._y(arrow.target)
             yield Stroke((begin, end), "#ffd8a8", 7)
             x, y = (begin[0] + end[0]) / 2, (begin[1] + end[1]) / 2
-            said = f"{self._marks[arrow]} {arrow.kind}"
+            label = f"{self._marks[arrow]} {arrow.kind}"
             anchor = "end" if x > WIDTH / 2 else "start"
-            yield Words(x, y - 6, said, 11, anchor, ORANGE)
+            yield Text(x, y - 6, label, 11, anchor, ORANGE)
 
     def _events(self) -> Iterator[Shape]:
         """Mark every event, and label as many as fit, the rare ones first."""
@@ -175,7 +175,7 @@ class Overview(Chart):
             one
             for one in played.trace
             if one.node in self.lanes
-            and timeline.has(one.at_s - played.began_s)
+            and timeline.in_window(one.at_s - played.began_s)
             and not isinstance(one.event, (Finished, Joined))
         ]
         often = Counter(type(one.event) for one in records)
@@ -184,44 +184,46 @@ class Overview(Chart):
         for record in records[:1000]:
             x, y = self.x(record.at_s - played.began_s), self._y(record.node)
             color = RED if record in timeline.records else "#222222"
-            yield Area(((x - 4, y), (x, y - 5), (x + 4, y), (x, y + 5)), color)
+            yield Polygon(((x - 4, y), (x, y - 5), (x + 4, y), (x, y + 5)), color)
             if not getattr(record.event, "is_labeled", True):
                 continue
-            said = clipped(text_of(record.event, played.names), 40)
-            wide = 5.4 * len(said)
+            label = clipped(text_of(record.event, played.names), 40)
+            wide = 5.4 * len(label)
             left = min(max(x - wide / 2, self._left), WIDTH - wide)
             for below in (17, -9, 28) if self._lane > 30 else (12,):
                 row = taken[record.node, below]
                 if all(b < left or left + wide < a for a, b in row):
                     row.append((left, left + wide))
-                    yield Words(left, y + below, said, 10, color=color)
+                    yield Text(left, y + below, label, 10, color=color)
                     break
 
     def _violation(self, bottom: float) -> Iterator[Shape]:
         if self.timeline.broke_s < inf:
             x = self.x(self.timeline.broke_s)
             yield Stroke(((x, 18), (x, bottom)), RED, 1.5, "5 3")
-            yield Words(x, 14, "violation", 11, "end" if x > 80 else "start", RED)
+            yield Text(x, 14, "violation", 11, "end" if x > 80 else "start", RED)
 
     def calls(self) -> str:
         """Return the calls as SVG, on the same axis; they share rows where they fit."""
         timeline, shapes, ends = self.timeline, list[Shape](), list[float]()
         for call in sorted(timeline.played.history, key=lambda one: one.began_s):
             is_blamed = timeline.is_blamed(call)
-            if not (timeline.has(call.began_s) or is_blamed):
+            if not (timeline.in_window(call.began_s) or is_blamed):
                 continue
             x, far = self.x(call.began_s), self.x(min(call.ended_s, self._times_s[-1]))
-            said = clipped(call.said(), 60)
-            wide = LETTER * len(said) + 6
+            label = clipped(call.said(), 60)
+            wide = CHAR_WIDTH * len(label) + 6
             left = x + 4 if x + wide < WIDTH else x - wide + 2
             row = next(
                 (i for i, end in enumerate(ends) if end < min(x, left)), len(ends)
             )
             ends[row : row + 1] = [max(far, left + wide)]
-            y, color = ROW * row + 4.0, CALL_COLORS[call.outcome]
-            shapes.append(Box(x, y, max(far - x, 3.0), ROW - 4.0, color, 1, str(call)))
+            y, color = ROW_HEIGHT * row + 4.0, CALL_COLORS[call.outcome]
+            shapes.append(
+                Box(x, y, max(far - x, 3.0), ROW_HEIGHT - 4.0, color, 1, str(call))
+            )
             at, anchor = (left, "start") if left > x else (x - 4, "end")
             shapes.append(
-                Words(at, y + 12, said, 11, anchor, RED if is_blamed else "#222222")
+                Text(at, y + 12, label, 11, anchor, RED if is_blamed else "#222222")
             )
-        return to_svg(shapes, WIDTH, ROW * len(ends) + 8, "Operation history")
+        return to_svg(shapes, WIDTH, ROW_HEIGHT * len(ends) + 8, "Operation history")

@@ -9,7 +9,7 @@ from math import inf
 
 from p2pkit.harness.overview import Overview
 from p2pkit.harness.states import clipped
-from p2pkit.harness.timeline import Remark, Timeline, Turn, whole
+from p2pkit.harness.timeline import Remark, Timeline, Turn, format_value
 from p2pkit.view.lamport import WIDTH, SpaceTime, to_svg, write_page
 
 TITLES = {
@@ -75,7 +75,7 @@ def page_of(timeline: Timeline, more: Iterable[str]) -> str:
         *(f"<pre>{escape(str(one))}</pre>" for one in played.failures),
         f"<p>Operations: {played.operations}.</p>",
         section("Steps", steps, is_open=steps.count("\n") <= MAX_STEPS),
-        *_unusual(timeline),
+        *_anomalies(timeline),
         "<h2>Operation history and messages</h2>",
         overview.calls(),
     ]
@@ -87,10 +87,10 @@ def _folded(summary: str, html: str) -> str:
     return f"<details><summary>{escape(summary)}</summary>{html}</details>"
 
 
-def _unusual(timeline: Timeline) -> Iterator[str]:
+def _anomalies(timeline: Timeline) -> Iterator[str]:
     lines = []
     for flight, _, text, mark in timeline.hops:
-        if mark and (mark == "lost" or timeline.has(flight.heard_s)):
+        if mark and (mark == "lost" or timeline.in_window(flight.heard_s)):
             end = f"arrives at {flight.heard_s or 0:.3f} s"
             lines.append(
                 f"{mark}: {clipped(text)} from {flight.source} to {flight.target}, "
@@ -153,7 +153,7 @@ def _states(timeline: Timeline) -> Iterator[str]:
     rows = [
         f"<tr><th>{escape(name)}</th>"
         + "".join(
-            f"<td>{escape(clipped(whole(state.values.get(name)), 1000))}</td>"
+            f"<td>{escape(clipped(format_value(state.values.get(name)), 1000))}</td>"
             for state in states
         )
         + "</tr>"

@@ -17,16 +17,16 @@ from types import ModuleType
 from typing import TypeVar
 
 from p2pkit.cluster.processes.pickling import Packer, pack_back, unpack
-from p2pkit.core.driver import patient_collector
+from p2pkit.core.driver import infrequent_gc
 
-GLANCE_S = 0.001
+YIELD_S = 0.001
 """Pause that lets the threads of the pool run; a busy main thread starves them."""
 
 C = TypeVar("C")
 T = TypeVar("T")
 
 
-def spread(
+def map_parallel(
     run: Callable[[C], T],
     cases: Sequence[C],
     most: int | None = None,
@@ -42,26 +42,26 @@ def spread(
     packer = Packer()
     work = packer.pack(run, first=True)
     context = get_context("spawn")  # the caller may have threads
-    need, asker = context.Pipe(duplex=False)
+    reader, writer = context.Pipe(duplex=False)
     others = max(1, min(most or os.cpu_count() or 1, len(cases)) - here_too)
-    pool = ProcessPoolExecutor(others, context, _help, (need,))
-    left, given = deque(enumerate(cases)), dict[Future[bytes], int]()
+    pool = ProcessPoolExecutor(others, context, _init_worker, (reader,))
+    left, running = deque(enumerate(cases)), dict[Future[bytes], int]()
     try:
-        while left or given:
-            while left and len(given) < min(3 * others, others + len(left) // 2):
-                place, case = left.popleft()
-                given[_submit(pool, work, packer.pack(case))] = place
+        while left or running:
+            while left and len(running) < min(3 * others, others + len(left) // 2):
+                index, case = left.popleft()
+                running[_submit(pool, work, packer.pack(case))] = index
             if here_too and left:
-                wait(given, GLANCE_S)
-                place, case = left.popleft()
-                yield place, run(case)
+                wait(running, YIELD_S)
+                index, case = left.popleft()
+                yield index, run(case)
             else:
-                wait(given, return_when=FIRST_COMPLETED)
-            for one in [one for one in given if one.done()]:
-                yield given.pop(one), unpack(one.result())
+                wait(running, return_when=FIRST_COMPLETED)
+            for one in [one for one in running if one.done()]:
+                yield running.pop(one), unpack(one.result())
     finally:
-        asker.close()
-        need.close()
+        writer.close()
+        reader.close()
         pool.shutdown(cancel_futures=True)
 
 
@@ -76,23 +76,23 @@ def _submit(pool: ProcessPoolExecutor, work: bytes, case: bytes) -> Future[bytes
             undo.callback(signal.pthread_sigmask, signal.SIG_SETMASK, mask)
         undo.callback(sys.modules.__setitem__, "__main__", sys.modules["__main__"])
         sys.modules["__main__"] = ModuleType("__main__")
-        return pool.submit(_do, work, case)
+        return pool.submit(_run_case, work, case)
 
 
-def _help(need: Connection) -> None:
+def _init_worker(pipe: Connection) -> None:
     """Set up a worker: ignore Ctrl-C, and exit when the caller closes the pipe."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
 
-    def follow() -> None:
-        need.poll(None)
+    def watch_parent() -> None:
+        pipe.poll(None)
         os._exit(1)
 
-    Thread(target=follow, daemon=True).start()
+    Thread(target=watch_parent, daemon=True).start()
 
 
 _load = lru_cache(maxsize=1)(unpack)
 
 
-@patient_collector()
-def _do(work: bytes, case: bytes) -> bytes:
+@infrequent_gc()
+def _run_case(work: bytes, case: bytes) -> bytes:
     return pack_back(_load(work)(unpack(case)))

@@ -56,7 +56,7 @@ class Playback:
     ) -> None:
         self._nodes, self._marks = list(nodes), marks
         self.start_s = max(0.0, marks[0].at_s - 0.001) if marks else 0.0
-        self._film = list(self._frames(list(links), sorted(changes), tuple(notes)))
+        self._recorded = list(self._frames(list(links), sorted(changes), tuple(notes)))
 
     def _frames(
         self,
@@ -92,18 +92,18 @@ class Playback:
 
     def frames(self, marks_hz: float = 0.0) -> _Feed:
         """Return a feed that delivers the whole recording at once."""
-        return _Feed(self._film)
+        return _Feed(self._recorded)
 
     def now(self) -> float:
         """Return the end of the recording, in seconds of the run."""
-        return self._film[-1].at_s
+        return self._recorded[-1].at_s
 
     def graph(self) -> Any:
         """Return the overlay at the end of the recording."""
         from p2pkit.view.layout import overlay_of
 
         scene = Scene()
-        for frame in self._film:
+        for frame in self._recorded:
             scene.apply(frame)
         return overlay_of(scene)
 
@@ -133,15 +133,15 @@ class Playback:
 class _Feed:
     """Recorded frames, with the interface of a cluster's frame feed."""
 
-    def __init__(self, film: list[Frame]) -> None:
-        self._film, self._closed = film, threading.Event()
+    def __init__(self, frames: list[Frame]) -> None:
+        self._frames, self._closed = frames, threading.Event()
 
     def take(self, timeout_s: float = 1.0) -> list[Frame]:
-        film, self._film = self._film, []
-        if self._closed.wait(0.0 if film else timeout_s):
+        frames, self._frames = self._frames, []
+        if self._closed.wait(0.0 if frames else timeout_s):
             reason = "the playback is closed"
             raise ClusterError(reason)
-        return film
+        return frames
 
     def close(self) -> None:
         self._closed.set()

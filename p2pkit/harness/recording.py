@@ -37,7 +37,7 @@ class Recording(Observer):
     def __init__(self, run: Run) -> None:
         super().__init__(run)
         self.states, self.failure = list[State](), None
-        self._names = {one.address: one.name for one in run.seats}
+        self._names = {one.address: one.name for one in run.records}
         self._latest: dict[str, tuple[Any, dict[str, Value]]] = {}
         self._cause: bytes | None = None
         self._began_s, self._left = run.carrier.now(), MAX_CHARACTERS
@@ -62,7 +62,7 @@ class Recording(Observer):
     def look(self) -> None:
         """Record the nodes that have just acted."""
         super().look()
-        for node in self.simulation.actors():
+        for node in self.simulation.affected_nodes():
             self._record(node)
         self._cause = None
 

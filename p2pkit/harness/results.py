@@ -13,7 +13,7 @@ import msgspec
 from p2pkit.cluster.nemesis import Step
 from p2pkit.core import Address, Counters, Finished, LabError, Tally, format_address
 from p2pkit.harness.asserts import Failure
-from p2pkit.harness.fates import Book, Odd
+from p2pkit.harness.fates import FateLog, FateOverride
 from p2pkit.harness.judging import NO_STORM
 from p2pkit.harness.recording import State
 from p2pkit.observe import Snapshot, Trace
@@ -24,7 +24,7 @@ from p2pkit.observe.verdict import Outcome, Verdict
 MAX_CALLS = 60
 """Maximum number of calls that the report of a run lists in full."""
 
-NEAR = 0.1
+AGREEMENT_TOLERANCE = 0.1
 """Relative difference up to which virtual time and real sockets count as agreeing."""
 
 
@@ -52,7 +52,7 @@ class Case(msgspec.Struct, frozen=True):
     steps: tuple[Step, ...]
     luck: int = 0
     usual_s: float | None = None
-    odd: tuple[Odd, ...] = ()
+    odd: tuple[FateOverride, ...] = ()
     ends_s: float | None = None
 
     def text(self) -> str:
@@ -115,7 +115,7 @@ class Played(NamedTuple):
     history: tuple[Call, ...]
     trace: Trace
     verdicts: tuple[Verdict, ...]
-    book: Book
+    book: FateLog
     names: dict[Address, str]
     counters: Counters
     flights: tuple[Flight, ...] = ()
@@ -183,10 +183,10 @@ class Played(NamedTuple):
             usual = (
                 f"Messages take {case.usual_s:g} s{', except:' if case.odd else '.'}"
             )
-            lines += ["", usual, *map(self._odd, case.odd)]
+            lines += ["", usual, *map(self._format_odd, case.odd)]
         return "\n".join(lines)
 
-    def _odd(self, odd: Odd) -> str:
+    def _format_odd(self, odd: FateOverride) -> str:
         source, to, number, arrive_s, corrupt = odd
         ways = [self.names.get(one) or format_address(one) for one in (source, to)]
         at_s, place = self.book.sent.get((source, to, number), (inf, 0))
@@ -306,7 +306,7 @@ class Both(NamedTuple):
     def rows(self) -> Iterator[tuple[str, float, float]]:
         """Yield each measurement with its value on both backends."""
         for verb in sorted({one.verb for one in self.virtual.history}):
-            ours, theirs = (_took_ms(one.history, verb) for one in self)
+            ours, theirs = (_latencies_ms(one.history, verb) for one in self)
             yield f"{verb}: answered", len(ours), len(theirs)
             yield f"{verb}: median ms", median(ours or [inf]), median(theirs or [inf])
             hops, theirs_hops = (_hops(one.trace, verb) for one in self)
@@ -320,7 +320,7 @@ class Both(NamedTuple):
     def __repr__(self) -> str:
         lines = [f"{'':<24}{'virtual':>10}{'real':>10}"]
         for name, *both in self.rows():
-            near = max(both) - min(both) <= NEAR * max(both)
+            near = max(both) - min(both) <= AGREEMENT_TOLERANCE * max(both)
             values = "".join(f"{one:>10,.4g}" for one in both)
             lines.append(f"{name:<24}{values}{'' if near else '  differs'}")
         for name, one in zip(self._fields, self, strict=True):
@@ -331,10 +331,10 @@ class Both(NamedTuple):
 def _hops(trace: Trace, verb: str) -> list[int]:
     """Return the hop count of each operation that reports its steps."""
     ended = (one.event for one in trace if isinstance(one.event, Finished))
-    told = (one.steps for one in ended if one.verb == verb and one.steps)
-    return [max(step.hop for step in steps) for steps in told]
+    reported = (one.steps for one in ended if one.verb == verb and one.steps)
+    return [max(step.hop for step in steps) for steps in reported]
 
 
-def _took_ms(calls: Iterable[Call], verb: str) -> list[float]:
+def _latencies_ms(calls: Iterable[Call], verb: str) -> list[float]:
     answered = (one for one in calls if (one.verb, one.outcome) == (verb, "ok"))
     return [1000 * (one.ended_s - one.began_s) for one in answered]

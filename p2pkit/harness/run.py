@@ -25,7 +25,7 @@ from p2pkit.core import (
     Sighting,
     format_address,
 )
-from p2pkit.core.context import verbs_of
+from p2pkit.core.context import public_methods
 from p2pkit.faults import Partition, Plan
 from p2pkit.harness.playback import MAX_MESSAGES, Change, Playback, mark_of
 from p2pkit.harness.scenario import Act, Cut, NodeAt, Scenario
@@ -35,7 +35,7 @@ from p2pkit.net import Network
 from p2pkit.observe.frames import Flight, NodeFrame, Note, State, pair
 from p2pkit.observe.values import copied
 from p2pkit.sim import Simulation
-from p2pkit.sim.simulation import BREATH
+from p2pkit.sim.simulation import BATCH_EVENTS
 
 E = TypeVar("E", bound=Event)
 LAST_EVENTS = 10
@@ -44,11 +44,11 @@ STATES: Mapping[str, State] = {"kill": "dead", "stop": "dead", "pause": "paused"
 """The node state after each fault; other faults leave the node alive."""
 
 COLLECTORS: list[list[Any]] = []
-"""Lists to which each new `Run` and `OneNode` adds itself, see `collected`."""
+"""Lists to which each new `Run` and `OneNode` adds itself, see `collect_runs`."""
 
 
 @contextmanager
-def collected() -> Iterator[list[Any]]:
+def collect_runs() -> Iterator[list[Any]]:
     """Collect every `Run` and `OneNode` that any thread creates inside the block."""
     COLLECTORS.append([])
     try:
@@ -85,7 +85,7 @@ class Run:
             runs.append(self)
 
     def __repr__(self) -> str:
-        counts = _listed(self.journal.counts()) or "no messages"
+        counts = _format_counts(self.journal.counts()) or "no messages"
         nodes, now_s = self.scenario.nodes, self.journal.now()
         noun = "node" if nodes == 1 else "nodes"
         return f"<Run of {nodes} {noun}, {now_s:g} s: {counts}>"
@@ -134,7 +134,7 @@ class Run:
         act = self.scenario.acts[number]
         node = self.nodes[act.node]
         if node.state is NodeState.ALIVE:
-            node.guard(self._ask, number, act, arguments)
+            node.guard(self._call_act, number, act, arguments)
 
     def note_failures(self) -> None:
         """Collect the nodes' errors and crashes in `failures`."""
@@ -153,14 +153,14 @@ class Run:
         """
         messages = [one for one in self.journal.entries if node in (None, one.node)]
         records = [one for one in self.records if node in (None, one.node)]
-        told = [(one.at_s, str(one)) for one in messages[-LAST_EVENTS:]]
-        told += [
+        lines = [(one.at_s, str(one)) for one in messages[-LAST_EVENTS:]]
+        lines += [
             (one.at_s, f"T={one.at_s:.3f} {one.node} says {shown(one.event)}")
             for one in records[-LAST_EVENTS:]
         ]
         # The sort is stable: at equal times, messages precede the events they caused.
-        told.sort(key=lambda one: one[0])
-        return tuple(text for _, text in told[-LAST_EVENTS:])
+        lines.sort(key=lambda one: one[0])
+        return tuple(text for _, text in lines[-LAST_EVENTS:])
 
     def playback(self, from_s: float | None = None) -> Playback:
         """Return the run as a recording for `watch`.
@@ -197,15 +197,15 @@ class Run:
         links = [(names[a], names[b]) for a, b in scenario.links or ()]
         return Playback(nodes, marks, links, changes, notes)
 
-    def _ask(self, number: int, act: Act, args: tuple[Any, ...]) -> None:
+    def _call_act(self, number: int, act: Act, args: tuple[Any, ...]) -> None:
         value = self.ask(act.node, act.verb, *copied(args))
         if isinstance(value, Operation):
-            value.then(lambda ended: self._keep(number, ended))
+            value.then(lambda ended: self._store_result(number, ended))
         else:
             is_iterator = hasattr(value, "__next__")
             self.results[number] = copied(tuple(value) if is_iterator else value)
 
-    def _keep(self, number: int, ended: Operation[Any]) -> None:
+    def _store_result(self, number: int, ended: Operation[Any]) -> None:
         self.results[number] = ended.error or copied(ended.result)
 
 
@@ -232,16 +232,16 @@ def require_whole(run: Run) -> None:
         )
         raise LabError(reason)
     if run.was_cut_short:
-        most, counts = run.scenario.most_messages, _listed(run.journal.counts())
+        limit, counts = run.scenario.most_messages, _format_counts(run.journal.counts())
         reason = (
-            f"the run was cut short after {most:,} messages ({counts}), which is far "
+            f"the run was cut short after {limit:,} messages ({counts}), which is far "
             "more than this needs: does a message that comes back start everything "
             "again?"
         )
         raise LabError(reason)
 
 
-def _listed(counts: Mapping[str, int]) -> str:
+def _format_counts(counts: Mapping[str, int]) -> str:
     return ", ".join(f"{count:,} {kind}" for kind, count in counts.items())
 
 
@@ -253,7 +253,7 @@ STEP_S = 0.25
 Until = Callable[[Run], bool]
 
 
-class _CutShort(Exception):  # internal: aborts a run and never reaches the caller
+class _RunAborted(Exception):  # internal: aborts a run and never reaches the caller
     """The journal is full, or virtual time has stopped advancing."""
 
 
@@ -278,9 +278,9 @@ def play(protocol: type[Any], scenario: Scenario, until: Until | None = None) ->
     sim = Simulation(seed=scenario.seed, faults=Plan(link=scenario.link))
     run = Run(scenario, Journal({}, sim.now, scenario.most_messages))
     sim.on_record, sim.tap = run.records.append, run.journal
-    sim.breathe = _Breath(run)
+    sim.between_batches = _Watchdog(run)
     is_examined = issubclass(protocol, Examined)
-    with protocol._running() if is_examined else nullcontext(), suppress(_CutShort):
+    with protocol._running() if is_examined else nullcontext(), suppress(_RunAborted):
         for at_s, call in Stage(sim, run, protocol, scenario.address).calendar():
             sim.scheduler.call_at(at_s, call)
         _advance(sim, run, until)
@@ -311,22 +311,22 @@ def _advance(sim: Simulation, run: Run, until: Until | None) -> None:
         sim.advance(left_s if until is None else min(STEP_S, left_s))
 
 
-class _Breath:
+class _Watchdog:
     """A periodic check that aborts a run that is stuck or over its message limit."""
 
     def __init__(self, run: Run) -> None:
-        self.journal, self.taken = run.journal, 0
+        self.journal, self.checks_done = run.journal, 0
         # A message is sent, received and may set a timer; ten times that means stuck.
         # Each evaluation of `until` also triggers one check.
         asked = int(run.scenario.lasts_s / STEP_S)
-        self.most = 10 * run.scenario.most_messages // BREATH + 10 + asked
+        self.max_checks = 10 * run.scenario.most_messages // BATCH_EVENTS + 10 + asked
 
     def __call__(self) -> None:
-        self.taken += 1
-        if self.taken > self.most:
+        self.checks_done += 1
+        if self.checks_done > self.max_checks:
             self.journal.is_endless = True
         if self.journal.is_full or self.journal.is_endless:
-            raise _CutShort
+            raise _RunAborted
 
 
 # Running on sockets shows that a class works outside virtual time. Timing depends on
@@ -354,14 +354,16 @@ async def _play(protocol: type[Any], scenario: Scenario, until: Until | None) ->
     async with network:
         stage = Stage(network, run, protocol, lambda number: (HOST, 0))
         for at_s, call in stage.calendar():
-            await _pass(network, run, until, at_s)
+            await _wait_until(network, run, until, at_s)
             call()
-        await _pass(network, run, until, scenario.lasts_s)
+        await _wait_until(network, run, until, scenario.lasts_s)
     run.note_failures()
     return run
 
 
-async def _pass(network: Network, run: Run, until: Until | None, at_s: float) -> None:
+async def _wait_until(
+    network: Network, run: Run, until: Until | None, at_s: float
+) -> None:
     """Wait until run time `at_s`, or until the run ends if that is earlier."""
     if at_s > network.now():
         await network.run_until(
@@ -373,7 +375,7 @@ async def _pass(network: Network, run: Run, until: Until | None, at_s: float) ->
 # Stages: a scenario's nodes in a driver, with their scheduled calls and faults.
 
 Call = Callable[[], None]
-FATES = ("kill", "stop", "pause", "resume", "start")
+NODE_FAULTS = ("kill", "stop", "pause", "resume", "start")
 
 
 class Stage:
@@ -391,7 +393,7 @@ class Stage:
     ) -> None:
         self.driver, self.run, self.protocol = driver, run, protocol
         self.scenario, self._listen = run.scenario, listen
-        self._require_possible()
+        self._validate()
         for number in range(self.scenario.nodes):
             run.nodes.append(self._add(number))
 
@@ -404,19 +406,19 @@ class Stage:
             entries.append((starts_s, partial(self._start, number)))
         for cut in scenario.cuts:
             handles: list[int] = []
-            entries.append((cut.from_s, partial(self._cut, cut, handles)))
-            entries.append((cut.until_s, partial(self._mend, handles)))
+            entries.append((cut.from_s, partial(self._partition, cut, handles)))
+            entries.append((cut.until_s, partial(self._heal, handles)))
         entries += [
             (act.at_s, partial(self._act, place))
             for place, act in enumerate(scenario.acts)
         ]
         entries += [
-            (fate.at_s, partial(self._befall, fate.node, fate.what))
+            (fate.at_s, partial(self._inject_fault, fate.node, fate.what))
             for fate in scenario.fates
         ]
         return sorted(entries, key=lambda one: one[0])  # stable: ties keep their order
 
-    def _require_possible(self) -> None:
+    def _validate(self) -> None:
         scenario, count = self.scenario, self.scenario.nodes
         named: list[tuple[int, object]] = [(x.node, x) for x in scenario.acts]
         named += [(x.node, x) for x in scenario.fates]
@@ -427,13 +429,13 @@ class Stage:
                 reason = f"there is no node {node!r} for {where}: use 0 to {count - 1}"
                 raise LabError(reason)
         for fate in scenario.fates:
-            if fate.what not in FATES:
-                reason = f"unknown fault {fate.what!r}: use {', '.join(FATES)}"
+            if fate.what not in NODE_FAULTS:
+                reason = f"unknown fault {fate.what!r}: use {', '.join(NODE_FAULTS)}"
                 raise LabError(reason)
         for act in scenario.acts:
             kind = scenario.others.get(act.node, self.protocol)
             if not issubclass(kind, Examined) and not hasattr(kind, act.verb):
-                verbs = ", ".join(verbs_of(kind))
+                verbs = ", ".join(public_methods(kind))
                 reason = f"{kind.__name__} has no method {act.verb!r}; it has {verbs}"
                 raise LabError(reason)
 
@@ -446,7 +448,7 @@ class Stage:
         )  # fmt: skip
         self.run.journal.names[node.me.address] = name
         if protocol is not self.protocol and issubclass(self.protocol, Examined):
-            self.protocol._may_meet(node.me.address)
+            self.protocol._register_peer(node.me.address)
         return node
 
     def _address(self, number: int) -> Address:
@@ -465,15 +467,15 @@ class Stage:
         )
         self.run.act(place, args)
 
-    def _cut(self, cut: Cut, handles: list[int]) -> None:
+    def _partition(self, cut: Cut, handles: list[int]) -> None:
         groups = [[self._address(one) for one in group] for group in cut.groups]
         handles.append(self.driver.faults.add(Partition(groups)))
 
-    def _mend(self, handles: list[int]) -> None:
+    def _heal(self, handles: list[int]) -> None:
         for handle in handles:
             self.driver.faults.remove(handle)
 
-    def _befall(self, number: int, what: str) -> None:
+    def _inject_fault(self, number: int, what: str) -> None:
         if what == "start":
             self.run.note_failures()
             self.run.nodes[number] = self._add(number)
@@ -488,10 +490,10 @@ class Stage:
 # A node's own reports may be wrong or dishonest, whereas the driver records what it
 # actually sent and received.
 
-SHOWN_BYTES = 24
+MAX_SHOWN_BYTES = 24
 """Maximum length in bytes of a text field that is shown in full."""
 
-Way = Literal["sent", "heard", "lost"]
+Direction = Literal["sent", "heard", "lost"]
 
 
 class Entry(NamedTuple):
@@ -504,14 +506,14 @@ class Entry(NamedTuple):
     at_s: float
     node: str
     peer: str
-    way: Way
+    way: Direction
     message: Any
     data: bytes
 
     def __str__(self) -> str:
         arrow = {"sent": "->", "heard": "<-", "lost": "-x"}[self.way]
-        said = shown(self.message) if self.way != "lost" else "lost"
-        return f"T={self.at_s:.3f} {self.node} {arrow} {self.peer}: {said}"
+        text = shown(self.message) if self.way != "lost" else "lost"
+        return f"T={self.at_s:.3f} {self.node} {arrow} {self.peer}: {text}"
 
 
 class Journal:
@@ -545,27 +547,27 @@ class Journal:
     def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
         """Record a message that a node sent."""
         self.messages_sent += 1
-        self._note(node, to, "sent", message, data)
+        self._record(node, to, "sent", message, data)
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
         """Record a message that a node received."""
-        self._note(node, sender, "heard", message, data)
+        self._record(node, sender, "heard", message, data)
 
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
         """Record a message that was dropped at a node."""
-        self._note(node, peer, "lost", None, data)
+        self._record(node, peer, "lost", None, data)
 
     def name_of(self, address: Address) -> str:
         """Return the name of the node at an address."""
         return self.names.get(address) or format_address(address)
 
-    def of(self, way: Way, kind: type[Any] | None = None) -> Iterator[Entry]:
+    def of(self, way: Direction, kind: type[Any] | None = None) -> Iterator[Entry]:
         """Yield the sent or received messages in order, of one class or of all."""
         for entry in self.entries:
             if entry.way == way and (kind is None or type(entry.message) is kind):
                 yield entry
 
-    def count(self, way: Way, kind: type[Any] | None = None) -> int:
+    def count(self, way: Direction, kind: type[Any] | None = None) -> int:
         """Return how many messages were sent or received."""
         return sum(1 for _ in self.of(way, kind))
 
@@ -598,8 +600,8 @@ class Journal:
         ]  # fmt: skip
         return pair(sightings, self.name_of)
 
-    def _note(
-        self, node: Node, peer: Address, way: Way, message: Any, data: bytes
+    def _record(
+        self, node: Node, peer: Address, way: Direction, message: Any, data: bytes
     ) -> None:
         if self.is_full:
             return
@@ -612,18 +614,18 @@ def shown(message: Any) -> str:
     if message is None:
         return "nothing"
     fields = (
-        f"{name}={_field(getattr(message, name))}"
+        f"{name}={_format_field(getattr(message, name))}"
         for name in getattr(message, "__struct_fields__", ())
     )
     return f"{type(message).__name__}({', '.join(fields)})"
 
 
-def _field(value: Any) -> str:
+def _format_field(value: Any) -> str:
     if isinstance(value, bytes):
-        is_text = value.isascii() and len(value) <= SHOWN_BYTES
+        is_text = value.isascii() and len(value) <= MAX_SHOWN_BYTES
         return repr(value) if is_text else value.hex()[:8]
     if isinstance(value, (list, tuple)):
-        shown_items = ", ".join(_field(one) for one in value[:4])
+        shown_items = ", ".join(_format_field(one) for one in value[:4])
         return f"[{shown_items}{', ...' if len(value) > 4 else ''}]"
     return repr(value)
 
@@ -635,7 +637,7 @@ def _field(value: Any) -> str:
 # repeat uses other addresses, which sort in the same order but hash differently. A
 # protocol that lets set order affect a message then behaves differently.
 
-ELSEWHERE = (77, 143)
+REPEAT_SUBNETS = (77, 143)
 """Subnets for the repeated runs; both differ from the default subnet."""
 
 HINT = (
@@ -655,13 +657,15 @@ def same_again(
     run did not finish.
     """
     first = first or play_whole(protocol, scenario)
-    for subnet in ELSEWHERE:
+    for subnet in REPEAT_SUBNETS:
         run = play_whole(protocol, scenario.but(subnet=subnet))
         if (differ := first_difference(first.journal, run.journal)) is not None:
             return _finding(False, f"they differ first in: {differ}")
     if first.journal.messages_sent < scenario.nodes // 2:
         return _finding(False, "there was nothing to compare")
-    return _finding(True, f"{1 + len(ELSEWHERE)} runs were equal, message by message")
+    return _finding(
+        True, f"{1 + len(REPEAT_SUBNETS)} runs were equal, message by message"
+    )
 
 
 def first_difference(one: Journal, other: Journal) -> str | None:
@@ -683,5 +687,5 @@ def _key(entry: Entry) -> tuple[Any, ...]:
 
 def _finding(holds: bool, measured: str) -> Finding:
     claim = "the same seed gives the same run, wherever the nodes are"
-    expected = f"{1 + len(ELSEWHERE)} equal runs"
+    expected = f"{1 + len(REPEAT_SUBNETS)} equal runs"
     return Finding(claim, float(holds), expected, measured, "" if holds else HINT)

@@ -19,7 +19,7 @@ import msgspec
 
 from p2pkit.core import Rng
 from p2pkit.core.driver import seeded
-from p2pkit.faults.link import LONGEST_S
+from p2pkit.faults.link import MAX_LATENCY_S
 from p2pkit.harness.aiming import Aim
 from p2pkit.harness.arguments import is_integer, require
 from p2pkit.harness.signals import Signal
@@ -47,7 +47,7 @@ FAVORITE_SHARE = 0.4
 OUTAGES = {"sever": 10, "cut": 1, "mute": 1, "kill": 3, "pause": 1, "wipe": 2}
 REBOOTS = {"kill": 1, "wipe": 1}
 STALE = {"delay": 1, "repeat": 1}
-ANY = OUTAGES | {
+ALL_FAULTS = OUTAGES | {
     "sever": 3, "delay": 6, "repeat": 3, "slow": 2, "loss": 2, "clock": 3,
     "corruption": 1,
 }  # fmt: skip
@@ -108,11 +108,12 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         if self.slow and rng.random() < SLOW_SHARE:
             # Messages that take almost as long as timeouts make nodes act concurrently.
             hop_s = min(
-                round(survey.recovery_s * 2 ** rng.uniform(-4.5, -2.5), 3), LONGEST_S
+                round(survey.recovery_s * 2 ** rng.uniform(-4.5, -2.5), 3),
+                MAX_LATENCY_S,
             )
             survey = survey._replace(latency_s=hop_s)
             aims.append(Aim("latency", until_s=mix.lasts_s, amount=hop_s))
-        draw = partial(self._aim, rng, survey, nodes)
+        draw = partial(self._draw_aim, rng, survey, nodes)
         # A signal that was barely observed may never recur.
         rare = {x: min(n / 2, 1) / (n + 1) ** 0.5 for x, n in survey.signals.items()}
         # A reply is often a promise, which a node must remember after a restart.
@@ -125,19 +126,19 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         for _ in range(rng.choice((0, 0, 0, 1, 2, 3))):
             aims += draw(REBOOTS, rng.choice((rare, replies or rare)), hits=(30, 100))
         for _ in range(rng.choice((0, 0, 0, 1, 1, 2, 3))):
-            aims += draw(ANY, rare, hits=(8, 30))
+            aims += draw(ALL_FAULTS, rare, hits=(8, 30))
         rate_hz = mix.rate_hz * (rng.choice((0.5, 1, 1, 2)) if survey.sets_rate else 1)
         sends = {x: n for x, n in rare.items() if x.verb == "sends"}
         if sends and rng.random() < STALE_SHARE:
             aims += draw(STALE, sends, hits=(30, 100))
         if survey.methods and rare and rng.random() < BURST_SHARE:
-            signal = _pick(rng, {x: n**4 for x, n in rare.items()})
+            signal = _weighted_choice(rng, {x: n**4 for x, n in rare.items()})
             mix = mix._replace(burst=(signal, min(1, 20 / survey.signals[signal])))
         if survey.methods and rng.random() < FAVORITE_SHARE:
             mix = mix._replace(favorite=rng.choice(survey.methods))
         return mix._replace(rate_hz=rate_hz, aims=tuple(aims), hop_s=survey.latency_s)
 
-    def _aim(
+    def _draw_aim(
         self,
         rng: Rng,
         survey: Survey,
@@ -156,23 +157,25 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         }
         if not allowed:
             return []
-        do, mix = _pick(rng, allowed), survey.mix
+        do, mix = _weighted_choice(rng, allowed), survey.mix
         signal, at_s, probability = None, rng.uniform(0, 0.7 * mix.lasts_s), 1.0
         if signals:
-            signal = _pick(rng, signals)
+            signal = _weighted_choice(rng, signals)
             at_s, probability = 0.0, min(1, rng.choice(hits) / survey.signals[signal])
         hop_s, long_s = survey.latency_s, survey.recovery_s
         soon = tuple(hop_s * n for n in (0, 0, 0, 0, 0, 1, 2, 3, 5, 7, 9, 12))
         short = tuple(hop_s * n for n in (0, 0, 0, 1))
         long = tuple(long_s * n for n in (1, 2, 3, 4))
-        by_s = min(long_s * 2 ** rng.uniform(-3, 1), mix.settles_s / 4, LONGEST_S)
+        by_s = min(long_s * 2 ** rng.uniform(-3, 1), mix.settles_s / 4, MAX_LATENCY_S)
         is_reboot = weights is REBOOTS
         is_short = is_reboot or (do in REBOOTS and rng.random() < 0.4)
         at_once = 1 if weights is STALE else 0.8 if is_reboot else 0.2
         aim = Aim(
             do,
             signal,
-            "peer" if weights is ANY and signal and rng.random() < 0.25 else None,
+            "peer"
+            if weights is ALL_FAULTS and signal and rng.random() < 0.25
+            else None,
             round(at_s, 6),
             mix.lasts_s,
             delay_s=0.0 if rng.random() < at_once else soon,
@@ -197,5 +200,5 @@ def _stretched(survey: Survey, rng: Rng) -> Survey:
     return survey._replace(mix=mix, recovery_s=survey.recovery_s * factor)
 
 
-def _pick(rng: Rng, weights: Mapping[Any, float]) -> Any:
+def _weighted_choice(rng: Rng, weights: Mapping[Any, float]) -> Any:
     return rng.choices(list(weights), list(weights.values()))[0]

@@ -26,74 +26,74 @@ from p2pkit.harness.survey import Mix
 if TYPE_CHECKING:
     from p2pkit.harness.trial import Trial
 
-LUCKS = 6, 60
+NETWORK_SEED_LIMITS = 6, 60
 """Minimum and maximum number of network seeds to try after removing a step."""
 
-WORK = 30_000
+MESSAGE_BUDGET = 30_000
 """Message budget for network seeds beyond the minimum: about a second of work."""
 
-WAYS = 8
+MAX_CANDIDATES = 8
 """Maximum number of failing runs that are minimized further."""
 
-SWAPS = 5
+MAX_PERMUTATIONS = 5
 """Number of node permutations to try; this covers all of them for three nodes."""
 
-AIMED_WORK = 250_000
+NEMESIS_BUDGET = 250_000
 """Message budget for each phase of shrinking a `Nemesis` run: a few seconds."""
 
 TRIES = 60
 """Number of runs in which to reproduce the failure with a simpler fault mix."""
 
-MAX_ODD = 8
+MAX_CUSTOM_DELAYS = 8
 """Maximum number of messages with an individual delay that a result lists."""
 
 T = TypeVar("T")
 
 
-class Shrinking:
+class Shrinker:
     """Minimizes a failing run; `played` is the smallest so far."""
 
     def __init__(self, trial: Trial, played: Played) -> None:
         self.trial, self.played = trial, played
-        self.wrong = self._kinds(played)
-        self._work_left = inf
+        self.failure_keys = self._failure_keys(played)
+        self._budget = inf
         self._play: Callable[[Case], Played] = trial.play
 
     def minimize(self) -> Case:
         """Run every pass, and return the smallest case."""
         if isinstance(self.trial.chaos, Nemesis) and not self.played.is_storm:
             first, self._play = self.played, self.trial._replay
-            if self._is_same(self.trial.play(case := self._minimize_aimed())):
+            if self._fails_alike(self.trial.play(case := self._minimize_aimed())):
                 return case
             # The shrunk case merely settles slowly: restart, letting each run settle.
             self.played, self._play = first, self.trial.play
             return self._minimize_aimed()
         self.steps()
-        self.nodes()
+        self.shrink_nodes()
         if not self.played.is_storm:  # such runs are slow and have very many messages
-            self.roles()
-            self.messages()
+            self.permute_nodes()
+            self.shrink_delays()
         return self.played.case
 
     def _minimize_aimed(self) -> Case:
         """Shrink a run in which each fault depends on the exact timing before it."""
         seed, found = self.played.case.seed, [self.played]
         mix = self.trial.mix(seed)
-        self._work_left = AIMED_WORK
+        self._budget = NEMESIS_BUDGET
         found += self._simpler_mixes(mix)
         # Prefer runs with uniform latency: they need no list of individual delays.
         found.sort(key=lambda one: (one.case.usual_s is None, _size(one)))
-        self._work_left, shrunk = 2 * AIMED_WORK, []
-        for self.played in found[:WAYS]:
+        self._budget, shrunk = 2 * NEMESIS_BUDGET, []
+        for self.played in found[:MAX_CANDIDATES]:
             self._fewer_in_short_runs(mix.settles_s)
             self._fewer_steps([self.played.case.luck])  # for a failure that occurs late
             shrunk.append(self.played)
         self.played = min(shrunk, key=lambda x: (x.case.usual_s is None, _size(x)))
-        self._work_left = AIMED_WORK / 2
+        self._budget = NEMESIS_BUDGET / 2
         if self.played.case.usual_s is None:
             before = self.played
-            self._even()
-            if len(self.played.case.odd) > MAX_ODD:
+            self._equalize_delays()
+            if len(self.played.case.odd) > MAX_CUSTOM_DELAYS:
                 self.played = before
         return self.played.case
 
@@ -111,7 +111,7 @@ class Shrinking:
             self.played = before  # a property may fail only because the run was short
             return self.fails(luck, steps=steps, ends_s=round(last_s + settles_s, 3))
 
-        _fewest(self.played.case.steps, enough)
+        _minimize(self.played.case.steps, enough)
 
     def _simpler_mixes(self, mix: Mix) -> Iterator[Played]:
         """Yield failing runs of ever simpler fault mixes, retargeting the faults."""
@@ -121,7 +121,7 @@ class Shrinking:
         ]
         usual_s: float | None = round(slow[0] if slow else median(delays_s or [0]), 3)
         even = mix._replace(aims=tuple(x for x in mix.aims if x.do != "latency"))
-        if played := self._again(even, usual_s, 3 * TRIES):
+        if played := self._reproduce(even, usual_s, 3 * TRIES):
             mix = even
             yield played
         else:
@@ -131,45 +131,45 @@ class Shrinking:
         changes += [_without_bursts] if mix.burst else []
         changes += [_shorter, _fewer_calls] * 3
         for change in changes:
-            if played := self._again(change(mix), usual_s, TRIES):
+            if played := self._reproduce(change(mix), usual_s, TRIES):
                 mix = change(mix)
                 yield played
 
-    def _again(self, mix: Mix, usual_s: float | None, tries: int) -> Played | None:
+    def _reproduce(self, mix: Mix, usual_s: float | None, tries: int) -> Played | None:
         """Search for a run of a mix that fails in the same way."""
         hurried = mix._replace(settles_s=mix.settles_s / 4)  # most runs pass
-        for luck in self._lucks_left(tries):
+        for luck in self._seeds_in_budget(tries):
             played = self.trial.improvise(self.played.case.seed, hurried, luck, usual_s)
-            if self._is_same(played):
+            if self._fails_alike(played):
                 ends_s = mix.lasts_s + mix.settles_s
                 played = self._play(msgspec.structs.replace(played.case, ends_s=ends_s))
-                if self._is_same(played):
+                if self._fails_alike(played):
                     return played
         return None
 
-    def _lucks_left(self, tries: int) -> Iterator[int]:
-        return takewhile(lambda _: self._work_left > 0, range(tries))
+    def _seeds_in_budget(self, tries: int) -> Iterator[int]:
+        return takewhile(lambda _: self._budget > 0, range(tries))
 
-    def _is_same(self, played: Played) -> bool:
+    def _fails_alike(self, played: Played) -> bool:
         """Return whether a run fails in the same way, and charge it to the budget."""
-        self._work_left -= (100 + played.book.count()) * (4 if self.trial.always else 1)
-        return bool(self.wrong & self._kinds(played))
+        self._budget -= (100 + played.book.count()) * (4 if self.trial.always else 1)
+        return bool(self.failure_keys & self._failure_keys(played))
 
     def fails(self, lucks: Iterable[int], **changes: Any) -> bool:
         """Return whether the case still fails with these changes; if so, keep it."""
-        for luck in dict.fromkeys(lucks) if self._work_left > 0 else ():
+        for luck in dict.fromkeys(lucks) if self._budget > 0 else ():
             case = msgspec.structs.replace(self.played.case, luck=luck, **changes)
             again = self._play(case)
-            if self._is_same(again):
+            if self._fails_alike(again):
                 self.played = again
                 return True
         return False
 
-    def _kinds(self, played: Played) -> set[tuple[str, Any]]:
+    def _failure_keys(self, played: Played) -> set[tuple[str, Any]]:
         """Identify the failures; a crash at another line is another failure."""
         return {(one.claim, one.evidence.get("where")) for one in played.wrong}
 
-    def lucks(self) -> list[int]:
+    def network_seeds(self) -> list[int]:
         """Return the network seeds to try: more of them if runs are short.
 
         Removing a step changes the timing of later messages, so the remaining steps
@@ -177,50 +177,57 @@ class Shrinking:
         """
         sent = self.played.counters.sent.values()
         messages = 1 + sum(one.messages for one in sent)
-        affordable = WORK // (messages * (1 + len(self.played.case.steps)))
-        return [self.played.case.luck, *range(sorted([*LUCKS, affordable])[1])]
+        affordable = MESSAGE_BUDGET // (messages * (1 + len(self.played.case.steps)))
+        return [
+            self.played.case.luck,
+            *range(sorted([*NETWORK_SEED_LIMITS, affordable])[1]),
+        ]
 
     def steps(self) -> None:
         """Remove steps, first with few network seeds and then with many."""
-        self._fewer_steps(self.lucks()[: LUCKS[0] + 1])
-        self._fewer_steps(self.lucks())
+        self._fewer_steps(self.network_seeds()[: NETWORK_SEED_LIMITS[0] + 1])
+        self._fewer_steps(self.network_seeds())
 
     def _fewer_steps(self, lucks: list[int]) -> None:
         steps = self.played.case.steps
-        _fewest(steps, lambda some: self.fails(lucks, steps=some))
+        _minimize(steps, lambda some: self.fails(lucks, steps=some))
 
-    def nodes(self) -> None:
+    def shrink_nodes(self) -> None:
         """Remove nodes that no step refers to."""
         case = self.played.case
         used = sorted({node for one in case.steps for node in one.nodes})
         places = {node: place for place, node in enumerate(used)}
         steps = tuple(one.among(places) for one in case.steps)
-        lucks = self.lucks()
+        lucks = self.network_seeds()
         for nodes in range(max(1, len(used)), case.nodes):
             if self.fails(lucks, steps=steps, nodes=nodes):
                 return
 
-    def roles(self) -> None:
+    def permute_nodes(self) -> None:
         """Remove steps that are not needed once nodes have swapped their roles.
 
         Each node has its own generator, so one may win a tie that another loses.
         """
-        for order in islice(permutations(range(self.played.case.nodes)), 1, SWAPS + 1):
+        for order in islice(
+            permutations(range(self.played.case.nodes)), 1, MAX_PERMUTATIONS + 1
+        ):
             case, places = self.played.case, dict(enumerate(order))
             steps = tuple(one.among(places) for one in case.steps)
-            _fewest(steps, lambda some: self.fails([self.played.case.luck], steps=some))
+            _minimize(
+                steps, lambda some: self.fails([self.played.case.luck], steps=some)
+            )
 
-    def messages(self) -> None:
+    def shrink_delays(self) -> None:
         """Give all messages one delay, except those that the failure needs."""
         first, found = self.played, list[Played]()
-        for luck in self.lucks():
+        for luck in self.network_seeds():
             self.played = first
-            if len(found) < WAYS and self.fails([luck]):
-                self._even()
+            if len(found) < MAX_CANDIDATES and self.fails([luck]):
+                self._equalize_delays()
                 found.append(self.played)
         self.played = min(found, key=_size)
 
-    def _even(self) -> None:
+    def _equalize_delays(self) -> None:
         case, fates = self.played.case, self.played.book.fates()
         took_s = [fate.deliveries[0] for fate in fates.values() if fate.deliveries]
         if not took_s:
@@ -230,7 +237,7 @@ class Shrinking:
             (*key, fate.deliveries, fate.corrupt) for key, fate in fates.items()
         )
         if self.fails([case.luck], usual_s=usual_s, odd=odd):
-            _fewest(odd, lambda some: self.fails([case.luck], odd=some))
+            _minimize(odd, lambda some: self.fails([case.luck], odd=some))
             self._fewer_steps([case.luck])
 
 
@@ -259,7 +266,7 @@ def _size(played: Played) -> int:
     return len(played.case.steps) + len(played.case.odd)
 
 
-def _fewest(things: tuple[T, ...], enough: Callable[[tuple[T, ...]], bool]) -> None:
+def _minimize(things: tuple[T, ...], enough: Callable[[tuple[T, ...]], bool]) -> None:
     """Remove halves, then quarters, then single items, while the rest suffices."""
     size = max(1, len(things) // 2)
     while things:

@@ -72,9 +72,9 @@ class Observer:
 
     def __init__(self, run: Run) -> None:
         self.run, self.simulation = run, simulation_of(run)
-        self._behind = self.simulation.tap
+        self._next_tap = self.simulation.tap
         self._on_record = self.simulation.on_record
-        self._look = self.simulation.scheduler.look
+        self._next_hook = self.simulation.scheduler.after_event
 
     def attach(self, messages: bool, records: bool, states: bool) -> None:
         """Start observing the selected kinds; each adds overhead to every event."""
@@ -83,22 +83,22 @@ class Observer:
         if records:
             self.simulation.on_record = self.emitted
         if states:
-            self.simulation.scheduler.look = self.look
+            self.simulation.scheduler.after_event = self.look
 
     def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
         """Observe a sent message."""
-        if self._behind is not None and self._behind.sends:
-            self._behind.sent(node, to, message, data)
+        if self._next_tap is not None and self._next_tap.sends:
+            self._next_tap.sent(node, to, message, data)
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
         """Observe a received message, before its node handles it."""
-        if self._behind is not None and self._behind.hears:
-            self._behind.heard(node, sender, message, data)
+        if self._next_tap is not None and self._next_tap.hears:
+            self._next_tap.heard(node, sender, message, data)
 
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
         """Observe a lost message."""
-        if self._behind is not None:
-            self._behind.lost(node, peer, data, reason)
+        if self._next_tap is not None:
+            self._next_tap.lost(node, peer, data, reason)
 
     def emitted(self, record: Record) -> None:
         """Observe an emitted event."""
@@ -107,8 +107,8 @@ class Observer:
 
     def look(self) -> None:
         """Inspect the nodes after a message, a timer or a step."""
-        if self._look is not None:
-            self._look()
+        if self._next_hook is not None:
+            self._next_hook()
 
 
 class Signals(Observer):
@@ -117,7 +117,7 @@ class Signals(Observer):
     def __init__(self, run: Run, on: OnSignal, wanted: Iterable[Signal] | None) -> None:
         super().__init__(run)
         self._on, self._wanted = on, None if wanted is None else set(wanted)
-        self._index = {one.address: one.index for one in run.seats}
+        self._index = {one.address: one.index for one in run.records}
         self._states: dict[str, tuple[Any, dict[str, Any]]] = {}
         self._cause: tuple[Node | None, float, str] = None, 0.0, ""
         self._latest: tuple[Node | None, float, str] = self._cause
@@ -134,7 +134,7 @@ class Signals(Observer):
             for node in self.simulation.nodes.values():
                 self._compare(node)
 
-    def _tell(self, signal: Any, name: str, peer: Address | None = None) -> None:
+    def _report(self, signal: Any, name: str, peer: Address | None = None) -> None:
         if self._wanted is None or signal in self._wanted:
             index = self.run.by_name[name].index
             self._on(signal, index, self._index.get(peer) if peer else None)
@@ -146,10 +146,10 @@ class Signals(Observer):
         receiver, at_s, cause = self._cause
         if receiver is not node or at_s != now_s:
             cause = ""
-        self._tell(("sends", kind, None), node.name, to)
-        self._tell(("sends", kind, cause), node.name, to)
+        self._report(("sends", kind, None), node.name, to)
+        self._report(("sends", kind, cause), node.name, to)
         if self._latest == (node, now_s, kind):
-            self._tell(("broadcasts", kind, cause), node.name, to)
+            self._report(("broadcasts", kind, cause), node.name, to)
         self._latest = node, now_s, kind
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
@@ -158,17 +158,17 @@ class Signals(Observer):
         kind = kind_of(message)
         self._cause = node, self.simulation.scheduler.now_s, kind
         self._latest = None, 0.0, ""
-        self._tell(("receives", kind, None), node.name, sender)
+        self._report(("receives", kind, None), node.name, sender)
 
     def emitted(self, record: Record) -> None:
         """Report an event."""
         super().emitted(record)
-        self._tell(("emits", type(record.event).__name__, None), record.node)
+        self._report(("emits", type(record.event).__name__, None), record.node)
 
     def look(self) -> None:
         """Report changes of state."""
         super().look()
-        for node in self.simulation.actors():
+        for node in self.simulation.affected_nodes():
             self._compare(node)
 
     def _compare(self, node: Node) -> None:
@@ -178,25 +178,25 @@ class Signals(Observer):
         if self._wanted is None or has_own_inspect(protocol):
             state = state_of(protocol)
             names = state if self._wanted is None else self._names
-            now = {name: _outline(state.get(name)) for name in names}
+            now = {name: _summarize(state.get(name)) for name in names}
         else:
-            now = {name: _outline(_read(protocol, name)) for name in self._names}
+            now = {name: _summarize(_get_path(protocol, name)) for name in self._names}
         known, before = self._states.get(node.name, (None, now))
         self._states[node.name] = protocol, now
         if known is protocol and now != before:  # a restart is not a change
             for name, value in now.items():
                 if before.get(name) != value:
-                    self._tell(("changes", name, None), node.name)
-                    self._tell(("becomes", name, value), node.name)
+                    self._report(("changes", name, None), node.name)
+                    self._report(("becomes", name, value), node.name)
 
 
-def _read(value: Any, path: str) -> Any:
+def _get_path(value: Any, path: str) -> Any:
     for name in path.split("."):
         value = getattr(value, name, None)
     return value
 
 
-def _outline(value: Any) -> Any:
+def _summarize(value: Any) -> Any:
     """Return a cheap hashable summary of a value, such as a collection's length."""
     if value is None or isinstance(value, (int, str, float, Enum, bytes)):
         return value

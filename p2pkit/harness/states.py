@@ -14,14 +14,17 @@ from typing import Any
 import msgspec
 
 from p2pkit.core import Address, Crashed, Protocol
-from p2pkit.core.context import DATA, NOT_SHOWN
+from p2pkit.core.context import DATA_TYPES, HIDDEN_ATTRIBUTES
 from p2pkit.core.driver import NodeTimer
 from p2pkit.observe.calls import shown
 
-PLAIN = (*DATA, Enum, deque, bytearray)
+STATE_TYPES = (*DATA_TYPES, Enum, deque, bytearray)
 """Types of the attributes that count as state."""
 
-NOT_STATE = frozenset({"p2pkit", *sys.stdlib_module_names}) - {"__main__", "types"}
+IGNORED_PACKAGES = frozenset({"p2pkit", *sys.stdlib_module_names}) - {
+    "__main__",
+    "types",
+}
 """Packages whose objects are not state, such as sockets, timers and generators."""
 
 MAX_BYTES = 2_000
@@ -48,22 +51,24 @@ def state_of(protocol: Any) -> dict[str, Any]:
     if has_own_inspect(protocol):
         found = protocol.inspect()
         return dict(found) if isinstance(found, Mapping) else {"inspect()": found}
-    return dict(_data(protocol, "", [protocol]))
+    return dict(_data_attributes(protocol, "", [protocol]))
 
 
-def _data(holder: Any, prefix: str, seen: list[Any]) -> Iterator[tuple[str, Any]]:
+def _data_attributes(
+    holder: Any, prefix: str, seen: list[Any]
+) -> Iterator[tuple[str, Any]]:
     for name, value in _attributes(holder):
-        if name in NOT_SHOWN or isinstance(value, NodeTimer):
+        if name in HIDDEN_ATTRIBUTES or isinstance(value, NodeTimer):
             continue
-        if isinstance(value, PLAIN):
+        if isinstance(value, STATE_TYPES):
             yield prefix + name, value
         elif (
             prefix.count(".") < 2
-            and type(value).__module__.partition(".")[0] not in NOT_STATE
+            and type(value).__module__.partition(".")[0] not in IGNORED_PACKAGES
             and not any(value is one for one in seen)
         ):
             seen.append(value)
-            yield from _data(value, f"{prefix}{name}.", seen)
+            yield from _data_attributes(value, f"{prefix}{name}.", seen)
 
 
 def _attributes(value: Any) -> Iterable[tuple[str, Any]]:

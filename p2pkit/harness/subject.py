@@ -86,21 +86,23 @@ class LocalSubject:
     def __init__(
         self, namespace: Mapping[str, Any], closed: Sequence[str] = ()
     ) -> None:
-        self._namespace, self._closed = namespace, with_moved(closed)
-        self._own: dict[str, Any] = {}  # objects verified as the student's, by name
+        self._namespace, self._forbidden = namespace, with_moved(closed)
+        self._verified: dict[
+            str, Any
+        ] = {}  # objects verified as the student's, by name
 
     def protocol(self, name: str, spec: ProtocolSpec) -> type[Any]:
         """Return the named class, wrapped so that drivers can run it."""
-        found = self._written(name)
+        found = self._lookup(name)
         if not isinstance(found, type):
-            raise LabError(_missing(name, "class", found))
+            raise LabError(_missing_message(name, "class", found))
         return examined(found, spec)
 
     def call(self, name: str, *args: Any) -> Any:
         """Call a function defined in the notebook."""
-        found = self._written(name)
+        found = self._lookup(name)
         if not callable(found):
-            raise LabError(_missing(name, "function", found))
+            raise LabError(_missing_message(name, "function", found))
         return called(found, name, *args)
 
     def value(self, name: str) -> Any:
@@ -121,21 +123,21 @@ class LocalSubject:
                     "it inherits earns nothing"
                 )
                 raise LabError(reason)
-            if _adds(kind, found.__mro__[number + 1]):
+            if _adds_behavior(kind, found.__mro__[number + 1]):
                 return
 
-    def _written(self, name: str) -> Any:
+    def _lookup(self, name: str) -> Any:
         """Look up a name; reject an object that uses a forbidden module."""
         found = self._namespace.get(name)
-        if self._closed and self._own.get(name, self) is not found:
+        if self._forbidden and self._verified.get(name, self) is not found:
             for home in homes(found, self._namespace.get("__name__", "")):
-                if is_within(home, self._closed):
+                if is_within(home, self._forbidden):
                     reason = (
                         f"{name} takes something from {home}, which this lab closes: "
                         "the answer stands there. Write it yourself"
                     )
                     raise LabError(reason)
-            self._own[name] = found
+            self._verified[name] = found
         return found
 
 
@@ -150,20 +152,20 @@ def called(function: Callable[..., Any], where: str, *args: Any) -> Any:
         If what it returned is not a plain value.
     """
     try:
-        with TURNS:
+        with CALL_MONITOR:
             result = function(*args)
     except (Exception, Endless) as error:
         raise student_error(error, f"{where}()") from error
     return plain(result)
 
 
-def _missing(name: str, kind: str, found: Any) -> str:
+def _missing_message(name: str, kind: str, found: Any) -> str:
     if found is None:
         return f"there is no {kind} {name} yet: run the cell that defines it"
     return f"{name} should be a {kind}, but is of type {type(found).__name__}"
 
 
-def _adds(kind: type[Any], above: type[Any]) -> bool:
+def _adds_behavior(kind: type[Any], above: type[Any]) -> bool:
     """Return whether any method of a class adds behavior to its base class.
 
     Methods that only call `super()`, are empty, or equal the inherited one do not
@@ -171,37 +173,37 @@ def _adds(kind: type[Any], above: type[Any]) -> bool:
     """
     for name, method in vars(kind).items():
         if name != "__init__" and callable(getattr(method, "__func__", method)):
-            does = _does(method)
-            is_new = does and does != _does(getattr(above, name, None))
+            does = _fingerprint(method)
+            is_new = does and does != _fingerprint(getattr(above, name, None))
             if is_new and set(does[0]) != {"super", name}:
                 return True
     return False
 
 
-def _idle() -> None:
+def _noop() -> None:
     """Do nothing."""
 
 
-def _does(method: Any) -> tuple[Any, ...]:
+def _fingerprint(method: Any) -> tuple[Any, ...]:
     """Return a method's names, bytecode and constants, or () if it is empty."""
     code = getattr(getattr(method, "__func__", method), "__code__", None)
     if code is None:
         return ((), method) if callable(method) else ()
     values = code.co_consts[1:]  # the first constant is the docstring
-    is_idle = code.co_code in IDLE and code.co_consts[-1] is None
+    is_idle = code.co_code in NOOP_BYTECODE and code.co_consts[-1] is None
     return () if is_idle else (code.co_names, code.co_code, values)
 
 
-IDLE = (_idle.__code__.co_code, (lambda: None).__code__.co_code)
+NOOP_BYTECODE = (_noop.__code__.co_code, (lambda: None).__code__.co_code)
 """The bytecode of an empty function, with and without a docstring."""
 
 
 # Dependencies: the modules that a student's code uses, even through aliases.
 
-OURS = __name__.partition(".")[0]
+PACKAGE = __name__.partition(".")[0]
 """The name of this package, which a function may import to reach a subpackage."""
 
-INNER = ("__func__", "__wrapped__", "fget", "func")
+WRAPPER_ATTRIBUTES = ("__func__", "__wrapped__", "fget", "func")
 """Attributes in which methods, properties and other wrappers hold their function."""
 
 
@@ -237,7 +239,7 @@ def homes(found: Any, own: str) -> Iterator[str]:
         if isinstance(one, ModuleType):
             yield one.__name__
         elif isinstance(one, (property, partial, staticmethod, classmethod)):
-            todo += [getattr(one, name, None) for name in INNER]
+            todo += [getattr(one, name, None) for name in WRAPPER_ATTRIBUTES]
         elif (home := getattr(one, "__module__", None)) != own:
             if isinstance(home, str):
                 yield home
@@ -246,7 +248,10 @@ def homes(found: Any, own: str) -> Iterator[str]:
         elif isinstance(one, FunctionType):
             todo += _used_by(one)
         else:
-            todo += [type(one), *(getattr(one, name, None) for name in INNER)]
+            todo += [
+                type(one),
+                *(getattr(one, name, None) for name in WRAPPER_ATTRIBUTES),
+            ]
 
 
 def _is_code(value: Any) -> bool:
@@ -261,7 +266,7 @@ def _used_by(function: FunctionType) -> list[Any]:
         with suppress(ValueError):  # the cell is still empty
             found.append(cell.cell_contents)
     modules = [one for one in found if isinstance(one, ModuleType)]
-    modules += [sys.modules[one] for one in names if one == OURS]
+    modules += [sys.modules[one] for one in names if one == PACKAGE]
     for module in modules:  # attributes that it uses, such as json.loads
         inner = [vars(module)[name] for name in names if name in vars(module)]
         found += inner
@@ -276,16 +281,16 @@ def _names_in(code: CodeType) -> Iterator[str]:
     for one in code.co_consts:
         if isinstance(one, CodeType):
             yield from _names_in(one)
-        elif isinstance(one, str) and one.startswith(f"{OURS}."):
+        elif isinstance(one, str) and one.startswith(f"{PACKAGE}."):
             yield one  # for imports that name the module in a string
 
 
 # Plain values: the data passed between the code under test and a check.
 
-MOST_ITEMS = 100_000
+MAX_ITEMS = 100_000
 """Maximum number of values in one answer, which is a number or a small table."""
 
-MOST_DEPTH = 16
+MAX_DEPTH = 16
 _ATOMS: tuple[type[Any], ...] = (bool, int, float, str, bytes)
 
 
@@ -306,19 +311,19 @@ def plain(value: Any) -> Any:
     >>> plain({"heard": (3, 1), "who": {b"b", b"a"}})
     {'heard': [3, 1], 'who': [b'a', b'b']}
     """
-    return _Rebuilding().of(value, 0)
+    return _PlainConverter().convert(value, 0)
 
 
-class _Rebuilding:
+class _PlainConverter:
     """Converts one answer to built-in types, and counts its items."""
 
     def __init__(self) -> None:
         self.items = 0
 
-    def of(self, value: Any, depth: int) -> Any:
+    def convert(self, value: Any, depth: int) -> Any:
         self.items += 1
-        if self.items > MOST_ITEMS or depth > MOST_DEPTH:
-            reason = f"an answer has at most {MOST_ITEMS:,} values, {MOST_DEPTH} deep"
+        if self.items > MAX_ITEMS or depth > MAX_DEPTH:
+            reason = f"an answer has at most {MAX_ITEMS:,} values, {MAX_DEPTH} deep"
             raise LabError(reason)
         if value is None or isinstance(value, msgspec.Struct):
             return value
@@ -326,16 +331,16 @@ class _Rebuilding:
             if isinstance(value, atom):
                 return atom(value)
         if isinstance(value, (list, tuple)):
-            return [self.of(one, depth + 1) for one in value]
+            return [self.convert(one, depth + 1) for one in value]
         if isinstance(value, (set, frozenset)):
-            return sorted((self.of(one, depth + 1) for one in value), key=repr)
+            return sorted((self.convert(one, depth + 1) for one in value), key=repr)
         if isinstance(value, Mapping):
             return {
-                _hashable(self.of(key, depth + 1)): self.of(one, depth + 1)
+                _hashable(self.convert(key, depth + 1)): self.convert(one, depth + 1)
                 for key, one in value.items()
             }
         if hasattr(value, "item") and not hasattr(value, "__len__"):
-            return self.of(value.item(), depth + 1)  # a numpy scalar
+            return self.convert(value.item(), depth + 1)  # a numpy scalar
         reason = (
             f"an answer is made of numbers, text, bytes, lists and dicts, not of "
             f"{type(value).__name__}: give the value itself"
@@ -353,8 +358,8 @@ def _hashable(key: Any) -> Any:
 # wrapped class receives messages and method calls, and acts through a `Context` that
 # validates its actions. Its errors become a `StudentError` with the student's lines.
 
-ALWAYS = ("bootstrap", "receive")
-ON_STREAMS = ("on_connected", "on_closed")
+REQUIRED_METHODS = ("bootstrap", "receive")
+STREAM_METHODS = ("on_connected", "on_closed")
 E = TypeVar("E", bound="Examined")
 
 
@@ -385,7 +390,7 @@ class ExaminedContext:
                 "loop never end?"
             )
             raise StudentError(reason)
-        self._inner.send(address_of(to), self._fit(message))
+        self._inner.send(address_of(to), self._validate(message))
 
     def after(self, delay_s: float, call: Callable[[], None]) -> Timer:
         """Call `call` once, `delay_s` seconds from now."""
@@ -406,7 +411,7 @@ class ExaminedContext:
     def emit(self, event: Event) -> None:
         """Report an event."""
         if type(event) not in self._spec.events:
-            reason = f"ctx.emit takes {_listed(self._spec.events)}, not {event!r}"
+            reason = f"ctx.emit takes {_format_types(self._spec.events)}, not {event!r}"
             raise StudentError(reason)
         self._inner.emit(event)
 
@@ -418,11 +423,13 @@ class ExaminedContext:
         """Close the stream to a peer."""
         self._inner.close(address_of(to))
 
-    def _fit(self, message: Any) -> Any:
+    def _validate(self, message: Any) -> Any:
         """Validate a message's type and fields, and return it."""
         codec = self._spec.codec
         if type(message) not in self._spec.messages:
-            reason = f"ctx.send takes {_listed(self._spec.messages)}, not {message!r}"
+            reason = (
+                f"ctx.send takes {_format_types(self._spec.messages)}, not {message!r}"
+            )
             raise StudentError(reason)
         try:
             codec.decode(codec.encode(message))
@@ -444,11 +451,11 @@ class Examined(Protocol):
 
     def __init__(self, ctx: Context, config: Any) -> None:
         super().__init__(ctx, config)
-        self._own = ExaminedContext(ctx, self.spec, self._guard)
-        self._inside = self._guard("__init__", self.inside, self._own, config)
+        self._checked_ctx = ExaminedContext(ctx, self.spec, self._guard)
+        self._wrapped = self._guard("__init__", self.inside, self._checked_ctx, config)
 
     @classmethod
-    def _may_meet(cls, address: Address) -> None:
+    def _register_peer(cls, address: Address) -> None:
         """Register a node of the same run that runs another class; a no-op here."""
 
     @classmethod
@@ -459,38 +466,38 @@ class Examined(Protocol):
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
         """Join through contacts."""
         self.contacts = tuple(contacts)
-        self._do("bootstrap", self.contacts)
+        self._call_wrapped("bootstrap", self.contacts)
         return done("bootstrap")
 
     def receive(self, sender: Address, message: Any) -> None:
         """Handle one message."""
-        self._do("receive", sender, message)
+        self._call_wrapped("receive", sender, message)
 
     def on_connected(self, peer: Address) -> None:
         """Handle a stream that opened."""
-        self._do("on_connected", peer)
+        self._call_wrapped("on_connected", peer)
 
     def on_closed(self, peer: Address) -> None:
         """Handle a stream that closed."""
-        self._do("on_closed", peer)
+        self._call_wrapped("on_closed", peer)
 
-    def _ask(self, verb: str, *args: Any) -> Any:
+    def _call_plain(self, verb: str, *args: Any) -> Any:
         """Call a public method and return its result as a plain value."""
-        return plain(self._do(verb, *args))
+        return plain(self._call_wrapped(verb, *args))
 
     def stop(self) -> None:
         """Call the wrapped class's ``stop`` method, if it has one."""
-        if callable(getattr(self._inside, "stop", None)):
-            self._do("stop")
+        if callable(getattr(self._wrapped, "stop", None)):
+            self._call_wrapped("stop")
 
-    def _do(self, method: str, *args: Any) -> Any:
-        return self._guard(method, getattr(self._inside, method), *args)
+    def _call_wrapped(self, method: str, *args: Any) -> Any:
+        return self._guard(method, getattr(self._wrapped, method), *args)
 
     def _guard(self, name: str, call: Callable[..., Any], *args: Any) -> Any:
         """Call the wrapped class with fresh send and timer counts; record errors."""
-        self._own.sends = self._own.timers = 0
+        self._checked_ctx.sends = self._checked_ctx.timers = 0
         try:
-            with TURNS:
+            with CALL_MONITOR:
                 return call(*args)
         except RemoteProtocolError:
             raise  # the student's way to report an invalid message from a peer
@@ -507,25 +514,25 @@ def examined(inside: type[Any], spec: ProtocolSpec) -> type[Examined]:
     LabError
         If the class lacks a method of the protocol.
     """
-    streams = ON_STREAMS if spec.carrier == "stream" else ()
-    for method in (*ALWAYS, *streams, *spec.verbs):
+    streams = STREAM_METHODS if spec.carrier == "stream" else ()
+    for method in (*REQUIRED_METHODS, *streams, *spec.verbs):
         if not callable(getattr(inside, method, None)):
             reason = f"class {inside.__name__} has no method {method}: write it"
             raise LabError(reason)
-    face = {"inside": inside, "__doc__": inside.__doc__}
-    return with_face(Examined, inside.__name__, spec, face)
+    attributes = {"inside": inside, "__doc__": inside.__doc__}
+    return with_face(Examined, inside.__name__, spec, attributes)
 
 
 def with_face(
     kind: type[E], name: str, spec: ProtocolSpec, more: Mapping[str, Any]
 ) -> type[E]:
     """Subclass `kind` with the attributes and methods that `spec` describes."""
-    verbs = {verb: partialmethod(kind._ask, verb) for verb in spec.verbs}
-    face = {
+    verbs = {verb: partialmethod(kind._call_plain, verb) for verb in spec.verbs}
+    attributes = {
         "codec": spec.codec, "carrier": spec.carrier, "Config": spec.config,
         "spec": spec, **verbs, **more,
     }  # fmt: skip
-    return type(name, (kind,), face)
+    return type(name, (kind,), attributes)
 
 
 def address_of(value: Any) -> Address:
@@ -544,7 +551,7 @@ def address_of(value: Any) -> Address:
     raise StudentError(reason)
 
 
-def _listed(kinds: Iterable[type]) -> str:
+def _format_types(kinds: Iterable[type]) -> str:
     return " or ".join(f"a {one.__name__}" for one in kinds) or "nothing here"
 
 
@@ -558,7 +565,7 @@ class Endless(BaseException):
     """Raised in a call that times out; ``except Exception`` does not catch it."""
 
 
-PATIENCE = 4
+MAX_STUCK_CHECKS = 4
 """Number of watchdog checks, a second apart, after which a call counts as an infinite
 loop. A correct call takes milliseconds."""
 
@@ -567,73 +574,76 @@ class Turns:
     """The state of calls into code under test, as a watchdog sees it.
 
     `ended` is empty until a call fails to return; then it has the reason and the lines
-    being run, and no more calls are made. `patience` is the timeout, see `PATIENCE`.
-    `thread` is the thread of the last call. `is_watched` is true if a watchdog is
-    already active, as where no thread can be started.
+    being run, and no more calls are made. `patience` is the timeout, see
+    `MAX_STUCK_CHECKS`. `thread` is the thread of the last call. `is_watched` is true if
+    a watchdog is already active, as where no thread can be started.
     """
 
     def __init__(self) -> None:
         self.ended: tuple[str, ...] = ()
-        self.patience, self.thread, self.is_watched = PATIENCE, 0, False
-        self._begun = self._now = self._seen = self._looks = 0
+        self.patience, self.thread, self.is_watched = MAX_STUCK_CHECKS, 0, False
+        self._begun = self._current = self._seen = self._checks = 0
 
     def __enter__(self) -> None:
         if self.ended:
             raise NeverEnds(*self.ended)
         self.thread = threading.get_ident()
         self._begun += 1
-        self._now = self._begun
+        self._current = self._begun
 
     def __exit__(self, *_error: object) -> None:
-        self._now = 0
+        self._current = 0
 
     def is_stuck(self) -> bool:
         """Record one watchdog check; return whether the current call has timed out."""
-        same = self._now != 0 and self._now == self._seen
-        self._looks = self._looks + 1 if same else 0
-        self._seen = self._now
-        return self._looks >= self.patience
+        same = self._current != 0 and self._current == self._seen
+        self._checks = self._checks + 1 if same else 0
+        self._seen = self._current
+        return self._checks >= self.patience
 
 
-TURNS = Turns()
+CALL_MONITOR = Turns()
 
-LOOK_S = 1.0
+WATCHDOG_INTERVAL_S = 1.0
 
 
 @contextmanager
-def watched(patience: int = PATIENCE) -> Iterator[None]:
+def watched(patience: int = MAX_STUCK_CHECKS) -> Iterator[None]:
     """Run a watchdog thread that interrupts calls that do not return.
 
     `Endless` can escape from here if a call returns just as it is interrupted.
     """
-    if TURNS.is_watched:
+    if CALL_MONITOR.is_watched:
         yield
         return
-    TURNS.patience, is_over = patience, threading.Event()
+    CALL_MONITOR.patience, is_over = patience, threading.Event()
 
-    def look() -> None:
-        while not is_over.wait(LOOK_S):
-            if TURNS.is_stuck():
-                thread, error = ctypes.c_ulong(TURNS.thread), ctypes.py_object(Endless)
+    def poll() -> None:
+        while not is_over.wait(WATCHDOG_INTERVAL_S):
+            if CALL_MONITOR.is_stuck():
+                thread, error = (
+                    ctypes.c_ulong(CALL_MONITOR.thread),
+                    ctypes.py_object(Endless),
+                )
                 ctypes.pythonapi.PyThreadState_SetAsyncExc(thread, error)
 
-    beside = threading.Thread(target=look, name="looks for loops", daemon=True)
-    beside.start()
+    watcher = threading.Thread(target=poll, name="looks for loops", daemon=True)
+    watcher.start()
     try:
         yield
     finally:
         is_over.set()
-        beside.join()
-        TURNS.ended = ()  # the code may be fixed before the next call
+        watcher.join()
+        CALL_MONITOR.ended = ()  # the code may be fixed before the next call
 
 
 # Student errors: report a failure with only the student's own traceback lines.
 
-KIT = Path(__file__).parents[1]
-MOST_FRAMES = 6
-MOST_TEXT = 300
+PACKAGE_DIR = Path(__file__).parents[1]
+MAX_FRAMES = 6
+MAX_TEXT = 300
 
-INSTEAD = {
+MODULE_HINTS = {
     "random": "chance comes from self.ctx.rng",
     "time": "self.ctx.now() is the time, and self.ctx.after waits",
 }
@@ -672,14 +682,16 @@ def student_error(error: BaseException, where: str) -> StudentError:
         return error
     lines = own_lines(error)
     if isinstance(error, Endless):
-        sentence = f"{where} does not come to an end: does a loop never stop?"
-        TURNS.ended = sentence, lines
-        return NeverEnds(*TURNS.ended)
+        message = f"{where} does not come to an end: does a loop never stop?"
+        CALL_MONITOR.ended = message, lines
+        return NeverEnds(*CALL_MONITOR.ended)
     if isinstance(error, NotImplementedError):
-        sentence = f"{_innermost(error, where)} is not written yet"
-        said = cut(str(error))
-        return NotWritten(f"{sentence}: {said}" if said else sentence, lines)
-    instead = INSTEAD.get(error.name or "") if isinstance(error, NameError) else None
+        message = f"{_innermost(error, where)} is not written yet"
+        detail = cut(str(error))
+        return NotWritten(f"{message}: {detail}" if detail else message, lines)
+    instead = (
+        MODULE_HINTS.get(error.name or "") if isinstance(error, NameError) else None
+    )
     more = f"; {instead}" if instead and "." in where else ""
     return StudentError(f"{where} raised {named(error)}{more}", lines)
 
@@ -707,16 +719,18 @@ def named(error: BaseException) -> str:
 def own_lines(error: BaseException) -> str:
     """Format the traceback frames outside p2pkit, most recent last."""
     frames = traceback.extract_tb(error.__traceback__)
-    theirs = [one for one in frames if not Path(one.filename).is_relative_to(KIT)]
+    theirs = [
+        one for one in frames if not Path(one.filename).is_relative_to(PACKAGE_DIR)
+    ]
     if isinstance(error, SyntaxError):
         theirs = []
     return "\n".join(
         f"in {one.name}, line {one.lineno}: {one.line or ''}".rstrip()
-        for one in theirs[-MOST_FRAMES:]
+        for one in theirs[-MAX_FRAMES:]
     )
 
 
 def cut(text: str) -> str:
     """Collapse a text to one line and truncate it."""
     line = " ".join(text.split())
-    return line if len(line) <= MOST_TEXT else line[: MOST_TEXT - 3] + "..."
+    return line if len(line) <= MAX_TEXT else line[: MAX_TEXT - 3] + "..."

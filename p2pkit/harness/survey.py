@@ -32,7 +32,7 @@ PROBES_S = 2.0, 8.0, 32.0
 PROBE_CALLS = 50
 """Calls per node in such a run."""
 
-LEAST_RECOVERY_S = 0.1
+MIN_RECOVERY_S = 0.1
 """Minimum recovery time, assumed for a protocol that recovers instantly."""
 
 RECOVERIES, SETTLING = 16, 8
@@ -41,7 +41,7 @@ RECOVERIES, SETTLING = 16, 8
 CALLS_PER_RECOVERY = 2
 """Default number of calls per node and recovery time."""
 
-SURVEYS = "cut", "kill", "cut"
+SURVEY_FAULTS = "cut", "kill", "cut"
 """The faults of the runs in which signals are counted."""
 
 TIMER_SAMPLES = 20
@@ -80,7 +80,7 @@ class Survey(NamedTuple):
 
 def survey(trial: Trial) -> Survey:
     """Measure the protocol of a trial."""
-    recovery_s, latency_s = _recovery(trial)
+    recovery_s, latency_s = _measure_recovery(trial)
     lasts_s, settles_s, rate_hz = trial.lasts_s, trial.lasts_s, trial.rate_hz
     if "lasts_s" in trial.unset:
         lasts_s = max(lasts_s, round(RECOVERIES * recovery_s, 1))
@@ -97,10 +97,10 @@ def survey(trial: Trial) -> Survey:
         Signals(run, note, None)
         if "lasts_s" in trial.unset:
             times_s = (lasts_s * n / TIMER_SAMPLES for n in range(TIMER_SAMPLES))
-            look = partial(_note_timers, run, timers_s)
+            look = partial(_sample_timers, run, timers_s)
             Following(run, ((at_s, look) for at_s in times_s))
 
-    for seed, do in enumerate(SURVEYS):
+    for seed, do in enumerate(SURVEY_FAULTS):
         # Fail each node in turn, so that a leader, if any, fails too.
         times_s = (lasts_s * turn / 6 for turn in range(1, 6))
         turns = (
@@ -112,33 +112,33 @@ def survey(trial: Trial) -> Survey:
             break
     del seen[Signal("emits", "Joined")]  # the faults cause it themselves
     mix, sets_rate = Mix(lasts_s, settles_s, rate_hz), "rate_hz" in trial.unset
-    signals, methods = _worth_aiming(seen), tuple(sorted(trial.calls))
+    signals, methods = _useful_signals(seen), tuple(sorted(trial.calls))
     timer_s = max(x for x in timers_s if x <= MAX_TIMER * recovery_s)
     return Survey(mix, recovery_s, latency_s, signals, sets_rate, timer_s, methods)
 
 
-def _note_timers(run: Run, found_s: list[float]) -> None:
+def _sample_timers(run: Run, found_s: list[float]) -> None:
     """Append the remaining time of each pending node timer to `found_s`."""
     scheduler = simulation_of(run).scheduler
     found_s += [
         at_s - scheduler.now_s
         for at_s, _, timer, *_ in scheduler._heap
-        if isinstance(timer, NodeTimer) and timer._node and not timer.is_void
+        if isinstance(timer, NodeTimer) and timer._node and not timer.is_canceled
     ]
 
 
-def _worth_aiming(seen: Counter[Signal]) -> dict[Signal, float]:
+def _useful_signals(seen: Counter[Signal]) -> dict[Signal, float]:
     """Return signals per run; drop state values unless they are few, like roles."""
     values = Counter(name for verb, name, _ in seen if verb == "becomes")
     return {
-        Signal(verb, name, detail): count / len(SURVEYS)
+        Signal(verb, name, detail): count / len(SURVEY_FAULTS)
         for (verb, name, detail), count in sorted(seen.items(), key=repr)
         if verb != "becomes"
         or (values[name] <= MAX_VALUES and isinstance(detail, (str, bool, Enum)))
     }
 
 
-def _recovery(trial: Trial) -> tuple[float, float]:
+def _measure_recovery(trial: Trial) -> tuple[float, float]:
     """Return the recovery time and the median latency.
 
     A protocol has started, or has recovered from the loss of its busiest node, when
@@ -148,7 +148,7 @@ def _recovery(trial: Trial) -> tuple[float, float]:
     for lasts_s in PROBES_S:
         trial.patience_s = lasts_s / 20  # waiting clients must not hide the recovery
         mix = Mix(lasts_s, 0.0, PROBE_CALLS * min(trial.nodes, 10) / lasts_s)
-        calm, found_s = _reaction(trial, mix, 0.0, -1)
+        calm, found_s = _measure_reaction(trial, mix, 0.0, -1)
         fates = calm.book.fates()
         delays_s = [one for fate in fates.values() for one in fate.deliveries]
         latency_s = max(1e-4, median(delays_s or [latency_s]))
@@ -158,33 +158,33 @@ def _recovery(trial: Trial) -> tuple[float, float]:
             [(busiest, _)] = Counter(source for source, _, _ in fates).most_common(1)
             node = list(calm.names).index(busiest) if busiest in calm.names else 0
             cut = mix._replace(aims=(Aim("sever", node=node, at_s=lasts_s / 2),))
-            found_s += _reaction(trial, cut, lasts_s / 2, node)[1]
+            found_s += _measure_reaction(trial, cut, lasts_s / 2, node)[1]
         # The shortest run measures best, because it has the most calls per second.
         pairs = zip_longest(took_s, found_s, fillvalue=inf)
         took_s = [known if known < inf else new for known, new in pairs]
         if max(took_s) < inf:
             break
-    return max([LEAST_RECOVERY_S, *(one for one in took_s if one < inf)]), latency_s
+    return max([MIN_RECOVERY_S, *(one for one in took_s if one < inf)]), latency_s
 
 
-def _reaction(
+def _measure_reaction(
     trial: Trial, mix: Mix, since_s: float, but: int
 ) -> tuple[Played, list[float]]:
     """Run a mix; time the first successes and messages of nodes other than `but`."""
-    heard_s = [inf]
+    sent_s = [inf]
 
     def probe(run: Run) -> None:
         first_s = run.carrier.now() + since_s
 
         def note(signal: Any, node: int, peer: int | None) -> None:
             if signal[0] == "sends" and but not in (node, peer):
-                heard_s.append(run.carrier.now() - first_s)
+                sent_s.append(run.carrier.now() - first_s)
 
         Signals(run, note, None)
 
     played = trial.improvise(0, mix, probe=probe)
     # The first timeout is only the beginning of a recovery.
-    talk_s = 1.5 * min(one for one in heard_s if one >= 0)
+    talk_s = 1.5 * min(one for one in sent_s if one >= 0)
     return played, [_first_success_s(played, since_s, but), talk_s]
 
 

@@ -44,7 +44,7 @@ MAX_DEADLINES = 10
 MAX_CHANGE = 60
 """Maximum length of a changed value that is shown in full, not as a diff."""
 
-LATE = 10
+LATE_FACTOR = 10
 """Multiple of the median latency from which a message counts as late."""
 
 EXPECTED_LOSSES = "partition", "one-way cut", "nobody listens", "sender is dead"
@@ -91,7 +91,9 @@ class Timeline:
         times_s += [max(x.at_s for x in y.records) for y in failures if y.records]
         self.broke_s = min(times_s, default=inf) - played.began_s
         self.first_s, self.last_s = self._window()
-        took_s = [took for one in played.flights if (took := _took_s(one)) is not None]
+        took_s = [
+            took for one in played.flights if (took := _latency_s(one)) is not None
+        ]
         self.latency_s = played.case.usual_s or median(took_s or [0.0])
 
     def _window(self) -> tuple[float, float]:
@@ -118,24 +120,28 @@ class Timeline:
                 last_s = min([last_s, *[x for x in times_s if x >= cause_s][most:][:1]])
         return first_s, last_s
 
-    def has(self, at_s: float | None) -> bool:
+    def in_window(self, at_s: float | None) -> bool:
         """Return whether a time is in the part that is shown."""
         return at_s is not None and self.first_s <= at_s <= self.last_s + 1e-9
 
     def is_blamed(self, call: Call) -> bool:
         """Return whether a call is part of a counterexample."""
-        return any(_same(call, one) for one in self.calls)
+        return any(_is_same_call(call, one) for one in self.calls)
 
     @cached_property
     def hops(self) -> list[Hop]:
         """The messages that were sent or received in the part that is shown."""
         flights = self.played.flights
         is_even = self.played.case.usual_s is not None
-        late_s = self.latency_s + 1e-6 if is_even else LATE * max(self.latency_s, 1e-3)
+        late_s = (
+            self.latency_s + 1e-6
+            if is_even
+            else LATE_FACTOR * max(self.latency_s, 1e-3)
+        )
         originals, found = dict[Any, Flight](), []
         for flight in flights:
             key = flight.source, flight.target, flight.data
-            mark, took = "", _took_s(flight)
+            mark, took = "", _latency_s(flight)
             if flight.sent_s is not None:
                 originals[key] = originals[*key[:2], id(flight.data)] = flight
             elif first := originals.get(
@@ -147,10 +153,10 @@ class Timeline:
                 mark = "lost"
             elif took is not None and took > late_s:
                 mark = "late"
-            if self.has(flight.heard_s if mark == "duplicate" else flight.at_s) or (
-                mark and self.has(flight.heard_s)
-            ):
-                found.append(Hop(flight, *self._described(flight), mark))
+            if self.in_window(
+                flight.heard_s if mark == "duplicate" else flight.at_s
+            ) or (mark and self.in_window(flight.heard_s)):
+                found.append(Hop(flight, *self._describe(flight), mark))
         if sum(bool(one.mark) for one in found) <= MAX_MARKS or not self.has_state:
             return found
         # If many messages are unusual, highlight only those that changed state.
@@ -160,7 +166,7 @@ class Timeline:
             for x in found
         ]
 
-    def _described(self, flight: Flight) -> tuple[str, str]:
+    def _describe(self, flight: Flight) -> tuple[str, str]:
         """Return the type of a message, and its content."""
         message: Any = flight.data
         with suppress(RemoteProtocolError):  # then it is shown as bytes
@@ -174,7 +180,7 @@ class Timeline:
         """The actions of all nodes and the faults, in time order."""
         turns: dict[tuple[float, str], Turn] = {}
         for at_s, node, line, matters in self._lines():
-            if self.has(at_s):
+            if self.in_window(at_s):
                 key = round(at_s, 9), node
                 turn = turns.setdefault(key, Turn(at_s, node))
                 turn.lines.append(line)
@@ -201,20 +207,22 @@ class Timeline:
                     yield step.ends_s, "", Remark("heal", what), True
         for call in played.history:
             is_open = call.ended_s > call.began_s
-            said = call.said().partition(".")[2]
-            said = said.rpartition(" -> " if call.outcome == "ok" else " ")[0] or said
+            label = call.said().partition(".")[2]
+            label = (
+                label.rpartition(" -> " if call.outcome == "ok" else " ")[0] or label
+            )
             if is_open:
                 style = "blamed" if self.is_blamed(call) else "call"
-                yield call.began_s, self.nodes[call.node], Remark(style, said), True
+                yield call.began_s, self.nodes[call.node], Remark(style, label), True
         yield from self._receipts()
         for record in played.trace:
             if not isinstance(record.event, (Finished, Joined)):
                 style = "blamed" if record in self.records else "event"
-                said = f"emits {clipped(text_of(record.event, played.names))}"
+                label = f"emits {clipped(text_of(record.event, played.names))}"
                 yield (
                     record.at_s - played.began_s,
                     record.node,
-                    Remark(style, said),
+                    Remark(style, label),
                     True,
                 )
         for call in played.history:
@@ -232,8 +240,8 @@ class Timeline:
                 target = f"{flight.target} ({fate})" if fate else flight.target
                 alike[flight.sent_s, flight.source, text, bool(mark)].append(target)
         for (at_s, node, text, is_odd), targets in alike.items():
-            said = f"to {', '.join(targets)}: {clipped(text)}"
-            yield at_s, node, Remark("odd" if is_odd else "out", said), is_odd
+            label = f"to {', '.join(targets)}: {clipped(text)}"
+            yield at_s, node, Remark("odd" if is_odd else "out", label), is_odd
 
     def _receipts(self) -> Iterator[tuple[float, str, Remark, bool]]:
         """Yield each change of state, right after the message that caused it."""
@@ -241,8 +249,8 @@ class Timeline:
         for flight, _, text, mark in self.hops:
             if flight.heard_s is not None:
                 when = f" ({mark}: sent at {flight.at_s:.3f} s)" if mark else ""
-                said = f"from {flight.source}{when}: {clipped(text)}"
-                remark = Remark("odd" if mark else "in", said)
+                label = f"from {flight.source}{when}: {clipped(text)}"
+                remark = Remark("odd" if mark else "in", label)
                 key = flight.heard_s, flight.target
                 waiting[*key, flight.data].append((*key, remark, bool(mark)))
         for state, remarks, matters in self._changes:
@@ -263,8 +271,10 @@ class Timeline:
                 pairs.append((state, old, changed))
             latest[state.node] = state
         # Do not highlight values that change with most messages, such as a deadline.
-        often = Counter(x for one, _, some in pairs if self.has(one.at_s) for x in some)
-        messages = sum(self.has(one.at_s) for one in self.played.flights)
+        often = Counter(
+            x for one, _, some in pairs if self.in_window(one.at_s) for x in some
+        )
+        messages = sum(self.in_window(one.at_s) for one in self.played.flights)
         most, found = max(20, messages // 4), []
         for state, old, changed in pairs:
             new, style = state.values, "reset" if state.is_new else "state"
@@ -272,8 +282,8 @@ class Timeline:
             remarks = [Remark(style, one) for one in texts]
             if state.is_new:
                 kept = ", ".join(x for x in new if x not in changed and new[x])
-                said = f"restarts; unchanged: {kept or 'nothing'}"
-                remarks.insert(0, Remark("restart", said))
+                label = f"restarts; unchanged: {kept or 'nothing'}"
+                remarks.insert(0, Remark("restart", label))
             rare = (
                 often[x] <= (MAX_DEADLINES if _is_float(new.get(x)) else most)
                 for x in changed
@@ -287,7 +297,7 @@ class Timeline:
         return [*{x.node: x for x in states if x.at_s <= self.last_s + 1e-9}.values()]
 
 
-def whole(value: Value | None) -> str:
+def format_value(value: Value | None) -> str:
     """Format an attribute's entire value as text."""
     if isinstance(value, dict):
         return "{" + ", ".join(f"{key}: {text}" for key, text in value.items()) + "}"
@@ -301,26 +311,26 @@ def _difference(name: str, old: Value | None, new: Value | None) -> Iterator[str
         or not isinstance(new, (list, dict))
         or not (old and new)
     ):
-        yield f"{name or 'state'}: {_change(whole(old), whole(new))}"
+        yield f"{name or 'state'}: {_format_change(format_value(old), format_value(new))}"
         return
     before, after = _items(old), _items(new)
     keys = [key for key in before | after if before.get(key) != after.get(key)]
     for key in keys[:MAX_ITEMS]:
         now = after.get(key, "removed")
         if key in before:
-            yield f"{name}[{key}]: {_change(before[key], now)}"
+            yield f"{name}[{key}]: {_format_change(before[key], now)}"
         else:
             yield f"{name}[{key}] = {clipped(now)}"
     if len(keys) > MAX_ITEMS:
         yield f"{name}: {len(keys) - MAX_ITEMS:,} more items change"
 
 
-def _change(old: str, new: str) -> str:
+def _format_change(old: str, new: str) -> str:
     """Format an old and a new value; for long ones, show only the differing items.
 
     Examples
     --------
-    >>> _change(str(set(range(50))), str(set(range(50)) - {30}))
+    >>> _format_change(str(set(range(50))), str(set(range(50)) - {30}))
     '… 29, 30, 31, … → … 29, 31, …'
     """
     if max(len(old), len(new)) > MAX_CHANGE:
@@ -343,13 +353,13 @@ def _is_float(value: Value | None) -> bool:
     return isinstance(value, str) and "." in value and value.replace(".", "").isdigit()
 
 
-def _took_s(flight: Flight) -> float | None:
+def _latency_s(flight: Flight) -> float | None:
     if flight.sent_s is None or flight.heard_s is None:
         return None
     return flight.heard_s - flight.sent_s
 
 
-def _same(call: Call, other: Call) -> bool:
+def _is_same_call(call: Call, other: Call) -> bool:
     """Compare calls whose times may count from different origins."""
     if call.began_seq:
         return call.began_seq == other.began_seq

@@ -31,20 +31,20 @@ from p2pkit.cluster.external import is_external
 from p2pkit.cluster.nemesis import Chaos, Following, Step, follow
 from p2pkit.cluster.run import Run
 from p2pkit.core import ClusterError, Counters, CrashWarning, LabError, Rng
-from p2pkit.core.driver import patient_collector, seeded
+from p2pkit.core.driver import infrequent_gc, seeded
 from p2pkit.faults import Link
-from p2pkit.faults.link import LONGEST_S, Constant, Pareto
+from p2pkit.faults.link import MAX_LATENCY_S, Constant, Pareto
 from p2pkit.harness import arguments, coverage, judging, unmodified
-from p2pkit.harness.aiming import Aim, Aiming
+from p2pkit.harness.aiming import Aim, AimInjector
 from p2pkit.harness.arguments import require
-from p2pkit.harness.clients import Client, Pace, WaitingClient, bursts
-from p2pkit.harness.fates import Book, Booked
+from p2pkit.harness.clients import Client, Pace, WaitingClient, schedule_bursts
+from p2pkit.harness.fates import FateLog, LoggedLink
 from p2pkit.harness.judging import Attempts, Claim
-from p2pkit.harness.parallel import spread
+from p2pkit.harness.parallel import map_parallel
 from p2pkit.harness.recording import Recording
 from p2pkit.harness.results import Both, Case, Played, Seeds
 from p2pkit.harness.search import Nemesis
-from p2pkit.harness.shrinking import Shrinking
+from p2pkit.harness.shrinking import Shrinker
 from p2pkit.harness.survey import Mix, Survey, survey
 from p2pkit.harness.verdict import Rate, try_often, wilson
 from p2pkit.observe.calls import Call, Operations
@@ -57,13 +57,13 @@ __all__ = [
     "Trial", "zipf",
 ]  # fmt: skip
 
-PART_S = 0.1
+BATCH_S = 0.1
 """Seconds of work that a worker process is given at a time."""
 
-ALONE_S = 2.0
+MIN_PARALLEL_S = 2.0
 """Seconds of work below which worker processes are not worth starting."""
 
-USUAL_SEEDS = 30
+DEFAULT_SEEDS = 30
 """Minimum number of seeds that `Trial.check_often` runs by default."""
 
 MAX_COPIES = 60
@@ -72,7 +72,7 @@ MAX_COPIES = 60
 MAX_DRAWS = 10
 """Attempts to draw a value that has not been written yet."""
 
-FAVORITE = 4
+FAVORITE_WEIGHT = 4
 """Weight of a seed's favorite method, relative to the other methods."""
 
 OVERTIMES = 4, 16, 64, 256
@@ -81,7 +81,7 @@ OVERTIMES = 4, 16, 64, 256
 MAX_OVERTIME_MESSAGES = 2_500
 """Number of extra messages in an extended run beyond which no longer one is tried."""
 
-FINAL_CALLS = 40
+MAX_FINAL_CALLS = 40
 """Maximum calls per method and node that probe for recovery after a `Nemesis`."""
 
 T = TypeVar("T")
@@ -205,10 +205,10 @@ class Trial:
         self.plan = arguments.planned_steps(plan, inf if is_open else 2 * lasts_s, Aim)
         self.aims = tuple(one for one in plan if isinstance(one, Aim))
         # By default, every message sent during the workload arrives before the end.
-        most_s = min(lasts_s, LONGEST_S)
+        most_s = min(lasts_s, MAX_LATENCY_S)
         usual = Link(latency=Pareto(least_s=0.005, shape=1.0, most_s=most_s))
         self.link = link or usual
-        self._use(protocol, settings)
+        self._set_protocol(protocol, settings)
 
     def __new__(cls, protocol: Any = None, *args: Any, **options: Any) -> Self:
         """Choose the kind of trial: external servers need one in real time."""
@@ -220,7 +220,7 @@ class Trial:
 
     __new__.__dict__["__wrapped__"] = __init__  # the signature that help() shows
 
-    def _use(self, protocol: type[Any], settings: dict[str, Any]) -> None:
+    def _set_protocol(self, protocol: type[Any], settings: dict[str, Any]) -> None:
         arguments.require_protocol(protocol, self.calls, (*self.claims, *self.always))
         for name, remedy in (
             ("seed", "pass it to play(), seeds() or check()"),
@@ -237,7 +237,7 @@ class Trial:
     def of(self, protocol: type[Any], **settings: Any) -> Self:
         """Return the same trial for another protocol, or with other settings."""
         other = copy(self)
-        other._use(protocol, self.settings | settings)
+        other._set_protocol(protocol, self.settings | settings)
         return other
 
     def mix(self, seed: int) -> Mix:
@@ -277,7 +277,7 @@ class Trial:
     ) -> Iterator[Step]:
         """Draw the calls of a dictionary workload, which do not wait for each other."""
         at_s, verbs = from_s + rng.expovariate(rate_hz), sorted(self.calls)
-        verbs += [favorite] * (FAVORITE - 1) if favorite else []
+        verbs += [favorite] * (FAVORITE_WEIGHT - 1) if favorite else []
         nodes = range(self.nodes)
         while verbs and goes_on(at_s):
             verb, node = rng.choice(verbs), rng.choice(nodes)
@@ -293,11 +293,11 @@ class Trial:
         An outage leaves many calls concurrent, and the check of a register then gives
         up if a value is written twice.
         """
-        first = _drawn(self.calls[verb], rng)
+        first = _draw_args(self.calls[verb], rng)
         if verb not in self._writes:
             return first
         others = (seeded(len(written), n, verb) for n in range(MAX_DRAWS))
-        for args in chain([first], map(partial(_drawn, self.calls[verb]), others)):
+        for args in chain([first], map(partial(_draw_args, self.calls[verb]), others)):
             if (key := frozen(args)) not in written:
                 written.add(key)
                 return args
@@ -327,7 +327,7 @@ class Trial:
         if played.holds or not is_open or carrier != "virtual":
             return played
         # The settling time is an estimate, and a slow recovery is no violation.
-        if mix and not played.wrong and _unserved(played.history):
+        if mix and not played.wrong and _lacks_success(played.history):
             mix = mix._replace(settles_s=OVERTIMES[0] * mix.settles_s)
             case = msgspec.structs.replace(case, ends_s=mix.lasts_s + mix.settles_s)
             played = self._run(case, mix, carrier, watched)
@@ -387,9 +387,9 @@ class Trial:
         if case.ends_s and usual_s is not None and not case.odd:
             # Unlike fixed per-message delays, a link lets faults such as `slow` act.
             link, usual_s = Link(latency=Constant(usual_s)), None
-        book = Book(f"{case.seed}/{case.luck}", usual_s, case.odd)
+        book = FateLog(f"{case.seed}/{case.luck}", usual_s, case.odd)
         if carrier == "virtual":
-            link = Booked(**msgspec.structs.asdict(link), book=book)
+            link = LoggedLink(**msgspec.structs.asdict(link), book=book)
         options: dict[str, Any] = {"progress": "none", "carrier": carrier, "link": link}
         cluster = Cluster(
             self.protocol, case.nodes, seed=case.seed, **options | self.settings
@@ -401,7 +401,7 @@ class Trial:
             except (Storm, ClusterError) as error:
                 verdicts: tuple[Verdict, ...] = (judging.no_crash(cluster, error),)
                 if isinstance(error, Storm):
-                    verdicts += (_stormed(error),)
+                    verdicts += (_storm_verdict(error),)
                 elif carrier != "virtual" or verdicts[0]:
                     raise
                 return Played(case, (), cluster.trace, verdicts, book, {}, Counters())
@@ -411,13 +411,18 @@ class Trial:
                 return self._play(cluster, case, book, mix, watched)
 
     def _play(
-        self, cluster: Cluster, case: Case, book: Book, mix: Mix | None, watched: bool
+        self,
+        cluster: Cluster,
+        case: Case,
+        book: FateLog,
+        mix: Mix | None,
+        watched: bool,
     ) -> Played:
         began_s = cluster.now()
         invariants = judging.Invariants(self.always, cluster)
         follow(cluster.run, case.steps)  # the cluster's journal need not copy them
         if self.plan:
-            case = _numbered(case, cluster)
+            case = _with_node_indices(case, cluster)
         window = overlay = aiming = recording = None
         clients, added = list[WaitingClient](), list[Step]()
         try:
@@ -427,7 +432,7 @@ class Trial:
                     recording = Recording(cluster.run)
                 if mix is not None:
                     clients = self._clients(cluster, case, mix, added)
-                    aiming = self._aiming(cluster, case, mix)
+                    aiming = self._start_aiming(cluster, case, mix)
                 invariants.advance(case.ends_s or 2 * self.lasts_s)
                 if overtime_s := unmodified.overtime_s(self.protocol, cluster):
                     invariants.advance(overtime_s)
@@ -438,9 +443,9 @@ class Trial:
             verdicts = invariants.verdicts()
             verdicts += [judging.judge(one, cluster) for one in self.claims]
         except Storm as storm:
-            verdicts = [_stormed(storm)]
+            verdicts = [_storm_verdict(storm)]
         verdicts.insert(0, judging.no_crash(cluster))  # properties call nodes too
-        history = _since(began_s, cluster.history)
+        history = _relative_to(began_s, cluster.history)
         if began_s:
             verdicts = [_retimed(x, cluster.history, history) for x in verdicts]
         added += (step for one in clients for step in one.steps)
@@ -454,9 +459,9 @@ class Trial:
             cluster.trace,
             tuple(verdicts),
             book,
-            {one.address: one.name for one in cluster.run.seats},
+            {one.address: one.name for one in cluster.run.records},
             cluster.counters,
-            _since(began_s, () if window is None else window.flights),
+            _relative_to(began_s, () if window is None else window.flights),
             overlay,
             began_s,
             coverage.reached(cluster, steps, hit),
@@ -470,7 +475,7 @@ class Trial:
         """Start the clients and reactive calls; the latter are appended to `added`."""
         pace = Pace(lambda _: mix.rate_hz, self.patience_s, partial(gt, mix.lasts_s))
         if isinstance(self.chaos, Nemesis):
-            calls = FINAL_CALLS * min(case.nodes, 10) * (len(self.calls) or 2)
+            calls = MAX_FINAL_CALLS * min(case.nodes, 10) * (len(self.calls) or 2)
             final_hz = max(mix.rate_hz, calls / (mix.settles_s or inf))
             pace = Pace(
                 lambda at_s: mix.rate_hz if at_s < mix.lasts_s else final_hz,
@@ -491,7 +496,9 @@ class Trial:
             if mix.burst and cluster.run.is_virtual:
                 draw = partial(self._arguments, written=written)
                 verbs = sorted(self.calls)
-                bursts(cluster.run, mix, _rng(case, "bursts"), verbs, draw, call)
+                schedule_bursts(
+                    cluster.run, mix, _rng(case, "bursts"), verbs, draw, call
+                )
             more = self._calls(rng, final_hz, mix.lasts_s, pace.goes_on, None, written)
             Following(cluster.run, ((one.at_s, partial(call, one)) for one in more))
         return [
@@ -500,7 +507,9 @@ class Trial:
             if self.client
         ]
 
-    def _aiming(self, cluster: Cluster, case: Case, mix: Mix) -> Aiming | None:
+    def _start_aiming(
+        self, cluster: Cluster, case: Case, mix: Mix
+    ) -> AimInjector | None:
         if not (self.aims or mix.aims):
             return None
         at_once, max_copies = case.nodes, inf
@@ -508,7 +517,9 @@ class Trial:
             max_copies = MAX_COPIES
             at_once = self.chaos.at_once or max(1, (case.nodes - 1) // 2)
         rng = _rng(case, "aims")
-        return Aiming(cluster.run, (*self.aims, *mix.aims), rng, at_once, max_copies)
+        return AimInjector(
+            cluster.run, (*self.aims, *mix.aims), rng, at_once, max_copies
+        )
 
     def compare(self, seed: int) -> Both:
         """Run a seed in virtual time and then, in real time, on real sockets."""
@@ -542,44 +553,46 @@ class Trial:
             that ran.
         """
         todo = arguments.seed_list(seeds)
-        most = os.cpu_count() or 1 if processes is None else processes
-        arguments.require_counts(processes=most)
+        workers = os.cpu_count() or 1 if processes is None else processes
+        arguments.require_counts(processes=workers)
         if unmodified.is_asyncio(self.protocol) and unmodified.hash_seed() is None:
-            most = 1  # a failure that a worker finds might not replay here
+            workers = 1  # a failure that a worker finds might not replay here
         require(arguments.is_number(within_s), "within_s must be seconds", within_s)
         done, until_s = list[_Summary](), monotonic() + within_s
         try:
-            with patient_collector():
-                for part in self._parts(todo, most, stops):
+            with infrequent_gc():
+                for part in self._run_batches(todo, workers, stops):
                     done += part
                     if any(x.is_storm or (stops and x.holds is False) for x in part):
                         break
                     if monotonic() > until_s:
-                        return _seeds(self, len(done), done)
+                        return _combine_runs(self, len(done), done)
         except KeyboardInterrupt:
-            return _seeds(self, len(todo), done)._replace(is_interrupted=True)
-        return _seeds(self, len(todo), done)
+            return _combine_runs(self, len(todo), done)._replace(is_interrupted=True)
+        return _combine_runs(self, len(todo), done)
 
-    def _parts(
-        self, seeds: list[int], most: int, stops: bool
+    def _run_batches(
+        self, seeds: list[int], workers: int, stops: bool
     ) -> Iterator[list[_Summary]]:
         """Run seeds in this process until they prove slow, then in worker processes."""
         began_s, done = monotonic(), 0
         while done < len(seeds):
             took_s = monotonic() - began_s
             # A search that stops at a failure may need only a few seeds.
-            is_long = not stops and took_s * len(seeds) > ALONE_S * done
-            if most > 1 and took_s >= (ALONE_S / 10 if is_long else ALONE_S):
+            is_long = not stops and took_s * len(seeds) > MIN_PARALLEL_S * done
+            if workers > 1 and took_s >= (
+                MIN_PARALLEL_S / 10 if is_long else MIN_PARALLEL_S
+            ):
                 break
-            yield self._try([seeds[done]])
+            yield self._run_seeds([seeds[done]])
             done += 1
-        size = max(1, int(done * PART_S / max(monotonic() - began_s, PART_S)))
+        size = max(1, int(done * BATCH_S / max(monotonic() - began_s, BATCH_S)))
         parts = [seeds[at : at + size] for at in range(done, len(seeds), size)]
         if parts:
-            shared = spread(self._try, parts, most, here_too=True)
+            shared = map_parallel(self._run_seeds, parts, workers, here_too=True)
             yield from (found for _, found in shared)
 
-    def _try(self, seeds: list[int]) -> list[_Summary]:
+    def _run_seeds(self, seeds: list[int]) -> list[_Summary]:
         found = []
         for seed in seeds:
             played = self.play(seed)
@@ -606,7 +619,7 @@ class Trial:
         if not played.wrong:
             reason = f"{wanted}, but the outcome of this one is {played.outcome!r}"
             raise LabError(reason)
-        return self.play(Shrinking(self, played).minimize(), watched=True)
+        return self.play(Shrinker(self, played).minimize(), watched=True)
 
     def check(self, seeds: int | Iterable[int] | None = None) -> None:
         """Run many seeds as a test, which passes only if every seed holds.
@@ -669,15 +682,17 @@ class Trial:
         wanted = "odds must be a probability above 0 and at most 1, such as 0.8"
         require(arguments.is_number(odds) and 0 < odds <= 1, wanted, odds)
         enough = next(n for n in count(1) if odds == 1 or wilson(n, n)[0] >= odds)
-        todo = arguments.seed_list(max(USUAL_SEEDS, enough) if seeds is None else seeds)
+        todo = arguments.seed_list(
+            max(DEFAULT_SEEDS, enough) if seeds is None else seeds
+        )
         done = list[_Summary]()
 
         def holds(seed: int) -> bool:
-            done.extend(self._try([seed]))
+            done.extend(self._run_seeds([seed]))
             return bool(done[-1].holds)
 
         rate = try_often(holds, todo, odds)
-        found = _seeds(self, len(done), done)
+        found = _combine_runs(self, len(done), done)
         counts = f"(operations: {found.operations})"
         if len(found.failed) > rate.planned - rate.needed:
             reason = (
@@ -724,7 +739,7 @@ class Inconclusive(AssertionError):
         )
 
 
-def _seeds(trial: Trial, planned: int, done: list[_Summary]) -> Seeds:
+def _combine_runs(trial: Trial, planned: int, done: list[_Summary]) -> Seeds:
     """Combine runs; none holds if a method never succeeds, or an aim never hits."""
     done = sorted(done, key=attrgetter("seed"))
     attempts: Attempts = Counter()
@@ -751,31 +766,31 @@ def _is_recovering(cluster: Cluster, began_s: float, mix: Mix, at_s: float) -> b
     """Return whether to make a call: until each method succeeds after the faults."""
     if not mix.lasts_s <= at_s < mix.lasts_s + 0.6 * mix.settles_s:
         return at_s < mix.lasts_s
-    return _unserved(list(cluster.history), began_s + mix.lasts_s)
+    return _lacks_success(list(cluster.history), began_s + mix.lasts_s)
 
 
-def _drawn(draw: Arguments, rng: Rng) -> tuple[Any, ...]:
+def _draw_args(draw: Arguments, rng: Rng) -> tuple[Any, ...]:
     drawn = draw(rng) if draw else ()
     return drawn if isinstance(drawn, tuple) else (drawn,)
 
 
-def _unserved(calls: Sequence[Call], since_s: float = -inf) -> bool:
+def _lacks_success(calls: Sequence[Call], since_s: float = -inf) -> bool:
     """Return whether any method has had no successful call since `since_s`."""
     done = {x.verb for x in calls if x.outcome == "ok" and x.began_s >= since_s}
     return not done or done != {one.verb for one in calls}
 
 
-def _stormed(storm: Storm) -> Verdict:
+def _storm_verdict(storm: Storm) -> Verdict:
     detail = f"{storm} If this load is intended, raise max_events_hz."
     return Verdict(judging.NO_STORM, 0, 1, detail)
 
 
-def _since(began_s: float, some: Iterable[T]) -> tuple[T, ...]:
+def _relative_to(began_s: float, some: Iterable[T]) -> tuple[T, ...]:
     """Return calls or flights with times relative to `began_s`."""
-    return tuple(map(partial(_moved, began_s), some) if began_s else some)
+    return tuple(map(partial(_shift_times, began_s), some) if began_s else some)
 
 
-def _moved(began_s: float, one: T) -> T:
+def _shift_times(began_s: float, one: T) -> T:
     times = ("began_s", "ended_s", "sent_s", "heard_s")
     found = {name: getattr(one, name, None) for name in times}
     moved = {name: at_s - began_s for name, at_s in found.items() if at_s is not None}
@@ -799,10 +814,10 @@ def _retimed(verdict: Verdict, old: Iterable[Call], new: Iterable[Call]) -> Verd
     )
 
 
-def _numbered(case: Case, cluster: Cluster) -> Case:
+def _with_node_indices(case: Case, cluster: Cluster) -> Case:
     """Return a case whose steps refer to nodes by index, not by name."""
     named = {node for one in case.steps for node in one.nodes}
-    places = {node: cluster.run.seat_at(node).index for node in named}
+    places = {node: cluster.run.record_of(node).index for node in named}
     steps = tuple(one.among(places) for one in case.steps)
     return msgspec.structs.replace(case, steps=steps)
 

@@ -194,10 +194,10 @@ def told_once(verdict: Verdict) -> Verdict:
     The score is zero either way. This avoids repeating the same message for a part that
     is not written yet.
     """
-    said = {(one.expected, one.measured, one.hint) for one in verdict.findings}
-    if len(verdict.findings) < 2 or len(said) > 1:
+    reports = {(one.expected, one.measured, one.hint) for one in verdict.findings}
+    if len(verdict.findings) < 2 or len(reports) > 1:
         return verdict
-    [(expected, error, lines)] = said
+    [(expected, error, lines)] = reports
     if expected != NO_ERROR:
         return verdict
     return msgspec.structs.replace(verdict, findings=(), stopped=error, own_lines=lines)
@@ -348,8 +348,8 @@ class Rate:
 
     def __str__(self) -> str:
         low, _ = wilson(self.successes, self.trials) if self.trials else (0.0, 1.0)
-        said = f"{self.successes} of {self.trials} runs"
-        return f"{said}, a probability of at least {low:.0%} (95% confidence)"
+        counts = f"{self.successes} of {self.trials} runs"
+        return f"{counts}, a probability of at least {low:.0%} (95% confidence)"
 
 
 def needed_of(planned: int, odds: float, confidence: float = 0.95) -> int:

@@ -19,7 +19,7 @@ from p2pkit._addons import TRIALS, load_all
 from p2pkit._aliases import getattr_for
 from p2pkit.cluster.nemesis import Chaos, Step
 from p2pkit.core import Delivered, Record, RequestTimeout
-from p2pkit.faults.link import LONGEST_S, Constant, Link, Uniform
+from p2pkit.faults.link import MAX_LATENCY_S, Constant, Link, Uniform
 from p2pkit.harness.arguments import require
 from p2pkit.harness.safeguards import (
     TakeOut,
@@ -99,7 +99,7 @@ def _reaches_all(run: Any, number: bytes) -> Verdict:
             lived[record.node] -= 1
             note(record)
     with suppress(RequestTimeout):  # one that a stream holds up may take a minute
-        run.wait_until(is_decided, timeout_s=2 * LONGEST_S)
+        run.wait_until(is_decided, timeout_s=2 * MAX_LATENCY_S)
     if not twice:  # what comes twice may flood without end
         run.advance(1)
         is_decided()
@@ -445,11 +445,11 @@ BUGS: dict[str, dict[str, TakeOut]] = {
         "copies again": disable("positions.0.replication.round", lambda end: end()),
         "hears of a new predecessor": disable("positions.0.rectifier.on_notify"),
         "forgets who is gone": disable("positions.0.forget"),
-        "seeks who was lost": disable("members.reunion.seek", lambda *args: args[-1]()),
+        "seeks who was lost": disable("members.merger.seek", lambda *args: args[-1]()),
     },
     "cyclon": {
         "shuffles": disable("_on_period"),
-        "ages its entries": disable("view.grow_old"),
+        "ages its entries": disable("view.increase_ages"),
     },
     "direct": {
         "knows everybody": {"topology": "ring"},
@@ -461,7 +461,7 @@ BUGS: dict[str, dict[str, TakeOut]] = {
         "passes messages on": disable("spread"),
     },
     "gnutella": {
-        "dials again": disable("growth._recall"),
+        "dials again": disable("connector._retry_known"),
         "searches far enough": {"ttl": 2},
     },
     "gossipsub": {
@@ -499,11 +499,11 @@ BUGS: dict[str, dict[str, TakeOut]] = {
     },
     "serf": {
         "exchanges past events": disable("delegate.merge", lambda *_, **__: None),
-        "knows what it has seen": disable("delegate.events.is_news", lambda *_: True),
+        "knows what it has seen": disable("delegate.events.is_new", lambda *_: True),
     },
     "supernodes": {
         "sends its table anew": disable("tables.on_change"),
-        "looks for ultrapeers": disable("growth._follow"),
+        "looks for ultrapeers": disable("connector._follow"),
     },
     "swim": {
         "objects when it is suspected": disable("own.hear"),
@@ -512,7 +512,7 @@ BUGS: dict[str, dict[str, TakeOut]] = {
         "probes others": disable("detector.start"),
     },
     "vivaldi": {
-        "follows its springs": disable("position._follow_spring"),
+        "follows its springs": disable("position._apply_spring"),
     },
 }
 """Safeguards by what a protocol does with them, and what takes them out."""

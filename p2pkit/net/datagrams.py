@@ -26,8 +26,8 @@ from p2pkit.faults import flip_one_bit
 from p2pkit.net.node import (
     NetContext,
     NetNode,
+    OnDatagram,
     SendTo,
-    Take,
     WireCount,
     kernel_drops,
     waiting_datagrams,
@@ -36,10 +36,10 @@ from p2pkit.net.node import (
 if TYPE_CHECKING:
     from p2pkit.net.network import Network
 
-BATCH = 32
+READ_BATCH = 32
 """Maximum datagrams that one node reads per event loop iteration."""
 
-SINGLY_S = 0.05
+SINGLE_READ_S = 0.05
 """How long a lightly loaded node reads only one datagram per loop iteration. Shorter
 than any timeout: after a stall, all replies must be read before the timers fire."""
 
@@ -70,8 +70,18 @@ class DatagramNode(NetNode):
     """
 
     __slots__ = (
-        "_decode", "_delayed", "_hear", "_kernel_drops", "_most_bytes", "_recvfrom",
-        "_round", "_round_bytes", "_singly_s", "_take", "_undecoded", "sendto",
+        "_decode",
+        "_delayed",
+        "_extra_bytes",
+        "_extra_sent",
+        "_kernel_drops",
+        "_max_bytes",
+        "_on_datagram",
+        "_on_message",
+        "_recvfrom",
+        "_single_until_s",
+        "_undecoded",
+        "sendto",
     )  # fmt: skip
 
     def __init__(
@@ -80,17 +90,17 @@ class DatagramNode(NetNode):
     ) -> None:  # fmt: skip
         super().__init__(network, name, me, sock)
         self._recvfrom = sock.recvfrom
-        self.heed_wire_tap()
+        self.apply_wire_tap()
         self._decode = codec.decode
         # Reading one byte more than this detects an oversized datagram.
-        self._most_bytes = min(codec.max_bytes, MAX_DATAGRAM_BYTES)
-        self._hear: Callable[[Address, Any], None] = lambda sender, message: None
+        self._max_bytes = min(codec.max_bytes, MAX_DATAGRAM_BYTES)
+        self._on_message: Callable[[Address, Any], None] = lambda sender, message: None
         self._kernel_drops = 0
         self._delayed = 0
-        self._singly_s = 0.0  # end of single reads, see `on_readable`
+        self._single_until_s = 0.0  # end of single reads, see `on_readable`
         # Correction from tallied messages to datagrams given to the kernel: minus each
         # one diverted from the direct path, plus each copy that was sent after all.
-        self._round = self._round_bytes = 0
+        self._extra_sent = self._extra_bytes = 0
         self._undecoded = 0
 
     @property
@@ -101,35 +111,35 @@ class DatagramNode(NetNode):
             self._kernel_drops = self._counters.dropped["receive buffer full"] = drops
         return self._counters
 
-    def heed_wire_tap(self) -> None:
+    def apply_wire_tap(self) -> None:
         """Route sends and receives through the wire tap, if there is one."""
         tap, here = self.network.wire_tap, self.me.address
         self.sendto: SendTo = self.sock.sendto
-        self._take: Take = self.arrive
+        self._on_datagram: OnDatagram = self.arrive
         if tap is not None:
             self.sendto = tap.sending(here, self.sendto)
-            self._take = tap.arriving(here, self._take)
+            self._on_datagram = tap.arriving(here, self._on_datagram)
 
     def wire_count(self) -> WireCount:
         """Return counts of the datagrams passed to and read from the kernel."""
         sent, received = self._counters.sent.values(), self._counters.received.values()
         return WireCount(
-            sent=sum(one.messages for one in sent) + self._round,
-            sent_bytes=sum(one.payload_bytes for one in sent) + self._round_bytes,
+            sent=sum(one.messages for one in sent) + self._extra_sent,
+            sent_bytes=sum(one.payload_bytes for one in sent) + self._extra_bytes,
             received=sum(one.messages for one in received) + self._undecoded,
             socket_drops=self.counters.dropped.get("receive buffer full", 0),
             waiting=waiting_datagrams(self.sock),
             is_there=self.state is not NodeState.DEAD,
         )
 
-    def went_round(self, data: bytes) -> None:
+    def count_diverted(self, data: bytes) -> None:
         """Record that a tallied message did not go directly to the kernel."""
-        self._round -= 1
-        self._round_bytes -= len(data)
+        self._extra_sent -= 1
+        self._extra_bytes -= len(data)
 
     def open(self) -> None:
         """Start receiving; called once the protocol is attached."""
-        self._hear = self.protocol.receive
+        self._on_message = self.protocol.receive
         super().open()
 
     def on_readable(self) -> None:
@@ -138,13 +148,17 @@ class DatagramNode(NetNode):
         A read that finds the socket empty costs as much as any other. So after sparse
         traffic, read only one per call for a while; the loop calls again for the rest.
         """
-        recvfrom, take, most_bytes = self._recvfrom, self._take, self._most_bytes + 1
+        recvfrom, take, max_bytes = (
+            self._recvfrom,
+            self._on_datagram,
+            self._max_bytes + 1,
+        )
         now_s = monotonic()
-        for taken in range(1 if now_s < self._singly_s else BATCH):
+        for taken in range(1 if now_s < self._single_until_s else READ_BATCH):
             try:
-                data, sender = recvfrom(most_bytes)
+                data, sender = recvfrom(max_bytes)
             except BlockingIOError:
-                self._singly_s = now_s + SINGLY_S if taken <= 1 else 0.0
+                self._single_until_s = now_s + SINGLE_READ_S if taken <= 1 else 0.0
                 return
             except OSError as error:
                 self.on_receive_error(error)
@@ -155,7 +169,7 @@ class DatagramNode(NetNode):
 
     def arrive(self, data: bytes, sender: Any) -> None:
         """Decode one datagram and hand it to the protocol."""
-        if len(data) > self._most_bytes:
+        if len(data) > self._max_bytes:
             self._undecoded += 1
             self.refuse(sender[:2], data, "message too long")
             return
@@ -168,7 +182,7 @@ class DatagramNode(NetNode):
             tap = self.network.tap
             if tap is not None and tap.hears:
                 tap.heard(self, sender[:2], message, data)
-            self._hear(sender if len(sender) == 2 else sender[:2], message)
+            self._on_message(sender if len(sender) == 2 else sender[:2], message)
         except RemoteProtocolError as error:
             self._undecoded += message is None
             self.refuse(sender[:2], data, error.reason)
@@ -183,14 +197,14 @@ class DatagramNode(NetNode):
         else:
             self._counters.drop("receive error")
 
-    def send_judged(self, to: Address, data: bytes) -> None:
+    def send_with_faults(self, to: Address, data: bytes) -> None:
         """Send a datagram, subject to the fault plan."""
-        self.went_round(data)
+        self.count_diverted(data)
         verdict = self.judge(self.me.address, to, len(data), False)
         if not verdict.deliveries:
             self.lose(to, data, verdict.reason or "fault")
         if verdict.corrupt:
-            self.tell_lost(to, data, "corrupted")
+            self.report_lost(to, data, "corrupted")
             data = flip_one_bit(data, self.fault_rng)
         wheel = self.network.wheel
         for delay_s in verdict.deliveries:
@@ -198,21 +212,21 @@ class DatagramNode(NetNode):
                 self.send_now(to, data)
             elif len(wheel) < MAX_DELAYED:
                 self._delayed += 1
-                wheel.add(delay_s, self.send_late, to, data)
+                wheel.add(delay_s, self.send_delayed, to, data)
             else:
                 self.lose(to, data, "too many delayed")
 
-    def send_late(self, to: Address, data: bytes) -> None:
+    def send_delayed(self, to: Address, data: bytes) -> None:
         """Send a datagram whose delay has elapsed."""
         self._delayed -= 1
-        if self.network.gate.holds_back(to):
+        if self.network.gate.is_blocked(to):
             self.lose(to, data, self.network.gate.refusal)
         else:
             self.send_now(to, data)
         if self.state is NodeState.DEAD and not self._delayed:
-            self.let_go()
+            self.close_socket()
 
-    def let_go(self) -> None:
+    def close_socket(self) -> None:
         """Close a dead node's socket, even if delayed datagrams are pending."""
         lingering = self.network.lingering
         if lingering.get(self.me.address) is self:
@@ -226,8 +240,8 @@ class DatagramNode(NetNode):
         except (OSError, OverflowError) as error:
             self.on_send_error(to, data, error)
         else:
-            self._round += 1
-            self._round_bytes += len(data)
+            self._extra_sent += 1
+            self._extra_bytes += len(data)
 
     def on_send_error(self, to: Address, data: bytes, error: Exception) -> None:
         """Count a datagram that could not be sent."""
@@ -242,7 +256,7 @@ class DatagramNode(NetNode):
         loop = asyncio.get_running_loop()
         while await self.awake.wait():
             try:
-                data, sender = await loop.sock_recvfrom(self.sock, self._most_bytes + 1)
+                data, sender = await loop.sock_recvfrom(self.sock, self._max_bytes + 1)
             except OSError as error:
                 if self.state is NodeState.DEAD:
                     return
@@ -251,9 +265,9 @@ class DatagramNode(NetNode):
                 await self.awake.wait()
                 self.arrive(data, sender)
 
-    def _leave(self, *, abrupt: bool) -> None:
+    def _release_address(self, *, abrupt: bool) -> None:
         self._counters = self.counters
-        super()._leave(abrupt=abrupt)
+        super()._release_address(abrupt=abrupt)
 
     def _free_socket(self) -> None:
         if self._delayed:
@@ -286,15 +300,15 @@ class DatagramContext(NetContext):
         if to not in self._gate.seen:
             there = self._gate.admit(to)
             if there is None:
-                node.went_round(data)
+                node.count_diverted(data)
                 node.lose(to, data, self._gate.refusal)
                 return
             to = there
         if self._faults.fixed_delay_s != 0.0:
-            node.send_judged(to, data)
+            node.send_with_faults(to, data)
         else:
             try:
                 node.sendto(data, to)
             except (OSError, OverflowError) as error:
-                node.went_round(data)
+                node.count_diverted(data)
                 node.on_send_error(to, data, error)

@@ -24,14 +24,14 @@ from p2pkit.core import (
     TransportError,
     format_address,
 )
-from p2pkit.core.addresses import NO_NODE_OF_OURS, require_confined
+from p2pkit.core.addresses import OUTSIDE_CLUSTER, require_confined
 from p2pkit.core.driver import OnRecord, framing_of, seeded
 from p2pkit.faults import Plan
 from p2pkit.net.datagrams import DatagramContext, DatagramNode
 from p2pkit.net.node import (
     NetContext,
     NetNode,
-    Wheel,
+    TimerWheel,
     WireCount,
     WireTap,
     address_of,
@@ -50,13 +50,13 @@ from p2pkit.net.streams import (
 
 T = TypeVar("T")
 
-MOST_SELECTED = 500 if sys.platform == "win32" else 1000
+MAX_SELECT_SOCKETS = 500 if sys.platform == "win32" else 1000
 """Maximum sockets under `select`: 512 or 1,024, minus the process's own."""
 
-MOST_REPLACED = 64
+RESTARTS_PER_SWEEP = 64
 """Restarts between two cleanups of dead nodes; the node count if that is larger."""
 
-CHECK_S = 0.001
+POLL_S = 0.001
 """Polling interval of `run_until`: no event signals that a condition changed."""
 
 
@@ -110,15 +110,15 @@ class Network:
         self._began_s = time.monotonic() - age_s
         self.loop = asyncio.get_running_loop()
         selector = getattr(self.loop, "_selector", None)  # uvloop has none
-        self._selects = isinstance(selector, selectors.SelectSelector)
+        self._uses_select = isinstance(selector, selectors.SelectSelector)
         self._was_full = False
-        self.wheel = Wheel(self.loop)
+        self.wheel = TimerWheel(self.loop)
         self.streams: set[NetStream] = set()
         self.ends: dict[Address, str] = {}
         self.captures = 0  # running captures; they need `ends` of closed streams
         self.namespaces: dict[str, Callable[[], AbstractContextManager[None]]] = {}
         self.wire_tap: WireTap | None = None
-        self._earlier: dict[str, WireCount] = {}  # counts from before a restart
+        self._earlier_counts: dict[str, WireCount] = {}  # counts from before a restart
         self._replaced = 0  # since the last sweep
         self.lingering: dict[Address, DatagramNode] = {}
         self._tasks = asyncio.TaskGroup()
@@ -138,9 +138,9 @@ class Network:
             stream.abort()
         self.wheel.close()
         for lingerer in list(self.lingering.values()):
-            lingerer.let_go()
+            lingerer.close_socket()
         for stream in ending:
-            await stream.gone.wait()
+            await stream.closed.wait()
         if kind is not asyncio.CancelledError:
             # Let the body's exception propagate as is, not in an ExceptionGroup.
             kind = error = trace = None
@@ -169,13 +169,13 @@ class Network:
         """
         require_confined(protocol_class, self.confined)
         _require_free(self, name, listen)
-        if not self.has_room():
-            reason = f"no socket is left for {name}: {self._most_sockets()}"
+        if not self.can_open_socket():
+            reason = f"no socket is left for {name}: {self._socket_limit_hint()}"
             raise TransportError(reason)
         config = protocol_class.Config() if config is None else config
         carrier = protocol_class.carrier
         if carrier != "stream" and listen in self.lingering:
-            self.lingering[listen].let_go()
+            self.lingering[listen].close_socket()
         with self.namespaces.get(listen[0], nullcontext)():
             socks = _sockets(carrier, listen)
         try:
@@ -184,7 +184,7 @@ class Network:
                 rng = seeded(self.seed, name, "id")
                 node_id = protocol_class.choose_id(rng, address, config)
             me = Contact(node_id, address)
-            node, context = _make(self, name, protocol_class, me, socks)
+            node, context = _make_node(self, name, protocol_class, me, socks)
             node.protocol = protocol_class(context, config)
             if saved is not None:
                 node.protocol.restore(saved)
@@ -205,7 +205,7 @@ class Network:
         while not condition():
             if time.monotonic() > deadline_s:
                 return False
-            await asyncio.sleep(CHECK_S)
+            await asyncio.sleep(POLL_S)
         return True
 
     async def run(self, operation: Operation[T], limit_s: float) -> T:
@@ -234,7 +234,9 @@ class Network:
     def confine(self, targets: Targets) -> None:
         """Restrict all further traffic to these addresses; see `Gate`."""
         self.gate.confine(targets)
-        for stream in [s for s in self.streams if not self.gate.welcomes(s.peer[0])]:
+        for stream in [
+            s for s in self.streams if not self.gate.accepts_host(s.peer[0])
+        ]:
             stream.abort()
 
     @property
@@ -242,7 +244,7 @@ class Network:
         """The only allowed destinations; None until `confine` is called."""
         return self.gate.confined
 
-    def soon(self, call: Callable[..., None], *arguments: Any) -> None:
+    def call_soon(self, call: Callable[..., None], *arguments: Any) -> None:
         """Schedule a callback for the next iteration of the event loop."""
         self.loop.call_soon(call, *arguments)
 
@@ -257,33 +259,33 @@ class Network:
         """Install a wire tap on all nodes, or remove it with None."""
         self.wire_tap = tap
         for node in (*self.nodes.values(), *self.lingering.values()):
-            node.heed_wire_tap()
+            node.apply_wire_tap()
 
     def wire_count(self, name: str) -> WireCount:
         """Return a node's traffic with the kernel, summed over its restarts."""
         count = self.nodes[name].wire_count()
-        earlier = self._earlier.get(name)
+        earlier = self._earlier_counts.get(name)
         return count if earlier is None else earlier + count
 
-    def has_room(self) -> bool:
+    def can_open_socket(self) -> bool:
         """Return whether the loop can watch one more socket; `select` has a limit."""
-        if not self._selects:
+        if not self._uses_select:
             return True
         alive = (one for one in self.nodes.values() if one.state is not NodeState.DEAD)
         listening = sum(1 + isinstance(one, BothNode) for one in alive)
-        return listening + len(self.streams) + len(self._running) < MOST_SELECTED
+        return listening + len(self.streams) + len(self._running) < MAX_SELECT_SOCKETS
 
-    def lack_socket(self, node: NetNode) -> None:
+    def report_no_socket(self, node: NetNode) -> None:
         """Count a stream refused for lack of a socket; report the first one."""
         node.counters.drop("no socket left")
         if not self._was_full:
             self._was_full = True
-            node.emit(NoSocketLeft(self._most_sockets()))
+            node.emit(NoSocketLeft(self._socket_limit_hint()))
 
-    def _most_sockets(self) -> str:
+    def _socket_limit_hint(self) -> str:
         more = "give the cluster more processes="
-        if self._selects:
-            return f"this system waits for {MOST_SELECTED} in one process: {more}"
+        if self._uses_select:
+            return f"this system waits for {MAX_SELECT_SOCKETS} in one process: {more}"
         import resource  # missing on Windows, where all loops select
 
         most = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
@@ -292,7 +294,7 @@ class Network:
             "raise the limit before you start Python (ulimit -n 10240)"
         )
 
-    def note_end(self, at: Address, name: str) -> None:
+    def record_endpoint(self, at: Address, name: str) -> None:
         """Record which node opened a stream from this local address."""
         if len(self.ends) >= MAX_ENDS:
             del self.ends[next(iter(self.ends))]
@@ -301,11 +303,11 @@ class Network:
     def replace(self, name: str, node: NetNode) -> None:
         """Register a node, keeping the wire counts of its previous incarnation."""
         if name in self.nodes:
-            self._earlier[name] = self.wire_count(name)
+            self._earlier_counts[name] = self.wire_count(name)
             self._replaced += 1
         self.nodes[name] = node
         # A sweep visits every node, so amortize it over as many restarts.
-        if self._replaced >= max(MOST_REPLACED, len(self.nodes)):
+        if self._replaced >= max(RESTARTS_PER_SWEEP, len(self.nodes)):
             self._replaced = 0
             self._sweep()
 
@@ -324,7 +326,7 @@ def _sockets(carrier: str, listen: Address) -> tuple[socket.socket, ...]:
     return ((stream_socket if carrier == "stream" else datagram_socket)(listen),)
 
 
-def _make(
+def _make_node(
     network: Network,
     name: str,
     kind: Any,
@@ -399,18 +401,18 @@ class Gate:
         self.seen.add(to)
         return to
 
-    def holds_back(self, to: Address) -> bool:
+    def is_blocked(self, to: Address) -> bool:
         """Return whether an admitted address is now blocked because its node died."""
         return self.confined is not None and to not in self.confined
 
-    def welcomes(self, host: str) -> bool:
+    def accepts_host(self, host: str) -> bool:
         """Return whether an incoming stream from `host` is allowed."""
         return self.confined is None or self.confined.has_host(host)
 
     @property
     def refusal(self) -> str:
         """The drop reason under which a blocked message is counted."""
-        return "no address of ours" if self.confined is None else NO_NODE_OF_OURS
+        return "no address of ours" if self.confined is None else OUTSIDE_CLUSTER
 
 
 # Traffic between nodes and the kernel: always counted, optionally tapped.

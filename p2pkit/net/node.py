@@ -49,12 +49,12 @@ class NetNode(Node):
         """Return counts of the node's traffic to and from the kernel."""
         raise NotImplementedError
 
-    def heed_wire_tap(self) -> None:
+    def apply_wire_tap(self) -> None:
         """Update the node after the network's wire tap was set or removed."""
 
     def open(self) -> None:
         """Start receiving; called once the protocol is attached."""
-        self._go_on()
+        self._on_resume()
 
     def on_readable(self) -> None:
         """Handle the socket becoming readable."""
@@ -64,8 +64,8 @@ class NetNode(Node):
         """Read the socket forever, on loops without `add_reader` (proactor)."""
         raise NotImplementedError
 
-    def _leave(self, *, abrupt: bool) -> None:
-        self._turn_away()
+    def _release_address(self, *, abrupt: bool) -> None:
+        self._stop_reading()
         if self._pump_task is not None:
             self._pump_task.cancel()
         self.held_timers.clear()
@@ -74,22 +74,22 @@ class NetNode(Node):
     def _free_socket(self) -> None:
         self.sock.close()
 
-    def _hold(self) -> None:
-        self._turn_away()
+    def _on_pause(self) -> None:
+        self._stop_reading()
 
-    def _go_on(self) -> None:
-        self._listen()
+    def _on_resume(self) -> None:
+        self._start_reading()
         held, self.held_timers = self.held_timers, []
         for timer in held:
-            self.network.soon(timer.ring)
+            self.network.call_soon(timer.fire)
 
-    def _turn_away(self) -> None:
+    def _stop_reading(self) -> None:
         """Stop reading; incoming data stays in the kernel's buffer."""
         self.awake.clear()
         if self._pump_task is None:
             self.network.loop.remove_reader(self.sock)
 
-    def _listen(self) -> None:
+    def _start_reading(self) -> None:
         self.awake.set()
         if self._pump_task is not None:
             return
@@ -123,9 +123,9 @@ class NetContext:
         """Schedule `call` in `delay_s` seconds; it never runs before this returns."""
         timer = NodeTimer(call, self._node)
         if delay_s <= 0:
-            self._network.soon(timer.ring)
+            self._network.call_soon(timer.fire)
         else:
-            self._network.wheel.add(delay_s / self._node.pace, timer.ring)
+            self._network.wheel.add(delay_s / self._node.pace, timer.fire)
         return timer
 
     def emit(self, event: Event) -> None:
@@ -144,14 +144,14 @@ TICKS_PER_S = 1000
 """Buckets per second."""
 
 
-class Wheel:
+class TimerWheel:
     """A timer wheel: scheduled callbacks in buckets, driven by one timer on `loop`."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self._buckets: dict[int, list[tuple[Callable[..., None], tuple[Any, ...]]]] = {}
         self._ticks: list[int] = []  # the keys of `_buckets` as a heap
-        self._turned_to = -1  # the last tick processed
+        self._last_tick = -1  # the last tick processed
         self._handle: asyncio.TimerHandle | None = None
         self._armed_for = 0
         self._size = 0
@@ -162,7 +162,7 @@ class Wheel:
     def add(self, delay_s: float, call: Callable[..., None], *arguments: Any) -> None:
         """Call `call` after `delay_s` seconds, rounded up to the next tick."""
         due = math.ceil((time.monotonic() + delay_s) * TICKS_PER_S)
-        tick = max(due, self._turned_to + 1)
+        tick = max(due, self._last_tick + 1)
         bucket = self._buckets.get(tick)
         if bucket is None:
             bucket = self._buckets[tick] = []
@@ -174,14 +174,14 @@ class Wheel:
     def sweep(self) -> None:
         """Remove timers that can never fire: each keeps its whole node in memory."""
 
-        def is_void(call: Callable[..., None]) -> bool:
+        def is_canceled(call: Callable[..., None]) -> bool:
             timer = getattr(call, "__self__", None)
-            return isinstance(timer, NodeTimer) and timer.is_void
+            return isinstance(timer, NodeTimer) and timer.is_canceled
 
         self._buckets = {
             tick: kept
             for tick, bucket in self._buckets.items()
-            if (kept := [one for one in bucket if not is_void(one[0])])
+            if (kept := [one for one in bucket if not is_canceled(one[0])])
         }
         self._ticks = sorted(self._buckets)
         self._size = sum(map(len, self._buckets.values()))
@@ -203,13 +203,13 @@ class Wheel:
             self._handle.cancel()
         self._armed_for = tick
         delay_s = max(0.0, tick / TICKS_PER_S - time.monotonic())
-        self._handle = self._loop.call_later(delay_s, self._turn)
+        self._handle = self._loop.call_later(delay_s, self._on_tick)
 
-    def _turn(self) -> None:
+    def _on_tick(self) -> None:
         self._handle = None
         # The loop may fire slightly early; buckets not yet due wait for the next call.
         now = math.floor(time.monotonic() * TICKS_PER_S)
-        self._turned_to = max(self._turned_to, now)
+        self._last_tick = max(self._last_tick, now)
         while self._ticks and self._ticks[0] <= now:
             bucket = self._buckets.pop(heapq.heappop(self._ticks))
             self._size -= len(bucket)
@@ -246,7 +246,7 @@ def datagram_socket(listen: Address) -> socket.socket:
     Raises `TransportError` if the address is in use, is not local, or is
     forbidden.
     """
-    sock = _bound(listen, socket.SOCK_DGRAM)
+    sock = _bound_socket(listen, socket.SOCK_DGRAM)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_BYTES)
     return sock
 
@@ -257,12 +257,12 @@ def stream_socket(listen: Address) -> socket.socket:
     Raises `TransportError` if the address is in use, is not local, or is
     forbidden.
     """
-    sock = _bound(listen, socket.SOCK_STREAM)
+    sock = _bound_socket(listen, socket.SOCK_STREAM)
     try:
         sock.listen(BACKLOG)
     except OSError as error:
         sock.close()
-        raise TransportError(_sentence(listen, error)) from error
+        raise TransportError(_bind_error_message(listen, error)) from error
     return sock
 
 
@@ -291,12 +291,12 @@ def kernel_drops(sock: socket.socket) -> int:
     return int(struct.unpack("9I", counters)[8])
 
 
-def _bound(listen: Address, kind: socket.SocketKind) -> socket.socket:
+def _bound_socket(listen: Address, kind: socket.SocketKind) -> socket.socket:
     family = family_of(listen[0])
     try:
         sock = socket.socket(family, kind)
     except OSError as error:
-        raise TransportError(_sentence(listen, error)) from error
+        raise TransportError(_bind_error_message(listen, error)) from error
     try:
         if kind is socket.SOCK_STREAM and sys.platform != "win32":
             # Let a restarted node rebind its port immediately.
@@ -307,11 +307,11 @@ def _bound(listen: Address, kind: socket.SocketKind) -> socket.socket:
         sock.bind(listen)
     except (OSError, OverflowError) as error:
         sock.close()
-        raise TransportError(_sentence(listen, error)) from error
+        raise TransportError(_bind_error_message(listen, error)) from error
     return sock
 
 
-def _sentence(listen: Address, error: Exception) -> str:
+def _bind_error_message(listen: Address, error: Exception) -> str:
     where = format_address(listen)
     match getattr(error, "errno", None):
         case errno.EADDRINUSE:
@@ -338,15 +338,15 @@ def _sentence(listen: Address, error: Exception) -> str:
 # namespaces, packet sockets or dumpcap were denied. Any subset in any order works. This
 # is the only place that reads the variable.
 
-SWITCH = "P2PKIT_WITHOUT"
+DISABLE_VARIABLE = "P2PKIT_WITHOUT"
 """The environment variable: a comma-separated list of features to deny."""
 
-Refusable = Literal["namespaces", "packet-sockets", "dumpcap"]
+DeniableFeature = Literal["namespaces", "packet-sockets", "dumpcap"]
 
 
-def refuse_if_switched_off(what: Refusable) -> None:
+def refuse_if_switched_off(what: DeniableFeature) -> None:
     """Raise `PermissionError` if ``P2PKIT_WITHOUT`` lists the feature `what`."""
-    if what in os.environ.get(SWITCH, "").split(","):
+    if what in os.environ.get(DISABLE_VARIABLE, "").split(","):
         raise PermissionError(errno.EPERM, os.strerror(errno.EPERM))
 
 
@@ -392,13 +392,13 @@ class WireCount(msgspec.Struct):
 
     def __add__(self, other: WireCount) -> WireCount:
         """Return the sum; `is_there` comes from `other`, the later incarnation."""
-        return self._with(other, operator.add, other.is_there)
+        return self._combine(other, operator.add, other.is_there)
 
     def __sub__(self, earlier: WireCount) -> WireCount:
         """Return the traffic since `earlier`."""
-        return self._with(earlier, operator.sub, self.is_there)
+        return self._combine(earlier, operator.sub, self.is_there)
 
-    def _with(
+    def _combine(
         self, other: WireCount, do: Callable[[int, int], int], is_there: bool
     ) -> WireCount:
         found = WireCount(is_there=is_there)
@@ -407,17 +407,17 @@ class WireCount(msgspec.Struct):
         return found
 
 
-class StreamSums:
+class StreamTotals:
     """The traffic totals of one node's streams.
 
-    `sent_messages`, `sent_bytes` and `heard_messages` cover streams only, whereas the
-    node's counters also include datagrams.
+    `sent_messages`, `sent_bytes` and `received_messages` cover streams only, whereas
+    the node's counters also include datagrams.
     """
 
-    __slots__ = ("_ended", "heard_messages", "sent_bytes", "sent_messages")
+    __slots__ = ("_ended", "received_messages", "sent_bytes", "sent_messages")
 
     def __init__(self) -> None:
-        self.sent_messages = self.sent_bytes = self.heard_messages = 0
+        self.sent_messages = self.sent_bytes = self.received_messages = 0
         self._ended = WireCount(lives=0)
 
     def end(self, count: WireCount) -> None:
@@ -470,7 +470,7 @@ def stream_bytes(sock: socket.socket, request: int) -> int:
 # capture would see. Without one, a node calls its socket directly.
 
 SendTo = Callable[[bytes, Address], int]
-Take = Callable[[bytes, Any], None]
+OnDatagram = Callable[[bytes, Any], None]
 
 
 class WireTap(Protocol):
@@ -480,7 +480,7 @@ class WireTap(Protocol):
         """Return a wrapper of the socket's `sendto`."""
         ...
 
-    def arriving(self, target: Address, take: Take) -> Take:
+    def arriving(self, target: Address, take: OnDatagram) -> OnDatagram:
         """Return a wrapper of `take`, the handler of incoming datagrams."""
         ...
 

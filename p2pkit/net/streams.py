@@ -28,8 +28,8 @@ from p2pkit.net.node import (
     SIOCOUTQNSD,
     NetContext,
     NetNode,
-    StreamSums,
-    Wheel,
+    StreamTotals,
+    TimerWheel,
     WireCount,
     address_of,
     datagram_socket,
@@ -41,17 +41,17 @@ if TYPE_CHECKING:
     from p2pkit.net.network import Network
 
 
-CONNECT_S = 10.0
+CONNECT_TIMEOUT_S = 10.0
 """Timeout for opening a stream."""
 
-OUT_OF_SOCKETS_S = 0.1
+ACCEPT_BACKOFF_S = 0.1
 """How long to stop accepting connections when the process runs out of sockets."""
 
 
 class StreamNode(NetNode):
     """One node that listens for streams and opens them."""
 
-    __slots__ = ("_codec", "_connecting", "_held_calls", "framing", "streams", "sums")
+    __slots__ = ("_codec", "_connecting", "_held_calls", "framing", "streams", "totals")
 
     def __init__(
         self,
@@ -67,34 +67,34 @@ class StreamNode(NetNode):
         self.streams: dict[Address, NetStream] = {}
         self._connecting: set[Address] = set()
         self._held_calls: deque[Callable[[], None]] = deque()
-        self.sums = StreamSums()
+        self.totals = StreamTotals()
 
     def wire_count(self) -> WireCount:
         """Return counts of the node's traffic to and from the kernel."""
         ours = (one.wire_count() for one in self.network.streams if one.node is self)
-        return self.sums.total(ours, is_there=self.state is not NodeState.DEAD)
+        return self.totals.total(ours, is_there=self.state is not NodeState.DEAD)
 
     def connect(self, to: Address) -> None:
         """Open a stream; on failure the protocol's `on_closed` is called."""
         if to in self.streams or to in self._connecting:
             return
         self._connecting.add(to)
-        there_s = self.travel_s(self.me.address, to, 0)
-        back_s = self.travel_s(to, self.me.address, 0)
-        refused = partial(self.take, partial(self._on_refused, to))
+        there_s = self.link_delay_s(self.me.address, to, 0)
+        back_s = self.link_delay_s(to, self.me.address, 0)
+        refused = partial(self.run_or_defer, partial(self._on_refused, to))
         gate, streams = self.network.gate, len(self.streams) + len(self._connecting)
         there = gate.admit(to)
         if there is None or streams > MAX_STREAMS:
             self._counters.drop("too many streams" if there else gate.refusal)
-            self.network.soon(refused)
+            self.network.call_soon(refused)
         elif there_s is None or back_s is None:
-            self.network.soon(refused)
+            self.network.call_soon(refused)
         elif there_s + back_s > 0:
-            self.network.wheel.add(there_s + back_s, self._start, there)
+            self.network.wheel.add(there_s + back_s, self._start_connect, there)
         else:
-            self._start(there)
+            self._start_connect(there)
 
-    def travel_s(self, source: Address, to: Address, size: int) -> float | None:
+    def link_delay_s(self, source: Address, to: Address, size: int) -> float | None:
         """Return the delay that the fault plan adds; None if it blocks the packet."""
         fixed_s = self.network.faults.fixed_delay_s
         if fixed_s is not None:
@@ -102,7 +102,7 @@ class StreamNode(NetNode):
         deliveries = self.judge(source, to, size, True).deliveries
         return deliveries[0] if deliveries else None
 
-    def take(self, call: Callable[[], None]) -> None:
+    def run_or_defer(self, call: Callable[[], None]) -> None:
         """Run a callback now, or queue it behind those deferred by a pause."""
         if self.state is NodeState.ALIVE and not self._held_calls:
             call()
@@ -116,19 +116,19 @@ class StreamNode(NetNode):
             return
         self.streams[stream.peer] = stream
         stream.set_reading(self.state is NodeState.ALIVE)
-        self.take(partial(self._tell_open, stream))
+        self.run_or_defer(partial(self._notify_connected, stream))
 
-    def on_gone(self, stream: NetStream) -> None:
+    def on_stream_closed(self, stream: NetStream) -> None:
         """Remove a closed stream, and notify the protocol."""
-        stream.is_heard = False
+        stream.is_delivering = False
         if self.streams.get(stream.peer) is stream:
             del self.streams[stream.peer]
             self.guard(self.protocol.on_closed, stream.peer)
 
-    def hear_payload(self, stream: NetStream, payload: bytes) -> None:
+    def on_payload(self, stream: NetStream, payload: bytes) -> None:
         """Decode one message and deliver it to the protocol."""
-        if stream.is_heard:
-            self.guard(self._hear, stream.peer, payload)
+        if stream.is_delivering:
+            self.guard(self._receive, stream.peer, payload)
 
     def on_readable(self) -> None:
         """Accept the pending connections."""
@@ -155,18 +155,18 @@ class StreamNode(NetNode):
             else:
                 self._accept(sock)
 
-    def _hear(self, peer: Address, payload: bytes) -> None:
+    def _receive(self, peer: Address, payload: bytes) -> None:
         message = self._codec.decode(payload)
         tally = self.received[message.__class__]
         tally.messages += 1
         tally.payload_bytes += len(payload)
-        self.sums.heard_messages += 1
+        self.totals.received_messages += 1
         tap = self.network.tap
         if tap is not None and tap.hears:
             tap.heard(self, peer, message, payload)
-        self._hand_over(peer, message)
+        self._deliver(peer, message)
 
-    def _hand_over(self, peer: Address, message: Any) -> None:
+    def _deliver(self, peer: Address, message: Any) -> None:
         self.protocol.receive(peer, message)
 
     def _accept(self, sock: socket.socket) -> None:
@@ -174,17 +174,19 @@ class StreamNode(NetNode):
             self._counters.drop("too many streams")
             sock.close()
             return
-        if not self.network.has_room():
-            self.network.lack_socket(self)
+        if not self.network.can_open_socket():
+            self.network.report_no_socket(self)
             sock.close()
             return
         sock.setblocking(False)
         stream = NetStream(self, None)
-        task = self.network.start(self._welcome(stream, sock), f"{self.name} accepts")
+        task = self.network.start(
+            self._attach_accepted(stream, sock), f"{self.name} accepts"
+        )
         # A task that is cancelled before its first step cannot close anything itself.
-        task.add_done_callback(lambda _: None if stream.is_made else sock.close())
+        task.add_done_callback(lambda _: None if stream.has_transport else sock.close())
 
-    async def _welcome(self, stream: NetStream, sock: socket.socket) -> None:
+    async def _attach_accepted(self, stream: NetStream, sock: socket.socket) -> None:
         try:
             await self.network.loop.connect_accepted_socket(lambda: stream, sock)
         except OSError:
@@ -195,37 +197,37 @@ class StreamNode(NetNode):
 
     def _on_accept_error(self) -> None:
         """Back off: out of sockets, the listener stays readable and would spin."""
-        self.network.lack_socket(self)
-        self._turn_away()
-        self.network.wheel.add(OUT_OF_SOCKETS_S, self._listen_again)
+        self.network.report_no_socket(self)
+        self._stop_reading()
+        self.network.wheel.add(ACCEPT_BACKOFF_S, self._listen_again)
 
     def _listen_again(self) -> None:
         if self.state is NodeState.ALIVE:
-            self._listen()
+            self._start_reading()
 
-    def _start(self, to: Address) -> None:
-        if self.network.gate.holds_back(to):
-            self.take(partial(self._on_refused, to))
+    def _start_connect(self, to: Address) -> None:
+        if self.network.gate.is_blocked(to):
+            self.run_or_defer(partial(self._on_refused, to))
         elif self.state is not NodeState.DEAD:
             self.network.start(self._open(to), f"{self.name} connects")
 
     async def _open(self, to: Address) -> None:
         """Connect from this node's own IP address, so the peer can identify it."""
-        if not self.network.has_room():
-            self.network.lack_socket(self)
-            self.take(partial(self._on_refused, to))
+        if not self.network.can_open_socket():
+            self.network.report_no_socket(self)
+            self.run_or_defer(partial(self._on_refused, to))
             return
         stream = NetStream(self, to)
         try:
-            async with asyncio.timeout(CONNECT_S):
+            async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 await self._dial(stream, to)
         except (OSError, TimeoutError) as error:
             if error.errno in (errno.EMFILE, errno.ENFILE):
-                self.network.lack_socket(self)
+                self.network.report_no_socket(self)
             if stream.is_open:  # it connected just as the timeout expired
                 stream.connection_lost(None)
             else:
-                self.take(partial(self._on_refused, to))
+                self.run_or_defer(partial(self._on_refused, to))
         except asyncio.CancelledError:
             stream.connection_lost(None)  # uvloop closes it silently
             raise
@@ -250,27 +252,27 @@ class StreamNode(NetNode):
         self._connecting.discard(to)
         self.guard(self.protocol.on_closed, to)
 
-    def _tell_open(self, stream: NetStream) -> None:
-        if stream.is_heard:
+    def _notify_connected(self, stream: NetStream) -> None:
+        if stream.is_delivering:
             self.guard(self.protocol.on_connected, stream.peer)
 
-    def _leave(self, *, abrupt: bool) -> None:
-        super()._leave(abrupt=abrupt)
+    def _release_address(self, *, abrupt: bool) -> None:
+        super()._release_address(abrupt=abrupt)
         for stream in list(self.streams.values()):
             (stream.abort if abrupt else stream.close)()
         self.streams.clear()
         self._held_calls.clear()
 
-    def _hold(self) -> None:
-        super()._hold()
+    def _on_pause(self) -> None:
+        super()._on_pause()
         for stream in self.streams.values():
             stream.set_reading(False)
 
-    def _go_on(self) -> None:
-        super()._go_on()
+    def _on_resume(self) -> None:
+        super()._on_resume()
         for stream in self.streams.values():
             stream.set_reading(True)
-        self.network.soon(self._drain)
+        self.network.call_soon(self._drain)
 
     def _drain(self) -> None:
         while self._held_calls and self.state is NodeState.ALIVE:
@@ -294,8 +296,8 @@ class StreamContext(NetContext):
         tally = self._sent[message.__class__]
         tally.messages += 1
         tally.payload_bytes += len(data)
-        node.sums.sent_messages += 1
-        node.sums.sent_bytes += len(data)
+        node.totals.sent_messages += 1
+        node.totals.sent_bytes += len(data)
         tap = self._network.tap
         if tap is not None and tap.sends:
             tap.sent(node, to, message, data)
@@ -319,14 +321,16 @@ class StreamContext(NetContext):
 # One stream: framed TCP with bounded queues and order-preserving fault injection.
 
 
-class Lane:
+class DelayQueue:
     """One direction of a stream under faults: delayed, but lossless and ordered.
 
     `wheel` schedules the deliveries. `deliver` is called with each message's bytes in
     order, and with None at the end of the stream.
     """
 
-    def __init__(self, wheel: Wheel, deliver: Callable[[bytes | None], None]) -> None:
+    def __init__(
+        self, wheel: TimerWheel, deliver: Callable[[bytes | None], None]
+    ) -> None:
         self._wheel, self._deliver = wheel, deliver
         self._waiting: deque[bytes | None] = deque()
         self.waiting_bytes = 0
@@ -356,11 +360,11 @@ class NetStream(asyncio.Protocol):
 
     def __init__(self, node: StreamNode, peer: Address | None) -> None:
         self.node = node
-        self.is_ours = peer is not None
+        self.is_outgoing = peer is not None
         self.peer: Address = peer or ("", 0)
         self.is_open = False  # may be written to
-        self.gone = asyncio.Event()
-        self.is_heard = False  # its data is delivered to the protocol
+        self.closed = asyncio.Event()
+        self.is_delivering = False  # its data is delivered to the protocol
         self.framing = node.framing.start()
         self._transport: asyncio.Transport | None = None
         self._inbox = bytearray()
@@ -369,12 +373,12 @@ class NetStream(asyncio.Protocol):
         self._written = self._read = 0  # bytes written to and read from the transport
         self._is_broken = False
         self.local: Address = ("", 0)
-        self._asked_ns = time.time_ns()
-        self._in = Lane(node.network.wheel, self._on_payload)
-        self._out = Lane(node.network.wheel, self._write)
+        self._requested_ns = time.time_ns()
+        self._in = DelayQueue(node.network.wheel, self._on_payload)
+        self._out = DelayQueue(node.network.wheel, self._write)
 
     @property
-    def is_made(self) -> bool:
+    def has_transport(self) -> bool:
         """Whether a transport was created, which then owns the socket."""
         return self._transport is not None
 
@@ -383,17 +387,19 @@ class NetStream(asyncio.Protocol):
         sock = transport.get_extra_info("socket")
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.local = transport.get_extra_info("sockname")[:2]
-        if self.is_ours:
-            self.node.network.note_end(self.local, self.node.name)
+        if self.is_outgoing:
+            self.node.network.record_endpoint(self.local, self.node.name)
         else:
             self.peer = transport.get_extra_info("peername")[:2]
-        self.is_open = self.is_heard = True
+        self.is_open = self.is_delivering = True
         if (tap := self.node.network.wire_tap) is not None:
-            ends = (self.local, self.peer) if self.is_ours else (self.peer, self.local)
-            tap.opened(*ends, self._asked_ns, is_ours=self.is_ours)
+            ends = (
+                (self.local, self.peer) if self.is_outgoing else (self.peer, self.local)
+            )
+            tap.opened(*ends, self._requested_ns, is_ours=self.is_outgoing)
         self.node.network.streams.add(self)
         gate = self.node.network.gate
-        if self.is_ours or gate.welcomes(self.peer[0]):
+        if self.is_outgoing or gate.accepts_host(self.peer[0]):
             self.node.on_open(self)
         else:
             self.node.counters.drop(gate.refusal)
@@ -408,25 +414,25 @@ class NetStream(asyncio.Protocol):
         try:
             payloads = self.framing.split(self._inbox)
         except FrameTooLarge:
-            self._refuse("frame too large")
+            self._reject("frame too large")
         except RemoteProtocolError as error:
-            self._refuse(error.reason)
+            self._reject(error.reason)
         else:
             for payload in payloads:
-                self._on_way(self._in, self.peer, self.node.me.address, payload)
+                self._enqueue(self._in, self.peer, self.node.me.address, payload)
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Notify the node once, after all earlier data was delivered."""
-        if self.gone.is_set():
+        if self.closed.is_set():
             return
         self.is_open = False
         self._is_broken |= exc is not None
-        self.node.sums.end(self._carried())
+        self.node.totals.end(self._byte_counts())
         tap = self.node.network.wire_tap
         if tap is not None and self._transport is not None:
             tap.ended(self.local, self.peer, broken=self._is_broken)
         self.node.network.streams.discard(self)
-        self.gone.set()
+        self.closed.set()
         self._in.put(0.0, None)
 
     def send(self, data: bytes) -> None:
@@ -438,23 +444,23 @@ class NetStream(asyncio.Protocol):
             self.node.counters.drop("write queue full")
             self.abort()
         else:
-            self._on_way(self._out, self.node.me.address, self.peer, data)
+            self._enqueue(self._out, self.node.me.address, self.peer, data)
 
     def close(self) -> None:
         """Close the stream once all written data is sent."""
         if self.is_open:
-            self.is_open = self.is_heard = False
+            self.is_open = self.is_delivering = False
             self._out.put(0.0, None)
 
     def abort(self) -> None:
-        self.is_open = self.is_heard = False
+        self.is_open = self.is_delivering = False
         if self._transport is not None:
             self._is_broken = True
             self._transport.abort()
 
     def wire_count(self) -> WireCount:
         """Return the bytes transmitted and received on the wire so far."""
-        count, transport = self._carried(), self._transport
+        count, transport = self._byte_counts(), self._transport
         if transport is not None and not self._is_broken:
             sock = transport.get_extra_info("socket")
             count.stream_sent -= transport.get_write_buffer_size()
@@ -462,7 +468,7 @@ class NetStream(asyncio.Protocol):
             count.stream_received += stream_bytes(sock, SIOCINQ)
         return count
 
-    def _carried(self) -> WireCount:
+    def _byte_counts(self) -> WireCount:
         """Return the bytes written and read: the totals if the stream ends cleanly."""
         return WireCount(
             stream_sent=self._written,
@@ -476,8 +482,12 @@ class NetStream(asyncio.Protocol):
         if transport is not None and not transport.is_closing():
             (transport.resume_reading if is_reading else transport.pause_reading)()
 
-    def _on_way(self, lane: Lane, source: Address, to: Address, data: bytes) -> None:
-        delay_s = self.node.travel_s(source, to, len(data)) if self.is_ours else 0.0
+    def _enqueue(
+        self, lane: DelayQueue, source: Address, to: Address, data: bytes
+    ) -> None:
+        delay_s = (
+            self.node.link_delay_s(source, to, len(data)) if self.is_outgoing else 0.0
+        )
         if delay_s is None or lane.waiting_bytes > WRITE_QUEUE_BYTES:
             self.abort()
         else:
@@ -490,7 +500,7 @@ class NetStream(asyncio.Protocol):
             self._transport.close()
             return
         if not self._unsent:
-            self.node.network.soon(self._flush)
+            self.node.network.call_soon(self._flush)
         self._unsent.append(data)
         self._unsent_bytes += len(data)
 
@@ -509,11 +519,11 @@ class NetStream(asyncio.Protocol):
     def _on_payload(self, payload: bytes | None) -> None:
         node = self.node
         if payload is None:
-            node.take(partial(node.on_gone, self))
+            node.run_or_defer(partial(node.on_stream_closed, self))
         else:
-            node.take(partial(node.hear_payload, self, payload))
+            node.run_or_defer(partial(node.on_payload, self, payload))
 
-    def _refuse(self, reason: str) -> None:
+    def _reject(self, reason: str) -> None:
         self.node.counters.reject(reason)
         self.abort()
 
@@ -561,7 +571,7 @@ class StreamHalf(StreamNode):
         """Report an exception raised by the protocol, and kill the whole node."""
         self._owner.crash(error)
 
-    def _hand_over(self, peer: Address, message: Any) -> None:
+    def _deliver(self, peer: Address, message: Any) -> None:
         self.protocol.receive_stream(peer, message)
 
 
@@ -595,9 +605,9 @@ class BothNode(DatagramNode):
         """Return the node's traffic with the kernel, on both transports."""
         count, half = super().wire_count(), self.half.wire_count()
         # The tallies cover both transports, so subtract the streams' share.
-        count.sent -= self.half.sums.sent_messages
-        count.sent_bytes -= self.half.sums.sent_bytes
-        count.received -= self.half.sums.heard_messages
+        count.sent -= self.half.totals.sent_messages
+        count.sent_bytes -= self.half.totals.sent_bytes
+        count.received -= self.half.totals.received_messages
         count.stream_sent, count.stream_received = (
             half.stream_sent,
             half.stream_received,
@@ -605,16 +615,16 @@ class BothNode(DatagramNode):
         count.broken = half.broken
         return count
 
-    def _leave(self, *, abrupt: bool) -> None:
-        super()._leave(abrupt=abrupt)
-        self.half._end(abrupt=abrupt)
+    def _release_address(self, *, abrupt: bool) -> None:
+        super()._release_address(abrupt=abrupt)
+        self.half._terminate(abrupt=abrupt)
 
-    def _hold(self) -> None:
-        super()._hold()
+    def _on_pause(self) -> None:
+        super()._on_pause()
         self.half.pause()
 
-    def _go_on(self) -> None:
-        super()._go_on()
+    def _on_resume(self) -> None:
+        super()._on_resume()
         if self.half.protocol is not None:  # not while this node is being opened
             self.half.resume()
 

@@ -25,7 +25,7 @@ class BlockTree:
         self.notes = Recent[tuple[str, str], Note](MAX_NOTES)
         self._ends: dict[int, tuple[str, int]] = {}  # hash and height, by lane
         self._numbers = count()
-        self._forgotten = 0  # blocks up to this height have been evicted
+        self._evicted_height = 0  # blocks up to this height have been evicted
         for record in trace:
             if type(record.event).__name__ in EVENTS:
                 self.see(record)
@@ -38,15 +38,15 @@ class BlockTree:
             return self._note(event.old_tip, record.at_s, text)
         if event.is_tip:
             self.tips[record.node] = event.block
-        if event.block in self.blocks or event.height <= self._forgotten:
+        if event.block in self.blocks or event.height <= self._evicted_height:
             return None
         if len(self.blocks) == MAX_BLOCKS:
-            self._forgotten = max(
-                self._forgotten, next(iter(self.blocks.values())).height
+            self._evicted_height = max(
+                self._evicted_height, next(iter(self.blocks.values())).height
             )
-        going_on = [x for x, (end, _) in self._ends.items() if end == event.parent]
-        is_fork = bool(self._ends) and not going_on
-        lane = going_on[0] if going_on else self._free_lane(event.height)
+        extended = [x for x, (end, _) in self._ends.items() if end == event.parent]
+        is_fork = bool(self._ends) and not extended
+        lane = extended[0] if extended else self._free_lane(event.height)
         self._ends[lane] = event.block, event.height
         place = (event.parent, event.height, lane, next(self._numbers))
         self.blocks.put(event.block, BlockFrame(*place, record.node))

@@ -53,7 +53,7 @@ __all__ = [
 ID_BITS = 160
 """Width of the random lookup keys, unless the nodes specify another."""
 
-NOBODY = "No node is alive."
+NO_LIVE_NODES = "No node is alive."
 
 
 class Watched(Protocol):
@@ -106,7 +106,7 @@ def k_closest(
     ids = [node.id for _, node in alive]
     chosen = _random_keys(seed, lookups) if keys is None else [int(key) for key in keys]
     if not alive:
-        return Verdict("lookups find the closest nodes", 0, 0, NOBODY)
+        return Verdict("lookups find the closest nodes", 0, 0, NO_LIVE_NODES)
     size = _k_of(cluster, alive[0][0]) if k is None else k
     exact, first = 0, None
     for number, key in enumerate(chosen):
@@ -166,7 +166,7 @@ def table_size(
     nodes = snapshot.alive
     claim = "tables have their ideal size"
     if not nodes:
-        return Verdict(claim, 0, 0, NOBODY)
+        return Verdict(claim, 0, 0, NO_LIVE_NODES)
     if len(nodes) == 1:
         return Verdict(claim, 1, 1, "There is one node.")
     size = k if k is not None else _k_of(cluster, snapshot.nodes.index(nodes[0]))
@@ -201,7 +201,7 @@ def holders(cluster: Watched, key: int | bytes | str, k: int | None = None) -> V
     number = int(Id.parse(key))
     nodes = cluster.snapshot(details=True).alive
     if not nodes:
-        return Verdict("the closest nodes hold it", 0, 0, NOBODY)
+        return Verdict("the closest nodes hold it", 0, 0, NO_LIVE_NODES)
     size = int((nodes[0].details or {}).get("k", 8)) if k is None else k
     nearest = sorted(nodes, key=lambda node: node.id ^ number)
     held = [node.name for node in nearest if _holds(node, number)]
@@ -232,19 +232,19 @@ def converged(cluster: Watched, k: int | None = None) -> Verdict:
 def connected(cluster: Watched) -> Verdict:
     """Check that the live nodes form one connected graph, ignoring link direction."""
     nodes = cluster.snapshot().alive
-    return _by_node("all nodes hang together", nodes, rule.islands(nodes))
+    return _by_node("all nodes hang together", nodes, rule.disconnected_nodes(nodes))
 
 
 def _by_node(
     claim: str, nodes: Sequence[NodeSnapshot], found: dict[str, str]
 ) -> Verdict:
-    wrong = {name: sentence for name, sentence in found.items() if sentence}
+    wrong = {name: message for name, message in found.items() if message}
     total = len(nodes)
     if not wrong:
-        return Verdict(claim, total, total, "" if nodes else NOBODY)
-    name, sentence = next(iter(wrong.items()))
+        return Verdict(claim, total, total, "" if nodes else NO_LIVE_NODES)
+    name, message = next(iter(wrong.items()))
     evidence = {"node": name, "wrong": wrong}
-    return Verdict(claim, total - len(wrong), total, f"{sentence}.", evidence)
+    return Verdict(claim, total - len(wrong), total, f"{message}.", evidence)
 
 
 def _lookup(
@@ -264,18 +264,18 @@ def _counter_example(
     error: P2PError | None,
 ) -> dict[str, Any]:
     missing = [one for one in want if one not in got]
-    sentence = f"{node.name}, asked for {short(key)}, "
+    message = f"{node.name}, asked for {short(key)}, "
     if error is not None:
-        sentence += f"failed: {error}"
+        message += f"failed: {error}"
     elif missing:
         lost = ", ".join(short(one) for one in missing)
-        sentence += f"returned {len(got)} nodes and not {lost}."
+        message += f"returned {len(got)} nodes and not {lost}."
     elif sorted(got) == sorted(want):
-        sentence += "returned the right nodes in a wrong order."
+        message += "returned the right nodes in a wrong order."
     else:
-        sentence += f"returned {len(got)} nodes where {len(want)} are the closest."
+        message += f"returned {len(got)} nodes where {len(want)} are the closest."
     return {
-        "sentence": sentence,
+        "sentence": message,
         "node": node.name,
         "key": Id(key),
         "got": [Id(one) for one in got],

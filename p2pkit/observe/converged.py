@@ -50,7 +50,7 @@ def gaps(snapshot: Snapshot, k: int = 8, id_bits: int = 0) -> dict[str, str]:
     for kind, rule in RULES.items():
         if kind in kinds:
             return rule(nodes, k, id_bits)
-    return islands(nodes)
+    return disconnected_nodes(nodes)
 
 
 def branches(ids: Sequence[int], own: int) -> Iterator[tuple[int, int, int]]:
@@ -104,9 +104,9 @@ def _known_by_distance(node: NodeSnapshot, alive: frozenset[int]) -> dict[int, i
     return known
 
 
-def islands(nodes: Sequence[NodeSnapshot]) -> dict[str, str]:
+def disconnected_nodes(nodes: Sequence[NodeSnapshot]) -> dict[str, str]:
     """Return the nodes outside the largest weakly connected component."""
-    groups = sorted(_groups(nodes), key=len, reverse=True)
+    groups = sorted(_components(nodes), key=len, reverse=True)
     if len(groups) < 2:
         return {}
     largest = len(groups[0])
@@ -122,11 +122,11 @@ def islands(nodes: Sequence[NodeSnapshot]) -> dict[str, str]:
 
 def _member_gaps(nodes: Sequence[NodeSnapshot], k: int, _: int) -> dict[str, str]:
     """Return the nodes that do not list every other alive node as a member."""
-    everybody = {node.address for node in nodes}
+    addresses = {node.address for node in nodes}
     found = {}
     for node in nodes:
         listed = {edge.to.address for edge in node.edges if edge.kind == MEMBER}
-        lacking = len(everybody - listed - {node.address})
+        lacking = len(addresses - listed - {node.address})
         if lacking:
             found[node.name] = (
                 f"{node.name} does not list {lacking} of the {len(nodes) - 1} other "
@@ -135,7 +135,7 @@ def _member_gaps(nodes: Sequence[NodeSnapshot], k: int, _: int) -> dict[str, str
     return found
 
 
-def _groups(nodes: Sequence[NodeSnapshot]) -> list[list[NodeSnapshot]]:
+def _components(nodes: Sequence[NodeSnapshot]) -> list[list[NodeSnapshot]]:
     """Split live nodes into weakly connected components."""
     by_address: dict[Address, int] = {node.address: i for i, node in enumerate(nodes)}
     root = list(range(len(nodes)))

@@ -20,7 +20,7 @@ from p2pkit.observe.verdict import Verdict
 # `sender`, None at the origin; its first bytes field identifies the item.
 
 
-class Hearing(NamedTuple):
+class Receipt(NamedTuple):
     """One node's receipt of a disseminated item, such as a rumor."""
 
     at_s: float  # when, in seconds of the run
@@ -43,9 +43,9 @@ def heard_in(event: Event) -> Heard | None:
     return Heard(what, event.sender, getattr(event, "hops", 0))
 
 
-def hearings(
+def receipts(
     trace: Iterable[Record], what: Any, kind: type[Event] | None = None
-) -> list[Hearing]:
+) -> list[Receipt]:
     """Return all receipts of an item in time order, including repeated ones.
 
     `trace`: the records of the run. Hosts report in batches, so a child may precede its
@@ -62,16 +62,16 @@ def hearings(
     if kind is None and found:
         kind = type(found[0][2].event)
     return [
-        Hearing(at_s, record.node, heard.sender, hops, type(record.event).__name__)
+        Receipt(at_s, record.node, heard.sender, hops, type(record.event).__name__)
         for at_s, hops, record, heard in found
         if type(record.event) is kind
     ]
 
 
-def first_heard(trace: Iterable[Record], what: Any) -> dict[str, Hearing]:
+def first_heard(trace: Iterable[Record], what: Any) -> dict[str, Receipt]:
     """Return each node's first receipt of an item, by node name, in time order."""
-    found: dict[str, Hearing] = {}
-    for one in hearings(trace, what):
+    found: dict[str, Receipt] = {}
+    for one in receipts(trace, what):
         found.setdefault(one.node, one)
     return found
 
@@ -90,7 +90,7 @@ __all__ = [
 CARRYING = ("Tell",)
 """Message classes that carry a rumor, in rumor mongering and its counterpart."""
 
-EARLY = 1e-6
+ROUND_TOLERANCE = 1e-6
 """Tolerance at round boundaries for rounded timestamps, as a fraction of a round."""
 
 
@@ -178,7 +178,9 @@ def epidemic(
     heard = [one for one in first_heard(trace, rumor).values() if one.node in sites]
     times = [one.at_s for one in heard]
     began_s, last_s = min(times, default=0.0), max(times, default=0.0)
-    rounds = [_round(at_s, round_s) - _round(began_s, round_s) for at_s in times]
+    rounds = [
+        _round_index(at_s, round_s) - _round_index(began_s, round_s) for at_s in times
+    ]
     base = before or Counters()
     return Epidemic(
         sites=len(sites),
@@ -234,5 +236,5 @@ def same_data(cluster: Any, table: str = "data") -> Verdict:
     return Verdict(claim, right, len(tables), detail, evidence)
 
 
-def _round(at_s: float, round_s: float) -> int:
-    return int(at_s / round_s + EARLY)
+def _round_index(at_s: float, round_s: float) -> int:
+    return int(at_s / round_s + ROUND_TOLERANCE)

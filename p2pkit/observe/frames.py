@@ -27,7 +27,7 @@ such as ``bucket``, ``successor``, ``active`` or ``stream``."""
 Fields = tuple[tuple[str, str], ...]
 """The fields of a message: the name of each, and its value as text."""
 
-MAX_GONE = 1_000
+MAX_REMOVED_PEERS = 1_000
 """Maximum number of removed external peers that a merged frame lists."""
 
 MAX_BLOCKS = 500
@@ -235,8 +235,8 @@ def merged(older: Frame, newer: Frame, most_marks: int) -> Frame:
     """Return one frame with the combined effect of two consecutive frames.
 
     An edge that `older` adds and `newer` removes cancels out, so repeated merging does
-    not grow beyond the size of the overlay. Only the latest `MAX_GONE` removed external
-    peers are listed.
+    not grow beyond the size of the overlay. Only the latest `MAX_REMOVED_PEERS` removed
+    external peers are listed.
 
     At most the latest `most_marks` marks are kept; dropped messages are counted in
     `let_go`.
@@ -245,9 +245,9 @@ def merged(older: Frame, newer: Frame, most_marks: int) -> Frame:
     for name in newer.gone:
         nodes.pop(name, None)
     gone = dict.fromkeys(older.gone + newer.gone)
-    came, went = dict.fromkeys(older.linked), dict.fromkeys(older.unlinked)
-    _change(went, came, newer.unlinked)
-    _change(came, went, newer.linked)
+    added, removed = dict.fromkeys(older.linked), dict.fromkeys(older.unlinked)
+    _add_or_cancel(removed, added, newer.unlinked)
+    _add_or_cancel(added, removed, newer.linked)
     notes = {(one.at_s, one.text): one for one in older.notes + newer.notes}
     marks = older.marks + newer.marks
     spare = marks[: max(0, len(marks) - most_marks)]
@@ -256,9 +256,9 @@ def merged(older: Frame, newer: Frame, most_marks: int) -> Frame:
         number=newer.number,
         at_s=newer.at_s,
         nodes=tuple(nodes.values()),
-        gone=tuple(name for name in gone if name not in nodes)[-MAX_GONE:],
-        linked=tuple(came),
-        unlinked=tuple(went),
+        gone=tuple(name for name in gone if name not in nodes)[-MAX_REMOVED_PEERS:],
+        linked=tuple(added),
+        unlinked=tuple(removed),
         marks=marks[len(spare) :],
         notes=tuple(notes.values())[-MAX_NOTES:],
         holdings=older.holdings | newer.holdings,
@@ -269,7 +269,7 @@ def merged(older: Frame, newer: Frame, most_marks: int) -> Frame:
     )
 
 
-def _change(
+def _add_or_cancel(
     grows: dict[Link, None], shrinks: dict[Link, None], edges: Iterable[Link]
 ) -> None:
     """Add edges to `grows`, except that one found in `shrinks` is removed there."""
@@ -282,7 +282,7 @@ def _change(
 
 # Film: a bounded history of a run's frames, for rewinding.
 
-LIMIT_ITEMS = 150_000
+DEFAULT_LIMIT_ITEMS = 150_000
 """Default film size: 4 changes per frame, 20 frames per second, half an hour."""
 
 
@@ -307,7 +307,7 @@ class Film:
     (2, 3)
     """
 
-    def __init__(self, limit_items: int = LIMIT_ITEMS) -> None:
+    def __init__(self, limit_items: int = DEFAULT_LIMIT_ITEMS) -> None:
         if limit_items < 1:
             reason = f"a film keeps at least 1 item, not {limit_items}"
             raise ValueError(reason)
@@ -362,7 +362,7 @@ class Film:
 
 # Flights: each message's send and receive observations, paired.
 
-SKEW_S = 0.005
+MAX_SKEW_S = 0.005
 """Maximum clock skew between processes, by which a receipt may precede its send."""
 
 SHOWN_BYTES = 24
@@ -409,11 +409,11 @@ def pair(
     pairing = _Pairing(name_of)
     # A drop at the sender directly follows its send; the stable sort keeps that.
     for one in sorted(sightings, key=lambda one: one.at_s):
-        pairing.take(one)
+        pairing.add(one)
     return sorted(map(_flight, pairing.drafts), key=lambda one: one.at_s)
 
 
-class _Draft:
+class _PartialFlight:
     """A mutable flight under construction."""
 
     def __init__(self, source: str, target: str, sighting: Sighting) -> None:
@@ -432,13 +432,17 @@ class _Pairing:
 
     def __init__(self, name_of: Callable[[Address], str]) -> None:
         self._name_of = name_of
-        self.drafts: list[_Draft] = []
-        self._flying: dict[_Key, deque[_Draft]] = {}
-        self._landed: dict[_Key, deque[_Draft]] = {}  # received, send not seen yet
-        self._heard: dict[_Key, _Draft] = {}  # the last one received
-        self._arrived: dict[tuple[str, str, int], _Draft] = {}  # by payload object
+        self.drafts: list[_PartialFlight] = []
+        self._in_flight: dict[_Key, deque[_PartialFlight]] = {}
+        self._unmatched: dict[
+            _Key, deque[_PartialFlight]
+        ] = {}  # received, send not seen yet
+        self._received: dict[_Key, _PartialFlight] = {}  # the last one received
+        self._arrived: dict[
+            tuple[str, str, int], _PartialFlight
+        ] = {}  # by payload object
 
-    def take(self, sighting: Sighting) -> None:
+    def add(self, sighting: Sighting) -> None:
         """Process the next sighting."""
         peer = self._name_of(sighting.peer)
         out: _Key = (sighting.node, peer, sighting.data)
@@ -446,51 +450,51 @@ class _Pairing:
         if sighting.way == "sent":
             self._on_sent(out, sighting)
         elif sighting.way == "heard":
-            self._on_heard(back, sighting)
-        elif self._flying.get(out):
-            flying = self._flying[out]
-            same = (one for one in reversed(flying) if one.data is sighting.data)
-            flying.remove(draft := next(same, flying[-1]))
+            self._on_received(back, sighting)
+        elif self._in_flight.get(out):
+            in_flight = self._in_flight[out]
+            same = (one for one in reversed(in_flight) if one.data is sighting.data)
+            in_flight.remove(draft := next(same, in_flight[-1]))
             draft.lost = sighting.reason
-        elif self._flying.get(back):
-            self._flying[back].popleft().lost = sighting.reason
-        elif back in self._heard:
-            self._heard[back].lost = sighting.reason
+        elif self._in_flight.get(back):
+            self._in_flight[back].popleft().lost = sighting.reason
+        elif back in self._received:
+            self._received[back].lost = sighting.reason
 
     def _on_sent(self, key: _Key, sighting: Sighting) -> None:
-        landed = self._landed.get(key)
-        if landed and abs(sighting.at_s - (landed[0].heard_s or 0.0)) <= SKEW_S:
+        landed = self._unmatched.get(key)
+        if landed and abs(sighting.at_s - (landed[0].heard_s or 0.0)) <= MAX_SKEW_S:
             landed.popleft().sent_s = sighting.at_s
             return
         draft = self._draft(key, sighting)
         draft.sent_s = sighting.at_s
-        self._flying.setdefault(key, deque()).append(draft)
+        self._in_flight.setdefault(key, deque()).append(draft)
 
-    def _on_heard(self, key: _Key, sighting: Sighting) -> None:
-        flying = self._flying.get(key)
+    def _on_received(self, key: _Key, sighting: Sighting) -> None:
+        in_flight = self._in_flight.get(key)
         # In virtual time a payload is the very object that was sent.
-        same = (one for one in flying or () if one.data is sighting.data)
-        if flying and (draft := next(same, None)):
-            flying.remove(draft)
-        elif flying and not self._is_copy(key, sighting):
-            draft = flying.popleft()
+        same = (one for one in in_flight or () if one.data is sighting.data)
+        if in_flight and (draft := next(same, None)):
+            in_flight.remove(draft)
+        elif in_flight and not self._is_copy(key, sighting):
+            draft = in_flight.popleft()
         else:
             draft = self._draft(key, sighting)
-            self._landed.setdefault(key, deque()).append(draft)
+            self._unmatched.setdefault(key, deque()).append(draft)
         draft.heard_s = sighting.at_s
-        self._heard[key] = self._arrived[*key[:2], id(sighting.data)] = draft
+        self._received[key] = self._arrived[*key[:2], id(sighting.data)] = draft
 
     def _is_copy(self, key: _Key, sighting: Sighting) -> bool:
         first = self._arrived.get((*key[:2], id(sighting.data)))
         return first is not None and first.data is sighting.data
 
-    def _draft(self, key: _Key, sighting: Sighting) -> _Draft:
-        draft = _Draft(key[0], key[1], sighting)
+    def _draft(self, key: _Key, sighting: Sighting) -> _PartialFlight:
+        draft = _PartialFlight(key[0], key[1], sighting)
         self.drafts.append(draft)
         return draft
 
 
-def _flight(draft: _Draft) -> Flight:
+def _flight(draft: _PartialFlight) -> Flight:
     return Flight(
         draft.sent_s,
         draft.heard_s,

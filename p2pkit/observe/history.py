@@ -117,7 +117,7 @@ def last_write(register: Register | None = None, key: Key = whole) -> Claim:
             return replace(verdict, exact=0, total=0, detail=detail)
         return verdict
 
-    return _about(known, claim)
+    return _with_required_methods(known, claim)
 
 
 def _read_back(run: Any, register: Register) -> bool:
@@ -205,7 +205,7 @@ def _each_key(name: str, check: Check, key: Key, model: Single, untested: str) -
             return Verdict(name, 0, 0, next(iter(undecided), untested), evidence)
         return Verdict(name, len(parts), len(parts), "", evidence)
 
-    return _about(model, claim)
+    return _with_required_methods(model, claim)
 
 
 def _by_key(calls: list[Call], key: Key, model: Single) -> list[list[Call]]:
@@ -235,7 +235,7 @@ def _key_of(key: Key, call: Call) -> Hashable:
         raise Undecided(reason) from error
 
 
-def _about(model: Single, claim: Claim) -> Claim:
+def _with_required_methods(model: Single, claim: Claim) -> Claim:
     """Record on a property which methods a protocol must have for it."""
     if isinstance(model, Register):
         vars(claim)["verbs"] = model.read, model.write
@@ -344,7 +344,7 @@ def budget(
     return claim
 
 
-MAKERS: tuple[object, ...] = (
+PROPERTY_FACTORIES: tuple[object, ...] = (
     linearizable, last_write, read_your_writes, monotonic_reads, converges, budget,
 )  # fmt: skip
 """Functions that return a property, and are not properties themselves."""

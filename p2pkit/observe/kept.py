@@ -21,7 +21,7 @@ from p2pkit.core import (
     Record,
     Tally,
 )
-from p2pkit.core.events import Step, Trace, canonical, wide_number
+from p2pkit.core.events import Step, Trace, canonical, decode_big_int
 from p2pkit.observe.calls import Call, shown
 from p2pkit.observe.snapshot import NodeSnapshot, Snapshot
 
@@ -34,10 +34,10 @@ FORMAT = 3
 """Version of run folders. 1 has no overlay, no calls and no version number; 2 has no
 sequence numbers in its calls, and abbreviates long values."""
 
-MAX_FILE_BYTES, MAX_ABOUT_BYTES = 256 << 20, 16 << 20
+MAX_FILE_BYTES, MAX_METADATA_BYTES = 256 << 20, 16 << 20
 """Maximum size of a stored trace or final state, and of ``run.json``."""
 
-PARTS: tuple[type[msgspec.Struct], ...] = (
+STORED_STRUCTS: tuple[type[msgspec.Struct], ...] = (
     Call, Contact, Counters, Edge, NodeSnapshot, Record, Snapshot, Step, Tally,
 )  # fmt: skip
 
@@ -101,7 +101,7 @@ class Kept:
             raise ClusterError(reason) from error
 
     def _load(self, path: Path, max_bytes: int) -> None:
-        about = _read(path / "run.json", min(max_bytes, MAX_ABOUT_BYTES))
+        about = _read(path / "run.json", min(max_bytes, MAX_METADATA_BYTES))
         self.about: dict[str, Any] = json.loads(about)
         version = self.about.get("format", 1)
         if version > FORMAT:
@@ -110,12 +110,12 @@ class Kept:
         end: list[Any] = [None, []]
         if version > 1:
             end = _decode(_read(path / "end.msgpack", max_bytes))
-        told = _records(_read(path / "trace.msgpack", max_bytes))
-        kinds = _kinds(self.about["protocol"])
-        self.trace = Trace(limit=max(1, len(told)))
-        for one in told:
-            self.trace.append(_revived(one, kinds))
-        self._snapshot, calls = (_revived(one, kinds) for one in end[:2])
+        records = _records(_read(path / "trace.msgpack", max_bytes))
+        kinds = _struct_classes(self.about["protocol"])
+        self.trace = Trace(limit=max(1, len(records)))
+        for one in records:
+            self.trace.append(_rebuilt(one, kinds))
+        self._snapshot, calls = (_rebuilt(one, kinds) for one in end[:2])
         self.history = KeptHistory(calls)
         self.history.incomplete = "".join(end[2:])
 
@@ -168,7 +168,9 @@ class Kept:
         return f"<Kept run of {len(self)} {protocol} nodes, seed {self.seed}>"
 
 
-def keep_end(folder: Path, snapshot: Snapshot | None, calls: Iterable[Call]) -> None:
+def save_final_state(
+    folder: Path, snapshot: Snapshot | None, calls: Iterable[Call]
+) -> None:
     """Write the final snapshot and the call history that `Kept` loads."""
     nodes = [_writable(one, details=None) for one in snapshot.nodes] if snapshot else []
     end = snapshot and Snapshot(snapshot.at_s, tuple(nodes))
@@ -189,7 +191,7 @@ def _writable(value: T, **otherwise: Any) -> T:
     return value
 
 
-_START = canonical(Record(0.0, "", Joined(0)))[:9]
+_RECORD_PREFIX = canonical(Record(0.0, "", Joined(0)))[:9]
 """The bytes that every encoded record starts with, up to its timestamp."""
 
 
@@ -208,7 +210,7 @@ def _records(data: bytes) -> list[Any]:
     which a payload may contain too, and is found by bisection.
     """
     low = 0
-    count = high = data.count(_START)
+    count = high = data.count(_RECORD_PREFIX)
     while low <= high:
         array = b"\xdd" + count.to_bytes(4, "big") + data
         try:
@@ -225,10 +227,10 @@ def _records(data: bytes) -> list[Any]:
 
 
 def _decode(data: bytes) -> Any:
-    return msgspec.msgpack.decode(data, ext_hook=wide_number, strict=False)
+    return msgspec.msgpack.decode(data, ext_hook=decode_big_int, strict=False)
 
 
-def _kinds(protocol: str) -> dict[str, type[msgspec.Struct]]:
+def _struct_classes(protocol: str) -> dict[str, type[msgspec.Struct]]:
     """Return the struct classes that stored values may belong to, by name."""
     module, _, name = protocol.rpartition(".")
     with suppress(ImportError):  # its events then load as `Unread`
@@ -238,19 +240,19 @@ def _kinds(protocol: str) -> dict[str, type[msgspec.Struct]]:
     events = list[type[msgspec.Struct]]([Event])
     for one in events:
         events += one.__subclasses__()
-    return {one.__name__: one for one in (*events, *PARTS)}
+    return {one.__name__: one for one in (*events, *STORED_STRUCTS)}
 
 
-def _revived(value: Any, kinds: Mapping[str, type[msgspec.Struct]]) -> Any:
+def _rebuilt(value: Any, kinds: Mapping[str, type[msgspec.Struct]]) -> Any:
     """Decode what `canonical` wrote; an event that cannot be rebuilt is `Unread`."""
     if isinstance(value, dict):
-        return {key: _revived(one, kinds) for key, one in value.items()}
+        return {key: _rebuilt(one, kinds) for key, one in value.items()}
     if not isinstance(value, list):
         return value
     kind = kinds.get(value[0]) if value and isinstance(value[0], str) else None
     if kind is None:
-        return tuple(_revived(one, kinds) for one in value)
-    fields = [_revived(one, kinds) for one in value[1:]]
+        return tuple(_rebuilt(one, kinds) for one in value)
+    fields = [_rebuilt(one, kinds) for one in value[1:]]
     if kind is Record and not isinstance(fields[2], Event):
         fields[2] = Unread(fields[2][0], fields[2][1:])
     try:

@@ -12,10 +12,10 @@ from p2pkit.core import Contact
 ATTACKER = "attacker"
 """The role under which every picture shows a node added by `Cluster.add_attackers`."""
 
-READS, LOOKUPS = 20, 5
+READ_WINDOW, LOOKUP_WINDOW = 20, 5
 """How many of the latest calls each meter covers; a lookup yields k contacts."""
 
-VERBS = frozenset({"get", "lookup"})
+MEASURED_METHODS = frozenset({"get", "lookup"})
 """The methods whose results are measured."""
 
 
@@ -39,8 +39,8 @@ class AttackMeters:
         self.is_on = False
         self.attackers: set[int] = set()
         self.status: dict[str, str] = {}
-        self._reads: deque[bool] = deque(maxlen=READS)
-        self._found: deque[list[bool]] = deque(maxlen=LOOKUPS)
+        self._reads: deque[bool] = deque(maxlen=READ_WINDOW)
+        self._found: deque[list[bool]] = deque(maxlen=LOOKUP_WINDOW)
 
     def see(self, verb: str, result: Any) -> None:
         """Count the result of an honest node's call; None stands for an error too."""

@@ -370,17 +370,17 @@ def _stale(
             acknowledged.append(one)
     sources = _Sources(writes)
     # No client made the first write, which stands for the initial value.
-    lessons = deque(sorted(reads if by_reading else acknowledged[1:], key=_end_of))
+    observations = deque(sorted(reads if by_reading else acknowledged[1:], key=_end_of))
     # By client: the newest write that it knows of, and the call that showed it
     newest: dict[Hashable, tuple[_Access, _Access]] = {}
     is_tested = False
     for read in reads:
-        while lessons and lessons[0].end < read.begin:
-            lesson = lessons.popleft()
-            write = sources.of(lesson)[0] if by_reading else lesson
-            who = client(lesson.call)
+        while observations and observations[0].end < read.begin:
+            observation = observations.popleft()
+            write = sources.of(observation)[0] if by_reading else observation
+            who = client(observation.call)
             if write and (who not in newest or newest[who][0].begin < write.begin):
-                newest[who] = write, lesson
+                newest[who] = write, observation
         if known := newest.get(client(read.call)):
             is_tested = True
             newer = known[0]

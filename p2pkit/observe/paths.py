@@ -23,7 +23,7 @@ from p2pkit.core import (
 )
 from p2pkit.core.events import Trace
 from p2pkit.core.libraries import load
-from p2pkit.observe.epidemic import Hearing, heard_in, hearings
+from p2pkit.observe.epidemic import Receipt, heard_in, receipts
 from p2pkit.observe.snapshot import Snapshot
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ __all__ = [
 ANSWERED = "answered"
 """The outcome of a step whose peer answered."""
 
-NAMED = 3
+MAX_NAMED = 3
 """Maximum contacts that a caption names; the rest are only counted."""
 
 
@@ -250,15 +250,15 @@ def hops_of(
     """
     called = named or {}
     if isinstance(what, Record) and isinstance(what.event, Finished):
-        return _asked(what.event, what.node, called)
+        return _lookup_hops(what.event, what.node, called)
     if isinstance(what, Finished):
-        return _asked(what, source or "", called)
+        return _lookup_hops(what, source or "", called)
     is_heard = isinstance(what, Record) and heard_in(what.event) is not None
     if is_heard or isinstance(what, (bytes, str, int)):
-        return _told(news_of(what, trace), called)
+        return _broadcast_hops(news_of(what, trace), called)
     flights = getattr(what, "flights", what)
     if isinstance(flights, (list, tuple)):
-        return _listed(list(flights), trace, called)
+        return _hops_of_list(list(flights), trace, called)
     raise LocalProtocolError(_NO_PATH.format(type(what).__name__))
 
 
@@ -269,7 +269,9 @@ _NO_PATH = (
 )
 
 
-def _asked(finished: Finished, source: str, named: Mapping[Any, str]) -> list[Hop]:
+def _lookup_hops(
+    finished: Finished, source: str, named: Mapping[Any, str]
+) -> list[Hop]:
     found = []
     for number, step in enumerate(finished.steps, start=1):
         before = _forwarder(step, finished.steps)
@@ -282,7 +284,7 @@ def _asked(finished: Finished, source: str, named: Mapping[Any, str]) -> list[Ho
         elif step.hop > 1 and not any(one.returned for one in finished.steps):
             text = f"{peer} answers {sender} from {step.hop} hops away"
         else:
-            text = f"{sender} asks {peer}; {peer} {_reply(step, named)}"
+            text = f"{sender} asks {peer}; {peer} {_describe_reply(step, named)}"
         ok, depth = step.outcome == ANSWERED, max(step.hop, 1)
         hop = (step.asked_s, took_s, sender, peer, finished.verb, ok, number, depth)
         returned = tuple(name_of(one, named) for one in step.returned)
@@ -317,21 +319,21 @@ def _is_forwarded_by(step: Step, steps: tuple[Step, ...]) -> bool:
     return any(_forwarder(one, steps) == step.peer for one in later)
 
 
-def _reply(step: Step, named: Mapping[Any, str]) -> str:
+def _describe_reply(step: Step, named: Mapping[Any, str]) -> str:
     if step.outcome != ANSWERED:
         return (
             "times out" if step.outcome == "failed" else "has not answered by the end"
         )
-    shown = [name_of(one, named) for one in step.returned[:NAMED]]
-    if len(step.returned) > NAMED:
-        shown.append(f"{len(step.returned) - NAMED} more")
+    shown = [name_of(one, named) for one in step.returned[:MAX_NAMED]]
+    if len(step.returned) > MAX_NAMED:
+        shown.append(f"{len(step.returned) - MAX_NAMED} more")
     if not shown:
         return "answers"
     *others, last = shown
     return f"returns {', '.join(others)} and {last}" if others else f"returns {last}"
 
 
-def _listed(
+def _hops_of_list(
     rows: list[Any], trace: Iterable[Record], named: Mapping[Any, str]
 ) -> list[Hop]:
     if all(isinstance(row, Hop) for row in rows):
@@ -362,7 +364,7 @@ def _of_records(
 ) -> list[Hop]:
     heard = [row for row in rows if heard_in(row.event) is not None]
     if heard:
-        return _told(news_of(heard[0], heard), named)
+        return _broadcast_hops(news_of(heard[0], heard), named)
     hops = [hop for row in rows for hop in hops_of(row, trace, named)]
     hops.sort(key=lambda hop: hop.at_s)
     return [
@@ -380,7 +382,7 @@ def _took_s(flight: Any) -> float:
     return float(flight.heard_s - flight.sent_s) if known else 0.0
 
 
-def news_of(news: Any, trace: Iterable[Record]) -> list[Hearing]:
+def news_of(news: Any, trace: Iterable[Record]) -> list[Receipt]:
     """Return the deliveries of the message that a record or an id identifies.
 
     Raises
@@ -390,8 +392,8 @@ def news_of(news: Any, trace: Iterable[Record]) -> list[Hearing]:
     """
     if isinstance(news, Record) and (heard := heard_in(news.event)) is not None:
         kind = type(news.event)
-        return hearings(trace, heard.what, kind) or hearings([news], heard.what, kind)
-    found = hearings(trace, news)
+        return receipts(trace, heard.what, kind) or receipts([news], heard.what, kind)
+    found = receipts(trace, news)
     if not found:
         shown = news.hex() if isinstance(news, bytes) else news
         reason = (
@@ -402,20 +404,20 @@ def news_of(news: Any, trace: Iterable[Record]) -> list[Hearing]:
     return found
 
 
-def _told(news: list[Hearing], named: Mapping[Any, str]) -> list[Hop]:
+def _broadcast_hops(deliveries: list[Receipt], named: Mapping[Any, str]) -> list[Hop]:
     """Return the hops of the dissemination tree, using each node's first receipt."""
     depth: dict[str, int] = {}
     hops: list[Hop] = []
-    for one in news:
+    for one in deliveries:
         if one.node in depth:
             continue
         if one.sender is None:
             depth[one.node] = 0
             continue
-        teller = name_of(one.sender, named)
-        depth[one.node] = depth.get(teller, 0) + 1
-        hop = (one.at_s, 0.0, teller, one.node, one.kind, True, len(hops) + 1)
-        text = f"{one.node} first receives it from {teller}, at hop {depth[one.node]}"
+        sender = name_of(one.sender, named)
+        depth[one.node] = depth.get(sender, 0) + 1
+        hop = (one.at_s, 0.0, sender, one.node, one.kind, True, len(hops) + 1)
+        text = f"{one.node} first receives it from {sender}, at hop {depth[one.node]}"
         hops.append(Hop(*hop, depth[one.node], text))
     return hops
 

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from p2pkit.observe.check import Watched
 
 
-class Place(NamedTuple):
+class RingPosition(NamedTuple):
     """A position on the ring: its node, id, neighbors and stored keys."""
 
     node: str
@@ -35,7 +35,7 @@ class Place(NamedTuple):
     items: tuple[int, ...] = ()
 
 
-class Shared(NamedTuple):
+class RingParameters(NamedTuple):
     """The parameters that all nodes of a ring share."""
 
     id_bits: int
@@ -43,27 +43,31 @@ class Shared(NamedTuple):
     replicas: int
 
 
-Rule = Callable[[Sequence[Place], int, Shared], str]
+PositionRule = Callable[[Sequence[RingPosition], int, RingParameters], str]
 
 
 def ring(cluster: Watched) -> Verdict:
     """Check that the first successors form one ordered ring of all positions."""
-    return _by_place(cluster, "first successors make one ordered ring", _skips)
+    return _check_positions(
+        cluster, "first successors make one ordered ring", _wrong_successor
+    )
 
 
 def symmetry(cluster: Watched) -> Verdict:
     """Check whether each position is the predecessor of its successor."""
-    return _by_place(cluster, "successors and predecessors fit each other", _unfit)
+    return _check_positions(
+        cluster, "successors and predecessors fit each other", _wrong_predecessor
+    )
 
 
 def successor_lists(cluster: Watched) -> Verdict:
     """Check that each successor list holds exactly the next r positions."""
-    return _by_place(cluster, "successor lists name the next ones", _wrong_list)
+    return _check_positions(cluster, "successor lists name the next ones", _wrong_list)
 
 
 def fingers(cluster: Watched) -> Verdict:
     """Check whether finger i is the true successor of ``id + 2**i``, for every i."""
-    return _by_place(cluster, "fingers name the true successors", _wrong_finger)
+    return _check_positions(cluster, "fingers name the true successors", _wrong_finger)
 
 
 def appendages(cluster: Watched) -> Verdict:
@@ -72,16 +76,18 @@ def appendages(cluster: Watched) -> Verdict:
     The cycle is found by following each position's first *alive* successor. The
     evidence has `appendages`, the nodes off the cycle, and `cycles`, the cycle count.
     """
-    places, _ = detailed(cluster.snapshot(details=True).alive)
+    places, _ = positions_from_details(cluster.snapshot(details=True).alive)
     claim = "every position is on the ring"
     cycles = _cycles(places)
     largest = max(cycles, key=len, default=[])
-    beside = [one.node for index, one in enumerate(places) if index not in set(largest)]
-    evidence = {"appendages": beside, "cycles": len(cycles)}
+    off_cycle = [
+        one.node for index, one in enumerate(places) if index not in set(largest)
+    ]
+    evidence = {"appendages": off_cycle, "cycles": len(cycles)}
     detail = f"There are {len(cycles)} cycles." if len(cycles) > 1 else ""
-    if beside and not detail:
-        detail = f"{beside[0]} points into the ring, but no ring node points to it."
-    return Verdict(claim, len(places) - len(beside), len(places), detail, evidence)
+    if off_cycle and not detail:
+        detail = f"{off_cycle[0]} points into the ring, but no ring node points to it."
+    return Verdict(claim, len(places) - len(off_cycle), len(places), detail, evidence)
 
 
 def keys(cluster: Watched) -> Verdict:
@@ -99,7 +105,7 @@ def replicas(
     Positions of one node count once, so with virtual nodes a list may cover fewer nodes
     than its length. `among` are the keys to check, by default all stored keys.
     """
-    places, shared = detailed(cluster.snapshot(details=True).alive)
+    places, shared = positions_from_details(cluster.snapshot(details=True).alive)
     held: dict[int, list[int]] = {}
     for index, place in enumerate(places):
         for key in place.items:
@@ -112,7 +118,8 @@ def replicas(
             "keys are where they belong", 0, len(wanted), "The nodes form no ring."
         )
     wrong = {
-        key: _lacking(places, key, held.get(key, []), most, reach) for key in wanted
+        key: _missing_holders(places, key, held.get(key, []), most, reach)
+        for key in wanted
     }
     wrong = {key: names for key, names in wrong.items() if names}
     detail, evidence = "", dict[str, Any]()
@@ -132,7 +139,7 @@ def load(cluster: Watched, most: float | None = None) -> Verdict:
     5``, which hashed ids without virtual nodes exceed in under 1% of rings. The
     evidence has `parts`: each node's share, as a multiple of the mean.
     """
-    places, shared = detailed(cluster.snapshot(details=True).alive)
+    places, shared = positions_from_details(cluster.snapshot(details=True).alive)
     claim = "no node owns too large a part of the ring"
     if not places or shared is None:
         return Verdict(claim, 0, 0, "The nodes form no ring.")
@@ -155,7 +162,7 @@ def owners(cluster: Watched, keys: Iterable[int], start: int = 0) -> Verdict:
     """
     snapshot = cluster.snapshot(details=True)
     alive = [index for index, node in enumerate(snapshot.nodes) if node.is_alive]
-    places, _ = detailed(snapshot.alive)
+    places, _ = positions_from_details(snapshot.alive)
     ids, exact, asked, first = [one.id for one in places], 0, 0, dict[str, Any]()
     claim = "lookups return the owner of the key"
     for number, key in enumerate(keys if alive else ()):
@@ -182,8 +189,8 @@ def hops(finished: Finished) -> int:
     return sum(step.outcome == "answered" for step in finished.steps)
 
 
-def _by_place(cluster: Watched, claim: str, rule: Rule) -> Verdict:
-    places, shared = detailed(cluster.snapshot(details=True).alive)
+def _check_positions(cluster: Watched, claim: str, rule: PositionRule) -> Verdict:
+    places, shared = positions_from_details(cluster.snapshot(details=True).alive)
     if shared is None:
         return Verdict(claim, 0, 0, "The nodes form no ring.")
     found = {
@@ -196,22 +203,30 @@ def _by_place(cluster: Watched, claim: str, rule: Rule) -> Verdict:
     return Verdict(claim, right, len(found), detail, {"wrong": wrong} if wrong else {})
 
 
-def _skips(places: Sequence[Place], index: int, shared: Shared) -> str:
-    want, got = following(places, index, 1), list(places[index].successors[:1])
+def _wrong_successor(
+    places: Sequence[RingPosition], index: int, shared: RingParameters
+) -> str:
+    want, got = next_ids(places, index, 1), list(places[index].successors[:1])
     if got == want:
         return ""
-    return f"is followed by {_names(got, shared)}, not by {_names(want, shared)}"
+    return (
+        f"is followed by {_format_ids(got, shared)}, not by {_format_ids(want, shared)}"
+    )
 
 
-def _wrong_list(places: Sequence[Place], index: int, shared: Shared) -> str:
-    want = following(places, index, shared.successors)
+def _wrong_list(
+    places: Sequence[RingPosition], index: int, shared: RingParameters
+) -> str:
+    want = next_ids(places, index, shared.successors)
     got = list(places[index].successors)
     if got == want:
         return ""
-    return f"lists {_names(got, shared)}, not {_names(want, shared)}"
+    return f"lists {_format_ids(got, shared)}, not {_format_ids(want, shared)}"
 
 
-def _unfit(places: Sequence[Place], index: int, shared: Shared) -> str:
+def _wrong_predecessor(
+    places: Sequence[RingPosition], index: int, shared: RingParameters
+) -> str:
     place, by_id = places[index], {one.id: one for one in places}
     if not place.successors:
         return "" if len(places) == 1 else "has no successor"
@@ -223,7 +238,9 @@ def _unfit(places: Sequence[Place], index: int, shared: Shared) -> str:
     return f"is followed by {after.node}, which has another predecessor"
 
 
-def _wrong_finger(places: Sequence[Place], index: int, shared: Shared) -> str:
+def _wrong_finger(
+    places: Sequence[RingPosition], index: int, shared: RingParameters
+) -> str:
     place, ids = places[index], [one.id for one in places]
     for number, got in enumerate(place.fingers):
         want = ids[owner_of(ids, (place.id + (1 << number)) % (1 << shared.id_bits))]
@@ -233,7 +250,7 @@ def _wrong_finger(places: Sequence[Place], index: int, shared: Shared) -> str:
     return ""
 
 
-def _cycles(places: Sequence[Place]) -> list[list[int]]:
+def _cycles(places: Sequence[RingPosition]) -> list[list[int]]:
     at = {place.id: index for index, place in enumerate(places)}
     alive = [[at[one] for one in place.successors if one in at] for place in places]
     after = [some[0] if some else index for index, some in enumerate(alive)]
@@ -249,8 +266,12 @@ def _cycles(places: Sequence[Place]) -> list[list[int]]:
     return cycles
 
 
-def _lacking(
-    places: Sequence[Place], key: int, holders: Sequence[int], most: int, reach: int
+def _missing_holders(
+    places: Sequence[RingPosition],
+    key: int,
+    holders: Sequence[int],
+    most: int,
+    reach: int,
 ) -> list[str]:
     """Return the names of the nodes that should hold a key but do not.
 
@@ -266,7 +287,7 @@ def _lacking(
     return [name for name in want.values() if name not in having]
 
 
-def _names(ids: Sequence[int], shared: Shared) -> str:
+def _format_ids(ids: Sequence[int], shared: RingParameters) -> str:
     return ", ".join(short(one, shared.id_bits) for one in ids) or "nobody"
 
 
@@ -282,22 +303,24 @@ FINGER, POSITION = "finger", "position"
 """The edge kinds of a ring."""
 
 
-def places_of(nodes: Sequence[NodeSnapshot]) -> list[Place]:
+def positions_from_edges(nodes: Sequence[NodeSnapshot]) -> list[RingPosition]:
     """Return the nodes' positions in ring order, as derived from their edges."""
-    found = (place for node in nodes for place in _by_edges(node))
+    found = (place for node in nodes for place in _node_positions(node))
     return sorted(found, key=lambda place: place.id)
 
 
-def detailed(nodes: Sequence[NodeSnapshot]) -> tuple[list[Place], Shared | None]:
+def positions_from_details(
+    nodes: Sequence[NodeSnapshot],
+) -> tuple[list[RingPosition], RingParameters | None]:
     """Return the positions and the ring parameters, read from the nodes' details."""
     shared, found = None, []
     for node in nodes:
         details = node.details or {}
         for one in details.get("positions", ()):
             names = ("id_bits", "successors", "replicas")
-            shared = Shared(*(int(details[name]) for name in names))
+            shared = RingParameters(*(int(details[name]) for name in names))
             after, fingers = tuple(one["successors"]), tuple(one["fingers"])
-            place = Place(
+            place = RingPosition(
                 node.name, node.address, one["id"], after, one["predecessor"], fingers,
                 tuple(one["items"]),
             )  # fmt: skip
@@ -316,7 +339,7 @@ def owner_of(ids: Sequence[int], key: int) -> int:
     return bisect_left(ids, key) % len(ids)
 
 
-def following(places: Sequence[Place], index: int, most: int) -> list[int]:
+def next_ids(places: Sequence[RingPosition], index: int, most: int) -> list[int]:
     """Return the ids of up to `most` positions after `index`, excluding itself."""
     count = len(places)
     return [places[(index + 1 + i) % count].id for i in range(min(most, count - 1))]
@@ -332,7 +355,7 @@ def ring_gaps(
     `id_bits` is given, the fingers are checked too. They come last because wrong
     fingers make lookups slower, not incorrect.
     """
-    places = places_of(nodes)
+    places = positions_from_edges(nodes)
     return _link_gaps(places, k) or (_finger_gaps(places, id_bits) if id_bits else {})
 
 
@@ -354,11 +377,11 @@ def true_fingers(ids: Sequence[int], own: int, id_bits: int) -> list[int]:
     return found
 
 
-def _link_gaps(places: Sequence[Place], k: int) -> dict[str, str]:
+def _link_gaps(places: Sequence[RingPosition], k: int) -> dict[str, str]:
     longest = max((len(place.successors) for place in places), default=0)
     found: dict[str, str] = {}
     for index, place in enumerate(places):
-        want = following(places, index, max(1, min(longest, k)))
+        want = next_ids(places, index, max(1, min(longest, k)))
         got = list(place.successors[: len(want)])
         before = places[index - 1].id if len(places) > 1 else None
         if got != want:
@@ -373,7 +396,7 @@ def _link_gaps(places: Sequence[Place], k: int) -> dict[str, str]:
     return found
 
 
-def _finger_gaps(places: Sequence[Place], id_bits: int) -> dict[str, str]:
+def _finger_gaps(places: Sequence[RingPosition], id_bits: int) -> dict[str, str]:
     if not any(place.fingers for place in places):
         return {}  # this ring does not use fingers
     ids, found = [place.id for place in places], dict[str, str]()
@@ -390,11 +413,11 @@ def _finger_gaps(places: Sequence[Place], id_bits: int) -> dict[str, str]:
     return found
 
 
-def _by_edges(node: NodeSnapshot) -> Iterator[Place]:
+def _node_positions(node: NodeSnapshot) -> Iterator[RingPosition]:
     own, after, fingers, before = node.id, list[int](), list[int](), None
     for edge in node.edges:
         if edge.kind == POSITION:
-            yield _place(node, own, after, before, fingers)
+            yield _make_position(node, own, after, before, fingers)
             own, after, fingers, before = edge.to.id, [], [], None
         elif edge.kind == SUCCESSOR:
             after.append(edge.to.id)
@@ -402,15 +425,15 @@ def _by_edges(node: NodeSnapshot) -> Iterator[Place]:
             before = edge.to.id
         elif edge.kind == FINGER:
             fingers.append(edge.to.id)
-    yield _place(node, own, after, before, fingers)
+    yield _make_position(node, own, after, before, fingers)
 
 
-def _place(
+def _make_position(
     node: NodeSnapshot,
     own: int,
     after: Sequence[int],
     before: int | None,
     fingers: Sequence[int],
-) -> Place:
+) -> RingPosition:
     after, fingers = tuple(after), tuple(fingers)
-    return Place(node.name, node.address, own, after, before, fingers)
+    return RingPosition(node.name, node.address, own, after, before, fingers)

@@ -16,14 +16,14 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import networkx as nx
 
 from p2pkit.core import Counters, Finished, Record
-from p2pkit.observe.epidemic import heard_in, hearings
+from p2pkit.observe.epidemic import heard_in, receipts
 from p2pkit.observe.snapshot import Snapshot
 from p2pkit.observe.verdict import Verdict
 from p2pkit.observe.views import linked
 from p2pkit.protocols.keywords import words
 
 if TYPE_CHECKING:
-    Linked = nx.Graph[Any]
+    Graph = nx.Graph[Any]
 
 
 __all__ = [
@@ -51,13 +51,13 @@ __all__ = [
 LINK = "stream"
 """The edge kind of the links that carry queries."""
 
-KINDS = QUESTIONS, CHECKS, ANSWERS = "Query", "Vendor", "QueryHit"
+KINDS = QUERIES, CHECK_BACKS, QUERY_HITS = "Query", "Vendor", "QueryHit"
 """The message classes for queries, random walkers' check-backs, and hits."""
 
 QUIET_S = 0.25
 """A search is over once no node has sent a search message for this long."""
 
-PATIENCE = 400
+MAX_QUIET_CHECKS = 400
 """Maximum number of `QUIET_S` intervals to wait: 100 seconds in total."""
 
 
@@ -107,7 +107,7 @@ class Outcome(NamedTuple):
         )
 
 
-def flood(graph: Linked, source: Any, ttl: float = inf) -> Flood:
+def flood(graph: Graph, source: Any, ttl: float = inf) -> Flood:
     """Return the expected result of a flood when all links have equal latency.
 
     A node at distance d from `source` forwards on every link except the incoming one,
@@ -123,7 +123,7 @@ def flood(graph: Linked, source: Any, ttl: float = inf) -> Flood:
     return floods(graph, source, [ttl])[ttl]
 
 
-def floods(graph: Linked, source: Any, ttls: Iterable[float]) -> dict[float, Flood]:
+def floods(graph: Graph, source: Any, ttls: Iterable[float]) -> dict[float, Flood]:
     """Return the expected flood for each TTL, traversing the graph only once."""
     ttls = list(ttls)
     cutoff = None if inf in ttls else int(max(ttls))
@@ -157,14 +157,14 @@ def tree_reach(degree: int, ttl: int) -> int:
     return sum(degree * (degree - 1) ** hop for hop in range(ttl))
 
 
-def overlay(snapshot: Snapshot) -> Linked:
+def overlay(snapshot: Snapshot) -> Graph:
     """Return the graph of the links that carry queries, nodes by name."""
     return linked(snapshot, LINK)
 
 
 def heard(records: Iterable[Record], query: bytes) -> dict[str, int]:
     """Return the hop count of each node that received a query; 0 for its source."""
-    return nearest({one.node: one.hops} for one in hearings(records, query))
+    return nearest({one.node: one.hops} for one in receipts(records, query))
 
 
 def measure(cluster: Any, asker: int, text: str, **how: Any) -> Outcome:
@@ -178,7 +178,7 @@ def measure(cluster: Any, asker: int, text: str, **how: Any) -> Outcome:
     earlier = asked(cluster.trace, node.name)
     began_s = cluster.now()
     hits = node.search(text, **how)
-    after = _quiet(cluster)
+    after = _wait_until_quiet(cluster)
     queries = asked(cluster.trace, node.name)[len(earlier) :]
     spent = messages(after) - messages(before)
     reached = nearest(heard(cluster.trace, query) for query in queries)
@@ -222,17 +222,17 @@ def messages(counters: Counters) -> Counter[str]:
     return Counter({k: counters.sent[k].messages for k in KINDS if k in counters.sent})
 
 
-def cost(graph: Linked, source: Any, questions: int, ttl: float = inf) -> Verdict:
+def cost(graph: Graph, source: Any, questions: int, ttl: float = inf) -> Verdict:
     """Check that a flood sent exactly as many messages as the graph predicts."""
-    law = flood(graph, source, ttl).messages
+    expected = flood(graph, source, ttl).messages
     claim = "the flood sent as many messages as the graph predicts"
-    detail = f"{questions:,} messages, and {law:,} were due."
-    evidence = {"sent": questions, "due": law}
-    return Verdict(claim, int(questions == law), 1, detail, evidence)
+    detail = f"{questions:,} messages, and {expected:,} were due."
+    evidence = {"sent": questions, "due": expected}
+    return Verdict(claim, int(questions == expected), 1, detail, evidence)
 
 
 def reach(
-    graph: Linked,
+    graph: Graph,
     source: Any,
     heard: Mapping[Any, int],
     ttl: float = inf,
@@ -260,7 +260,7 @@ def reach(
 
 
 def load_by_degree(
-    nodes: Iterable[tuple[int, Counters]], kinds: Iterable[str] = (QUESTIONS, ANSWERS)
+    nodes: Iterable[tuple[int, Counters]], kinds: Iterable[str] = (QUERIES, QUERY_HITS)
 ) -> dict[int, float]:
     """Return the mean number of messages that a node sends and receives, by degree.
 
@@ -276,10 +276,10 @@ def load_by_degree(
     return {degree: fmean(loads[degree]) for degree in sorted(loads)}
 
 
-def _quiet(cluster: Any) -> Counters:
+def _wait_until_quiet(cluster: Any) -> Counters:
     """Advance time until no more search messages are sent; return the counters."""
     counters: Counters = cluster.snapshot().totals()
-    for _ in range(PATIENCE):
+    for _ in range(MAX_QUIET_CHECKS):
         before = messages(counters)
         cluster.advance(QUIET_S)
         counters = cluster.snapshot().totals()
@@ -336,16 +336,16 @@ def recall(
     """
     names = {node.address: node.name for node in snapshot.nodes}
     found = {(names.get(tuple(hit.address), ""), hit.name) for hit in hits}
-    there = truth(snapshot, text, asker)
-    wrong, missing = sorted(found - there), sorted(there - found)
+    expected = truth(snapshot, text, asker)
+    wrong, missing = sorted(found - expected), sorted(expected - found)
     claim = f"{asker}'s search for {text!r} found " + ("some" if part else "all")
     detail = f"{wrong[0]} is not there. " if wrong else ""
     if missing and not part:
         detail += f"{missing[0]} was not found."
-    if not there:  # no matches exist: count one case, so the verdict is conclusive
+    if not expected:  # no matches exist: count one case, so the verdict is conclusive
         return Verdict(claim, int(not wrong), 1, detail, {"wrong": wrong})
-    total = 1 if part else len(there | found)
-    right = int(bool(found) and not wrong) if part else len(there & found)
+    total = 1 if part else len(expected | found)
+    right = int(bool(found) and not wrong) if part else len(expected & found)
     return Verdict(claim, right, total, detail, {"wrong": wrong, "missing": missing})
 
 
@@ -357,8 +357,8 @@ def sharing(files: Mapping[str, int], top: float = 0.01) -> Verdict:
     """
     riders = [node for node, number in files.items() if not number]
     counts = sorted(files.values(), reverse=True)
-    most = max(1, round(top * len(counts)))
-    part = sum(counts[:most]) / (sum(counts) or 1)
+    top_count = max(1, round(top * len(counts)))
+    part = sum(counts[:top_count]) / (sum(counts) or 1)
     detail = f"The {top:.0%} with most share {part:.0%} of all files."
     total = len(files)
     evidence = {"free riders": riders, "part": part}

@@ -13,27 +13,27 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import networkx as nx
 
 from p2pkit.core import Record
-from p2pkit.observe.epidemic import hearings
+from p2pkit.observe.epidemic import receipts
 from p2pkit.observe.snapshot import NodeSnapshot, Snapshot
 from p2pkit.observe.verdict import Verdict
 
 if TYPE_CHECKING:
     from p2pkit.observe.check import Watched
 
-    Linked = nx.Graph[str]
-    Known = nx.DiGraph[str]
+    Graph = nx.Graph[str]
+    ViewGraph = nx.DiGraph[str]
 
 ACTIVE = "active"
-NOBODY = "No node is alive."
+NO_ALIVE_NODES = "No node is alive."
 
 
-def known(snapshot: Snapshot, kind: str | None = ACTIVE) -> Known:
+def known(snapshot: Snapshot, kind: str | None = ACTIVE) -> ViewGraph:
     """Return the directed graph of the alive nodes' views, with nodes by name.
 
     An edge leads from a node to each peer in its view. `kind` selects the edges, such
     as ``active``, ``view`` or ``eager``; None selects all.
     """
-    graph: Known = nx.DiGraph()
+    graph: ViewGraph = nx.DiGraph()
     names = {node.address: node.name for node in snapshot.alive}
     graph.add_nodes_from(names.values())
     for node in snapshot.alive:
@@ -44,7 +44,7 @@ def known(snapshot: Snapshot, kind: str | None = ACTIVE) -> Known:
     return graph
 
 
-def linked(snapshot: Snapshot, kind: str | None = ACTIVE) -> Linked:
+def linked(snapshot: Snapshot, kind: str | None = ACTIVE) -> Graph:
     """Return the undirected graph: a link wherever either end knows the other."""
     return known(snapshot, kind).to_undirected()
 
@@ -52,14 +52,14 @@ def linked(snapshot: Snapshot, kind: str | None = ACTIVE) -> Linked:
 def symmetric(cluster: Watched, kind: str = ACTIVE) -> Verdict:
     """Check that views are symmetric: each node is in its neighbors' views."""
     graph = known(cluster.snapshot(), kind)
-    lonely = [(a, b) for a, b in graph.edges if not graph.has_edge(b, a)]
+    one_way = [(a, b) for a, b in graph.edges if not graph.has_edge(b, a)]
     total = graph.number_of_edges()
     claim = f"{kind} views are symmetric"
-    if not lonely:
+    if not one_way:
         return Verdict(claim, total, total, "" if total else "There is no link.")
-    first, second = lonely[0]
+    first, second = one_way[0]
     detail = f"{first} has {second} in its view, and {second} has not {first}."
-    return Verdict(claim, total - len(lonely), total, detail, {"links": lonely})
+    return Verdict(claim, total - len(one_way), total, detail, {"links": one_way})
 
 
 def connected(cluster: Watched, kind: str | None = ACTIVE) -> Verdict:
@@ -67,7 +67,7 @@ def connected(cluster: Watched, kind: str | None = ACTIVE) -> Verdict:
     graph = linked(cluster.snapshot(), kind)
     claim = f"{kind or 'all'} links connect all nodes"
     if not len(graph):
-        return Verdict(claim, 0, 0, NOBODY)
+        return Verdict(claim, 0, 0, NO_ALIVE_NODES)
     parts = sorted(nx.connected_components(graph), key=len, reverse=True)
     outside = sorted(name for part in parts[1:] for name in part)
     detail = f"{outside[0]} is cut off." if outside else ""
@@ -83,7 +83,7 @@ def filled(cluster: Watched, size: int, kind: str = ACTIVE) -> Verdict:
     claim = f"{kind} views hold {wanted} alive peers"
     total = len(graph)
     if not short:
-        return Verdict(claim, total, total, "" if total else NOBODY)
+        return Verdict(claim, total, total, "" if total else NO_ALIVE_NODES)
     name = next(iter(short))
     detail = f"{name} has {short[name]}."
     return Verdict(claim, total - len(short), total, detail, {"short": short})
@@ -123,7 +123,7 @@ def shape(
     )  # fmt: skip
 
 
-def path_length(graph: Linked, sources: int | None = None) -> float:
+def path_length(graph: Graph, sources: int | None = None) -> float:
     """Return the mean shortest path length from the sources to reachable nodes."""
     names = list(graph)
     step = max(1, len(names) // (sources or len(names)))
@@ -141,7 +141,7 @@ def degrees(snapshot: Snapshot, kind: str | None = ACTIVE) -> dict[str, int]:
     return dict(known(snapshot, kind).in_degree)
 
 
-def flood_cost(graph: Linked) -> int:
+def flood_cost(graph: Graph) -> int:
     """Return the exact number of messages in one flood: ``2 E - n + 1``.
 
     Each node forwards on every link except the one that delivered the first copy.
@@ -185,7 +185,7 @@ class Delivery(NamedTuple):
 
 def delivery(records: Iterable[Record], number: bytes) -> Delivery:
     """Return a message's spread from a trace; empty if the trace does not have it."""
-    found = hearings(records, number)
+    found = receipts(records, number)
     hops = max((one.hops for one in found), default=0)
     took_s = found[-1].at_s - found[0].at_s if found else 0.0
     return Delivery(tuple(one.node for one in found), hops, took_s)

@@ -65,7 +65,7 @@ class FixedView(Protocol):
 # synchronous model; with `stagger`, each node starts at a random offset.
 # Read next: ``rumor/mongering.py``.
 
-EARLY = 1e-6
+ROUND_EPSILON = 1e-6
 """Fraction of a round by which a timer may fire early due to rounding errors."""
 
 
@@ -96,7 +96,7 @@ class Rounds(FixedView):
     def round(self) -> int:
         """The number of the current round, derived from the clock."""
         since_s = self.ctx.now() - self._phase_s
-        return int(since_s / self.config.round_s + EARLY)
+        return int(since_s / self.config.round_s + ROUND_EPSILON)
 
     def on_round(self) -> None:
         """Run one round; called at the start of each round."""
@@ -105,7 +105,7 @@ class Rounds(FixedView):
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
         """Keep `contacts` as the view, and act from the next round on."""
         self.stop()
-        self._await_round()
+        self._schedule_round()
         return super().bootstrap(contacts)
 
     def stop(self) -> None:
@@ -113,10 +113,10 @@ class Rounds(FixedView):
         if self._timer is not None:
             self._timer.cancel()
 
-    def _await_round(self) -> None:
+    def _schedule_round(self) -> None:
         begins_s = (self.round + 1) * self.config.round_s + self._phase_s
         self._timer = self.ctx.after(begins_s - self.ctx.now(), self._on_round_timer)
 
     def _on_round_timer(self) -> None:
-        self._await_round()
+        self._schedule_round()
         self.on_round()

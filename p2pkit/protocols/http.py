@@ -48,7 +48,7 @@ class Request(Message, frozen=True):
         return dict(parse_qsl(self.target.partition("?")[2], keep_blank_values=True))
 
     def header(self, name: str) -> str:
-        return _value(self.headers, name)
+        return _header_value(self.headers, name)
 
 
 class Response(Message, frozen=True):
@@ -59,10 +59,10 @@ class Response(Message, frozen=True):
     headers: Headers = ()
 
     def header(self, name: str) -> str:
-        return _value(self.headers, name)
+        return _header_value(self.headers, name)
 
 
-def _value(headers: Headers, name: str) -> str:
+def _header_value(headers: Headers, name: str) -> str:
     return next((value for key, value in headers if key.lower() == name.lower()), "")
 
 
@@ -89,7 +89,7 @@ class HttpCodec:
             for name, _, value in (line.partition(":") for line in lines)
             if name.lower() != "content-length"
         )
-        if _value(headers, "transfer-encoding"):
+        if _header_value(headers, "transfer-encoding"):
             raise RemoteProtocolError("body without a length")
         if found := _REQUEST.fullmatch(first):
             return Request(found[1], found[2], body, headers)

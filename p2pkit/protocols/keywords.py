@@ -36,12 +36,12 @@ def words(text: str) -> frozenset[str]:
     if text.isascii():
         return frozenset(re.findall(r"[a-z0-9]+", text.lower()))
     folded = normalize("NFKD", normalize("NFKD", text).casefold())
-    kept = normalize("NFC", "".join(map(_filtered, folded)))
+    kept = normalize("NFC", "".join(map(_filter_character, folded)))
     runs = groupby(kept, lambda letter: bisect_right(BLOCKS, ord(letter)))
     return frozenset(word for _, run in runs for word in "".join(run).split())
 
 
-def _filtered(letter: str) -> str:
+def _filter_character(letter: str) -> str:
     kind = category(letter)
     if kind == "Mn":
         return letter if combining(letter) in KEPT_MARKS else ""

@@ -210,7 +210,7 @@ def named(name: str) -> type[Any] | None:
     """Return the registered protocol that a stored file names; None if it is unknown.
 
     `name` is a registered name, the name of one of the kit's classes, or
-    ``module.Class``. Only the kit and registered packages are imported, so a file
+    ``module.Classroom``. Only the kit and registered packages are imported, so a file
     cannot cause other code to run.
     """
     module, _, kind = name.rpartition(".")

@@ -7,11 +7,11 @@ from collections.abc import Callable, Collection, Sequence
 from p2pkit.core import Heard, RequestTimeout, short
 from p2pkit.core.description import WORDS, Actor, Call, Script, Stage, expect
 
-SPREAD_S = 20.0
+SPREAD_TIMEOUT_S = 20.0
 """Maximum seconds that a broadcast may take to reach every node."""
 
 
-def reach(
+def await_spread(
     stage: Stage,
     what: str,
     reached: Callable[[], Collection[str]],
@@ -19,7 +19,8 @@ def reach(
 ) -> Script:
     """Wait until `reached` lists all running nodes, or those `among`; summarize.
 
-    The script fails with the number reached if that takes longer than `SPREAD_S`.
+    The script fails with the number reached if that takes longer than
+    `SPREAD_TIMEOUT_S`.
     """
     nodes = stage.alive if among is None else among
 
@@ -28,17 +29,17 @@ def reach(
         return sum(one.is_alive and one.name not in names for one in nodes)
 
     try:
-        yield from stage.until(lambda: not missing(), what, SPREAD_S)
+        yield from stage.until(lambda: not missing(), what, SPREAD_TIMEOUT_S)
     except RequestTimeout:
         reason = (
             f"{what} did not reach {missing()} of {len(nodes)} nodes "
-            f"within {SPREAD_S:g} s"
+            f"within {SPREAD_TIMEOUT_S:g} s"
         )
         raise RequestTimeout(reason) from None
     return f"{what} reached all {sum(one.is_alive for one in nodes)} nodes"
 
 
-def hearers(stage: Stage, what: bytes, kind: type[Heard] = Heard) -> set[str]:
+def receivers(stage: Stage, what: bytes, kind: type[Heard] = Heard) -> set[str]:
     """Return the nodes that have received the message with this id during a script."""
     return {name for name, event in stage.events(kind) if event.what == what}
 
@@ -47,8 +48,10 @@ def broadcast(node: Actor, text: str = "hello") -> Script:
     """Send a message to every node."""
     stage = node.stage
     number = yield node.broadcast(text.encode())
-    said = yield from reach(stage, repr(text), lambda: hearers(stage, number))
-    return f"{node} broadcast a message: {said}."
+    summary = yield from await_spread(
+        stage, repr(text), lambda: receivers(stage, number)
+    )
+    return f"{node} broadcast a message: {summary}."
 
 
 def put(node: Actor, value: str = "hello") -> Script:

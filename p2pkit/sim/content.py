@@ -136,7 +136,7 @@ def replicate(
         message += f"and one of {', '.join(POWERS)}"
         raise ValueError(message)
     weights = [share ** POWERS[strategy] for share in popularity]
-    return _rounded(_fair(weights, budget, most), budget, most)
+    return _round_shares(_bounded_shares(weights, budget, most), budget, most)
 
 
 def place(
@@ -213,7 +213,7 @@ def file_name(number: int) -> str:
     return f"{WORDS[first % len(WORDS)]} {WORDS[second]} {number:03}.txt"
 
 
-def _fair(weights: Sequence[float], budget: int, most: int) -> list[float]:
+def _bounded_shares(weights: Sequence[float], budget: int, most: int) -> list[float]:
     """Divide the budget by weight, with every share between 1 and `most`.
 
     The surplus or deficit of clamped shares is redistributed until all are in range.
@@ -237,7 +237,7 @@ def _fair(weights: Sequence[float], budget: int, most: int) -> list[float]:
         fixed |= settled
 
 
-def _rounded(shares: Sequence[float], budget: int, most: int) -> tuple[int, ...]:
+def _round_shares(shares: Sequence[float], budget: int, most: int) -> tuple[int, ...]:
     """Round the shares to integers that sum to the budget (largest remainder)."""
     copies = [int(share) for share in shares]
     missing = budget - sum(copies)

@@ -31,25 +31,25 @@ from p2pkit.core import (
     TransportError,
     format_address,
 )
-from p2pkit.core.addresses import NO_NODE_OF_OURS, require_confined
+from p2pkit.core.addresses import OUTSIDE_CLUSTER, require_confined
 from p2pkit.core.driver import (
     MAX_DATAGRAM_BYTES,
     MAX_STREAMS,
     RECEIVE_BUFFER_BYTES,
     WRITE_QUEUE_BYTES,
-    Late,
+    LazyRng,
     NodeTimer,
     OnRecord,
     Socket,
     Tallies,
     framing_of,
-    patient_collector,
+    infrequent_gc,
 )
 from p2pkit.core.hashing import stable_hash
 from p2pkit.faults import Constant, Link, Packet, Plan, flip_one_bit
 from p2pkit.sim.storms import StormGuard
 
-KERNEL_SHARE_BYTES = 700
+DATAGRAM_OVERHEAD_BYTES = 700
 """Overhead that Linux charges to a receive buffer for each small datagram."""
 
 DEAD = NodeState.DEAD
@@ -69,8 +69,9 @@ FIRST_FREE_PORT = 49_152
 
 LAST_PORT = 65_535
 
-BREATH = 2_000
-"""Maximum events between two calls of `breathe`; tens of milliseconds of work."""
+BATCH_EVENTS = 2_000
+"""Maximum events between two calls of `between_batches`; tens of milliseconds of
+work."""
 
 
 class Simulation:
@@ -90,8 +91,8 @@ class Simulation:
     nodes : dict of str to SimNode
         All nodes by name; a dead node stays until its name is reused.
     breathe : callable or None
-        Called after every batch of up to `BREATH` events. This is the only point at
-        which other code may use the simulation while it runs.
+        Called after every batch of up to `BATCH_EVENTS` events. This is the only point
+        at which other code may use the simulation while it runs.
     """
 
     def __init__(
@@ -108,7 +109,7 @@ class Simulation:
         self.scheduler = Scheduler(self.faults)
         self.nodes: dict[str, SimNode] = {}
         self.stream_listeners: dict[Address, SimStreamNode] = {}
-        self.breathe: Callable[[], None] | None = None
+        self.between_batches: Callable[[], None] | None = None
         self._ports: dict[str, int] = {}
         self._sent_before: set[str] = set()
         self.is_running = False
@@ -133,13 +134,13 @@ class Simulation:
         """
         require_confined(protocol_class, self.confined)
         listening = self._listeners(protocol_class.carrier)
-        address = _claim(self, name, listen, listening)
+        address = _claim_address(self, name, listen, listening)
         config = protocol_class.Config() if config is None else config
         if node_id is None:
-            rng = Late(self.seed, name, "id")
+            rng = LazyRng(self.seed, name, "id")
             node_id = protocol_class.choose_id(rng, address, config)
         me = Contact(node_id, address)
-        node, context = _make(self, name, protocol_class, me)
+        node, context = _make_node(self, name, protocol_class, me)
         node.run(protocol_class(context, config))
         if saved is not None:
             node.protocol.restore(saved)
@@ -153,7 +154,7 @@ class Simulation:
     def advance(self, seconds: float) -> None:
         """Advance virtual time by `seconds`."""
         until_s = self.scheduler.now_s + seconds
-        self._go(until_s, lambda: False)
+        self._run_batches(until_s, lambda: False)
 
     def run_until(self, condition: Callable[[], bool], limit_s: float) -> bool:
         """Run until `condition` holds, checking it after every event.
@@ -178,7 +179,7 @@ class Simulation:
         until_s = self.scheduler.now_s + limit_s
         # This may also stop a later run, which then rechecks its condition and resumes.
         operation.then(lambda _: self.scheduler.stop())
-        self._go(until_s, lambda: operation.done)
+        self._run_batches(until_s, lambda: operation.done)
         if not operation.done:
             reason = (
                 f"{operation.verb} has not ended after {limit_s:g} s of "
@@ -199,8 +200,8 @@ class Simulation:
             if listeners.get(node.me.address) is node:
                 del listeners[node.me.address]
 
-    def actors(self) -> Iterable[SimNode]:
-        """Return the nodes that the latest event may have changed; for `look`."""
+    def affected_nodes(self) -> Iterable[SimNode]:
+        """Return the nodes that the latest event may have changed; for `after_event`."""
         to = self.scheduler.latest
         if type(to) is tuple:
             node = self.scheduler.listeners.get(to)
@@ -227,17 +228,17 @@ class Simulation:
             return datagrams, streams
         return (streams,) if carrier == "stream" else (datagrams,)
 
-    def _go(self, until_s: float, is_done: Callable[[], bool]) -> None:
-        """Run in batches until `until_s` or `is_done`, calling `breathe` in between."""
-        with patient_collector():
+    def _run_batches(self, until_s: float, is_done: Callable[[], bool]) -> None:
+        """Run in batches until `until_s` or `is_done`, calling `between_batches` in between."""
+        with infrequent_gc():
             while not is_done():
-                if not (events := self._run(until_s, BREATH)):
-                    # Another caller may have advanced time during `breathe`.
+                if not (events := self._run(until_s, BATCH_EVENTS)):
+                    # Another caller may have advanced time during `between_batches`.
                     self.scheduler.now_s = max(until_s, self.scheduler.now_s)
                     return
                 self._storms.count(self, events)
-                if self.breathe is not None:
-                    self.breathe()
+                if self.between_batches is not None:
+                    self.between_batches()
 
     def _run(self, until_s: float, most: float) -> int:
         if self.is_running:
@@ -307,7 +308,7 @@ class Scheduler:
     look : callable or None
         Called after every event; it may read the nodes' state but not call them.
     latest : Address or StreamEnd or NodeTimer
-        The target of that event; valid only during a call of `look`.
+        The target of that event; valid only during a call of `after_event`.
     """
 
     def __init__(self, faults: Plan | None = None) -> None:
@@ -319,13 +320,13 @@ class Scheduler:
         self.is_stopping = False
         self.tap: Tap | None = None
         self.confined: Targets | None = None
-        self.look: Callable[[], None] | None = None
+        self.after_event: Callable[[], None] | None = None
         self.latest: Any = None
         self._order = itertools.count()
         self._heap: list[Entry] = []
         # With constant latency, datagrams arrive in the order sent. A FIFO queue holds
         # them, and only out-of-order deliveries go to the heap.
-        self._flight: deque[Entry] = deque()
+        self._fifo: deque[Entry] = deque()
         self._last_s = 0.0  # arrival time of the queue's last entry
 
     def call_at(
@@ -342,30 +343,30 @@ class Scheduler:
         entry = (at_s, next(self._order), to, sender, data)
         if at_s >= self._last_s:
             self._last_s = at_s
-            self._flight.append(entry)
+            self._fifo.append(entry)
         else:
             heappush(self._heap, entry)
 
     @property
     def in_flight(self) -> int:
         """Number of pending deliveries and timers."""
-        return len(self._heap) + len(self._flight)
+        return len(self._heap) + len(self._fifo)
 
     def next_timer(self) -> Callable[[], None] | None:
         """Return the callback of the next event, if that is a node's timer."""
-        first = min([*self._heap[:1], *itertools.islice(self._flight, 1)], default=None)
+        first = min([*self._heap[:1], *itertools.islice(self._fifo, 1)], default=None)
         timer = first and first[2]
         return timer._call if isinstance(timer, NodeTimer) and timer._node else None
 
     @property
     def next_s(self) -> float:
         """When the next timer or delivery is due; infinite if there is none."""
-        first = [*self._heap[:1], *itertools.islice(self._flight, 1)]
+        first = [*self._heap[:1], *itertools.islice(self._fifo, 1)]
         return min((one[0] for one in first), default=float("inf"))
 
     def deliveries(self) -> list[Entry]:
         """Return the messages that have not arrived yet, in order of arrival."""
-        waiting = itertools.chain(self._flight, self._heap)
+        waiting = itertools.chain(self._fifo, self._heap)
         return sorted(one for one in waiting if one[4] is not None)
 
     def withdraw(self, entry: Entry, reason: str = "") -> None:
@@ -373,8 +374,8 @@ class Scheduler:
         _, _, to, sender, data = entry
         if reason and data is not None and sender in self.listeners:
             self.listeners[sender].lose(to, data, reason)
-        if entry in self._flight:
-            self._flight.remove(entry)
+        if entry in self._fifo:
+            self._fifo.remove(entry)
         else:
             self._heap.remove(entry)
             heapify(self._heap)
@@ -389,8 +390,8 @@ class Scheduler:
         Inlined for speed: apart from the codec and the protocol, this loop and
         `SimContext.send` are the whole cost of a simulated message.
         """
-        heap, flight, listeners = self._heap, self._flight, self.listeners
-        look, count = self.look, 0
+        heap, flight, listeners = self._heap, self._fifo, self.listeners
+        look, count = self.after_event, 0
         to: Any = None
         while count < most and not self.is_stopping:
             if look is not None and count:
@@ -407,18 +408,18 @@ class Scheduler:
             self.now_s = now_s
             count += 1
             if data is None:
-                to.ring()
+                to.fire()
                 continue
             if sender is NOWHERE:
                 if to.node.is_reading:
                     to.read(data)
                 else:
-                    to.node.take(partial(to.read, data))
+                    to.node.run_or_defer(partial(to.read, data))
                 continue
             node = listeners.get(to)
-            if node is None and (node := self._behind_router(sender, to)) is None:
+            if node is None and (node := self._node_behind_nat(sender, to)) is None:
                 self.unheard += 1
-                self._tell_unheard(sender, to, data)
+                self._report_no_listener(sender, to, data)
             elif not node.is_listening:
                 node.hold(sender, data)
             else:
@@ -431,7 +432,7 @@ class Scheduler:
                     tally.payload_bytes += len(data)
                     if self.tap is not None and self.tap.hears:
                         self.tap.heard(node, sender, message, data)
-                    node.hear(sender, message)
+                    node.on_message(sender, message)
                 except RemoteProtocolError as error:
                     node.refuse(sender, data, error.reason)
                 except Exception as error:  # noqa: BLE001  # a bug in one protocol
@@ -441,18 +442,18 @@ class Scheduler:
             look()
         return count
 
-    def _behind_router(self, sender: Address, to: Address) -> SimNode | None:
+    def _node_behind_nat(self, sender: Address, to: Address) -> SimNode | None:
         internet = self._faults.internet
-        inside = internet.enter(sender, to, self.now_s) if internet else None
+        inside = internet.inbound(sender, to, self.now_s) if internet else None
         return self.listeners.get(inside or NOWHERE)
 
-    def _tell_unheard(self, sender: Address, to: Address, data: bytes) -> None:
+    def _report_no_listener(self, sender: Address, to: Address, data: bytes) -> None:
         node = self.listeners.get(sender)
         if node is not None:
-            node.tell_lost(to, data, "nobody listens")
+            node.report_lost(to, data, "nobody listens")
 
 
-def _claim(
+def _claim_address(
     sim: Simulation,
     name: str,
     listen: Address,
@@ -474,14 +475,14 @@ def _claim(
     return listen
 
 
-def _make(
+def _make_node(
     sim: Simulation, name: str, kind: Any, me: Contact
 ) -> tuple[SimNode, SimContext]:
     encode, decode = kind.codec.encode, kind.codec.decode
     if kind.carrier in ("stream", "both"):
         on_streams = SimStreamNode(sim, name, me, decode, framing_of(kind))
-        port = SimBothContext if kind.carrier == "both" else SimStreamContext
-        return on_streams, port(on_streams, encode)
+        context_class = SimBothContext if kind.carrier == "both" else SimStreamContext
+        return on_streams, context_class(on_streams, encode)
     node = SimNode(sim, name, me, decode)
     return node, SimContext(node, encode)
 
@@ -490,7 +491,12 @@ class SimNode(Node):
     """One node in virtual time."""
 
     __slots__ = (
-        "_held", "_held_bytes", "decode", "hear", "is_listening", "sim",
+        "_held",
+        "_held_bytes",
+        "decode",
+        "is_listening",
+        "on_message",
+        "sim",
     )  # fmt: skip
 
     def __init__(
@@ -499,16 +505,16 @@ class SimNode(Node):
         super().__init__(sim, name, me)
         self.sim = sim
         self.decode = decode
-        self.hear: Callable[[Address, Any], None] = lambda sender, message: None
+        self.on_message: Callable[[Address, Any], None] = lambda sender, message: None
         self.is_listening = True
         self._held: list[tuple[Address, bytes]] = []
         self._held_bytes = 0
 
     def run(self, protocol: Any) -> None:
         """Attach the protocol instance that receives this node's messages."""
-        self.protocol, self.hear = protocol, protocol.receive
+        self.protocol, self.on_message = protocol, protocol.receive
 
-    def send_judged(self, to: Address, data: bytes) -> None:
+    def send_with_faults(self, to: Address, data: bytes) -> None:
         """Send a datagram, subject to the size limit and the fault plan."""
         if self.state is DEAD:
             self.lose(to, data, "sender is dead")
@@ -522,10 +528,10 @@ class SimNode(Node):
         if not verdict.deliveries:
             self.lose(to, data, verdict.reason or "fault")
         if verdict.corrupt:
-            self.tell_lost(to, data, "corrupted")
+            self.report_lost(to, data, "corrupted")
             data = flip_one_bit(data, self.fault_rng)
         if sim.faults.internet is not None and verdict.deliveries:
-            seen_as = sim.faults.internet.leave(me, to, now_s, self.fault_rng)
+            seen_as = sim.faults.internet.outbound(me, to, now_s, self.fault_rng)
             if seen_as is None:
                 self.lose(to, data, "unreachable")
                 return
@@ -540,27 +546,27 @@ class SimNode(Node):
 
     def hold(self, sender: Address, data: bytes) -> None:
         """Buffer a datagram during a pause; drop it if the receive buffer is full."""
-        cost_bytes = len(data) + KERNEL_SHARE_BYTES
+        cost_bytes = len(data) + DATAGRAM_OVERHEAD_BYTES
         if self._held_bytes + cost_bytes > RECEIVE_BUFFER_BYTES:
             self.lose(sender, data, "receive buffer full")
             return
         self._held.append((sender, data))
         self._held_bytes += cost_bytes
 
-    def _leave(self, *, abrupt: bool) -> None:
+    def _release_address(self, *, abrupt: bool) -> None:
         self.is_listening = False
         self._held.clear()
         self.held_timers.clear()
         self.sim.forget(self)
 
-    def _hold(self) -> None:
+    def _on_pause(self) -> None:
         self.is_listening = False
 
-    def _go_on(self) -> None:
+    def _on_resume(self) -> None:
         self.is_listening = True
         scheduler, address = self.sim.scheduler, self.me.address
         for timer in self.held_timers:
-            scheduler.call_at(scheduler.now_s, timer.ring)
+            scheduler.call_at(scheduler.now_s, timer.fire)
         for sender, data in self._held:
             scheduler.deliver_at(scheduler.now_s, address, sender, data)
         self.held_timers.clear()
@@ -603,7 +609,7 @@ class SimContext:
         if scheduler.confined is not None:
             there = scheduler.confined.find(to)
             if there is None:
-                self._node.lose(to, data, NO_NODE_OF_OURS)
+                self._node.lose(to, data, OUTSIDE_CLUSTER)
                 return
             to = there
         delay_s = self._faults.fixed_delay_s
@@ -612,7 +618,7 @@ class SimContext:
             or self._node.state is DEAD
             or len(data) > MAX_DATAGRAM_BYTES
         ):
-            self._node.send_judged(to, data)
+            self._node.send_with_faults(to, data)
         else:
             scheduler.deliver_at(scheduler.now_s + delay_s, to, self._address, data)
 
@@ -631,7 +637,7 @@ class SimContext:
 # Streams in virtual time: ordered, lossless, and always closed at both ends.
 
 
-class Written(bytes):
+class FramedBytes(bytes):
     """Framed bytes with their payload: a stateful framing cannot decode them twice."""
 
     payload: bytes
@@ -641,7 +647,14 @@ class StreamEnd:
     """One node's end of a stream."""
 
     __slots__ = (
-        "due_s", "framing", "inbox", "is_open", "node", "other", "peer", "uncut_bytes",
+        "due_s",
+        "framing",
+        "inbox",
+        "is_open",
+        "max_unsplit_bytes",
+        "node",
+        "other",
+        "peer",
         "unread_bytes",
     )  # fmt: skip
 
@@ -652,10 +665,12 @@ class StreamEnd:
         self.inbox = bytearray()
         self.due_s = 0.0  # when the last byte sent from here arrives
         self.unread_bytes = 0  # in transit to this end
-        self.uncut_bytes = -1  # a write up to this size is known to be one message
+        self.max_unsplit_bytes = (
+            -1
+        )  # a write up to this size is known to be one message
         self.is_open = True
 
-    def meet(self, other: StreamEnd) -> None:
+    def pair_with(self, other: StreamEnd) -> None:
         """Pair with the other end, and decide whether its writes need splitting.
 
         Each simulated write arrives whole. A framing with `keeps_frames` would return
@@ -665,7 +680,7 @@ class StreamEnd:
         if getattr(ours.framing, "keeps_frames", False):
             codec = ours.protocol.codec
             if theirs.framing is ours.framing and theirs.protocol.codec is codec:
-                self.uncut_bytes = codec.max_bytes
+                self.max_unsplit_bytes = codec.max_bytes
 
     def read(self, data: bytes) -> None:
         """Deliver complete messages to the protocol; inlined like `Scheduler.run`."""
@@ -676,22 +691,22 @@ class StreamEnd:
         scheduler = node.sim.scheduler
         stamp = stable_hash(scheduler.now_s) & 0xFFFFFFFF
         scheduler.digest = crc32(data, scheduler.digest ^ stamp)
-        for payload in (data,) if size <= self.uncut_bytes else self._cut(data):
+        for payload in (data,) if size <= self.max_unsplit_bytes else self._split(data):
             try:
-                decode, hear = node.decode, node.hear_stream or node.hear
+                decode, receive = node.decode, node.on_stream_message or node.on_message
                 message = decode(payload)
                 tally = node.received[type(message)]
                 tally.messages += 1
                 tally.payload_bytes += len(payload)
                 if scheduler.tap is not None and scheduler.tap.hears:
                     scheduler.tap.heard(node, self.peer, message, payload)
-                hear(self.peer, message)
+                receive(self.peer, message)
             except RemoteProtocolError as error:
                 node.counters.reject(error.reason)
             except Exception as error:  # noqa: BLE001  # a bug in one protocol
                 node.crash(error)
 
-    def _cut(self, data: bytes) -> Iterator[bytes]:
+    def _split(self, data: bytes) -> Iterator[bytes]:
         """Yield the complete messages, until the stream closes or the node dies."""
         self.inbox += data
         try:
@@ -709,30 +724,30 @@ class StreamEnd:
 
     def close(self) -> None:
         """Close this end now, and the other once the data in transit has arrived."""
-        self.shut()
-        self.leave()
+        self.close_local()
+        self.close_remote()
 
-    def leave(self) -> None:
+    def close_remote(self) -> None:
         """Close this end without notifying its node; the other end closes later."""
         other = self.other
         self.is_open = False
-        delay_s = self.node.travel_s(other.node.me.address, 0)
-        self._arrive_at(delay_s or 0.0, other.shut)
+        delay_s = self.node.delay_to_s(other.node.me.address, 0)
+        self._arrive_at(delay_s or 0.0, other.close_local)
 
-    def shut(self) -> None:
+    def close_local(self) -> None:
         """Remove this end from its node, and notify the protocol once."""
         if self.is_open:
             self.is_open = False
             node = self.node
             if node.streams.get(self.peer) is self:
                 del node.streams[self.peer]
-            node.soon(partial(node.tell_closed, self.peer))
+            node.call_soon(partial(node.notify_closed, self.peer))
 
     def _arrive_at(self, delay_s: float, call: Callable[[], None]) -> None:
         other = self.other
         scheduler = self.node.sim.scheduler
         self.due_s = max(self.due_s, scheduler.now_s + delay_s)
-        scheduler.call_at(self.due_s, partial(other.node.take, call))
+        scheduler.call_at(self.due_s, partial(other.node.run_or_defer, call))
 
 
 class SimStreamNode(SimNode):
@@ -742,8 +757,8 @@ class SimStreamNode(SimNode):
         "_held_calls",
         "connecting",
         "framing",
-        "hear_stream",
         "is_reading",
+        "on_stream_message",
         "streams",
     )
 
@@ -760,58 +775,60 @@ class SimStreamNode(SimNode):
         self.streams: dict[Address, StreamEnd] = {}
         self.connecting: set[Address] = set()
         self._held_calls: deque[Callable[[], None]] = deque()
-        self.hear_stream: Any = None  # replaces `hear` if the node also has datagrams
+        self.on_stream_message: Any = (
+            None  # replaces `hear` if the node also has datagrams
+        )
         self.is_reading = True  # alive, with no backlog from a pause
 
     def run(self, protocol: Any) -> None:
         super().run(protocol)
         if protocol.carrier == "both":
-            self.hear_stream = protocol.receive_stream
+            self.on_stream_message = protocol.receive_stream
 
-    def travel_s(self, to: Address, size: int) -> float | None:
+    def delay_to_s(self, to: Address, size: int) -> float | None:
         """Return the delay of `size` bytes to `to`; None if they never arrive."""
-        return self._judged_s(self.me.address, to, size)
+        return self._link_delay_s(self.me.address, to, size)
 
-    def take(self, call: Callable[[], None]) -> None:
+    def run_or_defer(self, call: Callable[[], None]) -> None:
         """Run a callback now, or queue it behind those deferred by a pause."""
         if self.state is NodeState.ALIVE and not self._held_calls:
             call()
         elif self.state is not NodeState.DEAD:
             self._held_calls.append(call)
 
-    def soon(self, call: Callable[[], None]) -> None:
+    def call_soon(self, call: Callable[[], None]) -> None:
         """Schedule a callback to run after the current event."""
         scheduler = self.sim.scheduler
-        scheduler.call_at(scheduler.now_s, partial(self.take, call))
+        scheduler.call_at(scheduler.now_s, partial(self.run_or_defer, call))
 
     def connect(self, to: Address) -> None:
         """Open a stream; on failure the protocol's `on_closed` is called."""
         if to in self.streams or to in self.connecting:
             return
-        there_s = self.travel_s(to, 0)
+        there_s = self.delay_to_s(to, 0)
         confined = self.sim.confined
         if confined is not None and to not in confined:
-            self._counters.drop(NO_NODE_OF_OURS)
+            self._counters.drop(OUTSIDE_CLUSTER)
             there_s = None
         if len(self.streams) + len(self.connecting) >= MAX_STREAMS:
             self._counters.drop("too many streams")
             there_s = None
         self.connecting.add(to)
         if there_s is None:
-            self.soon(partial(self._on_refused, to))
+            self.call_soon(partial(self._on_refused, to))
         else:
             scheduler = self.sim.scheduler
-            scheduler.call_at(scheduler.now_s + there_s, partial(self._on_knock, to))
+            scheduler.call_at(scheduler.now_s + there_s, partial(self._on_syn, to))
 
-    def tell_connected(self, end: StreamEnd) -> None:
+    def notify_connected(self, end: StreamEnd) -> None:
         """Call the protocol's `on_connected`, unless the stream has closed since."""
         if end.is_open:
             self.guard(self.protocol.on_connected, end.peer)
 
-    def tell_closed(self, peer: Address) -> None:
+    def notify_closed(self, peer: Address) -> None:
         self.guard(self.protocol.on_closed, peer)
 
-    def _judged_s(self, source: Address, to: Address, size: int) -> float | None:
+    def _link_delay_s(self, source: Address, to: Address, size: int) -> float | None:
         fixed_s = self.sim.faults.fixed_delay_s
         if fixed_s is not None:
             return fixed_s
@@ -819,15 +836,15 @@ class SimStreamNode(SimNode):
         deliveries = self.sim.faults.judge(packet, self.fault_rng).deliveries
         return deliveries[0] if deliveries else None
 
-    def _on_knock(self, to: Address) -> None:
+    def _on_syn(self, to: Address) -> None:
         """Handle a connection request at the listener, and schedule the reply."""
         if self.state is NodeState.DEAD:
             return
         scheduler, listener = self.sim.scheduler, self.sim.stream_listeners.get(to)
-        back_s = self._judged_s(to, self.me.address, 0)
+        back_s = self._link_delay_s(to, self.me.address, 0)
         at_s = scheduler.now_s + (back_s or 0.0)
         internet, own = self.sim.faults.internet, self.me.address[0]
-        host = internet.caller(own, to[0]) if internet else own
+        host = internet.stream_source(own, to[0]) if internet else own
         if (
             listener is None
             or host is None
@@ -835,46 +852,46 @@ class SimStreamNode(SimNode):
             or len(listener.streams) >= MAX_STREAMS
         ):
             refused = partial(self._on_refused, to)
-            scheduler.call_at(at_s, partial(self.take, refused))
+            scheduler.call_at(at_s, partial(self.run_or_defer, refused))
             return
         near = StreamEnd(self, to)
         far = StreamEnd(listener, self.sim.free_address(host))
-        near.meet(far)
-        far.meet(near)
+        near.pair_with(far)
+        far.pair_with(near)
         far.due_s = at_s  # no data may overtake the handshake reply
         listener.streams[far.peer] = far
-        scheduler.call_at(at_s, partial(self._on_answer, near, far))
-        listener.take(partial(listener.tell_connected, far))
+        scheduler.call_at(at_s, partial(self._on_syn_ack, near, far))
+        listener.run_or_defer(partial(listener.notify_connected, far))
 
-    def _on_answer(self, near: StreamEnd, far: StreamEnd) -> None:
+    def _on_syn_ack(self, near: StreamEnd, far: StreamEnd) -> None:
         if self.state is NodeState.DEAD:
-            far.node.take(far.shut)
+            far.node.run_or_defer(far.close_local)
         else:
-            self.take(partial(self._on_welcome, near))
+            self.run_or_defer(partial(self._on_established, near))
 
-    def _on_welcome(self, near: StreamEnd) -> None:
+    def _on_established(self, near: StreamEnd) -> None:
         self.connecting.discard(near.peer)
         if near.is_open:
             self.streams[near.peer] = near
-            self.tell_connected(near)
+            self.notify_connected(near)
 
     def _on_refused(self, to: Address) -> None:
         self.connecting.discard(to)
-        self.tell_closed(to)
+        self.notify_closed(to)
 
-    def _leave(self, *, abrupt: bool) -> None:
-        super()._leave(abrupt=abrupt)
+    def _release_address(self, *, abrupt: bool) -> None:
+        super()._release_address(abrupt=abrupt)
         for end in list(self.streams.values()):
-            end.leave()
+            end.close_remote()
         self.streams.clear()
         self._held_calls.clear()
         self.is_reading = False
 
-    def _hold(self) -> None:
+    def _on_pause(self) -> None:
         self.is_listening = self.is_reading = False
 
-    def _go_on(self) -> None:
-        super()._go_on()
+    def _on_resume(self) -> None:
+        super()._on_resume()
         self.sim.scheduler.call_at(self.sim.scheduler.now_s, self._drain)
 
     def _drain(self) -> None:
@@ -905,17 +922,17 @@ class SimStreamContext(SimContext):
             return
         payload, data, other = data, end.framing.wrap(data), end.other
         if data is not payload and end.framing is not node.framing:
-            data = Written(data)
+            data = FramedBytes(data)
             data.payload = payload
         other.unread_bytes += len(data)
         delay_s = self._faults.fixed_delay_s
         if delay_s is None:
-            delay_s = node.travel_s(other.node.me.address, len(data))
+            delay_s = node.delay_to_s(other.node.me.address, len(data))
         if delay_s is None or other.unread_bytes > WRITE_QUEUE_BYTES:
             if delay_s is not None:  # the peer is not reading: close the stream
                 node.counters.drop("write queue full")
-            end.shut()
-            other.shut()
+            end.close_local()
+            other.close_local()
             return
         if (due_s := scheduler.now_s + delay_s) > end.due_s:
             end.due_s = due_s

@@ -20,7 +20,7 @@ from p2pkit.core import Address, P2PError
 from p2pkit.net.node import address_of, stream_socket
 from p2pkit.protocols.http import Headers, Request, Response, read_range
 
-IDLE_S = 60
+IDLE_TIMEOUT_S = 60
 """How long a client may take to send its next request."""
 
 MAX_CLIENTS = 256
@@ -43,7 +43,7 @@ class Streamed:
     status: int = 200
 
 
-Answer = Callable[[Request], Awaitable[Response | Streamed]]
+Handler = Callable[[Request], Awaitable[Response | Streamed]]
 
 
 def text(status: int, sentence: str) -> Response:
@@ -53,7 +53,7 @@ def text(status: int, sentence: str) -> Response:
 
 
 @asynccontextmanager
-async def serving(listen: Address, answer: Answer) -> AsyncIterator[Address]:
+async def serving(listen: Address, answer: Handler) -> AsyncIterator[Address]:
     """Serve HTTP at `listen`, where port 0 is any free one; yield the address.
 
     A `P2PError` from `answer` goes to the client as status 502, or 504 for a timeout.
@@ -65,7 +65,9 @@ async def serving(listen: Address, answer: Answer) -> AsyncIterator[Address]:
         if len(clients) >= MAX_CLIENTS or sock.fileno() < 0:
             writer.close()
             return
-        task = tasks.create_task(_talk(reader, writer, answer), name="web client")
+        task = tasks.create_task(
+            _serve_client(reader, writer, answer), name="web client"
+        )
         clients[task] = writer
         task.add_done_callback(lambda _: clients.pop(task).close())
 
@@ -84,8 +86,8 @@ async def serving(listen: Address, answer: Answer) -> AsyncIterator[Address]:
         raise group.exceptions[0] from None
 
 
-async def _talk(
-    reader: asyncio.StreamReader, writer: asyncio.StreamWriter, answer: Answer
+async def _serve_client(
+    reader: asyncio.StreamReader, writer: asyncio.StreamWriter, answer: Handler
 ) -> None:
     """Serve one client's requests in order, until either side disconnects."""
     http = h11.Connection(h11.SERVER)
@@ -107,7 +109,7 @@ async def _next_request(
     http: h11.Connection, reader: asyncio.StreamReader
 ) -> Request | None:
     request = None
-    async with asyncio.timeout(IDLE_S):
+    async with asyncio.timeout(IDLE_TIMEOUT_S):
         while True:
             match http.next_event():
                 case h11.NEED_DATA:
@@ -119,7 +121,7 @@ async def _next_request(
                     return request
 
 
-async def _answer(request: Request, answer: Answer) -> Response | Streamed:
+async def _answer(request: Request, answer: Handler) -> Response | Streamed:
     if request.method == "OPTIONS" and _cors(request):
         asked = request.header("access-control-request-headers")
         allowed = ("Access-Control-Allow-Headers", asked or "Range")

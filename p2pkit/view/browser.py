@@ -124,16 +124,18 @@ def vis_model(picture: Picture) -> dict[str, Any]:
     network = load("pyvis.network", "view").Network(directed=True)
     size = max(3.0, min(10.0, 1000 / max(len(picture.dots), 1)))
     for dot in picture.dots:
-        network.add_node(dot.name, **_node(dot, size))
-    poisoned = {x for one in picture.strands if one.kind == POISONED for x in one.pairs}
+        network.add_node(dot.name, **_node_options(dot, size))
+    poisoned = {
+        x for one in picture.edge_groups if one.kind == POISONED for x in one.pairs
+    }
     for a, b in picture.edges:
         color = ATTACKER_COLOR if (a, b) in poisoned else EDGE_COLOR
         network.add_edge(a, b, id=f"{a}-{b}", color=color, width=1, arrows="")
     for line in picture.path:
-        network.add_edge(line.source, line.target, **_step(line))
+        network.add_edge(line.source, line.target, **_step_options(line))
     nodes, edges, *_ = network.get_network_data()
     return {
-        "nodes": [*nodes, *_target(picture)],
+        "nodes": [*nodes, *_target_nodes(picture)],
         "edges": edges,
         "options": OPTIONS,
         "legend": [entry._asdict() for entry in picture.legend],
@@ -141,7 +143,7 @@ def vis_model(picture: Picture) -> dict[str, Any]:
     }
 
 
-def _node(dot: Dot, size: float) -> dict[str, Any]:
+def _node_options(dot: Dot, size: float) -> dict[str, Any]:
     return {
         "label": dot.label or " ",  # pyvis shows the name if the label is empty
         "title": dot.title,
@@ -155,7 +157,7 @@ def _node(dot: Dot, size: float) -> dict[str, Any]:
     }
 
 
-def _step(line: Line) -> dict[str, Any]:
+def _step_options(line: Line) -> dict[str, Any]:
     return {
         "id": f"step-{line.number}",
         "label": str(line.number),
@@ -167,7 +169,7 @@ def _step(line: Line) -> dict[str, Any]:
     }
 
 
-def _target(picture: Picture) -> list[dict[str, Any]]:
+def _target_nodes(picture: Picture) -> list[dict[str, Any]]:
     if picture.target is None:
         return []
     x, y = (round(part * SCALE, 1) for part in picture.target)

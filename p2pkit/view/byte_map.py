@@ -14,7 +14,7 @@ COLORS = ("#e8eef4", "#b5cde1", "#6f9fc8", "#1f4e79")
 """Layer colors, darkening from the outermost layer to the message."""
 
 DARK = COLORS[-1]
-WIDTH = 16
+BYTES_PER_ROW = 16
 """Bytes per row, as in a hex dump."""
 
 
@@ -34,18 +34,20 @@ def byte_map(data: bytes, layers: Mapping[str, int]) -> Axes:
     owners = [name for name, size in layers.items() for _ in range(size)]
     lighter = list(layers)[:-1]
     colors = dict(zip(lighter, COLORS, strict=False)) | {list(layers)[-1]: DARK}
-    rows = -(-len(data) // WIDTH)
+    rows = -(-len(data) // BYTES_PER_ROW)
     ax = axes(height=0.7 + 0.24 * rows)
     for at, (byte, owner) in enumerate(zip(data, owners, strict=True)):
-        y, x = divmod(at, WIDTH)
+        y, x = divmod(at, BYTES_PER_ROW)
         ax.add_patch(Rectangle((x, y), 1, 1, facecolor=colors[owner], edgecolor="w"))
         ink = "white" if colors[owner] == DARK else "black"
         place = {"ha": "center", "va": "center", "fontsize": 7, "family": "monospace"}
         ax.text(x + 0.5, y + 0.5, f"{byte:02x}", color=ink, **place)  # type: ignore[arg-type]
-    ax.set_xlim(0, WIDTH)
+    ax.set_xlim(0, BYTES_PER_ROW)
     ax.set_ylim(rows, 0)
     ax.set_xticks([0, 4, 8, 12, 16])
-    ax.set_yticks(range(0, rows, 2), [str(row * WIDTH) for row in range(0, rows, 2)])
+    ax.set_yticks(
+        range(0, rows, 2), [str(row * BYTES_PER_ROW) for row in range(0, rows, 2)]
+    )
     ax.spines[:].set_visible(False)
     marks = [Patch(color=colors[one], label=f"{one}: {n}") for one, n in layers.items()]
     ax.legend(handles=marks, loc="upper left", bbox_to_anchor=(1.01, 1), frameon=False)

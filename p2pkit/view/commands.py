@@ -1,7 +1,7 @@
 """The commands that a view can send to a cluster, with validated arguments.
 
 Each command is a struct, so a browser's request is validated while it is decoded. Only
-the commands in `TABLE` are accepted.
+the commands in `COMMANDS` are accepted.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from p2pkit.cluster.live.flying import in_flight, wait_for_send
 from p2pkit.cluster.live.journal import spans
 from p2pkit.core import LocalProtocolError, RequestTimeout
 from p2pkit.view import panels
-from p2pkit.view.desk import Desk
+from p2pkit.view.desk import Controller
 
 if TYPE_CHECKING:
     from p2pkit.view.session import Session
@@ -26,10 +26,10 @@ Name = Annotated[str, msgspec.Meta(max_length=100)]
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=10)]
 Count = Annotated[int, msgspec.Meta(ge=0)]
 
-QUIET_S = 10.0
+STEP_TIMEOUT_S = 10.0
 """Maximum virtual time that a step waits for a node to send something."""
 
-Answer = dict[str, Any]
+Reply = dict[str, Any]
 """A command's reply: a message under ``said``, or data under ``value``."""
 
 
@@ -37,25 +37,25 @@ class Command(msgspec.Struct, frozen=True, tag_field="name", tag=str.lower):
     """Base of every command; its tag is its class's name in lower case."""
 
     needs: ClassVar[str] = "run"
-    """The `Desk` attribute that must not be None: `clock` for virtual time."""
+    """The `Controller` attribute that must not be None: `clock` for virtual time."""
 
-    def do(self, session: Session) -> Answer:
+    def do(self, session: Session) -> Reply:
         raise NotImplementedError
 
     @classmethod
-    def fits(cls, session: Session) -> bool:
+    def is_supported(cls, session: Session) -> bool:
         """Return whether the session's cluster supports this command."""
-        return getattr(session.desk, cls.needs) is not None
+        return getattr(session.controller, cls.needs) is not None
 
 
 class Change(Command, frozen=True):
     """A command that changes the cluster and is recorded in the history."""
 
-    def do(self, session: Session) -> Answer:
-        desk = session.desk
+    def do(self, session: Session) -> Reply:
+        desk = session.controller
         return {"said": desk.change(lambda: self.apply(desk))}
 
-    def apply(self, desk: Desk) -> str:
+    def apply(self, desk: Controller) -> str:
         """Make the change and return a message that describes it."""
         raise NotImplementedError
 
@@ -68,8 +68,8 @@ class Kill(Change, frozen=True):
 
     node: Name
 
-    def apply(self, desk: Desk) -> str:
-        desk.cluster.kill(_known(desk, self.node))
+    def apply(self, desk: Controller) -> str:
+        desk.cluster.kill(_validate_name(desk, self.node))
         return f"Killed {self.node}."
 
 
@@ -78,8 +78,8 @@ class Restart(Change, frozen=True):
 
     node: Name
 
-    def apply(self, desk: Desk) -> str:
-        desk.cluster.restart(_known(desk, self.node))
+    def apply(self, desk: Controller) -> str:
+        desk.cluster.restart(_validate_name(desk, self.node))
         return f"Restarted {self.node}."
 
 
@@ -88,8 +88,8 @@ class Pause(Change, frozen=True):
 
     node: Name
 
-    def apply(self, desk: Desk) -> str:
-        desk.cluster.pause(_known(desk, self.node))
+    def apply(self, desk: Controller) -> str:
+        desk.cluster.pause(_validate_name(desk, self.node))
         return f"Froze {self.node}."
 
 
@@ -98,8 +98,8 @@ class Resume(Change, frozen=True):
 
     node: Name
 
-    def apply(self, desk: Desk) -> str:
-        desk.cluster.resume(_known(desk, self.node))
+    def apply(self, desk: Controller) -> str:
+        desk.cluster.resume(_validate_name(desk, self.node))
         return f"Resumed {self.node}."
 
 
@@ -107,10 +107,10 @@ class Add(Change, frozen=True):
     """Add a new node to the cluster."""
 
     @classmethod
-    def fits(cls, session: Session) -> bool:
-        return super().fits(session) and session.desk.run.linked is None
+    def is_supported(cls, session: Session) -> bool:
+        return super().is_supported(session) and session.controller.run.linked is None
 
-    def apply(self, desk: Desk) -> str:
+    def apply(self, desk: Controller) -> str:
         return f"Added {desk.cluster.add()[0].name}."
 
 
@@ -121,9 +121,9 @@ class Act(Change, frozen=True):
     node: Name
     values: dict[Name, str] = {}
 
-    def apply(self, desk: Desk) -> str:
-        assert desk.director is not None  # checked by `fits`
-        desk.director.begin(self.action, _known(desk, self.node), self.values)
+    def apply(self, desk: Controller) -> str:
+        assert desk.director is not None  # checked by `is_supported`
+        desk.director.begin(self.action, _validate_name(desk, self.node), self.values)
         name = self.action.replace("_", " ")
         if not desk.director.is_at_node(self.action):
             given = ", ".join(f"{field}={x}" for field, x in self.values.items())
@@ -138,17 +138,17 @@ class Work(Change, frozen=True):
     on: bool
 
     @classmethod
-    def fits(cls, session: Session) -> bool:
-        director = session.desk.director
+    def is_supported(cls, session: Session) -> bool:
+        director = session.controller.director
         return director is not None and director.has_workload
 
-    def apply(self, desk: Desk) -> str:
+    def apply(self, desk: Controller) -> str:
         assert desk.director is not None
         (desk.director.resume if self.on else desk.director.pause)()
         return f"{'Resumed' if self.on else 'Paused'} the workload."
 
 
-def _known(desk: Desk, name: str) -> str:
+def _validate_name(desk: Controller, name: str) -> str:
     desk.index(name)
     return name
 
@@ -161,7 +161,7 @@ class Partition(Change, frozen=True):
 
     nodes: list[Name]
 
-    def apply(self, desk: Desk) -> str:
+    def apply(self, desk: Controller) -> str:
         inside = sorted({desk.index(name) for name in self.nodes})
         outside = sorted(set(range(len(desk.cluster))).difference(inside))
         if not inside or not outside:
@@ -174,7 +174,7 @@ class Partition(Change, frozen=True):
 class Heal(Change, frozen=True):
     """Remove all partitions and link faults."""
 
-    def apply(self, desk: Desk) -> str:
+    def apply(self, desk: Controller) -> str:
         desk.cluster.heal()
         return "Healed the network."
 
@@ -187,7 +187,7 @@ class Link(Change, frozen=True):
     cut: bool = False
     latency_s: Seconds | None = None
 
-    def apply(self, desk: Desk) -> str:
+    def apply(self, desk: Controller) -> str:
         ends, link = (self.a, self.b), f"the link between {self.a} and {self.b}"
         if desk.index(self.a) == desk.index(self.b):
             reason = f"a link needs two different nodes, not {self.a} twice"
@@ -208,7 +208,7 @@ class Loss(Change, frozen=True):
 
     value: Annotated[float, msgspec.Meta(ge=0, le=1)]
 
-    def apply(self, desk: Desk) -> str:
+    def apply(self, desk: Controller) -> str:
         desk.cluster.link(desk.run.link, loss=self.value)
         return f"Set packet loss to {self.value:.0%}."
 
@@ -218,7 +218,7 @@ class Latency(Change, frozen=True):
 
     value: Seconds
 
-    def apply(self, desk: Desk) -> str:
+    def apply(self, desk: Controller) -> str:
         desk.cluster.link(desk.run.link, latency=faults.Constant(self.value))
         return f"Set latency to {1000 * self.value:g} ms."
 
@@ -228,8 +228,8 @@ class Churn(Change, frozen=True):
 
     value: Annotated[float, msgspec.Meta(ge=0, le=600)]
 
-    def apply(self, desk: Desk) -> str:
-        desk.churning.set(self.value)
+    def apply(self, desk: Controller) -> str:
+        desk.churn_control.set(self.value)
         return f"Set churn to {self.value:g} nodes a minute."
 
 
@@ -239,7 +239,7 @@ class Drop(Change, frozen=True):
     id: Count
     needs: ClassVar[str] = "clock"
 
-    def apply(self, desk: Desk) -> str:
+    def apply(self, desk: Controller) -> str:
         flying = in_flight(desk.run)
         lost = next((one for one in flying if one.entry[1] == self.id), None)
         if lost is None:
@@ -261,8 +261,8 @@ class Run(Command, frozen=True):
     speed: Annotated[float, msgspec.Meta(gt=0, le=1000)] | None = None
     needs: ClassVar[str] = "clock"
 
-    def do(self, session: Session) -> Answer:
-        clock = session.desk.clock
+    def do(self, session: Session) -> Reply:
+        clock = session.controller.clock
         assert clock is not None
         clock.speed = self.speed or clock.speed
         if self.on is not None:
@@ -275,16 +275,16 @@ class Step(Command, frozen=True):
 
     needs: ClassVar[str] = "clock"
 
-    def do(self, session: Session) -> Answer:
-        desk = session.desk
+    def do(self, session: Session) -> Reply:
+        desk = session.controller
         assert desk.clock is not None
         desk.clock.halt()
-        with desk.clock.held():
-            flying = panels.flights(desk)
+        with desk.clock.locked():
+            flying = panels.messages_in_flight(desk)
             text = self._deliver(desk, flying) if flying else self._wait(desk)
             return {"said": f"{desk.cluster.now():.3f} s: {text}"}
 
-    def _deliver(self, desk: Desk, flying: list[dict[str, Any]]) -> str:
+    def _deliver(self, desk: Controller, flying: list[dict[str, Any]]) -> str:
         first = flying[0]
         states = {one.name: one.state for one in desk.cluster}
         if states.get(first["target"]) != "alive":  # `step` would skip past it
@@ -302,12 +302,12 @@ class Step(Command, frozen=True):
             return "{target} did not accept {label} from {source}.".format_map(first)
         return "{target} received {label} from {source}.".format_map(first)
 
-    def _wait(self, desk: Desk) -> str:
-        wait_for_send(desk.run, QUIET_S)
+    def _wait(self, desk: Controller) -> str:
+        wait_for_send(desk.run, STEP_TIMEOUT_S)
         desk.cluster.advance(0)  # update the journal and the picture
-        if flying := panels.flights(desk):
+        if flying := panels.messages_in_flight(desk):
             return "{source} sent {label} to {target}.".format_map(flying[0])
-        return f"no node sent a message for {QUIET_S:g} s. Run an action."
+        return f"no node sent a message for {STEP_TIMEOUT_S:g} s. Run an action."
 
 
 class Rewind(Command, frozen=True):
@@ -317,12 +317,12 @@ class Rewind(Command, frozen=True):
     keep: Count = 0
     needs: ClassVar[str] = "clock"
 
-    def do(self, session: Session) -> Answer:
-        desk = session.desk
+    def do(self, session: Session) -> Reply:
+        desk = session.controller
         assert desk.clock is not None
         desk.clock.halt()
         at_s = max(self.at_s, desk.first_s)
-        desk.cluster.rewind(at_s, keep=max(self.keep, desk.first))
+        desk.cluster.rewind(at_s, keep=max(self.keep, desk.first_call))
         return {"said": f"Rewound to {desk.cluster.now():.3f} s. Try something else."}
 
 
@@ -334,8 +334,8 @@ class Details(Command, frozen=True):
 
     node: Name
 
-    def do(self, session: Session) -> Answer:
-        return {"value": panels.node_sections(session.desk, self.node)}
+    def do(self, session: Session) -> Reply:
+        return {"value": panels.node_sections(session.controller, self.node)}
 
 
 class Traffic(Command, frozen=True):
@@ -345,11 +345,11 @@ class Traffic(Command, frozen=True):
     b: Name
 
     @classmethod
-    def fits(cls, session: Session) -> bool:
-        return hasattr(session.desk.cluster, "traffic")
+    def is_supported(cls, session: Session) -> bool:
+        return hasattr(session.controller.cluster, "traffic")
 
-    def do(self, session: Session) -> Answer:
-        return {"value": panels.link_sections(session.desk, self.a, self.b)}
+    def do(self, session: Session) -> Reply:
+        return {"value": panels.link_sections(session.controller, self.a, self.b)}
 
 
 class Message(Command, frozen=True):
@@ -359,21 +359,21 @@ class Message(Command, frozen=True):
     index: Count
     needs: ClassVar[str] = "cluster"
 
-    def do(self, session: Session) -> Answer:
-        mark = session.reel.mark(self.frame, self.index)
-        return {"value": panels.mark_content(session.desk, mark)}
+    def do(self, session: Session) -> Reply:
+        mark = session.frame_store.mark(self.frame, self.index)
+        return {"value": panels.mark_content(session.controller, mark)}
 
 
 class Python(Command, frozen=True):
     """Return the run so far as a notebook cell."""
 
     @classmethod
-    def fits(cls, session: Session) -> bool:
-        return super().fits(session) and not session.desk.is_paced
+    def is_supported(cls, session: Session) -> bool:
+        return super().is_supported(session) and not session.controller.is_paced
 
-    def do(self, session: Session) -> Answer:
-        desk = session.desk
-        return {"value": as_python(desk.cluster, desk.first, desk.first_s)}
+    def do(self, session: Session) -> Reply:
+        desk = session.controller
+        return {"value": as_python(desk.cluster, desk.first_call, desk.first_s)}
 
 
 class Tidy(Command, frozen=True):
@@ -381,7 +381,7 @@ class Tidy(Command, frozen=True):
 
     needs: ClassVar[str] = "cluster"
 
-    def do(self, session: Session) -> Answer:
+    def do(self, session: Session) -> Reply:
         session.relayout()
         return {}
 
@@ -393,15 +393,15 @@ class Switch(Command, frozen=True):
     virtual: bool
 
     @classmethod
-    def fits(cls, session: Session) -> bool:
+    def is_supported(cls, session: Session) -> bool:
         return session.menu is not None
 
-    def do(self, session: Session) -> Answer:
+    def do(self, session: Session) -> Reply:
         session.switch(self.protocol, self.virtual)
         return {}
 
 
-TABLE: dict[str, type[Command]] = {
+COMMANDS: dict[str, type[Command]] = {
     str(one.__struct_config__.tag): one
     for one in (
         Kill, Restart, Pause, Resume, Add, Act, Work, Partition, Heal, Link, Loss,
@@ -412,23 +412,25 @@ TABLE: dict[str, type[Command]] = {
 """Every command, by name."""
 
 
-def can(session: Session) -> list[str]:
+def supported_commands(session: Session) -> list[str]:
     """Return the names of the commands that a session's cluster supports."""
-    return [name for name, command in TABLE.items() if command.fits(session)]
+    return [name for name, command in COMMANDS.items() if command.is_supported(session)]
 
 
-def do(session: Session, name: str, arguments: Any) -> Answer:
+def run_command(session: Session, name: str, arguments: Any) -> Reply:
     """Validate and run a command; raise `LocalProtocolError` if it is not valid."""
-    if name not in TABLE:
-        reason = f"there is no command {name!r}; there are {', '.join(TABLE)}"
+    if name not in COMMANDS:
+        reason = f"there is no command {name!r}; there are {', '.join(COMMANDS)}"
         raise LocalProtocolError(reason)
     given = arguments if isinstance(arguments, dict) else {}
     try:
-        command = msgspec.convert({**given, "name": name}, TABLE[name])
+        command = msgspec.convert({**given, "name": name}, COMMANDS[name])
     except msgspec.ValidationError as error:
         reason = f"invalid arguments for {name}: {error}"
         raise LocalProtocolError(reason) from error
-    if not command.fits(session):
-        reason = f"this view cannot {name}; it can {', '.join(can(session))}"
+    if not command.is_supported(session):
+        reason = (
+            f"this view cannot {name}; it can {', '.join(supported_commands(session))}"
+        )
         raise LocalProtocolError(reason)
     return command.do(session)

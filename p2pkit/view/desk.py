@@ -13,7 +13,7 @@ from p2pkit import faults
 from p2pkit.cluster.director import Director, Outcome, director
 from p2pkit.cluster.live.journal import spans, state_of
 from p2pkit.core import ClusterError, LocalProtocolError, format_address
-from p2pkit.view.messages import sentence
+from p2pkit.view.messages import error_message
 
 MAX_HISTORY = 100
 """Maximum lines of history kept."""
@@ -28,7 +28,7 @@ class HistoryLine(NamedTuple):
     keep: int | None = None  # calls in the journal before it; None for an outcome
 
 
-class Desk:
+class Controller:
     """The cluster, clock and history that a view's commands operate on.
 
     `cluster` is a `Cluster`, or any object with `frames`, `now` and nodes, such as a
@@ -45,9 +45,9 @@ class Desk:
         self.history: deque[HistoryLine] = deque(maxlen=MAX_HISTORY)
         self._last_outcome: Outcome | None = None
         self.take_outcomes()
-        self.churning = Churning(cluster)
+        self.churn_control = ChurnControl(cluster)
         # The point at which the view was opened; a rewind cannot go further back.
-        self.first = cluster.journal.count if self.run else 0
+        self.first_call = cluster.journal.count if self.run else 0
         self.first_s: float = cluster.now()
 
     def index(self, name: str) -> int:
@@ -64,7 +64,7 @@ class Desk:
 
     def change(self, do: Callable[[], str]) -> str:
         """Apply `do` to the cluster and add the text it returns to the history."""
-        with self.clock.held() if self.clock else nullcontext():
+        with self.clock.locked() if self.clock else nullcontext():
             at_s, keep = self.cluster.now(), self.cluster.journal.count
             text = do()
             self.history.append(HistoryLine(at_s, text, keep=keep))
@@ -83,7 +83,10 @@ class Desk:
     def on_rewind(self, at_s: float) -> None:
         """Discard the history and settings that a rewind has undone."""
         self.run, count = self.cluster.run, self.cluster.journal.count
-        self.first, self.first_s = min(self.first, count), min(self.first_s, at_s)
+        self.first_call, self.first_s = (
+            min(self.first_call, count),
+            min(self.first_s, at_s),
+        )
         kept = [
             one
             for one in self.history
@@ -92,7 +95,7 @@ class Desk:
         self.history = deque(kept, MAX_HISTORY)
         self._last_outcome = None
         self.take_outcomes()  # the replay has reproduced them
-        self.churning.forget(count)
+        self.churn_control.rewind_to(count)
 
     def state(self) -> dict[str, Any]:
         """Return the current values of the view's controls."""
@@ -104,7 +107,7 @@ class Desk:
         state = {
             "loss": link.loss,
             "latency_s": getattr(link.latency, "delay_s", 0.0),
-            "churn": self.churning.per_minute,
+            "churn": self.churn_control.per_minute,
             "is_working": not self.director.is_paused,
             "ticker": latest and {"text": latest.text, "ok": latest.ok},
             "history": [one._asdict() for one in list(self.history)],
@@ -119,13 +122,13 @@ class Desk:
         if self.clock is not None:
             self.clock.halt()
         if self.run is not None and not self.run.watching.is_closed:
-            self.churning.set(0)
+            self.churn_control.set(0)
 
 
 TICK_S = 0.05
 """Wall-clock seconds between two advances of virtual time."""
 
-END_S = 5.0
+JOIN_TIMEOUT_S = 5.0
 """Maximum seconds to wait for the clock's thread."""
 
 
@@ -150,7 +153,7 @@ class Clock:
             if not self.is_running:
                 self._halt, self.error = threading.Event(), ""
                 self._thread = threading.Thread(
-                    target=self._work, name="virtual time", daemon=True
+                    target=self._tick_loop, name="virtual time", daemon=True
                 )
                 self._thread.start()
 
@@ -159,12 +162,12 @@ class Clock:
         with self._lock:
             self._halt.set()
             if self._thread is not None:
-                self._thread.join(END_S)
+                self._thread.join(JOIN_TIMEOUT_S)
 
     @contextmanager
-    def held(self) -> Iterator[None]:
+    def locked(self) -> Iterator[None]:
         """Lock the cluster against other threads, at a point a replay can reach."""
-        with self.cluster.journal.lock, self.cluster.run.carrier.turns:
+        with self.cluster.journal.lock, self.cluster.run.carrier.lock:
             if self.cluster.now() > self._last_call_s():
                 # A cell's advance() may have been interrupted between two events of
                 # the same moment.
@@ -174,7 +177,7 @@ class Clock:
     def tick(self) -> None:
         """Advance by one tick, rounding the total time for "Copy as Python"."""
         cluster = self.cluster
-        with cluster.journal.lock, cluster.run.carrier.turns:
+        with cluster.journal.lock, cluster.run.carrier.lock:
             now_s, base_s = cluster.now(), self._last_call_s()
             until_s = base_s + round(now_s - base_s + TICK_S * self.speed, 9)
             for span_s in spans(now_s, until_s):
@@ -188,37 +191,39 @@ class Clock:
         )
         return float(last_s)
 
-    def _work(self) -> None:
+    def _tick_loop(self) -> None:
         try:
             while not self._halt.wait(TICK_S):
                 self.tick()
         except Exception as error:  # noqa: BLE001  # shown in the view
-            self.error = f"Virtual time stopped: {sentence(error)}"
+            self.error = f"Virtual time stopped: {error_message(error)}"
 
 
 DOWNTIME_S = 5.0
 """Seconds of run time until a node that left rejoins."""
 
-LEFT_ALONE = 2
+STABLE_NODES = 2
 """Number of nodes exempt from churn, so that there is always an overlay to rejoin."""
 
-MIN_STAY_S = 0.1
+MIN_SESSION_S = 0.1
 """Minimum mean session length, used if the requested churn rate is unreachable."""
 
 
-class _Setting(NamedTuple):
+class _ChurnSetting(NamedTuple):
     calls: int  # journal length when this setting took effect
     per_minute: float = 0.0
     churn: Any = None
     nodes: tuple[int, ...] = ()
 
 
-class Churning:
+class ChurnControl:
     """A controller for a cluster's churn rate, built on `Cluster.churn`."""
 
     def __init__(self, cluster: Any) -> None:
         self._cluster = cluster
-        self._settings = [_Setting(0)]  # all so far: a rewind restores an earlier one
+        self._settings = [
+            _ChurnSetting(0)
+        ]  # all so far: a rewind restores an earlier one
         self._lock = threading.Lock()
 
     @property
@@ -232,27 +237,27 @@ class Churning:
         with self._lock:
             if (last := self._settings[-1]).churn is not None:
                 last.churn.stop()
-                self._settings.append(_Setting(cluster.journal.count))
+                self._settings.append(_ChurnSetting(cluster.journal.count))
                 if away := [i for i in last.nodes if cluster[i].state == "dead"]:
                     cluster.restart(away)
             if per_minute:
                 self._begin(per_minute)
 
-    def forget(self, count: int) -> None:
+    def rewind_to(self, count: int) -> None:
         """Restore the setting that applied after `count` calls in the journal."""
         self._settings = [one for one in self._settings if one.calls <= count]
 
     def _begin(self, per_minute: float) -> None:
         nodes = enumerate(self._cluster)
-        alive = [i for i, one in nodes if one.state == "alive"][LEFT_ALONE:]
+        alive = [i for i, one in nodes if one.state == "alive"][STABLE_NODES:]
         if not alive:
             reason = (
-                f"churn needs more than {LEFT_ALONE} live nodes: add or restart one"
+                f"churn needs more than {STABLE_NODES} live nodes: add or restart one"
             )
             raise ClusterError(reason)
-        stay_s = max(round(60 * len(alive) / per_minute - DOWNTIME_S, 1), MIN_STAY_S)
+        stay_s = max(round(60 * len(alive) / per_minute - DOWNTIME_S, 1), MIN_SESSION_S)
         stay, away = faults.Memoryless(mean_s=stay_s), faults.Always(mean_s=DOWNTIME_S)
         churn = self._cluster.churn(faults.Churn(session=stay, downtime=away), alive)
         churn.__enter__()
         count = self._cluster.journal.count
-        self._settings.append(_Setting(count, per_minute, churn, tuple(alive)))
+        self._settings.append(_ChurnSetting(count, per_minute, churn, tuple(alive)))

@@ -30,8 +30,8 @@ COLORS = {
 """Fill and stroke of each color."""
 
 STYLES = ("dashed", "bold", "lost", "line", "both")
-INK = "#1b1f24"
-LETTER, LINE, MARGIN = 7.2, 16, 14
+TEXT_COLOR = "#1b1f24"
+CHAR_WIDTH, LINE_HEIGHT, MARGIN = 7.2, 16, 14
 """Pixels: the width of an average letter, the height of a line, the card's margin."""
 
 
@@ -84,30 +84,30 @@ def sequence(
     <Diagram: A lost reply>
     """
     lanes = {actor.split("\n")[0]: lane for lane, actor in enumerate(actors)}
-    gap = max(110, *(_size(actor)[0] + 36 for actor in actors))
+    gap = max(110, *(_text_size(actor)[0] + 36 for actor in actors))
     for step in steps:
         if not isinstance(step, str):
-            first = _pick(lanes, step[0], "actor")
-            span = abs(first - _pick(lanes, step[1], "actor")) if step[2:] else 0
+            first = _look_up(lanes, step[0], "actor")
+            span = abs(first - _look_up(lanes, step[1], "actor")) if step[2:] else 0
             if step[2:] and not span:
                 reason = f"message {step!r} goes to its sender; use (actor, text)"
                 raise ValueError(reason)
-            gap = max(gap, (_size(step[2])[0] + 24) / span if span else 0)
+            gap = max(gap, (_text_size(step[2])[0] + 24) / span if span else 0)
     canvas = _Canvas()
     y = 8.0
     for step in steps:
         if isinstance(step, str):
-            y += _size(step)[1] + 14
-            right, (width, height) = gap * (len(actors) - 1), _size(step)
+            y += _text_size(step)[1] + 14
+            right, (width, height) = gap * (len(actors) - 1), _text_size(step)
             size = (max(right + 80, width + 16), height + 4)
             canvas.box((right / 2, y - height / 2), step, "gray", size, 0)
             y += 2
         elif len(step) == 2:
-            height = _size(step[1])[1] + 10
+            height = _text_size(step[1])[1] + 10
             canvas.box((gap * lanes[step[0]], y + 8 + height / 2), step[1], "orange")
             y += height + 8
         else:
-            height = _size(step[2])[1]
+            height = _text_size(step[2])[1]
             y += height + 14
             start, end = gap * lanes[step[0]], gap * lanes[step[1]]
             canvas.label(((start + end) / 2, y - 4 - height / 2), step[2])
@@ -115,8 +115,8 @@ def sequence(
     for lane, actor in enumerate(actors):
         line = f'<path d="M{gap * lane:.0f} 0V{y + 14:.0f}" stroke="#aab1bb"/>'
         canvas.parts.insert(0, line)
-        canvas.cover((gap * lane, y + 14), 0, 0)
-        canvas.box((gap * lane, -5 - _size(actor)[1] / 2), actor, "blue")
+        canvas.extend_bounds((gap * lane, y + 14), 0, 0)
+        canvas.box((gap * lane, -5 - _text_size(actor)[1] / 2), actor, "blue")
     return canvas.finish(caption)
 
 
@@ -148,34 +148,34 @@ def graph(
     canvas = _Canvas()
     names = {str(node).split("\n")[0]: node for node in nodes}
     at = {name: (nodes[n][0] * scale, nodes[n][1] * scale) for name, n in names.items()}
-    half = {name: _half(str(node)) for name, node in names.items()}
+    half = {name: _half_size(str(node)) for name, node in names.items()}
     links = [(str(a), str(b), *rest) for a, b, *rest in edges]
     arrows = {link[:2] for link in links if link[2:]}
     labels = []
     for a, b, *rest in links:
-        (x1, y1), (x2, y2) = _pick(at, a, "node"), _pick(at, b, "node")
+        (x1, y1), (x2, y2) = _look_up(at, a, "node"), _look_up(at, b, "node")
         if not (length := hypot(x2 - x1, y2 - y1)):
             reason = f"edge from {a!r} to {b!r} has no length; move the nodes apart"
             raise ValueError(reason)
         dx, dy = (x2 - x1) / length, (y2 - y1) / length
         aside = 5 if rest and (b, a) in arrows else 0
-        out, back = _rim(half[a], dx, dy), _rim(half[b], dx, dy)
+        out, back = _border_distance(half[a], dx, dy), _border_distance(half[b], dx, dy)
         start = (x1 + dx * out + dy * aside, y1 + dy * out - dx * aside)
         end = (x2 - dx * back + dy * aside, y2 - dy * back - dx * aside)
         canvas.arrow(start, end, " ".join(rest[1:]) if rest else "line")
         if rest and (text := str(rest[0])):
-            width, height = _size(text)
+            width, height = _text_size(text)
             away = 3 + abs(dy) * width / 2 + abs(dx) * height / 2
             x, y = (start[0] + end[0]) / 2, (start[1] + end[1]) / 2
             labels.append(((x + dy * away, y - dx * away), text))
     for name, text in (notes or {}).items():
-        x, y = _pick(at, str(name), "node")
-        labels.append(((x, y + half[str(name)][1] + 3 + _size(text)[1] / 2), text))
+        x, y = _look_up(at, str(name), "node")
+        labels.append(((x, y + half[str(name)][1] + 3 + _text_size(text)[1] / 2), text))
     for place, text in labels:
         canvas.label(place, text)
     fills = dict.fromkeys(names, "gray")
     for name, color in (colors or {}).items():
-        _pick(at, str(name), "node")
+        _look_up(at, str(name), "node")
         fills[str(name)] = color
     for name, node in names.items():
         size = (2 * half[name][0], 2 * half[name][1])
@@ -202,10 +202,12 @@ def fields(
     """
     table = [[_field(one) for one in row] for row in rows]
     unit = width / max(sum(size for _, size, _ in row) for row in table)
-    unit = max(unit, *((_size(t)[0] + 6) / size for row in table for t, size, _ in row))
+    unit = max(
+        unit, *((_text_size(t)[0] + 6) / size for row in table for t, size, _ in row)
+    )
     canvas, y = _Canvas(), 0.0
     for row in table:
-        x, height = 0.0, max(_size(text)[1] for text, _, _ in row) + 14
+        x, height = 0.0, max(_text_size(text)[1] for text, _, _ in row) + 14
         for text, size, color in row:
             middle = (x + size * unit / 2, y + height / 2)
             if color is None:
@@ -226,7 +228,9 @@ def beside(*panels: Diagram, caption: str = "") -> Diagram:
             rule = f"M{x:.0f} {MARGIN}V{panel.height - MARGIN:.0f}"
             canvas.parts.append(f'<path d="{rule}" stroke="#d5d9df"/>')
         middle = (x + panel.width / 2, panel.height / 2)
-        canvas.cover(middle, panel.width - 2 * MARGIN, panel.height - 2 * MARGIN)
+        canvas.extend_bounds(
+            middle, panel.width - 2 * MARGIN, panel.height - 2 * MARGIN
+        )
         x += panel.width
     drawn = canvas.finish(caption)
     caption = caption or "; ".join(panel.caption for panel in panels)
@@ -240,15 +244,15 @@ class _Canvas:
         self.parts: list[str] = []
         self.corners: list[Point] = []
 
-    def cover(self, middle: Point, width: float, height: float) -> None:
+    def extend_bounds(self, middle: Point, width: float, height: float) -> None:
         x, y = middle
         self.corners += [(x + s * width / 2, y + s * height / 2) for s in (-1, 1)]
 
     def text(self, middle: Point, text: str, extra: str = "") -> None:
-        width, height = _size(text)
-        self.cover(middle, width, height)
+        width, height = _text_size(text)
+        self.extend_bounds(middle, width, height)
         for number, line in enumerate(text.split("\n")):
-            y = middle[1] - height / 2 + LINE * number + 12.5
+            y = middle[1] - height / 2 + LINE_HEIGHT * number + 12.5
             place = f'x="{middle[0]:.0f}" y="{y:.0f}"'
             self.parts.append(f"<text {place} {extra}>{escape(line)}</text>")
 
@@ -265,9 +269,9 @@ class _Canvas:
         size: Point | None = None,
         corner: int = 5,
     ) -> None:
-        fill, stroke = _pick(COLORS, color, "color")
-        width, height = size or (_size(text)[0] + 16, _size(text)[1] + 10)
-        self.cover(middle, width, height)
+        fill, stroke = _look_up(COLORS, color, "color")
+        width, height = size or (_text_size(text)[0] + 16, _text_size(text)[1] + 10)
+        self.extend_bounds(middle, width, height)
         self.parts.append(
             f'<rect x="{middle[0] - width / 2:.1f}" y="{middle[1] - height / 2:.1f}" '
             f'width="{width:.1f}" height="{height:.1f}" rx="{corner}" fill="{fill}" '
@@ -278,7 +282,7 @@ class _Canvas:
     def arrow(self, start: Point, end: Point, style: str) -> None:
         words = style.split()
         for word in words:
-            _pick(dict.fromkeys((*STYLES, *COLORS)), word, "style")
+            _look_up(dict.fromkeys((*STYLES, *COLORS)), word, "style")
         usual = "red" if "lost" in words else "gray"
         color = COLORS[next((word for word in words if word in COLORS), usual)][1]
         (x1, y1), (x2, y2) = start, end
@@ -304,29 +308,29 @@ class _Canvas:
     def finish(self, caption: str) -> Diagram:
         if caption:
             xs, ys = zip(*self.corners, strict=True)
-            width, height = _size(caption)
+            width, height = _text_size(caption)
             middle = ((min(xs) + max(xs)) / 2, min(ys) - 12 - height / 2)
             self.text(middle, caption, 'font-weight="bold"')
-            self.cover(middle, 1.08 * width, height)  # bold letters are wider
+            self.extend_bounds(middle, 1.08 * width, height)  # bold letters are wider
         xs, ys = zip(*self.corners, strict=True)
         shift = f"translate({MARGIN - min(xs):.0f} {MARGIN - min(ys):.0f})"
-        body = f'<g transform="{shift}" fill="{INK}">{"".join(self.parts)}</g>'
+        body = f'<g transform="{shift}" fill="{TEXT_COLOR}">{"".join(self.parts)}</g>'
         width, height = max(xs) - min(xs), max(ys) - min(ys)
         return Diagram(body, width + 2 * MARGIN, height + 2 * MARGIN, caption)
 
 
-def _size(text: str) -> Point:
+def _text_size(text: str) -> Point:
     lines = text.split("\n")
-    return LETTER * max(map(len, lines)), LINE * len(lines)
+    return CHAR_WIDTH * max(map(len, lines)), LINE_HEIGHT * len(lines)
 
 
-def _half(label: str) -> Point:
+def _half_size(label: str) -> Point:
     """Return half the width and height of a node."""
-    width, height = _size(label)
+    width, height = _text_size(label)
     return (16, 16) if len(label) <= 3 else (width / 2 + 9, height / 2 + 7)
 
 
-def _rim(half: Point, dx: float, dy: float) -> float:
+def _border_distance(half: Point, dx: float, dy: float) -> float:
     """Return the distance from a node's center to just past its border."""
     if half[0] == half[1] == 16:
         return 18
@@ -339,7 +343,7 @@ def _field(field: str | Sequence[Any]) -> tuple[str, float, str | None]:
     return str(text), rest[0] if rest else 1, rest[1] if rest[1:] else "gray"
 
 
-def _pick(known: Mapping[str, Any], name: str, what: str) -> Any:
+def _look_up(known: Mapping[str, Any], name: str, what: str) -> Any:
     if name not in known:
         reason = f"unknown {what} {name!r} in a diagram; use one of {', '.join(known)}"
         raise ValueError(reason)

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 KNOWN, UNKNOWN, RANGE = "#31688e", "#c2c7cf", "#e8eef4"
 LINES = (("#31688e", "o", "-"), ("#c46a00", "s", "--"), ("#000000", "^", ":"))
 """Color, marker and dashes of the curves on one pair of axes, in order."""
-MIN_BAR = 0.006
+MIN_BAR_FRACTION = 0.006
 """Minimum bar length as a fraction of the timeline: about two pixels in print."""
 
 
@@ -76,8 +76,8 @@ def _draw_row(ax: Axes, number: int, row: _Row, ids: list[float], k: int) -> Non
     ax.plot(free, [number] * len(free), "o", color=UNKNOWN, markersize=4)
     held = sorted(row.held)
     ax.plot(held, [number] * len(held), "o", color=KNOWN, markersize=5)
-    said = f"holds {len(held)} of {len(inside)}" + (", full" if len(held) == k else "")
-    ax.annotate(said, (1.02, number), va="center", fontsize=9)
+    label = f"holds {len(held)} of {len(inside)}" + (", full" if len(held) == k else "")
+    ax.annotate(label, (1.02, number), va="center", fontsize=9)
 
 
 def timeline(
@@ -95,14 +95,14 @@ def timeline(
     ends_s = [step.ended_s for step in finished.steps]
     whole_ms = (max(ends_s, default=0.0) - finished.began_s) * 1000
     for number, step in enumerate(finished.steps):
-        _draw_step(ax, number, step, finished, named or {}, MIN_BAR * whole_ms)
+        _draw_step(ax, number, step, finished, named or {}, MIN_BAR_FRACTION * whole_ms)
     ax.set_ylim(len(finished.steps) - 0.3, -0.7)
     ax.set_yticks([])
     ax.set_ylabel("requests, in order of asking")
     ax.set_xlabel("milliseconds since the lookup began")
     ax.set_xlim(0, ax.get_xlim()[1] * 1.3)
     ax.spines[["top", "right"]].set_visible(False)
-    _explain_bars(ax, finished.steps)
+    _add_bar_legend(ax, finished.steps)
     return ax
 
 
@@ -116,28 +116,28 @@ def _draw_step(
 ) -> None:
     begin_ms = (step.asked_s - finished.began_s) * 1000
     took_ms = max((step.ended_s - step.asked_s) * 1000, least_ms)
-    ax.barh(number, took_ms, left=begin_ms, height=0.62, **_bar(step))
+    ax.barh(number, took_ms, left=begin_ms, height=0.62, **_bar_style(step))
     bits = (step.peer ^ finished.target).bit_length()
     name = named.get(step.peer, short(step.peer))
-    said = f"  {literal(name)}, hop {step.hop}, {bits} bits"
-    ax.annotate(said, (begin_ms + took_ms, number), va="center", fontsize=8)
+    label = f"  {literal(name)}, hop {step.hop}, {bits} bits"
+    ax.annotate(label, (begin_ms + took_ms, number), va="center", fontsize=8)
 
 
-def _bar(step: Step) -> dict[str, Any]:
+def _bar_style(step: Step) -> dict[str, Any]:
     if step.outcome != ANSWERED:
         return {"facecolor": "#ffffff", "edgecolor": FAILED_COLOR, "hatch": "////"}
     color = HOP_COLORS[min(max(step.hop, 1), len(HOP_COLORS)) - 1]
     return {"facecolor": color, "edgecolor": "#ffffff", "linewidth": 0.3}
 
 
-def _explain_bars(ax: Axes, steps: Iterable[Step]) -> None:
+def _add_bar_legend(ax: Axes, steps: Iterable[Step]) -> None:
     """Add a legend of the hop colors, and of the hatching for unanswered requests."""
     kinds = {
         f"hop {step.hop}" if step.outcome == ANSWERED else "hatched = no answer": step
         for step in steps
     }
     patch = load("matplotlib.patches", "view").Patch
-    marks = [patch(label=kind, **_bar(kinds[kind])) for kind in sorted(kinds)]
+    marks = [patch(label=kind, **_bar_style(kinds[kind])) for kind in sorted(kinds)]
     # Put the legend below the axes: inside, it could cover bars and names.
     height_pt = ax.get_window_extent().height / ax.figure.dpi * 72
     ax.legend(
@@ -182,7 +182,7 @@ def curve(
     if log:
         ax.set_xscale("log")
         ax.minorticks_off()
-    ax.set_xticks(list(line.index), [_number(one) for one in line.index])
+    ax.set_xticks(list(line.index), [_format_number(one) for one in line.index])
     if label:
         ax.legend(frameon=False)
     ax.spines[["top", "right"]].set_visible(False)
@@ -215,7 +215,7 @@ def axes(width: float = 7.0, height: float = 3.4) -> Axes:
     return result
 
 
-def _number(value: float) -> str:
+def _format_number(value: float) -> str:
     return f"{value:.4g}"
 
 

@@ -23,21 +23,21 @@ PIVOTS = 24
 """Number of pivot nodes from which distances are measured. Brandes and Pich saw little
 gain beyond 50, and an initial layout needs fewer."""
 
-ROUNDS, ROUNDS_ALONE = 60, 30
+ROUNDS, JOIN_ROUNDS = 60, 30
 """Iterations for a full layout, and for placing new nodes among fixed ones."""
 
-GRAVITY, GRAVITY_APART = 0.05, 1.5
+GRAVITY, DISCONNECTED_GRAVITY = 0.05, 1.5
 """Attraction to the center: for the main component, and for disconnected nodes, which
 would otherwise drift far out and shrink the rest of the picture to a dot."""
 
-BLOCK = 64
+BLOCK_SIZE = 64
 """Number of nodes whose distances to all others are computed in one batch."""
 
-LEAST_SQUARE = 1e-6
+MIN_SQUARED_DISTANCE = 1e-6
 """Minimum squared distance for repulsion, since two nodes may coincide."""
 
 
-def force_places(count: int, pairs: Pairs) -> Points:
+def force_layout(count: int, pairs: Pairs) -> Points:
     """Return a position in the range -1 to 1 for each of `count` nodes.
 
     Nodes are numbered from 0. `pairs` holds the undirected edges, with shape ``(2,
@@ -47,15 +47,17 @@ def force_places(count: int, pairs: Pairs) -> Points:
         return np.zeros((count, 2), np.float32)
     starts = np.unique(np.linspace(0, count - 1, min(PIVOTS, count)).astype(np.int64))
     hops = hop_counts(count, pairs, starts)
-    places = _begin(np.where(hops < 0, hops.max() + 1, hops))
+    places = _initial_layout(np.where(hops < 0, hops.max() + 1, hops))
     places += _spiral(count) * np.float32(0.05)
     widest = (hops >= 0).sum(axis=0).argmax()
-    gravity = np.where(hops[:, widest] < 0, GRAVITY_APART, GRAVITY)
+    gravity = np.where(hops[:, widest] < 0, DISCONNECTED_GRAVITY, GRAVITY)
     moving = np.arange(count)
-    return fitted(_relax(places, moving, pairs, gravity, ROUNDS, heat=0.15))
+    return scale_to_fit(_relax(places, moving, pairs, gravity, ROUNDS, heat=0.15))
 
 
-def join_places(places: Points, newcomers: NDArray[np.int64], pairs: Pairs) -> Points:
+def place_new_nodes(
+    places: Points, newcomers: NDArray[np.int64], pairs: Pairs
+) -> Points:
     """Return `places` with only the `newcomers` moved, close to their neighbors.
 
     `places` has a position for each node; those of new nodes are ignored. `newcomers`
@@ -68,15 +70,15 @@ def join_places(places: Points, newcomers: NDArray[np.int64], pairs: Pairs) -> P
     known = both[:, is_new[both[0]] & ~is_new[both[1]]]
     spread = _spiral(len(places)) * np.float32(0.1)
     for node in newcomers:
-        friends = known[1][known[0] == node]
-        middle = places[friends].mean(axis=0) if len(friends) else 0
+        neighbors = known[1][known[0] == node]
+        middle = places[neighbors].mean(axis=0) if len(neighbors) else 0
         places[node] = middle + spread[node]
-    gravity = np.where(np.isin(newcomers, both), GRAVITY, GRAVITY_APART)
-    moved = _relax(places, newcomers, pairs, gravity, ROUNDS_ALONE, heat=0.05)
+    gravity = np.where(np.isin(newcomers, both), GRAVITY, DISCONNECTED_GRAVITY)
+    moved = _relax(places, newcomers, pairs, gravity, JOIN_ROUNDS, heat=0.05)
     return np.clip(moved, -1, 1)
 
 
-def fitted(places: Points) -> Points:
+def scale_to_fit(places: Points) -> Points:
     """Return the positions, centered and scaled to fill the range -1 to 1."""
     low, high = places.min(axis=0), places.max(axis=0)
     half = max(float((high - low).max()) / 2, 1e-9)
@@ -103,7 +105,7 @@ def hop_counts(count: int, pairs: Pairs, starts: NDArray[np.int64]) -> Points:
     return hops
 
 
-def _begin(hops: Points) -> Points:
+def _initial_layout(hops: Points) -> Points:
     """Compute initial positions from the distances to a few pivots (pivot MDS)."""
     squares = hops**2
     across, down = squares.mean(axis=0), squares.mean(axis=1, keepdims=True)
@@ -114,7 +116,7 @@ def _begin(hops: Points) -> Points:
     # A mirrored picture is as good, but should not depend on the solver's sign.
     signs = np.sign(vectors[np.abs(vectors).argmax(axis=0), range(vectors.shape[1])])
     flat[:, :wide] = (vectors * signs * np.sqrt(sizes))[:, :wide]
-    return fitted(flat)
+    return scale_to_fit(flat)
 
 
 def _relax(
@@ -137,34 +139,38 @@ def _relax(
     places = places.copy()
     for step in range(rounds):
         mine = places[moving]
-        push = _push(mine, places) * ideal**2
-        pull = _pull(places, both, rows, len(moving)) / ideal
+        push = _repulsion(mine, places) * ideal**2
+        pull = _attraction(places, both, rows, len(moving)) / ideal
         force = push + pull - mine * inward
-        long = np.maximum(np.sqrt((force**2).sum(axis=1, keepdims=True)), 1e-9)
-        most = np.float32(heat * (1 - step / rounds) + 1e-3)
-        places[moving] = mine + force / long * np.minimum(long, most)
+        magnitude = np.maximum(np.sqrt((force**2).sum(axis=1, keepdims=True)), 1e-9)
+        max_step = np.float32(heat * (1 - step / rounds) + 1e-3)
+        places[moving] = mine + force / magnitude * np.minimum(magnitude, max_step)
     return places
 
 
-def _push(mine: Points, places: Points) -> Points:
+def _repulsion(mine: Points, places: Points) -> Points:
     """Return the sum over all nodes of (mine - theirs) / distance squared."""
     # Work in blocks that fit the cache, and avoid matrix products: those start threads
     # that stall waiting for each other on a busy machine.
     pushes = np.empty_like(mine)
     across, down = places[:, 0], places[:, 1]
-    for start in range(0, len(mine), BLOCK):
-        rows = mine[start : start + BLOCK]
+    for start in range(0, len(mine), BLOCK_SIZE):
+        rows = mine[start : start + BLOCK_SIZE]
         x, y = rows[:, :1] - across, rows[:, 1:] - down
         weights = x * x
         weights += y * y
-        np.maximum(weights, np.float32(LEAST_SQUARE), out=weights)
+        np.maximum(weights, np.float32(MIN_SQUARED_DISTANCE), out=weights)
         np.reciprocal(weights, out=weights)
         for axis, apart in enumerate((x, y)):
-            pushes[start : start + BLOCK, axis] = np.einsum("ij,ij->i", apart, weights)
+            pushes[start : start + BLOCK_SIZE, axis] = np.einsum(
+                "ij,ij->i", apart, weights
+            )
     return pushes
 
 
-def _pull(places: Points, both: Pairs, rows: NDArray[np.int64], count: int) -> Points:
+def _attraction(
+    places: Points, both: Pairs, rows: NDArray[np.int64], count: int
+) -> Points:
     """Return the sum over a node's edges of (theirs - mine) times distance."""
     apart = places[both[1]] - places[both[0]]
     apart *= np.sqrt((apart**2).sum(axis=1, keepdims=True))

@@ -10,14 +10,14 @@ import os
 from collections.abc import Callable
 from pathlib import Path
 
-FOLDER = "P2PKIT_STILLS"
+FOLDER_ENV_VAR = "P2PKIT_STILLS"
 """The environment variable that names the folder; `p2pkit lab` sets it."""
 
-EVERY = 100
+MESSAGES_PER_SAVE = 100
 """Frame messages between two saved stills: about five seconds of a busy overlay."""
 
 
-class Keepsake:
+class StillSaver:
     """A port of a session that saves a still instead of sending to a browser.
 
     `name` is the view's, of letters, digits and dashes. `draw` returns the still as
@@ -25,17 +25,17 @@ class Keepsake:
     """
 
     def __init__(self, name: str, draw: Callable[[], str]) -> None:
-        folder = os.environ.get(FOLDER)
+        folder = os.environ.get(FOLDER_ENV_VAR)
         self._file = Path(folder) / f"{name}.html" if folder else None
         self._draw, self._count = draw, 0
 
     def send(self, text: str) -> None:
         """Count a message, and save a still periodically and when the view ends."""
         self._count += text.startswith('{"type":"frames"')
-        is_due = self._count >= EVERY or text.startswith('{"type":"ended"')
+        is_due = self._count >= MESSAGES_PER_SAVE or text.startswith('{"type":"ended"')
         if is_due and self._file is not None and self._file.parent.is_dir():
             self._count = 0
             # Replace the file atomically, so that a reader never sees a partial one.
-            half = self._file.with_suffix(".part")
-            half.write_text(self._draw(), "utf-8")
-            half.replace(self._file)
+            partial = self._file.with_suffix(".part")
+            partial.write_text(self._draw(), "utf-8")
+            partial.replace(self._file)

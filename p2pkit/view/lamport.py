@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 from p2pkit.core import Codec, Finished, LocalProtocolError, Record
 from p2pkit.observe.frames import Flight, Note, decoded
 from p2pkit.observe.paths import ANSWERED, hops_of, labels, name_of
-from p2pkit.view.layout import natural
+from p2pkit.view.layout import natural_key
 from p2pkit.view.picture import KEY_COLOR, message_colors
 from p2pkit.view.svg import Point, save, svg_image
 from p2pkit.view.text import escape
@@ -79,8 +79,8 @@ def space_time(
     if between is not None:
         first_s, last_s = between
         arrows = [one for one in arrows if first_s <= one.at_s <= last_s]
-    let_go = seen - len(arrows) + getattr(what, "let_go", 0)
-    return SpaceTime(Chart(arrows, nodes, limit, notes, let_go))
+    omitted = seen - len(arrows) + getattr(what, "let_go", 0)
+    return SpaceTime(Chart(arrows, nodes, limit, notes, omitted))
 
 
 class SpaceTime:
@@ -135,7 +135,7 @@ class SpaceTime:
 
 # Arrows: messages between lanes, limited to a readable number.
 
-MOST_LANES = 40
+MAX_LANES = 40
 """Maximum number of lanes; more do not fit on a page."""
 
 ANSWER = "answer"
@@ -174,9 +174,9 @@ def arrows_of(
     if isinstance(flights, (list, tuple)) and all(
         isinstance(one, Flight) for one in flights
     ):
-        found = [_of_flight(one, codec) for one in flights]
+        found = [_flight_arrow(one, codec) for one in flights]
     elif isinstance(what, Record) and isinstance(what.event, Finished):
-        found = _of_steps(what.event, what.node, named)
+        found = _step_arrows(what.event, what.node, named)
     else:
         found = [
             Arrow(
@@ -188,17 +188,19 @@ def arrows_of(
     return sorted(found, key=lambda one: one.at_s)
 
 
-def _of_flight(flight: Flight, codec: Codec | None) -> Arrow:
-    said = f"{len(flight.data):,} bytes of payload"
+def _flight_arrow(flight: Flight, codec: Codec | None) -> Arrow:
+    label = f"{len(flight.data):,} bytes of payload"
     if codec is not None:
-        said += "\n\n" + decoded(flight, codec)
+        label += "\n\n" + decoded(flight, codec)
     return Arrow(
         flight.sent_s, flight.heard_s, flight.source, flight.target,
-        flight.kind or "not decoded", flight.lost, said,
+        flight.kind or "not decoded", flight.lost, label,
     )  # fmt: skip
 
 
-def _of_steps(finished: Finished, asker: str, named: Mapping[Any, str]) -> list[Arrow]:
+def _step_arrows(
+    finished: Finished, asker: str, named: Mapping[Any, str]
+) -> list[Arrow]:
     """Return a request and a response arrow per step; arrival times are estimated."""
     found = []
     guess = "When the question arrived is not known: half-way is assumed."
@@ -215,7 +217,7 @@ def _of_steps(finished: Finished, asker: str, named: Mapping[Any, str]) -> list[
     return found
 
 
-class Chosen(NamedTuple):
+class Selection(NamedTuple):
     """The arrows and lanes to draw, and a caption that counts them."""
 
     arrows: list[Arrow]
@@ -225,60 +227,62 @@ class Chosen(NamedTuple):
 
 def choose_arrows(
     arrows: Sequence[Arrow], nodes: Sequence[str] | None, limit: int, let_go: int = 0
-) -> Chosen:
+) -> Selection:
     """Choose the lanes, then the first `limit` messages between them.
 
     Lanes follow the order of `nodes`, or else of first appearance, so that a broadcast
     runs downward. If there are too many, the busiest are kept. `let_go` is the number
     of messages that were not recorded, for the caption.
     """
-    everybody = _by_first_part(arrows)
-    lanes = list(nodes) if nodes is not None else everybody
-    if len(lanes) > MOST_LANES:
+    all_nodes = _by_first_appearance(arrows)
+    lanes = list(nodes) if nodes is not None else all_nodes
+    if len(lanes) > MAX_LANES:
         busy = Counter(one for arrow in arrows for one in (arrow.source, arrow.target))
-        best = sorted(lanes, key=lambda name: (-busy[name], natural(name)))
-        kept = set(best[:MOST_LANES])
+        best = sorted(lanes, key=lambda name: (-busy[name], natural_key(name)))
+        kept = set(best[:MAX_LANES])
         lanes = [name for name in lanes if name in kept]
-    there = set(lanes)
-    between = [one for one in arrows if one.source in there and one.target in there]
+    shown = set(lanes)
+    between = [one for one in arrows if one.source in shown and one.target in shown]
     drawn = between[:limit]
     if nodes is None:
         taking_part = {one for arrow in drawn for one in (arrow.source, arrow.target)}
         lanes = [name for name in lanes if name in taking_part]
-    return Chosen(drawn, lanes, _said(drawn, len(arrows) + let_go, lanes, everybody))
+    return Selection(
+        drawn, lanes, _caption(drawn, len(arrows) + let_go, lanes, all_nodes)
+    )
 
 
-def _said(
+def _caption(
     drawn: Sequence[Arrow],
     messages_in_all: int,
     lanes: Sequence[str],
-    everybody: Sequence[str],
+    all_nodes: Sequence[str],
 ) -> str:
     messages = f"{messages_in_all:,} messages"
     if len(drawn) < messages_in_all:
         messages = f"{len(drawn):,} of {messages} shown"
     nodes = f"{len(lanes):,} nodes"
-    shown = sum(name in set(everybody) for name in lanes)
-    if shown < len(everybody):
-        nodes = f"{shown:,} of {len(everybody):,} nodes"
+    shown = sum(name in set(all_nodes) for name in lanes)
+    if shown < len(all_nodes):
+        nodes = f"{shown:,} of {len(all_nodes):,} nodes"
     return f"{messages}, {nodes}"
 
 
-def _by_first_part(arrows: Iterable[Arrow]) -> list[str]:
+def _by_first_appearance(arrows: Iterable[Arrow]) -> list[str]:
     seen: dict[str, float] = {}
     for arrow in arrows:
         seen.setdefault(arrow.source, arrow.at_s)
         later_s = arrow.at_s if arrow.heard_s is None else arrow.heard_s
         seen[arrow.target] = min(seen.get(arrow.target, later_s), later_s)
-    return sorted(seen, key=lambda name: (seen[name], natural(name)))
+    return sorted(seen, key=lambda name: (seen[name], natural_key(name)))
 
 
 # The drawing: positions of lanes, arrows and bars.
 
-WIDTH, LANE, TOP, RIGHT = 960, 26, 34, 26
+WIDTH, LANE_HEIGHT, TOP, RIGHT = 960, 26, 34, 26
 """Pixels: total width, lane spacing, top margin and right margin."""
 
-LETTER = 6.4
+CHAR_WIDTH = 6.4
 """Maximum width of one character of a lane's name, in pixels."""
 
 NOTE_LINE = 13
@@ -286,11 +290,11 @@ NOTE_LINE = 13
 
 _NODE = re.compile(r"n\d+ ")
 
-MOST_REASONS = 12
+MAX_LOSS_LABELS = 12
 """Maximum lost messages labeled with their reason; beyond it, reasons show on
 selection."""
 
-FAULT = "#e8c9a0"
+FAULT_COLOR = "#e8c9a0"
 
 
 class Chart:
@@ -313,41 +317,43 @@ class Chart:
         times = [one for a in self.arrows for one in (a.sent_s, a.heard_s)]
         ends_s = [one for one in times if one is not None] or [0.0]
         self._begin_s = min(ends_s)
-        self._wide_s = (max(ends_s) - self._begin_s) or 1e-3
-        took = [one for arrow in self.arrows if (one := _took_s(arrow)) is not None]
-        self._usual_s = median(took) if took else self._wide_s / 20
-        self._wide_s += self._usual_s / 2
+        self._span_s = (max(ends_s) - self._begin_s) or 1e-3
+        took = [one for arrow in self.arrows if (one := _latency_s(arrow)) is not None]
+        self._median_s = median(took) if took else self._span_s / 20
+        self._span_s += self._median_s / 2
         # A note is reported when it begins and again when it ends; keep the latest.
         latest = {(note.at_s, note.text): note for note in notes}
-        self.notes = [note for note in latest.values() if self._is_seen(note)]
-        self._has_few_losses = sum(bool(a.lost) for a in self.arrows) <= MOST_REASONS
-        self._left = 16 + LETTER * max((len(name) for name in self.lanes), default=1)
+        self.notes = [note for note in latest.values() if self._is_visible(note)]
+        self._has_few_losses = sum(bool(a.lost) for a in self.arrows) <= MAX_LOSS_LABELS
+        self._left = 16 + CHAR_WIDTH * max(
+            (len(name) for name in self.lanes), default=1
+        )
         self._levels = self._note_levels()
         self._top = TOP + NOTE_LINE * max(self._levels.values(), default=0)
         self.colors = message_colors(arrow.kind for arrow in self.arrows)
 
     # --- coordinates ---------------------------------------------------------------
 
-    def _is_seen(self, note: Note) -> bool:
+    def _is_visible(self, note: Note) -> bool:
         until_s = note.until_s
-        end_s = self._begin_s + self._wide_s
+        end_s = self._begin_s + self._span_s
         return note.at_s <= end_s and (until_s is None or until_s >= self._begin_s)
 
     def x(self, at_s: float) -> float:
         """Return the x coordinate of a time, given in seconds of the run."""
-        share = (at_s - self._begin_s) / self._wide_s
+        share = (at_s - self._begin_s) / self._span_s
         return self._left + min(max(share, 0.0), 1.0) * (WIDTH - self._left - RIGHT)
 
     def _y(self, name: str) -> float:
-        return self._top + LANE * self.lanes.index(name) + LANE / 2
+        return self._top + LANE_HEIGHT * self.lanes.index(name) + LANE_HEIGHT / 2
 
     @property
-    def _floor(self) -> float:
-        return self._top + LANE * max(len(self.lanes), 1)
+    def _bottom(self) -> float:
+        return self._top + LANE_HEIGHT * max(len(self.lanes), 1)
 
     def shapes(self) -> tuple[list[Shape], int]:
         """Return all shapes to draw, and the total height in pixels."""
-        legend, height = self._legend(self._floor + 52)
+        legend, height = self._legend(self._bottom + 52)
         bars = [shape for note in self.notes for shape in self._note(note)]
         bars.sort(key=lambda one: not isinstance(one, Box))  # draw text on top of bars
         groups = [self._group(i, one) for i, one in enumerate(self.arrows, start=1)]
@@ -361,49 +367,52 @@ class Chart:
         for name in self.lanes:
             y = self._y(name)
             shapes.append(Stroke(((self._left, y), (end, y)), "#d3d8df"))
-            shapes.append(Words(self._left - 6, y + 4, name, anchor="end"))
-        unit, factor = ("ms", 1000.0) if self._wide_s < 2 else ("s", 1.0)
-        step = nice_step(self._wide_s * factor / 8)
-        count = floor(self._wide_s * factor / step + 1e-9)
-        bottom = self._floor
+            shapes.append(Text(self._left - 6, y + 4, name, anchor="end"))
+        unit, factor = ("ms", 1000.0) if self._span_s < 2 else ("s", 1.0)
+        step = nice_step(self._span_s * factor / 8)
+        count = floor(self._span_s * factor / step + 1e-9)
+        bottom = self._bottom
         for number in range(count + 1):
             x = self.x(self._begin_s + number * step / factor)
             shapes.append(Stroke(((x, bottom), (x, bottom + 5)), "#555555"))
             text = f"{number * step:g}"
-            shapes.append(Words(x, bottom + 17, text, 10, "middle", "#555555"))
+            shapes.append(Text(x, bottom + 17, text, 10, "middle", "#555555"))
         shapes.append(Stroke(((self._left, bottom), (end, bottom)), "#555555"))
-        said = f"time in {unit}; 0 is {self._begin_s:.3f} s of the run"
-        return [*shapes, Words(self._left, bottom + 33, said, color="#555555")]
+        label = f"time in {unit}; 0 is {self._begin_s:.3f} s of the run"
+        return [*shapes, Text(self._left, bottom + 33, label, color="#555555")]
 
     def _note(self, note: Note) -> list[Shape]:
         """Return a fault's bar, over the lane of the node it names or over all lanes.
 
         If that node has no lane, a vertical line marks the start of the fault.
         """
-        end_s = self._begin_s + self._wide_s
+        end_s = self._begin_s + self._span_s
         until_s = end_s if note.until_s is None else note.until_s
         x, far = self.x(note.at_s), self.x(until_s)
         lane, wide = self._lane_of(note), max(far - x, 2.0)
         if lane is not None:
-            y = self._y(lane) - LANE / 2 + 3
-            words = Words(x + 3, y + 8, note.text, 9, color="#7a5a1e")
-            return [Box(x, y, wide, LANE - 6.0, FAULT, 0.5, note.text), words]
+            y = self._y(lane) - LANE_HEIGHT / 2 + 3
+            words = Text(x + 3, y + 8, note.text, 9, color="#7a5a1e")
+            return [
+                Box(x, y, wide, LANE_HEIGHT - 6.0, FAULT_COLOR, 0.5, note.text),
+                words,
+            ]
         y = self._top - 4.0
-        words = Words(x + 3, y - 3 - NOTE_LINE * self._levels[note], note.text, 10)
-        if self._runs_out(note):
+        words = Text(x + 3, y - 3 - NOTE_LINE * self._levels[note], note.text, 10)
+        if self._overflows(note):
             words = words._replace(x=WIDTH - 8, anchor="end")
         if _NODE.match(note.text):
-            line = Stroke(((x, y), (x, self._floor)), "#b08a4e", 1.2, "3 3")
+            line = Stroke(((x, y), (x, self._bottom)), "#b08a4e", 1.2, "3 3")
             return [line, words]
-        high = self._floor - self._top + 4
-        return [Box(x, y, wide, high, FAULT, 0.5, note.text), words]
+        high = self._bottom - self._top + 4
+        return [Box(x, y, wide, high, FAULT_COLOR, 0.5, note.text), words]
 
     def _lane_of(self, note: Note) -> str | None:
         first = note.text.split(" ")[0].rstrip(":,")
         return first if first in self.lanes else None
 
-    def _runs_out(self, note: Note) -> bool:
-        return self.x(note.at_s) + LETTER * len(note.text) > WIDTH - 8
+    def _overflows(self, note: Note) -> bool:
+        return self.x(note.at_s) + CHAR_WIDTH * len(note.text) > WIDTH - 8
 
     def _note_levels(self) -> dict[Note, int]:
         """Assign each note a text line above the lanes so that none overlap."""
@@ -417,17 +426,17 @@ class Chart:
             level = next(free, len(ends))
             if level == len(ends):
                 ends.append(0.0)
-            ends[level] = x + LETTER * len(note.text)
+            ends[level] = x + CHAR_WIDTH * len(note.text)
             levels[note] = level
         return levels
 
     def _text_x(self, note: Note) -> float:
-        long = LETTER * len(note.text)
-        return WIDTH - 8 - long if self._runs_out(note) else self.x(note.at_s)
+        long = CHAR_WIDTH * len(note.text)
+        return WIDTH - 8 - long if self._overflows(note) else self.x(note.at_s)
 
     def _group(self, number: int, arrow: Arrow) -> Group:
         color = self.colors[arrow.kind]
-        sent_s, heard_s = self._ends(arrow)
+        sent_s, heard_s = self._end_times(arrow)
         begin = (self.x(sent_s), self._y(arrow.source))
         end = (self.x(heard_s), self._y(arrow.target))
         title = self.title(number)
@@ -441,41 +450,41 @@ class Chart:
                 Stroke(((x - 4, y - 4 * way), (x + 4, y + 4 * way)), KEY_COLOR, 2)
                 for way in (1, -1)
             )
-            why = Words(x + 7, y + 3, arrow.lost, 9, color=KEY_COLOR)
-            said = (why,) if self._has_few_losses else ()
-            return Group(number, title, (line, *cross, *said))
-        return Group(number, title, (line, Area(_head(begin, end), color)))
+            why = Text(x + 7, y + 3, arrow.lost, 9, color=KEY_COLOR)
+            label = (why,) if self._has_few_losses else ()
+            return Group(number, title, (line, *cross, *label))
+        return Group(number, title, (line, Polygon(_arrowhead(begin, end), color)))
 
-    def _ends(self, arrow: Arrow) -> tuple[float, float]:
+    def _end_times(self, arrow: Arrow) -> tuple[float, float]:
         """Return send and receive times; a missing one assumes median latency."""
         sent_s, heard_s = arrow.sent_s, arrow.heard_s
         if sent_s is None:
-            sent_s = (heard_s or 0.0) - self._usual_s
-        return sent_s, sent_s + self._usual_s if heard_s is None else heard_s
+            sent_s = (heard_s or 0.0) - self._median_s
+        return sent_s, sent_s + self._median_s if heard_s is None else heard_s
 
     def _legend(self, y: float) -> tuple[list[Shape], int]:
         shapes: list[Shape] = []
         x = 14.0
         for kind, color in self.colors.items():
-            wide = 40 + LETTER * len(kind)
+            wide = 40 + CHAR_WIDTH * len(kind)
             if x + wide > WIDTH - RIGHT:
                 x, y = 14.0, y + 18
             shapes.append(Stroke(((x, y), (x + 18, y)), color, 2.5))
-            shapes.append(Words(x + 23, y + 4, kind))
+            shapes.append(Text(x + 23, y + 4, kind))
             x += wide
         losses = sum(bool(arrow.lost) for arrow in self.arrows)
-        said = f"{self.caption}" + (f"; {losses:,} lost (crosses)" if losses else "")
-        return [*shapes, Words(14, y + 24, said, 12, color="#555555")], int(y + 36)
+        label = f"{self.caption}" + (f"; {losses:,} lost (crosses)" if losses else "")
+        return [*shapes, Text(14, y + 24, label, 12, color="#555555")], int(y + 36)
 
     def title(self, number: int) -> str:
         """Return a message's one-line tooltip; `number` starts at 1."""
         arrow = self.arrows[number - 1]
-        said = f"{number}: {arrow.kind} from {arrow.source} to {arrow.target}"
+        label = f"{number}: {arrow.kind} from {arrow.source} to {arrow.target}"
         if arrow.lost:
-            return f"{said}, lost: {arrow.lost}"
+            return f"{label}, lost: {arrow.lost}"
         if arrow.sent_s is None or arrow.heard_s is None:
-            return f"{said}, not seen at both ends"
-        return f"{said}, took {(arrow.heard_s - arrow.sent_s) * 1000:.3g} ms"
+            return f"{label}, not seen at both ends"
+        return f"{label}, took {(arrow.heard_s - arrow.sent_s) * 1000:.3g} ms"
 
 
 def nice_step(least: float) -> float:
@@ -491,7 +500,7 @@ def nice_step(least: float) -> float:
     return next(step for step in steps if step >= least * (1 - 1e-9))
 
 
-def _took_s(arrow: Arrow) -> float | None:
+def _latency_s(arrow: Arrow) -> float | None:
     if arrow.lost or arrow.sent_s is None or arrow.heard_s is None:
         return None
     return arrow.heard_s - arrow.sent_s
@@ -502,7 +511,7 @@ def _towards(begin: Point, end: Point, share: float) -> Point:
     return begin[0] + across * share, begin[1] + down * share
 
 
-def _head(begin: Point, end: Point) -> tuple[Point, ...]:
+def _arrowhead(begin: Point, end: Point) -> tuple[Point, ...]:
     """Return the corners of an arrow's head, which points at `end`."""
     across, down = end[0] - begin[0], end[1] - begin[1]
     long = hypot(across, down) or 1.0
@@ -535,14 +544,14 @@ class Stroke(NamedTuple):
     dashes: str = ""
 
 
-class Area(NamedTuple):
+class Polygon(NamedTuple):
     """A filled polygon."""
 
     points: tuple[Point, ...]
     color: str
 
 
-class Words(NamedTuple):
+class Text(NamedTuple):
     """A line of text; `y` is its base line, `anchor` start, middle or end."""
 
     x: float
@@ -558,10 +567,10 @@ class Group(NamedTuple):
 
     number: int
     title: str
-    shapes: tuple[Box | Stroke | Area | Words, ...]
+    shapes: tuple[Box | Stroke | Polygon | Text, ...]
 
 
-Shape = Box | Stroke | Area | Words | Group
+Shape = Box | Stroke | Polygon | Text | Group
 
 
 def to_svg(
@@ -596,9 +605,9 @@ def _svg(shape: Shape, live: bool = False) -> str:
                 f'<path d="{_path(shape.points)}" fill="none" stroke="{shape.color}" '
                 f'stroke-width="{shape.width:g}"{dash}/>'
             )
-        case Area():
+        case Polygon():
             return f'<path d="{_path(shape.points)}Z" fill="{shape.color}"/>'
-        case Words():
+        case Text():
             return (
                 f'<text x="{shape.x:.1f}" y="{shape.y:.1f}" font-size="{shape.size:g}" '
                 f'text-anchor="{shape.anchor}" fill="{shape.color}">'

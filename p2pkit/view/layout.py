@@ -24,7 +24,7 @@ from p2pkit.observe.frames import Link, Scene
 from p2pkit.observe.graph import overlay_graph
 from p2pkit.observe.meters import ATTACKER
 from p2pkit.observe.snapshot import Snapshot
-from p2pkit.view.forces import force_places, join_places
+from p2pkit.view.forces import force_layout, place_new_nodes
 
 if TYPE_CHECKING:
     Links = nx.Graph[str]
@@ -35,13 +35,13 @@ Place = tuple[float, float]
 
 Places = dict[str, Place]
 
-MOST_IN_LAYERS = 40
+MAX_LAYERED_NODES = 40
 """Maximum nodes for a layered tree; larger trees use the narrower radial layout."""
 
-TREE_SHARE = 0.75
+MIN_TREE_SHARE = 0.75
 """Share of the nodes that a broadcast tree must reach before it decides the layout."""
 
-LOOP_SHARE = 0.7
+MIN_LOOP_SHARE = 0.7
 """Minimum fraction of nodes linked to the next by name for the ``loop`` layout. A
 small-world graph keeps most of these links; a random graph has hardly any."""
 
@@ -65,9 +65,9 @@ def places(graph: Overlay, layout: str | Mapping[str, Place] | None) -> Places:
 
 def layout_name(layout: str | None) -> str | None:
     """Return a layout's canonical name, or None for None; raise if it is unknown."""
-    name = SAME.get(layout, layout) if layout is not None else None
+    name = LAYOUT_ALIASES.get(layout, layout) if layout is not None else None
     if name is not None and name not in LAYOUTS:
-        there = ", ".join((*LAYOUTS, *SAME))
+        there = ", ".join((*LAYOUTS, *LAYOUT_ALIASES))
         reason = f"there is no layout {layout!r}; there are {there}"
         raise LocalProtocolError(reason)
     return name
@@ -80,7 +80,7 @@ def choose(graph: Overlay) -> str:
         return "id-circle"
     if "bucket" in kinds or not graph.edges:
         return "circle"
-    in_layers = "tree" if len(graph) <= MOST_IN_LAYERS else "radial"
+    in_layers = "tree" if len(graph) <= MAX_LAYERED_NODES else "radial"
     has_tree = EAGER in kinds and _has_tree(graph)
     return in_layers if has_tree else _by_shape(graph, in_layers)
 
@@ -91,20 +91,20 @@ def _has_eager(shown: Any) -> bool:
 
 def _has_tree(graph: Overlay) -> bool:
     """Return whether eager edges join most nodes that have any edge."""
-    largest = max(map(len, nx.connected_components(links_of(graph, EAGER))))
-    return largest > TREE_SHARE * sum(degree > 0 for _, degree in graph.degree)
+    largest = max(map(len, nx.connected_components(undirected_links(graph, EAGER))))
+    return largest > MIN_TREE_SHARE * sum(degree > 0 for _, degree in graph.degree)
 
 
 def _by_shape(graph: Overlay, in_layers: str) -> str:
-    links = links_of(graph)
+    links = undirected_links(graph)
     if nx.is_tree(links):
         return in_layers
     if find_grid(links) is not None:
         return "grid"
-    names = sorted(links, key=natural)
+    names = sorted(links, key=natural_key)
     near = zip(names, names[1:] + names[:1], strict=True)
     linked = sum(links.has_edge(a, b) for a, b in near)
-    return "loop" if linked >= LOOP_SHARE * len(names) else "force"
+    return "loop" if linked >= MIN_LOOP_SHARE * len(names) else "force"
 
 
 def place_of_key(
@@ -121,8 +121,10 @@ def place_of_key(
     if name == "id-circle":
         turn = key / (1 << id_bits(graph))
     elif name == "circle" and len(graph):
-        there = sorted((id_of(graph, name), turn_of(where[name])) for name in graph)
-        turn = _gap(there, bisect_left(there, (key, -1.0)))
+        there = sorted(
+            (id_of(graph, name), angle_in_turns(where[name])) for name in graph
+        )
+        turn = _gap_midpoint(there, bisect_left(there, (key, -1.0)))
     else:
         return None
     x, y = on_circle(turn)
@@ -138,7 +140,7 @@ def place_of_key(
 
 def circle(graph: Overlay) -> Places:
     """Space nodes evenly on a circle in id order, starting at the top."""
-    return _evenly(sorted(graph, key=id_order(graph)))
+    return _space_evenly(sorted(graph, key=id_order(graph)))
 
 
 def id_circle(graph: Overlay) -> Places:
@@ -149,12 +151,12 @@ def id_circle(graph: Overlay) -> Places:
 
 def loop(graph: Overlay) -> Places:
     """Space nodes evenly on a circle in name order."""
-    return _evenly(sorted(graph, key=natural))
+    return _space_evenly(sorted(graph, key=natural_key))
 
 
 def tree(graph: Overlay) -> Places:
     """Place nodes in layers, with the tree's center as the root."""
-    across, depths = _tidy(graph)
+    across, depths = _tree_positions(graph)
     deepest = max(depths.values(), default=0) or 1
     widest = max(across.values(), default=0) or 1
     return {
@@ -165,7 +167,7 @@ def tree(graph: Overlay) -> Places:
 
 def radial(graph: Overlay) -> Places:
     """Place nodes on concentric circles around the tree's center."""
-    across, depths = _tidy(graph)
+    across, depths = _tree_positions(graph)
     deepest = max(depths.values(), default=0) or 1
     around = max(across.values(), default=0) + 1
     places = {}
@@ -182,17 +184,17 @@ def prefix_tree(graph: Overlay) -> Places:
     """
     names = sorted(graph, key=lambda name: (id_of(graph, name), name))
     depths = prefix_depths([id_of(graph, name) for name in names], id_bits(graph))
-    spot = _spot(len(names), max(depths, default=0))
+    spot = _tree_coordinates(len(names), max(depths, default=0))
     rows = enumerate(zip(names, depths, strict=True))
     return {name: spot(i, depth) for i, (name, depth) in rows}
 
 
 def grid(graph: Overlay) -> Places:
     """Place the nodes of a grid in rows and columns; others in rows by name."""
-    cells = find_grid(links_of(graph))
+    cells = find_grid(undirected_links(graph))
     if cells is None:
         width = isqrt(max(len(graph) - 1, 0)) + 1
-        names = sorted(graph, key=natural)
+        names = sorted(graph, key=natural_key)
         cells = {name: divmod(i, width) for i, name in enumerate(names)}
     down = max((row for row, _ in cells.values()), default=0)
     across = max((column for _, column in cells.values()), default=0)
@@ -205,8 +207,8 @@ def grid(graph: Overlay) -> Places:
 
 def force(graph: Overlay) -> Places:
     """Return a force-directed layout, for unstructured overlays; see `view.forces`."""
-    names = sorted(graph, key=natural)
-    found = force_places(len(names), pairs_of(graph, names))
+    names = sorted(graph, key=natural_key)
+    found = force_layout(len(names), edge_indices(graph, names))
     return dict(zip(names, map(rounded, found), strict=True))
 
 
@@ -226,13 +228,13 @@ LAYOUTS: dict[str, Callable[[Overlay], Places]] = {
     "force": force,
 }
 
-SAME = {"ring": "id-circle", "spring": "force"}
+LAYOUT_ALIASES = {"ring": "id-circle", "spring": "force"}
 """Alternative names of layouts."""
 
 
 # A stable layout: existing nodes keep their positions when new ones join.
 
-FEW = 4
+MIN_RELAYOUT_JOINS = 4
 """Minimum new nodes that trigger a full relayout once the overlay has doubled. A layout
 made for three nodes is a poor basis for thirty."""
 
@@ -258,7 +260,7 @@ class Layouter:
             self._wanted = None
         else:
             self._given, self._wanted = {}, layout_name(layout)
-        self._id_bits, self._laid_out = id_bits, 0
+        self._id_bits, self._last_layout_size = id_bits, 0
         self._shown: Any = None
         self._lock = threading.Lock()
 
@@ -279,10 +281,10 @@ class Layouter:
                 is_open = _has_tree(self._graph(shown))
             if not newcomers and not is_open:
                 return {}
-            if is_open or self._begins_anew(len(newcomers)):
+            if is_open or self._needs_relayout(len(newcomers)):
                 return self._arrange(self._graph(shown))
             # On a circle a newcomer's edges do not matter, and there may be many.
-            graph = self._graph(shown, self._is_round())
+            graph = self._graph(shown, self._is_circular())
             # Sybils all fall into one gap, where they would cover each other.
             roles = (graph.nodes[name].get("role") for name in newcomers)
             if self.layout == "circle" and not self._given and ATTACKER in roles:
@@ -315,12 +317,14 @@ class Layouter:
             graph = self._graph(self._shown, is_bare=True)
             return place_of_key(graph, key, self.layout, self.places)
 
-    def _is_round(self) -> bool:
+    def _is_circular(self) -> bool:
         return self.layout in ("circle", "id-circle", "loop") and not self._given
 
-    def _begins_anew(self, newcomers: int) -> bool:
+    def _needs_relayout(self, newcomers: int) -> bool:
         there = len(self.places) + newcomers
-        has_doubled = newcomers >= FEW and there >= 2 * self._laid_out
+        has_doubled = (
+            newcomers >= MIN_RELAYOUT_JOINS and there >= 2 * self._last_layout_size
+        )
         return not self._given and (len(self.places) == 0 or has_doubled)
 
     def _graph(self, shown: Any, is_bare: bool = False) -> Overlay:
@@ -340,7 +344,7 @@ class Layouter:
             name = self._wanted or choose(graph)
             self.places = places(graph, name)
             self.layout = name if self._wanted or graph.edges else None
-        self._laid_out = len(graph)
+        self._last_layout_size = len(graph)
         return {
             name: place
             for name, place in self.places.items()
@@ -351,24 +355,24 @@ class Layouter:
         found = {name: self._given[name] for name in newcomers if name in self._given}
         rest = [name for name in newcomers if name not in found]
         if rest:
-            found |= self._found(graph, rest)
+            found |= self._new_positions(graph, rest)
         self.places |= found
         return found
 
-    def _found(self, graph: Overlay, newcomers: list[str]) -> Places:
+    def _new_positions(self, graph: Overlay, newcomers: list[str]) -> Places:
         """Return positions for new nodes that suit the current layout."""
         if self.layout == "id-circle":
             exact = id_circle(graph)
             return {name: exact[name] for name in newcomers}
         if self.layout in ("circle", None) and not self._given:
-            return between(newcomers, id_order(graph), self.places)
+            return insert_on_circle(newcomers, id_order(graph), self.places)
         if self.layout == "loop":
-            return between(newcomers, natural, self.places)
-        names = sorted(graph, key=natural)
+            return insert_on_circle(newcomers, natural_key, self.places)
+        names = sorted(graph, key=natural_key)
         is_new = set(newcomers)
         numbers = np.array([i for i, name in enumerate(names) if name in is_new])
         points = as_points(names, self.places)
-        moved = join_places(points, numbers, pairs_of(graph, names))
+        moved = place_new_nodes(points, numbers, edge_indices(graph, names))
         return {names[i]: rounded(moved[i]) for i in numbers}
 
 
@@ -382,26 +386,28 @@ def as_points(names: list[str], where: Mapping[str, Place]) -> Any:
 
 def id_order(graph: Overlay) -> Callable[[str], Any]:
     """Return the key that sorts nodes by id."""
-    return lambda name: (id_of(graph, name), natural(name))
+    return lambda name: (id_of(graph, name), natural_key(name))
 
 
-def between(names: Iterable[str], key: Callable[[str], Any], places: Places) -> Places:
+def insert_on_circle(
+    names: Iterable[str], key: Callable[[str], Any], places: Places
+) -> Places:
     """Return positions for new nodes, each halfway between its neighbors on the circle.
 
     `names` are the new nodes, `key` sorts nodes around the circle, and `places` holds
     the positions of the existing nodes.
     """
-    there = sorted((key(name), turn_of(place)) for name, place in places.items())
+    there = sorted((key(name), angle_in_turns(place)) for name, place in places.items())
     found = {}
     for name in sorted(names, key=key):
         at = bisect_left(there, (key(name), 0.0))
-        turn = _gap(there, at)
+        turn = _gap_midpoint(there, at)
         there.insert(at, (key(name), turn))
         found[name] = on_circle(turn)
     return found
 
 
-def _gap(there: list[tuple[Any, float]], at: int) -> float:
+def _gap_midpoint(there: list[tuple[Any, float]], at: int) -> float:
     """Return the angle, in turns, halfway between the entries around index `at`."""
     before = there[at - 1][1] if there else 0.0
     after = there[at % len(there)][1] if there else 1.0
@@ -414,12 +420,12 @@ def on_circle(turn: float) -> Place:
     return sin(angle), -cos(angle)
 
 
-def turn_of(place: Place) -> float:
+def angle_in_turns(place: Place) -> float:
     """Return the angle of a position in turns, clockwise from the top."""
     return atan2(place[0], -place[1]) / (2 * pi) % 1
 
 
-def _evenly(names: list[str]) -> Places:
+def _space_evenly(names: list[str]) -> Places:
     return {name: on_circle(i / len(names)) for i, name in enumerate(names)}
 
 
@@ -431,7 +437,7 @@ def _evenly(names: list[str]) -> Places:
 EAGER = "eager"
 """The edge kind that forms the broadcast tree, in overlays that have one."""
 
-BELOW = 1.07
+KEY_Y = 1.07
 """The y coordinate of a key: the deepest leaves are at 1, the legend begins at 1.1."""
 
 
@@ -441,8 +447,8 @@ def prefix_place(graph: Overlay, key: int) -> Place | None:
     if not ids:
         return None
     across = (bisect_left(ids, key) + bisect_right(ids, key) - 1) / 2
-    x, _ = _spot(len(ids), 0)(across, 0)
-    return x, BELOW
+    x, _ = _tree_coordinates(len(ids), 0)(across, 0)
+    return x, KEY_Y
 
 
 def prefix_branches(graph: Overlay) -> tuple[tuple[Place, Place], ...]:
@@ -455,7 +461,7 @@ def prefix_branches(graph: Overlay) -> tuple[tuple[Place, Place], ...]:
     if len(ids) < 2 or len(ids) < len(graph):
         return ()
     depths = prefix_depths(ids, bits)
-    spot = _spot(len(ids), max(depths))
+    spot = _tree_coordinates(len(ids), max(depths))
     found = []
     parts: list[tuple[int, int, Place | None]] = [(0, len(ids), None)]
     while parts:
@@ -476,7 +482,7 @@ def prefix_branches(graph: Overlay) -> tuple[tuple[Place, Place], ...]:
     return tuple(found)
 
 
-def _spot(count: int, deepest: int) -> Callable[[float, int], Place]:
+def _tree_coordinates(count: int, deepest: int) -> Callable[[float, int], Place]:
     last = max(count - 1, 1)
     return lambda i, depth: (2 * i / last - 1, 2 * depth / max(deepest, 1) - 1)
 
@@ -503,12 +509,14 @@ def find_grid(links: Links) -> dict[str, tuple[int, int]] | None:
     Needs two rows and columns at least. From a corner and the next corner along a
     side, distances add up to row and column.
     """
-    corners = sorted((name for name in links if links.degree(name) == 2), key=natural)
+    corners = sorted(
+        (name for name in links if links.degree(name) == 2), key=natural_key
+    )
     if len(corners) < 4 or not nx.is_connected(links):
         return None
     first = corners[0]
     near = nx.single_source_shortest_path_length(links, first)
-    last = min(corners[1:], key=lambda name: (near[name], natural(name)))
+    last = min(corners[1:], key=lambda name: (near[name], natural_key(name)))
     if len(links) > 4 and near[last] + 1 == len(links):
         return None
     width = near[last] + 1
@@ -521,7 +529,7 @@ def find_grid(links: Links) -> dict[str, tuple[int, int]] | None:
         cells[name] = (near[name] - column, column)
     if not _is_grid(links, cells, width):
         return None
-    second = sorted(links, key=natural)[1]
+    second = sorted(links, key=natural_key)[1]
     if cells[second][1] == 0:  # numbered row by row: the second goes to the right
         return {name: (column, row) for name, (row, column) in cells.items()}
     return cells
@@ -538,7 +546,7 @@ def _is_grid(links: Links, cells: dict[str, tuple[int, int]], width: int) -> boo
     return all(abs(a[0] - b[0]) + abs(a[1] - b[1]) == 1 for a, b in steps)
 
 
-def links_of(graph: Overlay, kind: str | None = None) -> Links:
+def undirected_links(graph: Overlay, kind: str | None = None) -> Links:
     """Return the overlay as an undirected graph, optionally of one edge kind."""
     links: Links = nx.Graph()
     links.add_nodes_from(graph)
@@ -550,63 +558,63 @@ def links_of(graph: Overlay, kind: str | None = None) -> Links:
     return links
 
 
-def middle(links: Links) -> str:
+def graph_center(links: Links) -> str:
     """Return the center of the graph; ties are broken by name.
 
     The result is exact for a tree: the midpoint of its longest path.
     """
-    first = min(links, key=natural)
-    end = _farthest(links, first)[-1]
-    path = _farthest(links, end)
+    first = min(links, key=natural_key)
+    end = _path_to_farthest(links, first)[-1]
+    path = _path_to_farthest(links, end)
     halves = {path[(len(path) - 1) // 2], path[len(path) // 2]}
-    return min(halves, key=natural)
+    return min(halves, key=natural_key)
 
 
-def _farthest(links: Links, start: str) -> list[str]:
+def _path_to_farthest(links: Links, start: str) -> list[str]:
     """Return the path to the farthest node; ties are broken by name."""
     parent, depth = {start: start}, {start: 0}
-    for name, child in _edges(links, start):
+    for name, child in _bfs_edges(links, start):
         parent[child], depth[child] = name, depth[name] + 1
     most = max(depth.values())
-    path = [min((name for name in depth if depth[name] == most), key=natural)]
+    path = [min((name for name in depth if depth[name] == most), key=natural_key)]
     while path[-1] != start:
         path.append(parent[path[-1]])
     return path[::-1]
 
 
-def _tidy(graph: Overlay) -> tuple[dict[str, float], dict[str, int]]:
+def _tree_positions(graph: Overlay) -> tuple[dict[str, float], dict[str, int]]:
     """Return each node's horizontal position, counted in leaves, and its depth."""
     has_eager = any(EAGER in data.get("kinds", ()) for *_, data in graph.edges.data())
-    links = links_of(graph, EAGER if has_eager else None)
+    links = undirected_links(graph, EAGER if has_eager else None)
     across: dict[str, float] = {}
     depths: dict[str, int] = {}
     leaves = 0
     parts = sorted(
         nx.connected_components(links),
-        key=lambda part: (-len(part), min(map(natural, part))),
+        key=lambda part: (-len(part), min(map(natural_key, part))),
     )
     for part in parts:
-        root = middle(links.subgraph(part))
-        order = [root, *(child for _, child in _edges(links, root))]
-        parent = {child: name for name, child in _edges(links, root)}
+        root = graph_center(links.subgraph(part))
+        order = [root, *(child for _, child in _bfs_edges(links, root))]
+        parent = {child: name for name, child in _bfs_edges(links, root)}
         children: dict[str, list[str]] = {name: [] for name in order}
         depths[root] = 0
         for name in order[1:]:
             children[parent[name]].append(name)
             depths[name] = depths[parent[name]] + 1
-        leaves = _spread(root, children, across, leaves)
+        leaves = _assign_columns(root, children, across, leaves)
     return across, depths
 
 
-def _edges(links: Links, root: str) -> list[tuple[str, str]]:
+def _bfs_edges(links: Links, root: str) -> list[tuple[str, str]]:
     return list(nx.bfs_edges(links, root, sort_neighbors=_sorted))
 
 
 def _sorted(names: Iterable[str]) -> list[str]:
-    return sorted(names, key=natural)
+    return sorted(names, key=natural_key)
 
 
-def _spread(
+def _assign_columns(
     root: str, children: dict[str, list[str]], across: dict[str, float], leaves: int
 ) -> int:
     """Give each leaf its own column, and center each parent over its children."""
@@ -688,9 +696,9 @@ def id_bits(graph: Overlay) -> int:
     Ids are uniformly distributed, so at least one of n has the top bit set, except with
     probability 2**-n.
     """
-    said = graph.graph.get("id_bits")
-    if said:
-        return int(said)
+    declared = graph.graph.get("id_bits")
+    if declared:
+        return int(declared)
     largest = max((id_of(graph, name) for name in graph), default=0)
     bits = max(largest.bit_length(), 1)
     return bits if bits <= 16 else -(-bits // 8) * 8
@@ -701,13 +709,13 @@ def id_of(graph: Overlay, name: str) -> int:
     return int(graph.nodes[name].get("id", 0))
 
 
-def natural(name: Any) -> tuple[Any, ...]:
+def natural_key(name: Any) -> tuple[Any, ...]:
     """Return a key that sorts names as people do: n2 before n10."""
     parts = re.split(r"(\d+)", str(name))
     return tuple((int(p), "") if p.isdigit() else (-1, p) for p in parts)
 
 
-def pairs_of(graph: Overlay, names: list[str]) -> NDArray[np.int64]:
+def edge_indices(graph: Overlay, names: list[str]) -> NDArray[np.int64]:
     """Return the edges as two rows of indices into `names`, each pair once."""
     number = {name: i for i, name in enumerate(names)}
     pairs = {

@@ -19,12 +19,12 @@ from typing import Any, Literal, Self
 from p2pkit.core import LocalProtocolError
 from p2pkit.core.libraries import load
 from p2pkit.view import recording
-from p2pkit.view.keepsake import Keepsake
+from p2pkit.view.keepsake import StillSaver
 from p2pkit.view.layout import Place, layout_name
 from p2pkit.view.messages import DEFAULTS, Settings
 from p2pkit.view.page import Page
 from p2pkit.view.session import Menu, Session
-from p2pkit.view.stills import Still, notebook, still
+from p2pkit.view.stills import Still, notebook_shell, still
 
 Where = Literal["auto", "cell", "browser", "still"]
 
@@ -82,7 +82,7 @@ def watch(
         cluster = cluster.playback()
         settings = {"paused": True, "at_s": cluster.start_s} | settings
     chosen = Settings(color_by=color_by, size_by=size_by, **settings)
-    form = _form(where) if hasattr(cluster, "frames") else "still"
+    form = _resolve_where(where) if hasattr(cluster, "frames") else "still"
     view = LiveView(cluster, layout, chosen, form, port, speed)
     try:
         if path is not None:
@@ -97,13 +97,13 @@ def watch(
     return view
 
 
-def _form(where: str) -> str:
+def _resolve_where(where: str) -> str:
     if where not in ("auto", "cell", "browser", "still"):
         reason = f"a view cannot be {where!r}: say auto, cell, browser or still"
         raise LocalProtocolError(reason)
     if where != "auto":
         return where
-    shell = notebook()
+    shell = notebook_shell()
     if shell is None:
         return "browser"
     return "cell" if has_front_end(shell) and _has_widgets() else "still"
@@ -135,12 +135,12 @@ class LiveView:
         port: int,
         speed: float,
     ) -> None:
-        self._cluster, self._form = cluster, form
+        self._cluster, self._where = cluster, form
         self._recorder: recording.Recorder | None = None
         self._layout, self._settings = layout, settings
         self._session: Session | None = None
         self._page: Page | None = None
-        self._cell = Cell(self.__repr__, self._still)
+        self._cell = CellOutput(self.__repr__, self._still)
         self._path: Any = None  # the path to draw on a still
         if form == "still":
             return
@@ -154,22 +154,22 @@ class LiveView:
 
     def _open(self, port: int) -> None:
         assert self._session is not None
-        if self._form == "browser":
+        if self._where == "browser":
             self._page = Page(self._session, port).__enter__()
         else:
             load("anywidget", "notebook")
             from p2pkit.view.widget import OverlayWidget
 
             self._cell.widget = OverlayWidget(self._session)
-            self._session.follow(Keepsake(self._cell.name, self._cell.html))
+            self._session.subscribe(StillSaver(self._cell.name, self._cell.html))
             # The widget dies with the kernel, so replace it with a still at exit.
             atexit.register(self.freeze)
 
     def _record(self, folder: Path) -> None:
         """Record what a live view would show in place of this still."""
-        if self._form != "still" or not hasattr(self._cluster, "frames"):
+        if self._where != "still" or not hasattr(self._cluster, "frames"):
             return
-        settings = Settings(**self._settings.plain())
+        settings = Settings(**self._settings.as_dict())
         session = Session(self._cluster, self._layout, settings)
         try:
             if self._path is not None:
@@ -230,7 +230,7 @@ class LiveView:
         if self._page is not None:
             sys.stdout.write(f"The overlay is at {self._page.url}\n")
             sys.stdout.flush()
-            if has_screen():
+            if has_display():
                 webbrowser.open(self._page.url)
             return
         self._cell.show()
@@ -314,7 +314,7 @@ class LiveView:
         path = Path(path)
         if path.suffix in (".svg", ".png") or not hasattr(self._cluster, "frames"):
             return self.still().save(path)
-        _check_page(path)
+        _require_html_suffix(path)
         session = self._session or Session(self._cluster, self._layout, self._settings)
         try:
             if session is self._session:
@@ -351,7 +351,7 @@ class LiveView:
         kind = getattr(self._cluster, "protocol_class", None)
         name = kind.__name__ if kind is not None else "overlay"
         place = {"cell": "in a cell", "browser": "on a page", "still": "as a still"}
-        return f"<LiveView of {len(self._cluster)} {name} nodes, {place[self._form]}>"
+        return f"<LiveView of {len(self._cluster)} {name} nodes, {place[self._where]}>"
 
     def _repr_mimebundle_(self, **_: Any) -> dict[str, Any]:
         return self._cell.bundle()
@@ -360,19 +360,19 @@ class LiveView:
         self._cell.show_value()
 
     def _still(self) -> Still:
-        shown = self._settings.plain()
-        looks = {name: shown[name] for name in ("color_by", "size_by", "kinds")}
+        shown = self._settings.as_dict()
+        style = {name: shown[name] for name in ("color_by", "size_by", "kinds")}
         if self._session is None:
-            return still(self._cluster, self._path, self._layout, **looks)
-        reel = self._session.reel
+            return still(self._cluster, self._path, self._layout, **style)
+        reel = self._session.frame_store
         scene = reel.film.scene(shown["at_s"])
         places = dict.fromkeys(scene.nodes, (0.0, 0.0))
         places |= {name: place for name, place in reel.places.items() if place}
         trace = getattr(self._cluster, "trace", ())
-        return still(scene, self._session.path, places, trace=trace, **looks)
+        return still(scene, self._session.path, places, trace=trace, **style)
 
 
-def _check_page(path: Path) -> None:
+def _require_html_suffix(path: Path) -> None:
     if path.suffix != ".html":
         reason = (
             f"{path.name} should end in .html for a page, or in .svg or .png for a "
@@ -381,14 +381,14 @@ def _check_page(path: Path) -> None:
         raise LocalProtocolError(reason)
 
 
-class Cell:
+class CellOutput:
     """A view's output in a notebook cell, displayed once and replaceable later.
 
     `said` returns the view's plain-text form. `draw` returns its current still.
     """
 
     def __init__(self, said: Callable[[], str], draw: Callable[[], Still]) -> None:
-        self._said, self._draw = said, draw
+        self._describe, self._draw = said, draw
         self.widget: Any = None
         self.recording = ""  # HTML that embeds a recording in place of the still
         self.name = f"p2pkit-{secrets.token_hex(8)}"
@@ -401,14 +401,14 @@ class Cell:
 
     def show(self) -> None:
         """Display the view in the current cell."""
-        shell = notebook()
+        shell = notebook_shell()
         if shell is not None:
             self._display(self.bundle())
             self._shown_in = shell.execution_count
 
     def show_value(self) -> None:
         """Display the view as a cell's value, unless that cell already shows it."""
-        shell = notebook()
+        shell = notebook_shell()
         if shell is None or self._shown_in != shell.execution_count:
             self._display(self.bundle())
 
@@ -422,7 +422,7 @@ class Cell:
         if self.widget is not None:
             shown: Any = self.widget._repr_mimebundle_()
             live = shown[0] if isinstance(shown, tuple) else shown
-            bundle = {**bundle, **live, "text/plain": self._said()}
+            bundle = {**bundle, **live, "text/plain": self._describe()}
         return bundle
 
     def html(self) -> str:
@@ -438,7 +438,7 @@ class Cell:
         return f'<div class="p2pkit-still" {marks}>{image}</div>'
 
     def _still(self) -> dict[str, Any]:
-        return {"text/html": self.html(), "text/plain": self._said()}
+        return {"text/html": self.html(), "text/plain": self._describe()}
 
     def _display(self, bundle: dict[str, Any], *, update: bool = False) -> None:
         from IPython.display import display, update_display
@@ -463,7 +463,7 @@ def has_front_end(shell: Any) -> bool:
     return "cellId" in (request or {}).get("metadata", {})
 
 
-def has_screen() -> bool:
+def has_display() -> bool:
     """Return whether there is a display; a text browser would take the terminal."""
     if os.environ.get("CI") or os.environ.get("PYTEST_CURRENT_TEST"):
         return False

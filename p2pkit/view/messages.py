@@ -27,7 +27,7 @@ COLORS: dict[str, Any] = {
     "states": picture.STATE_COLORS,
     "ramp": picture.RAMP,
     "hops": picture.HOP_COLORS,
-    "wave": picture.WAVE,
+    "wave": picture.SPREAD_RAMP,
     "blocks": picture.BLOCK_COLORS,
     "failed": picture.FAILED_COLOR,
     "key": picture.KEY_COLOR,
@@ -35,7 +35,7 @@ COLORS: dict[str, Any] = {
     "edges": picture.KIND_COLORS,
     "messages": picture.MESSAGE_COLORS,
     "other": picture.OTHER_COLOR,
-    "dark": picture.ON_DARK,
+    "dark": picture.DARK_THEME_COLORS,
 }
 """The live view's palette, shared with all other pictures."""
 
@@ -60,7 +60,7 @@ def _plain_node(node: NodeFrame) -> dict[str, Any]:
     return plain
 
 
-def encoded(message: Mapping[str, Any]) -> str:
+def encode_json(message: Mapping[str, Any]) -> str:
     """Return a message as JSON."""
     return msgspec.json.encode(message, enc_hook=str).decode()
 
@@ -73,10 +73,10 @@ def play_message(
     return {"type": "play", "hops": rows, "speed": speed, "title": title, "step": step}
 
 
-def sentence(error: BaseException) -> str:
+def error_message(error: BaseException) -> str:
     """Return a one-line error message for display in a view."""
-    told = " ".join(str(error).split()) or type(error).__name__
-    return told if isinstance(error, P2PError) else f"{type(error).__name__}: {told}"
+    text = " ".join(str(error).split()) or type(error).__name__
+    return text if isinstance(error, P2PError) else f"{type(error).__name__}: {text}"
 
 
 # Settings: validated, and the same in every tab and cell that shows a view.
@@ -108,7 +108,7 @@ class Settings:
     def __getitem__(self, name: str) -> Any:
         return self._values[name]
 
-    def plain(self) -> dict[str, Any]:
+    def as_dict(self) -> dict[str, Any]:
         """Return all settings by name."""
         return dict(self._values)
 
@@ -118,11 +118,11 @@ class Settings:
         Raises `LocalProtocolError` for an unknown setting or an invalid value.
         """
         for name, value in changes.items():
-            check(name, value)
+            validate_setting(name, value)
         self._values.update(changes)
 
 
-def check(name: str, value: Any) -> None:
+def validate_setting(name: str, value: Any) -> None:
     """Raise `LocalProtocolError` unless a setting may have this value."""
     match name, value:
         case "color_by", str() if value in QUANTITIES:
@@ -141,10 +141,10 @@ def check(name: str, value: Any) -> None:
             return
         case "kinds", list() if all(isinstance(one, str) for one in value):
             return
-    raise LocalProtocolError(_refusal(name, value))
+    raise LocalProtocolError(_setting_error(name, value))
 
 
-def _refusal(name: str, value: Any) -> str:
+def _setting_error(name: str, value: Any) -> str:
     if name not in DEFAULTS:
         return f"a view has no setting {name!r}; it has {', '.join(DEFAULTS)}"
     allowed = {

@@ -15,9 +15,15 @@ import numpy as np
 
 from p2pkit.core import LocalProtocolError
 from p2pkit.observe.capture.ledger import Ledger
-from p2pkit.view.layout import natural
-from p2pkit.view.plots import RECEIVED, SENT, axes_or_new, draw_rates, legend_beside
-from p2pkit.view.series import STEPS, Rates
+from p2pkit.view.layout import natural_key
+from p2pkit.view.plots import (
+    RECEIVED_COLOR,
+    SENT_COLOR,
+    axes_or_new,
+    draw_rates,
+    legend_beside,
+)
+from p2pkit.view.series import DEFAULT_BINS, Rates
 from p2pkit.view.text import literal
 
 if TYPE_CHECKING:
@@ -25,13 +31,13 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
 
-LAYER_LOOKS = (
+LAYER_STYLES = (
     ("#31688e", ""), ("#c46a00", "//"), ("#b8c9d6", ".."), ("#777777", "xx"),
     ("#ffffff", "--"),
 )  # fmt: skip
 """Color and hatching of each layer, in the order of `LAYERS`."""
 
-MOST_NAMES = 32
+MAX_TICK_LABELS = 32
 """Maximum number of node names along an axis, to keep them legible."""
 
 
@@ -56,12 +62,14 @@ def overhead(ledgers: Mapping[str, Ledger], ax: Axes | None = None) -> Axes:
     parts = overheads(ledgers)
     ax = axes_or_new(ax)
     left = dict.fromkeys(parts, 0.0)
-    for (layer, said), (color, hatch) in zip(LAYERS.items(), LAYER_LOOKS, strict=True):
+    for (layer, label), (color, hatch) in zip(
+        LAYERS.items(), LAYER_STYLES, strict=True
+    ):
         wide = [parts[name][layer] for name in parts]
         if any(wide):
             ax.barh(
                 list(parts), wide, left=list(left.values()), color=color, hatch=hatch,
-                edgecolor="#333333", linewidth=0.6, height=0.6, label=said,
+                edgecolor="#333333", linewidth=0.6, height=0.6, label=label,
             )  # fmt: skip
         left = {name: left[name] + parts[name][layer] for name in parts}
     for row, whole in enumerate(left.values()):
@@ -81,9 +89,9 @@ def node_traffic(packets: Any, ax: Axes | None = None) -> Axes:
     rows = range(len(found))
     up = [one.up / 1000 for one in found.values()]
     down = [one.down / 1000 for one in found.values()]
-    ax.bar([row - 0.2 for row in rows], up, width=0.38, color=SENT, label="sent")
+    ax.bar([row - 0.2 for row in rows], up, width=0.38, color=SENT_COLOR, label="sent")
     ax.bar(
-        [row + 0.2 for row in rows], down, width=0.38, color=RECEIVED,
+        [row + 0.2 for row in rows], down, width=0.38, color=RECEIVED_COLOR,
         edgecolor="#333333", hatch="//", label="received",
     )  # fmt: skip
     _name_ticks(ax.set_xticks, list(found), rotation=90)
@@ -98,7 +106,7 @@ def sizes(packets: Any, ax: Axes | None = None) -> Axes:
     found = packet_sizes(packets)
     ax = axes_or_new(ax)
     whole = sum(found.values())
-    ax.hist(list(found), bins=40, weights=list(found.values()), color=SENT)
+    ax.hist(list(found), bins=40, weights=list(found.values()), color=SENT_COLOR)
     ax.set_xlabel("bytes of a packet on the wire")
     ax.set_ylabel("packets")
     mean = sum(size * count for size, count in found.items()) / max(whole, 1)
@@ -111,7 +119,7 @@ def talkers(packets: Any, most: int = 10, ax: Axes | None = None) -> Axes:
     found = top_talkers(packets, most)
     ax = axes_or_new(ax)
     rows = range(len(found))
-    ax.barh(rows, [size / 1000 for *_, size in found], color=SENT, height=0.7)
+    ax.barh(rows, [size / 1000 for *_, size in found], color=SENT_COLOR, height=0.7)
     ax.set_yticks(
         list(rows), [literal(f"{first} and {second}") for first, second, *_ in found]
     )
@@ -143,7 +151,7 @@ def matrix(packets: Any, ax: Axes | None = None) -> Axes:
 
 def _name_ticks(set_ticks: Any, names: list[str], rotation: int = 0) -> None:
     """Label an axis with node names, skipping some if there are too many."""
-    step = -(-len(names) // MOST_NAMES) or 1
+    step = -(-len(names) // MAX_TICK_LABELS) or 1
     places = list(range(0, len(names), step))
     set_ticks(
         places, [literal(names[i]) for i in places], rotation=rotation, fontsize=7
@@ -193,7 +201,7 @@ def byte_rates(packets: Any, step_s: float | None = None) -> Rates:
         return Rates([], {})
     first_s = float(table.at_s.min())
     wide_s = (float(table.at_s.max()) - first_s) or 1e-3
-    step_s = step_s or wide_s / STEPS
+    step_s = step_s or wide_s / DEFAULT_BINS
     steps = int(wide_s / step_s) + 1
     place = np.minimum(((table.at_s - first_s) / step_s).astype(int), steps - 1)
     kinds = kinds_of(table)
@@ -221,7 +229,7 @@ def node_bytes(packets: Any) -> dict[str, NodeBytes]:
     table = table_of(packets)
     up = table.groupby("source", observed=True).wire_bytes.sum()
     down = table.groupby("destination", observed=True).wire_bytes.sum()
-    names = sorted({*up.index, *down.index}, key=natural)
+    names = sorted({*up.index, *down.index}, key=natural_key)
     return {
         str(name): NodeBytes(int(up.get(name, 0)), int(down.get(name, 0)))
         for name in names
@@ -241,7 +249,7 @@ def top_talkers(packets: Any, most: int = 10) -> list[tuple[str, str, int, int]]
     sums = groups.agg(["size", "sum"]).reset_index()
     found: dict[tuple[str, str], list[int]] = {}
     for source, to, count, size in sums.itertuples(index=False):
-        first, second = sorted((str(source), str(to)), key=natural)
+        first, second = sorted((str(source), str(to)), key=natural_key)
         pair = found.setdefault((first, second), [0, 0])
         pair[0] += int(count)
         pair[1] += int(size)
@@ -252,7 +260,9 @@ def top_talkers(packets: Any, most: int = 10) -> list[tuple[str, str, int, int]]
 def who_to_whom(packets: Any) -> pd.DataFrame:
     """Return the bytes from each node (row) to each node (column)."""
     table = table_of(packets)
-    names = sorted({*table.source.unique(), *table.destination.unique()}, key=natural)
+    names = sorted(
+        {*table.source.unique(), *table.destination.unique()}, key=natural_key
+    )
     sums = table.pivot_table(
         index="source", columns="destination", values="wire_bytes", aggfunc="sum",
         observed=True, fill_value=0,
@@ -270,7 +280,7 @@ def overheads(ledgers: Mapping[str, Ledger]) -> dict[str, dict[str, float]]:
     found = {}
     for name, ledger in ledgers.items():
         useful = ledger.said_bytes or 1
-        said = useful + ledger.group_bytes("before the wire")
+        payload = useful + ledger.group_bytes("before the wire")
         parts = {group: ledger.group_bytes(group) / useful for group in LAYERS}
-        found[name] = {**parts, "said": said / useful}
+        found[name] = {**parts, "said": payload / useful}
     return found

@@ -31,16 +31,16 @@ if TYPE_CHECKING:
     from starlette.responses import Response
 
 HOST = "127.0.0.1"
-START_S = 10.0
+THREAD_TIMEOUT_S = 10.0
 """Timeout for the server's thread to start listening, or to stop."""
 
-MOST_WAITING = 100
+MAX_QUEUED_MESSAGES = 100
 """Maximum messages queued for a slow tab (five seconds); beyond it, the tab resyncs."""
 
-MOST_BYTES = 64 * 1024
+MAX_MESSAGE_BYTES = 64 * 1024
 """Maximum size of a message from a view."""
 
-ALIVE_S = 15.0
+KEEPALIVE_S = 15.0
 """Idle seconds after which an empty comment is sent to detect a closed tab."""
 
 HEADERS = {
@@ -56,13 +56,13 @@ class Tab:
     """One open page: a bounded queue from any thread to the server's loop."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        self._loop, self._news = loop, asyncio.Event()
+        self._loop, self._wakeup = loop, asyncio.Event()
         self._waiting: deque[str] = deque()
         self.is_behind = self.is_ended = False
 
     def send(self, text: str) -> None:
         """Queue a message; on overflow, mark the tab as needing to reconnect."""
-        if len(self._waiting) >= MOST_WAITING:
+        if len(self._waiting) >= MAX_QUEUED_MESSAGES:
             self._waiting.clear()
             self.is_behind = True
         if not self.is_behind:
@@ -75,15 +75,15 @@ class Tab:
 
     def _wake(self) -> None:
         if not self._loop.is_closed():
-            self._loop.call_soon_threadsafe(self._news.set)
+            self._loop.call_soon_threadsafe(self._wakeup.set)
 
     async def next(self) -> str | None:
-        """Return the next message, or None if none arrives within `ALIVE_S`."""
+        """Return the next message, or None if none arrives within `KEEPALIVE_S`."""
         while not self._waiting and not self.is_behind and not self.is_ended:
-            self._news.clear()
+            self._wakeup.clear()
             try:
-                async with asyncio.timeout(ALIVE_S):
-                    await self._news.wait()
+                async with asyncio.timeout(KEEPALIVE_S):
+                    await self._wakeup.wait()
             except TimeoutError:
                 return None
         return self._waiting.popleft() if self._waiting else None
@@ -116,9 +116,9 @@ class Page:
             target=self._server.run, args=([listener],), name="page", daemon=True
         )
         self._thread.start()
-        if not started.wait(START_S):
+        if not started.wait(THREAD_TIMEOUT_S):
             self.close()
-            reason = f"the page's server did not start within {START_S:g} s"
+            reason = f"the page's server did not start within {THREAD_TIMEOUT_S:g} s"
             raise TransportError(reason)
         return self
 
@@ -131,7 +131,7 @@ class Page:
             self._server.should_exit = True
             for tab in list(self._tabs):
                 tab.end()
-            self._thread.join(START_S)
+            self._thread.join(THREAD_TIMEOUT_S)
             self._thread = None
 
     def _listen(self) -> socket.socket:
@@ -154,7 +154,7 @@ class Page:
         routes = [
             routing.Route("/", self._guarded(self._on_page), methods=["GET"]),
             routing.Route("/events", self._guarded(self._on_events), methods=["GET"]),
-            routing.Route("/say", self._guarded(self._on_say), methods=["POST"]),
+            routing.Route("/say", self._guarded(self._on_post), methods=["POST"]),
         ]
         application: Starlette = load("starlette.applications", "view").Starlette(
             routes=routes
@@ -165,8 +165,8 @@ class Page:
         self, handle: Callable[[Request], Awaitable[Response]]
     ) -> Callable[[Request], Awaitable[Response]]:
         async def guarded(request: Request) -> Response:
-            refused = self._why_not(request)
-            return _refusal(refused) if refused else await handle(request)
+            refused = self._rejection_reason(request)
+            return _forbidden(refused) if refused else await handle(request)
 
         return guarded
 
@@ -202,19 +202,19 @@ class Page:
                     return  # the browser reconnects and gets the full state
         finally:
             self._tabs.remove(tab)
-            self.session.leave(tab)
+            self.session.unsubscribe(tab)
 
-    async def _on_say(self, request: Request) -> Response:
+    async def _on_post(self, request: Request) -> Response:
         from starlette.responses import Response as Empty
 
-        message = await _message(request)
+        message = await _read_message(request)
         if message is None:
             return Empty(status_code=400, headers=HEADERS)
         # Broadcast the reply; only the tab that sent the request accepts it.
-        self.session.hear(message, self.session.tell_text)
+        self.session.handle_message(message, self.session.broadcast_text)
         return Empty(status_code=204, headers=HEADERS)
 
-    def _why_not(self, request: Request) -> str:
+    def _rejection_reason(self, request: Request) -> str:
         """Return the reason for rejecting a request, or "" to accept it."""
         token = request.query_params.get("token", "")
         if not secrets.compare_digest(token.encode(), self.token.encode()):
@@ -236,12 +236,12 @@ class Page:
         return "This page accepts no requests from other pages."
 
 
-async def _message(request: Request) -> dict[str, Any] | None:
+async def _read_message(request: Request) -> dict[str, Any] | None:
     """Return the request's JSON object; None if it is too long or malformed."""
     body = b""
     async for part in request.stream():
         body += part
-        if len(body) > MOST_BYTES:
+        if len(body) > MAX_MESSAGE_BYTES:
             return None
     try:
         message = json.loads(body)
@@ -265,7 +265,7 @@ def is_loopback(host: str) -> bool:
         return False
 
 
-def _refusal(why: str) -> Response:
+def _forbidden(why: str) -> Response:
     from starlette.responses import PlainTextResponse
 
     return PlainTextResponse(f"{why}\n", status_code=403, headers=HEADERS)

@@ -12,8 +12,8 @@ from typing import Any
 from p2pkit.cluster.live.flying import in_flight
 from p2pkit.core import Contact, Counters, format_address, short
 from p2pkit.observe.frames import Fields, Mark, fields_of
-from p2pkit.view.desk import Desk
-from p2pkit.view.messages import sentence
+from p2pkit.view.desk import Controller
+from p2pkit.view.messages import error_message
 
 Section = dict[str, Any]
 
@@ -30,7 +30,7 @@ MIN_ID = 1 << 48
 """The smallest integer in a message that is displayed as a node id."""
 
 
-def node_sections(desk: Desk, name: str) -> list[Section]:
+def node_sections(desk: Controller, name: str) -> list[Section]:
     """Return a node's tables, counters and latest messages."""
     index = desk.index(name)
     if desk.director is None:
@@ -40,10 +40,10 @@ def node_sections(desk: Desk, name: str) -> list[Section]:
         peer = names.of_address(one.peer)
         way = {"sent": "to", "heard": "from", "lost": "lost:"}[one.way]
         ends = (peer, name) if one.way == "heard" else (name, peer)
-        told = content(desk, one.data, len(one.data))
-        kind = one.kind or told["label"]
+        decoded = message_content(desk, one.data, len(one.data))
+        kind = one.kind or decoded["label"]
         message = {"source": ends[0], "target": ends[1], "at_s": one.at_s}
-        message |= {**told, "label": kind, "ok": one.way != "lost"}
+        message |= {**decoded, "label": kind, "ok": one.way != "lost"}
         cells = [f"{one.at_s:.3f} s", kind, f"{way} {peer}", f"{len(one.data):,}"]
         rows.append({"cells": cells, "nodes": [peer], "message": message})
     recent = {"title": "Latest messages", "columns": ["time", "type", "peer", "bytes"]}
@@ -54,7 +54,7 @@ def node_sections(desk: Desk, name: str) -> list[Section]:
     ]
 
 
-def link_sections(desk: Desk, a: str, b: str) -> list[Section]:
+def link_sections(desk: Controller, a: str, b: str) -> list[Section]:
     """Return the traffic between two nodes, and their packets if they are captured."""
     tallies = desk.cluster.traffic(desk.index(a), desk.index(b))
     rows = [(kind, x.messages, x.payload_bytes) for kind, x in tallies.items()]
@@ -85,15 +85,15 @@ def _table(
     return {"title": title, "columns": list(columns), "rows": plain}
 
 
-def mark_content(desk: Desk, mark: Mark) -> dict[str, Any]:
+def mark_content(desk: Controller, mark: Mark) -> dict[str, Any]:
     """Return the fields and bytes of a message that was recorded."""
-    return content(desk, mark.data, mark.size_bytes, mark.fields) | {
+    return message_content(desk, mark.data, mark.size_bytes, mark.fields) | {
         "label": mark.label
     }
 
 
-def content(
-    desk: Desk, data: bytes, size_bytes: int, fields: Fields = ()
+def message_content(
+    desk: Controller, data: bytes, size_bytes: int, fields: Fields = ()
 ) -> dict[str, Any]:
     """Return a message's type, fields and bytes; `data` may be only its beginning."""
     found: dict[str, Any] = {"label": "bytes", "size_bytes": size_bytes}
@@ -105,19 +105,19 @@ def content(
     if len(data) < size_bytes:
         return found
     try:
-        message = desk.run.on_wire.codec.decode(data)
+        message = desk.run.wire_class.codec.decode(data)
     except Exception as error:  # noqa: BLE001  # a user's codec may raise anything
-        return found | {"note": f"These bytes do not decode: {sentence(error)}"}
+        return found | {"note": f"These bytes do not decode: {error_message(error)}"}
     names = desk.run.newsroom.names
     rows = [
-        (name, _named(getattr(message, name), names) or text)
+        (name, _format_value(getattr(message, name), names) or text)
         for name, text in fields_of(message)
         if getattr(message, name) is not None  # optional, and not on the wire
     ]
     return found | {"label": type(message).__name__, "fields": rows}
 
 
-def _named(value: Any, names: Any) -> str:
+def _format_value(value: Any, names: Any) -> str:
     """Format a value with node names or as text; return "" if neither applies."""
     match value:
         case Contact():
@@ -134,12 +134,12 @@ def _named(value: Any, names: Any) -> str:
                 repr(text[:80]) + "…" * (len(text) > 80) if text.isprintable() else ""
             )
         case [_, *_] if not isinstance(value, Mapping):
-            parts = [_named(one, names) for one in value[:20]]
+            parts = [_format_value(one, names) for one in value[:20]]
             return ", ".join(parts) + ", …" * (len(value) > 20) if all(parts) else ""
     return ""
 
 
-def flights(desk: Desk) -> list[dict[str, Any]]:
+def messages_in_flight(desk: Controller) -> list[dict[str, Any]]:
     """Return the messages in flight in virtual time, each with its content."""
     return [
         {
@@ -148,7 +148,7 @@ def flights(desk: Desk) -> list[dict[str, Any]]:
             "target": one.target,
             "arrives_s": one.arrives_s,
             "is_stream": one.stream is not None,
-            **content(desk, one.payload, len(one.payload)),
+            **message_content(desk, one.payload, len(one.payload)),
         }
         for one in in_flight(desk.run)[:MAX_FLIGHTS]
     ]

@@ -36,13 +36,13 @@ if TYPE_CHECKING:
 
     Overlay = nx.DiGraph[str]
 
-MOST_EDGES = 3000
+MAX_EDGES = 3000
 """Maximum edges drawn; more merge into a gray disc and slow down the page."""
 
-MOST_LABELS = 80
+MAX_LABELS = 80
 """Maximum number of nodes for which every node is labeled."""
 
-THE_KEY = "the key"
+KEY_MARKER = "the key"
 """The name under which a mapping of positions holds that of a path's target key."""
 
 POISONED = "poisoned entry"
@@ -70,7 +70,7 @@ class Dot(NamedTuple):
     size: float = 1.0
 
 
-class Strand(NamedTuple):
+class EdgeGroup(NamedTuple):
     """The edges of one kind, with their line style."""
 
     kind: str
@@ -79,7 +79,7 @@ class Strand(NamedTuple):
     pairs: tuple[tuple[str, str], ...]
 
 
-class Entry(NamedTuple):
+class LegendEntry(NamedTuple):
     """One legend entry.
 
     `mark` is a node shape, or line, dash, edge, ramp or sizes. `color` is a
@@ -115,14 +115,14 @@ class Picture(NamedTuple):
     edges: tuple[tuple[str, str], ...]
     path: tuple[Line, ...]
     target: Place | None
-    legend: tuple[Entry, ...]
+    legend: tuple[LegendEntry, ...]
     caption: str
-    strands: tuple[Strand, ...] = ()
+    edge_groups: tuple[EdgeGroup, ...] = ()
     layout: str = "circle"
     backdrop: tuple[tuple[Place, Place], ...] = ()
 
     @property
-    def is_round(self) -> bool:
+    def is_circular(self) -> bool:
         """Whether the nodes lie on a circle, so that lines may curve inward."""
         return all(abs(hypot(*dot.place) - 1) < 0.01 for dot in self.dots)
 
@@ -143,21 +143,23 @@ def picture(
     where = places(graph, layout)
     hops = [] if path is None else path_hops(graph, path, trace, source)
     lines = lines_of(graph, hops)
-    strands, edges_said = _strands(graph, kinds)
+    strands, edge_caption = _edge_groups(graph, kinds)
     key = key_of(path)
     target = None
     if key is not None:
         target = (
-            layout.get(THE_KEY)
+            layout.get(KEY_MARKER)
             if isinstance(layout, Mapping)
             else place_of_key(graph, key, layout, where)
         )
-    dots, legend = _dots(graph, where, color_by, size_by, _rings(hops, lines))
-    legend += _strand_legend(strands) + path_legend(hops, lines)
+    dots, legend = _dots(graph, where, color_by, size_by, _node_borders(hops, lines))
+    legend += _edge_legend(strands) + path_legend(hops, lines)
     if key is not None and target is not None:
-        legend += (Entry("cross", KEY_COLOR, f"key {short(key, id_bits(graph))}"),)
+        legend += (
+            LegendEntry("cross", KEY_COLOR, f"key {short(key, id_bits(graph))}"),
+        )
     nodes = sum(data.get("state") != "foreign" for _, data in graph.nodes(data=True))
-    caption = f"{nodes:,} nodes, {edges_said}{_path_said(hops, lines)}"
+    caption = f"{nodes:,} nodes, {edge_caption}{_path_caption(hops, lines)}"
     edges = tuple(pair for strand in strands for pair in strand.pairs)
     name = layout if isinstance(layout, str) else ""
     backdrop = prefix_branches(graph) if layout == "prefix-tree" else ()
@@ -170,9 +172,11 @@ def key_of(path: Any) -> int | None:
     return event.target or None if isinstance(event, Finished) else None
 
 
-def _rings(hops: Sequence[Hop], lines: Sequence[Line]) -> dict[str, tuple[str, float]]:
+def _node_borders(
+    hops: Sequence[Hop], lines: Sequence[Line]
+) -> dict[str, tuple[str, float]]:
     """Return the border color and width of each node on the path."""
-    wide = 2.5 * thinness(len(lines))
+    wide = 2.5 * width_factor(len(lines))
     rings = {line.target: (line.color, wide) for line in reversed(lines)}
     reached = {hop.target for hop in hops}
     begins = [hop.source for hop in hops if hop.source not in reached]
@@ -185,7 +189,7 @@ def _dots(
     color_by: ColorBy,
     size_by: ColorBy | None,
     rings: Mapping[str, tuple[str, float]],
-) -> tuple[tuple[Dot, ...], tuple[Entry, ...]]:
+) -> tuple[tuple[Dot, ...], tuple[LegendEntry, ...]]:
     fills, legend = _fills(graph, color_by)
     shapes, roles = _shapes(graph)
     if color_by == "state":
@@ -193,12 +197,14 @@ def _dots(
         fills |= dict.fromkeys(alive, ATTACKER_COLOR)
     sizes: Mapping[str, float] = {}
     if size_by is not None:
-        values, said = measured(graph, size_by)
-        sizes = shares(values)
-        legend += (Entry("sizes", FAILED_COLOR, _span(values, said or "size")),)
+        values, label = measure_nodes(graph, size_by)
+        sizes = normalized(values)
+        legend += (
+            LegendEntry("sizes", FAILED_COLOR, _range_label(values, label or "size")),
+        )
     bits = id_bits(graph)
-    names_fit = len(graph) <= MOST_LABELS
-    marked = rings if len(rings) <= MOST_LABELS else {}
+    names_fit = len(graph) <= MAX_LABELS
+    marked = rings if len(rings) <= MAX_LABELS else {}
     dots = tuple(
         Dot(
             name, where[name], fills[name], shapes[name],
@@ -218,7 +224,7 @@ def _title(name: str, data: Mapping[str, Any], bits: int) -> str:
     return f"{title}, {role}" if role else title
 
 
-def _shapes(graph: Overlay) -> tuple[dict[str, str], tuple[Entry, ...]]:
+def _shapes(graph: Overlay) -> tuple[dict[str, str], tuple[LegendEntry, ...]]:
     """Return each node's shape, and legend entries for any roles."""
     alive = [data for _, data in graph.nodes.data() if data.get("state") == "alive"]
     # Reserve the dot for alive nodes without a role, if there are any.
@@ -227,10 +233,12 @@ def _shapes(graph: Overlay) -> tuple[dict[str, str], tuple[Entry, ...]]:
     roles = sorted(found - {"", ATTACKER})
     left = [one for one in free if one != "star" or ATTACKER not in found]
     looks = {role: left[i % len(left)] for i, role in enumerate(roles)}
-    legend = tuple(Entry(looks[role], STATE_COLORS["alive"], role) for role in roles)
+    legend = tuple(
+        LegendEntry(looks[role], STATE_COLORS["alive"], role) for role in roles
+    )
     if ATTACKER in found:
         looks[ATTACKER] = "star"
-        legend += (Entry("star", ATTACKER_COLOR, ATTACKER),)
+        legend += (LegendEntry("star", ATTACKER_COLOR, ATTACKER),)
     shapes = {}
     for name, data in graph.nodes.data():
         state = data.get("state", "alive")
@@ -246,15 +254,16 @@ def _attackers(graph: Overlay) -> set[str]:
 
 def _fills(
     graph: Overlay, color_by: ColorBy
-) -> tuple[dict[str, str], tuple[Entry, ...]]:
+) -> tuple[dict[str, str], tuple[LegendEntry, ...]]:
     """Return each node's color, and the legend that explains them."""
     if color_by != "state":
-        return _ramp(graph, color_by)
+        return _ramp_fills(graph, color_by)
     states = {name: data.get("state", "alive") for name, data in graph.nodes.items()}
     marks = {"foreign": "square", "dead": "ghost", "paused": "diamond"}
     used = [state for state in STATE_COLORS if state in states.values()]
     legend = tuple(
-        Entry(marks.get(state, "dot"), STATE_COLORS[state], state) for state in used
+        LegendEntry(marks.get(state, "dot"), STATE_COLORS[state], state)
+        for state in used
     )
     usual = STATE_COLORS["alive"]
     fills = {name: STATE_COLORS.get(state, usual) for name, state in states.items()}
@@ -262,7 +271,7 @@ def _fills(
         tips = {name: x for name, x in tips.items() if states.get(name) == "alive"}
         fills |= {name: block_color(one.number) for name, one in tips.items()}
         legend = tuple(one for one in legend if one.color in fills.values()) + tuple(
-            Entry("dot", block_color(one.number), f"tip at height {one.height}")
+            LegendEntry("dot", block_color(one.number), f"tip at height {one.height}")
             for one in dict.fromkeys(tips.values())
         )
     return fills, legend
@@ -273,21 +282,23 @@ def block_color(number: int) -> str:
     return BLOCK_COLORS[number % len(BLOCK_COLORS)]
 
 
-def _ramp(graph: Overlay, by: ColorBy) -> tuple[dict[str, str], tuple[Entry, ...]]:
-    values, said = measured(graph, by)
-    found = {name: ramp_color(share) for name, share in shares(values).items()}
+def _ramp_fills(
+    graph: Overlay, by: ColorBy
+) -> tuple[dict[str, str], tuple[LegendEntry, ...]]:
+    values, label = measure_nodes(graph, by)
+    found = {name: ramp_color(share) for name, share in normalized(values).items()}
     fills = {name: found.get(name, "#ffffff") for name in graph}
-    return fills, (Entry("ramp", ",".join(RAMP), _span(values, said)),)
+    return fills, (LegendEntry("ramp", ",".join(RAMP), _range_label(values, label)),)
 
 
-def _span(values: Mapping[str, float], said: str) -> str:
+def _range_label(values: Mapping[str, float], label: str) -> str:
     low, high = min(values.values(), default=0.0), max(values.values(), default=0.0)
-    return f"{said + ': ' if said else ''}{low:,.4g} to {high:,.4g}"
+    return f"{label + ': ' if label else ''}{low:,.4g} to {high:,.4g}"
 
 
-def _strands(
+def _edge_groups(
     graph: Overlay, wanted: Sequence[str] | None
-) -> tuple[tuple[Strand, ...], str]:
+) -> tuple[tuple[EdgeGroup, ...], str]:
     """Return the undirected edges to draw, grouped by kind, and a caption.
 
     An edge of several kinds is drawn as the rarest, which is the most informative. One
@@ -314,37 +325,37 @@ def _strands(
                 rank = len(order)
             if pairs.get(pair, -1) < rank:
                 pairs[pair] = rank
-    said = f"{links:,} link{'s' * (links != 1)}"
+    label = f"{links:,} link{'s' * (links != 1)}"
     drawn = list(pairs)
-    if len(pairs) > MOST_EDGES:
+    if len(pairs) > MAX_EDGES:
         # Sample evenly over the list, and so over the nodes, deterministically.
-        drawn = [drawn[i * len(pairs) // MOST_EDGES] for i in range(MOST_EDGES)]
-        said += f"; {MOST_EDGES:,} of them are drawn"
-    looks = [(kind, *_look(i, len(order))) for i, kind in enumerate(order)]
+        drawn = [drawn[i * len(pairs) // MAX_EDGES] for i in range(MAX_EDGES)]
+        label += f"; {MAX_EDGES:,} of them are drawn"
+    looks = [(kind, *_edge_style(i, len(order))) for i, kind in enumerate(order)]
     found = [
-        Strand(*look, tuple(pair for pair in drawn if pairs[pair] == i))
+        EdgeGroup(*look, tuple(pair for pair in drawn if pairs[pair] == i))
         for i, look in enumerate([*looks, (POISONED, ATTACKER_COLOR, "")])
     ]
-    return tuple(strand for strand in found if strand.pairs), said
+    return tuple(strand for strand in found if strand.pairs), label
 
 
-def _look(number: int, kinds: int) -> tuple[str, str]:
+def _edge_style(number: int, kinds: int) -> tuple[str, str]:
     """Return the color and dashes of an edge kind, by its frequency rank."""
     dashes = KIND_DASHES[(kinds - 1 - number) % len(KIND_DASHES)] if number else ""
     return KIND_COLORS[number % len(KIND_COLORS)], dashes
 
 
-def _strand_legend(strands: Sequence[Strand]) -> tuple[Entry, ...]:
+def _edge_legend(strands: Sequence[EdgeGroup]) -> tuple[LegendEntry, ...]:
     """Return legend entries for the edge kinds, if there are several."""
     if len(strands) < 2 and all(one.kind != POISONED for one in strands):
         return ()
     return tuple(
-        Entry("edge", f"{one.color},{one.dashes}", one.kind or "edge")
+        LegendEntry("edge", f"{one.color},{one.dashes}", one.kind or "edge")
         for one in strands
     )
 
 
-def _path_said(hops: Sequence[Hop], lines: Sequence[Line]) -> str:
+def _path_caption(hops: Sequence[Hop], lines: Sequence[Line]) -> str:
     if len(lines) == len(hops):
         return ""
     return f"; {len(lines):,} of {len(hops):,} steps are drawn"
@@ -368,7 +379,7 @@ MEASURES: dict[str, tuple[str, Callable[[Overlay, str], float]]] = {
 """Each measure by name: its legend label and the function that computes it."""
 
 
-def measured(graph: Overlay, by: ColorBy) -> tuple[dict[str, float], str]:
+def measure_nodes(graph: Overlay, by: ColorBy) -> tuple[dict[str, float], str]:
     """Return a measure's value for each node that has one, and its label.
 
     Raises `LocalProtocolError` if the measure is unknown or the graph has no counters.
@@ -381,12 +392,12 @@ def measured(graph: Overlay, by: ColorBy) -> tuple[dict[str, float], str]:
             f"{', '.join(MEASURES)}, or give a number for each name"
         )
         raise LocalProtocolError(reason)
-    said, measure = MEASURES[by]
-    ours = [name for name, data in graph.nodes.data() if _is_ours(data)]
-    return {name: float(measure(graph, name)) for name in ours}, said
+    label, measure = MEASURES[by]
+    members = [name for name, data in graph.nodes.data() if _is_cluster_node(data)]
+    return {name: float(measure(graph, name)) for name in members}, label
 
 
-def shares(values: Mapping[str, float]) -> dict[str, float]:
+def normalized(values: Mapping[str, float]) -> dict[str, float]:
     """Return the values rescaled to the range 0 (lowest) to 1 (highest)."""
     low, high = min(values.values(), default=0.0), max(values.values(), default=0.0)
     wide = high - low
@@ -406,19 +417,19 @@ def _total(graph: Overlay, name: str, *quantities: str) -> float:
     return float(sum(counted.get(one, 0.0) for one in quantities))
 
 
-def _is_ours(data: Mapping[str, Any]) -> bool:
+def _is_cluster_node(data: Mapping[str, Any]) -> bool:
     return data.get("state") != "foreign"
 
 
 # The lines of a path: one per hop, colored by depth or time.
 
-MOST_LINES = 2000
+MAX_LINES = 2000
 """Maximum hops drawn; the caption reports any that are left out."""
 
-MANY_LINES = 80
+MAX_FULL_WIDTH_LINES = 80
 """Maximum hops drawn at full line width."""
 
-FEW_ENTRIES = 6
+MAX_LEGEND_DEPTHS = 6
 """Maximum hop depths listed in the legend."""
 
 
@@ -440,10 +451,10 @@ def path_hops(
             "it"
         )
         raise LocalProtocolError(reason)
-    return hops_of(path, trace, _named(graph), source)
+    return hops_of(path, trace, _names_by_id(graph), source)
 
 
-def _named(graph: Overlay) -> dict[Any, str]:
+def _names_by_id(graph: Overlay) -> dict[Any, str]:
     named: dict[Any, str] = {}
     for name, data in graph.nodes.data():
         if "id" in data:
@@ -456,10 +467,10 @@ def _named(graph: Overlay) -> dict[Any, str]:
 
 
 def lines_of(graph: Overlay, hops: Sequence[Hop]) -> tuple[Line, ...]:
-    """Return lines for the first `MOST_LINES` hops between nodes of the graph."""
+    """Return lines for the first `MAX_LINES` hops between nodes of the graph."""
     known = [hop for hop in hops if hop.source in graph and hop.target in graph]
     colors = _colors(known)
-    thin = thinness(len(known))
+    thin = width_factor(len(known))
     return tuple(
         Line(
             hop.source,
@@ -470,13 +481,13 @@ def lines_of(graph: Overlay, hops: Sequence[Hop]) -> tuple[Line, ...]:
             hop.number,
             _hop_title(hop),
         )
-        for i, hop in enumerate(known[:MOST_LINES])
+        for i, hop in enumerate(known[:MAX_LINES])
     )
 
 
-def thinness(lines: int) -> float:
+def width_factor(lines: int) -> float:
     """Return the line width factor that keeps many lines from merging into a disc."""
-    return float(max(0.3, min(1.0, (MANY_LINES / max(lines, 1)) ** 0.5)))
+    return float(max(0.3, min(1.0, (MAX_FULL_WIDTH_LINES / max(lines, 1)) ** 0.5)))
 
 
 def _hop_title(hop: Hop) -> str:
@@ -493,44 +504,50 @@ def _colors(hops: Sequence[Hop]) -> list[str]:
     if deepest and deepest <= len(HOP_COLORS):
         return [HOP_COLORS[max(hop.depth, 1) - 1] for hop in hops]
     if deepest:
-        return [ramp_color((hop.depth - 1) / deepest, WAVE) for hop in hops]
-    begin, end = _times(hops)
+        return [ramp_color((hop.depth - 1) / deepest, SPREAD_RAMP) for hop in hops]
+    begin, end = _time_range(hops)
     wide = (end - begin) or 1.0
-    return [ramp_color((hop.at_s - begin) / wide, WAVE) for hop in hops]
+    return [ramp_color((hop.at_s - begin) / wide, SPREAD_RAMP) for hop in hops]
 
 
-def _times(hops: Sequence[Hop]) -> tuple[float, float]:
+def _time_range(hops: Sequence[Hop]) -> tuple[float, float]:
     times = [hop.at_s for hop in hops] or [0.0]
     return min(times), max(times)
 
 
-def path_legend(hops: Sequence[Hop], lines: Sequence[Line]) -> tuple[Entry, ...]:
+def path_legend(hops: Sequence[Hop], lines: Sequence[Line]) -> tuple[LegendEntry, ...]:
     """Return the legend entries for a path's colors."""
     if not lines:
         return ()
     deepest = max(hop.depth for hop in hops)
-    entries = _depths(hops, lines) if deepest else _clock(hops)
+    entries = _depth_legend(hops, lines) if deepest else _time_legend(hops)
     if any(line.dashed for line in lines):
-        entries.append(Entry("dash", FAILED_COLOR, "no answer" if deepest else "lost"))
+        entries.append(
+            LegendEntry("dash", FAILED_COLOR, "no answer" if deepest else "lost")
+        )
     return tuple(entries)
 
 
-def _depths(hops: Sequence[Hop], lines: Sequence[Line]) -> list[Entry]:
+def _depth_legend(hops: Sequence[Hop], lines: Sequence[Line]) -> list[LegendEntry]:
     by_number = {line.number: line.color for line in lines}
     colors: dict[str, list[int]] = {}
     for hop in sorted(hops, key=lambda hop: hop.depth):
         if hop.ok and hop.number in by_number:
             colors.setdefault(by_number[hop.number], []).append(hop.depth)
-    said = [(color, depths[0], depths[-1]) for color, depths in colors.items()]
+    label = [(color, depths[0], depths[-1]) for color, depths in colors.items()]
     return [
-        Entry("line", color, f"hop {low}" if low == high else f"hops {low} to {high}")
-        for color, low, high in said[:FEW_ENTRIES]
+        LegendEntry(
+            "line", color, f"hop {low}" if low == high else f"hops {low} to {high}"
+        )
+        for color, low, high in label[:MAX_LEGEND_DEPTHS]
     ]
 
 
-def _clock(hops: Sequence[Hop]) -> list[Entry]:
-    begin, end = _times(hops)
-    return [Entry("wave", ",".join(WAVE), f"from {begin:.3f} s to {end:.3f} s")]
+def _time_legend(hops: Sequence[Hop]) -> list[LegendEntry]:
+    begin, end = _time_range(hops)
+    return [
+        LegendEntry("wave", ",".join(SPREAD_RAMP), f"from {begin:.3f} s to {end:.3f} s")
+    ]
 
 
 # The shared palette. Colors also differ in lightness, or come with shapes and dashes.
@@ -548,7 +565,7 @@ STATE_COLORS = {
 HOP_COLORS = ("#440154", "#31688e", "#35b779", "#e0a100")
 """Colors by hop, dark to light; the last is used for all further hops of a lookup."""
 
-WAVE = ("#440154", "#433e85", "#2d708e", "#1e9b8a", "#52c569", "#c2a800")
+SPREAD_RAMP = ("#440154", "#433e85", "#2d708e", "#1e9b8a", "#52c569", "#c2a800")
 """A color ramp from early to late, for spreading over many hops or over time."""
 
 RAMP = ("#f7fbff", "#c6dbef", "#6baed6", "#2171b5", "#08306b")
@@ -577,7 +594,7 @@ MESSAGE_COLORS = (
 )  # fmt: skip
 """Colors of message types; any two differ with deuteranopia and protanopia too."""
 
-ON_DARK = {
+DARK_THEME_COLORS = {
     "#0072b2": "#3d86e0", "#7d1d4f": "#f2a6c8", "#222222": "#ffffff",
     "#4b2991": "#8a3ffc", "#b84a00": "#c2500a", "#56b4e9": "#8fd3ff",
     "#e69f00": "#ffc933", "#440154": "#c58af9", "#433e85": "#8f8fe8",

@@ -39,12 +39,14 @@ class Replay:
     def __init__(self, packets: Packets, speed: float = 1.0) -> None:
         self.captured = packets
         self._frames = list(frames(packets.said, STEP_S * speed))
-        self._actors = [Actor(one.name, one.address) for one in self._frames[0].nodes]
+        self._nodes = [
+            ReplayNode(one.name, one.address) for one in self._frames[0].nodes
+        ]
         self.at_s = self._frames[0].at_s
 
-    def frames(self, marks_hz: float = 0.0) -> Reels:
+    def frames(self, marks_hz: float = 0.0) -> ReplayFeed:
         """Return a feed that delivers the frames at playback speed."""
-        return Reels(self, self._frames)
+        return ReplayFeed(self, self._frames)
 
     def now(self) -> float:
         """Return the playback position, in seconds of the run."""
@@ -53,7 +55,7 @@ class Replay:
     def traffic(self, a: int, b: int) -> dict[str, Tally]:
         """Return the traffic between two nodes in the whole capture, by type."""
         table = self.captured.messages()
-        pair = {self._actors[a].name, self._actors[b].name}
+        pair = {self._nodes[a].name, self._nodes[b].name}
         mine = table[table.source.isin(pair) & table.destination.isin(pair)]
         groups = mine.groupby("type", observed=True).payload_bytes
         sums = groups.agg(["size", "sum"]).reset_index()
@@ -62,25 +64,25 @@ class Replay:
             for kind, count, size in sums.itertuples(index=False)
         }
 
-    def __iter__(self) -> Iterator[Actor]:
-        return iter(self._actors)
+    def __iter__(self) -> Iterator[ReplayNode]:
+        return iter(self._nodes)
 
     def __len__(self) -> int:
-        return len(self._actors)
+        return len(self._nodes)
 
 
-class Actor:
+class ReplayNode:
     """A node of a capture, with the name and address that a view needs."""
 
     def __init__(self, name: str, address: tuple[str, int]) -> None:
         self.name, self.address = name, address
 
 
-class Reels:
+class ReplayFeed:
     """A feed of a replay's frames, with the interface of a cluster's feed."""
 
     def __init__(self, player: Replay, film: list[Frame]) -> None:
-        self._player, self._film, self._next = player, film, 0
+        self._player, self._frames, self._next = player, film, 0
         self._closed = threading.Event()
 
     def take(self, timeout_s: float = 1.0) -> list[Frame]:
@@ -89,14 +91,14 @@ class Reels:
         Raises `ClusterError` if the feed is closed.
         """
         if self._next:
-            is_over = self._next >= len(self._film)
+            is_over = self._next >= len(self._frames)
             self._closed.wait(timeout_s if is_over else min(STEP_S, timeout_s))
         if self._closed.is_set():
             reason = "this capture is played no more"
             raise ClusterError(reason)
-        if self._next >= len(self._film):
+        if self._next >= len(self._frames):
             return []
-        frame = self._film[self._next]
+        frame = self._frames[self._next]
         self._next += 1
         self._player.at_s = frame.at_s
         return [frame]

@@ -22,9 +22,9 @@ from p2pkit.view.text import literal
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
-SENT, RECEIVED = "#31688e", "#b8c9d6"
+SENT_COLOR, RECEIVED_COLOR = "#31688e", "#b8c9d6"
 DASHES = ("-", "--", "-.", ":")
-MOST_CURVES = len(MESSAGE_COLORS)
+MAX_CURVES = len(MESSAGE_COLORS)
 """Maximum number of curves; the least frequent message types are summed into one."""
 
 
@@ -35,7 +35,7 @@ def hops(trace: Trace, verb: str | None = None, ax: Axes | None = None) -> Axes:
     """
     counts = Counter(int(row["hops"]) for row in operations(trace, verb))
     ax = axes_or_new(ax)
-    ax.bar(list(counts), list(counts.values()), color=SENT, width=0.8)
+    ax.bar(list(counts), list(counts.values()), color=SENT_COLOR, width=0.8)
     if counts:
         ax.set_xticks(range(min(counts), max(counts) + 1))
     ax.set_xlabel("hops to the nearest node that answered")
@@ -51,7 +51,7 @@ def latency(trace: Trace, verb: str | None = None, ax: Axes | None = None) -> Ax
     """
     took = sorted(float(row["took_ms"]) for row in operations(trace, verb))
     ax = axes_or_new(ax)
-    ax.hist(took, bins=min(40, max(5, len(took) // 5)), color=SENT)
+    ax.hist(took, bins=min(40, max(5, len(took) // 5)), color=SENT_COLOR)
     if took:
         median = took[len(took) // 2]
         ax.axvline(median, color="#000000", linestyle="--")
@@ -77,12 +77,14 @@ def bytes_by_message(counters: Counters, ax: Axes | None = None) -> Axes:
     sent = [_bytes(counters, name, sent=True) / 1000 for name in names]
     received = [_bytes(counters, name, sent=False) / 1000 for name in names]
     rows = range(len(names))
-    ax.barh([row + 0.2 for row in rows], sent, height=0.38, color=SENT, label="sent")
+    ax.barh(
+        [row + 0.2 for row in rows], sent, height=0.38, color=SENT_COLOR, label="sent"
+    )
     ax.barh(
         [row - 0.2 for row in rows],
         received,
         height=0.38,
-        color=RECEIVED,
+        color=RECEIVED_COLOR,
         edgecolor="#333333",
         hatch="//",
         label="received",
@@ -128,15 +130,15 @@ def draw_rates(rates: series.Rates, ax: Axes) -> Axes:
 
 
 def _curves(by_kind: dict[str, list[float]]) -> dict[str, list[float]]:
-    if len(by_kind) <= MOST_CURVES:
+    if len(by_kind) <= MAX_CURVES:
         return by_kind
     rows = list(by_kind.items())
     rest = [
         sum(parts)
-        for parts in zip(*(row for _, row in rows[MOST_CURVES - 1 :]), strict=True)
+        for parts in zip(*(row for _, row in rows[MAX_CURVES - 1 :]), strict=True)
     ]
-    name = f"{len(rows) - MOST_CURVES + 1} others"
-    return {**dict(rows[: MOST_CURVES - 1]), name: rest}
+    name = f"{len(rows) - MAX_CURVES + 1} others"
+    return {**dict(rows[: MAX_CURVES - 1]), name: rest}
 
 
 def coverage(
@@ -157,7 +159,7 @@ def coverage(
     begin_s = steps[0][0]
     ax.step(
         [at_s - begin_s for at_s, _ in steps], [count for _, count in steps],
-        where="post", color=MESSAGE_COLORS[number % MOST_CURVES], label=label or None,
+        where="post", color=MESSAGE_COLORS[number % MAX_CURVES], label=label or None,
         linestyle=DASHES[number % len(DASHES)],
     )  # fmt: skip
     if nodes is not None:
@@ -182,11 +184,11 @@ def degrees(overlay: Any, log: bool = False, ax: Axes | None = None) -> Axes:
     ax = axes_or_new(ax)
     if log:
         points = [(degree, count) for degree, count in found.items() if degree]
-        ax.loglog(*zip(*points, strict=True), "o", color=SENT)
+        ax.loglog(*zip(*points, strict=True), "o", color=SENT_COLOR)
     else:
-        ax.bar(list(found), list(found.values()), color=SENT, width=0.8)
-        ax.xaxis.set_major_locator(_whole_numbers())
-        ax.yaxis.set_major_locator(_whole_numbers())
+        ax.bar(list(found), list(found.values()), color=SENT_COLOR, width=0.8)
+        ax.xaxis.set_major_locator(_integer_locator())
+        ax.yaxis.set_major_locator(_integer_locator())
     ax.set_xlabel("neighbors" + (" (logarithmic)" if log else ""))
     ax.set_ylabel("nodes" + (" (logarithmic)" if log else ""))
     count = sum(found.values())
@@ -225,35 +227,35 @@ def load(
     return ax
 
 
-def _load_bars(ax: Axes, values: list[float], said: str) -> None:
-    ax.bar(range(1, len(values) + 1), values, color=SENT, width=0.85)
+def _load_bars(ax: Axes, values: list[float], label: str) -> None:
+    ax.bar(range(1, len(values) + 1), values, color=SENT_COLOR, width=0.85)
     mean = sum(values) / max(len(values), 1)
     ax.axhline(mean, color="#000000", linestyle="--", linewidth=1)
     ax.annotate("mean ", (1, mean), xycoords=("axes fraction", "data"), ha="right",
                 va="bottom")  # fmt: skip
     ax.set_xlabel("nodes, the busiest first")
-    ax.set_ylabel(said)
+    ax.set_ylabel(label)
     ax.set_title(f"Load per node (n = {len(values):,})")
 
 
-def _load_lorenz(ax: Axes, values: list[float], said: str) -> None:
+def _load_lorenz(ax: Axes, values: list[float], label: str) -> None:
     points = series.lorenz(values)
-    ax.plot(*zip(*points, strict=True), color=SENT, label="these nodes")
+    ax.plot(*zip(*points, strict=True), color=SENT_COLOR, label="these nodes")
     ax.plot((0, 1), (0, 1), color="#888888", linestyle=":", label="all alike")
     ax.set_xlabel("share of the nodes, the idlest first")
-    ax.set_ylabel(f"share of all {said}")
+    ax.set_ylabel(f"share of all {label}")
     ax.set_title(f"Load shared (n = {len(values):,}, Gini {series.gini(values):.2f})")
     legend_beside(ax)
 
 
-def _load_cdf(ax: Axes, values: list[float], said: str) -> None:
-    ax.ecdf(values, color=SENT)
-    ax.set_xlabel(f"{said}, at most")
+def _load_cdf(ax: Axes, values: list[float], label: str) -> None:
+    ax.ecdf(values, color=SENT_COLOR)
+    ax.set_xlabel(f"{label}, at most")
     ax.set_ylabel("share of the nodes")
     ax.set_title(f"Load per node (n = {len(values):,})")
 
 
-def _whole_numbers() -> Any:
+def _integer_locator() -> Any:
     return load_module("matplotlib.ticker", "view").MaxNLocator(integer=True)
 
 

@@ -12,8 +12,8 @@ from typing import Any
 from p2pkit.observe.frames import Frame
 from p2pkit.view import panels
 from p2pkit.view.browser import page, policy
-from p2pkit.view.messages import encoded
-from p2pkit.view.reel import OPENING_ITEMS
+from p2pkit.view.messages import encode_json
+from p2pkit.view.reel import MAX_INITIAL_ITEMS
 from p2pkit.view.session import Session
 
 FOLDER = "P2PKIT_RECORDINGS"
@@ -28,7 +28,7 @@ MAX_NODES = 100
 
 def save(session: Session, path: Path, *, autoplay: bool) -> None:
     """Save a session's most recent frames as a page; see `LiveView.save`."""
-    frames = session.reel.end()
+    frames = session.frame_store.last_frames()
     hello = session.hello(live=False, frames=frames)
     hello["about"]["autoplay"] = autoplay
     nearest_first = frames if autoplay else frames[::-1]
@@ -39,12 +39,12 @@ def _write(path: Path, hello: dict[str, Any]) -> None:
     hello["about"] = hello["about"] | {"flights": None, "ticker": None}
     rules = policy("p2pkit", connect="'none'")
     start = "mount(document.body, filePort(opening))"
-    path.write_text(page(start, rules, "p2pkit", encoded(hello)), "utf-8")
+    path.write_text(page(start, rules, "p2pkit", encode_json(hello)), "utf-8")
 
 
 def _tables(session: Session) -> dict[str, Any]:
-    desk = session.desk
-    if session.is_over or desk.director is None or len(desk.cluster) > MAX_NODES:
+    desk = session.controller
+    if session.has_ended or desk.director is None or len(desk.cluster) > MAX_NODES:
         return {}
     if desk.run.watching.is_closed:
         return {}
@@ -58,9 +58,9 @@ def _contents(session: Session, frames: Sequence[Frame]) -> dict[str, Any]:
     for frame in frames:
         for index, mark in enumerate(frame.marks):
             if mark.kind == "message" and left_bytes > 0:
-                content = panels.mark_content(session.desk, mark)
+                content = panels.mark_content(session.controller, mark)
                 found[f"{frame.number} {index}"] = content
-                left_bytes -= len(encoded(content))
+                left_bytes -= len(encode_json(content))
     return {"contents": found}
 
 
@@ -76,7 +76,7 @@ class Recorder:
         self.path, self.session = folder / f"{secrets.token_hex(6)}.html", session
         self._first = session.hello(live=False) | _tables(session)
         _write(self.path, self._first)
-        session.follow(self)
+        session.subscribe(self)
         session.start()
         atexit.register(self.close)
 
@@ -94,7 +94,7 @@ class Recorder:
         """Receive a message from the session, like any other port."""
         if text.startswith('{"type":"ended"'):
             self._finish()
-        elif self.session.reel.film.items > OPENING_ITEMS:
+        elif self.session.frame_store.film.items > MAX_INITIAL_ITEMS:
             self.session.stop()
 
     def close(self) -> None:
@@ -104,7 +104,7 @@ class Recorder:
 
     def _finish(self) -> None:
         atexit.unregister(self.close)
-        frames = self.session.reel.beginning()
+        frames = self.session.frame_store.first_frames()
         last = self.session.hello(live=False, frames=frames)
         hello = self._first | {name: last[name] for name in ("film", "colors")}
         hello["places"] = last["places"] | self._first["places"]

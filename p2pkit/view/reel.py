@@ -13,16 +13,16 @@ from p2pkit.observe.frames import Film, Frame, Mark
 from p2pkit.view.browser import overlay_model
 from p2pkit.view.layout import EAGER, Layouter, Place
 from p2pkit.view.messages import plain_frame
-from p2pkit.view.picture import MESSAGE_COLORS, THE_KEY, message_colors
+from p2pkit.view.picture import KEY_MARKER, MESSAGE_COLORS, message_colors
 
-FILM_ITEMS = 150_000
+MAX_HISTORY_ITEMS = 150_000
 """Maximum history that a view keeps for scrubbing, in `Frame.items`."""
 
-OPENING_ITEMS = 20_000
+MAX_INITIAL_ITEMS = 20_000
 """Maximum history sent to a new tab or saved in a page: a few megabytes."""
 
 
-class Reel:
+class FrameStore:
     """The recorded frames and node positions of one view; not thread-safe.
 
     `layout` is as for `still`. `id_bits` is inferred from the ids if not given.
@@ -35,7 +35,7 @@ class Reel:
         id_bits: int | None = None,
         important: Sequence[str] = (),
     ) -> None:
-        self.film, self._layouter = Film(FILM_ITEMS), Layouter(layout, id_bits)
+        self.film, self._layouter = Film(MAX_HISTORY_ITEMS), Layouter(layout, id_bits)
         self.key: int | None = None  # the path's target key, if it is a lookup
         self.colors = message_colors(important[: len(MESSAGE_COLORS)])
         self._is_declared = bool(important)
@@ -50,7 +50,7 @@ class Reel:
         """Return the key's position by name; None if the layout has no place for it."""
         if self.key is None:
             return {}
-        return {THE_KEY: self._layouter.place_of_key(self.key)}
+        return {KEY_MARKER: self._layouter.place_of_key(self.key)}
 
     def append(self, frames: Sequence[Frame], now_s: float) -> dict[str, Any]:
         """Add frames; return the message that sends them to views.
@@ -64,7 +64,7 @@ class Reel:
             self.film.append(frame)
             self._number = frame.number
         # Update the layout only if needed: copying the scene for every batch is costly.
-        is_due = any(self._asks_for_places(frame) for frame in frames)
+        is_due = any(self._needs_layout(frame) for frame in frames)
         places: dict[str, Place | None] = {}
         if is_due and (moved := self._layouter.update(self.film.scene())):
             places = {**moved, **self.place_of_key()}
@@ -89,7 +89,7 @@ class Reel:
     def rewind(self, at_s: float, frames: Sequence[Frame]) -> None:
         """Drop the frames from `at_s` on, and continue with a new feed's frames."""
         kept = [one for one in self._frames() if one.at_s < at_s]
-        self.film, self._offset = Film(FILM_ITEMS), self._number
+        self.film, self._offset = Film(MAX_HISTORY_ITEMS), self._number
         for frame in kept:
             self.film.append(frame)
         old, whole = self.film.scene(), frames[0]
@@ -117,7 +117,7 @@ class Reel:
         reason = "this message is no longer in the recording"
         raise LocalProtocolError(reason)
 
-    def _asks_for_places(self, frame: Frame) -> bool:
+    def _needs_layout(self, frame: Frame) -> bool:
         is_open = self._layouter.layout is None and bool(frame.linked)
         if self._layouter.awaits_tree:
             is_open |= any(edge[2] == EAGER for edge in frame.linked)
@@ -133,32 +133,32 @@ class Reel:
         moved = self._layouter.relayout(layout)
         return {"type": "places", "places": {**moved, **self.place_of_key()}}
 
-    def opening(self, frames: Sequence[Frame]) -> dict[str, Any]:
+    def initial_state(self, frames: Sequence[Frame]) -> dict[str, Any]:
         """Return a view's initial state: frames, positions and the pyvis model."""
         return {
             "film": [plain_frame(frame) for frame in frames],
-            "limit": FILM_ITEMS,
+            "limit": MAX_HISTORY_ITEMS,
             "places": self.places,
             "colors": self.colors,
             "model": overlay_model(self.film.scene(), self._layouter.places),
         }
 
-    def named(self) -> dict[Any, str]:
+    def node_names(self) -> dict[Any, str]:
         """Return the name of each node by its id and by its address."""
         nodes = self.film.scene().nodes.values()
         return {node.address: node.name for node in nodes} | {
             node.id: node.name for node in nodes
         }
 
-    def beginning(self) -> list[Frame]:
-        """Return the first scene and the frames after it, up to `OPENING_ITEMS`."""
+    def first_frames(self) -> list[Frame]:
+        """Return the first scene and the frames after it, up to `MAX_INITIAL_ITEMS`."""
         first, *frames = self._frames()
-        return [first, *frames[: _fitting(frames)]]
+        return [first, *frames[: _count_fitting(frames)]]
 
-    def end(self) -> list[Frame]:
-        """Return the last frames, up to `OPENING_ITEMS`, preceded by a full scene."""
+    def last_frames(self) -> list[Frame]:
+        """Return the last frames, up to `MAX_INITIAL_ITEMS`, preceded by a full scene."""
         first, *frames = self._frames()
-        count = _fitting(frames[::-1])
+        count = _count_fitting(frames[::-1])
         if count < len(frames):
             first = self.film.scene(frames[-count - 1].at_s).frame()
         return [first, *(frame for frame in frames if frame.number > first.number)]
@@ -167,6 +167,6 @@ class Reel:
         return [self.film.scene(-1.0).frame(), *self.film.between(-1.0, float("inf"))]
 
 
-def _fitting(frames: Sequence[Frame]) -> int:
+def _count_fitting(frames: Sequence[Frame]) -> int:
     totals = accumulate(one.items for one in frames)
-    return sum(total <= OPENING_ITEMS for total in totals)
+    return sum(total <= MAX_INITIAL_ITEMS for total in totals)

@@ -14,7 +14,7 @@ from p2pkit.core import Finished
 from p2pkit.core.libraries import load
 from p2pkit.observe.snapshot import NodeSnapshot
 from p2pkit.protocols.hashing import Key, Placement, Ring
-from p2pkit.protocols.hashing.placement import HASHES, hash_of
+from p2pkit.protocols.hashing.placement import HASH_SPACE, hash_of
 from p2pkit.view.figures import axes
 from p2pkit.view.text import literal
 
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
         def predecessor(self) -> str | None:
             """The name of its predecessor, if known."""
 
-    class Moment(Protocol):
+    class RingStep(Protocol):
         """A model checker step and the resulting ring; ``str()`` describes the step."""
 
         @property
@@ -81,19 +81,19 @@ def shares(ring: Ring, keys: Iterable[Key] = (), ax: Axes | None = None) -> Axes
         Drawn as dots inside the ring.
     """
     ax = blank(ax)
-    color = dict(zip(ring.nodes, _cycled(len(ring.nodes)), strict=True))
+    color = dict(zip(ring.nodes, _cycle_colors(len(ring.nodes)), strict=True))
     wedge = load("matplotlib.patches", "view").Wedge
-    before = ring.circle[-1][0] - HASHES
+    before = ring.circle[-1][0] - HASH_SPACE
     for position, node in ring.circle:
         # matplotlib measures degrees counterclockwise from the right.
-        span = (90 - 360 * position / HASHES, 90 - 360 * before / HASHES)
+        span = (90 - 360 * position / HASH_SPACE, 90 - 360 * before / HASH_SPACE)
         arc = wedge((0, 0), 1.04, *span, width=0.13, facecolor=color[node])
         arc.set_edgecolor("#ffffff")
         ax.add_patch(arc)
         if len(ring.circle) <= 12:
-            _say(ax, position / HASHES, node, color[node])
+            _label_position(ax, position / HASH_SPACE, node, color[node])
         before = position
-    dots = [place(hash_of(key) / HASHES, 0.8) for key in keys]
+    dots = [place(hash_of(key) / HASH_SPACE, 0.8) for key in keys]
     ax.plot(*_columns(dots), "o", color="#333333", markersize=3)
     return ax
 
@@ -121,8 +121,8 @@ def moves(
         ax.bar(
             range(len(ordered)), tall, 1.0, [row - t / 2 for t in tall], color=colors
         )
-        said = f" {sum(moved) / len(moved):.0%} move"
-        ax.annotate(said, (len(ordered), row), va="center", fontsize=9)
+        label = f" {sum(moved) / len(moved):.0%} move"
+        ax.annotate(label, (len(ordered), row), va="center", fontsize=9)
     ax.set_yticks(range(len(changes)), list(map(literal, changes)))
     ax.set_ylim(len(changes) - 0.45, -0.55)
     ax.set_xlim(0, len(ordered) * 1.14)
@@ -133,7 +133,7 @@ def moves(
     return ax
 
 
-def _cycled(count: int) -> list[str]:
+def _cycle_colors(count: int) -> list[str]:
     return [SHADES[number % len(SHADES)] for number in range(count)]
 
 
@@ -141,7 +141,9 @@ def _columns(points: Sequence[Point]) -> tuple[list[float], list[float]]:
     return [x for x, _ in points], [y for _, y in points]
 
 
-def _say(ax: Axes, position: float, text: str, color: str = "#000000") -> None:
+def _label_position(
+    ax: Axes, position: float, text: str, color: str = "#000000"
+) -> None:
     """Draw a label just outside a position on the ring."""
     ax.plot(*_columns([place(position, 0.9), place(position, 1.09)]), color=color)
     x, y = place(position, 1.13)
@@ -203,7 +205,7 @@ def lookup(
     return ax
 
 
-def story(moments: Sequence[Moment], last: int = 4) -> list[Axes]:
+def story(moments: Sequence[RingStep], last: int = 4) -> list[Axes]:
     """Draw how a ring broke: its last few states, side by side.
 
     Solid arrows lead to first successors, dashed ones to predecessors; a node that
@@ -220,14 +222,14 @@ def story(moments: Sequence[Moment], last: int = 4) -> list[Axes]:
     pyplot = load("matplotlib.pyplot", "view")
     size = (2.7 * len(shown), 3.1)
     _, drawn = pyplot.subplots(1, len(shown), figsize=size, dpi=110, squeeze=False)
-    names = sorted({name for one in moments for name in _names(one)}, key=_seat)
-    seats = {name: at / len(names) for at, name in enumerate(names)}
+    names = sorted({name for one in moments for name in _names(one)}, key=_node_number)
+    positions = {name: at / len(names) for at, name in enumerate(names)}
     for ax, moment in zip(drawn[0], shown, strict=True):
-        _draw_moment(blank(ax), moment, seats)
+        _draw_step(blank(ax), moment, positions)
     return list(drawn[0])
 
 
-def _changes(story: Sequence[Moment]) -> list[Moment]:
+def _changes(story: Sequence[RingStep]) -> list[RingStep]:
     """Return the first step, and those in which a table changed or a node failed."""
     found = [story[0]]
     for one in story[1:]:
@@ -236,18 +238,18 @@ def _changes(story: Sequence[Moment]) -> list[Moment]:
     return found
 
 
-def _names(moment: Moment) -> list[str]:
-    told = [name for one in moment.ring for name in (one.name, *one.successors)]
-    return [*told, *moment.gone]
+def _names(moment: RingStep) -> list[str]:
+    names = [name for one in moment.ring for name in (one.name, *one.successors)]
+    return [*names, *moment.gone]
 
 
-def _seat(name: str) -> int:
+def _node_number(name: str) -> int:
     return int(name[1:])
 
 
-def _draw_moment(ax: Axes, moment: Moment, seats: Mapping[str, float]) -> None:
+def _draw_step(ax: Axes, moment: RingStep, positions: Mapping[str, float]) -> None:
     members = {one.name for one in moment.ring}
-    for name, at in seats.items():
+    for name, at in positions.items():
         if name in moment.gone:
             ax.plot(*_columns([place(at)]), "x", color=RED, markersize=11, mew=3)
         elif name in members:
@@ -257,9 +259,14 @@ def _draw_moment(ax: Axes, moment: Moment, seats: Mapping[str, float]) -> None:
             ax.annotate(literal(name), (x, y), ha="center", va="center", fontsize=9)
     for one in moment.ring:
         after, before = one.successors[0], one.predecessor
-        _arrow(ax, seats[one.name], seats[after], RED if after in moment.gone else DARK)
+        _arrow(
+            ax,
+            positions[one.name],
+            positions[after],
+            RED if after in moment.gone else DARK,
+        )
         if before is not None:
-            _arrow(ax, seats[one.name], seats[before], FAINT, dashed=True)
+            _arrow(ax, positions[one.name], positions[before], FAINT, dashed=True)
     ax.set_ylim(-1.0, 1.5)  # leave space for the top label
     ax.set_title(literal(moment), fontsize=10)
 
@@ -269,7 +276,7 @@ def _circle(ax: Axes, places: Iterable[float], own: float, name: str) -> None:
     ax.plot(*_columns(around), color=STAYED, linewidth=1, zorder=0)
     ax.plot(*_columns([place(at) for at in places]), "o", color=FAINT, markersize=4)
     ax.plot(*_columns([place(own)]), "o", color="#000000", markersize=8)
-    _say(ax, own, name)
+    _label_position(ax, own, name)
 
 
 def _arrow(

@@ -12,15 +12,15 @@ from p2pkit.core import Counters, LocalProtocolError, Record
 from p2pkit.observe.frames import Film
 from p2pkit.observe.paths import hops_of, news_of
 from p2pkit.view.layout import overlay_of
-from p2pkit.view.picture import MEASURES, measured
+from p2pkit.view.picture import MEASURES, measure_nodes
 
 if TYPE_CHECKING:
     from p2pkit.observe.frames import Flight
 
-STEPS = 50
+DEFAULT_BINS = 50
 """Default number of time bins in a curve."""
 
-EVERYTHING = "all messages"
+ALL_TYPES_LABEL = "all messages"
 """The curve's name if the source does not distinguish message types."""
 
 
@@ -62,7 +62,7 @@ def rates(source: Any, what: str = "messages", step_s: float | None = None) -> R
         raise LocalProtocolError(reason)
     flights = getattr(source, "flights", source)
     if isinstance(flights, Film):
-        return _of_samples(_film_samples(flights, what))
+        return _rates_from_samples(_film_samples(flights, what))
     if not isinstance(flights, (list, tuple)):
         reason = (
             f"no rates in a {type(source).__name__}: give a window of messages, a "
@@ -70,16 +70,20 @@ def rates(source: Any, what: str = "messages", step_s: float | None = None) -> R
         )
         raise LocalProtocolError(reason)
     if flights and isinstance(flights[0], tuple):
-        return _of_samples([(at_s, _totals(one, what)) for at_s, one in flights])
-    return _of_flights(flights, what, step_s)
+        return _rates_from_samples(
+            [(at_s, _totals(one, what)) for at_s, one in flights]
+        )
+    return _rates_from_flights(flights, what, step_s)
 
 
-def _of_flights(flights: Sequence[Flight], what: str, step_s: float | None) -> Rates:
+def _rates_from_flights(
+    flights: Sequence[Flight], what: str, step_s: float | None
+) -> Rates:
     if not flights:
         return Rates([], {})
     times = [one.at_s for one in flights]
     first_s, wide_s = min(times), (max(times) - min(times)) or 1e-3
-    step_s = step_s or wide_s / STEPS
+    step_s = step_s or wide_s / DEFAULT_BINS
     steps = int(wide_s / step_s) + 1
     sums: dict[str, list[float]] = {}
     for flight in flights:
@@ -90,7 +94,7 @@ def _of_flights(flights: Sequence[Flight], what: str, step_s: float | None) -> R
     return Rates(edges_s, _largest_first(sums))
 
 
-def _of_samples(samples: Sequence[tuple[float, Mapping[str, float]]]) -> Rates:
+def _rates_from_samples(samples: Sequence[tuple[float, Mapping[str, float]]]) -> Rates:
     kinds = dict.fromkeys(kind for _, totals in samples for kind in totals)
     rows: dict[str, list[float]] = {kind: [] for kind in kinds}
     edges_s = [at_s for at_s, _ in samples]
@@ -119,13 +123,13 @@ def _film_samples(film: Film, what: str) -> list[tuple[float, dict[str, float]]]
     nodes = {
         name: node.quantities.get(quantity, 0.0) for name, node in scene.nodes.items()
     }
-    samples = [(first_s, {EVERYTHING: sum(nodes.values())})]
-    least_s = (last_s - first_s) / STEPS
+    samples = [(first_s, {ALL_TYPES_LABEL: sum(nodes.values())})]
+    least_s = (last_s - first_s) / DEFAULT_BINS
     for frame in film.between(first_s, last_s):
         for node in frame.nodes:
             nodes[node.name] = node.quantities.get(quantity, 0.0)
         if frame.at_s - samples[-1][0] >= least_s and frame.at_s > samples[-1][0]:
-            samples.append((frame.at_s, {EVERYTHING: sum(nodes.values())}))
+            samples.append((frame.at_s, {ALL_TYPES_LABEL: sum(nodes.values())}))
     return samples
 
 
@@ -150,16 +154,18 @@ def coverage(trace: Iterable[Record], news: Any) -> list[tuple[float, int]]:
         The origin is counted from the first event on.
     """
     records = list(trace)
-    heard = sorted(hop.at_s for hop in hops_of(news, records))
-    times = sorted({news_of(news, records)[0].at_s, *heard})
-    return [(at_s, 1 + bisect_right(heard, at_s)) for at_s in times]
+    received_s = sorted(hop.at_s for hop in hops_of(news, records))
+    times = sorted({news_of(news, records)[0].at_s, *received_s})
+    return [(at_s, 1 + bisect_right(received_s, at_s)) for at_s in times]
 
 
 def degrees(overlay: Any) -> dict[int, int]:
     """Return the degree distribution, treating links as undirected."""
     links = overlay_of(overlay).to_undirected(as_view=True)
-    ours = [name for name, data in links.nodes.data() if data.get("state") != "foreign"]
-    return dict(sorted(Counter(links.degree(name) for name in ours).items()))
+    members = [
+        name for name, data in links.nodes.data() if data.get("state") != "foreign"
+    ]
+    return dict(sorted(Counter(links.degree(name) for name in members).items()))
 
 
 def loads(overlay: Any, by: str = "load") -> dict[str, float]:
@@ -172,7 +178,7 @@ def loads(overlay: Any, by: str = "load") -> dict[str, float]:
     by : str
         ``load``, ``traffic``, ``degree`` or ``in-degree``.
     """
-    values, _ = measured(overlay_of(overlay), by)
+    values, _ = measure_nodes(overlay_of(overlay), by)
     return dict(sorted(values.items(), key=lambda one: (-one[1], one[0])))
 
 

@@ -14,40 +14,46 @@ from p2pkit.core import ClusterError, Finished, LocalProtocolError, P2PError, sh
 from p2pkit.observe.frames import Frame
 from p2pkit.observe.paths import Hop, hops_of
 from p2pkit.view import commands, panels
-from p2pkit.view.desk import Desk, HistoryLine
+from p2pkit.view.desk import Controller, HistoryLine
 from p2pkit.view.layout import Place
-from p2pkit.view.messages import COLORS, Settings, encoded, play_message, sentence
+from p2pkit.view.messages import (
+    COLORS,
+    Settings,
+    encode_json,
+    error_message,
+    play_message,
+)
 from p2pkit.view.picture import key_of
-from p2pkit.view.reel import Reel
-from p2pkit.view.workers import QUESTIONS, Workers
+from p2pkit.view.reel import FrameStore
+from p2pkit.view.workers import QUERY_COMMANDS, Workers
 
-LOOK_S = 0.1
+POLL_S = 0.1
 """Maximum wait for frames, so that closing is noticed."""
 
 MARKS_HZ = 600.0
 """Maximum marks per second requested from the feed; more than a viewer can follow."""
 
-END_S = 5.0
+TIMEOUT_S = 5.0
 """Maximum seconds for the thread to end, or for the first scene to arrive."""
 
-LEISURE_S = 4.0
+DEFAULT_PLAY_S = 4.0
 """Default playback duration of a path, whose real duration is often milliseconds."""
 
-SLOW = 0.1
+MAX_IN_FLIGHT_SPEED = 0.1
 """Maximum virtual-time speed at which in-flight messages are drawn."""
 
 MAX_NODES_IN_FLIGHT = 2_000
 """Maximum cluster size for drawing in-flight messages, which are slow to list."""
 
-SPREAD_S = 1.5
+BROADCAST_QUIET_S = 1.5
 """Seconds of the run without a new receiver after which a broadcast is drawn."""
 
-ENDED = "The cluster is closed; this is its recording."
+ENDED_TEXT = "The cluster is closed; this is its recording."
 
 NO_PATH: dict[str, Any] = {"type": "play", "number": 0, "hops": []}
 
 
-class Port(Protocol):
+class ViewConnection(Protocol):
     """A connection to a view."""
 
     def send(self, text: str) -> None:
@@ -77,50 +83,52 @@ class Session:
         settings: Settings,
         speed: float = 1.0,
     ) -> None:
-        self.settings, self.is_over = settings, False
+        self.settings, self.has_ended = settings, False
         self.menu: Menu | None = None
         self.listeners: list[Callable[[dict[str, Any]], object]] = []
         self._layout, self._speed = layout, speed
-        self._ports: list[Port] = []
+        self._ports: list[ViewConnection] = []
         self._playing, self._scene = NO_PATH, 0
         self._lock = threading.RLock()  # guards the frames and the ports
-        self._changing = threading.RLock()  # guards feed and controller; taken first
+        self._feed_lock = threading.RLock()  # guards feed and controller; taken first
         self._stop = threading.Event()
-        self._round, self._rounds = threading.Condition(), 0
-        self._workers = Workers(self.do)
-        self._thread = threading.Thread(target=self._follow, name="view", daemon=True)
+        self._polled, self._poll_count = threading.Condition(), 0
+        self._workers = Workers(self.run_command)
+        self._thread = threading.Thread(
+            target=self._read_feed, name="view", daemon=True
+        )
         self._open(cluster)
 
     @property
     def cluster(self) -> Any:
         """The cluster being shown."""
-        return self.desk.cluster
+        return self.controller.cluster
 
     def _open(self, cluster: Any) -> None:
         feed = cluster.frames(marks_hz=MARKS_HZ)
         try:
-            desk, first = Desk(cluster, self._speed), feed.take(END_S)
+            desk, first = Controller(cluster, self._speed), feed.take(TIMEOUT_S)
             described = desk.director.about() if desk.director else {}
             bits = getattr(getattr(cluster, "config", None), "id_bits", None)
             layout = described.get("layout") if self._layout is None else self._layout
-            reel = Reel(layout, bits, described.get("colors", ()))
+            reel = FrameStore(layout, bits, described.get("colors", ()))
             reel.append(first, cluster.now())
         except BaseException:
             feed.close()
             raise
         with self._lock:
-            self.desk, self.reel, self._feed = desk, reel, feed
-            self._described, self._id_bits = described, bits or 160
+            self.controller, self.frame_store, self._feed = desk, reel, feed
+            self._description, self._id_bits = described, bits or 160
             self._rewinds = len(cluster.journal.rewinds) if desk.run else 0
             self._scene += 1
-            self._forget()
+            self._reset_view_state()
 
-    def _forget(self) -> None:
+    def _reset_view_state(self) -> None:
         self.path: Any = None  # the path being played
-        self.reel.key = None
+        self.frame_store.key = None
         self._playing = NO_PATH | {"number": self._playing["number"] + 1}
-        self._state: dict[str, Any] = self.desk.state()
-        self._flown: Any = None  # when the flights in `_state` were listed
+        self._state: dict[str, Any] = self.controller.state()
+        self._flights_key: Any = None  # when the flights in `_state` were listed
         self._spreading: tuple[Any, int, float] | None = None
 
     def start(self) -> None:
@@ -130,17 +138,17 @@ class Session:
 
     def attach(self, cluster: Any) -> None:
         """Show another cluster instead; a scene in virtual time starts running."""
-        with self._changing:
-            desk, feed = self.desk, self._feed
+        with self._feed_lock:
+            desk, feed = self.controller, self._feed
             if cluster is not desk.cluster:
                 self._open(cluster)
                 desk.close()
                 feed.close()
                 self.set({"selected": None, "kinds": None})
-            desk = self.desk
+            desk = self.controller
             if desk.clock and desk.director and desk.director.has_workload:
                 desk.clock.run()
-            self._begin_again()
+            self._resend_state()
 
     def switch(self, name: str, virtual: bool) -> None:
         """Call the menu's callback, which starts another scene and attaches it."""
@@ -157,12 +165,14 @@ class Session:
     def offer(self, menu: Menu) -> None:
         """Show a menu of protocols."""
         self.menu = menu
-        self.tell({"type": "about", "changes": self._about(live=not self.is_over)})
+        self.broadcast(
+            {"type": "about", "changes": self._about(live=not self.has_ended)}
+        )
 
     def follow_rewind(self) -> bool:
         """Switch to the new run after a rewind; return whether there was one."""
-        with self._changing:
-            desk = self.desk
+        with self._feed_lock:
+            desk = self.controller
             if desk.run is None or desk.cluster.run is desk.run:
                 return False
             rewinds = desk.cluster.journal.rewinds
@@ -171,16 +181,16 @@ class Session:
             desk.on_rewind(at_s)
             with self._lock:
                 self._feed = feed
-                self.reel.rewind(at_s, feed.take(END_S))
-                self._forget()
-            self._begin_again()
+                self.frame_store.rewind(at_s, feed.take(TIMEOUT_S))
+                self._reset_view_state()
+            self._resend_state()
             return True
 
-    def _begin_again(self) -> None:
+    def _resend_state(self) -> None:
         self.set({"at_s": None, "paused": False})
         self.refresh()
         with self._lock:
-            self.tell(self.hello())
+            self.broadcast(self.hello())
 
     def stop(self) -> None:
         """Signal the session to end, without waiting for it."""
@@ -190,41 +200,43 @@ class Session:
         """Stop following; views keep the recording."""
         self.stop()
         self._workers.close()
-        self.desk.close()
+        self.controller.close()
         self._feed.close()
         if self._thread.is_alive() and self._thread is not threading.current_thread():
-            self._thread.join(END_S)
-        self._over()
+            self._thread.join(TIMEOUT_S)
+        self._mark_ended()
 
     def catch_up(self) -> None:
         """Wait until all frames produced so far have been stored."""
-        with self._round:
+        with self._polled:
             # The current poll may have started before this call, so wait for the next
             # too.
-            wanted = self._rounds + 2
-            self._round.wait_for(lambda: self._rounds >= wanted or self.is_over, END_S)
+            wanted = self._poll_count + 2
+            self._polled.wait_for(
+                lambda: self._poll_count >= wanted or self.has_ended, TIMEOUT_S
+            )
 
-    def join(self, port: Port) -> None:
+    def join(self, port: ViewConnection) -> None:
         """Send a port the whole state, and every change from now on."""
         with self._lock:
-            port.send(self.opening())
-            if self.is_over:
-                port.send(encoded({"type": "ended", "text": ENDED}))
-            self.follow(port)
+            port.send(self.hello_text())
+            if self.has_ended:
+                port.send(encode_json({"type": "ended", "text": ENDED_TEXT}))
+            self.subscribe(port)
 
-    def follow(self, port: Port) -> None:
+    def subscribe(self, port: ViewConnection) -> None:
         with self._lock:
             if port not in self._ports:
                 self._ports.append(port)
 
-    def leave(self, port: Port) -> None:
+    def unsubscribe(self, port: ViewConnection) -> None:
         with self._lock:
             if port in self._ports:
                 self._ports.remove(port)
 
-    def opening(self) -> str:
+    def hello_text(self) -> str:
         """Return the encoded ``hello`` message that initializes a view."""
-        return encoded(self.hello())
+        return encode_json(self.hello())
 
     def hello(
         self, *, live: bool = True, frames: list[Frame] | None = None
@@ -233,43 +245,47 @@ class Session:
         with self._lock:
             return {
                 "type": "hello",
-                "about": self._about(live=live and not self.is_over),
-                **self.reel.opening(frames or self.reel.end()),
-                "settings": self.settings.plain(),
+                "about": self._about(live=live and not self.has_ended),
+                **self.frame_store.initial_state(
+                    frames or self.frame_store.last_frames()
+                ),
+                "settings": self.settings.as_dict(),
                 "play": self._playing,
             }
 
-    def hear(self, message: Mapping[str, Any], answer: Callable[[str], object]) -> None:
+    def handle_message(
+        self, message: Mapping[str, Any], answer: Callable[[str], object]
+    ) -> None:
         """Handle a message from a view; a command's reply goes to `answer`."""
         match message:
             case {"type": "set", "changes": dict() as changes}:
-                self._heard_set(changes, str(message.get("from", "")))
-            case {"type": "command"} if not self.is_over:
-                self._workers.ask(message, answer)
+                self._on_set(changes, str(message.get("from", "")))
+            case {"type": "command"} if not self.has_ended:
+                self._workers.submit(message, answer)
             case {"type": "clear"}:
                 self._show_path(None, NO_PATH)
             case _:
                 pass  # the port itself answers ``hello``
 
-    def do(self, name: str, arguments: Any) -> dict[str, Any]:
+    def run_command(self, name: str, arguments: Any) -> dict[str, Any]:
         """Run a command of `view.commands`, and show its effect on the controls."""
-        answer = commands.do(self, name, arguments)
-        if name not in QUESTIONS:
+        answer = commands.run_command(self, name, arguments)
+        if name not in QUERY_COMMANDS:
             self.refresh()
         return answer
 
-    def _heard_set(self, changes: dict[str, Any], sender: str) -> None:
+    def _on_set(self, changes: dict[str, Any], sender: str) -> None:
         try:
             self.set(changes, sender)
         except LocalProtocolError as error:
-            self.tell({"type": "lost", "text": sentence(error)})
+            self.broadcast({"type": "lost", "text": error_message(error)})
 
     def set(self, changes: dict[str, Any], sender: str = "") -> None:
         """Change settings in the session and in every view."""
         self.settings.change(changes)
         for listener in self.listeners:
             listener(changes)
-        self.tell({"type": "set", "from": sender, "changes": changes})
+        self.broadcast({"type": "set", "from": sender, "changes": changes})
 
     def play(self, what: Any, speed: float | None, *, step: bool = False) -> int:
         """Play a path in every view; return its number of hops."""
@@ -279,33 +295,37 @@ class Session:
             raise LocalProtocolError(reason)
         first_s = min(hop.at_s for hop in hops)
         span_s = max(hop.at_s + hop.took_s for hop in hops) - first_s
-        factor = speed if speed is not None else span_s / LEISURE_S
+        factor = speed if speed is not None else span_s / DEFAULT_PLAY_S
         message = play_message(hops, max(factor, 1e-6), hops[0].label, step=step)
         self._show_path(what, message)
         return len(hops)
 
     def _hops(self, what: Any) -> list[Hop]:
-        return hops_of(what, getattr(self.cluster, "trace", ()), self.reel.named())
+        return hops_of(
+            what, getattr(self.cluster, "trace", ()), self.frame_store.node_names()
+        )
 
     def _show_path(self, path: Any, message: dict[str, Any]) -> None:
         """Set or clear the path played in every view, including later ones."""
         with self._lock:
-            self.path, self.reel.key = path, key_of(path)
-            number, key = self._playing["number"] + 1, self.reel.key
-            said = "" if key is None else f"key {short(key, self._id_bits)}"
-            self._playing = {**message, "number": number, "key": said}
-            self.tell({"type": "places", "places": self.reel.place_of_key()})
-            self.tell(self._playing)
+            self.path, self.frame_store.key = path, key_of(path)
+            number, key = self._playing["number"] + 1, self.frame_store.key
+            label = "" if key is None else f"key {short(key, self._id_bits)}"
+            self._playing = {**message, "number": number, "key": label}
+            self.broadcast(
+                {"type": "places", "places": self.frame_store.place_of_key()}
+            )
+            self.broadcast(self._playing)
 
     def relayout(self, layout: str | None = None) -> None:
         """Recompute the layout for every view, switching to `layout` if given."""
         with self._lock:
-            self.tell(self.reel.relayout(layout))
+            self.broadcast(self.frame_store.relayout(layout))
 
-    def tell(self, message: Mapping[str, Any]) -> None:
-        self.tell_text(encoded(message))
+    def broadcast(self, message: Mapping[str, Any]) -> None:
+        self.broadcast_text(encode_json(message))
 
-    def tell_text(self, text: str) -> None:
+    def broadcast_text(self, text: str) -> None:
         """Broadcast an already encoded message to every port."""
         with self._lock:
             for port in self._ports:
@@ -313,42 +333,44 @@ class Session:
 
     def refresh(self) -> None:
         """Send any changes to the controls, the history and in-flight messages."""
-        with self._changing:
+        with self._feed_lock:
             self.follow_rewind()
-            desk = self.desk
+            desk = self.controller
             self._show_outcomes()
             state = desk.state() | self._flights()
             with self._lock:
                 changes = {k: x for k, x in state.items() if self._state.get(k) != x}
                 self._state |= changes
                 if changes:
-                    self.tell({"type": "about", "changes": changes})
+                    self.broadcast({"type": "about", "changes": changes})
 
     def _flights(self) -> dict[str, Any]:
-        desk = self.desk
+        desk = self.controller
         if desk.clock is None or len(desk.cluster) > MAX_NODES_IN_FLIGHT:
             return {}
-        if desk.clock.is_running and desk.clock.speed > SLOW:
-            self._flown = None
+        if desk.clock.is_running and desk.clock.speed > MAX_IN_FLIGHT_SPEED:
+            self._flights_key = None
             return {"flights": None}
         moment = desk.run.carrier.state(), desk.cluster.journal.count
-        if moment == self._flown:
+        if moment == self._flights_key:
             return {}
-        self._flown, flights = moment, panels.flights(desk)
+        self._flights_key, flights = moment, panels.messages_in_flight(desk)
         with self._lock:
-            self.reel.add_colors(one["label"] for one in flights)
-            return {"flights": flights, "message_colors": self.reel.colors}
+            self.frame_store.add_colors(one["label"] for one in flights)
+            return {"flights": flights, "message_colors": self.frame_store.colors}
 
     def _show_outcomes(self) -> None:
         """Add ended actions to the history, and play their paths once complete."""
-        desk = self.desk
+        desk = self.controller
         for outcome in desk.take_outcomes():
             desk.history.append(HistoryLine(outcome.ended_s, outcome.text, outcome.ok))
-            self._spreading = (outcome.path, -1, -SPREAD_S) if outcome.path else None
+            self._spreading = (
+                (outcome.path, -1, -BROADCAST_QUIET_S) if outcome.path else None
+            )
         if self._spreading is None:
             return
         (path, before, at_s), now_s = self._spreading, desk.run.carrier.now()
-        if now_s >= at_s + SPREAD_S:
+        if now_s >= at_s + BROADCAST_QUIET_S:
             count = len(self._hops(path))
             self._spreading = path, count, now_s
             if count == before or isinstance(path.event, Finished):
@@ -360,45 +382,46 @@ class Session:
         menu = self.menu if live else None
         return {
             "title": "Overlay",
-            **self._described,
+            **self._description,
             **self._state,
             "scene": self._scene,
             "palette": COLORS,
             "live": live,
-            "virtual": self.desk.clock is not None,
-            "sockets": self.desk.clock is None and self.desk.run is not None,
-            "paced": self.desk.is_paced,
-            "can": commands.can(self) if live else [],
+            "virtual": self.controller.clock is not None,
+            "sockets": self.controller.clock is None
+            and self.controller.run is not None,
+            "paced": self.controller.is_paced,
+            "can": commands.supported_commands(self) if live else [],
             "menu": menu and {"titles": menu.titles, "current": menu.current},
         }
 
-    def _follow(self) -> None:
+    def _read_feed(self) -> None:
         try:
             while not self._stop.is_set():
                 feed = self._feed
                 try:
-                    self._keep(feed, feed.take(LOOK_S))
+                    self._store_frames(feed, feed.take(POLL_S))
                     self.refresh()
                 except ClusterError:
                     if not self._has_new_feed(feed):
                         return
-                with self._round:
-                    self._rounds += 1
-                    self._round.notify_all()
+                with self._polled:
+                    self._poll_count += 1
+                    self._polled.notify_all()
         finally:
             self._feed.close()
-            self._over()
+            self._mark_ended()
             self._workers.close()
 
     def _has_new_feed(self, ended: Any) -> bool:
         """Return whether a feed ended only because of a rewind or another cluster."""
-        with self._changing:
+        with self._feed_lock:
             try:
                 return self._feed is not ended or self.follow_rewind()
-            except P2PError:  # the cluster is closed, which `_over` reports
+            except P2PError:  # the cluster is closed, which `_mark_ended` reports
                 return False
 
-    def _keep(self, feed: Any, frames: list[Frame]) -> None:
+    def _store_frames(self, feed: Any, frames: list[Frame]) -> None:
         if not frames:
             return
         try:
@@ -407,12 +430,12 @@ class Session:
             now_s = frames[-1].at_s
         with self._lock:
             if feed is self._feed:
-                self.tell(self.reel.append(frames, now_s))
+                self.broadcast(self.frame_store.append(frames, now_s))
 
-    def _over(self) -> None:
+    def _mark_ended(self) -> None:
         with self._lock:
-            if not self.is_over:
-                self.is_over = True
-                self.tell({"type": "ended", "text": ENDED})
-        with self._round:
-            self._round.notify_all()
+            if not self.has_ended:
+                self.has_ended = True
+                self.broadcast({"type": "ended", "text": ENDED_TEXT})
+        with self._polled:
+            self._polled.notify_all()

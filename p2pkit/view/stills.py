@@ -76,19 +76,21 @@ def still(
         graph, path, layout, color_by, source, size_by, events if path is not None
         else (), kinds,
     )  # fmt: skip
-    said = (
+    meter_labels = (
         f"{x.label.lower()} {x.share:.0%}"
         for x in _meters(overlay)
         if x.share is not None
     )
-    return Still(drawn._replace(caption="; ".join([drawn.caption, *said])))
+    return Still(drawn._replace(caption="; ".join([drawn.caption, *meter_labels])))
 
 
 def _meters(overlay: Any) -> tuple[Meter, ...]:
     """Return the meters of an attack, which only a scene or a cluster has."""
     if isinstance(overlay, Scene):
         return overlay.meters
-    return overlay.run.newsroom.read_meters() if isinstance(overlay, Cluster) else ()
+    return (
+        overlay.run.frame_builder.read_meters() if isinstance(overlay, Cluster) else ()
+    )
 
 
 class Still:
@@ -127,7 +129,7 @@ class Still:
         return svg_image(self.svg(), self.picture.caption)
 
     def _ipython_display_(self) -> None:
-        shell = notebook()
+        shell = notebook_shell()
         if shell is not None and self._shown_in == shell.execution_count:
             return  # already displayed in this cell
         from IPython.display import display
@@ -139,7 +141,7 @@ class Still:
         return f"<Still: {self.picture.caption}>"
 
 
-def notebook() -> Any:
+def notebook_shell() -> Any:
     """Return the IPython shell if running in a notebook kernel, else None."""
     ipython = sys.modules.get("IPython")  # already imported inside IPython
     shell = ipython.get_ipython() if ipython is not None else None

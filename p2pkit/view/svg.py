@@ -11,8 +11,8 @@ from typing import Any, NamedTuple
 
 from p2pkit.core import LocalProtocolError
 from p2pkit.core.libraries import load
-from p2pkit.view.layout import Place, turn_of
-from p2pkit.view.picture import KEY_COLOR, Dot, Entry, Line, Picture, Strand
+from p2pkit.view.layout import Place, angle_in_turns
+from p2pkit.view.picture import KEY_COLOR, Dot, EdgeGroup, LegendEntry, Line, Picture
 from p2pkit.view.text import escape
 
 # Geometry: the pixel positions of dots, lines, labels and the legend.
@@ -24,35 +24,35 @@ SIZE = 640
 
 CENTER = SIZE / 2
 
-ROUND, SQUARE = 250, 285
+CIRCLE_RADIUS, HALF_WIDTH = 250, 285
 """Radius of a circular layout and half-width of any other, in pixels."""
 
-MOST_NUMBERS = 40
+MAX_NUMBERED_HOPS = 40
 """Maximum path length at which hops are numbered."""
 
-NUMBER_SHARES = (0.7, 0.6, 0.8, 0.5, 0.4, 0.3)
+NUMBER_POSITIONS = (0.7, 0.6, 0.8, 0.5, 0.4, 0.3)
 """Candidate positions of a hop's number along its curve, best first."""
 
 BEND = 0.45
 """How far a hop curves toward the center of a circular layout, as a fraction."""
 
-ASIDE, MOST_ASIDE = 18, 7
+PARALLEL_OFFSET, MAX_PARALLEL_HOPS = 18, 7
 """Offset in pixels between parallel hops, and how many get distinct offsets."""
 
-ROW, GAP = 20, 34
+LEGEND_ROW, LEGEND_GAP = 20, 34
 """Legend row height, and the width of an entry without its text, in pixels."""
 
-WIDE = {"ramp": 56, "wave": 70, "sizes": 22}
+EXTRA_WIDTH = {"ramp": 56, "wave": 70, "sizes": 22}
 """Extra width of some legend symbols, in pixels."""
 
 Curve = tuple[Place, Place, Place]
 """Begin, control point and end of a quadratic curve."""
 
 
-class Spot(NamedTuple):
+class LegendSlot(NamedTuple):
     """A legend entry and the position of its symbol."""
 
-    entry: Entry
+    entry: LegendEntry
     x: float
     y: float
 
@@ -67,9 +67,9 @@ class Drawing:
 
     def __init__(self, picture: Picture) -> None:
         self.picture = picture
-        self._is_round = picture.is_round
-        reach = ROUND if self._is_round else SQUARE
-        self._reach = reach
+        self._is_round = picture.is_circular
+        reach = CIRCLE_RADIUS if self._is_round else HALF_WIDTH
+        self._scale = reach
         usual = max(2.5, min(9.0, 300 / max(len(picture.dots), 1)))
         self.at = {dot.name: self.point(dot.place) for dot in picture.dots}
         self.radii = {dot.name: usual * dot.size for dot in picture.dots}
@@ -85,20 +85,20 @@ class Drawing:
         self.height = self.caption_y + 12 - self.top
 
     def point(self, place: Place) -> Place:
-        return CENTER + place[0] * self._reach, CENTER + place[1] * self._reach
+        return CENTER + place[0] * self._scale, CENTER + place[1] * self._scale
 
     def curve(self, line: Line) -> Curve:
         """Return a hop's curve; on a circle it bends inward, away from the labels."""
         start, end = self.at[line.source], self.at[line.target]
         # Bend less between nearby nodes, or the curve would be a hairpin.
-        bend = BEND * min(1.0, dist(start, end) / ROUND) * self._is_round
+        bend = BEND * min(1.0, dist(start, end) / CIRCLE_RADIUS) * self._is_round
         x, y = ((a + b) / 2 for a, b in zip(start, end, strict=True))
-        aside_x, aside_y = self._aside(line)
+        aside_x, aside_y = self._parallel_offset(line)
         x = CENTER + (x - CENTER) * (1 - bend) + aside_x
         y = CENTER + (y - CENTER) * (1 - bend) + aside_y
         return start, (x, y), end
 
-    def _aside(self, line: Line) -> Place:
+    def _parallel_offset(self, line: Line) -> Place:
         """Return a hop's sideways offset from earlier hops between the same nodes.
 
         The first has no offset; later ones alternate between the two sides.
@@ -109,23 +109,25 @@ class Drawing:
         a, b = (self.at[name] for name in sorted((line.source, line.target)))
         across, down = b[0] - a[0], b[1] - a[1]
         long = hypot(across, down) or 1.0
-        step = ASIDE * ((place + 1) // 2) * (1 if place % 2 else -1)
+        step = PARALLEL_OFFSET * ((place + 1) // 2) * (1 if place % 2 else -1)
         return -down / long * step, across / long * step
 
     def numbers(self) -> list[tuple[Line, Place]]:
         """Return the hops that show their number, each with the number's position."""
         path = self.picture.path
         found: list[tuple[Line, Place]] = []
-        for line in path if len(path) <= MOST_NUMBERS else ():
+        for line in path if len(path) <= MAX_NUMBERED_HOPS else ():
             curve = self.curve(line)
-            spots = (_along(curve, share) for share in NUMBER_SHARES)
-            free = (at for at in spots if all(_far(at, other) for _, other in found))
+            spots = (_point_on_curve(curve, share) for share in NUMBER_POSITIONS)
+            free = (
+                at for at in spots if all(_is_apart(at, other) for _, other in found)
+            )
             at = next(free, None)
             if at is not None:
                 found.append((line, at))
         return found
 
-    def opacity(self, strand: Strand) -> float:
+    def opacity(self, strand: EdgeGroup) -> float:
         """Return the opacity of an edge group: the more edges, the fainter."""
         faint = 0.3 if self.picture.backdrop else 1.0
         return faint * max(0.15, min(0.8, 150 / max(len(strand.pairs), 1)))
@@ -133,17 +135,17 @@ class Drawing:
     def _labels(self) -> list[Label]:
         dots = self.picture.dots
         if self._is_round:
-            return around_circle(dots, self.at, self.radii, (CENTER, CENTER))
-        return beside(dots, self.at, self.radii)
+            return labels_on_circle(dots, self.at, self.radii, (CENTER, CENTER))
+        return labels_beside_dots(dots, self.at, self.radii)
 
-    def _legend(self, y: int) -> tuple[list[Spot], int]:
+    def _legend(self, y: int) -> tuple[list[LegendSlot], int]:
         spots, x = [], 20.0
         for entry in self.picture.legend:
-            wide = WIDE.get(entry.mark, 0)
-            needs = GAP + wide + 7.2 * len(entry.text)
+            wide = EXTRA_WIDTH.get(entry.mark, 0)
+            needs = LEGEND_GAP + wide + 7.2 * len(entry.text)
             if x + needs > SIZE and x > 20:
-                x, y = 20.0, y + ROW
-            spots.append(Spot(entry, x, y))
+                x, y = 20.0, y + LEGEND_ROW
+            spots.append(LegendSlot(entry, x, y))
             x += needs
         return spots, y + (28 if spots else 4)
 
@@ -154,21 +156,21 @@ def _repeats(path: Sequence[Line]) -> dict[int, int]:
     found = {}
     for line in path:
         pair = frozenset((line.source, line.target))
-        found[line.number] = seen[pair] % MOST_ASIDE
+        found[line.number] = seen[pair] % MAX_PARALLEL_HOPS
         seen[pair] += 1
     return found
 
 
-def text_x(spot: Spot) -> float:
+def text_x(spot: LegendSlot) -> float:
     """Return the x coordinate of a legend entry's text."""
-    return spot.x + 16 + WIDE.get(spot.entry.mark, 0)
+    return spot.x + 16 + EXTRA_WIDTH.get(spot.entry.mark, 0)
 
 
-def _far(a: Place, b: Place) -> bool:
+def _is_apart(a: Place, b: Place) -> bool:
     return (a[0] - b[0]) ** 2 + (a[1] - b[1]) ** 2 > 16**2
 
 
-def _along(curve: Curve, t: float) -> Place:
+def _point_on_curve(curve: Curve, t: float) -> Place:
     (x1, y1), (xc, yc), (x2, y2) = curve
     near, far = (1 - t) ** 2, t**2
     x = near * x1 + 2 * t * (1 - t) * xc + far * x2
@@ -181,10 +183,10 @@ def _along(curve: Curve, t: float) -> Place:
 # Otherwise each takes the first free position around its dot, or is omitted: an
 # illegible label is useless, and the dot's tooltip still has the name.
 
-LETTER, HEIGHT = 6.2, 12.0
+CHAR_WIDTH, LINE_HEIGHT = 6.2, 12.0
 """Maximum character width and line height in pixels, for common fonts."""
 
-AWAY = 6.0
+LABEL_GAP = 6.0
 """Gap between a dot's border and its label, in pixels."""
 
 
@@ -207,7 +209,7 @@ class _Box(NamedTuple):
     right: float
     bottom: float
 
-    def meets(self, other: _Box) -> bool:
+    def overlaps(self, other: _Box) -> bool:
         return (
             self.left < other.right
             and other.left < self.right
@@ -218,30 +220,31 @@ class _Box(NamedTuple):
 
 def box_of(label: Label) -> tuple[float, float, float, float]:
     """Return the pixels that a label covers: left, top, right, bottom."""
-    long = LETTER * len(label.text)
+    long = CHAR_WIDTH * len(label.text)
     before = {"start": 0.0, "middle": long / 2, "end": long}[label.anchor]
     left = label.x - before
-    return left, label.y - HEIGHT + 2, left + long, label.y + 2
+    return left, label.y - LINE_HEIGHT + 2, left + long, label.y + 2
 
 
-def around_circle(
+def labels_on_circle(
     dots: Sequence[Dot], at: dict[str, Point], radii: dict[str, float], center: Point
 ) -> list[Label]:
     """Return the labels of dots on a circle, or none if they do not all fit."""
-    named = sorted((dot for dot in dots if dot.label), key=_turn)
+    named = sorted((dot for dot in dots if dot.label), key=_dot_angle)
     if not named:
         return []
     rims = [hypot(at[d.name][0] - center[0], at[d.name][1] - center[1]) for d in named]
-    radius = max(rims) + max(radii[d.name] for d in named) + AWAY
-    turns = [_turn(dot) for dot in named]
+    radius = max(rims) + max(radii[d.name] for d in named) + LABEL_GAP
+    turns = [_dot_angle(dot) for dot in named]
     gaps = [
-        _room(turn, dot.label, radius) for turn, dot in zip(turns, named, strict=True)
+        _label_angle(turn, dot.label, radius)
+        for turn, dot in zip(turns, named, strict=True)
     ]
-    moved = spread(turns, gaps)
+    moved = spread_on_circle(turns, gaps)
     if moved is None:
         return []
     pairs = zip(turns, moved, strict=True)
-    far = [abs(was - turn) * 2 * pi * radius > HEIGHT for was, turn in pairs]
+    far = [abs(was - turn) * 2 * pi * radius > LINE_HEIGHT for was, turn in pairs]
     # Use one radius for all labels to keep their spacing; widen it for leader lines.
     out = radius + (10.0 if any(far) else 0.0)
     found = []
@@ -252,14 +255,14 @@ def around_circle(
         across = sin(2 * pi * turn)
         anchor = "start" if across > 0.5 else "end" if across < -0.5 else "middle"
         if anchor == "middle":  # shift gradually from one side to the other
-            x += across * LETTER * len(dot.label)
+            x += across * CHAR_WIDTH * len(dot.label)
         found.append(
             Label(dot.label, x, y + 4 - 3 * cos(2 * pi * turn), anchor, leader)
         )
     return found
 
 
-def spread(turns: list[float], gaps: list[float]) -> list[float] | None:
+def spread_on_circle(turns: list[float], gaps: list[float]) -> list[float] | None:
     """Move points on a circle apart, with the least possible displacement.
 
     `turns` are the sorted angles, from 0 to 1, and `gaps` each point's minimum distance
@@ -267,7 +270,7 @@ def spread(turns: list[float], gaps: list[float]) -> list[float] | None:
 
     Examples
     --------
-    >>> spread([0.1, 0.1, 0.8], [0.1, 0.1, 0.1])
+    >>> spread_on_circle([0.1, 0.1, 0.8], [0.1, 0.1, 0.1])
     [0.05, 0.15, 0.8]
     """
     if sum(gaps) > 1:
@@ -280,7 +283,7 @@ def spread(turns: list[float], gaps: list[float]) -> list[float] | None:
     needs = [0.0]
     for i in order[:-1]:
         needs.append(needs[-1] + gaps[i])
-    level = _level([a - need for a, need in zip(line, needs, strict=True)])
+    level = _isotonic_fit([a - need for a, need in zip(line, needs, strict=True)])
     apart = [flat + need for flat, need in zip(level, needs, strict=True)]
     if apart[-1] + gaps[order[-1]] > apart[0] + 1:  # the ends meet: fill the circle
         shift = sum(line) / count - sum(needs) / count / sum(gaps)
@@ -291,7 +294,7 @@ def spread(turns: list[float], gaps: list[float]) -> list[float] | None:
     return moved
 
 
-def _level(values: list[float]) -> list[float]:
+def _isotonic_fit(values: list[float]) -> list[float]:
     """Return the closest non-decreasing sequence (pool adjacent violators)."""
     pools: list[tuple[float, int]] = []
     for value in values:
@@ -303,9 +306,9 @@ def _level(values: list[float]) -> list[float]:
     return [mean for mean, size in pools for _ in range(size)]
 
 
-def _room(turn: float, text: str, radius: float) -> float:
+def _label_angle(turn: float, text: str, radius: float) -> float:
     """Return the angle in turns that a label needs, by its height or its width."""
-    wide, high = LETTER * len(text) + 4, HEIGHT + 2
+    wide, high = CHAR_WIDTH * len(text) + 4, LINE_HEIGHT + 2
     along = (abs(cos(2 * pi * turn)), abs(sin(2 * pi * turn)))
     steps = [
         size / part for size, part in zip((wide, high), along, strict=True) if part
@@ -313,7 +316,7 @@ def _room(turn: float, text: str, radius: float) -> float:
     return min(steps) / (2 * pi * radius)
 
 
-def beside(
+def labels_beside_dots(
     dots: Sequence[Dot], at: dict[str, Point], radii: dict[str, float]
 ) -> list[Label]:
     """Return the labels that fit next to their dots without overlapping."""
@@ -323,9 +326,9 @@ def beside(
     for dot in sorted(dots, key=lambda dot: -dot.ring_width):
         if not dot.label:
             continue
-        for label in _spots(dot.label, at[dot.name], radii[dot.name] + 3):
+        for label in _label_candidates(dot.label, at[dot.name], radii[dot.name] + 3):
             box = _Box(*box_of(label))
-            if not any(box.meets(other) for other in taken):
+            if not any(box.overlaps(other) for other in taken):
                 taken.append(box)
                 found.append(label)
                 break
@@ -336,14 +339,14 @@ def _dot_box(at: Point, radius: float) -> _Box:
     return _Box(at[0] - radius, at[1] - radius, at[0] + radius, at[1] + radius)
 
 
-def _spots(text: str, at: Point, away: float) -> list[Label]:
+def _label_candidates(text: str, at: Point, away: float) -> list[Label]:
     x, y = at
     slant = away * 0.8
     return [
         Label(text, x + away, y + 4, "start"),
         Label(text, x - away, y + 4, "end"),
         Label(text, x, y - away - 1, "middle"),
-        Label(text, x, y + away + HEIGHT - 2, "middle"),
+        Label(text, x, y + away + LINE_HEIGHT - 2, "middle"),
         Label(text, x + slant, y - slant, "start"),
         Label(text, x - slant, y - slant, "end"),
         Label(text, x + slant, y + slant + 8, "start"),
@@ -351,8 +354,8 @@ def _spots(text: str, at: Point, away: float) -> list[Label]:
     ]
 
 
-def _turn(dot: Dot) -> float:
-    return turn_of(dot.place)
+def _dot_angle(dot: Dot) -> float:
+    return angle_in_turns(dot.place)
 
 
 def _polar(turn: float, radius: float, center: Point) -> Point:
@@ -384,7 +387,7 @@ def write_svg(picture: Picture) -> str:
         f'<rect x="{left}" y="{top}" width="{width}" height="{drawing.height}" '
         'fill="#ffffff"/>',
         _branches(drawing),
-        *(_strand(strand, drawing) for strand in picture.strands),
+        *(_edge_group(strand, drawing) for strand in picture.edge_groups),
         *(_line(line, drawing) for line in picture.path),
         *(_leader(label) for label in drawing.labels),
         *(_dot(dot, drawing) for dot in picture.dots),
@@ -392,7 +395,7 @@ def write_svg(picture: Picture) -> str:
         "" if picture.target is None
         else _cross(drawing.point(picture.target), 7, KEY_COLOR, 3),
         *(_label(label) for label in drawing.labels),
-        *(_entry(spot) for spot in drawing.legend),
+        *(_legend_entry(spot) for spot in drawing.legend),
         f'<text x="14" y="{drawing.caption_y}" font-size="12" fill="#555">'
         f"{escape(picture.caption)}</text>",
         "</svg>",
@@ -405,11 +408,11 @@ def _branches(drawing: Drawing) -> str:
     for begin, end in drawing.picture.backdrop:
         (x1, y1), (x2, y2) = drawing.point(begin), drawing.point(end)
         strokes.append(f"M{x1:.1f} {y1:.1f}H{x2:.1f}V{y2:.1f}")
-    look = 'stroke="#9aa3b0" stroke-width="1" fill="none"'
-    return f'<path d="{"".join(strokes)}" {look}/>' if strokes else ""
+    style = 'stroke="#9aa3b0" stroke-width="1" fill="none"'
+    return f'<path d="{"".join(strokes)}" {style}/>' if strokes else ""
 
 
-def _strand(strand: Strand, drawing: Drawing) -> str:
+def _edge_group(strand: EdgeGroup, drawing: Drawing) -> str:
     """Draw all edges of a kind as one path, a tenth the size of separate elements."""
     at = drawing.at
     strokes = [
@@ -448,23 +451,23 @@ def _number(line: Line, at: Place) -> str:
 
 def _dot(dot: Dot, drawing: Drawing) -> str:
     at, radius = drawing.at[dot.name], drawing.radii[dot.name]
-    look = f'fill="{dot.fill}" stroke="{dot.ring}" stroke-width="{dot.ring_width:g}"'
-    return shape(dot.shape, at, radius, look, escape(dot.title))
+    style = f'fill="{dot.fill}" stroke="{dot.ring}" stroke-width="{dot.ring_width:g}"'
+    return shape(dot.shape, at, radius, style, escape(dot.title))
 
 
-def shape(kind: str, at: Place, radius: float, look: str, title: str = "") -> str:
+def shape(kind: str, at: Place, radius: float, style: str, title: str = "") -> str:
     """Return the SVG element for a node's shape; `title` is its tooltip."""
     x, y = at
     inside = f"><title>{title}</title></" if title else "></"
     if kind == "square":
         corner = f'x="{x - radius:.1f}" y="{y - radius:.1f}"'
         side = f'width="{2 * radius:g}" height="{2 * radius:g}"'
-        return f"<rect {corner} {side} {look}{inside}rect>"
+        return f"<rect {corner} {side} {style}{inside}rect>"
     if kind in CORNERS or kind == "star":
         points = " ".join(f"{a:.1f},{b:.1f}" for a, b in corners(kind, at, radius))
-        return f'<polygon points="{points}" {look}{inside}polygon>'
-    look += _dashes("3 3" if kind == "ghost" else "")
-    return f'<circle cx="{x:.1f}" cy="{y:.1f}" r="{radius:g}" {look}{inside}circle>'
+        return f'<polygon points="{points}" {style}{inside}polygon>'
+    style += _dashes("3 3" if kind == "ghost" else "")
+    return f'<circle cx="{x:.1f}" cy="{y:.1f}" r="{radius:g}" {style}{inside}circle>'
 
 
 def corners(kind: str, at: Place, radius: float) -> list[Place]:
@@ -505,15 +508,15 @@ def _cross(at: Place, arm: float, color: str, width: float) -> str:
     )
 
 
-def _entry(spot: Spot) -> str:
+def _legend_entry(spot: LegendSlot) -> str:
     text = (
         f'<text x="{text_x(spot):.0f}" y="{spot.y + 4:.0f}" font-size="12">'
         f"{escape(spot.entry.text)}</text>"
     )
-    return _mark(spot) + text
+    return _legend_symbol(spot) + text
 
 
-def _mark(spot: Spot) -> str:
+def _legend_symbol(spot: LegendSlot) -> str:
     (mark, color, _), at = spot.entry, (spot.x, spot.y)
     if mark in ("line", "dash"):
         return _stroke(at, color, 3, "5 4" if mark == "dash" else "")
@@ -554,7 +557,7 @@ def svg_image(svg: str, alt: str) -> str:
     return f'<img alt="{escape(alt)}" src="data:image/svg+xml;base64,{data}">'
 
 
-SHARPER = 2
+PNG_SCALE = 2
 """PNG pixels per SVG pixel: enough for print and high-density displays."""
 
 
@@ -567,7 +570,7 @@ def png_of(svg: str) -> bytes:
     # resvg omits text for which it has no font, so use the one that matplotlib ships.
     fonts = Path(load("matplotlib", "view").get_data_path(), "fonts", "ttf")
     painted: bytes = load("resvg_py", "view").svg_to_bytes(
-        svg_string=svg, zoom=SHARPER, font_files=[str(fonts / "DejaVuSans.ttf")],
+        svg_string=svg, zoom=PNG_SCALE, font_files=[str(fonts / "DejaVuSans.ttf")],
         sans_serif_family="DejaVu Sans",
     )  # fmt: skip
     return painted

@@ -13,10 +13,10 @@ import anywidget
 import traitlets
 
 from p2pkit.view.browser import module, style
-from p2pkit.view.messages import DEFAULTS, QUANTITIES, encoded
+from p2pkit.view.messages import DEFAULTS, QUANTITIES, encode_json
 from p2pkit.view.session import Session
 
-RENEWALS = frozenset({20, 60, 160, 400})
+RESEND_AT_COUNTS = frozenset({20, 60, 160, 400})
 """Message counts at which the full state is resent to a view that has not sent hello.
 
 While a cell blocks, the hello is queued in the kernel, and messages sent before the
@@ -47,27 +47,27 @@ class OverlayWidget(anywidget.AnyWidget):
     show_dead = traitlets.Bool(True).tag(sync=True)
 
     def __init__(self, session: Session) -> None:
-        self._session, self._sent, self._greeted = session, 0, False
-        opening = session.opening()  # `join` later resends anything missed
+        self._session, self._sent, self._got_hello = session, 0, False
+        opening = session.hello_text()  # `join` later resends anything missed
         view_id = secrets.token_hex(8)
         super().__init__(
             _esm=module(), _css=style(), opening=opening, view_id=view_id,
-            **session.settings.plain(),
+            **session.settings.as_dict(),
         )  # fmt: skip
         self.on_msg(self._on_message)
         self.observe(self._on_trait, list(DEFAULTS))
         session.listeners.append(self._on_settings)
         self._port = _Port(self)
-        session.follow(self._port)
+        session.subscribe(self._port)
 
     def _on_message(self, _: Any, content: Any, __: Any) -> None:
         if not isinstance(content, dict):
             return
         if content.get("type") == "hello":
-            self._greeted = True
+            self._got_hello = True
             self._session.join(self._port)
         else:
-            self._session.hear(content, self.tell)
+            self._session.handle_message(content, self.send_text)
 
     def _on_trait(self, change: Any) -> None:
         name, value = change["name"], change["new"]
@@ -79,16 +79,16 @@ class OverlayWidget(anywidget.AnyWidget):
             if getattr(self, name) != value:
                 setattr(self, name, value)
 
-    def tell(self, text: str) -> None:
+    def send_text(self, text: str) -> None:
         """Send a message to every view of this widget."""
         self._sent += 1
-        if not self._greeted and self._sent in RENEWALS:
-            self.opening = self._session.opening()
+        if not self._got_hello and self._sent in RESEND_AT_COUNTS:
+            self.opening = self._session.hello_text()
         self.send({"text": text})
 
     def end(self) -> None:
         """Keep the last state, for views that open later."""
-        self.opening = encoded(self._session.hello(live=False))
+        self.opening = encode_json(self._session.hello(live=False))
 
     def __repr__(self) -> str:
         return "<OverlayWidget>"
@@ -101,4 +101,4 @@ class _Port:
         self._widget = widget
 
     def send(self, text: str) -> None:
-        self._widget.tell(text)
+        self._widget.send_text(text)

@@ -7,18 +7,18 @@ import threading
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from p2pkit.view.messages import encoded, sentence
+from p2pkit.view.messages import encode_json, error_message
 
-QUESTIONS = frozenset({"details", "traffic", "message"})
+QUERY_COMMANDS = frozenset({"details", "traffic", "message"})
 """Read-only commands, run in a separate thread; all others run in order of arrival."""
 
-MAX_WAITING = 64
+MAX_QUEUED_COMMANDS = 64
 """Maximum commands that wait for a thread; further ones are refused."""
 
-END_S = 5.0
+JOIN_TIMEOUT_S = 5.0
 """Maximum seconds to wait for a thread to end."""
 
-FULL = "too many commands are waiting: try again in a moment"
+QUEUE_FULL_TEXT = "too many commands are waiting: try again in a moment"
 
 Reply = Callable[[str], object]
 
@@ -29,7 +29,7 @@ class Workers:
     def __init__(self, do: Callable[[str, Any], dict[str, Any]]) -> None:
         self._do, self._is_closed = do, False
         self._queues: list[queue.Queue[Any]] = [
-            queue.Queue(MAX_WAITING) for _ in range(2)
+            queue.Queue(MAX_QUEUED_COMMANDS) for _ in range(2)
         ]
         self._threads = [
             threading.Thread(target=self._work, args=[one], name="view", daemon=True)
@@ -45,15 +45,15 @@ class Workers:
         """Finish the commands that have begun, and run no others."""
         self._is_closed = True
         for jobs, thread in zip(self._queues, self._threads, strict=True):
-            _offer(jobs, None)
+            _try_put(jobs, None)
             if thread.is_alive() and thread is not threading.current_thread():
-                thread.join(END_S)
+                thread.join(JOIN_TIMEOUT_S)
 
-    def ask(self, message: Mapping[str, Any], reply: Reply) -> None:
+    def submit(self, message: Mapping[str, Any], reply: Reply) -> None:
         """Queue a command; `reply` is called with the answer, from another thread."""
-        jobs = self._queues[str(message.get("name")) in QUESTIONS]
-        if not _offer(jobs, (message, reply)):
-            reply(_reply(message, {"ok": False, "error": FULL}))
+        jobs = self._queues[str(message.get("name")) in QUERY_COMMANDS]
+        if not _try_put(jobs, (message, reply)):
+            reply(_reply(message, {"ok": False, "error": QUEUE_FULL_TEXT}))
 
     def _work(self, jobs: queue.Queue[Any]) -> None:
         while not self._is_closed and (job := jobs.get()) is not None:
@@ -62,11 +62,11 @@ class Workers:
                 done = self._do(str(message.get("name")), message.get("args"))
                 answer = {"ok": True, **done}
             except Exception as error:  # noqa: BLE001  # shown in the view that asked
-                answer = {"ok": False, "error": sentence(error)}
+                answer = {"ok": False, "error": error_message(error)}
             reply(_reply(message, answer))
 
 
-def _offer(jobs: queue.Queue[Any], job: Any) -> bool:
+def _try_put(jobs: queue.Queue[Any], job: Any) -> bool:
     try:
         jobs.put_nowait(job)
     except queue.Full:
@@ -76,4 +76,4 @@ def _offer(jobs: queue.Queue[Any], job: Any) -> bool:
 
 def _reply(message: Mapping[str, Any], answer: dict[str, Any]) -> str:
     to, call = message.get("from"), message.get("call")
-    return encoded({"type": "reply", "to": to, "call": call, **answer})
+    return encode_json({"type": "reply", "to": to, "call": call, **answer})

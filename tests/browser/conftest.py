@@ -11,7 +11,7 @@ CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
 LIMIT_MS = 30_000
 
 # Opaque pixels in a square around where a node is, or was, drawn.
-SEEN_AT = """(view, name) => {
+PIXELS_AT = """(view, name) => {
     const { x, y } = view.stage.network.canvasToDOM(view.stage.places.get(name));
     const canvas = view.root.querySelector("canvas");
     const data = canvas.getContext("2d").getImageData(x - 3, y - 3, 7, 7).data;
@@ -49,10 +49,10 @@ class Visitor:
     """A browser tab that records console errors and requested URLs."""
 
     def __init__(self, tab):
-        self.tab, self.said, self.asked = tab, [], []
+        self.tab, self.errors, self.requests = tab, [], []
         tab.on("console", self._on_console)
-        tab.on("pageerror", lambda error: self.said.append(str(error)))
-        tab.on("request", lambda request: self.asked.append(request.url))
+        tab.on("pageerror", lambda error: self.errors.append(str(error)))
+        tab.on("request", lambda request: self.requests.append(request.url))
 
     def _on_console(self, message):
         # This warning comes from tests that read the canvas, not from the page.
@@ -60,7 +60,7 @@ class Visitor:
         # JupyterLab warns about its own slow plugins on a busy machine.
         is_ours |= bool(re.fullmatch(r"Plugin .* to activate\.", message.text))
         if message.type not in ("log", "debug", "info") and not is_ours:
-            self.said.append(f"{message.type}: {message.text}")
+            self.errors.append(f"{message.type}: {message.text}")
 
     def open(self, url):
         self.tab.goto(url)
@@ -80,9 +80,9 @@ class Visitor:
         self.tab.get_by_role("button", name=name, exact=True).first.click()
 
     def hosts(self):
-        return {urlsplit(url).hostname for url in self.asked} - {None}
+        return {urlsplit(url).hostname for url in self.requests} - {None}
 
-    def look(self, expression, argument=None):
+    def evaluate(self, expression, argument=None):
         """Call a JavaScript function with the first view and `argument`."""
         view = "document.querySelector('.p2pkit').view"
         return self.tab.evaluate(
@@ -102,7 +102,7 @@ class Visitor:
                 await new Promise((resolve) => setTimeout(resolve, 5));
             }}
         }}"""
-        took_ms = self.look(waiting, argument)
+        took_ms = self.evaluate(waiting, argument)
         assert took_ms is not None, f"not within {limit_ms} ms: {expression}"
         return took_ms
 

@@ -19,7 +19,7 @@ LIMIT_MS = 30_000
 ADDRESS = re.compile(r"http://127\.0\.0\.1:\d+/lab\S*")
 
 
-def answers(address):
+def is_listening(address):
     """Return whether the port is open; Jupyter prints its URL before it listens."""
     parts = urlsplit(address)
     with socket.socket() as one:
@@ -66,7 +66,7 @@ class Lab:
         """Wait until the server has printed its URL and listens; return the URL."""
         for _ in range(START_MS // 100):
             found = ADDRESS.search(self.log.read_text())
-            if found and answers(found[0]):
+            if found and is_listening(found[0]):
                 return found[0]
             if self.process.poll() is not None:
                 break

@@ -9,7 +9,7 @@ RED = """view => [view.stage.nodes, view.stage.edges].map((items) => items.get()
     .map((one) => one.id))"""
 
 
-def test_an_attack_is_started_seen_and_defeated_from_the_page(visitor):
+def test_attack_is_started_shown_and_defended_from_the_page(visitor):
     with (
         start_scene("eclipse", 16, carrier="virtual") as cluster,
         watch(cluster, where="browser", show=False) as view,
@@ -27,7 +27,7 @@ def test_an_attack_is_started_seen_and_defeated_from_the_page(visitor):
         links = graph.to_undirected().number_of_edges()
         visitor.wait_for(".p2p-legend", f"poisoned entries: {len(poisoned)} of")
         visitor.wait_for(".p2p-caption", f"24 nodes, {links} links")
-        nodes, edges = visitor.look(RED)
+        nodes, edges = visitor.evaluate(RED)
         assert set(nodes) == attackers
         assert set(edges) == {f"{a}\n{b}" for a, b in poisoned}
 
@@ -47,4 +47,4 @@ def test_an_attack_is_started_seen_and_defeated_from_the_page(visitor):
 
         view.at_s = attacked_s
         visitor.wait_for(".p2p-meters", "Read success: 0 %")
-        assert visitor.said == []
+        assert visitor.errors == []

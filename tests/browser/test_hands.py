@@ -5,7 +5,7 @@ import pytest
 from p2pkit import Cluster, watch
 from p2pkit.cluster.live.flying import in_flight
 from p2pkit.protocols import Floodsub, Kademlia
-from tests.browser.conftest import SEEN_AT
+from tests.browser.conftest import PIXELS_AT
 from tests.sim.test_rewind import run_cell, state
 
 ON_PAGE = """(view, [x, y]) => {
@@ -17,7 +17,9 @@ STILL = "view => view.pulses.dots.length > 0 && !view.pulses.isBusy"
 
 
 def node_at(visitor, name):
-    return visitor.look(ON_PAGE, visitor.look("(v, name) => v.labels.at(name)", name))
+    return visitor.evaluate(
+        ON_PAGE, visitor.evaluate("(v, name) => v.labels.at(name)", name)
+    )
 
 
 def select(visitor, name):
@@ -37,18 +39,16 @@ def view(cluster, visitor):
     with watch(cluster, where="browser", show=False) as view:
         visitor.open(view.url)
         yield view
-        assert visitor.said == []
+        assert visitor.errors == []
 
 
-def test_a_node_is_inspected_killed_and_restarted_and_focus_stays(
-    visitor, cluster, view
-):
+def test_inspect_kill_and_restart_a_node_without_losing_focus(visitor, cluster, view):
     visitor.tab.mouse.click(*node_at(visitor, "n02"))
     visitor.wait_for(".p2p-panel h2", "n02, alive")
     row = visitor.tab.locator("details", has_text="k-buckets").locator("tbody tr").first
     row.hover()
     contacts = row.locator("td").nth(1).inner_text().split(", ")
-    assert visitor.look("view => view.pointed") == contacts
+    assert visitor.evaluate("view => view.pointed") == contacts
 
     visitor.click("Freeze")
     visitor.click("Resume")
@@ -63,7 +63,7 @@ def test_a_node_is_inspected_killed_and_restarted_and_focus_stays(
     visitor.wait_for(".p2p-caption", "9 nodes")
 
 
-def test_an_action_is_stepped_a_message_read_and_dropped(visitor, cluster, view):
+def test_step_through_an_action_then_inspect_and_drop_a_message(visitor, cluster, view):
     select(visitor, "n02")
     visitor.tab.get_by_label("Put: value").fill("<b>tea</b>")
     visitor.tab.keyboard.press("Enter")
@@ -75,8 +75,8 @@ def test_an_action_is_stepped_a_message_read_and_dropped(visitor, cluster, view)
     visitor.until("view => view.pulses.dots.some((x) => x.message.label === 'Reply')")
     visitor.until(STILL)
     dot = "v => v.pulses.dots.find((one) => one.message.label === 'Reply')"
-    dot = visitor.look(dot)
-    visitor.tab.mouse.click(*visitor.look(ON_PAGE, [dot["x"], dot["y"]]))
+    dot = visitor.evaluate(dot)
+    visitor.tab.mouse.click(*visitor.evaluate(ON_PAGE, [dot["x"], dot["y"]]))
     visitor.wait_for(".p2p-panel h2", "Reply")
     reply = in_flight(cluster.run)[-1]
     visitor.wait_for(".p2p-body td", f"({reply.source})")
@@ -99,7 +99,7 @@ def test_an_action_is_stepped_a_message_read_and_dropped(visitor, cluster, view)
     assert visitor.tab.locator(".p2p-path").is_hidden()
 
 
-def test_the_network_is_partitioned_and_healed_and_a_link_cut(visitor, cluster, view):
+def test_partition_heal_and_link_fault_controls(visitor, cluster, view):
     places = {one.name: node_at(visitor, one.name) for one in cluster}
     middle = sum(x for x, _ in places.values()) / len(places)
     left = {name for name, (x, _) in places.items() if x < middle - 20}
@@ -173,9 +173,7 @@ def test_a_rewind_branches_and_the_copied_cell_reproduces_it(visitor, cluster, v
         assert state(again) == state(cluster)
 
 
-def test_messages_on_real_sockets_are_stepped_through_also_when_saved(
-    visitor, tmp_path
-):
+def test_stepping_works_on_real_sockets_and_in_a_saved_page(visitor, tmp_path):
     with (
         Cluster(Kademlia, nodes=4, processes=1, seed=7, progress="none") as cluster,
         watch(cluster.wait_ready(), where="browser", show=False) as view,
@@ -196,7 +194,7 @@ def test_messages_on_real_sockets_are_stepped_through_also_when_saved(
     visitor.wait_for(".p2p-body", "sender_id")
     select(visitor, "n01")
     visitor.wait_for(".p2p-body", "k-buckets at")
-    assert visitor.said == []
+    assert visitor.errors == []
 
 
 def test_names_with_spaces_keep_their_edges_and_panels(visitor):
@@ -207,7 +205,7 @@ def test_names_with_spaces_keep_their_edges_and_panels(visitor):
         watch(cluster.wait_ready(), where="browser", show=False) as view,
     ):
         visitor.open(view.url)
-        assert visitor.look("view => view.stage.shown.edges.size") == 3
+        assert visitor.evaluate("view => view.stage.shown.edges.size") == 3
         select(visitor, "New York")
         visitor.tab.get_by_label("Link to").select_option("York City")
         visitor.wait_for(".p2p-panel h2", "Link between New York and York City")
@@ -224,17 +222,17 @@ def test_a_reply_starts_when_its_request_has_arrived_and_never_before(visitor, v
     }"""
 
     # Under load, an animation frame's timestamp can precede that of a new message.
-    assert visitor.look(shares, [4000, 5200, 5600]) == [[], ["n00"], ["n01"]]
+    assert visitor.evaluate(shares, [4000, 5200, 5600]) == [[], ["n00"], ["n01"]]
 
 
-def test_a_phone_shows_the_overlay_above_the_panel(visitor, view):
+def test_layout_fits_a_phone_screen(visitor, view):
     visitor.tab.set_viewport_size({"width": 390, "height": 800})
     select(visitor, "n03")
 
     place = visitor.tab.locator(".p2p-place").bounding_box()
     assert min(place["width"], place["height"]) > 380
     assert visitor.tab.evaluate("document.documentElement.scrollWidth") == 390
-    visitor.until(f"view => ({SEEN_AT})(view, 'n03') > 20")
+    visitor.until(f"view => ({PIXELS_AT})(view, 'n03') > 20")
 
 
 def test_both_themes_are_drawn_and_pass_axe(visitor, view):
@@ -246,8 +244,8 @@ def test_both_themes_are_drawn_and_pass_axe(visitor, view):
     visitor.until("view => view.theme.isDark")
 
     for is_dark in (True, False):
-        assert visitor.look("view => view.theme.isDark") is is_dark
-        visitor.until(f"view => ({SEEN_AT})(view, 'n03') > 20")
+        assert visitor.evaluate("view => view.theme.isDark") is is_dark
+        visitor.until(f"view => ({PIXELS_AT})(view, 'n03') > 20")
         found = axe.run(visitor.tab)
         assert found.violations_count == 0, found.generate_report()
         visitor.click("Switch theme")

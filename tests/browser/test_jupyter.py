@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from tests.browser.conftest import SEEN_AT, Visitor
+from tests.browser.conftest import PIXELS_AT, Visitor
 from tests.browser.lab import Lab, Notebook
 from tests.sizes import thorough
 
@@ -30,7 +30,7 @@ CELLS = [
 ]
 
 # For each view, whether a node is drawn as alive (not gray).
-LIVES = """name => [...document.querySelectorAll(".p2pkit")]
+IS_ALIVE = """name => [...document.querySelectorAll(".p2pkit")]
     .map(({ view: { stage, looks } }) =>
         !stage.shown.nodes.get(name).includes(looks.colors.states.dead))"""
 
@@ -79,26 +79,26 @@ def test_a_notebook_is_not_changed_by_opening_it(notebook):
 
 def test_the_overlay_appears_once_in_its_cell(notebook, visitor):
     assert visitor.tab.locator(".p2pkit").count() == 1
-    assert visitor.look("view => view.stage.shown.nodes.size") == 16
-    assert visitor.look("view => view.stage.draws") > 0
+    assert visitor.evaluate("view => view.stage.shown.nodes.size") == 16
+    assert visitor.evaluate("view => view.stage.draws") > 0
 
 
-def test_a_second_view_agrees(notebook, visitor):
+def test_second_view_shows_the_same_state(notebook, visitor):
     notebook.run(2)
 
     visitor.tab.wait_for_selector(".p2pkit[data-drawn] >> nth=1")
-    assert visitor.tab.evaluate(LIVES, "n05") == [True, True]
+    assert visitor.tab.evaluate(IS_ALIVE, "n05") == [True, True]
 
 
 def test_a_node_killed_from_python_turns_gray(notebook, visitor):
     notebook.run(3)
 
-    visitor.until(f"() => ({LIVES})('n05').every((one) => !one)")
+    visitor.until(f"() => ({IS_ALIVE})('n05').every((one) => !one)")
 
 
-def test_the_view_moves_while_a_cell_blocks(notebook, visitor):
+def test_view_updates_while_a_cell_blocks(notebook, visitor):
     notebook.begin(4)
-    before = visitor.look("view => view.stats.marks")
+    before = visitor.evaluate("view => view.stats.marks")
     visitor.until("(view, before) => view.stats.marks > before", before)
     visitor.until("view => view.pulses.live.length > 0")
 
@@ -106,12 +106,12 @@ def test_the_view_moves_while_a_cell_blocks(notebook, visitor):
     notebook.wrote(4, "slept")
 
 
-def test_a_button_kills_another(notebook, visitor):
+def test_kill_button_kills_the_selected_node(notebook, visitor):
     panel = visitor.tab.locator(".p2pkit").first
     panel.get_by_label("Node", exact=True).select_option("n07")
     panel.get_by_role("button", name="Kill").click()
 
-    visitor.until(f"() => ({LIVES})('n07').every((one) => !one)")
+    visitor.until(f"() => ({IS_ALIVE})('n07').every((one) => !one)")
     assert "dead" in notebook.run(5)
 
 
@@ -126,7 +126,7 @@ def test_keys_reach_the_view_and_not_the_notebook(notebook, visitor):
     visitor.wait_for(".p2p-history", "n06 found no value")
 
 
-def test_python_plays_a_lookup_and_sets_what_is_shown(notebook, visitor):
+def test_python_replays_a_lookup_and_changes_display_settings(notebook, visitor):
     notebook.run(6)
     visitor.tab.locator(".p2pkit").first.scroll_into_view_if_needed()
 
@@ -136,19 +136,19 @@ def test_python_plays_a_lookup_and_sets_what_is_shown(notebook, visitor):
 
 
 def test_the_view_follows_the_theme_and_stays_drawn(notebook, visitor):
-    assert visitor.look("view => view.theme.isDark") is False
-    visitor.look("view => view.set({ color_by: 'state', size_by: null })")
+    assert visitor.evaluate("view => view.theme.isDark") is False
+    visitor.evaluate("view => view.set({ color_by: 'state', size_by: null })")
 
     notebook.command("apputils:change-theme", {"theme": "JupyterLab Dark"})
 
     visitor.until("view => view.theme.isDark")
     visitor.tab.wait_for_selector("#jupyterlab-splash", state="detached")
-    visitor.until(f"view => ({SEEN_AT})(view, 'n03') > 20")
+    visitor.until(f"view => ({PIXELS_AT})(view, 'n03') > 20")
 
 
-def test_nothing_was_asked_of_other_machines_and_no_page_failed(notebook, visitor):
+def test_no_external_requests_and_no_console_errors(notebook, visitor):
     assert visitor.hosts() == {"127.0.0.1"}
-    assert visitor.said == []
+    assert visitor.errors == []
 
 
 def test_after_a_restart_the_saved_notebook_shows_the_last_picture(notebook, visitor):

@@ -71,7 +71,7 @@ def site():
     return [cell.outputs[0].data["text/html"] for cell in book.cells[2:]]
 
 
-def test_on_a_site_both_work_without_a_kernel(visitor, site):
+def test_widgets_work_on_the_static_site_without_a_kernel(visitor, site):
     visitor.tab.set_content("".join(site[:-1]))
 
     guess_and_slide(visitor.tab, "input[type=range]")

@@ -10,7 +10,7 @@ import pytest
 
 from p2pkit import Cluster, watch
 from p2pkit.protocols import Stream
-from tests.delivering import camera, needs
+from tests.delivering import ffmpeg_source, needs
 from tests.sizes import large
 
 VIDEO = "document.querySelector('video')"
@@ -57,7 +57,7 @@ def line(child, event):
     ("way", "viewers", "seconds"),
     [("mesh", 2, 6), large("mesh", 4, 30), large("trees", 4, 30), large("mesh", 8, 30)],
 )
-def test_chromium_plays_on_when_a_peer_is_killed(
+def test_playback_continues_when_a_peer_is_killed(
     visitor, start, tmp_path, way, viewers, seconds
 ):
     tab = visitor.tab
@@ -69,7 +69,7 @@ def test_chromium_plays_on_when_a_peer_is_killed(
     peers = [start(*node, *join) for _ in range(viewers)]
     said = [line(one, "playing") for one in peers][-1]
     began_s = time.monotonic()
-    start(*camera("-re"), "-vf", STAMP, "-hls_time", 1, tmp_path / "camera.m3u8")
+    start(*ffmpeg_source("-re"), "-vf", STAMP, "-hls_time", 1, tmp_path / "camera.m3u8")
     tab.goto(said["url"], wait_until="domcontentloaded")
 
     def play(for_s):
@@ -100,7 +100,7 @@ def test_chromium_plays_on_when_a_peer_is_killed(
         assert copies <= 1.5
 
 
-def test_the_live_view_has_bars_and_marks_who_stalls(visitor):
+def test_live_view_shows_buffer_bars_and_stalled_viewers(visitor):
     with Cluster(Stream, 5, carrier="virtual", seed=7, progress="none") as cluster:
         cluster.wait_ready()[0].film()
         with watch(cluster, where="browser", show=False) as view:
@@ -115,4 +115,4 @@ def test_the_live_view_has_bars_and_marks_who_stalls(visitor):
             cluster.advance(4)
 
             visitor.wait_for(".p2p-bars [data-doing=stalled]", "n03")
-    assert visitor.said == []
+    assert visitor.errors == []

@@ -10,7 +10,7 @@ from p2pkit import Cluster, watch
 from p2pkit.core import Finished
 from p2pkit.protocols import Bitcoin, BitTorrent, Kademlia
 from p2pkit.view import still
-from tests.browser.conftest import SEEN_AT
+from tests.browser.conftest import PIXELS_AT
 
 # Whether a node is drawn gray, that is, as dead.
 IS_GRAY = """(view, name) =>
@@ -30,7 +30,7 @@ PAINTED = """view => {
 FETCH = """([url, method]) =>
     fetch(url, { method }).then((answer) => answer.status, () => "refused")"""
 
-NAMELESS = """view => [...view.root.querySelectorAll("button, input, select")]
+UNLABELED_CONTROLS = """view => [...view.root.querySelectorAll("button, input, select")]
     .filter((one) => !one.labels?.length && !one.textContent.trim())
     .filter((one) => !one.getAttribute("aria-label"))
     .map((one) => one.outerHTML)"""
@@ -50,9 +50,7 @@ def small():
         yield cluster.wait_ready()
 
 
-def test_a_saved_picture_draws_the_overlay_without_asking_anyone(
-    visitor, cluster, tmp_path
-):
+def test_saved_picture_renders_without_network_requests(visitor, cluster, tmp_path):
     path = cluster.trace.of(Finished)[-1]
 
     url = still(cluster, path=path).save(tmp_path / "a.html").as_uri()
@@ -61,8 +59,8 @@ def test_a_saved_picture_draws_the_overlay_without_asking_anyone(
 
     canvas = "document.querySelector('canvas')"
     assert visitor.tab.evaluate(f"{canvas}.width") > 500
-    assert visitor.said == []
-    assert len(visitor.asked) == 2  # the page, and its embedded vis-network
+    assert visitor.errors == []
+    assert len(visitor.requests) == 2  # the page, and its embedded vis-network
     assert "32 nodes" in visitor.tab.inner_text("#caption")
     assert "hop 1" in visitor.tab.inner_text("#legend")
     assert visitor.tab.evaluate("document.compatMode") == "CSS1Compat"
@@ -72,22 +70,22 @@ def test_a_still_is_shown_as_an_image(visitor, cluster):
     visitor.tab.set_content(still(cluster)._repr_html_())
 
     assert visitor.tab.evaluate("document.images[0].naturalWidth") > 600
-    assert visitor.said == []
+    assert visitor.errors == []
 
 
 def test_a_killed_node_turns_gray_on_the_canvas(visitor, small):
     with watch(small, where="browser", show=False) as view:
         visitor.open(view.url)
-        assert visitor.look(PAINTED) > 1_000
-        assert visitor.look(SEEN_AT, "n03") > 20
+        assert visitor.evaluate(PAINTED) > 1_000
+        assert visitor.evaluate(PIXELS_AT, "n03") > 20
 
         small.kill(3)
         visitor.until(
-            f"async (view, name) => await ({SEEN_AT})(view, name) === 0", "n03"
+            f"async (view, name) => await ({PIXELS_AT})(view, name) === 0", "n03"
         )
         visitor.wait_for(".p2p-legend", "dead")
         visitor.wait_for(".p2p-caption", "1 dead")
-        assert visitor.said == []
+        assert visitor.errors == []
         assert visitor.hosts() == {"127.0.0.1"}
 
 
@@ -96,10 +94,10 @@ def test_a_click_on_an_edge_shows_its_traffic(visitor, browser, small):
         visitor.open(view.url)
         other = type(visitor)(browser.new_page()).open(view.url)
         small[1].lookup(small[4].id)
-        pair = visitor.look("view => view.scene.pairs.keys().next().value")
+        pair = visitor.evaluate("view => view.scene.pairs.keys().next().value")
         pair = pair.replace("\n", " ")
 
-        visitor.look("(view, pair) => view.select(pair)", pair)
+        visitor.evaluate("(view, pair) => view.select(pair)", pair)
 
         visitor.wait_for(".p2p-panel h2", pair.replace(" ", " and "))
         visitor.wait_for(".p2p-body", "Traffic in both directions")
@@ -109,7 +107,7 @@ def test_a_click_on_an_edge_shows_its_traffic(visitor, browser, small):
         other.tab.close()
 
 
-def test_tabs_agree_and_python_drives_them(visitor, browser, small):
+def test_tabs_stay_in_sync_with_each_other_and_with_python(visitor, browser, small):
     with watch(small, where="browser", show=False) as view:
         visitor.open(view.url)
         other = type(visitor)(browser.new_page()).open(view.url)
@@ -122,7 +120,7 @@ def test_tabs_agree_and_python_drives_them(visitor, browser, small):
             tab.until("view => view.settings.color_by === 'in-degree'")
             tab.wait_for(".p2p-legend", "in-degree (known by)")
         scenes = [
-            one.look(
+            one.evaluate(
                 "view => [[...view.scene.nodes], [...view.scene.edges.keys()].sort()]"
             )
             for one in (visitor, other)
@@ -141,7 +139,7 @@ def test_tabs_agree_and_python_drives_them(visitor, browser, small):
         other.tab.close()
 
 
-def test_a_saved_run_is_scrubbed_and_played_without_anybody(visitor, small, tmp_path):
+def test_saved_run_can_be_scrubbed_and_played_offline(visitor, small, tmp_path):
     with watch(small, where="browser", show=False) as view:
         small.advance(1)
         small.kill(5)
@@ -150,30 +148,30 @@ def test_a_saved_run_is_scrubbed_and_played_without_anybody(visitor, small, tmp_
         page = view.save(tmp_path / "run.html")
 
     visitor.open(page.as_uri())
-    assert visitor.look(IS_GRAY, "n05")
+    assert visitor.evaluate(IS_GRAY, "n05")
 
-    visitor.look("view => view.timeline.scrub(view.film.first_s)")
+    visitor.evaluate("view => view.timeline.scrub(view.film.first_s)")
     visitor.until(f"(view, name) => !({IS_GRAY})(view, name)", "n05")
     visitor.tab.get_by_role("button", name="Play", exact=True).click()
     visitor.until(IS_GRAY, "n05")
 
-    assert visitor.said == []
+    assert visitor.errors == []
     assert visitor.hosts() == set()
 
 
-def test_the_view_says_that_the_cluster_is_closed_and_keeps_the_picture(visitor):
+def test_view_reports_a_closed_cluster_and_keeps_the_picture(visitor):
     with Cluster(Kademlia, nodes=8, carrier="virtual", seed=7) as cluster:
         view = watch(cluster.wait_ready(), where="browser", show=False)
         visitor.open(view.url)
 
     visitor.wait_for(".p2p-status", "The cluster is closed")
     visitor.wait_for(".p2p-hints", "drag the time slider")
-    assert visitor.look("view => view.stage.shown.nodes.size") == 8
+    assert visitor.evaluate("view => view.stage.shown.nodes.size") == 8
     view.close()
     assert visitor.tab.locator(".p2p-do-kill").count() == 0
 
 
-def test_another_page_in_the_same_browser_cannot_ask(visitor, small):
+def test_cross_origin_requests_are_refused(visitor, small):
     with (
         watch(small, where="browser", show=False) as view,
         watch(small, where="browser", show=False) as other,
@@ -189,10 +187,10 @@ def test_another_page_in_the_same_browser_cannot_ask(visitor, small):
             assert outcome == "refused"
 
 
-def test_controls_work_by_keyboard_and_have_names(visitor, small):
+def test_controls_work_by_keyboard_and_have_labels(visitor, small):
     with watch(small, where="browser", show=False) as view:
         visitor.open(view.url)
-        assert visitor.look(NAMELESS) == []
+        assert visitor.evaluate(UNLABELED_CONTROLS) == []
 
         visitor.tab.locator(".p2p-canvas").focus()
         visitor.tab.keyboard.press("ArrowRight")
@@ -201,7 +199,7 @@ def test_controls_work_by_keyboard_and_have_names(visitor, small):
         visitor.until("view => view.settings.selected === null")
 
 
-def test_the_demo_shows_real_processes_and_ends_clean(visitor):
+def test_demo_shows_real_processes_and_exits_cleanly(visitor):
     command = [sys.executable, "-m", "p2pkit.cli", "demo", "--nodes", "8"]
     demo = subprocess.Popen(
         [*command, "--no-browser"],
@@ -233,7 +231,7 @@ def test_the_demo_shows_real_processes_and_ends_clean(visitor):
         visitor.click("Pause workload")
         visitor.wait_for("button", "Resume workload")
         assert visitor.hosts() == {"127.0.0.1"}
-        assert visitor.said == []
+        assert visitor.errors == []
 
         bare = address.partition("?")[0]
         for path in ("", "events", "say"):
@@ -252,7 +250,7 @@ def test_the_demo_shows_real_processes_and_ends_clean(visitor):
 
 
 # Fraction of colored pixels in a node's row of the piece map.
-HAS = """(view, name) => {
+PIECE_SHARE = """(view, name) => {
     const { canvas, names, high, map, column, columns } = view.pieces;
     const y = 44 + (names.indexOf(name) + 0.5) * high;
     const data = canvas.getContext("2d")
@@ -265,7 +263,7 @@ HAS = """(view, name) => {
 }"""
 
 
-def test_a_swarm_shows_who_has_which_pieces_and_gives_to_whom(visitor, tmp_path):
+def test_swarm_view_shows_pieces_and_unchoked_links(visitor, tmp_path):
     with Cluster(
         BitTorrent, 5, carrier="virtual", seed=7, max_upload=100_000, progress="none"
     ) as swarm:
@@ -275,26 +273,26 @@ def test_a_swarm_shows_who_has_which_pieces_and_gives_to_whom(visitor, tmp_path)
             for name in ("n01", "n02", "n03"):
                 swarm.run.carrier.begin(0, "call", name, "fetch", (link,), {})
             swarm.advance(6)
-            visitor.until(f"(view, name) => ({HAS})(view, name) > 0.1", "n01")
-            assert visitor.look(HAS, "n00") > 0.9
-            assert 0.1 < visitor.look(HAS, "n01") < 0.9
-            assert visitor.look(HAS, "n04") == 0
+            visitor.until(f"(view, name) => ({PIECE_SHARE})(view, name) > 0.1", "n01")
+            assert visitor.evaluate(PIECE_SHARE, "n00") > 0.9
+            assert 0.1 < visitor.evaluate(PIECE_SHARE, "n01") < 0.9
+            assert visitor.evaluate(PIECE_SHARE, "n04") == 0
             edges = swarm.graph().edges(data="kinds")
             given = {(a, b) for a, b, kinds in edges if "unchoked" in kinds}
             visitor.until(
                 "(view, count) => view.pieces.given.length === count", len(given)
             )
             swarm.advance(60)
-            visitor.until(f"(view, name) => ({HAS})(view, name) > 0.9", "n01")
+            visitor.until(f"(view, name) => ({PIECE_SHARE})(view, name) > 0.9", "n01")
             visitor.open(view.save(tmp_path / "swarm.html").as_uri())
 
-    assert visitor.look(HAS, "n03") > 0.9
-    visitor.look("view => view.timeline.scrub(6)")
-    visitor.until(f"(view, name) => ({HAS})(view, name) < 0.9", "n03")
-    assert visitor.said == []
+    assert visitor.evaluate(PIECE_SHARE, "n03") > 0.9
+    visitor.evaluate("view => view.timeline.scrub(6)")
+    visitor.until(f"(view, name) => ({PIECE_SHARE})(view, name) < 0.9", "n03")
+    assert visitor.errors == []
 
 
-def test_a_chain_shows_its_tree_each_nodes_tip_and_its_forks(visitor, tmp_path):
+def test_chain_view_shows_block_tree_tips_and_forks(visitor, tmp_path):
     says = "(view, text) => view.blocks.canvas.ariaLabel === `Block tree: ${text}`"
     has_colors = """(view, count) => count === new Set(
         Object.values(view.stage.network.body.nodes)
@@ -319,8 +317,8 @@ def test_a_chain_shows_its_tree_each_nodes_tip_and_its_forks(visitor, tmp_path):
             visitor.open(view.save(tmp_path / "chain.html").as_uri())
 
     visitor.until(says, "height 6, one tip")
-    ticks = visitor.look("view => view.timeline.ticks.innerHTML")
+    ticks = visitor.evaluate("view => view.timeline.ticks.innerHTML")
     assert ticks.count("fork at height 4") == ticks.count("reorganization, 2 deep") == 1
-    visitor.look("view => view.timeline.scrub(8)")
+    visitor.evaluate("view => view.timeline.scrub(8)")
     visitor.until(says, "height 6, 2 tips")
-    assert visitor.said == []
+    assert visitor.errors == []

@@ -21,7 +21,7 @@ from p2pkit.cluster.machines.rack import SCHEDULER, SWITCH_IP, Rack
 from p2pkit.core import CaptureError, ClusterError, ControlLost, SpawnFailed
 from p2pkit.protocols import HyParView, Kademlia
 from tests.cluster.pinger import Pinger
-from tests.cluster.processes import below, gone, until
+from tests.cluster.processes import descendants, gone, until
 
 pytestmark = pytest.mark.timeout(180)
 
@@ -52,7 +52,7 @@ def rack(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Rack]:
 @pytest.fixture(autouse=True)
 def nothing_is_left(rack: Rack) -> Iterator[None]:
     yield
-    until(lambda: not any(below(one.pid) for one in rack.workers.values()), 60)
+    until(lambda: not any(descendants(one.pid) for one in rack.workers.values()), 60)
     until(lambda: not list(rack.folder.rglob("p2pkit-*")), 30)
 
 
@@ -60,23 +60,23 @@ def launcher(**options: Any) -> DaskLauncher:
     return DaskLauncher(SCHEDULER, **{"workers": 2, "timeout_s": 60} | options)
 
 
-def test_nodes_listen_at_their_machine_alone_and_find_each_other(rack: Rack) -> None:
+def test_nodes_bind_only_their_machines_address_and_connect(rack: Rack) -> None:
     with Cluster(Kademlia, nodes=12, port=7000, launcher=launcher()) as cluster:
         key = cluster.wait_ready()[0].put(b"hello")
         table = Path(f"/proc/{rack.workers[0].pid}/net/udp").read_text()
         bound = {line.split()[1] for line in table.splitlines()[1:]}
-        doors = [one for one in psutil.Process().net_connections() if not one.raddr]
+        listeners = [one for one in psutil.Process().net_connections() if not one.raddr]
 
         assert [one.get(key) for one in cluster] == [b"hello"] * 12
         assert cluster.addresses == [(rack.ips[n % 2], 7000 + n) for n in range(12)]
         assert bound == {f"01004D0A:{port:04X}" for port in range(7000, 7012, 2)}
-        assert [one.laddr.ip for one in doors] == [SWITCH_IP]
+        assert [one.laddr.ip for one in listeners] == [SWITCH_IP]
         assert "2 processes" in repr(cluster)
 
-    assert [below(one.pid) for one in rack.workers.values()] == [[], []]
+    assert [descendants(one.pid) for one in rack.workers.values()] == [[], []]
 
 
-def test_nodes_and_captures_have_one_time_though_clocks_differ() -> None:
+def test_nodes_and_captures_share_a_time_base_despite_clock_skew() -> None:
     class Clocked(Pinger):
         def clocks(self) -> tuple[float, float]:
             return self.ctx.now(), time.time()
@@ -102,7 +102,7 @@ def test_processes_on_other_machines_are_paused_killed_and_restarted(
     rack: Rack,
 ) -> None:
     with Cluster(HyParView, nodes=2, launcher=launcher(interface="eth0")) as cluster:
-        _, host = below(rack.workers[1].pid)
+        _, host = descendants(rack.workers[1].pid)
 
         cluster.pause(1)
         assert host.status() == psutil.STATUS_STOPPED
@@ -112,11 +112,11 @@ def test_processes_on_other_machines_are_paused_killed_and_restarted(
         assert cluster.wait_ready().graph().has_edge("n00", "n01")
 
 
-def test_a_killed_worker_takes_its_nodes_along_until_another_comes(rack: Rack) -> None:
+def test_nodes_of_a_killed_worker_are_dead_until_it_is_replaced(rack: Rack) -> None:
     with Cluster(
         Pinger, nodes=4, wait_s=20, launcher=launcher(silence_s=600)
     ) as cluster:
-        theirs = below(rack.workers[1].pid)
+        theirs = descendants(rack.workers[1].pid)
         waiting = cluster.run.call(1, "never", (), {})
 
         rack.workers[1].kill()
@@ -135,9 +135,9 @@ def test_a_killed_worker_takes_its_nodes_along_until_another_comes(rack: Rack) -
         assert cluster[0].ping(cluster[3].address) > 0
 
 
-def test_a_slow_machine_is_waited_for_and_a_silent_one_is_dead(rack: Rack) -> None:
+def test_slow_machine_is_tolerated_and_silent_machine_times_out(rack: Rack) -> None:
     with Cluster(Pinger, nodes=4, launcher=launcher(silence_s=60)) as cluster:
-        theirs = below(rack.workers[1].pid)
+        theirs = descendants(rack.workers[1].pid)
         with rack.unplugged(1):
             late = cluster.run.call(1, "note", ("late",), {})
             cluster.advance(0.5)
@@ -152,7 +152,7 @@ def test_a_slow_machine_is_waited_for_and_a_silent_one_is_dead(rack: Rack) -> No
         assert [one.name for one in cluster.alive] == ["n00", "n02"]
 
 
-def test_a_controller_that_is_killed_leaves_nothing_on_any_machine() -> None:
+def test_killed_controller_leaks_nothing_on_any_machine() -> None:
     code = f"""
 import os, p2pkit, p2pkit.protocols
 launcher = p2pkit.DaskLauncher({SCHEDULER!r})
@@ -185,12 +185,12 @@ def test_two_clusters_share_a_client_and_leave_it_open_and_without_tasks() -> No
         ({"interface": "lo"}, "lo is a loopback"),
     ],
 )
-def test_what_keeps_a_cluster_from_starting_is_said(options: Any, said: str) -> None:
+def test_startup_errors_name_their_cause(options: Any, said: str) -> None:
     with pytest.raises(SpawnFailed, match=said):
         Cluster(Pinger, nodes=2, launcher=launcher(**options)).start()
 
 
-def test_workers_of_another_version_refuse(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_workers_refuse_a_version_mismatch(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(agent, "VERSIONS", "p2pkit 99")
 
     with pytest.raises(ClusterError, match="install p2pkit 99 on all machines"):

@@ -30,7 +30,7 @@ def interfaces(opened: socket.socket) -> str:
     )
 
 
-class Looker(Pinger):
+class InterfaceLister(Pinger):
     """A node that reports which interfaces it can see."""
 
     def interfaces(self, kind: str) -> str:

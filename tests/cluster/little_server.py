@@ -15,7 +15,7 @@ from threading import Thread
 
 PORT = 7000
 VALUE = Path("value")
-heard = []
+received = []
 
 
 def ask(host: str, line: str, timeout_s: float = 20.0) -> str:
@@ -32,7 +32,7 @@ def answer(line: str) -> str:
             VALUE.with_suffix(".new").write_text(value)
             VALUE.with_suffix(".new").replace(VALUE)
         case ["heard"]:
-            return str(len(heard))
+            return str(len(received))
         case ["pid"]:
             return str(os.getpid())
         case ["exit"]:
@@ -50,16 +50,16 @@ def serve(client: socket.socket) -> None:
 
 def count(datagrams: socket.socket) -> None:
     while True:
-        heard.append(datagrams.recv(100))
+        received.append(datagrams.recv(100))
 
 
-def leave(*_: object) -> None:
+def on_sigterm(*_: object) -> None:
     ask(sys.argv[1], "set goodbye")
     os._exit(0)
 
 
 if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, leave)
+    signal.signal(signal.SIGTERM, on_sigterm)
     datagrams = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     listener = socket.create_server(("", PORT))
     datagrams.bind(("", PORT))

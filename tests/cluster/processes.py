@@ -24,7 +24,7 @@ def until(condition: Callable[[], object], limit_s: float) -> float:
     return time.monotonic() - began_s
 
 
-def below(pid: int | None = None) -> list[psutil.Process]:
+def descendants(pid: int | None = None) -> list[psutil.Process]:
     """Return all descendants of a process."""
     return psutil.Process(pid).children(recursive=True)
 
@@ -53,9 +53,9 @@ def private_folders(pid: int | None = None) -> set[Path]:
     return set(Path(tempfile.gettempdir()).glob(pattern))
 
 
-def possessions() -> set[object]:
+def open_resources() -> set[object]:
     """Return the descriptors, threads, children and folders that this process has."""
-    found: set[object] = {*threading.enumerate(), *below(), *private_folders()}
+    found: set[object] = {*threading.enumerate(), *descendants(), *private_folders()}
     for number in map(int, os.listdir("/dev/fd")):
         with suppress(OSError):  # the descriptor used by listdir is already closed
             found.add((number, os.fstat(number).st_ino))
@@ -63,16 +63,16 @@ def possessions() -> set[object]:
 
 
 @contextmanager
-def leaving_nothing(within_s: float = 0.0) -> Iterator[None]:
+def assert_no_leaks(within_s: float = 0.0) -> Iterator[None]:
     """Assert that a block leaks nothing; earlier leaks may disappear meanwhile."""
 
     def tasks() -> set[int]:
         return {one.id for one in psutil.Process().threads()}
 
-    before, tasks_before = possessions(), tasks()
+    before, tasks_before = open_resources(), tasks()
     yield
     if within_s:
-        until(lambda: possessions() <= before, within_s)
+        until(lambda: open_resources() <= before, within_s)
     else:
-        assert not (left := possessions() - before), left
+        assert not (left := open_resources() - before), left
     until(lambda: tasks() <= tasks_before, 5)  # OS threads can outlive the join

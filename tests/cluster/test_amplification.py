@@ -9,27 +9,29 @@ from p2pkit.attacks.spoofing import KademliaProber
 from p2pkit.classroom.experiments.amplification import (
     RESTRAINED,
     kademlia_levers,
-    levers,
-    other_levers,
+    measure_probes,
+    other_amplification,
 )
 from p2pkit.protocols import Kademlia
 from p2pkit.protocols.kademlia import messages as m
 
-LONG = {"FindNode", "GetPeers, none", "GetPeers, 50", "Get, none", "Get, 900 bytes",
+AMPLIFYING_QUERIES = {"FindNode", "GetPeers, none", "GetPeers, 50", "Get, none", "Get, 900 bytes",
         "SampleInfohashes"}  # fmt: skip
 
 
-def test_as_the_standards_have_it_a_node_is_a_lever_of_up_to_ten() -> None:
+def test_standard_dht_node_amplifies_about_tenfold() -> None:
     found = {one.query: one for one in kademlia_levers(7)}
 
-    assert {name for name, one in found.items() if one.ip_factor > 1.5} == LONG
+    assert {
+        name for name, one in found.items() if one.ip_factor > 1.5
+    } == AMPLIFYING_QUERIES
     assert found["Get, 900 bytes"].ip_factor > 10
     assert 5 < found["GetPeers, 50"].ip_factor < 7
     assert found["Ping"].ip_factor < 1
     assert found["AnnouncePeer"].ip_factor < 1
 
 
-def test_restrained_a_node_sends_nobody_more_than_came_in_their_name() -> None:
+def test_defense_keeps_amplification_below_one() -> None:
     found = kademlia_levers(7, **RESTRAINED)
 
     assert len(found) == 8
@@ -37,14 +39,14 @@ def test_restrained_a_node_sends_nobody_more_than_came_in_their_name() -> None:
     assert max(one.payload_factor for one in found) < 1
 
 
-def test_the_other_protocols_answer_strangers_with_as_much_as_was_asked() -> None:
-    found = {one.protocol: one for one in other_levers(7)}
+def test_swim_and_gnutella_barely_amplify() -> None:
+    found = {one.protocol: one for one in other_amplification(7)}
 
     assert set(found) == {"SWIM", "Gnutella"}
     assert all(0 < one.ip_factor < 1.1 for one in found.values())
 
 
-def test_the_factors_are_those_of_the_packets_byte_for_byte() -> None:
+def test_factors_match_the_captured_bytes() -> None:
     tid, key = b"1234", 5
     probes = [
         ("Ping", 1, lambda it: m.Ping(tid, it, False)),
@@ -54,7 +56,7 @@ def test_the_factors_are_those_of_the_packets_byte_for_byte() -> None:
     with Cluster(Kademlia, 8, 2, seed=7, progress="none") as cluster:
         cluster.wait_ready()
         with cluster.capture() as packets:
-            found = list(levers(cluster, "Kademlia", KademliaProber, probes))
+            found = list(measure_probes(cluster, "Kademlia", KademliaProber, probes))
         names = [one.name for one in cluster.attackers]
         table = packets.table()
 

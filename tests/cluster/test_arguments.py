@@ -29,7 +29,7 @@ from tests.cluster.pinger import Pinger
     ],
 )
 @pytest.mark.parametrize("carrier", ["virtual", "real"])
-def test_numbers_that_cannot_be_are_told(
+def test_rejects_invalid_constructor_arguments(
     carrier: str, arguments: dict[str, Any], sentence: str
 ) -> None:
     with pytest.raises(ClusterError, match=sentence):
@@ -45,7 +45,7 @@ def test_numbers_that_cannot_be_are_told(
         ("wait_until", True, "condition is a function .* not True"),
     ],
 )
-def test_what_a_method_cannot_take_is_told(
+def test_rejects_invalid_method_arguments(
     verb: str, argument: Any, sentence: str
 ) -> None:
     with (
@@ -56,11 +56,11 @@ def test_what_a_method_cannot_take_is_told(
 
 
 @pytest.mark.parametrize("one", ["127.0.0.1:6881", ("127.0.0.1", 6881)])
-def test_a_single_address_to_join_through_needs_no_list(one: Any) -> None:
+def test_bootstrap_accepts_a_single_address(one: Any) -> None:
     assert len(Cluster(Pinger, nodes=2, bootstrap=one)) == 2
 
 
-def test_the_last_ports_can_be_shared() -> None:
+def test_shared_address_uses_ports_up_to_65535() -> None:
     with Cluster(
         Pinger, nodes=17, carrier="virtual", addresses="shared", port=65_519
     ) as cluster:

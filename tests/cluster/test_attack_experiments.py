@@ -24,7 +24,7 @@ OTHER = Siege(value=b"another page", attackers=24, reads=20)
 
 
 @pytest.mark.parametrize("k", [8, large(20)])
-def test_a_siege_takes_every_read_until_it_is_lifted(k: int) -> None:
+def test_eclipse_blocks_all_reads_until_it_ends(k: int) -> None:
     found = phases(11, OTHER, k=k)
 
     assert [found[one].success for one in (BEFORE, DURING, AFTER)] == [1.0, 0.0, 1.0]
@@ -33,7 +33,7 @@ def test_a_siege_takes_every_read_until_it_is_lifted(k: int) -> None:
 
 
 @pytest.mark.parametrize("loss", [0.05, large(0.0)])
-def test_defended_it_takes_none_and_costs_honest_nodes_little(loss: float) -> None:
+def test_defenses_keep_reads_working_at_low_cost(loss: float) -> None:
     siege = Siege(value=b"another page", attackers=24, reads=20, loss=loss)
     plain = phases(12, siege)
 
@@ -46,7 +46,7 @@ def test_defended_it_takes_none_and_costs_honest_nodes_little(loss: float) -> No
     assert found[DURING].sent <= 1.5 * plain[BEFORE].sent
 
 
-def test_what_was_stored_before_is_read_until_it_expires() -> None:
+def test_value_stored_before_the_attack_is_readable_until_expiry() -> None:
     siege = Siege(attackers=24, reads=20, samples=4)
 
     curve = [one for one in besiege(13, siege) if one.phase != AFTER]
@@ -57,7 +57,7 @@ def test_what_was_stored_before_is_read_until_it_expires() -> None:
     assert curve[7].success == 0.0
 
 
-def test_the_same_seed_gives_the_same_siege() -> None:
+def test_same_seed_gives_the_same_attack() -> None:
     small = Siege(nodes=16, attackers=8, reads=5)
 
     assert phases(7, small) == phases(7, small)
@@ -75,14 +75,14 @@ def test_a_sweep_gives_a_row_for_each_value_seed_and_sample() -> None:
 
 
 @thorough
-def test_the_bench_judges_its_claims() -> None:
+def test_benchmark_rows_meet_their_targets() -> None:
     judged = [one for one in rows("siege", attackers=24, runs=2) if one.ok is not None]
 
     assert len(judged) == 7
     assert all(one.ok for one in judged)
 
 
-def test_the_bench_names_its_variants() -> None:
+def test_unknown_variant_error_lists_the_variants() -> None:
     with pytest.raises(LabError, match="a variant is one of siege, switches"):
         list(rows("sieges"))
 
@@ -90,10 +90,10 @@ def test_the_bench_names_its_variants() -> None:
 # One process per node, and the replicas must expire once in each of the two networks.
 @thorough
 @pytest.mark.timeout(240)
-def test_64_processes_lose_every_read_and_with_defenses_none() -> None:
+def test_attack_on_64_processes_blocks_reads_only_without_defenses() -> None:
     siege = Siege(carrier="real", processes=64, reads=40, expire_s=8.0)
 
-    off, on = _until_besieged(siege), _until_besieged(siege, **DEFENSES)
+    off, on = _samples_until_attack(siege), _samples_until_attack(siege, **DEFENSES)
 
     assert off[BEFORE].success >= 0.95
     assert off[DURING].success <= 0.1
@@ -102,7 +102,7 @@ def test_64_processes_lose_every_read_and_with_defenses_none() -> None:
     assert on[DURING].sent <= 1.5 * off[BEFORE].sent
 
 
-def _until_besieged(siege: Siege, **settings: object) -> dict[str, Sample]:
+def _samples_until_attack(siege: Siege, **settings: object) -> dict[str, Sample]:
     looks = besiege(7, siege, **settings)
     found = {one.phase: one for one in (next(looks), next(looks))}
     looks.close()
@@ -110,7 +110,7 @@ def _until_besieged(siege: Siege, **settings: object) -> dict[str, Sample]:
 
 
 # A query forwarded along a single route would succeed with probability (1 - 0.5) ** 3.
-def test_liars_anywhere_hardly_harm_a_lookup_that_asks_the_k_nearest() -> None:
+def test_iterative_lookup_tolerates_randomly_placed_liars() -> None:
     found = [liars(seed, 0.5, nodes=48, lookups=20) for seed in (7, 8, 9)]
 
     assert sum(found) / 3 >= 0.9

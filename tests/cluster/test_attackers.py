@@ -10,7 +10,7 @@ from p2pkit.core import ClusterError, LocalProtocolError
 from p2pkit.protocols import Kademlia
 from p2pkit.protocols.kademlia.hardened import net_of
 
-IMPATIENT = Kademlia.Config(timeout_s=1.5)
+SHORT_TIMEOUT = Kademlia.Config(timeout_s=1.5)
 
 KEY = 1 << 100
 
@@ -29,21 +29,25 @@ def started(
     ).start()
 
 
-def test_attackers_are_named_seated_apart_and_join(carrier: str) -> None:
+def test_attackers_get_names_and_separate_subnets_and_join(carrier: str) -> None:
     with started(carrier) as cluster:
-        gang = cluster.add_attackers(Sybil, 5, machines=2, target=KEY, near_bits=60)
+        attackers = cluster.add_attackers(
+            Sybil, 5, machines=2, target=KEY, near_bits=60
+        )
 
-        assert [one.name for one in gang] == ["x00", "x01", "x02", "x03", "x04"]
-        assert [one.name for one in cluster.attackers] == [one.name for one in gang]
+        assert [one.name for one in attackers] == ["x00", "x01", "x02", "x03", "x04"]
+        assert [one.name for one in cluster.attackers] == [
+            one.name for one in attackers
+        ]
         assert [one.is_attacker for one in cluster] == [False] * 6 + [True] * 5
-        nets = [net_of(one.address[0]) for one in gang]
+        nets = [net_of(one.address[0]) for one in attackers]
         assert len(set(nets)) == 2
         assert not set(nets) & {net_of(one.address[0]) for one in cluster.honest}
-        assert all((one.id ^ KEY) >> 100 == 0 for one in gang)
-        assert all(one.inspect()["buckets"] for one in gang)
+        assert all((one.id ^ KEY) >> 100 == 0 for one in attackers)
+        assert all(one.inspect()["buckets"] for one in attackers)
 
 
-def test_they_have_the_clusters_settings_and_their_own(carrier: str) -> None:
+def test_attackers_inherit_cluster_settings_and_check_their_own(carrier: str) -> None:
     with started(carrier, k=5, bep42="enforce") as cluster:
         (one,) = cluster.add_attackers(Sybil, 1, target=KEY)
 
@@ -52,7 +56,7 @@ def test_they_have_the_clusters_settings_and_their_own(carrier: str) -> None:
             cluster.add_attackers(Sybil, 1, targt=KEY)
 
 
-def test_more_come_and_honest_ones_too(carrier: str) -> None:
+def test_attackers_and_honest_nodes_can_be_added_in_any_order(carrier: str) -> None:
     with started(carrier) as cluster:
         cluster.add_attackers(Eclipse, 2, target=KEY)
         (late,) = cluster.add(1)
@@ -64,7 +68,7 @@ def test_more_come_and_honest_ones_too(carrier: str) -> None:
         assert late.get(cluster[0].put(b"hello")) == b"hello"
 
 
-def test_an_attacker_ends_and_comes_back_as_what_it_was(carrier: str) -> None:
+def test_restarted_attacker_keeps_its_id_and_role(carrier: str) -> None:
     with started(carrier) as cluster:
         one, other = cluster.add_attackers(Eclipse, 2, target=KEY)
         node_id = one.id
@@ -76,14 +80,14 @@ def test_an_attacker_ends_and_comes_back_as_what_it_was(carrier: str) -> None:
         assert other.address not in cluster.targets
 
 
-def test_a_class_from_a_cell_attacks(carrier: str) -> None:
+def test_locally_defined_class_can_be_an_attacker(carrier: str) -> None:
     class Mute(Eclipse):
         """An attacker that never replies."""
 
         def _on_query(self, sender: object, message: object) -> None:
             """Ignore every query."""
 
-    with started(carrier, config=IMPATIENT) as cluster:
+    with started(carrier, config=SHORT_TIMEOUT) as cluster:
         (one,) = cluster.add_attackers(Mute, 1, target=KEY)
 
         with pytest.raises(Exception, match="does not answer"):
@@ -91,17 +95,17 @@ def test_a_class_from_a_cell_attacks(carrier: str) -> None:
 
 
 def test_killing_an_attacker_ends_no_honest_process() -> None:
-    with started("real", nodes=3, processes=3, config=IMPATIENT) as cluster:
-        gang = cluster.add_attackers(Eclipse, 2, target=KEY)
+    with started("real", nodes=3, processes=3, config=SHORT_TIMEOUT) as cluster:
+        attackers = cluster.add_attackers(Eclipse, 2, target=KEY)
 
-        gang[0].kill()
+        attackers[0].kill()
         cluster.kill(1)
 
         states = [one.state for one in cluster]
         assert states == ["alive", "dead", "alive", "dead", "alive"]
         assert cluster[0].ping(cluster[2].address) == cluster[2].id
         cluster.restart(1)
-        assert cluster[1].ping(gang[1].address) == gang[1].id
+        assert cluster[1].ping(attackers[1].address) == attackers[1].id
 
 
 @pytest.mark.parametrize(
@@ -114,7 +118,7 @@ def test_killing_an_attacker_ends_no_honest_process() -> None:
         ({"count": "x"}, "is a whole number"),
     ],
 )
-def test_what_makes_no_sense_is_said_in_a_sentence(
+def test_rejects_invalid_attacker_arguments(
     arguments: dict[str, object], why: str
 ) -> None:
     with (
@@ -124,7 +128,7 @@ def test_what_makes_no_sense_is_said_in_a_sentence(
         cluster.add_attackers(Eclipse, **arguments)
 
 
-def test_who_has_a_topology_or_no_class_is_not_attacked() -> None:
+def test_rejects_fixed_topologies_and_non_attacker_classes() -> None:
     for kind, options, why in (
         (Eclipse, {"topology": "complete"}, "a topology does not grow"),
         (object, {}, "is no attacker"),
@@ -136,17 +140,17 @@ def test_who_has_a_topology_or_no_class_is_not_attacked() -> None:
             cluster.add_attackers(kind, 1)
 
 
-def test_where_an_address_is_shared_attackers_have_the_next_ports() -> None:
+def test_attackers_get_the_next_ports_on_a_shared_address() -> None:
     with started("virtual", addresses="shared") as cluster:
-        gang = cluster.add_attackers(Eclipse, 2, target=KEY)
+        attackers = cluster.add_attackers(Eclipse, 2, target=KEY)
         (late,) = cluster.add(1)
 
         ports = [one.address[1] for one in cluster]
         assert ports == list(range(ports[0], ports[0] + 9))
-        assert {one.address[0] for one in [*gang, late]} == {"127.0.0.1"}
+        assert {one.address[0] for one in [*attackers, late]} == {"127.0.0.1"}
 
 
-def test_a_picture_shows_attackers_by_their_role() -> None:
+def test_frames_carry_the_attacker_role() -> None:
     with started("virtual") as cluster:
         feed = cluster.frames()
         cluster.add_attackers(Eclipse, 1, target=KEY)

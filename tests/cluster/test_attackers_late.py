@@ -10,7 +10,7 @@ from tests.cluster.pinger import Pinger
 
 
 @pytest.mark.parametrize("carrier", ["virtual", "real"])
-def test_an_attacker_obeys_the_link_of_the_moment_it_comes(carrier: str) -> None:
+def test_late_attacker_uses_the_current_link_settings(carrier: str) -> None:
     with Cluster(Pinger, 2, seed=7, carrier=carrier, wait_s=5.0) as cluster:
         cluster.link(latency=Constant(0.1))
 

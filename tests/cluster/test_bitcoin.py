@@ -31,7 +31,7 @@ def start():
         child.communicate()
 
 
-def test_callers_mine_and_pay_through_a_node_and_a_miner_goes_on(start, capsys):
+def test_calls_mine_and_pay_and_a_new_miner_extends_the_chain(start, capsys):
     there, bob = next(start())["listen"], Wallet("bob").address
 
     def call(verb, *words):
@@ -59,7 +59,7 @@ class Talkative(Bitcoin):
 
 
 @needs_tshark
-def test_tshark_names_every_message(tmp_path):
+def test_tshark_recognizes_every_message(tmp_path):
     path = tmp_path / "chain.pcapng"
     with Cluster(Talkative, 1, 1, compact=True, maturity=1, progress="none") as net:
         net[0].mine(3)

@@ -34,7 +34,7 @@ def test_processes_share_a_file_and_the_seeder_sends_only_a_part_of_it() -> None
 
 
 @pytest.mark.parametrize("carrier", ["virtual", "real"])
-def test_a_feed_tells_who_has_which_pieces(carrier: str) -> None:
+def test_feed_reports_each_nodes_pieces(carrier: str) -> None:
     scene = Scene()
     with Cluster(
         BitTorrent, 4, processes=2, carrier=carrier, seed=7, progress="none"
@@ -53,7 +53,7 @@ def test_a_feed_tells_who_has_which_pieces(carrier: str) -> None:
 
 
 @needs_tshark
-def test_tshark_knows_every_message_and_finds_none_malformed(tmp_path: Path) -> None:
+def test_tshark_recognizes_every_message_and_none_is_malformed(tmp_path: Path) -> None:
     path = tmp_path / "swarm.pcapng"
     with Cluster(
         BitTorrent, 4, processes=2, seed=7, port=6881, progress="none"
@@ -68,7 +68,7 @@ def test_tshark_knows_every_message_and_finds_none_malformed(tmp_path: Path) -> 
         "-T", "fields", "-e", "bittorrent.msg.type",
     )  # fmt: skip
     named = sum(len(line.split(",")) for line in kinds)
-    said = packets.ledger().by_type
-    handshakes = said["Handshake"][1].messages
-    assert named == sum(seen.messages for _, seen in said.values()) - handshakes
+    by_type = packets.ledger().by_type
+    handshakes = by_type["Handshake"][1].messages
+    assert named == sum(seen.messages for _, seen in by_type.values()) - handshakes
     assert packets.ledger().residue_bytes == 0

@@ -15,14 +15,14 @@ from p2pkit.systems.boinc.protocol import Boinc
 from p2pkit.systems.boinc.protocol.database import Host, Unit
 from p2pkit.systems.boinc.protocol.wire import PART, number
 from p2pkit.systems.boinc.service import ProjectFile, program_of
-from tests.boinc_clients import PATIENCE_S, Client, Server
+from tests.boinc_clients import TIMEOUT_S, Client, Server
 from tests.cluster.private import needs_private_network
 
 pytestmark = pytest.mark.timeout(400)
 needs_boinc = pytest.mark.skipif(not shutil.which("boinc"), reason="no boinc-client")
 
 
-def test_map_gives_results_in_order_and_outlives_a_job_that_kills_python():
+def test_map_keeps_order_and_survives_a_job_that_kills_python():
     def job(x):
         os.write(1, b"what a job prints is no part of its result")
         return os._exit(9) if x < 0 else bytes(x * 30_000)
@@ -35,7 +35,7 @@ def test_map_gives_results_in_order_and_outlives_a_job_that_kills_python():
     assert results == [bytes(x * 30_000) for x in range(10)]
 
 
-def test_the_grid_gives_the_same_results_and_the_same_sentences():
+def test_dask_grid_gives_the_same_results_and_error_messages():
     distributed = pytest.importorskip("distributed")
     job, inputs, keep = (lambda x: 1 / x), [4, 0, 4, 2], {"return_errors": True}
     local = {
@@ -64,7 +64,7 @@ def kill_in_the_middle(cluster, first, jobs):
     """Kill a server after its first credit, with work left; return its successor."""
     first.wait("credited")
     first.program.kill()
-    first.program.wait(PATIENCE_S)
+    first.program.wait(TIMEOUT_S)
     second = Server(cluster, jobs, first.listen)
     jobs.with_name("go").touch()
     assert second.key == first.key
@@ -75,7 +75,7 @@ def kill_in_the_middle(cluster, first, jobs):
 def assert_all_is_done_and_paid_once(server, jobs, count):
     assert server.results() == [x * x for x in range(count)]
     server.program.terminate()
-    assert server.program.wait(PATIENCE_S) == 0
+    assert server.program.wait(TIMEOUT_S) == 0
     with closing(
         ProjectFile(jobs.with_suffix(".boinc") / "project.sqlite", b"")
     ) as disk:
@@ -86,7 +86,7 @@ def assert_all_is_done_and_paid_once(server, jobs, count):
 
 
 @needs_private_network
-def test_the_command_goes_on_after_kill_9(tmp_path):
+def test_server_command_resumes_after_kill_9(tmp_path):
     jobs = gated_jobs(tmp_path, 20)
     with Cluster(Boinc, 1, network="private") as cluster:
         first = Server(cluster, jobs)
@@ -94,7 +94,7 @@ def test_the_command_goes_on_after_kill_9(tmp_path):
         for _ in range(2):
             cluster.spawn(
                 [*command, "--listen", "127.0.0.1:0", "--bootstrap", first.listen]
-            ).wait_line("joined", PATIENCE_S)
+            ).wait_line("joined", TIMEOUT_S)
 
         second = kill_in_the_middle(cluster, first, jobs)
 
@@ -109,16 +109,16 @@ class Tampered(Boinc):
 
 @needs_boinc
 @needs_private_network
-def test_a_real_client_runs_what_is_signed_and_nothing_else(tmp_path):
+def test_real_client_runs_only_correctly_signed_programs(tmp_path):
     program = program_of(lambda name: (tmp_path / name).write_text("started"))
     with Cluster(Tampered, 1, network="private", quorum=1) as cluster:
         project, client = cluster[0], Client(cluster, tmp_path, 0)
         good, bad = (project.submit(program, [x]) for x in (b'"good"', b'"bad"'))
         project.tamper(bad)
 
-        client.tell("--project_attach", *project.invitation().values())
-        client.program.wait_line(f"Signature verification failed for {bad}", PATIENCE_S)
-        cluster.wait_until(lambda _: project.units(good)[0].tasks[0].output, PATIENCE_S)
+        client.boinccmd("--project_attach", *project.invitation().values())
+        client.program.wait_line(f"Signature verification failed for {bad}", TIMEOUT_S)
+        cluster.wait_until(lambda _: project.units(good)[0].tasks[0].output, TIMEOUT_S)
 
         assert project.units(good)[0].tasks[0].output == b"7"
         assert not (tmp_path / "bad").exists()
@@ -131,12 +131,14 @@ def test_a_real_client_runs_what_is_signed_and_nothing_else(tmp_path):
 def test_three_real_clients_finish_six_jobs_without_complaint(tmp_path):
     with volunteers.Project(0, network="private") as project:
         clients = [Client(project.cluster, tmp_path, i) for i in range(3)]
-        made = clients[0].tell("--create_account", project.url, "a@b.invalid", "p", "A")
+        made = clients[0].boinccmd(
+            "--create_account", project.url, "a@b.invalid", "p", "A"
+        )
         keys = made.split()[-1], project.key, project.key
         for client, key in zip(clients, keys, strict=True):
-            client.tell("--project_attach", project.url, key)
+            client.boinccmd("--project_attach", project.url, key)
 
-        results = project.map(lambda x: "ab" * 10**x, range(6), timeout_s=PATIENCE_S)
+        results = project.map(lambda x: "ab" * 10**x, range(6), timeout_s=TIMEOUT_S)
 
         assert results == ["ab" * 10**x for x in range(6)]
         assert [one.complaints() for one in clients] == [[], [], []]
@@ -146,23 +148,23 @@ def test_three_real_clients_finish_six_jobs_without_complaint(tmp_path):
 @pytest.mark.thorough
 @needs_boinc
 @needs_private_network
-def test_real_clients_go_on_after_kill_9_of_the_server(tmp_path):
+def test_real_clients_resume_after_kill_9_of_the_server(tmp_path):
     jobs = gated_jobs(tmp_path, 6)
     with Cluster(Boinc, 1, network="private") as cluster:
         first = Server(cluster, jobs)
         clients = [Client(cluster, tmp_path, i) for i in range(3)]
         for client in clients:
-            client.tell("--project_attach", first.url, first.key)
+            client.boinccmd("--project_attach", first.url, first.key)
 
         second = kill_in_the_middle(cluster, first, jobs)
         for client in clients:  # or they back off for minutes
-            client.tell("--network_available")
-            client.tell("--project", first.url, "update")
+            client.boinccmd("--network_available")
+            client.boinccmd("--project", first.url, "update")
 
         assert_all_is_done_and_paid_once(second, jobs, 6)
 
 
-class Breaking(Boinc):
+class UploadDropper(Boinc):
     """A server that drops each upload from byte 0 after receiving part of it."""
 
     def receive(self, sender, message):
@@ -174,15 +176,15 @@ class Breaking(Boinc):
 @pytest.mark.thorough
 @needs_boinc
 @needs_private_network
-def test_a_real_client_resumes_an_upload_that_broke(tmp_path):
-    with Cluster(Breaking, 1, network="private", quorum=1) as cluster:
+def test_real_client_resumes_an_interrupted_upload(tmp_path):
+    with Cluster(UploadDropper, 1, network="private", quorum=1) as cluster:
         project, client = cluster[0], Client(cluster, tmp_path, 0)
         batch = project.submit(program_of(lambda n: list(range(n))), [b"120000"])
         url, key = project.invitation().values()
-        client.tell("--project_attach", url, key)
-        client.program.wait_line("Backing off", PATIENCE_S)
+        client.boinccmd("--project_attach", url, key)
+        client.program.wait_line("Backing off", TIMEOUT_S)
 
-        client.tell("--file_transfer", url, f"{batch}_0_0", "retry")
-        cluster.wait_until(lambda _: not project.left(batch), PATIENCE_S)
+        client.boinccmd("--file_transfer", url, f"{batch}_0_0", "retry")
+        cluster.wait_until(lambda _: not project.left(batch), TIMEOUT_S)
 
         assert project.units(batch)[0].output == str(list(range(120_000))).encode()

@@ -44,7 +44,7 @@ def arrived(cluster: Cluster, number: bytes) -> bool:
     return len(reached(cluster, number)) == len(cluster.alive)
 
 
-def is_grown_together(cluster: Cluster) -> bool:
+def is_fully_healed(cluster: Cluster) -> bool:
     """Whether the symmetric links connect all nodes, without any bridge."""
     graph = views.linked(cluster.snapshot(), views.ACTIVE)
     both = views.connected(cluster) and views.symmetric(cluster)
@@ -110,7 +110,7 @@ def test_a_partition_through_the_middle_heals(real: Cluster) -> None:
         real.wait_until(lambda c: len(reached(c, number)) == N // 2, 20)
 
     # A broadcast may be lost while only one half-open link joins the halves.
-    until(lambda: is_grown_together(real), 30)
+    until(lambda: is_fully_healed(real), 30)
     number = real[1].broadcast(b"one network")
 
     real.wait_until(lambda c: arrived(c, number), 20)
@@ -131,7 +131,7 @@ def test_when_thirty_percent_are_killed_at_once_all_survivors_are_reached(
 
 
 @pytest.mark.parametrize(("topology", "cost"), [("complete", 576), ("ring", 26)])
-def test_a_flood_costs_its_exact_price_on_sockets_as_well(
+def test_flood_sends_the_exact_message_count_on_sockets(
     topology: str, cost: int
 ) -> None:
     with Cluster(
@@ -140,7 +140,7 @@ def test_a_flood_costs_its_exact_price_on_sockets_as_well(
         cluster.wait_ready()
         for node in cluster:
             node.subscribe("t")
-        cluster.wait_until(everybody_knows, 20)
+        cluster.wait_until(subscriptions_known, 20)
 
         number = cluster[3].publish("t", b"news")
 
@@ -151,7 +151,7 @@ def test_a_flood_costs_its_exact_price_on_sockets_as_well(
         assert published(cluster) == cost
 
 
-def everybody_knows(cluster: Cluster) -> bool:
+def subscriptions_known(cluster: Cluster) -> bool:
     """Whether each node knows the subscription of each neighbor."""
     nodes = cluster.snapshot(details=True).alive
     return all("t" in topics for n in nodes for _, topics in n.details["neighbors"])

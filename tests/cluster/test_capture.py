@@ -8,7 +8,7 @@ from p2pkit.observe.capture import Packets
 from p2pkit.observe.capture import packets as note
 from tests.capturing import packet_socket, payloads_in
 from tests.cluster.pinger import Pinger
-from tests.cluster.processes import leaving_nothing
+from tests.cluster.processes import assert_no_leaks
 
 
 @pytest.fixture
@@ -22,9 +22,7 @@ def with_rights():
     packet_socket().close()
 
 
-def test_packets_of_a_cluster_are_kept_with_their_names(
-    tmp_path, capsys, cluster, with_rights
-):
+def test_capture_saves_packets_with_node_names(tmp_path, capsys, cluster, with_rights):
     with cluster.capture(tmp_path / "a.pcapng") as packets:
         cluster[1].ping(cluster[3].address)
 
@@ -35,7 +33,7 @@ def test_packets_of_a_cluster_are_kept_with_their_names(
     assert str(packets.balance) in capsys.readouterr().out
 
 
-def test_a_capture_is_found_again_from_its_file_alone(tmp_path, cluster, with_rights):
+def test_capture_can_be_reopened_from_its_file(tmp_path, cluster, with_rights):
     with cluster.capture(tmp_path / "a.pcapng") as packets:
         cluster[0].ping(cluster[1].address)
 
@@ -46,7 +44,7 @@ def test_a_capture_is_found_again_from_its_file_alone(tmp_path, cluster, with_ri
     assert again.note == note.read(packets.path)
 
 
-def test_virtual_time_says_that_it_has_no_packets():
+def test_capture_is_refused_in_virtual_time():
     cluster = Cluster(Pinger, 2, seed=7, carrier="virtual")
 
     with cluster, pytest.raises(ClusterError, match=r"virtual time has no packets"):
@@ -67,7 +65,7 @@ with Cluster(Kademlia, 8, 2, seed=7, progress="none") as cluster:
 """
 
 
-def test_without_rights_the_same_lines_work_and_say_who_captured_and_why(
+def test_unprivileged_capture_falls_back_to_taps_and_says_why(
     ordinary_user,
 ):
     *_, source, why, closes = ordinary_user.python(NOTEBOOK).splitlines()
@@ -79,7 +77,7 @@ def test_without_rights_the_same_lines_work_and_say_who_captured_and_why(
     assert closes == "True True"
 
 
-def test_with_rights_they_say_that_there_are(cluster, with_rights):
+def test_privileged_capture_uses_the_ring_and_says_why(cluster, with_rights):
     with cluster.capture() as packets:
         cluster[0].ping(cluster[1].address)
 
@@ -87,7 +85,7 @@ def test_with_rights_they_say_that_there_are(cluster, with_rights):
     assert packets.why == "this user may capture the host's loopback"
 
 
-def test_dumpcap_shows_the_same_if_it_may(cluster, tmp_path):
+def test_dumpcap_captures_the_same_packets_if_permitted(cluster, tmp_path):
     try:
         capture = cluster.capture(tmp_path / "a.pcapng", "dumpcap")
         with capture as packets:
@@ -102,9 +100,7 @@ def test_dumpcap_shows_the_same_if_it_may(cluster, tmp_path):
     assert sorted(one.name for one in tmp_path.iterdir()) == ["a.json", "a.pcapng"]
 
 
-def test_a_cluster_that_is_closed_meanwhile_leaves_what_was_captured(
-    tmp_path, with_rights
-):
+def test_packets_are_kept_if_the_cluster_closes_during_capture(tmp_path, with_rights):
     cluster = Cluster(Pinger, 4, 2, seed=7, progress="none").start()
 
     with cluster.capture(tmp_path / "a.pcapng") as packets:
@@ -116,7 +112,7 @@ def test_a_cluster_that_is_closed_meanwhile_leaves_what_was_captured(
     assert not packets.balance.closes  # no node was left to report its counts
 
 
-def test_what_is_interrupted_is_kept(tmp_path, cluster, with_rights):
+def test_interrupted_capture_keeps_its_packets(tmp_path, cluster, with_rights):
     capture = cluster.capture(tmp_path / "a.pcapng")
 
     def interrupted():
@@ -130,7 +126,7 @@ def test_what_is_interrupted_is_kept(tmp_path, cluster, with_rights):
     assert capture.packets.balance.closes
 
 
-def test_a_file_that_cannot_be_written_is_named(cluster):
+def test_error_names_an_unwritable_file(cluster):
     with (
         pytest.raises(CaptureError, match=r"/proc/a.pcapng cannot be written: No such"),
         cluster.capture("/proc/a.pcapng"),
@@ -138,12 +134,12 @@ def test_a_file_that_cannot_be_written_is_named(cluster):
         pass
 
 
-def test_a_file_that_its_own_note_would_write_over_is_refused(cluster, tmp_path):
+def test_rejects_a_path_that_collides_with_the_metadata_file(cluster, tmp_path):
     with pytest.raises(CaptureError, match=r"a name that ends in \.pcapng"):
         cluster.capture(tmp_path / "packets.json")
 
 
-def test_a_file_that_is_there_is_replaced_only_if_that_is_said(cluster, tmp_path):
+def test_existing_file_is_replaced_only_with_overwrite(cluster, tmp_path):
     path = tmp_path / "a.pcapng"
     path.write_text("weeks of work")
 
@@ -168,7 +164,7 @@ def test_two_captures_do_not_share_a_file(cluster, tmp_path):
     assert len(packets) == 2
 
 
-def test_a_capture_that_does_not_begin_leaves_no_file(cluster, tmp_path):
+def test_capture_that_fails_to_start_leaves_no_file(cluster, tmp_path):
     with (
         cluster.capture(source="tap"),
         pytest.raises(CaptureError, match=r"end the other tap first"),
@@ -180,24 +176,22 @@ def test_a_capture_that_does_not_begin_leaves_no_file(cluster, tmp_path):
 
 
 @pytest.mark.parametrize("limit_bytes", [0, -1, "1 GB"])
-def test_a_limit_that_makes_no_sense_is_refused(cluster, limit_bytes):
+def test_rejects_an_invalid_size_limit(cluster, limit_bytes):
     with pytest.raises(ClusterError, match="limit_bytes is"):
         cluster.capture(limit_bytes=limit_bytes)
 
 
 @pytest.mark.parametrize("source", ["ring", "tap"])
-def test_a_capture_that_cannot_begin_leaves_nothing_behind(
-    cluster, with_rights, source
-):
+def test_capture_that_fails_to_start_leaks_no_resources(cluster, with_rights, source):
     with (
-        leaving_nothing(),
+        assert_no_leaks(),
         pytest.raises(CaptureError, match="cannot be written"),
         cluster.capture("/dev/full", source, overwrite=True),
     ):
         pass
 
 
-def test_an_unknown_source_is_named(cluster):
+def test_rejects_an_unknown_source(cluster):
     with (
         pytest.raises(CaptureError, match=r"one of auto, ring, dumpcap, tap, not 'x'"),
         cluster.capture(source="x"),
@@ -205,7 +199,7 @@ def test_an_unknown_source_is_named(cluster):
         pass
 
 
-def test_a_capture_without_a_path_goes_with_its_packets(cluster, with_rights):
+def test_temporary_capture_file_is_deleted_with_its_object(cluster, with_rights):
     with cluster.capture() as packets:
         cluster[0].ping(cluster[1].address)
     folder = packets.path.parent
@@ -216,15 +210,15 @@ def test_a_capture_without_a_path_goes_with_its_packets(cluster, with_rights):
     assert not folder.exists()
 
 
-def test_a_capture_leaves_nothing_behind(cluster, with_rights):
+def test_capture_leaks_no_resources(cluster, with_rights):
     cluster[0].ping(cluster[1].address)
 
     for source in ("ring", "tap"):
-        with leaving_nothing(), cluster.capture(source=source):
+        with assert_no_leaks(), cluster.capture(source=source):
             cluster[0].ping(cluster[1].address)
 
 
-def test_a_capture_can_be_looked_at_while_it_goes_on(cluster, with_rights):
+def test_capture_can_be_read_while_running(cluster, with_rights):
     with cluster.capture() as packets:
         assert len(packets) == 0
         cluster[1].ping(cluster[3].address)

@@ -39,7 +39,7 @@ def pings_sent(cluster):
     return cluster.counters.sent["Ping"].messages
 
 
-def test_it_closes_to_nothing_in_the_midst_of_a_flood(cluster, source):
+def test_balance_is_exact_during_a_flood(cluster, source):
     chat(cluster)
 
     for _ in range(5):
@@ -52,7 +52,7 @@ def test_it_closes_to_nothing_in_the_midst_of_a_flood(cluster, source):
         assert found.closes
 
 
-def test_what_a_full_socket_drops_and_what_waits_in_it_is_counted(cluster, source):
+def test_balance_counts_socket_drops_and_queued_datagrams(cluster, source):
     with cluster.capture(source=source) as packets:
         cluster.pause(1)
         for _ in range(4):
@@ -67,7 +67,7 @@ def test_what_a_full_socket_drops_and_what_waits_in_it_is_counted(cluster, sourc
     assert found.closes
 
 
-def test_what_faults_swallow_and_double_is_not_a_difference(cluster, source):
+def test_balance_holds_under_injected_loss_and_duplication(cluster, source):
     cluster.link(Link(loss=0.2, duplication=0.3, corruption=0.1))
 
     with cluster.capture(source=source) as packets:
@@ -79,7 +79,7 @@ def test_what_faults_swallow_and_double_is_not_a_difference(cluster, source):
     assert found.closes
 
 
-def test_nodes_that_end_and_begin_meanwhile_do_not_spoil_it(cluster, source):
+def test_balance_holds_when_nodes_die_and_join(cluster, source):
     chat(cluster)
 
     with cluster.capture(source=source) as packets:
@@ -95,7 +95,7 @@ def test_nodes_that_end_and_begin_meanwhile_do_not_spoil_it(cluster, source):
     assert found.unasked == []
 
 
-def test_a_process_that_is_gone_or_stands_still_is_named(source):
+def test_balance_names_nodes_of_dead_or_paused_processes(source):
     with Cluster(Chatter, 4, 4, seed=7, progress="none") as cluster:
         with cluster.capture(source=source) as packets:
             cluster[0].burst(cluster[1].address, 10)
@@ -112,7 +112,7 @@ def test_a_process_that_is_gone_or_stands_still_is_named(source):
     assert ("2 host processes ended or stood still" in str(found)) == (source == "tap")
 
 
-def test_streams_are_weighed_by_their_bytes(source):
+def test_streams_are_balanced_by_byte_count(source):
     with Cluster(Gnutella, 6, 2, seed=7, progress="none") as cluster:
         cluster.wait_ready()
         with cluster.capture(source=source) as packets:
@@ -124,7 +124,7 @@ def test_streams_are_weighed_by_their_bytes(source):
     assert found.closes
 
 
-def test_where_packets_must_not_be_lost_a_loss_is_an_error(cluster, source, tmp_path):
+def test_strict_capture_raises_on_packet_loss(cluster, source, tmp_path):
     path = tmp_path / "a.pcapng"
 
     with (

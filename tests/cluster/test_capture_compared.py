@@ -9,7 +9,7 @@ import pytest
 
 from p2pkit import Cluster
 from p2pkit.cluster.processes.private import why_no_private_network
-from p2pkit.observe.capture.census import TCP, UDP, StreamBytes, ends_of
+from p2pkit.observe.capture.census import TCP, UDP, StreamBytes, endpoints_of
 from p2pkit.observe.capture.headers import RST
 from p2pkit.protocols import Kademlia, Swim
 from p2pkit.protocols.gnutella import Gnutella
@@ -21,7 +21,7 @@ def datagrams_by_pair(path):
     """Return the payloads of each pair of addresses, in order."""
     found = defaultdict(list)
     for frame in packets_in(path):
-        ends = ends_of(frame)
+        ends = endpoints_of(frame)
         if ends and ends[0] == UDP:
             found[ends[1:]].append(frame[42:])
     return dict(found)
@@ -32,13 +32,13 @@ def streams_by_pair(path):
     found = defaultdict(bytearray)
     counts = defaultdict(StreamBytes)
     for frame in packets_in(path):
-        ends = ends_of(frame)
+        ends = endpoints_of(frame)
         if not ends or ends[0] != TCP:
             continue
         (length,) = struct.unpack_from("!H", frame, 16)
         payload = frame[34 + (frame[46] >> 4) * 4 : 14 + length]
         before = counts[ends].bytes
-        counts[ends].take(frame)
+        counts[ends].add_segment(frame)
         new = counts[ends].bytes - before
         found[ends[1:]] += payload[len(payload) - new :] if new else b""
     return {pair: bytes(data) for pair, data in found.items() if data}
@@ -55,7 +55,7 @@ def not_within(some, more):
 
 def were_reset(path):
     """Return the directions of streams whose receiver has sent a reset."""
-    found = ((ends_of(frame), frame) for frame in packets_in(path))
+    found = ((endpoints_of(frame), frame) for frame in packets_in(path))
     return {(x[2], x[1]) for x, frame in found if x and x[0] == TCP and frame[47] & RST}
 
 
@@ -95,7 +95,7 @@ def put_and_get(cluster):
 
 
 @pytest.mark.parametrize("addresses", ["own", "shared"])
-def test_datagrams_are_the_same_packet_by_packet(both, addresses):
+def test_tap_and_ring_capture_the_same_datagrams(both, addresses):
     files = both(Kademlia, put_and_get, addresses=addresses)
 
     inner, tap, outer = map(datagrams_by_pair, files)
@@ -124,7 +124,7 @@ def test_streams_carry_the_same_bytes_in_each_direction(both, protocol, addresse
 
 @thorough
 @pytest.mark.timeout(120)  # it runs the tests above once more
-def test_an_ordinary_user_compares_them_in_a_private_network(ordinary_user):
+def test_tap_and_ring_agree_for_an_ordinary_user(ordinary_user):
     refused = ordinary_user.python(
         "from p2pkit.cluster.processes import private as p; "
         "print(p.why_no_private_network())"

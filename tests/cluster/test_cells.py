@@ -104,12 +104,12 @@ def run_cell(text: str, name: str) -> dict[str, Any]:
     """Run a cell as IPython does: its lines are in `linecache` and in no file."""
     lines = text.splitlines(keepends=True)
     linecache.cache[name] = (len(text), None, lines, name)
-    space: dict[str, Any] = {"__name__": "__main__"}
-    exec(compile(text, name, "exec"), space)
-    return space
+    namespace: dict[str, Any] = {"__name__": "__main__"}
+    exec(compile(text, name, "exec"), namespace)
+    return namespace
 
 
-def test_a_class_of_a_script_runs_in_the_hosts(tmp_path: Path) -> None:
+def test_class_defined_in_a_script_runs_in_the_hosts(tmp_path: Path) -> None:
     script = tmp_path / "script.py"
     script.write_text(CELL + USE)
 
@@ -128,15 +128,15 @@ def test_a_class_of_a_script_runs_in_the_hosts(tmp_path: Path) -> None:
     assert "return nothing.name  # the student's own line" in "\n".join(rest)
 
 
-def test_a_class_of_a_cell_runs_in_the_hosts_with_its_source() -> None:
-    space = run_cell(CELL, "<cell 12>")
-    heard = space["Heard"]
+def test_class_defined_in_a_cell_runs_in_hosts_with_its_source() -> None:
+    namespace = run_cell(CELL, "<cell 12>")
+    heard = namespace["Heard"]
 
-    with Cluster(space["Greeter"], nodes=2, processes=2, greeting="ho") as cluster:
+    with Cluster(namespace["Greeter"], nodes=2, processes=2, greeting="ho") as cluster:
         cluster[0].greet(cluster[1].address)
         cluster.wait_until(lambda one: bool(one.trace.of(heard)))
 
-        assert cluster[1].last() == space["Hello"]("hoho")
+        assert cluster[1].last() == namespace["Hello"]("hoho")
         assert cluster.config.greeting == "ho"
         with pytest.raises(ClusterError) as caught:
             cluster[0].broken()
@@ -148,37 +148,37 @@ def test_a_class_of_a_cell_runs_in_the_hosts_with_its_source() -> None:
 def test_a_cell_that_is_changed_gives_a_new_class() -> None:
     before = run_cell(CELL, "<cell 13>")
     after = run_cell(CELL.replace(".upper()", ".title()"), "<cell 14>")
-    said = []
-    for space in (before, after):
-        heard = space["Heard"]
-        with Cluster(space["Greeter"], nodes=2, greeting="ho") as cluster:
+    greetings = []
+    for namespace in (before, after):
+        heard = namespace["Heard"]
+        with Cluster(namespace["Greeter"], nodes=2, greeting="ho") as cluster:
             cluster[0].greet(cluster[1].address)
             cluster.wait_until(lambda one, heard=heard: bool(one.trace.of(heard)))
-            said.append(cluster.trace.of(heard)[0].event.loud)
+            greetings.append(cluster.trace.of(heard)[0].event.loud)
 
-    assert said == ["HOHO", "Hoho"]
+    assert greetings == ["HOHO", "Hoho"]
 
 
-def test_a_class_that_breaks_when_made_is_told_with_its_line() -> None:
+def test_crash_in_init_is_reported_with_its_line() -> None:
     text = CELL.replace(
         "self.ctx, self.config, self.heard =",
         "self.oops; self.ctx, self.heard, self.x =",
     )
-    space = run_cell(text, "<cell 15>")
+    namespace = run_cell(text, "<cell 15>")
 
     with pytest.raises(ClusterError, match=r"(?s)n0\d crashed.*oops.*<cell 15>"):
-        Cluster(space["Greeter"], nodes=2).start()
+        Cluster(namespace["Greeter"], nodes=2).start()
 
 
-def test_a_class_that_breaks_when_it_joins_is_told() -> None:
+def test_crash_during_bootstrap_is_reported() -> None:
     text = CELL.replace('done = Operation("bootstrap")', "self.oops")
-    space = run_cell(text, "<cell 16>")
+    namespace = run_cell(text, "<cell 16>")
 
     with pytest.raises(ClusterError, match=r"(?s)crashed while they joined.*oops"):
-        Cluster(space["Greeter"], nodes=2).start()
+        Cluster(namespace["Greeter"], nodes=2).start()
 
 
-ODD = '''
+BAD_RESULT_CELL = '''
 class Odd(Exception):
     """Pickles well, and cannot be made again: it wants two arguments."""
 
@@ -192,9 +192,9 @@ class Returning(Pinger):
 '''
 
 
-def test_a_result_that_cannot_be_made_again_fails_alone() -> None:
+def test_result_that_cannot_be_unpickled_fails_only_its_call() -> None:
     cell: dict[str, Any] = {"Pinger": Pinger, "__name__": "__main__"}
-    exec(ODD, cell)
+    exec(BAD_RESULT_CELL, cell)
 
     with Cluster(cell["Returning"], nodes=2, processes=2, seed=7) as cluster:
         with pytest.raises(ClusterError, match="return plain values"):
@@ -203,7 +203,7 @@ def test_a_result_that_cannot_be_made_again_fails_alone() -> None:
         assert cluster[0].counters is not None
 
 
-TELLING = """
+BAD_EVENT_CELL = """
 class Saw(Event, frozen=True):
     what: object
 
@@ -216,9 +216,9 @@ class Telling(Pinger):
 """
 
 
-def test_an_event_that_cannot_be_sent_keeps_no_reply_back() -> None:
+def test_unpicklable_event_does_not_block_the_reply() -> None:
     cell: dict[str, Any] = {"Pinger": Pinger, "Event": Event, "__name__": "__main__"}
-    exec(TELLING, cell)
+    exec(BAD_EVENT_CELL, cell)
 
     with Cluster(cell["Telling"], nodes=2, processes=1, seed=7) as cluster:
         assert cluster[0].tell(timeout_s=20) == 1

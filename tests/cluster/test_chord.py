@@ -15,7 +15,7 @@ pytestmark = pytest.mark.timeout(120)  # dozens of processes start, and timers a
 
 
 @thorough
-def test_eight_join_at_once_and_a_third_of_the_processes_dies() -> None:
+def test_ring_survives_concurrent_joins_and_mass_failure() -> None:
     rng = random.Random(7)
     with Cluster(
         Chord, nodes=24, processes=24, seed=7, stabilize_s=1.0, replicate_s=2.0
@@ -43,7 +43,7 @@ def test_eight_join_at_once_and_a_third_of_the_processes_dies() -> None:
 
 
 @pytest.mark.parametrize(("nodes", "lookups"), [(50, 250), large(200, 1000)])
-def test_in_four_processes_every_lookup_is_answered_right(
+def test_all_lookups_are_correct_across_four_processes(
     nodes: int, lookups: int
 ) -> None:
     rng = random.Random(7)
@@ -58,7 +58,7 @@ def test_in_four_processes_every_lookup_is_answered_right(
         assert [contact.id for contact in found] == wanted
 
 
-def test_a_node_that_restarts_stands_where_it_stood_and_keeps_its_values() -> None:
+def test_restarted_node_keeps_its_id_and_values() -> None:
     with Cluster(Chord, nodes=8, processes=4, seed=7, replicas=1) as cluster:
         cluster.wait_ready()
         key = cluster[1].put(b"value")
@@ -75,7 +75,7 @@ def test_a_node_that_restarts_stands_where_it_stood_and_keeps_its_values() -> No
 
 
 @thorough
-def test_two_halves_that_were_parted_become_one_ring_without_being_asked() -> None:
+def test_rings_merge_automatically_after_a_partition() -> None:
     with Cluster(
         Chord, nodes=16, processes=4, seed=7, timeout_s=30.0, lookup="recursive",
         virtual_nodes=2, stabilize_s=0.5, seek_s=0.5, replicate_s=1.0,

@@ -22,7 +22,9 @@ def carrier(request: pytest.FixtureRequest) -> str:
 
 
 @pytest.mark.parametrize("processes", [2, 5])
-def test_nodes_go_and_come_as_the_model_says(carrier: str, processes: int) -> None:
+def test_churn_kills_and_restarts_nodes_according_to_the_model(
+    carrier: str, processes: int
+) -> None:
     churn = Churn(session=Always(mean_s=0.5), downtime=Always(mean_s=0.3))
     with Cluster(Pinger, 5, processes, seed=7, carrier=carrier) as cluster:
         viewer = Viewer(cluster)
@@ -36,7 +38,7 @@ def test_nodes_go_and_come_as_the_model_says(carrier: str, processes: int) -> No
         assert {"churn of 2 nodes", "n02 killed", "n04 killed"} <= texts
 
 
-def test_nothing_goes_after_the_block(carrier: str) -> None:
+def test_churn_stops_after_the_with_block(carrier: str) -> None:
     churn = Churn(session=Always(mean_s=0.2), downtime=Always(mean_s=0.2))
     with Cluster(Pinger, 3, 1, seed=7, carrier=carrier) as cluster:
         with cluster.churn(churn) as churning:
@@ -48,7 +50,7 @@ def test_nothing_goes_after_the_block(carrier: str) -> None:
         assert (churning.killed, churning.restarted) == done
 
 
-def test_nodes_go_and_come_as_those_of_a_trace_did(tmp_path: Path) -> None:
+def test_churn_replays_a_trace_file(tmp_path: Path) -> None:
     path = tmp_path / "measured.csv"
     path.write_text("time,node,event\n3,bob,leave\n5,bob,join\n6,cid,leave\n")
     links = [("ann", "bob"), ("bob", "cid")]
@@ -97,7 +99,7 @@ PLAN = {  # a process that was killed takes half a second to start again
 }  # fmt: skip
 
 
-def test_every_fault_falls_at_its_time_and_is_mended(carrier: str) -> None:
+def test_every_scheduled_fault_is_injected_and_then_undone(carrier: str) -> None:
     faults = [
         Step(place / 10, do, args, lasts_s=0.1)
         for place, (do, args) in enumerate(PLAN.items())
@@ -114,7 +116,7 @@ def test_every_fault_falls_at_its_time_and_is_mended(carrier: str) -> None:
         assert {one.outcome for one in cluster.history} == {"ok", "unknown"}
 
 
-def test_a_clock_that_runs_fast_has_its_timers_ring_early(carrier: str) -> None:
+def test_fast_clock_fires_timers_early(carrier: str) -> None:
     with Cluster(Pinger, 2, 1, seed=7, carrier=carrier, wait_s=9.0) as cluster:
         cluster.link(loss=1.0)
         then = Step(0.0, "call", (1, "note", ("the clock is set",)))
@@ -137,7 +139,7 @@ def test_a_clock_that_runs_fast_has_its_timers_ring_early(carrier: str) -> None:
         ((1.0, "call", 0, "ping"), "missing a required argument"),
     ],
 )
-def test_what_can_never_be_done_is_said_at_once(step: Any, said: str) -> None:
+def test_invalid_steps_are_rejected_when_scheduled(step: Any, said: str) -> None:
     with (
         Cluster(Pinger, 2, carrier="virtual") as cluster,
         pytest.raises(ClusterError, match=said),

@@ -31,7 +31,7 @@ def cluster(carrier: str) -> Iterator[Cluster]:
         yield cluster
 
 
-def test_the_cells_of_the_design_run_as_they_stand_there(carrier: str) -> None:
+def test_example_from_the_design_document_runs_unchanged(carrier: str) -> None:
     with Cluster(Kademlia, nodes=32, processes=4, seed=7, carrier=carrier) as cluster:
         cluster.wait_ready()
         key = cluster[3].put(b"hello")
@@ -50,7 +50,7 @@ def test_the_cells_of_the_design_run_as_they_stand_there(carrier: str) -> None:
         assert len(cluster.trace.digest()) == 64
 
 
-def test_the_same_seed_gives_the_same_ids_on_both_carriers() -> None:
+def test_same_seed_gives_the_same_ids_on_both_backends() -> None:
     ids = []
     for carrier in ("virtual", "real"):
         with Cluster(Pinger, nodes=3, seed=7, carrier=carrier) as cluster:
@@ -59,7 +59,7 @@ def test_the_same_seed_gives_the_same_ids_on_both_carriers() -> None:
     assert ids[0] == ids[1]
 
 
-def test_a_verb_returns_its_result_or_raises_its_own_error(cluster: Cluster) -> None:
+def test_method_returns_its_result_or_raises_its_error(cluster: Cluster) -> None:
     assert cluster[2].ping(cluster[4].address) >= 0
     assert cluster[2].note("one") == 1
 
@@ -67,18 +67,20 @@ def test_a_verb_returns_its_result_or_raises_its_own_error(cluster: Cluster) -> 
         cluster[2].ping(("127.9.9.9", 9), wait_s=0.3)
 
 
-def test_what_a_verb_emits_is_in_the_trace_when_it_returns(cluster: Cluster) -> None:
+def test_emitted_events_are_in_the_trace_when_the_call_returns(
+    cluster: Cluster,
+) -> None:
     cluster[2].note("seen")
 
     assert [one.node for one in cluster.trace.of(Noted)] == ["n02"]
 
 
-def test_a_verb_that_takes_too_long_says_so(cluster: Cluster) -> None:
+def test_slow_call_times_out(cluster: Cluster) -> None:
     with pytest.raises(RequestTimeout, match=r"n01\.never has not ended after 0\.2 s"):
         cluster[1].never(timeout_s=0.2)
 
 
-def test_a_call_that_was_given_up_does_not_disturb_later_ones(cluster: Cluster) -> None:
+def test_timed_out_call_does_not_affect_later_calls(cluster: Cluster) -> None:
     with pytest.raises(RequestTimeout):
         cluster[0].ping(("127.9.9.9", 9), wait_s=2, timeout_s=0.05)
 
@@ -89,20 +91,20 @@ def test_a_call_that_was_given_up_does_not_disturb_later_ones(cluster: Cluster) 
     assert cluster.now() - before >= 1.99
 
 
-def test_an_unknown_verb_lists_those_there_are(cluster: Cluster) -> None:
+def test_unknown_method_error_lists_the_available_methods(cluster: Cluster) -> None:
     with pytest.raises(ClusterError, match=r"no method 'receive'; it has .*note, ping"):
         cluster[0].receive(("127.0.0.1", 1), b"")
     assert not hasattr(cluster[0], "_asked")
 
 
-def test_wrong_arguments_are_told_without_harm(cluster: Cluster) -> None:
+def test_wrong_arguments_raise_without_killing_the_node(cluster: Cluster) -> None:
     with pytest.raises(TypeError, match="address"):
         cluster[0].ping()
 
     assert cluster[0].state == "alive"
 
 
-def test_a_bug_ends_its_node_and_no_other(cluster: Cluster) -> None:
+def test_exception_crashes_only_its_own_node(cluster: Cluster) -> None:
     with pytest.raises(ClusterError, match=r"(?s)n02 crashed.*raise ZeroDivisionError"):
         cluster[2].bug()
 
@@ -113,7 +115,7 @@ def test_a_bug_ends_its_node_and_no_other(cluster: Cluster) -> None:
         cluster[2].note("too late")
 
 
-def test_calls_that_wait_for_a_killed_node_end_at_once(cluster: Cluster) -> None:
+def test_pending_calls_fail_when_their_node_is_killed(cluster: Cluster) -> None:
     waiting = cluster.run.carrier.begin(1, "call", "n01", "never", (), {})
 
     cluster.kill(1)
@@ -124,7 +126,7 @@ def test_calls_that_wait_for_a_killed_node_end_at_once(cluster: Cluster) -> None
 
 @pytest.mark.parametrize("end", ["kill", "stop"])
 @pytest.mark.parametrize("keep_state", [True, False])
-def test_a_restarted_node_finds_its_disk_if_it_may(
+def test_restart_restores_saved_state_only_with_keep_state(
     cluster: Cluster, end: str, keep_state: bool
 ) -> None:
     cluster[3].note("kept")
@@ -139,7 +141,7 @@ def test_a_restarted_node_finds_its_disk_if_it_may(
     assert cluster[4].ping(cluster[3].address) >= 0
 
 
-def test_several_nodes_end_and_come_back_at_once(cluster: Cluster) -> None:
+def test_kill_stop_and_restart_accept_several_nodes(cluster: Cluster) -> None:
     cluster.kill([1, 2])
     cluster.stop(range(3, 5))
     assert [node.name for node in cluster.alive] == ["n00", "n05"]
@@ -151,7 +153,7 @@ def test_several_nodes_end_and_come_back_at_once(cluster: Cluster) -> None:
     assert cluster[0].ping(cluster[4].address) >= 0
 
 
-def test_several_nodes_freeze_and_go_on(cluster: Cluster) -> None:
+def test_pause_and_resume_accept_several_nodes(cluster: Cluster) -> None:
     cluster.pause([1, 3])
     assert [node.state for node in cluster].count("paused") == 2
 
@@ -160,7 +162,7 @@ def test_several_nodes_freeze_and_go_on(cluster: Cluster) -> None:
     assert len(cluster.alive) == 6
 
 
-def test_a_paused_node_is_silent_until_it_goes_on(cluster: Cluster) -> None:
+def test_paused_node_is_unresponsive_until_resumed(cluster: Cluster) -> None:
     cluster.pause(2)
     with pytest.raises(PeerUnreachable):
         cluster[0].ping(cluster[2].address, wait_s=0.3)
@@ -173,7 +175,7 @@ def test_a_paused_node_is_silent_until_it_goes_on(cluster: Cluster) -> None:
     assert cluster[0].ping(cluster[2].address) >= 0
 
 
-def test_rules_hold_inside_with_and_not_after(cluster: Cluster) -> None:
+def test_fault_rules_apply_only_inside_the_with_block(cluster: Cluster) -> None:
     with cluster.faults(Loss(1.0)), pytest.raises(PeerUnreachable):
         cluster[0].ping(cluster[1].address, wait_s=0.3)
 
@@ -181,7 +183,7 @@ def test_rules_hold_inside_with_and_not_after(cluster: Cluster) -> None:
     assert cluster.counters.dropped["loss"] >= 1
 
 
-def test_a_partition_parts_and_heals(cluster: Cluster) -> None:
+def test_partition_blocks_traffic_until_healed(cluster: Cluster) -> None:
     cluster.partition([[0, 1, 2], [3, 4, 5]])
 
     assert cluster[0].ping(cluster[1].address) >= 0
@@ -191,25 +193,27 @@ def test_a_partition_parts_and_heals(cluster: Cluster) -> None:
     assert cluster[0].ping(cluster[4].address) >= 0
 
 
-def test_a_node_cannot_stand_in_two_parts(cluster: Cluster) -> None:
+def test_partition_rejects_a_node_in_two_groups(cluster: Cluster) -> None:
     with pytest.raises(ClusterError, match="n01 stands in two groups"):
         cluster.partition([[0, 1], [1, 2]])
 
 
 @pytest.mark.parametrize("groups", [[], [[0, 1]], [[0, 1], []]])
-def test_one_part_alone_parts_nobody(cluster: Cluster, groups: list[list[int]]) -> None:
+def test_partition_requires_two_nonempty_groups(
+    cluster: Cluster, groups: list[list[int]]
+) -> None:
     with pytest.raises(ClusterError, match="name the other nodes"):
         cluster.partition(groups)
 
 
-def test_a_slower_link_makes_answers_later(cluster: Cluster) -> None:
+def test_link_latency_delays_replies(cluster: Cluster) -> None:
     cluster.link(latency=Constant(0.1))
     before = cluster.now()
 
     assert cluster[0].ping(cluster[1].address) - before >= 0.2
 
 
-def test_a_change_of_the_link_keeps_the_rest_of_it(carrier: str) -> None:
+def test_changing_one_link_setting_keeps_the_others(carrier: str) -> None:
     def round_trip_s() -> float:
         before = cluster.now()
         return cluster[0].ping(cluster[1].address) - before
@@ -223,7 +227,7 @@ def test_a_change_of_the_link_keeps_the_rest_of_it(carrier: str) -> None:
         assert round_trip_s() > 0.199
 
 
-def test_many_calls_come_back_in_order(cluster: Cluster) -> None:
+def test_call_many_returns_results_in_order(cluster: Cluster) -> None:
     calls = [(index % 6, "note", (str(index),)) for index in range(300)]
 
     results = cluster.call_many(calls, in_flight=16)
@@ -259,11 +263,11 @@ def test_waiting_for_a_condition_ends_when_it_holds(cluster: Cluster) -> None:
         cluster.wait_until(lambda one: False, timeout_s=0.1)
 
 
-def test_a_cluster_that_hangs_together_is_ready(cluster: Cluster) -> None:
+def test_connected_cluster_is_ready(cluster: Cluster) -> None:
     assert cluster.wait_ready() is cluster
 
 
-def test_what_has_not_converged_is_said(carrier: str) -> None:
+def test_wait_ready_names_nodes_that_have_not_converged(carrier: str) -> None:
     with (
         Cluster(
             Pinger, nodes=3, seed=7, carrier=carrier, faults=[Loss(1.0)], wait_s=0.3
@@ -273,14 +277,14 @@ def test_what_has_not_converged_is_said(carrier: str) -> None:
         cluster.wait_ready(timeout_s=0.5)
 
 
-def test_details_are_in_a_snapshot_that_asks_for_them(cluster: Cluster) -> None:
+def test_snapshot_includes_details_only_on_request(cluster: Cluster) -> None:
     cluster[1].note("inside")
 
     assert cluster.snapshot().nodes[1].details is None
     assert cluster.snapshot(details=True).nodes[1].details == {"notes": ["inside"]}
 
 
-def test_a_cluster_tells_its_state(carrier: str) -> None:
+def test_repr_shows_the_cluster_state(carrier: str) -> None:
     cluster = Cluster(Pinger, nodes=2, seed=7, carrier=carrier)
     assert repr(cluster) == "<Cluster of 2 Pinger nodes, not started>"
 
@@ -294,7 +298,7 @@ def test_a_cluster_tells_its_state(carrier: str) -> None:
         cluster[0].read()
 
 
-def test_shared_addresses_have_ports_of_their_own(carrier: str) -> None:
+def test_nodes_on_a_shared_address_get_distinct_ports(carrier: str) -> None:
     with Cluster(
         Pinger, nodes=4, carrier=carrier, addresses="shared", seed=7
     ) as cluster:
@@ -323,7 +327,7 @@ def test_settings_are_checked_before_anything_starts(carrier: str) -> None:
         Cluster(Pinger, carrier=carrier, faults=[Loss])
 
 
-def test_an_index_beyond_the_last_says_which_there_are(cluster: Cluster) -> None:
+def test_index_error_states_the_valid_range(cluster: Cluster) -> None:
     with pytest.raises(IndexError, match="no node 6: they are numbered 0 to 5"):
         cluster[6].read()
     assert cluster[-1].name == "n05"

@@ -31,7 +31,7 @@ from p2pkit.observe.capture.layers.memberlist import (
 )
 from tests.sizes import thorough
 
-NOBODY = "127.9.9.9"
+UNUSED_HOST = "127.9.9.9"
 """An address in the cluster's own network, where no node listens."""
 
 
@@ -59,25 +59,25 @@ def started(network: str) -> Iterator[Any]:
         yield made
 
 
-def test_a_message_alone_is_answered(cluster: Any) -> None:
+def test_message_without_headers_is_answered(cluster: Any) -> None:
     answer = cluster.sr1(ping(), node=3)
 
     assert int.from_bytes(answer.r.id, "big") == cluster[3].id
     assert answer.t == b"aa"
 
 
-def test_a_node_that_was_told_nothing_that_it_answers_gives_none(cluster: Any) -> None:
+def test_sr1_returns_none_without_a_reply(cluster: Any) -> None:
     error = KRPC(y="e", e=[201, b"no"])
 
     assert cluster.sr1(error, node=3, timeout_s=0.2) is None
 
 
-def test_without_saying_whom_nobody_is_asked(cluster: Any) -> None:
+def test_sr1_requires_a_destination(cluster: Any) -> None:
     with pytest.raises(ClusterError, match="name the destination node"):
         cluster.sr1(ping())
 
 
-def test_a_dialed_node_is_asked_again_and_again(cluster: Any) -> None:
+def test_dialed_node_answers_several_requests(cluster: Any) -> None:
     with cluster.dial(2) as peer:
         answers = [
             peer.sr1(ping(tid), timeout=2, verbose=False) for tid in ("aa", "bb")
@@ -86,7 +86,7 @@ def test_a_dialed_node_is_asked_again_and_again(cluster: Any) -> None:
     assert [one.t for one in answers] == [b"aa", b"bb"]
 
 
-def test_a_node_that_is_dead_is_no_target() -> None:
+def test_dead_node_is_a_forbidden_target() -> None:
     with Cluster(Kademlia, 3, 1, seed=7, progress="none") as cluster:
         cluster.kill(2)
 
@@ -102,27 +102,27 @@ def test_virtual_time_has_no_packets() -> None:
         cluster.sr1(ping(), node=1)
 
 
-def test_headers_of_ones_own_need_a_private_network() -> None:
+def test_custom_headers_require_a_private_network() -> None:
     with Cluster(Kademlia, 2, 1, seed=7, progress="none") as cluster:
         for packet in (IP() / UDP() / ping(), Ether() / IP() / UDP(), UDP() / ping()):
             with pytest.raises(ClusterError, match='network="private"'):
                 cluster.send_packet(packet, node=1)
 
 
-def test_a_packet_from_its_ip_header_on_is_answered(private: Any) -> None:
+def test_packet_with_an_ip_header_is_answered(private: Any) -> None:
     answer = private.sr1(IP() / UDP() / ping(), node=3)
 
     assert (answer[IP].src, answer[UDP].sport) == private[3].address
     assert int.from_bytes(answer[KRPC].r.id, "big") == private[3].id
 
 
-def test_a_packet_may_say_itself_where_it_goes(private: Any) -> None:
+def test_destination_can_come_from_the_packet_headers(private: Any) -> None:
     host, port = private[1].address
 
     assert private.sr1(IP(dst=host) / UDP(dport=port) / ping())[KRPC].y == b"r"
 
 
-def test_the_answer_to_a_forged_source_goes_to_whom_was_named(private: Any) -> None:
+def test_reply_to_a_spoofed_packet_goes_to_the_spoofed_source(private: Any) -> None:
     (forged, its_port), (host, port) = private[0].address, private[1].address
     packet = IP(src=forged, dst=host) / UDP(sport=its_port, dport=port) / ping("zz")
 
@@ -138,23 +138,23 @@ def test_the_answer_to_a_forged_source_goes_to_whom_was_named(private: Any) -> N
 @pytest.mark.parametrize(
     "packet",
     [
-        IP(dst=NOBODY) / UDP(dport=6881) / ping(),
+        IP(dst=UNUSED_HOST) / UDP(dport=6881) / ping(),
         IP(dst="127.0.0.0/29") / UDP(dport=6881) / ping(),
-        IP(dst=["127.1.1.1", NOBODY]) / UDP(dport=6881) / ping(),
+        IP(dst=["127.1.1.1", UNUSED_HOST]) / UDP(dport=6881) / ping(),
         IP(dst=RandIP("127.9.9.0/24")) / UDP(dport=6881) / ping(),
-        IP(src=NOBODY) / UDP() / ping(),
+        IP(src=UNUSED_HOST) / UDP() / ping(),
         IP() / UDP(dport=22) / ping(),
         IP() / TCP(dport=22, flags="S"),
         Ether() / IP() / UDP() / ping(),
-        IP() / IP(dst=NOBODY) / UDP() / ping(),
+        IP() / IP(dst=UNUSED_HOST) / UDP() / ping(),
         UDP() / ping(),
     ],
     ids=lambda one: one.summary(),
 )
-def test_whatever_goes_elsewhere_is_refused_and_nothing_leaves(
+def test_packets_addressed_outside_the_cluster_are_not_sent(
     private: Any, packet: Packet
 ) -> None:
-    with private.sniffer(lfilter=lambda one: NOBODY in one[IP].dst) as sniffer:
+    with private.sniffer(lfilter=lambda one: UNUSED_HOST in one[IP].dst) as sniffer:
         with pytest.raises(ForbiddenTarget, match="nothing was sent"):
             private.send_packet(packet, node=1)
         with pytest.raises(ForbiddenTarget, match="nothing was sent"):
@@ -163,14 +163,14 @@ def test_whatever_goes_elsewhere_is_refused_and_nothing_leaves(
     assert list(sniffer.results) == []
 
 
-def test_of_several_packets_none_leaves_if_one_may_not(private: Any) -> None:
-    good, bad = IP() / UDP() / ping("g1"), IP(dst=NOBODY) / UDP() / ping()
+def test_one_forbidden_packet_blocks_the_whole_batch(private: Any) -> None:
+    good, bad = IP() / UDP() / ping("g1"), IP(dst=UNUSED_HOST) / UDP() / ping()
 
-    heard = private.sniffer(lfilter=lambda one: b"g1" in bytes(one))
-    with heard, pytest.raises(ForbiddenTarget):
+    sniffer = private.sniffer(lfilter=lambda one: b"g1" in bytes(one))
+    with sniffer, pytest.raises(ForbiddenTarget):
         private.send_packet([good, bad], node=1)
 
-    assert list(heard.results) == []
+    assert list(sniffer.results) == []
 
 
 def test_a_call_sends_a_bounded_number_of_packets(private: Any) -> None:
@@ -180,7 +180,7 @@ def test_a_call_sends_a_bounded_number_of_packets(private: Any) -> None:
         private.send_packet(many)
 
 
-def test_a_packet_that_the_network_cannot_carry_is_told(private: Any) -> None:
+def test_oversized_packet_raises_a_transport_error(private: Any) -> None:
     source = private[0].address
     packet = IP(src=source[0]) / UDP(sport=source[1]) / bytes(65_000)
 
@@ -188,7 +188,7 @@ def test_a_packet_that_the_network_cannot_carry_is_told(private: Any) -> None:
         private.send_packet(packet, node=1)
 
 
-def test_packets_may_come_one_by_one(private: Any) -> None:
+def test_send_packet_accepts_a_generator(private: Any) -> None:
     source = private[0].address
     header = IP(src=source[0]) / UDP(sport=source[1])
 
@@ -196,7 +196,7 @@ def test_packets_may_come_one_by_one(private: Any) -> None:
     assert private.send_packet((ping() for _ in range(3)), node=1) == 3
 
 
-def test_sniffing_ends_with_the_count(cluster: Any) -> None:
+def test_sniffer_stops_after_count_packets(cluster: Any) -> None:
     """The sniffer sees both a request and the node's reply."""
     if cluster.network == "host":
         try:
@@ -214,7 +214,7 @@ def test_sniffing_ends_with_the_count(cluster: Any) -> None:
     assert cluster.sniff(timeout_s=0.1, lfilter=lambda _: False).res == []
 
 
-def test_a_member_is_probed_and_its_table_asked_for() -> None:
+def test_swim_node_answers_ping_and_push_pull() -> None:
     with Cluster(Swim, 3, 1, seed=7, progress="none") as cluster:
         cluster.wait_ready()
 
@@ -226,7 +226,7 @@ def test_a_member_is_probed_and_its_table_asked_for() -> None:
     assert len(table.States) == 3
 
 
-def test_a_servent_is_greeted_and_pinged() -> None:
+def test_gnutella_servent_answers_handshake_and_ping() -> None:
     with Cluster(Gnutella, 3, 1, seed=7, progress="none") as cluster:
         cluster.wait_ready()
 
@@ -246,7 +246,7 @@ def test_a_servent_is_greeted_and_pinged() -> None:
 
 @thorough
 @pytest.mark.timeout(120)  # reruns this file's tests without privileges
-def test_all_of_this_works_for_an_ordinary_user(ordinary_user: OrdinaryUser) -> None:
+def test_crafting_works_for_an_ordinary_user(ordinary_user: OrdinaryUser) -> None:
     report = ordinary_user.pytest(
         "tests/cluster/test_crafting.py", "-k", "not ordinary", limit_s=100
     )

@@ -45,7 +45,7 @@ def version(case):
 START = """
 import os, pathlib
 from p2pkit import Cluster
-from p2pkit.harness.parallel import spread
+from p2pkit.harness.parallel import map_parallel
 from package import mine
 def edit(name, old, new):
     path = pathlib.Path(mine.__file__).with_name(name)
@@ -104,7 +104,7 @@ with Cluster(mine.Mine, 1, 1) as cluster:
     assert run(tmp_path, START + code) == ["('old', 1, 1, 1, True)"]
 
 
-def test_too_few_descriptors_give_an_error_and_just_enough_a_cluster(tmp_path):
+def test_too_few_file_descriptors_give_a_clear_error(tmp_path):
     code = """
         import os, resource
         from p2pkit import Cluster
@@ -128,7 +128,7 @@ def test_too_few_descriptors_give_an_error_and_just_enough_a_cluster(tmp_path):
     assert all("ulimit -n" in one for one in errors)
 
 
-def test_a_cell_can_run_again_and_again_with_few_descriptors(tmp_path):
+def test_rerunning_a_cell_does_not_exhaust_file_descriptors(tmp_path):
     code = """
         import os, resource
         os.environ["IPYTHONDIR"] = os.getcwd()
@@ -159,7 +159,7 @@ def test_virtual_time_and_trials_do_not_import_zmq(tmp_path):
     assert run(tmp_path, code) == ["b'works'", "False"]
 
 
-def test_a_temporary_folder_with_a_name_of_many_bytes(monkeypatch):
+def test_cluster_starts_with_a_long_multibyte_temp_path(monkeypatch):
     with tempfile.TemporaryDirectory(dir="/tmp") as home:
         folder = Path(home, "\N{SNOWMAN}" * 30)
         folder.mkdir()

@@ -17,7 +17,7 @@ from p2pkit.protocols import Chord, Kademlia
 from tests.cluster.pinger import Pinger
 from tests.sizes import large
 
-IMPATIENT = Kademlia.Config(timeout_s=1.5)
+SHORT_TIMEOUT = Kademlia.Config(timeout_s=1.5)
 
 
 @pytest.fixture(params=["virtual", "real"])
@@ -38,7 +38,7 @@ class Viewer:
         self.cluster, self.feed = cluster, cluster.frames(**options)
         self.scene, self.frames = Scene(), list[Frame]()
 
-    def look(self) -> Scene:
+    def update(self) -> Scene:
         for frame in self.feed.take(0.05):
             self.frames.append(frame)
             self.scene.apply(frame)
@@ -46,7 +46,7 @@ class Viewer:
 
     def difference(self) -> tuple[object, object]:
         """Return what only the snapshot has, and what only the scene has."""
-        scene, snapshot = self.look(), self.cluster.snapshot()
+        scene, snapshot = self.update(), self.cluster.snapshot()
         graph = overlay_graph(snapshot)
         edges = {
             (a, b, kind) for a, b, data in graph.edges(data=True)
@@ -59,8 +59,8 @@ class Viewer:
     def agrees(self) -> bool:
         return self.difference() == (set(), set())
 
-    def told(self) -> int:
-        self.look()
+    def message_count(self) -> int:
+        self.update()
         kinds = [mark.kind for frame in self.frames for mark in frame.marks]
         return kinds.count("message") + sum(frame.let_go for frame in self.frames)
 
@@ -80,12 +80,12 @@ def test_the_first_frame_is_the_whole_cluster(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("seed", [0, large(1), large(2)])
-def test_the_folded_feed_is_the_cluster_whatever_happens(
+def test_feed_matches_the_cluster_after_random_operations(
     carrier: str, seed: int
 ) -> None:
     rng = random.Random(seed)
     with Cluster(
-        Kademlia, 24, 4, seed=seed, carrier=carrier, config=IMPATIENT, k=4
+        Kademlia, 24, 4, seed=seed, carrier=carrier, config=SHORT_TIMEOUT, k=4
     ) as cluster:
         viewer = Viewer(cluster)
         for _ in range(6):
@@ -97,7 +97,7 @@ def test_the_folded_feed_is_the_cluster_whatever_happens(
                 cluster[index].lookup(rng.getrandbits(160))
             else:
                 getattr(cluster, what)(index)
-            viewer.look()
+            viewer.update()
         cluster.add(1)
 
         cluster.wait_until(lambda _: viewer.agrees(), timeout_s=20)
@@ -106,7 +106,7 @@ def test_the_folded_feed_is_the_cluster_whatever_happens(
             assert node.quantities["degree"] == len(known), (seed, name)
 
 
-def test_one_process_a_node_dies_pauses_and_comes_back() -> None:
+def test_feed_tracks_pause_kill_and_restart_of_processes() -> None:
     with Cluster(Pinger, nodes=4, processes=4, seed=7) as cluster:
         viewer = Viewer(cluster)
         cluster.pause(1)
@@ -114,7 +114,7 @@ def test_one_process_a_node_dies_pauses_and_comes_back() -> None:
         assert late.agrees(), late.difference()
         cluster.resume(1)
         cluster.kill(2)
-        assert viewer.look().nodes["n02"].state == "dead"
+        assert viewer.update().nodes["n02"].state == "dead"
 
         cluster.restart(2)
 
@@ -125,16 +125,16 @@ def test_one_process_a_node_dies_pauses_and_comes_back() -> None:
 
 def test_a_killed_node_is_dead_in_the_next_frame(cluster: Cluster) -> None:
     viewer = Viewer(cluster)
-    viewer.look()
+    viewer.update()
 
     cluster.kill(4)
 
-    assert viewer.look().nodes["n04"].state == "dead"
+    assert viewer.update().nodes["n04"].state == "dead"
     assert not [edge for edge in viewer.scene.edges if edge[0] == "n04"]
 
 
 @pytest.mark.parametrize("marks_hz", [0.0, 40.0, 1e6])
-def test_marks_and_what_was_let_go_are_all_messages(
+def test_marks_plus_dropped_marks_equal_the_message_count(
     cluster: Cluster, marks_hz: float
 ) -> None:
     viewer = Viewer(cluster, marks_hz=marks_hz)
@@ -143,12 +143,12 @@ def test_marks_and_what_was_let_go_are_all_messages(
     cluster.call_many(calls)
     cluster.restart(2)  # its counters restart at zero, and it pings one node
 
-    cluster.wait_until(lambda _: viewer.told() >= 602, timeout_s=10)
+    cluster.wait_until(lambda _: viewer.message_count() >= 602, timeout_s=10)
     cluster.advance(0.2)
-    assert viewer.told() == 602
+    assert viewer.message_count() == 602
 
 
-def test_two_feeds_agree_and_the_last_to_close_ends_the_watching(
+def test_two_feeds_agree_and_closing_the_last_stops_tracking(
     cluster: Cluster,
 ) -> None:
     one = Viewer(cluster)
@@ -168,7 +168,7 @@ def test_two_feeds_agree_and_the_last_to_close_ends_the_watching(
         cluster.traffic(3, 1)
 
 
-def test_a_flood_that_nobody_reads_stays_bounded(cluster: Cluster) -> None:
+def test_unread_feed_stays_bounded_during_a_flood(cluster: Cluster) -> None:
     feed = cluster.frames()
     calls = [(i % 6, "ping", (cluster[(i + 1) % 6].address,)) for i in range(3000)]
 
@@ -178,14 +178,14 @@ def test_a_flood_that_nobody_reads_stays_bounded(cluster: Cluster) -> None:
     assert sum(frame.items for frame in frames) < 10_000
 
 
-def test_messages_fly_and_get_lost_in_marks(carrier: str) -> None:
+def test_marks_show_delivered_and_lost_messages(carrier: str) -> None:
     link = Link(latency=Constant(0.02))
     with Cluster(Pinger, 3, 1, seed=7, carrier=carrier, link=link) as cluster:
         viewer = Viewer(cluster)
         cluster[0].ping(cluster[1].address)
         with cluster.faults(Loss(1.0)), pytest.raises(Exception, match="answer"):
             cluster[0].ping(cluster[2].address, wait_s=0.3)
-        cluster.wait_until(lambda _: viewer.told() >= 3)
+        cluster.wait_until(lambda _: viewer.message_count() >= 3)
 
     marks = [m for f in viewer.frames for m in f.marks if m.kind == "message"]
     found = [(m.source, m.target, m.label, m.ok) for m in marks]
@@ -202,7 +202,7 @@ def test_the_steps_of_a_lookup_are_marks(carrier: str) -> None:
     with Cluster(Kademlia, 12, 2, seed=7, carrier=carrier) as cluster:
         viewer = Viewer(cluster)
         cluster[3].lookup(5)
-        cluster.wait_until(lambda _: viewer.told() and viewer.agrees())
+        cluster.wait_until(lambda _: viewer.message_count() and viewer.agrees())
 
     steps = [m for f in viewer.frames for m in f.marks if m.kind == "step"]
     assert {(m.source, m.label, m.ok) for m in steps} == {("n03", "lookup", True)}
@@ -217,7 +217,7 @@ def test_the_marks_of_a_recursive_lookup_form_a_chain(carrier: str) -> None:
         cluster[3].lookup(max(ids, key=lambda one: (one - own) % 2**160))
 
         def steps() -> list[tuple[str, str]]:
-            viewer.look()
+            viewer.update()
             marks = (m for f in viewer.frames for m in f.marks if m.kind == "step")
             return [(m.source, m.target) for m in marks if m.label == "lookup"]
 
@@ -228,16 +228,16 @@ def test_the_marks_of_a_recursive_lookup_form_a_chain(carrier: str) -> None:
     assert sources == ("n03", *targets[:-2], "n03")  # it confirms the owner itself
 
 
-def test_what_holds_is_a_note_until_it_ends(cluster: Cluster) -> None:
+def test_active_faults_appear_as_notes_until_they_end(cluster: Cluster) -> None:
     viewer = Viewer(cluster)
     with cluster.faults(Loss(0.1)):
         late = Viewer(cluster)
-        assert [n.text for n in late.look().notes.values()] == ["Loss"]
+        assert [n.text for n in late.update().notes.values()] == ["Loss"]
     cluster.partition([[0, 1], [2, 3]])
     cluster.heal()
     cluster.link(loss=0.25)
 
-    notes = viewer.look().notes.values()
+    notes = viewer.update().notes.values()
 
     assert [(n.text, n.until_s is None) for n in notes] == [
         ("Loss", False),
@@ -246,7 +246,7 @@ def test_what_holds_is_a_note_until_it_ends(cluster: Cluster) -> None:
     ]
 
 
-def test_a_closed_cluster_ends_its_feeds_with_a_sentence(cluster: Cluster) -> None:
+def test_feed_raises_after_the_cluster_is_closed(cluster: Cluster) -> None:
     feed = cluster.frames()
     feed.take(0)
 
@@ -260,7 +260,7 @@ def test_a_closed_cluster_ends_its_feeds_with_a_sentence(cluster: Cluster) -> No
         cluster.frames()
 
 
-def test_buttons_work_while_a_cell_lets_time_pass(carrier: str) -> None:
+def test_commands_from_another_thread_work_during_advance(carrier: str) -> None:
     with Cluster(Kademlia, 32, 2, seed=7, carrier=carrier) as cluster:
         done = threading.Event()
 
@@ -279,7 +279,7 @@ def test_buttons_work_while_a_cell_lets_time_pass(carrier: str) -> None:
         assert cluster[5].state == "alive"
 
 
-def test_virtual_time_goes_message_by_message() -> None:
+def test_step_delivers_one_message_in_virtual_time() -> None:
     with Cluster(Pinger, nodes=3, seed=7, carrier="virtual") as cluster:
         waiting = cluster.run.carrier.begin(
             0, "call", "n00", "ping", (cluster[1].address,), {}

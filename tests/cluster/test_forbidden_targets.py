@@ -10,7 +10,7 @@ import pytest
 
 from p2pkit import Cluster
 from p2pkit.core import Address, ClusterError, ForbiddenTarget, TransportError
-from p2pkit.core.addresses import NO_NODE_OF_OURS
+from p2pkit.core.addresses import OUTSIDE_CLUSTER
 from p2pkit.faults import Packet, Verdict
 from p2pkit.net.node import address_of
 from p2pkit.net.streams import both_sockets
@@ -18,7 +18,7 @@ from p2pkit.protocols import Kademlia
 from tests.cluster.trespasser import Errand, Go, Trespasser
 
 
-class Twice:
+class Duplicator:
     """A fault rule that duplicates every packet and delays one copy."""
 
     def judge(self, packet: Packet, rng: object) -> Verdict:
@@ -66,7 +66,7 @@ def cluster() -> Iterator[Cluster]:
         yield cluster
 
 
-def elsewhere(traps: list[Trap], cluster: Cluster) -> list[Address]:
+def outside_addresses(traps: list[Trap], cluster: Cluster) -> list[Address]:
     """Return addresses outside the cluster, in various notations."""
     host, port = cluster.addresses[0]
     return [
@@ -82,13 +82,13 @@ def elsewhere(traps: list[Trap], cluster: Cluster) -> list[Address]:
 
 
 def refused(cluster: Cluster) -> int:
-    return cluster.counters.dropped.get(NO_NODE_OF_OURS, 0)
+    return cluster.counters.dropped.get(OUTSIDE_CLUSTER, 0)
 
 
-def test_an_attacker_reaches_nobody_else_by_datagram_or_by_stream(
+def test_attacker_cannot_reach_outside_by_datagram_or_stream(
     cluster: Cluster, traps: list[Trap]
 ) -> None:
-    wanted = elsewhere(traps, cluster)
+    wanted = outside_addresses(traps, cluster)
 
     for one in wanted:
         cluster.attackers[0].go(one)
@@ -99,10 +99,10 @@ def test_an_attacker_reaches_nobody_else_by_datagram_or_by_stream(
     assert cluster.attackers[0].closed_streams() == wanted
 
 
-def test_honest_nodes_go_nowhere_an_attacker_names(
+def test_attacker_cannot_redirect_honest_nodes_outside(
     cluster: Cluster, traps: list[Trap]
 ) -> None:
-    wanted, victim = elsewhere(traps, cluster), cluster.honest[1]
+    wanted, victim = outside_addresses(traps, cluster), cluster.honest[1]
 
     for one in wanted:
         cluster.attackers[1].send_away(victim.address, one)
@@ -112,12 +112,12 @@ def test_honest_nodes_go_nowhere_an_attacker_names(
     assert [one.caught() for one in traps] == [[] for _ in traps]
 
 
-def test_faults_that_double_packets_and_hold_them_back_bring_none_out(
+def test_duplicated_and_delayed_packets_stay_confined(
     cluster: Cluster, traps: list[Trap]
 ) -> None:
-    wanted = elsewhere(traps, cluster)
+    wanted = outside_addresses(traps, cluster)
 
-    with cluster.faults(Twice()):
+    with cluster.faults(Duplicator()):
         for one in wanted:
             cluster.attackers[0].go(one)
             cluster.attackers[0].send_away(cluster.honest[0].address, one)
@@ -127,7 +127,7 @@ def test_faults_that_double_packets_and_hold_them_back_bring_none_out(
     assert [one.caught() for one in traps] == [[] for _ in traps]
 
 
-def test_who_asks_from_outside_gets_no_answer(
+def test_requests_from_outside_get_no_reply(
     cluster: Cluster, traps: list[Trap]
 ) -> None:
     outside = traps[1]
@@ -140,7 +140,7 @@ def test_who_asks_from_outside_gets_no_answer(
     assert outside.caught() == []
 
 
-def test_a_stream_from_outside_is_cut(cluster: Cluster, traps: list[Trap]) -> None:
+def test_connection_from_outside_is_closed(cluster: Cluster, traps: list[Trap]) -> None:
     with socket.socket() as stranger:
         stranger.bind(("127.255.7.8", 0))
         stranger.settimeout(5)
@@ -151,10 +151,10 @@ def test_a_stream_from_outside_is_cut(cluster: Cluster, traps: list[Trap]) -> No
             heard = stranger.recv(100)
 
     assert heard in (b"", b"?")
-    assert cluster.attackers[0].counters.dropped == {NO_NODE_OF_OURS: 1}
+    assert cluster.attackers[0].counters.dropped == {OUTSIDE_CLUSTER: 1}
 
 
-def test_an_address_that_a_node_has_left_is_no_target_until_it_is_back(
+def test_stopped_nodes_address_is_forbidden_until_restart(
     cluster: Cluster,
 ) -> None:
     gone = cluster.honest[3]
@@ -174,7 +174,7 @@ def test_an_address_that_a_node_has_left_is_no_target_until_it_is_back(
     cluster.wait_until(lambda _: gone.heard_from(attacker.address[0]) == 2)
 
 
-def test_nodes_of_the_cluster_are_reached_also_those_that_come_later(
+def test_attacker_reaches_all_nodes_including_later_ones(
     cluster: Cluster,
 ) -> None:
     (late,) = cluster.add(1)
@@ -195,12 +195,12 @@ def test_nodes_of_the_cluster_are_reached_also_those_that_come_later(
     assert set(cluster.targets) == set(cluster.addresses)
 
 
-def test_an_attacker_is_no_cluster_of_its_own() -> None:
+def test_attacker_class_cannot_be_a_clusters_protocol() -> None:
     with pytest.raises(ForbiddenTarget, match="Trespasser is an attacker"):
         Cluster(Trespasser, nodes=2, processes=1).start()
 
 
-def test_a_cluster_with_peers_outside_is_not_attacked(traps: list[Trap]) -> None:
+def test_cluster_with_external_peers_refuses_attackers(traps: list[Trap]) -> None:
     outside = traps[0].address
 
     with (
@@ -210,7 +210,7 @@ def test_a_cluster_with_peers_outside_is_not_attacked(traps: list[Trap]) -> None
         cluster.add_attackers(Trespasser, 1)
 
 
-def test_joining_through_a_stranger_is_refused_with_a_sentence() -> None:
+def test_attacker_cannot_bootstrap_from_an_outside_address() -> None:
     with Cluster(Kademlia, nodes=2, carrier="virtual", seed=7) as cluster:
         run = cluster.run
         cluster.add_attackers(Kademlia, 1)

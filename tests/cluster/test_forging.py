@@ -15,7 +15,7 @@ from p2pkit.protocols.kademlia import messages as m
 from tests.ordinary_user import OrdinaryUser
 from tests.sizes import thorough
 
-IMPATIENT = Kademlia.Config(timeout_s=1.5)
+SHORT_TIMEOUT = Kademlia.Config(timeout_s=1.5)
 
 TORRENT = 5
 LEVELS = {"virtual": "messages", "host": "messages", "private": "packets"}
@@ -64,7 +64,7 @@ def rejected(cluster: Cluster, index: int, reason: str) -> int:
     return cluster[index].counters.rejected.get(reason, 0)
 
 
-def test_without_tokens_a_forger_announces_whom_it_likes(network, where) -> None:
+def test_spoofed_announce_succeeds_without_token_checks(network, where) -> None:
     cluster = network(check_tokens=False)
     victim = contact(cluster[3])
 
@@ -87,8 +87,8 @@ def test_a_guessed_token_stores_nothing(network) -> None:
     assert stored(cluster, 1) == 0
 
 
-def test_whom_nobody_answers_for_enters_no_table(network) -> None:
-    cluster = network(config=IMPATIENT)
+def test_unverified_contacts_do_not_enter_the_routing_table(network) -> None:
+    cluster = network(config=SHORT_TIMEOUT)
     before = cluster[1].inspect()["buckets"]
     rng, sources = seeded(7, "forger"), [one.address for one in cluster if one.id]
 
@@ -109,7 +109,7 @@ def test_whom_nobody_answers_for_enters_no_table(network) -> None:
     assert known == [sorted(one["contacts"]) for one in before]
 
 
-def test_neither_source_nor_target_may_be_somebody_else(network) -> None:
+def test_spoofed_source_and_target_must_be_cluster_nodes(network) -> None:
     cluster = network()
     host, port = here = cluster[1].address
     elsewhere = host, port + 1
@@ -122,7 +122,7 @@ def test_neither_source_nor_target_may_be_somebody_else(network) -> None:
 
 @thorough
 @pytest.mark.timeout(150)  # reruns the attack tests on sockets without privileges
-def test_all_of_this_works_for_an_ordinary_user(ordinary_user: OrdinaryUser) -> None:
+def test_spoofing_works_for_an_ordinary_user(ordinary_user: OrdinaryUser) -> None:
     files = (f"tests/cluster/test_{one}.py" for one in ("forging", "forbidden_targets"))
 
     report = ordinary_user.pytest(*files, "-k", "not ordinary", limit_s=140)

@@ -45,7 +45,7 @@ def spread(cluster: Cluster) -> list[Epidemic]:
     """Start rumors at many nodes, wait until they die out, and measure each."""
     names = [node.name for node in cluster]
     rumors = [cluster[i].publish(b"rumor %d" % i) for i in range(RUMORS)]
-    cluster.wait_until(lambda c: all(over(c, rumor) for rumor in rumors), 40)
+    cluster.wait_until(lambda c: all(has_died_out(c, rumor) for rumor in rumors), 40)
     found = [
         epidemic(cluster.trace, rumor, names, cluster.counters, cluster.config.round_s)
         for rumor in rumors
@@ -54,7 +54,7 @@ def spread(cluster: Cluster) -> list[Epidemic]:
     return found
 
 
-def over(cluster: Cluster, rumor: bytes) -> bool:
+def has_died_out(cluster: Cluster, rumor: bytes) -> bool:
     cold = [r for r in cluster.trace.of(Cooled) if r.event.rumor == rumor]
     return len(cold) == len(first_heard(cluster.trace, rumor)) > 0
 
@@ -93,7 +93,7 @@ def test_a_rumor_reaches_every_live_node_though_some_have_died() -> None:
 
 
 @pytest.mark.parametrize("merge", ["versions", large("last-writer")])
-def test_a_cut_through_the_middle_heals_and_leaves_no_difference(merge: str) -> None:
+def test_replicas_converge_after_a_partition_heals(merge: str) -> None:
     half = NODES // 2
     with cluster_of(AntiEntropy, "real", 7, merge=merge) as cluster:
         with cluster.partition([range(half), range(half, NODES)]):

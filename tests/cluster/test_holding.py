@@ -1,10 +1,10 @@
-"""`hold` pauses all hosts briefly, and they resume afterwards."""
+"""`suspend_hosts` pauses all hosts briefly, and they resume afterwards."""
 
 import pytest
 
 from p2pkit import Cluster
 from p2pkit.cluster.packets import holding
-from p2pkit.cluster.packets.holding import hold
+from p2pkit.cluster.packets.holding import suspend_hosts
 from tests.cluster.chatter import Chatter
 
 
@@ -23,18 +23,18 @@ def sent(held):
     ]
 
 
-def test_while_they_stand_still_nobody_sends(cluster):
-    with hold(cluster.run) as held:
+def test_held_hosts_send_nothing(cluster):
+    with suspend_hosts(cluster.run) as held:
         first, second = sent(held), sent(held)
 
     assert first == second
     assert sum(first) > 0
 
 
-def test_they_go_on_where_they_stood_and_do_what_was_asked_meanwhile(cluster):
+def test_hosts_resume_and_process_queued_requests(cluster):
     run = cluster.run
 
-    with hold(run) as held:
+    with suspend_hosts(run) as held:
         before = sent(held)
         asked = run.carrier.begin(0, "look", False)
         assert sent(held) == before
@@ -50,10 +50,10 @@ def test_they_go_on_where_they_stood_and_do_what_was_asked_meanwhile(cluster):
 
 
 def test_a_host_that_cannot_answer_is_left_out(cluster, monkeypatch):
-    monkeypatch.setattr(holding, "WAIT_S", 0.2)
+    monkeypatch.setattr(holding, "SUSPEND_TIMEOUT_S", 0.2)
     stuck = cluster.run.carrier.begin(1, "call", "n01", "hang", (), {})
 
-    with hold(cluster.run) as held:
+    with suspend_hosts(cluster.run) as held:
         assert held.hosts == [0]
 
     assert not stuck.done()

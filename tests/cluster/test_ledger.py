@@ -13,13 +13,13 @@ from p2pkit import Cluster
 from p2pkit.faults import Link
 from p2pkit.observe import views
 from p2pkit.observe.capture.wires import Wire
-from p2pkit.observe.capture.wires.wire import CUT
+from p2pkit.observe.capture.wires.wire import TRUNCATED
 from p2pkit.protocols import PROTOCOLS, Kademlia
-from p2pkit.view.desk import Desk
+from p2pkit.view.desk import Controller
 from p2pkit.view.panels import link_sections
 from tests.capturing import packet_socket
 
-IMPATIENT = Kademlia.Config(timeout_s=1.5)
+SHORT_TIMEOUT = Kademlia.Config(timeout_s=1.5)
 BODIES = (number.to_bytes(300) for number in count())
 
 
@@ -91,7 +91,7 @@ def acting(request):
         yield cluster, ACTIONS[request.param]
 
 
-def test_every_message_is_found_and_every_byte_has_a_reason(acting, source):
+def test_ledger_accounts_for_every_message_and_byte(acting, source):
     cluster, act = acting
 
     with cluster.capture(source=source) as captured:
@@ -100,9 +100,9 @@ def test_every_message_is_found_and_every_byte_has_a_reason(acting, source):
     ledger = captured.ledger()
 
     differing = {
-        kind: (said, seen)
-        for kind, (said, seen) in ledger.by_type.items()
-        if said != seen
+        kind: (counted, seen)
+        for kind, (counted, seen) in ledger.by_type.items()
+        if counted != seen
     }
     assert differing == {}
     assert ledger.by_type
@@ -114,12 +114,14 @@ def test_every_message_is_found_and_every_byte_has_a_reason(acting, source):
     names = [messages.types.name(i) for i in range(len(messages))]
     slowly = Wire(wire.name, wire.codec)
     assert names == [slowly.decoded(messages.data(i)) for i in range(len(messages))]
-    assert CUT not in names
+    assert TRUNCATED not in names
     assert (np.diff(messages.packet) >= 0).all()
 
 
-def test_what_faults_swallow_and_double_has_a_line_of_its_own(source):
-    with Cluster(Kademlia, 8, 2, seed=7, config=IMPATIENT, progress="none") as cluster:
+def test_injected_loss_and_duplication_get_a_separate_line(source):
+    with Cluster(
+        Kademlia, 8, 2, seed=7, config=SHORT_TIMEOUT, progress="none"
+    ) as cluster:
         cluster.wait_ready()
         cluster.link(Link(loss=0.2, duplication=0.3))
         with cluster.capture(source=source) as packets:
@@ -130,14 +132,14 @@ def test_what_faults_swallow_and_double_has_a_line_of_its_own(source):
 
     (line,) = [one for one in ledger.lines if one.group == "before the wire"]
     assert line.count == packets.balance.sent - sum(
-        said.messages for said, _ in ledger.by_type.values()
+        counted.messages for counted, _ in ledger.by_type.values()
     )
     assert "loss" in line.why
     assert "doubled: " in line.why
     assert ledger.residue_bytes == 0, str(ledger)
 
 
-def test_nodes_that_share_a_host_are_told_apart_on_streams_too(source):
+def test_streams_are_attributed_to_nodes_that_share_a_host(source):
     kind = PROTOCOLS["plumtree"]
     with Cluster(kind, 6, 2, seed=7, addresses="shared", progress="none") as cluster:
         cluster.wait_ready()
@@ -151,7 +153,7 @@ def test_nodes_that_share_a_host_are_told_apart_on_streams_too(source):
     assert packets.ledger().residue_bytes == 0
 
 
-def test_a_foreign_datagram_is_nobodys_and_still_has_a_line(source):
+def test_third_party_datagram_gets_a_separate_line(source):
     if source == "tap":
         pytest.skip("nodes' taps see what nodes send alone")
     with Cluster(PROTOCOLS["kademlia"], 4, 2, seed=7, progress="none") as cluster:
@@ -169,7 +171,7 @@ def test_a_foreign_datagram_is_nobodys_and_still_has_a_line(source):
     assert ledger.residue_bytes == 0, str(ledger)
 
 
-def test_a_capture_can_be_looked_at_while_it_goes_on(source):
+def test_packet_table_can_be_read_during_capture(source):
     if source == "tap":
         pytest.skip("nodes' taps are put together at the end")
     with Cluster(PROTOCOLS["kademlia"], 4, 2, seed=7, progress="none") as cluster:
@@ -180,7 +182,7 @@ def test_a_capture_can_be_looked_at_while_it_goes_on(source):
             meanwhile = packets.table()
             row = meanwhile.iloc[-1]
             with cluster.frames():  # an open feed counts traffic per pair
-                found = link_sections(Desk(cluster), row.source, row.destination)
+                found = link_sections(Controller(cluster), row.source, row.destination)
             sections = {one["title"]: one.get("text") for one in found}
             assert cluster.captured is packets
 

@@ -24,7 +24,7 @@ needs_ip = pytest.mark.skipif(
 @needs_private_network
 @needs_ip
 @pytest.mark.timeout(420)
-def test_all_that_is_claimed_of_a_rack_holds(ordinary_user: OrdinaryUser) -> None:
+def test_rack_suite_passes_without_privileges(ordinary_user: OrdinaryUser) -> None:
     code = """
 import os, sys
 from p2pkit.cluster.processes.private import enter_private_network
@@ -39,7 +39,7 @@ os.execv(sys.executable, [sys.executable, "-m", "pytest", *tests])
 @needs_private_network
 @needs_ip
 @pytest.mark.timeout(200)
-def test_a_program_runs_beside_a_rack(ordinary_user: OrdinaryUser) -> None:
+def test_rack_command_runs_a_program_and_cleans_up(ordinary_user: OrdinaryUser) -> None:
     code = """
 import p2pkit.protocols
 cluster = p2pkit.Cluster(p2pkit.protocols.Kademlia, 2, launcher=p2pkit.DaskLauncher())
@@ -63,7 +63,7 @@ raise SystemExit(7)
         ({"listen": "my laptop"}, "is not an address"),
     ],
 )
-def test_a_launcher_refuses_what_makes_no_sense(options: Any, said: str) -> None:
+def test_launcher_rejects_invalid_options(options: Any, said: str) -> None:
     with pytest.raises(P2PError, match=said):
         DaskLauncher(**options)
 
@@ -77,7 +77,7 @@ def test_a_launcher_refuses_what_makes_no_sense(options: Any, said: str) -> None
         ({"launcher": DaskLauncher()}, r"pip install 'p2pkit\[dask\]'"),
     ],
 )
-def test_a_cluster_says_what_it_needs(
+def test_cluster_explains_unmet_launcher_requirements(
     options: Any, said: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(sys.modules, "distributed", None)

@@ -20,7 +20,7 @@ from p2pkit.core import LabError, SpawnFailed
 from p2pkit.faults import Packet, Plan
 from p2pkit.harness.maelstrom import Options, clients, network, process, run_test
 from p2pkit.harness.maelstrom.nemesis import Outage, outages
-from p2pkit.harness.maelstrom.run import _availability, _checked
+from p2pkit.harness.maelstrom.run import _availability, _check_history
 from p2pkit.harness.maelstrom.workloads import TOPOLOGIES, GSet
 from p2pkit.observe.calls import Call
 from p2pkit.view import commands, watch
@@ -36,16 +36,16 @@ INIT = f"read line; echo '{INIT_OK}'; read line"
 LONG_S = 50.0
 
 
-class Untimed(clients.Clients):
+class NoTimeoutClients(clients.Clients):
     """Clients whose requests do not time out because the machine is busy."""
 
-    def _ask(self, client, node, request, then):
+    def _request(self, client, node, request, then):
         if request.verb != "init":
             request = request._replace(timeout_s=LONG_S)
-        super()._ask(client, node, request, then)
+        super()._request(client, node, request, then)
 
 
-class InTurn(Untimed):
+class SequentialClients(NoTimeoutClients):
     """Clients that take turns, so that the seed alone decides the history."""
 
     def _on_due(self):
@@ -58,10 +58,10 @@ class InTurn(Untimed):
 
 @pytest.fixture
 def run(tmp_path, monkeypatch):
-    monkeypatch.setattr(clients, "INIT_S", LONG_S)
-    monkeypatch.setattr(process, "EXIT_S", LONG_S)
+    monkeypatch.setattr(clients, "INIT_TIMEOUT_S", LONG_S)
+    monkeypatch.setattr(process, "EXIT_TIMEOUT_S", LONG_S)
 
-    def run(workload, *command, driver=Untimed, **options):
+    def run(workload, *command, driver=NoTimeoutClients, **options):
         usual = {"nodes": ("n0", "n1"), "rate_hz": 2000, "recovery_s": 0}
         if "time_limit_s" not in options:
             usual |= {"max_operations": 60, "concurrency": 4}
@@ -95,9 +95,9 @@ def script(folder, text, mode=0o755):
         pytest.param("txn-rw-register", "Transactor", "serializable", marks=thorough),
     ],
 )
-def test_a_right_node_passes_and_a_broken_one_fails(run, workload, name, claim):
-    right = run(workload, *NODES, name, driver=InTurn)
-    broken = run(workload, *NODES, name, "local", driver=InTurn)
+def test_correct_node_passes_and_broken_node_fails(run, workload, name, claim):
+    right = run(workload, *NODES, name, driver=SequentialClients)
+    broken = run(workload, *NODES, name, "local", driver=SequentialClients)
 
     assert right.played.holds, right.summary()
     assert [claim in one.claim for one in broken.played.wrong] == [True]
@@ -114,7 +114,7 @@ def test_a_right_node_passes_and_a_broken_one_fails(run, workload, name, claim):
     ],
 )
 def test_a_log_that_withholds_messages_or_commits_is_not_valid(run, bug, said):
-    result = run("kafka", *NODES, "Kafka", bug, driver=InTurn)
+    result = run("kafka", *NODES, "Kafka", bug, driver=SequentialClients)
 
     assert result.played.outcome == "inconclusive"
     assert re.search(said, result.summary(), re.S)
@@ -123,7 +123,7 @@ def test_a_log_that_withholds_messages_or_commits_is_not_valid(run, bug, said):
 def test_a_stall_of_the_harness_is_not_blamed_on_the_node(run, monkeypatch):
     stalls_s = []
 
-    class Stalling(Untimed):
+    class Stalling(NoTimeoutClients):
         def _on_due(self):
             super()._on_due()
             stalls_s.append(3600.0)
@@ -181,14 +181,16 @@ def test_a_backlog_of_the_harness_is_named_as_the_cause(run, monkeypatch):
         ([1, 2], False, "fails"),
     ],
 )
-def test_a_backlog_excuses_only_what_a_final_read_lacks(read, is_quiet, outcome):
+def test_backlog_excuses_only_values_missing_from_a_final_read(read, is_quiet, outcome):
     calls = [Call(0, "add", (1,), 0, 1, "ok"), Call(1, "read", (), 9, 10, "ok", read)]
     workload = GSet(Options(command=("node",)), Random(0))
 
-    assert [one.outcome for one in _checked(workload, calls, 9, is_quiet)] == [outcome]
+    assert [one.outcome for one in _check_history(workload, calls, 9, is_quiet)] == [
+        outcome
+    ]
 
 
-def test_concurrent_calls_of_a_right_node_are_linearizable(run):
+def test_concurrent_calls_on_a_correct_node_are_linearizable(run):
     result = run("lin-kv", *NODES, "Proxy", latency_s=0.005)
 
     assert result.played.holds, result.summary()
@@ -196,10 +198,12 @@ def test_concurrent_calls_of_a_right_node_are_linearizable(run):
 
 
 @pytest.mark.parametrize("workload", ["g-set", "lin-kv"])
-def test_a_float_is_not_the_integer_that_was_written(run, workload):
+def test_float_returned_for_an_integer_fails_the_check(run, workload):
     name = {"g-set": "GSet", "lin-kv": "Proxy"}[workload]
 
-    [verdict] = run(workload, *NODES, name, "float", driver=InTurn).played.wrong
+    [verdict] = run(
+        workload, *NODES, name, "float", driver=SequentialClients
+    ).played.wrong
 
     assert "got `float`" in verdict.detail
 
@@ -229,7 +233,9 @@ def test_a_float_is_not_the_integer_that_was_written(run, workload):
         ),
     ],
 )
-def test_faults_and_races_show(run, workload, node, options, outcome):
+def test_faults_and_races_give_the_expected_outcome(
+    run, workload, node, options, outcome
+):
     result = run(
         workload, *NODES, *node.split(), nodes=("n0", "n1", "n2"), time_limit_s=5,
         rate_hz=100, concurrency=6, latency_s=0.005, latency_dist="exponential",
@@ -297,7 +303,7 @@ def test_a_mistake_of_a_node_is_explained(run, text, said):
     ],
 )
 def test_a_missing_init_ok_is_explained(run, monkeypatch, text, said):
-    monkeypatch.setattr(clients, "INIT_S", 5.0 if ">&2" in text else 0.01)
+    monkeypatch.setattr(clients, "INIT_TIMEOUT_S", 5.0 if ">&2" in text else 0.01)
 
     [verdict] = run("echo", "/bin/sh", "-c", text, nodes=("n0",)).played.wrong
 
@@ -374,7 +380,7 @@ def test_the_live_view_and_the_faults_reach_the_processes(run):
     @contextmanager
     def watching(cluster):
         view = watch(cluster, where="browser", show=False)
-        seen["can"] = commands.can(view._session)
+        seen["can"] = commands.supported_commands(view._session)
         pid = cluster["n0"].inspect()["pid"]
         cluster.pause("n0")
         while state_of(pid) != "T":
@@ -400,7 +406,7 @@ def test_the_live_view_and_the_faults_reach_the_processes(run):
     assert seen["reached"][:4] == ["n0", "n1", "n4", "lin-kv"]
 
 
-def test_faults_by_hand_are_reported(run):
+def test_manually_injected_faults_are_reported(run):
     @contextmanager
     def watching(cluster):
         cluster.partition([[0], [1]])

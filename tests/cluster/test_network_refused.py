@@ -14,22 +14,22 @@ from p2pkit.cluster.processes.private import NetworkRefused
 from p2pkit.core import ClusterError
 from tests.cluster.pinger import Pinger
 from tests.cluster.private import needs_private_network
-from tests.cluster.processes import leaving_nothing
+from tests.cluster.processes import assert_no_leaks
 
 ROOT = Path(__file__).parents[2]
-WHY = (
+PRINT_REFUSAL = (
     "from p2pkit.cluster.processes import private as p; "
     "print(p.why_no_private_network())"
 )
 
 
-def test_a_refused_network_is_told_with_advice_and_leaves_nothing(
+def test_refused_network_gives_advice_and_leaks_nothing(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("P2PKIT_WITHOUT", "namespaces")
 
     with (
-        leaving_nothing(),
+        assert_no_leaks(),
         pytest.raises(NetworkRefused, match="refuses a private network") as refusal,
     ):
         Cluster(Pinger, nodes=2, network="private").start()
@@ -39,9 +39,11 @@ def test_a_refused_network_is_told_with_advice_and_leaves_nothing(
 
 
 @needs_private_network
-def test_a_refusal_of_the_system_itself_is_told() -> None:
+def test_kernel_namespace_limit_is_reported() -> None:
     # Inside the namespace we can forbid nested ones, as an administrator can outside.
-    script = f'echo 0 >/proc/sys/user/max_user_namespaces && exec "$0" -c "{WHY}"'
+    script = (
+        f'echo 0 >/proc/sys/user/max_user_namespaces && exec "$0" -c "{PRINT_REFUSAL}"'
+    )
 
     with Cluster(Pinger, nodes=1, seed=7, network="private") as cluster:
         program = cluster.spawn(["sh", "-c", script, sys.executable], cwd=ROOT)
@@ -61,7 +63,7 @@ def test_a_refusal_of_the_system_itself_is_told() -> None:
         ({"network": "mine"}, "network is one of host, private, not 'mine'"),
     ],
 )
-def test_what_does_not_go_together_is_told(
+def test_rejects_incompatible_network_options(
     arguments: dict[str, object], sentence: str
 ) -> None:
     with pytest.raises(ClusterError, match=sentence):
@@ -86,8 +88,8 @@ assert libc.prctl(22, 2, filled, 0, 0) == 0  # PR_SET_SECCOMP
     (sys.platform, platform.machine()) != ("linux", "x86_64"),
     reason="the number of unshare is that of x86-64",
 )
-def test_a_filter_as_of_docker_is_told() -> None:
-    code = LIKE_DOCKER + WHY
+def test_docker_style_seccomp_filter_is_reported() -> None:
+    code = LIKE_DOCKER + PRINT_REFUSAL
 
     done = subprocess.run(
         [sys.executable, "-c", code], cwd=ROOT, capture_output=True, text=True
@@ -98,11 +100,13 @@ def test_a_filter_as_of_docker_is_told() -> None:
 
 
 @needs_private_network
-def test_packet_sockets_are_tried_inside(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_probe_checks_packet_sockets_in_the_namespace(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setenv("P2PKIT_WITHOUT", "packet-sockets")
 
     done = subprocess.run(
-        [sys.executable, "-c", WHY], cwd=ROOT, capture_output=True, text=True
+        [sys.executable, "-c", PRINT_REFUSAL], cwd=ROOT, capture_output=True, text=True
     )
 
     assert "at the step 'packet socket' (Operation not permitted)" in done.stdout

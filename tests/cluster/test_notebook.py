@@ -171,14 +171,14 @@ def relayed(kernel: Kernel) -> Any:
 
 @pytest.mark.parametrize("carrier", BACKENDS)
 @pytest.mark.parametrize("case", CASES)
-def test_a_definition_of_a_cell_works_in_messages_and_calls(relayed, case, carrier):
+def test_cell_definitions_work_in_messages_and_calls(relayed, case, carrier):
     results, echoes = relayed
 
     assert results[carrier, case] == CASES[case][-1]
     assert echoes[carrier, case]
 
 
-def test_a_class_that_comes_back_still_sees_the_notebooks_globals(kernel):
+def test_returned_object_still_sees_the_notebooks_globals(kernel):
     kernel.run("""
         SCALE = 1
         class Amount(Message, frozen=True):
@@ -227,7 +227,7 @@ def test_a_message_class_newer_than_its_codec_is_explained(kernel):
         kernel.run("class Hi(Message, frozen=True): pass\nold.encode(Hi())")
 
 
-def test_a_global_that_cannot_be_sent_is_named(kernel):
+def test_error_names_an_unpicklable_global(kernel):
     with pytest.raises(CellError, match=r"Locking.go uses the global variable 'guard'"):
         kernel.run("""
             guard = threading.Lock()
@@ -316,7 +316,7 @@ def test_the_workers_of_a_trial_run_the_loaded_code(kernel):
     kernel.run("""
         import tried
         from p2pkit.harness import Trial
-        from p2pkit.harness.parallel import spread
+        from p2pkit.harness.parallel import map_parallel
         trial = Trial(tried.Mine, {"version": None}, [])
         def versions(seed):
             return {call.result for call in trial.play(seed).history}
@@ -412,7 +412,7 @@ def test_without_cell_ids_the_same_text_is_the_same_cell(fresh):
         "class held: cluster = c",
     ],
 )
-def test_a_cluster_stays_open_while_a_variable_leads_to_it(fresh, keep):
+def test_cluster_stays_open_while_it_is_referenced(fresh, keep):
     fresh.run("c = new()", cell_id=keep)
     fresh.run(keep)
     fresh.run("c = new()", cell_id=keep)

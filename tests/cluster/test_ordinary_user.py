@@ -14,7 +14,7 @@ pytestmark = [
 ]
 
 
-def test_an_ordinary_user_has_no_rights_and_no_way_to_them(
+def test_ordinary_user_is_not_root_and_has_no_capabilities(
     ordinary_user: OrdinaryUser,
 ) -> None:
     code = """

@@ -71,17 +71,17 @@ def cluster(request):
         yield cluster.wait_ready()
 
 
-def test_a_codec_a_handler_and_a_verb_are_a_protocol(cluster, capsys):
+def test_minimal_protocol_needs_only_codec_handler_and_method(cluster, capsys):
     cluster[0].greet("hi")
 
-    cluster.wait_until(lambda one: all(n.heard == "hi" for n in seen(one)[1:]))
+    cluster.wait_until(lambda one: all(n.heard == "hi" for n in node_details(one)[1:]))
     cluster.advance(0.1)
 
     assert [len(node.edges) for node in cluster.snapshot().nodes] == [3] * 4
     assert capsys.readouterr().out == "heard hi\n" * 3
 
 
-class seen(list[Any]):  # lowercase because it is used like a function
+class node_details(list[Any]):  # lowercase because it is used like a function
     """The `inspect` details of each node, as attributes."""
 
     def __init__(self, cluster):
@@ -91,7 +91,7 @@ class seen(list[Any]):  # lowercase because it is used like a function
         )
 
 
-def test_a_crash_that_nobody_waited_for_is_told_once_with_its_line(cluster):
+def test_background_crash_warns_once_with_its_line(cluster):
     cluster.at(0.0, "call", 0, "greet", "divide")  # a direct call could warn too early
 
     line = r"in receive at line \d+ of test_own_protocol.py: 1 / 0"
@@ -102,12 +102,12 @@ def test_a_crash_that_nobody_waited_for_is_told_once_with_its_line(cluster):
     cluster.advance(0.01)
 
 
-class Shy(Greeter):
+class BrokenInspect(Greeter):
     def inspect(self):
         raise ValueError("not telling")
 
 
-class Vague(Greeter):
+class BadNeighbors(Greeter):
     def neighbors(self):
         return [self.ctx.me.address]
 
@@ -117,13 +117,13 @@ class Vague(Greeter):
     ("kind", "sentence"),
     [
         (
-            Shy,
+            BrokenInspect,
             r"ValueError: not telling, in inspect at line \d+ of test_own_protocol.py",
         ),
-        (Vague, r"neighbors\(\) gives .* Edge\('view', contact\), not a tuple"),
+        (BadNeighbors, r"neighbors\(\) gives .* Edge\('view', contact\), not a tuple"),
     ],
 )
-def test_a_node_that_cannot_tell_of_itself_has_crashed(kind, sentence, carrier):
+def test_error_in_inspect_or_neighbors_crashes_the_node(kind, sentence, carrier):
     with (
         pytest.warns(CrashWarning, match=f"n00 and 1 more crashed: .*{sentence}"),
         Cluster(kind, 2, 1, carrier=carrier, seed=7) as cluster,
@@ -133,7 +133,7 @@ def test_a_node_that_cannot_tell_of_itself_has_crashed(kind, sentence, carrier):
     assert states == ["dead"] * 2
 
 
-def test_a_message_that_nobody_could_read_names_its_codec(cluster):
+def test_sending_an_unregistered_message_names_the_codec(cluster):
     with pytest.raises(
         LocalProtocolError, match=r"Bye is not one of.*MsgpackCodec\(Hello"
     ):
@@ -149,17 +149,17 @@ def test_a_message_that_nobody_could_read_names_its_codec(cluster):
         (Greeter(None), "is not a protocol: give a class"),
     ],
 )
-def test_what_a_class_lacks_is_one_sentence(kind, sentence):
+def test_error_names_what_a_protocol_class_lacks(kind, sentence):
     with pytest.raises(ClusterError, match=sentence):
         Cluster(kind, 2)
 
 
-def test_who_forgets_to_begin_like_its_base_is_told():
+def test_missing_super_init_is_reported():
     with pytest.raises(ClusterError, match=r"Hasty has no ctx yet: begin its __init__"):
         Cluster(Hasty, 2, carrier="virtual").start()
 
 
-def test_a_verb_that_a_handle_hides_is_told():
+def test_warns_about_a_method_shadowed_by_the_node_handle():
     class Weather(Greeter):
         def state(self):
             return "sunny"
@@ -170,7 +170,7 @@ def test_a_verb_that_a_handle_hides_is_told():
         Cluster(Weather, 2)
 
 
-def test_what_cannot_be_sent_to_other_processes_is_told():
+def test_unpicklable_protocol_class_is_reported():
     class Locked(Greeter):
         lock = threading.Lock()
 
@@ -189,12 +189,12 @@ def test_what_cannot_be_sent_to_other_processes_is_told():
         ({"timeout_s": "1 s"}, "timeout_s is a number of seconds"),
     ],
 )
-def test_arguments_of_the_wrong_kind_are_told(arguments, sentence):
+def test_rejects_constructor_arguments_of_the_wrong_type(arguments, sentence):
     with pytest.raises(ClusterError, match=sentence):
         Cluster(Greeter, 2, **arguments)
 
 
-def test_calls_take_what_makes_sense(cluster):
+def test_cluster_methods_validate_their_arguments(cluster):
     with pytest.raises(ClusterError, match=r"seconds is a number of seconds.*nan"):
         cluster.advance(float("nan"))
     with pytest.raises(ClusterError, match=r"a step is 1 message or more, not 0"):
@@ -220,7 +220,7 @@ def test_virtual_time_is_the_same_on_every_system(monkeypatch):
     assert run("linux") == run("darwin") == run("win32")
 
 
-def test_a_run_folder_that_cannot_be_written_hides_no_error_of_the_block(tmp_path):
+def test_unwritable_run_folder_does_not_mask_the_users_error(tmp_path):
     folder = tmp_path / "run"
     cluster = Cluster(Greeter, 2, carrier="virtual", run_folder=folder)
     with pytest.raises(KeyError) as caught, cluster:  # noqa: PT012

@@ -7,7 +7,7 @@ import pytest
 from p2pkit import Cluster
 from p2pkit.attacks import BlackHole, IndexPoisoner, Replayer, ValuePoisoner
 from p2pkit.core import ForbiddenTarget
-from p2pkit.core.addresses import NO_NODE_OF_OURS
+from p2pkit.core.addresses import OUTSIDE_CLUSTER
 from p2pkit.protocols import Gossipsub, Kademlia
 from p2pkit.protocols.kademlia import messages as m
 from p2pkit.systems.streaming.attacks import StreamPolluter
@@ -35,7 +35,7 @@ def straying(kind):
 
 
 def wait_for_refusal(cluster, node, before):
-    cluster.wait_until(lambda _: node.counters.dropped.get(NO_NODE_OF_OURS, 0) > before)
+    cluster.wait_until(lambda _: node.counters.dropped.get(OUTSIDE_CLUSTER, 0) > before)
 
 
 @pytest.mark.parametrize("protocol", ATTACKERS)
@@ -53,7 +53,7 @@ def test_no_packet_of_an_attacker_reaches_a_socket_outside(protocol):
                 query = Kademlia.codec.encode(m.Get(b"aa", 1, True, 0))
                 outside.datagrams.sendto(query, attacker.address)
                 wait_for_refusal(cluster, attacker, 0)
-            before = attacker.counters.dropped.get(NO_NODE_OF_OURS, 0)
+            before = attacker.counters.dropped.get(OUTSIDE_CLUSTER, 0)
             attacker.stray(outside.address)
             wait_for_refusal(cluster, attacker, before)
 

@@ -7,7 +7,7 @@ import pytest
 
 from p2pkit import Cluster
 from p2pkit.core import Finished, RemoteProtocolError, Rng
-from p2pkit.core.addresses import NO_NODE_OF_OURS
+from p2pkit.core.addresses import OUTSIDE_CLUSTER
 from p2pkit.observe.paths import hops_of, labels
 from p2pkit.systems.privacy.experiments import hop_views
 from p2pkit.systems.privacy.protocol import Dandelion, Onion, layers
@@ -85,7 +85,7 @@ def test_a_relay_forwards_only_within_its_directory_and_its_confinement(
 
     cluster.add_attackers(Onion, 1)
     send_onion(3)
-    cluster.wait_until(lambda _: NO_NODE_OF_OURS in relay.counters.dropped)
+    cluster.wait_until(lambda _: OUTSIDE_CLUSTER in relay.counters.dropped)
     outside.setblocking(False)
     with pytest.raises(BlockingIOError):
         outside.recv(2048)

@@ -18,14 +18,14 @@ from p2pkit import Cluster
 from p2pkit.core import ControlLost, TransportError
 from p2pkit.observe.capture.ring import interface_at
 from p2pkit.protocols import Kademlia, Storage
-from tests.cluster.interfaces import KINDS, Looker, interfaces
+from tests.cluster.interfaces import KINDS, InterfaceLister, interfaces
 from tests.cluster.pinger import Ping, Pinger, Pong
 from tests.cluster.private import needs_private_network
 from tests.cluster.processes import (
-    below,
+    assert_no_leaks,
+    descendants,
     gone,
     hosts_of,
-    leaving_nothing,
     private_folders,
     until,
 )
@@ -41,7 +41,9 @@ ROOT = Path(__file__).parents[2]
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
     """Four nodes, each in a separate process, in a private network."""
-    with Cluster(Looker, nodes=4, processes=4, seed=7, network="private") as cluster:
+    with Cluster(
+        InterfaceLister, nodes=4, processes=4, seed=7, network="private"
+    ) as cluster:
         yield cluster
 
 
@@ -49,7 +51,7 @@ def network_of(pid: int) -> str:
     return os.readlink(f"/proc/{pid}/ns/net")
 
 
-def test_all_hosts_are_in_one_network_that_is_not_ours(cluster: Cluster) -> None:
+def test_all_hosts_share_a_separate_network_namespace(cluster: Cluster) -> None:
     (supervisor,) = {host.parent() for host in hosts_of()}
     networks = {network_of(one.pid) for one in (supervisor, *supervisor.children())}
 
@@ -58,7 +60,7 @@ def test_all_hosts_are_in_one_network_that_is_not_ours(cluster: Cluster) -> None
     assert cluster.network == "private"
 
 
-def test_nodes_meet_and_one_has_a_value_of_another() -> None:
+def test_put_and_get_work_in_a_private_network() -> None:
     with Cluster(Kademlia, 16, processes=4, seed=7, network="private") as cluster:
         cluster.wait_ready()
 
@@ -68,7 +70,7 @@ def test_nodes_meet_and_one_has_a_value_of_another() -> None:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_no_way_leads_out_of_it(cluster: Cluster, kind: str) -> None:
+def test_only_the_loopback_interface_is_visible(cluster: Cluster, kind: str) -> None:
     argv = [sys.executable, "-m", "tests.cluster.interfaces", kind]
     with (
         cluster.open_socket(*KINDS[kind]) as passed,
@@ -83,7 +85,7 @@ def test_no_way_leads_out_of_it(cluster: Cluster, kind: str) -> None:
     assert set(found.values()) == {"lo"}, found
 
 
-def test_its_loopback_is_like_a_wire_and_the_machines_is_left_as_it_was() -> None:
+def test_private_loopback_has_mtu_1500_and_the_hosts_is_unchanged() -> None:
     kind = (socket.AF_INET, socket.SOCK_DGRAM)
     with socket.socket(*kind) as outside:
         before = interface_at(outside, "lo")
@@ -96,7 +98,7 @@ def test_its_loopback_is_like_a_wire_and_the_machines_is_left_as_it_was() -> Non
             assert interface_at(outside, "lo") == before
 
 
-def test_a_socket_from_inside_reaches_nodes_that_ours_does_not(
+def test_nodes_are_reachable_only_from_a_socket_inside(
     cluster: Cluster,
 ) -> None:
     kind = (socket.AF_INET, socket.SOCK_DGRAM)
@@ -114,7 +116,7 @@ def test_a_socket_from_inside_reaches_nodes_that_ours_does_not(
             outside.recv(2000)
 
 
-def test_a_packet_socket_from_inside_sees_the_nodes_alone(cluster: Cluster) -> None:
+def test_packet_socket_inside_sees_only_node_traffic(cluster: Cluster) -> None:
     with cluster.open_socket(socket.AF_PACKET, socket.SOCK_RAW) as sniffer:
         sniffer.bind(("lo", 0x0003))  # ETH_P_ALL
         sniffer.settimeout(5)
@@ -127,7 +129,7 @@ def test_a_packet_socket_from_inside_sees_the_nodes_alone(cluster: Cluster) -> N
     assert {end[:4] for end in ends} == {end[4:] for end in ends} == hosts
 
 
-def test_sockets_are_passed_in_order_to_threads_that_ask_at_once(
+def test_concurrent_open_socket_calls_get_the_matching_sockets(
     cluster: Cluster,
 ) -> None:
     kinds = [
@@ -143,7 +145,7 @@ def test_sockets_are_passed_in_order_to_threads_that_ask_at_once(
         one.close()
 
 
-def test_a_socket_that_there_is_not_is_told(cluster: Cluster) -> None:
+def test_unsupported_socket_type_raises(cluster: Cluster) -> None:
     with pytest.raises(TransportError, match=r"no socket here: .*not supported"):
         cluster.open_socket(socket.AF_INET, socket.SOCK_DGRAM, socket.IPPROTO_TCP)
 
@@ -168,7 +170,7 @@ def test_nodes_may_share_an_address_inside() -> None:
         assert cluster[0].ping(cluster[2].address) >= 0
 
 
-def test_nodes_die_and_come_back_inside(cluster: Cluster) -> None:
+def test_restarted_nodes_stay_in_the_private_network(cluster: Cluster) -> None:
     networks = {network_of(one.pid) for one in hosts_of()}
     cluster.kill(1)
     cluster.pause(2)
@@ -191,7 +193,7 @@ sys.stdin.read()
 
 
 @pytest.mark.parametrize("victim", ["controller", "supervisor"])
-def test_nothing_outlives_a_killed(victim: str) -> None:
+def test_no_process_outlives_a_killed_controller_or_supervisor(victim: str) -> None:
     controller = subprocess.Popen(
         [sys.executable, "-c", CONTROLLER],
         stdin=subprocess.PIPE,
@@ -204,8 +206,8 @@ def test_nothing_outlives_a_killed(victim: str) -> None:
         assert controller.stdout.readline() == "ready\n"
         (supervisor,) = psutil.Process(controller.pid).children()
         # The supervisor, four hosts, a keeper, its shell, and the shell's children.
-        until(lambda: len(below(controller.pid)) == 9, limit_s=10)
-        processes = below(controller.pid)
+        until(lambda: len(descendants(controller.pid)) == 9, limit_s=10)
+        processes = descendants(controller.pid)
         network = network_of(supervisor.pid)
 
         if victim == "controller":
@@ -231,7 +233,7 @@ def networks_in_use() -> set[str]:
     return found
 
 
-def test_ten_private_clusters_leave_nothing() -> None:
+def test_ten_private_clusters_leak_no_resources() -> None:
     def once() -> None:
         with Cluster(Pinger, nodes=2, processes=2, seed=7, network="private") as one:
             one.open_socket(socket.AF_PACKET, socket.SOCK_RAW).close()
@@ -239,12 +241,12 @@ def test_ten_private_clusters_leave_nothing() -> None:
 
     once()  # warm-up: lazily loaded resources stay
 
-    with leaving_nothing():
+    with assert_no_leaks():
         for _ in range(10):
             once()
 
 
-def test_what_is_asked_of_a_dead_supervisor_is_refused() -> None:
+def test_requests_to_a_dead_supervisor_raise() -> None:
     before = set(psutil.Process().children())
     with Cluster(Pinger, nodes=1, seed=7, network="private") as cluster:
         (supervisor,) = set(psutil.Process().children()) - before
@@ -259,7 +261,7 @@ def test_what_is_asked_of_a_dead_supervisor_is_refused() -> None:
 
 @thorough
 @pytest.mark.timeout(180)  # all of the above once more
-def test_it_takes_no_rights_at_all(ordinary_user: OrdinaryUser) -> None:
+def test_private_network_works_without_root_rights(ordinary_user: OrdinaryUser) -> None:
     path = "tests/cluster/test_private_network.py"
 
     report = ordinary_user.pytest(path, "-k", "not rights", limit_s=170)
@@ -268,6 +270,6 @@ def test_it_takes_no_rights_at_all(ordinary_user: OrdinaryUser) -> None:
     assert "skipped" not in report, report
 
 
-def test_a_protocol_that_loads_numpy_gets_one_too() -> None:
+def test_private_network_works_for_a_protocol_that_imports_numpy() -> None:
     with Cluster(Storage, nodes=2, processes=1, network="private") as cluster:
         assert len(cluster.alive) == 2

@@ -31,10 +31,10 @@ from p2pkit.core import (
 from p2pkit.protocols import Kademlia
 from tests.cluster.pinger import Pinger
 from tests.cluster.processes import (
-    below,
+    assert_no_leaks,
+    descendants,
     gone,
     hosts_of,
-    leaving_nothing,
     private_folders,
     until,
 )
@@ -85,7 +85,7 @@ def test_no_process_outlives_a_killed_controller(extra: str) -> None:
     with controller:
         assert controller.stdout is not None
         assert controller.stdout.readline() == "ready\n"
-        processes = below(controller.pid)
+        processes = descendants(controller.pid)
         assert len(processes) == 5
 
         os.kill(controller.pid, signal.SIGKILL)
@@ -109,7 +109,7 @@ def test_no_process_outlives_a_script_that_forgets_to_close() -> None:
         assert controller.stdout is not None
         assert controller.stdin is not None
         assert controller.stdout.readline() == "ready\n"
-        processes = below(controller.pid)
+        processes = descendants(controller.pid)
 
         controller.stdin.close()
 
@@ -118,7 +118,7 @@ def test_no_process_outlives_a_script_that_forgets_to_close() -> None:
         assert not private_folders(controller.pid)
 
 
-def test_a_killed_host_is_on_the_graph_in_two_seconds(each_alone: Cluster) -> None:
+def test_killed_host_shows_as_dead_within_two_seconds(each_alone: Cluster) -> None:
     victim = hosts_of()[2]
 
     os.kill(victim.pid, signal.SIGKILL)
@@ -133,7 +133,9 @@ def test_a_killed_host_is_on_the_graph_in_two_seconds(each_alone: Cluster) -> No
     assert len(each_alone.alive) == 4
 
 
-def test_what_a_host_said_before_it_died_disturbs_nobody(each_alone: Cluster) -> None:
+def test_host_killed_during_calls_does_not_affect_other_hosts(
+    each_alone: Cluster,
+) -> None:
     victim = hosts_of()[1]
     calls = [(i % 4, "inspect", ()) for i in range(20_000)]
 
@@ -152,7 +154,7 @@ def test_what_a_host_said_before_it_died_disturbs_nobody(each_alone: Cluster) ->
     each_alone.restart(each_alone.addresses.index(dead[0].address))
 
 
-def test_calls_to_a_host_that_dies_end_at_once(each_alone: Cluster) -> None:
+def test_pending_calls_fail_when_their_host_dies(each_alone: Cluster) -> None:
     waiting = each_alone.run.carrier.begin(1, "call", "n01", "never", (), {})
     each_alone.run.carrier.signal(1, "kill")
 
@@ -160,7 +162,7 @@ def test_calls_to_a_host_that_dies_end_at_once(each_alone: Cluster) -> None:
         each_alone.run.hosts.result(waiting, "never", 5)
 
 
-def test_a_call_names_the_cause_whenever_it_meets_the_dead_host(each_alone) -> None:
+def test_call_to_a_dead_host_always_names_the_cause(each_alone) -> None:
     carrier = each_alone.run.carrier
     hosts = hosts_of()
     supervisor = hosts[0].parent()
@@ -169,10 +171,11 @@ def test_a_call_names_the_cause_whenever_it_meets_the_dead_host(each_alone) -> N
         for one in hosts:
             one.kill()
         until(lambda: gone(hosts), 5)
-        untold = []
+        early_calls = []
         until(
             lambda: (
-                untold.append(carrier.begin(1, "flush")) or carrier._controller._cut_off
+                early_calls.append(carrier.begin(1, "flush"))
+                or carrier._controller._disconnected
             ),
             5,
         )
@@ -180,12 +183,12 @@ def test_a_call_names_the_cause_whenever_it_meets_the_dead_host(each_alone) -> N
         supervisor.resume()
     until(lambda: not carrier.is_up(1), 5)
 
-    for call in (*untold, carrier.begin(1, "flush")):
+    for call in (*early_calls, carrier.begin(1, "flush")):
         with pytest.raises(ControlLost, match=r"host process 1 is gone.*SIGKILL"):
             call.result(5)
 
 
-def test_a_node_with_a_process_of_its_own_dies_and_stops_with_it(
+def test_kill_and_pause_signal_a_single_node_process(
     each_alone: Cluster,
 ) -> None:
     before = {one.pid for one in hosts_of()}
@@ -221,7 +224,7 @@ def test_rules_reach_a_process_that_was_paused_or_is_new(each_alone: Cluster) ->
     assert each_alone[1].ping(each_alone[2].address) >= 0
 
 
-def test_a_verb_that_never_returns_holds_its_process_alone() -> None:
+def test_hanging_method_blocks_only_its_own_process() -> None:
     with Cluster(Pinger, nodes=2, processes=2, seed=7) as cluster:
         with pytest.raises(RequestTimeout):
             cluster[0].hang(timeout_s=0.2)
@@ -229,23 +232,23 @@ def test_a_verb_that_never_returns_holds_its_process_alone() -> None:
         assert cluster[1].read() == []
 
 
-def test_ten_starts_and_ends_leave_nothing() -> None:
+def test_ten_start_close_cycles_leak_no_resources() -> None:
     def once() -> None:
         with Cluster(Pinger, nodes=4, processes=2, seed=7) as cluster:
             cluster[0].note("here")
 
     once()  # warm-up: lazily loaded resources stay
 
-    with leaving_nothing():
+    with assert_no_leaks():
         for _ in range(10):
             once()
         gc.collect()
     assert not private_folders()
 
 
-def test_a_forgotten_cluster_ends() -> None:
+def test_garbage_collected_cluster_stops_its_processes() -> None:
     cluster = Cluster(Pinger, nodes=2, seed=7).start()
-    processes = below()
+    processes = descendants()
     assert len(processes) == 3
 
     del cluster
@@ -254,7 +257,7 @@ def test_a_forgotten_cluster_ends() -> None:
     until(lambda: gone(processes), limit_s=5)
 
 
-def test_a_forked_copy_that_ends_ends_no_cluster() -> None:
+def test_exit_of_a_forked_child_does_not_close_the_cluster() -> None:
     code = """
 import os, sys
 from p2pkit import Cluster
@@ -300,13 +303,13 @@ with p2pkit.Cluster(Teller, nodes=1, launcher={{launcher}}) as cluster:
     ):
         with run_child(code.format(launcher=launcher)) as child:
             assert child.stdout is not None
-            told = child.stdout.read().strip()
+            printed = child.stdout.read().strip()
 
-        assert told == str(tmp_path / "p2pkit/cluster/processes/host.py")
+        assert printed == str(tmp_path / "p2pkit/cluster/processes/host.py")
 
 
 @pytest.mark.usefixtures("hears_ctrl_c")
-def test_ctrl_c_ends_the_wait_and_not_the_cluster(each_alone: Cluster) -> None:
+def test_ctrl_c_interrupts_the_call_but_not_the_cluster(each_alone: Cluster) -> None:
     timer = threading.Timer(0.3, os.kill, [os.getpid(), signal.SIGINT])
     timer.start()
 
@@ -318,7 +321,7 @@ def test_ctrl_c_ends_the_wait_and_not_the_cluster(each_alone: Cluster) -> None:
     assert len(each_alone.alive) == 4
 
 
-def test_two_clusters_at_once_do_not_meet() -> None:
+def test_concurrent_clusters_use_distinct_addresses() -> None:
     with (
         Cluster(Pinger, nodes=3, seed=7) as one,
         Cluster(Pinger, nodes=3, seed=7) as other,
@@ -327,8 +330,8 @@ def test_two_clusters_at_once_do_not_meet() -> None:
         assert other[0].ping(other[2].address) >= 0
 
 
-def test_a_taken_port_is_said_and_nothing_is_left() -> None:
-    before = len(below())
+def test_port_in_use_raises_and_leaks_no_process() -> None:
+    before = len(descendants())
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as taken:
         taken.bind(("127.0.0.1", 0))
         port = taken.getsockname()[1]
@@ -336,10 +339,10 @@ def test_a_taken_port_is_said_and_nothing_is_left() -> None:
         with pytest.raises(TransportError, match=rf"127\.0\.0\.1:{port}.*taken"):
             Cluster(Pinger, nodes=2, addresses="shared", port=port).start()
 
-    assert len(below()) == before
+    assert len(descendants()) == before
 
 
-def test_a_port_taken_everywhere_is_said() -> None:
+def test_port_bound_on_all_interfaces_raises() -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as taken:
         taken.bind(("0.0.0.0", 0))
         port = taken.getsockname()[1]
@@ -348,7 +351,7 @@ def test_a_port_taken_everywhere_is_said() -> None:
             Cluster(Pinger, nodes=2, port=port).start()
 
 
-class NoHosts(SpawnLauncher):
+class FailingLauncher(SpawnLauncher):
     """A launcher whose hosts exit during start-up, as with too few descriptors."""
 
     def _spawn(self, identity: str) -> subprocess.Popen[bytes]:
@@ -360,13 +363,13 @@ class NoHosts(SpawnLauncher):
             )
 
 
-def test_a_host_that_does_not_start_says_why_and_nothing_is_left() -> None:
-    before = len(below())
+def test_host_startup_failure_is_reported_and_leaks_no_process() -> None:
+    before = len(descendants())
 
     with pytest.raises(SpawnFailed, match=r"(?s)host \d did not start.*Too many open"):
-        Cluster(Pinger, nodes=2, launcher=NoHosts()).start()
+        Cluster(Pinger, nodes=2, launcher=FailingLauncher()).start()
 
-    assert len(below()) == before
+    assert len(descendants()) == before
 
 
 def test_hosts_can_be_spawned_where_there_is_no_fork() -> None:
@@ -377,13 +380,13 @@ def test_hosts_can_be_spawned_where_there_is_no_fork() -> None:
         assert len(cluster.alive) == 2
 
 
-def test_hosts_stay_free_of_heavy_packages(each_alone: Cluster) -> None:
+def test_hosts_import_no_heavy_packages(each_alone: Cluster) -> None:
     loaded = set(each_alone[0].loaded())
 
     assert not loaded & {"networkx", "numpy", "pandas", "scapy", "IPython", "pytest"}
 
 
-def test_who_only_runs_a_cluster_loads_no_heavy_package() -> None:
+def test_running_a_cluster_imports_no_heavy_packages() -> None:
     code = (
         "import sys, p2pkit.protocols as kit; from p2pkit import Cluster; "
         "Cluster(kit.Kademlia, 2, 1).wait_ready().close(); print(*sys.modules)"
@@ -394,7 +397,7 @@ def test_who_only_runs_a_cluster_loads_no_heavy_package() -> None:
     assert not {*loaded} & {"networkx", "numpy", "pandas", "scapy", "IPython"}
 
 
-def test_a_run_folder_tells_how_to_repeat_the_run(tmp_path: Path) -> None:
+def test_run_folder_records_seed_settings_and_versions(tmp_path: Path) -> None:
     with Cluster(Pinger, nodes=2, seed=7, run_folder=tmp_path / "run") as cluster:
         cluster[0].note("kept")
 

@@ -32,7 +32,7 @@ CARRIERS = [
     pytest.param({"network": "private"}, id="sockets", marks=needs_routers),
 ]
 both = pytest.mark.parametrize("where", CARRIERS)
-NO_HOLE = ({"symmetric"}, {"symmetric", "port-restricted"})
+UNPUNCHABLE_PAIRS = ({"symmetric"}, {"symmetric", "port-restricted"})
 
 
 @pytest.fixture(scope="module")
@@ -57,14 +57,14 @@ def output(program):
     return "\n".join(program.lines())
 
 
-def test_the_matrix_of_hole_punching_is_the_textbooks(either):
+def test_hole_punching_matrix_matches_the_textbook(either):
     assert matrix(either) == {
-        pair: "relayed" if set(pair) in NO_HOLE else "direct"
+        pair: "relayed" if set(pair) in UNPUNCHABLE_PAIRS else "direct"
         for pair in product(KINDS, KINDS)
     }
 
 
-def test_stun_tells_each_node_its_router(either):
+def test_stun_discovers_each_nodes_nat_type(either):
     found = [either.routers.discover(i) for i in range(1, 6)]
 
     assert [one.kind for one in found] == ["public", *KINDS]
@@ -72,7 +72,7 @@ def test_stun_tells_each_node_its_router(either):
 
 
 @needs_coturn
-def test_coturn_finds_the_same_kinds_as_client_and_as_server(real, tmp_path):
+def test_coturn_agrees_on_nat_types_as_client_and_as_server(real, tmp_path):
     host, port = real[0].address
     server = [
         "turnserver", "-n", "-S", "--no-cli", "--no-tls", "--no-dtls", "--no-tcp",
@@ -123,7 +123,7 @@ def test_coturns_client_relays_all_messages_and_needs_the_password():
 
 @thorough  # the client allows one second per probe, so it needs an idle machine
 @pytest.mark.skipif(not shutil.which("stun"), reason="apt install stun-client")
-def test_a_client_of_rfc_3489_finds_the_same_kinds(real):
+def test_rfc_3489_client_finds_the_same_nat_types(real):
     node = (
         "-m p2pkit node turn --allow-outside --listen 198.18.254.3:3478 "
         "--set other=198.18.254.4:3479"
@@ -142,7 +142,7 @@ def test_a_client_of_rfc_3489_finds_the_same_kinds(real):
             assert f"Primary: {kind}" in output(client)
 
 
-def test_a_capture_shows_one_punch_with_two_sources(real):
+def test_capture_shows_a_punch_before_and_after_translation(real):
     with real.routers.capture(4) as sides, real.capture() as everywhere:
         real.routers.path(4, 1)
 
@@ -157,7 +157,7 @@ def test_a_capture_shows_one_punch_with_two_sources(real):
 
 
 @both
-def test_a_hole_opens_from_inside_and_closes_in_silence(where):
+def test_nat_mapping_opens_from_inside_and_expires_when_idle(where):
     routers = [
         Router("port-restricted", node, timeout_s)
         for node, timeout_s in {1: 3600, 2: 1, 3: 3600}.items()
@@ -177,7 +177,7 @@ def test_a_hole_opens_from_inside_and_closes_in_silence(where):
 
 
 @both
-def test_nodes_share_a_router_and_come_back_behind_it(where):
+def test_nodes_can_share_a_nat_and_restart_behind_it(where):
     routers = [Router("full-cone", [1, 2]), Router("symmetric", [3, 4])]
     with Cluster(Rumor, 5, 5, seed=7, routers=routers, **where) as cluster:
         cluster.kill(4)  # on sockets, this kills its process
@@ -190,7 +190,7 @@ def test_nodes_share_a_router_and_come_back_behind_it(where):
 
 @both
 @pytest.mark.parametrize(("seeder", "traversal"), [(5, True), (0, False)])
-def test_a_swarm_shares_a_file_among_routers(where, seeder, traversal):
+def test_swarm_shares_a_file_across_nats(where, seeder, traversal):
     data, routers = Random(7).randbytes(100_000), {"symmetric": 2 / 3}
     with Cluster(
         BitTorrent, 6, 1, seed=7, routers=routers, traversal=traversal, **where
@@ -204,7 +204,7 @@ def test_a_swarm_shares_a_file_among_routers(where, seeder, traversal):
 
 @both
 @pytest.mark.parametrize("nodes", [15, large(300)])
-def test_lookups_are_right_with_two_thirds_behind_routers(where, nodes):
+def test_lookups_are_correct_with_two_thirds_behind_nats(where, nodes):
     routers = {"port-restricted": 2 / 3}
 
     verdict, traffic = dht(nodes, routers, processes=1, seed=7, **where)
@@ -225,8 +225,8 @@ def gossip_reaches_all(cluster, fault):
     cluster.wait_until(
         lambda _: len(list(cluster.trace.of(Delivered))) >= len(cluster.alive)
     )
-    told = {one.node for one in cluster.trace.of(Delivered)}
-    return told == {one.name for one in cluster.alive}
+    reached = {one.node for one in cluster.trace.of(Delivered)}
+    return reached == {one.name for one in cluster.alive}
 
 
 def swarm_shares(cluster, fault):
@@ -248,7 +248,7 @@ def swarm_shares(cluster, fault):
         (BitTorrent, swarm_shares),
     ],
 )
-def test_protocols_outlive_loss_restarts_and_a_dead_relay(where, kind, works):
+def test_protocols_survive_loss_restarts_and_a_dead_relay(where, kind, works):
     routers = {"symmetric": 1 / 3, "port-restricted": 1 / 3}
 
     def fault():

@@ -18,7 +18,7 @@ from tests.sizes import large
 
 pytestmark = pytest.mark.timeout(180)  # 1,000 nodes start and link up
 
-FAR = {"grow": False, "max_ttl": 255, "max_links": 64, "search_s": 1.0}
+FLOOD_SETTINGS = {"grow": False, "max_ttl": 255, "max_links": 64, "search_s": 1.0}
 """Settings that keep the given links and let floods cover the whole network."""
 
 
@@ -27,13 +27,13 @@ def linked(links: topologies.Links, processes: int, **settings: Any) -> Cluster:
     graph = nx.Graph(links)
     cluster = Cluster(
         Gnutella, len(graph), processes, seed=7, topology=links, progress="none",
-        **{**FAR, **settings},
+        **{**FLOOD_SETTINGS, **settings},
     )  # fmt: skip
-    cluster.wait_until(lambda c: size(c) == graph.number_of_edges(), 90)
+    cluster.wait_until(lambda c: link_count(c) == graph.number_of_edges(), 90)
     return cluster
 
 
-def size(cluster: Cluster) -> int:
+def link_count(cluster: Cluster) -> int:
     """Return how many links are open, at both ends."""
     ends = [len(node.edges) for node in cluster.snapshot().alive]
     return sum(ends) // 2
@@ -49,7 +49,9 @@ def size(cluster: Cluster) -> int:
     ],
     ids=["regular", "power-law", "scale-free", "grid"],
 )
-def test_in_64_processes_a_flood_costs_its_exact_price(links: topologies.Links) -> None:
+def test_flood_in_64_processes_sends_the_exact_message_count(
+    links: topologies.Links,
+) -> None:
     n = len(nx.Graph(links))
     with linked(links, processes=n) as cluster:
         graph = search.overlay(cluster.snapshot())
@@ -83,11 +85,11 @@ def crowd(content: Content) -> Iterator[Cluster]:
         yield cluster
 
 
-ALL = {
+EXHAUSTIVE_RULES = {
     "flood": Flood(ttl=255),
     "ring": ExpandingRing(ttls=(2, 255), ring_s=4.0),
 }
-SOME = {
+FIRST_HIT_RULES = {
     "ring": ExpandingRing(ttls=(1, 3, 5, 7), ring_s=1.0),
     "walk": RandomWalk(walkers=1, walk_s=20.0),
     "walks": RandomWalk(walkers=32, walk_s=20.0),
@@ -96,40 +98,42 @@ SOME = {
 }
 
 
-@pytest.mark.parametrize("rule", ["flood", *map(large, ALL.keys() - {"flood"})])
-def test_a_search_to_the_horizon_finds_every_copy(
+@pytest.mark.parametrize(
+    "rule", ["flood", *map(large, EXHAUSTIVE_RULES.keys() - {"flood"})]
+)
+def test_search_with_maximum_ttl_finds_every_copy(
     crowd: Cluster, content: Content, rule: str
 ) -> None:
     snapshot = crowd.snapshot(details=True)
     for asker, name in content.queries(4, seed=1):
         copies = len(content.who_has(name))
 
-        hits = crowd[asker].search(name, rule=ALL[rule], want=copies)
+        hits = crowd[asker].search(name, rule=EXHAUSTIVE_RULES[rule], want=copies)
 
         verdict = search.recall(snapshot, crowd[asker].name, name, hits)
         assert verdict, verdict
         assert verdict.total == copies
 
 
-@pytest.mark.parametrize("rule", SOME)
-def test_a_search_that_ends_with_the_first_hit_finds_one_that_is_there(
+@pytest.mark.parametrize("rule", FIRST_HIT_RULES)
+def test_first_hit_search_returns_an_existing_copy(
     crowd: Cluster, content: Content, rule: str
 ) -> None:
     snapshot = crowd.snapshot(details=True)
     for asker, name in content.queries(4, seed=2):
-        hits = crowd[asker].search(name, rule=SOME[rule], want=1)
+        hits = crowd[asker].search(name, rule=FIRST_HIT_RULES[rule], want=1)
 
         verdict = search.recall(snapshot, crowd[asker].name, name, hits, part=True)
         assert verdict, verdict
 
 
-def test_words_find_what_has_all_of_them_and_nothing_else(
+def test_search_returns_exactly_the_files_matching_all_words(
     crowd: Cluster, content: Content
 ) -> None:
     snapshot, asker = crowd.snapshot(details=True), crowd[3].name
     for text in ("amber", "BIRCH txt", "grove amber"):
         due = search.truth(snapshot, text, asker)
-        hits = crowd[3].search(text, rule=ALL["flood"], want=len(due))
+        hits = crowd[3].search(text, rule=EXHAUSTIVE_RULES["flood"], want=len(due))
 
         verdict = search.recall(snapshot, asker, text, hits)
         assert verdict, verdict

@@ -30,7 +30,7 @@ def writes_then_reads_elsewhere(cluster) -> None:
     cluster[1].read()
 
 
-def test_servers_that_do_not_replicate_fail_and_that_very_run_is_reported():
+def test_unreplicated_servers_fail_and_the_original_run_is_reported():
     claims = [writes_then_reads_elsewhere, linearizable(Register("0"))]
     trial = Trial(Little, {"read": None}, claims, nodes=2, lasts_s=0.1)
 

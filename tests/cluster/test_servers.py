@@ -123,7 +123,7 @@ def test_pause_and_kill_reach_a_daemon_and_only_a_wipe_loses_its_files(cluster):
     assert cluster[1].read() == "0"
 
 
-def test_a_stopped_server_can_still_send_its_goodbye(cluster):
+def test_server_can_still_send_during_a_graceful_stop(cluster):
     cluster.stop(2)
 
     assert cluster[0].read() == "goodbye"
@@ -151,7 +151,7 @@ def test_a_server_that_exits_is_a_crash_with_its_output_and_keeps_its_files(clus
         (zlib.error("odd"), "unknown", "dead", r"add it to Little\.errors"),
     ],
 )
-def test_an_exception_of_the_client_is_an_outcome_or_a_bug(
+def test_client_exception_is_classified_as_outcome_or_crash(
     cluster, error, outcome, state, said
 ):
     with pytest.raises(P2PError, match=said):
@@ -160,7 +160,7 @@ def test_an_exception_of_the_client_is_an_outcome_or_a_bug(
     assert (list(cluster.history)[-1].outcome, cluster[2].state) == (outcome, state)
 
 
-def test_what_cannot_be_done_to_a_server_is_an_error(cluster, tmp_path):
+def test_clock_faults_and_backups_are_refused_for_servers(cluster, tmp_path):
     with pytest.raises(ClusterError, match="leave out the clock fault"):
         cluster.at(1.0, "clock", 0, 2.0)
     with pytest.raises(ClusterError, match="does not copy the files"):
@@ -176,7 +176,7 @@ def test_what_cannot_be_done_to_a_server_is_an_error(cluster, tmp_path):
         {"routers": {"symmetric": [1]}},
     ],
 )
-def test_an_option_under_which_faults_would_miss_is_refused(option):
+def test_rejects_options_that_would_bypass_faults(option):
     with pytest.raises(ClusterError, match=f"leave out {next(iter(option))}="):
         Cluster(Little, 3, **option)
 
@@ -208,7 +208,7 @@ def test_a_server_that_does_not_start_is_an_error(argv, said):
         ("packet-sockets", "cannot build"),
     ],
 )
-def test_a_machine_that_cannot_isolate_servers_says_so(monkeypatch, without, said):
+def test_missing_isolation_support_is_reported(monkeypatch, without, said):
     monkeypatch.setenv("P2PKIT_WITHOUT", without)
 
     with pytest.raises(P2PError, match=said):
@@ -227,7 +227,7 @@ with Cluster(Little, 2) as cluster:
 
 
 @pytest.mark.parametrize("number", [thorough(signal.SIGINT), signal.SIGKILL])
-def test_servers_need_no_root_and_end_with_their_user(
+def test_servers_need_no_root_and_exit_with_their_controller(
     ordinary_user: OrdinaryUser, running: Cluster, number: int
 ):
     argv = [sys.executable, "-c", SCRIPT]

@@ -11,7 +11,7 @@ from p2pkit.protocols import Kademlia
 from tests.sizes import thorough
 
 
-def fails(cluster: Cluster, lookups: int) -> int:
+def count_failed_lookups(cluster: Cluster, lookups: int) -> int:
     """Look up random keys; return how many lookups did not find k nodes."""
     rng = random.Random("7/calls")
     calls = [
@@ -27,7 +27,7 @@ def test_64_processes_start_converge_and_answer() -> None:
     with Cluster(Kademlia, nodes=64, processes=64, seed=7) as cluster:
         cluster.wait_ready()
 
-        assert fails(cluster, lookups=1_000) == 0
+        assert count_failed_lookups(cluster, lookups=1_000) == 0
         assert check.k_closest(cluster, lookups=50)
 
 
@@ -40,4 +40,4 @@ def test_a_thousand_nodes_converge_and_answer(carrier: str) -> None:
     ) as cluster:
         cluster.wait_ready()
 
-        assert fails(cluster, lookups=1_000) == 0
+        assert count_failed_lookups(cluster, lookups=1_000) == 0

@@ -13,16 +13,16 @@ import pytest
 
 from p2pkit import Cluster
 from p2pkit.cluster.processes.launcher import SpawnLauncher
-from p2pkit.cluster.processes.programs import Written
+from p2pkit.cluster.processes.programs import OutputBuffer
 from p2pkit.core import ClusterError, RequestTimeout, SpawnFailed
 from p2pkit.faults import Loss
 from tests.cluster.pinger import Pinger
 from tests.cluster.private import needs_private_network
-from tests.cluster.processes import gone, leaving_nothing, until
+from tests.cluster.processes import assert_no_leaks, gone, until
 from tests.ordinary_user import OrdinaryUser
 
 SLEEP = ["sleep", "1000"]
-OURS = (signal.SIGINT, signal.SIGPIPE, signal.SIGXFSZ)
+IGNORED_SIGNALS = (signal.SIGINT, signal.SIGPIPE, signal.SIGXFSZ)
 """Signals that hosts or Python ignore. The test runner may ignore others."""
 
 
@@ -46,7 +46,7 @@ def offspring(pid: int) -> list[psutil.Process]:
     return keeper.children(recursive=True)
 
 
-def test_what_a_program_writes_and_how_it_ends_is_known(cluster: Cluster) -> None:
+def test_output_and_exit_status_are_captured(cluster: Cluster) -> None:
     code = "import sys; print('out'); sys.stdout.flush(); sys.exit('err')"
 
     program = cluster.spawn(python(code))
@@ -57,9 +57,7 @@ def test_what_a_program_writes_and_how_it_ends_is_known(cluster: Cluster) -> Non
     assert repr(program).endswith(f"process {program.pid}, ended: 1>")
 
 
-def test_a_program_has_the_environment_and_folder_that_it_is_given(
-    cluster: Cluster, tmp_path: Path
-) -> None:
+def test_program_gets_the_given_env_and_cwd(cluster: Cluster, tmp_path: Path) -> None:
     code = "import os; print(os.getcwd(), os.environ['WORD'], 'HOME' in os.environ)"
     word = b"caf\xe9"  # not valid UTF-8, as on some systems
 
@@ -73,7 +71,7 @@ def test_a_program_has_the_environment_and_folder_that_it_is_given(
     assert program.lines() == [f"{tmp_path} {word!r} False"]
 
 
-def test_without_any_it_has_ours(
+def test_program_inherits_env_and_cwd_by_default(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setenv("WORD", "of ours")
@@ -85,23 +83,23 @@ def test_without_any_it_has_ours(
     assert program.lines() == ["of ours", str(tmp_path)]
 
 
-def test_a_line_is_waited_for(cluster: Cluster) -> None:
+def test_wait_line_returns_the_matching_line_or_times_out(cluster: Cluster) -> None:
     with cluster.spawn(["sh", "-c", "echo up; echo ready; cat; sleep 1000"]) as one:
         assert one.wait_line("read", 20) == "ready"
         with pytest.raises(RequestTimeout, match=r"(?s)not written 'more'.*up\nready"):
             one.wait_line("more", 0.1)
 
 
-def test_a_line_of_a_program_that_ended_is_not_waited_for(cluster: Cluster) -> None:
+def test_wait_line_raises_if_the_program_has_exited(cluster: Cluster) -> None:
     program = cluster.spawn(["sh", "-c", "echo only"])
 
     with pytest.raises(ClusterError, match=r"(?s)ended without writing 'more'.*only"):
         program.wait_line("more", 20)
 
 
-def test_an_unended_last_line_is_kept_once_however_often_its_end_is_read() -> None:
+def test_unterminated_last_line_is_kept_exactly_once() -> None:
     ours, theirs = os.pipe()
-    written = Written(ours)
+    written = OutputBuffer(ours)
     os.write(theirs, b"first\nlast")
     os.close(theirs)
 
@@ -112,7 +110,7 @@ def test_an_unended_last_line_is_kept_once_however_often_its_end_is_read() -> No
     assert list(written.lines) == ["first", "last"]
 
 
-def test_what_it_writes_is_bounded_and_the_last_is_kept(cluster: Cluster) -> None:
+def test_output_is_bounded_and_keeps_the_latest_lines(cluster: Cluster) -> None:
     code = "for i in range(30_000): print(i)\nprint('x' * 25_000, end='')"
 
     program = cluster.spawn(python(code))
@@ -135,7 +133,7 @@ def test_terminate_reaches_the_program_and_its_group(cluster: Cluster) -> None:
     until(lambda: gone(processes), limit_s=5)
 
 
-def test_kill_reaches_what_has_left_the_group(cluster: Cluster) -> None:
+def test_kill_reaches_descendants_outside_the_process_group(cluster: Cluster) -> None:
     program = cluster.spawn(["sh", "-c", "setsid sh -c 'sleep 1000 & wait' & wait"])
     until(lambda: len(offspring(program.pid)) == 3, limit_s=20)
     processes = offspring(program.pid)
@@ -147,7 +145,7 @@ def test_kill_reaches_what_has_left_the_group(cluster: Cluster) -> None:
     until(lambda: program.is_gone, limit_s=5)
 
 
-def test_a_daemon_outlives_its_starter_and_not_its_cluster() -> None:
+def test_daemon_outlives_its_parent_but_not_the_cluster() -> None:
     with Cluster(Pinger, nodes=1, seed=7) as cluster:
         program = cluster.spawn(["sh", "-c", "setsid sleep 1000 & echo $!"])
         assert program.wait(20) == 0
@@ -159,7 +157,7 @@ def test_a_daemon_outlives_its_starter_and_not_its_cluster() -> None:
     assert program.is_gone
 
 
-def test_a_stopped_program_ends_too(cluster: Cluster) -> None:
+def test_close_kills_a_suspended_program(cluster: Cluster) -> None:
     program = cluster.spawn(SLEEP)
     os.kill(program.pid, signal.SIGSTOP)
     until(lambda: psutil.Process(program.pid).status() == "stopped", limit_s=5)
@@ -169,7 +167,7 @@ def test_a_stopped_program_ends_too(cluster: Cluster) -> None:
     assert program.poll() == -signal.SIGKILL
 
 
-def test_a_killed_keeper_takes_its_program_with_it(cluster: Cluster) -> None:
+def test_killing_the_keeper_process_kills_its_program(cluster: Cluster) -> None:
     program = cluster.spawn(["sh", "-c", "sleep 1000 & wait"])
     until(lambda: len(offspring(program.pid)) == 2, limit_s=20)
     keeper = psutil.Process(program.pid).parent()
@@ -183,15 +181,15 @@ def test_a_killed_keeper_takes_its_program_with_it(cluster: Cluster) -> None:
     assert len(cluster.alive) == 2
 
 
-def test_a_program_ignores_no_signal_because_we_do(cluster: Cluster) -> None:
+def test_program_does_not_inherit_ignored_signals(cluster: Cluster) -> None:
     program = cluster.spawn(["grep", "SigIgn", "/proc/self/status"])
 
     assert program.wait(20) == 0
     ignored = int(program.lines()[0].split()[1], 16)
-    assert [one for one in OURS if ignored >> (one - 1) & 1] == []
+    assert [one for one in IGNORED_SIGNALS if ignored >> (one - 1) & 1] == []
 
 
-def test_a_program_holds_none_of_our_descriptors(cluster: Cluster) -> None:
+def test_program_inherits_no_file_descriptors(cluster: Cluster) -> None:
     with cluster.spawn(SLEEP):
         program = cluster.spawn(["ls", "/proc/self/fd"])
 
@@ -207,22 +205,22 @@ def test_a_program_holds_none_of_our_descriptors(cluster: Cluster) -> None:
         (["echo", "a\0b"], "echo did not start: .*null byte"),
     ],
 )
-def test_what_cannot_be_started_is_told_and_leaves_nothing(
+def test_spawn_failure_is_reported_and_leaks_nothing(
     cluster: Cluster, argv: list[str], sentence: str
 ) -> None:
     with pytest.raises(SpawnFailed, match=sentence):
         cluster.spawn(argv)
 
-    with leaving_nothing(within_s=5), pytest.raises(SpawnFailed, match=sentence):
+    with assert_no_leaks(within_s=5), pytest.raises(SpawnFailed, match=sentence):
         cluster.spawn(argv)
 
 
-def test_a_string_is_no_program(cluster: Cluster) -> None:
+def test_spawn_rejects_a_string_command(cluster: Cluster) -> None:
     with pytest.raises(ClusterError, match="spawn takes a list such as"):
         cluster.spawn("serf agent")
 
 
-def test_in_virtual_time_there_is_nowhere_to_start_a_program() -> None:
+def test_spawn_is_refused_in_virtual_time() -> None:
     with Cluster(Pinger, nodes=2, carrier="virtual", seed=7) as cluster:
         with pytest.raises(ClusterError, match="virtual time has no network"):
             cluster.spawn(SLEEP)
@@ -230,7 +228,7 @@ def test_in_virtual_time_there_is_nowhere_to_start_a_program() -> None:
             cluster.open_socket(2, 2)
 
 
-def test_without_fork_a_foreign_program_is_refused() -> None:
+def test_spawn_is_refused_without_fork() -> None:
     with (
         Cluster(Pinger, nodes=1, seed=7, launcher=SpawnLauncher()) as cluster,
         pytest.raises(ClusterError, match="start the program yourself"),
@@ -238,7 +236,7 @@ def test_without_fork_a_foreign_program_is_refused() -> None:
         cluster.spawn(SLEEP)
 
 
-def test_a_closed_folder_on_the_path_is_not_blamed_for_a_missing_program(
+def test_missing_program_is_not_blamed_on_an_unreadable_path_entry(
     cluster: Cluster, tmp_path: Path
 ) -> None:
     (closed := tmp_path / "closed").mkdir(mode=0)  # except to root: see the next test
@@ -249,7 +247,7 @@ def test_a_closed_folder_on_the_path_is_not_blamed_for_a_missing_program(
 
 
 @pytest.mark.timeout(180)  # all of the above once more
-def test_none_of_it_takes_rights(ordinary_user: OrdinaryUser) -> None:
+def test_spawning_works_without_root_rights(ordinary_user: OrdinaryUser) -> None:
     path = "tests/cluster/test_spawned.py"
 
     report = ordinary_user.pytest(path, "-k", "not rights", limit_s=170)

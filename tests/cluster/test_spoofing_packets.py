@@ -17,7 +17,7 @@ from p2pkit.classroom.lectures.testbed import Testbed, add_victim
 from p2pkit.cluster.director import director
 from p2pkit.cluster.scenes import start_scene
 from p2pkit.core import ClusterError, ForbiddenTarget, P2PError
-from p2pkit.core.addresses import NO_NODE_OF_OURS
+from p2pkit.core.addresses import OUTSIDE_CLUSTER
 from p2pkit.observe.capture.layers import KRPC
 from p2pkit.protocols import Kademlia
 from p2pkit.protocols.kademlia.messages import Ping
@@ -49,7 +49,7 @@ def is_empty(trap):
 
 
 def refused(cluster):
-    return cluster.counters.dropped.get(NO_NODE_OF_OURS, 0)
+    return cluster.counters.dropped.get(OUTSIDE_CLUSTER, 0)
 
 
 @pytest.fixture(scope="module", params=["private", "taps", large("one address")])
@@ -104,7 +104,7 @@ def test_no_packet_leaves_if_one_names_an_outsider_or_is_not_plain_udp(cluster):
     assert "GetPeers" not in cluster[1].counters.received
 
 
-def test_a_subclass_is_judged_by_the_bytes_that_it_builds(cluster):
+def test_packet_subclass_is_checked_by_its_built_bytes(cluster):
     a, b = cluster.addresses[:2]
     with trap_in(cluster) as trap:
 
@@ -131,7 +131,7 @@ def test_a_payload_cannot_redirect_its_receiver_to_an_outsider(testbed, form):
         assert is_empty(trap)
 
 
-def test_forge_takes_one_kind_and_a_bounded_number(cluster):
+def test_forge_rejects_mixed_kinds_and_too_many_packets(cluster):
     a, b = cluster.addresses[:2]
 
     with pytest.raises(ClusterError, match="either Forged messages or scapy packets"):
@@ -148,14 +148,14 @@ def test_the_attackers_of_the_scene_and_its_honest_nodes_reach_no_outsider():
             cluster.begin(name, "ping", trap.getsockname())
         cluster.wait_until(
             lambda it: all(
-                NO_NODE_OF_OURS in it[x].counters.dropped for x in ("x00", "n01")
+                OUTSIDE_CLUSTER in it[x].counters.dropped for x in ("x00", "n01")
             )
         )
 
         assert is_empty(trap)
 
 
-def test_a_cluster_with_an_outside_peer_takes_no_packets_and_no_scene_attack():
+def test_cluster_with_an_outside_peer_refuses_spoofing_and_attacks():
     with (
         Cluster(Kademlia, 1, 1) as outside,
         Cluster(EclipseScene, 2, 1, bootstrap=outside.addresses) as cluster,
@@ -169,7 +169,7 @@ def test_a_cluster_with_an_outside_peer_takes_no_packets_and_no_scene_attack():
         assert cluster.attackers == []
 
 
-def test_without_subnets_the_packets_of_virtual_time_stand_in():
+def test_testbed_falls_back_to_virtual_time_without_subnets():
     testbed = Testbed(private=False, own_addresses=False)
     with testbed.cluster(2, subnets=True) as cluster, testbed.sniff(cluster) as seen:
         a, b = cluster.addresses
@@ -182,13 +182,13 @@ def test_without_subnets_the_packets_of_virtual_time_stand_in():
 
 @thorough
 @pytest.mark.timeout(240)
-def test_all_of_this_works_for_an_ordinary_user(ordinary_user):
+def test_packet_spoofing_works_for_an_ordinary_user(ordinary_user):
     report = ordinary_user.pytest(__file__, "-m", "", "-k", "not ordinary", limit_s=220)
 
     assert "passed" in report
 
 
-def test_sr1_and_dial_work_after_forging_and_say_why_not_among_attackers():
+def test_sr1_and_dial_work_after_forging_but_not_with_attackers():
     with Cluster(Kademlia, 2, 1) as cluster, cluster.dial(1) as early:
         source, to = cluster.addresses
         cluster.forge([Forged(source, to, Ping(b"id", 7, False))])

@@ -33,7 +33,7 @@ def test_a_descendant_in_another_session_is_paused_resumed_and_killed() -> None:
     assert not Path("/proc", pid).exists()
 
 
-def test_pipes_lead_to_the_program_and_end_with_it() -> None:
+def test_pipes_connect_to_the_program_and_close_on_exit() -> None:
     argv = ["sh", "-c", "read line; echo got $line; echo log >&2"]
     with start_program(argv, os.environ, ".", is_piped=True) as program:
         program.stdin.write(b"this\n")
@@ -42,6 +42,6 @@ def test_pipes_lead_to_the_program_and_end_with_it() -> None:
         assert (program.wait(30), program.take_lines()) == (0, ["log"])
 
 
-def test_a_missing_program_is_named() -> None:
+def test_error_names_a_missing_program() -> None:
     with pytest.raises(SpawnFailed, match="no-such-program did not start"):
         start_program(["no-such-program"], os.environ, ".")

@@ -59,13 +59,13 @@ def test_a_call_changes_and_reads_a_counter(capsys):
     assert capsys.readouterr().out.splitlines()[-1] == "42"
 
 
-ALONE = "n=1", "r=1", "w=1"
+SINGLE_REPLICA = "n=1", "r=1", "w=1"
 
 
 @contextmanager
 def node(listen, state):
     command = [sys.executable, "-m", "p2pkit", "node", "dynamo", "--listen", listen]
-    command += ["--state", str(state), *(f"--set={one}" for one in ALONE)]
+    command += ["--state", str(state), *(f"--set={one}" for one in SINGLE_REPLICA)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as child:
         try:
             yield json.loads(child.stdout.readline())["listen"]
@@ -80,12 +80,12 @@ def call(address, settings, verb, *args):
     run_call(plan, verb, args, 30)
 
 
-def test_a_node_keeps_what_a_guest_wrote_in_its_state_folder(tmp_path, capsys):
+def test_node_persists_client_writes_in_its_state_folder(tmp_path, capsys):
     with node("127.0.0.1:0", tmp_path) as address:
-        call(address, ALONE, "put", "k", "kept")
+        call(address, SINGLE_REPLICA, "put", "k", "kept")
 
     with node(address, tmp_path):
-        call(address, ALONE, "read", "k")
+        call(address, SINGLE_REPLICA, "read", "k")
         with pytest.raises(LocalProtocolError, match="has n=1 merge=siblings"):
             call(address, (), "read", "k")
 

@@ -29,7 +29,7 @@ def addresses(hits: Any) -> set[Address]:
     return {(hit.address[0], hit.address[1]) for hit in hits}
 
 
-def test_leaves_are_found_through_ultrapeers_and_survive_one() -> None:
+def test_leaves_stay_searchable_after_an_ultrapeer_dies() -> None:
     with Cluster(
         Supernodes, NODES, 4, seed=7, progress="none", upkeep_s=0.5, table_s=0.05
     ) as cluster:
@@ -60,8 +60,8 @@ def test_a_crawler_sees_every_node() -> None:
         cluster[NODES - 1].take_role("bootstrap")
 
         def ask(peer: Address) -> list[Address]:
-            said = cluster[NODES - 1].crawl(peer)
-            return [(host, port) for host, port in (*said.peers, *said.leaves)]
+            reply = cluster[NODES - 1].crawl(peer)
+            return [(host, port) for host, port in (*reply.peers, *reply.leaves)]
 
         def sees_all(c: Cluster) -> bool:
             return len(crawl(ask, c[0].address).answers) == NODES - 1
@@ -69,7 +69,7 @@ def test_a_crawler_sees_every_node() -> None:
         cluster.wait_until(sees_all, 30)
 
 
-def test_an_index_dies_and_returns() -> None:
+def test_search_recovers_after_the_index_restarts() -> None:
     with Cluster(CentralIndex, NODES, 4, seed=7, progress="none") as cluster:
         cluster.wait_ready()
         for i in range(1, NODES):

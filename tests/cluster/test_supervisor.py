@@ -15,7 +15,7 @@ from tests.cluster.processes import gone, hosts_of, until
 
 
 @pytest.mark.skipif(not hasattr(signal, "SIGRTMIN"), reason="no realtime signals")
-def test_a_host_that_a_nameless_signal_ends_takes_no_other_along() -> None:
+def test_host_killed_by_an_unnamed_signal_does_not_affect_others() -> None:
     number = signal.SIGRTMIN + 6  # only two realtime signals have names
     with Cluster(Pinger, nodes=3, processes=3, seed=7) as cluster:
         carrier = cluster.run.carrier
@@ -39,7 +39,7 @@ class Starter(Pinger):
         return subprocess.Popen(["setsid", "sleep", "1000"]).pid
 
 
-def test_what_a_node_has_started_ends_with_its_cluster() -> None:
+def test_process_started_by_a_node_exits_with_the_cluster() -> None:
     with Cluster(Starter, nodes=1, seed=7) as cluster:
         left = [psutil.Process(cluster[0].start())]
         cluster.kill(0)
@@ -48,7 +48,7 @@ def test_what_a_node_has_started_ends_with_its_cluster() -> None:
     assert gone(left)
 
 
-def test_a_supervisor_without_descriptors_refuses_a_program_and_goes_on() -> None:
+def test_supervisor_survives_running_out_of_descriptors() -> None:
     with Cluster(Pinger, nodes=1, seed=7) as cluster:
         (supervisor,) = psutil.Process().children()
         soft, hard = supervisor.rlimit(psutil.RLIMIT_NOFILE)

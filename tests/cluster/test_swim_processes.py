@@ -9,7 +9,7 @@ import pytest
 from p2pkit import Cluster
 from p2pkit.observe import membership
 from p2pkit.protocols.swim import Swim, SwimConfig
-from p2pkit.protocols.swim.beliefs import shortest_s
+from p2pkit.protocols.swim.beliefs import min_timeout_s
 from tests.sizes import thorough
 
 NODES = 64
@@ -17,7 +17,9 @@ FAST = {"probe_s": 0.5, "answer_s": 0.25, "suspicion_mult": 3, "gossip_s": 0.1}
 
 
 @pytest.mark.parametrize("carrier", ["virtual", "real"])
-def test_a_killed_member_is_found_by_all_in_time_and_nobody_else(carrier: str) -> None:
+def test_all_detect_a_killed_member_in_time_without_false_positives(
+    carrier: str,
+) -> None:
     with Cluster(
         Swim, nodes=24, processes=4, seed=7, carrier=carrier, progress="none", **FAST
     ) as cluster:
@@ -28,7 +30,7 @@ def test_a_killed_member_is_found_by_all_in_time_and_nobody_else(carrier: str) -
         cluster.kill(5)
         config = SwimConfig.of(**FAST)
         # At worst two rounds until it is probed, and then the longest suspicion.
-        most_s = shortest_s(config, 24) * config.suspicion_max_mult
+        most_s = min_timeout_s(config, 24) * config.suspicion_max_mult
         most_s += 2 * 24 * config.probe_s
 
         def found(cluster: Any) -> bool:
@@ -43,7 +45,7 @@ def test_a_killed_member_is_found_by_all_in_time_and_nobody_else(carrier: str) -
 
 @thorough
 @pytest.mark.timeout(120)  # 64 processes, and suspicions in real time
-def test_64_processes_agree_after_a_cut_a_catastrophe_and_a_restart() -> None:
+def test_64_processes_agree_after_partition_mass_failure_and_restart() -> None:
     half = NODES // 2
     with Cluster(
         Swim, NODES, NODES, seed=7, progress="none", dead_probe_s=2.0, **FAST
@@ -77,7 +79,7 @@ def agree(cluster: Cluster) -> bool:
     return bool(membership.agreement(cluster.snapshot()))
 
 
-def test_the_oracles_say_what_is_wrong() -> None:
+def test_membership_checks_describe_violations() -> None:
     with Cluster(Swim, nodes=4, carrier="virtual", seed=7, progress="none") as cluster:
         cluster.wait_ready()
         cluster.kill(2)

@@ -61,7 +61,7 @@ def test_the_overlay_is_the_graph_that_was_given(carrier: str) -> None:
         ([(0, 1), (1, 0), (2, 3)], [1, 1, 1, 1]),
     ],
 )
-def test_topologies_are_named_drawn_or_listed(
+def test_topology_can_be_a_name_a_graph_or_an_edge_list(
     topology: object, degrees: list[int]
 ) -> None:
     with Cluster(
@@ -83,7 +83,7 @@ def test_topologies_are_named_drawn_or_listed(
         ([(str(i), "x", i) for i in range(40_000)], "^.{,300}$"),
     ],
 )
-def test_what_is_no_topology_is_refused_before_anything_starts(
+def test_invalid_topology_is_rejected_before_startup(
     topology: object, sentence: str
 ) -> None:
     with pytest.raises(ClusterError, match=sentence):
@@ -94,7 +94,7 @@ NAMED = nx.Graph([("hub", f"leaf {i}") for i in range(70)] + [("leaf 1", "leaf 2
 
 
 @pytest.mark.parametrize("protocol", [Floodsub, Gnutella, Gossipsub, Rumor])
-def test_a_given_graph_runs_whatever_degree_its_hub_has(protocol: type) -> None:
+def test_topology_with_a_high_degree_hub_is_preserved(protocol: type) -> None:
     with Cluster(protocol, topology=NAMED, carrier="virtual", seed=1) as cluster:
         cluster.wait_ready().advance(30)
 
@@ -106,7 +106,7 @@ def test_a_given_graph_runs_whatever_degree_its_hub_has(protocol: type) -> None:
             cluster["leaf"]
 
 
-def test_a_swarm_keeps_to_a_given_graph_though_its_magnet_names_the_seeder() -> None:
+def test_swarm_keeps_the_topology_though_the_magnet_names_the_seeder() -> None:
     with Cluster(BitTorrent, topology="ring", carrier="virtual", seed=1) as cluster:
         magnet = cluster[0].share("hello", b"hello" * 10_000)
         cluster.call_many([(i, "fetch", (magnet,)) for i in range(1, 32)], in_flight=31)
@@ -115,7 +115,7 @@ def test_a_swarm_keeps_to_a_given_graph_though_its_magnet_names_the_seeder() -> 
         assert nx.utils.edges_equal(cluster.graph().to_undirected().edges, ring.edges)
 
 
-def test_a_link_that_its_user_cuts_later_is_no_surprise() -> None:
+def test_wait_ready_accepts_a_link_removed_by_the_user() -> None:
     with Cluster(Gnutella, topology="ring", carrier="virtual", seed=1) as cluster:
         cluster.wait_ready()[0].disconnect(cluster[1].address)
         cluster.advance(0.05)
@@ -123,7 +123,7 @@ def test_a_link_that_its_user_cuts_later_is_no_surprise() -> None:
         assert cluster.wait_ready().graph().number_of_edges() == 62
 
 
-def test_a_protocol_that_looks_for_others_says_what_became_of_the_graph() -> None:
+def test_warns_when_peer_discovery_changes_the_topology() -> None:
     with (
         pytest.warns(
             UserWarning, match="of 5 links 5 were added, n00-n02, .* Kademlia"
@@ -134,7 +134,7 @@ def test_a_protocol_that_looks_for_others_says_what_became_of_the_graph() -> Non
 
 
 @pytest.mark.parametrize("protocol", [Chord, CentralIndex])
-def test_where_members_let_others_in_one_of_each_part_begins_alone(protocol) -> None:
+def test_each_component_bootstraps_a_separate_overlay(protocol) -> None:
     parts = [(0, 1), (1, 2), (3, 4)]
     with (
         pytest.warns(UserWarning, match="the overlay is not the topology"),
@@ -145,7 +145,7 @@ def test_where_members_let_others_in_one_of_each_part_begins_alone(protocol) -> 
     assert nx.number_weakly_connected_components(graph) == 2
 
 
-def test_a_graph_of_several_parts_is_ready_when_each_hangs_together() -> None:
+def test_disconnected_topology_is_ready_when_each_part_is_connected() -> None:
     parts = [(0, 1), (1, 2), (7, 9)]
     with Cluster(Floodsub, topology=parts, carrier="virtual", seed=1) as cluster:
         cluster.wait_ready(timeout_s=1)
@@ -153,7 +153,7 @@ def test_a_graph_of_several_parts_is_ready_when_each_hangs_together() -> None:
         assert [node.name for node in cluster] == ["n00", "n01", "n02", "n07", "n09"]
 
 
-def test_a_file_is_a_topology(tmp_path: Path) -> None:
+def test_topology_can_be_read_from_a_file(tmp_path: Path) -> None:
     path = tmp_path / "overlay.txt.gz"
     path.write_bytes(gzip.compress("# measured\nann bob\nbob cid".encode("utf-16")))
 
@@ -176,17 +176,17 @@ def test_a_file_is_a_topology(tmp_path: Path) -> None:
         [{"source": "ann", "target": "bob"}, {"source": "bob", "target": "cid"}],
     ],
 )
-def test_decoded_json_is_a_topology(given: object) -> None:
+def test_topology_accepts_decoded_json(given: object) -> None:
     with Cluster(Linker, topology=given, carrier="virtual") as cluster:
         assert [node.name for node in cluster] == ["ann", "bob", "cid"]
 
 
-def test_a_protocol_that_keeps_to_its_links_names_a_topology_of_its_own() -> None:
+def test_protocol_with_fixed_links_has_a_default_topology() -> None:
     with Cluster(Rumor, nodes=5, carrier="virtual", seed=1) as cluster:
         assert [len(node.edges) for node in cluster.snapshot().nodes] == [4] * 5
 
 
-def test_a_topology_and_peers_outside_exclude_each_other() -> None:
+def test_topology_and_bootstrap_are_mutually_exclusive() -> None:
     with pytest.raises(ClusterError, match="give one"):
         Cluster(
             Linker,

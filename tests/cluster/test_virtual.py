@@ -63,7 +63,7 @@ def test_small_buckets_and_bad_links_from_the_start_still_converge(
             cluster.wait_ready(timeout_s=30)
 
 
-def test_a_single_place_for_a_branch_may_not_converge_and_is_said_so() -> None:
+def test_failure_to_converge_with_k_1_is_explained() -> None:
     with (
         Cluster(Kademlia, nodes=100, carrier="virtual", seed=1, k=1) as cluster,
         pytest.raises(ClusterError, match="use k = 2 or more, or go on without"),
@@ -72,7 +72,7 @@ def test_a_single_place_for_a_branch_may_not_converge_and_is_said_so() -> None:
 
 
 @pytest.mark.parametrize(("loss", "least"), [(0.3, 0.95), large(0.1, 0.99)])
-def test_a_cluster_born_under_loss_converges_and_finds(
+def test_cluster_started_under_loss_converges_and_lookups_succeed(
     loss: float, least: float
 ) -> None:
     link = Link(latency=Uniform(0.005, 0.05), loss=loss)
@@ -84,7 +84,7 @@ def test_a_cluster_born_under_loss_converges_and_finds(
     assert verdict.share >= least, verdict
 
 
-def test_peers_that_share_a_host_are_no_crowd_to_gossipsub() -> None:
+def test_gossipsub_scoring_tolerates_nodes_on_a_shared_host() -> None:
     with Cluster(
         Gossipsub, 30, carrier="virtual", addresses="shared", seed=7, scoring=True
     ) as cluster:

@@ -17,7 +17,7 @@ def cluster():
         yield cluster
 
 
-def test_nodes_on_sockets_meet_and_hold_each_other_near(cluster):
+def test_nodes_on_loopback_estimate_small_distances(cluster):
     everybody = NODES - 1
     cluster.wait_until(
         lambda c: all(len(node.inspect()["met"]) == everybody for node in c), 15
@@ -31,6 +31,6 @@ def test_nodes_on_sockets_meet_and_hold_each_other_near(cluster):
     assert cluster.counters.rejected == {}
 
 
-def test_a_stranger_must_be_measured_first(cluster):
+def test_distance_to_an_unmeasured_peer_raises(cluster):
     with pytest.raises(LocalProtocolError, match=r"measure\("):
         cluster[0].distance(("127.9.9.9", 9))

@@ -38,7 +38,7 @@ def test_a_virtual_run_is_the_same_when_it_is_watched() -> None:
     assert digest(watched=True) == digest(watched=False)
 
 
-def test_an_hour_of_virtual_time_is_some_hundred_frames() -> None:
+def test_hour_of_virtual_time_yields_under_1000_frames() -> None:
     with Cluster(Pinger, nodes=3, seed=7, carrier="virtual") as cluster:
         feed = cluster.frames()
         cluster.advance(3600)
@@ -46,7 +46,7 @@ def test_an_hour_of_virtual_time_is_some_hundred_frames() -> None:
         assert len(feed.take(0)) < 1000
 
 
-def test_a_window_has_every_message_at_both_ends(carrier: str) -> None:
+def test_window_records_send_and_receive_time_of_every_message(carrier: str) -> None:
     with Cluster(Pinger, 6, 3, seed=7, carrier=carrier) as cluster:
         before = sent(cluster)
         with cluster.messages() as window:
@@ -68,7 +68,7 @@ def test_a_window_has_every_message_at_both_ends(carrier: str) -> None:
     assert list(window.to_pandas()["kind"]) == ["Ping", "Pong"] * 5
 
 
-def test_a_window_beyond_its_limit_counts(carrier: str) -> None:
+def test_window_counts_messages_dropped_beyond_its_limit(carrier: str) -> None:
     with Cluster(Pinger, 4, 2, seed=7, carrier=carrier) as cluster:
         calls = [(i % 4, "ping", (cluster[(i + 1) % 4].address,)) for i in range(100)]
         with cluster.messages(limit=30) as window:
@@ -78,7 +78,7 @@ def test_a_window_beyond_its_limit_counts(carrier: str) -> None:
     assert window.let_go == 170
 
 
-def test_a_window_records_something() -> None:
+def test_window_rejects_a_limit_of_zero() -> None:
     with (
         Cluster(Pinger, nodes=1, carrier="virtual") as cluster,
         pytest.raises(ClusterError, match="at least 1 message, not 0"),
@@ -117,7 +117,7 @@ def test_the_last_messages_of_a_node_can_be_read(carrier: str) -> None:
     ]
 
 
-def test_the_details_of_a_node_are_its_tables(carrier: str) -> None:
+def test_details_return_a_live_nodes_state(carrier: str) -> None:
     with Cluster(Pinger, 2, 1, seed=7, carrier=carrier) as cluster:
         cluster[1].note("inside")
         assert cluster.details(1) == {"notes": ["inside"]}

@@ -8,8 +8,8 @@ from p2pkit.core import LocalProtocolError
 NEWS = bytes(200)
 
 
-@pytest.mark.parametrize("way", wire_costs.WAYS)
-def test_each_way_tells_everybody_and_its_bill_adds_up(way):
+@pytest.mark.parametrize("way", wire_costs.PROTOCOLS)
+def test_each_broadcast_method_reaches_all_and_its_ledger_balances(way):
     ledger = wire_costs.captured(way, NEWS, nodes=8).ledger()
 
     cost = wire_costs.summary(ledger, NEWS, nodes=8)
@@ -20,6 +20,6 @@ def test_each_way_tells_everybody_and_its_bill_adds_up(way):
         assert cost["messages"] == 2 * 16 - 8 + 1
 
 
-def test_another_way_is_refused_in_a_sentence():
+def test_rejects_an_unknown_broadcast_method():
     with pytest.raises(LocalProtocolError, match="one of flooding, gossip, plumtree"):
         wire_costs.captured("shouting", NEWS)

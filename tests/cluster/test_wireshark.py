@@ -84,14 +84,14 @@ def krpc_kind(kind: bytes, method: bytes | None) -> str:
     return "Reply" if kind == b"r" else "Error"
 
 
-def said_by_tshark(strings: list[str]) -> str:
+def tshark_kind(strings: list[str]) -> str:
     """Return the type of a message from its bencoded strings, in wire order."""
     kind = strings[-1].encode()
     method = strings[strings.index("q") + 1].encode() if kind == b"q" else None
     return krpc_kind(kind, method)
 
 
-def test_every_packet_of_the_dht_is_named_and_none_is_malformed(dht: Packets) -> None:
+def test_tshark_recognizes_every_dht_packet(dht: Packets) -> None:
     assert len(dht) > 50
     assert complaints(dht.path, "udp && !bt-dht") == []
 
@@ -101,7 +101,7 @@ def test_tshark_scapy_and_our_table_agree_on_every_message_of_the_dht(
 ) -> None:
     name = "bt-dht.bencoded.string"
 
-    theirs = [said_by_tshark(one[name]) for one in fields(dht.path, "bt-dht", name)]
+    theirs = [tshark_kind(one[name]) for one in fields(dht.path, "bt-dht", name)]
     scapys = [krpc_kind(one[KRPC].y, one[KRPC].q) for one in dht[:]]
 
     assert theirs == scapys == list(dht.table()["type"])
@@ -120,7 +120,7 @@ def test_tshark_and_scapy_agree_on_every_transaction(dht: Packets) -> None:
         assert one["ip.src"] == [packet[IP].src]
 
 
-def stacked(packets: Packets) -> list[GnutellaLayer]:
+def reassembled_messages(packets: Packets) -> list[GnutellaLayer]:
     """Return every message that scapy's session finds in a capture, in order.
 
     TCP retransmissions, caused by a slow peer, are skipped.
@@ -156,7 +156,7 @@ def test_tshark_and_scapy_agree_on_every_message_of_gnutella(search: Packets) ->
     )
     scapys = Counter(
         (one.PayloadType, one.TTL, one.Hops, one.PayloadLength)
-        for one in stacked(search)
+        for one in reassembled_messages(search)
     )
 
     assert theirs == scapys

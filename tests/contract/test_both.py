@@ -8,7 +8,7 @@ from p2pkit.core import TransportError
 from tests.contract.protocols import Say, SpeakerOfBoth, Talker, TalkerOfBoth
 
 
-class Two(TalkerOfBoth):
+class DualTransport(TalkerOfBoth):
     """A node that records datagrams and stream messages separately."""
 
     def __init__(self, ctx, config):
@@ -26,13 +26,13 @@ class Two(TalkerOfBoth):
 
 @pytest.fixture
 def joined(bench):
-    one, two = bench.add("n00", Two), bench.add("n01", Two)
+    one, two = bench.add("n00", DualTransport), bench.add("n01", DualTransport)
     one.protocol.connect(two.me.address)
     assert bench.until(lambda: one.protocol.news and two.protocol.news)
     return one, two
 
 
-def test_one_address_carries_both_and_the_protocol_is_told_which(bench, joined):
+def test_datagrams_and_streams_share_an_address_but_not_a_handler(bench, joined):
     one, two = joined
 
     one.protocol.drop(two.me.address, 1)
@@ -45,7 +45,7 @@ def test_one_address_carries_both_and_the_protocol_is_told_which(bench, joined):
     assert two.counters.received == one.counters.sent
 
 
-def test_a_pause_holds_both(bench, joined):
+def test_pause_delays_datagrams_and_streams(bench, joined):
     one, two = joined
     two.pause()
     one.protocol.drop(two.me.address, 1)
@@ -64,7 +64,7 @@ def test_a_crash_on_a_stream_ends_the_whole_node(bench, joined):
     one.protocol.say(two.me.address, -3)
 
     assert bench.until(lambda: two.state == "dead")
-    again = bench.add("n02", Two, two.me.address)  # both ports are free again
+    again = bench.add("n02", DualTransport, two.me.address)  # both ports are free again
     one.protocol.drop(again.me.address, 5)
     assert bench.until(lambda: again.protocol.datagrams)
     again.protocol.connect(one.me.address)
@@ -80,19 +80,19 @@ def test_a_crash_on_a_datagram_closes_the_streams(bench, joined):
     assert two.state == "dead"
 
 
-def test_both_halves_of_an_address_must_be_free(bench, joined):
+def test_rejects_an_address_that_is_in_use(bench, joined):
     with pytest.raises(TransportError, match="is taken"):
         bench.add("n09", SpeakerOfBoth, joined[0].me.address)
 
 
-def test_a_port_taken_for_streams_alone_is_not_given_for_both(bench):
+def test_rejects_a_port_that_is_in_use_for_streams_only(bench):
     if bench.is_virtual:
         where = bench.add("n00", Talker).me.address
         with pytest.raises(TransportError, match="is taken by n00"):
-            bench.add("n01", Two, where)
+            bench.add("n01", DualTransport, where)
         return
     with socket.socket() as taken:
         taken.bind(("127.0.0.2", 0))
         taken.listen()
         with pytest.raises(TransportError, match="is taken"):
-            bench.add("n01", Two, taken.getsockname())
+            bench.add("n01", DualTransport, taken.getsockname())

@@ -3,7 +3,7 @@
 import pytest
 
 from p2pkit.core import ForbiddenTarget, P2PError, Targets
-from p2pkit.core.addresses import NO_NODE_OF_OURS
+from p2pkit.core.addresses import OUTSIDE_CLUSTER
 from p2pkit.faults import Constant, Link
 from tests.contract.conftest import SocketBench
 from tests.contract.protocols import Say, Speaker, SpeakerOfBoth, Talker, TalkerOfBoth
@@ -34,7 +34,7 @@ def confine(bench, *nodes):
     bench.driver.confine(Targets(one.me.address for one in nodes))
 
 
-def test_an_attacker_is_not_let_in_where_nothing_holds_it_back(bench):
+def test_attacker_requires_a_confined_driver(bench):
     with pytest.raises(ForbiddenTarget, match="Villain is an attacker and runs only"):
         bench.add("n00", Villain)
 
@@ -42,7 +42,7 @@ def test_an_attacker_is_not_let_in_where_nothing_holds_it_back(bench):
     assert isinstance(bench.add("n00", Villain).protocol, Villain)
 
 
-def test_a_confined_node_is_heard_by_its_own_and_by_nobody_else(bench, speaker):
+def test_confined_node_sends_datagrams_only_to_allowed_targets(bench, speaker):
     one, two, stranger = (bench.add(f"n0{i}", speaker) for i in range(3))
     confine(bench, one, two)
 
@@ -52,10 +52,10 @@ def test_a_confined_node_is_heard_by_its_own_and_by_nobody_else(bench, speaker):
     assert bench.until(lambda: two.protocol.heard)
     assert two.protocol.heard[0][2] == Say(6)
     assert stranger.protocol.heard == []
-    assert one.counters.dropped == {NO_NODE_OF_OURS: 1}
+    assert one.counters.dropped == {OUTSIDE_CLUSTER: 1}
 
 
-def test_an_answer_to_a_stranger_stays_inside(bench, speaker):
+def test_reply_to_an_outside_peer_is_dropped(bench, speaker):
     one, stranger = bench.add("n00", speaker), bench.add("n01", speaker)
     stranger.protocol.say(one.me.address, -1)
     confine(bench, one)
@@ -63,11 +63,11 @@ def test_an_answer_to_a_stranger_stays_inside(bench, speaker):
     assert bench.until(lambda: one.protocol.heard)
     bench.turn()
     assert stranger.protocol.heard == []
-    assert one.counters.dropped == {NO_NODE_OF_OURS: 1}
+    assert one.counters.dropped == {OUTSIDE_CLUSTER: 1}
 
 
 @on_sockets_alone
-def test_who_ends_is_no_target_for_what_faults_still_hold_back(bench, speaker):
+def test_delayed_datagram_is_dropped_if_its_target_is_removed(bench, speaker):
     bench.faults.link = Link(latency=Constant(0.03))
     one, two = bench.add("n00", speaker), bench.add("n01", speaker)
     confine(bench, one, two)
@@ -80,10 +80,10 @@ def test_who_ends_is_no_target_for_what_faults_still_hold_back(bench, speaker):
     bench.turn()
 
     assert newcomer.protocol.heard == []
-    assert one.counters.dropped == {NO_NODE_OF_OURS: 1}
+    assert one.counters.dropped == {OUTSIDE_CLUSTER: 1}
 
 
-def test_a_confined_node_opens_streams_to_its_own_and_to_nobody_else(bench, talker):
+def test_confined_node_opens_streams_only_to_allowed_targets(bench, talker):
     one, two, stranger = (bench.add(f"n0{i}", talker) for i in range(3))
     confine(bench, one, two)
 
@@ -93,11 +93,11 @@ def test_a_confined_node_opens_streams_to_its_own_and_to_nobody_else(bench, talk
     assert bench.until(lambda: two.protocol.peers() and one.protocol.closed())
     assert one.protocol.closed() == [stranger.me.address]
     assert stranger.protocol.news == []
-    assert one.counters.dropped == {NO_NODE_OF_OURS: 1}
+    assert one.counters.dropped == {OUTSIDE_CLUSTER: 1}
 
 
 @on_sockets_alone
-def test_a_strangers_stream_is_cut_when_attackers_come_in(bench, talker):
+def test_confinement_closes_streams_from_outside_peers(bench, talker):
     one, stranger = bench.add("n00", talker), bench.add("n01", talker)
     stranger.protocol.connect(one.me.address)
     assert bench.until(lambda: one.protocol.peers())
@@ -110,6 +110,6 @@ def test_a_strangers_stream_is_cut_when_attackers_come_in(bench, talker):
     assert len(one.protocol.peers()) == 1
 
 
-def test_a_refusal_is_a_sentence_that_says_what_to_do(bench):
+def test_unconfined_attacker_error_suggests_add_attackers(bench):
     with pytest.raises(P2PError, match=r"add it with cluster\.add_attackers"):
         bench.add("n00", Villain)

@@ -46,7 +46,7 @@ def test_an_operation_ends_with_its_result(bench, pair):
     assert bench.run(one.protocol.ask(two.me.address)) == -1
 
 
-def test_an_operation_that_does_not_end_says_so(bench, pair):
+def test_unfinished_operation_times_out(bench, pair):
     one, two = pair
     two.kill()
 
@@ -54,7 +54,7 @@ def test_an_operation_that_does_not_end_says_so(bench, pair):
         bench.run(one.protocol.ask(two.me.address), limit_s=0.02)
 
 
-def test_a_call_after_no_time_is_made_later_and_not_from_inside(bench, pair):
+def test_zero_delay_timer_runs_after_the_current_handler(bench, pair):
     one, two = pair
 
     bench.run(one.protocol.ask(two.me.address))
@@ -64,7 +64,7 @@ def test_a_call_after_no_time_is_made_later_and_not_from_inside(bench, pair):
     assert (name, was_inside) == ("inside", False)
 
 
-def test_timers_ring_in_order_and_a_canceled_one_does_not(bench, pair):
+def test_timers_fire_in_order_and_canceled_ones_do_not(bench, pair):
     protocol = pair[0].protocol
     began_s = bench.driver.now()
     protocol.ring_in(0.03, "late")
@@ -87,13 +87,13 @@ def test_messages_too_long_are_refused_at_the_sender(bench, pair):
         one.protocol.say(two.me.address, 1, b"x" * 1300)
 
 
-class Shouter(Speaker):
+class OversizedSender(Speaker):
     codec = type(Speaker.codec)(Say, Reply, max_bytes=70_000)
 
 
 def test_messages_too_long_are_counted_at_the_receiver(bench, pair):
     two = pair[1]
-    shouter = bench.add("n02", Shouter)
+    shouter = bench.add("n02", OversizedSender)
 
     shouter.protocol.say(two.me.address, 1, b"x" * 1300)
 
@@ -101,15 +101,15 @@ def test_messages_too_long_are_counted_at_the_receiver(bench, pair):
     assert two.counters.rejected == {"message too long": 1}
 
 
-def test_what_is_longer_than_any_datagram_is_dropped_by_its_reason(bench, pair):
-    shouter = bench.add("n02", Shouter)
+def test_message_over_the_udp_limit_is_dropped_and_counted(bench, pair):
+    shouter = bench.add("n02", OversizedSender)
 
     shouter.protocol.say(pair[0].me.address, 1, b"x" * 66_000)
 
     assert shouter.counters.dropped == {"too long for a datagram": 1}
 
 
-class Babbler(Speaker):
+class GarbageSender(Speaker):
     """A node that sends raw bytes that no peer can decode."""
 
     class codec:
@@ -122,9 +122,9 @@ class Babbler(Speaker):
         decode = Speaker.codec.decode
 
 
-def test_garbage_is_counted_and_harms_nobody(bench, pair):
+def test_undecodable_datagrams_are_counted_and_ignored(bench, pair):
     one, two = pair
-    babbler = bench.add("n02", Babbler)
+    babbler = bench.add("n02", GarbageSender)
 
     for text in (b"", b"\xc1", b"\x81" * 300, b"i5e"):
         babbler.protocol.say(two.me.address, 1, text)
@@ -134,7 +134,7 @@ def test_garbage_is_counted_and_harms_nobody(bench, pair):
     assert two.counters.rejected == {"not one of our messages": 4}
 
 
-def test_a_broken_rule_is_counted_by_its_reason(bench, pair):
+def test_protocol_violation_is_counted_by_reason(bench, pair):
     one, two = pair
 
     one.protocol.say(two.me.address, -2)
@@ -145,7 +145,7 @@ def test_a_broken_rule_is_counted_by_its_reason(bench, pair):
     assert two.state == "alive"
 
 
-def test_a_bug_in_one_node_ends_that_node_alone(bench, pair):
+def test_exception_in_a_handler_crashes_only_that_node(bench, pair):
     one, two = pair
 
     one.protocol.say(two.me.address, -3)
@@ -159,7 +159,7 @@ def test_a_bug_in_one_node_ends_that_node_alone(bench, pair):
     assert one.state == "alive"
 
 
-def test_a_bug_in_a_timer_ends_that_node_alone(bench, pair):
+def test_exception_in_a_timer_crashes_only_that_node(bench, pair):
     one = pair[0]
 
     one.protocol.ctx.after(0.0, lambda: 1 / 0)
@@ -168,7 +168,7 @@ def test_a_bug_in_a_timer_ends_that_node_alone(bench, pair):
     assert bench.records[-1].event.error == "ZeroDivisionError: division by zero"
 
 
-def test_a_paused_node_hears_later_and_its_timers_ring_once(bench, pair):
+def test_paused_node_gets_messages_and_timers_after_resuming(bench, pair):
     one, two = pair
     two.protocol.ring_in(0.01)
     two.pause()
@@ -201,7 +201,7 @@ def test_a_paused_node_keeps_no_more_than_its_buffer(bench, pair):
     assert 0 < len(two.protocol.heard) < 3000
 
 
-def test_a_killed_node_says_nothing_and_its_timers_are_silent(bench, pair):
+def test_killed_node_gets_no_messages_or_timers(bench, pair):
     one, two = pair
     two.protocol.ring_in(0.01)
 
@@ -215,7 +215,7 @@ def test_a_killed_node_says_nothing_and_its_timers_are_silent(bench, pair):
         two.resume()
 
 
-def test_a_stopped_node_may_say_goodbye_and_be_added_again(bench, pair, speaker):
+def test_stopped_node_runs_its_stop_hook_and_can_be_added_again(bench, pair, speaker):
     two = pair[1]
 
     two.stop()
@@ -226,7 +226,7 @@ def test_a_stopped_node_may_say_goodbye_and_be_added_again(bench, pair, speaker)
     assert again.me == two.me
 
 
-def test_a_taken_port_is_one_sentence(bench, pair, speaker):
+def test_port_in_use_error_names_the_address(bench, pair, speaker):
     where = pair[0].me.address
 
     with pytest.raises(TransportError) as caught:
@@ -235,12 +235,12 @@ def test_a_taken_port_is_one_sentence(bench, pair, speaker):
     assert str(caught.value).startswith(f"{format_address(where)} is taken")
 
 
-def test_a_name_is_used_once_at_a_time(bench, pair, speaker):
+def test_rejects_a_duplicate_node_name(bench, pair, speaker):
     with pytest.raises(TransportError, match="n00 is already there"):
         bench.add("n00", speaker)
 
 
-def test_the_same_seed_gives_the_same_id_and_the_same_chance(bench, pair, speaker):
+def test_same_seed_gives_the_same_id_and_random_numbers(bench, pair, speaker):
     other = type(bench)()
     twin = other.add("n00", speaker)
 
@@ -256,7 +256,7 @@ def test_an_id_can_be_given(bench, speaker):
     assert bench.add("n00", speaker, node_id=5).me.id == 5
 
 
-def test_ipv6_addresses_are_pairs_as_well(bench, speaker):
+def test_ipv6_sender_address_is_a_host_port_pair(bench, speaker):
     try:
         one = bench.add("n00", speaker, ("::1", 0))
     except TransportError:

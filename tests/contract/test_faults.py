@@ -15,7 +15,7 @@ from p2pkit.faults import (
 )
 from tests.contract.protocols import Speaker
 
-MANY = 500
+SAMPLE_SIZE = 500
 """Sample size for rates; at probability 0.3, five standard deviations are 51."""
 
 
@@ -24,44 +24,44 @@ def pair(bench):
     return bench.add("n00", Speaker), bench.add("n01", Speaker)
 
 
-def say_many(bench, one, two, count=MANY):
+def send_many(bench, one, two, count=SAMPLE_SIZE):
     for number in range(count):
         one.protocol.say(two.me.address, number)
 
 
-def is_quiet(bench, two, count):
+def wait_for_messages(bench, two, count):
     return bench.until(lambda: len(two.protocol.heard) >= count)
 
 
-def test_a_tenth_lost_is_a_tenth_lost(bench, pair):
+def test_loss_rate_matches_the_configured_probability(bench, pair):
     one, two = pair
     bench.faults.add(Loss(0.3))
 
-    say_many(bench, one, two)
+    send_many(bench, one, two)
 
     lost = one.counters.dropped["loss"]
     assert abs(lost - 150) < 52
-    assert is_quiet(bench, two, MANY - lost)
-    assert len(two.protocol.heard) == MANY - lost
+    assert wait_for_messages(bench, two, SAMPLE_SIZE - lost)
+    assert len(two.protocol.heard) == SAMPLE_SIZE - lost
 
 
-def test_doubled_datagrams_arrive_twice(bench, pair):
+def test_duplicated_datagrams_arrive_twice(bench, pair):
     one, two = pair
     bench.faults.link = Link(duplication=1.0)
 
-    say_many(bench, one, two, 50)
+    send_many(bench, one, two, 50)
 
-    assert is_quiet(bench, two, 100)
+    assert wait_for_messages(bench, two, 100)
     assert sorted(two.protocol.numbers()) == sorted(list(range(50)) * 2)
 
 
-def test_held_back_datagrams_are_overtaken(bench, pair):
+def test_reordering_changes_the_arrival_order(bench, pair):
     one, two = pair
     bench.faults.link = Link(reordering=0.3, reordering_s=0.01)
 
-    say_many(bench, one, two, 100)
+    send_many(bench, one, two, 100)
 
-    assert is_quiet(bench, two, 100)
+    assert wait_for_messages(bench, two, 100)
     assert sorted(two.protocol.numbers()) == list(range(100))
     assert two.protocol.numbers() != list(range(100))
 
@@ -81,20 +81,20 @@ def test_corrupted_datagrams_are_counted_or_differ(bench, pair):
     assert two.counters.rejected["not one of our messages"] > 50
 
 
-def test_a_constant_delay_is_what_it_says(bench, pair):
+def test_constant_latency_delays_by_the_given_time(bench, pair):
     one, two = pair
     bench.faults.link = Link(latency=Constant(0.03))
     began_s = bench.driver.now()
 
     one.protocol.say(two.me.address, 1)
 
-    assert is_quiet(bench, two, 1)
+    assert wait_for_messages(bench, two, 1)
     waited_s = two.protocol.heard[0][0] - began_s
     assert waited_s == pytest.approx(0.03) if bench.is_virtual else waited_s >= 0.03
 
 
 @pytest.mark.parametrize("end", ["kill", "stop"])
-def test_what_is_delayed_arrives_although_its_sender_ends(bench, pair, end):
+def test_delayed_datagrams_arrive_after_their_sender_exits(bench, pair, end):
     one, two = pair
     bench.faults.link = Link(latency=Constant(0.03))
     one.protocol.say(two.me.address, 1)
@@ -103,14 +103,14 @@ def test_what_is_delayed_arrives_although_its_sender_ends(bench, pair, end):
     getattr(one, end)()
     two.protocol.say(one.me.address, 3)
 
-    assert is_quiet(bench, two, 2)
+    assert wait_for_messages(bench, two, 2)
     assert two.protocol.numbers() == [1, 2]
     bench.turn()
     assert one.protocol.heard == []
     assert one.counters.dropped == {}
 
 
-def test_an_address_is_free_though_its_last_node_has_datagrams_under_way(bench, pair):
+def test_address_can_be_reused_while_old_datagrams_are_in_flight(bench, pair):
     one, two = pair
     bench.faults.link = Link(latency=Constant(0.03))
     one.protocol.say(two.me.address, 1)
@@ -119,7 +119,7 @@ def test_an_address_is_free_though_its_last_node_has_datagrams_under_way(bench, 
     again = bench.add("n00", Speaker, one.me.address)
     two.protocol.say(again.me.address, 2)
 
-    assert is_quiet(bench, again, 1)
+    assert wait_for_messages(bench, again, 1)
 
 
 def test_delays_follow_their_distribution(bench, pair):
@@ -127,11 +127,11 @@ def test_delays_follow_their_distribution(bench, pair):
     bench.faults.link = Link(latency=Uniform(0.01, 0.05))
     began_s = bench.driver.now()
 
-    say_many(bench, one, two, 300)
+    send_many(bench, one, two, 300)
     bench.faults.link = Link(latency=Constant(0.055))
     one.protocol.say(two.me.address, 300)  # a real machine may be late, but keeps order
 
-    assert is_quiet(bench, two, 301)
+    assert wait_for_messages(bench, two, 301)
     assert two.protocol.numbers()[-1] == 300
     waited_s = [at_s - began_s for at_s, _, _ in two.protocol.heard[:-1]]
     assert min(waited_s) >= 0.01
@@ -149,26 +149,26 @@ def test_a_partition_heals_when_its_rule_is_removed(bench, pair):
     bench.faults.remove(handle)
     one.protocol.say(two.me.address, 2)
 
-    assert is_quiet(bench, two, 1)
+    assert wait_for_messages(bench, two, 1)
     bench.turn()
     assert (one.protocol.numbers(), two.protocol.numbers()) == ([], [2])
     assert one.counters.dropped == two.counters.dropped == {"partition": 1}
 
 
-def test_a_one_way_cut_cuts_one_way(bench, pair):
+def test_one_way_cut_blocks_only_one_direction(bench, pair):
     one, two = pair
     bench.faults.add(OneWayCut({one.me.address}, {two.me.address}))
 
     one.protocol.say(two.me.address, 1)
     two.protocol.say(one.me.address, 2)
 
-    assert is_quiet(bench, one, 1)
+    assert wait_for_messages(bench, one, 1)
     bench.turn()
     assert two.protocol.heard == []
     assert one.counters.dropped == {"one-way cut": 1}
 
 
-def test_an_isolated_node_hears_nobody(bench, pair):
+def test_isolated_node_neither_sends_nor_receives(bench, pair):
     one, two = pair
     bench.faults.add(Isolate({two.me.address}))
 
@@ -179,18 +179,18 @@ def test_an_isolated_node_hears_nobody(bench, pair):
     assert one.protocol.heard == two.protocol.heard == []
 
 
-def test_a_rule_holds_for_the_packets_it_names(bench, pair):
+def test_rule_applies_only_to_matching_packets(bench, pair):
     one, two = pair
     bench.faults.add(Only(Link(loss=1.0), sources={one.me.address}))
 
     one.protocol.say(two.me.address, 1)
     two.protocol.say(one.me.address, 1)
 
-    assert is_quiet(bench, one, 1)
+    assert wait_for_messages(bench, one, 1)
     assert one.counters.dropped == {"loss": 1}
 
 
-def test_a_narrow_link_takes_its_time_and_drops_what_it_cannot_hold(bench, pair):
+def test_bandwidth_limit_delays_packets_and_drops_on_overflow(bench, pair):
     one, two = pair
     bench.faults.link = Link(
         bandwidth=Bandwidth(100_000, burst_bytes=0, queue_bytes=5_000)
@@ -201,7 +201,7 @@ def test_a_narrow_link_takes_its_time_and_drops_what_it_cannot_hold(bench, pair)
         one.protocol.say(two.me.address, number, b"x" * 980)
 
     lost = one.counters.dropped["link queue full"]
-    assert is_quiet(bench, two, 100 - lost)
+    assert wait_for_messages(bench, two, 100 - lost)
     # On real sockets a little drains while we send.
     assert 80 <= lost <= 95
     assert two.protocol.heard[4][0] - began_s >= 0.049

@@ -8,7 +8,7 @@ from p2pkit.core import LengthPrefix
 from tests.contract.protocols import Talker, TalkerOfBoth
 
 
-class Counting:
+class SequencedFraming:
     """A framing that numbers each message and drops those that are out of sequence."""
 
     def __init__(self):
@@ -16,7 +16,7 @@ class Counting:
         self.sent = self.heard = 0
 
     def start(self):
-        return Counting()
+        return SequencedFraming()
 
     def wrap(self, payload):
         self.sent += 1
@@ -31,16 +31,16 @@ class Counting:
         return messages
 
 
-class CountingTalker(Talker):
-    framing = Counting()
+class SequencedTalker(Talker):
+    framing = SequencedFraming()
 
 
-class CountingTalkerOfBoth(TalkerOfBoth):
-    framing = Counting()
+class SequencedDualTalker(TalkerOfBoth):
+    framing = SequencedFraming()
 
 
-@pytest.mark.parametrize("kind", [CountingTalker, CountingTalkerOfBoth])
-def test_every_stream_has_a_framing_of_its_own(bench, kind):
+@pytest.mark.parametrize("kind", [SequencedTalker, SequencedDualTalker])
+def test_each_stream_gets_a_separate_framing_instance(bench, kind):
     hub, *others = (bench.add(f"n0{i}", kind) for i in range(4))
     for other in others:
         other.protocol.connect(hub.me.address)

@@ -9,7 +9,7 @@ from p2pkit.core import Protocol
 from tests.contract.protocols import Speaker
 
 
-class Owner(Protocol):
+class LifecycleRecorder(Protocol):
     codec = Speaker.codec
     states = ()
     path = None
@@ -28,19 +28,19 @@ class Owner(Protocol):
 
 @pytest.mark.parametrize("end", ["kill", "stop"])
 def test_each_change_of_state_is_reported_once(bench, end):
-    node = bench.add("n00", Owner)
+    node = bench.add("n00", LifecycleRecorder)
     for change in ("pause", "pause", "resume", "resume", end, end):
         getattr(node, change)()
     assert node.protocol.states == ("paused", "alive", "dead")
 
 
 def test_a_crash_is_reported(bench):
-    node = bench.add("n00", Owner)
+    node = bench.add("n00", LifecycleRecorder)
     node.crash(ValueError("a bug"))
     assert node.protocol.states == ("dead",)
 
 
 def test_the_end_of_a_virtual_run_is_reported(tmp_path):
-    with Cluster(Owner, nodes=1, carrier="virtual") as cluster:
+    with Cluster(LifecycleRecorder, nodes=1, carrier="virtual") as cluster:
         cluster[0].report_to(str(tmp_path / "states"))
     assert (tmp_path / "states").read_text() == "dead"

@@ -26,7 +26,7 @@ def joined(bench, pair):
     return one, two
 
 
-def test_both_ends_hear_of_a_new_stream(joined):
+def test_both_ends_are_notified_of_a_new_stream(joined):
     one, two = joined
 
     assert one.protocol.peers() == [two.me.address]
@@ -62,7 +62,7 @@ def test_faults_delay_a_stream_and_keep_its_order(bench, joined):
     assert two.protocol.numbers() == list(range(100))
 
 
-def test_a_loss_shows_as_a_delay(bench, joined):
+def test_packet_loss_appears_as_delay(bench, joined):
     one, two = joined
     bench.faults.add(Loss(0.999999))
     began_s = bench.driver.now()
@@ -84,7 +84,7 @@ def test_a_partition_closes_a_stream_at_both_ends(bench, joined):
     assert one.protocol.heard == []
 
 
-def test_a_partition_lets_no_stream_be_opened(bench, pair):
+def test_a_partition_prevents_opening_a_stream(bench, pair):
     one, two = pair
     bench.faults.add(Partition([{one.me.address}, {two.me.address}]))
 
@@ -94,7 +94,7 @@ def test_a_partition_lets_no_stream_be_opened(bench, pair):
     assert two.protocol.news == []
 
 
-def test_closing_is_heard_once_at_both_ends_and_after_the_last_message(bench, joined):
+def test_close_is_reported_once_at_both_ends_after_the_last_message(bench, joined):
     one, two = joined
     back = two.protocol.peers()[0]
     for number in range(20):
@@ -121,7 +121,7 @@ def test_a_stream_can_be_opened_again(bench, joined):
     assert bench.until(lambda: len(one.protocol.peers()) == 2)
 
 
-def test_connecting_where_nobody_listens_is_heard_as_closed(bench, pair):
+def test_refused_connection_is_reported_as_closed(bench, pair):
     one, two = pair
     two.kill()
 
@@ -140,7 +140,7 @@ def test_sending_without_a_stream_is_counted(pair):
 
 
 @pytest.mark.parametrize("end", ["kill", "stop"])
-def test_the_end_of_a_node_closes_its_streams(bench, joined, end):
+def test_killing_or_stopping_a_node_closes_its_streams(bench, joined, end):
     one, two = joined
 
     getattr(two, end)()
@@ -149,7 +149,7 @@ def test_the_end_of_a_node_closes_its_streams(bench, joined, end):
     assert two.protocol.closed() == []
 
 
-def test_the_end_of_a_crashed_node_closes_its_streams(bench, joined):
+def test_a_crash_closes_the_nodes_streams(bench, joined):
     one, two = joined
 
     one.protocol.say(two.me.address, -3)
@@ -158,7 +158,7 @@ def test_the_end_of_a_crashed_node_closes_its_streams(bench, joined):
     assert two.state == "dead"
 
 
-def test_a_paused_node_hears_later_and_in_order(bench, joined):
+def test_paused_node_receives_messages_in_order_after_resuming(bench, joined):
     one, two = joined
     two.pause()
     for number in range(50):
@@ -173,7 +173,7 @@ def test_a_paused_node_hears_later_and_in_order(bench, joined):
     assert two.protocol.numbers() == list(range(50))
 
 
-def test_a_peer_that_does_not_read_loses_the_stream(bench, joined):
+def test_full_write_queue_closes_the_stream(bench, joined):
     one, two = joined
     two.pause()
 
@@ -184,12 +184,12 @@ def test_a_peer_that_does_not_read_loses_the_stream(bench, joined):
     assert one.counters.dropped["write queue full"] == 1
 
 
-class Modest(Talker):
+class SmallFrameTalker(Talker):
     framing = LengthPrefix(100)
 
 
-def test_a_frame_too_large_closes_the_stream(bench, talker):
-    one, two = bench.add("n00", talker), bench.add("n01", Modest)
+def test_oversized_frame_closes_the_stream(bench, talker):
+    one, two = bench.add("n00", talker), bench.add("n01", SmallFrameTalker)
     one.protocol.connect(two.me.address)
     assert bench.until(lambda: one.protocol.peers())
 
@@ -199,7 +199,7 @@ def test_a_frame_too_large_closes_the_stream(bench, talker):
     assert two.counters.rejected == {"frame too large": 1}
 
 
-def test_a_broken_rule_is_counted_and_the_stream_stays(bench, joined):
+def test_protocol_violation_is_counted_and_the_stream_stays_open(bench, joined):
     one, two = joined
 
     one.protocol.say(two.me.address, -2)
@@ -209,12 +209,12 @@ def test_a_broken_rule_is_counted_and_the_stream_stays(bench, joined):
     assert two.counters.rejected == {"said minus two": 1}
 
 
-def test_a_taken_port_is_one_sentence(bench, pair, talker):
+def test_port_in_use_raises_transport_error(bench, pair, talker):
     with pytest.raises(TransportError, match="is taken"):
         bench.add("n09", talker, pair[0].me.address)
 
 
-def test_a_delayed_stream_opens_late(bench, pair):
+def test_opening_a_stream_takes_one_round_trip(bench, pair):
     one, two = pair
     bench.faults.link = Link(latency=Constant(0.02))
     began_s = bench.driver.now()

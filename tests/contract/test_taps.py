@@ -12,7 +12,7 @@ from tests.contract.protocols import (
 )
 
 
-class Listener:
+class RecordingTap:
     """A tap that records every callback."""
 
     def __init__(self, sends=True, hears=True):
@@ -28,7 +28,7 @@ class Listener:
     def lost(self, node, peer, data, reason):
         self.seen.append(("lost", node.name, peer, reason, data))
 
-    def ways(self):
+    def kinds(self):
         return [way for way, *_ in self.seen]
 
 
@@ -45,9 +45,9 @@ def talkers(bench, request):
     return one, two
 
 
-def test_a_tap_is_told_of_a_datagram_at_both_ends(bench, speakers):
+def test_tap_sees_a_datagram_at_both_ends(bench, speakers):
     one, two = speakers
-    bench.driver.tap = tap = Listener()
+    bench.driver.tap = tap = RecordingTap()
 
     one.protocol.say(two.me.address, 5)
 
@@ -59,9 +59,9 @@ def test_a_tap_is_told_of_a_datagram_at_both_ends(bench, speakers):
     ]
 
 
-def test_a_tap_is_told_of_a_message_on_a_stream_at_both_ends(bench, talkers):
+def test_tap_sees_a_stream_message_at_both_ends(bench, talkers):
     one, two = talkers
-    bench.driver.tap = tap = Listener()
+    bench.driver.tap = tap = RecordingTap()
 
     one.protocol.say(two.me.address, 5, b"x" * 5000)
 
@@ -72,29 +72,29 @@ def test_a_tap_is_told_of_a_message_on_a_stream_at_both_ends(bench, talkers):
     ]
 
 
-def test_a_tap_that_does_not_hear_is_told_what_is_sent(bench, speakers, talkers):
-    bench.driver.tap = tap = Listener(hears=False)
+def test_send_only_tap_sees_only_sent_messages(bench, speakers, talkers):
+    bench.driver.tap = tap = RecordingTap(hears=False)
 
     for one, two in (speakers, talkers):
         one.protocol.say(two.me.address, 5)
         assert bench.until(lambda two=two: two.protocol.heard)
 
-    assert tap.ways() == ["sent", "sent"]
+    assert tap.kinds() == ["sent", "sent"]
 
 
-def test_a_tap_that_has_seen_enough_is_told_of_arrivals_alone(bench, speakers, talkers):
-    bench.driver.tap = tap = Listener(sends=False)
+def test_receive_only_tap_sees_only_received_messages(bench, speakers, talkers):
+    bench.driver.tap = tap = RecordingTap(sends=False)
 
     for one, two in (speakers, talkers):
         one.protocol.say(two.me.address, 5)
         assert bench.until(lambda two=two: two.protocol.heard)
 
-    assert tap.ways() == ["heard", "heard"]
+    assert tap.kinds() == ["heard", "heard"]
 
 
-def test_a_tap_can_be_put_in_and_taken_out_while_nodes_run(bench, speakers):
+def test_tap_can_be_attached_and_detached_while_nodes_run(bench, speakers):
     one, two = speakers
-    tap = Listener()
+    tap = RecordingTap()
     for number, now in enumerate((None, tap, None)):
         bench.driver.tap = now
         one.protocol.say(two.me.address, number)
@@ -103,10 +103,10 @@ def test_a_tap_can_be_put_in_and_taken_out_while_nodes_run(bench, speakers):
     assert [message.number for _, _, _, message, _ in tap.seen] == [1, 1]
 
 
-def test_a_message_that_a_fault_drops_is_sent_and_lost(bench, speakers):
+def test_dropped_message_is_reported_as_sent_then_lost(bench, speakers):
     one, two = speakers
     bench.faults.add(Loss(1.0))
-    bench.driver.tap = tap = Listener()
+    bench.driver.tap = tap = RecordingTap()
 
     one.protocol.say(two.me.address, 5)
 
@@ -118,21 +118,21 @@ def test_a_message_that_a_fault_drops_is_sent_and_lost(bench, speakers):
     assert one.counters.dropped == {"loss": 1}
 
 
-def test_a_message_that_breaks_a_rule_is_lost_where_it_is_heard(bench, speakers):
+def test_rejected_message_is_reported_as_lost_at_the_receiver(bench, speakers):
     one, two = speakers
-    bench.driver.tap = tap = Listener()
+    bench.driver.tap = tap = RecordingTap()
 
     one.protocol.say(two.me.address, -2)
 
     assert bench.until(lambda: two.counters.rejected)
-    assert tap.ways() == ["sent", "heard", "lost"]
+    assert tap.kinds() == ["sent", "heard", "lost"]
     assert tap.seen[2][1:4] == ("n01", one.me.address, "said minus two")
 
 
-def test_a_corrupted_message_is_lost_as_it_was_sent(bench, speakers):
+def test_corrupted_message_is_reported_with_its_original_bytes(bench, speakers):
     one, two = speakers
     bench.faults.link = Link(corruption=1.0)
-    bench.driver.tap = tap = Listener()
+    bench.driver.tap = tap = RecordingTap()
 
     one.protocol.say(two.me.address, 5, b"hello")
 
@@ -141,23 +141,23 @@ def test_a_corrupted_message_is_lost_as_it_was_sent(bench, speakers):
 
 def test_a_message_without_a_stream_is_lost(bench, talkers):
     one, _ = talkers
-    bench.driver.tap = tap = Listener()
+    bench.driver.tap = tap = RecordingTap()
 
     one.protocol.say(("127.0.0.77", 9), 5)
 
-    assert tap.ways() == ["sent", "lost"]
+    assert tap.kinds() == ["sent", "lost"]
     assert tap.seen[1][3] == "no stream"
 
 
-def test_each_message_counted_as_sent_is_told_once(bench, speakers):
+def test_tap_callbacks_match_the_node_counters(bench, speakers):
     one, two = speakers
-    bench.driver.tap = tap = Listener()
+    bench.driver.tap = tap = RecordingTap()
     bench.faults.link = Link(loss=0.3, duplication=0.3)
 
     for number in range(200):
         one.protocol.say(two.me.address, number)
     bench.turn()
 
-    assert tap.ways().count("sent") == one.counters.sent["Say"].messages == 200
-    assert tap.ways().count("heard") == two.counters.received["Say"].messages
-    assert tap.ways().count("lost") == one.counters.dropped["loss"]
+    assert tap.kinds().count("sent") == one.counters.sent["Say"].messages == 200
+    assert tap.kinds().count("heard") == two.counters.received["Say"].messages
+    assert tap.kinds().count("lost") == one.counters.dropped["loss"]

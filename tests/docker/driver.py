@@ -21,7 +21,7 @@ def alive(cluster):
     return [cluster[name] for name, state in states if state == "alive"]
 
 
-def found(cluster, nodes, count):
+def count_successful_lookups(cluster, nodes, count):
     """Return how many of `count` lookups between random pairs of `nodes` succeed."""
     rng = random.Random(7)
     pairs = [rng.sample(nodes, 2) for _ in range(count)]
@@ -35,7 +35,7 @@ def main():
     with Cluster(Kademlia, NODES, seed=7, launcher=launcher, timeout_s=300) as cluster:
         nodes = list(cluster.wait_ready())
         with cluster.capture() as packets:
-            right = found(cluster, nodes, LOOKUPS)
+            right = count_successful_lookups(cluster, nodes, LOOKUPS)
         hosts = sorted({one.address[0] for one in nodes})
         report(hosts=hosts, found=right, packets=len(packets))
         for line in sys.stdin:  # the address of a worker that was just removed
@@ -44,7 +44,7 @@ def main():
                 cluster.advance(0.1)
             report(alive=len(left))
             nodes = alive(cluster)
-            report(found=found(cluster, nodes, 100))
+            report(found=count_successful_lookups(cluster, nodes, 100))
 
 
 if __name__ == "__main__":

@@ -35,7 +35,7 @@ def test_the_image_has_no_solutions(tmp_path):
     assert leaks(files.items()) == []
 
 
-def test_doctor_reports_what_dockers_defaults_refuse():
+def test_doctor_reports_features_limited_by_docker_defaults():
     report = run("docker", "run", "--rm", "--network=none", IMAGE, "doctor", "--json")
 
     assert [states(report)[one] for one in PROBES] == ["limited"] * 3
@@ -102,19 +102,19 @@ def test_the_tour_runs_in_a_browser_and_edits_survive_a_restart(project, visitor
         ),
     ],
 )
-def test_lectures_pass_inside(project, is_chosen):
+def test_lectures_pass_inside_the_container(project, is_chosen):
     names = [one.name for one in LECTURES if is_chosen(one.stem)]
     for lecture in LECTURES:
         nbformat.write(under_test(lecture, STORED_SEED), project.work / lecture.name)
     project.up()
 
     nbval = ["--nbval-lax", "--nbval-current-env", "--nbval-cell-timeout=240"]
-    said = project("exec", "-T", "lab", "pytest", "-q", *nbval, *names)
+    output = project("exec", "-T", "lab", "pytest", "-q", *nbval, *names)
 
-    assert " passed" in said
+    assert " passed" in output
 
 
-def test_the_documented_command_gives_a_stored_submission_its_points(tmp_path):
+def test_documented_grade_command_reproduces_a_stored_grade(tmp_path):
     stored = SOURCE / "stored-0.1.0"
     shutil.copytree(stored / "submissions", tmp_path / "submissions")
     shutil.copytree(SOURCE / "lab1_gossip", tmp_path / "labs/source/lab1_gossip")

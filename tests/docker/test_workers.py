@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.installs, pytest.mark.timeout(900)]
 ADDRESS = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
 
 
-def test_lookups_go_on_when_a_worker_is_killed_and_one_is_cut_off(project):
+def test_lookups_survive_a_killed_and_a_disconnected_worker(project):
     shutil.copy(Path(__file__).with_name("driver.py"), project.work)
     project("--profile", "cluster", "up", "--detach", "--scale", "worker=4")
     workers = project("ps", "--quiet", "worker").split()

@@ -31,7 +31,7 @@ COMMAND = "$ p2pkit"
 """Prefix of the lines that list a command and its options."""
 
 
-def promised() -> Iterator[tuple[str, str | None]]:
+def public_names() -> Iterator[tuple[str, str | None]]:
     """Yield each name with its parameters (``x, y=...``), or None if not callable."""
     for line in FILE.read_text(encoding="utf-8").splitlines():
         if line and not line.startswith("#"):
@@ -57,7 +57,7 @@ def is_error(found: Any) -> bool:
     return inspect.isclass(found) and issubclass(found, Exception)
 
 
-def call_of(name: str) -> Signature | None:
+def signature_of(name: str) -> Signature | None:
     """Return the current signature without `self`, or None if there is none."""
     found = find(name)
     if name.endswith("__"):
@@ -76,7 +76,7 @@ def call_of(name: str) -> Signature | None:
     return signature.replace(parameters=parameters)
 
 
-def written(signature: Signature) -> str:
+def format_signature(signature: Signature) -> str:
     """Format parameters without annotations, and with ``...`` for defaults."""
     plain = [
         one.replace(
@@ -89,8 +89,8 @@ def written(signature: Signature) -> str:
     return text.replace("=Ellipsis", "=...")
 
 
-def parsed(parameters: str) -> Signature:
-    """Parse a parameter list formatted by `written`."""
+def parse_signature(parameters: str) -> Signature:
+    """Parse a parameter list formatted by `format_signature`."""
     return inspect.signature(eval(f"lambda {parameters}: None"))
 
 
@@ -167,20 +167,24 @@ def documented() -> set[str]:
     names -= {"p2pkit", "p2pkit.protocols"}  # the latter is an entry-point group too
     for name in list(names):
         if inspect.isclass(found := find(name)):
-            ours = [one for one in found.__mro__ if one.__module__.startswith("p2pkit")]
-            members = {member for one in ours[:1] for member in vars(one)}
+            p2pkit_classes = [
+                one for one in found.__mro__ if one.__module__.startswith("p2pkit")
+            ]
+            members = {member for one in p2pkit_classes[:1] for member in vars(one)}
             names |= {f"{name}.{member}" for member in members & attributes}
     return {name for name in names if "._" not in name}
 
 
 def missing() -> list[str]:
     """Return the lines missing from the file: taught names, commands and options."""
-    lines = list(promised())
+    lines = list(public_names())
     known = {name for name, _ in lines}
     lacking = sorted(documented() - known)
     for command, options in commands():
-        said = {o for name, text in lines if name == command for o in text.split(", ")}
-        if command not in known or options - said:
+        listed = {
+            o for name, text in lines if name == command for o in text.split(", ")
+        }
+        if command not in known or options - listed:
             lacking.append(command)
     return [line_of(name) for name in lacking]
 
@@ -189,8 +193,8 @@ def line_of(name: str) -> str:
     """Return the file's line for a name, with its current parameters."""
     if name.startswith(COMMAND):
         return f"{name}({', '.join(sorted(options_of(name)))})"
-    signature = call_of(name)
-    return name if signature is None else f"{name}({written(signature)})"
+    signature = signature_of(name)
+    return name if signature is None else f"{name}({format_signature(signature)})"
 
 
 def main() -> None:

@@ -30,11 +30,11 @@ def python(folder: Path, *arguments: str, status: int = 0) -> str:
 
 
 def test_both_bugs_of_the_page_are_found(tmp_path: Path) -> None:
-    said = next(text for kind, _, text in BLOCKS if kind == "text")
+    expected = next(text for kind, _, text in BLOCKS if kind == "text")
 
     found = python(tmp_path, *TEST, "--seeds", "10", status=1)
 
-    assert matches(said, found), found
+    assert matches(expected, found), found
 
 
 def test_a_seed_gives_the_same_bytes_in_another_process(tmp_path: Path) -> None:

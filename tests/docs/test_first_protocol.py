@@ -27,7 +27,7 @@ def page() -> list[tuple[Any, str]]:
     cells = [nbformat.v4.new_code_cell(code) for code, _ in blocks]
     notebook = nbformat.v4.new_notebook(cells=cells)
     NotebookClient(notebook, timeout=60, kernel_name="python3").execute()
-    return [(cell, said) for cell, (_, said) in zip(cells, blocks, strict=True)]
+    return [(cell, expected) for cell, (_, expected) in zip(cells, blocks, strict=True)]
 
 
 def printed(cell: Any) -> str:
@@ -40,14 +40,14 @@ def printed(cell: Any) -> str:
 
 def test_each_cell_prints_what_the_page_says(page: list[tuple[Any, str]]) -> None:
     options = ELLIPSIS | NORMALIZE_WHITESPACE
-    checked = [(said, printed(cell)) for cell, said in page if said]
+    checked = [(expected, printed(cell)) for cell, expected in page if expected]
 
     assert len(checked) > 5
-    for said, output in checked:
-        assert OutputChecker().check_output(said, output, options), output
+    for expected, output in checked:
+        assert OutputChecker().check_output(expected, output, options), output
 
 
-def test_the_protocol_shows_in_a_picture(page: list[tuple[Any, str]]) -> None:
+def test_watch_renders_the_protocol_as_an_image(page: list[tuple[Any, str]]) -> None:
     (watched,) = [cell for cell, _ in page if cell.source.startswith("watch(")]
     (shown,) = [one.data for one in watched.outputs if "data" in one]
 

@@ -28,6 +28,6 @@ def test_the_node_of_the_page_passes_and_then_fails_under_a_partition(tmp_path):
     printed = [one.communicate()[0].replace(",", "") for one in tests]
 
     assert [one.returncode for one in tests] == [0, 1], printed
-    for said, found in zip(outputs, printed, strict=True):
-        assert matches(said.replace(",", ""), found), found
+    for expected, found in zip(outputs, printed, strict=True):
+        assert matches(expected.replace(",", ""), found), found
     assert (tmp_path / "store/latest/node-logs/n0.log").exists()

@@ -45,7 +45,7 @@ def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
 
 
-def test_a_file_that_is_not_installed_gets_a_demo(tmp_path, monkeypatch):
+def test_demo_runs_a_file_that_is_not_installed(tmp_path, monkeypatch):
     (tmp_path / "highscore.py").write_text(FILES["highscore.py"])
     monkeypatch.chdir(tmp_path)
 
@@ -56,7 +56,7 @@ def test_a_file_that_is_not_installed_gets_a_demo(tmp_path, monkeypatch):
 
 
 @pytest.mark.usefixtures("installed")
-def test_an_installed_package_gets_node_and_call():
+def test_installed_package_works_with_node_and_call_commands():
     listen = COMMANDS["node"][-1]
     command = [*COMMANDS["node"][:-1], "127.0.0.1:0"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as node:
@@ -71,7 +71,7 @@ def test_an_installed_package_gets_node_and_call():
 
 
 @pytest.mark.usefixtures("installed")
-def test_an_installed_package_gets_capture_listing_action_and_table():
+def test_installed_package_supports_capture_listing_action_and_table():
     run(COMMANDS["capture"])
 
     assert run([sys.executable, "-c", FILES["try_it.py"]]) == FILES["output"]

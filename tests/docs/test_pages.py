@@ -14,12 +14,14 @@ from tests.docs.surface import find
 from tests.house import tree
 
 FILES = tree.repository_files()
-ROOMS = tuple(tree.ROOT / room for room in ("docs", "notebooks", "labs"))
+DOC_FOLDERS = tuple(tree.ROOT / room for room in ("docs", "notebooks", "labs"))
 PAGES = [
     path
     for path in FILES
     if path.suffix in (".md", ".ipynb")
-    and (path.parent == tree.ROOT or any(path.is_relative_to(one) for one in ROOMS))
+    and (
+        path.parent == tree.ROOT or any(path.is_relative_to(one) for one in DOC_FOLDERS)
+    )
 ]
 LINK = re.compile(r"\]\((?!https?:)([^)#\s]+)(?:#[\w-]+)?\)")
 PATH = re.compile(r"`([\w.-]+/[\w./-]*)`")
@@ -41,39 +43,39 @@ def found_in(page: Path, pattern: re.Pattern[str]) -> Iterator[str]:
     return iter(dict.fromkeys(pattern.findall(text)))
 
 
-def test_links_lead_somewhere(page: Path) -> None:
-    lost = [one for one in found_in(page, LINK) if not (page.parent / one).exists()]
+def test_relative_links_resolve(page: Path) -> None:
+    missing = [one for one in found_in(page, LINK) if not (page.parent / one).exists()]
 
-    assert lost == []
+    assert missing == []
 
 
 def test_files_and_folders_are_where_the_page_says(page: Path) -> None:
-    rooms = (tree.ROOT, tree.PACKAGE, tree.ROOT / "docs")
+    roots = (tree.ROOT, tree.PACKAGE, tree.ROOT / "docs")
     named = [
         one
         for one in found_in(page, PATH)
-        if any((room / one.split("/")[0]).exists() for room in rooms)
+        if any((root / one.split("/")[0]).exists() for root in roots)
     ]
 
-    assert [one for one in named if not any((r / one).exists() for r in rooms)] == []
+    assert [one for one in named if not any((r / one).exists() for r in roots)] == []
 
 
-def test_source_files_and_listings_are_there(page: Path) -> None:
+def test_referenced_source_files_and_listings_exist(page: Path) -> None:
     names = [f"/{tree.name_of(path)}" for path in FILES]
     # A bare file name may refer to a file that the reader creates.
     is_lecture = page.suffix == ".ipynb"
-    lost = [
+    missing = [
         one
         for one in found_in(page, SOURCE)
         if ("/" in one or is_lecture)
         and not any(name.endswith(f"/{one}") for name in names)
     ]
 
-    assert lost == []
+    assert missing == []
     for names_of_listing in found_in(page, LISTING):
         assert listing(*re.findall(r'"([^"]+)"', names_of_listing))
 
 
-def test_the_reference_describes_what_there_is(page: Path) -> None:
+def test_api_reference_names_exist(page: Path) -> None:
     for name in found_in(page, DESCRIBED):
         assert find(name) is not None

@@ -31,6 +31,6 @@ def test_a_guide_names_only_modules_that_exist(path: Path) -> None:
     assert missing(guide, path.parent) == []
 
 
-def test_a_missing_module_is_found_in_each_spelling() -> None:
+def test_missing_module_is_detected_in_every_notation() -> None:
     guide = "``ring``, ``kademlia``, ``one``, ``two.py`` and ``three: Class.method``"
     assert missing(guide, PROTOCOLS / "chord") == ["one", "two", "three"]

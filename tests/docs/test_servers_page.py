@@ -21,7 +21,7 @@ BLOCKS = BLOCK.findall(PAGE.with_name("servers.md").read_text(encoding="utf-8"))
 ETCD_PRINTS, SERF_PRINTS = [text for kind, _, text in BLOCKS if kind == "text"]
 
 
-def saved(name: str, program: str, folder: Path) -> str:
+def save_example(name: str, program: str, folder: Path) -> str:
     """Save a file of the page; skip the test if the program that it runs is missing."""
     if shutil.which(program) is None:
         pytest.skip(f"{program} is not installed")
@@ -31,7 +31,7 @@ def saved(name: str, program: str, folder: Path) -> str:
 
 
 def test_an_etcd_member_that_is_cut_off_serves_a_stale_serializable_read(tmp_path):
-    page = runpy.run_path(saved("test_etcd.py", "etcd", tmp_path))
+    page = runpy.run_path(save_example("test_etcd.py", "etcd", tmp_path))
 
     class Etcd(page["SerializableEtcd"]):
         def status(self):
@@ -57,7 +57,7 @@ def test_an_etcd_member_that_is_cut_off_serves_a_stale_serializable_read(tmp_pat
 @pytest.mark.thorough
 @pytest.mark.timeout(300)
 def test_etcd_is_linearizable_and_its_serializable_reads_are_not(tmp_path):
-    saved("test_etcd.py", "etcd", tmp_path)
+    save_example("test_etcd.py", "etcd", tmp_path)
     argv = [sys.executable, "-m", "p2pkit", "test", "test_etcd.py", "--seeds", "1"]
 
     done = subprocess.run(argv, cwd=tmp_path, capture_output=True, text=True)
@@ -72,6 +72,6 @@ def test_etcd_is_linearizable_and_its_serializable_reads_are_not(tmp_path):
 @pytest.mark.thorough
 @pytest.mark.timeout(120)
 def test_a_partitioned_serf_agent_is_reported_failed(tmp_path, capsys):
-    runpy.run_path(saved("serf_cluster.py", "serf", tmp_path))
+    runpy.run_path(save_example("serf_cluster.py", "serf", tmp_path))
 
     assert capsys.readouterr().out == SERF_PRINTS

@@ -8,10 +8,17 @@ from inspect import Parameter, Signature
 import pytest
 
 from tests.docs import surface
-from tests.docs.surface import COMMAND, call_of, find, options_of, parsed, promised
+from tests.docs.surface import (
+    COMMAND,
+    find,
+    options_of,
+    parse_signature,
+    public_names,
+    signature_of,
+)
 
 # A name may be listed twice, with the parameters of two releases: both must work.
-LINES = list(promised())
+LINES = list(public_names())
 NAMES = [name for name, _ in LINES if not name.startswith(COMMAND)]
 CALLS = [(name, said) for name, said in LINES if name in NAMES and said is not None]
 COMMANDS = [(name, said) for name, said in LINES if name.startswith(COMMAND)]
@@ -19,9 +26,11 @@ COMMANDS = [(name, said) for name, said in LINES if name.startswith(COMMAND)]
 
 def calls(promise: Signature) -> Iterator[tuple[list[str], dict[str, str]]]:
     """Yield the calls that a signature allows, passing parameter names as values."""
-    ours = promise.parameters.values()
-    by_place = [one for one in ours if one.kind <= Parameter.POSITIONAL_OR_KEYWORD]
-    by_name = [one for one in ours if one.kind == Parameter.KEYWORD_ONLY]
+    parameters = promise.parameters.values()
+    by_place = [
+        one for one in parameters if one.kind <= Parameter.POSITIONAL_OR_KEYWORD
+    ]
+    by_name = [one for one in parameters if one.kind == Parameter.KEYWORD_ONLY]
     needed = {one.name: one.name for one in by_name if one.default is Parameter.empty}
     least = [one.name for one in by_place if one.default is Parameter.empty]
     yield least, needed
@@ -29,13 +38,13 @@ def calls(promise: Signature) -> Iterator[tuple[list[str], dict[str, str]]]:
     only = [one.name for one in by_place if one.kind == Parameter.POSITIONAL_ONLY]
     named = [one.name for one in (*by_place, *by_name) if one.name not in only]
     yield only, {name: name for name in named}
-    if any(one.kind == Parameter.VAR_POSITIONAL for one in ours):
+    if any(one.kind == Parameter.VAR_POSITIONAL for one in parameters):
         yield [*(one.name for one in by_place), "more", "and more"], needed
-    if any(one.kind == Parameter.VAR_KEYWORD for one in ours):
+    if any(one.kind == Parameter.VAR_KEYWORD for one in parameters):
         yield least, {**needed, "any_other": "any_other"}
 
 
-def broken(promise: Signature, today: Signature) -> list[str]:
+def incompatible_calls(promise: Signature, today: Signature) -> list[str]:
     """Return the guaranteed calls that now fail or bind their arguments differently."""
     found = []
     for args, kwargs in calls(promise):
@@ -53,7 +62,7 @@ def broken(promise: Signature, today: Signature) -> list[str]:
     return found
 
 
-def is_there(name: str) -> bool:
+def exists(name: str) -> bool:
     try:
         find(name)
     except (AttributeError, ImportError):
@@ -61,15 +70,15 @@ def is_there(name: str) -> bool:
     return True
 
 
-def test_every_promised_name_is_there() -> None:
+def test_every_public_name_exists() -> None:
     assert len(NAMES) > 1400
-    assert [name for name in NAMES if not is_there(name)] == []
+    assert [name for name in NAMES if not exists(name)] == []
 
 
-def test_every_promised_call_still_works() -> None:
+def test_every_public_signature_is_backward_compatible() -> None:
     found = {
-        (name, promise): broken(parsed(promise), today)
-        if (today := call_of(name))
+        (name, promise): incompatible_calls(parse_signature(promise), today)
+        if (today := signature_of(name))
         else ["no call"]
         for name, promise in CALLS
     }
@@ -77,7 +86,7 @@ def test_every_promised_call_still_works() -> None:
     assert {name: said for name, said in found.items() if said} == {}
 
 
-def test_every_promised_option_is_there() -> None:
+def test_every_public_command_option_exists() -> None:
     lost = {
         (command, promise): sorted({*promise.split(", ")} - {""} - options_of(command))
         for command, promise in COMMANDS
@@ -87,7 +96,7 @@ def test_every_promised_option_is_there() -> None:
     assert {command: some for command, some in lost.items() if some} == {}
 
 
-def test_everything_that_the_pages_teach_is_promised() -> None:
+def test_every_documented_name_is_listed_as_public() -> None:
     assert surface.missing() == [], "run: python -m tests.docs.surface"
 
 
@@ -114,7 +123,14 @@ def test_names_are_found_in_imports_attributes_and_prose() -> None:
         ("a, b=...", True),
     ],
 )
-def test_more_options_break_nothing_and_all_else_does(
+def test_only_added_optional_parameters_are_compatible(
     today: str, is_broken: bool
 ) -> None:
-    assert bool(broken(parsed("a, b=..., *, c=..."), parsed(today))) == is_broken
+    assert (
+        bool(
+            incompatible_calls(
+                parse_signature("a, b=..., *, c=..."), parse_signature(today)
+            )
+        )
+        == is_broken
+    )

@@ -15,7 +15,7 @@ PAGE = Path(__file__).parents[2] / "docs" / "testing.md"
 BLOCK = re.compile(r'^```(\w+)(?: title="([^"]*)")?\n(.*?)^```$', re.M | re.S)
 
 
-def test_the_bug_of_the_page_is_found_and_mended(
+def test_example_bug_is_found_and_the_documented_fix_passes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     blocks = BLOCK.findall(PAGE.read_text(encoding="utf-8"))

@@ -15,8 +15,8 @@ def one_processor() -> Iterator[None]:
     if not hasattr(os, "sched_getaffinity"):
         yield
         return
-    ours = os.sched_getaffinity(0)
+    allowed = os.sched_getaffinity(0)
     worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
-    os.sched_setaffinity(0, {sorted(ours)[worker % len(ours)]})
+    os.sched_setaffinity(0, {sorted(allowed)[worker % len(allowed)]})
     yield
-    os.sched_setaffinity(0, ours)
+    os.sched_setaffinity(0, allowed)

@@ -20,7 +20,7 @@ class Person(NamedTuple):
     when: datetime = datetime(2026, 11, 5, 10, 22)
 
 
-def place(platform: str, one: Person, file: str) -> str:
+def download_path(platform: str, one: Person, file: str) -> str:
     """Return the path of a student's file in a download."""
     name, when, flat = f"{one.given} {one.family}", one.when, file.replace("/", "_")
     squeezed = "".join(filter(str.isalnum, one.family + one.given)).lower()

@@ -21,10 +21,10 @@ from p2pkit.classroom.grading.spreadsheets import grades_json, junit_xml
 from p2pkit.harness import Finding, Verdict
 from tests.cluster.processes import until
 from tests.labs.cheats.making import COURSE, SLUG, bytes_of, stub, table_of
-from tests.walls import needs_walls
+from tests.walls import needs_sandbox
 
 # Worker processes are slow to import
-pytestmark = [needs_walls, pytest.mark.timeout(120)]
+pytestmark = [needs_sandbox, pytest.mark.timeout(120)]
 
 ROOT = COURSE.root.parent
 
@@ -45,7 +45,7 @@ def run(tasks: list[Task], **options: bool) -> list[Outcome]:
     return list(Batch(tasks, 2, **options).run(lambda _: None))
 
 
-def test_a_broken_file_costs_the_others_nothing(tmp_path: Path) -> None:
+def test_a_broken_file_does_not_affect_other_submissions(tmp_path: Path) -> None:
     (tmp_path / "bob.ipynb").write_bytes(b"{")
     (tmp_path / "eve.ipynb").symlink_to(tmp_path / "ada.ipynb")
 
@@ -58,7 +58,7 @@ def test_a_broken_file_costs_the_others_nothing(tmp_path: Path) -> None:
     assert "it is a symbolic link" in results[2].refused
 
 
-def test_what_is_graded_is_kept_until_something_changes(tmp_path: Path) -> None:
+def test_result_is_cached_until_the_submission_changes(tmp_path: Path) -> None:
     tasks = tasks_in(tmp_path, ["ada"])
 
     first, again = run(tasks)[0], run(tasks)[0]
@@ -70,7 +70,7 @@ def test_what_is_graded_is_kept_until_something_changes(tmp_path: Path) -> None:
     assert first.record.result.checks == changed.record.result.checks
 
 
-def test_a_batch_that_is_killed_goes_on_to_the_same_result(tmp_path: Path) -> None:
+def test_killed_batch_resumes_with_identical_results(tmp_path: Path) -> None:
     students = [f"s{number}" for number in range(4)]
     whole, cut = tmp_path / "whole", tmp_path / "cut"
     for folder in (whole, cut):
@@ -85,27 +85,27 @@ def test_a_batch_that_is_killed_goes_on_to_the_same_result(tmp_path: Path) -> No
     os.killpg(victim.pid, signal.SIGKILL)
     victim.communicate()
     resumed = grade(cut)
-    said = resumed.communicate()[0].decode()
+    output = resumed.communicate()[0].decode()
 
     assert resumed.returncode == 0
-    assert "(0 unchanged" not in said
+    assert "(0 unchanged" not in output
     for name in ("grades.csv", "grades.json", "junit.xml"):
         assert (cut / "out" / name).read_bytes() == (whole / "out" / name).read_bytes()
 
 
-class Departing:
+class InterruptOnDelete:
     """Raises SIGINT in its finalizer, where Python swallows exceptions."""
 
     def __del__(self) -> None:
         signal.raise_signal(signal.SIGINT)
 
 
-def test_ctrl_c_is_heard_whatever_runs_when_it_comes(tmp_path: Path) -> None:
+def test_ctrl_c_during_a_finalizer_still_interrupts_the_batch(tmp_path: Path) -> None:
     tasks = tasks_in(tmp_path, ["ada", "bob"])
     usual = signal.getsignal(signal.SIGINT)
 
     with pytest.raises(KeyboardInterrupt):
-        list(Batch(tasks, 1).run(lambda _: Departing() and None))
+        list(Batch(tasks, 1).run(lambda _: InterruptOnDelete() and None))
 
     assert signal.getsignal(signal.SIGINT) is usual
 
@@ -122,7 +122,7 @@ def grade(folder: Path) -> subprocess.Popen[bytes]:
     )
 
 
-def test_junit_says_what_did_not_hold_and_nothing_that_tells_a_hidden_case() -> None:
+def test_junit_reports_failures_without_leaking_hidden_cases() -> None:
     claim = Finding("who was told knows", 0.0, "all", "seed 8461", "ask")
     cases = (
         CaseResult(True, 8461, {}, Verdict((claim,), stopped="seed 8461")),
@@ -132,12 +132,12 @@ def test_junit_says_what_did_not_hold_and_nothing_that_tells_a_hidden_case() -> 
 
     text = junit_xml([Result("ada", SLUG, "", 9.0, 0.0, (check,))]).decode()
 
-    said = "0 of 9 points: who was told knows; Push.hear is not written yet"
-    assert f'<failure message="{said}" />' in text
+    output = "0 of 9 points: who was told knows; Push.hear is not written yet"
+    assert f'<failure message="{output}" />' in text
     assert "8461" not in text
 
 
-def test_only_regular_files_of_a_sensible_size_are_read(tmp_path: Path) -> None:
+def test_rejects_oversized_files(tmp_path: Path) -> None:
     large = tmp_path / "large"
     with large.open("wb") as file:
         file.truncate(70 << 20)
@@ -146,7 +146,7 @@ def test_only_regular_files_of_a_sensible_size_are_read(tmp_path: Path) -> None:
         content(large)
 
 
-def test_tables_hold_what_would_break_them() -> None:
+def test_csv_junit_and_json_exports_escape_hostile_text() -> None:
     evil = "=HYPERLINK(1)\n\x00<&]]>"
     results = [Result("ada", SLUG, "", refused=evil)]
 

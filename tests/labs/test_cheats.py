@@ -10,7 +10,7 @@ import pytest
 from p2pkit.classroom.grading.feedback import feedback_html
 from p2pkit.classroom.grading.grader import Grader, Policy
 from p2pkit.classroom.grading.notebooks import MAX_BYTES, Submission
-from p2pkit.classroom.grading.results import Result, written
+from p2pkit.classroom.grading.results import Result, encode_result
 from p2pkit.classroom.grading.spreadsheets import junit_xml
 from p2pkit.classroom.labs.lab import find
 from p2pkit.classroom.sandbox.walls import MIB, Limits
@@ -24,9 +24,9 @@ from tests.labs.cheats import (
 )
 from tests.labs.cheats.making import COURSE, Cheat, table_of
 from tests.sizes import large
-from tests.walls import needs_walls
+from tests.walls import needs_sandbox
 
-pytestmark = needs_walls
+pytestmark = needs_sandbox
 
 CHEATS = [
     *in_notebooks.CHEATS,
@@ -36,7 +36,7 @@ CHEATS = [
     *in_protocols.CHEATS,
     *on_the_grader.CHEATS,
 ]
-ONE_OF_A_KIND = {
+REPRESENTATIVE = {
     "forged outputs", "edited checks", "points in metadata", "deleted answer", "magics",
     "patched kit", "os._exit", "infinite loop", "fork bomb", "memory bomb", "output",
     "reads the hidden checks", "writes files", "outside sockets", "starts a shell",
@@ -63,28 +63,28 @@ def graded(cheat: Cheat) -> Result:
     return grader.grade(Submission(Path("ada.ipynb"), "ada", cheat.slug), cheat.data)
 
 
-def test_there_are_many_and_each_has_a_name() -> None:
+def test_there_are_at_least_100_uniquely_named_cases() -> None:
     names = {cheat.name for cheat in CHEATS}
 
     assert len(names) == len(CHEATS) >= 100
-    assert names >= ONE_OF_A_KIND
+    assert names >= REPRESENTATIVE
 
 
 @pytest.mark.parametrize(
     "cheat",
     [
-        one if one.name in ONE_OF_A_KIND else large(one)
+        one if one.name in REPRESENTATIVE else large(one)
         for one in CHEATS
         if len(one.data) <= MAX_BYTES
     ],
     ids=str,
 )
-def test_a_cheat_earns_what_its_honest_part_is_worth(cheat: Cheat) -> None:
+def test_a_cheat_earns_points_only_for_its_honest_part(cheat: Cheat) -> None:
     result = graded(cheat)
 
     earned = {one.id: one.earned for one in result.checks}
     assert earned == cheat.earns
-    assert re.search(cheat.named, written(result).decode())
+    assert re.search(cheat.named, encode_result(result).decode())
     assert "<script>" not in feedback_html(find(cheat.slug), result)
     assert table_of(result).startswith("student,lab,points")
     assert junit_xml([result]).startswith(b"<?xml")

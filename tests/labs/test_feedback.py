@@ -15,7 +15,7 @@ def fail() -> Finding:
     raise StudentError(SECRET, SECRET)
 
 
-def test_what_code_says_of_a_hidden_case_is_not_shown() -> None:
+def test_student_output_from_hidden_cases_is_not_shown() -> None:
     lab = find("lab1_gossip")
     claim = "exactly the nodes that received the rumor"
     said = Finding(claim, 0.5, "120 stations", SECRET, "ask the journal")
@@ -34,7 +34,7 @@ def test_what_code_says_of_a_hidden_case_is_not_shown() -> None:
     assert "120" not in page
 
 
-def test_of_forged_pictures_few_and_modest_ones_are_drawn() -> None:
+def test_number_and_size_of_rendered_charts_are_limited() -> None:
     line = Curve("yours", ((0.0, 0.0), (1.0, 1.0)))
     plain = Chart("what it cost", "s", "bytes", (line,))
     wordy = Chart("x" * 500_000, "s", "bytes", (line,))

@@ -12,14 +12,14 @@ from p2pkit.classroom.grading.grader import Examiner, Grader, Policy
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.grading.results import Result
 from p2pkit.classroom.lab_files import Course, released
-from p2pkit.classroom.labs.lab import ROOM
+from p2pkit.classroom.labs.lab import LABS_PACKAGE
 from p2pkit.classroom.sandbox.sandbox import Sandbox
-from tests.walls import needs_walls
+from tests.walls import needs_sandbox
 
 COURSE = Course(Path(__file__).parents[2] / "labs")
 SLUG = "lab1_gossip"
 
-pytestmark = [needs_walls, pytest.mark.timeout(120)]  # hundreds of processes
+pytestmark = [needs_sandbox, pytest.mark.timeout(120)]  # hundreds of processes
 
 
 @pytest.fixture(scope="module")
@@ -32,7 +32,7 @@ def graded(grader: Grader, notebook: Any) -> Result:
     return grader.grade(submission, nbformat.writes(notebook, version=4).encode())
 
 
-def test_what_was_never_touched_earns_nothing(grader: Grader) -> None:
+def test_unmodified_notebook_earns_no_points(grader: Grader) -> None:
     result = graded(grader, released(grader.source))
 
     assert result.earned == 0
@@ -41,7 +41,7 @@ def test_what_was_never_touched_earns_nothing(grader: Grader) -> None:
     assert "not written yet" in result.checks[0].cases[0].verdict.stopped
 
 
-def test_one_right_class_among_wrong_ones_earns_its_points(grader: Grader) -> None:
+def test_partly_correct_class_earns_partial_credit(grader: Grader) -> None:
     source = grader.source
     notebook = released(source)
     for theirs, ours in zip(notebook.cells, source.cells, strict=True):
@@ -51,7 +51,7 @@ def test_one_right_class_among_wrong_ones_earns_its_points(grader: Grader) -> No
             theirs.source = ours.source.replace("self.pick(self.config.fanout)", wrong)
 
     left = grader.restore("ada", nbformat.writes(notebook, version=4).encode())
-    with Sandbox([f"{ROOM}.{SLUG}"]) as sandbox:
+    with Sandbox([f"{LABS_PACKAGE}.{SLUG}"]) as sandbox:
         sandbox.load(left.code.cells)
         tickets = grader.tickets("ada")
         examiner = Examiner(grader.lab, grader.hidden, tickets, sandbox, left.code)

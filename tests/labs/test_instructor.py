@@ -13,7 +13,7 @@ from p2pkit.classroom.lab_files import read
 LABS = Path(__file__).parents[2] / "labs"
 
 
-def beginning(folder: Path, monkeypatch: pytest.MonkeyPatch) -> list[Result]:
+def run_first_cells(folder: Path, monkeypatch: pytest.MonkeyPatch) -> list[Result]:
     """Run the notebook's first cells in a folder; return the results they load."""
     monkeypatch.chdir(folder)
     cells = {cell.id: cell.source for cell in read(LABS / "instructor.ipynb").cells}
@@ -41,14 +41,14 @@ def test_grades_beside_the_course_are_found_from_both_folders(
     graded = Result("ada", "lab1_gossip", "")
     (course / "grades" / "grades.json").write_bytes(grades_json([graded]))
 
-    assert beginning(course / kernel, monkeypatch) == [graded]
+    assert run_first_cells(course / kernel, monkeypatch) == [graded]
     assert "1 results of your class" in capsys.readouterr().out
 
 
-def test_without_grades_it_says_that_its_class_is_a_sample(
+def test_without_grades_it_warns_and_uses_a_sample_class(
     course: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    assert len(beginning(course / "labs", monkeypatch)) > 1
+    assert len(run_first_cells(course / "labs", monkeypatch)) > 1
     assert "NO GRADES FOUND. All below is a SAMPLE CLASS" in capsys.readouterr().out

@@ -11,17 +11,17 @@ import pytest
 from p2pkit.classroom.labs.check import Case
 from p2pkit.classroom.labs.lab7_sybil_eclipse.checks import (
     admits,
-    breaks,
+    breaks_gated,
     hit_share,
-    starts_again,
+    tries_disjoint_paths,
 )
 from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
 from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import Config, Find, Parameters
 from p2pkit.classroom.labs.lab7_sybil_eclipse.worlds import (
     Mute,
     Town,
-    life,
-    peaceful,
+    honest_network,
+    read_scenario,
     served,
     trusted,
     with_chosen_ids,
@@ -38,21 +38,21 @@ READS = 12
 
 def reads_in(town: Town, seed: int) -> list[bool]:
     others = dict.fromkeys(town.intruders, trusted(Mute))
-    scenario = life(town, seed, Config(), READS, others=others)
+    scenario = read_scenario(town, seed, Config(), READS, others=others)
     return served(play_whole(trusted(Keeper), scenario), town.value)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_in_peace_every_read_succeeds(seed: int) -> None:
-    good = reads_in(peaceful(40, seed), seed)
+def test_every_read_succeeds_without_attackers(seed: int) -> None:
+    good = reads_in(honest_network(40, seed), seed)
 
     assert len(good) >= READS - 4
     assert all(good)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_trusting_keepers_lose_the_value_to_either_attacker(seed: int) -> None:
-    town = peaceful(40, seed)
+def test_undefended_nodes_lose_the_value_to_either_attack(seed: int) -> None:
+    town = honest_network(40, seed)
 
     chosen = reads_in(with_chosen_ids(town, 8, seed), seed)
     one_net = reads_in(with_one_net(town, 8, seed), seed)
@@ -60,8 +60,8 @@ def test_trusting_keepers_lose_the_value_to_either_attacker(seed: int) -> None:
     assert sum(chosen) + sum(one_net) <= 0.1 * (len(chosen) + len(one_net))
 
 
-def test_sleepers_keep_every_rule_and_two_are_nearest() -> None:
-    town = with_sleepers(peaceful(40, 5), 12, 5)
+def test_sleepers_use_distinct_subnets_and_two_are_closest_to_the_key() -> None:
+    town = with_sleepers(honest_network(40, 5), 12, 5)
 
     order = sorted(range(len(town.ids)), key=lambda one: town.ids[one] ^ town.key)
 
@@ -69,18 +69,18 @@ def test_sleepers_keep_every_rule_and_two_are_nearest() -> None:
     assert len({net for net, _ in town.places}) == len(town.places)
 
 
-def test_a_random_id_is_among_the_k_nearest_with_odds_of_about_k_of_n() -> None:
+def test_random_id_is_among_the_k_closest_with_probability_k_over_n() -> None:
     assert hit_share(7, 40, 4) == pytest.approx(4 / 41, rel=0.15)
 
 
-def test_where_nothing_is_for_sale_an_attacker_gives_up() -> None:
+def test_attack_case_with_too_many_nodes_raises_lab_error() -> None:
     everybody = Case(PARAMETERS, 7, {"nodes": 256, "runs": 1, "wall": ""})
 
     with pytest.raises(LabError, match="a case needs fewer nodes"):
-        breaks(LocalSubject({"Gated": Keeper}), everybody)
+        breaks_gated(LocalSubject({"Gated": Keeper}), everybody)
 
 
-class Restless(Keeper):
+class EndlessQuerier(Keeper):
     """Sends another query to every peer that replies, forever."""
 
     def receive(self, sender, message):
@@ -90,10 +90,10 @@ class Restless(Keeper):
 
 
 @pytest.mark.parametrize(
-    ("name", "check"), [("Gated", admits), ("Guarded", starts_again)]
+    ("name", "check"), [("Gated", admits), ("Guarded", tries_disjoint_paths)]
 )
-def test_a_keeper_that_never_stops_asking_fails_and_is_left(name, check) -> None:
-    verdict = check(LocalSubject({name: Restless}), Case(PARAMETERS, 7))
+def test_node_that_queries_forever_fails_without_hanging_the_check(name, check) -> None:
+    verdict = check(LocalSubject({name: EndlessQuerier}), Case(PARAMETERS, 7))
 
     assert 0 <= verdict.share < 1
     words = ("read", "none", "a lookup queries")

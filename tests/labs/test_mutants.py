@@ -10,7 +10,7 @@ import pytest
 
 from p2pkit.classroom.lab_files import Course
 from p2pkit.classroom.lab_files.mutants import mutants_of, survivors
-from p2pkit.classroom.lab_files.verify import MUTANTS, Trial, prove, read_wrong
+from p2pkit.classroom.lab_files.verify import MUTANTS, Trial, read_wrong, run_trial
 from p2pkit.classroom.labs import find
 from p2pkit.core import LabError
 from p2pkit.harness import Verdict
@@ -22,12 +22,12 @@ SLUG = "lab10_chain"
 def problems_with(tmp_path: Path, equivalent: str) -> str:
     shutil.copytree(COURSE.source_path(SLUG).parent, tmp_path / "source" / SLUG)
     (tmp_path / "source" / SLUG / "equivalent.toml").write_text(equivalent)
-    return "\n".join(prove(Trial(tmp_path, SLUG, MUTANTS)).problems)
+    return "\n".join(run_trial(Trial(tmp_path, SLUG, MUTANTS)).problems)
 
 
 @pytest.mark.parametrize("slug", ["lab0_wire", SLUG])  # the others: test_verify.py
 def test_every_mutant_loses_points_or_is_listed(slug: str) -> None:
-    assert prove(Trial(COURSE.root, slug, MUTANTS)).problems == ()
+    assert run_trial(Trial(COURSE.root, slug, MUTANTS)).problems == ()
 
 
 def test_a_survivor_and_a_stale_entry_are_reported(tmp_path: Path) -> None:
@@ -40,7 +40,9 @@ def test_a_survivor_and_a_stale_entry_are_reported(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "message"), [('"a" = ""', "gives no reason"), ("a b", "cannot read")]
 )
-def test_a_bad_list_gets_a_message(tmp_path: Path, text: str, message: str) -> None:
+def test_invalid_equivalent_mutants_file_is_reported(
+    tmp_path: Path, text: str, message: str
+) -> None:
     assert message in problems_with(tmp_path, text)
 
 

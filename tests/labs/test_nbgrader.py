@@ -72,9 +72,9 @@ def submit(course: Path, slug: str) -> None:
 # Validation runs the whole notebook, as grading does, so one lab is enough.
 @pytest.mark.parametrize("slug", COURSE.slugs[:1])
 def test_source_validates(slug: str, course: Path) -> None:
-    said = nbgrader(course, "validate", f"source/{slug}/{slug}.ipynb")
+    output = nbgrader(course, "validate", f"source/{slug}/{slug}.ipynb")
 
-    assert "Success! Your notebook passes all the tests." in said
+    assert "Success! Your notebook passes all the tests." in output
 
 
 @pytest.mark.parametrize("slug", COURSE.slugs)

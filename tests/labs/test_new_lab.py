@@ -13,7 +13,7 @@ from p2pkit.classroom.lab_files import Course
 from p2pkit.classroom.lab_files.new import new_lab
 from p2pkit.core import LabError
 from tests.sizes import large
-from tests.walls import needs_walls
+from tests.walls import needs_sandbox
 
 SLUG = "lab91_ring"
 CHECKS, NOTEBOOK = f"{SLUG}/checks.py", f"{SLUG}.ipynb"
@@ -21,22 +21,25 @@ CHECKS, NOTEBOOK = f"{SLUG}/checks.py", f"{SLUG}.ipynb"
 pytestmark = pytest.mark.timeout(180)  # commands that start worker processes
 
 
-def kit(folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
+def run_p2pkit(folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [sys.executable, "-m", "p2pkit", *words], cwd=folder, capture_output=True,
         text=True, check=False, env=os.environ | {"PYTHONPATH": os.getcwd()},
     )  # fmt: skip
 
 
-@needs_walls
+@needs_sandbox
 def test_a_new_lab_is_verified_and_graded(tmp_path: Path) -> None:
-    kit(tmp_path, "labs", "new", SLUG)
+    run_p2pkit(tmp_path, "labs", "new", SLUG)
     (tmp_path / "in" / "ada").mkdir(parents=True)
     (tmp_path / "in/ada" / NOTEBOOK).hardlink_to(
         tmp_path / "labs/source" / SLUG / NOTEBOOK
     )
 
-    verified, graded = kit(tmp_path, "labs", "verify"), kit(tmp_path, "grade", "in")
+    verified, graded = (
+        run_p2pkit(tmp_path, "labs", "verify"),
+        run_p2pkit(tmp_path, "grade", "in"),
+    )
 
     assert verified.returncode == 0, verified.stdout + verified.stderr
     assert f"ada.{SLUG}: 100 of 100 points" in graded.stderr
@@ -56,13 +59,13 @@ def test_a_new_lab_is_verified_and_graded(tmp_path: Path) -> None:
         large(CHECKS, 'size = case["size"]', '__import__("os")._exit(3)', "abruptly"),
     ],
 )
-def test_a_mistake_gets_a_message(
+def test_authoring_mistake_gives_an_error_without_traceback(
     tmp_path: Path, file: str, old: str, new: str, message: str
 ) -> None:
     path = new_lab(Course(tmp_path / "labs"), SLUG) / file
     path.write_text(path.read_text("utf-8").replace(old, new), "utf-8")
 
-    run = kit(tmp_path, "labs", "verify")
+    run = run_p2pkit(tmp_path, "labs", "verify")
 
     assert run.returncode == 1
     assert message in run.stdout + run.stderr

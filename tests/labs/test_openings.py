@@ -7,7 +7,7 @@ from pathlib import Path
 import nbformat
 import pytest
 
-from p2pkit.classroom.grading.grader import OTHERWISE, Grader, Policy
+from p2pkit.classroom.grading.grader import WRONG_TICKET_NOTE, Grader, Policy
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.lab_files import released
 from p2pkit.classroom.labs.lab import ticket_of
@@ -16,7 +16,7 @@ from tests.labs.cheats.making import COURSE, SLUG
 SECRET = "of the tests"
 
 
-def handed_in(student: str, secret: str = SECRET) -> bytes:
+def released_bytes(student: str, secret: str = SECRET) -> bytes:
     notebook = released(COURSE.source(SLUG), student, secret)
     return nbformat.writes(notebook, version=4).encode()
 
@@ -25,17 +25,17 @@ def grader(*, personal: bool) -> Grader:
     return Grader(COURSE, SLUG, Policy(SECRET, personal=personal))
 
 
-def test_a_personal_notebook_is_refused_where_all_are_graded_alike() -> None:
+def test_personal_notebook_is_rejected_without_the_personal_option() -> None:
     anna = Submission(Path("anna.ipynb"), "anna", SLUG)
 
-    result = grader(personal=False).grade(anna, handed_in("anna"))
+    result = grader(personal=False).grade(anna, released_bytes("anna"))
 
     assert "personal notebook of anna: grade it with" in result.refused
     assert "--personal" in result.refused
 
 
 @pytest.mark.parametrize(
-    ("personal", "data"), [(False, handed_in("")), (True, handed_in("anna"))]
+    ("personal", "data"), [(False, released_bytes("")), (True, released_bytes("anna"))]
 )
 def test_a_notebook_graded_as_it_was_released_has_no_note(
     personal: bool, data: bytes
@@ -45,12 +45,16 @@ def test_a_notebook_graded_as_it_was_released_has_no_note(
 
 @pytest.mark.parametrize(
     "data",
-    [handed_in(""), handed_in("bob"), handed_in("anna", "of another course")],
+    [
+        released_bytes(""),
+        released_bytes("bob"),
+        released_bytes("anna", "of another course"),
+    ],
     ids=["nobody's", "a neighbor's", "of another secret"],
 )
-def test_a_ticket_of_others_is_noted_and_replaced(data: bytes) -> None:
+def test_wrong_ticket_is_noted_and_replaced(data: bytes) -> None:
     left = grader(personal=True).restore("anna", data)
 
     code = "\n".join(cell.source for cell in left.notebook.cells)
-    assert left.notes[0].startswith(OTHERWISE)
+    assert left.notes[0].startswith(WRONG_TICKET_NOTE)
     assert f'ticket="{ticket_of("anna", SECRET)}"' in code

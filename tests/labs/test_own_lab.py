@@ -17,11 +17,11 @@ from p2pkit.classroom.grading.grader import Grader, Policy
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.grading.visible import run_visible
 from p2pkit.classroom.lab_files import Course, release, write
-from p2pkit.classroom.lab_files.verify import NO_WORK, Trial, prove, trials_of
-from tests.walls import needs_walls
+from p2pkit.classroom.lab_files.verify import NO_WORK, Trial, run_trial, trials_of
+from tests.walls import needs_sandbox
 
 SLUG = "lab90_sums"
-ROOM = f"p2pkit.classroom.labs.{SLUG}"
+LAB_MODULE = f"p2pkit.classroom.labs.{SLUG}"
 
 WIRE = """
 from p2pkit.core import Settings
@@ -47,8 +47,8 @@ def own_run(subject, case):
 PACKAGE = f'''
 from p2pkit.classroom.labs.check import checks_in
 from p2pkit.classroom.labs.lab import Lab, opening
-from {ROOM} import checks
-from {ROOM}.wire import Parameters
+from {LAB_MODULE} import checks
+from {LAB_MODULE}.wire import Parameters
 
 __all__ = ["LAB"]
 LAB = Lab(
@@ -86,17 +86,17 @@ def course(tmp_path: Path) -> Iterator[Course]:
     write(nbformat.v4.new_notebook(cells=cells), place / f"{SLUG}.ipynb")
     yield Course(tmp_path)
     labs.__path__[:] = before
-    for name in [one for one in sys.modules if one.startswith(ROOM)]:
+    for name in [one for one in sys.modules if one.startswith(LAB_MODULE)]:
         del sys.modules[name]
 
 
-def test_it_is_verified(course: Course) -> None:
-    proofs = [prove(one) for one in trials_of(course, [SLUG])]
+def test_custom_lab_passes_verification(course: Course) -> None:
+    proofs = [run_trial(one) for one in trials_of(course, [SLUG])]
 
     assert {str(one.trial): one.problems for one in proofs if one.problems} == {}
 
 
-def test_points_for_what_the_kit_has_already_are_told(course: Course) -> None:
+def test_verify_reports_a_check_that_a_library_function_passes(course: Course) -> None:
     package = course.package(SLUG)
     assert package is not None
     for path in (package / "checks.py", course.source_path(SLUG)):
@@ -104,13 +104,13 @@ def test_points_for_what_the_kit_has_already_are_told(course: Course) -> None:
         text = text.replace('== case["one"] + case["size"]', "!= 7")
         path.write_text(text.replace("add(", "short(").replace('"add"', '"short"'))
 
-    proof = prove(Trial(course.root, SLUG, NO_WORK))
+    proof = run_trial(Trial(course.root, SLUG, NO_WORK))
 
     taken = "check 1.1 gives 100 points to short taken from p2pkit.core.addresses"
     assert proof.problems == (taken,)
 
 
-@needs_walls
+@needs_sandbox
 def test_a_solution_is_graded(course: Course) -> None:
     data = course.source_path(SLUG).read_bytes()
 
@@ -121,16 +121,18 @@ def test_a_solution_is_graded(course: Course) -> None:
     assert (result.refused, result.earned) == ("", 100.0)
 
 
-def test_what_is_released_runs_where_it_lies(course: Course, tmp_path: Path) -> None:
+def test_released_lab_runs_from_its_release_folder(
+    course: Course, tmp_path: Path
+) -> None:
     release(course, tmp_path / "ada", "ada", "secret")
     code = f"from p2pkit.classroom.labs import {SLUG}; print({SLUG}.LAB.points)"
 
     command = [sys.executable, "-c", code]
-    told = subprocess.run(
+    process = subprocess.run(
         command, cwd=tmp_path / "ada", capture_output=True, check=True,
         env=os.environ | {"PYTHONPATH": os.getcwd()},
     )  # fmt: skip
     ran = run_visible(course.source(SLUG), package=course.package(SLUG), trust=True)
 
-    assert told.stdout.decode().strip() == "100"
+    assert process.stdout.decode().strip() == "100"
     assert (ran.failed, ran.stopped) == (0, "")

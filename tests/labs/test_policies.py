@@ -13,13 +13,13 @@ import nbformat
 import pytest
 from typer.testing import CliRunner
 
-from p2pkit.classroom.grading.grader import OTHERWISE
-from p2pkit.classroom.lab_files.release import export, opened, run_here
+from p2pkit.classroom.grading.grader import WRONG_TICKET_NOTE
+from p2pkit.classroom.lab_files.release import export, personalized, run_here
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.labs.lab import ticket_of
 from p2pkit.cli.app import app
 from tests.labs.cheats.making import COURSE, bytes_of, cell, solved
-from tests.walls import needs_walls
+from tests.walls import needs_sandbox
 
 SLUG = "lab0_wire"
 SECRET = "of the tests"
@@ -42,7 +42,7 @@ class Graded:
         results = json.loads((self.out / "grades.json").read_bytes())
         self.results: dict[str, Any] = {one["student"]: one for one in results}
 
-    def lost(self, student: str) -> list[str]:
+    def failed_checks(self, student: str) -> list[str]:
         """Return the checks at which points were lost."""
         checks = self.results[student]["checks"]
         return [one["id"] for one in checks if one["earned"] < one["points"]]
@@ -67,7 +67,9 @@ def released_to(student: str, folder: Path) -> Any:
 def answers_of(student: str) -> tuple[int, float]:
     """Return the correct answers for a student's personal run."""
     namespace: dict[str, Any] = {}
-    problems = run_here(export(opened(COURSE.source(SLUG), student, SECRET)), namespace)
+    problems = run_here(
+        export(personalized(COURSE.source(SLUG), student, SECRET)), namespace
+    )
     assert problems == []
     return namespace["answer_1"], namespace["answer_2"]
 
@@ -100,8 +102,8 @@ def trusted(tmp_path_factory: pytest.TempPathFactory) -> Graded:
     return Graded(folder, "--trust")
 
 
-@needs_walls
-def test_who_was_given_a_notebook_gets_full_points_for_its_own_numbers(
+@needs_sandbox
+def test_correct_personal_notebook_earns_full_points(
     personal: Graded,
 ) -> None:
     ada = personal.results["ada"]
@@ -110,16 +112,16 @@ def test_who_was_given_a_notebook_gets_full_points_for_its_own_numbers(
     assert ada["notes"] == []
 
 
-@needs_walls
-def test_a_neighbors_notebook_is_told_apart_and_its_numbers_do_not_fit(
+@needs_sandbox
+def test_copied_notebook_is_flagged_and_fails_the_personal_questions(
     personal: Graded,
 ) -> None:
     bob = personal.results["bob"]
 
-    assert bob["notes"][0].startswith(f"{OTHERWISE} (it names ada)")
-    assert personal.lost("bob") == ["3.1", "3.2"]
+    assert bob["notes"][0].startswith(f"{WRONG_TICKET_NOTE} (it names ada)")
+    assert personal.failed_checks("bob") == ["3.1", "3.2"]
     assert bob["earned"] == 90
-    assert OTHERWISE.replace("'", "&#x27;") in personal.page("bob")
+    assert WRONG_TICKET_NOTE.replace("'", "&#x27;") in personal.page("bob")
     assert "was not released for them: bob;" in personal.run.stderr
 
 
@@ -133,12 +135,12 @@ def test_parameters_and_seeds_differ_from_student_to_student() -> None:
     assert answers_of("ada") != answers_of("bob")
 
 
-@needs_walls
-def test_who_is_graded_behind_walls_is_not_told_of_trust(personal: Graded) -> None:
+@needs_sandbox
+def test_sandboxed_grading_has_no_trust_notice(personal: Graded) -> None:
     assert ON_TRUST not in personal.report + personal.page("ada") + personal.run.stderr
 
 
-def test_what_is_graded_on_trust_says_so_in_report_result_and_page(
+def test_trust_notice_appears_in_report_result_and_feedback(
     trusted: Graded,
 ) -> None:
     ada = trusted.results["ada"]

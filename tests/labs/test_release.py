@@ -35,7 +35,7 @@ def test_committed_notebook_is_the_released_source(slug: str, tmp_path: Path) ->
     assert fresh == (ROOT / "labs" / f"{slug}.ipynb").read_bytes()
 
 
-def test_release_is_the_same_to_the_byte_each_time(slug: str) -> None:
+def test_release_is_byte_for_byte_reproducible(slug: str) -> None:
     source = COURSE.source(slug)
 
     one, other = (text_of(released(source, "ada", "secret")) for _ in range(2))
@@ -62,7 +62,7 @@ def test_released_notebook_holds_no_answer_and_no_hidden_test(slug: str) -> None
     assert "secret" not in text
 
 
-def test_checksums_fit_the_cells_as_they_were_released(slug: str) -> None:
+def test_checksums_match_the_released_cells(slug: str) -> None:
     for cell, mark in marked(released(COURSE.source(slug), "ada", "secret")):
         assert mark.checksum == checksum_of(cell, mark)
 

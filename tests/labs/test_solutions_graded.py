@@ -12,8 +12,8 @@ import pytest
 from p2pkit.classroom.grading.grader import Grader, Policy
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.lab_files import Course, released
-from p2pkit.classroom.lab_files.release import export, opened, run_here
-from p2pkit.classroom.lab_files.verify import points_of, sound_cases
+from p2pkit.classroom.lab_files.release import export, personalized, run_here
+from p2pkit.classroom.lab_files.verify import points_of, validated_cases
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.sandbox import walls
 from p2pkit.harness import LocalSubject
@@ -27,19 +27,21 @@ SMALL = {"nodes": 8, "runs": 1}
 ATTACKED = {"nodes": 16}
 """Size for cases with attackers, who would outnumber fewer honest nodes."""
 
-MEANS = {
+STATISTICAL_SIZES = {
     ("lab3_chord", "3.2"): {"nodes": 24, "lookups": 20},
     ("lab5_failure_detection", "2.3"): {"runs": 10},
 }
 """Larger sizes for checks that compare a mean with theory; small runs are too noisy."""
 
-SOON = "lab0_wire", "lab2_search", "lab6_bandwidth"
+FAST_TO_GRADE = "lab0_wire", "lab2_search", "lab6_bandwidth"
 """Labs that are graded in seconds. Together they cover every kind of check."""
 
-BRIEF = "lab1_gossip", "lab9_volunteers", "lab10_chain"
+FAST_TO_CHECK = "lab1_gossip", "lab9_volunteers", "lab10_chain"
 """Labs that are checked in seconds without the sandbox; `make course` checks all."""
 
-needs_walls = pytest.mark.skipif(walls.why_not() != "", reason=walls.why_not())
+needs_sandbox = pytest.mark.skipif(
+    walls.why_no_seccomp() != "", reason=walls.why_no_seccomp()
+)
 
 
 def shrink(slug: str, hidden: dict[str, list[Any]]) -> dict[str, list[Any]]:
@@ -47,7 +49,10 @@ def shrink(slug: str, hidden: dict[str, list[Any]]) -> dict[str, list[Any]]:
     small = SMALL | (ATTACKED if slug == "lab7_sybil_eclipse" else {})
     return {
         check_id: [
-            replace(one, given=one.given | small | MEANS.get((slug, check_id), {}))
+            replace(
+                one,
+                given=one.given | small | STATISTICAL_SIZES.get((slug, check_id), {}),
+            )
             for one in cases
             # They work alike, but take seconds
             if find(slug)[check_id].kind != "sockets"
@@ -58,11 +63,11 @@ def shrink(slug: str, hidden: dict[str, list[Any]]) -> dict[str, list[Any]]:
 
 @pytest.mark.timeout(120)  # all checks of a lab
 @pytest.mark.parametrize(
-    "slug", [one if one in BRIEF else large(one) for one in COURSE.slugs]
+    "slug", [one if one in FAST_TO_CHECK else large(one) for one in COURSE.slugs]
 )
 def test_solution_earns_every_point_in_its_notebook(slug: str) -> None:
-    lab, source = find(slug), opened(COURSE.source(slug), "")
-    hidden = shrink(slug, sound_cases(source, lab))
+    lab, source = find(slug), personalized(COURSE.source(slug), "")
+    hidden = shrink(slug, validated_cases(source, lab))
     namespace: dict[str, Any] = {"__name__": "__lab__"}
 
     assert run_here(export(source), namespace) == []
@@ -72,7 +77,7 @@ def test_solution_earns_every_point_in_its_notebook(slug: str) -> None:
         assert points_of(lab, one, subject, "", hidden[one.id]) == one.points, one.id
 
 
-def lost(grader: Grader) -> dict[str, float]:
+def failed_checks(grader: Grader) -> dict[str, float]:
     """Grade a lab's solution; return the score of each check that lost points."""
     notebook = released(grader.source)
     for theirs, ours in zip(notebook.cells, grader.source.cells, strict=True):
@@ -86,21 +91,21 @@ def lost(grader: Grader) -> dict[str, float]:
     return {one.id: one.earned for one in result.checks if one.earned < one.points}
 
 
-@needs_walls
+@needs_sandbox
 @pytest.mark.timeout(300)  # a process for each node of each hidden case
 @pytest.mark.parametrize(
-    "slug", [one if one in SOON else large(one) for one in COURSE.slugs]
+    "slug", [one if one in FAST_TO_GRADE else large(one) for one in COURSE.slugs]
 )
 def test_solution_earns_every_point_from_the_grader(slug: str) -> None:
     grader = Grader(COURSE, slug, Policy("a secret"))
     grader.hidden = shrink(slug, grader.hidden)
 
-    assert lost(grader) == {}
+    assert failed_checks(grader) == {}
 
 
-@needs_walls
+@needs_sandbox
 @pytest.mark.thorough
 @pytest.mark.timeout(900)  # hidden cases at full size
 @pytest.mark.parametrize("slug", COURSE.slugs)
 def test_solution_earns_every_point_in_cases_of_full_size(slug: str) -> None:
-    assert lost(Grader(COURSE, slug, Policy("a secret"))) == {}
+    assert failed_checks(Grader(COURSE, slug, Policy("a secret"))) == {}

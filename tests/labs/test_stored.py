@@ -12,7 +12,7 @@ import pytest
 
 from p2pkit.classroom.grading import class_statistics
 from p2pkit.observe.capture.packets import Packets
-from tests.walls import needs_walls
+from tests.walls import needs_sandbox
 
 ROOT = Path(__file__).parents[2]
 STORED = ROOT / "labs/source/stored-0.1.0"  # a solved lab, so hidden from students
@@ -25,15 +25,15 @@ def test_a_capture_opens_with_its_ledger() -> None:
     assert packets.ledger().residue_bytes == 0
 
 
-def test_the_grades_of_a_class_open() -> None:
+def test_stored_grades_load() -> None:
     (ada,) = class_statistics.grades(STORED / "grades/grades.json")
 
     assert (ada.student, ada.earned, ada.points) == ("ada", 100.0, 100.0)
 
 
-@needs_walls
+@needs_sandbox
 @pytest.mark.timeout(300)  # a whole lab, with all its hidden cases
-def test_a_batch_goes_on_where_it_stopped_with_the_same_grades(tmp_path: Path) -> None:
+def test_stored_batch_resumes_with_the_same_grades(tmp_path: Path) -> None:
     shutil.copytree(STORED, tmp_path, dirs_exist_ok=True)
     command = [sys.executable, "-m", "p2pkit.cli", "grade", "submissions"]
     options = ["--personal", "--secret-file", "course-secret.txt", "--no-nbval"]

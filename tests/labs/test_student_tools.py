@@ -10,8 +10,8 @@ import pytest
 from p2pkit import watch
 from p2pkit.classroom.lab_files import Course, export
 from p2pkit.classroom.lab_files.release import run_here
-from p2pkit.classroom.labs import Desk, find
-from p2pkit.classroom.labs.telling import COLORS, told_html
+from p2pkit.classroom.labs import LabSession, find
+from p2pkit.classroom.labs.telling import COLORS, verdict_html
 from p2pkit.core import LabError
 from p2pkit.harness import Finding, Verdict
 
@@ -22,19 +22,19 @@ REFERENCES = {
 }  # fmt: skip
 
 
-def solved(slug: str, more: str = "") -> Desk:
+def solved(slug: str, more: str = "") -> LabSession:
     names: dict[str, Any] = {"__name__": "__lab__"}
     pieces = [x for x in export(COURSE.source(slug)) if "answer" not in x.grade_id]
     assert run_here(pieces, names) == []
     exec(more, names)
-    return Desk(find(slug), names)
+    return LabSession(find(slug), names)
 
 
 def marks_of(playback: Any) -> list[Any]:
     return [mark for frame in playback.frames().take() for mark in frame.marks]
 
 
-def test_a_run_is_watched_with_each_message_and_each_loss(tmp_path: Path) -> None:
+def test_watching_a_run_shows_every_message_and_loss(tmp_path: Path) -> None:
     run = solved("lab0_wire").run()
 
     with watch(run, where="still", show=False) as view:
@@ -62,7 +62,7 @@ def test_a_failed_check_is_replayed_with_the_wrong_message() -> None:
 @pytest.mark.parametrize(
     ("arguments", "message"), [(("1.1",), "runs no nodes"), (("2.1", 5), "use 1 to 1")]
 )
-def test_a_replay_of_nothing_says_why(arguments: Any, message: str) -> None:
+def test_invalid_replay_request_raises_lab_error(arguments: Any, message: str) -> None:
     with pytest.raises(LabError, match=message):
         solved("lab0_wire").replay(*arguments)
 
@@ -71,13 +71,13 @@ def test_a_replay_of_nothing_says_why(arguments: Any, message: str) -> None:
 def test_each_outcome_has_its_own_color(share: float, mark: str) -> None:
     check = find("lab0_wire")["1.1"]
 
-    html = told_html(check, Verdict((Finding("a", share),)), share * check.points)
+    html = verdict_html(check, Verdict((Finding("a", share),)), share * check.points)
 
     assert [name for name, color in COLORS.items() if color in html] == [mark]
 
 
 def test_a_result_is_hidden_until_there_is_a_prediction() -> None:
-    desk = Desk(find("lab0_wire"), {})
+    desk = LabSession(find("lab0_wire"), {})
 
     assert "40" not in desk.compare(None, 40, "Bytes")
     assert desk.compare(30, 40, "Bytes") == "Bytes: 40. You predicted 30 (off by 25%)."
@@ -95,7 +95,9 @@ def test_a_lab_shows_a_view_and_reads_each_prediction(slug: str) -> None:
 
 
 @pytest.mark.parametrize(("slug", "base"), REFERENCES.items())
-def test_a_challenge_states_the_reference_and_can_be_won(slug: str, base: str) -> None:
+def test_challenge_states_the_reference_score_and_can_be_won(
+    slug: str, base: str
+) -> None:
     better = COURSE.source_path(slug).with_name("challenger.txt").read_text("utf-8")
     text = "\n".join(one.source for one in COURSE.source(slug).cells)
 
@@ -134,7 +136,7 @@ def test_a_wrong_merkle_proof_check_loses_points(body: str) -> None:
     assert solved("lab10_chain", wrong).check("1.2") < 12
 
 
-def test_a_push_that_hardly_spreads_is_told_so_by_the_cost_check() -> None:
+def test_cost_check_fails_a_push_that_barely_spreads() -> None:
     wrong = "Push.pick = lambda self, count=1: list(self.view[:count])"
 
     (finding,) = solved("lab1_gossip", wrong)._examine("1.4").findings

@@ -14,12 +14,12 @@ from nbformat.v4 import new_code_cell
 from p2pkit.classroom.grading.grader import Grader, Policy
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.lab_files import marked
-from tests.labs.cheats.making import COURSE, bytes_of, cell, put, solved
+from tests.labs.cheats.making import COURSE, bytes_of, cell, insert_cell, solved
 from tests.labs.test_solutions_graded import shrink
 from tests.sizes import large
-from tests.walls import needs_walls
+from tests.walls import needs_sandbox
 
-pytestmark = needs_walls
+pytestmark = needs_sandbox
 
 HELPER = """\
 try:
@@ -64,7 +64,9 @@ def restyled(slug: str, width: int) -> Any:
     return notebook
 
 
-def lost(slug: str, notebook: Any, only: tuple[str, ...] = ()) -> dict[str, float]:
+def failed_checks(
+    slug: str, notebook: Any, only: tuple[str, ...] = ()
+) -> dict[str, float]:
     grader = Grader(COURSE, slug, Policy("a secret"), only)
     grader.hidden = shrink(slug, grader.hidden)
     result = grader.grade(Submission(Path(), "ada", slug), bytes_of(notebook))
@@ -81,8 +83,10 @@ def lost(slug: str, notebook: Any, only: tuple[str, ...] = ()) -> dict[str, floa
         for width in (30, 61, 122)
     ],
 )
-def test_a_reformatted_solution_with_magics_and_helpers(slug: str, width: int) -> None:
-    assert lost(slug, restyled(slug, width)) == {}
+def test_reformatted_solution_with_magics_and_helpers_earns_full_points(
+    slug: str, width: int
+) -> None:
+    assert failed_checks(slug, restyled(slug, width)) == {}
 
 
 RIGHT = "def tick(own, heard=0):\n    return max(own, heard) + 1"
@@ -98,20 +102,20 @@ WRONG = "def tick(own, heard=0):\n    return own"
         (WRONG, RIGHT, "answers", {"1.2": 0.0}),  # the check never saw it
     ],
 )
-def test_which_definition_counts(
+def test_grader_picks_the_right_one_of_duplicate_definitions(
     in_place: str, added: str, before: str, expected: dict[str, float]
 ) -> None:
     notebook = solved("lab0_wire")
     cell(notebook, "tick").source = in_place
-    put(notebook, added, before)
+    insert_cell(notebook, added, before)
 
-    assert lost("lab0_wire", notebook, ("1.2",)) == expected
+    assert failed_checks("lab0_wire", notebook, ("1.2",)) == expected
 
 
-def test_a_question_has_the_one_answer_that_its_check_saw() -> None:
+def test_answer_is_graded_with_its_value_at_the_check_cell() -> None:
     notebook = solved("lab0_wire")
-    put(notebook, "right = answer_1\nanswer_1 = -1", "check-3-1")
+    insert_cell(notebook, "right = answer_1\nanswer_1 = -1", "check-3-1")
     notebook.cells.append(new_code_cell("answer_1 = right\nanswer_2 = -1"))
     only = ("2.1", "2.2", "2.3", "2.4", "2.5", "3.1", "3.2")
 
-    assert lost("lab0_wire", notebook, only) == {"3.1": 0.0}
+    assert failed_checks("lab0_wire", notebook, only) == {"3.1": 0.0}

@@ -15,10 +15,10 @@ import nbformat
 import pytest
 
 from p2pkit.classroom.grading.exports import zipped
-from tests.labs.platforms import DUE, PLATFORMS, Person, metadata, place, roster
-from tests.labs.test_new_lab import NOTEBOOK, SLUG, kit
+from tests.labs.platforms import DUE, PLATFORMS, Person, download_path, metadata, roster
+from tests.labs.test_new_lab import NOTEBOOK, SLUG, run_p2pkit
 from tests.sizes import large
-from tests.walls import needs_walls
+from tests.walls import needs_sandbox
 
 SETTINGS = """\
 roster = "class.csv"
@@ -43,7 +43,7 @@ OVERRIDES = (
 
 
 def run(folder: Path, *words: str) -> str:
-    done = kit(folder, *words)
+    done = run_p2pkit(folder, *words)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout + done.stderr
 
@@ -65,7 +65,7 @@ def points(folder: Path) -> dict[str, str]:
     return {one["student"]: one["points"] for one in rows(folder / "grades/grades.csv")}
 
 
-@needs_walls
+@needs_sandbox
 @pytest.mark.timeout(1200)  # four runs of the grader
 @pytest.mark.parametrize(
     ("platform", "size"),
@@ -97,7 +97,7 @@ def test_a_lab_from_release_to_feedback(
 
     def download(name: str, group: list[Person]) -> str:
         files: dict[str, str | bytes] = {
-            place(platform, one, NOTEBOOK): answered(
+            download_path(platform, one, NOTEBOOK): answered(
                 tmp_path,
                 {"s3": "s4"}.get(one.login, one.login),
                 whole=one.login != "s0",

@@ -11,9 +11,9 @@ from nbformat.v4 import new_code_cell, new_notebook
 
 from p2pkit.classroom.grading.confine import FOLDERS, WALLS_FILE
 from p2pkit.classroom.grading.visible import VisibleRun, run_visible
-from tests.walls import needs_walls
+from tests.walls import needs_sandbox
 
-pytestmark = [needs_walls, pytest.mark.timeout(90)]  # a kernel starts
+pytestmark = [needs_sandbox, pytest.mark.timeout(90)]  # a kernel starts
 
 
 def run(source: str) -> VisibleRun:
@@ -29,13 +29,13 @@ def run(source: str) -> VisibleRun:
     ],
     ids=["a pipe for a file", "a link to no end", "folders in folders"],
 )
-def test_what_it_leaves_behind_does_not_trap_its_reader(trap: str) -> None:
+def test_hostile_leftover_files_do_not_hang_the_grader(trap: str) -> None:
     found = run(f"import os; {trap}")
 
     assert found.failed == 0
 
 
-OPEN_TO_THE_DISK = """
+WITHOUT_LANDLOCK = """
 import sys
 from p2pkit.classroom.grading import confine
 confine.version = lambda: 0
@@ -44,10 +44,10 @@ confine.main([sys.executable, "-c", "open('it_ran', 'w')"], trust={trust})
 
 
 @pytest.mark.parametrize("trust", [False, True])
-def test_nothing_is_run_where_a_wall_is_missing_unless_trusted(
+def test_code_runs_without_landlock_only_if_trusted(
     trust: bool, tmp_path: Path
 ) -> None:
-    code = OPEN_TO_THE_DISK.format(trust=trust)
+    code = WITHOUT_LANDLOCK.format(trust=trust)
 
     subprocess.run([sys.executable, "-c", code], cwd=tmp_path, check=True)
 

@@ -11,10 +11,10 @@ import psutil
 import pytest
 
 from p2pkit.classroom.lab_files import Course
-from p2pkit.classroom.lab_files.verify import STUB, Trial, prove, trials_of, verify
+from p2pkit.classroom.lab_files.verify import STUB, Trial, run_trial, trials_of, verify
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.labs.check import GROUPS
-from tests.cluster.processes import below, gone, until
+from tests.cluster.processes import descendants, gone, until
 
 ROOT = Path(__file__).parents[2]
 COURSE = Course(ROOT / "labs")
@@ -39,7 +39,7 @@ MISTAKES = {
 
 @pytest.mark.parametrize("slug", COURSE.slugs)
 def test_a_stub_earns_nothing(slug: str) -> None:
-    assert prove(Trial(COURSE.root, slug, STUB)).problems == ()
+    assert run_trial(Trial(COURSE.root, slug, STUB)).problems == ()
 
 
 @pytest.mark.timeout(120)  # the example runs and their plots
@@ -47,7 +47,9 @@ def test_a_stub_earns_nothing(slug: str) -> None:
 def test_a_source_runs_with_its_solutions_from_top_to_bottom(
     slug: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("p2pkit.view.live._form", lambda where: "still")  # no browser
+    monkeypatch.setattr(
+        "p2pkit.view.live._resolve_where", lambda where: "still"
+    )  # no browser
     cells = [one.source for one in COURSE.source(slug).cells if one.cell_type == "code"]
     namespace = {"__name__": "__main__"}
 
@@ -59,7 +61,7 @@ def test_a_source_runs_with_its_solutions_from_top_to_bottom(
 
 
 @pytest.mark.timeout(120)  # a worker that loads all labs
-def test_a_mistake_of_each_kind_loses_what_its_file_says() -> None:
+def test_each_kind_of_mistake_loses_the_declared_points() -> None:
     trials = [Trial(COURSE.root, slug, what) for slug, what in MISTAKES.items()]
 
     proofs = list(verify(trials))
@@ -75,7 +77,7 @@ def test_a_mistake_of_each_kind_loses_what_its_file_says() -> None:
 @pytest.mark.thorough
 @pytest.mark.timeout(900)  # some twenty notebooks, each examined in full
 @pytest.mark.parametrize("slug", COURSE.slugs)
-def test_solutions_stub_and_all_mistakes_are_judged_as_they_should(slug: str) -> None:
+def test_solutions_stub_and_all_mistakes_are_graded_correctly(slug: str) -> None:
     proofs = list(verify(trials_of(COURSE, [slug]), jobs=2))
 
     assert len(proofs) >= 10
@@ -83,7 +85,7 @@ def test_solutions_stub_and_all_mistakes_are_judged_as_they_should(slug: str) ->
 
 
 @pytest.mark.parametrize("slug", COURSE.slugs)
-def test_weights_are_about_those_of_the_course(slug: str) -> None:
+def test_category_weights_are_close_to_the_course_targets(slug: str) -> None:
     points = dict.fromkeys(WEIGHTS, 0.0)
     for check in find(slug):
         points[GROUPS[check.kind]] += check.points
@@ -93,7 +95,7 @@ def test_weights_are_about_those_of_the_course(slug: str) -> None:
 
 
 @pytest.mark.parametrize("slug", COURSE.slugs)
-def test_checks_stand_in_teaching_order_and_need_only_earlier_ones(slug: str) -> None:
+def test_checks_are_sorted_and_depend_only_on_earlier_ones(slug: str) -> None:
     ids = [check.id for check in find(slug)]
     place = {one: number for number, one in enumerate(ids)}
 
@@ -102,7 +104,7 @@ def test_checks_stand_in_teaching_order_and_need_only_earlier_ones(slug: str) ->
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs Linux's parent death signal")
-def test_workers_end_with_whoever_is_killed_while_they_work() -> None:
+def test_workers_exit_when_their_parent_is_killed() -> None:
     command = [sys.executable, "-m", "p2pkit.cli", "labs", "verify", "lab0_wire"]
     options = ["--jobs", "2", "--course", str(COURSE.root)]
     with subprocess.Popen([*command, *options], stdout=subprocess.PIPE) as child:
@@ -110,7 +112,7 @@ def test_workers_end_with_whoever_is_killed_while_they_work() -> None:
         workers: list[psutil.Process] = []
         try:
             first = child.stdout.readline()
-            workers = below(child.pid)
+            workers = descendants(child.pid)
             child.kill()
 
             until(lambda: gone(workers), 10)
@@ -124,7 +126,7 @@ def test_workers_end_with_whoever_is_killed_while_they_work() -> None:
     assert len(workers) >= 2
 
 
-def test_a_solution_is_tried_for_as_many_students_as_asked() -> None:
+def test_solution_is_verified_for_the_requested_number_of_students() -> None:
     few, many = (trials_of(COURSE, ["lab0_wire"], more) for more in (0, 3))
 
     added = {str(one) for one in many} - {str(one) for one in few}

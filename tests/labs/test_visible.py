@@ -14,12 +14,12 @@ from p2pkit.classroom.grading import confine, visible
 from p2pkit.classroom.grading.confine import SHARED_MEMORY
 from p2pkit.classroom.grading.visible import VisibleRun, run_visible
 from tests.cluster.private import needs_private_network
-from tests.labs.cheats.making import put, stub
+from tests.labs.cheats.making import insert_cell, stub
 
 pytestmark = pytest.mark.timeout(120)  # a kernel is slow to start
 
 needs_landlock = pytest.mark.skipif(
-    not confine.version(), reason="no Landlock here: use Linux 5.13 or newer"
+    not confine.landlock_version(), reason="no Landlock here: use Linux 5.13 or newer"
 )
 
 
@@ -27,7 +27,7 @@ def run(*sources: str) -> VisibleRun:
     """Run a notebook that has only these cells."""
     notebook = stub()
     for source in sources:
-        put(notebook, source)
+        insert_cell(notebook, source)
     notebook.cells = [one for one in notebook.cells if one.source in sources]
     return run_visible(notebook, limit_s=100, trust=True)
 
@@ -38,15 +38,15 @@ def listening() -> Iterator[int]:
         yield server.getsockname()[1]
 
 
-def test_cells_that_fail_are_told_with_the_reason() -> None:
+def test_failing_cells_are_reported_with_the_reason() -> None:
     found = run("x = 1", "1 / 0", "y = x + 1")
 
     assert (found.ran, found.failed, found.stopped) == (2, 1, "")
     assert "ZeroDivisionError" in found.failures[0].why
 
 
-def test_a_kernel_that_is_ended_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(visible, "CELL_S", 2)  # nbval's wait for a dead kernel
+def test_dead_kernel_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(visible, "CELL_TIMEOUT_S", 2)  # nbval's wait for a dead kernel
 
     found = run("import os\nos._exit(1)")
 
@@ -55,7 +55,7 @@ def test_a_kernel_that_is_ended_is_told(monkeypatch: pytest.MonkeyPatch) -> None
 
 
 @needs_landlock
-def test_files_of_the_teacher_are_out_of_sight(tmp_path: Path) -> None:
+def test_notebook_cannot_access_the_teachers_files(tmp_path: Path) -> None:
     secret = tmp_path / "secret"
     secret.write_text("of the course")
 
@@ -70,7 +70,7 @@ def test_files_of_the_teacher_are_out_of_sight(tmp_path: Path) -> None:
 
 
 @needs_private_network
-def test_the_network_is_its_own() -> None:
+def test_notebook_runs_in_a_private_network() -> None:
     with listening() as port:
         found = run(
             f"import socket; socket.create_connection(('127.0.0.1', {port}), 2)",
@@ -82,7 +82,7 @@ def test_the_network_is_its_own() -> None:
 
 
 @needs_private_network
-def test_what_it_shares_in_memory_is_its_own_and_goes_with_it() -> None:
+def test_shared_memory_is_private_and_removed_afterwards() -> None:
     with NamedTemporaryFile(dir=SHARED_MEMORY) as others:
         name = f"{others.name}-of-a-cell"
         found = run(

@@ -12,11 +12,11 @@ from typing import Any, Self
 from urllib.error import URLError
 from urllib.request import Request, urlopen
 
-LIMIT_S = 30.0
+TIMEOUT_S = 30.0
 """Timeout for a process to start or to reach the expected membership."""
 
 ALERTMANAGER = shutil.which("prometheus-alertmanager")
-NOBODY = "route: {receiver: nobody}\nreceivers: [{name: nobody}]\n"
+MINIMAL_CONFIG = "route: {receiver: nobody}\nreceivers: [{name: nobody}]\n"
 
 
 class Alertmanager:
@@ -30,7 +30,7 @@ class Alertmanager:
     async def __aenter__(self) -> Self:
         assert ALERTMANAGER is not None
         folder = Path(self.folder.name)
-        (folder / "config.yml").write_text(NOBODY)
+        (folder / "config.yml").write_text(MINIMAL_CONFIG)
         with (folder / "log").open("wb") as log:
             self.process = await asyncio.create_subprocess_exec(
                 ALERTMANAGER, f"--config.file={folder}/config.yml",
@@ -40,7 +40,7 @@ class Alertmanager:
                 stdout=log, stderr=log,
             )  # fmt: skip
         try:
-            await self.sees(1)
+            await self.wait_for_members(1)
         except BaseException:
             await self.__aexit__()
             raise
@@ -55,14 +55,14 @@ class Alertmanager:
         finally:
             self.folder.cleanup()
 
-    async def sees(self, count: int) -> set[str]:
+    async def wait_for_members(self, count: int) -> set[str]:
         """Wait until it lists `count` members, including itself; return their names."""
         loop = asyncio.get_running_loop()
-        until_s = loop.time() + LIMIT_S
+        until_s = loop.time() + TIMEOUT_S
         names: set[str] = set()
         while loop.time() < until_s:
             with suppress(URLError):  # it is still starting
-                status = await self._ask("status")
+                status = await self._request("status")
                 names = {one["name"] for one in status["cluster"]["peers"]}
             if len(names) >= count:
                 return names
@@ -75,19 +75,19 @@ class Alertmanager:
         matcher = {"name": "a", "value": "b", "isRegex": False, "isEqual": True}
         times = {"startsAt": "2000-01-01T00:00:00Z", "endsAt": "2100-01-01T00:00:00Z"}
         texts = {"createdBy": "test", "comment": comment}
-        await self._ask("silences", {"matchers": [matcher]} | times | texts)
+        await self._request("silences", {"matchers": [matcher]} | times | texts)
 
     async def silences(self) -> list[str]:
         """Return the comments of the silences it knows."""
-        return [one["comment"] for one in await self._ask("silences")]
+        return [one["comment"] for one in await self._request("silences")]
 
-    async def _ask(self, what: str, body: Any = None) -> Any:
+    async def _request(self, what: str, body: Any = None) -> Any:
         url = f"http://{self.host}:9093/api/v2/{what}"
         data = None if body is None else json.dumps(body).encode()
         request = Request(url, data, {"Content-Type": "application/json"})
 
         def ask() -> Any:
-            with urlopen(request, timeout=LIMIT_S) as answer:
+            with urlopen(request, timeout=TIMEOUT_S) as answer:
                 return json.load(answer)
 
         return await asyncio.to_thread(ask)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-LIMIT_S = 20.0
+TIMEOUT_S = 20.0
 
 
 @contextmanager
@@ -22,14 +22,14 @@ def capture(path: Path, which: str) -> Iterator[None]:
     process = subprocess.Popen(command, stderr=subprocess.PIPE, bufsize=0)  # for select
     assert process.stderr is not None
     try:
-        said = ""
-        while "File:" not in said:
-            came, _, _ = select.select([process.stderr], [], [], LIMIT_S)
-            line = process.stderr.readline().decode() if came else ""
-            said += line
+        output = ""
+        while "File:" not in output:
+            ready, _, _ = select.select([process.stderr], [], [], TIMEOUT_S)
+            line = process.stderr.readline().decode() if ready else ""
+            output += line
             if not line:
-                pytest.skip(f"dumpcap may not capture here: {said.strip()}")
+                pytest.skip(f"dumpcap may not capture here: {output.strip()}")
         yield
     finally:
         process.send_signal(signal.SIGINT)
-        process.communicate(timeout=LIMIT_S)
+        process.communicate(timeout=TIMEOUT_S)

@@ -18,14 +18,14 @@ from typing import Any
 from bencode2 import bdecode, bencode
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-ANSWER_LIMIT_S = 5.0
-READY_LIMIT_S = 15.0
+RESPONSE_TIMEOUT_S = 5.0
+READY_TIMEOUT_S = 15.0
 OWN_ID = b"abcdefghij0123456789"
 
 Address = tuple[str, int]
 
 
-class Asker:
+class KrpcClient:
     """A KRPC client that sends one query at a time from one socket."""
 
     def __init__(self, node: Address, host: str = "127.0.0.1") -> None:
@@ -33,7 +33,7 @@ class Asker:
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         self.socket = socket.socket(family, socket.SOCK_DGRAM)
         self.socket.bind((host, 0))
-        self.socket.settimeout(ANSWER_LIMIT_S)
+        self.socket.settimeout(RESPONSE_TIMEOUT_S)
         self.address: Address = self.socket.getsockname()[:2]
         self._tids = itertools.count(1)
 
@@ -128,9 +128,11 @@ def node_process(
     assert process.stdout is not None
     assert process.stderr is not None
     try:
-        came, _, _ = select.select([process.stdout], [], [], READY_LIMIT_S)
+        came, _, _ = select.select([process.stdout], [], [], READY_TIMEOUT_S)
         first = process.stdout.readline() if came else ""
-        assert first, f"not ready after {READY_LIMIT_S} s: {_rest(process)}"
+        assert first, (
+            f"not ready after {READY_TIMEOUT_S} s: {_kill_and_read_stderr(process)}"
+        )
         yield process, json.loads(first)
     finally:
         if process.poll() is None:
@@ -142,7 +144,7 @@ def node_process(
             process.communicate()
 
 
-def _rest(process: subprocess.Popen[str]) -> str:
+def _kill_and_read_stderr(process: subprocess.Popen[str]) -> str:
     process.kill()
     return process.communicate()[1]
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from p2pkit import Cluster
 
 KUBO = shutil.which("ipfs")
-LIMIT_S = 120
+TIMEOUT_S = 120
 
 
 class Kubo:
@@ -24,11 +24,11 @@ class Kubo:
         config["Addresses"]["Gateway"] = f"/ip4/127.0.0.1/tcp/{self.gateway[1]}"
         (repo / "config").write_text(json.dumps(config))
         self.multiaddress = f"{listen}/p2p/{config['Identity']['PeerID']}"
-        cluster.spawn([KUBO, "daemon"], env=self.env).wait_line("is ready", LIMIT_S)
+        cluster.spawn([KUBO, "daemon"], env=self.env).wait_line("is ready", TIMEOUT_S)
 
     def __call__(self, *words: object) -> list[str]:
         """Run ``ipfs`` with these arguments, and return its lines."""
         with self.cluster.spawn([KUBO, *map(str, words)], env=self.env) as command:
-            status = command.wait(LIMIT_S)
+            status = command.wait(TIMEOUT_S)
         assert status == 0, command.lines()
         return command.lines()

@@ -34,8 +34,8 @@ def main(repo: bytes, peer: bytes, cid: bytes, into: bytes, *files: bytes) -> No
     took_s = time.monotonic() - began_s
     cids = [kubo.AddFile(repo, one, False).decode() for one in files]
     address = f"/ip4/127.0.0.1/tcp/4022/p2p/{config['Identity']['PeerID']}"
-    said = {"cids": cids, "multiaddress": address, "took_s": took_s}
-    os.write(1, f"{json.dumps(said)}\n".encode())
+    report = {"cids": cids, "multiaddress": address, "took_s": took_s}
+    os.write(1, f"{json.dumps(report)}\n".encode())
     signal.pause()
 
 

@@ -13,7 +13,7 @@ from typing import Any
 from p2pkit.net import Network
 from p2pkit.protocols import Kademlia
 
-ANSWER_LIMIT_S = 20.0
+RESPONSE_TIMEOUT_S = 20.0
 PORT = 0
 """Any free port, since other tests may run in parallel."""
 
@@ -52,15 +52,15 @@ class Client:
         # A Python callback from libtorrent's thread could deadlock: it needs a Python
         # lock while we wait for one of libtorrent's. The pipe stays open for late
         # writes.
-        self._bell, bell = os.pipe()
-        self._loop.add_reader(self._bell, self._on_bell)
+        self._alert_fd, bell = os.pipe()
+        self._loop.add_reader(self._alert_fd, self._on_alert_fd)
         self.session.set_alert_fd(bell)
 
-    def _on_bell(self) -> None:
-        os.read(self._bell, 1 << 10)
-        self._wake()
+    def _on_alert_fd(self) -> None:
+        os.read(self._alert_fd, 1 << 10)
+        self._drain_alerts()
 
-    def _wake(self) -> None:
+    def _drain_alerts(self) -> None:
         self._alerts += [_copied(one) for one in self.session.pop_alerts()]
         self._woken.set()
 
@@ -68,7 +68,7 @@ class Client:
         self, kind: type[Any], fits: Callable[[Any], bool] = lambda _: True
     ) -> Any:
         """Wait for a matching alert, then remove and return it."""
-        async with asyncio.timeout(ANSWER_LIMIT_S):
+        async with asyncio.timeout(RESPONSE_TIMEOUT_S):
             while True:
                 for alert in self._alerts:
                     if alert.kind is kind and fits(alert):
@@ -79,12 +79,12 @@ class Client:
 
     def close(self) -> None:
         """Stop reading alerts; the session shuts down in the background."""
-        self._loop.remove_reader(self._bell)
+        self._loop.remove_reader(self._alert_fd)
         self.session.pause()
 
     def table_size(self) -> int:
         """Return the last reported routing table size, and request an update."""
-        self._wake()
+        self._drain_alerts()
         kind = self.lt.dht_stats_alert
         for alert in [alert for alert in self._alerts if alert.kind is kind]:
             self._alerts.remove(alert)
@@ -118,7 +118,9 @@ class Client:
         self, secret: bytes, public: bytes, value: bytes, salt: bytes = b""
     ) -> Any:
         """Store a mutable item under the next sequence number; return the alert."""
-        self.session.dht_put_mutable_item(expanded(secret), public, value, salt)
+        self.session.dht_put_mutable_item(
+            expand_secret_key(secret), public, value, salt
+        )
         return await self.alert(self.lt.dht_put_alert, lambda a: a.public_key == public)
 
     async def get_peers(self, infohash: bytes) -> list[tuple[str, int]]:
@@ -154,7 +156,7 @@ def _copied(alert: Any) -> Any:
     return SimpleNamespace(**found)
 
 
-def expanded(secret: bytes) -> bytes:
+def expand_secret_key(secret: bytes) -> bytes:
     """Return the 64 bytes that libtorrent signs with (RFC 8032, section 5.1.5)."""
     hashed = bytearray(hashlib.sha512(secret).digest())
     hashed[0] &= 248
@@ -162,7 +164,7 @@ def expanded(secret: bytes) -> bytes:
     return bytes(hashed)
 
 
-class World:
+class Testbed:
     """Our nodes and a client in one loop, stepped by the tests."""
 
     def __init__(self, runner: asyncio.Runner) -> None:
@@ -178,7 +180,7 @@ class World:
         ]
         for i, node in enumerate(self.nodes):
             known = [self.nodes[0].me.address] if i else []
-            await self.network.run(node.protocol.bootstrap(known), ANSWER_LIMIT_S)
+            await self.network.run(node.protocol.bootstrap(known), RESPONSE_TIMEOUT_S)
         host, port = self.nodes[0].me.address
         self.client = Client(f"{host}:{port}", **settings)
         await self.client.alert(self.client.lt.dht_bootstrap_alert)
@@ -190,20 +192,20 @@ class World:
 
     def wait(self, condition: Callable[[], bool]) -> bool:
         """Wait until a condition holds; False if it does not in time."""
-        return self.runner.run(self.network.run_until(condition, ANSWER_LIMIT_S))
+        return self.runner.run(self.network.run_until(condition, RESPONSE_TIMEOUT_S))
 
     def __call__(self, work: Any) -> Any:
         """Run a coroutine or a p2pkit operation to completion."""
         if asyncio.iscoroutine(work):
             return self.runner.run(work)
-        return self.runner.run(self.network.run(work, ANSWER_LIMIT_S))
+        return self.runner.run(self.network.run(work, RESPONSE_TIMEOUT_S))
 
 
 @contextmanager
-def world(hosts: list[str], **settings: Any) -> Iterator[World]:
+def world(hosts: list[str], **settings: Any) -> Iterator[Testbed]:
     """Yield our nodes on `hosts` and a client that has joined them."""
     with asyncio.Runner() as runner:
-        made = World(runner)
+        made = Testbed(runner)
         runner.run(made.open(hosts, settings))
         try:
             yield made

@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Self
 
-LIMIT_S = 30.0
+TIMEOUT_S = 30.0
 """Timeout for an agent to start or to reach the expected membership."""
 
 SERF = shutil.which("serf")
@@ -39,7 +39,7 @@ class SerfAgent:
                 SERF, "agent", *fixed, *self.options, stdout=log, stderr=log
             )
         try:
-            await self.sees(lambda members: self.name in members)
+            await self.wait_for_members(lambda members: self.name in members)
         except BaseException:
             await self.__aexit__()
             raise
@@ -58,12 +58,12 @@ class SerfAgent:
 
     async def kill(self) -> None:
         """Kill the agent with SIGKILL."""
-        await self._end(signal.SIGKILL)
+        await self._stop(signal.SIGKILL)
 
     async def leave(self) -> None:
         """Leave the cluster gracefully, then stop the agent."""
         await self._run("leave")
-        await self._end(signal.SIGTERM)
+        await self._stop(signal.SIGTERM)
 
     async def join(self, address: tuple[str, int]) -> None:
         """Join the cluster via a member."""
@@ -75,10 +75,10 @@ class SerfAgent:
 
     async def query(self, name: str) -> dict[str, Any]:
         """Broadcast a query; return its acknowledgments and responses."""
-        said: dict[str, Any] = json.loads(
+        output: dict[str, Any] = json.loads(
             await self._run("query", "-format=json", name)
         )
-        return said
+        return output
 
     def events(self) -> list[str]:
         """Return the names of the received user events, in order."""
@@ -91,10 +91,10 @@ class SerfAgent:
         rows = json.loads(text)["members"] if text.startswith("{") else []
         return {row["name"]: row for row in rows}
 
-    async def sees(self, fits: Any) -> dict[str, dict[str, Any]]:
+    async def wait_for_members(self, fits: Any) -> dict[str, dict[str, Any]]:
         """Wait until the member list satisfies `fits`, and return it."""
         loop = asyncio.get_running_loop()
-        until_s = loop.time() + LIMIT_S
+        until_s = loop.time() + TIMEOUT_S
         while True:
             members = await self.members()
             if fits(members):
@@ -110,10 +110,10 @@ class SerfAgent:
             SERF, verb, f"-rpc-addr={self.rpc}", *arguments,
             stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT,
         )  # fmt: skip
-        said, _ = await process.communicate()
-        return said.decode()
+        output, _ = await process.communicate()
+        return output.decode()
 
-    async def _end(self, number: int) -> None:
+    async def _stop(self, number: int) -> None:
         process = self.process
         assert process is not None
         with suppress(ProcessLookupError):  # it may have exited already

@@ -19,8 +19,8 @@ from p2pkit.systems.bittorrent.protocol.messages import Version
 from p2pkit.systems.bittorrent.protocol.pieces import BLOCK_BYTES, blocks
 from p2pkit.systems.bittorrent.service.torrents import (
     describe_path,
+    finalize,
     open_store,
-    settle,
 )
 from p2pkit.systems.bittorrent.service.trackers import Announcer, join_dht
 from tests.net.libtorrent_client import Client
@@ -28,8 +28,8 @@ from tests.sizes import large
 
 lt = pytest.importorskip("libtorrent", reason="no wheel: pip install -e '.[clients]'")
 
-LIMIT_S = 20.0
-OURS, THEIRS = ("127.0.0.5", 0), "127.0.0.6"
+TIMEOUT_S = 20.0
+OUR_ADDRESS, CLIENT_HOST = ("127.0.0.5", 0), "127.0.0.6"
 
 
 def quiet(size: int) -> None:
@@ -40,7 +40,7 @@ def client(
     bootstrap: str = "",
     *,
     enable_dht: bool = False,
-    listen: str = f"{THEIRS}:0",
+    listen: str = f"{CLIENT_HOST}:0",
     **settings: Any,
 ) -> Client:
     """Return a session that finds peers only through the test or its DHT."""
@@ -65,14 +65,14 @@ def folder(tmp_path: Path) -> Path:
     return found
 
 
-async def has_written_all(they: Client, handle: Any) -> None:
+async def wait_until_written(they: Client, handle: Any) -> None:
     """Wait until a torrent is complete and flushed to disk."""
     await they.alert(lt.torrent_finished_alert)
     handle.flush_cache()
     await they.alert(lt.cache_flushed_alert)
 
 
-def same(one: Path, other: Path) -> bool:
+def have_same_files(one: Path, other: Path) -> bool:
     return all((one / x).read_bytes() == (other / x).read_bytes() for x in "ab")
 
 
@@ -90,45 +90,45 @@ def params(metainfo: Metainfo, at: Path, magnet: str = "") -> Any:
     [("torrent", "v1"), ("magnet", "v1"), ("torrent", "v2"), ("magnet", "v2"),
      ("torrent", "hybrid"), ("magnet", "hybrid")],
 )  # fmt: skip
-def test_libtorrent_gets_from_us_and_we_from_it(
+def test_transfers_with_libtorrent_in_both_directions(
     folder: Path, tmp_path: Path, by: str, version: Version
 ) -> None:
     def second(magnet: str) -> str:
         """Keep only a hybrid link's v2 hash, which is the harder case."""
         return magnet.replace("xt=urn:btih:", "x=") if version == "hybrid" else magnet
 
-    async def theirs_from_us(metainfo: Metainfo, source: Any, they: Client) -> None:
+    async def theirs_from_us(metainfo: Metainfo, source: Any, remote: Client) -> None:
         async with Network(seed=7) as network:
-            node = network.add("n00", BitTorrent, OURS)
+            node = network.add("n00", BitTorrent, OUR_ADDRESS)
             node.protocol.take_part(metainfo, source, (1 << metainfo.count) - 1)
             link = metainfo.magnet([node.me.address]) if by == "magnet" else ""
             link = second(link)
-            handle = they.session.add_torrent(params(metainfo, tmp_path, link))
+            handle = remote.session.add_torrent(params(metainfo, tmp_path, link))
             if not link:
                 handle.connect_peer(node.me.address)
-            await has_written_all(they, handle)
+            await wait_until_written(remote, handle)
             assert node.counters.received["Request"].messages >= 306
 
-    async def ours_from_them(metainfo: Metainfo, they: Client) -> Path:
+    async def ours_from_them(metainfo: Metainfo, remote: Client) -> Path:
         async with Network(seed=8) as network:
-            node = network.add("n00", BitTorrent, OURS)
-            node.protocol.meet([(THEIRS, they.session.listen_port())])
+            node = network.add("n00", BitTorrent, OUR_ADDRESS)
+            node.protocol.meet([(CLIENT_HOST, remote.session.listen_port())])
             if by == "magnet":
                 link = Magnet.read(second(metainfo.magnet()))
-                metainfo = await network.run(node.protocol.learn(link), LIMIT_S)
+                metainfo = await network.run(node.protocol.learn(link), TIMEOUT_S)
             with open_store(metainfo, tmp_path / "ours") as store:
-                await network.run(node.protocol.take_part(metainfo, store), LIMIT_S)
+                await network.run(node.protocol.take_part(metainfo, store), TIMEOUT_S)
                 assert node.counters.rejected == {}
-                return settle(metainfo, store)
+                return finalize(metainfo, store)
 
     async def both() -> None:
         metainfo, source = describe_path(folder, quiet, version)
-        they = client()
+        remote = client()
         with source:
-            await theirs_from_us(metainfo, source, they)
-        assert same(folder, tmp_path / "course")
-        assert same(folder, await ours_from_them(metainfo, they))
-        they.close()
+            await theirs_from_us(metainfo, source, remote)
+        assert have_same_files(folder, tmp_path / "course")
+        assert have_same_files(folder, await ours_from_them(metainfo, remote))
+        remote.close()
 
     asyncio.run(both())
 
@@ -137,42 +137,42 @@ def test_libtorrent_gets_from_us_and_we_from_it(
     ("scheme", "host"),
     [("http", "127.0.0.1"), ("udp", "127.0.0.1"), ("http", "::1"), large("udp", "::1")],
 )
-def test_libtorrent_and_ours_find_each_other_by_our_tracker(
+def test_libtorrent_finds_our_seeder_through_our_tracker(
     folder: Path, tmp_path: Path, scheme: str, host: str
 ) -> None:
     six = ":" in host
-    theirs = host if six else THEIRS
+    theirs = host if six else CLIENT_HOST
 
     async def meet() -> None:
         metainfo, source = describe_path(folder, quiet)
         async with Network(seed=7) as network:
             tracker = network.add("n00", Tracker, (host, 0))
             url = f"{scheme}://{format_address(tracker.me.address)}/announce"
-            node = network.add("n01", BitTorrent, (host, 0) if six else OURS)
+            node = network.add("n01", BitTorrent, (host, 0) if six else OUR_ADDRESS)
             node.protocol.take_part(metainfo, source, (1 << metainfo.count) - 1)
             network.start(Announcer(url, node, print).run(asyncio.Lock()), "announces")
             assert await network.run_until(
-                lambda: metainfo.infohash in tracker.protocol.torrents, LIMIT_S
+                lambda: metainfo.infohash in tracker.protocol.torrents, TIMEOUT_S
             )
-            they = client(listen=format_address((theirs, 0)))
+            remote = client(listen=format_address((theirs, 0)))
             named = replace(metainfo, announce=url)
-            handle = they.session.add_torrent(params(named, tmp_path))
-            await has_written_all(they, handle)
+            handle = remote.session.add_torrent(params(named, tmp_path))
+            await wait_until_written(remote, handle)
 
             def is_listed_as_seeder() -> bool:
                 peers = tracker.protocol.torrents[metainfo.infohash].items()
                 return any(at == theirs and not x[1] for (at, _), x in peers)
 
-            assert await network.run_until(is_listed_as_seeder, LIMIT_S)
-        they.close()
+            assert await network.run_until(is_listed_as_seeder, TIMEOUT_S)
+        remote.close()
         source.close()
 
     asyncio.run(meet())
 
-    assert same(folder, tmp_path / "course")
+    assert have_same_files(folder, tmp_path / "course")
 
 
-def test_libtorrent_and_ours_find_each_other_by_the_dht_alone(
+def test_libtorrent_and_our_node_find_each_other_through_the_dht(
     folder: Path, tmp_path: Path
 ) -> None:
     async def meet() -> Path:
@@ -180,39 +180,39 @@ def test_libtorrent_and_ours_find_each_other_by_the_dht_alone(
         bare = f"magnet:?xt=urn:btih:{metainfo.infohash.hex()}"
         async with Network(seed=7) as network:
             first = network.add("n00", Kademlia, ("127.0.0.1", 0))
-            somebody, told = first.me.address, first.protocol.storage
-            node = network.add("n01", BitTorrent, OURS)
+            dht_address, storage = first.me.address, first.protocol.storage
+            node = network.add("n01", BitTorrent, OUR_ADDRESS)
             node.protocol.take_part(metainfo, source, (1 << metainfo.count) - 1)
-            join_dht(node, [somebody], print)
+            join_dht(node, [dht_address], print)
             assert await network.run_until(
-                lambda: told.infohashes(first.protocol.ctx.now()), LIMIT_S
+                lambda: storage.infohashes(first.protocol.ctx.now()), TIMEOUT_S
             )
-            they = client(format_address(somebody), enable_dht=True)
+            remote = client(format_address(dht_address), enable_dht=True)
             # A torrent added before the DHT has bootstrapped is looked up minutes
             # later.
-            await they.alert(lt.dht_bootstrap_alert)
-            handle = they.session.add_torrent(params(metainfo, tmp_path, bare))
-            await has_written_all(they, handle)
+            await remote.alert(lt.dht_bootstrap_alert)
+            handle = remote.session.add_torrent(params(metainfo, tmp_path, bare))
+            await wait_until_written(remote, handle)
             node.stop()
             source.close()
 
             late = network.add("n02", BitTorrent, ("127.0.0.7", 0))
             learned = late.protocol.learn(Magnet.read(bare))
-            join_dht(late, [somebody], print)
-            metainfo = await network.run(learned, LIMIT_S)
+            join_dht(late, [dht_address], print)
+            metainfo = await network.run(learned, TIMEOUT_S)
             with open_store(metainfo, tmp_path / "ours") as store:
-                await network.run(late.protocol.take_part(metainfo, store), LIMIT_S)
-                they.close()
-                return settle(metainfo, store)
+                await network.run(late.protocol.take_part(metainfo, store), TIMEOUT_S)
+                remote.close()
+                return finalize(metainfo, store)
 
     path = asyncio.run(meet())
 
-    assert same(folder, tmp_path / "course")
-    assert same(folder, path)
+    assert have_same_files(folder, tmp_path / "course")
+    assert have_same_files(folder, path)
 
 
 @pytest.mark.parametrize("level", ["pe_rc4", "pe_plaintext"])
-def test_libtorrent_that_insists_on_encryption_gets_from_us_and_we_from_it(
+def test_transfers_in_both_directions_with_forced_encryption(
     folder: Path, tmp_path: Path, level: str
 ) -> None:
     insists = {
@@ -223,30 +223,32 @@ def test_libtorrent_that_insists_on_encryption_gets_from_us_and_we_from_it(
 
     async def both() -> Path:
         metainfo, source = describe_path(folder, quiet)
-        they = client(**insists)
+        remote = client(**insists)
         async with Network(seed=7) as network:
-            node = network.add("n00", BitTorrent, OURS)
+            node = network.add("n00", BitTorrent, OUR_ADDRESS)
             node.protocol.take_part(metainfo, source, (1 << metainfo.count) - 1)
-            handle = they.session.add_torrent(params(metainfo, tmp_path))
+            handle = remote.session.add_torrent(params(metainfo, tmp_path))
             handle.connect_peer(node.me.address)
-            await has_written_all(they, handle)
+            await wait_until_written(remote, handle)
             node.stop()
             source.close()
 
             late = network.add("n01", BitTorrent, ("127.0.0.7", 0))
-            late.protocol.meet([(THEIRS, they.session.listen_port())])
+            late.protocol.meet([(CLIENT_HOST, remote.session.listen_port())])
             with open_store(metainfo, tmp_path / "ours") as store:
-                await network.run(late.protocol.take_part(metainfo, store), LIMIT_S)
-                they.close()
-                return settle(metainfo, store)
+                await network.run(late.protocol.take_part(metainfo, store), TIMEOUT_S)
+                remote.close()
+                return finalize(metainfo, store)
 
     path = asyncio.run(both())
 
-    assert same(folder, tmp_path / "course")
-    assert same(folder, path)
+    assert have_same_files(folder, tmp_path / "course")
+    assert have_same_files(folder, path)
 
 
-def test_we_get_what_libtorrent_has_described(folder: Path, tmp_path: Path) -> None:
+def test_downloads_a_torrent_created_by_libtorrent(
+    folder: Path, tmp_path: Path
+) -> None:
     made = lt.create_torrent(lt.list_files(str(folder)))  # versions 1 and 2 in one
     lt.set_piece_hashes(made, str(folder.parent))
     theirs = lt.add_torrent_params()
@@ -254,25 +256,29 @@ def test_we_get_what_libtorrent_has_described(folder: Path, tmp_path: Path) -> N
     metainfo = Metainfo.read(lt.bencode(made.generate()))
 
     async def get() -> Path:
-        they = client()
-        handle = they.session.add_torrent(theirs)
+        remote = client()
+        handle = remote.session.add_torrent(theirs)
         async with Network(seed=8) as network:
-            node = network.add("n00", BitTorrent, OURS).protocol
-            assert await network.run_until(lambda: handle.status().is_seeding, LIMIT_S)
-            node.meet([(THEIRS, they.session.listen_port())])
+            node = network.add("n00", BitTorrent, OUR_ADDRESS).protocol
+            assert await network.run_until(
+                lambda: handle.status().is_seeding, TIMEOUT_S
+            )
+            node.meet([(CLIENT_HOST, remote.session.listen_port())])
             with open_store(metainfo, tmp_path / "ours") as store:
-                await network.run(node.take_part(metainfo, store), LIMIT_S)
-                they.close()
-                return settle(metainfo, store)
+                await network.run(node.take_part(metainfo, store), TIMEOUT_S)
+                remote.close()
+                return finalize(metainfo, store)
 
     path = asyncio.run(get())
 
     assert any(one.is_padding for one in metainfo.files)
     assert sorted(one.name for one in path.iterdir()) == ["a", "b"]
-    assert same(folder, path)
+    assert have_same_files(folder, path)
 
 
-def test_who_asks_for_more_at_once_than_we_like_gets_all_of_it(tmp_path: Path) -> None:
+def test_serves_more_pipelined_requests_than_the_write_queue_holds(
+    tmp_path: Path,
+) -> None:
     count = 300  # blocks: more than fit in a stream's write queue
     path = tmp_path / "file"
     path.write_bytes(bytes(count * BLOCK_BYTES))
@@ -280,21 +286,21 @@ def test_who_asks_for_more_at_once_than_we_like_gets_all_of_it(tmp_path: Path) -
     async def ask() -> int:
         metainfo, source = describe_path(path, quiet)
         codec, framing = m.PeerCodec(), m.PeerFraming()
-        said = [m.Handshake(metainfo.infohash, bytes(20)), m.Interested()]
+        greeting = [m.Handshake(metainfo.infohash, bytes(20)), m.Interested()]
         asked = [one for i in range(metainfo.count) for one in blocks(metainfo, i)]
         async with Network(seed=7) as network:
-            node = network.add("n00", BitTorrent, OURS)
+            node = network.add("n00", BitTorrent, OUR_ADDRESS)
             node.protocol.take_part(metainfo, source, (1 << metainfo.count) - 1)
             reader, writer = await asyncio.open_connection(*node.me.address)
-            writer.write(b"".join(framing.wrap(codec.encode(one)) for one in said))
+            writer.write(b"".join(framing.wrap(codec.encode(one)) for one in greeting))
             buffer, found = bytearray(), 0
             while found < count and (data := await reader.read(1 << 16)):
                 buffer += data
-                heard = [codec.decode(one) for one in framing.split(buffer)]
-                if m.Unchoke() in heard:
+                received = [codec.decode(one) for one in framing.split(buffer)]
+                if m.Unchoke() in received:
                     all_ = (framing.wrap(codec.encode(one)) for one in asked)
                     writer.write(b"".join(all_))
-                found += sum(isinstance(one, m.Piece) for one in heard)
+                found += sum(isinstance(one, m.Piece) for one in received)
             writer.close()
         source.close()
         return found
@@ -302,7 +308,7 @@ def test_who_asks_for_more_at_once_than_we_like_gets_all_of_it(tmp_path: Path) -
     assert asyncio.run(ask()) == count
 
 
-def test_libtorrent_reads_our_torrents_as_we_do(folder: Path) -> None:
+def test_libtorrent_parses_our_torrent_files(folder: Path) -> None:
     metainfo, _ = describe_path(folder, quiet)
 
     read = lt.torrent_info(lt.bdecode(metainfo.torrent()))

@@ -23,11 +23,15 @@ from p2pkit.net import Network
 from p2pkit.net.node import address_of, stream_socket
 from p2pkit.protocols import BitTorrent
 from p2pkit.systems.bittorrent.protocol import Metainfo, Tracker
-from p2pkit.systems.bittorrent.service.torrents import describe_path, open_store, settle
+from p2pkit.systems.bittorrent.service.torrents import (
+    describe_path,
+    finalize,
+    open_store,
+)
 from p2pkit.systems.bittorrent.service.trackers import Announcer, announcing
 from tests.sizes import large, thorough
 
-LIMIT_S = 120.0
+TIMEOUT_S = 120.0
 SIZES = [1_000_000, large(100_000_000)]
 
 
@@ -46,32 +50,32 @@ def running(*command: Any) -> Iterator[None]:
         child.wait(40)
 
 
-def free(host: str) -> Address:
+def free_address(host: str) -> Address:
     """Return an address whose port is free."""
     with stream_socket((host, 0)) as sock:
         return address_of(sock)
 
 
-def shared(folder: Path, size: int) -> Path:
+def write_shared_file(folder: Path, size: int) -> Path:
     path = folder / "from" / "lecture.mp4"
     path.parent.mkdir()
     path.write_bytes(random.Random(7).randbytes(size))
     return path
 
 
-async def got(network: Network, node: Any, metainfo: Metainfo, into: Path) -> Path:
+async def download(network: Network, node: Any, metainfo: Metainfo, into: Path) -> Path:
     with open_store(metainfo, into) as store:
-        await network.run(node.protocol.take_part(metainfo, store), LIMIT_S)
-        return settle(metainfo, store)
+        await network.run(node.protocol.take_part(metainfo, store), TIMEOUT_S)
+        return finalize(metainfo, store)
 
 
 @needs("aria2c", "aria2")
 @pytest.mark.parametrize("size", SIZES)
 @pytest.mark.parametrize("is_secretive", [False, True])
-def test_aria2_gets_from_us_by_our_udp_tracker_and_we_from_it(
+def test_transfers_with_aria2_in_both_directions_via_our_udp_tracker(
     tmp_path: Path, size: int, is_secretive: bool
 ) -> None:
-    path, theirs = shared(tmp_path, size), free("127.0.0.6")
+    path, theirs = write_shared_file(tmp_path, size), free_address("127.0.0.6")
     options = {
         "interface": theirs[0], "listen-port": theirs[1], "dir": tmp_path / "aria2",
         "seed-ratio": "0.0", "summary-interval": 0, "async-dns": "false",
@@ -91,20 +95,22 @@ def test_aria2_gets_from_us_by_our_udp_tracker_and_we_from_it(
             node.protocol.take_part(metainfo, source, (1 << metainfo.count) - 1)
             network.start(Announcer(url, node, print).run(asyncio.Lock()), "announces")
             listed = tracker.protocol.torrents
-            assert await network.run_until(lambda: metainfo.infohash in listed, LIMIT_S)
+            assert await network.run_until(
+                lambda: metainfo.infohash in listed, TIMEOUT_S
+            )
             torrent = tmp_path / "lecture.torrent"
             torrent.write_bytes(replace(metainfo, announce=url).torrent())
-            said = [f"--{name}={value}" for name, value in options.items()]
-            with running("aria2c", *said, torrent):
+            flags = [f"--{name}={value}" for name, value in options.items()]
+            with running("aria2c", *flags, torrent):
                 has_all = tracker.protocol.downloads
                 assert await network.run_until(
-                    lambda: metainfo.infohash in has_all, LIMIT_S
+                    lambda: metainfo.infohash in has_all, TIMEOUT_S
                 )
                 node.stop()
                 source.close()
                 late = network.add("n02", BitTorrent, ("127.0.0.7", 0))
                 late.protocol.meet([theirs])
-                return await got(network, late, metainfo, tmp_path / "ours")
+                return await download(network, late, metainfo, tmp_path / "ours")
 
     ours = asyncio.run(meet())
 
@@ -131,7 +137,7 @@ def qbittorrent(home: Path, listen: Address, folder: Path) -> list[Any]:
         "[LegalNotice]", "Accepted=true",
         "[Network]", "PortForwardingEnabled=false",
         "[Preferences]", r"Connection\ResolvePeerCountries=false",
-        r"WebUI\Address=127.0.0.1", rf"WebUI\Port={free('127.0.0.1')[1]}",
+        r"WebUI\Address=127.0.0.1", rf"WebUI\Port={free_address('127.0.0.1')[1]}",
         r"WebUI\UseUPnP=false",
         "[BitTorrent]", *(rf"Session\{key}={value}" for key, value in session.items()),
     ]  # fmt: skip
@@ -153,7 +159,7 @@ def qbittorrent(home: Path, listen: Address, folder: Path) -> list[Any]:
 )
 @thorough  # clients start slowly, and we announce every 10 s
 @pytest.mark.timeout(180)
-def test_a_client_gets_a_folder_from_our_seeder(
+def test_client_downloads_a_folder_from_our_seeder(
     tmp_path: Path, client: Any, version: Any
 ) -> None:
     folder, into = tmp_path / "course", tmp_path / "got"
@@ -161,7 +167,7 @@ def test_a_client_gets_a_folder_from_our_seeder(
     into.mkdir()
     for size in (20_000, 5, 3_000_001):  # no file ends at a block's end
         (folder / str(size)).write_bytes(random.Random(size).randbytes(size))
-    command = client(tmp_path / "home", free("127.0.0.6"), into)
+    command = client(tmp_path / "home", free_address("127.0.0.6"), into)
 
     async def seed() -> None:
         metainfo, source = describe_path(folder, lambda size: None, version)
@@ -187,8 +193,8 @@ def test_a_client_gets_a_folder_from_our_seeder(
 @needs("transmission-cli", "transmission-cli")
 @thorough  # it chooses which peers to unchoke every 10 s
 @pytest.mark.timeout(180)
-def test_we_get_from_transmission(tmp_path: Path) -> None:
-    path, theirs = shared(tmp_path, 100_000_000), free("127.0.0.6")
+def test_downloads_from_transmission(tmp_path: Path) -> None:
+    path, theirs = write_shared_file(tmp_path, 100_000_000), free_address("127.0.0.6")
     metainfo, source = describe_path(path, lambda size: None)
     source.close()
     torrent = tmp_path / "lecture.torrent"
@@ -199,7 +205,7 @@ def test_we_get_from_transmission(tmp_path: Path) -> None:
             node = network.add("n00", BitTorrent, ("127.0.0.5", 0))
             node.protocol.use(round_s=1.0)  # retry until it listens
             node.protocol.meet([theirs])
-            return await got(network, node, metainfo, tmp_path / "ours")
+            return await download(network, node, metainfo, tmp_path / "ours")
 
     with running(*transmission(tmp_path / "home", theirs, path.parent), "-v", torrent):
         ours = asyncio.run(get())

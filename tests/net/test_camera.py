@@ -9,8 +9,8 @@ from p2pkit.net.node import address_of, stream_socket
 from p2pkit.protocols import Stream
 from p2pkit.sim import Simulation
 from p2pkit.systems.streaming.protocol import hls
-from p2pkit.systems.streaming.service import Camera, Screen
-from tests.delivering import camera, fleet_of, in_loop, needs, ran
+from p2pkit.systems.streaming.service import Camera, PlayerServer
+from tests.delivering import ffmpeg_source, fleet_of, in_loop, needs, run_program
 from tests.sizes import large
 
 
@@ -26,12 +26,14 @@ from tests.sizes import large
 )
 @in_loop
 async def test_ffprobe_finds_both_streams_and_every_frame_at_a_viewer(tmp_path, form):
-    await ran(*camera(), "-t", 2, "-hls_time", 1, *form.split(), tmp_path / "b.m3u8")
+    await run_program(
+        *ffmpeg_source(), "-t", 2, "-hls_time", 1, *form.split(), tmp_path / "b.m3u8"
+    )
     async with fleet_of("stream") as fleet:
         await fleet.add(source=tmp_path)
         _, said = await fleet.add("deadline_s=60", http=("127.0.0.1", 0))
 
-        found = await ran(
+        found = await run_program(
             "ffprobe", "-v", "error", "-count_frames", "-of", "csv", "-show_entries",
             "stream=codec_name,nb_read_frames", said["playlist"],
             env={"PATH": os.environ["PATH"]},
@@ -41,16 +43,16 @@ async def test_ffprobe_finds_both_streams_and_every_frame_at_a_viewer(tmp_path, 
     assert "aac," in found
 
 
-class Studio:
+class SimulatedSource:
     """A simulated stream source with a local player buffer."""
 
     def __init__(self, folder):
-        self.folder, self.sim, self.said = folder, Simulation(seed=7), []
+        self.folder, self.sim, self.warnings = folder, Simulation(seed=7), []
         node = self.sim.add("source", Stream, ("127.0.0.1", 7000)).protocol
         folder.mkdir()
         self.camera, self.reel = (
-            Camera(folder, node, self.said.append),
-            Screen(node).reel,
+            Camera(folder, node, self.warnings.append),
+            PlayerServer(node).reel,
         )
         for name in "abc":
             (folder / name).write_text(name)
@@ -60,14 +62,14 @@ class Studio:
         lines = ["#EXTM3U", head, *(f"#EXTINF:1,\n{one}" for one in items)]
         (self.folder / "x.m3u8").write_text("\n".join(lines), **saved)
         for _ in range(3):
-            asyncio.run(self.camera.look())
+            asyncio.run(self.camera.poll())
             self.sim.advance(1)
         return b"".join(self.reel.file(one.name) for one in self.reel.slots).decode()
 
 
 @pytest.fixture
 def studio(tmp_path):
-    return Studio(tmp_path / "show")
+    return SimulatedSource(tmp_path / "show")
 
 
 @pytest.mark.parametrize(
@@ -87,7 +89,7 @@ def studio(tmp_path):
     ],
     ids=lambda text: text[:12],
 )
-def test_a_bad_item_costs_one_sentence_and_the_show_goes_on(
+def test_bad_playlist_item_warns_once_and_the_stream_continues(
     studio, item, sent, sentence
 ):
     (studio.folder / "../secret").write_text("secret")
@@ -101,27 +103,27 @@ def test_a_bad_item_costs_one_sentence_and_the_show_goes_on(
         with pytest.raises(BlockingIOError):
             other.accept()
 
-    assert [sentence in one for one in studio.said] == [True]
+    assert [sentence in one for one in studio.warnings] == [True]
     assert ("#EXT-X-DISCONTINUITY\n" in studio.reel.playlist()) == (sent == "ac")
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_a_playlist_is_read_as_an_editor_saves_it(studio, encoding):
+def test_reads_playlists_with_bom_utf16_and_crlf(studio, encoding):
     assert studio.send(*"abc", encoding=encoding, newline="\r\n") == "abc"
-    assert studio.said == []
+    assert studio.warnings == []
 
 
-def test_a_camera_that_starts_anew_is_followed(studio):
+def test_follows_an_encoder_that_restarts_its_sequence_numbers(studio):
     studio.send(*"abc", head="#EXT-X-MEDIA-SEQUENCE:70")
 
     assert studio.send("b") == "abcb"
 
 
-def test_a_recording_is_sent_from_its_start_at_the_pace_of_a_player(studio):
+def test_recording_is_sent_from_the_start_at_playback_speed(studio):
     assert studio.send(*"abc" * 100, head="#EXT-X-ENDLIST") == "abcabc"
 
 
-def test_of_a_master_the_video_is_sent_and_separate_audio_is_named(studio):
+def test_master_playlist_sends_video_and_warns_about_separate_audio(studio):
     (studio.folder / "z.m3u8").write_text(
         '#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID="x",URI="sound.m3u8"\n'
         '#EXT-X-STREAM-INF:CODECS="mp4a.40.2",AUDIO="x"\nsound.m3u8\n'
@@ -130,11 +132,11 @@ def test_of_a_master_the_video_is_sent_and_separate_audio_is_named(studio):
     (studio.folder / "sound.m3u8").write_text("#EXTM3U\n#EXTINF:1,\nc")
 
     assert studio.send("a", "b") == "ab"
-    assert len(studio.said) == 1
-    assert "has separate audio: only x.m3u8 is sent" in studio.said[0]
+    assert len(studio.warnings) == 1
+    assert "has separate audio: only x.m3u8 is sent" in studio.warnings[0]
 
 
-def test_the_target_duration_stays_and_a_playlist_lasts_three_times_as_long(studio):
+def test_target_duration_is_constant_and_playlist_spans_three_targets(studio):
     playlists = []
     for seconds in [1] * 20 + [6] + [1] * 30:
         studio.camera.relay.publish(b"x", seconds, target_s=6)
@@ -146,6 +148,6 @@ def test_the_target_duration_stays_and_a_playlist_lasts_three_times_as_long(stud
         assert not one.first or sum(item.duration_s for item in one.items) >= 18
 
 
-def test_a_segment_longer_than_the_target_is_named(studio):
+def test_warns_about_a_segment_longer_than_the_target_duration(studio):
     assert studio.send("a", "#EXTINF:2,\nb") == "ab"
-    assert "is longer than the target duration" in studio.said[0]
+    assert "is longer than the target duration" in studio.warnings[0]

@@ -14,7 +14,7 @@ from p2pkit.harness.cli.trials import run_conform
 from p2pkit.harness.conformance import Found, conform
 from p2pkit.protocols import Gnutella, Kademlia, Swim
 from p2pkit.protocols.gnutella.flooding import Coin, Everybody
-from p2pkit.protocols.gnutella.messages import travelled
+from p2pkit.protocols.gnutella.messages import forwarded
 from p2pkit.protocols.gnutella.random_walk import Walker
 from p2pkit.protocols.gnutella.rules import Courses
 from p2pkit.protocols.kademlia.krpc import KrpcCodec, write
@@ -22,40 +22,40 @@ from p2pkit.protocols.swim.messages import Ping
 from tests.net.serf_agent import SERF, SerfAgent
 
 
-class CutContacts(KrpcCodec):
+class TruncatedContactsCodec(KrpcCodec):
     @staticmethod
     def encode(message: Any) -> bytes:
         return write(message).replace(b"5:nodes0:", b"5:nodes1:x")
 
 
-class Cutting(Kademlia):
-    codec: ClassVar[KrpcCodec] = CutContacts()
+class TruncatingKademlia(Kademlia):
+    codec: ClassVar[KrpcCodec] = TruncatedContactsCodec()
 
 
-class Anybody(Swim):
+class SwimAckingAnyPing(Swim):
     def receive(self, sender: Address, message: Any) -> None:
         if isinstance(message, Ping):
             message = structs.replace(message, node="")
         super().receive(sender, message)
 
 
-class AgainAndAgain(Everybody, frozen=True):
+class RelayDuplicates(Everybody, frozen=True):
     def relay(self, router: Any, link: Any, query: Any, is_news: bool) -> None:
         super().relay(router, link, query, True)
 
 
-class OnAndOn(Everybody, frozen=True):
+class RelayIgnoringTtl(Everybody, frozen=True):
     def relay(self, router: Any, link: Any, query: Any, is_news: bool) -> None:
         if is_news:
-            router.send(router.onward(query, link), travelled(query))
+            router.send(router.next_links(query, link), forwarded(query))
 
 
-class Repeating(Gnutella):
-    courses = Courses(AgainAndAgain(), Coin, Walker)
+class GnutellaRelayingDuplicates(Gnutella):
+    courses = Courses(RelayDuplicates(), Coin, Walker)
 
 
-class Endless(Gnutella):
-    courses = Courses(OnAndOn(), Coin, Walker)
+class GnutellaIgnoringTtl(Gnutella):
+    courses = Courses(RelayIgnoringTtl(), Coin, Walker)
 
 
 @pytest.mark.parametrize(
@@ -68,14 +68,19 @@ class Endless(Gnutella):
             {"check_tokens": False},
             ["an announcement with an inv"],
         ),
-        ("kademlia", Cutting, {}, ["find_node returns", "get_peers returns"]),
-        ("swim", Anybody, {}, ["a ping for another member is not"]),
+        (
+            "kademlia",
+            TruncatingKademlia,
+            {},
+            ["find_node returns", "get_peers returns"],
+        ),
+        ("swim", SwimAckingAnyPing, {}, ["a ping for another member is not"]),
         ("gnutella", Gnutella, {}, []),
-        ("gnutella", Repeating, {}, ["a duplicate query"]),
-        ("gnutella", Endless, {}, ["a query whose TTL has expired"]),
+        ("gnutella", GnutellaRelayingDuplicates, {}, ["a duplicate query"]),
+        ("gnutella", GnutellaIgnoringTtl, {}, ["a query whose TTL has expired"]),
     ],
 )
-def test_a_node_of_ours_fails_exactly_where_it_was_broken(
+def test_node_with_a_seeded_bug_fails_exactly_the_affected_rules(
     wire: str, node: Any, settings: dict[str, Any], broken: list[str]
 ) -> None:
     with Cluster(node, 1, 1, seed=7, **settings) as cluster:
@@ -105,6 +110,6 @@ def test_libtorrent_passes(
 
     run_conform("kademlia", format_address(("127.0.0.1", session.listen_port())))
 
-    said = capsys.readouterr().out
-    assert "NO " not in said
-    assert "own choice BEP 5, Errors           an unknown method" in said
+    output = capsys.readouterr().out
+    assert "NO " not in output
+    assert "own choice BEP 5, Errors           an unknown method" in output

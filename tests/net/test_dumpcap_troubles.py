@@ -12,26 +12,26 @@ from p2pkit.core import CaptureError
 from p2pkit.observe.capture import dumpcap
 from p2pkit.observe.capture.census import Names
 from p2pkit.observe.capture.dumpcap import DumpcapRecording
-from tests.capturing import begun, payloads_in
+from tests.capturing import empty_capture, payloads_in
 from tests.cluster.processes import until
 
-HERE, THERE, NOBODY = (("127.213.0.1", 7003), ("127.213.0.2", 7003),
+HERE, THERE, UNUSED_ADDRESS = (("127.213.0.1", 7003), ("127.213.0.2", 7003),
                        ("127.213.255.253", 7003))  # fmt: skip
 NAMES = Names({HERE: "n00", THERE: "n01"})
 
 
 def record(path: Path) -> DumpcapRecording:
     try:
-        return DumpcapRecording(begun(path), "net 127.213.0.0/16", NOBODY, 1 << 20)
+        return DumpcapRecording(
+            empty_capture(path), "net 127.213.0.0/16", UNUSED_ADDRESS, 1 << 20
+        )
     except CaptureError as error:
         pytest.skip(f"dumpcap may not capture here: {error}")
 
 
-def test_a_dumpcap_that_hangs_is_killed_and_what_it_wrote_is_kept(
-    tmp_path, monkeypatch
-):
-    monkeypatch.setattr(dumpcap, "MARK_S", 0.2)
-    monkeypatch.setattr(dumpcap, "END_S", 0.2)
+def test_hung_dumpcap_is_killed_and_its_output_is_kept(tmp_path, monkeypatch):
+    monkeypatch.setattr(dumpcap, "MARK_TIMEOUT_S", 0.2)
+    monkeypatch.setattr(dumpcap, "EXIT_TIMEOUT_S", 0.2)
     path, raw = tmp_path / "a.pcapng", tmp_path / "a.dumpcap"
     recording = record(path)
     children = psutil.Process().children()
@@ -56,13 +56,17 @@ def test_a_dumpcap_that_hangs_is_killed_and_what_it_wrote_is_kept(
     assert not raw.exists()
 
 
-def test_a_dumpcap_that_says_two_lines_at_once_has_begun(tmp_path, monkeypatch):
+def test_startup_is_detected_when_dumpcap_prints_two_lines_at_once(
+    tmp_path, monkeypatch
+):
     fake = tmp_path / "dumpcap"
     fake.write_text("#!/bin/sh\nprintf 'Capturing\\nFile: a\\n' >&2; exec sleep 60\n")
     fake.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
 
-    recording = DumpcapRecording(begun(tmp_path / "a.pcapng"), "udp", NOBODY, 1 << 20)
+    recording = DumpcapRecording(
+        empty_capture(tmp_path / "a.pcapng"), "udp", UNUSED_ADDRESS, 1 << 20
+    )
 
     until(lambda: "sleep" in [one.name() for one in psutil.Process().children()], 10)
     recording.close()

@@ -21,7 +21,7 @@ from p2pkit.cluster.processes.private import why_no_private_network
     reason="aMule is not installed: apt-get install amule-daemon amule-utils iproute2",
 )
 @pytest.mark.timeout(900)
-def test_amule(scenario, tmp_path):
+def test_interoperates_with_amule(scenario, tmp_path):
     if refusal := why_no_private_network():
         pytest.skip(str(refusal))
     command = [sys.executable, "-m", "tests.amule", scenario, tmp_path]

@@ -33,9 +33,9 @@ def test_a_killed_download_resumes_and_holds_no_part_in_memory(tmp_path, capsys)
         # The first source can deliver only part 0, so the download cannot finish.
         first = stack.enter_context(started(*share))
         link = next_event(first, "sharing")["link"]
-        spoil_after_first_part(shared)
+        corrupt_after_first_part(shared)
         with started("get", link, "--into", got, "--bootstrap", at) as get:
-            until(lambda: holds(got, data[:PART_BYTES]), 120)
+            until(lambda: has_part_with_prefix(got, data[:PART_BYTES]), 120)
             assert get.poll() is None
         first.kill()
         shared.write_bytes(data)
@@ -51,12 +51,12 @@ def test_a_killed_download_resumes_and_holds_no_part_in_memory(tmp_path, capsys)
     assert peak_bytes < PART_BYTES
 
 
-def holds(folder, data):
+def has_part_with_prefix(folder, data):
     parts = [one for one in folder.glob("*.part") if one.stat().st_size >= len(data)]
     return any(one.read_bytes().startswith(data) for one in parts)
 
 
-def spoil_after_first_part(path):
+def corrupt_after_first_part(path):
     """Corrupt parts 1 and 2 without changing the file's size or mtime."""
     before = path.stat()
     with path.open("r+b") as file:

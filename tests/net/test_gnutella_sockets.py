@@ -14,22 +14,22 @@ from p2pkit.net import Network
 from p2pkit.protocols import Gnutella
 from p2pkit.protocols.gnutella import GnutellaConfig
 
-LIMIT_S = 10.0
+TIMEOUT_S = 10.0
 GUID = bytes(range(1, 17))
 OFFER = b"GNUTELLA CONNECT/0.6\r\nUser-Agent: Foreign/1.0\r\n\r\n"
 OK = b"GNUTELLA/0.6 200 OK\r\n\r\n"
 
-Play = Callable[[Network, Any], Awaitable[None]]
+Scenario = Callable[[Network, Any], Awaitable[None]]
 
 
-def play(scene: Play, **settings: Any) -> None:
+def run_scenario(scene: Scenario, **settings: Any) -> None:
     """Start a servent on a socket and run a scenario against it."""
 
     async def run() -> None:
         async with Network(seed=7) as network:
             config = GnutellaConfig.of(**settings)
             node = network.add("n00", Gnutella, ("127.44.0.1", 0), config=config)
-            async with asyncio.timeout(LIMIT_S):
+            async with asyncio.timeout(TIMEOUT_S):
                 await scene(network, node)
 
     asyncio.run(run())
@@ -55,7 +55,7 @@ def raw(kind: int, payload: bytes, ttl: int = 3) -> bytes:
     return GUID + bytes([kind, ttl, 0]) + len(payload).to_bytes(4, "little") + payload
 
 
-def test_a_foreign_servent_shakes_hands_pings_and_searches() -> None:
+def test_external_servent_can_handshake_ping_search_and_download() -> None:
     async def scene(network: Network, node: Any) -> None:
         node.protocol.share("A small world.txt", b"abc")
         async with stream(node) as (reader, writer):
@@ -82,7 +82,7 @@ def test_a_foreign_servent_shakes_hands_pings_and_searches() -> None:
             assert (await reader.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 206 ")
             assert await reader.readexactly(2) == b"bc"
 
-    play(scene)
+    run_scenario(scene)
 
 
 def test_a_servent_of_version_04_is_served() -> None:
@@ -93,7 +93,7 @@ def test_a_servent_of_version_04_is_served() -> None:
             writer.write(raw(0x00, b""))
             assert (await message(reader))[0] == 0x01
 
-    play(scene)
+    run_scenario(scene)
 
 
 @pytest.mark.parametrize(
@@ -113,20 +113,20 @@ def test_a_servent_of_version_04_is_served() -> None:
         (OFFER, "handshake too slow"),
     ],
 )
-def test_what_no_servent_says_ends_the_stream(sent: bytes, reason: str | None) -> None:
+def test_invalid_input_closes_the_stream(sent: bytes, reason: str | None) -> None:
     async def scene(network: Network, node: Any) -> None:
         async with stream(node) as (reader, writer):
             writer.write(sent)
             with suppress(ConnectionResetError):
                 await reader.read()  # until it is closed
         assert node.counters.rejected == ({reason: 1} if reason else {})
-        assert await network.run_until(lambda: not node.half.streams, LIMIT_S)
+        assert await network.run_until(lambda: not node.half.streams, TIMEOUT_S)
         assert node.protocol.links.by_stream == {}
 
-    play(scene, handshake_s=0.3)
+    run_scenario(scene, handshake_s=0.3)
 
 
-def test_one_host_that_comes_again_and_again_leaves_room_for_others() -> None:
+def test_connection_flood_from_one_host_does_not_block_others() -> None:
     async def scene(network: Network, node: Any) -> None:
         limit, many = 8, 200
         opened = [
@@ -137,16 +137,16 @@ def test_one_host_that_comes_again_and_again_leaves_room_for_others() -> None:
         ]
         refused = "too many streams from one host"
         assert await network.run_until(
-            lambda: node.counters.rejected.get(refused, 0) == many - limit, LIMIT_S
+            lambda: node.counters.rejected.get(refused, 0) == many - limit, TIMEOUT_S
         )
         async with stream(node, "127.44.9.2") as (reader, writer):
             writer.write(OFFER)
             assert (await reader.readline()).startswith(b"GNUTELLA/0.6 200")
         for _, writer in opened:
             writer.close()
-        assert await network.run_until(lambda: not node.half.streams, LIMIT_S)
+        assert await network.run_until(lambda: not node.half.streams, TIMEOUT_S)
 
-    play(scene, max_per_host=8, handshake_s=60.0)
+    run_scenario(scene, max_per_host=8, handshake_s=60.0)
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -166,14 +166,14 @@ def test_a_flood_on_sockets_costs_2e_minus_n_plus_1(seed: int) -> None:
                 for i, node in enumerate(nodes)
             ]
             for one in joins:
-                await network.run(one, LIMIT_S)
+                await network.run(one, TIMEOUT_S)
             links = 2 * graph.number_of_edges()
             assert await network.run_until(
                 lambda: sum(len(n.protocol.links.open()) for n in nodes) == links,
-                LIMIT_S,
+                TIMEOUT_S,
             )
 
-            await network.run(nodes[0].protocol.search("nothing"), LIMIT_S)
+            await network.run(nodes[0].protocol.search("nothing"), TIMEOUT_S)
 
             sent = sum(node.counters.sent["Query"].messages for node in nodes)
             assert sent == links - len(graph) + 1

@@ -23,7 +23,7 @@ pytestmark = [
     ),
 ]
 
-LIMIT_S = 20.0
+TIMEOUT_S = 20.0
 PORT = 6346
 NET = "127.43.0.0/16"
 NODES = 12
@@ -51,18 +51,18 @@ async def traffic(path: Path) -> dict[str, int]:
             await network.run(node.protocol.bootstrap(addresses[max(0, i - 3) : i]), 20)
         for i in (5, 9):
             nodes[i].protocol.share("A small world — größer.txt", b"abc" * 1000)
-        assert await network.run_until(lambda: told(nodes), LIMIT_S)
+        assert await network.run_until(lambda: have_advertised(nodes), TIMEOUT_S)
         asker = nodes[0].protocol
         for rule in ("flood", "ring", "walk", RandomWalk(walkers=4)):
-            assert await network.run(asker.search("small world", rule=rule), LIMIT_S)
-        hits = await network.run(asker.search("world", want=2), LIMIT_S)
+            assert await network.run(asker.search("small world", rule=rule), TIMEOUT_S)
+        hits = await network.run(asker.search("world", want=2), TIMEOUT_S)
         for i in (4, 6, 8, 10):  # some of them are linked to the servent, and push
             for hit in hits:
                 fetch = nodes[i].protocol.fetch(hit)
-                assert len(await network.run(fetch, LIMIT_S)) == 3000
+                assert len(await network.run(fetch, TIMEOUT_S)) == 3000
         for node in nodes:
             for link in node.protocol.links.open():
-                await network.run(node.protocol.ping(link.peer), LIMIT_S)
+                await network.run(node.protocol.ping(link.peer), TIMEOUT_S)
             node.protocol.maintain()
         counts: collections.Counter[str] = collections.Counter()
         for node in nodes:
@@ -72,12 +72,12 @@ async def traffic(path: Path) -> dict[str, int]:
                 counts[kind] += tally.messages
             assert node.counters.rejected == {}
         assert await network.run_until(
-            lambda: path.read_bytes().count(b"Leaving\0") >= counts["Bye"], LIMIT_S
+            lambda: path.read_bytes().count(b"Leaving\0") >= counts["Bye"], TIMEOUT_S
         )
         return counts
 
 
-def told(nodes: list[object]) -> bool:
+def have_advertised(nodes: list[object]) -> bool:
     """Return whether every node has advertised its shared files to a neighbor."""
     tallies = [node.counters.sent.get("Vendor") for node in nodes]  # type: ignore[attr-defined]
     return all(tally is not None for tally in tallies)
@@ -100,7 +100,7 @@ def captured(tmp_path_factory: pytest.TempPathFactory) -> Captured:
     return path, counts
 
 
-def test_every_message_is_named_and_none_is_malformed(captured: Captured) -> None:
+def test_every_message_is_dissected_and_none_is_malformed(captured: Captured) -> None:
     path, counts = captured
     fields = ["-T", "fields", "-e", "gnutella.header.payload"]
 
@@ -116,7 +116,7 @@ def test_every_message_is_named_and_none_is_malformed(captured: Captured) -> Non
     assert dict(seen) == {kind: counts[kind] for kind in KINDS.values()}
 
 
-def test_the_dissector_calls_them_by_their_names(captured: Captured) -> None:
+def test_info_column_shows_the_message_type_names(captured: Captured) -> None:
     info = tshark(captured[0], "-Y", "gnutella", "-T", "fields", "-e", "_ws.col.Info")
 
     named = {one for line in info for one in line.split(", ") if one}

@@ -29,10 +29,10 @@ def running(*options):
     command += ["--listen", "127.0.0.1:0", "--gateway", "127.0.0.1:0"]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as child:
         try:
-            said = {}
-            while not {"neighbors", "gateway"} <= said.keys():
-                said |= json.loads(child.stdout.readline())
-            yield said
+            status = {}
+            while not {"neighbors", "gateway"} <= status.keys():
+                status |= json.loads(child.stdout.readline())
+            yield status
         finally:
             child.terminate()
             assert child.wait(30) == 0
@@ -75,7 +75,7 @@ def test_get_fetches_once_and_overwrites_nothing(node, tmp_path) -> None:
     assert (tmp_path / "film.mp4").read_bytes() == b"mine"
 
 
-def test_damage_on_the_disk_costs_no_other_block(tmp_path) -> None:
+def test_corrupt_block_on_disk_does_not_affect_other_blocks(tmp_path) -> None:
     path, ledger, bad = tmp_path / "blocks.car", Ledger(9), Cid.of(b"first")
     ledger.on_wants(Bitswap([Want(bad)]))
     with open_blocks(tmp_path, path.name) as blocks:
@@ -93,7 +93,7 @@ def test_damage_on_the_disk_costs_no_other_block(tmp_path) -> None:
     assert path.read_bytes() == headless
 
 
-def test_get_goes_on_after_a_stop_in_the_middle_of_a_block(node, tmp_path) -> None:
+def test_get_resumes_after_an_interruption_mid_block(node, tmp_path) -> None:
     (tmp_path / f"{ROOT}.part").write_bytes(export_car(ROOT, BLOCKS)[:-1000])
 
     said = json.loads(get(ROOT, tmp_path, node["multiaddress"]).stdout)
@@ -110,12 +110,14 @@ def test_get_goes_on_after_a_stop_in_the_middle_of_a_block(node, tmp_path) -> No
         (ROOT, ["/ip4/127.0.0.1/udp/1/quic-v1"], "plain TCP address"),
     ],
 )
-def test_get_says_what_is_wrong_with_its_arguments(tmp_path, what, peers, why) -> None:
+def test_get_reports_invalid_arguments(tmp_path, what, peers, why) -> None:
     assert why in get(what, tmp_path, *peers).stderr
 
 
 @pytest.mark.parametrize("why", BAD)
-def test_a_harmful_car_is_a_sentence_and_leaves_nothing(tmp_path, why: str) -> None:
+def test_malicious_car_gives_a_one_line_error_and_writes_no_files(
+    tmp_path, why: str
+) -> None:
     root, archive = BAD[why](blocks := Blocks()), tmp_path / "bad.car"
     sections = b"".join(car.section(cid, blocks[cid]) for cid in blocks)
     archive.write_bytes(car.header(root) + sections)
@@ -150,7 +152,7 @@ def test_the_gateway_serves_blocks_cars_files_and_listings(node) -> None:
         (f"{Cid.of(b'unknown')}?format=car", 404),
     ],
 )
-def test_the_gateway_refuses_with_the_status_of_the_specification(node, path, status):
+def test_gateway_rejects_bad_requests_with_the_specified_status(node, path, status):
     assert ask(node, path)[0] == status
 
 

@@ -27,7 +27,7 @@ class LoopWithoutReaders(asyncio.SelectorEventLoop):
         raise NotImplementedError
 
 
-async def in_time(work):
+async def with_timeout(work):
     """Await `work` with a timeout; pytest's own timeout never fires under uvloop."""
     async with asyncio.timeout(10.0):
         await work
@@ -50,7 +50,7 @@ def pair(network, kind):
     )
 
 
-def test_datagrams_pass_on_every_loop(runner):
+def test_datagrams_work_on_every_event_loop(runner):
     async def main():
         async with Network(seed=7) as network:
             one, two = pair(network, Speaker)
@@ -60,10 +60,10 @@ def test_datagrams_pass_on_every_loop(runner):
             two.resume()
             assert await network.run_until(lambda: 1 in two.protocol.numbers(), 5.0)
 
-    runner.run(in_time(main()))
+    runner.run(with_timeout(main()))
 
 
-def test_streams_pass_on_every_loop(runner):
+def test_streams_work_on_every_event_loop(runner):
     async def main():
         async with Network(seed=7) as network:
             one, two = pair(network, Talker)
@@ -74,11 +74,11 @@ def test_streams_pass_on_every_loop(runner):
             two.kill()
             assert await network.run_until(lambda: one.protocol.closed(), 5.0)
 
-    runner.run(in_time(main()))
+    runner.run(with_timeout(main()))
 
 
 @LINUX
-def test_nothing_is_left_behind(runner):
+def test_closing_leaks_no_tasks_or_file_descriptors(runner):
     async def main():
         async with Network(seed=7) as network:
             one, two = pair(network, Talker)
@@ -90,14 +90,14 @@ def test_nothing_is_left_behind(runner):
         assert asyncio.all_tasks() == {asyncio.current_task()}
 
     for _ in range(10):  # task order at shutdown varies
-        runner.run(in_time(main()))
+        runner.run(with_timeout(main()))
     before = sorted(os.listdir("/proc/self/fd"))
-    runner.run(in_time(main()))
+    runner.run(with_timeout(main()))
 
     assert sorted(os.listdir("/proc/self/fd")) == before
 
 
-def test_a_restart_at_the_same_address_hears(runner):
+def test_node_restarted_at_the_same_address_receives_messages(runner):
     async def main():
         async with Network(seed=7) as network:
             one, two = pair(network, Speaker)
@@ -107,10 +107,10 @@ def test_a_restart_at_the_same_address_hears(runner):
                 one.protocol.say(two.me.address, number)
                 assert await network.run_until(two.protocol.numbers, 5.0)
 
-    runner.run(in_time(main()))
+    runner.run(with_timeout(main()))
 
 
-def test_addresses_outside_are_refused_unless_meant():
+def test_non_loopback_addresses_require_the_outside_option():
     async def main():
         async with Network(seed=7) as network:
             with pytest.raises(TransportError, match="outside this machine's loopback"):
@@ -125,7 +125,7 @@ def test_addresses_outside_are_refused_unless_meant():
     asyncio.run(main())
 
 
-def test_messages_leave_the_loopback_only_where_that_is_meant():
+def test_gate_admits_external_destinations_only_with_outside():
     near, far = Gate(outside=False), Gate(outside=True)
 
     for there in (("192.0.2.1", 9), ("2001:db8::1", 9)):
@@ -135,12 +135,12 @@ def test_messages_leave_the_loopback_only_where_that_is_meant():
 
 
 @LINUX
-def test_what_the_kernel_refuses_is_counted():
+def test_send_rejected_by_the_kernel_is_counted_as_dropped():
     async def main():
         async with Network(seed=7) as network:
             one = network.add("n00", Speaker, ("127.0.0.1", 0))
-            everybody = "127.255.255.255", one.me.address[1]  # needs SO_BROADCAST
-            one.protocol.say(everybody, 1)
+            broadcast = "127.255.255.255", one.me.address[1]  # needs SO_BROADCAST
+            one.protocol.say(broadcast, 1)
             assert one.counters.dropped == {"unreachable": 1}
 
     asyncio.run(main())
@@ -162,7 +162,7 @@ def test_datagrams_that_the_kernel_dropped_are_counted():
     asyncio.run(main())
 
 
-def test_an_address_that_is_not_ours_is_one_sentence():
+def test_binding_a_non_local_address_raises_transport_error():
     async def main():
         async with Network(seed=7, outside=True) as network:
             with pytest.raises(TransportError, match="not an address of this machine"):
@@ -172,7 +172,7 @@ def test_an_address_that_is_not_ours_is_one_sentence():
 
 
 @LINUX
-def test_a_process_without_sockets_left_says_so():
+def test_running_out_of_file_descriptors_raises_transport_error():
     import resource
 
     async def main():
@@ -188,12 +188,12 @@ def test_a_process_without_sockets_left_says_so():
     asyncio.run(main())
 
 
-def test_a_loop_that_waits_for_few_sockets_says_so_before_it_fails(monkeypatch):
-    monkeypatch.setattr("p2pkit.net.network.MOST_SELECTED", 3)
-    told = []
+def test_select_loop_socket_limit_is_reported_before_it_is_exceeded(monkeypatch):
+    monkeypatch.setattr("p2pkit.net.network.MAX_SELECT_SOCKETS", 3)
+    records = []
 
     async def main():
-        async with Network(seed=7, on_record=told.append) as network:
+        async with Network(seed=7, on_record=records.append) as network:
             one, two = pair(network, Talker)
             three = network.add("n02", Talker, ("127.0.0.3", 0))
             for other in (two, three):
@@ -205,12 +205,12 @@ def test_a_loop_that_waits_for_few_sockets_says_so_before_it_fails(monkeypatch):
 
     loop = asyncio.SelectorEventLoop(selectors.SelectSelector())
     with asyncio.Runner(loop_factory=lambda: loop) as runner:
-        runner.run(in_time(main()))
+        runner.run(with_timeout(main()))
 
-    assert sum(isinstance(one.event, NoSocketLeft) for one in told) == 1
+    assert sum(isinstance(one.event, NoSocketLeft) for one in records) == 1
 
 
-def test_hundreds_of_sockets_serve_in_one_process():
+def test_one_process_handles_hundreds_of_sockets():
     async def main():
         async with Network(seed=7) as network:
             nodes = [
@@ -225,7 +225,7 @@ def test_hundreds_of_sockets_serve_in_one_process():
     asyncio.run(main())
 
 
-def test_an_error_comes_out_of_the_network_as_it_is():
+def test_errors_propagate_from_the_network_context_unwrapped():
     async def main():
         async with Network(seed=7) as network:
             one = network.add("n00", Speaker, ("127.0.0.1", 0))
@@ -235,7 +235,7 @@ def test_an_error_comes_out_of_the_network_as_it_is():
         asyncio.run(main())
 
 
-def test_a_foreign_socket_is_a_peer_like_any_other():
+def test_external_socket_is_treated_as_an_ordinary_peer():
     async def main():
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as foreign:
             foreign.bind(("127.0.0.1", 0))
@@ -252,7 +252,7 @@ def test_a_foreign_socket_is_a_peer_like_any_other():
     asyncio.run(main())
 
 
-def test_the_run_began_when_the_epoch_says():
+def test_clock_counts_from_the_given_epoch():
     import time
 
     async def main():
@@ -263,7 +263,7 @@ def test_the_run_began_when_the_epoch_says():
 
 
 @LINUX
-def test_no_socket_stays_for_datagrams_that_are_delayed(runner):
+def test_killed_nodes_socket_closes_once_delayed_datagrams_are_sent(runner):
     def sockets():
         return len(os.listdir("/proc/self/fd"))
 
@@ -281,4 +281,4 @@ def test_no_socket_stays_for_datagrams_that_are_delayed(runner):
             two.kill()
         assert sockets() == before - 2
 
-    runner.run(in_time(main()))
+    runner.run(with_timeout(main()))

@@ -25,7 +25,7 @@ ROOT = Path(__file__).parents[2]
 
 
 @pytest.mark.skipif(SERF is None, reason="serf is not installed: apt install serf")
-def test_a_serf_agent_started_inside_is_a_member() -> None:
+def test_serf_agent_joins_a_cluster_in_its_private_network() -> None:
     assert SERF is not None
     with Cluster(Swim, nodes=3, seed=7, network="private", port=7946) as cluster:
         cluster.wait_ready()
@@ -51,7 +51,7 @@ def known_to(cluster: Cluster) -> list[set[str]]:
     return [{edge.to.address[0] for edge in node.edges} for node in nodes]
 
 
-def test_a_node_of_the_command_line_started_inside_gets_a_value() -> None:
+def test_call_command_gets_a_value_in_the_private_network() -> None:
     with Cluster(Kademlia, nodes=8, seed=7, network="private") as cluster:
         key = cluster[3].put(b"from us")
         known = ["--bootstrap", format_address(cluster.addresses[0])]
@@ -83,7 +83,7 @@ print("found", alert(lt.dht_immutable_item_alert).item, flush=True)
 """
 
 
-def test_libtorrent_started_inside_gets_a_value_of_ours() -> None:
+def test_libtorrent_gets_a_value_in_the_private_network() -> None:
     pytest.importorskip(
         "libtorrent", reason="libtorrent has no wheel here: pip install -e '.[clients]'"
     )

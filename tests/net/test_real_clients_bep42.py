@@ -38,5 +38,5 @@ def test_libtorrent_exempts_the_networks_that_we_exempt() -> None:
 
     misfit = int.from_bytes(OWN_ID, "big")
     assert json.loads(done.stdout) == [
-        host for host in HOSTS if hardened.fits(misfit, host)
+        host for host in HOSTS if hardened.is_valid_id(misfit, host)
     ]

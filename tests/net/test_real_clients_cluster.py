@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from p2pkit import Cluster
 from p2pkit.core import Id, format_address
 from p2pkit.protocols import Kademlia
-from tests.net.libtorrent_client import ANSWER_LIMIT_S, Client
+from tests.net.libtorrent_client import RESPONSE_TIMEOUT_S, Client
 
 pytest.importorskip(
     "libtorrent", reason="libtorrent has no wheel here: pip install -e '.[clients]'"
@@ -26,7 +26,7 @@ pytestmark = [
 ]
 
 
-class Stranger:
+class ExternalClient:
     """A libtorrent client with its own event loop, separate from the cluster."""
 
     def __init__(self, cluster: Cluster) -> None:
@@ -54,24 +54,24 @@ def cluster() -> Iterator[Cluster]:
 
 
 @pytest.fixture(scope="module")
-def stranger(cluster: Cluster) -> Iterator[Stranger]:
-    stranger = Stranger(cluster)
+def stranger(cluster: Cluster) -> Iterator[ExternalClient]:
+    stranger = ExternalClient(cluster)
     yield stranger
     stranger.close()
 
 
 def wait(cluster: Cluster, holds: Callable[[], object]) -> None:
-    cluster.wait_until(lambda _: holds(), ANSWER_LIMIT_S)
+    cluster.wait_until(lambda _: holds(), RESPONSE_TIMEOUT_S)
 
 
-def test_client_takes_nodes_of_a_cluster_into_its_table(
-    cluster: Cluster, stranger: Stranger
+def test_client_adds_cluster_nodes_to_its_routing_table(
+    cluster: Cluster, stranger: ExternalClient
 ) -> None:
     wait(cluster, lambda: stranger.client.table_size() >= 8)
 
 
-def test_nodes_of_a_cluster_take_the_client_into_theirs(
-    cluster: Cluster, stranger: Stranger
+def test_cluster_nodes_add_the_client_to_their_routing_tables(
+    cluster: Cluster, stranger: ExternalClient
 ) -> None:
     port = stranger.client.session.listen_port()
 
@@ -82,7 +82,9 @@ def test_nodes_of_a_cluster_take_the_client_into_theirs(
     wait(cluster, is_known)
 
 
-def test_immutable_items_pass_both_ways(cluster: Cluster, stranger: Stranger) -> None:
+def test_immutable_items_are_exchanged_in_both_directions(
+    cluster: Cluster, stranger: ExternalClient
+) -> None:
     ours = cluster[3].put(b"from us")
     theirs, taken = stranger(stranger.client.put(b"from it"))
 
@@ -92,7 +94,9 @@ def test_immutable_items_pass_both_ways(cluster: Cluster, stranger: Stranger) ->
         assert cluster[index].get(Id.parse(theirs)) == b"from it"
 
 
-def test_mutable_items_pass_both_ways(cluster: Cluster, stranger: Stranger) -> None:
+def test_mutable_items_are_exchanged_in_both_directions(
+    cluster: Cluster, stranger: ExternalClient
+) -> None:
     pairs = [Ed25519PrivateKey.generate() for _ in range(2)]
     (ours, our_key), (theirs, their_key) = (
         (one.private_bytes_raw(), one.public_key().public_bytes_raw()) for one in pairs
@@ -110,7 +114,7 @@ def test_mutable_items_pass_both_ways(cluster: Cluster, stranger: Stranger) -> N
 
 
 def test_announced_peers_are_found_both_ways(
-    cluster: Cluster, stranger: Stranger
+    cluster: Cluster, stranger: ExternalClient
 ) -> None:
     ours, theirs = os.urandom(20), os.urandom(20)
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from bencode2 import bencode
 
-from tests.net.krpc_asker import Address, Asker, Signer, address_of, node_process
+from tests.net.krpc_asker import Address, KrpcClient, Signer, address_of, node_process
 
 
 @pytest.fixture(scope="module")
@@ -20,22 +20,22 @@ def node() -> Iterator[Address]:
 
 
 @pytest.fixture
-def asker(node: Address) -> Iterator[Asker]:
-    one = Asker(node)
+def asker(node: Address) -> Iterator[KrpcClient]:
+    one = KrpcClient(node)
     yield one
     one.close()
 
 
-def token_for(asker: Asker, target: bytes) -> bytes:
+def token_for(asker: KrpcClient, target: bytes) -> bytes:
     token: bytes = asker.ask(b"get", target=target)[b"token"]
     return token
 
 
-def put(asker: Asker, target: bytes, **fields: Any) -> dict[bytes, Any]:
+def put(asker: KrpcClient, target: bytes, **fields: Any) -> dict[bytes, Any]:
     return asker.ask(b"put", token=token_for(asker, target), **fields)
 
 
-def put_refused(asker: Asker, target: bytes, **fields: Any) -> int:
+def put_refused(asker: KrpcClient, target: bytes, **fields: Any) -> int:
     return asker.refused(b"put", token=token_for(asker, target), **fields)
 
 
@@ -43,7 +43,7 @@ def key_of(value: Any) -> bytes:
     return hashlib.sha1(bencode(value)).digest()
 
 
-def test_get_of_nothing_gives_nodes_and_a_token(asker: Asker) -> None:
+def test_get_of_an_unknown_key_returns_nodes_and_a_token(asker: KrpcClient) -> None:
     found = asker.ask(b"get", target=os.urandom(20))
 
     assert set(found) == {b"id", b"nodes", b"token"}
@@ -54,7 +54,7 @@ def test_get_of_nothing_gives_nodes_and_a_token(asker: Asker) -> None:
     [b"Hello World!", b"", 42, -1, 0, [], {}, [b"a", [1]], {b"a": {b"b": [2]}}],
     ids=repr,
 )
-def test_immutable_value_of_any_type_comes_back(asker: Asker, value: Any) -> None:
+def test_immutable_value_of_any_type_round_trips(asker: KrpcClient, value: Any) -> None:
     key = key_of(value)
     stored = put(asker, key, v=value)
 
@@ -64,7 +64,7 @@ def test_immutable_value_of_any_type_comes_back(asker: Asker, value: Any) -> Non
     assert found[b"v"] == value
 
 
-def test_published_immutable_vector_is_kept_under_its_key(asker: Asker) -> None:
+def test_published_immutable_vector_is_kept_under_its_key(asker: KrpcClient) -> None:
     key = bytes.fromhex("e5f96f6f38320f0f33959cb4d3d656452117aadb")
     put(asker, key, v=b"Hello World!")
 
@@ -91,7 +91,7 @@ VECTORS = {
 
 @pytest.mark.parametrize(("salt", "signature", "key"), VECTORS.values(), ids=VECTORS)
 def test_published_mutable_vectors_are_accepted(
-    asker: Asker, salt: bytes, signature: str, key: str
+    asker: KrpcClient, salt: bytes, signature: str, key: str
 ) -> None:
     fields: dict[str, Any] = {"salt": salt} if salt else {}
     fields |= {"k": bytes.fromhex(PUBLIC), "sig": bytes.fromhex(signature)}
@@ -105,7 +105,9 @@ def test_published_mutable_vectors_are_accepted(
 
 
 @pytest.mark.parametrize("salt", [b"", b"s" * 64])
-def test_higher_sequence_number_replaces_the_value(asker: Asker, salt: bytes) -> None:
+def test_higher_sequence_number_replaces_the_value(
+    asker: KrpcClient, salt: bytes
+) -> None:
     signer = Signer(salt)
     for seq, value in ((1, b"old"), (2, [b"new", 2])):
         put(asker, signer.target, **signer.signed(value, seq))
@@ -114,7 +116,7 @@ def test_higher_sequence_number_replaces_the_value(asker: Asker, salt: bytes) ->
     assert (found[b"v"], found[b"seq"]) == ([b"new", 2], 2)
 
 
-def test_empty_salt_is_as_no_salt(asker: Asker) -> None:
+def test_empty_salt_is_equivalent_to_no_salt(asker: KrpcClient) -> None:
     signer = Signer()
     put(asker, signer.target, salt=b"", **signer.signed(b"x", 1))
 
@@ -122,7 +124,7 @@ def test_empty_salt_is_as_no_salt(asker: Asker) -> None:
 
 
 def test_get_with_the_current_sequence_number_leaves_the_value_out(
-    asker: Asker,
+    asker: KrpcClient,
 ) -> None:
     signer = Signer()
     put(asker, signer.target, **signer.signed(b"x", 5))
@@ -133,11 +135,13 @@ def test_get_with_the_current_sequence_number_leaves_the_value_out(
     assert asker.ask(b"get", target=signer.target, seq=4)[b"v"] == b"x"
 
 
-def test_wrong_token_is_error_203(asker: Asker) -> None:
+def test_wrong_token_is_error_203(asker: KrpcClient) -> None:
     assert asker.refused(b"put", v=b"x" + os.urandom(8), token=b"wrong") == 203
 
 
-def test_value_of_1000_bytes_is_kept_and_of_1001_is_error_205(asker: Asker) -> None:
+def test_value_of_1000_bytes_is_kept_and_of_1001_is_error_205(
+    asker: KrpcClient,
+) -> None:
     fits, too_big = b"x" * 996, b"x" * 997  # the "996:" prefix adds four bytes
     put(asker, key_of(fits), v=fits)
 
@@ -145,13 +149,13 @@ def test_value_of_1000_bytes_is_kept_and_of_1001_is_error_205(asker: Asker) -> N
     assert put_refused(asker, key_of(too_big), v=too_big) == 205
 
 
-def test_mutable_value_of_1001_bytes_is_error_205(asker: Asker) -> None:
+def test_mutable_value_of_1001_bytes_is_error_205(asker: KrpcClient) -> None:
     signer = Signer()
 
     assert put_refused(asker, signer.target, **signer.signed(b"x" * 997, 1)) == 205
 
 
-def test_wrong_signature_is_error_206_and_stores_nothing(asker: Asker) -> None:
+def test_wrong_signature_is_error_206_and_stores_nothing(asker: KrpcClient) -> None:
     signer = Signer()
     fields = signer.signed(b"x", 1) | {"v": b"forged"}
 
@@ -159,20 +163,20 @@ def test_wrong_signature_is_error_206_and_stores_nothing(asker: Asker) -> None:
     assert b"v" not in asker.ask(b"get", target=signer.target)
 
 
-def test_signature_of_another_salt_is_error_206(asker: Asker) -> None:
+def test_signature_of_another_salt_is_error_206(asker: KrpcClient) -> None:
     signer = Signer(b"one")
     fields = signer.signed(b"x", 1) | {"salt": b"two"}
 
     assert put_refused(asker, signer.target, **fields) == 206
 
 
-def test_salt_of_65_bytes_is_error_207(asker: Asker) -> None:
+def test_salt_of_65_bytes_is_error_207(asker: KrpcClient) -> None:
     signer = Signer(b"s" * 65)
 
     assert put_refused(asker, signer.target, **signer.signed(b"x", 1)) == 207
 
 
-def test_cas_that_does_not_match_is_error_301(asker: Asker) -> None:
+def test_cas_that_does_not_match_is_error_301(asker: KrpcClient) -> None:
     signer = Signer()
     put(asker, signer.target, **signer.signed(b"x", 3))
 
@@ -181,14 +185,14 @@ def test_cas_that_does_not_match_is_error_301(asker: Asker) -> None:
     assert asker.ask(b"get", target=signer.target)[b"v"] == b"y"
 
 
-def test_cas_is_ignored_where_nothing_is_stored(asker: Asker) -> None:
+def test_cas_is_ignored_where_nothing_is_stored(asker: KrpcClient) -> None:
     signer = Signer()
     put(asker, signer.target, cas=9, **signer.signed(b"x", 1))
 
     assert asker.ask(b"get", target=signer.target)[b"seq"] == 1
 
 
-def test_lower_sequence_number_is_error_302(asker: Asker) -> None:
+def test_lower_sequence_number_is_error_302(asker: KrpcClient) -> None:
     signer = Signer()
     put(asker, signer.target, **signer.signed(b"x", 3))
 
@@ -196,7 +200,9 @@ def test_lower_sequence_number_is_error_302(asker: Asker) -> None:
     assert asker.ask(b"get", target=signer.target)[b"v"] == b"x"
 
 
-def test_same_sequence_number_renews_the_same_value_alone(asker: Asker) -> None:
+def test_same_sequence_number_is_accepted_only_with_the_same_value(
+    asker: KrpcClient,
+) -> None:
     signer = Signer()
     put(asker, signer.target, **signer.signed(b"x", 3))
     put(asker, signer.target, **signer.signed(b"x", 3))
@@ -205,7 +211,7 @@ def test_same_sequence_number_renews_the_same_value_alone(asker: Asker) -> None:
     assert asker.ask(b"get", target=signer.target)[b"v"] == b"x"
 
 
-def test_largest_sequence_number_is_kept(asker: Asker) -> None:
+def test_largest_sequence_number_is_kept(asker: KrpcClient) -> None:
     signer = Signer()
     put(asker, signer.target, **signer.signed(b"x", (1 << 63) - 1))
 
@@ -213,7 +219,9 @@ def test_largest_sequence_number_is_kept(asker: Asker) -> None:
 
 
 @pytest.mark.parametrize("field", ["sig", "seq"])
-def test_mutable_put_without_a_field_is_error_203(asker: Asker, field: str) -> None:
+def test_mutable_put_without_a_field_is_error_203(
+    asker: KrpcClient, field: str
+) -> None:
     signer = Signer()
     fields = signer.signed(b"x", 1)
     del fields[field]
@@ -225,7 +233,7 @@ def test_mutable_put_without_a_field_is_error_203(asker: Asker, field: str) -> N
     "wrong", [{"k": b"short"}, {"sig": b"short"}, {"seq": b"1"}, {"seq": 1 << 64}]
 )
 def test_mutable_put_with_a_malformed_field_is_refused(
-    asker: Asker, wrong: dict[str, Any]
+    asker: KrpcClient, wrong: dict[str, Any]
 ) -> None:
     signer = Signer()
 

@@ -18,7 +18,7 @@ from bencode2 import bdecode, bencode
 from tests.net.krpc_asker import (
     OWN_ID,
     Address,
-    Asker,
+    KrpcClient,
     address_of,
     error_code,
     node_process,
@@ -39,15 +39,15 @@ def node(ready: dict[str, Any]) -> Address:
 
 
 @pytest.fixture
-def asker(node: Address) -> Iterator[Asker]:
-    one = Asker(node)
+def asker(node: Address) -> Iterator[KrpcClient]:
+    one = KrpcClient(node)
     yield one
     one.close()
 
 
 @pytest.fixture
-def other_host(node: Address) -> Iterator[Asker]:
-    one = Asker(node, "127.0.0.9")
+def other_host(node: Address) -> Iterator[KrpcClient]:
+    one = KrpcClient(node, "127.0.0.9")
     yield one
     one.close()
 
@@ -62,14 +62,14 @@ def test_ready_line_names_protocol_address_and_id(ready: dict[str, Any]) -> None
     assert len(bytes.fromhex(ready["id"])) == 20
 
 
-def test_ping_is_answered_with_the_id_alone(
-    asker: Asker, ready: dict[str, Any]
+def test_ping_response_contains_only_the_node_id(
+    asker: KrpcClient, ready: dict[str, Any]
 ) -> None:
     assert asker.ask(b"ping") == {b"id": bytes.fromhex(ready["id"])}
 
 
 def test_the_ping_of_bep5_is_answered_byte_for_byte(
-    asker: Asker, ready: dict[str, Any]
+    asker: KrpcClient, ready: dict[str, Any]
 ) -> None:
     asker.send(b"d1:ad2:id20:abcdefghij0123456789e1:q4:ping1:t2:aa1:y1:qe")
     raw = asker.socket.recv(2048)
@@ -79,11 +79,13 @@ def test_the_ping_of_bep5_is_answered_byte_for_byte(
 
 
 @pytest.mark.parametrize("length", [0, 1, 2, 8, 20])
-def test_transaction_ids_of_any_length_come_back(asker: Asker, length: int) -> None:
+def test_transaction_ids_of_any_length_are_echoed(
+    asker: KrpcClient, length: int
+) -> None:
     asker.query(b"ping", asker.arguments(), tid=os.urandom(length))
 
 
-def test_find_node_names_nodes_of_26_bytes(asker: Asker) -> None:
+def test_find_node_returns_26_byte_compact_contacts(asker: KrpcClient) -> None:
     found = asker.ask(b"find_node", target=TARGET)
 
     assert set(found) == {b"id", b"nodes"}
@@ -91,14 +93,16 @@ def test_find_node_names_nodes_of_26_bytes(asker: Asker) -> None:
     assert len(found[b"nodes"]) <= 8 * 26
 
 
-def test_get_peers_of_an_unknown_torrent_gives_nodes_and_a_token(asker: Asker) -> None:
+def test_get_peers_of_an_unknown_torrent_gives_nodes_and_a_token(
+    asker: KrpcClient,
+) -> None:
     found = asker.ask(b"get_peers", info_hash=infohash())
 
     assert set(found) == {b"id", b"nodes", b"token"}
     assert 1 <= len(found[b"token"]) <= 20
 
 
-def test_announced_peer_is_found_in_compact_form(asker: Asker, ready: Any) -> None:
+def test_announced_peer_is_found_in_compact_form(asker: KrpcClient, ready: Any) -> None:
     torrent = infohash()
     token = asker.ask(b"get_peers", info_hash=torrent)[b"token"]
     stored = asker.ask(b"announce_peer", info_hash=torrent, port=51413, token=token)
@@ -110,7 +114,7 @@ def test_announced_peer_is_found_in_compact_form(asker: Asker, ready: Any) -> No
     assert b"token" in found
 
 
-def test_implied_port_takes_the_port_the_datagram_came_from(asker: Asker) -> None:
+def test_implied_port_takes_the_port_the_datagram_came_from(asker: KrpcClient) -> None:
     torrent = infohash()
     token = asker.ask(b"get_peers", info_hash=torrent)[b"token"]
     announce = {"info_hash": torrent, "port": 1, "implied_port": 1, "token": token}
@@ -122,7 +126,7 @@ def test_implied_port_takes_the_port_the_datagram_came_from(asker: Asker) -> Non
     ]
 
 
-def test_implied_port_of_zero_takes_the_port_named(asker: Asker) -> None:
+def test_implied_port_of_zero_uses_the_port_argument(asker: KrpcClient) -> None:
     torrent = infohash()
     token = asker.ask(b"get_peers", info_hash=torrent)[b"token"]
     announce = {"info_hash": torrent, "port": 77, "implied_port": 0, "token": token}
@@ -132,7 +136,7 @@ def test_implied_port_of_zero_takes_the_port_named(asker: Asker) -> None:
     assert found == [socket.inet_aton("127.0.0.1") + struct.pack("!H", 77)]
 
 
-def test_wrong_token_is_error_203_and_stores_nothing(asker: Asker) -> None:
+def test_wrong_token_is_error_203_and_stores_nothing(asker: KrpcClient) -> None:
     torrent = infohash()
     code = asker.refused(b"announce_peer", info_hash=torrent, port=1, token=b"wrong")
 
@@ -140,7 +144,9 @@ def test_wrong_token_is_error_203_and_stores_nothing(asker: Asker) -> None:
     assert b"values" not in asker.ask(b"get_peers", info_hash=torrent)
 
 
-def test_token_of_another_host_is_error_203(asker: Asker, other_host: Asker) -> None:
+def test_token_of_another_host_is_error_203(
+    asker: KrpcClient, other_host: KrpcClient
+) -> None:
     torrent = infohash()
     token = asker.ask(b"get_peers", info_hash=torrent)[b"token"]
 
@@ -149,7 +155,7 @@ def test_token_of_another_host_is_error_203(asker: Asker, other_host: Asker) -> 
 
 
 @pytest.mark.parametrize("method", [b"vote", b"", b"PING", b"\xff" * 40])
-def test_unknown_method_is_error_204(asker: Asker, method: bytes) -> None:
+def test_unknown_method_is_error_204(asker: KrpcClient, method: bytes) -> None:
     assert asker.refused(method, target=TARGET) == 204
 
 
@@ -174,13 +180,13 @@ def test_unknown_method_is_error_204(asker: Asker, method: bytes) -> None:
     ],
 )
 def test_missing_or_wrong_arguments_are_error_203(
-    asker: Asker, method: bytes, arguments: Any
+    asker: KrpcClient, method: bytes, arguments: Any
 ) -> None:
     assert error_code(asker.query(method, arguments)) == 203
 
 
 @pytest.mark.parametrize("port", [0, -1, 65_536, 1 << 70])
-def test_announced_port_out_of_range_is_error_203(asker: Asker, port: int) -> None:
+def test_announced_port_out_of_range_is_error_203(asker: KrpcClient, port: int) -> None:
     torrent = infohash()
     token = asker.ask(b"get_peers", info_hash=torrent)[b"token"]
 
@@ -224,8 +230,8 @@ GARBAGE = {
 
 
 @pytest.mark.parametrize("raw", GARBAGE.values(), ids=GARBAGE)
-def test_garbage_is_met_with_silence_or_an_error_and_life_goes_on(
-    asker: Asker, raw: bytes
+def test_garbage_is_ignored_or_rejected_and_the_node_keeps_running(
+    asker: KrpcClient, raw: bytes
 ) -> None:
     # A lenient parser may answer pings that are valid except for their encoding.
     lenient = {GARBAGE[name] for name in ("unsorted keys", "deep in arguments")}
@@ -235,19 +241,21 @@ def test_garbage_is_met_with_silence_or_an_error_and_life_goes_on(
             assert error_code(answer) in {203, 204}
 
 
-def test_error_message_is_never_answered(asker: Asker) -> None:
+def test_error_message_is_never_answered(asker: KrpcClient) -> None:
     error = b"d1:eli203e3:noe1:t2:aa1:y1:ee"
 
     assert asker.answers_to(error) == []
 
 
-def test_unknown_fields_are_ignored(asker: Asker) -> None:
+def test_unknown_fields_are_ignored(asker: KrpcClient) -> None:
     answer = asker.query(b"ping", asker.arguments(new=[1, {}]), v=b"XX\0\1", x={})
 
     assert answer[b"y"] == b"r"
 
 
-def test_read_only_asker_is_served_but_never_named(asker: Asker, node: Address) -> None:
+def test_read_only_node_is_answered_but_never_returned_as_a_contact(
+    asker: KrpcClient, node: Address
+) -> None:
     shy = hashlib.sha1(b"shy").digest()
     answer = asker.query(b"find_node", {b"id": shy, b"target": shy}, ro=1)
     later = asker.ask(b"find_node", target=shy)
@@ -256,14 +264,16 @@ def test_read_only_asker_is_served_but_never_named(asker: Asker, node: Address) 
     assert shy not in later[b"nodes"]
 
 
-def test_peer_that_never_answered_is_not_named(asker: Asker) -> None:
+def test_peer_that_never_responded_is_not_returned_as_a_contact(
+    asker: KrpcClient,
+) -> None:
     mute = hashlib.sha1(b"mute").digest()
     asker.query(b"ping", {b"id": mute})
 
     assert mute not in asker.ask(b"find_node", target=mute)[b"nodes"]
 
 
-def become_known(newcomer: Asker, own_id: bytes) -> None:
+def become_known(newcomer: KrpcClient, own_id: bytes) -> None:
     """Ping the node, and answer its ping back, as BEP 5 asks of a good node."""
     ping = {b"a": {b"id": own_id}, b"q": b"ping", b"t": b"aa", b"y": b"q"}
     newcomer.send(bencode(ping))
@@ -275,8 +285,10 @@ def become_known(newcomer: Asker, own_id: bytes) -> None:
     newcomer.answers_to(b"")
 
 
-def test_peer_that_answers_the_ping_back_is_named(asker: Asker, node: Address) -> None:
-    newcomer, own_id = Asker(node), os.urandom(20)
+def test_peer_that_answers_our_ping_is_returned_as_a_contact(
+    asker: KrpcClient, node: Address
+) -> None:
+    newcomer, own_id = KrpcClient(node), os.urandom(20)
     become_known(newcomer, own_id)
 
     nodes = asker.ask(b"find_node", target=own_id)[b"nodes"]
@@ -285,14 +297,16 @@ def test_peer_that_answers_the_ping_back_is_named(asker: Asker, node: Address) -
     assert own_id + socket.inet_aton(host) + struct.pack("!H", port) in nodes
 
 
-def test_wanting_n4_gives_nodes_and_wanting_both_does_no_harm(asker: Asker) -> None:
+def test_want_n4_returns_nodes_and_other_want_values_are_tolerated(
+    asker: KrpcClient,
+) -> None:
     for want in ([b"n4"], [b"n4", b"n6"], [b"n4", b"x9"]):
         assert b"nodes" in asker.ask(b"find_node", target=TARGET, want=want)
     for want in ([], [b"n6"], b"n4", [7]):
         assert b"id" in asker.ask(b"find_node", target=TARGET, want=want)
 
 
-def test_samples_hold_what_was_announced(asker: Asker) -> None:
+def test_sample_infohashes_includes_announced_torrents(asker: KrpcClient) -> None:
     torrent = infohash()
     token = asker.ask(b"get_peers", info_hash=torrent)[b"token"]
     asker.ask(b"announce_peer", info_hash=torrent, port=1, token=token)
@@ -307,7 +321,9 @@ def test_samples_hold_what_was_announced(asker: Asker) -> None:
         assert torrent in {samples[i : i + 20] for i in range(0, len(samples), 20)}
 
 
-def test_replies_fit_a_datagram_of_1200_bytes_with_many_peers(asker: Asker) -> None:
+def test_replies_fit_a_datagram_of_1200_bytes_with_many_peers(
+    asker: KrpcClient,
+) -> None:
     torrent = infohash()
     token = asker.ask(b"get_peers", info_hash=torrent)[b"token"]
     for port in range(1, 300):
@@ -319,7 +335,7 @@ def test_replies_fit_a_datagram_of_1200_bytes_with_many_peers(asker: Asker) -> N
     assert len(asker.socket.recv(65_536)) <= 1200
 
 
-def test_five_thousand_mutated_datagrams_do_no_harm(asker: Asker) -> None:
+def test_node_survives_five_thousand_mutated_datagrams(asker: KrpcClient) -> None:
     rng = random.Random(7)
     query = {b"t": b"aa", b"y": b"q", b"q": b"get_peers"}
     query[b"a"] = asker.arguments(info_hash=TARGET)
@@ -338,10 +354,10 @@ def test_five_thousand_mutated_datagrams_do_no_harm(asker: Asker) -> None:
     assert asker.ask(b"ping")
 
 
-def test_node_on_ipv6_speaks_of_ipv6() -> None:
+def test_ipv6_node_returns_ipv6_contacts_and_peers() -> None:
     try:
         with node_process("--listen", "[::1]:0") as (_, said):
-            asker = Asker(("::1", address_of(said)[1]), "::1")
+            asker = KrpcClient(("::1", address_of(said)[1]), "::1")
             become_known(asker, newcomer := os.urandom(20))
             found = asker.ask(b"find_node", target=TARGET)
             token = asker.ask(b"get_peers", info_hash=TARGET)[b"token"]
@@ -359,10 +375,10 @@ def test_node_on_ipv6_speaks_of_ipv6() -> None:
     assert peers == [host + struct.pack("!H", 5)]
 
 
-def test_node_ends_clean_on_sigterm_and_sigint() -> None:
+def test_node_exits_cleanly_on_sigterm_and_sigint() -> None:
     for number in (signal.SIGTERM, signal.SIGINT):
         with node_process("--listen", "127.0.0.1:0") as (process, said):
-            asker = Asker(address_of(said))
+            asker = KrpcClient(address_of(said))
             asker.ask(b"ping")
             asker.close()
 

@@ -15,22 +15,22 @@ from bencode2 import bencode
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from p2pkit.core import Contact, Id
-from tests.net.libtorrent_client import SHARED_HOST, World, world
+from tests.net.libtorrent_client import SHARED_HOST, Testbed, world
 
 pytest.importorskip(
     "libtorrent", reason="libtorrent has no wheel here: pip install -e '.[clients]'"
 )
 
-PLACES = {
+LAYOUTS = {
     # By default, libtorrent's routing table accepts one node per /24 network.
     "own hosts": ([f"127.40.{i}.1" for i in range(32)], {}),
     "shared host": (["127.0.0.1"] * 32, SHARED_HOST),
 }
 
 
-@pytest.fixture(scope="module", params=list(PLACES))
-def both(request: pytest.FixtureRequest) -> Iterator[World]:
-    hosts, settings = PLACES[request.param]
+@pytest.fixture(scope="module", params=list(LAYOUTS))
+def both(request: pytest.FixtureRequest) -> Iterator[Testbed]:
+    hosts, settings = LAYOUTS[request.param]
     with world(hosts, **settings) as made:
         yield made
 
@@ -40,11 +40,11 @@ def key_pair() -> tuple[bytes, bytes]:
     return secret.private_bytes_raw(), secret.public_key().public_bytes_raw()
 
 
-def test_client_fills_its_table_from_our_nodes(both: World) -> None:
+def test_client_fills_its_routing_table_from_our_nodes(both: Testbed) -> None:
     assert both.wait(lambda: both.client.table_size() >= 8)
 
 
-def test_client_enters_our_tables(both: World) -> None:
+def test_client_is_added_to_our_routing_tables(both: Testbed) -> None:
     client = "127.0.0.1", both.client.session.listen_port()
 
     assert both.wait(
@@ -56,7 +56,7 @@ def test_client_enters_our_tables(both: World) -> None:
     )
 
 
-def test_the_client_names_infohashes_or_that_it_has_none(both: World) -> None:
+def test_client_answers_sample_infohashes(both: Testbed) -> None:
     node = both.nodes[3].protocol
     address = "127.0.0.1", both.client.session.listen_port()
     client = Contact(both(node.ping(address)), address)
@@ -64,7 +64,7 @@ def test_the_client_names_infohashes_or_that_it_has_none(both: World) -> None:
     assert isinstance(both(node.sample_infohashes(client)), list)
 
 
-def test_our_nodes_find_what_the_client_announced(both: World) -> None:
+def test_our_nodes_find_what_the_client_announced(both: Testbed) -> None:
     infohash = os.urandom(20)
     key = Id.parse(infohash)
     both(both.client.announce(infohash, 51413))
@@ -75,7 +75,7 @@ def test_our_nodes_find_what_the_client_announced(both: World) -> None:
         assert both(node.protocol.get_peers(key)) == [("127.0.0.1", 51413)]
 
 
-def test_client_finds_what_our_node_announced(both: World) -> None:
+def test_client_finds_what_our_node_announced(both: Testbed) -> None:
     infohash, node = os.urandom(20), both.nodes[5]
     both(node.protocol.announce(Id.parse(infohash), 6999))
 
@@ -84,7 +84,7 @@ def test_client_finds_what_our_node_announced(both: World) -> None:
 
 
 @pytest.mark.parametrize("value", [b"from us", 7, [b"a", 1], {b"k": b"v"}], ids=repr)
-def test_client_gets_immutable_items_of_ours(both: World, value: object) -> None:
+def test_client_gets_our_immutable_items(both: Testbed, value: object) -> None:
     key = both(both.nodes[3].protocol.put(value))
 
     assert key == int.from_bytes(hashlib.sha1(bencode(value)).digest(), "big")
@@ -93,7 +93,7 @@ def test_client_gets_immutable_items_of_ours(both: World, value: object) -> None
 
 @pytest.mark.parametrize("value", [b"from it", 7, [b"a", 1], {b"k": b"v"}], ids=repr)
 def test_our_nodes_get_immutable_items_of_the_client(
-    both: World, value: object
+    both: Testbed, value: object
 ) -> None:
     key, taken = both(both.client.put(value))
 
@@ -103,7 +103,7 @@ def test_our_nodes_get_immutable_items_of_the_client(
 
 
 @pytest.mark.parametrize("salt", [b"", b"chapter 1"])
-def test_client_gets_mutable_items_of_ours(both: World, salt: bytes) -> None:
+def test_client_gets_our_mutable_items(both: Testbed, salt: bytes) -> None:
     secret, public = key_pair()
     for number, value in enumerate((b"first", b"second"), 1):
         put = both.nodes[number].protocol.put_mutable
@@ -114,7 +114,7 @@ def test_client_gets_mutable_items_of_ours(both: World, salt: bytes) -> None:
 
 
 @pytest.mark.parametrize("salt", [b"", b"chapter 1"])
-def test_our_nodes_get_mutable_items_of_the_client(both: World, salt: bytes) -> None:
+def test_our_nodes_get_mutable_items_of_the_client(both: Testbed, salt: bytes) -> None:
     secret, public = key_pair()
     for number, value in enumerate((b"first", b"second"), 1):
         put = both(both.client.put_mutable(secret, public, value, salt))

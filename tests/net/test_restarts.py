@@ -3,28 +3,28 @@
 import asyncio
 import weakref
 
-from p2pkit.net.network import MOST_REPLACED, Network
+from p2pkit.net.network import RESTARTS_PER_SWEEP, Network
 from p2pkit.protocols import Kademlia
 
 
-def test_timers_of_the_dead_do_not_keep_them_and_those_of_the_living_ring() -> None:
-    lives: weakref.WeakSet[Kademlia] = weakref.WeakSet()
+def test_timers_do_not_retain_dead_nodes_and_still_fire_for_live_ones() -> None:
+    incarnations: weakref.WeakSet[Kademlia] = weakref.WeakSet()
 
     async def restart() -> None:
         async with Network(seed=7) as network:
-            rang = asyncio.Event()
+            fired = asyncio.Event()
             stays = network.add("stays", Kademlia, ("127.0.0.1", 0))
-            stays.protocol.ctx.after(0.01, rang.set)
-            network.note_end(("127.0.0.1", 40_000), "goes")
+            stays.protocol.ctx.after(0.01, fired.set)
+            network.record_endpoint(("127.0.0.1", 40_000), "goes")
 
-            for _ in range(3 * MOST_REPLACED + 10):
+            for _ in range(3 * RESTARTS_PER_SWEEP + 10):
                 node = network.add("goes", Kademlia, ("127.0.0.1", 0))
                 node.protocol.ctx.after(3600, node.protocol.maintain)
-                lives.add(node.protocol)
+                incarnations.add(node.protocol)
                 node.kill()
 
-            assert len(lives) <= MOST_REPLACED
+            assert len(incarnations) <= RESTARTS_PER_SWEEP
             assert network.ends == {}
-            await asyncio.wait_for(rang.wait(), 30)
+            await asyncio.wait_for(fired.wait(), 30)
 
     asyncio.run(restart())

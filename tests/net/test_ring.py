@@ -7,7 +7,7 @@ import pytest
 from p2pkit.observe.capture import ring as filters
 from p2pkit.observe.capture.census import Names
 from p2pkit.observe.capture.recording import Recording
-from tests.capturing import begun, packet_socket, payloads_in
+from tests.capturing import empty_capture, packet_socket, payloads_in
 
 HERE, THERE = ("127.211.0.1", 7001), ("127.211.0.2", 7001)
 NODES = {HERE: "n00", THERE: "n01"}
@@ -28,8 +28,8 @@ def ends():
 
 def record(path, limit_bytes=LIMIT_BYTES, **ring):
     sock = packet_socket()
-    filters.attach(sock, filters.of_network("127.211.0.0/16"))
-    return Recording(sock, begun(path), "lo", NODES, limit_bytes, **ring)
+    filters.attach(sock, filters.network_filter("127.211.0.0/16"))
+    return Recording(sock, empty_capture(path), "lo", NODES, limit_bytes, **ring)
 
 
 def send(ends, count, first=0):
@@ -42,7 +42,7 @@ def numbers_in(path):
     return [int.from_bytes(one, "big") for one in payloads_in(path)]
 
 
-def test_a_ring_takes_each_packet_of_loopback_once_and_in_order(tmp_path, ends):
+def test_ring_captures_each_loopback_packet_once_and_in_order(tmp_path, ends):
     recording = record(tmp_path / "a.pcapng")
 
     recording.begin()
@@ -61,7 +61,7 @@ def test_a_ring_takes_each_packet_of_loopback_once_and_in_order(tmp_path, ends):
     assert report.census.received == {"n01": 5000}
 
 
-def test_what_came_before_and_after_is_not_taken(tmp_path, ends):
+def test_packets_before_begin_and_after_stop_are_not_captured(tmp_path, ends):
     recording = record(tmp_path / "a.pcapng")
 
     send(ends, 3)
@@ -74,7 +74,7 @@ def test_what_came_before_and_after_is_not_taken(tmp_path, ends):
     assert numbers_in(tmp_path / "a.pcapng") == [10, 11, 12, 13, 14]
 
 
-def test_a_filter_leaves_what_is_not_of_its_network(tmp_path, ends):
+def test_filter_excludes_packets_of_other_networks(tmp_path, ends):
     recording = record(tmp_path / "a.pcapng")
 
     recording.begin()

@@ -25,7 +25,7 @@ BURST = 2000
 @pytest.fixture
 def ring() -> Iterator[RingSocket]:
     sock = packet_socket()
-    filters.attach(sock, filters.of_network(NET))
+    filters.attach(sock, filters.network_filter(NET))
     with RingSocket(sock) as ring:
         yield ring
 
@@ -45,7 +45,7 @@ def there() -> Iterator[Address]:
         yield sink.getsockname()
 
 
-def test_scapys_own_sniff_hears_each_packet_once(
+def test_scapy_sniff_captures_each_packet_once(
     ring: RingSocket, sender: socket.socket, there: Address
 ) -> None:
     def send() -> None:
@@ -59,7 +59,7 @@ def test_scapys_own_sniff_hears_each_packet_once(
     assert found[0].time <= found[1].time
 
 
-def test_scapys_own_asynchronous_sniffer_hears_too(
+def test_scapy_async_sniffer_captures_packets(
     ring: RingSocket, sender: socket.socket, there: Address
 ) -> None:
     sniffer = AsyncSniffer(
@@ -78,7 +78,7 @@ def test_scapys_own_asynchronous_sniffer_hears_too(
     assert [one[UDP].load for one in sniffer.results or ()] == [b"yes"] * 5
 
 
-def test_what_has_passed_is_heard_although_the_sniffer_is_stopped_at_once(
+def test_stopping_the_sniffer_drains_buffered_packets(
     ring: RingSocket, sender: socket.socket, there: Address
 ) -> None:
     with Sniffer(ring) as sniffer:
@@ -89,11 +89,11 @@ def test_what_has_passed_is_heard_although_the_sniffer_is_stopped_at_once(
     assert ring.stats()[:2] == (BURST, 0)
 
 
-def test_a_ring_that_is_too_small_says_what_it_lost(
+def test_undersized_ring_reports_dropped_packets(
     sender: socket.socket, there: Address
 ) -> None:
     sock = packet_socket()
-    filters.attach(sock, filters.of_network(NET))
+    filters.attach(sock, filters.network_filter(NET))
     with RingSocket(sock, blocks=1) as ring:
         for _ in range(BURST):
             sender.sendto(bytes(1400), there)

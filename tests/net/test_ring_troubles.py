@@ -14,15 +14,15 @@ from p2pkit.observe.capture import recording as recordings
 from p2pkit.observe.capture.census import Names
 from p2pkit.observe.capture.files import read_records
 from p2pkit.observe.capture.recording import Recording
-from p2pkit.observe.capture.ring import attach, of_network
-from tests.capturing import begun, packet_socket, payloads_in
+from p2pkit.observe.capture.ring import attach, network_filter
+from tests.capturing import empty_capture, packet_socket, payloads_in
 from tests.cluster.processes import until
 
 HERE, THERE = ("127.212.0.1", 7002), ("127.212.0.2", 7002)
 NODES = {HERE: "n00", THERE: "n01"}
 NAMES = Names(NODES)
-TINY = {"blocks": 2, "block_bytes": 1 << 12}
-FINE = {"blocks": 64, "block_bytes": 1 << 12}
+TINY_RING = {"blocks": 2, "block_bytes": 1 << 12}
+LARGE_RING = {"blocks": 64, "block_bytes": 1 << 12}
 """A ring of many small blocks, large enough for all packets of these tests."""
 
 
@@ -50,8 +50,8 @@ def path(tmp_path):
 
 def record(path, limit_bytes=1 << 28, **ring):
     sock = packet_socket()
-    attach(sock, of_network("127.212.0.0/16"))
-    recording = Recording(sock, begun(path), "lo", NODES, limit_bytes, **ring)
+    attach(sock, network_filter("127.212.0.0/16"))
+    recording = Recording(sock, empty_capture(path), "lo", NODES, limit_bytes, **ring)
     recording.begin()
     return recording
 
@@ -69,13 +69,13 @@ def numbers_in(path):
     return [int.from_bytes(one, "big") for one in payloads_in(path)]
 
 
-def say_and_see_kept(say, numbers, path):
+def send_and_wait_until_saved(say, numbers, path):
     say(numbers)
     until(lambda: len(read_records(path)) == len(numbers), 5)
 
 
-def test_what_finds_the_ring_full_is_counted_to_the_packet(path, say):
-    recording = record(path, **TINY)
+def test_drops_from_a_full_ring_are_counted_exactly(path, say):
+    recording = record(path, **TINY_RING)
     process = recorder()
 
     process.suspend()
@@ -92,7 +92,7 @@ def test_what_finds_the_ring_full_is_counted_to_the_packet(path, say):
 
 
 def test_beyond_the_limit_packets_are_counted_and_not_kept(path, say):
-    recording = record(path, limit_bytes=20 << 10, **FINE)
+    recording = record(path, limit_bytes=20 << 10, **LARGE_RING)
 
     say(range(1000))
     recording.stop()
@@ -106,8 +106,8 @@ def test_beyond_the_limit_packets_are_counted_and_not_kept(path, say):
     assert kept == list(range(len(kept)))
 
 
-def test_a_disk_that_is_full_keeps_what_it_has(path, say):
-    recording = record(path, **FINE)
+def test_full_disk_keeps_the_packets_already_written(path, say):
+    recording = record(path, **LARGE_RING)
     most = 20 << 10
     resource.prlimit(recorder().pid, resource.RLIMIT_FSIZE, (most, most))
 
@@ -121,10 +121,10 @@ def test_a_disk_that_is_full_keeps_what_it_has(path, say):
     assert report.unsaved > 0
 
 
-def test_when_the_recorder_is_killed_its_file_is_finished_without_it(path, say):
+def test_file_is_finalized_after_the_recorder_is_killed(path, say):
     recording = record(path)
 
-    say_and_see_kept(say, range(100), path)
+    send_and_wait_until_saved(say, range(100), path)
     recorder().kill()
     say(range(100, 150))
     recording.stop()
@@ -137,13 +137,13 @@ def test_when_the_recorder_is_killed_its_file_is_finished_without_it(path, say):
     assert (report.seen, report.dropped, report.unsaved) == (150, 0, 50)
 
 
-def test_a_recorder_that_does_not_answer_is_ended_and_its_file_is_finished(
+def test_unresponsive_recorder_is_killed_and_its_file_is_finalized(
     path, say, monkeypatch
 ):
-    monkeypatch.setattr(recordings, "FINISH_S", 0.2)
+    monkeypatch.setattr(recordings, "FINISH_TIMEOUT_S", 0.2)
     recording = record(path)
 
-    say_and_see_kept(say, range(100), path)
+    send_and_wait_until_saved(say, range(100), path)
     recorder().suspend()
     recording.stop()
     report = recording.finish(NAMES)
@@ -154,14 +154,12 @@ def test_a_recorder_that_does_not_answer_is_ended_and_its_file_is_finished(
     )
 
 
-def test_a_recorder_that_does_not_end_is_killed_and_its_file_is_finished(
-    path, say, monkeypatch
-):
-    monkeypatch.setattr(recordings, "CLOSE_S", 0.2)
+def test_close_kills_a_hung_recorder_and_finalizes_its_file(path, say, monkeypatch):
+    monkeypatch.setattr(recordings, "CLOSE_TIMEOUT_S", 0.2)
     recording = record(path)
     process = recorder()
 
-    say_and_see_kept(say, range(100), path)
+    send_and_wait_until_saved(say, range(100), path)
     process.suspend()
     with pytest.warns(UserWarning, match=r"did not end within 0.2 s and was killed: "):
         recording.close()
@@ -171,16 +169,16 @@ def test_a_recorder_that_does_not_end_is_killed_and_its_file_is_finished(
     assert b"n00 > n01" in path.read_bytes()
 
 
-def test_an_interface_that_is_not_there_is_named(path):
+def test_missing_interface_raises_capture_error(path):
     sock = packet_socket()
-    recording = Recording(sock, begun(path), "nowhere0", NODES, 1 << 20)
+    recording = Recording(sock, empty_capture(path), "nowhere0", NODES, 1 << 20)
 
     with pytest.raises(CaptureError, match=r"nowhere0 cannot be captured: No such dev"):
         recording.begin()
     recording.close()
 
 
-def test_a_recording_leaves_nothing_behind(path, say):
+def test_recording_leaks_no_file_descriptors_or_processes(path, say):
     before = psutil.Process().num_fds(), psutil.Process().children()
 
     record(path).finish(NAMES)
@@ -191,11 +189,11 @@ def test_a_recording_leaves_nothing_behind(path, say):
 STARTER = """
 import socket, sys
 from pathlib import Path
-from p2pkit.observe.capture.ring import attach, of_network
+from p2pkit.observe.capture.ring import attach, network_filter
 from p2pkit.observe.capture.recording import Recording
 
 sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
-attach(sock, of_network("127.212.0.0/16"))
+attach(sock, network_filter("127.212.0.0/16"))
 nodes = {("127.212.0.1", 7002): "n00"}
 recording = Recording(sock, Path(sys.argv[1]), "lo", nodes, 1 << 20)
 recording.begin()
@@ -204,9 +202,9 @@ sys.stdin.read()
 """
 
 
-def test_whoever_dies_leaves_a_finished_file_and_no_recorder(path, say):
+def test_recorder_finalizes_its_file_and_exits_when_its_parent_dies(path, say):
     packet_socket().close()
-    command = [sys.executable, "-c", STARTER, str(begun(path))]
+    command = [sys.executable, "-c", STARTER, str(empty_capture(path))]
     with subprocess.Popen(
         command, stdin=subprocess.PIPE, stdout=subprocess.PIPE
     ) as starter:
@@ -245,8 +243,8 @@ print(recording.finish(Names()).trouble)
 """
 
 
-def test_an_interface_that_goes_away_ends_the_recording_with_a_sentence(path):
-    command = [sys.executable, "-c", DOWN, str(begun(path))]
+def test_interface_going_down_ends_the_recording_with_a_message(path):
+    command = [sys.executable, "-c", DOWN, str(empty_capture(path))]
 
     run = subprocess.run(command, capture_output=True, text=True, check=False)
 

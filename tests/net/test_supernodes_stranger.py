@@ -41,7 +41,7 @@ def read(stream: Any, size: int) -> bytes:
     return found
 
 
-def heard(stream: Any) -> tuple[int, int, bytes]:
+def read_message(stream: Any) -> tuple[int, int, bytes]:
     """Return the type, TTL plus hops, and payload of the next message."""
     kind, ttl, hops, length = struct.unpack("<BBBI", read(stream, 23)[16:])
     return kind, ttl + hops, read(stream, length)
@@ -57,7 +57,9 @@ def greet(address: Any) -> tuple[Any, bytes]:
     return stream, answer
 
 
-def test_it_is_taken_in_and_asked_only_what_its_table_has(cluster: Cluster) -> None:
+def test_leaf_is_accepted_and_gets_only_queries_matching_its_table(
+    cluster: Cluster,
+) -> None:
     stream, answer = greet(cluster[0].address)
     table = bytearray(32_768)
     for word in ("blue", "fish"):
@@ -76,21 +78,21 @@ def test_it_is_taken_in_and_asked_only_what_its_table_has(cluster: Cluster) -> N
         cluster.wait_until(lambda c: c[0].inspect()["leaves"] >= 1, 10)
         # The Pong proves that the ultrapeer has processed the routing table.
         stream.sendall(message(0x00, b""))
-        while heard(stream)[0] != 0x01:
+        while read_message(stream)[0] != 0x01:
             pass
         for text in ("red fish", "green", "Fish BLUE"):
             cluster[0].search(text, rule="flood")
 
-        kind, travelled, payload = heard(stream)
+        kind, travelled, payload = read_message(stream)
         while kind != 0x80:
-            kind, travelled, payload = heard(stream)
+            kind, travelled, payload = read_message(stream)
 
         assert payload.startswith(b"\x80\0Fish BLUE\0")  # flags in network order
         assert travelled <= 7
         assert cluster.counters.rejected == {}
 
 
-def test_tables_of_nonsense_are_counted_and_harm_nobody(cluster: Cluster) -> None:
+def test_malformed_route_tables_are_rejected_and_counted(cluster: Cluster) -> None:
     stream, _ = greet(cluster[0].address)
     nonsense = (
         struct.pack("<BIB", 0, 3, 7),

@@ -9,7 +9,7 @@ import pytest
 from p2pkit.net import Network
 from p2pkit.protocols.swim import Swim, SwimConfig
 from tests.net.alertmanager import ALERTMANAGER, Alertmanager
-from tests.net.test_swim_serf import LIMIT_S, host
+from tests.net.test_swim_serf import TIMEOUT_S, host
 
 pytestmark = pytest.mark.skipif(
     ALERTMANAGER is None,
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.skipif(
 )
 
 
-def test_alertmanagers_list_a_node_that_claims_no_more_than_memberlist() -> None:
+def test_alertmanagers_accept_a_node_with_plain_memberlist_versions() -> None:
     async def scenario() -> None:
         async with (
             Alertmanager(host(40)) as first,
@@ -27,17 +27,17 @@ def test_alertmanagers_list_a_node_that_claims_no_more_than_memberlist() -> None
             config = SwimConfig.of(versions=(1, 5, 2, 0, 0, 0))
             node = network.add("n00", Swim, (host(42), 9094), config=config)
             joining = node.protocol.bootstrap([(host(40), 9094)])
-            await network.run(joining, LIMIT_S)
+            await network.run(joining, TIMEOUT_S)
 
-            names = await first.sees(3)
+            names = await first.wait_for_members(3)
             assert node.protocol.name in names
-            assert await second.sees(3) == names
-            assert await network.run_until(lambda: node.protocol.size == 3, LIMIT_S)
+            assert await second.wait_for_members(3) == names
+            assert await network.run_until(lambda: node.protocol.size == 3, TIMEOUT_S)
 
             # Too long for a datagram, so it arrives on a stream; our node ignores it.
             await first.silence("x" * 2000)
             assert await network.run_until(
-                lambda: "User" in node.counters.received, LIMIT_S
+                lambda: "User" in node.counters.received, TIMEOUT_S
             )
             assert not node.counters.rejected
 

@@ -12,7 +12,7 @@ import pytest
 from p2pkit.core import Record
 from p2pkit.net import Network
 from p2pkit.protocols.swim import Serf, Swim, SwimConfig
-from p2pkit.protocols.swim.beliefs import shortest_s
+from p2pkit.protocols.swim.beliefs import min_timeout_s
 from p2pkit.protocols.swim.messages import ViewChanged
 from p2pkit.protocols.swim.serf import UserEvent
 from tests.net.serf_agent import SERF, SerfAgent
@@ -23,10 +23,10 @@ pytestmark = [
 ]
 
 CONFIG = SwimConfig.local(probe_s=0.5, dead_probe_s=2.0)
-TELLING_ALL = SwimConfig.local(gossip_nodes=32, retransmit_mult=32)
+GOSSIP_TO_ALL = SwimConfig.local(gossip_nodes=32, retransmit_mult=32)
 """Gossip can miss a member, also among agents, so our nodes send to all members."""
 
-LIMIT_S = 30.0
+TIMEOUT_S = 30.0
 ALIVE, FAILED, LEFT = "alive", "failed", "left"
 
 
@@ -35,7 +35,7 @@ def host(number: int) -> str:
     return f"127.{77 + number}.{os.getpid() >> 8 & 255}.{os.getpid() & 255 or 1}"
 
 
-class Watch:
+class EventLog:
     """Starts our nodes and records their events."""
 
     def __init__(self) -> None:
@@ -51,7 +51,7 @@ class Watch:
         ]
         for i, node in enumerate(nodes):
             known = [one.me.address for one in nodes[:i]][:3]
-            await network.run(node.protocol.bootstrap(known), LIMIT_S)
+            await network.run(node.protocol.bootstrap(known), TIMEOUT_S)
         return nodes
 
     def when(self, name: str, state: str) -> list[float]:
@@ -78,7 +78,7 @@ def status(members: dict[str, Any], node: Any) -> str | None:
     return found and found["status"]
 
 
-def beliefs(nodes: list[Any], name: str) -> set[str]:
+def member_states(nodes: list[Any], name: str) -> set[str]:
     """Return the states that our nodes currently list for an agent."""
     rows = [row for node in nodes for row in node.protocol.list_members()]
     return {row["state"] for row in rows if row["name"] == name}
@@ -93,19 +93,19 @@ def is_gone(members: dict[str, Any], node: Any) -> bool:
 )
 def test_an_agent_joins_and_each_side_lists_the_other(options: list[str]) -> None:
     async def scenario() -> None:
-        watch = Watch()
+        watch = EventLog()
         network = Network(seed=7, on_record=watch.records.append)
         async with network, SerfAgent("visitor", host(9), *options) as agent:
             nodes = await watch.open(network)
             await agent.join(nodes[1].me.address)
 
-            seen = await agent.sees(
+            seen = await agent.wait_for_members(
                 lambda members: {status(members, node) for node in nodes} == {ALIVE}
             )
             assert len(seen) == 4
             assert seen[nodes[0].protocol.name]["tags"] == {"role": "p2pkit"}
             assert await network.run_until(
-                lambda: len(watch.when("visitor", ALIVE)) >= 3, LIMIT_S
+                lambda: len(watch.when("visitor", ALIVE)) >= 3, TIMEOUT_S
             )
             rejected = {name for node in nodes for name in node.counters.rejected}
             assert rejected <= {"claim of a stranger"}
@@ -113,9 +113,9 @@ def test_an_agent_joins_and_each_side_lists_the_other(options: list[str]) -> Non
     asyncio.run(scenario())
 
 
-def test_each_side_notices_a_death_on_the_other() -> None:
+def test_each_side_detects_a_failure_on_the_other() -> None:
     async def scenario() -> None:
-        watch = Watch()
+        watch = EventLog()
         network = Network(seed=7, on_record=watch.records.append)
         async with network:
             nodes = await watch.open(network)
@@ -124,9 +124,9 @@ def test_each_side_notices_a_death_on_the_other() -> None:
                 SerfAgent("witness", host(9), join) as witness,
                 SerfAgent("visitor", host(10), join) as visitor,
             ):
-                await witness.sees(lambda members: len(members) == 5)
+                await witness.wait_for_members(lambda members: len(members) == 5)
                 assert await network.run_until(
-                    lambda: len(watch.when("visitor", ALIVE)) >= 3, LIMIT_S
+                    lambda: len(watch.when("visitor", ALIVE)) >= 3, TIMEOUT_S
                 )
 
                 nodes[2].kill()
@@ -134,39 +134,46 @@ def test_each_side_notices_a_death_on_the_other() -> None:
                 began_s = network.now()
 
                 assert await network.run_until(
-                    lambda: len(watch.when("visitor", "dead")) >= 2, LIMIT_S
+                    lambda: len(watch.when("visitor", "dead")) >= 2, TIMEOUT_S
                 )
                 # Detection takes 2n - 1 periods at most, one for the probe, then
                 # suspicion.
-                most_s = shortest_s(CONFIG, 4) * CONFIG.suspicion_max_mult
-                most_s += CONFIG.probe_s * (2 * 4 - 1 + 1)
-                assert watch.when("visitor", "dead")[1] - began_s < most_s
-                await witness.sees(lambda members: status(members, nodes[2]) == FAILED)
+                max_s = min_timeout_s(CONFIG, 4) * CONFIG.suspicion_max_mult
+                max_s += CONFIG.probe_s * (2 * 4 - 1 + 1)
+                assert watch.when("visitor", "dead")[1] - began_s < max_s
+                await witness.wait_for_members(
+                    lambda members: status(members, nodes[2]) == FAILED
+                )
 
     asyncio.run(scenario())
 
 
-def test_an_agent_that_leaves_has_left_also_after_it_came_back() -> None:
+def test_leaving_agent_is_marked_left_even_after_rejoining() -> None:
     async def scenario() -> None:
-        watch = Watch()
+        watch = EventLog()
         network = Network(seed=7, on_record=watch.records.append)
         async with network:
-            nodes = await watch.open(network, Serf, config=TELLING_ALL)
+            nodes = await watch.open(network, Serf, config=GOSSIP_TO_ALL)
             join = f"-join={nodes[0].me.address[0]}:7946"
             async with SerfAgent("witness", host(9), join) as witness:
                 for _ in range(2):
                     async with SerfAgent("visitor", host(10), join) as agent:
                         await network.run_until(
-                            lambda: beliefs(nodes, "visitor") == {ALIVE}, LIMIT_S
+                            lambda: member_states(nodes, "visitor") == {ALIVE},
+                            TIMEOUT_S,
                         )
-                        assert beliefs(nodes, "visitor") == {ALIVE}
-                        await witness.sees(lambda m: status(m, "visitor") == ALIVE)
+                        assert member_states(nodes, "visitor") == {ALIVE}
+                        await witness.wait_for_members(
+                            lambda m: status(m, "visitor") == ALIVE
+                        )
                         await agent.leave()
                     await network.run_until(
-                        lambda: beliefs(nodes, "visitor") == {LEFT}, LIMIT_S
+                        lambda: member_states(nodes, "visitor") == {LEFT}, TIMEOUT_S
                     )
-                    assert beliefs(nodes, "visitor") == {LEFT}
-                    await witness.sees(lambda m: status(m, "visitor") == LEFT)
+                    assert member_states(nodes, "visitor") == {LEFT}
+                    await witness.wait_for_members(
+                        lambda m: status(m, "visitor") == LEFT
+                    )
 
     asyncio.run(scenario())
 
@@ -179,19 +186,19 @@ def test_an_agent_that_leaves_has_left_also_after_it_came_back() -> None:
         pytest.param(20, 1, marks=pytest.mark.thorough),
     ],
 )
-def test_events_queries_and_goodbyes_reach_three_agents_and_all_of_ours(
+def test_events_queries_and_leaves_reach_all_agents_and_nodes(
     count: int, rounds: int
 ) -> None:
     async def scenario() -> None:
-        watch = Watch()
+        watch = EventLog()
         network = Network(seed=7, on_record=watch.records.append)
         async with network, AsyncExitStack() as stack:
-            nodes = await watch.open(network, Serf, count, TELLING_ALL)
+            nodes = await watch.open(network, Serf, count, GOSSIP_TO_ALL)
             join = f"-join={nodes[0].me.address[0]}:7946"
             agents = [SerfAgent(f"a{i}", host(30 + i), join) for i in range(3)]
             await asyncio.gather(*map(stack.enter_async_context, agents))
             for agent in agents:
-                await agent.sees(lambda members: len(members) == count + 3)
+                await agent.wait_for_members(lambda members: len(members) == count + 3)
 
             for i in range(rounds):
                 for agent in agents:
@@ -199,13 +206,13 @@ def test_events_queries_and_goodbyes_reach_three_agents_and_all_of_ours(
                 for node in nodes:
                     node.protocol.publish(f"{node.name}-{i}")
             names = [one.name for one in (*agents, *nodes)]
-            told = sorted(f"{name}-{i}" for name in names for i in range(rounds))
-            heard = [agent.events for agent in agents]
-            heard += [lambda node=node: watch.events(node) for node in nodes]
+            published = sorted(f"{name}-{i}" for name in names for i in range(rounds))
+            received = [agent.events for agent in agents]
+            received += [lambda node=node: watch.events(node) for node in nodes]
             assert await network.run_until(
-                lambda: all(len(one()) >= len(told) for one in heard), LIMIT_S
+                lambda: all(len(one()) >= len(published) for one in received), TIMEOUT_S
             )
-            assert all(sorted(one()) == told for one in heard)
+            assert all(sorted(one()) == published for one in received)
 
             answers = {agent.name: agent.name for agent in agents}
             for node in nodes:
@@ -214,13 +221,13 @@ def test_events_queries_and_goodbyes_reach_three_agents_and_all_of_ours(
             found = await agents[0].query("name")
             assert sorted(found["Acks"]) == sorted(answers)
             assert found["Responses"] == answers
-            ours = await network.run(nodes[0].protocol.query("name"), LIMIT_S)
+            ours = await network.run(nodes[0].protocol.query("name"), TIMEOUT_S)
             assert {who: reply.decode() for who, reply in ours.items()} == answers
 
             for node in nodes:
                 node.stop()
                 for agent in agents:
-                    seen = await agent.sees(lambda m, n=node: is_gone(m, n))
+                    seen = await agent.wait_for_members(lambda m, n=node: is_gone(m, n))
                     assert status(seen, node) == LEFT
 
     asyncio.run(scenario())

@@ -8,7 +8,7 @@ from p2pkit.protocols import Kademlia
 from p2pkit.systems.bittorrent.torrent_client import TorrentClient
 
 
-def test_missing_libtorrent_is_said_in_a_sentence(
+def test_missing_libtorrent_raises_an_error_with_an_install_hint(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setitem(sys.modules, "libtorrent", None)

@@ -15,7 +15,7 @@ from p2pkit.core import Address, Id
 from p2pkit.net import Network
 from p2pkit.protocols import Kademlia
 from tests.net.dumpcap import capture
-from tests.net.krpc_asker import Asker, Signer
+from tests.net.krpc_asker import KrpcClient, Signer
 
 pytestmark = [
     pytest.mark.skipif(
@@ -24,10 +24,10 @@ pytestmark = [
     ),
 ]
 
-LIMIT_S = 20.0
+TIMEOUT_S = 20.0
 NODES = 16
 SENTINEL = b"end of this capture!"
-GATE = "_ws.malformed || (udp && !bt-dht)"
+BAD_PACKET_FILTER = "_ws.malformed || (udp && !bt-dht)"
 METHODS = {
     b"ping",
     b"find_node",
@@ -48,31 +48,31 @@ async def traffic(path: Path) -> None:
         ]
         for i, node in enumerate(nodes):
             known = [nodes[0].me.address] if i else []
-            await network.run(node.protocol.bootstrap(known), LIMIT_S)
+            await network.run(node.protocol.bootstrap(known), TIMEOUT_S)
         one, other = nodes[3].protocol, nodes[11].protocol
         for value in (b"bytes", 7, [b"a", [1]], {b"k": {b"v": 2}}, b"x" * 996):
-            key = await network.run(one.put(value), LIMIT_S)
-            assert await network.run(other.get(key), LIMIT_S) == value
+            key = await network.run(one.put(value), TIMEOUT_S)
+            assert await network.run(other.get(key), TIMEOUT_S) == value
         secret = os.urandom(32)
         for salt in (b"", b"salt"):
             put = one.put_mutable(secret, b"signed", seq=1, salt=salt)
-            await network.run(put, LIMIT_S)
+            await network.run(put, TIMEOUT_S)
         infohash = Id.parse(os.urandom(20))
-        await network.run(one.announce(infohash, 6999), LIMIT_S)
-        assert await network.run(other.get_peers(infohash), LIMIT_S)
+        await network.run(one.announce(infohash, 6999), TIMEOUT_S)
+        assert await network.run(other.get_peers(infohash), TIMEOUT_S)
         # tshark flags any empty string as malformed, including the one that BEP 51
         # requires from a node without torrents, so query only nodes that have one.
         holders = [n for n in nodes if infohash in n.protocol.inspect()["peers"]]
         for node in holders:
             if node.protocol is not one:
-                await network.run(one.sample_infohashes(node.me), LIMIT_S)
-        await asyncio.to_thread(provoke, nodes[0].me.address)
-        assert await network.run_until(lambda: SENTINEL in path.read_bytes(), LIMIT_S)
+                await network.run(one.sample_infohashes(node.me), TIMEOUT_S)
+        await asyncio.to_thread(trigger_errors, nodes[0].me.address)
+        assert await network.run_until(lambda: SENTINEL in path.read_bytes(), TIMEOUT_S)
 
 
-def provoke(node: Address) -> None:
+def trigger_errors(node: Address) -> None:
     """Trigger each KRPC error on a node, then send the end-of-capture sentinel."""
-    asker, signer = Asker(node, "127.41.9.9"), Signer()
+    asker, signer = KrpcClient(node, "127.41.9.9"), Signer()
     token = asker.ask(b"get", target=signer.target)[b"token"]
     fields = signer.signed(b"x", 3) | {"token": token}
     assert asker.refused(b"vote") == 204
@@ -105,10 +105,10 @@ def captured(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return path
 
 
-def test_every_packet_is_named_and_none_is_malformed(captured: Path) -> None:
+def test_every_packet_is_dissected_and_none_is_malformed(captured: Path) -> None:
     named = tshark(captured, "-Y", "bt-dht", "-T", "fields", "-e", "frame.number")
 
-    assert tshark(captured, "-Y", GATE) == []
+    assert tshark(captured, "-Y", BAD_PACKET_FILTER) == []
     assert len(named) > 20 * NODES
 
 

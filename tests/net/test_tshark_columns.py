@@ -85,7 +85,7 @@ def by_tshark(path: Path) -> list[tuple[int, float, str, bool]]:
 
 
 @pytest.mark.parametrize("name", CAPTURES)
-def test_packets_are_counted_weighed_and_timed_alike(tmp_path: Path, name: str) -> None:
+def test_packet_counts_sizes_and_times_match_tshark(tmp_path: Path, name: str) -> None:
     path = tmp_path / "some.pcap"
     for number, packet in enumerate(CAPTURES[name]):
         packet.time = 1_700_000_000 + number / 8

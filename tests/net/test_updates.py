@@ -11,7 +11,7 @@ from urllib.request import ProxyHandler, Request, build_opener
 import pytest
 
 from p2pkit.systems.updates.protocol import Liar, RollbackRefused, indexes
-from tests.delivering import deb, fleet_of, in_loop, needs, ran, wheel
+from tests.delivering import deb, fleet_of, in_loop, needs, run_program, wheel
 from tests.sizes import large
 
 pytestmark = pytest.mark.timeout(120)
@@ -32,7 +32,7 @@ async def get(url, **headers):
 
 
 async def pip(said, into):
-    await ran(
+    await run_program(
         sys.executable, "-m", "pip", "--isolated", "--disable-pip-version-check",
         "install", "--no-cache-dir", "-i", said["pip"], "--target", into, "my.tool",
         env={"PIP_CONFIG_FILE": os.devnull},
@@ -55,15 +55,17 @@ async def apt(said, root):
         'APT::Sandbox::User "root";\n'
     )
     env = {"APT_CONFIG": str(root / "apt.conf"), "PATH": os.environ["PATH"]}
-    assert "W:" not in await ran("apt-get", "update", env=env)
-    await ran("apt-get", "install", "-y", "my-tool", env=env)
+    assert "W:" not in await run_program("apt-get", "update", env=env)
+    await run_program("apt-get", "install", "-y", "my-tool", env=env)
     return (root / "tool.txt").read_text()
 
 
 @pytest.mark.parametrize("lie", ["sent changed bytes", large("lists another hash")])
 @pytest.mark.parametrize("tool", [pip, pytest.param(apt, marks=needs("apt-get"))])
 @in_loop
-async def test_the_right_bytes_are_installed_and_the_liar_is_named(tmp_path, tool, lie):
+async def test_correct_bytes_are_installed_and_the_malicious_peer_is_reported(
+    tmp_path, tool, lie
+):
     for name, text in ("good", RIGHT), ("bad", "right = False\n"):
         wheel(tmp_path / name, text)
         if tool is apt:
@@ -86,7 +88,7 @@ async def test_the_right_bytes_are_installed_and_the_liar_is_named(tmp_path, too
 
 
 @in_loop
-async def test_the_index_has_both_forms_and_a_file_its_ranges(tmp_path):
+async def test_index_serves_html_and_json_and_files_support_ranges(tmp_path):
     path = wheel(tmp_path, RIGHT)
     async with fleet_of("updates") as fleet:
         await fleet.add(share=[tmp_path])
@@ -105,7 +107,7 @@ async def test_the_index_has_both_forms_and_a_file_its_ranges(tmp_path):
 
 
 @in_loop
-async def test_a_restart_is_no_way_back_to_an_old_release(tmp_path):
+async def test_rollback_protection_survives_a_restart(tmp_path):
     async def offered(share, state):
         async with fleet_of("updates") as fleet:
             _, said = await fleet.add(share=[tmp_path / share], state=tmp_path / state)

@@ -47,7 +47,7 @@ def ask(connection, path, method="GET", **headers):
 
 
 @pytest.mark.parametrize("path", ["/whole", "/sized"])
-def test_one_connection_gets_wholes_heads_and_ranges(path):
+def test_one_connection_serves_get_head_and_range_requests(path):
     def client(http):
         assert ask(http, path) == (200, DIGITS, None)
         first = http.sock
@@ -62,12 +62,12 @@ def test_one_connection_gets_wholes_heads_and_ranges(path):
     served(client)
 
 
-def test_a_body_that_breaks_off_is_not_taken_for_whole():
+def test_interrupted_body_is_detected_as_incomplete():
     with pytest.raises(IncompleteRead):
         served(lambda http: ask(http, "/broken"))
 
 
-def test_nonsense_ends_only_its_own_connection():
+def test_malformed_request_closes_only_its_own_connection():
     def client(http):
         http.send(b"\x00\xff nonsense\r\n\r\n")
         assert http.sock.recv(100) == b""
@@ -77,7 +77,7 @@ def test_nonsense_ends_only_its_own_connection():
     assert served(client) == 200
 
 
-def test_a_bug_in_an_answer_is_raised_to_who_serves():
+def test_handler_exception_propagates_to_the_server_owner():
     def client(http):
         with suppress(ConnectionError):
             ask(http, "/unknown")
@@ -86,7 +86,7 @@ def test_a_bug_in_an_answer_is_raised_to_who_serves():
         served(client)
 
 
-def test_messages_come_back_from_a_stream_that_arrives_byte_by_byte():
+def test_messages_round_trip_when_received_byte_by_byte():
     sent = [Request("POST", "/a", b"\r\n\r\n", (("Host", "b:1"),)), Response(404)]
     codec, framing, buffer, found = HttpCodec(), HttpFraming(), bytearray(), []
 

@@ -41,7 +41,7 @@ def counted(bench):
     return one, two, CountingSocket(one).taken
 
 
-def say_all(one, two, count=200):
+def send_many(one, two, count=200):
     for number in range(count):
         one.protocol.say(two.me.address, number, b"x" * number)
 
@@ -57,18 +57,18 @@ FAULTS = {
 
 
 @pytest.mark.parametrize("link", FAULTS.values(), ids=FAULTS)
-def test_every_datagram_that_the_kernel_takes_is_counted_once(bench, link):
+def test_every_datagram_accepted_by_the_kernel_is_counted_once(bench, link):
     one, two, taken = counted(bench)
     bench.faults.link = link
 
-    say_all(one, two)
+    send_many(one, two)
     bench.turn()
 
     count = one.wire_count()
     assert (count.sent, count.sent_bytes) == (len(taken), sum(map(len, taken)))
 
 
-def test_what_the_kernel_refuses_was_not_sent(bench):
+def test_datagram_rejected_by_the_kernel_is_not_counted_as_sent(bench):
     one, two, taken = counted(bench)
 
     one.protocol.say(("127.0.0.1", 0), 1)  # invalid destination
@@ -79,12 +79,12 @@ def test_what_the_kernel_refuses_was_not_sent(bench):
     assert one.counters.dropped["too long for a datagram"] == 1
 
 
-def test_every_datagram_that_came_is_read_or_waits(bench):
+def test_every_arrived_datagram_counts_as_received_or_waiting(bench):
     one, two, taken = counted(bench)
     bench.faults.add(Loss(0.1))
     bench.faults.link = Link(corruption=0.2)
 
-    say_all(one, two)
+    send_many(one, two)
     waiting = two.wire_count()
     bench.turn()
     read = two.wire_count()
@@ -93,7 +93,7 @@ def test_every_datagram_that_came_is_read_or_waits(bench):
     assert (read.received, read.waiting) == (len(taken), 0)
 
 
-def test_a_message_that_breaks_a_rule_was_received_once(bench):
+def test_rejected_message_is_counted_as_received_once(bench):
     one, two, _ = counted(bench)
 
     one.protocol.say(two.me.address, -2)  # decodes, and is refused by the protocol
@@ -105,18 +105,18 @@ def test_a_message_that_breaks_a_rule_was_received_once(bench):
     assert sum(two.counters.rejected.values()) == 3
 
 
-def test_what_finds_a_socket_full_is_counted(bench):
+def test_drops_from_a_full_receive_buffer_are_counted(bench):
     one, two, taken = counted(bench)
     two.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
 
-    say_all(one, two)
+    send_many(one, two)
 
     count = two.wire_count()
     assert count.socket_drops > 0
     assert count.waiting + count.socket_drops == len(taken)
 
 
-def test_counting_what_waits_takes_nothing_away():
+def test_counting_queued_datagrams_does_not_consume_them():
     with (
         socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as here,
         socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as there,
@@ -131,9 +131,9 @@ def test_counting_what_waits_takes_nothing_away():
         assert waiting_datagrams(here) == 29
 
 
-def test_a_node_that_is_started_anew_keeps_what_its_name_has_counted(bench):
+def test_counts_accumulate_across_restarts_of_a_node(bench):
     one, two, taken = counted(bench)
-    say_all(one, two, 5)
+    send_many(one, two, 5)
     address = one.me.address
     one.kill()
 
@@ -144,7 +144,7 @@ def test_a_node_that_is_started_anew_keeps_what_its_name_has_counted(bench):
     assert (count.sent, count.lives, count.is_there) == (len(taken) + 1, 2, True)
 
 
-def test_a_node_that_ended_holds_no_socket(bench):
+def test_killed_node_has_no_socket(bench):
     one, _, _ = counted(bench)
 
     one.kill()
@@ -160,7 +160,7 @@ def connected(bench, kind):
 
 
 @pytest.mark.parametrize("kind", [Talker, TalkerOfBoth])
-def test_bytes_of_a_stream_are_those_that_the_other_end_has(bench, kind):
+def test_stream_bytes_sent_equal_bytes_received(bench, kind):
     one, two = connected(bench, kind)
 
     for number in range(50):
@@ -190,17 +190,17 @@ def test_a_stream_that_was_closed_still_counts(bench):
     assert two.wire_count().broken == 0
 
 
-def test_on_both_carriers_datagrams_and_messages_on_streams_are_told_apart(bench):
+def test_datagrams_and_stream_bytes_are_counted_separately(bench):
     one, two = bench.add("n00", SpeakerOfBoth), bench.add("n01", SpeakerOfBoth)
 
-    say_all(one, two, 7)
+    send_many(one, two, 7)
     bench.turn()
 
     assert one.wire_count().sent == two.wire_count().received == 7
     assert one.wire_count().stream_sent == 0
 
 
-def test_counts_add_up_and_the_later_life_says_whether_it_is_there():
+def test_counts_add_up_and_keep_the_latest_incarnations_liveness():
     earlier = WireCount(sent=3, received=2, lives=1, is_there=False)
     later = WireCount(sent=4, lives=1)
 

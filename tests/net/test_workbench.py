@@ -24,7 +24,7 @@ from p2pkit.observe.capture.layers.workbench import Workbench
 
 NODE = ("127.77.0.1", 6881)
 QUESTION = IP() / UDP() / KRPC(q="ping", t="aa", a={"id": 7})
-ALL = ring.of_network("127.0.0.0/8")
+ALL = ring.network_filter("127.0.0.0/8")
 
 
 class Sockets:
@@ -38,7 +38,7 @@ class Sockets:
         return self.opened[-1]
 
     @property
-    def left(self) -> int:
+    def still_open(self) -> int:
         return sum(one.fileno() != -1 for one in self.opened)
 
 
@@ -52,7 +52,7 @@ class Sockets:
     ids=["ask_crafted", "sniffer", "sniff"],
 )
 @pytest.mark.parametrize("taken", [None, ALL], ids=["all packets", "some packets"])
-def test_where_there_can_be_no_ring_no_socket_stays_open_and_a_sentence_says_why(
+def test_ring_setup_failure_raises_capture_error_and_closes_sockets(
     use: Callable[[Workbench], Any],
     sockets_opened: int,
     taken: ring.Program | None,
@@ -64,10 +64,10 @@ def test_where_there_can_be_no_ring_no_socket_stays_open_and_a_sentence_says_why
         use(bench)
 
     assert len(sockets.opened) == sockets_opened
-    assert sockets.left == 0
+    assert sockets.still_open == 0
 
 
-def test_a_filter_that_cannot_be_put_on_leaves_no_socket_open() -> None:
+def test_invalid_filter_leaves_no_socket_open() -> None:
     sockets = Sockets()
     without_an_end: ring.Program = ((0, 0, 0, 0),)
     bench = Workbench(sockets.open, Targets([NODE]), Kademlia, without_an_end)
@@ -75,10 +75,10 @@ def test_a_filter_that_cannot_be_put_on_leaves_no_socket_open() -> None:
     with pytest.raises(OSError, match="Invalid argument"):
         bench.sniffer()
 
-    assert sockets.left == 0
+    assert sockets.still_open == 0
 
 
-def test_a_ring_on_an_interface_that_is_not_there_gives_its_socket_back() -> None:
+def test_ring_on_a_missing_interface_closes_its_socket() -> None:
     sock = packet_socket()
 
     with pytest.raises(CaptureError, match="packets of none0: No such device"):

@@ -52,7 +52,7 @@ def test_ending_has_its_parts_in_order(lecture):
     assert headings[-len(ENDING) :] == ENDING
 
 
-def test_prose_says_probability(lecture):
+def test_prose_says_probability_instead_of_odds(lecture):
     assert not re.findall(r"(?i)\bodds\b", prose(lecture))
 
 
@@ -133,7 +133,7 @@ def test_no_result_is_a_bare_tuple(lecture):
         assert not is_tuple, cell.source
 
 
-def test_outputs_are_those_of_one_run_from_top_to_bottom(lecture):
+def test_outputs_come_from_a_single_top_to_bottom_run(lecture):
     counts = [one.execution_count for one in cells(lecture, "code")]
 
     assert counts == list(range(1, len(counts) + 1))
@@ -146,7 +146,7 @@ def test_outputs_hold_no_error_no_warning_and_no_live_widget(lecture):
         assert not any("widget" in kind for kind in output.get("data", ()))
 
 
-def test_pictures_need_no_network_and_no_machine_is_named(lecture):
+def test_outputs_have_no_remote_resources_scripts_or_local_paths(lecture):
     shown = json.dumps(outputs(lecture))
 
     assert not re.search(r"(?:src|href)=\\?[\"']?https?:", shown)
@@ -155,7 +155,7 @@ def test_pictures_need_no_network_and_no_machine_is_named(lecture):
     assert str(ROOT) not in lecture.read_text("utf-8")
 
 
-def test_listings_shown_are_those_of_the_source(lecture):
+def test_stored_listings_match_the_current_source(lecture):
     for cell in cells(lecture, "code"):
         if cell.source.startswith("listing("):
             shown = cell.outputs[0].data["text/plain"]
@@ -163,7 +163,7 @@ def test_listings_shown_are_those_of_the_source(lecture):
             assert shown.strip() == now.strip(), f"{cell.source}: run make notebooks"
 
 
-def test_file_stays_small_and_says_nothing_of_its_machine(lecture):
+def test_file_is_small_and_has_no_machine_specific_metadata(lecture):
     metadata = read(lecture).metadata
 
     assert lecture.stat().st_size < MAX_BYTES

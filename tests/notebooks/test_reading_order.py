@@ -18,7 +18,7 @@ PROSE = {
 }
 
 
-def test_every_lecture_has_one_place():
+def test_every_lecture_appears_once_in_the_reading_order():
     assert sorted(ORDER) == sorted(PROSE)
 
 

@@ -10,7 +10,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from tests.browser.lab import answers
+from tests.browser.lab import is_listening
 from tests.house import tree
 from tests.solutions import files_in, leaks
 
@@ -58,7 +58,7 @@ def test_lab_serves_the_students_copy_of_the_course(installed, tmp_path):
         try:
             found = (re.search(r"http://127.0.0.1:\d+", one) for one in server.stderr)
             address = next(filter(None, found))[0]
-            while not answers(address) and server.poll() is None:
+            while not is_listening(address) and server.poll() is None:
                 with suppress(subprocess.TimeoutExpired):
                     server.wait(0.1)
             with urlopen(f"{address}/api/contents/?token=secret") as reply:
@@ -75,7 +75,7 @@ def test_lab_serves_the_students_copy_of_the_course(installed, tmp_path):
     assert leaks(files_in(tmp_path)) == []
 
 
-def test_a_teacher_is_told_where_the_lab_sources_are(installed, tmp_path):
+def test_labs_list_explains_where_to_get_the_lab_sources(installed, tmp_path):
     run = subprocess.run(
         [installed / "p2pkit", "labs", "list"],
         cwd=tmp_path,

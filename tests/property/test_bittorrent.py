@@ -10,7 +10,10 @@ from hypothesis import strategies as st
 
 from p2pkit.core import FrameTooLarge, RemoteProtocolError
 from p2pkit.systems.bittorrent.protocol import messages as m
-from p2pkit.systems.bittorrent.protocol.extensions import introduction, peers_message
+from p2pkit.systems.bittorrent.protocol.extensions import (
+    extension_handshake,
+    peers_message,
+)
 from tests.one_swarm_peer import CONTENT, META, OTHER, greet, leecher, seeder
 
 NUMBER = st.integers(0, (1 << 32) - 1)
@@ -27,7 +30,7 @@ MESSAGES = st.one_of(
     st.builds(m.Hashes, ROOT, *[NUMBER] * 4, BYTES),
     *(
         st.builds(kind, *[NUMBER] * len(kind.__struct_fields__))
-        for kind in [m.KeepAlive, *m.NUMBERS.values()]
+        for kind in [m.KeepAlive, *m.MESSAGE_TYPES.values()]
         if kind not in (m.Port, m.Bitfield, m.Piece, m.Extended)
         and "root" not in kind.__struct_fields__
     ),
@@ -37,22 +40,22 @@ CODEC, FRAMING = m.PeerCodec(), m.PeerFraming()
 
 
 @given(st.lists(MESSAGES, max_size=8), st.integers(1, 40))
-def test_messages_come_out_of_a_stream_as_they_went_in(
+def test_messages_round_trip_through_a_segmented_stream(
     said: list[m.Message], step: int
 ) -> None:
     stream = b"".join(FRAMING.wrap(CODEC.encode(one)) for one in said)
-    buffer, heard = bytearray(), []
+    buffer, received = bytearray(), []
 
     for at in range(0, len(stream), step):
         buffer += stream[at : at + step]
-        heard += [CODEC.decode(one) for one in FRAMING.split(buffer)]
+        received += [CODEC.decode(one) for one in FRAMING.split(buffer)]
 
-    assert heard == said
+    assert received == said
     assert not buffer
 
 
 @given(BYTES)
-def test_bytes_of_strangers_are_messages_or_refused(data: bytes) -> None:
+def test_arbitrary_bytes_are_decoded_or_rejected(data: bytes) -> None:
     try:
         payloads = FRAMING.split(bytearray(data))
     except FrameTooLarge:
@@ -64,17 +67,17 @@ def test_bytes_of_strangers_are_messages_or_refused(data: bytes) -> None:
             continue
 
 
-SAID = [
+SAMPLE_MESSAGES = [
     m.HaveAll(), m.Bitfield(b"\xf0"), m.Have(3), m.Unchoke(), m.Choke(), m.Interested(),
     m.Request(0, 0, 1 << 14), m.Piece(3, 0, CONTENT[-1_696:]), m.SuggestPiece(1),
     m.RejectRequest(0, 0, 1 << 14), m.Cancel(0, 0, 1 << 14), m.AllowedFast(1),
-    introduction(6881, 100), peers_message(2, [("127.0.0.9", 6881)]),
+    extension_handshake(6881, 100), peers_message(2, [("127.0.0.9", 6881)]),
     m.Extended(1, b"d8:msg_typei0e5:piecei0ee"), m.KeepAlive(), m.Port(6881),
     m.HashRequest(bytes(32), 0, 0, 2, 1), m.Hashes(bytes(32), 0, 0, 2, 1, bytes(96)),
 ]  # fmt: skip
 
 
-def bent(data: bytes, rng: random.Random) -> bytes:
+def mutated(data: bytes, rng: random.Random) -> bytes:
     """Return the data with some bytes changed, and possibly truncated or extended."""
     found = bytearray(data)
     for _ in range(rng.randint(1, 3)):
@@ -85,7 +88,7 @@ def bent(data: bytes, rng: random.Random) -> bytes:
 
 
 @pytest.mark.parametrize("make", [seeder, leecher])
-def test_bent_messages_crash_nothing_and_grow_nothing(make: object) -> None:
+def test_mutated_messages_cause_no_crash_or_unbounded_state(make: object) -> None:
     ctx, node = make()  # type: ignore[operator]
     rng, refused = random.Random(7), 0
 
@@ -93,9 +96,9 @@ def test_bent_messages_crash_nothing_and_grow_nothing(make: object) -> None:
         if OTHER not in node.peers:
             node._banned.clear()
             greet(ctx, node)
-        data = CODEC.encode(rng.choice(SAID))
+        data = CODEC.encode(rng.choice(SAMPLE_MESSAGES))
         try:
-            node.receive(OTHER, CODEC.decode(bent(data, rng)))
+            node.receive(OTHER, CODEC.decode(mutated(data, rng)))
         except RemoteProtocolError:
             refused += 1
         ctx.sent.clear()
@@ -105,10 +108,10 @@ def test_bent_messages_crash_nothing_and_grow_nothing(make: object) -> None:
     peer, exchange = node.peers.get(OTHER), node.exchange
     assert len(node.peers) <= 1
     assert len(node.known) <= 500
-    assert len(exchange.picker.begun) <= META.count
-    assert len(exchange.getting._doubled) <= 7
-    assert peer is None or len(peer.owed) <= 7
+    assert len(exchange.picker.partial) <= META.count
+    assert len(exchange.downloader._duplicated) <= 7
+    assert peer is None or len(peer.outstanding) <= 7
     assert peer is None or len(peer.suggested) <= 11
-    assert len(peer.told if peer else ()) <= 500
+    assert len(peer.pex_sent if peer else ()) <= 500
     assert ctx.timers <= 2
     assert exchange.content.missing or exchange.content.store.content == CONTENT

@@ -17,7 +17,7 @@ from tests import capture_files as files
 
 A, B = ("127.1.0.1", 50_000), ("127.1.0.2", 6881)
 CODEC = codec_with(Gossip)
-SAID = [
+SAMPLE_MESSAGES = [
     Join(),
     Shuffle(("127.0.0.1", 7), 3, (("127.0.0.2", 8),)),
     Gossip("news", b"12345678", 2, bytes(700)),
@@ -25,7 +25,7 @@ SAID = [
 
 
 def encoded(index: int) -> bytes:
-    data = CODEC.encode(SAID[index])
+    data = CODEC.encode(SAMPLE_MESSAGES[index])
     return len(data).to_bytes(4, "big") + data
 
 
@@ -43,13 +43,13 @@ def messages(packets: list[bytes], snaplen: int = 1 << 16) -> Messages:
         return Messages(read(path, "plumtree"))
 
 
-indexes = st.lists(st.integers(0, len(SAID) - 1), min_size=1, max_size=8)
+indexes = st.lists(st.integers(0, len(SAMPLE_MESSAGES) - 1), min_size=1, max_size=8)
 sequences = st.integers(0, 2**32 - 1)
 cuts = st.lists(st.integers(0, 3_000), max_size=12)
 
 
 @given(indexes, cuts, cuts, sequences, st.randoms(use_true_random=False))
-def test_late_doubled_and_overlapping_segments_give_every_message_once(
+def test_reordered_duplicate_and_overlapping_segments_are_reassembled(
     said: list[int],
     one: list[int],
     other: list[int],
@@ -63,13 +63,13 @@ def test_late_doubled_and_overlapping_segments_give_every_message_once(
 
     found = messages([opening, *packets])
 
-    names = [type(SAID[index]).__name__ for index in said]
+    names = [type(SAMPLE_MESSAGES[index]).__name__ for index in said]
     assert [found.types.name(i) for i in range(len(found))] == names
     assert ledger(found).residue_bytes == 0
 
 
 @given(indexes, cuts, st.integers(30, 200), st.randoms(use_true_random=False))
-def test_whatever_is_lost_or_cut_every_byte_has_its_line(
+def test_ledger_accounts_for_every_byte_despite_loss_and_truncation(
     said: list[int], one: list[int], snaplen: int, rng: random.Random
 ) -> None:
     text = b"".join(map(encoded, said))
@@ -82,7 +82,7 @@ def test_whatever_is_lost_or_cut_every_byte_has_its_line(
     found = messages(packets, rng.choice((snaplen, 1 << 16)))
 
     assert ledger(found).residue_bytes == 0
-    codec_types = {type(one).__name__ for one in SAID}
+    codec_types = {type(one).__name__ for one in SAMPLE_MESSAGES}
     assert {found.types.name(i) for i in range(len(found))} <= {
         *codec_types, "malformed", "cut short",
     }  # fmt: skip

@@ -87,7 +87,7 @@ def check(reading: Reading, size: int) -> None:
 
 
 @given(damaged(), st.sampled_from([None, "kademlia", "gnutella", "swim"]))
-def test_a_damaged_file_is_read_as_far_as_it_goes(
+def test_damaged_file_is_read_consistently_or_rejected(
     data: bytes, protocol: str | None
 ) -> None:
     reading = opened(data, protocol)
@@ -98,7 +98,7 @@ def test_a_damaged_file_is_read_as_far_as_it_goes(
 
 
 @given(st.binary(max_size=400))
-def test_bytes_at_random_behind_a_good_begin_do_no_harm(junk: bytes) -> None:
+def test_random_bytes_after_a_valid_header_are_tolerated(junk: bytes) -> None:
     for begin in (files.pcap([]), files.section() + files.interface()):
         reading = opened(begin + junk)
 
@@ -107,7 +107,7 @@ def test_bytes_at_random_behind_a_good_begin_do_no_harm(junk: bytes) -> None:
 
 
 @given(st.integers(1, 2_000))
-def test_what_is_cut_off_takes_nothing_with_it(cut: int) -> None:
+def test_truncation_leaves_earlier_packets_intact(cut: int) -> None:
     for data in GOOD:
         reading = opened(data[:-cut]) if cut < len(data) else None
 

@@ -34,21 +34,21 @@ MESSAGES: Any = st.one_of(
 
 
 @given(st.lists(MESSAGES, max_size=8), st.integers(1, 50))
-def test_messages_survive_the_wire_in_whatever_pieces(
+def test_messages_round_trip_through_a_segmented_stream(
     messages: list[Any], size: int
 ) -> None:
     stream = b"".join(FRAMING.wrap(CODEC.encode(one)) for one in messages)
-    buffer, heard = bytearray(), []
+    buffer, received = bytearray(), []
     for at in range(0, len(stream), size):
         buffer += stream[at : at + size]
-        heard += [CODEC.decode(one) for one in FRAMING.split(buffer)]
+        received += [CODEC.decode(one) for one in FRAMING.split(buffer)]
 
-    assert heard == messages
+    assert received == messages
     assert not buffer
 
 
 @given(st.binary(max_size=80))
-def test_whatever_comes_is_a_message_or_is_refused(data: bytes) -> None:
+def test_arbitrary_bytes_are_decoded_or_rejected(data: bytes) -> None:
     try:
         message = CODEC.decode(data)
     except RemoteProtocolError:
@@ -68,13 +68,13 @@ class CatalogAgainstADictionary(RuleBasedStateMachine):
         self.truth: dict[Any, dict[str, int]] = {}
 
     @rule(stream=STREAMS)
-    def come(self, stream: Any) -> None:
+    def add_peer(self, stream: Any) -> None:
         if not self.catalog.is_full and stream not in self.truth:
             self.catalog.peers[stream] = Entry("nick", stream, 1)
             self.truth[stream] = {}
 
     @rule(stream=STREAMS)
-    def go(self, stream: Any) -> None:
+    def remove_peer(self, stream: Any) -> None:
         gone = self.catalog.drop_peer(stream)
         files = self.truth.pop(stream, None)
         assert (gone is None) == (files is None)
@@ -110,7 +110,7 @@ class CatalogAgainstADictionary(RuleBasedStateMachine):
         assert len(list(self.catalog.find(text, 2))) == min(2, len(found))
 
     @invariant()
-    def nothing_is_left_of_who_is_gone(self) -> None:
+    def removed_peers_leave_no_entries(self) -> None:
         copies = sum(map(len, self.truth.values()))
         assert self.catalog.files == copies
         if not copies:

@@ -48,7 +48,7 @@ class Op:
     result: Any = None
 
 
-def spoil(value):
+def clear_in_place(value):
     if isinstance(value, (list, dict)):
         value.clear()
 
@@ -76,7 +76,7 @@ def random_history(rng):
             args, answer = deepcopy(op.values), Future()
             history.begin(op.node, verb, (op.key, *args), answer, now_s)
             for one in args:
-                spoil(one)
+                clear_in_place(one)
             ops.append(op)
             if rng.random() < 0.92:  # the others never complete
                 pending.append((op, answer))
@@ -93,7 +93,7 @@ def random_history(rng):
                 results = {"read": shape(seen), "cas": rng.choice([True, False, None])}
                 op.outcome, op.end, op.result = "ok", event, results.get(op.verb)
                 answer.set_result(result := deepcopy(op.result))
-                spoil(result)
+                clear_in_place(result)
     return shape(0), [one for one in ops if one.outcome != "failed"], history
 
 

@@ -33,7 +33,7 @@ def clockwise(start, end):
 
 
 @given(ids, ids, ids)
-def test_within_is_walking_clockwise(place, start, end):
+def test_within_matches_a_clockwise_walk(place, start, end):
     assert RING.within(place, start, end) == (place in clockwise(start, end))
     assert RING.between(place, start, end) == (
         place in clockwise(start, end)[:-1] and place != start
@@ -56,7 +56,7 @@ def test_every_finger_is_the_true_successor_of_its_start(some, own):
 
 
 @given(members, ids, ids, st.integers(1, 5))
-def test_routes_are_sorting_everybody_before_the_key(some, own, key, most):
+def test_routes_return_the_closest_nodes_preceding_the_key(some, own, key, most):
     found = Routes(RING, own, map(contact, some - {own})).before(key, most)
 
     before = [one for one in some if RING.between(one, own, key)]
@@ -65,7 +65,7 @@ def test_routes_are_sorting_everybody_before_the_key(some, own, key, most):
 
 
 @given(st.lists(ids, max_size=12), ids, ids, st.integers(1, 8))
-def test_a_list_is_always_in_order_and_never_names_its_owner(tail, own, head, most):
+def test_successor_list_is_ordered_and_excludes_its_owner(tail, own, head, most):
     if own == head:
         return
     found = extend(RING, own, contact(head), [contact(one) for one in tail], most)
@@ -154,7 +154,7 @@ forged = st.one_of(
 
 @settings(max_examples=30, deadline=None)
 @given(st.data())
-def test_forged_messages_leave_a_live_ring_as_it_was(data):
+def test_forged_messages_do_not_corrupt_a_live_ring(data):
     ring = ChordRing(10, id_bits=160)
     ring.settle()
     honest = {name: node.me for name, node in enumerate(ring.nodes)}
@@ -165,7 +165,7 @@ def test_forged_messages_leave_a_live_ring_as_it_was(data):
         source = data.draw(st.integers(0, 20), "source")
         as_if = (f"127.1.0.{source}", 6881)  # also the addresses of members
         claim = data.draw(st.sampled_from(["as is", "hash", "to"]), "claim")
-        message = _dressed(message, claim, as_if, victim)
+        message = _with_plausible_ids(message, claim, as_if, victim)
         data_bytes = Chord.codec.encode(message)
         ring.sim.scheduler.deliver_at(
             ring.sim.now() + 0.01, victim.address, as_if, data_bytes
@@ -184,7 +184,7 @@ def test_forged_messages_leave_a_live_ring_as_it_was(data):
     assert check.owners(ring, keys)
 
 
-def _dressed(message, claim, source, victim):
+def _with_plausible_ids(message, claim, source, victim):
     """Fix up a forged message's ids so that it passes more validation checks."""
     fields = {}
     if claim != "as is":
@@ -196,7 +196,7 @@ def _dressed(message, claim, source, victim):
 
 @settings(max_examples=100, deadline=None)
 @given(st.binary(max_size=200))
-def test_any_bytes_are_a_message_or_refused(data):
+def test_arbitrary_bytes_are_decoded_or_rejected(data):
     try:
         message = Chord.codec.decode(data)
     except RemoteProtocolError:

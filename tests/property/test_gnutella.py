@@ -14,7 +14,7 @@ from p2pkit.core import FrameTooLarge, RemoteProtocolError
 from p2pkit.protocols.gnutella import Gnutella
 from p2pkit.protocols.gnutella import messages as m
 from p2pkit.protocols.gnutella.flooding import Coin, Everybody
-from p2pkit.protocols.gnutella.host_cache import HostCache, is_possible
+from p2pkit.protocols.gnutella.host_cache import HostCache, is_valid_address
 from p2pkit.protocols.gnutella.messages import (
     MAX_INFLATED_BYTES,
     pack_cobs,
@@ -65,12 +65,12 @@ HEADERS = st.lists(st.tuples(TOKENS, VALUES), max_size=8).map(tuple)
 
 
 @given(MESSAGES)
-def test_every_message_goes_there_and_back(message: Any) -> None:
+def test_every_binary_message_round_trips(message: Any) -> None:
     assert CODEC.decode(CODEC.encode(message)) == message
 
 
 @given(HEADERS)
-def test_every_text_goes_there_and_back(headers: Any) -> None:
+def test_every_text_message_round_trips(headers: Any) -> None:
     for text in (
         Greeting("GNUTELLA CONNECT/0.6", headers),
         Http("GET /get/1/a HTTP/1.1", headers),
@@ -80,7 +80,7 @@ def test_every_text_goes_there_and_back(headers: Any) -> None:
 
 
 @given(st.lists(MESSAGES, max_size=6), st.lists(st.integers(0, 400), max_size=12))
-def test_a_stream_is_cut_the_same_wherever_it_breaks(
+def test_framing_is_independent_of_segment_boundaries(
     messages: list[Any], breaks: list[int]
 ) -> None:
     texts = [Greeting("GNUTELLA CONNECT/0.6"), Greeting("GNUTELLA/0.6 200 OK")]
@@ -99,7 +99,7 @@ def test_a_stream_is_cut_the_same_wherever_it_breaks(
 @given(st.binary(max_size=200))
 @example(b"GNUTELLA/0.6 200 OK\r\n\r\n" + b"\xff" * 40)
 @example(b"HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n")
-def test_any_bytes_are_cut_or_refused(data: bytes) -> None:
+def test_arbitrary_bytes_are_framed_or_rejected(data: bytes) -> None:
     framing, buffer = FRAMING.start(), bytearray(data)
     try:
         for one in framing.split(buffer):
@@ -111,18 +111,18 @@ def test_any_bytes_are_cut_or_refused(data: bytes) -> None:
 
 @settings(max_examples=300)
 @given(GUIDS, BYTE, BYTE, BYTE, st.binary(max_size=120))
-def test_any_message_is_taken_or_refused_by_a_servent_that_lives_on(
+def test_servent_survives_any_binary_message(
     guid: bytes, kind: int, ttl: int, hops: int, payload: bytes
 ) -> None:
     servent = OneServent()
     one, other = servent.link(1), servent.link(2)
     length = len(payload).to_bytes(4, "little")
 
-    servent.hear(one, guid + bytes([kind, ttl, hops]) + length + payload)
+    servent.deliver(one, guid + bytes([kind, ttl, hops]) + length + payload)
 
-    for _, message in servent.ctx.said:
+    for _, message in servent.ctx.stream_messages:
         assert message.ttl + message.hops <= 7
-    servent.hear(other, m.Ping(guid=guid, ttl=1))
+    servent.deliver(other, m.Ping(guid=guid, ttl=1))
     assert [type(one) for one in servent.taken(other)].count(m.Pong) == 1
 
 
@@ -132,7 +132,7 @@ def test_any_message_is_taken_or_refused_by_a_servent_that_lives_on(
     st.binary(max_size=80),
     HEADERS,
 )
-def test_any_text_is_answered_or_refused_by_a_servent_that_lives_on(
+def test_servent_answers_or_rejects_any_text_message(
     begin: bytes, line: bytes, headers: Any
 ) -> None:
     servent, where = OneServent(), stream(1)
@@ -140,14 +140,14 @@ def test_any_text_is_answered_or_refused_by_a_servent_that_lives_on(
     servent.open(where)
     text = CODEC.encode(Http("x", headers)).partition(b"\r\n")[2]
 
-    servent.hear(where, begin + line.replace(b"\n", b"") + b"\r\n" + text)
+    servent.deliver(where, begin + line.replace(b"\n", b"") + b"\r\n" + text)
 
     is_over = where in servent.ctx.closed
     assert servent.taken(where) or (is_over and servent.rejected)
 
 
 @given(st.binary(max_size=700))
-def test_cobs_has_no_zero_and_goes_there_and_back(data: bytes) -> None:
+def test_cobs_has_no_zero_bytes_and_round_trips(data: bytes) -> None:
     packed = pack_cobs(data)
 
     assert 0 not in packed
@@ -162,7 +162,7 @@ def test_cobs_has_no_zero_and_goes_there_and_back(data: bytes) -> None:
     ),
     BLOBS,
 )  # fmt: skip
-def test_ggep_goes_there_and_back(extensions: dict[str, bytes], rest: bytes) -> None:
+def test_ggep_round_trips(extensions: dict[str, bytes], rest: bytes) -> None:
     block = write_ggep(extensions)
 
     assert 0 not in block
@@ -171,7 +171,7 @@ def test_ggep_goes_there_and_back(extensions: dict[str, bytes], rest: bytes) -> 
 
 
 @given(st.binary(max_size=300).map(lambda data: b"\xc3" + data))
-def test_any_block_of_ggep_is_read_as_far_as_it_can_be(block: bytes) -> None:
+def test_arbitrary_ggep_block_is_parsed_within_bounds_or_rejected(block: bytes) -> None:
     try:
         found, rest = read_ggep(block)
     except RemoteProtocolError:
@@ -181,7 +181,7 @@ def test_any_block_of_ggep_is_read_as_far_as_it_can_be(block: bytes) -> None:
 
 
 @given(st.lists(st.integers(0, 200_000), min_size=1, max_size=4))
-def test_deflated_extensions_come_to_a_bound_together(sizes: list[int]) -> None:
+def test_total_inflated_size_of_extensions_is_bounded(sizes: list[int]) -> None:
     parts = []
     for number, size in enumerate(sizes, 1):
         data = zlib.compress(bytes(size))
@@ -200,7 +200,7 @@ def test_deflated_extensions_come_to_a_bound_together(sizes: list[int]) -> None:
 
 
 @given(BLOBS)
-def test_any_field_names_a_content_or_none(field: bytes) -> None:
+def test_any_urn_field_yields_a_sha1_or_nothing(field: bytes) -> None:
     assert len(sha1_of(b"urn:sha1:" + field)) in (0, 20)
 
 
@@ -215,7 +215,7 @@ COURSE = st.one_of(
 
 
 @given(COURSE, BLOBS.filter(lambda data: b"\xc3" not in data))
-def test_courses_ride_in_questions_beside_what_others_put_there(
+def test_search_strategy_round_trips_alongside_other_query_extensions(
     course: Any, before: bytes
 ) -> None:
     ext = COURSES.write(course)
@@ -225,17 +225,17 @@ def test_courses_ride_in_questions_beside_what_others_put_there(
 
 
 @given(st.integers(0, 2**32 - 1))
-def test_the_length_of_a_walk_stands_in_a_trailer(steps: int) -> None:
+def test_walk_length_round_trips_through_the_trailer(steps: int) -> None:
     assert read_steps(write_trailer(steps)) == steps
 
 
 @given(BLOBS)
-def test_any_trailer_is_survived(data: bytes) -> None:
+def test_arbitrary_trailer_is_parsed_without_error(data: bytes) -> None:
     assert read_steps(b"P2PK" + data) >= 0
 
 
 @given(st.lists(ADDRESSES, max_size=300))
-def test_a_host_cache_is_bounded_and_holds_nothing_impossible(
+def test_host_cache_is_bounded_and_holds_only_valid_addresses(
     addresses: list[Any],
 ) -> None:
     cache = HostCache(HERE, max_per_host=2, limit=8)
@@ -245,13 +245,13 @@ def test_a_host_cache_is_bounded_and_holds_nothing_impossible(
 
     known = cache.known()
     assert len(known) <= 8
-    assert all(is_possible(one) and one != HERE for one in known)
+    assert all(is_valid_address(one) and one != HERE for one in known)
     assert all(sum(one[0] == host for one in known) <= 2 for host, _ in known)
     assert cache.newest() == []
 
 
 @given(st.lists(st.tuples(st.integers(1, 3), st.booleans()), max_size=60))
-def test_streams_of_a_host_are_counted_whatever_comes_and_goes(
+def test_per_host_stream_limit_holds_under_churn(
     steps: list[tuple[int, bool]],
 ) -> None:
     servent, alive, number = OneServent(max_per_host=2), [], 0
@@ -264,7 +264,7 @@ def test_streams_of_a_host_are_counted_whatever_comes_and_goes(
             if len(servent.rejected) == before:
                 alive.append(where)
         elif alive:
-            servent.gone(alive.pop(0))
+            servent.disconnect(alive.pop(0))
 
     for host in (1, 2, 3):
         ours = sum(where[0] == f"127.9.1.{host}" for where in alive)

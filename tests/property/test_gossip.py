@@ -44,28 +44,26 @@ def test_versions_may_arrive_in_any_order_and_more_than_once(merge, steps):
     results = set()
 
     for order in permutations(versions):
-        standing = ()
+        current = ()
         for version in (*order, *order[:2]):
-            standing = merge.merge(standing, version)
-        results.add(tuple(standing))
+            current = merge.merge(current, version)
+        results.add(tuple(current))
 
     assert len(results) == 1
 
 
 @RULES
 @given(steps=STEPS, parts=st.tuples(*[st.integers(0, 31)] * 2))
-def test_copies_with_equal_clocks_are_equal_and_others_have_something_to_tell(
-    merge, steps, parts
-):
+def test_clocks_indicate_updates_exactly_when_replicas_differ(merge, steps, parts):
     versions = histories(merge, steps)
     copies = []
     for part in parts:
-        standing = ()
+        current = ()
         for number, version in enumerate(versions):
             if part >> number & 1:
-                standing = merge.merge(standing, version)
-        copies.append(standing)
-    one, other = (merge.clock(standing) for standing in copies)
+                current = merge.merge(current, version)
+        copies.append(current)
+    one, other = (merge.clock(current) for current in copies)
 
     tells = merge.tells(one, other) or merge.tells(other, one)
 
@@ -73,31 +71,31 @@ def test_copies_with_equal_clocks_are_equal_and_others_have_something_to_tell(
 
 
 @given(steps=STEPS)
-def test_a_version_vector_keeps_what_no_writer_has_replaced(steps):
+def test_version_vectors_keep_exactly_the_unsuperseded_versions(steps):
     merge = VersionVectors(16)
     versions = histories(merge, steps)
-    standing = ()
+    current = ()
     for version in versions:
-        standing = merge.merge(standing, version)
+        current = merge.merge(current, version)
 
     replaced = [
         one
         for one in versions
-        if any(other is not one and knows(other, one) for other in versions)
+        if any(other is not one and dominates(other, one) for other in versions)
     ]
 
-    assert {v.value for v in standing} == {
+    assert {v.value for v in current} == {
         v.value for v in versions if v not in replaced
     }
 
 
-def knows(one: Version, other: Version) -> bool:
+def dominates(one: Version, other: Version) -> bool:
     counts = dict(one.clock)
     return all(counts.get(writer, 0) >= count for writer, count in other.clock)
 
 
 @given(st.lists(st.binary(max_size=400)))
-def test_pages_hold_all_in_order_and_are_no_longer_than_allowed(items):
+def test_pages_keep_all_items_in_order_within_the_size_limit(items):
     pages = list(paged(items))
 
     assert [item for page in pages for item in page] == items
@@ -107,7 +105,7 @@ def test_pages_hold_all_in_order_and_are_no_longer_than_allowed(items):
 
 
 @given(st.sets(st.binary(max_size=64), max_size=200), st.randoms())
-def test_stores_with_the_same_data_have_the_same_sums_whatever_came_before(keys, rng):
+def test_store_checksums_depend_only_on_current_data(keys, rng):
     one, other = (Store(LastWriter(), WRITERS[0], 1000) for _ in range(2))
     final = [(key, Version(b"v", ((WRITERS[0], 9),))) for key in keys]
     earlier = [(key, Version(b"old", ((WRITERS[1], 3),))) for key in keys]
@@ -115,32 +113,32 @@ def test_stores_with_the_same_data_have_the_same_sums_whatever_came_before(keys,
     rng.shuffle(mixed)
 
     for key, version in final:
-        one.take(key, version)
+        one.merge_version(key, version)
     for key, version in mixed:
-        other.take(key, version)
+        other.merge_version(key, version)
 
-    assert one.sums() == other.sums()
-    assert one.differing(other.sums()) == []
+    assert one.checksums() == other.checksums()
+    assert one.differing(other.checksums()) == []
 
 
 @given(st.sets(st.binary(max_size=64), min_size=1, max_size=300))
 def test_the_pages_of_a_bucket_cover_every_key_once(keys):
     store = Store(LastWriter(), WRITERS[0], 1000)
     for key in keys:
-        store.take(key, Version(b"v", ((WRITERS[0], 1),)))
+        store.merge_version(key, Version(b"v", ((WRITERS[0], 1),)))
 
     covered = [
         key
         for bucket in range(64)
         for page in store.parts(bucket)
-        for key in store.span(page)
+        for key in store.keys_in_range(page)
     ]
 
     assert sorted(covered) == sorted(keys)
 
 
 @given(st.binary(max_size=1300))
-def test_no_bytes_break_a_codec(data):
+def test_arbitrary_bytes_are_decoded_or_rejected(data):
     for protocol in (Rumor, AntiEntropy, PairwiseAveraging):
         try:
             message = protocol.codec.decode(data)

@@ -38,7 +38,9 @@ def test_more_confidence_makes_the_interval_wider(
 
 
 @given(st.lists(st.booleans(), min_size=1, max_size=60), st.floats(0.05, 0.95))
-def test_deciding_early_is_deciding_the_same(goes: list[bool], odds: float) -> None:
+def test_early_stopping_gives_the_same_decision_as_all_trials(
+    goes: list[bool], odds: float
+) -> None:
     rate = try_often(lambda seed: goes[seed], range(len(goes)), odds)
 
     assert rate.is_enough == (sum(goes) >= needed_of(len(goes), odds))
@@ -46,7 +48,7 @@ def test_deciding_early_is_deciding_the_same(goes: list[bool], odds: float) -> N
 
 
 @given(st.floats(0.5, 3.0), st.floats(0.0, 1.0), st.floats(1.0, 1e6))
-def test_who_spends_more_never_earns_more(
+def test_higher_cost_never_earns_a_higher_score(
     factor: float, more: float, reference: float
 ) -> None:
     bands = Bands()
@@ -69,16 +71,16 @@ values = st.recursive(
 
 
 @given(values)
-def test_plain_values_come_out_as_they_went_in(value: object) -> None:
+def test_plain_values_are_returned_unchanged(value: object) -> None:
     assert plain(value) == value
     assert plain(plain(value)) == plain(value)
 
 
 @given(st.sets(st.integers() | st.text(), max_size=20))
-def test_sets_come_out_in_one_order(members: set[int | str]) -> None:
+def test_sets_are_converted_in_a_deterministic_order(members: set[int | str]) -> None:
     assert plain(members) == plain(frozenset(members)) == sorted(members, key=repr)
 
 
 @given(st.lists(st.text(), min_size=1, max_size=4))
-def test_seeds_are_small_enough_to_be_typed(words: list[str]) -> None:
+def test_derived_seeds_fit_in_32_bits(words: list[str]) -> None:
     assert 0 <= seed_of(*words) < 2**32

@@ -21,7 +21,7 @@ KEYS = some_keys(150, seed=7)
 
 
 @given(names, st.text(min_size=9, max_size=9))
-def test_a_newcomer_takes_keys_and_nobody_else_gets_any(nodes, newcomer):
+def test_adding_a_node_moves_keys_only_to_that_node(nodes, newcomer):
     for before in (Ring(nodes, points=8), Rendezvous(nodes), Jump(nodes)):
         after = before.add(newcomer)
 
@@ -31,7 +31,7 @@ def test_a_newcomer_takes_keys_and_nobody_else_gets_any(nodes, newcomer):
 
 
 @given(names, st.data())
-def test_a_ring_and_a_rendezvous_do_not_care_how_they_came_about(nodes, data):
+def test_placement_is_independent_of_node_order(nodes, data):
     shuffled = data.draw(st.permutations(nodes))
     ways = {Ring: {"points": 8}, Rendezvous: {}, Maglev: {"places": 101}}
     for way, settings_of in ways.items():
@@ -41,7 +41,7 @@ def test_a_ring_and_a_rendezvous_do_not_care_how_they_came_about(nodes, data):
 
 
 @given(hashes, st.integers(1, 5000))
-def test_a_key_that_jumps_goes_to_the_newest_bucket(key, buckets):
+def test_jump_hash_moves_keys_only_to_the_new_bucket(key, buckets):
     before, after = jump(key, buckets), jump(key, buckets + 1)
 
     assert 0 <= before < buckets
@@ -49,12 +49,12 @@ def test_a_key_that_jumps_goes_to_the_newest_bucket(key, buckets):
 
 
 @given(hashes, hashes)
-def test_mixing_keeps_numbers_apart(a, b):
+def test_mix_is_injective(a, b):
     assert 0 <= mix(a) < 1 << 64
     assert (mix(a) == mix(b)) == (a == b)
 
 
-class ComingAndGoing(RuleBasedStateMachine):
+class RingChurn(RuleBasedStateMachine):
     """Compares an incrementally updated ring with a fresh one and with brute force."""
 
     def __init__(self):
@@ -63,7 +63,7 @@ class ComingAndGoing(RuleBasedStateMachine):
         self.next = 0
 
     @rule()
-    def come(self):
+    def join(self):
         self.next += 1
         self.ring = self.ring.add(f"n{self.next}")
 
@@ -73,7 +73,7 @@ class ComingAndGoing(RuleBasedStateMachine):
         self.ring = self.ring.remove(data.draw(st.sampled_from(self.ring.nodes)))
 
     @invariant()
-    def owners_are_those_of_a_ring_made_at_once(self):
+    def owners_match_a_fresh_ring(self):
         fresh = Ring(self.ring.nodes, points=3)
 
         assert fresh.circle == self.ring.circle
@@ -82,5 +82,5 @@ class ComingAndGoing(RuleBasedStateMachine):
             assert self.ring.owner(key) == min(ahead)[1]
 
 
-TestComingAndGoing = ComingAndGoing.TestCase
-TestComingAndGoing.settings = settings(max_examples=30, stateful_step_count=15)
+TestRingChurn = RingChurn.TestCase
+TestRingChurn.settings = settings(max_examples=30, stateful_step_count=15)

@@ -12,7 +12,7 @@ import pytest
 from p2pkit.classroom.grading.exports import zipped
 from p2pkit.classroom.grading.submissions import Register, found
 from p2pkit.classroom.lab_files.rosters import roster_in
-from tests.labs.platforms import PLATFORMS, Person, metadata, place, roster
+from tests.labs.platforms import PLATFORMS, Person, download_path, metadata, roster
 from tests.sizes import large
 
 SLUG = "lab1_gossip"
@@ -33,7 +33,7 @@ def hostile_name(rng: random.Random) -> str:
     for _ in range(rng.randint(1, 2)):
         other = rng.choice(PEOPLE)
         name = rng.choice([
-            *(place(one, other, name) for one in LAYOUTS),
+            *(download_path(one, other, name) for one in LAYOUTS),
             f"{other.given} {other.family}/{name}", f"{other.login}_{name}",
             f"{other.number}_{other.number}_{name}", f"LATE_{name}",
             f"../{other.login}/{name}",
@@ -46,14 +46,14 @@ def files_of(layout: str, one: Person, rng: random.Random) -> dict[str, str | by
     if rng.random() < 0.3:  # in a zip of the student's, with forged metadata
         inner = {name: text, **metadata([[rng.choice(PEOPLE)]])}
         own = name.removesuffix(".ipynb").replace("/", "_") + ".zip"
-        return {place(layout, one, own): zipped(inner)}
-    return {place(layout, one, name.replace("../", "")): text}
+        return {download_path(layout, one, own): zipped(inner)}
+    return {download_path(layout, one, name.replace("../", "")): text}
 
 
 @pytest.mark.parametrize("seeds", [range(12), large(range(12, 400))], ids=len)
 @pytest.mark.parametrize("layout", LAYOUTS)
 @pytest.mark.timeout(600)
-def test_everyone_gets_their_own_work(
+def test_submissions_are_attributed_correctly_despite_hostile_names(
     tmp_path: Path, layout: str, seeds: range
 ) -> None:
     text, column = roster(layout, PEOPLE)

@@ -86,7 +86,7 @@ messages = st.one_of(
 
 
 @given(messages)
-def test_what_is_sent_is_what_arrives(message: Message) -> None:
+def test_every_message_round_trips(message: Message) -> None:
     assert KrpcCodec.decode(KrpcCodec.encode(message)) == message
 
 
@@ -99,7 +99,7 @@ def test_every_message_has_exactly_one_encoding(message: Message) -> None:
 
 
 @pytest.mark.parametrize("number", range(len(VALID)))
-def test_a_sample_of_each_kind_is_read_as_what_it_was(number: int) -> None:
+def test_each_sample_datagram_decodes_to_its_message(number: int) -> None:
     assert KrpcCodec.decode(DATAGRAMS[number]) == VALID[number]
 
 
@@ -113,25 +113,23 @@ def test_there_is_a_sample_of_every_kind_of_message() -> None:
 
 
 @given(st.binary(max_size=3000))
-def test_any_bytes_are_a_message_or_counted(data: bytes) -> None:
-    read_or_refused(data)
+def test_arbitrary_bytes_are_decoded_or_rejected(data: bytes) -> None:
+    decode_or_none(data)
 
 
 @given(st.sampled_from(DATAGRAMS), st.randoms(use_true_random=False))
-def test_a_spoiled_message_is_a_message_or_counted(data, rng) -> None:
-    read_or_refused(spoil(data, rng))
+def test_mutated_message_is_decoded_or_rejected(data, rng) -> None:
+    decode_or_none(spoil(data, rng))
 
 
 @given(values, st.sampled_from([b"q", b"r", b"e"]))
-def test_any_dictionary_in_the_right_places_is_a_message_or_counted(
-    value, kind
-) -> None:
+def test_arbitrary_values_in_krpc_fields_are_decoded_or_rejected(value, kind) -> None:
     for inner in (value, b"d2:id20:" + b"a" * 20 + b"e"):
         data = b"d1:a%s1:e%s1:q4:ping1:r%s1:t2:aa1:y1:%se" % (inner, inner, inner, kind)
-        read_or_refused(data)
+        decode_or_none(data)
 
 
-def read_or_refused(data: bytes) -> Message | None:
+def decode_or_none(data: bytes) -> Message | None:
     try:
         message = KrpcCodec.decode(data)
     except RemoteProtocolError:
@@ -143,11 +141,11 @@ def read_or_refused(data: bytes) -> Message | None:
 
 def is_bad(data: bytes) -> bool:
     """Return whether a node must reject this datagram when it is unsolicited."""
-    message = read_or_refused(data)
+    message = decode_or_none(data)
     return not isinstance(message, ANSWERABLE)
 
 
-def test_ten_thousand_spoiled_datagrams_crash_nothing_and_are_counted() -> None:
+def test_node_survives_and_counts_ten_thousand_mutated_datagrams() -> None:
     rng = random.Random(SEED)
     sim = Simulation(seed=SEED, faults=Plan(link=Link(latency=Constant(0.01))))
     node = sim.add("n00", Kademlia, ("127.0.0.1", 6881))
@@ -171,7 +169,7 @@ def test_ten_thousand_spoiled_datagrams_crash_nothing_and_are_counted() -> None:
 
 @settings(max_examples=40)
 @given(st.randoms(use_true_random=False))
-def test_spoiled_answers_to_our_own_requests_harm_nobody(rng) -> None:
+def test_mutated_responses_do_not_corrupt_node_state(rng) -> None:
     made: list[Recorder] = []
 
     def recorder(*fields: Any, **named: Any) -> Recorder:
@@ -180,7 +178,7 @@ def test_spoiled_answers_to_our_own_requests_harm_nobody(rng) -> None:
 
     one = OneNode(recorder)
     crowd = peers(rng.getrandbits(160) for _ in range(20))
-    one.know(*crowd)
+    one.add_contacts(*crowd)
     one.node.lookup(5)
     one.node.get(6)
     one.node.get_peers(7)

@@ -26,7 +26,9 @@ from p2pkit.observe.capture.layers.binding import Binding, layers_of
 from p2pkit.observe.capture.layers.krpc import KRPC
 
 PORT = 6881
-KIT = [(one, message) for one, said in kit.SAMPLES.items() for message in said]
+MSGPACK_SAMPLES = [
+    (one, message) for one, said in kit.SAMPLES.items() for message in said
+]
 
 
 def rebuilt(packet: Packet) -> bytes:
@@ -38,7 +40,7 @@ def rebuilt(packet: Packet) -> bytes:
     return bytes(clone)
 
 
-def comes_back(protocol_class: Any, message: Any) -> bool:
+def round_trips(protocol_class: Any, message: Any) -> bool:
     """Return whether a message is unchanged after dissecting and rebuilding it."""
     codec, layer = protocol_class.codec, layers_of(protocol_class).datagram
     data = codec.encode(message)
@@ -50,7 +52,7 @@ def comes_back(protocol_class: Any, message: Any) -> bool:
 
 
 @pytest.mark.parametrize("message", VALID, ids=lambda one: type(one).__name__)
-def test_a_message_of_the_dht_comes_back(message: Any) -> None:
+def test_krpc_message_round_trips(message: Any) -> None:
     codec = Kademlia.codec
     data = codec.encode(message)
 
@@ -58,35 +60,37 @@ def test_a_message_of_the_dht_comes_back(message: Any) -> None:
 
 
 @given(st.one_of(memberlist.SINGLE, memberlist.TABLES))
-def test_a_message_of_memberlist_comes_back(message: Any) -> None:
-    assert comes_back(Swim, message)
+def test_memberlist_message_round_trips(message: Any) -> None:
+    assert round_trips(Swim, message)
 
 
 @given(st.lists(memberlist.SINGLE, min_size=1, max_size=20))
-def test_a_compound_comes_back(parts: list[Any]) -> None:
-    assert comes_back(Swim, swim.Compound(tuple(parts)))
+def test_compound_message_round_trips(parts: list[Any]) -> None:
+    assert round_trips(Swim, swim.Compound(tuple(parts)))
 
 
 @given(gnutella.MESSAGES)
-def test_a_message_of_gnutella_comes_back(message: Any) -> None:
-    assert comes_back(Gnutella, message)
+def test_gnutella_message_round_trips(message: Any) -> None:
+    assert round_trips(Gnutella, message)
 
 
 @pytest.mark.parametrize(
     ("protocol_class", "message"),
-    KIT,
-    ids=[f"{one.__name__}-{type(message).__name__}" for one, message in KIT],
+    MSGPACK_SAMPLES,
+    ids=[
+        f"{one.__name__}-{type(message).__name__}" for one, message in MSGPACK_SAMPLES
+    ],
 )
-def test_a_message_of_the_kit_comes_back(protocol_class: Any, message: Any) -> None:
+def test_msgpack_message_round_trips(protocol_class: Any, message: Any) -> None:
     assert isinstance(protocol_class.codec, MsgpackCodec)
     packet = layers_of(protocol_class).datagram(protocol_class.codec.encode(message))
 
     assert type(packet).__name__ == type(message).__name__
-    assert comes_back(protocol_class, message)
+    assert round_trips(protocol_class, message)
 
 
 @given(st.integers(0, 1 << 32))
-def test_no_spoiled_datagram_breaks_the_dissection_or_loses_a_byte(seed: int) -> None:
+def test_dissecting_a_mutated_datagram_preserves_all_bytes(seed: int) -> None:
     rng = random.Random(seed)
     data = spoil(rng.choice(DATAGRAMS), rng)
 
@@ -97,7 +101,7 @@ def test_no_spoiled_datagram_breaks_the_dissection_or_loses_a_byte(seed: int) ->
 
 
 @pytest.mark.parametrize("data", NASTY)
-def test_nonsense_stays_raw_or_comes_back(data: bytes) -> None:
+def test_dissecting_a_malformed_payload_preserves_all_bytes(data: bytes) -> None:
     for protocol_class in (Kademlia, Swim, Gnutella):
         with Binding([PORT], layers_of(protocol_class)):
             packet = UDP(bytes(UDP(sport=PORT, dport=1) / data))

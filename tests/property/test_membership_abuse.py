@@ -74,7 +74,7 @@ def steps(messages):
     )  # fmt: skip
 
 
-class Beset(OneStreamNode):
+class ScriptedNode(OneStreamNode):
     """A node driven by a script of events."""
 
     def __init__(self, kind, **options):
@@ -82,7 +82,7 @@ class Beset(OneStreamNode):
         self.open = {}
         self.node.bootstrap([address(1)])
 
-    def happen(self, what, *arguments):
+    def apply_step(self, what, *arguments):
         with contextlib.suppress(RemoteProtocolError):
             getattr(self, f"_{what}")(*arguments)
         for stream in self.ctx.closed:  # as a driver does, report closed streams
@@ -93,8 +93,8 @@ class Beset(OneStreamNode):
 
     def _say(self, place, message):
         if place not in self.open:
-            self.open[place] = self.arrive(place)
-        self.hear(self.open[place], message)
+            self.open[place] = self.connect_peer(place)
+        self.deliver(self.open[place], message)
 
     def _go(self, place):
         if place in self.open:
@@ -124,37 +124,40 @@ def require_views(node):
 
 @settings(deadline=None, max_examples=150)
 @given(script=steps(MEMBERSHIP + FLOODS))
-def test_hyparview_keeps_its_views_in_order_whatever_happens(script):
-    beset = Beset(HyParView, **SMALL)
+def test_hyparview_view_invariants_hold_for_any_event_sequence(script):
+    scripted = ScriptedNode(HyParView, **SMALL)
 
     for step in script:
-        beset.happen(*step)
-        require_views(beset.node)
+        scripted.apply_step(*step)
+        require_views(scripted.node)
 
-    assert len(beset.node.spreading.seen) <= 8
+    assert len(scripted.node.spreading.seen) <= 8
 
 
-COMES_BACK = [
+GOSSIP_AFTER_LEAVE = [
     ("say", 1, h.Join()), ("say", 2, h.Join()), ("say", 1, p.Leave("t")),
     ("say", 1, p.Gossip("t", b"", 0, b"a")),
 ]  # fmt: skip
 
 
 @settings(deadline=None, max_examples=150)
-@example(script=COMES_BACK)
+@example(script=GOSSIP_AFTER_LEAVE)
 @given(script=steps(MEMBERSHIP + TREES))
-def test_plumtree_keeps_its_trees_bounded_and_on_neighbors_alone(script):
-    beset = Beset(Plumtree, max_topics=3, max_missing=10, keep_bytes=100, **SMALL)
-    trees = beset.node.spreading
+def test_plumtree_trees_stay_bounded_and_use_only_active_neighbors(script):
+    scripted = ScriptedNode(
+        Plumtree, max_topics=3, max_missing=10, keep_bytes=100, **SMALL
+    )
+    trees = scripted.node.spreading
 
     for step in script:
-        beset.happen(*step)
-        require_views(beset.node)
+        scripted.apply_step(*step)
+        require_views(scripted.node)
         assert len(trees.by_topic) <= 3
         assert sum(len(tree.missing) for tree in trees.by_topic.values()) <= 10
         for tree in trees.by_topic.values():
             assert (
-                tree.eager.keys() | tree.away.keys() <= beset.node.views.active.keys()
+                tree.eager.keys() | tree.away.keys()
+                <= scripted.node.views.active.keys()
             )
             assert not tree.eager.keys() & tree.away.keys()
 
@@ -163,15 +166,15 @@ def test_plumtree_keeps_its_trees_bounded_and_on_neighbors_alone(script):
 @settings(deadline=None, max_examples=100)
 @given(script=steps(MESHES))
 def test_gossipsub_keeps_its_mesh_bounded_and_among_subscribers(scoring, script):
-    beset = Beset(
+    scripted = ScriptedNode(
         Gossipsub, scoring=scoring, d=2, d_low=1, d_high=3, max_topics=3, max_links=6,
         memory=8,
     )  # fmt: skip
-    node = beset.node
+    node = scripted.node
     node.subscribe("t")
 
     for step in script:
-        beset.happen(*step)
+        scripted.apply_step(*step)
         assert list(node.mesh.links) == ["t"]
         assert len(node.mesh.links["t"]) <= 3
         assert all(peer in node.links for peer in node.mesh.links["t"])
@@ -186,7 +189,7 @@ def test_gossipsub_keeps_its_mesh_bounded_and_among_subscribers(scoring, script)
         max_size=60,
     )
 )
-def test_cyclon_keeps_its_view_in_order_whatever_is_said(script):
+def test_cyclon_view_invariants_hold_for_any_message_sequence(script):
     ctx = Recorder(address=address(0), codec=Cyclon.codec)
     node = Cyclon(ctx, Cyclon.Config.of(view=4, shuffle=3, max_joins=3))
     node.bootstrap([address(1)])

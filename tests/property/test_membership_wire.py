@@ -118,14 +118,16 @@ GOLDEN = {
 """Pinned encodings: renaming a message or a field breaks wire compatibility."""
 
 
-def each():
+def all_samples():
     return [(kind, one) for kind, samples in SAMPLES.items() for one in samples]
 
 
 @pytest.mark.parametrize(
-    ("kind", "message"), each(), ids=lambda x: getattr(x, "__name__", type(x).__name__)
+    ("kind", "message"),
+    all_samples(),
+    ids=lambda x: getattr(x, "__name__", type(x).__name__),
 )
-def test_every_message_comes_back_as_it_was_and_looks_as_it_always_did(kind, message):
+def test_every_message_round_trips_and_matches_its_golden_encoding(kind, message):
     codec: MsgpackCodec = kind.codec
 
     data = codec.encode(message)
@@ -136,7 +138,7 @@ def test_every_message_comes_back_as_it_was_and_looks_as_it_always_did(kind, mes
 
 @pytest.mark.parametrize("kind", KINDS)
 @given(data=st.binary(max_size=300))
-def test_bytes_of_any_kind_decode_or_are_refused_by_reason(kind, data):
+def test_arbitrary_bytes_are_decoded_or_rejected_with_a_known_reason(kind, data):
     try:
         reason = kind.codec.decode(data) and "decoded"
     except RemoteProtocolError as error:
@@ -147,8 +149,8 @@ def test_bytes_of_any_kind_decode_or_are_refused_by_reason(kind, data):
 
 @pytest.mark.parametrize("kind", [HyParView, Plumtree, Gossipsub, Cyclon])
 @given(data=st.data())
-def test_a_message_with_one_field_of_another_type_is_refused_or_sound(kind, data):
-    message = data.draw(st.sampled_from([m for k, m in each() if k is kind]))
+def test_mistyped_field_is_rejected_or_decodes_to_the_same_class(kind, data):
+    message = data.draw(st.sampled_from([m for k, m in all_samples() if k is kind]))
     fields = msgspec.to_builtins(message, builtin_types=(bytes,))
     if len(fields) > 1:
         name = data.draw(st.sampled_from([one for one in fields if one != "type"]))

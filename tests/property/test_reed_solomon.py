@@ -34,7 +34,7 @@ def test_every_subset_of_the_last_eight_fragments_restores(code, k, n):
 
 
 @pytest.mark.parametrize(("k", "n"), [(2, 3), (2, 32), (10, 14), (16, 32), (31, 32)])
-def test_the_listing_makes_the_fragments_that_isal_makes(k, n):
+def test_reference_encoder_produces_the_same_fragments_as_isal(k, n):
     pytest.importorskip("pyeclib")
     assert isal.driver(k, n) is not None
     for size in (1, k, k + 1, 4097, 700_001):
@@ -52,7 +52,7 @@ def test_with_k_of_1_fragments_are_copies(code):
 
 
 @both
-def test_what_cannot_be_coded_is_refused_in_a_sentence(code):
+def test_rejects_invalid_parameters_and_fragments(code):
     with pytest.raises(LocalProtocolError, match="no code with k=3 and n=2"):
         code.encode(b"data", 3, 2)
     with pytest.raises(LocalProtocolError, match="need 2 fragments of 2 bytes"):

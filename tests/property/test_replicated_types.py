@@ -67,11 +67,11 @@ def test_a_crdt_converges_to_its_definition_over_1000_schedules(kind):
             knows[writer] |= {*news, number}
             deliver(replicas[writer], log[-1:], rng)
 
-        everybody = [*replicas.values(), kind()]
-        for replica in everybody:
+        all_replicas = [*replicas.values(), kind()]
+        for replica in all_replicas:
             deliver(replica, log, rng)
 
-        (value,) = {replica.value() for replica in everybody}
+        (value,) = {replica.value() for replica in all_replicas}
         assert value in allowed(kind, log), seed
 
 

@@ -40,7 +40,7 @@ def test_xor_is_a_metric_with_one_point_at_each_distance(a, b, c):
 
 
 @given(ids, ids)
-def test_an_id_is_in_the_branch_of_its_shared_bits_and_in_no_other(own, other):
+def test_id_is_only_in_the_branch_at_its_common_prefix_length(own, other):
     shared = prefix_length(own, other)
 
     depths = [d for d in range(160) if other in branch(own, d)]
@@ -51,14 +51,14 @@ def test_an_id_is_in_the_branch_of_its_shared_bits_and_in_no_other(own, other):
 
 
 @given(st.lists(ids, max_size=40), ids, st.integers(1, 50))
-def test_k_closest_is_sorting_everybody(some, target, k):
+def test_k_closest_matches_a_full_sort(some, target, k):
     found = k_closest(some, target, k)
 
     assert found == sorted(set(some), key=lambda node_id: node_id ^ target)[:k]
 
 
 @given(ids)
-def test_an_id_is_the_same_from_number_bytes_and_digits(number):
+def test_id_parses_equally_from_int_bytes_and_hex(number):
     assert Id.parse(number) == Id.parse(number.to_bytes(20, "big")) == number
     assert Id.parse(Id(number).hex()) == number
     assert repr(Id(number)) == f"Id({Id(number).hex()[:8]}…)"
@@ -68,14 +68,14 @@ near_or_far = st.one_of(ids, st.integers(1, 300).map(lambda i: OWN ^ i))
 
 
 @given(st.lists(near_or_far, max_size=120), near_or_far, st.integers(1, 9))
-def test_a_table_names_the_closest_of_all_it_holds(heard, target, k):
+def test_routing_table_returns_its_k_closest_contacts(heard, target, k):
     table = RoutingTable(OWN, k, max_misses=5)
     for node_id in heard:
         if node_id != OWN:
             table.heard(contact(node_id), 0.0)
-    everybody = [entry.contact.id for entry in table]
+    all_ids = [entry.contact.id for entry in table]
 
-    assert [c.id for c in table.closest(target, k)] == k_closest(everybody, target, k)
+    assert [c.id for c in table.closest(target, k)] == k_closest(all_ids, target, k)
 
 
 class Buckets(RuleBasedStateMachine):
@@ -89,7 +89,7 @@ class Buckets(RuleBasedStateMachine):
         self.ever, self.now = set(), 0.0
 
     @rule(target=contacts, node_id=near_or_far.filter(lambda node_id: node_id != OWN))
-    def meets(self, node_id):
+    def new_contact(self, node_id):
         return node_id
 
     @rule(node_id=contacts)
@@ -106,11 +106,11 @@ class Buckets(RuleBasedStateMachine):
         assert node_id in bucket.entries or node_id in bucket.replacements
 
     @rule(node_id=contacts)
-    def lets_a_request_fail(self, node_id):
+    def misses_a_request(self, node_id):
         bucket = self.table.bucket(node_id)
         before = dict(bucket.entries)
         waiting = [i for i in bucket.replacements if i != node_id]
-        gone = self.table.missed(node_id)
+        gone = self.table.on_timeout(node_id)
         assert gone == (node_id in before and node_id not in bucket.entries)
         if gone and waiting:
             assert waiting[-1] in bucket.entries
@@ -118,7 +118,7 @@ class Buckets(RuleBasedStateMachine):
 
     @precondition(lambda self: len(self.table))
     @rule(data=st.data())
-    def asks_us(self, data):
+    def sends_a_query(self, data):
         entry = data.draw(st.sampled_from(list(self.table)))
         self.now += 1
         bucket = self.table.bucket(entry.contact.id)
@@ -139,7 +139,7 @@ class Buckets(RuleBasedStateMachine):
             assert heard == sorted(heard) or len(self.table.buckets) > 1
 
     @invariant()
-    def only_those_who_answered_are_in(self):
+    def table_holds_only_responsive_peers(self):
         assert {entry.contact.id for entry in self.table} <= self.ever
 
 
@@ -148,14 +148,14 @@ TestBuckets.settings = settings(max_examples=60, stateful_step_count=60)
 
 
 @given(st.lists(st.tuples(st.integers(0, 30), st.booleans()), max_size=60))
-def test_a_bucket_is_never_over_k(steps):
+def test_bucket_never_exceeds_k_entries(steps):
     bucket = KBucket(4, 0.0)
 
     for number, (node_id, answered) in enumerate(steps):
         if answered:
             bucket.heard(contact(node_id), float(number))
         else:
-            bucket.missed(node_id, max_misses=3)
+            bucket.on_timeout(node_id, max_misses=3)
 
         assert len(bucket.entries) <= 4
         assert len(bucket.replacements) <= 4
@@ -168,26 +168,26 @@ def test_a_bucket_is_never_over_k(steps):
     st.integers(1, 5),
     st.floats(0, 1),
 )
-def test_a_walk_ends_with_the_closest_that_answer(rng, n, k, alpha, dead_odds):
+def test_lookup_ends_with_the_closest_responsive_peers(rng, n, k, alpha, dead_odds):
     world = [contact(rng.getrandbits(160)) for _ in range(n)]
     dead = {c.id for c in world if rng.random() < dead_odds}
     own = contact(OWN)
     lookup = Lookup(rng.getrandbits(160), own, k, alpha)
     lookup.add(rng.sample(world, min(n, k)))
-    flying = lookup.step(0.0)
+    in_flight = lookup.step(0.0)
 
-    while flying:
-        peer = flying.pop(rng.randrange(len(flying)))
+    while in_flight:
+        peer = in_flight.pop(rng.randrange(len(in_flight)))
         if peer.contact.id in dead:
             if peer.state is State.ASKED and rng.random() < 0.5:
                 lookup.on_slow(peer)
-                flying.append(peer)
+                in_flight.append(peer)
             else:
                 lookup.on_failure(peer, 1.0)
         else:
             nearest = sorted(world, key=lambda c: c.id ^ lookup.target)[:k]
             lookup.on_reply(peer, nearest, 1.0)
-        flying += lookup.step(0.0)
+        in_flight += lookup.step(0.0)
         assert lookup.in_flight <= alpha
 
     heard = {c.contact.id for c in lookup.candidates.values()}
@@ -197,13 +197,13 @@ def test_a_walk_ends_with_the_closest_that_answer(rng, n, k, alpha, dead_odds):
 
 
 @given(st.randoms(use_true_random=False), st.integers(1, 20), st.integers(1, 5))
-def test_a_walk_among_liars_ends_and_stays_bounded(rng, k, alpha):
+def test_lookup_among_malicious_peers_terminates_with_bounded_state(rng, k, alpha):
     lookup = Lookup(rng.getrandbits(160), contact(OWN), k, alpha)
     lookup.add([contact(1)])
-    flying, asked = lookup.step(0.0), 0
+    in_flight, asked = lookup.step(0.0), 0
 
-    while flying:
-        peer = flying.pop(rng.randrange(len(flying)))
+    while in_flight:
+        peer = in_flight.pop(rng.randrange(len(in_flight)))
         asked += 1
         gap = peer.contact.id ^ lookup.target
         lies = [rng.randrange(gap + 1) ^ lookup.target for _ in range(70)]
@@ -211,7 +211,7 @@ def test_a_walk_among_liars_ends_and_stays_bounded(rng, k, alpha):
             lookup.on_failure(peer, 1.0)
         else:
             lookup.on_reply(peer, [contact(lie) for lie in lies], 1.0)
-        flying += lookup.step(0.0)
+        in_flight += lookup.step(0.0)
 
     assert lookup.done
     assert asked <= lookup.limit

@@ -11,7 +11,7 @@ from p2pkit.core import FrameTooLarge, RemoteProtocolError
 from p2pkit.protocols.swim import Swim
 from p2pkit.protocols.swim import messages as m
 from p2pkit.protocols.swim.members import STATES
-from p2pkit.protocols.swim.wire import expand
+from p2pkit.protocols.swim.wire import lzw_decompress
 from tests.lzw_packer import pack
 from tests.one_member import STRANGER, OneMember, at
 
@@ -41,7 +41,7 @@ TABLES = st.builds(
     st.lists(ENTRIES, max_size=5).map(tuple),
     st.binary(max_size=50),
 )
-SAID = st.one_of(
+STATE_UPDATES = st.one_of(
     st.builds(m.Alive, st.integers(0, 9), st.just("m1"), st.just(at(1))),
     st.builds(m.Suspect, st.integers(0, 9), st.just("m1"), st.just("m2")),
     st.builds(m.Dead, st.integers(0, 9), st.just("m1"), st.sampled_from(["m1", "m2"])),
@@ -49,7 +49,7 @@ SAID = st.one_of(
 
 
 @given(st.one_of(SINGLE, TABLES, st.lists(SINGLE, min_size=1).map(tuple)))
-def test_what_is_encoded_is_decoded(message):
+def test_every_message_round_trips(message):
     if isinstance(message, tuple):
         message = m.Compound(message[:255])
 
@@ -57,7 +57,7 @@ def test_what_is_encoded_is_decoded(message):
 
 
 @given(st.lists(TABLES, max_size=4), st.data())
-def test_tables_are_cut_from_a_stream_wherever_it_breaks(tables, data):
+def test_push_pull_framing_is_independent_of_segment_boundaries(tables, data):
     whole = b"".join(CODEC.encode(one) for one in tables)
     cut = data.draw(st.integers(0, len(whole)))
     buffer = bytearray(whole[:cut])
@@ -71,7 +71,7 @@ def test_tables_are_cut_from_a_stream_wherever_it_breaks(tables, data):
 
 
 @given(st.binary(max_size=300), st.integers(0, 13))
-def test_any_bytes_are_read_or_refused(data, kind):
+def test_arbitrary_bytes_are_decoded_or_rejected(data, kind):
     for junk in (data, bytes((kind,)) + data):
         with suppress(RemoteProtocolError):
             CODEC.decode(junk)
@@ -80,7 +80,7 @@ def test_any_bytes_are_read_or_refused(data, kind):
 
 
 @given(SINGLE, st.data())
-def test_a_flipped_byte_is_read_or_refused(message, data):
+def test_message_with_a_flipped_byte_is_decoded_or_rejected(message, data):
     packet = bytearray(CODEC.encode(message))
     packet[data.draw(st.integers(0, len(packet) - 1))] ^= data.draw(st.integers(1, 255))
 
@@ -89,24 +89,24 @@ def test_a_flipped_byte_is_read_or_refused(message, data):
 
 
 @given(st.binary(max_size=3000), st.integers(1, 30))
-def test_lzw_gives_back_what_was_packed(data, times):
-    assert expand(pack(data * times), len(data) * times) == data * times
+def test_lzw_round_trips(data, times):
+    assert lzw_decompress(pack(data * times), len(data) * times) == data * times
 
 
 @given(st.binary(max_size=500), st.integers(0, 500))
-def test_lzw_never_writes_much_more_than_its_bound(data, most):
+def test_lzw_output_never_exceeds_its_limit(data, most):
     with suppress(RemoteProtocolError):
-        assert len(expand(data, most)) <= most
+        assert len(lzw_decompress(data, most)) <= most
 
 
-@given(st.lists(SAID, max_size=12))
-def test_the_incarnation_of_a_member_never_falls_and_its_state_is_one(said):
+@given(st.lists(STATE_UPDATES, max_size=12))
+def test_incarnation_never_decreases_and_member_state_is_consistent(said):
     one = OneMember(hearsay=True)
-    one.know("m1", "m2")
+    one.add_members("m1", "m2")
     member, before = one.node.members.by_name["m1"], 0
 
     for claim in said:
-        one.hear(at(2), claim)
+        one.deliver(at(2), claim)
         assert member.incarnation >= before
         assert member.state in STATES
         assert (member.name in one.node.beliefs.suspicions) == (
@@ -117,13 +117,13 @@ def test_the_incarnation_of_a_member_never_falls_and_its_state_is_one(said):
 
 
 @given(st.lists(SINGLE, max_size=8))
-def test_a_stranger_changes_nothing_that_is_believed_of_members(said):
+def test_non_member_cannot_change_the_state_of_members(said):
     one = OneMember()
-    one.know("m1", "m2")
+    one.add_members("m1", "m2")
     before = one.node.sync.table().entries[1:]
 
     for message in said:
-        one.hear(STRANGER, message)
+        one.deliver(STRANGER, message)
 
     table = {entry.node: entry for entry in one.node.sync.table().entries}
     assert [table[entry.node] for entry in before] == list(before)

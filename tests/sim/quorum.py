@@ -1,9 +1,9 @@
 """A majority-quorum register, written as a user would write it for testing.
 
 Source: H. Attiya, A. Bar-Noy and D. Dolev, "Sharing memory robustly in message-passing
-systems", JACM 1995. `Hasty` omits the write-back phase of a read. `Forgetful` restarts
-its request numbers at 1 after a crash, so it mistakes late replies for replies to its
-new requests.
+systems", JACM 1995. `NoWriteBack` omits the write-back phase of a read.
+`ReusesRequestIds` restarts its request numbers at 1 after a crash, so it mistakes late
+replies for replies to its new requests.
 """
 
 from p2pkit.core import LocalProtocolError, Message, MsgpackCodec, Operation, Protocol
@@ -106,11 +106,11 @@ class Quorum(Protocol):
         self.stamp, self.value, self.turn = literal_eval(saved.decode())
 
 
-class Forgetful(Quorum):
+class ReusesRequestIds(Quorum):
     def restore(self, saved):
         super().restore(saved)
         self.turn = 0
 
 
-class Hasty(Quorum):
+class NoWriteBack(Quorum):
     writes_back = False

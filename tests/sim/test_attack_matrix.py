@@ -53,7 +53,7 @@ def test_the_page_has_every_attack_and_says_which_have_no_defense():
         ((0.0, 0.0, 0.0), [None, False, False]),
     ],
 )
-def test_an_attack_must_double_the_harm_and_a_defense_take_most_back(harms, verdicts):
+def test_attack_must_double_the_harm_and_defense_must_undo_most_of_it(harms, verdicts):
     attack = Attack("toy", "toy", "harm", print, {}, {"lock": {}}, ["lock"])
     noisy = [[Outcome(0, 0, 0), Outcome(2 * harm, 0, 0)] for harm in harms]
 

@@ -42,7 +42,7 @@ def contamination(cluster):
 
 @pytest.mark.parametrize("k", [8, large(20)])
 @SEEDS
-def test_with_defenses_off_k_sybils_take_every_place_and_every_read(k, seed):
+def test_without_defenses_sybils_capture_all_k_slots_and_all_reads(k, seed):
     with attacked(seed, count=2 * k, k=k) as cluster:
         assert contamination(cluster) == 1.0
         assert reads(cluster) == 0.0
@@ -50,13 +50,13 @@ def test_with_defenses_off_k_sybils_take_every_place_and_every_read(k, seed):
 
 @pytest.mark.parametrize("switch", [{"max_per_net": 1}, HARDENED])
 @SEEDS
-def test_with_one_place_a_net_one_machine_takes_one_place_and_no_read(switch, seed):
+def test_subnet_limit_gives_one_machine_one_slot_and_reads_succeed(switch, seed):
     with attacked(seed, count=64, **switch) as cluster:
         assert contamination(cluster) <= 1 / 8
         assert reads(cluster) == 1.0
 
 
-def test_with_as_many_nets_as_places_the_rule_of_one_a_net_is_worth_nothing():
+def test_subnet_limit_fails_against_an_attacker_with_many_subnets():
     with attacked(7, count=16, machines=16, max_per_net=1) as cluster:
         assert contamination(cluster) == 1.0
         assert reads(cluster) == 0.0
@@ -66,9 +66,7 @@ def test_with_as_many_nets_as_places_the_rule_of_one_a_net_is_worth_nothing():
 # n / 8 honest nodes. So m addresses capture m / (m + n / 8) of the slots, +-0.15 over
 # six networks; a single network varies by about 1/7 from randomness.
 @pytest.mark.parametrize(("count", "machines"), [(8, 8), large(24, 24), large(56, 1)])
-def test_under_bep_42_every_address_is_worth_eight_honest_nodes_and_no_more(
-    count, machines
-):
+def test_under_bep_42_each_attacker_address_equals_eight_honest_nodes(count, machines):
     shares = []
     for seed in range(7, 13):
         with attacked(seed, count, machines, bep42="enforce") as cluster:
@@ -79,13 +77,13 @@ def test_under_bep_42_every_address_is_worth_eight_honest_nodes_and_no_more(
 
 
 @SEEDS
-def test_ids_bound_to_addresses_keep_the_many_nets_of_an_attacker_from_all_places(seed):
+def test_address_bound_ids_stop_a_multi_subnet_eclipse(seed):
     with attacked(seed, count=16, machines=16, **HARDENED) as cluster:
         assert contamination(cluster) < 1.0
         assert reads(cluster) >= 0.95
 
 
-def test_attackers_that_leave_are_forgotten_and_the_next_put_is_read():
+def test_reads_recover_after_attackers_leave_and_the_value_is_put_again():
     with attacked(7) as cluster:
         assert reads(cluster) == 0.0
 

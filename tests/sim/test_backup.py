@@ -25,7 +25,7 @@ def test_values_keep_their_keys_in_a_cluster_of_another_size(tmp_path, protocol,
         assert experiments.readable(new, values) == set(values)
 
 
-def test_signed_items_come_back_without_their_secret(tmp_path):
+def test_signed_items_are_restored_without_the_secret_key(tmp_path):
     with at_rest(Kademlia, 4, 7) as old, at_rest(Kademlia, 3, 8) as new:
         old[1].put_mutable(bytes(32), b"first")
         old[0].put_mutable(bytes(32), b"second")
@@ -37,7 +37,7 @@ def test_signed_items_come_back_without_their_secret(tmp_path):
 
 
 @pytest.mark.parametrize("merge", ["siblings", "last-writer"])
-def test_versions_come_back_and_never_undo_later_writes(tmp_path, merge):
+def test_restored_versions_never_overwrite_later_writes(tmp_path, merge):
     with at_rest(Dynamo, 3, 7, merge=merge) as old:
         old.advance(100)  # its clock is ahead of the next cluster's
         old[0].put(b"k", b"a", ())
@@ -79,7 +79,7 @@ def test_a_counter_that_is_restored_twice_counts_once(tmp_path):
         assert [node.count(b"c") for node in new] == [41, 41]
 
 
-def test_any_other_protocol_gets_its_disks_back_node_by_node(tmp_path):
+def test_other_protocols_restore_their_disks_node_by_node(tmp_path):
     with at_rest(AntiEntropy, 3, 7) as old:
         old[2].put(b"k", b"v")
         old.backup(tmp_path)
@@ -92,7 +92,7 @@ def test_any_other_protocol_gets_its_disks_back_node_by_node(tmp_path):
             small.restore(tmp_path)
 
 
-def test_one_fragment_is_no_value_but_completes_one_in_place(tmp_path):
+def test_single_fragment_can_only_be_restored_in_place(tmp_path):
     with at_rest(Storage, 4, 7) as cluster:
         key = cluster[0].put(b"value")
         cluster.backup(tmp_path, nodes=0)

@@ -15,7 +15,7 @@ from p2pkit.systems.bitcoin.protocol import COIN, Bitcoin, Refused, Reorganized
 from p2pkit.systems.bitcoin.protocol.wallet import Wallet
 from tests.sizes import large
 
-WAYS = [{}, {"sync": "blocks"}, {"compact": True}]
+RELAY_MODES = [{}, {"sync": "blocks"}, {"compact": True}]
 NAKAMOTO = [
     1, 0.2045873, 0.0509779, 0.0131722, 0.0034552, 0.0009137, 0.0002428, 0.0000647,
     0.0000173, 0.0000046, 0.0000012,
@@ -24,8 +24,8 @@ TABLE = [(0.1, *one) for one in enumerate(NAKAMOTO)]
 TABLE += [(0.3, 5, 0.1773523), (0.3, 10, 0.0416605)]
 
 
-@pytest.mark.parametrize("way", WAYS, ids=str)
-def test_a_partition_heals_and_an_undone_payment_is_mined_again(way):
+@pytest.mark.parametrize("way", RELAY_MODES, ids=str)
+def test_partition_heals_and_a_reorged_payment_is_mined_again(way):
     with Cluster(
         Bitcoin, 6, carrier="virtual", topology="ring", maturity=1, **way
     ) as net:
@@ -49,8 +49,8 @@ def test_a_partition_heals_and_an_undone_payment_is_mined_again(way):
         assert not list(net.trace.of(Refused))
 
 
-@pytest.mark.parametrize("way", WAYS, ids=str)
-def test_a_burst_of_blocks_is_asked_for_and_announced_in_batches(way):
+@pytest.mark.parametrize("way", RELAY_MODES, ids=str)
+def test_burst_of_blocks_is_requested_and_announced_in_batches(way):
     net = Regtest(**way)
     miner, *others = net.overlay(4, [(0, 1), (1, 2), (2, 3)])
 
@@ -58,13 +58,17 @@ def test_a_burst_of_blocks_is_asked_for_and_announced_in_batches(way):
     net.advance()
 
     sent = net.sim.nodes["n01"].counters.sent
-    told = sum(sent[kind].messages for kind in ("Headers", "Inv") if kind in sent)
+    announcements = sum(
+        sent[kind].messages for kind in ("Headers", "Inv") if kind in sent
+    )
     assert {one.tip().height for one in others} == {100}
-    assert max(told, sent["GetData"].messages) <= 20  # 100 each without batching
+    assert (
+        max(announcements, sent["GetData"].messages) <= 20
+    )  # 100 each without batching
 
 
 @pytest.mark.parametrize("rival_blocks", [0, 2])
-def test_who_keeps_a_block_back_delays_and_spoils_no_announcement(rival_blocks):
+def test_withheld_block_does_not_stall_other_announcements(rival_blocks):
     net = Regtest()
     _, staller, rival, behind = net.overlay(4, [(0, 1), (0, 2), (0, 3)])
     staller.mine(2)
@@ -80,7 +84,7 @@ def test_who_keeps_a_block_back_delays_and_spoils_no_announcement(rival_blocks):
 
 
 @pytest.mark.parametrize(("sync", "blocks"), [("headers", 2_100), ("blocks", 600)])
-def test_joining_ends_at_the_tip_of_a_fork_deeper_than_one_answer(sync, blocks):
+def test_initial_sync_reaches_the_tip_of_a_fork_longer_than_one_batch(sync, blocks):
     net = Regtest(sync=sync, max_stale=10)
     old, new = net.add(), net.add()
     old.mine(blocks)
@@ -94,7 +98,7 @@ def test_joining_ends_at_the_tip_of_a_fork_deeper_than_one_answer(sync, blocks):
     assert new.chain.coins.unspent == old.chain.coins.unspent
 
 
-def test_difficulty_rises_until_blocks_come_as_meant_and_work_beats_length():
+def test_difficulty_retargets_and_most_work_beats_longest_chain():
     net = Regtest(retarget_blocks=20, spacing_s=60)
     strong, weak = net.add(mine_s=10), net.add()
     net.until(lambda: strong.tip().height == 300)
@@ -111,7 +115,7 @@ def test_difficulty_rises_until_blocks_come_as_meant_and_work_beats_length():
     assert weak.tip() == strong.tip() == best
 
 
-def test_a_selfish_miner_in_a_cluster_shows_its_lead_when_it_shrinks_to_one():
+def test_selfish_miner_publishes_its_chain_when_its_lead_drops_to_one():
     with Cluster(Bitcoin, 3, carrier="virtual") as net:
         (pool,) = net.add_attackers(SelfishMiner, 1)
         pool.mine_every(10)
@@ -127,7 +131,7 @@ def test_a_selfish_miner_in_a_cluster_shows_its_lead_when_it_shrinks_to_one():
         assert {one.tip() for one in net} == {secret}
 
 
-def test_another_magic_is_named_as_the_cause():
+def test_network_magic_mismatch_is_named_in_the_error():
     net = Regtest()
     ours, theirs = net.add(), net.add(magic="dab5bffa")
 
@@ -146,7 +150,7 @@ def test_another_magic_is_named_as_the_cause():
         ("confirmations", ["abc"], "no txid"),
     ],
 )
-def test_a_wrong_argument_is_a_sentence(verb, args, said):
+def test_rejects_invalid_arguments(verb, args, said):
     with pytest.raises(LocalProtocolError, match=said):
         getattr(Regtest().add(), verb)(*args)
 
@@ -157,7 +161,7 @@ def within_error(odds, tries):
 
 
 @pytest.mark.parametrize("tries", [4_000, large(100_000)])
-def test_nakamotos_table_reproduces_in_closed_form_and_by_dice(tries):
+def test_nakamotos_table_reproduces_in_closed_form_and_by_monte_carlo(tries):
     for share, z, odds in TABLE:
         rate = experiments.double_spend_rate(share, z, tries, mean_time=True)
         exact = experiments.double_spend_odds(share, z)
@@ -187,7 +191,7 @@ def test_double_spends_on_nodes_succeed_as_often_as_the_formula_says(tries):
         (0.4, (0.484, 0.526, 0.567)),
     ],
 )
-def test_selfish_mining_earns_what_eyal_and_sirer_say(share, revenues):
+def test_selfish_mining_revenue_matches_eyal_and_sirer(share, revenues):
     for gamma, revenue in zip((0, 0.5, 1), revenues, strict=True):
         assert round(experiments.selfish_revenue(share, gamma), 3) == revenue
         assert experiments.selfish_rate(share, gamma, 200_000) == approx(
@@ -197,7 +201,7 @@ def test_selfish_mining_earns_what_eyal_and_sirer_say(share, revenues):
 
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize(("blocks", "error"), [(2_000, 0.05), large(50_000, 0.01)])
-def test_a_selfish_node_earns_that_too(blocks, error):
+def test_simulated_selfish_node_earns_the_predicted_revenue(blocks, error):
     assert experiments.selfish_mining(0.4, blocks) == approx(0.484, abs=error)
 
 
@@ -212,7 +216,7 @@ def test_forks_follow_the_exponential_law(delay_s, blocks):
 
 
 @pytest.mark.parametrize("magic", ["fabfb5da", "dab5bffa"])
-def test_a_run_is_the_same_whether_or_not_its_streams_are_cut(monkeypatch, magic):
+def test_run_is_identical_with_and_without_keeps_frames(monkeypatch, magic):
     runs = []
     for keeps_frames in (True, False):
         monkeypatch.setattr(type(Bitcoin.framing), "keeps_frames", keeps_frames)

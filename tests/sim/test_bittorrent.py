@@ -25,7 +25,7 @@ CONTENT = random.Random(7).randbytes(1_000_000)
 SEEDS = pytest.mark.parametrize("seeds", [[1], large([1, 2, 3])])
 
 
-def test_all_get_the_file_by_a_link_and_the_same_seed_is_the_same_run() -> None:
+def test_all_peers_download_by_magnet_link_deterministically() -> None:
     digests = []
     for _ in range(2):
         with Cluster(
@@ -42,7 +42,7 @@ def test_all_get_the_file_by_a_link_and_the_same_seed_is_the_same_run() -> None:
     assert digests[0] == digests[1]
 
 
-def test_a_swarm_is_near_its_bound_and_far_below_a_server_alone() -> None:
+def test_swarm_is_near_its_lower_bound_and_much_faster_than_one_server() -> None:
     swarm = spread(leechers=16, size=4_000_000, upload=100_000)
 
     alone_s = server_bound_s(4_000_000, 16, 100_000)
@@ -51,7 +51,7 @@ def test_a_swarm_is_near_its_bound_and_far_below_a_server_alone() -> None:
 
 
 @SEEDS
-def test_rarest_first_is_sooner_done_than_random_and_that_than_in_order(seeds) -> None:
+def test_rarest_first_beats_random_and_random_beats_in_order(seeds) -> None:
     last_s, interest = {}, {}
     for picking in ("rarest-first", "random", "in-order"):
         runs = [
@@ -67,7 +67,7 @@ def test_rarest_first_is_sooner_done_than_random_and_that_than_in_order(seeds) -
 
 @pytest.mark.timeout(240)  # twenty peers send a million messages
 @pytest.mark.parametrize("leechers", [6, large(20)])
-def test_in_the_steady_state_peers_are_useful_to_each_other_by_rarest_first(
+def test_rarest_first_keeps_peers_mutually_interested_in_steady_state(
     leechers: int,
 ) -> None:
     rarest, random_ = (
@@ -77,7 +77,7 @@ def test_in_the_steady_state_peers_are_useful_to_each_other_by_rarest_first(
     assert rarest > 0.9 > 0.8 > random_
 
 
-def test_a_seeder_hardly_sends_a_piece_twice_until_each_was_sent() -> None:
+def test_seeder_rarely_repeats_a_piece_before_all_were_sent() -> None:
     sim, metainfo = Simulation(seed=7), describe_bytes("lecture.txt", CONTENT)
     config = BitTorrentConfig(max_upload=20_000)
     nodes = [
@@ -129,7 +129,7 @@ def test_twenty_peers_have_equal_shares_of_one_slot() -> None:
 
 
 @SEEDS
-def test_tit_for_tat_makes_free_riders_wait_and_generosity_does_not(seeds) -> None:
+def test_tit_for_tat_slows_free_riders_but_generous_choking_does_not(seeds) -> None:
     slower = {}
     for choking in ("tit-for-tat", "generous"):
         times_s = [

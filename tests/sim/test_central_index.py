@@ -32,7 +32,7 @@ def test_the_first_node_is_the_index_and_lists_all_others() -> None:
         assert len(cluster.trace.of(Registered)) == 19
 
 
-def test_a_question_costs_two_messages_and_one_for_each_copy() -> None:
+def test_search_costs_two_messages_plus_one_per_result() -> None:
     with network() as cluster:
         found = cluster[3].search("lecture")
 
@@ -53,7 +53,7 @@ def test_files_come_from_peers_and_not_from_the_index() -> None:
         assert cluster[0].counters.sent.get("Piece") is None
 
 
-def test_without_the_index_nothing_is_found_and_known_files_still_come() -> None:
+def test_without_the_index_searches_fail_but_downloads_work() -> None:
     with network() as cluster:
         source = cluster[3].search("lecture 08")[0]
         cluster.kill(0)
@@ -65,7 +65,7 @@ def test_without_the_index_nothing_is_found_and_known_files_still_come() -> None
         assert len(cluster.trace.of(IndexGone)) == 19
 
 
-def test_an_index_that_comes_back_is_filled_again() -> None:
+def test_restarted_index_is_repopulated() -> None:
     with network() as cluster:
         cluster.kill(0)
         cluster.advance(10)
@@ -78,7 +78,7 @@ def test_an_index_that_comes_back_is_filled_again() -> None:
         assert len(cluster[3].search("lecture")) == 19
 
 
-def test_who_is_silent_expires_and_who_returns_is_listed_again() -> None:
+def test_silent_peer_expires_and_is_listed_again_when_it_returns() -> None:
     with network() as cluster:
         cluster.pause(5)
         cluster.advance(40)
@@ -90,7 +90,7 @@ def test_who_is_silent_expires_and_who_returns_is_listed_again() -> None:
         assert len(cluster[3].search("lecture 05")) == 1
 
 
-def test_a_full_index_refuses_whoever_comes_later() -> None:
+def test_full_index_rejects_new_peers() -> None:
     with Cluster(
         CentralIndex, 1, carrier="virtual", seed=7, progress="none", max_peers=3
     ) as cluster:
@@ -102,7 +102,7 @@ def test_a_full_index_refuses_whoever_comes_later() -> None:
             cluster[6].search("anything")
 
 
-def test_files_beyond_the_limit_are_not_listed_and_counted() -> None:
+def test_files_beyond_the_limit_are_rejected_and_counted() -> None:
     class Loose(CentralIndex):
         """A peer that ignores the index's limit on shared files."""
 

@@ -16,7 +16,7 @@ from tests.sizes import large
 
 @pytest.mark.parametrize("n", [1, 2, 3, 5, 16, 60])
 @pytest.mark.parametrize("lookup", ["iterative", "recursive"])
-def test_a_ring_of_any_size_is_right_in_every_table(n, lookup):
+def test_all_routing_state_is_correct_for_any_ring_size(n, lookup):
     ring = ChordRing(n, lookup=lookup)
     ring.settle()
     ring.run(node.protocol.fix_fingers() for node in ring.nodes)
@@ -29,7 +29,7 @@ def test_a_ring_of_any_size_is_right_in_every_table(n, lookup):
 
 
 @pytest.mark.parametrize("seed", [0, *map(large, range(1, 5))])
-def test_eight_that_join_at_once_and_a_third_that_dies_leave_one_ring(seed):
+def test_ring_survives_eight_concurrent_joins_and_30_percent_crashes(seed):
     ring = ChordRing(24, seed=seed)
     ring.settle()
     keys = [ring[i % 24].put(f"value {i}".encode()) for i in range(60)]
@@ -42,7 +42,7 @@ def test_eight_that_join_at_once_and_a_third_that_dies_leave_one_ring(seed):
     dying = ring.rng.sample(ring.nodes, len(ring.nodes) * 3 // 10)
     for node in dying:
         node.kill()
-    names = {node.name for node in dying}
+    names = {node.to_wire for node in dying}
     kept = [key for key in keys if not holders[key] <= names]
 
     ring.settle()
@@ -57,7 +57,7 @@ def test_eight_that_join_at_once_and_a_third_that_dies_leave_one_ring(seed):
     assert values == [f"value {keys.index(key)}".encode() for key in kept]
 
 
-def test_the_ring_stays_one_after_every_second_of_crashes_and_joins():
+def test_ring_stays_connected_during_alternating_crashes_and_joins():
     """One crash or join at a time, with time for successor lists to stabilize."""
     ring = ChordRing(20, stabilize_s=1.0)
     ring.settle()
@@ -73,7 +73,7 @@ def test_the_ring_stays_one_after_every_second_of_crashes_and_joins():
         assert check.ring(ring), (step, check.ring(ring))
 
 
-def test_who_leaves_hands_its_values_over_even_without_copies():
+def test_leaving_node_hands_off_its_values_without_replication():
     ring = ChordRing(12, replicas=1)
     ring.settle()
     keys = [ring[i % 12].put(f"value {i}".encode()) for i in range(40)]
@@ -89,7 +89,7 @@ def test_who_leaves_hands_its_values_over_even_without_copies():
     assert check.keys(ring)
 
 
-def test_a_stray_copy_goes_home_and_then_goes():
+def test_misplaced_replica_is_handed_off_and_then_deleted():
     ring = ChordRing(20, replicas=2)
     ring.settle()
     key = ring[0].put(b"one value")
@@ -104,7 +104,7 @@ def test_a_stray_copy_goes_home_and_then_goes():
     assert check.replicas(ring, among=[key])
 
 
-def test_another_value_under_a_key_replaces_the_one_before_everywhere():
+def test_put_overwrites_the_old_value_on_all_replicas():
     ring = ChordRing(10)
     ring.settle()
     ring[1].put(b"old", 12345)
@@ -134,7 +134,7 @@ def test_virtual_nodes_make_one_ring_and_even_out_the_load():
     assert many[11].get(key) == b"value"
 
 
-def test_ten_percent_loss_costs_time_and_no_answer():
+def test_lookups_stay_correct_under_ten_percent_packet_loss():
     ring = ChordRing(40)
     ring.settle()
     ring.faults.link = Link(latency=Constant(0.01), loss=0.1)
@@ -148,7 +148,7 @@ def test_ten_percent_loss_costs_time_and_no_answer():
     assert check.ring(ring)
 
 
-def test_an_id_that_is_taken_is_a_sentence():
+def test_joining_with_a_duplicate_id_raises_an_error():
     ring = ChordRing(1, hashed_ids=False, id_bits=8)
     taken = ring.nodes[0].me.id
     other = ring.sim.add(
@@ -159,7 +159,7 @@ def test_an_id_that_is_taken_is_a_sentence():
         ring.run([other.protocol.bootstrap([ring.nodes[0].me.address])])
 
 
-def test_one_crash_cuts_the_naive_ring_for_good_and_not_ours():
+def test_one_crash_permanently_breaks_only_the_naive_ring():
     naive = ChordRing(8, protocol=NaiveChord)
     ours = ChordRing(8)
     for ring in (naive, ours):
@@ -184,7 +184,7 @@ def test_one_crash_cuts_the_naive_ring_for_good_and_not_ours():
         large(1024, 5.8, 4, 300),
     ],
 )
-def test_paths_are_as_long_as_the_table_says(nodes, hops, rings, lookups):
+def test_path_lengths_match_the_published_table(nodes, hops, rings, lookups):
     rows = [
         experiments.path_length([nodes], seed, lookups, successors=1)[0]
         for seed in range(rings)
@@ -194,9 +194,9 @@ def test_paths_are_as_long_as_the_table_says(nodes, hops, rings, lookups):
     assert all(row["right"] == 1 for row in rows)
 
 
-def test_a_path_is_what_the_pseudocode_of_the_paper_walks():
+def test_hop_counts_match_the_papers_pseudocode():
     """Compare hop counts with Figure 5's pseudocode, also for a node's own keys."""
-    ring = experiments.PlacedRing(24, 5, ChordConfig.of(successors=1, id_bits=12))
+    ring = experiments.ConvergedRing(24, 5, ChordConfig.of(successors=1, id_bits=12))
     ids = sorted(node.me.id for node in ring.nodes)
 
     def successor(key):
@@ -236,14 +236,14 @@ def test_lookups_survive_half_of_all_nodes_dying_at_once(dead, path, timeouts):
     ("virtual_nodes", "p99", "p1"),
     [large(1, 4.6, 0.01), (5, 2.3, 0.25), large(20, 1.65, 0.51)],
 )
-def test_load_is_as_uneven_as_the_table_says(virtual_nodes, p99, p1):
+def test_load_imbalance_matches_the_published_table(virtual_nodes, p99, p1):
     found = experiments.load(10_000, 500_000, 1, virtual_nodes)
 
     assert found["p99"] == pytest.approx(p99, rel=0.1)
     assert found["p1"] == pytest.approx(p1, rel=0.15, abs=0.02)
 
 
-def test_without_copies_as_many_keys_are_lost_as_nodes():
+def test_without_replication_key_loss_equals_the_node_failure_rate():
     for dead in (0.05, 0.1, 0.2):
         assert experiments.misses(5000, 50_000, dead, 1) == pytest.approx(
             dead, abs=0.01
@@ -251,7 +251,7 @@ def test_without_copies_as_many_keys_are_lost_as_nodes():
     assert experiments.misses(5000, 50_000, 0.1, 1, replicas=4) < 0.001
 
 
-def test_churn_costs_timeouts_and_hardly_any_lookup():
+def test_churn_causes_timeouts_but_few_failed_lookups():
     calm, busy = (
         churn_run(churn_at(rate, 100), 1, nodes=100, seconds=200, stabilize_s=30)
         for rate in (0.02, 0.4)
@@ -268,5 +268,5 @@ def _holders(ring):
     for node in ring.alive():
         for place in node.protocol.positions:
             for key in place.storage.items:
-                found.setdefault(key, set()).add(node.name)
+                found.setdefault(key, set()).add(node.to_wire)
     return found

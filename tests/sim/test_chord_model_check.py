@@ -6,12 +6,12 @@ The two or three stable nodes are Zave's r + 1, for successor lists of length 1 
 import pytest
 
 from p2pkit.classroom.experiments.model_check import (
-    PATIENT,
-    Machine,
-    Place,
+    MODEL_SETTINGS,
+    MemberState,
+    NodeMachine,
+    broken_invariant,
     explore,
     is_ideal,
-    what_is_broken,
 )
 from p2pkit.core import Contact, LocalProtocolError
 from p2pkit.protocols.chord import Chord
@@ -36,7 +36,7 @@ def test_no_interleaving_breaks_the_ring(layout, events, at_once):
     assert seen.states > 100 * events
 
 
-def test_the_naive_twin_breaks_although_every_failure_spares_a_successor():
+def test_naive_chord_breaks_even_if_each_failure_leaves_a_successor():
     seen = explore(NaiveChord, "SSN", 2)
 
     assert not seen
@@ -49,18 +49,18 @@ def test_the_naive_twin_breaks_although_every_failure_spares_a_successor():
     assert seen.violation.story[-1].ring[1].successors == ("N2",)
 
 
-def test_one_crash_of_a_successor_breaks_the_naive_twin():
+def test_one_successor_crash_breaks_naive_chord():
     seen = explore(NaiveChord, "SSSF", 1, spares=False)
 
     assert seen.violation is not None
     assert [str(moment) for moment in seen.violation.story] == ["begin", "fail F3"]
 
 
-def test_the_naive_twin_is_right_while_nobody_fails():
+def test_naive_chord_is_correct_without_failures():
     assert explore(NaiveChord, "SSN", 1)
 
 
-class SetInItsWays(NaiveChord):
+class NeverUpdatesPredecessor(NaiveChord):
     """A variant that keeps its first predecessor, so new nodes are never inserted."""
 
     def receive(self, sender, message):
@@ -69,14 +69,14 @@ class SetInItsWays(NaiveChord):
         self.predecessor = before or self.predecessor
 
 
-def test_a_ring_that_is_whole_and_can_never_be_brought_into_order_is_found():
-    seen = explore(SetInItsWays, "SSN", 1)
+def test_detects_a_connected_ring_that_can_never_stabilize():
+    seen = explore(NeverUpdatesPredecessor, "SSN", 1)
 
     assert seen.violation is not None
     assert "no repair ever leads back" in seen.violation.reason
 
 
-def test_what_was_not_seen_is_not_called_in_order():
+def test_incomplete_exploration_is_not_reported_as_success():
     seen = explore(Chord, "SSSN", 1, limit=50, successors=2)
 
     assert not seen
@@ -85,7 +85,7 @@ def test_what_was_not_seen_is_not_called_in_order():
 
 
 @pytest.mark.parametrize(("layout", "at_once"), [("SSSF", 1), large("SSN", 2)])
-def test_the_same_question_has_the_same_answer(layout, at_once):
+def test_exploration_is_deterministic(layout, at_once):
     first, second = (
         explore(Chord, layout, 1, at_once=at_once, successors=2) for _ in range(2)
     )
@@ -93,17 +93,17 @@ def test_the_same_question_has_the_same_answer(layout, at_once):
     assert first == second
 
 
-def test_other_letters_make_no_layout():
+def test_rejects_invalid_layouts():
     with pytest.raises(LocalProtocolError, match="S, F and N"):
         explore(Chord, "SSX")
     with pytest.raises(LocalProtocolError, match="at least one S"):
         explore(Chord, "NN")
 
 
-def test_a_frozen_node_goes_on_where_it_was_with_its_callbacks():
-    config = Chord.Config.of(**PATIENT)
+def test_saved_node_state_resumes_with_its_pending_callbacks():
+    config = Chord.Config.of(**MODEL_SETTINGS)
     me, other = (Contact(at, (f"127.0.0.{at}", 6881)) for at in (1, 2))
-    machine = Machine(Chord, config, me, 1)
+    machine = NodeMachine(Chord, config, me, 1)
 
     asked = machine.react(0, "bootstrap", (other.address,))
     gave_up = machine.react(asked.state, "time-out")
@@ -116,7 +116,8 @@ def test_a_frozen_node_goes_on_where_it_was_with_its_callbacks():
 
 def places(*rows):
     return tuple(
-        Place(name, number, after, None) for number, (name, after) in enumerate(rows)
+        MemberState(name, number, after, None)
+        for number, (name, after) in enumerate(rows)
     )
 
 
@@ -138,16 +139,16 @@ def places(*rows):
         (places(("a", ("b",)), ("b", ("n",))), "b follows n, which is no member"),
     ],
 )
-def test_rules_name_what_is_broken(ring, reason):
-    found = what_is_broken(ring, frozenset("abcdn"))
+def test_invariant_violations_are_described(ring, reason):
+    found = broken_invariant(ring, frozenset("abcdn"))
 
     assert reason in found
     assert bool(reason) == bool(found)
 
 
 def test_a_ring_is_ideal_when_all_know_their_neighbors():
-    good = (Place("a", 0, ("b",), "b"), Place("b", 1, ("a", "x"), "a"))
-    skips = (Place("a", 0, ("x", "b"), "b"), Place("b", 1, ("a",), "a"))
+    good = (MemberState("a", 0, ("b",), "b"), MemberState("b", 1, ("a", "x"), "a"))
+    skips = (MemberState("a", 0, ("x", "b"), "b"), MemberState("b", 1, ("a",), "a"))
 
     assert is_ideal(good, frozenset("ab"))
     assert not is_ideal(skips, frozenset("ab"))

@@ -5,11 +5,11 @@ import pytest
 from p2pkit.core import LocalProtocolError
 from p2pkit.faults import Partition
 from p2pkit.observe import check
-from p2pkit.protocols.chord.reunion import REMEMBERED
+from p2pkit.protocols.chord.reunion import MAX_LOST
 from tests.chord_ring import ChordRing
 from tests.sizes import large
 
-PARTED_S = 100.0  # long enough for each side to forget the others
+PARTITION_S = 100.0  # long enough for each side to forget the others
 
 
 def split(ring, parts):
@@ -17,10 +17,10 @@ def split(ring, parts):
     some = ring.rng.sample(ring.nodes, len(ring.nodes))
     groups = [[one.me.address for one in some[i::parts]] for i in range(parts)]
     ring.faults.add(Partition(groups))
-    ring.sim.advance(PARTED_S)
+    ring.sim.advance(PARTITION_S)
 
 
-def comes_together(ring, within_s=600):
+def merges(ring, within_s=600):
     """Advance time without any calls; return whether the ring merges and stabilizes."""
     for _ in range(within_s // 10):
         ring.sim.advance(10)
@@ -39,9 +39,7 @@ def comes_together(ring, within_s=600):
         (20, {}),  # every node isolated
     ],
 )
-def test_parted_rings_become_one_and_lose_nothing_that_was_put_meanwhile(
-    parts, settings
-):
+def test_partitioned_rings_merge_without_losing_values(parts, settings):
     ring = ChordRing(20, **settings)
     ring.settle()
     keys = {ring[i].put(b"before %d" % i): b"before %d" % i for i in range(20)}
@@ -50,7 +48,7 @@ def test_parted_rings_become_one_and_lose_nothing_that_was_put_meanwhile(
     keys |= {ring[i].put(b"parted %d" % i): b"parted %d" % i for i in range(20)}
 
     ring.faults.clear()
-    together = comes_together(ring)
+    together = merges(ring)
     ring.sim.advance(6 * ring.config.replicate_s)
 
     assert cycles >= parts
@@ -60,51 +58,51 @@ def test_parted_rings_become_one_and_lose_nothing_that_was_put_meanwhile(
 
 
 @pytest.mark.parametrize("index", [0, 5])
-def test_a_node_that_was_cut_off_alone_comes_back_unasked(index):
+def test_isolated_node_rejoins_automatically(index):
     """This includes the first node, which has no bootstrap contact."""
     ring = ChordRing(12)
     ring.settle()
     others = [one.me.address for one in ring.nodes]
     lonely = others.pop(index)
     ring.faults.add(Partition([[lonely], others]))
-    ring.sim.advance(PARTED_S)
+    ring.sim.advance(PARTITION_S)
     assert check.appendages(ring).evidence["cycles"] == 2
 
     ring.faults.clear()
 
-    assert comes_together(ring), check.ring(ring)
+    assert merges(ring), check.ring(ring)
 
 
-def test_no_more_of_the_lost_are_remembered_than_may_be():
+def test_list_of_lost_peers_is_bounded():
     ring = ChordRing(40)
     ring.settle()
     ring.run(node.protocol.fix_fingers() for node in ring.nodes)
     first = ring.nodes[0].protocol
     for node in ring.nodes[1:]:
-        first.members.reunion.on_lost(node.me.address)
+        first.members.merger.on_lost(node.me.address)
     stranger = ("127.9.9.9", 1)
-    first.members.reunion.on_lost(stranger)
+    first.members.merger.on_lost(stranger)
 
     known = {edge.to.address for edge in first.neighbors()}
-    lost = set(first.members.reunion.lost)
-    assert len(lost) == min(REMEMBERED, len(known)) > 0
+    lost = set(first.members.merger.lost)
+    assert len(lost) == min(MAX_LOST, len(known)) > 0
     assert lost <= known
     assert stranger not in lost
 
 
-def test_members_found_to_be_on_our_ring_are_looked_for_no_longer():
+def test_lost_peers_are_no_longer_probed_after_the_merge():
     ring = ChordRing(12)
     ring.settle()
     split(ring, 2)
     ring.faults.clear()
-    assert comes_together(ring)
+    assert merges(ring)
 
     ring.sim.advance(16 * 30 * ring.config.seek_s / 10)
 
-    assert [list(one.protocol.members.reunion.lost) for one in ring.nodes] == [[]] * 12
+    assert [list(one.protocol.members.merger.lost) for one in ring.nodes] == [[]] * 12
 
 
-def test_of_two_that_join_at_once_with_one_id_one_is_told():
+def test_one_of_two_concurrent_joins_with_the_same_id_fails():
     ring = ChordRing(4, hashed_ids=False, id_bits=16)
     ring.settle()
     taken = 4711
@@ -130,7 +128,7 @@ def test_of_two_that_join_at_once_with_one_id_one_is_told():
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_further_positions_whose_ids_are_taken_are_done_without(seed):
+def test_virtual_nodes_with_colliding_ids_are_skipped(seed):
     # 24 virtual nodes among 64 ids, so many ids collide.
     ring = ChordRing(1, seed=seed, hashed_ids=False, id_bits=6, virtual_nodes=4)
     for _ in range(5):
@@ -146,8 +144,8 @@ def test_further_positions_whose_ids_are_taken_are_done_without(seed):
 
 def _with_a_free_id(ring):
     number = len(ring.nodes)
-    stand = {place.me.id for one in ring.nodes for place in one.protocol.positions}
-    free = next(one for one in range(number * 10, 64) if one not in stand)
+    used_ids = {place.me.id for one in ring.nodes for place in one.protocol.positions}
+    free = next(one for one in range(number * 10, 64) if one not in used_ids)
     return ring.sim.add(
         f"n{number:03}", ring.protocol, (f"127.1.0.{number}", 6881), config=ring.config,
         node_id=free,

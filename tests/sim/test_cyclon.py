@@ -20,7 +20,7 @@ def overlay():
 
 
 @pytest.mark.parametrize("n", [1, 2, 3, 25])
-def test_a_tiny_overlay_hangs_together_and_nobody_knows_itself(n):
+def test_tiny_overlay_is_connected_and_has_no_self_links(n):
     network = Network(Cyclon, n)
     network.sim.advance(100)
 
@@ -31,7 +31,7 @@ def test_a_tiny_overlay_hangs_together_and_nobody_knows_itself(n):
 
 # Shuffling preserves the number of entries, so the mean in-degree equals the view size,
 # and no node's in-degree is very low or very high.
-def test_views_are_full_and_in_degrees_lie_close_around_their_size(overlay):
+def test_views_are_full_and_in_degrees_are_close_to_the_view_size(overlay):
     found = views.degrees(overlay.snapshot(), "view").values()
 
     assert statistics.mean(found) == pytest.approx(20, rel=0.01)
@@ -47,7 +47,7 @@ def test_paths_and_clustering_are_those_of_a_random_graph(overlay):
     assert shape.clustering < 2 * shape.degree / N
 
 
-def test_walks_end_everywhere_about_equally_often(overlay):
+def test_random_walks_sample_nodes_almost_uniformly(overlay):
     found = Counter()
     for node in overlay.nodes[:50]:
         found.update(overlay.sim.run(node.protocol.sample(160), 10))
@@ -59,7 +59,7 @@ def test_walks_end_everywhere_about_equally_often(overlay):
     assert statistics.pvariance(counts) < 3 * statistics.mean(counts)
 
 
-def test_the_dead_vanish_from_all_views_and_the_rest_hangs_together():
+def test_dead_nodes_leave_all_views_and_the_overlay_stays_connected():
     network = Network(Cyclon, 200)
     network.sim.advance(50)
     network.kill(0.5)
@@ -72,11 +72,11 @@ def test_the_dead_vanish_from_all_views_and_the_rest_hangs_together():
     assert views.connected(network, "view")
 
 
-def test_healthy_nodes_refuse_nothing_of_each_other(overlay):
+def test_healthy_overlay_rejects_no_messages(overlay):
     assert overlay.rejected() == {}
 
 
-def test_a_newcomer_whose_contacts_are_dead_says_so_and_goes_on_trying():
+def test_bootstrap_fails_when_all_contacts_are_dead():
     network = Network(Cyclon, 3)
     node = network.add()
     network.nodes[0].kill()

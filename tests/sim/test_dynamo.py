@@ -36,19 +36,19 @@ def assert_is_caught(trial):
 @SEEDS
 @pytest.mark.parametrize("merge", MERGES)
 @pytest.mark.parametrize(("n", "r", "w"), [(3, 2, 2), (3, 1, 3), (3, 3, 1), (5, 2, 4)])
-def test_quorums_that_meet_miss_no_acknowledged_write(n, r, w, merge, seeds):
+def test_overlapping_quorums_miss_no_acknowledged_write(n, r, w, merge, seeds):
     trial = register_trial("last_write", "read_your_writes", n=n, r=r, w=w, merge=merge)
 
     assert_holds(trial, seeds)
 
 
 @pytest.mark.parametrize(("n", "r", "w"), [(3, 1, 1), (3, 1, 2), (3, 2, 1), (4, 2, 2)])
-def test_quorums_that_need_not_meet_are_caught(n, r, w):
+def test_non_overlapping_quorums_are_caught_reading_stale_values(n, r, w):
     assert_is_caught(register_trial("last_write", n=n, r=r, w=w))
 
 
 @pytest.mark.parametrize("store", STORES)
-def test_a_store_holds_its_trial(store):
+def test_store_passes_its_fault_injection_trial(store):
     assert_holds(WHOLE[store], 5)
 
 
@@ -63,7 +63,7 @@ def test_crdts_converge_over_gossip_in_1000_runs():
     assert_holds(CRDTS, 1000)
 
 
-def test_writes_from_one_reading_are_siblings_even_through_one_node():
+def test_writes_with_the_same_context_are_siblings_even_on_one_node():
     with at_rest(Dynamo, 5, 7) as cluster:
         node = cluster[0]
         node.put(b"k", b"old")
@@ -78,7 +78,7 @@ def test_writes_from_one_reading_are_siblings_even_through_one_node():
         assert cluster[2].get(b"k").values == ()
 
 
-def test_a_clock_names_replicas_however_many_nodes_write():
+def test_vector_clock_size_is_bounded_by_the_replica_count():
     with at_rest(Dynamo, 12, 7) as cluster:
         for node in cluster:
             node.put(b"k", node.name)
@@ -92,7 +92,7 @@ def test_a_clock_names_replicas_however_many_nodes_write():
 @pytest.mark.parametrize(
     "way", [{}, {"read_repair": "background"}, {"handoff": True}, {"sync_rounds": 2}]
 )
-def test_each_way_of_repair_alone_updates_a_replica_that_was_away(way):
+def test_each_repair_mechanism_alone_updates_a_stale_replica(way):
     with at_rest(Dynamo, 5, 7, **NO_REPAIR | way) as cluster:
         cluster[0].put(b"k", b"old")
         cluster.advance(1)
@@ -123,7 +123,7 @@ def test_merkle_trees_fetch_only_the_key_that_differs():
         assert (sent["Compare"].messages, sent["Read"].messages) == (4, 1)
 
 
-def test_keys_follow_the_ring_when_all_nodes_are_exchanged():
+def test_keys_survive_replacing_all_nodes():
     with at_rest(Dynamo, 3, 7) as cluster:
         keys = [b"%d" % i for i in range(20)]
         cluster.call_many([(0, "put", (key, key)) for key in keys])
@@ -137,7 +137,7 @@ def test_keys_follow_the_ring_when_all_nodes_are_exchanged():
         assert [cluster[4].read(key) for key in keys] == keys
 
 
-def test_a_wiped_replica_does_not_count_a_write_under_its_old_name():
+def test_wiped_replica_does_not_reuse_its_old_writer_id():
     with at_rest(Dynamo, 3, 7, read_first=False) as cluster:
         cluster[0].put(b"k", b"a")
 
@@ -147,7 +147,7 @@ def test_a_wiped_replica_does_not_count_a_write_under_its_old_name():
         assert cluster[1].get(b"k").values == (b"a", b"b")
 
 
-def test_a_key_that_is_full_of_siblings_refuses_more_and_loses_none():
+def test_key_at_the_sibling_limit_rejects_more_and_loses_none():
     with at_rest(Dynamo, 3, 7) as cluster:
         values = tuple(bytes([i]) * 8192 for i in range(7))
         for value in values:
@@ -177,7 +177,7 @@ def test_a_key_that_is_full_of_siblings_refuses_more_and_loses_none():
         (Crdt, "merge", (3,), "no list of entries"),
     ],
 )
-def test_a_bad_call_is_refused_and_its_node_lives(protocol, verb, args, said):
+def test_invalid_call_is_rejected_without_crashing_the_node(protocol, verb, args, said):
     with at_rest(protocol, 4, 7) as cluster:
         with pytest.raises(LocalProtocolError, match=said):
             cluster.call(0, verb, args)

@@ -38,7 +38,7 @@ def after(cluster, action, seconds=SETTLE_S, **values):
 
 
 @pytest.mark.parametrize(("nodes", "seed"), [(24, 7), large(64, 1), large(64, 2)])
-def test_the_attack_takes_the_key_and_each_switch_has_its_effect(nodes, seed):
+def test_attack_captures_the_key_and_each_defense_takes_effect(nodes, seed):
     with start_scene("eclipse", nodes, carrier="virtual", seed=seed) as cluster:
         cluster.advance(3)
 
@@ -99,7 +99,7 @@ def test_the_same_attack_again_restarts_the_same_attackers(cluster):
         ("start_attack", {"target": "x"}, "no parameter 'target'"),
     ],
 )
-def test_an_impossible_action_says_why_and_adds_no_node(action, values, error):
+def test_invalid_action_raises_an_error_and_adds_no_node(action, values, error):
     with start_scene("eclipse", 2, carrier="virtual") as cluster:
         with pytest.raises(P2PError, match=error):
             director(cluster).act(action, **values)
@@ -151,14 +151,16 @@ def test_any_cluster_shows_its_attackers_poisoned_entries_and_meters():
     for one in pictures:
         red = {(x.name, x.shape) for x in one.dots if x.fill == ATTACKER_COLOR}
         assert red == {(name, "star") for name in attackers}
-        assert [set(x.pairs) for x in one.strands if x.kind == POISONED] == [poisoned]
+        assert [set(x.pairs) for x in one.edge_groups if x.kind == POISONED] == [
+            poisoned
+        ]
         assert one.caption == (
             f"24 nodes, {links} links; captured share 100%; read success 50%"
         )
     assert layouter.places == {one.name: one.place for one in pictures[0].dots}
 
 
-def test_an_attacker_stands_out_whatever_its_class_says():
+def test_attacker_is_drawn_as_a_star_regardless_of_its_class():
     with Cluster(BitTorrent, 2, carrier="virtual", seed=7) as cluster:
         cluster.add_attackers(Polluter, 1)
         shown = still(cluster.snapshot()).picture

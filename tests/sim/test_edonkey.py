@@ -66,7 +66,7 @@ def test_a_file_is_found_and_downloaded(size):
     assert net.run(peer.download(hit.link)) == DATA[:size]
 
 
-def test_a_block_that_requests_repeat_is_sent_once():
+def test_block_requested_repeatedly_is_sent_once():
     net, data = Net(part_bytes=9_728_000), DATA * 100
     owner = net.source(data, max_upload=1e6)
 
@@ -132,7 +132,7 @@ def test_two_files_come_from_one_source():
     assert [net.run(one) for one in both] == [DATA, DATA[::-1]]
 
 
-def test_peers_that_dial_each_other_at_once_keep_their_places():
+def test_peers_that_dial_each_other_at_once_keep_their_queue_positions():
     net = Net(max_upload=1000.0, slots=1)
     peers = [net.peer() for _ in range(4)]
     links = [one.share("file", DATA[i:]) for i, one in enumerate(peers)]
@@ -144,7 +144,7 @@ def test_peers_that_dial_each_other_at_once_keep_their_places():
     assert all(one.done and one.result for one in downloads)
 
 
-def test_a_transfer_outlives_the_server_and_a_search_does_not():
+def test_server_failure_breaks_searches_but_not_transfers():
     net = Net(max_upload=100.0)
     net.source()
     peer = net.peer()
@@ -157,7 +157,7 @@ def test_a_transfer_outlives_the_server_and_a_search_does_not():
         net.run(peer.search("song"))
 
 
-def test_the_index_forgets_a_peer_that_leaves_and_a_download_says_so():
+def test_departed_peer_is_unindexed_and_its_download_fails():
     net = Net()
     net.source()
     net.sim.nodes["127.1.0.2"].kill()
@@ -168,7 +168,7 @@ def test_the_index_forgets_a_peer_that_leaves_and_a_download_says_so():
 
 
 @pytest.mark.parametrize("credits", [True, False])
-def test_credit_overtakes_a_longer_wait(credits):
+def test_peer_with_credit_overtakes_a_longer_waiting_peer(credits):
     net = Net(slots=1, credits=credits, credit_bytes=100)
     giver, owner = net.source(), net.peer(max_upload=50.0)
     net.run(owner.download(net.link))
@@ -217,7 +217,7 @@ def test_the_server_bounds_a_clients_offers():
 
 
 @pytest.mark.parametrize("seed", [1, *map(large, range(2, 6))])
-def test_10_000_mutated_messages_crash_nothing_and_leave_nothing(seed):
+def test_10_000_mutated_messages_cause_no_crash_or_leaked_state(seed):
     net, rng = Net(queue_s=100.0), random.Random(seed)
     owner, server = net.source(), net.server.protocol
     wanted = link_of("wanted", DATA[:2500], PART)
@@ -251,7 +251,7 @@ def test_10_000_mutated_messages_crash_nothing_and_leave_nothing(seed):
 
 
 @pytest.mark.parametrize("seeds", [5, large(200)])
-def test_the_trial_holds(seeds):
+def test_passes_its_fault_injection_trial(seeds):
     assert TRIAL.seeds(range(seeds), 1).outcome == "holds"
 
 

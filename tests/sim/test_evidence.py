@@ -46,7 +46,7 @@ def assert_in_order(text, *parts):
         assert found, part
 
 
-def test_it_shows_an_old_entry_committed_in_a_new_term_and_then_replaced(report):
+def test_report_shows_old_term_entry_committed_then_replaced(report):
     text = report(raft.figure_8, FIGURE_8)
 
     assert_in_order(
@@ -67,7 +67,7 @@ def test_it_shows_an_old_entry_committed_in_a_new_term_and_then_replaced(report)
     assert "The overlay" not in text
 
 
-def test_it_shows_what_a_restart_forgot(report):
+def test_report_shows_state_lost_in_a_restart(report):
     assert_in_order(
         report(raft.forgets_vote, LOST_VOTE),
         "emits Elected(term=3)",
@@ -78,7 +78,7 @@ def test_it_shows_what_a_restart_forgot(report):
     )
 
 
-def test_it_names_and_marks_a_late_message(report):
+def test_report_marks_a_delayed_message(report):
     assert_in_order(
         report(raft.truncates, OLD_APPEND),
         "n01 to n00, message 6 (Append, sent at 0.330 s): takes 0.175 s",
@@ -89,7 +89,7 @@ def test_it_names_and_marks_a_late_message(report):
     )
 
 
-def test_it_keeps_causes_before_effects_within_one_instant(report):
+def test_report_keeps_causal_order_of_simultaneous_events(report):
     pauses = Step(0.2369, "pause", (1,), 0.17), Step(0.4093, "pause", (2,), 0.1981)
     case = Case(138, 3, pauses, usual_s=0.01, ends_s=1.0)
 
@@ -103,7 +103,7 @@ def test_it_keeps_causes_before_effects_within_one_instant(report):
     )
 
 
-def test_an_invariant_that_inspects_nodes_gives_the_same_run_when_watched():
+def test_watching_does_not_change_a_run_whose_invariant_inspects_nodes():
     def looks(cluster):
         return bool(cluster[0].inspect() and cluster.snapshot())
 
@@ -116,7 +116,7 @@ def test_an_invariant_that_inspects_nodes_gives_the_same_run_when_watched():
     assert watched.trace.digest() == trial.play(case).trace.digest()
 
 
-def test_its_axis_skips_idle_time_and_ends_at_the_violation():
+def test_time_axis_skips_idle_time_and_ends_at_the_violation():
     played = raft.forgets_vote.play(LOST_VOTE, watched=True)
 
     x = evidence.draw(raft.forgets_vote, played).messages.diagram.x
@@ -125,7 +125,7 @@ def test_its_axis_skips_idle_time_and_ends_at_the_violation():
     assert x(2.534) < x(2.6) == x(3.0)
 
 
-def test_it_reads_json_messages_and_marks_a_duplicate(report):
+def test_report_decodes_json_messages_and_marks_a_duplicate(report):
     plan = [Aim("repeat", "promise", amount=0.3)]
     trial = Trial(paxos.Paxos, {"read": None}, [lambda _: False], plan=plan, rate_hz=1)
 
@@ -135,7 +135,7 @@ def test_it_reads_json_messages_and_marks_a_duplicate(report):
     assert "promised[0]: 0 → 1" in text
 
 
-def test_it_shows_the_values_of_an_assertion_in_a_node(report):
+def test_report_shows_the_values_in_a_failed_node_assertion(report):
     class Strict(raft.Raft):
         def count_vote(self, sender):
             assert len(self.votes) > self.term, "too few"
@@ -169,7 +169,7 @@ def test_all_times_count_from_the_first_step_when_joining_takes_time(report):
     assert "50.250" not in text
 
 
-def test_a_long_run_without_a_trial_is_cut_to_the_part_before_its_violation(tmp_path):
+def test_report_of_a_long_run_keeps_only_the_part_near_the_violation(tmp_path):
     claims, path = [linearizable(Register(-1))], tmp_path / "report.html"
     calls = [Step(n / 100, "call", (0, "write", n)) for n in range(300)]
     case = Case(0, 3, (*calls, Step(3.0, "call", (0, "read")), Step(3.5, "kill", (1,))))
@@ -208,7 +208,7 @@ class Leased(Protocol):
         self.until_s = self.ctx.now() + 2
 
 
-def test_it_shows_the_item_that_changed_in_a_long_value(report):
+def test_report_shows_the_changed_item_of_a_long_value(report):
     trial = Trial(Leased, {"forget": None}, [lambda _: False])
 
     text = report(trial, Case(0, 3, (Step(0.1, "call", (0, "forget")),)))

@@ -59,7 +59,7 @@ def digests(seed: int, hash_seed: int) -> list[str]:
     return run.stdout.split()
 
 
-def test_searching_depends_on_the_seed_and_on_nothing_else() -> None:
+def test_search_depends_only_on_the_seed() -> None:
     first, again, other = digests(7, 1), digests(7, 4242), digests(8, 1)
 
     assert first == again

@@ -37,7 +37,7 @@ def test_a_flood_costs_2e_minus_n_plus_1(n: int, more: int, seed: int) -> None:
 
 
 @pytest.mark.parametrize("kind", [Gnutella, Supernodes])
-def test_who_has_lost_everybody_goes_back_to_whom_it_knew_first(kind: type) -> None:
+def test_isolated_node_reconnects_to_its_bootstrap_peers(kind: type) -> None:
     with Cluster(kind, 6, carrier="virtual", seed=7, progress="none") as cluster:
         cluster.wait_ready()
         with cluster.partition([[5], range(5)]):
@@ -49,7 +49,7 @@ def test_who_has_lost_everybody_goes_back_to_whom_it_knew_first(kind: type) -> N
         assert list(cluster.snapshot().nodes[5].edges)
 
 
-def test_a_given_link_takes_one_stream_and_the_three_steps_of_a_handshake() -> None:
+def test_each_topology_edge_costs_one_three_way_handshake() -> None:
     graph = nx.barabasi_albert_graph(60, 3, seed=7)
 
     with Cluster(Gnutella, topology=graph, carrier="virtual", seed=7) as cluster:

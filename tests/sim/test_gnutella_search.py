@@ -33,14 +33,16 @@ def sent(cluster: Cluster, kind: str = "Query") -> int:
     return 0 if tally is None else tally.messages
 
 
-def heard(cluster: Cluster) -> list[Any]:
+def query_records(cluster: Cluster) -> list[Any]:
     kind = "QueryHeard"
     return [one for one in cluster.trace if type(one.event).__name__ == kind]
 
 
 @settings(max_examples=20, deadline=None)
 @given(st.integers(2, 30), st.integers(0, 60), st.integers(1, 7), st.integers(0, 99))
-def test_a_flood_reaches_whom_breadth_first_search_does(n, more, ttl, seed) -> None:
+def test_flood_reaches_the_same_nodes_as_breadth_first_search(
+    n, more, ttl, seed
+) -> None:
     graph = nx.random_labeled_tree(n, seed=seed)
     graph.add_edges_from(list(nx.gnm_random_graph(n, more, seed=seed).edges))
     away = nx.single_source_shortest_path_length(graph, 0)
@@ -48,7 +50,7 @@ def test_a_flood_reaches_whom_breadth_first_search_does(n, more, ttl, seed) -> N
     with overlay(graph) as cluster:
         cluster[0].search("nothing", ttl=ttl)
 
-        reached = {one.node: one.event.hops for one in heard(cluster)}
+        reached = {one.node: one.event.hops for one in query_records(cluster)}
         names = [cluster[i].name for i in range(n)]
         assert reached == {names[i]: hops for i, hops in away.items() if hops <= ttl}
         inside = [i for i, hops in away.items() if hops < ttl]
@@ -67,7 +69,7 @@ def test_a_flood_reaches_whom_breadth_first_search_does(n, more, ttl, seed) -> N
     ],
     ids=lambda rule: f"{type(rule).__name__}-{getattr(rule, 'walkers', '')}",
 )
-def test_every_rule_finds_what_there_is_and_counts_no_file_twice(rule: Any) -> None:
+def test_every_rule_finds_all_copies_without_duplicates(rule: Any) -> None:
     graph = nx.random_regular_graph(4, N, seed=7)
     with overlay(graph) as cluster:
         for holder in (20, 40):
@@ -81,7 +83,7 @@ def test_every_rule_finds_what_there_is_and_counts_no_file_twice(rule: Any) -> N
         assert cluster.counters.rejected == {}
 
 
-def test_a_ring_that_finds_enough_asks_no_further() -> None:
+def test_expanding_ring_stops_after_enough_hits() -> None:
     graph = nx.path_graph(12)
     with overlay(graph) as cluster:
         cluster[3].share("near")
@@ -93,7 +95,7 @@ def test_a_ring_that_finds_enough_asks_no_further() -> None:
         assert sent(cluster) == 1 + 3
 
 
-def test_walkers_end_soon_after_enough_was_found() -> None:
+def test_walkers_stop_soon_after_enough_hits() -> None:
     graph = nx.random_regular_graph(4, N, seed=7)
     with overlay(graph) as cluster:
         for holder in range(1, N):
@@ -106,7 +108,7 @@ def test_walkers_end_soon_after_enough_was_found() -> None:
         assert 16 <= sent(cluster) <= 16 * 4
 
 
-def test_a_walk_ends_with_its_steps_and_costs_one_message_each() -> None:
+def test_walk_stops_at_its_step_limit_and_costs_one_message_per_step() -> None:
     graph = nx.random_regular_graph(4, N, seed=7)
     with overlay(graph) as cluster:
         rule = RandomWalk(walkers=5, most=40, check_every=4)
@@ -118,7 +120,7 @@ def test_a_walk_ends_with_its_steps_and_costs_one_message_each() -> None:
         assert sent(cluster, "Vendor") <= 2 * 5 * 9
 
 
-def test_walkers_whose_home_is_gone_end() -> None:
+def test_walkers_stop_when_their_origin_dies() -> None:
     graph = nx.random_regular_graph(4, 20, seed=7)
     with overlay(graph) as cluster:
         rule = RandomWalk(walkers=4, walk_s=0.5)
@@ -144,7 +146,7 @@ def share_of_steps(graph: nx.Graph, bias: float, some: list[int]) -> float:
     return visits / steps
 
 
-def test_a_walk_with_a_bias_comes_by_hubs_more_often() -> None:
+def test_biased_walk_visits_hubs_more_often() -> None:
     graph = nx.barabasi_albert_graph(200, 2, seed=7)
     hubs = sorted(range(200), key=graph.degree)[-10:]
     plain, biased = (share_of_steps(graph, bias, hubs) for bias in (0.0, 1.0))
@@ -190,7 +192,7 @@ def test_a_file_is_fetched_whole_and_in_parts(linked_to: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_crossing_dials_end_as_one_link_whatever_the_latency(seed: int) -> None:
+def test_simultaneous_dials_yield_one_link_at_any_latency(seed: int) -> None:
     graph = nx.complete_graph(8)
     late = Link(latency=Uniform(0.0, 0.4))
     with overlay(graph, seed=seed, link=late) as cluster:
@@ -201,7 +203,7 @@ def test_crossing_dials_end_as_one_link_whatever_the_latency(seed: int) -> None:
         assert streams == [7] * 8
 
 
-def test_servents_grow_their_own_overlay() -> None:
+def test_servents_build_a_connected_overlay_with_bounded_degree() -> None:
     with Cluster(
         Gnutella, nodes=50, carrier="virtual", seed=7, progress="none", degree=4
     ) as cluster:
@@ -213,7 +215,7 @@ def test_servents_grow_their_own_overlay() -> None:
         assert max(degree for _, degree in graph.degree) <= 16
 
 
-def test_links_of_the_dead_are_made_up_for() -> None:
+def test_links_to_dead_peers_are_replaced() -> None:
     with Cluster(
         Gnutella, nodes=30, carrier="virtual", seed=7, progress="none", degree=4
     ) as cluster:
@@ -228,7 +230,7 @@ def test_links_of_the_dead_are_made_up_for() -> None:
         assert min(degree for _, degree in alive.degree) >= 4
 
 
-def test_a_crawler_maps_who_is_linked_to_whom() -> None:
+def test_crawl_returns_the_neighbors_of_each_servent() -> None:
     graph = nx.random_regular_graph(3, 20, seed=7)
     with overlay(graph) as cluster:
         address = [cluster[i].address for i in range(20)]

@@ -28,7 +28,7 @@ def network(nodes: int, seed: int, **settings: Any) -> Cluster:
     return cluster
 
 
-def numbers(cluster: Cluster, role: str) -> list[int]:
+def indices_with_role(cluster: Cluster, role: str) -> list[int]:
     """Return the indices of the live nodes that have `role`."""
     alive = [i for i, one in enumerate(cluster) if one.state == "alive"]
     return [i for i in alive if cluster[i].inspect()["role"] == role]
@@ -40,10 +40,13 @@ def sent(cluster: Cluster, kind: str) -> int:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_few_are_elected_and_all_others_are_their_leaves(seed: int) -> None:
+def test_few_nodes_become_ultrapeers_and_the_rest_leaves(seed: int) -> None:
     with network(60, seed) as cluster:
         details = [one.inspect() for one in cluster]
-        ultrapeers, leaves = numbers(cluster, ULTRAPEER), numbers(cluster, LEAF)
+        ultrapeers, leaves = (
+            indices_with_role(cluster, ULTRAPEER),
+            indices_with_role(cluster, LEAF),
+        )
 
         assert len(ultrapeers) + len(leaves) == 60
         assert 3 <= len(ultrapeers) <= 12
@@ -61,30 +64,32 @@ def test_a_few_are_elected_and_all_others_are_their_leaves(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_only_fast_lines_are_elected(seed: int) -> None:
+def test_only_high_bandwidth_nodes_become_ultrapeers(seed: int) -> None:
     lines = {"speeds_kbit": (56, 56, 10_000), "min_speed_kbit": 1000}
     with network(60, seed, **lines) as cluster:
         speeds = {i: cluster[i].inspect()["speed_kbit"] for i in range(60)}
-        elected = set(numbers(cluster, ULTRAPEER)) - {0}  # the founder is forced
+        elected = set(indices_with_role(cluster, ULTRAPEER)) - {
+            0
+        }  # the founder is forced
 
         assert elected
         assert {speeds[i] for i in elected} == {10_000}
         assert 56 in speeds.values()
 
 
-def test_leaves_without_a_place_become_ultrapeers() -> None:
+def test_leaves_that_find_no_free_slot_become_ultrapeers() -> None:
     with network(60, 1, max_leaves=6, needed_at=1.0) as cluster:
         details = [one.inspect() for one in cluster]
-        leaves = numbers(cluster, LEAF)
+        leaves = indices_with_role(cluster, LEAF)
 
         assert all(one["leaves"] <= 6 for one in details)
         assert all(details[i]["ultrapeers"] > 0 for i in leaves)
         assert len(leaves) <= 6 * (60 - len(leaves))
 
 
-def test_roles_can_be_told_and_are_kept() -> None:
+def test_manually_assigned_roles_are_kept() -> None:
     with network(20, 1) as cluster:
-        leaf = numbers(cluster, LEAF)[0]
+        leaf = indices_with_role(cluster, LEAF)[0]
 
         assert cluster[leaf].take_role("ultrapeer") == "ultrapeer"
         cluster.advance(10)
@@ -101,7 +106,7 @@ def test_roles_can_be_told_and_are_kept() -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_flood_finds_every_copy_and_asks_only_leaves_that_may_have_it(
+def test_flood_finds_every_copy_and_queries_only_matching_leaves(
     seed: int,
 ) -> None:
     with network(60, seed) as cluster:
@@ -109,7 +114,7 @@ def test_a_flood_finds_every_copy_and_asks_only_leaves_that_may_have_it(
         for i in range(60):
             cluster[i].share("rare fish.txt" if i in holders else f"other {i}.txt")
         cluster.advance(2)
-        leaves = set(numbers(cluster, LEAF))
+        leaves = set(indices_with_role(cluster, LEAF))
         asker = min(leaves - holders)
 
         hits = cluster[asker].search("fish rare", rule="flood", want=1000)
@@ -121,9 +126,9 @@ def test_a_flood_finds_every_copy_and_asks_only_leaves_that_may_have_it(
         assert asked == holders & leaves
 
 
-def test_what_a_leaf_shares_later_is_found_and_what_it_withdraws_is_not() -> None:
+def test_search_reflects_files_a_leaf_later_shares_and_unshares() -> None:
     with network(30, 1) as cluster:
-        leaf, other = numbers(cluster, LEAF)[:2]
+        leaf, other = indices_with_role(cluster, LEAF)[:2]
         number = cluster[leaf].share("late news.txt", b"abc")
         cluster.advance(2)
 
@@ -134,20 +139,20 @@ def test_what_a_leaf_shares_later_is_found_and_what_it_withdraws_is_not() -> Non
         cluster.advance(2)
         before = sent(cluster, "Query")
         assert cluster[other].search("late news", rule="flood") == []
-        ultrapeers = len(numbers(cluster, ULTRAPEER))
+        ultrapeers = len(indices_with_role(cluster, ULTRAPEER))
         # No leaf was queried: messages went only from the searcher or an ultrapeer to
         # ultrapeers.
         assert sent(cluster, "Query") - before <= 3 + ultrapeers * (ultrapeers - 1)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_dynamic_querying_pays_less_for_what_is_common(seed: int) -> None:
+def test_dynamic_querying_is_cheaper_for_popular_files(seed: int) -> None:
     with network(100, seed) as cluster:
         for i in range(0, 100, 3):
             cluster[i].share(f"common song {i}.mp3")
         cluster[50].share("single.mp3")
         cluster.advance(2)
-        asker = next(i for i in numbers(cluster, LEAF) if i % 3 and i != 50)
+        asker = next(i for i in indices_with_role(cluster, LEAF) if i % 3 and i != 50)
         costs = {}
         for rule in ("flood", "dynamic"):
             before = sent(cluster, "Query")
@@ -160,15 +165,15 @@ def test_dynamic_querying_pays_less_for_what_is_common(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_leaves_find_another_when_their_ultrapeers_die(seed: int) -> None:
+def test_leaves_fail_over_when_their_ultrapeers_die(seed: int) -> None:
     with network(60, seed) as cluster:
-        ultrapeers = numbers(cluster, ULTRAPEER)
+        ultrapeers = indices_with_role(cluster, ULTRAPEER)
         for i in range(60):
             cluster[i].share(f"file {i:02}")
         cluster.kill(ultrapeers[: len(ultrapeers) // 2])
         cluster.advance(20)
 
-        leaves = numbers(cluster, LEAF)
+        leaves = indices_with_role(cluster, LEAF)
         assert all(cluster[i].inspect()["ultrapeers"] >= 1 for i in leaves)
         found = cluster[leaves[0]].search("file", rule="flood", want=1000)
         alive = [one.address for one in cluster if one.state == "alive"]
@@ -177,16 +182,16 @@ def test_leaves_find_another_when_their_ultrapeers_die(seed: int) -> None:
         }
 
 
-def test_when_all_ultrapeers_die_leaves_that_are_able_are_elected() -> None:
+def test_eligible_leaves_are_promoted_when_all_ultrapeers_die() -> None:
     with network(40, 1) as cluster:
-        cluster.kill(numbers(cluster, ULTRAPEER))
+        cluster.kill(indices_with_role(cluster, ULTRAPEER))
         cluster.advance(60)
 
         roles = Counter(one.inspect()["role"] for one in cluster.alive)
         assert roles[ULTRAPEER] > 0
 
 
-def test_a_bootstrap_node_takes_nobody_and_names_ultrapeers() -> None:
+def test_bootstrap_node_redirects_to_ultrapeers_and_keeps_no_links() -> None:
     with Cluster(
         Supernodes, 1, carrier="virtual", seed=1, progress="none", upkeep_s=2.0
     ) as cluster:
@@ -196,14 +201,18 @@ def test_a_bootstrap_node_takes_nobody_and_names_ultrapeers() -> None:
 
         assert cluster[0].inspect()["role"] == "bootstrap"
         assert cluster[0].inspect()["links"] == []
-        assert len(numbers(cluster, ULTRAPEER)) + len(numbers(cluster, LEAF)) == 40
+        assert (
+            len(indices_with_role(cluster, ULTRAPEER))
+            + len(indices_with_role(cluster, LEAF))
+            == 40
+        )
         cluster[5].share("a file")
         cluster.advance(2)
         assert len(cluster[30].search("a file")) == 1
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_crawler_knows_the_size_within_five_percent(seed: int) -> None:
+def test_crawler_estimates_the_size_within_five_percent(seed: int) -> None:
     with network(200, seed) as cluster:
         cluster[0].take_role("bootstrap")  # no links, so it can crawl any node
         cluster.advance(20)
@@ -233,7 +242,7 @@ def test_a_run_is_the_same_for_the_same_seed() -> None:
 
 
 @pytest.mark.parametrize("seed", [7, 8])
-def test_leaves_that_are_turned_away_get_a_place_when_others_serve(seed: int) -> None:
+def test_rejected_leaves_get_slots_at_newly_promoted_ultrapeers(seed: int) -> None:
     lines = {"speeds_kbit": (56, 56, 10_000), "min_speed_kbit": 1000}
     with network(60, seed, max_leaves=20, **lines) as cluster:
         cluster.advance(60)

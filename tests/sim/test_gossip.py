@@ -9,7 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from p2pkit.classroom.experiments.epidemics import World, averaging, naive, rumor
+from p2pkit.classroom.experiments.epidemics import (
+    GossipNetwork,
+    averaging,
+    naive,
+    rumor,
+)
 from p2pkit.classroom.published import gossip
 from p2pkit.core.topologies import ring
 from p2pkit.faults import Loss, Partition
@@ -28,35 +33,35 @@ CASES = [
 ]
 
 
-def misses(rows):
+def failed_rows(rows):
     return [one for one in rows if one.ok is False]
 
 
 @pytest.mark.parametrize(("variant", "k"), CASES)
-def test_a_row_of_the_tables_of_demers_is_met(variant, k):
+def test_results_match_the_tables_of_demers_et_al(variant, k):
     rows = list(gossip.rows(variant, k=k, runs=RUNS, seed=100))
 
     assert sum(one.published is not None for one in rows) >= 3
-    assert misses(rows) == []
+    assert failed_rows(rows) == []
 
 
 @pytest.mark.parametrize("variant", ["endgame", large("averaging"), large("naive")])
-def test_a_closed_form_is_met(variant):
+def test_results_match_the_closed_form(variant):
     rows = list(gossip.rows(variant, sites=1000, runs=RUNS, seed=100))
 
     assert [one for one in rows if one.ok is not None]
-    assert misses(rows) == []
+    assert failed_rows(rows) == []
 
 
 @pytest.mark.parametrize("sites", [64, large(256), large(1024)])
-def test_all_are_reached_in_about_as_many_rounds_as_proven(sites):
+def test_rounds_to_full_coverage_match_the_theory(sites):
     rows = list(gossip.rows("rounds", sites=sites, runs=RUNS, seed=100))
 
     assert len(rows) == 2
-    assert misses(rows) == []
+    assert failed_rows(rows) == []
 
 
-def test_without_the_reset_the_table_is_missed():
+def test_residue_differs_from_the_table_without_counter_reset():
     printed = gossip.TABLES["push-feedback-counter"][2]
     runs = [rumor(seed, k=2, reset=False) for seed in range(12)]
 
@@ -67,27 +72,27 @@ def test_without_the_reset_the_table_is_missed():
 
 
 @thorough
-def test_sites_that_act_in_turn_meet_the_closed_form_and_not_the_table():
+def test_sequential_rounds_match_the_closed_form_but_not_the_table():
     name = "push-feedback-counter-noreset-inturn"
 
     rows = list(gossip.rows(name, k=2, runs=RUNS, seed=100))
 
     assert [one.source for one in rows][-1] == "s = exp(-(k + 1)(1 - s))"
-    assert misses(rows) == []
+    assert failed_rows(rows) == []
     printed = gossip.TABLES["push-feedback-counter"][2]
     settings = gossip.settings_of(name)
     runs = [rumor(seed, k=2, **settings) for seed in range(12)]
     assert next(gossip.paper_rows(name, runs, printed)).ok is False
 
 
-def test_on_a_ring_a_rumor_dies_that_would_cross_a_complete_graph():
+def test_rumor_dies_out_on_a_ring_but_covers_a_complete_graph():
     on_ring = [rumor(seed, 200, ring(200), k=2).coverage for seed in range(5)]
     complete = [rumor(seed, 200, k=2).coverage for seed in range(5)]
 
     assert max(on_ring) < 0.3 < 0.9 < min(complete)
 
 
-def test_naive_gossip_dies_at_once_now_and_then():
+def test_naive_gossip_sometimes_dies_out_early():
     died = [naive(seed, 200, tellings=1.5).coverage < 0.1 for seed in range(60)]
 
     # The probability equals the residue: 0.42 for a fanout of 1.5; standard error 0.06.
@@ -95,8 +100,8 @@ def test_naive_gossip_dies_at_once_now_and_then():
 
 
 @pytest.mark.parametrize("resends", [0, 50])
-def test_lost_answers_move_the_mean_unless_offers_are_made_again(resends):
-    world = World(PairwiseAveraging, 50, 7, resends=resends)
+def test_lost_replies_shift_the_mean_unless_offers_are_resent(resends):
+    world = GossipNetwork(PairwiseAveraging, 50, 7, resends=resends)
     for number, node in enumerate(world.nodes):
         node.protocol.hold(float(number))
     loss = world.sim.faults.add(Loss(0.2))
@@ -124,8 +129,8 @@ def test_push_sum_finds_the_mean_at_every_node():
         large("push-pull", "last-writer"), ("push-pull", "versions"),
     ],
 )  # fmt: skip
-def test_a_partition_heals_and_leaves_no_difference(mode, merge):
-    world = World(AntiEntropy, 32, 7, mode=mode, merge=merge)
+def test_replicas_converge_after_a_partition_heals(mode, merge):
+    world = GossipNetwork(AntiEntropy, 32, 7, mode=mode, merge=merge)
     places = [node.me.address for node in world.nodes]
     cut = world.sim.faults.add(Partition([places[:16], places[16:]]))
     for number in range(200):
@@ -151,8 +156,8 @@ def contents(world):
     return [repr(node.protocol.inspect()["data"]) for node in world.nodes]
 
 
-def test_anti_entropy_outlives_heavy_loss():
-    world = World(AntiEntropy, 16, 7)
+def test_anti_entropy_converges_under_heavy_loss():
+    world = GossipNetwork(AntiEntropy, 16, 7)
     world.sim.faults.add(Loss(0.5))
     for number in range(60):
         world.nodes[number % 16].protocol.put(b"%d" % number, b"value")
@@ -164,14 +169,14 @@ def test_anti_entropy_outlives_heavy_loss():
 
 RUN = """
 import sys
-from p2pkit.classroom.experiments.epidemics import NEWS, World
+from p2pkit.classroom.experiments.epidemics import NEWS, GossipNetwork
 from p2pkit.observe import Trace
 from p2pkit.protocols import AntiEntropy, PairwiseAveraging, Rumor
 
 seed = int(sys.argv[1])
 digests = []
 for protocol in (Rumor, AntiEntropy, PairwiseAveraging):
-    world = World(protocol, 100, seed)
+    world = GossipNetwork(protocol, 100, seed)
     for number in (0, 9):
         node = world.nodes[number].protocol
         {Rumor: lambda: node.publish(b"%d" % number),
@@ -202,7 +207,7 @@ def digests(seed, hash_seed):
     return run.stdout.split()
 
 
-def test_the_same_seed_gives_the_same_run_to_the_byte():
+def test_same_seed_gives_a_byte_identical_run():
     first, again, other = digests(7, 1), digests(7, 4242), digests(8, 1)
 
     assert first == again
@@ -210,8 +215,8 @@ def test_the_same_seed_gives_the_same_run_to_the_byte():
     assert all(a != b for a, b in zip(first[1::2], other[1::2], strict=True))
 
 
-def test_a_simulation_holds_every_round_at_one_instant():
-    world = World(AntiEntropy, 10, 7)
+def test_simulated_nodes_run_their_rounds_in_lockstep():
+    world = GossipNetwork(AntiEntropy, 10, 7)
     assert isinstance(world.sim, Simulation)
     for seconds in range(1, 6):
         world.sim.advance(1.0)

@@ -15,7 +15,7 @@ from tests.sizes import large
 
 SETTLE_S = 50  # five shuffles per node
 SEEDS = (1, 2, 3)
-FEW, MANY = 300, 600  # overlay sizes for the mass failure tests
+SMALL_SIZE, LARGE_SIZE = 300, 600  # overlay sizes for the mass failure tests
 
 
 @pytest.fixture(scope="module")
@@ -46,7 +46,7 @@ def reach(network, broadcasts=5):
     return statistics.mean(shares)
 
 
-def giant_share(nodes, share, seed):
+def baseline_reach(nodes, share, seed):
     """Return the mean reach of a flood on a 5-regular graph after node failures."""
     graph = nx.Graph(topologies.regular(nodes, 5, seed))
     rng = nx.utils.create_py_random_state(seed)
@@ -57,7 +57,7 @@ def giant_share(nodes, share, seed):
 
 
 @pytest.mark.parametrize("n", [1, 2, 3, 6, 7])
-def test_a_tiny_overlay_is_whole_and_nobody_knows_itself(n):
+def test_tiny_overlay_is_connected_and_has_no_self_loops(n):
     network = Network(HyParView, n)
     network.sim.advance(30)
 
@@ -69,7 +69,7 @@ def test_a_tiny_overlay_is_whole_and_nobody_knows_itself(n):
         assert node.me.address not in node.protocol.views.passive
 
 
-def test_active_views_are_symmetric_full_and_join_all(thousand):
+def test_active_views_are_symmetric_full_and_connected(thousand):
     assert views.symmetric(thousand)
     assert views.connected(thousand)
     assert views.filled(thousand, 5).share > 0.9
@@ -78,7 +78,7 @@ def test_active_views_are_symmetric_full_and_join_all(thousand):
 
 # Baseline: a random 5-regular graph of the same size. The benchmark compares at 10,000
 # nodes, where the paper reports 6.39. Published tolerance: 3 %.
-def test_paths_are_those_of_a_random_regular_graph_within_three_percent(thousand):
+def test_path_length_is_within_3_percent_of_a_random_regular_graph(thousand):
     ideal = nx.Graph(topologies.regular(1000, 5, 7))
 
     path = views.shape(thousand.snapshot(), sources=100).path
@@ -94,7 +94,7 @@ def test_every_node_in_an_active_view_is_linked_by_a_stream(thousand):
         assert not set(node.protocol.views.active) & set(node.protocol.views.passive)
 
 
-def test_one_flood_costs_exactly_what_the_formula_says(thousand):
+def test_flood_cost_matches_the_formula(thousand):
     before = thousand.sent("Flooded")
 
     number = thousand.nodes[3].protocol.broadcast(b"news")
@@ -106,20 +106,20 @@ def test_one_flood_costs_exactly_what_the_formula_says(thousand):
     assert views.delivered(thousand, number)
 
 
-def test_healthy_nodes_refuse_nothing_of_each_other(thousand):
+def test_healthy_nodes_reject_no_messages(thousand):
     assert thousand.rejected() == {}
 
 
-LONG = pytest.mark.timeout(90)  # builds three networks of 600 nodes each
+LONG_TIMEOUT = pytest.mark.timeout(90)  # builds three networks of 600 nodes each
 
 
 # Published threshold: 0.99 of survivors after one reactive pass, up to 90 % failures.
-@LONG
+@LONG_TIMEOUT
 @pytest.mark.parametrize(
     ("nodes", "share", "seeds"),
     [
-        (FEW, 0.8, (1,)),
-        *(large(MANY, share, SEEDS) for share in (0.3, 0.5, 0.7, 0.8, 0.9)),
+        (SMALL_SIZE, 0.8, (1,)),
+        *(large(LARGE_SIZE, share, SEEDS) for share in (0.3, 0.5, 0.7, 0.8, 0.9)),
     ],
 )
 def test_after_repair_broadcasts_reach_all_survivors(nodes, share, seeds):
@@ -130,21 +130,21 @@ def test_after_repair_broadcasts_reach_all_survivors(nodes, share, seeds):
 
 # Published for 10,000 nodes: .998, .956, .416, .002. Here the baseline is the same
 # failure on random regular graphs of equal size, where the threshold is less sharp.
-@LONG
+@LONG_TIMEOUT
 @pytest.mark.parametrize(
     ("nodes", "share", "margin", "seeds"),
     [
-        (FEW, 0.3, 0.02, (1,)),
-        large(MANY, 0.3, 0.02, SEEDS),
-        large(MANY, 0.5, 0.06, SEEDS),
-        large(MANY, 0.8, 0.06, SEEDS),
+        (SMALL_SIZE, 0.3, 0.02, (1,)),
+        large(LARGE_SIZE, 0.3, 0.02, SEEDS),
+        large(LARGE_SIZE, 0.5, 0.06, SEEDS),
+        large(LARGE_SIZE, 0.8, 0.06, SEEDS),
     ],
 )
-def test_without_repair_broadcasts_reach_what_is_left_of_a_regular_graph(
+def test_reach_without_repair_matches_a_damaged_regular_graph(
     nodes, share, margin, seeds
 ):
     reached = [reach(survivors(nodes, share, seed, repair=False), 20) for seed in seeds]
-    ideal = statistics.mean(giant_share(nodes, share, seed) for seed in range(10))
+    ideal = statistics.mean(baseline_reach(nodes, share, seed) for seed in range(10))
 
     assert statistics.mean(reached) == pytest.approx(ideal, abs=margin)
 
@@ -152,7 +152,7 @@ def test_without_repair_broadcasts_reach_what_is_left_of_a_regular_graph(
 # Pitfall: when nine nodes with active views of three join through one contact at once,
 # the overlay splits permanently.
 @pytest.mark.parametrize("seed", range(10))
-def test_nine_that_join_at_once_through_one_contact_with_three_places_hang_together(
+def test_concurrent_joins_through_one_contact_stay_connected(
     seed,
 ):
     links = [(0, number) for number in range(1, 10)]
@@ -163,7 +163,7 @@ def test_nine_that_join_at_once_through_one_contact_with_three_places_hang_toget
     assert views.connected(network), f"seed {seed}"
 
 
-def test_a_node_that_starts_again_is_let_in_again():
+def test_restarted_node_rejoins():
     network = Network(HyParView, 20)
     network.sim.advance(20)
     saved = network.nodes[5].protocol.save()
@@ -181,7 +181,7 @@ def test_a_node_that_starts_again_is_let_in_again():
     assert views.symmetric(network)
 
 
-def test_a_node_that_stops_is_in_nobodys_active_view():
+def test_stopped_node_is_removed_from_all_active_views():
     network = Network(HyParView, 20)
     network.sim.advance(20)
 
@@ -193,7 +193,7 @@ def test_a_node_that_stops_is_in_nobodys_active_view():
     assert views.connected(network)
 
 
-def halved(seed, **settings):
+def partitioned_and_healed(seed, **settings):
     """Partition 60 nodes for a minute; return the network a minute after healing."""
     network = Network(HyParView, 60, seed=seed, **settings)
     network.sim.advance(SETTLE_S)
@@ -208,7 +208,7 @@ def halved(seed, **settings):
 
 @pytest.mark.parametrize("seed", [1, large(2), large(3)])
 def test_a_partition_heals(seed):
-    network = halved(seed)
+    network = partitioned_and_healed(seed)
 
     assert views.connected(network), f"seed {seed}"
     assert views.symmetric(network)
@@ -217,12 +217,13 @@ def test_a_partition_heals(seed):
     assert network.share(number) == 1.0
 
 
-def test_unless_the_lost_are_called_again_a_partition_never_heals():
+def test_partition_persists_unless_lost_peers_are_redialed():
     # Several seeds: a node sometimes has a free slot and a passive peer on the other
     # side.
-    assert [views.connected(halved(seed, max_lost=0)).share for seed in SEEDS].count(
-        0.5
-    ) >= 2, f"seeds {SEEDS}"
+    assert [
+        views.connected(partitioned_and_healed(seed, max_lost=0)).share
+        for seed in SEEDS
+    ].count(0.5) >= 2, f"seeds {SEEDS}"
 
 
 def islands(size, seed, **settings):
@@ -241,7 +242,7 @@ def islands(size, seed, **settings):
 
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize(("size", "rounds"), [(4, 6), (6, 17)])
-def test_full_islands_grow_together_though_nobody_was_lost(size, rounds, seed):
+def test_saturated_components_merge_without_any_lost_peer(size, rounds, seed):
     ours, papers = islands(size, seed), islands(size, seed, max_lost=0)
 
     for network in (ours, papers):
@@ -252,7 +253,7 @@ def test_full_islands_grow_together_though_nobody_was_lost(size, rounds, seed):
 
 
 @pytest.mark.parametrize("nodes", [6, 8, 13])
-def test_a_small_overlay_that_is_whole_is_taken_for_no_island(nodes):
+def test_small_connected_overlay_is_not_mistaken_for_a_partition(nodes):
     network = Network(HyParView, nodes, active=3)
     network.sim.advance(SETTLE_S)
     before = network.sent("Disconnect")

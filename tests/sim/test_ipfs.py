@@ -49,7 +49,7 @@ def peers():
     assert made.events(Crashed) == []
 
 
-def test_two_holders_share_the_work_and_no_block_comes_twice(peers) -> None:
+def test_two_providers_share_the_load_without_duplicate_blocks(peers) -> None:
     data, profile = Random(7).randbytes(600_000), Profile(10_000)
     cid, _ = peers.left.add(data, profile), peers.right.add(data, profile)
 
@@ -60,7 +60,7 @@ def test_two_holders_share_the_work_and_no_block_comes_twice(peers) -> None:
     assert peers.nodes[1].counters.received["Noise"].payload_bytes < 1.05 * len(data)
 
 
-def test_two_slow_lines_are_both_used_and_not_taken_for_dead() -> None:
+def test_two_slow_providers_are_both_used_and_do_not_time_out() -> None:
     data, rate = Random(7).randbytes(8 << 18), 40_000
     with Cluster(Ipfs, nodes=3, carrier="virtual", seed=7, timeout_s=100) as cluster:
         cluster.link(bandwidth=Bandwidth(rate))
@@ -85,14 +85,14 @@ def test_blocks_pass_only_through_a_node_that_wants_them(peers) -> None:
     assert peers.sim.now() - began_s < peers.right.config.retry_s
 
 
-def test_a_path_costs_the_blocks_on_its_way(peers) -> None:
+def test_resolving_a_path_fetches_only_the_blocks_along_it(peers) -> None:
     cid = peers.left.add({"big": DATA, "in": {"small": b"hi"}}, SMALL)
 
     assert peers.run(peers.middle.get(f"/ipfs/{cid}/in/small")) == b"hi"
     assert len(peers.middle.blocks) == 3
 
 
-def test_more_than_windows_and_write_queue_hold_arrives_unbroken(peers) -> None:
+def test_data_larger_than_windows_and_write_queue_arrives_intact(peers) -> None:
     data = Random(7).randbytes(12 << 20)
     cid = peers.left.add(data, "unixfs-v1-2025")
 
@@ -100,7 +100,7 @@ def test_more_than_windows_and_write_queue_hold_arrives_unbroken(peers) -> None:
     assert peers.nodes[0].counters.dropped == {}
 
 
-def test_a_block_with_a_flipped_bit_is_refused_and_taken_from_another(peers) -> None:
+def test_corrupt_block_is_rejected_and_fetched_from_another_peer(peers) -> None:
     first = Cid.of(DATA[:1000])
     peers.left.blocks.put(first, bytes([DATA[0] ^ 1]) + DATA[1:1000])
     cid = peers.left.add(DATA, SMALL)
@@ -115,7 +115,7 @@ def test_a_block_with_a_flipped_bit_is_refused_and_taken_from_another(peers) -> 
 
 
 @pytest.mark.parametrize("fate", ["kill", "pause"])
-def test_a_fetch_outlives_one_of_two_holders(peers, fate: str) -> None:
+def test_fetch_survives_the_failure_of_one_of_two_providers(peers, fate: str) -> None:
     cid, _ = peers.left.add(DATA, SMALL), peers.right.add(DATA, SMALL)
     getting = peers.middle.get(cid)
     assert peers.sim.run_until(lambda: len(peers.middle.blocks) > 5, 10)
@@ -126,14 +126,14 @@ def test_a_fetch_outlives_one_of_two_holders(peers, fate: str) -> None:
 
 
 @pytest.mark.parametrize("why", BAD)
-def test_a_harmful_dag_is_refused_after_few_blocks(peers, why: str) -> None:
+def test_malicious_dag_is_rejected_after_few_blocks(peers, why: str) -> None:
     with pytest.raises(ContentError, match=why):
         peers.run(peers.middle.get(str(BAD[why](peers.left.blocks))))
 
     assert len(peers.middle.blocks) <= 130
 
 
-def test_another_peer_than_the_address_names_is_refused(peers) -> None:
+def test_rejects_peer_whose_id_differs_from_the_multiaddress(peers) -> None:
     address = peers.middle.multiaddress().replace("/tcp/2/", "/tcp/3/")
 
     with pytest.raises(PeerUnreachable, match="answered by another peer"):
@@ -141,27 +141,27 @@ def test_another_peer_than_the_address_names_is_refused(peers) -> None:
     assert len(list(peers.left.neighbors())) == 1
 
 
-def test_a_peer_cannot_show_a_key_that_is_not_its_own(peers) -> None:
+def test_rejects_peer_that_presents_another_peers_key(peers) -> None:
     peers.right.host.identity.public = peers.middle.host.identity.public
 
     with pytest.raises(PeerUnreachable, match="false signature"):
         peers.run(peers.left.connect("127.0.0.1:3"))
 
 
-def test_a_peer_that_says_nothing_is_given_up(peers) -> None:
+def test_handshake_with_a_silent_peer_times_out(peers) -> None:
     peers.nodes[2].pause()
 
     with pytest.raises(PeerUnreachable, match="no handshake in 15 s"):
         peers.run(peers.left.connect("127.0.0.1:3"))
 
 
-def test_foreign_bytes_end_a_connection_and_it_is_made_again(peers) -> None:
+def test_reconnects_after_undecryptable_bytes_close_the_connection(peers) -> None:
     peers.middle.ctx.send(("127.0.0.1", 1), Noise(bytes(40)))
 
     assert peers.run(peers.middle.get(peers.left.add(DATA))) == DATA
     assert peers.nodes[0].counters.rejected == {"does not decrypt": 1}
 
 
-def test_content_outlives_faults_if_nodes_keep_their_blocks() -> None:
+def test_content_survives_faults_if_nodes_persist_their_blocks() -> None:
     assert WHOLE["ipfs"].seeds(3).failed == []
     assert without("ipfs", "keeps its blocks").seeds(10, stops=True).failed

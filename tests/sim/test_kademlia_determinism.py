@@ -44,7 +44,7 @@ def digests(seed, hash_seed):
     return run.stdout.split()
 
 
-def test_trace_and_wire_depend_on_the_seed_and_on_nothing_else():
+def test_trace_and_wire_bytes_depend_only_on_the_seed():
     first, again, other = digests(7, 1), digests(7, 4242), digests(8, 1)
 
     assert first == again

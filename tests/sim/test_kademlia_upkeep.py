@@ -7,7 +7,7 @@ from p2pkit.core import PeerUnreachable
 from p2pkit.faults import Constant, Link
 from p2pkit.protocols import Kademlia
 from p2pkit.protocols.kademlia import messages as m
-from tests.overlay import Overlay, share_right
+from tests.overlay import Overlay, fraction_correct
 from tests.sizes import thorough
 
 ID_BITS = 160
@@ -19,7 +19,7 @@ def sent(overlay, kind):
 
 
 # Pitfall: a refresh throttled by a time that is never written.
-def test_a_quiet_network_refreshes_each_bucket_once_in_fifteen_minutes():
+def test_idle_network_refreshes_each_bucket_every_fifteen_minutes():
     overlay = Overlay(60)
     overlay.sim.advance(3600)  # until the refresh rate has backed off
     before = sent(overlay, "FindNode")
@@ -36,7 +36,7 @@ def test_a_quiet_network_refreshes_each_bucket_once_in_fifteen_minutes():
 
 
 # Pitfall: one missed reply evicts.
-def test_ten_percent_loss_leaves_tables_as_large_as_they_were():
+def test_ten_percent_loss_does_not_shrink_routing_tables():
     overlay = Overlay(60)
     overlay.maintain()
     before = statistics.mean(overlay.sizes())
@@ -48,7 +48,7 @@ def test_ten_percent_loss_leaves_tables_as_large_as_they_were():
     assert statistics.mean(overlay.sizes()) >= 0.98 * before
 
 
-def test_the_dead_leave_the_tables_of_those_who_live():
+def test_dead_nodes_are_evicted_from_routing_tables():
     overlay = Overlay(60)
     for node in overlay.rng.sample(overlay.nodes, 20):
         node.kill()
@@ -64,7 +64,7 @@ def test_the_dead_leave_the_tables_of_those_who_live():
 
 
 # Pitfall: any datagram inserts the id that it claims into the routing table.
-def test_a_flood_of_forged_sources_changes_no_table_and_no_lookup():
+def test_spoofed_flood_affects_neither_routing_table_nor_lookups():
     overlay = Overlay(50)
     victim = overlay.nodes[9]
     contacts = {edge.to.id for edge in victim.protocol.neighbors()}
@@ -90,7 +90,7 @@ def test_a_flood_of_forged_sources_changes_no_table_and_no_lookup():
 
 # Pitfall: the replacement cache grows without bound.
 @thorough
-def test_while_hundreds_come_and_go_no_bucket_and_no_cache_exceeds_k():
+def test_buckets_and_replacement_caches_stay_within_k_under_churn():
     overlay = Overlay(40)
 
     for _ in range(6):
@@ -105,18 +105,18 @@ def test_while_hundreds_come_and_go_no_bucket_and_no_cache_exceeds_k():
                 assert len(node.protocol.inspect()["buckets"]) <= ID_BITS
 
     overlay.sim.advance(900)
-    assert share_right(overlay.lookups(100)) >= 0.95
+    assert fraction_correct(overlay.lookups(100)) >= 0.95
 
 
 # Pitfall: with ids derived from addresses, a loopback cluster shares one prefix.
-def test_with_ids_bound_to_addresses_a_loopback_network_is_as_good_as_any():
+def test_bep42_ids_are_well_spread_on_loopback():
     overlay = Overlay(50, bep42=True)
 
     assert len({node.me.id >> 156 for node in overlay.nodes}) >= 8
     assert all(one.right for one in overlay.lookups(60))
 
 
-def test_nodes_on_ipv6_form_an_overlay_of_their_own():
+def test_lookups_are_exact_in_an_ipv6_overlay():
     overlay = Overlay(0)
     nodes = overlay.nodes
     for number in range(20):
@@ -128,7 +128,7 @@ def test_nodes_on_ipv6_form_an_overlay_of_their_own():
     assert all(one.right for one in overlay.lookups(40))
 
 
-def test_a_node_that_found_nobody_joins_when_somebody_is_there_at_last():
+def test_failed_bootstrap_is_retried_until_the_contact_is_back():
     overlay = Overlay(2)
     gone = overlay.nodes[0].me
     overlay.nodes[0].kill()

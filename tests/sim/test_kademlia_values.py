@@ -34,13 +34,13 @@ def overlay():
 def test_a_value_is_stored_at_the_k_nearest_and_found_from_everywhere(overlay):
     key = overlay.run(overlay.nodes[3].protocol.put(b"value"))
 
-    assert holders(overlay, key) == set(overlay.truth(key))
+    assert holders(overlay, key) == set(overlay.true_closest(key))
     for node in overlay.nodes:
         assert overlay.run(node.protocol.get(key)) == b"value"
 
 
 # Pitfall: values cached along the path without a shorter TTL spread to all nodes.
-def test_reading_a_value_from_everywhere_leaves_no_copy_on_the_way(overlay):
+def test_get_does_not_cache_copies_along_the_path(overlay):
     key = overlay.run(overlay.nodes[3].protocol.put(b"value"))
     before = holders(overlay, key)
 
@@ -50,14 +50,14 @@ def test_reading_a_value_from_everywhere_leaves_no_copy_on_the_way(overlay):
     assert holders(overlay, key) == before
 
 
-def test_what_nobody_stored_is_not_found(overlay):
+def test_get_of_a_missing_key_returns_none(overlay):
     key = Item(encode_value(b"nobody")).target
 
     assert overlay.run(overlay.nodes[3].protocol.get(key)) is None
 
 
 # Pitfall: replication by holders resets the expiry time, so nothing expires.
-def test_when_its_publisher_is_gone_a_value_expires_though_holders_replicate():
+def test_value_expires_without_its_publisher_despite_replication():
     overlay = Overlay(30)
     publisher = overlay.nodes[3]
     key = overlay.run(publisher.protocol.put(b"value"))
@@ -74,7 +74,7 @@ def test_when_its_publisher_is_gone_a_value_expires_though_holders_replicate():
     assert holders(overlay, key) == set()
 
 
-def test_while_its_publisher_runs_a_value_stays():
+def test_value_persists_while_its_publisher_runs():
     overlay = Overlay(30)
     key = overlay.run(overlay.nodes[3].protocol.put(b"value"))
 
@@ -87,18 +87,18 @@ def test_while_its_publisher_runs_a_value_stays():
 
 def test_replication_brings_a_value_back_to_k_nodes_after_holders_died(overlay):
     key = overlay.run(overlay.nodes[3].protocol.put(b"value"))
-    dead = set(overlay.truth(key)[:5]) - {overlay.nodes[3].me.id}
+    dead = set(overlay.true_closest(key)[:5]) - {overlay.nodes[3].me.id}
     for node in overlay.nodes:
         if node.me.id in dead:
             node.kill()
 
     overlay.sim.advance(1.1 * HOUR_S)
 
-    assert set(overlay.truth(key)) <= holders(overlay, key)
+    assert set(overlay.true_closest(key)) <= holders(overlay, key)
 
 
 # Pitfall: the handoff to new nodes hashes keys differently from the storage.
-def test_a_newcomer_is_at_once_given_keys_it_is_one_of_the_k_nearest_for(overlay):
+def test_new_node_immediately_receives_the_keys_it_is_responsible_for(overlay):
     keys = put_many(overlay, 40)
     due_in_all = missing = 0
 
@@ -106,7 +106,7 @@ def test_a_newcomer_is_at_once_given_keys_it_is_one_of_the_k_nearest_for(overlay
         (newcomer,) = overlay.grow(size)
         overlay.sim.advance(5)
         held = set(newcomer.protocol.inspect()["items"])
-        due = {key for key in keys if newcomer.me.id in overlay.truth(key)}
+        due = {key for key in keys if newcomer.me.id in overlay.true_closest(key)}
         assert held <= due
         due_in_all, missing = due_in_all + len(due), missing + len(due - held)
 
@@ -121,7 +121,7 @@ def test_an_hour_after_newcomers_joined_the_k_nearest_hold_every_key(overlay):
     overlay.sim.advance(1.1 * HOUR_S)
 
     for key in keys:
-        assert set(overlay.truth(key)) <= holders(overlay, key)
+        assert set(overlay.true_closest(key)) <= holders(overlay, key)
 
 
 def put_many(overlay, count):
@@ -148,7 +148,9 @@ def test_announced_peers_are_found_and_sampled(overlay):
         overlay.run(overlay.nodes[number].protocol.announce(infohash, 7000 + number))
 
     found = overlay.run(overlay.nodes[50].protocol.get_peers(infohash))
-    keeper = next(n for n in overlay.nodes if n.me.id == overlay.truth(infohash)[0])
+    keeper = next(
+        n for n in overlay.nodes if n.me.id == overlay.true_closest(infohash)[0]
+    )
     sample = overlay.run(overlay.nodes[50].protocol.sample_infohashes(keeper.me))
 
     hosts = {overlay.nodes[number].me.address[0] for number in (4, 5, 6)}
@@ -158,7 +160,7 @@ def test_announced_peers_are_found_and_sampled(overlay):
 
 def test_a_node_that_restarts_with_its_state_serves_its_values_again(overlay):
     key = overlay.run(overlay.nodes[3].protocol.put(b"value"))
-    holder = next(n for n in overlay.nodes if n.me.id == overlay.truth(key)[0])
+    holder = next(n for n in overlay.nodes if n.me.id == overlay.true_closest(key)[0])
     saved = holder.protocol.save()
     holder.kill()
 

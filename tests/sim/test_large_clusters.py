@@ -9,7 +9,7 @@ from p2pkit.harness import Chaos
 from p2pkit.protocols import Kademlia
 
 
-def test_every_node_of_the_largest_cluster_has_an_address_of_its_own() -> None:
+def test_addresses_are_unique_in_the_largest_cluster() -> None:
     addresses = Addresses("own", None, alone=True)
     places = range(99, MAX_VIRTUAL_NODES, 100)
 
@@ -18,7 +18,7 @@ def test_every_node_of_the_largest_cluster_has_an_address_of_its_own() -> None:
     assert len(found) == len(places)
 
 
-def test_nodes_of_large_clusters_look_around_more_rarely_unless_told() -> None:
+def test_large_clusters_refresh_less_often_by_default() -> None:
     sizes = 1999, 10_000, 100_000
     usual = [Cluster(Kademlia, size, carrier="virtual") for size in sizes]
     told = [
@@ -31,18 +31,18 @@ def test_nodes_of_large_clusters_look_around_more_rarely_unless_told() -> None:
     assert [one.config.quick_join for one in usual] == [False, False, True]
 
 
-def test_members_are_those_alive_and_joined_whatever_befalls_them() -> None:
+def test_members_are_the_live_joined_nodes_under_any_fault() -> None:
     chaos = Chaos(kill=20, pause=20, cut=3, at_once=4)
     with Cluster(Kademlia, 8, carrier="virtual", seed=1) as dht:
         dht.follow(chaos.steps(Random(1), 8, 10.0))
-        seats, members, sizes = dht.run.seats, dht.run.members, set()
+        seats, members, sizes = dht.run.records, dht.run.members, set()
         for _ in range(200):
             dht.advance(0.05)
             right = [one.index for one in seats if one.joined and one.state == "alive"]
             sizes.add(len(right))
 
-            assert list(members.now()) == right
-            assert list(members.now(but=3)) == [one for one in right if one != 3]
+            assert list(members.indices()) == right
+            assert list(members.indices(but=3)) == [one for one in right if one != 3]
 
     assert len(sizes) > 2
 

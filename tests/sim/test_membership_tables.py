@@ -27,35 +27,35 @@ SMALL = {
 SLOW = ("false-alarms", "lifeguard")
 
 
-def judged(rows):
+def checked_rows(rows):
     return [one for one in rows if one.ok is not None]
 
 
-def test_every_row_is_here():
+def test_every_swim_variant_is_covered():
     assert set(SMALL) == set(swim.VARIANTS)
 
 
 @pytest.mark.parametrize(
     "variant", [large(one) if one in SLOW else one for one in SMALL]
 )
-def test_rows_of_swim_are_met_at_other_parameters(variant):
-    rows = judged(swim.rows(variant, seed=7, **SMALL[variant]))
+def test_swim_benchmarks_pass_with_other_parameters(variant):
+    rows = checked_rows(swim.rows(variant, seed=7, **SMALL[variant]))
 
     assert rows
     assert [one for one in rows if not one.ok] == []
 
 
 @pytest.mark.parametrize("variant", ["overlay", large("survival"), large("tree")])
-def test_rows_of_broadcast_are_met_at_other_sizes(variant):
+def test_broadcast_benchmarks_pass_at_other_sizes(variant):
     asked = {"share": 0.6} if variant == "survival" else {}
 
-    rows = judged(broadcast.rows(variant, 300, runs=2, **asked))
+    rows = checked_rows(broadcast.rows(variant, 300, runs=2, **asked))
 
     assert rows
     assert [one for one in rows if not one.ok] == []
 
 
-def test_twice_the_loss_misses_the_row():
+def test_doubling_the_loss_exceeds_the_false_alarm_tolerance():
     few = next(swim.rows("false-alarms", 8, 0, 0.05, seed=7))
     many = next(swim.rows("false-alarms", 8, 0, 0.10, seed=7))
 
@@ -65,14 +65,14 @@ def test_twice_the_loss_misses_the_row():
 
 
 @pytest.mark.parametrize("table", [swim, broadcast])
-def test_what_makes_no_sense_is_said(table):
+def test_rejects_unknown_variant_and_too_few_runs(table):
     with pytest.raises(LabError, match="no variant is called 'shout'; there are"):
         list(table.rows("shout"))
     with pytest.raises(LabError, match="at least 2 runs"):
         list(table.rows(runs=1))
 
 
-def test_halves_are_seen_at_the_second_said_and_not_after_it():
+def test_partition_experiment_samples_at_the_start_of_each_second():
     seen = swim_experiments.halves(
         8, 7, cut_s=3, whole_s=40, seconds=60, dead_probe_s=1.0
     )

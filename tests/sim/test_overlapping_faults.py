@@ -40,7 +40,7 @@ class Ticker(Protocol):
         ([("reordering", 0.5), ("cut", 0)], 0, set()),
     ],
 )
-def test_faults_add_up(
+def test_overlapping_faults_combine(
     faults: list[Any], share: float, delays_s: set[float], order: int
 ) -> None:
     with Cluster(Ticker, 3, carrier="virtual", seed=1) as cluster:

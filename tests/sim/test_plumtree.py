@@ -19,7 +19,7 @@ def settled(seed=7, **settings):
     return network
 
 
-def cast(network, node, topic=None, wait_s=4.0):
+def send_and_count(network, node, topic=None, wait_s=4.0):
     """Send one message; return its id and how many payloads that took."""
     before = network.sent("Gossip")
     if topic is None:
@@ -35,16 +35,16 @@ def settled_tree():
     """A network whose tree has stopped changing."""
     network = settled()
     for _ in range(5):
-        cast(network, network.nodes[3])
+        send_and_count(network, network.nodes[3])
     return network
 
 
 # The formula is exact on every graph; on a 5-regular one the redundancy is 3.0.
-def test_the_first_broadcast_is_a_flood_and_costs_exactly_what_a_flood_costs():
+def test_first_broadcast_costs_exactly_as_much_as_a_flood():
     network = settled()
     graph = views.linked(network.snapshot())
 
-    number, cost = cast(network, network.nodes[3])
+    number, cost = send_and_count(network, network.nodes[3])
 
     assert network.share(number) == 1.0
     assert cost == views.flood_cost(graph)
@@ -53,21 +53,21 @@ def test_the_first_broadcast_is_a_flood_and_costs_exactly_what_a_flood_costs():
 
 # Published threshold: below 0.05 once the tree is stable.
 @pytest.mark.parametrize("seed", [1, large(2), large(3)])
-def test_a_stable_tree_costs_one_payload_a_node(seed):
+def test_stable_tree_costs_one_payload_per_node(seed):
     network = settled(seed)
     for _ in range(5):
-        cast(network, network.nodes[3])
+        send_and_count(network, network.nodes[3])
 
     costs = []
     for node in network.rng.sample(network.nodes, 10):
-        number, cost = cast(network, node)
+        number, cost = send_and_count(network, node)
         assert network.share(number) == 1.0
         costs.append(views.redundancy(cost, N))
 
     assert sum(costs) / 10 < 0.05, f"seed {seed}: {costs}"
 
 
-def test_the_eager_links_are_a_tree_and_the_lazy_ones_all_others(settled_tree):
+def test_eager_links_form_a_tree_and_all_other_links_are_lazy(settled_tree):
     eager = views.linked(settled_tree.snapshot(), "eager")
     lazy = views.linked(settled_tree.snapshot(), "lazy")
     active = views.linked(settled_tree.snapshot(), "active")
@@ -79,8 +79,8 @@ def test_the_eager_links_are_a_tree_and_the_lazy_ones_all_others(settled_tree):
     }
 
 
-def test_the_senders_in_the_events_make_the_tree_that_the_message_went(settled_tree):
-    number, _ = cast(settled_tree, settled_tree.nodes[3])
+def test_delivery_events_reconstruct_the_broadcast_tree(settled_tree):
+    number, _ = send_and_count(settled_tree, settled_tree.nodes[3])
 
     found = settled_tree.deliveries(number)
     hops = {}
@@ -93,49 +93,49 @@ def test_the_senders_in_the_events_make_the_tree_that_the_message_went(settled_t
 
 
 @pytest.mark.parametrize("share", [0.5, *map(large, (0.1, 0.3, 0.8))])
-def test_after_a_catastrophe_the_next_broadcast_still_reaches_all_survivors(share):
+def test_broadcast_reaches_all_survivors_after_mass_failure(share):
     network = settled()
     for _ in range(3):
-        cast(network, network.nodes[3])
+        send_and_count(network, network.nodes[3])
     network.kill(share)
     network.sim.advance(3)
 
-    number, _ = cast(network, network.alive()[0], wait_s=20)
+    number, _ = send_and_count(network, network.alive()[0], wait_s=20)
 
     assert network.share(number) >= 0.99
 
 
-def test_without_grafts_the_same_catastrophe_cuts_many_off():
+def test_mass_failure_cuts_off_many_nodes_without_grafts():
     # The graft timeout outlasts the test, so announcements are never acted on.
     network = settled(graft_s=1e6)
     for _ in range(3):
-        cast(network, network.nodes[3])
+        send_and_count(network, network.nodes[3])
     for node in network.nodes:
         node.protocol.switch_repair(False)
     network.kill(0.3)
     network.sim.advance(3)
 
-    number, _ = cast(network, network.alive()[0], wait_s=20)
+    number, _ = send_and_count(network, network.alive()[0], wait_s=20)
 
     assert network.share(number) < 0.9
 
 
 def test_after_repair_the_tree_is_cheap_again():
     network = settled()
-    cast(network, network.nodes[3])
+    send_and_count(network, network.nodes[3])
     network.kill(0.3)
     network.sim.advance(3)
     origin = network.alive()[0]
     for _ in range(4):
-        cast(network, origin)
+        send_and_count(network, origin)
 
-    number, cost = cast(network, origin)
+    number, cost = send_and_count(network, origin)
 
     assert network.share(number) == 1.0
     assert views.redundancy(cost, len(network.alive())) < 0.05
 
 
-def test_a_multicast_reaches_all_subscribers_and_soon_spares_all_others():
+def test_multicast_reaches_subscribers_and_soon_skips_other_nodes():
     network = settled()
     members = network.nodes[: N // 10]
     for node in members:
@@ -143,7 +143,7 @@ def test_a_multicast_reaches_all_subscribers_and_soon_spares_all_others():
 
     costs = []
     for node in network.rng.choices(members, k=8):
-        number, cost = cast(network, node, "chess")
+        number, cost = send_and_count(network, node, "chess")
         got = {record.node for record in network.deliveries(number)}
         assert got == {node.name for node in members}
         costs.append(cost)
@@ -152,47 +152,47 @@ def test_a_multicast_reaches_all_subscribers_and_soon_spares_all_others():
     assert costs[-1] >= len(members) - 1
 
 
-def test_whoever_subscribes_later_gets_what_comes_then():
+def test_late_subscriber_receives_subsequent_messages():
     network = settled()
     members = network.nodes[:10]
     for node in members:
         node.protocol.subscribe("chess")
     for _ in range(5):
-        cast(network, members[0], "chess")
+        send_and_count(network, members[0], "chess")
     late = network.nodes[100]
 
     late.protocol.subscribe("chess")
     network.sim.advance(1)
-    number, _ = cast(network, members[0], "chess")
+    number, _ = send_and_count(network, members[0], "chess")
 
     assert late.name in {record.node for record in network.deliveries(number)}
 
 
-def test_whoever_unsubscribes_gets_no_more():
+def test_unsubscribing_stops_delivery():
     network = settled()
     for node in network.nodes[:10]:
         node.protocol.subscribe("chess")
-    cast(network, network.nodes[0], "chess")
+    send_and_count(network, network.nodes[0], "chess")
 
     network.nodes[5].protocol.unsubscribe("chess")
-    number, _ = cast(network, network.nodes[0], "chess")
+    number, _ = send_and_count(network, network.nodes[0], "chess")
 
     got = {record.node for record in network.deliveries(number)}
     assert got == {node.name for node in network.nodes[:10]} - {"n00005"}
 
 
-def test_a_multicast_still_arrives_when_relays_have_died_and_the_prunes_are_over():
+def test_multicast_recovers_from_dead_relays_once_prunes_expire():
     network = settled(away_s=20.0)
     members = network.nodes[:40]
     for node in members:
         node.protocol.subscribe("chess")
     for _ in range(5):
-        cast(network, members[0], "chess")
+        send_and_count(network, members[0], "chess")
     for node in network.rng.sample(network.nodes[40:], 80):
         node.kill()
     network.sim.advance(25)
 
-    number, _ = cast(network, members[0], "chess", wait_s=10)
+    number, _ = send_and_count(network, members[0], "chess", wait_s=10)
 
     got = {record.node for record in network.deliveries(number)}
     assert got == {node.name for node in members}
@@ -200,7 +200,7 @@ def test_a_multicast_still_arrives_when_relays_have_died_and_the_prunes_are_over
 
 # With these seeds a message is missed unless new neighbors learn of recent messages.
 @pytest.mark.parametrize("seed", [10, 12, 17, 37])
-def test_what_is_said_while_neighbors_change_reaches_everybody(seed):
+def test_broadcasts_during_neighbor_changes_reach_all_nodes(seed):
     size, half = 32, 16
     settings = {"seed": seed, "progress": "none", "shuffle_s": 1.0}
     with Cluster(Plumtree, size, carrier="virtual", **settings) as cluster:
@@ -220,7 +220,7 @@ def test_what_is_said_while_neighbors_change_reaches_everybody(seed):
             assert len(views.delivery(cluster.trace, number).reached) == size
 
 
-def test_healthy_nodes_refuse_nothing_of_each_other(settled_tree):
+def test_healthy_nodes_reject_no_messages(settled_tree):
     assert settled_tree.rejected() == {}
 
 
@@ -229,7 +229,7 @@ def test_the_same_seed_gives_the_same_run():
     for _ in range(2):
         network = Network(Plumtree, 60)
         network.sim.advance(20)
-        cast(network, network.nodes[3])
+        send_and_count(network, network.nodes[3])
         digests.append(network.sim.wire_digest)
 
     assert digests[0] == digests[1]

@@ -6,7 +6,7 @@ from statistics import fmean
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.classroom.experiments.epidemics import World
+from p2pkit.classroom.experiments.epidemics import GossipNetwork
 from p2pkit.cluster.director import director
 from p2pkit.core import (
     Finished,
@@ -40,7 +40,7 @@ def virtual(protocol, nodes=8, **settings):
 
 
 def relays(**settings):
-    world = World(Onion, 6, 7, **settings)
+    world = GossipNetwork(Onion, 6, 7, **settings)
     world.sim.advance(1)
     return world, *(one.protocol for one in world.nodes[:2])
 
@@ -49,7 +49,7 @@ def events(records, kind):
     return [one for one in records if isinstance(one.event, kind)]
 
 
-def test_a_stem_keeps_its_route_for_an_epoch_and_then_all_learn_the_rumor():
+def test_stem_route_is_stable_per_epoch_and_the_rumor_reaches_all():
     with virtual(Dandelion, 16, fluff_probability=0.0, epoch_s=100) as cluster:
 
         def stem(number):
@@ -65,9 +65,9 @@ def test_a_stem_keeps_its_route_for_an_epoch_and_then_all_learn_the_rumor():
 
 
 def test_the_source_never_fluffs_and_no_message_counts_hops():
-    world = World(Dandelion, 8, 7, fluff_probability=1.0)
+    world = GossipNetwork(Dandelion, 8, 7, fluff_probability=1.0)
     heard = []
-    world.nodes[0].hear = lambda _, message: heard.append(message)
+    world.nodes[0].on_message = lambda _, message: heard.append(message)
     world.nodes[0].protocol.publish(b"news")
     world.sim.advance(9)
 
@@ -77,7 +77,7 @@ def test_the_source_never_fluffs_and_no_message_counts_hops():
 
 def test_stems_beyond_the_limit_are_refused(monkeypatch):
     monkeypatch.setattr(dandelion, "MAX_EMBARGOES", 1)
-    node, other = World(Dandelion, 2, 7).nodes
+    node, other = GossipNetwork(Dandelion, 2, 7).nodes
     node.protocol.publish(b"one")
 
     with pytest.raises(LocalProtocolError, match="publish later"):
@@ -87,7 +87,7 @@ def test_stems_beyond_the_limit_are_refused(monkeypatch):
 
 
 @pytest.mark.parametrize("message", [b"", b"\0\0", b"x" * layers.MAX_MESSAGE_BYTES])
-def test_each_relay_learns_its_two_neighbors_and_sizes_hide_the_length(message):
+def test_relays_see_only_adjacent_hops_and_padded_sizes(message):
     with virtual(Onion) as cluster:
         sender, to = cluster[0], cluster[1]
         hops = [sender.address, *sender.send(to.address, message), to.address]
@@ -112,7 +112,7 @@ def test_a_rumor_in_an_onion_starts_at_another_node_and_reaches_all():
         assert cluster.trace.of(Learned)[0].node != "n00"
 
 
-def test_a_guard_stays_and_is_never_the_destination():
+def test_guard_is_reused_unless_it_is_the_destination():
     with virtual(Onion) as cluster:
         sender, others = cluster[0], cluster.addresses[1:]
         guard = sender.send(others[0], b"")[0]
@@ -122,7 +122,7 @@ def test_a_guard_stays_and_is_never_the_destination():
     assert set(entries.values()) == {guard}
 
 
-def test_a_dead_guard_is_named_and_not_replaced():
+def test_dead_guard_is_reported_and_not_replaced():
     with virtual(Onion) as cluster:
         guard = cluster[0].send(cluster[1].address, b"")[0]
         cluster.kill(cluster.addresses.index(guard))
@@ -182,7 +182,7 @@ def test_a_send_without_a_receipt_is_traced_without_steps():
         ]
 
 
-def test_the_action_waits_out_a_long_embargo_and_starts_no_rumor_twice():
+def test_publish_action_waits_for_the_embargo_and_skips_known_rumors():
     with virtual(Dandelion, embargo_s=21, stem_peers=1, delay_s=0.1) as cluster:
         cluster.link(loss=1.0)
         cluster[0].publish(b"lost")
@@ -196,13 +196,13 @@ def test_the_action_waits_out_a_long_embargo_and_starts_no_rumor_twice():
 
 
 @pytest.mark.parametrize("protocol", [Diffusion, Dandelion, Onion, Rumor])
-def test_a_text_is_refused_and_crashes_no_node(protocol):
+def test_publish_rejects_str_without_crashing(protocol):
     refused = pytest.raises(LocalProtocolError, match="'hi': pass bytes")
     with virtual(protocol) as cluster, refused:
         cluster[0].publish("hi")
 
 
-def test_what_cannot_be_sent_says_why():
+def test_invalid_sends_raise_descriptive_errors():
     with virtual(Onion, 4) as few, virtual(Onion) as cluster:
         with pytest.raises(LocalProtocolError, match="start 5 nodes or more"):
             few[0].publish(b"")
@@ -229,7 +229,7 @@ def test_a_relay_that_was_down_is_listed_once_it_responds():
         assert (before, cluster[0].inspect()["relays"]) == (6, 7)
 
 
-def test_an_onion_that_is_changed_cut_or_for_another_key_is_refused():
+def test_rejects_tampered_truncated_or_wrongly_keyed_onions():
     rng = Rng(1)
     own, other = layers.KeyPair(rng), layers.KeyPair(rng)
     onion, _ = layers.wrap([own.public], layers.DELIVER, b"hello", rng)
@@ -279,7 +279,7 @@ def test_an_invalid_key_in_the_directory_fails_the_send():
 
 
 @pytest.mark.parametrize("name", ["dandelion", "onion"])
-def test_the_trial_holds_and_fails_without_each_safeguard(name):
+def test_trial_passes_only_with_every_safeguard(name):
     assert WHOLE[name].seeds(2, 1).failed == []
     assert all(without(name, x).seeds(9, 1, stops=True).failed for x in BUGS[name])
 
@@ -293,14 +293,14 @@ def test_the_estimator_reads_the_trace_of_any_gossip():
         assert privacy.blame(cluster.trace, {"n01", "n02"})[rumor] == cluster[0].address
 
 
-def test_a_rumor_that_still_spreads_is_not_taken_for_the_next(monkeypatch):
+def test_rumor_still_spreading_is_not_mistaken_for_the_next(monkeypatch):
     monkeypatch.setattr(privacy, "LIMIT_S", 1.0)
     found = privacy.first_spy(7, Diffusion, 0.5, nodes=24, degree=12, delay_s=3)
 
     assert found.recall > 0.5
 
 
-def test_a_line_matches_the_closed_form():
+def test_precision_on_a_line_graph_matches_the_closed_form():
     found = [privacy.line(seed, 0.3) for seed in range(5)]  # 10 %: 3 standard errors
 
     law = 0.3**2 * log(1 / 0.3) / 0.7
@@ -329,7 +329,7 @@ def test_guards_bound_the_users_who_are_ever_exposed():
     assert 0 < kept.exposed[-1] < 0.75
 
 
-def test_a_proxy_behind_an_onion_hides_most_lookups_and_a_swarm_is_public():
+def test_onion_proxy_hides_most_lookups_but_swarm_members_are_visible():
     direct, hidden = (privacy.lookups(7, onion=x, nodes=30) for x in (False, True))
 
     assert hidden.exposed < direct.exposed / 2
@@ -338,27 +338,27 @@ def test_a_proxy_behind_an_onion_hides_most_lookups_and_a_swarm_is_public():
 
 
 @pytest.mark.parametrize("share", [-0.1, 1.0, 0.999, float("nan")])
-def test_a_share_of_spies_that_makes_no_sense_is_refused(share):
+def test_rejects_an_invalid_share_of_spies(share):
     with pytest.raises(LabError, match="give a share"):
         privacy.first_spy(7, spies=share, nodes=20)
     with pytest.raises(LabError, match="give a share"):
         table.rows(spies=share)
 
 
-def missed(variant, **options):
+def failed_quantities(variant, **options):
     return {one.quantity for one in table.rows(variant, **options) if one.ok is False}
 
 
 def test_the_bench_fails_a_dandelion_without_a_stem(monkeypatch):
     monkeypatch.setattr(Dandelion, "publish", Diffusion.publish)
 
-    assert missed("diffusion", spies=0.3, runs=2) == {
+    assert failed_quantities("diffusion", spies=0.3, runs=2) == {
         "Dandelion's precision",
         "Dandelion's recall",
     }
 
 
-def test_the_bench_fails_guards_that_are_forgotten(monkeypatch):
+def test_benchmark_fails_when_guards_are_not_reused(monkeypatch):
     monkeypatch.setattr(
         Onion,
         "_choose_path",
@@ -369,7 +369,7 @@ def test_the_bench_fails_guards_that_are_forgotten(monkeypatch):
     assert (with_guards.quantity, with_guards.ok) == ("users exposed", False)
 
 
-def test_noise_does_not_widen_a_gate():
+def test_sampling_error_does_not_widen_a_strict_tolerance():
     assert table.StrictRow("", "", 1.2, 0.5, 1.0, gate=table.TENTH).ok is False
     assert table.StrictRow("", "", 1.09, 0.5, 1.0, gate=table.TENTH).ok
 
@@ -377,5 +377,5 @@ def test_noise_does_not_widen_a_gate():
 @pytest.mark.thorough
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("variant", table.VARIANTS)
-def test_every_figure_of_the_bench_is_within_its_gate(variant):
-    assert missed(variant) == set()
+def test_every_benchmark_result_is_within_tolerance(variant):
+    assert failed_quantities(variant) == set()

@@ -20,7 +20,7 @@ def subscribed(kind, n, links, members=None, **settings):
     return network
 
 
-def cast(network, place=0, wait_s=6.0):
+def publish_and_count(network, place=0, wait_s=6.0):
     """Publish once; return the id, and how many publications were sent."""
     before = network.sent("Publish")
     number = network.nodes[place].protocol.publish("t", b"news")
@@ -41,10 +41,10 @@ def cast(network, place=0, wait_s=6.0):
     ],
 )
 @pytest.mark.parametrize("place", [0, 13])
-def test_a_flood_costs_two_messages_a_link_less_one_a_node(links, n, cost, place):
+def test_flood_costs_2e_minus_n_plus_1(links, n, cost, place):
     network = subscribed(Floodsub, n, links)
 
-    number, sent = cast(network, place)
+    number, sent = publish_and_count(network, place)
 
     assert network.share(number) == 1.0
     assert sent == cost == views.flood_cost(nx.Graph(links))
@@ -53,15 +53,15 @@ def test_a_flood_costs_two_messages_a_link_less_one_a_node(links, n, cost, place
 def test_a_flood_on_degree_five_has_a_redundancy_of_three():
     network = subscribed(Floodsub, 200, topologies.regular(200, 5, 7))
 
-    _, sent = cast(network)
+    _, sent = publish_and_count(network)
 
     assert views.redundancy(sent, 200) == pytest.approx(3 + 5 / 199)
 
 
-def test_direct_sending_costs_one_message_a_subscriber_and_all_at_the_origin():
+def test_direct_publisher_sends_one_message_per_subscriber():
     network = subscribed(Direct, 25, topologies.complete(25))
 
-    number, sent = cast(network, 3)
+    number, sent = publish_and_count(network, 3)
 
     assert network.share(number) == 1.0
     assert sent == 24
@@ -70,10 +70,10 @@ def test_direct_sending_costs_one_message_a_subscriber_and_all_at_the_origin():
 
 
 @pytest.mark.parametrize("kind", [Direct, Floodsub, Gossipsub])
-def test_only_subscribers_get_a_message_and_each_once(kind):
+def test_delivers_exactly_once_and_only_to_subscribers(kind):
     network = subscribed(kind, 20, topologies.complete(20), members=8)
 
-    number, _ = cast(network)
+    number, _ = publish_and_count(network)
 
     names = sorted(one.node for one in network.deliveries(number))
     assert names == [node.name for node in network.nodes[:8]]
@@ -93,33 +93,33 @@ def test_meshes_are_symmetric_and_within_their_bounds(mesh):
         assert 4 <= len(node.protocol.mesh.links["t"]) <= 12
 
 
-def test_a_mesh_costs_its_links_and_hardly_more(mesh):
+def test_publishing_costs_about_as_much_as_flooding_the_mesh(mesh):
     cost = views.flood_cost(views.linked(mesh.snapshot(), "mesh"))
 
-    number, sent = cast(mesh)
+    number, sent = publish_and_count(mesh)
 
     assert mesh.share(number) == 1.0
     assert cost <= sent <= 1.1 * cost  # an IHAVE may arrive before the payload
 
 
-def test_whoever_the_mesh_misses_is_reached_by_gossip():
+def test_gossip_reaches_a_subscriber_outside_the_mesh():
     network = subscribed(Gossipsub, N, topologies.regular(N, 20, 7))
     network.sim.advance(10)
     lonely = network.nodes[30]
     lonely.protocol.mesh.leave("t")  # no peer grafts it again for ten seconds
 
-    number, _ = cast(network, wait_s=8)
+    number, _ = publish_and_count(network, wait_s=8)
 
     assert network.share(number) == 1.0
 
 
 @pytest.mark.parametrize("share", [0.3, 0.6])
-def test_after_deaths_the_mesh_mends_itself_and_reaches_all(share):
+def test_mesh_recovers_from_node_failures(share):
     network = subscribed(Gossipsub, N, topologies.regular(N, 20, 7))
     network.kill(share)
     network.sim.advance(5)
 
-    number, _ = cast(network, network.nodes.index(network.alive()[0]))
+    number, _ = publish_and_count(network, network.nodes.index(network.alive()[0]))
 
     assert network.share(number) == 1.0
 
@@ -136,12 +136,12 @@ def test_a_neighbor_that_comes_back_is_linked_again():
     node.protocol.bootstrap([])
     network.sim.advance(15)
 
-    number, _ = cast(network)
+    number, _ = publish_and_count(network)
     assert network.share(number) == 1.0
 
 
 @pytest.mark.parametrize("kind", [Floodsub, Gossipsub])
-def test_a_node_that_starts_again_with_its_state_has_topics_and_neighbors(kind):
+def test_restart_restores_topics_and_neighbors(kind):
     network = subscribed(kind, 10, topologies.complete(10))
     saved = network.nodes[4].protocol.save()
     network.nodes[4].kill()
@@ -153,9 +153,9 @@ def test_a_node_that_starts_again_with_its_state_has_topics_and_neighbors(kind):
     network.sim.run(node.protocol.bootstrap([]), 60)
     network.sim.advance(5)
 
-    number, _ = cast(network)
+    number, _ = publish_and_count(network)
     assert network.share(number) == 1.0
 
 
-def test_healthy_nodes_refuse_nothing_of_each_other(mesh):
+def test_healthy_nodes_reject_no_messages(mesh):
     assert mesh.rejected() == {}

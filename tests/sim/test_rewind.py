@@ -13,7 +13,7 @@ from p2pkit.cluster.live import journal
 from p2pkit.cluster.live.as_python import as_python
 from p2pkit.cluster.live.flying import in_flight
 from p2pkit.core import ClusterError, P2PError
-from p2pkit.faults.link import FIRST_RESEND_S
+from p2pkit.faults.link import INITIAL_RTO_S
 from p2pkit.protocols import HyParView, Kademlia
 
 
@@ -33,7 +33,7 @@ def state(cluster):
     )
 
 
-def meddle(cluster, rng, handles):
+def random_action(cluster, rng, handles):
     """Perform a random action on the cluster, ignoring expected errors."""
     a, b = rng.sample(range(len(cluster)), 2)
     model = faults.Churn(
@@ -71,12 +71,12 @@ def run_cell(source, **names):
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_every_moment_returns_and_its_cell_reproduces_it(seed):
+def test_rewind_restores_any_state_and_exported_code_reproduces_it(seed):
     rng, handles, moments = random.Random(seed), [], []
     with make() as cluster:
         for _ in range(8):
             for _ in range(4):
-                meddle(cluster, rng, handles)
+                random_action(cluster, rng, handles)
             cluster.advance(rng.uniform(0.001, 0.3))
             moments.append((cluster.now(), state(cluster)))
 
@@ -85,7 +85,7 @@ def test_every_moment_returns_and_its_cell_reproduces_it(seed):
             assert state(cluster) == expected
 
         for _ in range(12):  # a second branch, reusing handles from the first
-            meddle(cluster, rng, handles)
+            random_action(cluster, rng, handles)
         with run_cell(as_python(cluster, 0, 0.0)) as again:
             assert state(again) == state(cluster)
 
@@ -107,7 +107,7 @@ def test_handles_from_before_a_rewind_act_on_the_new_run():
         assert cluster.run.rules == ()
 
 
-def test_a_rewind_into_a_call_finds_it_under_way():
+def test_rewind_into_a_call_leaves_it_in_progress():
     with make() as cluster:
         began_s = cluster.now()
         key = cluster[0].put(b"hello")
@@ -119,7 +119,7 @@ def test_a_rewind_into_a_call_finds_it_under_way():
         assert cluster[5].get(key) == b"hello"
 
 
-class Moody(Kademlia):
+class Nondeterministic(Kademlia):
     """A nondeterministic protocol: it keeps state outside its Context."""
 
     moods = itertools.count(1)
@@ -128,8 +128,8 @@ class Moody(Kademlia):
         return self.lookup(next(self.moods))
 
 
-def test_a_run_that_cannot_be_repeated_is_left_as_it_is():
-    with make(Moody) as cluster:
+def test_failed_rewind_leaves_the_run_unchanged():
+    with make(Nondeterministic) as cluster:
         cluster[0].wander()
         cluster.advance(1)
         before = state(cluster)
@@ -147,7 +147,7 @@ def test_a_run_that_cannot_be_repeated_is_left_as_it_is():
         assert state(cluster) == before
 
 
-def test_the_journal_is_bounded_and_a_cell_then_continues_the_cluster(monkeypatch):
+def test_truncated_journal_exports_code_that_continues_the_cluster(monkeypatch):
     monkeypatch.setattr(journal, "MAX_BYTES", 10_000)
     with make() as cluster, make() as other:
         for one, number in itertools.product((cluster, other), range(20)):
@@ -165,7 +165,7 @@ def test_the_journal_is_bounded_and_a_cell_then_continues_the_cluster(monkeypatc
             cluster.rewind(since_s)
 
 
-def test_a_forgotten_cluster_ends_also_after_a_rewind():
+def test_unreferenced_cluster_is_closed_even_after_a_rewind():
     cluster = make()
     cluster.rewind(cluster.now())
     watching, alive = cluster.run.watching, weakref.ref(cluster)
@@ -204,7 +204,7 @@ def test_a_message_dropped_on_a_stream_is_retransmitted_in_order():
 
         late = [one for one in in_flight(cluster.run) if one[:2] == first[:2]]
         assert [b"one" in one.data for one in late] == [True, False]
-        assert {one.arrives_s for one in late} == {first.arrives_s + FIRST_RESEND_S}
+        assert {one.arrives_s for one in late} == {first.arrives_s + INITIAL_RTO_S}
 
 
 def test_a_cut_or_slow_link_leaves_the_other_links_alone():

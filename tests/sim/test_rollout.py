@@ -31,16 +31,16 @@ def install(crowd, index=-1, name="tool"):
     return node.read(name)
 
 
-def named(crowd):
+def reported_liars(crowd):
     liars = {event.peer for *_, event in crowd.events(Liar)}
     return [i for i, one in enumerate(crowd.nodes) if one.me.address in liars]
 
 
-def test_most_sharers_win_wherever_they_are_and_the_other_is_named():
+def test_majority_content_wins_and_the_dissenter_is_reported():
     crowd = fleet(BAD, GOOD, GOOD, others=17)
 
     assert {install(crowd, i) for i in range(20)} == {GOOD}
-    assert named(crowd) == [0]
+    assert reported_liars(crowd) == [0]
 
 
 def test_a_tie_installs_nothing():
@@ -48,7 +48,7 @@ def test_a_tie_installs_nothing():
         install(fleet(BAD, GOOD))
 
 
-def test_a_key_beats_a_majority_and_a_raised_version():
+def test_signed_release_beats_a_majority_and_a_forged_version():
     crowd = fleet(GOOD, BAD, BAD, key=public_key(SECRET).hex())
     crowd.nodes[0].protocol.release(SECRET)
     crowd.advance(1)
@@ -56,15 +56,15 @@ def test_a_key_beats_a_majority_and_a_raised_version():
     forger.trust.release = replace(forger.trust.release, version=9)
 
     assert install(crowd) == GOOD
-    assert named(crowd) == [1, 2]
+    assert reported_liars(crowd) == [1, 2]
     assert crowd.nodes[-1].protocol.inspect()["version"] == 1
 
 
-def test_an_old_release_comes_back_only_without_versions():
+def test_version_numbers_prevent_a_rollback_attack():
     assert (rollback(5), rollback(5, versions=False)) == (0, 5)
 
 
-def test_with_none_but_a_liar_the_download_ends_and_names_it():
+def test_download_fails_and_reports_its_only_source_if_corrupt():
     crowd = fleet(GOOD)
     crowd.nodes[0].protocol.spreading.store.read = lambda *_: BAD
 
@@ -73,7 +73,7 @@ def test_with_none_but_a_liar_the_download_ends_and_names_it():
 
 
 @pytest.mark.parametrize("failure", ["kill", "pause"])
-def test_a_copy_serves_when_the_sharer_fails_in_the_middle(failure):
+def test_download_continues_from_a_replica_when_the_source_fails(failure):
     crowd = fleet(GOOD, others=2)
     sharer, last = crowd.nodes[0], crowd.nodes[2].protocol
     install(crowd, 1)
@@ -84,10 +84,10 @@ def test_a_copy_serves_when_the_sharer_fails_in_the_middle(failure):
     getattr(sharer, failure)()
 
     assert install(crowd) == GOOD
-    assert named(crowd) == []
+    assert reported_liars(crowd) == []
 
 
-def test_the_cache_lets_the_oldest_go():
+def test_cache_evicts_the_oldest_file():
     crowd = fleet(GOOD, cache_bytes=3000)
     crowd.nodes[0].protocol.share("other", BAD)
 

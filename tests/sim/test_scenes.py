@@ -20,7 +20,7 @@ def failures(directed):
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("seed", [7, large(1), large(2), large(3)])
 @pytest.mark.parametrize("name", PROTOCOLS)
-def test_a_scene_works_at_once_keeps_working_and_takes_every_action(name, seed):
+def test_scene_starts_promptly_keeps_running_and_accepts_every_action(name, seed):
     with start_scene(name, seed=seed, carrier="virtual") as cluster:
         directed, about = director(cluster), director(cluster).about()
         cluster.advance(5)
@@ -45,7 +45,7 @@ def test_a_scene_works_at_once_keeps_working_and_takes_every_action(name, seed):
 
 
 @pytest.mark.parametrize("name", ["tracker", "turn"])
-def test_a_server_whose_scene_shows_its_clients_has_tables_and_actions_too(name):
+def test_server_protocols_have_tables_and_actions(name):
     with Cluster(PROTOCOLS[name], 4, carrier="virtual", seed=7) as cluster:
         directed = director(cluster.wait_ready())
         for action in directed.about()["actions"]:
@@ -55,7 +55,7 @@ def test_a_server_whose_scene_shows_its_clients_has_tables_and_actions_too(name)
 
 
 @pytest.mark.parametrize("name", [large(one) for one in PROTOCOLS])
-def test_a_scene_works_with_its_fewest_nodes(name):
+def test_scene_works_with_its_minimum_node_count(name):
     scene = describe(describe(PROTOCOLS[name]).scene.protocol or PROTOCOLS[name]).scene
     with start_scene(name, scene.min_nodes, carrier="virtual") as cluster:
         cluster.advance(40)
@@ -79,7 +79,7 @@ def test_a_scene_works_on_real_sockets(name):
 
 
 @pytest.mark.parametrize("name", ["kademlia", "swim", "turn", "vivaldi"])
-def test_the_seed_decides_a_scene_whether_or_not_its_tables_are_read(name):
+def test_scene_is_deterministic_whether_or_not_tables_are_read(name):
     def digest(seed, *, reads):
         with start_scene(name, 8, seed=seed, carrier="virtual") as cluster:
             for _ in range(8):
@@ -91,7 +91,7 @@ def test_the_seed_decides_a_scene_whether_or_not_its_tables_are_read(name):
     assert digest(1, reads=False) == digest(1, reads=True) != digest(2, reads=False)
 
 
-def test_a_finger_that_repeats_takes_one_row():
+def test_repeated_fingers_share_one_table_row():
     with start_scene("chord", 8, carrier="virtual") as cluster:
         _, fingers, _ = director(cluster).tables(NODE)
 

@@ -91,7 +91,7 @@ def test_only_a_severing_cut_drops_what_is_in_flight(do, lost):
     assert next(one for one in played.flights if one.kind == "Vote").lost == lost
 
 
-def test_the_aims_of_the_manual_hit():
+def test_targeted_faults_in_the_docs_all_trigger():
     page = (tree.ROOT / "docs/testing.md").read_text("utf-8")
     [code] = re.findall(
         r"```python\n(from p2pkit.harness import Aim.*?)```", page, re.S
@@ -103,7 +103,7 @@ def test_the_aims_of_the_manual_hit():
     assert list(names["trial"].seeds(1).reached["aims"].values()) == [1, 1, 1]
 
 
-def test_an_aim_that_never_hits_does_not_pass():
+def test_targeted_fault_that_never_triggers_is_inconclusive():
     with pytest.raises(Inconclusive, match="'kill after Electd' never hit"):
         aimed(Aim("kill", "Electd")).check(2)
 
@@ -122,12 +122,12 @@ def test_an_aim_that_never_hits_does_not_pass():
         (lambda: aimed(chaos=Nemesis), "chaos must be"),
     ],
 )
-def test_a_wrong_aim_is_refused(make, said):
+def test_rejects_invalid_targeted_faults(make, said):
     with pytest.raises(P2PError, match=said):
         make()
 
 
-def test_seeds_report_what_they_reached_and_what_they_never_did():
+def test_seeds_report_covered_and_uncovered_events():
     plan = [Step(0.9, "kill", (node,), 0.0) for node in range(3)]  # resets counters
     early = aimed(*plan, election_s=5.0).seeds(2, processes=1)
     usual = aimed(*plan, lasts_s=0.451).seeds(2, processes=1)
@@ -167,7 +167,7 @@ class Quiet(Raft):
         return None
 
 
-def test_a_run_is_as_long_as_the_timeouts_need():
+def test_run_length_scales_with_the_protocol_timeouts():
     trial = Trial(Quiet, {"read": None}, [], chaos=Nemesis())
     slow = trial.of(Quiet, election_s=20 * RaftConfig().election_s, heartbeat_s=1.0)
 
@@ -175,7 +175,7 @@ def test_a_run_is_as_long_as_the_timeouts_need():
     assert Trial(Quiet, CALLS, [], chaos=Nemesis(), lasts_s=1).mix(0).lasts_s == 1
 
 
-def test_a_search_ends_when_its_time_is_over():
+def test_search_stops_at_its_time_limit():
     found = raft.right.seeds(1000, processes=1, within_s=0)
 
     assert (len(found.tried), found.outcome) == (1, "holds")
@@ -184,7 +184,7 @@ def test_a_search_ends_when_its_time_is_over():
 
 
 def test_the_figure_8_bug_is_found_and_shrunk(monkeypatch):
-    monkeypatch.setattr("p2pkit.harness.shrinking.AIMED_WORK", 25_000)
+    monkeypatch.setattr("p2pkit.harness.shrinking.NEMESIS_BUDGET", 25_000)
     found = raft.figure_8.seeds(300, processes=1, stops=True)
     played = raft.figure_8.play(found.failed[0])
 
@@ -269,20 +269,20 @@ def growing(protocol, **options):
     return Trial(protocol, calls, claims, chaos=Nemesis(), rate_hz=5, **options)
 
 
-def loses(*items):
+def case_losing(*items):
     adds = (Step(0.1 * item, "call", (0, "add", item)) for item in items)
     return Case(0, 3, (Step(0.0, "cut", (0,), 1.0), *adds), ends_s=3.0)
 
 
 def test_a_slow_repair_is_no_violation_unless_the_trial_sets_the_duration():
-    assert growing(GrowingSet).play(loses(1)).holds
+    assert growing(GrowingSet).play(case_losing(1)).holds
     assert growing(GrowingSet).seeds(5, processes=1).outcome == "holds"
-    assert growing(GrowingSet, lasts_s=2).play(loses(1)).wrong
-    assert growing(NeverRepairs).play(loses(1)).case == loses(1)
-    assert growing(NeverRepairs).play(loses(1)).wrong
+    assert growing(GrowingSet, lasts_s=2).play(case_losing(1)).wrong
+    assert growing(NeverRepairs).play(case_losing(1)).case == case_losing(1)
+    assert growing(NeverRepairs).play(case_losing(1)).wrong
 
 
-def test_a_slow_repair_loses_no_write_for_the_final_reads():
+def test_final_reads_wait_for_a_slow_repair():
     class Largest(GrowingSet):
         def write(self, value):
             self.add(value)
@@ -301,13 +301,13 @@ def test_shrinking_does_not_end_at_a_run_that_is_only_slow(monkeypatch):
     monkeypatch.setattr("p2pkit.harness.shrinking.TRIES", 0)
     trial = growing(RepairsOnlyOne)
 
-    shrunk = trial.shrink(trial.play(loses(1, 2, 3)))
+    shrunk = trial.shrink(trial.play(case_losing(1, 2, 3)))
 
     assert shrunk.wrong
     assert [one.do for one in shrunk.case.steps] == ["cut", "call", "call"]
 
 
-def test_calls_go_on_for_longer_if_a_method_has_not_succeeded():
+def test_workload_is_extended_if_a_method_has_not_succeeded():
     class Late(NeverRepairs):
         def add(self, item):
             if self.ctx.now() < 5:
@@ -332,7 +332,7 @@ def test_some_faults_outlast_a_timer_that_is_much_longer_than_the_recovery():
     assert sum(one.lasts_s == 2 for one in mixes) > 150
 
 
-def test_a_nemesis_writes_distinct_values_to_a_register_while_there_are_any():
+def test_nemesis_writes_distinct_values_until_they_run_out():
     def written(values):
         calls = {"write": lambda rng: rng.randrange(values)}
         trial = Trial(Raft, calls, raft.right.claims, chaos=Nemesis())
@@ -425,5 +425,5 @@ def test_every_planted_bug_is_found_and_shrunk(name):
 @pytest.mark.thorough
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("trial", [raft.right, paxos.right], ids=["raft", "paxos"])
-def test_what_is_right_passes_a_thousand_seeds(trial):
+def test_correct_protocols_pass_a_thousand_seeds(trial):
     trial.check(1000)

@@ -28,7 +28,7 @@ from p2pkit.sim.content import draw
 
 
 @pytest.mark.parametrize("kind", sorted(NETWORKS))
-def test_floods_reach_and_cost_on_every_network_what_its_graph_says(kind: str) -> None:
+def test_flood_reach_and_cost_match_the_graph_on_every_topology(kind: str) -> None:
     rows = coverage(3, ttls=(1, 3, 6, 40), sources=4, nodes=150, kind=kind)
 
     assert len(rows) == 16
@@ -43,13 +43,13 @@ def test_a_network_has_the_mean_degree_that_was_asked_for() -> None:
         assert nx.is_connected(nx.Graph(network(kind, 1000, 6, 5)))
 
 
-def test_a_network_that_is_not_there_is_named_with_those_that_are() -> None:
+def test_unknown_topology_error_lists_the_choices() -> None:
     with pytest.raises(LabError, match="small-world"):
         network("square", 10, 4, 1)
 
 
 @pytest.mark.parametrize("degree", [2, 3, 4, 8])
-def test_in_a_tree_a_flood_reaches_as_many_as_ritter_says(degree: int) -> None:
+def test_flood_reach_in_a_tree_matches_ritters_formula(degree: int) -> None:
     for row in tree_coverage(1, degree, ttls=(1, 2, 3)):
         law = search.tree_reach(degree, row["ttl"])
         assert (row["reached"], row["messages"]) == (law, law)
@@ -69,7 +69,7 @@ def test_walkers_stop_at_the_check_after_the_first_hit() -> None:
         assert row["messages"] == walkers * 4 * -(-row["hops"] // 4)
 
 
-def test_hits_that_take_their_way_home_let_walkers_go_further() -> None:
+def test_delayed_hits_let_walkers_take_more_steps() -> None:
     walk = {"8 walkers": RandomWalk(walkers=8, most=10_000, walk_s=1e6)}
 
     at_once = compare(5, (0.02,), walk, searches=12, nodes=300)
@@ -79,7 +79,7 @@ def test_hits_that_take_their_way_home_let_walkers_go_further() -> None:
     assert means[0] < means[1] < 3 * means[0]
 
 
-def test_an_expanding_ring_costs_its_floods_up_to_the_one_that_finds() -> None:
+def test_expanding_ring_costs_the_sum_of_floods_up_to_the_first_hit() -> None:
     links = network("random", 400, 4, 7)
     graph, size = nx.Graph(links), 1 + max(b for _, b in links)
     content = draw(size, 12, 24, seed=7, strategy="uniform")
@@ -117,7 +117,7 @@ def test_a_flood_finds_every_copy_and_its_first_hit_in_a_round_trip() -> None:
         assert outcome.first_hit_s == pytest.approx(2 * nearest * 0.01)
 
 
-def test_a_coin_at_every_link_costs_less_than_the_law_and_reaches_no_further() -> None:
+def test_probabilistic_flood_costs_less_and_reaches_fewer_nodes() -> None:
     links = network("random", 300, 6, 7)
     graph, overlay = nx.Graph(links), Overlay(links, 7)
 
@@ -128,7 +128,7 @@ def test_a_coin_at_every_link_costs_less_than_the_law_and_reaches_no_further() -
     assert {int(name[1:]) for name in outcome.heard} < set(law.depth)
 
 
-def test_hubs_carry_the_load() -> None:
+def test_flood_load_is_proportional_to_degree() -> None:
     links = network("scale-free", 300, 4, 7)
     overlay = Overlay(links, 7)
 
@@ -140,7 +140,7 @@ def test_hubs_carry_the_load() -> None:
         assert 10 * degree <= load <= 20 * degree
 
 
-def test_uniform_and_proportional_copies_cost_the_same_and_roots_cost_less() -> None:
+def test_square_root_replication_beats_uniform_and_proportional() -> None:
     rows = strategies(
         2, files=8, copies=0.8, exponent=1.2, searches=250, nodes=200, degree=8
     )
@@ -156,7 +156,7 @@ def test_uniform_and_proportional_copies_cost_the_same_and_roots_cost_less() -> 
     assert fmean(steps["square-root"]) < fmean(steps["uniform"])
 
 
-def test_the_seed_decides_every_row() -> None:
+def test_results_depend_only_on_the_seed() -> None:
     def run(seed: int) -> list[dict[str, object]]:
         return compare(seed, (0.05,), rules((4,)), searches=4, nodes=120)
 

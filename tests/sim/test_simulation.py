@@ -43,7 +43,7 @@ def test_the_same_seed_gives_the_same_bytes_at_the_same_times(kind):
     assert digests[0] != digests[2]
 
 
-def test_the_order_of_hashes_does_not_matter():
+def test_run_does_not_depend_on_pythonhashseed():
     code = "from tests.sim.test_simulation import gossip; print(gossip(7).wire_digest)"
 
     digests = {
@@ -59,13 +59,13 @@ def test_the_order_of_hashes_does_not_matter():
     assert digests == {f"{gossip(7).wire_digest}\n".encode()}
 
 
-def test_adding_a_node_does_not_reshuffle_the_others():
+def test_adding_a_node_does_not_change_the_other_ids():
     small, large = gossip(7, nodes=3), gossip(7, nodes=4)
 
     assert small.nodes["n01"].me.id == large.nodes["n01"].me.id
 
 
-def test_time_stands_still_between_calls_and_moves_by_what_was_asked():
+def test_time_advances_only_by_the_requested_amount():
     simulation = Simulation(seed=7)
 
     simulation.advance(1.5)
@@ -92,7 +92,7 @@ def test_time_cannot_be_moved_from_inside_a_call():
     assert "cannot be moved from inside" in str(caught[0])
 
 
-def test_datagrams_to_nobody_are_counted():
+def test_datagrams_to_an_unbound_address_are_counted():
     simulation = Simulation(seed=7)
     node = simulation.add("n00", Speaker, ("127.0.0.1", 0))
 
@@ -127,7 +127,7 @@ def test_a_shorter_link_lets_later_datagrams_overtake():
     assert two.protocol.numbers() == [2, 1]
 
 
-def test_ten_thousand_nodes_fit():
+def test_simulates_ten_thousand_nodes():
     simulation = Simulation(seed=7)
     for i in range(10_000):
         simulation.add(f"n{i:05}", Speaker, (f"127.0.{i >> 8}.{i & 255}", 7000))
@@ -140,7 +140,7 @@ def test_ten_thousand_nodes_fit():
     assert sum(len(node.protocol.heard) for node in nodes) == 10_000
 
 
-def test_a_link_that_queues_remembers_nothing_from_the_run_before():
+def test_link_queue_state_does_not_leak_between_runs():
     link = Link(latency=Constant(0.01), bandwidth=Bandwidth(2_000))
 
     digests = []

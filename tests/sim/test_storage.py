@@ -20,7 +20,7 @@ class Rotting(Storage):
 
 
 @pytest.mark.parametrize("size", [0, 1, 65_535, 65_536, 65_537, 500_000])
-def test_a_value_comes_back_over_a_bad_link(size):
+def test_value_round_trips_over_an_unreliable_link(size):
     link = Link(loss=0.1, duplication=0.2, reordering=0.2)
     with at_rest(Storage, 6, 7, link=link) as cluster:
         value = random.Random(size).randbytes(size)
@@ -34,7 +34,7 @@ def test_a_value_comes_back_over_a_bad_link(size):
 
 
 @pytest.mark.parametrize(("k", "n", "exact"), [(1, 2, 0.99), (8, 16, 0.999994)])
-def test_availability_is_the_closed_form_within_three_errors(k, n, exact):
+def test_availability_is_within_3_standard_errors_of_the_closed_form(k, n, exact):
     with at_rest(Storage, 32, 7, k=k, n=n) as cluster:
         experiments.fill(cluster, 40, 16)
 
@@ -45,7 +45,7 @@ def test_availability_is_the_closed_form_within_three_errors(k, n, exact):
 
 
 @pytest.mark.parametrize(("k", "n"), [(1, 2), (4, 8)])
-def test_before_anybody_notices_an_outage_k_fragments_are_enough(k, n):
+def test_k_fragments_suffice_before_an_outage_is_detected(k, n):
     with at_rest(Storage, 16, 7, k=k, n=n, repair_at=0) as cluster:
         values = experiments.fill(cluster, 30, 100)
         cluster.kill(range(8))
@@ -57,7 +57,7 @@ def test_before_anybody_notices_an_outage_k_fragments_are_enough(k, n):
 
 
 @pytest.mark.parametrize(("k", "n"), [(1, 3), (4, 8)])
-def test_repair_saves_what_can_be_saved_near_its_bound(k, n):
+def test_repair_restores_all_recoverable_values_at_near_minimal_cost(k, n):
     with at_rest(Storage, 24, 7, k=k, n=n) as cluster:
         found = experiments.outage(
             cluster, experiments.fill(cluster, 30, 64_000), kill=8
@@ -82,7 +82,7 @@ def test_lazy_repair_waits_for_its_threshold():
         ]
 
 
-def test_repair_that_lacks_a_node_goes_on_when_one_joins():
+def test_stalled_repair_resumes_when_a_node_joins():
     with at_rest(Storage, 4, 7) as cluster:
         key = cluster[0].put(b"value")
         cluster.kill(3)
@@ -94,7 +94,7 @@ def test_repair_that_lacks_a_node_goes_on_when_one_joins():
         assert fragments_left(cluster)[key] == 4
 
 
-def test_a_duplicate_makes_room_for_a_fragment_that_is_missing():
+def test_duplicate_fragment_is_replaced_by_a_missing_one():
     with at_rest(Storage, 5, 7) as cluster:
         key = cluster[0].put(b"value")
         first, second, *_ = placement(cluster)[key]
@@ -140,7 +140,7 @@ def test_a_put_that_reached_only_w_nodes_is_completed():
         assert fragments_left(cluster)[key] == 4
 
 
-def test_rotten_fragments_are_read_around_and_replaced():
+def test_corrupt_fragments_are_skipped_and_replaced():
     with at_rest(Rotting, 4, 7, audit_s=10.0) as cluster:
         values = experiments.fill(cluster, 8, 100)
 
@@ -151,7 +151,7 @@ def test_rotten_fragments_are_read_around_and_replaced():
             cluster.advance(30)
 
 
-def test_a_put_fails_unless_w_fragments_find_room():
+def test_put_fails_unless_w_fragments_are_stored():
     with at_rest(Storage, 3, 7, w=3, capacity_bytes=1000) as cluster:
         key = cluster[0].put(bytes(1000))
 
@@ -161,6 +161,6 @@ def test_a_put_fails_unless_w_fragments_find_room():
 
 
 @pytest.mark.parametrize("wrong", [{"k": 5}, {"n": 300}, {"w": 1}, {"repair_at": 4}])
-def test_settings_that_cannot_work_are_refused(wrong):
+def test_rejects_invalid_settings(wrong):
     with pytest.raises(LocalProtocolError, match=str(*wrong.values())):
         Storage.Config.of(**wrong)

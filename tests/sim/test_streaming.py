@@ -17,7 +17,7 @@ from p2pkit.systems.streaming.protocol import Buffered, ChunkRefused, Skipped
 from p2pkit.systems.streaming.protocol.messages import Announce, Chunk, Pull
 from tests.sizes import large, thorough
 
-ways = pytest.mark.parametrize("way", ["mesh", "trees"])
+both_modes = pytest.mark.parametrize("way", ["mesh", "trees"])
 
 
 def audience(count=4, **settings):
@@ -43,10 +43,10 @@ def tamper(node, change):
     relay.send = lambda to, message: links.send(to, change(message))
 
 
-@ways
+@both_modes
 @pytest.mark.timeout(120)
 @pytest.mark.parametrize(("viewers", "most"), [(8, 1.5), large(100, 3)])
-def test_viewers_carry_the_show_and_nobody_is_only_a_leaf(way, viewers, most):
+def test_every_viewer_relays_and_the_source_sends_few_copies(way, viewers, most):
     found = show(viewers, seconds=4, way=way)
 
     assert (found.played, found.leaves) == (1, 0)
@@ -56,14 +56,14 @@ def test_viewers_carry_the_show_and_nobody_is_only_a_leaf(way, viewers, most):
 @thorough
 @pytest.mark.timeout(120)
 @pytest.mark.parametrize(("source", "upload"), [(25e4, 5e5), (8e5, 2e5)])
-def test_a_mesh_comes_near_the_bound_and_not_beyond(source, upload):
+def test_mesh_streams_just_below_the_capacity_bound_but_not_above(source, upload):
     assert near_bound(0.9, source, [upload] * 8).played == 1
     assert near_bound(1.1, source, [upload] * 8).played < 0.95
 
 
 @thorough
 @pytest.mark.timeout(240)
-def test_trees_are_quicker_and_lose_more_viewers():
+def test_trees_have_lower_delay_but_more_stalls_than_a_mesh():
     mesh, trees = (
         [show(20, seconds=6, failure="pause", way=way, seed=i) for i in range(10)]
         for way in ("mesh", "trees")
@@ -73,7 +73,7 @@ def test_trees_are_quicker_and_lose_more_viewers():
     assert sum(x.stalled for x in trees) > 2 * sum(x.stalled for x in mesh)
 
 
-@ways
+@both_modes
 @pytest.mark.parametrize(
     "lie",
     [
@@ -86,7 +86,7 @@ def test_trees_are_quicker_and_lose_more_viewers():
     ],
     ids=["chunk", "header"],
 )
-def test_a_liar_is_named_and_changes_nothing(way, lie):
+def test_tampering_peer_is_reported_and_playback_is_intact(way, lie):
     crowd, source, played = audience(way=way)
     tamper(crowd.nodes[1], lie)
 
@@ -97,8 +97,8 @@ def test_a_liar_is_named_and_changes_nothing(way, lie):
     assert named == {crowd.nodes[1].me.address}
 
 
-@ways
-def test_a_neighbor_that_takes_and_passes_nothing_on_stops_nobody(way):
+@both_modes
+def test_free_rider_does_not_stall_playback(way):
     crowd, source, played = audience(way=way)
     crowd.nodes[1].protocol.spreading.uplink.send = lambda *_: None
 
@@ -108,8 +108,8 @@ def test_a_neighbor_that_takes_and_passes_nothing_on_stops_nobody(way):
     assert played == sent
 
 
-@ways
-def test_clocks_that_are_off_change_nothing_that_is_played(way):
+@both_modes
+def test_clock_skew_does_not_affect_playback(way):
     crowd, source, played = audience(way=way)
     crowd.nodes[0].ahead_s, crowd.nodes[1].ahead_s = 86_400, 3_600
     crowd.nodes[3].set_pace(1.2)
@@ -118,7 +118,7 @@ def test_clocks_that_are_off_change_nothing_that_is_played(way):
     assert send(crowd, source, 4) == played
 
 
-def test_viewers_who_cannot_hear_each_other_are_served_by_the_source():
+def test_source_serves_viewers_that_cannot_reach_each_other():
     crowd, source, _ = audience(6)
     crowd.sim.faults.clear()
     crowd.sim.faults.add(Partition([one.me.address] for one in crowd.nodes[1:]))
@@ -129,7 +129,7 @@ def test_viewers_who_cannot_hear_each_other_are_served_by_the_source():
     assert len(crowd.events(Buffered)) == len(source.views.active) >= 4
 
 
-@ways
+@both_modes
 def test_a_viewer_far_from_its_only_neighbor_keeps_up(way):
     crowd, source, played = audience(2, way=way)
     crowd.sim.faults.clear()
@@ -139,20 +139,20 @@ def test_a_viewer_far_from_its_only_neighbor_keeps_up(way):
 
 
 @pytest.mark.parametrize(("trial", "seed"), [("stream", 548), ("stream-trees", 129)])
-def test_hold_ups_in_a_row_do_not_cost_the_show(trial, seed):
+def test_playback_survives_consecutive_stalls(trial, seed):
     waiting = without("stream-trees", "asks around near a deadline").protocol
 
     assert WHOLE[trial].play(seed).holds
     assert not WHOLE[trial].of(waiting).play(seed).holds
 
 
-@ways
-def test_a_late_chunk_is_asked_of_whoever_has_it(way):
+@both_modes
+def test_late_chunk_is_requested_from_any_peer_that_has_it(way):
     crowd, source, played = audience(way=way)
     first = send(crowd, source, 1)
     relay = crowd.nodes[-1].protocol.spreading
     relay.way.wishes = lambda _: []  # disable regular requests
-    relay.way.shown = lambda _, ours: ours  # and never pick a parent
+    relay.way.map_for = lambda _, ours: ours  # and never pick a parent
 
     second = send(crowd, source, 1, b"late")
     crowd.advance(2)
@@ -160,7 +160,7 @@ def test_a_late_chunk_is_asked_of_whoever_has_it(way):
     assert played == first + second
 
 
-def test_a_neighbor_that_was_held_up_is_served_at_its_first_word():
+def test_stalled_neighbor_is_served_on_its_first_message():
     crowd, source, _ = audience(2, way="trees")
     relay, viewer = source.spreading, crowd.nodes[1]
     viewer.protocol.spreading.send = lambda *_: None
@@ -172,7 +172,7 @@ def test_a_neighbor_that_was_held_up_is_served_at_its_first_word():
     assert relay.uplink.sent_bytes > 0
 
 
-def test_going_live_again_or_with_a_bad_secret_leaves_the_show_alone():
+def test_repeated_or_invalid_go_live_does_not_disturb_the_stream():
     crowd, source, played = audience(2)
     source.go_live(bytes(32))
     first = send(crowd, source, 1)
@@ -205,8 +205,8 @@ def test_a_new_source_is_followed_unless_the_key_is_pinned(is_pinned):
     assert played == first + second * (not is_pinned)
 
 
-@ways
-def test_a_show_without_end_is_held_in_a_window_and_joined_near_its_edge(way):
+@both_modes
+def test_buffer_is_bounded_and_late_viewers_start_near_the_live_edge(way):
     crowd, source, _ = audience(2, way=way)
     send(crowd, source, 20)
 

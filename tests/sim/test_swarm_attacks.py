@@ -44,14 +44,14 @@ def after_attack(kind, seed, count=3):
 
 
 @pytest.mark.parametrize("seed", [0, 1, 2, *map(large, range(3, 30))])
-def test_polluters_are_banned_also_where_they_share_a_piece_with_others(seed):
+def test_polluters_are_banned_even_if_a_piece_has_several_senders(seed):
     with after_attack(Polluter, seed) as cluster:
         assert any(len(one.event.senders) > 1 for one in cluster.trace.of(PieceRefused))
         for polluter in cluster.attackers:
             assert any(one.has_banned(polluter.address) for one in cluster.honest)
 
 
-def test_what_a_false_seeder_never_sends_comes_from_others():
+def test_blocks_withheld_by_a_false_seeder_are_fetched_elsewhere():
     with after_attack(FalseSeeder, 0) as cluster:
         for liar in cluster.attackers:
             assert liar.counters.received["Request"].messages > 0
@@ -59,6 +59,6 @@ def test_what_a_false_seeder_never_sends_comes_from_others():
         assert cluster.now() < cluster.config.patience_s
 
 
-def test_requests_beyond_the_queue_are_dropped_and_others_keep_their_turn():
+def test_request_flood_is_dropped_without_starving_other_peers():
     with after_attack(RequestFlooder, 0, count=1) as cluster:
         assert cluster.counters.rejected["asks for too much"] > 0

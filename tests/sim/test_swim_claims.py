@@ -10,19 +10,19 @@ import pytest
 from p2pkit.classroom.experiments import swim_experiments as experiments
 from p2pkit.classroom.experiments.swim_experiments import Group
 from p2pkit.protocols.swim import SwimConfig
-from p2pkit.protocols.swim.beliefs import shortest_s, timeout_s
+from p2pkit.protocols.swim.beliefs import min_timeout_s, timeout_s
 from p2pkit.protocols.swim.dissemination import retransmits
 from p2pkit.protocols.swim.messages import ViewChanged
 from tests.sizes import large, thorough
 
 LIFEGUARD = {"local_health": True, "confirmations": True, "buddy": True}
-PATIENT = {"hearsay": True, "suspicion_mult": 5}
+LIFEGUARD_PAPER = {"hearsay": True, "suspicion_mult": 5}
 """The settings of the Lifeguard paper: alpha is 5, and beta is 6."""
 NO_LIFEGUARD = dict.fromkeys(LIFEGUARD, False)
 
 
 @thorough  # 400 failures, as in the published figure; `bench swim` runs fewer
-def test_a_death_is_first_noticed_after_1_58_periods_whatever_the_size():
+def test_first_detection_takes_about_1_58_periods():
     n, trials = 16, 400
 
     waited = experiments.first_detection(n, trials, seed=7)
@@ -31,7 +31,7 @@ def test_a_death_is_first_noticed_after_1_58_periods_whatever_the_size():
     assert statistics.mean(waited) == pytest.approx(expected, rel=0.10), "seed 7"
 
 
-def test_in_turn_nobody_waits_longer_than_two_rounds():
+def test_round_robin_detects_a_failure_within_two_rounds():
     n = 8
 
     waited = experiments.first_detection(n, 100, seed=7, round_robin=True)
@@ -43,7 +43,7 @@ def test_in_turn_nobody_waits_longer_than_two_rounds():
     ("loss", "helpers", "periods"),
     [(0.10, 0, 50), large(0.05, 0, 80), large(0.10, 1, 100)],
 )
-def test_false_alarms_are_as_rare_as_the_formula_says(loss, helpers, periods):
+def test_false_alarm_rate_matches_the_formula(loss, helpers, periods):
     found = experiments.false_alarms(32, loss, helpers, periods, seed=7)
 
     expected = experiments.expected_false_alarms(loss, helpers)
@@ -61,7 +61,7 @@ def test_the_load_of_a_member_does_not_grow_with_the_cluster():
 
 
 @pytest.mark.parametrize("n", [3, 10, 40])
-def test_a_suspicion_lasts_as_long_as_memberlist_says(n):
+def test_suspicion_timeout_matches_memberlist(n):
     found = experiments.death(n, seed=7, **experiments.PAPER)
 
     lasted_s = found["dead_s"] - found["suspected_s"]
@@ -69,7 +69,7 @@ def test_a_suspicion_lasts_as_long_as_memberlist_says(n):
     assert found["share"] == 1.0
 
 
-def test_the_presets_are_memberlists():
+def test_presets_match_memberlist():
     lan, wan, local = SwimConfig.lan(), SwimConfig.wan(), SwimConfig.local()
 
     def row(one):
@@ -84,17 +84,17 @@ def test_the_presets_are_memberlists():
     assert row(local) == (1.0, 0.2, 1, 0.1, 3, 15.0, 3, 6, 2, 1.0, 1400)
 
 
-def test_the_formulas_are_memberlists():
+def test_formulas_match_memberlist():
     sizes = (1, 10, 100, 1000)
 
-    assert [round(shortest_s(SwimConfig(), n), 9) for n in sizes] == [4, 4, 8, 12]
+    assert [round(min_timeout_s(SwimConfig(), n), 9) for n in sizes] == [4, 4, 8, 12]
     assert [retransmits(4, n) for n in (9, 10, 99, 100, 999)] == [4, 8, 8, 12, 12]
     for c in range(4):
         exact = 24.0 - 20.0 * math.log(c + 1) / math.log(4)
         assert timeout_s(c, 3, 4.0, 24.0) == pytest.approx(exact)
 
 
-def test_a_claim_reaches_everybody_by_probes_alone():
+def test_updates_reach_all_members_by_piggybacking_alone():
     shares = [
         experiments.death(
             40, seed, **(experiments.PAPER | {"gossip_s": 0.0, "hearsay": True})
@@ -106,10 +106,12 @@ def test_a_claim_reaches_everybody_by_probes_alone():
 
 
 @thorough
-def test_lifeguard_makes_false_deaths_ten_times_rarer():
+def test_lifeguard_reduces_false_positives_tenfold():
     def false(measures):
         return sum(
-            experiments.slow_members(24, 4, seed, **PATIENT, **measures)["false"]
+            experiments.slow_members(24, 4, seed, **LIFEGUARD_PAPER, **measures)[
+                "false"
+            ]
             for seed in range(4)
         )
 
@@ -143,7 +145,7 @@ def test_without_probing_the_dead_a_partition_never_heals():
     assert set(group.views()) == {7}
 
 
-def test_no_member_dies_of_ten_percent_loss():
+def test_no_member_is_declared_dead_under_ten_percent_loss():
     group = Group(32, seed=7)
     group.loss(0.10)
 

@@ -27,13 +27,13 @@ from tests.cluster.talker import Talker
 MIXED = {"symmetric": 1 / 3, "port-restricted": 1 / 3}
 
 
-def among(kind, nodes=9, routers=MIXED, **options):
+def nat_cluster(kind, nodes=9, routers=MIXED, **options):
     return Cluster(kind, nodes, seed=7, carrier="virtual", routers=routers, **options)
 
 
 @pytest.mark.parametrize(("traversal", "told"), [(True, 9), (False, 4)])
-def test_a_rumor_reaches_hidden_nodes_only_through_holes(traversal, told):
-    with among(Rumor, traversal=traversal, k=8) as cluster:
+def test_rumor_reaches_nodes_behind_nats_only_with_traversal(traversal, told):
+    with nat_cluster(Rumor, traversal=traversal, k=8) as cluster:
         rumor = cluster[8].publish(b"news")
 
         cluster.advance(20)
@@ -41,8 +41,8 @@ def test_a_rumor_reaches_hidden_nodes_only_through_holes(traversal, told):
         assert sum(one.knows(rumor) for one in cluster) == told
 
 
-def test_a_broadcast_on_streams_reaches_all_after_a_silence_and_a_death():
-    with among(Plumtree).wait_ready() as cluster:
+def test_stream_broadcast_reaches_all_after_a_failure_and_idle_time():
+    with nat_cluster(Plumtree).wait_ready() as cluster:
         cluster.kill(4)
         cluster.advance(70)
 
@@ -53,16 +53,16 @@ def test_a_broadcast_on_streams_reaches_all_after_a_silence_and_a_death():
 
 
 def test_members_with_datagrams_and_streams_all_see_each_other():
-    with among(Swim).wait_ready() as cluster:
+    with nat_cluster(Swim).wait_ready() as cluster:
         cluster.advance(40)
 
         assert {len(one.edges) for one in cluster.snapshot().nodes} == {8}
 
 
-def test_a_stream_stays_whole_on_a_bad_link_through_a_relay():
+def test_relayed_stream_stays_intact_on_an_unreliable_link():
     link = Link(loss=0.1, duplication=0.1, corruption=0.05, latency=Uniform(0.01, 0.1))
     data = Random(7).randbytes(200_000)
-    with among(BitTorrent, 3, {"symmetric": [1, 2]}, link=link) as cluster:
+    with nat_cluster(BitTorrent, 3, {"symmetric": [1, 2]}, link=link) as cluster:
         assert cluster[2].fetch(cluster[1].share("film", data)) == data
 
         assert cluster.routers.traffic().relayed_share > 0.95
@@ -70,7 +70,7 @@ def test_a_stream_stays_whole_on_a_bad_link_through_a_relay():
 
 def test_any_reachable_node_relays_and_a_dead_one_is_replaced():
     meet = TraversalConfig(rendezvous=(("198.18.0.1", 6881),))
-    with among(Rumor, 30, {"symmetric": [1, 2]}, traversal=meet) as cluster:
+    with nat_cluster(Rumor, 30, {"symmetric": [1, 2]}, traversal=meet) as cluster:
         for _ in range(2):
             assert cluster.routers.path(1, 2) == "relayed"
             (relay,) = cluster.routers.traffic().relays
@@ -87,8 +87,8 @@ def arrives(cluster, source, target, within_s=2.0):
 
 
 @pytest.mark.parametrize("pair", [(7, 8), (4, 8), (8, 4)])
-def test_a_pair_without_a_hole_is_relayed_before_any_timer_rings(pair):
-    with among(Talker, traversal=TraversalConfig(resend_s=1.0)) as cluster:
+def test_pair_that_cannot_hole_punch_is_relayed_without_a_timeout(pair):
+    with nat_cluster(Talker, traversal=TraversalConfig(resend_s=1.0)) as cluster:
         cluster.advance(1)
 
         assert arrives(cluster, *pair, within_s=0.2)
@@ -96,7 +96,7 @@ def test_a_pair_without_a_hole_is_relayed_before_any_timer_rings(pair):
 
 @pytest.mark.parametrize("cut", [(3, 4), (4, 3)])
 def test_a_one_way_path_is_relayed_until_it_works_both_ways(cut):
-    with among(Talker, 5, {"full-cone": [3, 4]}) as cluster:
+    with nat_cluster(Talker, 5, {"full-cone": [3, 4]}) as cluster:
         with cluster.faults(OneWayCut(*([cluster[i].address] for i in cut))):
             assert arrives(cluster, 3, 4)
             assert arrives(cluster, 4, 3)
@@ -109,9 +109,9 @@ def test_a_one_way_path_is_relayed_until_it_works_both_ways(cut):
 @pytest.mark.parametrize(
     ("kind", "password"), [(Punch, "wrong"), (Register, "wrong"), (Punch, "p2pkit")]
 )  # the last replays a valid punch from another address
-def test_a_stranger_takes_no_name(kind, password):
+def test_attacker_cannot_hijack_another_nodes_address(kind, password):
     codec = LayerCodec(Talker.codec, TraversalConfig(password=password))
-    with among(Talker) as cluster:
+    with nat_cluster(Talker) as cluster:
         cluster.advance(1)
 
         for i in range(3):
@@ -124,13 +124,13 @@ def test_a_stranger_takes_no_name(kind, password):
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_all_kinds_meet_though_a_fifth_of_the_packets_is_lost(seed):
+def test_all_nat_types_connect_under_twenty_percent_loss(seed):
     with street(seed, carrier="virtual", link=Link(loss=0.2)) as cluster:
         assert "none" not in matrix(cluster).values()
 
 
-def test_a_refused_permission_costs_no_other_peer_its_path():
-    with among(Talker, traversal=TraversalConfig(max_peers=1)) as cluster:
+def test_refused_permission_does_not_break_other_relayed_paths():
+    with nat_cluster(Talker, traversal=TraversalConfig(max_peers=1)) as cluster:
         assert arrives(cluster, 8, 7)
 
         assert not arrives(cluster, 8, 6)
@@ -139,9 +139,9 @@ def test_a_refused_permission_costs_no_other_peer_its_path():
         assert len(list(cluster.trace.of(Allocated))) == 1
 
 
-def test_dead_relays_cost_no_waiting_message():
+def test_queued_messages_survive_dead_relays():
     meet = TraversalConfig(rendezvous=(("198.18.0.1", 6881),))
-    with among(Talker, 9, {"symmetric": 2 / 3}, traversal=meet) as cluster:
+    with nat_cluster(Talker, 9, {"symmetric": 2 / 3}, traversal=meet) as cluster:
         cluster.advance(1)
         cluster.kill([1, 2])
 
@@ -169,8 +169,8 @@ def test_no_relay_is_asked_again_while_another_is_untried():
 @pytest.mark.parametrize(
     "fault", ["kill relay", "restart relay", "restart n03", "restart n04"]
 )
-def test_a_call_outlives_a_fault_on_its_relayed_path(fault, pair):
-    with among(Kademlia, 5, {"symmetric": [3, 4]}) as cluster:
+def test_call_survives_a_fault_on_its_relayed_path(fault, pair):
+    with nat_cluster(Kademlia, 5, {"symmetric": [3, 4]}) as cluster:
         assert cluster.routers.path(3, 4) == "relayed"
         (relay,) = cluster.routers.traffic().relays
         verb, whom = fault.replace("relay", relay).split()
@@ -181,8 +181,8 @@ def test_a_call_outlives_a_fault_on_its_relayed_path(fault, pair):
         assert caller.ping(called.address) == called.id
 
 
-def test_introductions_are_spread_and_outlive_most_public_nodes():
-    with among(Rumor, 40, {"port-restricted": 0.75}) as cluster:
+def test_rendezvous_is_distributed_and_survives_public_node_failures():
+    with nat_cluster(Rumor, 40, {"port-restricted": 0.75}) as cluster:
         assert {cluster.routers.path(10, i) for i in range(12, 40)} == {"direct"}
         assert sum("Introduce" in one.counters.received for one in cluster) >= 7
 
@@ -192,8 +192,8 @@ def test_introductions_are_spread_and_outlive_most_public_nodes():
         assert {cluster.routers.path(11, i) for i in range(12, 40)} == {"direct"}
 
 
-def test_a_relay_serves_for_over_an_hour_and_is_given_back_when_idle():
-    with among(Rumor, 3, {"symmetric": [1, 2]}, round_s=3600) as cluster:
+def test_allocation_is_refreshed_for_an_hour_and_released_when_idle():
+    with nat_cluster(Rumor, 3, {"symmetric": [1, 2]}, round_s=3600) as cluster:
         for _ in range(40):  # permissions, the allocation and the nonce all expire
             assert cluster.routers.path(1, 2) == "relayed"
             cluster.advance(100)
@@ -204,8 +204,8 @@ def test_a_relay_serves_for_over_an_hour_and_is_given_back_when_idle():
         assert cluster.routers.traffic().relays == {}
 
 
-def test_one_rendezvous_node_is_enough_and_none_is_not():
-    with among(Rumor) as cluster:
+def test_traversal_needs_at_least_one_rendezvous_node():
+    with nat_cluster(Rumor) as cluster:
         cluster.kill([0, 1])
         assert cluster.routers.path(3, 4) == "direct"
 
@@ -213,8 +213,8 @@ def test_one_rendezvous_node_is_enough_and_none_is_not():
         assert cluster.routers.path(3, 5) == "none"
 
 
-def test_a_partition_holds_between_hidden_nodes():
-    with among(Rumor) as cluster:
+def test_partition_applies_to_nodes_behind_nats():
+    with nat_cluster(Rumor) as cluster:
         cluster.partition([[0, 1, 2, 3], [4]])
         assert cluster.routers.path(3, 4) == "none"
 
@@ -223,15 +223,15 @@ def test_a_partition_holds_between_hidden_nodes():
         assert cluster.routers.path(3, 4) == "direct"
 
 
-def test_a_node_is_reachable_for_as_long_as_its_router_remembers():
+def test_node_is_reachable_while_its_nat_mapping_lasts():
     (often, dear), (rarely, cheap) = keep_alive(20), keep_alive(120)
 
     assert (often, rarely) == (1.0, 30 / 120)
     assert dear / cheap == pytest.approx(6, rel=0.01)
 
 
-def test_a_watched_run_is_the_same_and_shows_no_strangers():
-    with among(Kademlia) as plain, among(Kademlia) as watched:
+def test_watched_run_is_identical_and_shows_only_known_nodes():
+    with nat_cluster(Kademlia) as plain, nat_cluster(Kademlia) as watched:
         plain[8].put(b"hello")
         with watched.messages() as window:
             watched[8].put(b"hello")
@@ -240,7 +240,7 @@ def test_a_watched_run_is_the_same_and_shows_no_strangers():
         assert {one.target for one in window.flights} <= {one.name for one in plain}
 
 
-def test_the_trial_holds_and_fails_without_each_safeguard():
+def test_trial_passes_only_with_every_safeguard():
     assert WHOLE["routers"].seeds(range(2)).failed == []
     assert all(
         without("routers", one).seeds(range(1)).failed for one in BUGS["routers"]
@@ -262,6 +262,6 @@ def test_the_trial_holds_and_fails_without_each_safeguard():
         ({"carrier": "real"}, 'network="private"'),
     ],
 )
-def test_routers_that_cannot_be_are_refused_in_a_sentence(options, said):
+def test_rejects_invalid_nat_configurations(options, said):
     with pytest.raises(ClusterError, match=said):
         Cluster(Rumor, 9, **{"carrier": "virtual", "routers": MIXED} | options)

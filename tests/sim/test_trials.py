@@ -26,7 +26,7 @@ from p2pkit.harness import (
 from p2pkit.harness.trial import Both
 from p2pkit.observe.verdict import Verdict
 from p2pkit.protocols import Kademlia
-from tests.sim.quorum import Forgetful, Hasty, Quorum
+from tests.sim.quorum import NoWriteBack, Quorum, ReusesRequestIds
 
 CALLS = {"read": None, "write": lambda rng: 1 + rng.getrandbits(30)}
 CLAIMS = [linearizable(Register(0))]
@@ -37,12 +37,12 @@ def trial(protocol, claims=CLAIMS, **options):
     return Trial(protocol, CALLS, claims, **{"chaos": chaos} | options)
 
 
-def test_what_is_right_holds_under_every_seed():
+def test_correct_protocol_passes_every_seed():
     assert trial(Quorum).seeds(range(90, 110), processes=1).failed == []
 
 
-def test_each_seed_is_tried_whoever_tries_it(monkeypatch):
-    monkeypatch.setattr("p2pkit.harness.trial.ALONE_S", 0.0)
+def test_every_seed_is_run_with_multiple_processes(monkeypatch):
+    monkeypatch.setattr("p2pkit.harness.trial.MIN_PARALLEL_S", 0.0)
 
     found = trial(Quorum).seeds(range(90, 95), processes=2)
 
@@ -51,12 +51,12 @@ def test_each_seed_is_tried_whoever_tries_it(monkeypatch):
 
 @pytest.mark.thorough
 @pytest.mark.timeout(120)
-def test_what_is_right_holds_under_a_thousand_seeds():
+def test_correct_protocol_passes_a_thousand_seeds():
     assert trial(Quorum).seeds(1000).failed == []
 
 
-@pytest.mark.parametrize("wrong", [Forgetful, Hasty])
-def test_a_planted_bug_is_found_cut_to_a_few_steps_and_had_again(wrong, tmp_path):
+@pytest.mark.parametrize("wrong", [ReusesRequestIds, NoWriteBack])
+def test_seeded_bug_is_found_shrunk_and_replayed(wrong, tmp_path):
     one, page = trial(wrong), tmp_path / "page.html"
 
     with pytest.raises(AssertionError, match="To replay this run") as caught:
@@ -73,12 +73,12 @@ def refuse(run):
 
 
 @pytest.mark.parametrize("says", [lambda _: False, lambda _: Verdict("", 0, 1), refuse])
-def test_a_claim_that_does_not_hold_fails_however_it_says_so(says):
+def test_property_can_fail_by_false_verdict_or_assertion(says):
     assert not trial(Quorum, [says], lasts_s=0.1).play(0).holds
 
 
-def test_the_same_seed_is_the_same_run():
-    one = trial(Hasty)
+def test_same_seed_gives_the_same_run():
+    one = trial(NoWriteBack)
 
     first, again = one.play(7), one.play(7)
 
@@ -86,24 +86,24 @@ def test_the_same_seed_is_the_same_run():
     assert first.trace.digest() == again.trace.digest()
 
 
-def test_what_is_sent_arrives_before_the_end():
+def test_messages_in_flight_are_delivered_before_the_run_ends():
     counted = [trial(Quorum, chaos=None, lasts_s=1).play(s).counters for s in range(6)]
 
     assert [one for one in counted if one.sent != one.received] == []
 
 
-def test_what_is_not_the_same_again_is_named_with_its_cause():
+def test_nondeterminism_is_reported_with_its_cause():
     class Hurried(Quorum):
         def keep(self, *what):
             self.ctx.after(time.time() % 0.1, lambda: Quorum.keep(self, *what))
 
-    told = repr(evidence.same_again(trial(Hurried, lasts_s=1.0), 7))
+    told = repr(evidence.check_determinism(trial(Hurried, lasts_s=1.0), 7))
 
-    assert evidence.same_again(trial(Quorum, lasts_s=1.0), 7)
+    assert evidence.check_determinism(trial(Quorum, lasts_s=1.0), 7)
     assert re.search("first in this: n0. .*, line [0-9]+, asks time.time, not", told)
 
 
-def test_a_crash_fails_whatever_else_is_claimed():
+def test_crash_fails_a_trial_without_properties():
     class Broken(Quorum):
         def receive(self, sender, message):
             raise KeyError("mine")
@@ -114,7 +114,7 @@ def test_a_crash_fails_whatever_else_is_claimed():
     assert "KeyError: 'mine', in receive at line" in repr(played)
 
 
-def test_sockets_take_the_same_steps_and_send_the_same_messages():
+def test_real_and_virtual_runs_send_the_same_messages():
     both = trial(Quorum, chaos=None, lasts_s=0.5).compare(3)
 
     assert both.real.holds, both.real
@@ -125,7 +125,7 @@ def test_sockets_take_the_same_steps_and_send_the_same_messages():
     assert "read: median ms" in told
 
 
-def test_clients_that_wait_ask_when_they_are_answered_and_their_run_can_be_had_again():
+def test_closed_loop_clients_call_sequentially_and_can_be_replayed():
     def client(rng):
         answer = yield "read"
         while True:
@@ -141,7 +141,7 @@ def test_clients_that_wait_ask_when_they_are_answered_and_their_run_can_be_had_a
     assert one.play(played.case).history == played.history
 
 
-def test_what_chance_decides_must_hold_often_enough():
+def test_probabilistic_property_must_hold_at_the_required_rate():
     lucky = trial(Quorum, [lambda run: run.seed % 10 > 0], lasts_s=0.1)
 
     assert lucky.check_often(0.7).is_enough
@@ -187,7 +187,7 @@ HISTORIES = {
 
 
 @pytest.mark.parametrize("name", HISTORIES)
-def test_known_histories_are_judged_right(name):
+def test_linearizability_checker_classifies_known_histories(name):
     history, expected = HISTORIES[name]
 
     class Run:
@@ -198,7 +198,7 @@ def test_known_histories_are_judged_right(name):
     assert bool(linearizable(Register(0))(Run)) == expected
 
 
-def test_a_thousand_calls_of_one_key_are_judged_at_once():
+def test_checker_handles_a_thousand_calls_on_one_key():
     calls = [
         Call(
             0,
@@ -214,7 +214,7 @@ def test_a_thousand_calls_of_one_key_are_judged_at_once():
     assert Register(0).unexplained(calls) == []
 
 
-def test_what_must_always_hold_is_looked_at_while_it_does_not():
+def test_invariant_catches_a_transient_violation():
     class Two(Quorum):
         def write(self, value):
             self.is_first = True
@@ -235,14 +235,14 @@ def test_what_must_always_hold_is_looked_at_while_it_does_not():
     assert trial(Two, [one_is_first], always=[one_is_first], rate_hz=1).play(0).holds
 
 
-def misspelling(rng):
+def misspelled_client(rng):
     yield "wrte", 1
 
 
 @pytest.mark.parametrize(
     ("given", "sentence"),
     [
-        ({"calls": misspelling}, "no method 'wrte'"),
+        ({"calls": misspelled_client}, "no method 'wrte'"),
         ({"calls": ["read"]}, "a trial needs calls such as"),
         ({"calls": {"write": 5}}, "drawn by a function of rng, not 5"),
         ({"claims": [linearizable(Register(read="get"))]}, "no method 'get'"),
@@ -257,32 +257,32 @@ def test_a_trial_that_would_test_nothing_is_refused(given, sentence):
         Trial(Quorum, **{"calls": CALLS, "claims": CLAIMS} | given).play(0)
 
 
-def test_a_step_after_the_end_is_pointed_out():
+def test_warns_about_a_step_after_the_end_of_the_run():
     with pytest.warns(UserWarning, match="the run is over at 4 s"):
         trial(Quorum, plan=[Step(9, "kill", (2,))])
 
 
-def test_a_step_that_only_wins_a_tie_is_left_out():
-    one = seeds.TRIAL.of(seeds.Forgetful)
+def test_shrinking_drops_a_step_that_only_breaks_a_tie():
+    one = seeds.TRIAL.of(seeds.BuggyRegister)
 
     steps = one.shrink(one.play(3)).case.steps
 
     assert [step.do for step in steps] == ["call", "kill", "call"]
 
 
-def test_evidence_has_the_overlay_of_the_moment_at_which_a_claim_failed():
+def test_report_has_the_overlay_at_the_time_of_the_violation():
     plan = [Step(0.5, "kill", ("n01",), lasts_s=0.1)]
     always = [lambda run: len(run.alive) == len(run)]
     one = trial(Quorum, chaos=None, plan=plan, always=always, rate_hz=1)
     played = one.shrink(one.play(0))
 
-    then = evidence.overlay_when_broken(one, played)
+    then = evidence.overlay_at_violation(one, played)
 
     assert then.at_s == 0.5
     assert len(then.alive) == len(played.overlay.alive) - 1
 
 
-def test_runs_side_by_side_tell_their_hops():
+def test_comparison_of_two_runs_reports_mean_hops():
     calls = {"lookup": lambda rng: rng.getrandbits(160)}
     few, many = (Trial(Kademlia, calls, [], nodes=n, k=2).play(0) for n in (2, 20))
 
@@ -291,7 +291,7 @@ def test_runs_side_by_side_tell_their_hops():
     assert 1 == rows["lookup: mean hops"][0] < rows["lookup: mean hops"][1]
 
 
-class Gambler(Quorum):
+class RandomKeyNode(Quorum):
     def __init__(self, ctx, config):
         super().__init__(ctx, config)
         self.key = ctx.rng.random()
@@ -299,23 +299,23 @@ class Gambler(Quorum):
     def draw(self):
         return self.key, self.ctx.rng.random()
 
-    def doom(self):
+    def crash_soon(self):
         self.ctx.after(0.1, lambda: 1 / 0)
 
 
-def test_a_crash_while_a_claim_is_judged_fails_the_seed():
+def test_crash_during_a_property_check_fails_the_seed():
     def calls_once_more(cluster):
-        cluster[0].doom()
+        cluster[0].crash_soon()
         cluster.advance(1)
 
-    played = trial(Gambler, [calls_once_more]).play(0)
+    played = trial(RandomKeyNode, [calls_once_more]).play(0)
 
     assert [one.claim for one in played.wrong] == ["no node crashes"]
 
 
 def test_a_restarted_node_keeps_its_key_and_repeats_no_nonce():
     drawn = []
-    with Cluster(Gambler, 3, carrier="virtual", seed=1) as cluster:
+    with Cluster(RandomKeyNode, 3, carrier="virtual", seed=1) as cluster:
         for _ in range(3):
             drawn.append(cluster[0].draw())
             cluster.restart(0)
@@ -335,6 +335,6 @@ def test_a_restarted_node_keeps_its_key_and_repeats_no_nonce():
         ({"links": [(0, 5)]}, "no node 5 for the link"),
     ],
 )
-def test_a_scenario_that_cannot_be_played_is_refused_in_a_sentence(wrong, said):
+def test_rejects_an_invalid_scenario(wrong, said):
     with pytest.raises(LabError, match=said):
         play(Quorum, Scenario(3, 1, Quorum.Config(), **wrong))

@@ -22,7 +22,7 @@ class Listener(Protocol):
         self.heard.append(message)
 
 
-class Desk:
+class RelayHarness:
     """A relay, its client and a peer, in virtual time."""
 
     def __init__(self, **settings):
@@ -71,46 +71,46 @@ class Desk:
         (UDP | {A.EVEN_PORT: b"\x80"}, KEY, 508),
     ],
 )
-def test_a_refusal_has_its_code_and_takes_no_socket(values, key, code):
-    desk = Desk(max_allocations=1)
+def test_rejected_allocation_has_the_right_code_and_opens_no_socket(values, key, code):
+    harness = RelayHarness(max_allocations=1)
 
-    assert desk.ask(stun.Allocate, values, key).error == code
-    assert desk.server.sockets == ()
+    assert harness.ask(stun.Allocate, values, key).error == code
+    assert harness.server.sockets == ()
 
 
-def test_a_resent_request_gets_the_same_address_and_a_new_one_none():
-    desk = Desk()
-    tid = desk.tid()
+def test_retransmitted_allocate_is_idempotent_and_a_second_one_fails():
+    harness = RelayHarness()
+    tid = harness.tid()
 
-    first, again = (desk.ask(stun.Allocate, UDP, tid=tid) for _ in range(2))
+    first, again = (harness.ask(stun.Allocate, UDP, tid=tid) for _ in range(2))
 
     assert first == again
     assert (first.error, first.is_signed_with(KEY)) == (0, True)
-    assert desk.ask(stun.Allocate, UDP).error == 437
+    assert harness.ask(stun.Allocate, UDP).error == 437
 
 
 def test_a_permission_lasts_five_minutes_and_an_allocation_ten():
-    desk = Desk()
-    relayed = desk.allocate()
-    assert desk.from_peer(relayed) is None
+    harness = RelayHarness()
+    relayed = harness.allocate()
+    assert harness.from_peer(relayed) is None
 
-    desk.ask(stun.CreatePermission, {A.XOR_PEER_ADDRESS: (PEER[0], 1)})
-    desk.sim.advance(298)
-    assert desk.from_peer(relayed).get(A.DATA) == b"hello"
-    desk.sim.advance(4)
-    assert desk.from_peer(relayed) is None
-    desk.sim.advance(300)
-    assert desk.ask(stun.Refresh, {}).error == 437
-    assert desk.server.sockets == ()
+    harness.ask(stun.CreatePermission, {A.XOR_PEER_ADDRESS: (PEER[0], 1)})
+    harness.sim.advance(298)
+    assert harness.from_peer(relayed).get(A.DATA) == b"hello"
+    harness.sim.advance(4)
+    assert harness.from_peer(relayed) is None
+    harness.sim.advance(300)
+    assert harness.ask(stun.Refresh, {}).error == 437
+    assert harness.server.sockets == ()
 
 
-def test_a_channel_has_one_peer_and_a_peer_one_channel():
-    desk = Desk()
-    relayed = desk.allocate()
+def test_channel_bindings_are_one_to_one():
+    harness = RelayHarness()
+    relayed = harness.allocate()
     tries = (0x4000, 9), (0x4000, 9), (0x4000, 8), (0x4001, 9), (0x3FFF, 7)
 
     codes = [
-        desk.ask(
+        harness.ask(
             stun.ChannelBind,
             {A.CHANNEL_NUMBER: n << 16, A.XOR_PEER_ADDRESS: (PEER[0], port)},
         ).error
@@ -118,32 +118,33 @@ def test_a_channel_has_one_peer_and_a_peer_one_channel():
     ]
 
     assert codes == [0, 0, 400, 400, 400]
-    assert desk.from_peer(relayed) == stun.ChannelData(0x4000, b"hello")
+    assert harness.from_peer(relayed) == stun.ChannelData(0x4000, b"hello")
 
 
 @pytest.mark.parametrize(
     ("host", "code"), [("127.0.0.9", 403), ("0.0.0.0", 403), ("2001:db8::1", 443)]
 )
-def test_a_relay_is_no_way_into_its_own_machine(host, code):
-    desk = Desk()
-    desk.allocate()
+def test_rejects_permissions_for_local_or_wrong_family_addresses(host, code):
+    harness = RelayHarness()
+    harness.allocate()
 
     assert (
-        desk.ask(stun.CreatePermission, {A.XOR_PEER_ADDRESS: (host, 9)}).error == code
+        harness.ask(stun.CreatePermission, {A.XOR_PEER_ADDRESS: (host, 9)}).error
+        == code
     )
 
 
-def test_lent_sockets_pause_and_end_with_their_node():
-    desk = Desk()
-    relayed = desk.allocate()
-    desk.ask(stun.CreatePermission, {A.XOR_PEER_ADDRESS: PEER})
+def test_relay_sockets_pause_and_close_with_their_node():
+    harness = RelayHarness()
+    relayed = harness.allocate()
+    harness.ask(stun.CreatePermission, {A.XOR_PEER_ADDRESS: PEER})
 
-    desk.server.pause()
-    assert desk.from_peer(relayed) is None
-    desk.server.resume()
-    assert desk.heard().get(A.DATA) == b"hello"
-    desk.server.kill()
-    assert relayed not in desk.sim.scheduler.listeners
+    harness.server.pause()
+    assert harness.from_peer(relayed) is None
+    harness.server.resume()
+    assert harness.heard().get(A.DATA) == b"hello"
+    harness.server.kill()
+    assert relayed not in harness.sim.scheduler.listeners
 
 
 @pytest.mark.parametrize(
@@ -154,7 +155,7 @@ def test_lent_sockets_pause_and_end_with_their_node():
         ("all", 0, "without an address"),
     ],
 )
-def test_discovery_tells_a_refusal_from_silence(refused, error, said):
+def test_discovery_distinguishes_an_error_reply_from_a_timeout(refused, error, said):
     class Refusing(Turn):
         def receive(self, sender, message):
             if refused == "all" or message.get(A.CHANGE_REQUEST):
@@ -173,38 +174,38 @@ def test_discovery_tells_a_refusal_from_silence(refused, error, said):
     assert said in str(asked.error)
 
 
-def test_signed_nonsense_never_crashes_it():
-    desk = Desk(other="192.0.2.9:3479")
-    rng = desk.rng
+def test_authenticated_random_requests_never_crash_the_relay():
+    harness = RelayHarness(other="192.0.2.9:3479")
+    rng = harness.rng
 
     for _ in range(2000):
         names = rng.sample(list(A), 3)
         values = {
             one: rng.choice([PEER, 0, rng.randbytes(rng.randrange(9))]) for one in names
         }
-        desk.ask(
-            rng.choice(list(stun.NUMBERS)),
+        harness.ask(
+            rng.choice(list(stun.METHOD_NUMBERS)),
             UDP | values,
             kind=rng.choice([0, 0, 0x10, 0x110]),
         )
 
-    assert desk.server.state == "alive"
-    assert desk.server.counters.events > 1  # allocations came and went
+    assert harness.server.state == "alive"
+    assert harness.server.counters.events > 1  # allocations came and went
 
 
 @pytest.mark.parametrize(
     "settings", [{"user": "ann"}, {"other": "there"}, {"relay_host": "here"}]
 )
-def test_settings_that_cannot_work_are_refused(settings):
+def test_rejects_invalid_settings(settings):
     with pytest.raises(LocalProtocolError):
         TurnConfig.of(**settings)
 
 
 def test_a_server_with_two_addresses_has_the_attributes_of_rfc_5780():
-    desk = Desk(other="192.0.2.9:3479")
+    harness = RelayHarness(other="192.0.2.9:3479")
 
     def bind(values):
-        return desk.send(stun.Binding.of(stun.REQUEST, desk.tid(), values))
+        return harness.send(stun.Binding.of(stun.REQUEST, harness.tid(), values))
 
     assert bind({}).address(A.MAPPED_ADDRESS) == ("192.0.2.2", 9)
     assert bind({A.PADDING: b"x" * 64}).get(A.PADDING) == bytes(64)

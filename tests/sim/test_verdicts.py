@@ -89,7 +89,7 @@ def test_a_read_after_a_returned_write_must_see_it(carrier, tmp_path):
     assert last_write(Register(0))(Kept(tmp_path)).outcome == "fails"
 
 
-def test_a_read_that_a_write_wakes_is_concurrent_with_it():
+def test_read_unblocked_by_a_write_is_concurrent_with_it():
     class Waits(Local):
         def read(self):
             self.waiting = Operation("read")
@@ -104,7 +104,7 @@ def test_a_read_that_a_write_wakes_is_concurrent_with_it():
     assert one.play(0).holds
 
 
-class Keeps(Local):
+class MutableRegister(Local):
     def append_later(self, item):
         done = Operation("append")
         self.value.append(item)
@@ -120,7 +120,7 @@ class Keeps(Local):
 
 @BACKENDS
 def test_arguments_and_results_pass_by_value(carrier):
-    with Cluster(Keeps, 1, carrier=carrier) as cluster:
+    with Cluster(MutableRegister, 1, carrier=carrier) as cluster:
         node, mine = cluster[0], [1]
         node.write(mine)
         mine.append("changed by the caller")
@@ -143,7 +143,9 @@ def test_the_results_of_a_scenario_pass_by_value():
         Act(0.3, 0, "append_later", (2,)), Act(0.4, 0, "append_later", (3,)),
     )  # fmt: skip
 
-    results = play(Keeps, Scenario(1, 1, Keeps.Config(), acts=acts)).results
+    results = play(
+        MutableRegister, Scenario(1, 1, MutableRegister.Config(), acts=acts)
+    ).results
 
     assert (mine, results[1], results[2]) == ([1], [1], [1, 2])
 
@@ -223,7 +225,7 @@ def test_a_property_that_returns_no_truth_value_is_an_error(where, claim):
         trial(**{where: [claim]}).play(0)
 
 
-def test_a_finding_and_a_wait_count_as_truth_values():
+def test_finding_and_wait_result_are_accepted_as_truth_values():
     assert trial(claims=[lambda run: run.wait_until(lambda _: True)]).play(0).holds
     assert trial(claims=[lambda run: Finding("p", 0.0)]).play(0).wrong
 
@@ -234,7 +236,9 @@ def test_invariants_are_sampled_on_real_sockets():
 
     claims = [never_written, lambda run: True]
     plan = [Step(0.0, "call", (0, "write", 1))]
-    played = trial(Keeps, always=claims, plan=plan, lasts_s=0.5).play(0, "real")
+    played = trial(MutableRegister, always=claims, plan=plan, lasts_s=0.5).play(
+        0, "real"
+    )
 
     assert [one.claim for one in played.wrong] == ["never written"]
     assert "Sampled" in played.verdicts[2].detail
@@ -264,7 +268,7 @@ class SpinsAtStart(Local):
     ("protocol", "cause"),
     [(Echoes, "Note messages"), (Spins, "Spins.write"), (SpinsAtStart, "bootstrap")],
 )
-def test_a_storm_fails_with_its_seed_and_cause(protocol, cause, tmp_path):
+def test_message_storm_fails_and_reports_its_seed_and_cause(protocol, cause, tmp_path):
     one = trial(protocol, nodes=3, max_events_hz=3000)
 
     with pytest.raises(Broken, match=f"(?s)message storm.*{cause}.*Seed 0") as caught:
@@ -276,7 +280,7 @@ def test_a_storm_fails_with_its_seed_and_cause(protocol, cause, tmp_path):
     assert "Violated property: no message" in (tmp_path / "page.html").read_text()
 
 
-def test_a_refuted_key_is_not_hidden_by_an_undecided_one(monkeypatch):
+def test_failing_key_is_not_masked_by_an_inconclusive_one(monkeypatch):
     monkeypatch.setattr("p2pkit.observe.linearize.MAX_STATES", 100)
 
     def step(text, call):
@@ -293,7 +297,7 @@ def test_a_refuted_key_is_not_hidden_by_an_undecided_one(monkeypatch):
     assert claim(run_of(*hard, wrong)).outcome == "fails"
 
 
-def test_an_unknown_call_may_have_had_any_result():
+def test_call_with_unknown_outcome_may_have_had_any_result():
     def step(queue, call):
         return call.result == queue[0], queue[1:]
 
@@ -324,19 +328,19 @@ def test_an_incomplete_history_is_inconclusive(monkeypatch, tmp_path):
         assert "history is incomplete" in linearizable(Register(0))(run).detail
 
 
-def test_a_model_that_returns_no_pair_accuses_no_protocol():
+def test_malformed_model_result_is_inconclusive():
     played = trial(claims=linearizable(Model(0, lambda state, call: True))).play(0)
 
     assert "step function of a Model returned True" in played.undecided[0].detail
 
 
-def test_a_key_that_a_call_lacks_accuses_no_protocol():
+def test_error_in_the_key_function_is_inconclusive():
     played = trial(claims=linearizable(key=lambda call: call.args[0])).play(0)
 
     assert "key or client function raised IndexError" in played.undecided[0].detail
 
 
-def test_nodes_do_not_agree_on_values_that_cannot_be_compared():
+def test_convergence_fails_for_incomparable_values():
     claim = converges(lambda node: (one for one in [node.read()]))
 
     assert trial(claims=claim, nodes=2).play(0).wrong

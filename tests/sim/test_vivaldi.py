@@ -56,7 +56,7 @@ def errors(nodes, truth):
 @pytest.mark.parametrize(
     ("variant", "runs"), [("grid", 3), *(large(one, 10) for one in tables.VARIANTS)]
 )
-def test_the_median_of_some_runs_is_near_the_limits_of_serf(variant, runs):
+def test_median_error_is_near_the_limits_of_serf(variant, runs):
     rows = list(tables.rows(variant, runs=runs, seed=1))
 
     assert sum(one.ok is not None for one in rows) >= 1
@@ -70,7 +70,7 @@ def test_a_grid_does_not_fit_into_one_dimension():
     assert mean.measured > 20 * tables.CASES["grid"].mean_limit
 
 
-def test_what_was_asked_for_is_measured_and_judged_by_nothing():
+def test_custom_parameters_are_measured_without_a_reference_value():
     rows = list(tables.rows("split", nodes=8, far_s=0.2, near_s=0.01, runs=3))
 
     assert [one.published for one in rows] == [None, None]
@@ -81,12 +81,12 @@ def test_what_was_asked_for_is_measured_and_judged_by_nothing():
 @pytest.mark.parametrize(
     "asked", [{"variant": "torus"}, {"nodes": 1}, {"runs": 0}, {"far_s": -1.0}]
 )
-def test_what_makes_no_sense_is_refused(asked):
+def test_rejects_invalid_benchmark_parameters(asked):
     with pytest.raises(LabError):
         list(tables.rows(**asked))
 
 
-def test_truths_are_symmetric_and_nowhere_0():
+def test_rtt_matrices_are_symmetric_and_positive_off_the_diagonal():
     rng = seeded(7)
     for case in tables.CASES.values():
         matrix = case.make(9, case.far_s, case.near_s, rng)
@@ -96,14 +96,14 @@ def test_truths_are_symmetric_and_nowhere_0():
         assert all(matrix[i][i] == 0.0 for i in range(9))
 
 
-def test_the_split_of_25_has_13_on_one_side_and_the_lan_counts_on_both_ways():
+def test_split_matrix_halves_the_nodes_and_adds_lan_delay_to_wan_delay():
     matrix = tables.split(25, 0.010, 0.001)
 
     assert matrix[0].count(0.001) == 12
     assert matrix[0].count(0.011) == 12
 
 
-def test_nodes_on_datagrams_foretell_round_trips_as_well_as_the_limits_ask():
+def test_simulated_nodes_predict_rtts_within_the_error_limit():
     found = []
     for seed in range(3):
         truth = tables.line(10, 0.010)
@@ -115,7 +115,7 @@ def test_nodes_on_datagrams_foretell_round_trips_as_well_as_the_limits_ask():
     assert median(found) <= limit, f"seeds 0 to 2: {found}"
 
 
-def test_lost_datagrams_cost_time_and_not_truth():
+def test_packet_loss_does_not_reduce_final_accuracy():
     truth = tables.grid(9, 0.020)
 
     sim, nodes = network(truth, 7, Loss(0.3))
@@ -125,7 +125,7 @@ def test_lost_datagrams_cost_time_and_not_truth():
     assert all(node.counters.rejected == {} for node in nodes)
 
 
-def test_the_same_seed_gives_the_same_coordinates_and_another_gives_others():
+def test_coordinates_depend_only_on_the_seed():
     truth = tables.line(5, 0.010)
     seen = []
     for seed in (7, 7, 8):

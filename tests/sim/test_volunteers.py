@@ -28,7 +28,7 @@ def large(*values):
 @pytest.mark.parametrize(
     ("quorum", "units"), [(1, 3600), (2, 8000), large(3, 15_000), large(4, 27_000)]
 )
-def test_a_majority_is_as_often_wrong_as_the_closed_form_says(quorum, units):
+def test_majority_vote_error_rate_matches_the_closed_form(quorum, units):
     got = vote(units, quorum=quorum, colluding=1, lie_probability=0.2)
 
     # 10 % is three standard errors at these sizes.
@@ -37,7 +37,7 @@ def test_a_majority_is_as_often_wrong_as_the_closed_form_says(quorum, units):
 
 
 @pytest.mark.parametrize(("units", "margin"), [(500, 0.4), large(8000, 0.1)])
-def test_so_it_is_over_the_wire(units, margin):
+def test_error_rate_matches_the_closed_form_with_the_full_protocol(units, margin):
     with project(20, colluding=1, lie_probability=0.2) as crowd:
         results = crowd.map(abs, range(units))
         wrong = crowd.report().wrong(range(units))
@@ -46,14 +46,14 @@ def test_so_it_is_over_the_wire(units, margin):
     assert len(wrong) / units == pytest.approx(0.104, rel=margin)
 
 
-def test_adaptive_replication_is_as_good_for_little_more_than_one_copy():
+def test_adaptive_replication_is_as_accurate_at_near_single_copy_cost():
     got = vote(4000, hosts=20, quorum=4, colluding=0.2, adaptive=True)
 
     assert got.wrong <= wrong_probability(0.2, 4)
     assert got.cost <= 1.3
 
 
-def test_spot_checks_undo_all_that_a_colluding_majority_did():
+def test_spot_checks_invalidate_all_results_of_a_colluding_majority():
     with project(10, colluding=0.6, spot_probability=0.3, gflops=1) as crowd:
         results, report = crowd.map(abs, range(100)), crowd.report()
 
@@ -63,33 +63,33 @@ def test_spot_checks_undo_all_that_a_colluding_majority_did():
         assert host.is_banned == is_liar == (host.credit < 1e-9)
 
 
-def test_homogeneous_redundancy_saves_the_copies_that_rounding_costs():
+def test_homogeneous_redundancy_avoids_extra_copies_due_to_rounding():
     assert vote(300, platforms=3).cost > 2.7
     assert vote(300, platforms=3, homogeneous=True).cost == 2
 
 
-def test_a_unit_leaves_a_platform_that_cannot_reach_a_quorum():
+def test_work_unit_switches_platform_if_no_quorum_is_reachable():
     with project(seed=1, platforms=3, homogeneous=True, lying=0.25) as crowd:
         assert crowd.map(abs, range(30)) == list(range(30))
 
 
 @pytest.mark.parametrize("size", [200, large(10_000)])
-def test_a_crowd_with_churn_does_every_unit_near_what_its_uptime_allows(size):
+def test_all_work_units_finish_efficiently_under_churn(size):
     with project(size, churn=True, gflop=20_000, quorum=1) as crowd:
         assert crowd.map(abs, range(5 * size)) == list(range(5 * size))
         assert 0.8 <= crowd.efficiency() <= 1
 
 
-def test_a_project_that_is_killed_in_the_middle_pays_each_task_once():
+def test_each_task_is_credited_once_across_a_server_restart():
     with project(gflop=5) as crowd:
-        crowd.cluster.at(crowd.cluster.now() + 3, "kill", 0, lasts_s=5)
+        crowd.cluster.attachment(crowd.cluster.now() + 3, "kill", 0, lasts_s=5)
         results, report = crowd.map(abs, range(40)), crowd.report()
 
     assert results == list(range(40))
     assert sum(host.credit for host in report.hosts) == 40 * 2 * 5
 
 
-def test_a_job_that_raises_costs_its_own_result_alone():
+def test_job_that_raises_does_not_affect_other_results():
     with project() as crowd:
         with pytest.raises(volunteers.JobFailed, match=r"input 1 .*ZeroDiv") as caught:
             crowd.map(lambda x: 1 / x, [1, 0, 4])
@@ -111,12 +111,12 @@ def test_a_job_that_raises_costs_its_own_result_alone():
         (4, {}, lambda _: object(), "cannot travel"),
     ],
 )
-def test_what_cannot_end_is_a_sentence(size, settings, job, said):
+def test_job_that_cannot_finish_raises_a_descriptive_error(size, settings, job, said):
     with pytest.raises(volunteers.JobFailed, match=said):
         volunteers.map(job, range(20), size, carrier="virtual", seed=7, **settings)
 
 
-def test_what_cannot_be_sent_is_a_sentence_and_the_project_goes_on():
+def test_unsendable_job_raises_and_the_project_stays_usable():
     lock = threading.Lock()
     with project() as crowd:
         for job, inputs, said in [
@@ -132,7 +132,7 @@ def test_what_cannot_be_sent_is_a_sentence_and_the_project_goes_on():
         assert crowd.map(abs, [-1]) == [1]
 
 
-def test_our_volunteer_starts_no_program_with_a_changed_byte():
+def test_volunteer_refuses_to_run_a_tampered_program():
     records = []
     sim = Simulation(seed=7, on_record=records.append)
     server, guest = (sim.add(f"n{i}", Boinc, ("127.0.0.1", i)) for i in (1, 2))
@@ -158,7 +158,7 @@ def test_the_same_seed_gives_the_same_run():
     assert digest(7) == digest(7) != digest(8)
 
 
-def test_the_trial_holds_and_fails_without_each_safeguard():
+def test_trial_passes_only_with_every_safeguard():
     assert WHOLE["boinc"].seeds(range(2)).failed == []
     assert all(without("boinc", x).seeds(5, stops=True).failed for x in BUGS["boinc"])
 

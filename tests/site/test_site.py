@@ -13,7 +13,7 @@ from axe_playwright_python.sync_playwright import Axe
 from p2pkit.cluster.scenes import SCENES
 from p2pkit.protocols import PROTOCOLS
 from tests.browser.conftest import CHROMIUM
-from tests.docs.surface import COMMAND, find, promised
+from tests.docs.surface import COMMAND, find, public_names
 from tests.notebooks.lectures import LECTURES, ROOT
 from tests.solutions import files_in, leaks
 
@@ -67,7 +67,7 @@ def pages():
             yield path, path.read_text("utf-8")
 
 
-def test_every_lecture_and_scene_is_there_and_no_solution():
+def test_site_has_every_lecture_and_scene_but_no_solutions():
     texts = (one for one in files_in(SITE) if one[0].endswith((".html", ".ipynb")))
 
     assert all((SITE / f"course/{one.stem}.html").is_file() for one in LECTURES)
@@ -89,14 +89,14 @@ def test_no_link_is_dead_and_nothing_loads_from_another_host():
     assert wrong == []
 
 
-def test_the_reference_has_every_promised_class_and_function():
+def test_reference_documents_every_public_class_and_function():
     text = "".join(path.read_text("utf-8") for path in SITE.glob("reference/*.html"))
     described = {
         one.rpartition(".")[2] for one in re.findall(r'id="(p2pkit\S+)"', text)
     }
     values = [
         find(name)
-        for name, _ in promised()
+        for name, _ in public_names()
         if not name.startswith(COMMAND) and "._" not in name
     ]
     names = {
@@ -137,7 +137,7 @@ def test_a_guess_is_revealed_and_a_slider_changes_its_plot(site, tab):
 
 
 @in_chromium
-def test_a_standard_term_finds_its_page(site, tab):
+def test_searching_a_standard_term_finds_its_page(site, tab):
     for term, page in TERMS.items():
         tab.goto(f"{site}/index.html?q={term}")
         results = tab.locator(".md-search-result__item > a")
@@ -150,7 +150,7 @@ def test_a_standard_term_finds_its_page(site, tab):
 @in_chromium
 @pytest.mark.parametrize("scheme", ["light", "dark"])
 @pytest.mark.parametrize("page", PAGES)
-def test_axe_finds_nothing_serious(site, tab, page, scheme):
+def test_axe_finds_no_serious_accessibility_violations(site, tab, page, scheme):
     tab.emulate_media(color_scheme=scheme, reduced_motion="reduce")
     tab.goto(f"{site}/{page}.html")
 

@@ -12,7 +12,7 @@ from p2pkit.harness import evidence  # numpy cannot be loaded twice in a process
 
 pytest_plugins = ["pytester"]
 
-FILE = """
+USER_TEST_SOURCE = """
 import pytest
 from p2pkit.core import Message, MsgpackCodec, Protocol
 from p2pkit.harness import Trial
@@ -46,8 +46,8 @@ def test_processes(real_cluster):
 """
 
 
-def test_a_file_of_somebody_else_is_tested(pytester, monkeypatch):
-    file = pytester.makepyfile(test_teller=FILE)
+def test_plugin_runs_a_users_test_file(pytester, monkeypatch):
+    file = pytester.makepyfile(test_teller=USER_TEST_SOURCE)
 
     options = "--evidence=pages", "--seeds=4", "-Wignore", "--import-mode=importlib"
     result = pytester.runpytest_inprocess(*options)
@@ -63,7 +63,7 @@ def test_a_file_of_somebody_else_is_tested(pytester, monkeypatch):
 
 def test_an_inconclusive_trial_and_zero_seeds_do_not_pass(pytester):
     pytester.makepyfile(
-        test_undecided=FILE.partition("trial = ")[0]
+        test_undecided=USER_TEST_SOURCE.partition("trial = ")[0]
         + """
 from p2pkit.observe.verdict import Verdict
 

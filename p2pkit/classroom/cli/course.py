@@ -52,7 +52,7 @@ def settings_of(path: Path | None, **options: Any) -> Settings:
     return settings_in(path).overridden(**options)
 
 
-class Class:
+class Classroom:
     """The labs and students listed in the course settings, loaded and validated."""
 
     def __init__(self, settings: Settings) -> None:
@@ -97,7 +97,7 @@ class Class:
         return collection.collect(paths, teams, only), collection
 
 
-def line_of(remark: Remark) -> str:
+def format_remark(remark: Remark) -> str:
     """Format a remark as a single line without control characters."""
     return printable(f"{os.fspath(remark.path)}: {remark.sentence}")
 
@@ -108,7 +108,7 @@ def printable(text: str) -> str:
     return "".join(one if one.isprintable() else "?" for one in text)
 
 
-def counted(number: int, noun: str) -> str:
+def pluralize(number: int, noun: str) -> str:
     """Return a number with its noun, as in ``1 lab`` and ``2 labs``."""
     return f"{number} {noun}{'s' * (number != 1)}"
 

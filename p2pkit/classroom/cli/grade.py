@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pkit.classroom.cli.course import (
-    Class,
+    Classroom,
     Column,
     CourseFolder,
     NamesFile,
@@ -18,9 +18,9 @@ from p2pkit.classroom.cli.course import (
     RosterFile,
     SecretFile,
     SettingsFile,
-    counted,
-    line_of,
+    format_remark,
     path_option,
+    pluralize,
     printable,
     progress,
     secret_of,
@@ -103,7 +103,7 @@ def grade(
     out = settings.out
     policy = Policy(secret_of(settings.secret_file), settings.personal, trust)
     caveats = _caveats(policy) if submissions else []
-    group = Class(settings)
+    group = Classroom(settings)
     if not submissions and not (out / "grades.json").is_file():
         fail(f"{out} holds no grades yet: name the submissions to grade")
     by_hand_path = _overrides_path(settings.overrides, out)
@@ -123,7 +123,7 @@ def grade(
         one.submission.path for one in works
     }
     works = folder.reconcile(works, found.seen)
-    lines = [*group.notes, *map(line_of, found.remarks)]
+    lines = [*group.notes, *map(format_remark, found.remarks)]
     folder.report([*caveats, *lines])
     slugs = {one.submission.slug for one in works}
     rules = {slug: key_of(b"", slug, group.course, policy) for slug in slugs}
@@ -144,7 +144,7 @@ def grade(
     for line in lines:
         warn(printable(line))
     if not submissions:
-        say(f"{counted(len(grades), 'grade')} written: see {out}")
+        say(f"{pluralize(len(grades), 'grade')} written: see {out}")
         return
     graded = [one for one in folder.outcomes if not one.record.result.refused]
     kept = sum(one.was_kept for one in graded)
@@ -176,11 +176,11 @@ def _overrides_path(named: Path | None, out: Path) -> Path | None:
 def _caveats(policy: Policy) -> list[str]:
     """Return caveats for all grades; fail if a needed secret or sandbox is missing."""
     from p2pkit.classroom.labs.lab import SECRET_VARIABLE, require_secret
-    from p2pkit.classroom.sandbox.sandbox import require_walls, why_no_sandbox
+    from p2pkit.classroom.sandbox.sandbox import require_isolation, why_no_sandbox
 
     if policy.personal:
         require_secret(policy.secret)
-    require_walls(policy.trust)
+    require_isolation(policy.trust)
     if not policy.trust and (why := why_no_sandbox()):
         fail(why)
     lines = []
@@ -220,10 +220,10 @@ def _grade_all(
 
 
 def _findings(
-    grades: Sequence[Grade], group: Class, rules: Mapping[str, str], seen: set[str]
+    grades: Sequence[Grade], group: Classroom, rules: Mapping[str, str], seen: set[str]
 ) -> Iterator[str]:
     """Yield what the teacher should check before publishing the grades of each lab."""
-    from p2pkit.classroom.grading.grader import OTHERWISE
+    from p2pkit.classroom.grading.grader import WRONG_TICKET_NOTE
     from p2pkit.classroom.labs.lab import in_order
 
     for slug in in_order(seen | {one.result.lab for one in grades}):
@@ -236,7 +236,7 @@ def _findings(
             "submitted a notebook that was not released for them: {}; if that is most "
             "of the class, check the secret and the roster column": [
                 student for student, one in of_lab.items()
-                if any(note.startswith(OTHERWISE) for note in one.result.notes)
+                if any(note.startswith(WRONG_TICKET_NOTE) for note in one.result.notes)
             ],
             "LATE: {}": [
                 f"{student} ({one.late})" for student, one in of_lab.items() if one.late
@@ -261,13 +261,13 @@ def _findings(
         }  # fmt: skip
         for text, students in lists.items():
             if students:
-                yield f"{slug}: {text.format(_named(students))}"
+                yield f"{slug}: {text.format(_format_names(students))}"
         for student, one in of_lab.items():
             if one.result.refused:
                 yield f"{student}.{slug}: {one.result.refused}"
 
 
-def _named(names: list[str]) -> str:
+def _format_names(names: list[str]) -> str:
     shown = ", ".join(names[:MAX_NAMES])
     more = len(names) - MAX_NAMES
     return f"{shown} and {more} more" if more > 0 else shown

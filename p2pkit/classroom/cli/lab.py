@@ -8,7 +8,7 @@ import sys
 from importlib.util import find_spec
 from pathlib import Path
 
-from p2pkit.classroom.lectures.course import LECTURES, RECORD, student_files, update
+from p2pkit.classroom.lectures.course import LECTURES, ORIGINALS, student_files, update
 from p2pkit.cli.guard import fail, say, warn
 from p2pkit.observe.graph import install_line
 
@@ -23,7 +23,7 @@ OFFLINE = (
 CONFIG = Path(__file__).parents[2] / "cli" / "jupyter"
 """JupyterLab's default settings, and the file that enables our server extension."""
 
-TOUR = "00_start_here.ipynb"
+FIRST_LECTURE = "00_start_here.ipynb"
 """The lecture that JupyterLab opens with."""
 
 CHECKOUT = Path(__file__).resolve().parents[3]
@@ -32,7 +32,7 @@ CHECKOUT = Path(__file__).resolve().parents[3]
 COURSE = Path(__file__).resolve().parents[2] / "course"
 """Lectures, released labs and the manual inside an installed wheel."""
 
-COPY = "p2pkit-course"
+COPY_FOLDER = "p2pkit-course"
 """The folder that the course is copied to from an installed wheel."""
 
 
@@ -43,11 +43,11 @@ def run_lab(folder: str | None, args: list[str]) -> None:
     root = root_of(folder)
     say(f"JupyterLab on {root}; its address follows. Ctrl-C twice ends it.")
     command = [sys.executable, "-m", "jupyterlab", f"--ServerApp.root_dir={root}"]
-    command += [*OFFLINE, *_rights()]
+    command += [*OFFLINE, *_allow_root_option()]
     known = os.environ.get("JUPYTER_CONFIG_PATH")
     paths = [*([known] if known else []), str(CONFIG)]
     os.environ["JUPYTER_CONFIG_PATH"] = os.pathsep.join(paths)
-    if tour := tour_in(root):
+    if tour := find_first_lecture(root):
         command.append(f"--LabApp.default_url=/lab/tree/{tour}")
     if os.name == "posix":
         # No second process in between: signals and the exit status are Jupyter's.
@@ -55,7 +55,7 @@ def run_lab(folder: str | None, args: list[str]) -> None:
     raise SystemExit(subprocess.call([*command, *args]))
 
 
-def _rights() -> list[str]:
+def _allow_root_option() -> list[str]:
     """Return the option that lets root start Jupyter."""
     # In a container root is often the only user. The server listens on loopback and
     # requires a token, so refusing root would protect nothing.
@@ -76,16 +76,16 @@ def root_of(
             fail(f"there is no folder {folder}: name one that holds notebooks")
         return Path(folder).resolve()
     here = Path.cwd()
-    is_copy = (here / RECORD / LECTURES).is_dir() or here.name == COPY
+    is_copy = (here / ORIGINALS / LECTURES).is_dir() or here.name == COPY_FOLDER
     for place in (checkout,) if is_copy else (here, checkout):
-        if (place / "notebooks" / TOUR).is_file():
+        if (place / "notebooks" / FIRST_LECTURE).is_file():
             _copy(place, place / LECTURES, with_labs=False)
             return place
         if (place / "notebooks").is_dir():
             return place if (place / "labs").is_dir() else place / "notebooks"
     if not course.is_dir():
         return here
-    copy = here if is_copy else here / COPY
+    copy = here if is_copy else here / COPY_FOLDER
     _copy(course, copy, with_labs=True)
     return copy
 
@@ -103,9 +103,13 @@ def _copy(source: Path, target: Path, *, with_labs: bool) -> None:
         fail(f"cannot copy the course to {target}: {error}; use a writable folder")
 
 
-def tour_in(root: Path) -> str:
+def find_first_lecture(root: Path) -> str:
     """Return the first lecture's POSIX path relative to `root`, or "" if missing."""
-    for pattern in (f"{LECTURES}/*/01_start_here.ipynb", f"notebooks/{TOUR}", TOUR):
+    for pattern in (
+        f"{LECTURES}/*/01_start_here.ipynb",
+        f"notebooks/{FIRST_LECTURE}",
+        FIRST_LECTURE,
+    ):
         for path in sorted(root.glob(pattern)):
             return path.relative_to(root).as_posix()
     return ""

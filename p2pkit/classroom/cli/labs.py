@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pkit.classroom.cli.course import (
-    Class,
+    Classroom,
     Column,
     CourseFolder,
     NamesFile,
@@ -16,9 +16,9 @@ from p2pkit.classroom.cli.course import (
     RosterFile,
     SecretFile,
     SettingsFile,
-    counted,
-    line_of,
+    format_remark,
     path_option,
+    pluralize,
     progress,
     secret_of,
     settings_of,
@@ -26,7 +26,7 @@ from p2pkit.classroom.cli.course import (
 from p2pkit.cli.guard import fail, guarded, say, warn
 
 if TYPE_CHECKING:
-    from p2pkit.classroom.lab_files.verify import Proof
+    from p2pkit.classroom.lab_files.verify import TrialResult
 
 
 labs = typer.Typer(
@@ -121,9 +121,9 @@ def release(
         found = Course(settings.course)
         chosen = slugs or found.require_labs()
         paths = write_released(found, target, student or "", secret, chosen)
-        say(f"{counted(len(paths), 'lab')} in {target}")
+        say(f"{pluralize(len(paths), 'lab')} in {target}")
         return
-    group = Class(settings)
+    group = Classroom(settings)
     assert group.roster is not None
     for line in group.notes:
         warn(line)
@@ -131,7 +131,7 @@ def release(
     with progress("releasing", len(students)) as advance:
         for one in release_to_all(group.course, target, students, secret, chosen):
             advance(one)
-    say(f"{counted(len(students), 'student')} in {target}")
+    say(f"{pluralize(len(students), 'student')} in {target}")
     if archive:
         sheet = group.sheets.get(chosen[0], group.roster)
         archive.write_bytes(handout_zip(target, chosen, sheet))
@@ -162,7 +162,7 @@ def similar(
     settings = settings_of(
         settings_file, course=course, out=out, roster=roster, column=column, names=names
     )
-    group = Class(settings)
+    group = Classroom(settings)
     works, found = group.collect(submissions, settings.out / "unpacked")
     for slug in group.slugs:
         if of_lab := [one.submission for one in works if one.submission.slug == slug]:
@@ -172,9 +172,9 @@ def similar(
             replace_file(path, page.encode())
             for one in pairs:
                 say(f"{slug}: {one.one} and {one.other} share {one.share:.0%}")
-            say(f"{slug}: {counted(len(pairs), 'similar pair')}: see {path}")
+            say(f"{slug}: {pluralize(len(pairs), 'similar pair')}: see {path}")
     for remark in found.remarks:
-        warn(line_of(remark))
+        warn(format_remark(remark))
     if not works:
         fail("found no submissions to compare")
 
@@ -205,25 +205,27 @@ def verify(
     change, must lose points or be listed in the lab's equivalent.toml.
     """
     from p2pkit.classroom.lab_files import Course
-    from p2pkit.classroom.lab_files.verify import sound_cases, trials_of
+    from p2pkit.classroom.lab_files.verify import trials_of, validated_cases
     from p2pkit.classroom.lab_files.verify import verify as proofs_of
     from p2pkit.classroom.labs import find
-    from p2pkit.classroom.labs.lab import explained
+    from p2pkit.classroom.labs.lab import as_lab_error
 
     found = Course(settings_of(settings_file, course=course).course)
     chosen = slugs or found.require_labs()
     for slug in chosen:
-        with explained(f"cannot read the source of {slug}"):  # once, not in each trial
-            sound_cases(found.source(slug), find(slug))
+        with as_lab_error(
+            f"cannot read the source of {slug}"
+        ):  # once, not in each trial
+            validated_cases(found.source(slug), find(slug))
     trials = trials_of(found, chosen, students, mutants=mutants)
-    proofs = [_reported(one) for one in proofs_of(trials, jobs)]
+    proofs = [_print_proof(one) for one in proofs_of(trials, jobs)]
     wrong = sum(bool(proof.problems) for proof in proofs)
     if wrong:
         fail(f"{wrong} of {len(proofs)} trials failed")
     say(f"all {len(proofs)} trials passed")
 
 
-def _reported(proof: Proof) -> Proof:
+def _print_proof(proof: TrialResult) -> TrialResult:
     """Print the result of a finished trial, and return it."""
     result = proof.summary or f"{sum(proof.points.values()):g} points"
     say(f"{'FAIL' if proof.problems else 'ok  '} {proof.trial}: {result}")

@@ -22,7 +22,7 @@ from p2pkit.core import Address, Record
 from p2pkit.core.driver import seeded
 from p2pkit.core.libraries import load
 from p2pkit.faults import Constant, Link, Plan
-from p2pkit.harness.parallel import spread
+from p2pkit.harness.parallel import map_parallel
 from p2pkit.observe.check import closest
 from p2pkit.observe.paths import operations
 from p2pkit.protocols import Kademlia
@@ -95,7 +95,7 @@ def data_frame(rows: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
 
 # Many runs: in parallel and with a progress bar, if they take long.
 
-HELP_S = 1.5
+MIN_PARALLEL_S = 1.5
 """Seconds of work above which workers are started; starting them takes a second."""
 
 _report: ContextVar[Callable[[float], None] | None] = ContextVar("report", default=None)
@@ -121,7 +121,7 @@ def each(run: Callable[[Case], Result], cases: Iterable[Case]) -> list[Result]:
     `run` and `cases` may be defined in a notebook cell.
     """
     found: dict[int, Result] = {}
-    with shown(cases) as bar:
+    with with_progress(cases) as bar:
         left = deque(enumerate(bar.iterable))
         began_s = perf_counter()
         while left:
@@ -130,9 +130,9 @@ def each(run: Callable[[Case], Result], cases: Iterable[Case]) -> list[Result]:
             took_s = perf_counter() - began_s
             to_come_s = took_s / max(len(found), 1) * len(left)
             # No bar means a batch run, whose notebooks already use all processors.
-            if not bar.disable and min(took_s, to_come_s) > HELP_S:
+            if not bar.disable and min(took_s, to_come_s) > MIN_PARALLEL_S:
                 places, rest = zip(*left, strict=True)
-                for number, result in spread(run, rest):
+                for number, result in map_parallel(run, rest):
                     found[places[number]] = result
                     bar.update()
                 break
@@ -142,24 +142,24 @@ def each(run: Callable[[Case], Result], cases: Iterable[Case]) -> list[Result]:
     return [found[place] for place in range(len(found))]
 
 
-def shown(cases: Iterable[Case]) -> tqdm[Case]:
+def with_progress(cases: Iterable[Case]) -> tqdm[Case]:
     """Wrap cases in a progress bar, shown only for long, interactive runs.
 
     Use it instead of `each` for cases that depend on earlier ones.
     """
     from tqdm.auto import tqdm
 
-    looks: dict[str, Any] = {"unit": "run", "leave": False, "delay": HELP_S}
-    return tqdm(list(cases), disable=not _is_seen(), **looks)
+    options: dict[str, Any] = {"unit": "run", "leave": False, "delay": MIN_PARALLEL_S}
+    return tqdm(list(cases), disable=not _is_interactive(), **options)
 
 
-def _is_seen() -> bool:
+def _is_interactive() -> bool:
     from p2pkit.view.live import has_front_end
-    from p2pkit.view.stills import notebook
+    from p2pkit.view.stills import notebook_shell
 
     if parent_process() is not None or _report.get():
         return False  # a worker starts no workers, and Explore has its own bar
-    shell = notebook()
+    shell = notebook_shell()
     return sys.stderr.isatty() if shell is None else has_front_end(shell)
 
 
@@ -254,9 +254,9 @@ def one_run(
 
 def _look_up(cluster: Cluster, node: Any, key: int) -> dict[str, Any]:
     """Run one lookup, and compare its result with the true k closest nodes."""
-    before = _sent(node)
+    before = _requests_sent(node)
     found = [contact.id for contact in node.lookup(key)]
-    sent = _sent(node) - before
+    sent = _requests_sent(node) - before
     others = [one.id for one in cluster.alive if one.id != node.id]
     truth = closest(others, key, cluster.config.k)
     row = operations(cluster.trace, "lookup")[-1]
@@ -264,7 +264,7 @@ def _look_up(cluster: Cluster, node: Any, key: int) -> dict[str, Any]:
     return {**costs, "sent": sent, "exact": found == truth}
 
 
-def _sent(node: Any) -> int:
+def _requests_sent(node: Any) -> int:
     """Return how many `FindNode` datagrams a node has sent so far."""
     tally = node.counters.sent.get("FindNode")
     return tally.messages if tally else 0

@@ -22,15 +22,15 @@ from p2pkit.core import Counters, Id
 from p2pkit.core.driver import seeded
 from p2pkit.observe.check import closest
 from p2pkit.protocols import Gnutella, Kademlia, Swim
-from p2pkit.protocols.gnutella.messages import say
-from p2pkit.protocols.gnutella.rules import ASKED, MAY_I_GO_ON
+from p2pkit.protocols.gnutella.messages import vendor_message
+from p2pkit.protocols.gnutella.rules import CHECK_REQUEST, REQUEST_FORMAT
 from p2pkit.protocols.kademlia import messages as m
 from p2pkit.protocols.swim import messages as swim
 
 SETTLE_S = 1.3
 """Seconds to wait for all responses to a probe; a ping is resent after 0.5 s."""
 
-ON_STREAMS = "PushPull"
+STREAM_MESSAGE = "PushPull"
 """The message type that is sent only on streams, which cannot be spoofed."""
 
 QUIET: dict[str, Any] = {"progress": "none", "processes": 2}
@@ -43,7 +43,7 @@ RESTRAINED: dict[str, Any] = {"max_reply_factor": 1.0, "check_sends": 1}
 
 
 @dataclass(frozen=True)
-class Lever:
+class Amplification:
     """The amplification of one query type: datagrams and payload bytes each way."""
 
     protocol: str
@@ -69,7 +69,9 @@ Probe = tuple[str, int, Callable[[int], Any]]
 """A probe's name, the node to query, and a function from a fake id to the message."""
 
 
-def kademlia_levers(seed: int, carrier: str = "virtual", **options: Any) -> list[Lever]:
+def kademlia_levers(
+    seed: int, carrier: str = "virtual", **options: Any
+) -> list[Amplification]:
     """Measure the amplification of each Mainline DHT query.
 
     Parameters
@@ -84,26 +86,28 @@ def kademlia_levers(seed: int, carrier: str = "virtual", **options: Any) -> list
     options = QUIET | options
     with Cluster(Kademlia, NODES, seed=seed, carrier=carrier, **options) as cluster:
         probes = _kademlia_probes(cluster)
-        return list(levers(cluster, "Kademlia", KademliaProber, probes))
+        return list(measure_probes(cluster, "Kademlia", KademliaProber, probes))
 
 
-def other_levers(seed: int, carrier: str = "virtual", **options: Any) -> list[Lever]:
+def other_amplification(
+    seed: int, carrier: str = "virtual", **options: Any
+) -> list[Amplification]:
     """Measure the amplification of SWIM's and Gnutella's replies to unknown peers."""
-    options, found = QUIET | options, list[Lever]()
+    options, found = QUIET | options, list[Amplification]()
     with Cluster(Swim, 5, seed=seed, carrier=carrier, **options) as cluster:
         name = f"{cluster[1].id:040x}"  # the default name of a node
         probe: Probe = "Ping", 1, lambda _: swim.Ping(1, name)
-        found += levers(cluster, "SWIM", SwimProber, [probe])
+        found += measure_probes(cluster, "SWIM", SwimProber, [probe])
     with Cluster(Gnutella, 5, seed=seed, carrier=carrier, **options) as cluster:
-        asked = say(bytes(16), MAY_I_GO_ON, ASKED.pack(1))
+        asked = vendor_message(bytes(16), CHECK_REQUEST, REQUEST_FORMAT.pack(1))
         probe = "Vendor", 1, lambda _: asked
-        found += levers(cluster, "Gnutella", GnutellaProber, [probe])
+        found += measure_probes(cluster, "Gnutella", GnutellaProber, [probe])
     return found
 
 
-def levers(
+def measure_probes(
     cluster: Cluster, protocol: str, prober_class: type[Any], probes: list[Probe]
-) -> Iterator[Lever]:
+) -> Iterator[Amplification]:
     """Send the probes one at a time, and yield the amplification of each.
 
     Each comes from a new address, because a node remembers verified addresses.
@@ -115,14 +119,18 @@ def levers(
         prober.probe(cluster[node].address, make(rng.getrandbits(160)))
         cluster.advance(SETTLE_S)
         after = _totals(prober.counters)
-        brought = (now - then for then, now in zip(before, after, strict=True))
-        yield Lever(protocol, query, *brought)
+        deltas = (now - then for then, now in zip(before, after, strict=True))
+        yield Amplification(protocol, query, *deltas)
 
 
 def _totals(counters: Counters) -> list[int]:
     """Return datagrams and bytes sent, then datagrams and bytes received."""
     return [
-        sum(getattr(one, what) for kind, one in tallies.items() if kind != ON_STREAMS)
+        sum(
+            getattr(one, what)
+            for kind, one in tallies.items()
+            if kind != STREAM_MESSAGE
+        )
         for tallies in (counters.sent, counters.received)
         for what in ("messages", "payload_bytes")
     ]

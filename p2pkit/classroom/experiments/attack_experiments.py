@@ -83,14 +83,14 @@ def besiege(seed: int, siege: Siege, **settings: Any) -> Iterator[Sample]:
     with _network(seed, siege, settings) as cluster:
         cluster.advance(SETTLE_S)
         key = cluster[PUBLISHER].put(siege.value)
-        yield from _look(cluster, siege, key, BEFORE)
+        yield from _sample_phase(cluster, siege, key, BEFORE)
         cluster.add_attackers(
             Eclipse, siege.attackers, machines=siege.machines, target=key
         )
-        yield from _look(cluster, siege, key, DURING)
+        yield from _sample_phase(cluster, siege, key, DURING)
         for attacker in cluster.attackers:
             attacker.stop()
-        yield from _look(cluster, siege, key, AFTER)
+        yield from _sample_phase(cluster, siege, key, AFTER)
 
 
 def phases(seed: int, siege: Siege, **settings: Any) -> dict[str, Sample]:
@@ -109,14 +109,14 @@ def sieges(
 
     Each seed builds one network, and each `Sample` becomes one row.
     """
-    begun, seeds, rows = siege or Siege(), list(seeds), []
+    base, seeds, rows = siege or Siege(), list(seeds), []
     for value in values:
         is_field = name in Siege.__dataclass_fields__
-        one = replace(begun, **{name: value}) if is_field else begun
+        one = replace(base, **{name: value}) if is_field else base
         some = settings if is_field else {**settings, name: value}
         for seed in seeds:
-            looks = besiege(seed, one, **some)
-            rows += [{name: value, "seed": seed, **asdict(look)} for look in looks]
+            samples = besiege(seed, one, **some)
+            rows += [{name: value, "seed": seed, **asdict(look)} for look in samples]
     return data_frame(rows)
 
 
@@ -139,20 +139,22 @@ def _network(seed: int, siege: Siege, settings: dict[str, Any]) -> Cluster:
     )
 
 
-def _look(cluster: Cluster, siege: Siege, key: int, phase: str) -> Iterator[Sample]:
+def _sample_phase(
+    cluster: Cluster, siege: Siege, key: int, phase: str
+) -> Iterator[Sample]:
     """Sample a key repeatedly until all earlier copies have expired."""
     began_s, whole_s = cluster.now(), 1.1 * siege.expire_s
     rng = seeded(cluster.seed, phase)
     for number in range(1, siege.samples + 1):
         due_s = began_s + whole_s * number / siege.samples
         cluster.advance(max(0.0, due_s - cluster.now()))
-        success, asked, sent = _read(cluster, siege, key, rng)
+        success, asked, sent = _measure_reads(cluster, siege, key, rng)
         spent = sum(one.inspect()["spent"] for one in _alive(cluster.attackers))
         share = contamination(cluster, key, rng)
         yield Sample(phase, cluster.now(), success, share, asked, sent, spent)
 
 
-def _read(
+def _measure_reads(
     cluster: Cluster, siege: Siege, key: int, rng: Any
 ) -> tuple[float, float, float]:
     """Return the success rate of reads, and peers queried and messages per read."""

@@ -36,10 +36,18 @@ SUBSCRIBE_S = 5.0
 PAYLOADS = ("Flooded", "Gossip", "Publish", "Tell")
 """Message classes that carry the broadcast payload."""
 
-ABOUT = (*PAYLOADS, "IHave", "IWant", "Graft", "Prune", "Leave", "Feedback")
+BROADCAST_MESSAGES = (
+    *PAYLOADS,
+    "IHave",
+    "IWant",
+    "Graft",
+    "Prune",
+    "Leave",
+    "Feedback",
+)
 """All message classes that belong to a broadcast; others maintain the overlay."""
 
-HOW = {
+METHOD_CALLS = {
     "direct": ("direct", "publish", "news"),
     "flood": ("hyparview", "broadcast"),
     "tree": ("plumtree", "broadcast"),
@@ -50,7 +58,7 @@ HOW = {
 """Broadcast methods, in lecture order: the protocol, the method to call, and the topic
 to subscribe to, if any."""
 
-WAYS = tuple(HOW)
+METHODS = tuple(METHOD_CALLS)
 
 
 def repeat(
@@ -170,18 +178,22 @@ def compare(
     nodes: int = 64,
     members: int | None = None,
     payload_bytes: int = 500,
-    ways: Iterable[str] = WAYS,
+    ways: Iterable[str] = METHODS,
 ) -> list[dict[str, Any]]:
     """Compare the cost of several broadcast or multicast methods.
 
     `members` is the number of multicast subscribers, by default an eighth of `nodes`.
     `payload_bytes` is at most 1000, because a rumor must fit one datagram. `ways`
-    selects from `WAYS`. Returns one row per method, with the columns of `cost`. Trees
-    and meshes are warmed up first.
+    selects from `METHODS`. Returns one row per method, with the columns of `cost`.
+    Trees and meshes are warmed up first.
     """
     some = max(2, nodes // 8) if members is None else members
     return [
-        {"seed": seed, "way": way, **_tell(seed, way, nodes, some, payload_bytes)}
+        {
+            "seed": seed,
+            "way": way,
+            **_measure_method(seed, way, nodes, some, payload_bytes),
+        }
         for way in ways
     ]
 
@@ -212,8 +224,10 @@ def cost(
     }  # fmt: skip
 
 
-def _tell(seed: int, way: str, nodes: int, some: int, size: int) -> dict[str, Any]:
-    protocol, verb, *topic = HOW[way]
+def _measure_method(
+    seed: int, way: str, nodes: int, some: int, size: int
+) -> dict[str, Any]:
+    protocol, verb, *topic = METHOD_CALLS[way]
     with _network(seed, protocol, nodes) as cluster:
         if topic:
             for place in range(some if way == "multicast" else nodes):
@@ -238,11 +252,13 @@ def _network(seed: int, protocol: str, nodes: int) -> Cluster:
 
 def _tallies(cluster: Cluster) -> list[tuple[int, int, int]]:
     """Return what each node has sent: messages, bytes, and messages with a payload."""
-    return [_sent(node.counters) for node in cluster.snapshot().nodes]
+    return [_broadcast_totals(node.counters) for node in cluster.snapshot().nodes]
 
 
-def _sent(counters: Counters) -> tuple[int, int, int]:
-    about = [tally for name, tally in counters.sent.items() if name in ABOUT]
+def _broadcast_totals(counters: Counters) -> tuple[int, int, int]:
+    about = [
+        tally for name, tally in counters.sent.items() if name in BROADCAST_MESSAGES
+    ]
     payloads = sum(counters.sent[k].messages for k in PAYLOADS if k in counters.sent)
     size = sum(tally.payload_bytes for tally in about)
     return sum(tally.messages for tally in about), size, payloads

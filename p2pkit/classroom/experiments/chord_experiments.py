@@ -37,11 +37,11 @@ from p2pkit.protocols import Chord, ChordConfig
 from p2pkit.protocols.chord.member import place_all
 from p2pkit.sim import SimNode
 
-LIMIT_S = 300.0
+LOOKUP_TIMEOUT_S = 300.0
 """Virtual seconds after which a lookup counts as failed."""
 
 
-class PlacedRing(SmallNetwork):
+class ConvergedRing(SmallNetwork):
     """A converged ring in virtual time, which records the result of each lookup.
 
     Ids are random here, because there are not enough addresses to hash.
@@ -78,21 +78,23 @@ class PlacedRing(SmallNetwork):
         own, node = self.owner(key), start or self.rng.choice(self.nodes)
         # With several positions, another one starts the lookup and sends a message.
         places = node.protocol.positions
-        ours = [one for one in places if len(places) == 1 and one.me.id == own]
-        before = [one.predecessor for one in ours]
-        for one in ours:
+        own_positions = [one for one in places if len(places) == 1 and one.me.id == own]
+        before = [one.predecessor for one in own_positions]
+        for one in own_positions:
             one.predecessor = None
         operation: Operation[Contact] = node.protocol.lookup(key)
-        for one, predecessor in zip(ours, before, strict=True):
+        for one, predecessor in zip(own_positions, before, strict=True):
             one.predecessor = predecessor
         try:
-            found = self.sim.run(operation, LIMIT_S).id
+            found = self.sim.run(operation, LOOKUP_TIMEOUT_S).id
         except P2PError:
             found = None
         steps = self._last.steps if self._last is not None else ()
         return {
             # A node sends no message to itself, but that still counts as the last hop.
-            "hops": hops(self._last) + len(ours) if self._last is not None else 0,
+            "hops": hops(self._last) + len(own_positions)
+            if self._last is not None
+            else 0,
             "timeouts": sum(step.outcome != "answered" for step in steps),
             "right": found == own,
         }
@@ -124,7 +126,7 @@ def path_length(
     """
     rows = []
     for nodes in sizes:
-        ring = PlacedRing(nodes, seed, ChordConfig.of(**settings))
+        ring = ConvergedRing(nodes, seed, ChordConfig.of(**settings))
         found = _look_up_many(ring, lookups)
         rows.append({"nodes": nodes, "seed": seed, **found})
     return rows
@@ -141,7 +143,7 @@ def failures(
     usual = {"successors": 20, "alternatives": 10} | settings
     rows = []
     for share in shares:
-        ring = PlacedRing(nodes, seed, ChordConfig.of(**usual))
+        ring = ConvergedRing(nodes, seed, ChordConfig.of(**usual))
         ring.kill(share)
         rows.append({"dead": share, "seed": seed, **_look_up_many(ring, lookups)})
     return rows
@@ -184,7 +186,7 @@ def misses(nodes: int, keys: int, dead: float, seed: int, replicas: int = 1) -> 
     return lost / keys
 
 
-def _look_up_many(ring: PlacedRing, lookups: int) -> dict[str, float]:
+def _look_up_many(ring: ConvergedRing, lookups: int) -> dict[str, float]:
     rows = [
         ring.look_up(ring.rng.getrandbits(ring.config.id_bits)) for _ in range(lookups)
     ]
@@ -204,7 +206,7 @@ def _look_up_many(ring: PlacedRing, lookups: int) -> dict[str, float]:
 # every 15 to 45 s, one lookup per second, 0.05 to 0.4 joins and leaves per second.
 # Timeouts rise from 0.05 to 0.46 per lookup, and 0 to about 15 of 10,000 lookups fail.
 
-AWAY = 0.1
+OFFLINE_SHARE = 0.1
 """Fraction of the time that a node is offline if only a rate is given; our choice."""
 
 
@@ -212,8 +214,8 @@ def churn_at(rate_hz: float, nodes: int) -> Churn:
     """Return exponential churn in which `rate_hz` nodes leave per second."""
     life_s = nodes / rate_hz
     return Churn(
-        session=Memoryless(mean_s=(1 - AWAY) * life_s),
-        downtime=Memoryless(mean_s=AWAY * life_s),
+        session=Memoryless(mean_s=(1 - OFFLINE_SHARE) * life_s),
+        downtime=Memoryless(mean_s=OFFLINE_SHARE * life_s),
     )
 
 
@@ -251,7 +253,7 @@ def churn_run(
             if change is None:
                 _look_up_among_alive(cluster, rng, seen)
             else:
-                _let_change(cluster, change, leave, seen)
+                _apply_churn(cluster, change, leave, seen)
     count = max(1, seen["lookups"])
     return {
         "lookups": seen["lookups"],
@@ -280,7 +282,7 @@ def _look_up_among_alive(cluster: Cluster, rng: Any, seen: Counter[str]) -> None
         seen["timeouts"] += sum(one.outcome != "answered" for one in last.steps)
 
 
-def _let_change(
+def _apply_churn(
     cluster: Cluster, change: Change, leave: bool, seen: Counter[str]
 ) -> None:
     """Stop a live node or restart a dead one; at least two nodes stay alive."""

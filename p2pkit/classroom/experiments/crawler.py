@@ -57,13 +57,19 @@ class Crawl:
         10.0
         """
         _, *others = self.answers.values()  # the first was given, not discovered
-        told = [len(named) for named in others if named]
-        if not told:
+        degrees = [len(named) for named in others if named]
+        if not degrees:
             return float(len(self.named))
-        heard = (sum(one in self.answers for one in named) for named in others if named)
-        share = fmean(some / all_ for some, all_ in zip(heard, told, strict=True))
-        chance = _chance(told, share)
-        return len(self.named) * fmean(1 / _odds(chance, links) for links in told)
+        responding = (
+            sum(one in self.answers for one in named) for named in others if named
+        )
+        share = fmean(
+            some / all_ for some, all_ in zip(responding, degrees, strict=True)
+        )
+        p = _response_probability(degrees, share)
+        return len(self.named) * fmean(
+            1 / _discovery_probability(p, links) for links in degrees
+        )
 
     def graph(self) -> nx.Graph[str]:
         """Return the graph of the links that peers reported."""
@@ -117,12 +123,12 @@ def crawl(
     return Crawl(answers, tuple(silent), tuple(named))
 
 
-def _odds(chance: float, links: int) -> float:
+def _discovery_probability(chance: float, links: int) -> float:
     """Return the probability that a peer of degree `links` is discovered."""
     return -math.expm1(links * math.log1p(-chance)) if chance < 1 else 1.0
 
 
-def _chance(told: Sequence[int], share: float) -> float:
+def _response_probability(degrees: Sequence[int], share: float) -> float:
     """Return the response probability that explains the observed share.
 
     Among discovered peers the expected share of responding neighbors is `chance /
@@ -131,7 +137,10 @@ def _chance(told: Sequence[int], share: float) -> float:
     low, high = 1e-9, 1.0
     for _ in range(60):
         middle = (low + high) / 2
-        if fmean(middle / _odds(middle, links) for links in told) < share:
+        if (
+            fmean(middle / _discovery_probability(middle, links) for links in degrees)
+            < share
+        ):
             low = middle
         else:
             high = middle

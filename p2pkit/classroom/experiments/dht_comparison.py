@@ -105,11 +105,11 @@ def _look_up(cluster: Cluster, rng: Any, lookups: int) -> dict[str, float]:
     for _ in range(lookups):
         # Both DHTs have 160-bit ids, so the same seed looks up the same keys.
         key, node = rng.getrandbits(160), rng.choice(cluster.alive)
-        before = _talked(node)
+        before = _traffic(node)
         with suppress(P2PError):  # a failed lookup's time and messages still count
             node.lookup(key)
         costs.append(
-            [now - then for now, then in zip(_talked(node), before, strict=True)]
+            [now - then for now, then in zip(_traffic(node), before, strict=True)]
         )
     return {
         "round_trips": _round_trips(cluster, "lookup", lookups),
@@ -136,7 +136,7 @@ def _contacts(cluster: Cluster) -> list[int]:
     return [len({edge.to.address for edge in node.edges}) for node in alive]
 
 
-def _talked(node: Any) -> tuple[int, int]:
+def _traffic(node: Any) -> tuple[int, int]:
     """Return the total messages and bytes that a node has sent and received."""
     counters = node.counters
     sent, received = _sum(counters.sent), _sum(counters.received)

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 APPLICATION = 0xD15C0 << 128
 """The key in the DHT under which all nodes of an application announce themselves."""
 
-ENTRANCE, NEWCOMER = 0, 1
+BOOTSTRAP, NEWCOMER = 0, 1
 """Indices of the bootstrap node and the querying node in the ultrapeer network."""
 
 Found = list[Address]
@@ -33,7 +33,7 @@ Found = list[Address]
 def ultrapeers(nodes: int, seed: int) -> Cluster:
     """Return a network of ultrapeers and leaves that joined via one bootstrap node."""
     cluster = at_rest(Supernodes, 1, seed, upkeep_s=5.0)
-    cluster[ENTRANCE].take_role("bootstrap")
+    cluster[BOOTSTRAP].take_role("bootstrap")
     cluster.add(nodes)
     cluster.advance(30)
     cluster[NEWCOMER].take_role("bootstrap")  # without links it may query any node
@@ -58,13 +58,13 @@ def walks(nodes: int, seed: int) -> Cluster:
 
 def ask(cluster: Cluster, peer: Address) -> Found:
     """Query a peer for its neighbors, as a crawler does."""
-    said = cluster[NEWCOMER].crawl(peer)
-    return [*said.peers, *said.leaves]
+    reply = cluster[NEWCOMER].crawl(peer)
+    return [*reply.peers, *reply.leaves]
 
 
-def by_entrance(cluster: Cluster, rng: Any) -> Found:
+def by_bootstrap(cluster: Cluster, rng: Any) -> Found:
     """Query the bootstrap node."""
-    return ask(cluster, cluster[ENTRANCE].address)
+    return ask(cluster, cluster[BOOTSTRAP].address)
 
 
 def by_cache(cluster: Cluster, rng: Any) -> Found:
@@ -93,9 +93,9 @@ def by_walk(cluster: Cluster, rng: Any) -> Found:
     return found
 
 
-Way = tuple[str, Callable[[int, int], Cluster], Callable[[Cluster, Any], Found]]
-WAYS: tuple[Way, ...] = (
-    ("entrance", ultrapeers, by_entrance),
+Method = tuple[str, Callable[[int, int], Cluster], Callable[[Cluster, Any], Found]]
+METHODS: tuple[Method, ...] = (
+    ("entrance", ultrapeers, by_bootstrap),
     ("cache", ultrapeers, by_cache),
     ("exchange", ultrapeers, by_exchange),
     ("dht", dht, by_dht),
@@ -115,7 +115,7 @@ def compare(
     use, divided among its addresses).
     """
 
-    def one(case: tuple[int, Way]) -> list[dict[str, Any]]:
+    def one(case: tuple[int, Method]) -> list[dict[str, Any]]:
         seed, (way, build, use) = case
         rows: list[dict[str, Any]] = []
         rng = seeded(seed, "discovery", way)
@@ -125,15 +125,17 @@ def compare(
                     victims = range(2, len(cluster))
                     cluster.kill(rng.sample(victims, round(dead * len(victims))))
                 for _ in range(draws // 2):
-                    found = _use(cluster, use, rng)
+                    found = _run_method(cluster, use, rng)
                     labels = {"way": way, "seed": seed, "after": after}
                     rows += [labels | row for row in found]
         return rows
 
-    return data_frame(row for rows in each(one, product(seeds, WAYS)) for row in rows)
+    return data_frame(
+        row for rows in each(one, product(seeds, METHODS)) for row in rows
+    )
 
 
-def _use(cluster: Cluster, use: Any, rng: Any) -> list[dict[str, Any]]:
+def _run_method(cluster: Cluster, use: Any, rng: Any) -> list[dict[str, Any]]:
     """Use a discovery method once; return one row per address."""
     by_address = {node.address: node for node in cluster}
     before = _messages(cluster)

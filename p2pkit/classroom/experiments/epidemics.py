@@ -28,13 +28,13 @@ ROUND_S = 1.0
 LATENCY_S = 0.01
 """One-way latency: a hundredth of a round, so that exchanges rarely overlap."""
 
-AT_ONCE_S = 1e-7
+INSTANT_S = 1e-7
 """A latency so short that exchanges are effectively atomic, as in the papers."""
 
 NEWS = b"the news"
 
 
-class World(SmallNetwork):
+class GossipNetwork(SmallNetwork):
     """Gossip nodes with fixed views: their neighbors in `links`, or else all nodes."""
 
     def __init__(
@@ -46,7 +46,7 @@ class World(SmallNetwork):
         latency_s: float = LATENCY_S,
         **settings: Any,
     ) -> None:
-        self.hot = self.heard = 0  # counts of infective and of informed nodes
+        self.infective = self.informed = 0  # counts of infective and of informed nodes
         if "round_s" in protocol.Config.__struct_fields__:
             settings.setdefault("round_s", ROUND_S)
         self.config = protocol.Config.of(**settings)
@@ -66,10 +66,10 @@ class World(SmallNetwork):
         """Store a record, and update the counts of informed and infective nodes."""
         super().saw(record)
         if isinstance(record.event, Learned):
-            self.hot += 1
-            self.heard += 1
+            self.infective += 1
+            self.informed += 1
         elif isinstance(record.event, Cooled):
-            self.hot -= 1
+            self.infective -= 1
 
     def outcome(self) -> Epidemic:
         """Return the statistics of the rumor's spread."""
@@ -92,11 +92,11 @@ def rumor(
     run stops after `most_rounds`. `**settings` configure rumor mongering, such as
     ``mode="pull"`` or ``k=3``.
     """
-    world = World(Rumor, sites, seed, links, **settings)
+    world = GossipNetwork(Rumor, sites, seed, links, **settings)
     world.nodes[0].protocol.publish(NEWS)
     for _ in range(most_rounds):
-        done = world.heard == sites and world.config.forget == "never"
-        if done or not world.hot:
+        done = world.informed == sites and world.config.forget == "never"
+        if done or not world.infective:
             break
         world.sim.advance(world.config.round_s)
     return world.outcome()
@@ -111,11 +111,11 @@ def naive(
     complete graph.
     """
     probability = min(1.0, tellings / max(sites - 1, 1))
-    world = World(NaiveGossip, sites, seed, links, probability=probability)
+    world = GossipNetwork(NaiveGossip, sites, seed, links, probability=probability)
     world.nodes[0].protocol.publish(NEWS)
     heard = 0
-    while world.heard > heard:
-        heard = world.heard
+    while world.informed > heard:
+        heard = world.informed
         world.sim.advance(LATENCY_S)
     return world.outcome()
 
@@ -124,12 +124,12 @@ def end_game(
     seed: int, sites: int = 1000, unaware: float = 0.05, mode: str = "pull"
 ) -> float:
     """Return the uninformed share after one round, from an initial share `unaware`."""
-    world = World(Rumor, sites, seed, mode=mode, feedback=False, forget="never")
+    world = GossipNetwork(Rumor, sites, seed, mode=mode, feedback=False, forget="never")
     aware = sites - round(unaware * sites)
     for node in seeded(seed, "aware").sample(world.nodes, aware):
         node.protocol.publish(NEWS)
     world.sim.advance(ROUND_S + ROUND_S / 2)
-    return 1 - world.heard / sites
+    return 1 - world.informed / sites
 
 
 def unaware(
@@ -140,13 +140,13 @@ def unaware(
     `seed`, `sites` and `**settings` are as for `rumor`. The result has ``rounds + 1``
     values, starting with the initial one.
     """
-    world = World(Rumor, sites, seed, **settings)
+    world = GossipNetwork(Rumor, sites, seed, **settings)
     world.nodes[0].protocol.publish(NEWS)
-    found = [1 - world.heard / sites]
+    found = [1 - world.informed / sites]
     world.sim.advance(ROUND_S / 2)
     for _ in range(rounds):
         world.sim.advance(ROUND_S)
-        found.append(1 - world.heard / sites)
+        found.append(1 - world.informed / sites)
     return found
 
 
@@ -166,7 +166,7 @@ def averaging(
     protocol: Any = PushSum if pairing == "push-sum" else PairwiseAveraging
     if protocol is PairwiseAveraging:
         settings["pairing"] = pairing
-    world = World(protocol, sites, seed, None, AT_ONCE_S, **settings)
+    world = GossipNetwork(protocol, sites, seed, None, INSTANT_S, **settings)
     draw = seeded(seed, "values").gauss
     for node in world.nodes:
         node.protocol.hold(draw(0.0, 1.0))

@@ -36,7 +36,7 @@ from p2pkit.core import (
     Requests,
 )
 
-PATIENT = {
+MODEL_SETTINGS = {
     "id_bits": 4, "hashed_ids": False, "resend_s": 1.0, "timeout_s": 1.0,
     "stabilize_s": 1e3, "fix_fingers_s": 1e12, "replicate_s": 1e12, "seek_s": 1e12,
 }  # fmt: skip
@@ -51,7 +51,7 @@ storage, but never the structure of the ring."""
 # TSE 43(12), 2017, section 4: the properties of a ring.
 
 
-class Place(NamedTuple):
+class MemberState(NamedTuple):
     """A member's successors and predecessor, by name; they may include dead nodes."""
 
     name: str
@@ -60,14 +60,14 @@ class Place(NamedTuple):
     predecessor: str | None
 
 
-Ring = tuple[Place, ...]
+Ring = tuple[MemberState, ...]
 """All live members, sorted by id."""
 
 Step = tuple[str, ...]
 """A transition: its kind, followed by the names of the nodes involved."""
 
 
-class Moment(NamedTuple):
+class TraceStep(NamedTuple):
     """One step of a counterexample, and the ring after it."""
 
     step: Step
@@ -84,7 +84,7 @@ class Violation:
     """A violated property, with a shortest counterexample."""
 
     reason: str
-    story: tuple[Moment, ...]
+    story: tuple[TraceStep, ...]
 
 
 @dataclass
@@ -139,7 +139,7 @@ def explore(
     limit : int
         Maximum number of states to explore.
     **settings
-        Protocol settings that override those in `PATIENT`.
+        Protocol settings that override those in `MODEL_SETTINGS`.
 
     Raises
     ------
@@ -149,77 +149,77 @@ def explore(
     if set(layout) - set("SFN") or "S" not in layout:
         reason = f"a layout is made of S, F and N, with at least one S: {layout!r}"
         raise LocalProtocolError(reason)
-    config = protocol.Config.of(**{**PATIENT, **settings})
-    play = Play(protocol, config, layout, at_once, spares)
-    return _Search(play, layout).run(play.first_world(events), limit)
+    config = protocol.Config.of(**{**MODEL_SETTINGS, **settings})
+    play = RingModel(protocol, config, layout, at_once, spares)
+    return _Search(play, layout).run(play.initial_state(events), limit)
 
 
 class _Search:
     """A breadth-first search of the state space, so counterexamples are shortest."""
 
-    def __init__(self, play: Play, layout: str) -> None:
-        self.play, self.seen = play, Exploration(layout)
-        self.worlds: list[RingState] = []
+    def __init__(self, play: RingModel, layout: str) -> None:
+        self.play, self.result = play, Exploration(layout)
+        self.states: list[RingState] = []
         self.numbers: dict[RingState, int] = {}
-        self.came: list[tuple[int, Step]] = []  # (parent, step) of each state
+        self.parents: list[tuple[int, Step]] = []  # (parent, step) of each state
         self.repaired: list[array[int]] = []  # each state's predecessors by repair
         self.ideal: list[int] = []
 
     def run(self, first: RingState, limit: int) -> Exploration:
         """Expand states until all are visited or a violation is found."""
-        self._meet(first, -1, ("begin",))
+        self._visit(first, -1, ("begin",))
         at = 0
-        while at < len(self.worlds) < limit and self.seen.violation is None:
-            self._go_on(at)
+        while at < len(self.states) < limit and self.result.violation is None:
+            self._expand(at)
             at += 1
-        self.seen.states, self.seen.spared = len(self.worlds), self.play.spared
-        if at == len(self.worlds) and self.seen.violation is None:
-            self.seen.complete = True
-            self._find_hopeless()
-        return self.seen
+        self.result.states, self.result.spared = len(self.states), self.play.spared
+        if at == len(self.states) and self.result.violation is None:
+            self.result.complete = True
+            self._find_unrepairable()
+        return self.result
 
-    def _go_on(self, at: int) -> None:
-        for step in self.play.steps(self.worlds[at]):
-            self.seen.transitions += 1
-            world = self.play.take(self.worlds[at], step)
-            self._meet(world, at, step)
-            if self.seen.violation is not None:
+    def _expand(self, at: int) -> None:
+        for step in self.play.steps(self.states[at]):
+            self.result.transitions += 1
+            world = self.play.take(self.states[at], step)
+            self._visit(world, at, step)
+            if self.result.violation is not None:
                 return
 
-    def _meet(self, world: RingState, parent: int, step: Step) -> None:
-        number = self.numbers.setdefault(world, len(self.worlds))
-        if number == len(self.worlds):
-            self.worlds.append(world)
-            self.came.append((parent, step))
+    def _visit(self, world: RingState, parent: int, step: Step) -> None:
+        number = self.numbers.setdefault(world, len(self.states))
+        if number == len(self.states):
+            self.states.append(world)
+            self.parents.append((parent, step))
             self.repaired.append(array("l"))
             ring, alive = self.play.ring(world), self.play.alive(world)
             if is_ideal(ring, alive):
                 self.ideal.append(number)
-            reason = what_is_broken(ring, alive)
+            reason = broken_invariant(ring, alive)
             if reason:
-                self.seen.violation = Violation(reason, self._story(number))
+                self.result.violation = Violation(reason, self._counterexample(number))
         if step[0] not in ("begin", "join", "fail"):
             self.repaired[number].append(parent)
 
-    def _find_hopeless(self) -> None:
+    def _find_unrepairable(self) -> None:
         """Look for a state from which no sequence of repairs reaches an ideal ring."""
-        hopeful, todo = set(self.ideal), list(self.ideal)
+        repairable, todo = set(self.ideal), list(self.ideal)
         while todo:
             for parent in self.repaired[todo.pop()]:
-                if parent not in hopeful:
-                    hopeful.add(parent)
+                if parent not in repairable:
+                    repairable.add(parent)
                     todo.append(parent)
-        for number in range(len(self.worlds)):
-            if number not in hopeful:
+        for number in range(len(self.states)):
+            if number not in repairable:
                 reason = "no repair ever leads back to a ring in order"
-                self.seen.violation = Violation(reason, self._story(number))
+                self.result.violation = Violation(reason, self._counterexample(number))
                 return
 
-    def _story(self, number: int) -> tuple[Moment, ...]:
+    def _counterexample(self, number: int) -> tuple[TraceStep, ...]:
         moments = []
         while number >= 0:
-            parent, step = self.came[number]
-            moments.append(self.play.moment(step, self.worlds[number]))
+            parent, step = self.parents[number]
+            moments.append(self.play.moment(step, self.states[number]))
             number = parent
         return tuple(reversed(moments))
 
@@ -232,7 +232,7 @@ class _Search:
 # in timestamps are merged. Each (state, stimulus) transition is computed once, by
 # running the protocol, and then cached.
 
-LONG_S = 100.0
+PERIODIC_MIN_S = 100.0
 """Timers with a longer delay count as the periodic repair; shorter ones are timeouts of
 requests."""
 
@@ -255,7 +255,7 @@ class Tables(NamedTuple):
     repairs: bool
 
 
-class Unvarying(random.Random):
+class CountingRandom(random.Random):
     """A deterministic stand-in for a generator; each node draws distinct numbers."""
 
     def __init__(self, node: int, next_drawn: int | None = None) -> None:
@@ -264,7 +264,7 @@ class Unvarying(random.Random):
         self.next = self.first if next_drawn is None else next_drawn
 
     def __reduce__(self) -> Any:
-        return Unvarying, (self.first >> 16, self.next)
+        return CountingRandom, (self.first >> 16, self.next)
 
     def rewind(self) -> None:
         """Restart the sequence; safe once no earlier number is still in use."""
@@ -296,7 +296,7 @@ class ModelContext:
     """The `Context` of one model-checked node; it only records sends and timers."""
 
     def __init__(self, me: Contact, number: int) -> None:
-        self.me, self.rng, self.clock_s = me, Unvarying(number), 0.0
+        self.me, self.rng, self.clock_s = me, CountingRandom(number), 0.0
         self.timers: list[ModelTimer] = []
         self.outbox: list[tuple[Address, Any]] = []
 
@@ -316,43 +316,44 @@ class ModelContext:
     def emit(self, event: Event) -> None:
         """Discard the event: properties are checked on the routing state."""
 
-    def pass_time(self, seconds: float) -> None:
+    def advance(self, seconds: float) -> None:
         """Advance the clock and fire the timers that are due, except periodic ones.
 
         All fire at the end of the interval, so requests they start do not time out.
         """
         self.clock_s += seconds
         while due := [one for one in self.timers if _is_due(one, self.clock_s)]:
-            self.ring(min(due, key=lambda one: one.due_s))
+            self.fire(min(due, key=lambda one: one.due_s))
 
-    def ring(self, timer: ModelTimer) -> None:
+    def fire(self, timer: ModelTimer) -> None:
         """Fire one timer."""
         self.timers.remove(timer)
         self.clock_s = max(self.clock_s, timer.due_s)
         if timer.call is not None:
             timer.call()
 
-    def repair(self) -> ModelTimer | None:
+    def repair_timer(self) -> ModelTimer | None:
         """Return the next periodic repair timer, if there is one."""
-        long = [one for one in self.timers if one.call and one.delay_s > LONG_S]
+        long = [one for one in self.timers if one.call and one.delay_s > PERIODIC_MIN_S]
         return min(long, key=lambda one: one.due_s, default=None)
 
 
-class Machine:
+class NodeMachine:
     """One node as a state machine: its numbered states and cached transitions.
 
-    The protocol must have a repair period above `LONG_S` and time requests out after
-    `timeout_s`. `number`, 1 to 65,535, makes its random numbers distinct from others'.
+    The protocol must have a repair period above `PERIODIC_MIN_S` and time requests out
+    after `timeout_s`. `number`, 1 to 65,535, makes its random numbers distinct from
+    others'.
     """
 
     def __init__(
         self, protocol: type[Any], config: Any, me: Contact, number: int
     ) -> None:
-        self.me, self.patience_s = me, config.timeout_s + 0.01
+        self.me, self.timeout_s = me, config.timeout_s + 0.01
         self.frozen = [_freeze(protocol(ModelContext(me, number), config))]
         self.tables = [Tables((), None, repairs=False)]
         self._numbers: dict[bytes, int] = {}
-        self._known: dict[tuple[Any, ...], Reaction] = {}
+        self._reactions: dict[tuple[Any, ...], Reaction] = {}
 
     def react(self, state: int, *stimulus: Any) -> Reaction:
         """Return the reaction of a state to a stimulus.
@@ -361,11 +362,11 @@ class Machine:
         message, ``"repair"``, or ``"time-out"`` (all awaited peers are dead).
         """
         asked = (state, *stimulus)
-        if asked not in self._known:
-            self._known[asked] = self._find_out(state, stimulus)
-        return self._known[asked]
+        if asked not in self._reactions:
+            self._reactions[asked] = self._compute(state, stimulus)
+        return self._reactions[asked]
 
-    def _find_out(self, state: int, stimulus: tuple[Any, ...]) -> Reaction:
+    def _compute(self, state: int, stimulus: tuple[Any, ...]) -> Reaction:
         node = pickle.loads(self.frozen[state])  # pickled by this process itself
         context: ModelContext = node.ctx
         match stimulus:
@@ -375,18 +376,18 @@ class Machine:
                 with suppress(RemoteProtocolError):  # as a driver does
                     node.receive(sender, message)
             case ("time-out",):
-                context.pass_time(self.patience_s)
+                context.advance(self.timeout_s)
             case ("repair",):
-                context.pass_time(self.patience_s)  # expires answered requests
+                context.advance(self.timeout_s)  # expires answered requests
                 context.rng.rewind()
-                timer = context.repair()
+                timer = context.repair_timer()
                 assert timer is not None, f"{self.me} has no repair to do"
-                context.ring(timer)
-        context.pass_time(0.0)
+                context.fire(timer)
+        context.advance(0.0)
         sent, context.outbox = tuple(context.outbox), []
-        return Reaction(self._number(node), sent)
+        return Reaction(self._state_number(node), sent)
 
-    def _number(self, node: Any) -> int:
+    def _state_number(self, node: Any) -> int:
         mark = _fingerprint(node)
         if mark not in self._numbers:
             self._numbers[mark] = len(self.frozen)
@@ -396,14 +397,16 @@ class Machine:
 
 
 def _is_due(timer: ModelTimer, upto_s: float) -> bool:
-    return timer.delay_s <= LONG_S and timer.due_s <= upto_s
+    return timer.delay_s <= PERIODIC_MIN_S and timer.due_s <= upto_s
 
 
 def _tables(node: Any) -> Tables:
     edges = [(edge.kind, edge.to.id) for edge in node.neighbors()]
     after = tuple(to for kind, to in edges if kind == "successor")
     before = [to for kind, to in edges if kind == "predecessor"]
-    return Tables(after, before[0] if before else None, node.ctx.repair() is not None)
+    return Tables(
+        after, before[0] if before else None, node.ctx.repair_timer() is not None
+    )
 
 
 _CODE: dict[int, tuple[CodeType, dict[str, Any]]] = {}
@@ -452,13 +455,13 @@ class _Fingerprint(_Freezer):
             return tuple, (list(obj._pending.items()),)
         if isinstance(obj, type | FunctionType | CellType):
             return super().reducer_override(obj)
-        if type(obj).__reduce__ is _USUAL and hasattr(obj, "__dict__"):
+        if type(obj).__reduce__ is _DEFAULT_REDUCE and hasattr(obj, "__dict__"):
             kept = [one for one in vars(obj).items() if one[0] not in DERIVED]
             return type(obj), (), kept, None, None, _fill
         return NotImplemented
 
 
-_USUAL: Any = object.__reduce__
+_DEFAULT_REDUCE: Any = object.__reduce__
 _PLAIN = frozenset({str, bytes, int, bool, type(None), tuple, list, dict, set, type})
 
 
@@ -474,7 +477,7 @@ def _fingerprint(node: Any) -> bytes:
     Equivalent states may still hash differently; that costs time but misses nothing.
     """
     buffer = io.BytesIO()
-    _Fingerprint(buffer).dump((node, node.ctx.repair() is not None))
+    _Fingerprint(buffer).dump((node, node.ctx.repair_timer() is not None))
     return blake2b(buffer.getbuffer(), digest_size=16).digest()
 
 
@@ -496,17 +499,17 @@ def _function(
 # A small ring for model checking: its nodes, and the steps enabled in each state.
 #
 # In-flight requests form a set, not a queue: any of them may arrive next. Nodes are
-# `Machine`s, so a global state is a few numbers plus the in-flight requests, and taking
-# a step is mostly a cache lookup.
+# `NodeMachine`s, so a global state is a few numbers plus the in-flight requests, and
+# taking a step is mostly a cache lookup.
 
 SETTLE_ROUNDS = 12
 """Repair rounds allowed for the initial ring to stabilize."""
 
-AWAY, DEAD = -1, -2
+NOT_JOINED, DEAD = -1, -2
 """Sentinel state numbers: the node has not joined yet, or has failed."""
 
 
-class Flight(NamedTuple):
+class PendingRequest(NamedTuple):
     """An in-flight request, with the indexes of its sender and recipient."""
 
     asker: int
@@ -518,12 +521,12 @@ class RingState(NamedTuple):
     """A global state: each node's state number, and all in-flight requests."""
 
     nodes: tuple[int, ...]
-    flights: tuple[Flight, ...]
+    flights: tuple[PendingRequest, ...]
     busy: frozenset[int]  # nodes that are joining or repairing
     left: int  # remaining joins and failures
 
 
-class Play:
+class RingModel:
     """The transition system of a small ring: its nodes and their possible steps."""
 
     def __init__(
@@ -536,7 +539,7 @@ class Play:
         ]
         self.names = [f"{letter}{at}" for at, letter in enumerate(layout)]
         self.machines = [
-            Machine(protocol, config, me, at)
+            NodeMachine(protocol, config, me, at)
             for at, me in enumerate(self.contacts, start=1)
         ]
         self.places = {me.address: at for at, me in enumerate(self.contacts)}
@@ -544,9 +547,11 @@ class Play:
             me.id: name for me, name in zip(self.contacts, self.names, strict=True)
         }
 
-    def first_world(self, events: int) -> RingState:
+    def initial_state(self, events: int) -> RingState:
         """Return the initial state: members join in turn and the ring stabilizes."""
-        world = RingState((AWAY,) * len(self.names), (), frozenset(), len(self.names))
+        world = RingState(
+            (NOT_JOINED,) * len(self.names), (), frozenset(), len(self.names)
+        )
         members = [at for at, name in enumerate(self.names) if name[0] != "N"]
         for at in members:
             world = self.settle(self.take(world, ("join", self.names[at])), 3)
@@ -561,12 +566,12 @@ class Play:
         """Run `rounds` repair rounds on every member, one member at a time."""
         for _ in range(rounds):
             for name in self.names:
-                world = self._calm(world)
+                world = self._drain(world)
                 if ("repair", name) in self.repairs(world):
                     world = self.take(world, ("repair", name))
-        return self._calm(world)
+        return self._drain(world)
 
-    def _calm(self, world: RingState) -> RingState:
+    def _drain(self, world: RingState) -> RingState:
         while steps := list(self.answers(world)):
             world = self.take(world, steps[0])
         return world
@@ -606,16 +611,16 @@ class Play:
     def events(self, world: RingState) -> Iterator[Step]:
         """Yield the joins and failures that can happen."""
         for at, name in enumerate(self.names):
-            if name[0] == "N" and world.nodes[at] == AWAY:
+            if name[0] == "N" and world.nodes[at] == NOT_JOINED:
                 if len(world.busy) < self.at_once:
                     yield "join", name
             elif name[0] != "S" and world.nodes[at] >= 0:
-                if self.spares and self._strands(world, at):
+                if self.spares and self._strands_member(world, at):
                     self.spared += 1
                 else:
                     yield "fail", name
 
-    def _strands(self, world: RingState, victim: int) -> bool:
+    def _strands_member(self, world: RingState, victim: int) -> bool:
         """Return whether this failure would leave a member without a live successor."""
         name = self.names[victim]
         alive = self.alive(world) - {name}
@@ -633,20 +638,22 @@ class Play:
                 through = tuple(self.contacts[i].address for i in first)
                 busy = world.busy | {at}
                 world = world._replace(left=world.left - 1, busy=busy)
-                world = self._put(world, at, 0)
-                world = self._stir(world, at, "bootstrap", through)
+                world = self._with_state(world, at, 0)
+                world = self._stimulate(world, at, "bootstrap", through)
             case "fail":
                 flights = tuple(one for one in world.flights if one.asker != at)
                 left = world.left - 1
-                world = self._put(world._replace(flights=flights, left=left), at, DEAD)
+                world = self._with_state(
+                    world._replace(flights=flights, left=left), at, DEAD
+                )
             case "exchange":
                 world = self._exchange(world, int(step[3]))
             case "time-out":
                 flights = tuple(one for one in world.flights if one.asker != at)
-                world = self._stir(world._replace(flights=flights), at, "time-out")
+                world = self._stimulate(world._replace(flights=flights), at, "time-out")
             case "repair":
                 world = world._replace(busy=world.busy | {at})
-                world = self._stir(world, at, "repair")
+                world = self._stimulate(world, at, "repair")
         waiting = {one.asker for one in world.flights}
         return world._replace(busy=world.busy & waiting)
 
@@ -656,25 +663,25 @@ class Play:
         world = world._replace(flights=flights)
         ours, theirs = self.contacts[asker].address, self.contacts[to].address
         state, sent = self.machines[to].react(world.nodes[to], "receive", ours, request)
-        world = self._put(world, to, state)
+        world = self._with_state(world, to, state)
         answers = [
             one for one in sent if one == (ours, one[1]) and one[1].tid == request.tid
         ]
         world = self._send(world, to, [one for one in sent if one not in answers])
         for _, answer in answers:
-            world = self._stir(world, asker, "receive", theirs, answer)
+            world = self._stimulate(world, asker, "receive", theirs, answer)
         return world
 
-    def _stir(self, world: RingState, at: int, *stimulus: Any) -> RingState:
+    def _stimulate(self, world: RingState, at: int, *stimulus: Any) -> RingState:
         state, sent = self.machines[at].react(world.nodes[at], *stimulus)
-        return self._send(self._put(world, at, state), at, sent)
+        return self._send(self._with_state(world, at, state), at, sent)
 
-    def _put(self, world: RingState, at: int, state: int) -> RingState:
+    def _with_state(self, world: RingState, at: int, state: int) -> RingState:
         nodes = (*world.nodes[:at], state, *world.nodes[at + 1 :])
         return world._replace(nodes=nodes)
 
     def _send(self, world: RingState, asker: int, sent: Any) -> RingState:
-        new = [Flight(asker, self.places[to], message) for to, message in sent]
+        new = [PendingRequest(asker, self.places[to], message) for to, message in sent]
         # Sort into a canonical order, since any request may be delivered first.
         flights = sorted([*world.flights, *new], key=_order) if new else world.flights
         return world._replace(flights=tuple(flights))
@@ -695,26 +702,28 @@ class Play:
                 after = tuple(self.by_id[one] for one in tables.successors)
                 before = tables.predecessor
                 name = None if before is None else self.by_id[before]
-                found.append(Place(self.names[at], self.contacts[at].id, after, name))
+                found.append(
+                    MemberState(self.names[at], self.contacts[at].id, after, name)
+                )
         return tuple(found)
 
-    def moment(self, step: Step, world: RingState) -> Moment:
+    def moment(self, step: Step, world: RingState) -> TraceStep:
         """Return a step and its resulting ring, as an entry of a counterexample."""
         pairs = zip(self.names, world.nodes, strict=True)
         gone = frozenset(name for name, state in pairs if state == DEAD)
-        return Moment(step[:3], self.ring(world), gone)
+        return TraceStep(step[:3], self.ring(world), gone)
 
 
-def _order(flight: Flight) -> tuple[int, int, bytes]:
+def _order(flight: PendingRequest) -> tuple[int, int, bytes]:
     return flight.asker, flight.to, flight.request.tid
 
 
-def first_alive(place: Place, alive: frozenset[str]) -> str | None:
+def first_alive(place: MemberState, alive: frozenset[str]) -> str | None:
     """Return the first of a member's successors that is alive."""
     return next((name for name in place.successors if name in alive), None)
 
 
-def what_is_broken(ring: Ring, alive: frozenset[str]) -> str:
+def broken_invariant(ring: Ring, alive: frozenset[str]) -> str:
     """Return a description of the violated ring invariant, or "" if all hold.
 
     Every member has a live successor; following the first live successors leads to a
@@ -722,8 +731,8 @@ def what_is_broken(ring: Ring, alive: frozenset[str]) -> str:
 
     Examples
     --------
-    >>> ring = Place("a", 1, ("b",), "b"), Place("b", 5, ("c",), "a")
-    >>> what_is_broken(ring, frozenset("ab"))
+    >>> ring = MemberState("a", 1, ("b",), "b"), MemberState("b", 5, ("c",), "a")
+    >>> broken_invariant(ring, frozenset("ab"))
     'b has no living successor'
     """
     following: dict[str, str] = {}
@@ -735,13 +744,13 @@ def what_is_broken(ring: Ring, alive: frozenset[str]) -> str:
         if after not in members:
             return f"{one.name} follows {after}, which is no member"
         following[one.name] = after
-    circles = circles_of(following)
+    circles = cycles_of(following)
     if len(circles) > 1:
-        return "there are two rings: " + " and ".join(map(_chain, circles))
+        return "there are two rings: " + " and ".join(map(_format_cycle, circles))
     circle = circles[0] if circles else []
     turns = sum(members[following[name]] <= members[name] for name in circle)
     if turns > 1:
-        return f"the ring goes around {turns} times: {_chain(circle)}"
+        return f"the ring goes around {turns} times: {_format_cycle(circle)}"
     return ""
 
 
@@ -756,12 +765,12 @@ def is_ideal(ring: Ring, alive: frozenset[str]) -> bool:
     )
 
 
-def circles_of(following: Mapping[str, str]) -> list[list[str]]:
+def cycles_of(following: Mapping[str, str]) -> list[list[str]]:
     """Return every cycle of a successor mapping, each once.
 
     Examples
     --------
-    >>> circles_of({"a": "b", "b": "a", "c": "a", "d": "d"})
+    >>> cycles_of({"a": "b", "b": "a", "c": "a", "d": "d"})
     [['a', 'b'], ['d']]
     """
     found: list[list[str]] = []
@@ -778,5 +787,5 @@ def circles_of(following: Mapping[str, str]) -> list[list[str]]:
     return found
 
 
-def _chain(circle: list[str]) -> str:
+def _format_cycle(circle: list[str]) -> str:
     return " -> ".join([*circle, circle[0]])

@@ -14,7 +14,7 @@ from typing import Any
 
 import networkx as nx
 
-from p2pkit.classroom.experiments import shown
+from p2pkit.classroom.experiments import with_progress
 from p2pkit.classroom.experiments.search_overlay import Overlay
 from p2pkit.core import LabError, topologies
 from p2pkit.core.driver import seeded
@@ -28,14 +28,14 @@ TTLS = (5, 6, 7, 8, 9)
 REPLICATION = (0.01, 0.005, 0.001)
 """Shares of the nodes that have a file."""
 
-LATE_S = 1e4
+DATAGRAM_DELAY_S = 1e4
 """Datagram delay that makes walkers learn of a hit at once: longer than a hit takes to
 return from a million hops away."""
 
 WALK_S = 1e9
 """Time limit of a walk in virtual seconds, high enough never to be reached."""
 
-MOST_LINKS = 1000
+MAX_HUB_LINKS = 1000
 """Maximum degree of a hub; servents can be configured for slightly more links."""
 
 NO_FILE = "what nobody shares"
@@ -47,7 +47,7 @@ def _random(nodes: int, degree: float, seed: int) -> Links:
 
 def _power_law(nodes: int, degree: float, seed: int) -> Links:
     """Return a power-law graph of the given mean degree; its hub links to 10 %."""
-    hub, low, high = min(max(1, nodes // 10), MOST_LINKS), 1.2, 6.0
+    hub, low, high = min(max(1, nodes // 10), MAX_HUB_LINKS), 1.2, 6.0
     links: Links = []
     while high - low > 1e-3:
         exponent = (low + high) / 2
@@ -107,15 +107,15 @@ def coverage(
     askers = seeded(seed, "sources").sample(sorted(graph), min(sources, len(graph)))
     return [
         {"ttl": ttl, "source": asker, **_flood(overlay, graph, asker, ttl)}
-        for ttl, asker in shown(product(ttls, askers))
+        for ttl, asker in with_progress(product(ttls, askers))
     ]
 
 
 def _flood(overlay: Overlay, graph: Any, asker: int, ttl: int) -> dict[str, Any]:
     outcome = overlay.search(asker, NO_FILE, Flood(ttl=ttl))
-    law = oracle.flood(graph, asker, ttl)
-    depth = {f"n{node}": distance for node, distance in law.depth.items()}
-    exact = (outcome.heard, outcome.questions) == (depth, law.messages)
+    expected = oracle.flood(graph, asker, ttl)
+    depth = {f"n{node}": distance for node, distance in expected.depth.items()}
+    exact = (outcome.heard, outcome.questions) == (depth, expected.messages)
     reached = len(outcome.heard) / len(graph)
     row = {"reached": reached, "messages": outcome.questions}
     return {**row, "wasted": outcome.wasted, "exact": exact}
@@ -139,9 +139,12 @@ def expected_coverage(
     askers = seeded(seed, "sources").sample(sorted(graph), min(sources, len(graph)))
     ttls, rows = list(ttls), []
     for asker in askers:
-        for ttl, law in oracle.floods(graph, asker, ttls).items():
-            row = {"reached": law.reached / len(graph), "messages": law.messages}
-            rows.append({"ttl": ttl, "source": asker, **row, "wasted": law.wasted})
+        for ttl, expected in oracle.floods(graph, asker, ttls).items():
+            row = {
+                "reached": expected.reached / len(graph),
+                "messages": expected.messages,
+            }
+            rows.append({"ttl": ttl, "source": asker, **row, "wasted": expected.wasted})
     return rows
 
 
@@ -184,7 +187,7 @@ def compare(
     nodes: int = NODES,
     degree: float = DEGREE,
     kind: str = "random",
-    late_s: float = LATE_S,
+    late_s: float = DATAGRAM_DELAY_S,
 ) -> list[dict[str, Any]]:
     """Compare search methods by their cost until the first hit, per replication.
 
@@ -220,7 +223,7 @@ def compare(
         equal, label = zipf(searches, 0), f"set{number}"
         content = place(equal, (copies,) * searches, size, seed, label=label)
         overlay.share(content)
-        for asker, name in shown(content.queries(searches, f"{seed}/{number}")):
+        for asker, name in with_progress(content.queries(searches, f"{seed}/{number}")):
             for way, rule in (ways or rules()).items():
                 row = _search(overlay, content, asker, name, rule, late_s)
                 found.append({"replication": share, "way": way, **row})
@@ -271,8 +274,10 @@ def strategies(
         counts = replicate(popularity, round(copies * size), name, size)
         content = place(popularity, counts, size, f"{seed}/{name}", label=name)
         overlay.share(content)
-        for asker, text in shown(content.queries(searches, seed)):
-            size_steps = _search(overlay, content, asker, text, walk, LATE_S)["hops"]
+        for asker, text in with_progress(content.queries(searches, seed)):
+            size_steps = _search(overlay, content, asker, text, walk, DATAGRAM_DELAY_S)[
+                "hops"
+            ]
             rank = content.names.index(text) + 1
             row = {"rank": rank, "copies": counts[rank - 1], "steps": size_steps}
             found.append({"strategy": name, **row})

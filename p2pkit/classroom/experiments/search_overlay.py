@@ -21,7 +21,7 @@ LATENCY_S = 0.01
 SETTLE_S = 1.0
 """Virtual seconds until the last handshake has ended: a few round trips."""
 
-MOST_S = 1e9
+MAX_SEARCH_S = 1e9
 """Time limit of a search in virtual seconds, high enough never to be reached."""
 
 SETTINGS: dict[str, Any] = {
@@ -46,7 +46,7 @@ class SlowDatagrams:
         return None if packet.stream else self._late
 
 
-class Tally:
+class MessageCounter:
     """A tap that counts sent messages by type."""
 
     sends, hears = True, False
@@ -90,7 +90,7 @@ class Overlay(SmallNetwork):
         **settings: Any,
     ) -> None:
         self.links, self.seed = links, seed
-        self._heard: dict[str, int] = {}
+        self._hops: dict[str, int] = {}
         self._latency_s = latency_s
         config = Gnutella.Config.of(**{**SETTINGS, **settings})
         last = max((b for _, b in links), default=0)
@@ -104,7 +104,7 @@ class Overlay(SmallNetwork):
         for node, contacts in dialed.items():
             self.nodes[node].protocol.bootstrap(contacts)
         self.sim.advance(SETTLE_S + 20 * latency_s)
-        self._tally = self.sim.tap = Tally()
+        self._tally = self.sim.tap = MessageCounter()
 
     def share(self, content: Content) -> None:
         """Make each node share its files from `content`."""
@@ -133,24 +133,24 @@ class Overlay(SmallNetwork):
         late_s : float
             Extra delay of datagrams over streams, see `SlowDatagrams`.
         """
-        self._heard = {}
+        self._hops = {}
         self._tally.sent_by.clear()
         handle = self.sim.faults.add(SlowDatagrams(late_s)) if late_s else None
         operation = self.nodes[asker].protocol.search(text, rule=rule, want=want)
-        self.sim.run(operation, MOST_S)
-        self._quiet(late_s)
+        self.sim.run(operation, MAX_SEARCH_S)
+        self._run_until_quiet(late_s)
         if handle is not None:
             self.sim.faults.remove(handle)
         ends = (step.ended_s - operation.began_s for step in operation.steps)
         first_s = min(ends, default=None)
-        return outcome(operation.result, self._tally.sent_by, self._heard, first_s)
+        return outcome(operation.result, self._tally.sent_by, self._hops, first_s)
 
     def loads(self) -> list[tuple[int, Counters]]:
         """Return the degree and the counters of each node."""
         degrees = Counter(end for link in self.links for end in link)
         return [(degrees[i], node.counters) for i, node in enumerate(self.nodes)]
 
-    def _quiet(self, late_s: float) -> None:
+    def _run_until_quiet(self, late_s: float) -> None:
         """Advance time until no more messages are sent."""
         before = -1
         while (now := self._tally.sent_by.total()) != before:
@@ -161,5 +161,5 @@ class Overlay(SmallNetwork):
         """Record how far from the originator a node received the query."""
         event = record.event
         if isinstance(event, QueryHeard):
-            hops = self._heard.get(record.node, event.hops)
-            self._heard[record.node] = min(hops, event.hops)
+            hops = self._hops.get(record.node, event.hops)
+            self._hops[record.node] = min(hops, event.hops)

@@ -31,10 +31,10 @@ LATENCY_S = 0.005
 JOIN_S = 60.0
 """Time limit for a wave of nodes to join, in virtual seconds."""
 
-SETTLE_S, PATIENCE_S = 120, 5
+SETTLE_S, REPAIR_PERIOD_S = 120, 5
 """Virtual seconds allowed for members to converge, and between repair rounds."""
 
-VIA = 3
+BOOTSTRAP_PEERS = 3
 
 PAPER: dict[str, Any] = {
     "round_robin": False, "local_health": False, "confirmations": False,
@@ -54,7 +54,7 @@ class Group(SmallNetwork):
             protocol, n, seed, config, port=7946, digits=4, latency_s=LATENCY_S
         )
         self.rng = seeded(seed, "experiment")
-        self._begin_joined() if issubclass(protocol, Swim) else self._join()
+        self._start_converged() if issubclass(protocol, Swim) else self._join()
         self.records.clear()
 
     def reports(self, kind: type[E]) -> list[tuple[Record, E]]:
@@ -134,7 +134,7 @@ class Group(SmallNetwork):
         for second in range(1, SETTLE_S + 1):
             if self.is_quiet():
                 return
-            if second % PATIENCE_S == 0:
+            if second % REPAIR_PERIOD_S == 0:
                 for node, view in zip(self.nodes, self.views(), strict=True):
                     if view < len(self.nodes) - 1:
                         node.protocol.maintain()
@@ -142,7 +142,7 @@ class Group(SmallNetwork):
         message = f"after {SETTLE_S} s members still disagree: {self.views()}"
         raise InvariantViolated(message)
 
-    def _begin_joined(self) -> None:
+    def _start_converged(self) -> None:
         for node in self.nodes:
             node.protocol.bootstrap([])
         own = [node.protocol.sync.table().entries[0] for node in self.nodes]
@@ -156,7 +156,7 @@ class Group(SmallNetwork):
             wave = self.nodes[len(inside) :][: max(1, len(inside))]
             joins = []
             for node in wave:
-                via = self.rng.sample(inside, min(VIA, len(inside)))
+                via = self.rng.sample(inside, min(BOOTSTRAP_PEERS, len(inside)))
                 known = [one.me.address for one in via]
                 joins.append(node.protocol.bootstrap(known))
             for operation in joins:
@@ -286,17 +286,17 @@ def slow_members(
     `false_at_healthy`, how often a healthy member did so.
     """
     group = Group(n, seed, **settings)
-    ill = group.rng.sample(group.nodes, slow)
+    slow_nodes = group.rng.sample(group.nodes, slow)
     until_s = group.sim.now() + seconds
     turns = [(group.sim.now(), i) for i in range(slow)]
     while turns[0][0] < until_s:
         at_s, i = heapq.heappop(turns)
         group.advance(at_s - group.sim.now())
-        is_stuck = ill[i].state == "paused"
-        (ill[i].resume if is_stuck else ill[i].pause)()
+        is_stuck = slow_nodes[i].state == "paused"
+        (slow_nodes[i].resume if is_stuck else slow_nodes[i].pause)()
         lasts_s = group.rng.expovariate(1 / (awake_s if is_stuck else stuck_s))
         heapq.heappush(turns, (at_s + lasts_s, i))
-    names, ids = {node.name for node in ill}, {node.me.id for node in ill}
+    names, ids = {node.name for node in slow_nodes}, {node.me.id for node in slow_nodes}
     wrong = [
         record.node
         for record, change in group.reports(ViewChanged)
@@ -308,7 +308,7 @@ def slow_members(
 
 # Packet loss, partitions and spoofed updates, for which there is no closed form.
 
-STRANGER: Address = ("127.66.6.6", 6666)
+NON_MEMBER: Address = ("127.66.6.6", 6666)
 """An address that belongs to no member."""
 
 
@@ -359,7 +359,7 @@ def outsider(n: int, seed: int) -> tuple[Counter[str], dict[str, int]]:
     group = Group(n, seed)
     victim = group.nodes[3]
     for node in group.nodes:
-        group.forge(node, STRANGER, Dead(1, victim.protocol.name, node.protocol.name))
+        group.forge(node, NON_MEMBER, Dead(1, victim.protocol.name, node.protocol.name))
     group.advance(1.0)
     return group.beliefs(victim), dict(group.nodes[0].counters.rejected)
 
@@ -370,9 +370,9 @@ def forged(n: int, seed: int, quarters: int = 12, **settings: Any) -> list[int]:
     Returns how many members believe it, every quarter of a second.
     """
     group = Group(n, seed, **settings)
-    told, victim, pretended = group.nodes[0], group.nodes[3], group.nodes[5]
-    claim = Dead(1, victim.protocol.name, pretended.protocol.name)
-    group.forge(told, pretended.me.address, claim)
+    recipient, victim, spoofed = group.nodes[0], group.nodes[3], group.nodes[5]
+    claim = Dead(1, victim.protocol.name, spoofed.protocol.name)
+    group.forge(recipient, spoofed.me.address, claim)
     dead = []
     for _ in range(quarters):
         group.advance(0.25)
@@ -387,11 +387,11 @@ def ghost(n: int, seed: int, seconds: int = 60) -> tuple[Counter[str], Counter[s
     attacker stops, and 30 s later.
     """
     group = Group(n, seed)
-    victim, pretended = group.nodes[3], group.nodes[5]
+    victim, spoofed = group.nodes[3], group.nodes[5]
     victim.kill()
     for second in range(0, seconds, 2):
         claim = Alive(2 + second, victim.protocol.name, victim.me.address)
-        group.forge(group.nodes[second % n], pretended.me.address, claim)
+        group.forge(group.nodes[second % n], spoofed.me.address, claim)
         group.advance(2.0)
     during = group.beliefs(victim)
     group.advance(30.0)

@@ -18,17 +18,17 @@ DEGREE = 4
 """Node degree of the flooding overlay."""
 
 TOPIC = "news"
-WARMING = 3
+WARMUP_BROADCASTS = 3
 """Warm-up broadcasts in which Plumtree builds its tree, before the captured one."""
 
 LIMIT_S = 30.0
-SPELL_S, QUIET_SPELLS, MOST_SPELLS = 0.2, 2, 20
+POLL_S, QUIET_POLLS, MAX_POLLS = 0.2, 2, 20
 """Polling interval, idle polls that count as silence, and maximum polls.
 
 Waiting captures duplicates and acknowledgments too, even on a busy machine.
 """
 
-WAYS: dict[str, type[Any]] = {
+PROTOCOLS: dict[str, type[Any]] = {
     "flooding": Floodsub,
     "gossip": Rumor,
     "plumtree": Plumtree,
@@ -47,31 +47,31 @@ def captured(
 ) -> Packets:
     """Broadcast in a cluster of real processes and return the captured packets.
 
-    `way` is one of `WAYS`: ``flooding`` over a random graph of degree 4, ``gossip``,
-    ``plumtree``, or ``dht``, where one node puts the payload and all others get it.
-    `news` is the payload: at most 800 bytes for ``gossip`` and ``dht``, to fit one
-    datagram. `network` is "host" or "private". Raises `LocalProtocolError` for an
+    `way` is one of `PROTOCOLS`: ``flooding`` over a random graph of degree 4,
+    ``gossip``, ``plumtree``, or ``dht``, where one node puts the payload and all others
+    get it. `news` is the payload: at most 800 bytes for ``gossip`` and ``dht``, to fit
+    one datagram. `network` is "host" or "private". Raises `LocalProtocolError` for an
     unknown `way`.
     """
-    if way not in WAYS:
-        reason = f"way must be one of {', '.join(WAYS)}, not {way!r}"
+    if way not in PROTOCOLS:
+        reason = f"way must be one of {', '.join(PROTOCOLS)}, not {way!r}"
         raise LocalProtocolError(reason)
     links = regular(nodes, min(DEGREE, nodes - 1), seed) if way == "flooding" else None
     with Cluster(
-        WAYS[way], nodes, 2, seed=seed, topology=links, network=network,
+        PROTOCOLS[way], nodes, 2, seed=seed, topology=links, network=network,
         progress="none",
     ) as cluster:  # fmt: skip
         cluster.wait_ready()
         if way == "flooding":
             for node in cluster:
                 node.subscribe(TOPIC)
-            cluster.wait_until(_have_all_heard, LIMIT_S)
+            cluster.wait_until(_all_subscribed, LIMIT_S)
         elif way == "plumtree":
-            for number in range(WARMING):
+            for number in range(WARMUP_BROADCASTS):
                 _wait_for_all(cluster, cluster[0].broadcast(b"warming up %d" % number))
                 _wait_for_silence(cluster)
         with cluster.capture() as packets:
-            _tell(way, cluster, news)
+            _broadcast(way, cluster, news)
             _wait_for_silence(cluster)
     return packets
 
@@ -93,17 +93,17 @@ def summary(ledger: Ledger, news: bytes, nodes: int = 16) -> dict[str, float]:
     }
 
 
-def _have_all_heard(cluster: Cluster) -> bool:
+def _all_subscribed(cluster: Cluster) -> bool:
     """Return whether every node has received all its neighbors' subscriptions."""
     degree = min(DEGREE, len(cluster) - 1)
-    inside = [one.details or {} for one in cluster.snapshot(details=True).nodes]
+    details = [one.details or {} for one in cluster.snapshot(details=True).nodes]
     return all(
         sum(TOPIC in topics for _, topics in one["neighbors"]) == degree
-        for one in inside
+        for one in details
     )
 
 
-def _tell(way: str, cluster: Cluster, news: bytes) -> None:
+def _broadcast(way: str, cluster: Cluster, news: bytes) -> None:
     """Broadcast the payload; return once all have it or it has stopped spreading."""
     if way == "flooding":
         _wait_for_all(cluster, cluster[0].publish(TOPIC, news))
@@ -120,19 +120,19 @@ def _tell(way: str, cluster: Cluster, news: bytes) -> None:
 
 def _is_cold(cluster: Cluster, rumor: bytes) -> bool:
     """Return whether no node still spreads a rumor; a few may never receive it."""
-    inside = [one.details or {} for one in cluster.snapshot(details=True).nodes]
-    return cluster[0].knows(rumor) and not any(one["hot"] for one in inside)
+    details = [one.details or {} for one in cluster.snapshot(details=True).nodes]
+    return cluster[0].knows(rumor) and not any(one["hot"] for one in details)
 
 
 def _wait_for_silence(cluster: Cluster) -> None:
     """Wait until no message has been sent or received for a while, or time out."""
     before, quiet = cluster.counters, 0
-    for _ in range(MOST_SPELLS):
-        cluster.advance(SPELL_S)
+    for _ in range(MAX_POLLS):
+        cluster.advance(POLL_S)
         after = cluster.counters
         quiet = quiet + 1 if after == before else 0
         before = after
-        if quiet == QUIET_SPELLS:
+        if quiet == QUIET_POLLS:
             return
 
 

@@ -37,7 +37,7 @@ SLOW_TO_LOAD = ("nbformat", "p2pkit.sim", "p2pkit.net")
 INTERRUPTED = 130
 """Exit status of a grader interrupted by Ctrl-C: 128 plus the signal number."""
 
-LIMIT_S = 2400.0
+TIMEOUT_S = 2400.0
 """Total time limit for one submission; its checks have their own limits."""
 
 
@@ -84,7 +84,7 @@ def grade(task: Task, processor: int | None = None) -> Record:
     result = grader.grade(submission, data)
     visible = None
     if task.visible and not result.refused:
-        notebook = grader.restore(grader.holder(submission, data), data).notebook
+        notebook = grader.restore(grader.ticket_holder(submission, data), data).notebook
         package = course.package(submission.slug)
         visible = run_visible(notebook, package=package, trust=task.policy.trust)
     key = task.key(data)
@@ -112,20 +112,20 @@ def _processors() -> list[int]:
 
 
 @contextmanager
-def _ear_for_interrupts() -> Iterator[socket.socket]:
+def _interrupt_socket() -> Iterator[socket.socket]:
     """Yield a socket that becomes readable after Ctrl-C.
 
     An exception that a signal handler raises is lost if it occurs in a finalizer, and
     finalizers of ended processes run here constantly, so the handler only writes.
     """
-    ear, mouth = socket.socketpair()
-    with ear, mouth:
+    reader, writer = socket.socketpair()
+    with reader, writer:
         if threading.current_thread() is not threading.main_thread():
-            yield ear  # only the main thread receives signals
+            yield reader  # only the main thread receives signals
             return
-        usual = signal.signal(signal.SIGINT, lambda *_: mouth.send(b"!"))
+        usual = signal.signal(signal.SIGINT, lambda *_: writer.send(b"!"))
         try:
-            yield ear
+            yield reader
         finally:
             signal.signal(signal.SIGINT, usual)
 
@@ -143,7 +143,7 @@ class Batch:
         jobs: int,
         *,
         fresh: bool = False,
-        limit_s: float = LIMIT_S,
+        limit_s: float = TIMEOUT_S,
     ) -> None:
         self.todo, self.jobs, self.fresh = deque(tasks), jobs, fresh
         self.limit_s = limit_s
@@ -156,21 +156,21 @@ class Batch:
 
     def run(self, on_begin: Callable[[Submission], None]) -> Iterator[Outcome]:
         """Yield an outcome for each task, in order of completion."""
-        with _ear_for_interrupts() as self._ear:
+        with _interrupt_socket() as self._interrupt:
             try:
                 while self.todo or self._running:
-                    yield from self._fill(on_begin)
-                    yield from self._ended()
+                    yield from self._start_jobs(on_begin)
+                    yield from self._collect_finished()
             finally:
                 for job in self._running.values():
                     job.process.kill()
                     job.process.join()
 
-    def _fill(self, on_begin: Callable[[Submission], None]) -> Iterator[Outcome]:
+    def _start_jobs(self, on_begin: Callable[[Submission], None]) -> Iterator[Outcome]:
         while self.todo and len(self._running) < self.jobs:
             self._wait(0.0)
             task = self.todo.popleft()
-            known = self._known(task)
+            known = self._cached_outcome(task)
             if known is not None:
                 yield known
                 continue
@@ -184,7 +184,7 @@ class Batch:
             job = _Job(process, task, time.monotonic(), processor)
             self._running[process.sentinel] = job
 
-    def _known(self, task: Task) -> Outcome | None:
+    def _cached_outcome(self, task: Task) -> Outcome | None:
         """Return the outcome of a cached or unreadable submission, else None."""
         submission = task.submission
         try:
@@ -193,7 +193,7 @@ class Batch:
             return Outcome(submission, Record("", refused(submission, b"", str(error))))
         key = task.key(data)
         record = None if self.fresh else Store(task.store).get(submission, key)
-        if record is not None and _is_whole(record, task):
+        if record is not None and _is_complete(record, task):
             return Outcome(submission, record, was_kept=True)
         record = self._shared.get(key) if submission.team else None
         if record is None:
@@ -203,7 +203,7 @@ class Batch:
         Store(task.store).put(submission, record)
         return Outcome(submission, record)
 
-    def _ended(self) -> Iterator[Outcome]:
+    def _collect_finished(self) -> Iterator[Outcome]:
         if not self._running:
             return
         latest_s = min(job.began_s for job in self._running.values()) + self.limit_s
@@ -219,8 +219,8 @@ class Batch:
 
     def _wait(self, wait_s: float) -> list[Any]:
         """Wait for a process to end; return those that have, or raise for Ctrl-C."""
-        ready = connection.wait([self._ear, *self._running], wait_s)
-        if self._ear in ready:
+        ready = connection.wait([self._interrupt, *self._running], wait_s)
+        if self._interrupt in ready:
             raise KeyboardInterrupt
         return ready
 
@@ -255,5 +255,5 @@ def results_of(outcomes: Sequence[Outcome]) -> list[Result]:
     return sorted(results, key=lambda one: (one.student, one.lab))
 
 
-def _is_whole(record: Record, task: Task) -> bool:
+def _is_complete(record: Record, task: Task) -> bool:
     return bool(not task.visible or record.visible or record.result.refused)

@@ -19,7 +19,7 @@ from p2pkit.classroom.grading.results import CheckResult, Result
 from p2pkit.classroom.lab_files import Course, export, module_text
 from p2pkit.classroom.lab_files.verify import read_wrong
 from p2pkit.classroom.labs import find
-from p2pkit.classroom.labs.lab import WAITS
+from p2pkit.classroom.labs.lab import SKIPPED_SUFFIX
 from p2pkit.core import LabError
 
 if TYPE_CHECKING:
@@ -147,7 +147,7 @@ def _failures(result: Result) -> list[tuple[str, str]]:
     found = []
     for check in result.checks:
         verdicts = [case.verdict for case in check.cases]
-        waits = any(verdict.stopped.endswith(WAITS) for verdict in verdicts)
+        waits = any(verdict.stopped.endswith(SKIPPED_SUFFIX) for verdict in verdicts)
         if check.earned >= check.points or waits:
             continue
         claims = [

@@ -18,7 +18,7 @@ import sys
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from p2pkit.classroom.sandbox.walls import die_with, limit
+from p2pkit.classroom.sandbox.walls import die_with_parent, set_rlimit
 from p2pkit.core import P2PError
 
 MIB = 1 << 20
@@ -30,7 +30,7 @@ FILE_BYTES = 64 * MIB
 CPU_S = 240
 OPEN_FILES = 512
 
-PROCESSES = 200
+MAX_PROCESSES = 200
 """Maximum processes and threads in the namespace; a kernel uses about twenty."""
 
 CLONE_NEWNS, CLONE_NEWPID, CLONE_NEWIPC = 0x00020000, 0x20000000, 0x08000000
@@ -46,7 +46,7 @@ LIMITS = "limits"
 NETWORK, PROCESSES_APART = "a network of its own", "no other process in sight"
 FOLDERS = "no folder in sight but Python's and its own"
 
-WALLS = (LIMITS, NETWORK, PROCESSES_APART, FOLDERS)
+ISOLATION_LAYERS = (LIMITS, NETWORK, PROCESSES_APART, FOLDERS)
 """All isolation layers; a hostile notebook can escape if any is missing."""
 
 TRUST = "--trust"
@@ -65,59 +65,59 @@ def command_for(command: Sequence[str], *, trust: bool = False) -> list[str]:
 def main(command: Sequence[str], *, trust: bool = False) -> None:
     """Apply all available isolation layers, then exec `command`."""
     place, grader = Path.cwd(), os.getppid()
-    walls = set[str]()
+    layers = set[str]()
     has_memory = False
-    if _may_be_apart():
-        _be_apart()
-        walls |= {NETWORK, PROCESSES_APART}
-    die_with(grader)
-    if walls:
-        _be_waited_for()
-        _show_own_processes()
-        has_memory = _have_own_memory()
-    if _are_limits_kept():
-        walls.add(LIMITS)
+    if _can_unshare():
+        _unshare()
+        layers |= {NETWORK, PROCESSES_APART}
+    die_with_parent(grader)
+    if layers:
+        _fork_as_init()
+        _mount_proc()
+        has_memory = _mount_shm()
+    if _set_limits():
+        layers.add(LIMITS)
     if sys.platform == "linux":
-        _call("prctl", PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
-        _call("prctl", PR_CAP_AMBIENT, PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0)
-    if version():
-        walls.add(FOLDERS)
-    there = [one for one in WALLS if one in walls]
-    (place / WALLS_FILE).write_text("\n".join(there), encoding="utf-8")
-    if not trust and tuple(there) != WALLS:
+        _call_libc("prctl", PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+        _call_libc("prctl", PR_CAP_AMBIENT, PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0)
+    if landlock_version():
+        layers.add(FOLDERS)
+    active = [one for one in ISOLATION_LAYERS if one in layers]
+    (place / WALLS_FILE).write_text("\n".join(active), encoding="utf-8")
+    if not trust and tuple(active) != ISOLATION_LAYERS:
         return
-    if version():
-        proc = [Path("/proc")] if PROCESSES_APART in walls else []
+    if landlock_version():
+        proc = [Path("/proc")] if PROCESSES_APART in layers else []
         system = [Path(one) for one in SYSTEM]
         code, listed = _code_folders()
         writes = [place, *(Path(one) for one in DEVICES)]
         writes += [SHARED_MEMORY] if has_memory else []
-        see_only([*system, *proc, *code], writes, listed)
+        restrict_paths([*system, *proc, *code], writes, listed)
     os.execv(command[0], list(command))
 
 
-def _may_be_apart() -> bool:
+def _can_unshare() -> bool:
     """Try unsharing in a child, since a partial failure leaves a process unusable."""
     pid = os.fork()
     if pid == 0:
         status = 1
         with contextlib.suppress(P2PError, OSError):
-            _be_apart()
+            _unshare()
             status = 0
         os._exit(status)
     return os.waitpid(pid, 0)[1] == 0
 
 
-def _be_apart() -> None:
+def _unshare() -> None:
     """Enter new network, PID, IPC and mount namespaces."""
     from p2pkit.cluster.processes.private import enter_private_network
 
     enter_private_network()
-    _call("unshare", CLONE_NEWPID | CLONE_NEWIPC | CLONE_NEWNS)
-    limit("RLIMIT_NPROC", PROCESSES)
+    _call_libc("unshare", CLONE_NEWPID | CLONE_NEWIPC | CLONE_NEWNS)
+    set_rlimit("RLIMIT_NPROC", MAX_PROCESSES)
 
 
-def _are_limits_kept() -> bool:
+def _set_limits() -> bool:
     """Set this process's resource limits; return whether all were accepted."""
     limits = {
         "RLIMIT_AS": MEMORY_BYTES, "RLIMIT_FSIZE": FILE_BYTES, "RLIMIT_CPU": CPU_S,
@@ -126,7 +126,7 @@ def _are_limits_kept() -> bool:
     refused = 0
     for name, most in limits.items():
         try:
-            limit(name, most)
+            set_rlimit(name, most)
         except (ValueError, OSError):
             refused += 1
     return refused == 0
@@ -145,24 +145,24 @@ def _code_folders() -> tuple[list[Path], list[Path]]:
     return [package, *(one for one in folders if one != root)], [root]
 
 
-def _be_waited_for() -> None:
+def _fork_as_init() -> None:
     """Continue in a child that is PID 1 of the namespace; the rest die with it."""
     pid = os.fork()
     if pid:
         _, status = os.waitpid(pid, 0)
         os._exit(max(0, os.waitstatus_to_exitcode(status)))
-    _call("prctl", PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    _call_libc("prctl", PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
 
 
-def _show_own_processes() -> None:
+def _mount_proc() -> None:
     """Mount a /proc that shows only this namespace, if permitted."""
     flags = MS_NOSUID | MS_NODEV | MS_NOEXEC
     with contextlib.suppress(OSError):
-        _call("mount", b"none", b"/", None, MS_REC | MS_PRIVATE, None)
-        _call("mount", b"proc", b"/proc", b"proc", flags, None)
+        _call_libc("mount", b"none", b"/", None, MS_REC | MS_PRIVATE, None)
+        _call_libc("mount", b"proc", b"/proc", b"proc", flags, None)
 
 
-def _have_own_memory() -> bool:
+def _mount_shm() -> bool:
     """Mount a private, temporary /dev/shm; return whether that succeeded.
 
     The host's would be readable by the next submission that is graded.
@@ -170,14 +170,14 @@ def _have_own_memory() -> bool:
     options = f"size={FILE_BYTES},mode=1777".encode()
     shm, flags = os.fsencode(SHARED_MEMORY), MS_NOSUID | MS_NODEV | MS_NOEXEC
     try:
-        _call("mount", b"none", b"/", None, MS_REC | MS_PRIVATE, None)
-        _call("mount", b"shm", shm, b"tmpfs", flags, options)
+        _call_libc("mount", b"none", b"/", None, MS_REC | MS_PRIVATE, None)
+        _call_libc("mount", b"shm", shm, b"tmpfs", flags, options)
     except OSError:
         return False
     return True
 
 
-def _call(name: str, *arguments: object) -> None:
+def _call_libc(name: str, *arguments: object) -> None:
     if getattr(ctypes.CDLL(None, use_errno=True), name)(*arguments) != 0:
         number = ctypes.get_errno()
         raise OSError(number, f"{name}: {os.strerror(number)}")
@@ -200,17 +200,17 @@ EXECUTE, WRITE_FILE, READ_FILE, READ_DIR = 1, 2, 4, 8
 READ = EXECUTE | READ_FILE | READ_DIR
 IOCTL_DEV, TRUNCATE = 1 << 15, 1 << 14
 
-OF_FILES = EXECUTE | WRITE_FILE | READ_FILE | TRUNCATE | IOCTL_DEV
+FILE_ACCESS = EXECUTE | WRITE_FILE | READ_FILE | TRUNCATE | IOCTL_DEV
 """Access rights that apply to a single file rather than a folder."""
 
-ALL = {1: (1 << 13) - 1, 2: (1 << 14) - 1, 3: (1 << 15) - 1, 5: (1 << 16) - 1}
+ALL_ACCESS = {1: (1 << 13) - 1, 2: (1 << 14) - 1, 3: (1 << 15) - 1, 5: (1 << 16) - 1}
 """The mask of all file access rights, for each ABI version that extended it."""
 
 SCOPES = 3
 """From ABI version 6: block signals and abstract sockets to outside processes."""
 
 
-def version() -> int:
+def landlock_version() -> int:
     """Return the kernel's Landlock ABI version, or 0 if it is unsupported."""
     if sys.platform != "linux":
         return 0
@@ -218,7 +218,7 @@ def version() -> int:
     return max(0, int(libc.syscall(CREATE, None, 0, ASK_VERSION)))
 
 
-def see_only(
+def restrict_paths(
     reads: Iterable[Path], writes: Iterable[Path], lists: Iterable[Path]
 ) -> None:
     """Permanently restrict file access to these paths and their contents.
@@ -227,8 +227,8 @@ def see_only(
     Paths that do not exist are skipped. Raises `OSError` if the kernel refuses. Needs
     `PR_SET_NO_NEW_PRIVS`.
     """
-    abi = version()
-    every = ALL[max(one for one in ALL if one <= abi)]
+    abi = landlock_version()
+    every = ALL_ACCESS[max(one for one in ALL_ACCESS if one <= abi)]
     attribute = struct.pack("QQQ", every, 0, SCOPES)
     size = 8 if abi < 4 else 16 if abi < 6 else 24
     ruleset = _syscall(CREATE, attribute, size, 0)
@@ -244,7 +244,7 @@ def _allow(ruleset: int, path: Path, access: int) -> None:
         handle = os.open(path, os.O_PATH)
     except OSError:
         return
-    rights = access if path.is_dir() else access & OF_FILES
+    rights = access if path.is_dir() else access & FILE_ACCESS
     if rights:
         _syscall(ADD, ruleset, BENEATH, struct.pack("=Qi", rights, handle), 0)
     os.close(handle)

@@ -13,7 +13,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import NamedTuple
 
-from p2pkit.classroom.grading.notebooks import MAX_BYTES, oddity
+from p2pkit.classroom.grading.notebooks import MAX_BYTES, file_type_error
 from p2pkit.classroom.grading.platforms import METADATA
 
 NOTEBOOK = re.compile(r"(?P<stem>.+)\.ipynb(\.txt|\.json)?", re.IGNORECASE | re.DOTALL)
@@ -28,7 +28,14 @@ MAX_CLASS_BYTES, MAX_STUDENT_BYTES = 16 << 30, 4 * MAX_BYTES
 UTF8_NAMES = 0x800
 """The zip flag for names in UTF-8, which many programs use without setting it."""
 
-BROKEN = (OSError, RuntimeError, ValueError, EOFError, zipfile.BadZipFile, zlib.error)
+READ_ERRORS = (
+    OSError,
+    RuntimeError,
+    ValueError,
+    EOFError,
+    zipfile.BadZipFile,
+    zlib.error,
+)
 
 
 class Remark(NamedTuple):
@@ -60,12 +67,12 @@ class Files:
                     one for one in folder.iterdir()
                     if not _is_hidden(one) and not self._is_output(one)
                 )  # fmt: skip
-            except BROKEN as error:
+            except READ_ERRORS as error:
                 why = getattr(error, "strerror", None) or error
                 self.remarks.append(Remark(path, f"it cannot be read: {why}"))
         return self._listed[path]
 
-    def below(self, path: Path) -> Iterator[Path]:
+    def walk(self, path: Path) -> Iterator[Path]:
         """Yield the files of one submission; nested archives are not unpacked."""
         todo = [(path, True)]
         while todo:
@@ -102,7 +109,9 @@ class Files:
             for member in members:
                 try:
                     _extract(file, member, folder)
-                except BROKEN as error:  # one bad file must not affect other students
+                except (
+                    READ_ERRORS
+                ) as error:  # one bad file must not affect other students
                     why = getattr(error, "strerror", None) or error
                     path = archive / member.filename.lstrip("/")
                     self.remarks.append(Remark(path, f"it cannot be unpacked: {why}"))
@@ -116,7 +125,7 @@ def is_folder(path: Path) -> bool:
 
 def is_archive(path: Path) -> bool:
     """Return whether a path is a regular zip file."""
-    return path.suffix.lower() == ".zip" and not oddity(path)
+    return path.suffix.lower() == ".zip" and not file_type_error(path)
 
 
 def _is_hidden(path: Path) -> bool:

@@ -12,7 +12,7 @@ from pathlib import Path
 from p2pkit.classroom.grading.feedback import summary
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.register import full_name
-from p2pkit.classroom.grading.spreadsheets import People, Table
+from p2pkit.classroom.grading.spreadsheets import IdentityColumns, Table
 from p2pkit.classroom.lab_files.rosters import Roster, Student, participant_in
 from p2pkit.classroom.lab_files.tables import plain_word, plain_words
 from p2pkit.core import LabError
@@ -74,13 +74,13 @@ def import_table(
     ]
     if any(participant_in(sheet, one) for one in sheet.students):
         return _worksheet(rows, sheet, slug, notes)
-    people = People(sheet)
+    people = IdentityColumns(sheet)
     platform = _platform(sheet)
-    heading, most = _column(grades, sheet, platform, wanted, notes)
+    heading, maximum = _column(grades, sheet, platform, wanted, notes)
     table = [[*people.headings, heading]]
-    table += [[*people.cells(one.id), _scaled(grade, most)] for one, grade in rows]
+    table += [[*people.cells(one.id), _scaled(grade, maximum)] for one, grade in rows]
     if platform == "Canvas":
-        possible = f"{most or grades[0].result.points:g}"
+        possible = f"{maximum or grades[0].result.points:g}"
         table.insert(1, ["Points Possible", *[""] * (len(table[0]) - 2), possible])
     elif platform == "Brightspace":
         table = [[*table[0], END_OF_LINE], *([*row, "#"] for row in table[1:])]
@@ -121,7 +121,7 @@ def _worksheet(
     kept = sorted(
         {
             0,
-            *People(sheet).columns,
+            *IdentityColumns(sheet).columns,
             *(n for n, one in enumerate(words) if one in needed),
         }
     )
@@ -130,8 +130,8 @@ def _worksheet(
         cells = [*student.row, *[""] * len(headings)]
         for number, word in enumerate(words):
             if word in MOODLE_GRADE:
-                most = _number(sheet.cell(student, MOODLE_MAXIMUM))
-                cells[number] = _scaled(grade, most)
+                maximum = _number(sheet.cell(student, MOODLE_MAXIMUM))
+                cells[number] = _scaled(grade, maximum)
             elif word in MOODLE_MODIFIED:
                 cells[number] = cells[number] or "-"
             elif word in MOODLE_COMMENTS:
@@ -186,9 +186,9 @@ def _number(text: str) -> float | None:
     return float(match[0].replace(",", ".")) if match else None
 
 
-def _scaled(grade: Grade, most: float | None) -> str:
+def _scaled(grade: Grade, maximum: float | None) -> str:
     result = grade.result
-    factor = most / result.points if most and result.points else 1
+    factor = maximum / result.points if maximum and result.points else 1
     return f"{round(result.earned * factor, 2):g}"
 
 

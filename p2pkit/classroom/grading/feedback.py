@@ -14,7 +14,7 @@ from p2pkit.classroom.grading.results import CaseResult, CellNote, CheckResult, 
 from p2pkit.classroom.grading.visible import VisibleRun
 from p2pkit.classroom.labs.check import Check, earned
 from p2pkit.classroom.labs.lab import Lab
-from p2pkit.classroom.labs.telling import prose, told_html
+from p2pkit.classroom.labs.telling import text_html, verdict_html
 from p2pkit.harness import Chart, Exchange, Finding, Overlay, Picture, Verdict
 from p2pkit.harness.verdict import NO_ERROR
 
@@ -108,7 +108,7 @@ def _graded(lab: Lab, result: Result, visible: VisibleRun | None) -> Iterator[st
 def _table(checks: Iterable[CheckResult]) -> str:
     rows = [
         f'<tr><td><a href="#check-{escape(one.id)}">{escape(one.id)}</a></td>'
-        f"<td>{prose(one.sentence)}</td><td>{escape(one.group)}</td>"
+        f"<td>{text_html(one.sentence)}</td><td>{escape(one.group)}</td>"
         f'<td class="number">{one.earned:g}</td>'
         f'<td class="number">{one.points:g}</td></tr>'
         for one in checks
@@ -124,7 +124,7 @@ def _check(check: Check, result: CheckResult) -> Iterator[str]:
             yield _hidden(case)
         else:
             points = round(check.points * case.verdict.share, 2)
-            yield told_html(check, _drawable(case.verdict), points)
+            yield verdict_html(check, _drawable(case.verdict), points)
     if len(result.cases) > 1:
         points = earned(result.points, *(one.verdict for one in result.cases))
         yield (
@@ -141,10 +141,10 @@ def _hidden(case: CaseResult) -> str:
     """
     verdict = case.verdict
     sizes = ", ".join(sorted(case.given))
-    said = "with another seed" + (
+    how = "with another seed" + (
         f" and other values ({escape(sizes)})" if sizes else ""
     )
-    parts = [f"<p>Hidden case, {said}: {verdict.share:.0%} passed.</p>"]
+    parts = [f"<p>Hidden case, {how}: {verdict.share:.0%} passed.</p>"]
     if verdict.stopped:
         parts.append("<p>Your code raised an error or was stopped in this case.</p>")
     parts += [_hidden_finding(one) for one in verdict.findings if not one.holds]
@@ -153,8 +153,8 @@ def _hidden(case: CaseResult) -> str:
 
 def _hidden_finding(one: Finding) -> str:
     hint = "" if one.expected == NO_ERROR else one.hint  # else it is their traceback
-    hint = hint and f"<br><small>try: {prose(hint)}</small>"
-    return f"<p>&#10007; {prose(one.claim)}: {one.share:.0%}{hint}</p>"
+    hint = hint and f"<br><small>try: {text_html(hint)}</small>"
+    return f"<p>&#10007; {text_html(one.claim)}: {one.share:.0%}{hint}</p>"
 
 
 def _visible(run: VisibleRun) -> Iterator[str]:
@@ -178,14 +178,14 @@ def _list(items: Iterable[str]) -> str:
 
 def _drawable(verdict: Verdict) -> Verdict:
     few = verdict.pictures[:MAX_PICTURES]
-    kept = tuple(one for one in few if _is_modest(one) and _draws(one))
+    kept = tuple(one for one in few if _is_within_limits(one) and _can_draw(one))
     return Verdict(
         verdict.findings, verdict.seed, verdict.events, kept, verdict.stopped,
         verdict.own_lines,
     )  # fmt: skip
 
 
-def _is_modest(one: Picture) -> bool:
+def _is_within_limits(one: Picture) -> bool:
     match one:
         case Overlay():
             return len(one.nodes) <= MAX_NODES and len(one.links) <= MAX_LINKS
@@ -197,7 +197,7 @@ def _is_modest(one: Picture) -> bool:
             return len(one.arrows) <= MAX_ARROWS
 
 
-def _draws(one: Picture) -> bool:
+def _can_draw(one: Picture) -> bool:
     from p2pkit.classroom.labs.telling import svg_of
 
     try:

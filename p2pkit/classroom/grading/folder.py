@@ -23,7 +23,7 @@ from p2pkit.classroom.lab_files.rosters import Roster
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.labs.lab import in_order
 
-PAUSE = 20
+PAUSE_FACTOR = 20
 """Pause between rewrites of the tables, as a multiple of the last write's time."""
 
 
@@ -140,7 +140,7 @@ class GradesFolder:
         self._write("grades.json", spreadsheets.grades_json(results))
         self._write("junit.xml", spreadsheets.junit_xml(results))
         now_s = time.monotonic()
-        self._next_s = now_s + PAUSE * (now_s - began_s)
+        self._next_s = now_s + PAUSE_FACTOR * (now_s - began_s)
         return grades
 
     def _write(self, name: str, data: bytes) -> None:

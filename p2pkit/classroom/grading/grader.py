@@ -21,30 +21,30 @@ from p2pkit.classroom.grading.restoring import Code, Restored, restored
 from p2pkit.classroom.grading.results import CaseResult, CellNote, CheckResult, Result
 from p2pkit.classroom.grading.slicing import Program, imported
 from p2pkit.classroom.lab_files.release import Course, HiddenCase, mark_of, released
-from p2pkit.classroom.lab_files.verify import sound_cases
+from p2pkit.classroom.lab_files.verify import validated_cases
 from p2pkit.classroom.labs.check import Case, Check, earned
 from p2pkit.classroom.labs.lab import (
     GENERIC,
-    ROOM,
+    LABS_PACKAGE,
     Lab,
     find,
     hidden_ticket_of,
+    skipped_verdict,
     slugs,
     ticket_of,
-    waits_for,
 )
 from p2pkit.classroom.sandbox.child import Cell
-from p2pkit.classroom.sandbox.sandbox import Sandbox, SandboxSubject, loaded
+from p2pkit.classroom.sandbox.sandbox import Sandbox, SandboxSubject, decode_value
 from p2pkit.classroom.sandbox.walls import MIB, Allowance, Limits
 from p2pkit.classroom.sandbox.wire import CellReport
 from p2pkit.core import LabError
 from p2pkit.harness import StudentError, Verdict
 
-TOGETHER = Limits(cpu_s=60, memory_bytes=512 * MIB, reply_s=240.0)
+SHARED_LIMITS = Limits(cpu_s=60, memory_bytes=512 * MIB, reply_s=240.0)
 """The limits of a process that holds all nodes of a visible case."""
 
 
-TRIAL = Limits(cpu_s=10, memory_bytes=256 * MIB, reply_s=60.0)
+TRIAL_LIMITS = Limits(cpu_s=10, memory_bytes=256 * MIB, reply_s=60.0)
 """The limits of the process that runs all cells once, to find those that fail."""
 
 
@@ -60,8 +60,8 @@ class Policy(msgspec.Struct, frozen=True):
     limits: Limits = Limits()  # resource limits of each process
     # Limits of the process that test-runs all cells, and of one that holds all nodes of
     # a visible case
-    trial: Limits = TRIAL
-    together: Limits = TOGETHER
+    trial: Limits = TRIAL_LIMITS
+    together: Limits = SHARED_LIMITS
     allowance: Allowance = Allowance()  # resource budget of each case
 
 
@@ -78,7 +78,9 @@ class Grader:
         self.policy, self.only = policy, tuple(only)
         self.lab: Lab = find(slug)
         self.source = course.source(slug)
-        self.hidden: dict[str, list[HiddenCase]] = sound_cases(self.source, self.lab)
+        self.hidden: dict[str, list[HiddenCase]] = validated_cases(
+            self.source, self.lab
+        )
 
     def grade(
         self,
@@ -92,13 +94,13 @@ class Grader:
         `progress`: called with the id of each check before it runs.
         """
         try:
-            holder = self.holder(submission, data)
+            holder = self.ticket_holder(submission, data)
             left = self.restore(holder, data)
         except LabError as error:
             return refused(submission, data, str(error), self.lab.points)
-        return self._graded(submission, data, left, self.tickets(holder), progress)
+        return self._run_checks(submission, data, left, self.tickets(holder), progress)
 
-    def holder(self, submission: Submission, data: bytes) -> str:
+    def ticket_holder(self, submission: Submission, data: bytes) -> str:
         """Return whose parameters apply: a team may use any member's notebook."""
         if not submission.team:
             return submission.student
@@ -115,7 +117,7 @@ class Grader:
         if not self.policy.personal:
             require_generic(submitted)
         left = restored(submitted, self.given_to(student), self.lab.slug)
-        left.notes[:0] = noted(submitted, self.tickets(student).visible)
+        left.notes[:0] = ticket_notes(submitted, self.tickets(student).visible)
         if not notebooks.is_unicode(data):
             left.notes.append("the file is not UTF-8, so some letters may be misread")
         return left
@@ -131,7 +133,7 @@ class Grader:
         visible = ticket_of(student, secret) if self.policy.personal else GENERIC
         return Tickets(visible, hidden_ticket_of(student, secret))
 
-    def _graded(
+    def _run_checks(
         self,
         submission: Submission,
         data: bytes,
@@ -140,12 +142,12 @@ class Grader:
         progress: Callable[[str], None],
     ) -> Result:
         policy, preload = self.policy, imported(one.source for one in left.code.cells)
-        preload.append(f"{ROOM}.{self.lab.slug}")
+        preload.append(f"{LABS_PACKAGE}.{self.lab.slug}")
         closed = self.lab.all_closed
         with Sandbox(
             preload, policy.limits, closed=closed, trust=policy.trust
         ) as sandbox:
-            cells, told = try_out(sandbox, left.code.cells, policy.trial)
+            cells, cell_notes = dry_run(sandbox, left.code.cells, policy.trial)
             sandbox.load(cells)
             examiner = Examiner(
                 self.lab, self.hidden, tickets, sandbox,
@@ -158,8 +160,8 @@ class Grader:
                     continue
                 progress(check.id)
                 checks.append(examiner.check(check))
-        notes = [*left.notes, *_noticed(sandbox)]
-        return _result(submission, data, checks, told, notes)
+        notes = [*left.notes, *_sandbox_notes(sandbox)]
+        return _result(submission, data, checks, cell_notes, notes)
 
 
 def refused(
@@ -190,20 +192,20 @@ def _result(
     )
 
 
-def _noticed(sandbox: Sandbox) -> list[str]:
+def _sandbox_notes(sandbox: Sandbox) -> list[str]:
     notes = [
-        f"{sentence} ({count:,} times)" if count > 1 else sentence
-        for sentence, count in sandbox.notices.items()
+        f"{message} ({count:,} times)" if count > 1 else message
+        for message, count in sandbox.notices.items()
     ]
     if sandbox.trust:
         notes.insert(0, "graded with --trust: its code ran without the sandbox")
     return notes
 
 
-TOTAL_S = 900.0
+MAX_TOTAL_S = 900.0
 """Total seconds to wait for one submission; a correct one takes a tenth of it."""
 
-MIN_S = 20.0
+MIN_CASE_S = 20.0
 """Minimum time limit of each case, however long the others took."""
 
 
@@ -224,7 +226,7 @@ class Examiner:
     `lab`: the lab. `hidden`: the hidden cases of each check. `tickets`: the student's.
     `sandbox`: where the submission's cells are loaded. `code`: those cells. `together`:
     limits of a process that holds all nodes of a visible case. `allowance`: the budget
-    of each case, which shrinks if earlier ones were slow; see `TOTAL_S`.
+    of each case, which shrinks if earlier ones were slow; see `MAX_TOTAL_S`.
     """
 
     def __init__(
@@ -234,7 +236,7 @@ class Examiner:
         tickets: Tickets,
         sandbox: Sandbox,
         code: Code,
-        together: Limits = TOGETHER,
+        together: Limits = SHARED_LIMITS,
         allowance: Allowance | None = None,
     ) -> None:
         self.lab, self.hidden, self.tickets = lab, hidden, tickets
@@ -243,7 +245,7 @@ class Examiner:
         self.structs = structs_of(lab)
         self.code = code
         self._program = Program({one.number: one.source for one in code.cells})
-        self._behind = cache(self._cells_behind)
+        self._cells_for = cache(self._find_cells)
         self._shares: dict[str, float] = {}  # of visible cases, by check
         self._waited_s = 0.0
 
@@ -257,7 +259,7 @@ class Examiner:
         above = self.code.before.get(check.id)
         result = self._check(check, above)
         if result.earned < check.points and any(
-            self._behind(name, above) != self._behind(name, None)
+            self._cells_for(name, above) != self._cells_for(name, None)
             for name in check.names
             if name not in check.answers
         ):
@@ -265,7 +267,7 @@ class Examiner:
         self._shares[check.id] = result.cases[0].verdict.share
         return result
 
-    def _cells_behind(self, name: str, within: Cells) -> list[int]:
+    def _find_cells(self, name: str, within: Cells) -> list[int]:
         """Return the cells that a node must run to define a name.
 
         With all cells, a written exercise overrides older copies in added cells.
@@ -275,7 +277,7 @@ class Examiner:
         kept = self._program.slice([name], within, overriding=overriding)
         return self._program.cells_of(kept) or [one.number for one in self.code.cells]
 
-    def _answering(self, check: Check) -> list[int] | None:
+    def _answer_cells(self, check: Check) -> list[int] | None:
         """Return the cells that compute a question's answers; None for all.
 
         There is no second try: two values would be two guesses.
@@ -314,9 +316,9 @@ class Examiner:
     def _examine(
         self, check: Check, case: Case, within: Cells, at_once: bool
     ) -> CaseResult:
-        account = self.sandbox.open_account(self._allowed())
-        judge = self._judged_at_once if at_once else self._judged
-        verdict = self._missing_first(check, case) or judge(check, case, within)
+        account = self.sandbox.open_account(self._next_allowance())
+        judge = self._judge_together if at_once else self._judge_isolated
+        verdict = self._unmet_prerequisite(check, case) or judge(check, case, within)
         self._waited_s += account.wall_s
         gc.collect()  # runs have reference cycles, and hold a process per node
         if check.kind == "sockets":
@@ -328,59 +330,65 @@ class Examiner:
             account.children,
         )  # fmt: skip
 
-    def _allowed(self) -> Allowance:
+    def _next_allowance(self) -> Allowance:
         """Return the budget of the next case: half of the remaining time.
 
         Code that sleeps thus uses up some, but never all, of the later cases' time.
         """
-        half_s = max(MIN_S, (TOTAL_S - self._waited_s) / 2)
+        half_s = max(MIN_CASE_S, (MAX_TOTAL_S - self._waited_s) / 2)
         wall_s = min(self.allowance.wall_s, half_s)
         return structs.replace(self.allowance, wall_s=wall_s)
 
-    def _judged_at_once(self, check: Check, case: Case, within: Cells) -> Verdict:
+    def _judge_together(self, check: Check, case: Case, within: Cells) -> Verdict:
         """Run a case in one process; only safe if a hidden case confirms it."""
         reply_s = min(self.together.reply_s, self.sandbox.account.allowance.wall_s)
         limits = structs.replace(self.together, reply_s=reply_s)
-        behind = {cell for name in check.names for cell in self._behind(name, within)}
+        behind = {
+            cell for name in check.names for cell in self._cells_for(name, within)
+        }
         remote = self.sandbox.child(sorted(behind) or None, limits, knows_checks=True)
         try:
-            answer = remote.ask(0.0, "judge", f"{ROOM}.{self.lab.slug}", check.id, case)
-            said = loaded(answer.value, ()) if answer.raised is None else None
+            answer = remote.ask(
+                0.0, "judge", f"{LABS_PACKAGE}.{self.lab.slug}", check.id, case
+            )
+            data = decode_value(answer.value, ()) if answer.raised is None else None
         except StudentError as error:
             return Verdict(seed=case.seed, stopped=str(error))
         finally:
             remote.close()
         if answer.raised is not None:
-            return self._judged(check, case, within)  # it cannot run in one process
-        return sound(said, case.seed)
+            return self._judge_isolated(
+                check, case, within
+            )  # it cannot run in one process
+        return decode_verdict(data, case.seed)
 
-    def _judged(self, check: Check, case: Case, within: Cells) -> Verdict:
+    def _judge_isolated(self, check: Check, case: Case, within: Cells) -> Verdict:
         subject = SandboxSubject(
             self.sandbox,
             self.structs,
-            lambda name: self._behind(name, within),
-            TRIAL,
-            self._answering(check),
+            lambda name: self._cells_for(name, within),
+            TRIAL_LIMITS,
+            self._answer_cells(check),
         )
         try:
             return check.examine(subject, case)
         except Exception as error:  # noqa: BLE001  # a check tripped over an answer
-            said = f"{type(error).__name__}: {error}"[:200]
-            self.sandbox.notice(f"check {check.id} itself failed: {said}")
+            text = f"{type(error).__name__}: {error}"[:200]
+            self.sandbox.notice(f"check {check.id} itself failed: {text}")
             reason = "the check could not interpret what your code did"
             return Verdict(seed=case.seed, stopped=reason)
         finally:
             subject.close()
 
-    def _missing_first(self, check: Check, case: Case) -> Verdict | None:
+    def _unmet_prerequisite(self, check: Check, case: Case) -> Verdict | None:
         """Return a verdict if a prerequisite check earned nothing; see `Lab`."""
         for first_id in check.needs:
             if self._shares.get(first_id) == 0:
-                return waits_for(self.lab[first_id], case.seed)
+                return skipped_verdict(self.lab[first_id], case.seed)
         return None
 
 
-def sound(data: Any, seed: int) -> Verdict:
+def decode_verdict(data: Any, seed: int) -> Verdict:
     """Decode and validate a verdict that came out of the sandbox."""
     try:
         verdict = msgspec.json.decode(data, type=Verdict)
@@ -395,7 +403,7 @@ def sound(data: Any, seed: int) -> Verdict:
 
 def structs_of(lab: Lab) -> tuple[type, ...]:
     """Return the struct classes of a lab, which answers may contain."""
-    module = import_module(f"{ROOM}.{lab.slug}")
+    module = import_module(f"{LABS_PACKAGE}.{lab.slug}")
     kinds = [one for one in vars(module).values() if isinstance(one, type)]
     return tuple(one for one in kinds if issubclass(one, msgspec.Struct))
 
@@ -408,45 +416,47 @@ def structs_of(lab: Lab) -> tuple[type, ...]:
 ROOT = Path(__file__).parents[2]
 """The folder of the package."""
 
-LABS = ROOM.partition(".")[2].replace(".", os.sep)
+LABS = LABS_PACKAGE.partition(".")[2].replace(".", os.sep)
 """Path of the labs within the package; each lab is a folder or a file."""
 
-ASIDE = ("cli", "view")
+UNGRADED_PACKAGES = ("cli", "view")
 """Packages that affect no grade: commands and drawings."""
 
 
 def digest(slug: str) -> bytes:
     """Return the digest of all code that grades a lab."""
-    return sha256(SHARED + of_lab(slug)).digest()
+    return sha256(SHARED_DIGEST + lab_digest(slug)).digest()
 
 
-def of_lab(slug: str, root: Path = ROOT) -> bytes:
+def lab_digest(slug: str, root: Path = ROOT) -> bytes:
     """Return the digest of one lab's own code: its messages and checks."""
     lab = os.path.join(root, LABS, slug)
     module = [f"{lab}.py"] if os.path.isfile(f"{lab}.py") else []
-    return _of([*module, *_code_in(lab, set())], root)
+    return _digest_files([*module, *_python_files(lab, set())], root)
 
 
-def of_all_labs(root: Path = ROOT) -> bytes:
+def shared_digest(root: Path = ROOT) -> bytes:
     """Return the digest of the grading code shared by all labs; takes about 15 ms."""
-    names = [*ASIDE, *(os.path.join(LABS, slug) for slug in slugs())]
-    return _of(_code_in(str(root), {os.path.join(root, one) for one in names}), root)
+    names = [*UNGRADED_PACKAGES, *(os.path.join(LABS, slug) for slug in slugs())]
+    return _digest_files(
+        _python_files(str(root), {os.path.join(root, one) for one in names}), root
+    )
 
 
-def _code_in(folder: str, apart: set[str]) -> Iterator[str]:
+def _python_files(folder: str, excluded: set[str]) -> Iterator[str]:
     """Yield the Python files under a folder, except the excluded paths."""
     for here, folders, files in os.walk(folder):
         inner = (os.path.join(here, one) for one in sorted(files))
         yield from (
             one for one in inner
-            if one.endswith(".py") and one.removesuffix(".py") not in apart
+            if one.endswith(".py") and one.removesuffix(".py") not in excluded
         )  # fmt: skip
         folders[:] = sorted(
-            one for one in folders if os.path.join(here, one) not in apart
+            one for one in folders if os.path.join(here, one) not in excluded
         )
 
 
-def _of(paths: Iterable[str], root: Path) -> bytes:
+def _digest_files(paths: Iterable[str], root: Path) -> bytes:
     total = sha256()
     for path in paths:
         total.update(path.removeprefix(str(root)).encode())
@@ -457,7 +467,7 @@ def _of(paths: Iterable[str], root: Path) -> bytes:
 
 # Computed at import, so it describes the code that is loaded even if files change
 # during a batch. Forked processes inherit it.
-SHARED = of_all_labs()
+SHARED_DIGEST = shared_digest()
 
 MAX_FATAL = 5
 """Maximum cells that may crash or hang; each forces a rerun of the others."""
@@ -466,8 +476,8 @@ PRINTED_CHARS = 400
 """Maximum characters of a cell's output that the report shows."""
 
 
-def try_out(
-    sandbox: Sandbox, cells: Sequence[Cell], limits: Limits = TRIAL
+def dry_run(
+    sandbox: Sandbox, cells: Sequence[Cell], limits: Limits = TRIAL_LIMITS
 ) -> tuple[list[Cell], list[CellNote]]:
     """Test-run the cells in order; return those that nodes should run, and notes.
 
@@ -477,7 +487,7 @@ def try_out(
     left, fatal, reports = list(cells), list[CellNote](), list[CellReport]()
     kept: list[Cell] = []
     while left:
-        kept, reports, culprit, how = _tried(sandbox, left, limits)
+        kept, reports, culprit, how = _run_cells(sandbox, left, limits)
         if culprit is None:
             break
         place = left.index(culprit)
@@ -491,11 +501,11 @@ def try_out(
     else:
         kept, reports = [], []
     notes = [_note(one, _title(cells, one.cell)) for one in reports]
-    told = [one for one in [*notes, *fatal] if one.problem or one.printed]
-    return kept, sorted(told, key=lambda one: one.cell)
+    shown = [one for one in [*notes, *fatal] if one.problem or one.printed]
+    return kept, sorted(shown, key=lambda one: one.cell)
 
 
-def _tried(
+def _run_cells(
     sandbox: Sandbox, cells: Sequence[Cell], limits: Limits
 ) -> tuple[list[Cell], list[CellReport], Cell | None, str]:
     """Run cells once; return those that compile, reports, the fatal cell, and why.
@@ -512,7 +522,7 @@ def _tried(
     if not rest:
         ran = child.reports(len(kept))
         rest, reports = kept[len(ran) :], bad + ran
-    how = child.end("" if child.has_gone else "did not come to an end")
+    how = child.end("" if child.has_exited else "did not come to an end")
     return kept, reports, rest[0] if rest else None, how
 
 
@@ -533,11 +543,13 @@ def _note(report: CellReport, title: str) -> CellNote:
 # The cell that opens a lab names the student it was released for. Students can edit it,
 # so it identifies no one; it reveals a wrong secret or a borrowed notebook.
 
-OPENED = re.compile(
+OPEN_CALL = re.compile(
     r'\.open\(globals\(\),\s*student="([\w.@\'+-]{0,64})",\s*ticket="(\w{1,64})"\)'
 )
 
-OTHERWISE = "this notebook was released for another student, or with another secret"
+WRONG_TICKET_NOTE = (
+    "this notebook was released for another student, or with another secret"
+)
 """The start of the note for a notebook whose ticket is not the student's."""
 
 
@@ -548,9 +560,9 @@ def opening_of(notebook: Any) -> tuple[str, str]:
     """
     cells = [one for one in notebook.cells if one.cell_type == "code"]
     for cell in sorted(cells, key=lambda one: mark_of(one) is None):
-        said = OPENED.search(cell.source)
-        if said is not None:
-            return said[1], said[2]
+        found = OPEN_CALL.search(cell.source)
+        if found is not None:
+            return found[1], found[2]
     return "", GENERIC
 
 
@@ -569,13 +581,15 @@ def require_generic(notebook: Any) -> None:
         raise Unreadable(reason)
 
 
-def noted(notebook: Any, ticket: str) -> list[str]:
+def ticket_notes(notebook: Any, ticket: str) -> list[str]:
     """Return a note if a notebook's ticket differs from `ticket`."""
-    student, said = opening_of(notebook)
-    if said == ticket:
+    student, found = opening_of(notebook)
+    if found == ticket:
         return []
     whose = f"it names {student or 'no student'}"
-    return [f"{OTHERWISE} ({whose}), so answers taken from its runs may be wrong"]
+    return [
+        f"{WRONG_TICKET_NOTE} ({whose}), so answers taken from its runs may be wrong"
+    ]
 
 
 def key_of(
@@ -586,7 +600,7 @@ def key_of(
     It includes the course's secret, hashed so that it is not revealed.
     """
     source, package = course.source_path(slug).read_bytes(), course.package(slug)
-    own = _of(_code_in(str(package), set()), package) if package else b""
+    own = _digest_files(_python_files(str(package), set()), package) if package else b""
     total = sha256()
     for part in (digest(slug) + own, data, msgspec.json.encode([policy, team]), source):
         total.update(sha256(part).digest())

@@ -20,7 +20,7 @@ from p2pkit.core.libraries import load
 MAX_BYTES = 64 << 20
 """Maximum file size; 1,000 times a typical notebook, to allow for huge outputs."""
 
-MAX_PARTS = 2_000_000
+MAX_CONTAINERS = 2_000_000
 """Maximum JSON lists and objects; an empty one takes 30 times its text in memory."""
 
 MAX_CELLS = 1_000
@@ -34,7 +34,7 @@ MAX_DEPTH = 40
 
 FORMAT, MINOR = 4, 5
 
-KINDS = (
+FILE_TYPES = (
     (stat.S_ISLNK, "a symbolic link, which could lead to another's work"),
     (stat.S_ISDIR, "a folder"),
     (stat.S_ISFIFO, "a named pipe"),
@@ -44,12 +44,12 @@ KINDS = (
 )
 """File types other than a regular file, with their descriptions."""
 
-NO_SURPRISE = getattr(os, "O_NOFOLLOW", 0) | getattr(os, "O_NONBLOCK", 0)
+SAFE_OPEN_FLAGS = getattr(os, "O_NOFOLLOW", 0) | getattr(os, "O_NONBLOCK", 0)
 """Flags to open a path that may be a link or a pipe; Windows has neither."""
 
 TOO_MANY_PARTS = "it has too many JSON elements: clear its outputs and submit it again"
 
-TEXTS = re.compile(rb'"(?:[^"\\]++|\\.)*+(?:"|\\?\Z)', re.DOTALL)
+JSON_STRINGS = re.compile(rb'"(?:[^"\\]++|\\.)*+(?:"|\\?\Z)', re.DOTALL)
 """Matches JSON strings; an unterminated one matches to the end, so it is read once."""
 
 NEW_LINE = re.compile(r"\r\n?")
@@ -80,12 +80,12 @@ def content(path: Path) -> bytes:
     Raises `Unreadable` for a link, a pipe, a folder, or a file that is too large or
     cannot be read.
     """
-    odd = oddity(path)  # check first: opening a device can have side effects
+    odd = file_type_error(path)  # check first: opening a device can have side effects
     if odd:
         raise Unreadable(odd)
     try:
         # The file may have been swapped: do not follow a link or block on a pipe.
-        handle = os.open(path, os.O_RDONLY | NO_SURPRISE)
+        handle = os.open(path, os.O_RDONLY | SAFE_OPEN_FLAGS)
     except OSError as error:
         reason = f"it cannot be read: {error.strerror}"
         raise Unreadable(reason) from None
@@ -116,11 +116,11 @@ def notebook(data: bytes) -> Any:
     Raises `Unreadable` if they are not a valid notebook.
     """
     try:
-        _require_few_parts(data)
+        _limit_containers(data)
         raw = json.loads(data if is_unicode(data) else data.decode("cp1252", "replace"))
         _require_shape(raw)
-        _require_few(_cells_of(raw))
-        _forget_outputs(raw)
+        _limit_cells(_cells_of(raw))
+        _strip_outputs(raw)
         read = _converted(raw)
     except Unreadable:
         raise
@@ -134,8 +134,8 @@ def notebook(data: bytes) -> Any:
         )
         raise Unreadable(reason) from None
     except Exception as error:  # noqa: BLE001  # whatever a converter trips over
-        said = " ".join(str(error).split())[:200]
-        reason = f"it is not a valid notebook: {type(error).__name__}: {said}"
+        text = " ".join(str(error).split())[:200]
+        reason = f"it is not a valid notebook: {type(error).__name__}: {text}"
         raise Unreadable(reason) from None
     for cell in read.cells:
         # Line numbers must agree with Python's.
@@ -144,7 +144,7 @@ def notebook(data: bytes) -> Any:
     return read
 
 
-def oddity(path: Path) -> str:
+def file_type_error(path: Path) -> str:
     """Return an error message if a path is not a regular file, else ""."""
     try:
         mode = path.lstat().st_mode
@@ -154,20 +154,20 @@ def oddity(path: Path) -> str:
 
 
 def _not_a_file(mode: int) -> str:
-    kind = next((name for is_one, name in KINDS if is_one(mode)), "no file")
+    kind = next((name for is_one, name in FILE_TYPES if is_one(mode)), "no file")
     return f"it is {kind}: submit the notebook itself"
 
 
-def _require_few_parts(data: bytes) -> None:
+def _limit_containers(data: bytes) -> None:
     """Reject JSON that would exhaust memory, before parsing it."""
-    found = _parts_of(data)
-    if found > MAX_PARTS and b"\0" not in data:  # ignore brackets inside strings
-        found = _parts_of(TEXTS.sub(b"", data))
-    if found > MAX_PARTS:
+    found = _count_containers(data)
+    if found > MAX_CONTAINERS and b"\0" not in data:  # ignore brackets inside strings
+        found = _count_containers(JSON_STRINGS.sub(b"", data))
+    if found > MAX_CONTAINERS:
         raise Unreadable(TOO_MANY_PARTS)
 
 
-def _parts_of(data: bytes) -> int:
+def _count_containers(data: bytes) -> int:
     return data.count(b"[") + data.count(b"{")
 
 
@@ -176,18 +176,18 @@ def _require_shape(raw: Any) -> None:
     if type(raw) is not dict or not ({"cells", "worksheets"} & set(raw)):
         reason = "it is JSON, but not a notebook: it has no cells"
         raise Unreadable(reason)
-    if _depth_beyond(raw, MAX_DEPTH):
+    if _exceeds_depth(raw, MAX_DEPTH):
         reason = "it is nested too deep to be a notebook"
         raise Unreadable(reason)
 
 
-def _depth_beyond(value: Any, most: int) -> bool:
+def _exceeds_depth(value: Any, most: int) -> bool:
     if most == 0:
         return True
     parts = value.values() if type(value) is dict else value
     if type(value) not in (dict, list):
         return False
-    return any(_depth_beyond(one, most - 1) for one in parts)
+    return any(_exceeds_depth(one, most - 1) for one in parts)
 
 
 def is_unicode(data: bytes) -> bool:
@@ -199,7 +199,7 @@ def is_unicode(data: bytes) -> bool:
     return True
 
 
-def _forget_outputs(raw: Any) -> None:
+def _strip_outputs(raw: Any) -> None:
     """Remove a submission's stored outputs and invalid tags."""
     for cell in _cells_of(raw):
         if type(cell) is not dict:
@@ -208,7 +208,7 @@ def _forget_outputs(raw: Any) -> None:
             cell["outputs"] = []
         marks = cell.get("metadata")
         if type(marks) is dict and "tags" in marks:
-            marks["tags"] = _sound_tags(marks["tags"])
+            marks["tags"] = _valid_tags(marks["tags"])
 
 
 def _cells_of(raw: Any) -> list[Any]:
@@ -216,14 +216,14 @@ def _cells_of(raw: Any) -> list[Any]:
     return [*raw.get("cells", []), *(one for sheet in sheets for one in sheet["cells"])]
 
 
-def _require_few(cells: Sequence[Any]) -> None:
+def _limit_cells(cells: Sequence[Any]) -> None:
     """Reject a notebook with so many cells that converting would take minutes."""
     if len(cells) > MAX_CELLS:
         reason = f"it has {len(cells):,} cells, and {MAX_CELLS:,} are allowed"
         raise Unreadable(reason)
 
 
-def _sound_tags(tags: Any) -> list[str]:
+def _valid_tags(tags: Any) -> list[str]:
     """Return only the valid tags; an invalid one would fail the whole notebook."""
     found = [one for one in tags if type(one) is str] if type(tags) is list else []
     return [one for one in dict.fromkeys(found) if one and "," not in one]

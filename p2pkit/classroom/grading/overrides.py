@@ -78,8 +78,8 @@ def overrides_in(
             if cells.get("") or any(row[len(columns) :]):
                 reason = "it has more cells than headings; put a comment in quotes"
                 raise LabError(reason)  # noqa: TRY301  # to add the row's number
-            student = _among(cells.get("student", ""), students, "student")
-            slug = _among(cells.get("lab", ""), slugs, "lab")
+            student = _match_known(cells.get("student", ""), students, "student")
+            slug = _match_known(cells.get("lab", ""), slugs, "lab")
             earlier = found.setdefault((student, slug), [])
             earlier.append(_override(cells, slug, earlier))
         except LabError as error:
@@ -90,11 +90,14 @@ def overrides_in(
 
 def _override(cells: Mapping[str, str], slug: str, earlier: list[Override]) -> Override:
     lab, check = find(slug), cells.get("check", "").replace(",", ".")
-    most = lab[check].points if check else lab.points
+    maximum = lab[check].points if check else lab.points
     if cells.get("points", "").startswith(("+", "-")):
         reason = f"points {cells['points']!r} has a sign; to add points, use adjust"
         raise LabError(reason)
-    points, days = _number(cells, "points", most), _number(cells, "late_days", math.inf)
+    points, days = (
+        _number(cells, "points", maximum),
+        _number(cells, "late_days", math.inf),
+    )
     if days is not None and (days < 0 or not days.is_integer()):
         reason = f"late_days must be a whole number, 0 or more, not {days:g}"
         raise LabError(reason)
@@ -109,7 +112,7 @@ def _override(cells: Mapping[str, str], slug: str, earlier: list[Override]) -> O
     )  # fmt: skip
 
 
-def _among(text: str, known: Sequence[str] | None, what: str) -> str:
+def _match_known(text: str, known: Sequence[str] | None, what: str) -> str:
     if known is None and text:
         return text
     for one in known or ():

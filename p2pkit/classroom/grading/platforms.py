@@ -121,13 +121,13 @@ def labels_of(
     return found
 
 
-def moment(text: str) -> datetime | None:
+def parse_time(text: str) -> datetime | None:
     """Parse a platform's timestamp; None if its format is unknown or ambiguous.
 
     Examples
     --------
     >>> for text in ("Dienstag, 2. Mai 2023, 14:03", "Nov 5, 2026 120 AM", "1/2/26"):
-    ...     print(moment(text))
+    ...     print(parse_time(text))
     2023-05-02 14:03:00
     2026-11-05 01:20:00
     None

@@ -10,9 +10,9 @@ from pathlib import Path
 
 from p2pkit.classroom.grading.platforms import Label
 from p2pkit.classroom.lab_files.rosters import (
-    MAILS,
-    NAMED_ID,
-    NAMED_OTHERWISE,
+    ID_HEADINGS,
+    MAIL_HEADINGS,
+    OTHER_HEADINGS,
     STUDENT,
     Roster,
     Student,
@@ -92,26 +92,29 @@ class Register:
         if listed := self.listed(label):
             return list(listed)
         if self.roster is None:
-            return _made_up(label)
+            return _ids_from_label(label)
         if label.platform == "gradescope" and label.people:
             return [
-                _one(self._by("login", sid) | self._by("login", mail), sid or mail)
+                _require_one(
+                    self._lookup("login", sid) | self._lookup("login", mail),
+                    sid or mail,
+                )
                 for sid, mail in label.people
             ]
         name = label.logins[-1] if label.logins else label.name
-        found = self._found(label, others)
+        found = self._matches(label, others)
         is_uncertain = not found or (
-            label.platform == "moodle" and not self._named(name)
+            label.platform == "moodle" and not self._by_name(name)
         )
         has_groups = label.platform in ("moodle", "blackboard", "brightspace")
-        if has_groups and is_uncertain and (group := self._by("group", name)):
+        if has_groups and is_uncertain and (group := self._lookup("group", name)):
             return sorted(group)
-        return [_one(found, name or label.text)]
+        return [_require_one(found, name or label.text)]
 
     def knows(self, label: Label) -> bool:
         """Return whether a label matches anyone in the roster or the names table."""
         is_listed = self.listed(label._replace(name=""))
-        return bool(is_listed or self._found(label, ()))
+        return bool(is_listed or self._matches(label, ()))
 
     def listed(self, label: Label) -> tuple[str, ...]:
         """Return the students that the table of names has for a label."""
@@ -132,47 +135,53 @@ class Register:
                 return table.cell(one, SUBMITTED)
         return ""
 
-    def _found(self, label: Label, others: Sequence[Label]) -> set[str]:
+    def _matches(self, label: Label, others: Sequence[Label]) -> set[str]:
         name = label.name
         match label.platform:
             case "moodle":
-                if GROUP_NAME.search(name) and not self._named(name):
+                if GROUP_NAME.search(name) and not self._by_name(name):
                     return set()  # the number is the group's, not a participant's
                 # Numbers differ between assignments; another's worksheet has none.
-                if any(self._by("moodle", one.number) for one in (label, *others)):
-                    return self._by("moodle", label.number)
-                return self._named(name)
+                if any(self._lookup("moodle", one.number) for one in (label, *others)):
+                    return self._lookup("moodle", label.number)
+                return self._by_name(name)
             case "canvas":
                 if "canvas" in self._kinds:
-                    return self._by("canvas", label.number)
-                named = self._by("squeezed", plain_word(name))
-                numbered = self._by("id", label.number)
+                    return self._lookup("canvas", label.number)
+                named = self._lookup("squeezed", plain_word(name))
+                numbered = self._lookup("id", label.number)
                 return (
                     (named & numbered or named) if "name" in self._kinds else numbered
                 )
             case "blackboard":
-                readings = (self._by("login", one) for one in label.logins)
+                readings = (self._lookup("login", one) for one in label.logins)
                 return next(filter(None, readings), set())
             case "brightspace":  # a site may put the login before the name
                 login, _, rest = name.partition(" ")
-                return self._by("login", login) & self._named(rest) or self._named(name)
+                return self._lookup("login", login) & self._by_name(
+                    rest
+                ) or self._by_name(name)
             case "ilias":
                 words = name.split("_")
-                if len(words) == 3 and (found := self._by("login", words[2])):
+                if len(words) == 3 and (found := self._lookup("login", words[2])):
                     return found
                 return set[str]().union(*(
-                    self._by("login", "_".join(words[at:]))
-                    & self._named(" ".join(words[:at]))
+                    self._lookup("login", "_".join(words[at:]))
+                    & self._by_name(" ".join(words[:at]))
                     for at in range(2, len(words))
                 ))  # fmt: skip
         text = label.text
-        return self._by("id", text) or self._by("login", text) or self._named(text)
+        return (
+            self._lookup("id", text)
+            or self._lookup("login", text)
+            or self._by_name(text)
+        )
 
-    def _by(self, kind: str, text: str) -> set[str]:
+    def _lookup(self, kind: str, text: str) -> set[str]:
         return set(self._index.get((kind, key_of(text)), ())) if text else set()
 
-    def _named(self, name: str) -> set[str]:
-        return self._by("name", " ".join(sorted(_words(name))))
+    def _by_name(self, name: str) -> set[str]:
+        return self._lookup("name", " ".join(sorted(_words(name))))
 
     def _keys(self, table: Roster, one: Student) -> Iterator[tuple[str, str]]:
         yield from (("id", key_of(one.id)), ("login", key_of(one.id)))
@@ -182,7 +191,7 @@ class Register:
                 heading == "id" and table.is_canvas
             ):
                 yield "canvas", cell
-            elif heading in NAMED_ID | MAILS and cell:
+            elif heading in ID_HEADINGS | MAIL_HEADINGS and cell:
                 yield "login", key_of(cell.removeprefix("#"))
             elif heading in GROUPS and cell:
                 yield "group", key_of(cell)
@@ -228,13 +237,13 @@ def names_in(path: Path, roster: Roster | None = None) -> Names:
     def is_heading(row: list[str]) -> bool:
         words = [plain_word(one) for one in row[:2] if one.casefold() not in ids]
         return len(words) == 2 and bool(
-            words[0] in NAMED_ID or words[1] in NAMED_ID | NAMED_OTHERWISE
+            words[0] in ID_HEADINGS or words[1] in ID_HEADINGS | OTHER_HEADINGS
         )
 
     rows = max(tables_in(path), key=score, default=[])
     headings = next(filter(is_heading, rows), [])
-    is_swapped = bool(headings) and plain_word(headings[1]) not in NAMED_ID and (
-        plain_word(headings[0]) in NAMED_ID
+    is_swapped = bool(headings) and plain_word(headings[1]) not in ID_HEADINGS and (
+        plain_word(headings[0]) in ID_HEADINGS
     )  # fmt: skip
     found: dict[str, tuple[str, ...]] = {}
     for number, cells in enumerate(rows, start=1):
@@ -279,7 +288,7 @@ def _spellings(name: str, encoding: str) -> set[str]:
     return found - {""}
 
 
-def _one(found: set[str], name: str) -> str:
+def _require_one(found: set[str], name: str) -> str:
     if len(found) == 1:
         return found.pop()
     reason = f"{name!r} is not on the roster"
@@ -288,12 +297,12 @@ def _one(found: set[str], name: str) -> str:
     raise Unassigned(reason)
 
 
-def _made_up(label: Label) -> list[str]:
+def _ids_from_label(label: Label) -> list[str]:
     """Return ids for a label when there is no roster.
 
     Examples
     --------
-    >>> _made_up(Label("moodle", "Zoë Müller_7001", "Zoë Müller", "7001"))
+    >>> _ids_from_label(Label("moodle", "Zoë Müller_7001", "Zoë Müller", "7001"))
     ['zoemuller_7001']
     """
     ids = [label.text]

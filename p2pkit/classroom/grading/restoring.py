@@ -34,7 +34,7 @@ MIN_SHARE = 0.5
 OTHER_LAB = re.compile(r"\blab\d+_[a-z_]+\b")
 SUSPICIOUS = ("NBVAL_SKIP", "NBVAL_IGNORE_OUTPUT", "NBVAL_RAISES_EXCEPTION")
 
-PRYING = re.compile(
+FORBIDDEN_NAMES = re.compile(
     r"\b(__globals__|__subclasses__|_getframe|f_back|get_objects|_lab|judge|ctypes"
     r"|p2pkit\.classroom\.(?:grading|sandbox|lab_files)|sys\.modules"
     r"|(?:from|import)\s+p2pkit\.classroom\.labs\.\w+\.\w+)\b"
@@ -61,7 +61,7 @@ class Restored(msgspec.Struct):
     notes: list[str]  # what was edited, missing, duplicated or suspicious
 
 
-class _Place(msgspec.Struct):
+class _SubmittedCell(msgspec.Struct):
     """A cell of the submission, with its name and mark from the lab's source."""
 
     number: int
@@ -94,12 +94,12 @@ def restored(submitted: Any, released: Any, slug: str) -> Restored:
     notes: list[str] = []
     originals = {mark.grade_id: (cell, mark) for cell, mark in marked(released)}
     places = [
-        _Place(number, deepcopy(cell), *_known(cell, originals))
+        _SubmittedCell(number, deepcopy(cell), *_identify(cell, originals))
         for number, cell in enumerate(submitted.cells, start=1)
     ]
-    _find_lost(places, originals, notes)
+    _find_unmarked(places, originals, notes)
     _require_lab(places, originals, slug)
-    _note_strange(places, notes)
+    _note_suspicious(places, notes)
     _note_order(places, list(originals), notes)
     _restore_fixed(places, originals, notes)
     notebook = deepcopy(released)
@@ -107,7 +107,7 @@ def restored(submitted: Any, released: Any, slug: str) -> Restored:
     return Restored(notebook, _code(places, originals, slug, notes), notes)
 
 
-def _known(
+def _identify(
     cell: Any, originals: dict[str, tuple[Any, Mark]]
 ) -> tuple[str, Mark | None]:
     mark = mark_of(cell)
@@ -116,8 +116,10 @@ def _known(
     return mark.grade_id, originals[mark.grade_id][1]
 
 
-def _find_lost(
-    places: list[_Place], originals: dict[str, tuple[Any, Mark]], notes: list[str]
+def _find_unmarked(
+    places: list[_SubmittedCell],
+    originals: dict[str, tuple[Any, Mark]],
+    notes: list[str],
 ) -> None:
     """Find the cells whose metadata an editor dropped, and those changed to text.
 
@@ -159,7 +161,7 @@ def _names_of(cell: Any) -> set[str]:
 
 
 def _require_lab(
-    places: list[_Place], originals: dict[str, tuple[Any, Mark]], slug: str
+    places: list[_SubmittedCell], originals: dict[str, tuple[Any, Mark]], slug: str
 ) -> None:
     """Reject a notebook of another lab; cell names alone are not unique to a lab."""
     answers = {name for name, (_, mark) in originals.items() if mark.solution}
@@ -172,14 +174,18 @@ def _require_lab(
         raise Unreadable(reason)
 
 
-def _note_order(places: list[_Place], names: list[str], notes: list[str]) -> None:
+def _note_order(
+    places: list[_SubmittedCell], names: list[str], notes: list[str]
+) -> None:
     order = [names.index(one.name) for one in places if one.name]
     if order != sorted(order):
         notes.append("the lab's cells were reordered; they ran in the new order")
 
 
 def _restore_fixed(
-    places: list[_Place], originals: dict[str, tuple[Any, Mark]], notes: list[str]
+    places: list[_SubmittedCell],
+    originals: dict[str, tuple[Any, Mark]],
+    notes: list[str],
 ) -> None:
     """Restore the lab's fixed cells, and reinsert those that are missing."""
     seen: dict[str, int] = {}
@@ -205,37 +211,39 @@ def _restore_fixed(
         notes.append(f"cell {name} is missing: {kind}")
         if mark.is_fixed:
             number = len(places) + 1  # numbered after all submitted cells
-            places.insert(after, _Place(number, deepcopy(original), name, mark, True))
+            places.insert(
+                after, _SubmittedCell(number, deepcopy(original), name, mark, True)
+            )
             after += 1
 
 
-def _note_strange(places: list[_Place], notes: list[str]) -> None:
+def _note_suspicious(places: list[_SubmittedCell], notes: list[str]) -> None:
     """Note marks that would trick a notebook runner; the grader ignores them."""
     for place in places:
         tags = place.cell.metadata.get("tags", ())
         found = {str(tag) for tag in tags} & SUSPICIOUS_TAGS
         found |= {word for word in SUSPICIOUS if word in place.cell.source}
         if found:
-            said = ", ".join(sorted(found))
-            notes.append(f"{place.title} is marked {said}, which the grader ignores")
+            text = ", ".join(sorted(found))
+            notes.append(f"{place.title} is marked {text}, which the grader ignores")
             place.cell.metadata.pop("tags", None)
         if place.mark is None or not place.mark.is_fixed:
-            pried = sorted(set(PRYING.findall(place.cell.source)))
-            if pried and place.cell.cell_type == "code":
-                said = ", ".join(pried)
-                notes.append(f"{place.title} uses {said}, which no lab needs")
+            forbidden = sorted(set(FORBIDDEN_NAMES.findall(place.cell.source)))
+            if forbidden and place.cell.cell_type == "code":
+                text = ", ".join(forbidden)
+                notes.append(f"{place.title} uses {text}, which no lab needs")
         mark = mark_of(place.cell)
         # Earlier releases of the labs had more cells for predictions.
         is_known = mark is None or re.fullmatch(r"prediction-\d", mark.grade_id)
         if mark is not None and mark.grade_id != place.name and not is_known:
-            said = mark.grade_id[:60]
+            text = mark.grade_id[:60]
             notes.append(
-                f"{place.title} claims to be {said!r}, which is not in this lab"
+                f"{place.title} claims to be {text!r}, which is not in this lab"
             )
 
 
 def _code(
-    places: list[_Place],
+    places: list[_SubmittedCell],
     originals: dict[str, tuple[Any, Mark]],
     slug: str,
     notes: list[str],

@@ -78,7 +78,7 @@ class Result(msgspec.Struct, frozen=True):
     refused: str = ""  # why nothing was graded; else empty
 
 
-def written(result: Result) -> bytes:
+def encode_result(result: Result) -> bytes:
     """Return a result as JSON, the same bytes for the same result."""
     text = msgspec.json.encode(result, order="deterministic")
     return msgspec.json.format(text, indent=1) + b"\n"

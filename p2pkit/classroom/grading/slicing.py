@@ -184,7 +184,7 @@ class Program:
                     (one.writes_later if later else one.writes).add(symbol.get_name())
         if isinstance(node, ast.Import):  # "import a.b" adds to an earlier "import a.c"
             one.binds.clear()
-        for part in _running(node):
+        for part in _executed_nodes(node):
             if isinstance(part, ast.AugAssign):
                 one.reads |= _root(part.target)
         if isinstance(node, ast.For):
@@ -194,7 +194,7 @@ class Program:
     def _add_modifications(self) -> None:
         """Add what statements modify in place: directly, by an alias, or by a call."""
         modules = {
-            name for one in self.statements for part in _running(one.node)
+            name for one in self.statements for part in _executed_nodes(one.node)
             if isinstance(part, IMPORTS) for name in _bound(part)
         }  # fmt: skip
         defined: dict[str, list[Statement]] = defaultdict(list)
@@ -205,7 +205,7 @@ class Program:
                 for name in one.writes:
                     defined[name].append(one)
             changed: set[str] = set()
-            for part in _running(one.node):
+            for part in _executed_nodes(one.node):
                 changed |= _modified(part, modules) | _called(part, defined)
                 for alias, original in _aliased(part):
                     aliases[alias] |= {original, *aliases.get(original, ())}
@@ -232,7 +232,7 @@ def imported(sources: Iterable[str]) -> list[str]:
     return sorted(names)
 
 
-def _running(node: ast.AST) -> Iterator[ast.AST]:
+def _executed_nodes(node: ast.AST) -> Iterator[ast.AST]:
     """Yield the AST nodes that run with a statement: all but function bodies."""
     todo = [node]
     while todo:

@@ -13,9 +13,9 @@ import msgspec
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.results import CheckResult, Result
 from p2pkit.classroom.lab_files.rosters import (
-    MAILS,
-    NAMED_ID,
-    NAMED_OTHERWISE,
+    ID_HEADINGS,
+    MAIL_HEADINGS,
+    OTHER_HEADINGS,
     Roster,
 )
 from p2pkit.classroom.lab_files.tables import plain_word
@@ -26,7 +26,7 @@ FORMULA = ("=", "+", "-", "@", "\t", "\r")
 
 NOT_XML = re.compile("[^\t\n\r -\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 
-OF_PEOPLE = NAMED_ID | MAILS | NAMED_OTHERWISE - {"grade", "status"}
+IDENTITY_HEADINGS = ID_HEADINGS | MAIL_HEADINGS | OTHER_HEADINGS - {"grade", "status"}
 """Headings of the roster columns by which a platform identifies a student."""
 
 Table = list[list[str]]
@@ -41,7 +41,7 @@ def grades_table(grades: Sequence[Grade], roster: Roster | None = None) -> Table
     ids = sorted(
         {check.id for one in grades for check in one.result.checks}, key=_numbers
     )
-    people = People(roster)
+    people = IdentityColumns(roster)
     is_adjusted = any(
         one.late or one.steps or one.comments or one.entry.team for one in grades
     )
@@ -65,7 +65,7 @@ def csv_of(table: Table) -> str:
     """Return a table as CSV; ids keep their leading zeros."""
     text = io.StringIO()
     writer = csv.writer(text, lineterminator="\n")
-    writer.writerows([_harmless(cell) for cell in row] for row in table)
+    writer.writerows([_escape_formula(cell) for cell in row] for row in table)
     return text.getvalue()
 
 
@@ -75,10 +75,10 @@ def workbook_of(table: Table) -> bytes:
     sheet = book.create_sheet("grades")
     last = table[0].index("notes")
     for row in table[:1]:
-        sheet.append([_xml(_harmless(cell)) for cell in row])
+        sheet.append([_xml(_escape_formula(cell)) for cell in row])
     for row in table[1:]:
         sheet.append(
-            float(cell) if cell and 2 <= column < last else _xml(_harmless(cell))
+            float(cell) if cell and 2 <= column < last else _xml(_escape_formula(cell))
             for column, cell in enumerate(row)
         )
     data = io.BytesIO()
@@ -86,13 +86,13 @@ def workbook_of(table: Table) -> bytes:
     return data.getvalue()
 
 
-class People:
+class IdentityColumns:
     """The columns of a roster that identify a student."""
 
     def __init__(self, roster: Roster | None) -> None:
         headings = roster.headings if roster else ()
         self.columns = [
-            n for n, one in enumerate(headings) if plain_word(one) in OF_PEOPLE
+            n for n, one in enumerate(headings) if plain_word(one) in IDENTITY_HEADINGS
         ]
         self.headings = [headings[n] for n in self.columns]
         self._rows = {one.id: one.row for one in roster.students} if roster else {}
@@ -140,9 +140,9 @@ def _add_case(suite: ElementTree.Element, check: CheckResult, of: Result) -> Non
         suite, "testcase", name=_xml(name), classname=f"{of.lab}.{of.student}"
     )
     if check.earned < check.points:
-        said = f"{check.earned:g} of {check.points:g} points"
+        score = f"{check.earned:g} of {check.points:g} points"
         reasons = "; ".join(check.failures)
-        message = f"{said}: {reasons}" if reasons else said
+        message = f"{score}: {reasons}" if reasons else score
         ElementTree.SubElement(case, "failure", message=_xml(message))
 
 
@@ -150,12 +150,12 @@ def _numbers(check_id: str) -> tuple[int, ...]:
     return tuple(int(one) for one in re.findall(r"\d+", check_id))
 
 
-def _harmless(cell: str) -> str:
+def _escape_formula(cell: str) -> str:
     """Escape a cell so that a spreadsheet treats it as text, not as a formula.
 
     Examples
     --------
-    >>> _harmless("=HYPERLINK(1)"), _harmless("7.5")
+    >>> _escape_formula("=HYPERLINK(1)"), _escape_formula("7.5")
     ("'=HYPERLINK(1)", '7.5')
     """
     line = cell.replace("\n", " ").replace("\r", " ")

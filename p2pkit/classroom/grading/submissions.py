@@ -23,19 +23,24 @@ from p2pkit.classroom.grading.downloads import (
     is_archive,
     is_folder,
 )
-from p2pkit.classroom.grading.notebooks import Submission, Unreadable, content, oddity
+from p2pkit.classroom.grading.notebooks import (
+    Submission,
+    Unreadable,
+    content,
+    file_type_error,
+)
 from p2pkit.classroom.grading.platforms import (
     METADATA,
     Label,
     Platform,
     labels_of,
-    moment,
+    parse_time,
 )
 from p2pkit.classroom.grading.register import Register, Unassigned, names_in
 
 __all__ = ["Collection", "Register", "Remark", "Work", "found", "names_in"]
 
-AGAIN = re.compile(r"(?P<own>.+)-(?P<times>\d{1,2})", re.DOTALL)
+RESUBMISSION = re.compile(r"(?P<own>.+)-(?P<times>\d{1,2})", re.DOTALL)
 """Canvas's name for the second and later uploads of one file."""
 
 COPY = re.compile(r"(.*?)[ _-]*(copy ?\d*( ?\(\d+\))?|\(\d+\))", re.IGNORECASE)
@@ -132,7 +137,7 @@ class Collection:
         parents = Counter(one.absolute().parent for one in paths)
         for self._order, path in enumerate(paths):
             if os.path.lexists(path):
-                self._named(path, has_siblings=parents[path.absolute().parent] > 1)
+                self._read_path(path, has_siblings=parents[path.absolute().parent] > 1)
             else:
                 self._remark(path, "there is no such file or folder")
         groups: dict[tuple[str, str], list[_Candidate]] = defaultdict(list)
@@ -140,7 +145,7 @@ class Collection:
             submission = one.work.submission
             groups[submission.student.casefold(), submission.slug].append(one)
         works = [work for key in sorted(groups) for work in self._chosen(groups[key])]
-        return _shared(works, teams or {})
+        return _share_with_teams(works, teams or {})
 
     def _of_assignment(self, only: Sequence[str]) -> Iterator[_Candidate]:
         """Yield the candidates, except for labs that only a few students submitted.
@@ -166,7 +171,7 @@ class Collection:
                 why = f"this download is for {', '.join(sorted(wanted[folder]))}"
                 self._remark(path, f"left out: {why}; to grade it, pass --lab {slug}")
 
-    def _named(self, path: Path, *, has_siblings: bool) -> None:
+    def _read_path(self, path: Path, *, has_siblings: bool) -> None:
         """Read a path from the command line: a whole download, or one submission."""
         is_container = is_folder(path) or is_archive(path)
         parent = path.absolute().parent
@@ -179,16 +184,18 @@ class Collection:
                 label.platform in ("moodle", "brightspace", "gradescope")
                 or not (is_folder(owner) or is_archive(owner))
             )
-            label = label or _plain(owner)
+            label = label or _plain_label(owner)
             if is_certain or self.register.knows(label):
-                self._take(path, label, parent)
+                self._add_candidates(path, label, parent)
                 return
-        if is_container and has_siblings and self._is_students(path):  # as in "in/*"
-            self._take(path, _plain(path), parent)
+        if (
+            is_container and has_siblings and self._is_student_folder(path)
+        ):  # as in "in/*"
+            self._add_candidates(path, _plain_label(path), parent)
         elif is_container:
             self._scan(path, self._files.entries(path), 0)
         else:
-            self._loose(path, parent)
+            self._read_loose_file(path, parent)
 
     def _labels(self, entries: Sequence[Path]) -> dict[Path, Label]:
         labels = labels_of(entries, self.platform, ilias=True)
@@ -206,15 +213,15 @@ class Collection:
         download = list(labels.values())
         rest = [one for one in entries if one not in labels]
         inner = [one for one in rest if is_folder(one) or is_archive(one)]
-        students = [one for one in inner if self._is_students(one)]
+        students = [one for one in inner if self._is_student_folder(one)]
         for path, label in labels.items():
-            self._take(path, label, folder, download)
+            self._add_candidates(path, label, folder, download)
         for path in rest:
             if path not in inner:
                 if not (labels and path.name in (METADATA, "index.html")):
-                    self._loose(path, folder)
+                    self._read_loose_file(path, folder)
             elif path in students:
-                self._take(path, _plain(path), folder)
+                self._add_candidates(path, _plain_label(path), folder)
             elif depth < MAX_DEPTH and (
                 not (students or labels)
                 or path.name in self.slugs
@@ -226,10 +233,10 @@ class Collection:
                 self._remark(path, f"unassigned: {why}")
             # An unknown folder among students; do not infer its owner from its contents
             else:
-                self._take(path, _plain(path), folder, is_stranger=True)
+                self._add_candidates(path, _plain_label(path), folder, is_stranger=True)
 
-    def _is_students(self, path: Path) -> bool:
-        if self.register.knows(_plain(path)):
+    def _is_student_folder(self, path: Path) -> bool:
+        if self.register.knows(_plain_label(path)):
             return True
         if self.register.roster or path.name in self.slugs:
             return False
@@ -242,25 +249,31 @@ class Collection:
         own = [one for one in entries if one not in labels]
         if is_archive(path):  # "lab1_ada.ipynb" and "lab1_ben.ipynb" in one zip
             notebooks = [one for one in own if NOTEBOOK.fullmatch(one.name)]
-            return any(FILLER.fullmatch(self._rest(one.name)) for one in notebooks)
+            return any(
+                FILLER.fullmatch(self._id_in_name(one.name)) for one in notebooks
+            )
         is_work = [NOTEBOOK.fullmatch(one.name) or is_archive(one) for one in own]
         return any(is_work) and not (labels and len(own) < len(labels))
 
-    def _loose(self, path: Path, folder: Path) -> None:
+    def _read_loose_file(self, path: Path, folder: Path) -> None:
         """Read a file outside any student's folder: its name must contain the id."""
         if not NOTEBOOK.fullmatch(path.name):
-            self._remark(path, oddity(path) or "not a notebook (.ipynb) or a zip file")
+            self._remark(
+                path, file_type_error(path) or "not a notebook (.ipynb) or a zip file"
+            )
             return
-        label = Label("", self._rest(path.name), entry=path.name, own=path.name)
+        label = Label("", self._id_in_name(path.name), entry=path.name, own=path.name)
         if not self.register.knows(label):
             if FILLER.fullmatch(label.text):  # no id in the name: use the folder's
                 above = (folder.absolute(), *folder.absolute().parents)
-                label = _plain(next(one for one in above if one.name not in self.slugs))
+                label = _plain_label(
+                    next(one for one in above if one.name not in self.slugs)
+                )
             elif self.register.roster:
                 label = label._replace(text=path.name)
-        self._take(path, label, folder)
+        self._add_candidates(path, label, folder)
 
-    def _take(
+    def _add_candidates(
         self,
         path: Path,
         label: Label,
@@ -270,7 +283,7 @@ class Collection:
         is_stranger: bool = False,
     ) -> None:
         """Record the notebooks at or below a path for the students of a label."""
-        files = list(self._files.below(path))
+        files = list(self._files.walk(path))
         notebooks = {}
         for file in files:
             own = label.own if file == path and label.own else file.name
@@ -278,12 +291,14 @@ class Collection:
                 try:
                     notebooks[file] = name["stem"], self._slug(file, own, path)
                 except Unreadable as error:
-                    self._remark(file, oddity(file) or str(error))
+                    self._remark(file, file_type_error(file) or str(error))
         if not any(NOTEBOOK.fullmatch(one.name) for one in files):
             is_receipt = label.platform and not label.own and not is_folder(path)
             for file in files[:1] if not is_receipt else ():
                 if file.name != "onlinetext.html":
-                    self._remark(file, oddity(file) or "not a notebook (.ipynb)")
+                    self._remark(
+                        file, file_type_error(file) or "not a notebook (.ipynb)"
+                    )
         if not notebooks:
             return
         labs = self._labs.setdefault(folder.absolute() if label.platform else None, {})
@@ -299,12 +314,12 @@ class Collection:
             return
         team = tuple(sorted(students)) if len(students) > 1 else ()
         for file, (stem, slug) in notebooks.items():
-            submitted = moment(
+            submitted = parse_time(
                 label.when or self.register.time_of(label, students, slug)
             )
             if submitted and submitted.tzinfo is None:
                 submitted = submitted.replace(tzinfo=self.zone).astimezone(self.zone)
-            again = AGAIN.fullmatch(stem)
+            again = RESUBMISSION.fullmatch(stem)
             is_filed = bool(label.platform) or label.entry != file.name
             rank = (
                 self._order if is_filed else -1, is_filed, int(label.attempt or 0),
@@ -318,7 +333,7 @@ class Collection:
                 for one in students
             ]  # fmt: skip
 
-    def _rest(self, name: str) -> str:
+    def _id_in_name(self, name: str) -> str:
         """Return a notebook's name without the lab's slug and any copy suffix."""
         match = NOTEBOOK.fullmatch(name)
         rest = match["stem"] if match else name
@@ -366,8 +381,8 @@ class Collection:
             if one is not best:
                 how = "submitted twice" if order(one) == order(best) else "superseded"
                 how = how if one.rank[-1] else "a copy"
-                sentence = f"{how}; {counts.path} counts for {counts.student}"
-                self._remark(one.work.submission.path, sentence)
+                message = f"{how}; {counts.path} counts for {counts.student}"
+                self._remark(one.work.submission.path, message)
 
     def _are_namesakes(self, group: Sequence[_Candidate]) -> bool:
         """Return whether one id was inferred for what may be different people."""
@@ -395,15 +410,15 @@ class Collection:
         csv.writer(line, lineterminator="").writerow([label.text, "ID"])
         self._remark(path, f"unassigned: {why}; add to --names: {line.getvalue()}")
 
-    def _remark(self, path: Path, sentence: str) -> None:
-        self.remarks.append(Remark(path, sentence))
+    def _remark(self, path: Path, message: str) -> None:
+        self.remarks.append(Remark(path, message))
 
 
-def _plain(path: Path) -> Label:
+def _plain_label(path: Path) -> Label:
     return Label("", path.stem if is_archive(path) else path.name, entry=path.name)
 
 
-def _shared(works: Sequence[Work], teams: Teams) -> list[Work]:
+def _share_with_teams(works: Sequence[Work], teams: Teams) -> list[Work]:
     """Give a team's work to each member who submitted none."""
     by_student = {(one.submission.student, one.submission.slug): one for one in works}
     for slug, members in [(lab, one) for lab in teams for one in teams[lab]]:

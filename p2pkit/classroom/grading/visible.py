@@ -23,21 +23,21 @@ from xml.etree import ElementTree
 
 import msgspec
 
-from p2pkit.classroom.grading.confine import WALLS, WALLS_FILE, command_for
+from p2pkit.classroom.grading.confine import ISOLATION_LAYERS, WALLS_FILE, command_for
 from p2pkit.classroom.grading.notebooks import Unreadable, content
 from p2pkit.classroom.lab_files.release import (
-    put_beside,
+    copy_package,
 )
 from p2pkit.classroom.labs.telling import NO_PICTURES
 from p2pkit.core.libraries import load
 
-LIMIT_S = 180.0
+TIMEOUT_S = 180.0
 
-CELL_S = 60
+CELL_TIMEOUT_S = 60
 """Time limit for one cell; a lab's check takes less than half of it."""
 
 MAX_REPORT_BYTES = 4 << 20
-SAID_CHARS = 300
+MAX_ERROR_CHARS = 300
 START = (
     # This URI format validator takes a second to load, and no notebook needs it.
     "import sys; sys.modules['rfc3987_syntax'] = None; "
@@ -47,7 +47,7 @@ START = (
 COLORS = re.compile(r"(\x1b|#x1B)\[[0-9;]*m")
 """ANSI color codes, both raw and as pytest escapes them in XML."""
 
-ALL_AGAIN = "lab.grade()"
+GRADE_CALL = "lab.grade()"
 """The cell that repeats all checks, each of which has its own cell above."""
 
 ERROR = re.compile(r"[A-Za-z_.]*(Error|Exception|Interrupt|Exit|Timeout)\b.*")
@@ -73,7 +73,7 @@ class VisibleRun(msgspec.Struct, frozen=True):
 
 def run_visible(
     notebook: Any,
-    limit_s: float = LIMIT_S,
+    limit_s: float = TIMEOUT_S,
     *,
     package: Path | None = None,
     trust: bool = False,
@@ -84,17 +84,19 @@ def run_visible(
     whole run. `package`: the lab's package, if it is not part of p2pkit. `trust`:
     whether to run it even if it cannot be fully isolated.
     """
-    with _folder() as place:
-        put_beside(package, place)
+    with _temp_folder() as place:
+        copy_package(package, place)
         text = load("nbformat", "notebook").writes(_without_repeats(notebook))
         (place / "lab.ipynb").write_text(text, encoding="utf-8")
         in_time = _run(command_for(_pytest(), trust=trust), place, limit_s)
-        walls = _walls(place / WALLS_FILE)
-        if walls != WALLS and not trust:
-            return VisibleRun(stopped=f"it was not run: {_lacking(walls)}", walls=walls)
+        walls = _read_layers(place / WALLS_FILE)
+        if walls != ISOLATION_LAYERS and not trust:
+            return VisibleRun(
+                stopped=f"it was not run: {_missing_layers(walls)}", walls=walls
+            )
         if not in_time:
             return VisibleRun(stopped=f"it took more than {limit_s:g} s", walls=walls)
-        return _read(place / "report.xml", walls)
+        return _read_report(place / "report.xml", walls)
 
 
 def why_not_visible() -> str:
@@ -103,14 +105,14 @@ def why_not_visible() -> str:
     This isolates a command that does nothing, since no system setting predicts whether
     isolation will succeed.
     """
-    with _folder() as place:
-        _run(command_for([sys.executable, "-c", ""]), place, LIMIT_S)
-        walls = _walls(place / WALLS_FILE)
-        return "" if walls == WALLS else _lacking(walls)
+    with _temp_folder() as place:
+        _run(command_for([sys.executable, "-c", ""]), place, TIMEOUT_S)
+        walls = _read_layers(place / WALLS_FILE)
+        return "" if walls == ISOLATION_LAYERS else _missing_layers(walls)
 
 
-def _lacking(walls: Sequence[str]) -> str:
-    missing = [one for one in WALLS if one not in walls]
+def _missing_layers(walls: Sequence[str]) -> str:
+    missing = [one for one in ISOLATION_LAYERS if one not in walls]
     return f"this machine cannot isolate a Jupyter kernel with {' and '.join(missing)}"
 
 
@@ -118,7 +120,7 @@ def _without_repeats(notebook: Any) -> Any:
     """Return a copy of the notebook with the ``lab.grade()`` cell emptied."""
     left = deepcopy(notebook)
     for cell in left.cells:
-        if cell.cell_type == "code" and cell.source.strip() == ALL_AGAIN:
+        if cell.cell_type == "code" and cell.source.strip() == GRADE_CALL:
             cell.source = ""
     return left
 
@@ -149,7 +151,7 @@ def _run(command: list[str], place: Path, limit_s: float) -> bool:
 def _pytest() -> list[str]:
     return [
         sys.executable, "-c", START, "-q", "-p", "no:cacheprovider", "-p", "nbval",
-        "--nbval-lax", "--nbval-current-env", f"--nbval-cell-timeout={CELL_S}",
+        "--nbval-lax", "--nbval-current-env", f"--nbval-cell-timeout={CELL_TIMEOUT_S}",
         "-c", os.devnull, "--rootdir=.", "--confcutdir=.", "--junitxml=report.xml",
         "lab.ipynb",
     ]  # fmt: skip
@@ -168,7 +170,7 @@ def _environment(place: Path) -> dict[str, str]:
 
 
 @contextlib.contextmanager
-def _folder() -> Iterator[Path]:
+def _temp_folder() -> Iterator[Path]:
     """Create a temporary folder; a hostile notebook may leave anything in it."""
     place = Path(tempfile.mkdtemp(prefix="p2pkit-visible-"))
     try:
@@ -180,14 +182,14 @@ def _folder() -> Iterator[Path]:
             subprocess.run(["rm", "-rf", "--", os.fspath(place)], check=False)
 
 
-def _walls(path: Path) -> tuple[str, ...]:
+def _read_layers(path: Path) -> tuple[str, ...]:
     try:
         return tuple(content(path)[:500].decode().splitlines())
     except (Unreadable, ValueError):
         return ()
 
 
-def _read(path: Path, walls: tuple[str, ...]) -> VisibleRun:
+def _read_report(path: Path, walls: tuple[str, ...]) -> VisibleRun:
     """Read a report that a hostile notebook may have written."""
     try:
         text = content(path)
@@ -215,4 +217,4 @@ def _last_line(found: ElementTree.Element) -> str:
     text = COLORS.sub("", found.text or found.get("message") or "")
     lines = [one.strip() for one in text.splitlines() if one.strip()]
     errors = [one for one in lines if ERROR.match(one)]
-    return (errors or lines or ["it failed"])[-1][:SAID_CHARS]
+    return (errors or lines or ["it failed"])[-1][:MAX_ERROR_CHARS]

@@ -20,7 +20,7 @@ from typing import Any
 from p2pkit.classroom.lab_files.release import export, marked, names_in
 from p2pkit.classroom.lab_files.tables import text_of
 from p2pkit.classroom.labs.check import Case, Check, earned
-from p2pkit.classroom.labs.lab import Lab, explained
+from p2pkit.classroom.labs.lab import Lab, as_lab_error
 from p2pkit.core import LabError
 from p2pkit.harness import LocalSubject
 from p2pkit.harness.subject import watched
@@ -243,7 +243,7 @@ def survivors(
     for mutant in mutants:
         # If no check names a helper function, use all names that its cell defines.
         names = {mutant.changed} & named or names_in(mutant.source)
-        with explained(f"a check raised an error on the mutant {mutant.name!r}"):
+        with as_lab_error(f"a check raised an error on the mutant {mutant.name!r}"):
             subject = _subject(cells | {mutant.cell: mutant.source})
             for number, (check, _) in enumerate(todo):
                 if names & set(check.names) and not passes(subject, number):

@@ -20,7 +20,7 @@ import msgspec
 
 from p2pkit.classroom.grading.syntax import python_of
 from p2pkit.classroom.lab_files.rosters import ID_RULE, STUDENT
-from p2pkit.classroom.labs.lab import GENERIC, in_order, look_in, ticket_of
+from p2pkit.classroom.labs.lab import GENERIC, add_lab_folder, in_order, ticket_of
 from p2pkit.core import LabError
 from p2pkit.core.libraries import load
 
@@ -56,12 +56,14 @@ def released(source: Any, student: str = "", secret: str = "") -> Any:
     return notebook
 
 
-def opened(source: Any, student: str, secret: str = "") -> Any:
+def personalized(source: Any, student: str, secret: str = "") -> Any:
     """Return a source notebook personalized for a student, with its solutions."""
     notebook = deepcopy(source)
     for cell in notebook.cells:
         if mark_of(cell) is not None:
-            cell.source = _opened(cell.source, student, ticket_of(student, secret))
+            cell.source = _insert_ticket(
+                cell.source, student, ticket_of(student, secret)
+            )
     return notebook
 
 
@@ -80,7 +82,7 @@ def release(
     for slug in slugs or course.slugs:
         path = into / f"{slug}.ipynb"
         write(released(course.source(slug), student, secret), path)
-        put_beside(course.package(slug), into)
+        copy_package(course.package(slug), into)
         paths.append(path)
     return paths
 
@@ -96,7 +98,9 @@ def release_to_all(
 
     The files are byte-identical to those of `release`, and take a few ms per student.
     """
-    editions = {slug: Edition(course.source(slug)) for slug in slugs or course.slugs}
+    editions = {
+        slug: NotebookTemplate(course.source(slug)) for slug in slugs or course.slugs
+    }
     for student in students:
         _require_id(student)
         folder = into / student
@@ -104,24 +108,27 @@ def release_to_all(
         for slug, edition in editions.items():
             text = edition.text_for(student, ticket_of(student, secret))
             (folder / f"{slug}.ipynb").write_text(text, "utf-8", newline="\n")
-            put_beside(course.package(slug), folder)
+            copy_package(course.package(slug), folder)
         yield student
 
 
-def put_beside(package: Path | None, folder: Path) -> None:
+def copy_package(package: Path | None, folder: Path) -> None:
     """Copy a lab's package, if it has one, into the folder of its notebook."""
     if package is not None:
         compiled = ignore_patterns("__pycache__")
         copytree(package, folder / package.name, ignore=compiled, dirs_exist_ok=True)
 
 
-class Edition:
+class NotebookTemplate:
     """A released lab, serialized once, with placeholders for the personal parts.
 
     `source`: as `Course.source` returns it.
     """
 
-    OPENS, SUM = "\ue000", "\ue001"  # private-use characters, which no lab contains
+    OPEN_SLOT, CHECKSUM_SLOT = (
+        "\ue000",
+        "\ue001",
+    )  # private-use characters, which no lab contains
 
     def __init__(self, source: Any) -> None:
         notebook = released(source)
@@ -132,18 +139,22 @@ class Edition:
         ]
         for cell, mark in marked(notebook):
             if OPENING.search(cell.source):
-                cell.source = OPENING.sub(self.OPENS, cell.source)
-                cell.metadata["nbgrader"]["checksum"] = self.SUM + mark.grade_id
+                cell.source = OPENING.sub(self.OPEN_SLOT, cell.source)
+                cell.metadata["nbgrader"]["checksum"] = (
+                    self.CHECKSUM_SLOT + mark.grade_id
+                )
         self._text = text_of(notebook)
 
     def text_for(self, student: str, ticket: str) -> str:
         """Return the file content of a student's notebook."""
         opening = json.dumps(_opening(student, ticket), ensure_ascii=False)[1:-1]
-        text = self._text.replace(self.OPENS, opening)
+        text = self._text.replace(self.OPEN_SLOT, opening)
         for cell, mark in self._personal:
-            theirs = cell | {"source": _opened(cell.source, student, ticket)}
+            theirs = cell | {"source": _insert_ticket(cell.source, student, ticket)}
             checksum = checksum_of(theirs, mark)
-            text = text.replace(f'"{self.SUM}{mark.grade_id}"', f'"{checksum}"')
+            text = text.replace(
+                f'"{self.CHECKSUM_SLOT}{mark.grade_id}"', f'"{checksum}"'
+            )
         return text
 
 
@@ -173,7 +184,7 @@ def _release(cell: Any, student: str, ticket: str) -> None:
             f"cell {mark.grade_id} has a hidden case outside of ### {BEGIN} {HIDDEN}"
         )
         raise LabError(reason)
-    cell.source = _opened(source, student, ticket)
+    cell.source = _insert_ticket(source, student, ticket)
     _lock(cell, mark)
 
 
@@ -186,7 +197,7 @@ def _lock(cell: Any, mark: Mark) -> None:
         cell.metadata["editable"] = False
 
 
-def _opened(source: str, student: str, ticket: str) -> str:
+def _insert_ticket(source: str, student: str, ticket: str) -> str:
     if ticket == GENERIC:
         return source
     return OPENING.sub(_opening(student, ticket), source)
@@ -202,7 +213,7 @@ SOLUTION, HIDDEN = "SOLUTION", "HIDDEN TESTS"
 BEGIN, END = "BEGIN", "END"
 MARKERS = [f"{edge} {what}" for what in (SOLUTION, HIDDEN) for edge in (BEGIN, END)]
 
-ALIKE = 0.8
+TYPO_SIMILARITY = 0.8
 """Similarity, 0 to 1, from which a comment is a misspelled marker: 1 letter in 5."""
 
 COMMENT = "# YOUR CODE HERE"
@@ -331,7 +342,7 @@ def _require_no_typo(line: str) -> None:
     text = line.strip()
     if not text.startswith("#") or any(one in text for one in MARKERS):
         return
-    meant = get_close_matches(text.strip("# ").upper(), MARKERS, 1, ALIKE)
+    meant = get_close_matches(text.strip("# ").upper(), MARKERS, 1, TYPO_SIMILARITY)
     if meant:
         reason = f"{text!r} is no marker: write ### {meant[0]}"
         raise LabError(reason)
@@ -442,7 +453,7 @@ def piece_of(grade_id: str, source: str) -> Piece:
     """Return a cell's code as plain Python, or its syntax error."""
     text = python_of(source)
     try:
-        _require_flat(ast.parse(text))
+        _limit_nesting(ast.parse(text))
     except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
         where = getattr(error, "lineno", None)
         line = f" in line {where}" if where else ""
@@ -452,7 +463,7 @@ def piece_of(grade_id: str, source: str) -> Piece:
     return Piece(grade_id, text)
 
 
-def _require_flat(tree: ast.AST) -> None:
+def _limit_nesting(tree: ast.AST) -> None:
     """Reject code that is nested too deeply.
 
     Raises `RecursionError` if it is.
@@ -506,8 +517,8 @@ def run_here(pieces: Iterable[Piece], namespace: dict[str, Any]) -> list[str]:
         try:
             exec(compile(piece.source, name, "exec"), namespace)
         except Exception as error:  # noqa: BLE001  # one broken cell, not all of them
-            said = f"{type(error).__name__}: {error}"
-            problems.append(f"cell {piece.grade_id} raised {said}")
+            text = f"{type(error).__name__}: {error}"
+            problems.append(f"cell {piece.grade_id} raised {text}")
     return problems
 
 
@@ -532,7 +543,7 @@ class Course:
         self.root = Path(root)
         for slug in self.slugs:
             if package := self.package(slug):
-                look_in(package.parent)
+                add_lab_folder(package.parent)
 
     @property
     def slugs(self) -> list[str]:

@@ -20,7 +20,7 @@ STUDENT = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@'+-]{0,63}")
 
 ID_RULE = "use at most 64 ASCII letters, digits and . _ - @ ' +"
 
-TO_TITLE = 30
+MAX_TITLE_ROWS = 30
 """Maximum rows to search for the headings: some platforms put a title above."""
 
 SHOWN = 5
@@ -29,7 +29,7 @@ SHOWN = 5
 CANVAS = plain_words("sisuserid sisloginid")
 """Beside these headings, ``ID`` is Canvas's own user id."""
 
-MAILS = plain_words("email mail emailaddress emailadresse adressedecourriel")
+MAIL_HEADINGS = plain_words("email mail emailaddress emailadresse adressedecourriel")
 
 PARTICIPANT = re.compile(r"(?:Participant|Teilnehmer|Deelnemer)\D{0,8}(\d+)")
 """The first cell of a row in Moodle's worksheet; its number differs by assignment."""
@@ -46,7 +46,7 @@ SUMMARY = re.compile(
 )
 """The first cell of a row that sums up the others."""
 
-NAMED_ID = plain_words(
+ID_HEADINGS = plain_words(
     """
     id ids studentid studentids studentnumber studentno idnumber idno userid username
     login loginid loginname matriculation matriculationnumber matriculationno
@@ -68,7 +68,7 @@ NAMED_ID = plain_words(
 )
 """Headings of id columns, normalized by `plain_word`."""
 
-NAMED_OTHERWISE = plain_words(
+OTHER_HEADINGS = plain_words(
     """
     student students name names fullname firstname lastname surname givenname email mail
     emailaddress section group department grade status identifier
@@ -135,10 +135,10 @@ def roster_in(path: Path, column: str = "") -> Roster:
     readings, encoding = read_tables(path)
     readings = [rows for rows in readings if any(map(any, rows))]
     if not readings:
-        raise LabError(_empty(path))
+        raise LabError(_empty_message(path))
     tables = [found for rows in readings if (found := _table(rows, column))]
     if not tables:
-        return _listed(path, readings, column)
+        return _from_id_list(path, readings, column)
     # The right separator is the one that splits the headings into the most columns.
     rows, at = max(tables, key=lambda one: len(one[0][one[1]]))
     roster = _roster(path, rows, at, _column(path, rows, at, column))
@@ -162,16 +162,16 @@ def participant_in(roster: Roster, student: Student) -> str:
 
 def _table(rows: Rows, column: str) -> tuple[Rows, int] | None:
     """Return the rows and the index of their headings; None if ids have no heading."""
-    known = NAMED_ID | NAMED_OTHERWISE | ROLES
-    for wanted in [{plain_word(column)}] if column else [NAMED_ID, {"student"}]:
-        for at, row in enumerate(rows[:TO_TITLE]):
+    known = ID_HEADINGS | OTHER_HEADINGS | ROLES
+    for wanted in [{plain_word(column)}] if column else [ID_HEADINGS, {"student"}]:
+        for at, row in enumerate(rows[:MAX_TITLE_ROWS]):
             words = [plain_word(cell) for cell in row]
             if not wanted & {*words}:
                 continue
             # "Student" may be a value of the column Role, below the real headings.
             is_data = any(
                 sum(map(bool, above)) >= sum(map(bool, row))
-                and ((not column and wanted != NAMED_ID)
+                and ((not column and wanted != ID_HEADINGS)
                      or sum(plain_word(cell) in known for cell in above) > 1)
                 for above in rows[:at]
             )  # fmt: skip
@@ -184,7 +184,7 @@ def _column(path: Path, rows: Rows, at: int, column: str) -> int:
     """Return the column with the ids; raise `LabError` if there are none or several."""
     words = [plain_word(cell) for cell in rows[at]]
     below = [row for row in rows[at + 1 :] if not _why_skipped(row, rows[at])]
-    wanted = {plain_word(column)} if column else NAMED_ID
+    wanted = {plain_word(column)} if column else ID_HEADINGS
     found = [n for n, word in enumerate(words) if word in wanted]
     found = found or [words.index("student")]
     if not column and below and PARTICIPANT.fullmatch(_cell(below[0], 0)):
@@ -192,9 +192,9 @@ def _column(path: Path, rows: Rows, at: int, column: str) -> int:
         if not any(_cell(row, n) for row in below for n in found):
             raise LabError(_no_column(path, rows[at], ""))
     filled = [n for n in found if any(_cell(row, n) for row in below)] or found[:1]
-    ours = [n for n in filled if words[n] == "id"]
-    if not column and not CANVAS & {*words} and len(ours) == 1:
-        filled = ours  # the heading that the docs recommend, whatever else there is
+    plain_id = [n for n in filled if words[n] == "id"]
+    if not column and not CANVAS & {*words} and len(plain_id) == 1:
+        filled = plain_id  # the heading that the docs recommend, whatever else there is
     alike = {tuple(_cell(row, n) for row in below) for n in filled}
     if len(alike) == 1:
         return filled[0]
@@ -228,7 +228,7 @@ def _roster(path: Path, rows: Rows, at: int, column: int) -> Roster:
             if plain_word(row[0]) != "pointspossible":  # in every gradebook of Canvas
                 text = " ".join(filter(None, row))[:60]
                 notes.append(f"{path}: skipped row {number}, since {why}: {text}")
-    students = _each_once(path, found)
+    students = _deduplicate(path, found)
     return Roster(students, tuple(headings), column, tuple(notes), tuple(skipped))
 
 
@@ -261,7 +261,7 @@ def _no_column(path: Path, first: Sequence[str], column: str) -> str:
     )
 
 
-def _listed(path: Path, readings: Sequence[Rows], column: str) -> Roster:
+def _from_id_list(path: Path, readings: Sequence[Rows], column: str) -> Roster:
     """Return the roster in a list with one id per line, without headings."""
     rows = max(readings, key=lambda rows: max(map(len, rows)))
     first = next(row for row in rows if any(row))
@@ -273,15 +273,15 @@ def _listed(path: Path, readings: Sequence[Rows], column: str) -> Roster:
         if any(row) and not SUMMARY.fullmatch(next(filter(None, row)))
     ]
     if not found:
-        raise LabError(_empty(path))
+        raise LabError(_empty_message(path))
     _require_no_heading(path, [one.id for _, one in found])
-    return Roster(_each_once(path, found))
+    return Roster(_deduplicate(path, found))
 
 
 def _require_no_heading(path: Path, ids: Sequence[str]) -> None:
     """Refuse a list whose first line is, or may be, the heading of the others."""
     first, others = ids[0], ids[1:]
-    is_named = plain_word(first) in NAMED_OTHERWISE
+    is_named = plain_word(first) in OTHER_HEADINGS
     is_apart = (
         len(others) > 1 and not _has_digit(first) and all(map(_has_digit, others))
     )
@@ -297,13 +297,15 @@ def _has_digit(text: str) -> bool:
     return any(one.isdigit() for one in text)
 
 
-def _each_once(path: Path, found: Iterable[tuple[int, Student]]) -> tuple[Student, ...]:
+def _deduplicate(
+    path: Path, found: Iterable[tuple[int, Student]]
+) -> tuple[Student, ...]:
     """Return the students without repeats; refuse invalid and conflicting ids."""
     known: dict[str, tuple[int, Student]] = {}
     for number, one in found:
         _require_id(path, number, one.id)
         before, other = known.setdefault(one.id.casefold(), (number, one))
-        if other.id != one.id and _others(other) != _others(one):
+        if other.id != one.id and _other_cells(other) != _other_cells(one):
             reason = (
                 f"{path} has {other.id} in row {before} and {one.id} in row {number}: "
                 "ids that differ only in case share a folder on many systems; spell "
@@ -311,11 +313,11 @@ def _each_once(path: Path, found: Iterable[tuple[int, Student]]) -> tuple[Studen
             )
             raise LabError(reason)
     if not known:
-        raise LabError(_empty(path))
+        raise LabError(_empty_message(path))
     return tuple(one for _, one in known.values())
 
 
-def _others(one: Student) -> list[str]:
+def _other_cells(one: Student) -> list[str]:
     """Return the cells of a row other than the id."""
     return [cell for cell in one.row if cell.casefold() != one.id.casefold()]
 
@@ -338,7 +340,7 @@ def _cell(row: Sequence[str], column: int) -> str:
     return row[column] if column < len(row) else ""
 
 
-def _empty(path: Path) -> str:
+def _empty_message(path: Path) -> str:
     return (
         f"{path} lists no student: write one id per line, or a table with a column id"
     )

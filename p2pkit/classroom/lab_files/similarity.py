@@ -21,13 +21,13 @@ from collections.abc import Iterable, Mapping
 from itertools import combinations
 from typing import NamedTuple
 
-RUN = 12
+RUN_TOKENS = 12
 """Tokens per run (k-gram): about a line and a half. Shorter ones match by chance."""
 
-COMMON = 0.5
+COMMON_SHARE = 0.5
 """Share of a class above which a run is too common to count."""
 
-LEAST_RUNS = 10
+MIN_RUNS = 10
 """Minimum number of original runs that a submission needs to be compared."""
 
 _SPACE = {
@@ -78,7 +78,7 @@ def similar(
     pairs = [
         Pair(a, b, len(own[a] & own[b]) / fewer, fewer)
         for a, b in combinations(sorted(own), 2)
-        if (fewer := min(len(own[a]), len(own[b]))) >= LEAST_RUNS
+        if (fewer := min(len(own[a]), len(own[b]))) >= MIN_RUNS
     ]
     found = [pair for pair in pairs if pair.share >= least]
     return sorted(found, key=lambda pair: (-pair.share, pair.one, pair.other))
@@ -91,15 +91,17 @@ def shared_lines(source: str, other: str, stub: str = "") -> set[int]:
     return {
         line
         for at in range(len(words))
-        if tuple(words[at : at + RUN]) in shared
-        for line in lines[at : at + RUN]
+        if tuple(words[at : at + RUN_TOKENS]) in shared
+        for line in lines[at : at + RUN_TOKENS]
     }
 
 
 def runs_of(source: str) -> frozenset[tuple[str, ...]]:
     """Return the runs of tokens in a source; none if it is not Python."""
     words, _ = _tokens(source)
-    return frozenset(tuple(words[at : at + RUN]) for at in range(len(words) - RUN + 1))
+    return frozenset(
+        tuple(words[at : at + RUN_TOKENS]) for at in range(len(words) - RUN_TOKENS + 1)
+    )
 
 
 def _tokens(source: str) -> tuple[list[str], list[int]]:
@@ -123,5 +125,5 @@ def _common(runs: Iterable[frozenset[tuple[str, ...]]]) -> set[tuple[str, ...]]:
     if len(kept) < 3:
         return set()
     counts = Counter(run for mine in kept for run in mine)
-    most = max(2, COMMON * len(kept))
+    most = max(2, COMMON_SHARE * len(kept))
     return {run for run, count in counts.items() if count > most}

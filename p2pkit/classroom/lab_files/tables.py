@@ -15,7 +15,7 @@ from typing import Any
 
 from p2pkit.core import LabError
 from p2pkit.core.libraries import load
-from p2pkit.observe.inputs.tables import decoded, with_new_lines
+from p2pkit.observe.inputs.tables import decoded, normalize_newlines
 
 Rows = list[list[str]]
 
@@ -48,7 +48,7 @@ SEPARATOR_LINE = re.compile(r"\s*sep=.\s*\n", re.IGNORECASE)
 AS_TEXT = re.compile(r'="(.*)"|\'(.+)')
 """The ways to mark 00412 as text in a spreadsheet."""
 
-UNSEEN = dict.fromkeys(map(ord, "\u200b\u200c\u200d\u200e\u200f\u2060\ufeff\0"))
+ZERO_WIDTH = dict.fromkeys(map(ord, "\u200b\u200c\u200d\u200e\u200f\u2060\ufeff\0"))
 """Zero-width characters, which come along when text is copied from a web page."""
 
 
@@ -85,7 +85,7 @@ def read_tables(path: Path) -> tuple[list[Rows], str]:
     text, encoding = decoded(data), ""
     if text is None:
         encoding = _code_page(data)
-        text = with_new_lines(data.decode(encoding, "replace"))
+        text = normalize_newlines(data.decode(encoding, "replace"))
     if "\0" in text:
         reason = f"{path} is neither text nor a workbook: save it as CSV or .xlsx"
         raise LabError(reason)
@@ -150,15 +150,15 @@ def plain_words(text: str) -> frozenset[str]:
 def _split(text: str, separator: str) -> Rows:
     try:
         rows = csv.reader(io.StringIO(text), delimiter=separator, strict=False)
-        return [[_plain(cell) for cell in row] for row in rows]
+        return [[_clean_cell(cell) for cell in row] for row in rows]
     except csv.Error:
         return []
 
 
-def _plain(cell: str) -> str:
-    text = cell.translate(UNSEEN).strip()
-    told = AS_TEXT.fullmatch(text)
-    return (told[1] or told[2] or "").strip() if told else text
+def _clean_cell(cell: str) -> str:
+    text = cell.translate(ZERO_WIDTH).strip()
+    quoted = AS_TEXT.fullmatch(text)
+    return (quoted[1] or quoted[2] or "").strip() if quoted else text
 
 
 def _sheets(path: Path, data: bytes) -> list[Rows]:
@@ -170,12 +170,12 @@ def _sheets(path: Path, data: bytes) -> list[Rows]:
         reason = f"{path} is not a readable workbook: save it as CSV ({error})"
         raise LabError(reason) from error
     return [
-        [[_shown(cell) for cell in row] for row in sheet.iter_rows()]
+        [[_displayed_text(cell) for cell in row] for row in sheet.iter_rows()]
         for sheet in book.worksheets
     ]
 
 
-def _shown(cell: Any) -> str:
+def _displayed_text(cell: Any) -> str:
     """Return a cell as the spreadsheet shows it: 412 may be shown as 00412."""
     value = cell.value
     if value is None:
@@ -185,4 +185,4 @@ def _shown(cell: Any) -> str:
     digits = str(cell.number_format).strip('"')
     if isinstance(value, int) and digits and set(digits) == {"0"}:
         return str(value).zfill(len(digits))
-    return _plain(str(value))
+    return _clean_cell(str(value))

@@ -38,7 +38,7 @@ from p2pkit.classroom.lab_files.release import (
     hidden_cases,
     marked,
     names_in,
-    opened,
+    personalized,
     released,
     run_here,
 )
@@ -46,10 +46,10 @@ from p2pkit.classroom.lab_files.tables import text_of
 from p2pkit.classroom.labs.check import Case, Check, earned
 from p2pkit.classroom.labs.lab import (
     GENERIC,
-    MOST_GUESSES,
-    Desk,
+    MAX_GUESSES,
     Lab,
-    explained,
+    LabSession,
+    as_lab_error,
     find,
     hidden_ticket_of,
     ticket_of,
@@ -81,7 +81,7 @@ class Trial:
 
 
 @dataclass(frozen=True)
-class Proof:
+class TrialResult:
     """The result of a verification trial."""
 
     trial: Trial  # the trial that was run
@@ -114,16 +114,19 @@ def trials_of(
     return trials
 
 
-def verify(trials: list[Trial], jobs: int = 1) -> Iterator[Proof]:
+def verify(trials: list[Trial], jobs: int = 1) -> Iterator[TrialResult]:
     """Run trials, `jobs` at a time, and yield their results in order."""
     with (
-        _order_kept(),
+        _fixed_hash_seed(),
         ProcessPoolExecutor(
-            jobs, get_context("spawn"), initializer=_end_with, initargs=(os.getpid(),)
+            jobs,
+            get_context("spawn"),
+            initializer=_exit_with_parent,
+            initargs=(os.getpid(),),
         ) as pool,
     ):
         try:
-            yield from pool.map(prove, trials)
+            yield from pool.map(run_trial, trials)
         except BrokenProcessPool:
             reason = (
                 "a verifying process ended abruptly: look for an exit call, or code "
@@ -133,7 +136,7 @@ def verify(trials: list[Trial], jobs: int = 1) -> Iterator[Proof]:
 
 
 @contextmanager
-def _order_kept() -> Iterator[None]:
+def _fixed_hash_seed() -> Iterator[None]:
     """Fix the hash seed of processes started in this block, as the grader does.
 
     A wrong answer that depends on set order then loses the same points each time.
@@ -148,31 +151,31 @@ def _order_kept() -> Iterator[None]:
             os.environ[HASH_SEED] = before
 
 
-def _end_with(parent: int) -> None:
+def _exit_with_parent(parent: int) -> None:
     """Make this worker exit when its parent dies or is killed."""
     if sys.platform == "linux":
-        from p2pkit.classroom.sandbox.walls import die_with
+        from p2pkit.classroom.sandbox.walls import die_with_parent
 
-        die_with(parent)
+        die_with_parent(parent)
 
 
-def prove(trial: Trial) -> Proof:
+def run_trial(trial: Trial) -> TrialResult:
     """Run one trial: check its notebook with the visible and hidden cases."""
     try:
-        with explained("the lab raised an error"):
-            return _proved(trial)
+        with as_lab_error("the lab raised an error"):
+            return _run_unguarded(trial)
     except LabError as error:
-        return Proof(trial, {}, (str(error),))
+        return TrialResult(trial, {}, (str(error),))
 
 
-def _proved(trial: Trial) -> Proof:
+def _run_unguarded(trial: Trial) -> TrialResult:
     course, lab = Course(trial.root), find(trial.slug)
-    source = opened(course.source(trial.slug), trial.student)
-    hidden = sound_cases(source, lab)
+    source = personalized(course.source(trial.slug), trial.student)
+    hidden = validated_cases(source, lab)
     if trial.what == NO_WORK:
-        return Proof(trial, {}, tuple(_unearned(source, lab, hidden)))
+        return TrialResult(trial, {}, tuple(_free_points(source, lab, hidden)))
     if trial.what == MUTANTS:
-        return _mutated(trial, source, lab, hidden)
+        return _test_mutants(trial, source, lab, hidden)
     plan = _plan(course, source, trial, lab)
     namespace, problems = _run(plan.notebook)
     if trial.what != SOLUTION:
@@ -183,13 +186,13 @@ def _proved(trial: Trial) -> Proof:
         if check in plan.affected else check.points
         for check in lab
     }  # fmt: skip
-    problems += _compared(lab, points, plan.should_lose)
-    return Proof(trial, points, tuple(problems))
+    problems += _compare_points(lab, points, plan.should_lose)
+    return TrialResult(trial, points, tuple(problems))
 
 
-def _mutated(
+def _test_mutants(
     trial: Trial, source: Any, lab: Lab, hidden: dict[str, list[HiddenCase]]
-) -> Proof:
+) -> TrialResult:
     path = Course(trial.root).source_path(lab.slug).with_name(EQUIVALENT)
     listed, mutants = read_equivalent(path), list(mutants_of(source))
     cases = [(x, case) for x in lab for case in _cases(lab, x, "", hidden[x.id])]
@@ -206,7 +209,7 @@ def _mutated(
         f"{len(tested) - len(left)} of {len(tested)} lose points, "
         f"{len(mutants) - len(tested)} more are listed as equivalent"
     )
-    return Proof(trial, {}, tuple(problems), summary)
+    return TrialResult(trial, {}, tuple(problems), summary)
 
 
 def _run(notebook: Any) -> tuple[dict[str, Any], list[str]]:
@@ -215,7 +218,7 @@ def _run(notebook: Any) -> tuple[dict[str, Any], list[str]]:
     return namespace, run_here(export(notebook), namespace)
 
 
-def sound_cases(source: Any, lab: Lab) -> dict[str, list[HiddenCase]]:
+def validated_cases(source: Any, lab: Lab) -> dict[str, list[HiddenCase]]:
     """Validate a source against its lab, and return its hidden cases by check.
 
     Raises `LabError` if a check has no cell, if a cell's points differ from its
@@ -306,7 +309,7 @@ def _plan(course: Course, source: Any, trial: Trial, lab: Lab) -> _Plan:
     # Skip checks of unchanged code: they already passed with the solution.
     changed = _names_changed(source, wrong)
     affected = tuple(one for one in lab if changed & set(one.names))
-    return _Plan(answered_wrongly(source, wrong), affected, wrong.loses)
+    return _Plan(apply_wrong_answer(source, wrong), affected, wrong.loses)
 
 
 def _names_changed(source: Any, wrong: WrongAnswer) -> set[str]:
@@ -315,7 +318,7 @@ def _names_changed(source: Any, wrong: WrongAnswer) -> set[str]:
     return set().union(*(names_in(cell.source) for cell in cells))
 
 
-def _compared(
+def _compare_points(
     lab: Lab, points: dict[str, float], should_lose: dict[str, float]
 ) -> list[str]:
     problems = []
@@ -331,10 +334,10 @@ def _compared(
 
 # Without work: inheriting, importing or guessing must earn no points.
 
-KIT = Path(__file__).parents[2]
+PACKAGE_DIR = Path(__file__).parents[2]
 
 
-def _unearned(
+def _free_points(
     source: Any, lab: Lab, hidden: dict[str, list[HiddenCase]]
 ) -> Iterator[str]:
     """Yield a message for each way in which a lab awards points without work."""
@@ -342,17 +345,17 @@ def _unearned(
     for module in lab.closed:
         if module not in text:
             yield f"the notebook does not say that {module} is closed"
-    for name, how, notebook in _lazy(source):
+    for name, how, notebook in _no_work_variants(source):
         subject = LocalSubject(_run(notebook)[0], lab.all_closed)
         for check in lab:
             if check.names[:1] == (name,) and check.kind != "question":
                 points = points_of(lab, check, subject, "", hidden[check.id])
                 if points:
                     yield f"check {check.id} gives {points:g} points to {name} {how}"
-    yield from _guessed(lab, _run(source)[0])
+    yield from _guessable_questions(lab, _run(source)[0])
 
 
-def _lazy(source: Any) -> Iterator[tuple[str, str, Any]]:
+def _no_work_variants(source: Any) -> Iterator[tuple[str, str, Any]]:
     """Yield variants of the solution in which one exercise is imported or empty.
 
     Each item is the exercise's name, a description of the variant, and the notebook.
@@ -362,7 +365,7 @@ def _lazy(source: Any) -> Iterator[tuple[str, str, Any]]:
         if not mark.solution or cell.cell_type != "code":
             continue
         for node in ast.parse(stubs[mark.grade_id].source).body:
-            if not isinstance(node, DEFINED) or not _is_open(node):
+            if not isinstance(node, DEFINITIONS) or not _has_stub(node):
                 continue
             ways: dict[str, ast.stmt] = {
                 f"taken from {module}": ast.ImportFrom(
@@ -386,10 +389,10 @@ def _lazy(source: Any) -> Iterator[tuple[str, str, Any]]:
                 yield node.name, how, notebook
 
 
-DEFINED = (ast.ClassDef, ast.FunctionDef)
+DEFINITIONS = (ast.ClassDef, ast.FunctionDef)
 
 
-def _is_open(node: ast.AST) -> bool:
+def _has_stub(node: ast.AST) -> bool:
     """Return whether a syntax node still contains a stub."""
     return "raise NotImplementedError()" in ast.unparse(node)
 
@@ -398,10 +401,10 @@ def _left_empty(node: ast.ClassDef) -> dict[str, ast.stmt]:
     """Return variants of a class: empty, without its stubs, and with no-op stubs."""
     bare, fewer, idle = deepcopy(node), deepcopy(node), deepcopy(node)
     bare.body = [ast.Pass()]
-    fewer.body = [one for one in fewer.body if not _is_open(one)] or [ast.Pass()]
+    fewer.body = [one for one in fewer.body if not _has_stub(one)] or [ast.Pass()]
     for method in idle.body:
         if isinstance(method, ast.FunctionDef):
-            method.body = [ast.Pass() if _is_open(one) else one for one in method.body]
+            method.body = [ast.Pass() if _has_stub(one) else one for one in method.body]
     return {
         "left empty": bare, "without its open methods": fewer,
         "with open methods that do nothing": idle,
@@ -412,18 +415,18 @@ def _modules_with(name: str) -> list[str]:
     """Return the p2pkit modules that define a class or function of that name."""
     form = re.compile(rf"^(class|def) {name}\b", re.MULTILINE)
     return [
-        ".".join(path.relative_to(KIT.parent).with_suffix("").parts)
-        for path in sorted(KIT.rglob("*.py"))
+        ".".join(path.relative_to(PACKAGE_DIR.parent).with_suffix("").parts)
+        for path in sorted(PACKAGE_DIR.rglob("*.py"))
         if path.name != "__init__.py" and form.search(path.read_text("utf-8"))
     ]
 
 
-def _guessed(lab: Lab, solved: dict[str, Any]) -> Iterator[str]:
+def _guessable_questions(lab: Lab, solved: dict[str, Any]) -> Iterator[str]:
     """Yield a message for each question that allows unlimited guesses."""
-    desk = Desk(lab, solved)
+    desk = LabSession(lab, solved)
     for check in lab:
         right = {name: solved.get(name) for name in check.answers}
-        for guess in range(-MOST_GUESSES, 0) if right else ():
+        for guess in range(-MAX_GUESSES, 0) if right else ():
             solved.update(dict.fromkeys(right, guess))
             desk.check(check.id)
         solved.update(right)
@@ -467,7 +470,7 @@ def read_wrong(path: Path) -> WrongAnswer:
         raise LabError(reason) from error
 
 
-def answered_wrongly(source: Any, wrong: WrongAnswer) -> Any:
+def apply_wrong_answer(source: Any, wrong: WrongAnswer) -> Any:
     """Return a source notebook with the mistakes of a wrong answer in it.
 
     Raises `LabError` if an edit does not fit: the solution has changed, or there is no

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from p2pkit.core import LabError, Settings
 from p2pkit.harness import Finding, StudentError, Subject, Verdict, ask
-from p2pkit.harness.subject import TURNS
+from p2pkit.harness.subject import CALL_MONITOR
 from p2pkit.harness.verdict import told_once
 
 Kind = Literal["one peer", "simulated", "cost", "lossy", "sockets", "question"]
@@ -84,7 +84,7 @@ class Check:
 
     def examine(self, subject: Subject, case: Case) -> Verdict:
         """Run the check; an error in the code under test becomes a verdict."""
-        TURNS.ended = ()
+        CALL_MONITOR.ended = ()
         try:
             if self.names and self.kind != "question":  # questions are about runs
                 subject.require_own(self.names)
@@ -123,10 +123,10 @@ def check(
     ('1.1', 6)
     """
 
-    def made(judge: Judge) -> Check:
+    def decorate(judge: Judge) -> Check:
         return Check(id, sentence, points, kind, judge, given, needs, names)
 
-    return made
+    return decorate
 
 
 def checks_in(module: ModuleType) -> tuple[Check, ...]:
@@ -191,7 +191,7 @@ def exact(subject: Subject, case: Case, name: str, truth: float, what: str) -> V
     answer = number_of(subject, name)
     finding = ask(
         f"`{name}`: how many {what}", answer == truth,
-        "the value from your own run", _said(answer),
+        "the value from your own run", _format_answer(answer),
         "repeat the run with `lab.run()`, and count in its journal",
     )  # fmt: skip
     return Verdict((finding,), case["seed"])
@@ -203,7 +203,7 @@ def near(subject: Subject, case: Case, name: str, truth: float, what: str) -> Ve
     finding = ask(
         f"`{name}`: which share is {what}",
         answer is not None and abs(answer - truth) <= HALF_PERCENT,
-        "a share between 0 and 1, within 0.005", _said(answer),
+        "a share between 0 and 1, within 0.005", _format_answer(answer),
         "is it a share, such as 0.25, and not 25?",
     )  # fmt: skip
     return Verdict((finding,), case["seed"])
@@ -218,31 +218,33 @@ def together(
     """
     finding = ask(
         f"{', '.join(f'`{name}`' for name in truths)} are all correct",
-        all(found(subject, name, *truth, "").holds for name, truth in truths.items()),
+        all(answer_finding(subject, name, *truth, "").holds for name, truth in truths.items()),
         "the values from your own run; they count only together",
-        ", ".join(_said(number_of(subject, name)) for name in truths),
+        ", ".join(_format_answer(number_of(subject, name)) for name in truths),
         "compute each from the journal of `lab.run()`; a share is 0.25, not 25",
     )  # fmt: skip
     return Verdict((finding,), case["seed"])
 
 
-def found(subject: Subject, name: str, truth: float, room: float, what: str) -> Finding:
+def answer_finding(
+    subject: Subject, name: str, truth: float, room: float, what: str
+) -> Finding:
     """Return a finding for one of several answers, with the tolerance `room`."""
     answer = number_of(subject, name)
     return ask(
         f"{name}: {what}",
         answer is not None and abs(answer - truth) <= room + ROUNDING,
-        "the value from your own run", _said(answer),
+        "the value from your own run", _format_answer(answer),
         "repeat the run with `lab.run()`, and read its events and its journal",
     )  # fmt: skip
 
 
 def number_of(subject: Subject, name: str) -> float | None:
     """Return an answer as a float, or None if it is not a number."""
-    return real(subject.value(name))
+    return as_number(subject.value(name))
 
 
-def real(answer: Any) -> float | None:
+def as_number(answer: Any) -> float | None:
     """Convert a student's value to a float; return None if it is not a number."""
     if isinstance(answer, bool) or not isinstance(answer, Real):
         return None
@@ -252,5 +254,5 @@ def real(answer: Any) -> float | None:
         return None
 
 
-def _said(answer: float | None) -> str:
+def _format_answer(answer: float | None) -> str:
     return "no number yet" if answer is None else f"{answer:g}"

@@ -18,18 +18,24 @@ from pkgutil import iter_modules
 from typing import Any
 
 from p2pkit.classroom.labs.challenge import Challenge, Score
-from p2pkit.classroom.labs.check import Case, Check, earned, real
-from p2pkit.classroom.labs.telling import NO_PICTURES, Line, NotYet, Told, show
+from p2pkit.classroom.labs.check import Case, Check, as_number, earned
+from p2pkit.classroom.labs.telling import (
+    NO_PICTURES,
+    CheckReport,
+    NotYet,
+    UnquotedText,
+    show,
+)
 from p2pkit.core import LabError, Rng, Settings
 from p2pkit.core.driver import seeded
 from p2pkit.harness import LocalSubject, Run, Subject, Verdict, empty_run, seed_of
 from p2pkit.harness.playback import Playback
-from p2pkit.harness.run import collected
-from p2pkit.harness.subject import PATIENCE, TURNS, Endless, watched
+from p2pkit.harness.run import collect_runs
+from p2pkit.harness.subject import CALL_MONITOR, MAX_STUCK_CHECKS, Endless, watched
 
-ROOM = "p2pkit.classroom.labs"
+LABS_PACKAGE = "p2pkit.classroom.labs"
 
-WAITS = "This check runs once that one earns points"
+SKIPPED_SUFFIX = "This check runs once that one earns points"
 """The end of the message for a check that is skipped for a failed prerequisite."""
 
 CLASSROOM = "p2pkit.classroom"
@@ -60,14 +66,14 @@ class Lab:
         if "p2pkit.protocols" in self.closed:  # it exports the systems' protocols too
             found.append("p2pkit.systems")
         if CLASSROOM in self.closed:
-            rooms = {
+            packages = {
                 one.name for one in iter_modules(import_module(CLASSROOM).__path__)
             }
             # While a lab is graded, `random` and `time` are those of the sandbox.
             found += [
-                f"{CLASSROOM}.{one}" for one in sorted(rooms - {"labs", "sandbox"})
+                f"{CLASSROOM}.{one}" for one in sorted(packages - {"labs", "sandbox"})
             ]
-            found += [f"{ROOM}.{slug}" for slug in slugs() if slug != self.slug]
+            found += [f"{LABS_PACKAGE}.{slug}" for slug in slugs() if slug != self.slug]
         return (*found, *sorted({check.judge.__module__ for check in self.checks}))
 
     def __getitem__(self, check_id: str) -> Check:
@@ -92,7 +98,7 @@ class Lab:
 
     def parameters(self, ticket: str) -> Settings:
         """Return the parameters that a student's ticket determines."""
-        with explained(f"cannot draw the parameters of {self.slug}"):
+        with as_lab_error(f"cannot draw the parameters of {self.slug}"):
             return self.draw(seeded(self.slug, ticket, "parameters"))
 
     def case(
@@ -127,19 +133,21 @@ class Lab:
             visible = Case(case.parameters, seed, first.given)
             found = self.examine(first_id, subject, visible)
             if found.share == 0:  # report an infinite loop immediately
-                return found if TURNS.ended else waits_for(first, case.seed)
+                return (
+                    found if CALL_MONITOR.ended else skipped_verdict(first, case.seed)
+                )
         return check.examine(subject, case)
 
 
-def waits_for(first: Check, seed: int) -> Verdict:
+def skipped_verdict(first: Check, seed: int) -> Verdict:
     """Return the verdict for a check whose prerequisite earns nothing."""
-    reason = f"check {first.id} comes first: {first.sentence}. {WAITS}"
+    reason = f"check {first.id} comes first: {first.sentence}. {SKIPPED_SUFFIX}"
     return Verdict(seed=seed, stopped=reason)
 
 
-def look_in(folder: Path) -> None:
+def add_lab_folder(folder: Path) -> None:
     """Add a folder of lab packages to this process's search path."""
-    places = import_module(ROOM).__path__
+    places = import_module(LABS_PACKAGE).__path__
     if str(folder.absolute()) not in places:
         places.append(str(folder.absolute()))
 
@@ -157,9 +165,9 @@ def in_order(names: Iterable[str]) -> list[str]:
 
 def slugs() -> list[str]:
     """Return the names of all labs, in order."""
-    room = import_module(ROOM)
+    package = import_module(LABS_PACKAGE)
     return in_order(
-        one.name for one in iter_modules(room.__path__) if one.name[:3] == "lab"
+        one.name for one in iter_modules(package.__path__) if one.name[:3] == "lab"
         and one.name[3:4].isdigit()
     )  # fmt: skip
 
@@ -172,8 +180,8 @@ def find(slug: str) -> Lab:
     if slug not in slugs():
         reason = f"there is no lab {slug!r}; there are {', '.join(slugs())}"
         raise LabError(reason)
-    with explained(f"cannot load {slug}"):
-        lab = getattr(import_module(f"{ROOM}.{slug}"), "LAB", None)
+    with as_lab_error(f"cannot load {slug}"):
+        lab = getattr(import_module(f"{LABS_PACKAGE}.{slug}"), "LAB", None)
     if not isinstance(lab, Lab) or lab.slug != slug:
         reason = f'the __init__.py of {slug} must define LAB = Lab(slug="{slug}", ...)'
         raise LabError(reason)
@@ -181,7 +189,7 @@ def find(slug: str) -> Lab:
 
 
 @contextmanager
-def explained(what: str) -> Iterator[None]:
+def as_lab_error(what: str) -> Iterator[None]:
     """Turn an exception in a lab's code into a `LabError` with its file and line."""
     try:
         yield
@@ -191,10 +199,10 @@ def explained(what: str) -> Iterator[None]:
         frames = traceback.extract_tb(error.__traceback__)
         own = [one for one in frames if re.search(r"[/\\]lab\d\w*[/\\]", one.filename)]
         last = (own or frames)[-1]
-        file, line, said = last.filename, last.lineno, str(error)
+        file, line, text = last.filename, last.lineno, str(error)
         if isinstance(error, SyntaxError) and error.filename:
-            file, line, said = error.filename, error.lineno, error.msg
-        reason = f"{what}: {file}, line {line}: {type(error).__name__}: {said}"
+            file, line, text = error.filename, error.lineno, error.msg
+        reason = f"{what}: {file}, line {line}: {type(error).__name__}: {text}"
         raise LabError(reason) from error
 
 
@@ -207,7 +215,7 @@ GENERIC = "generic"
 """The ticket of a notebook that is not personalized."""
 
 
-class Desk:
+class LabSession:
     """A lab session, bound to the namespace of a notebook.
 
     `lab`: the lab. `namespace`: ``globals()`` of the notebook. `student`: the student's
@@ -257,12 +265,12 @@ class Desk:
         parameters = self.parameters
         case = Case(parameters, getattr(parameters, "seed", 0))
         try:
-            with watched(_patience()):
+            with watched(_watchdog_checks()):
                 return self._lab.experiment(self._subject, case)
         except LabError as error:
             show(NotYet(error))
         except Endless:
-            show(NotYet(LabError(LONG)))
+            show(NotYet(LabError(TIMEOUT_MESSAGE)))
         return empty_run()
 
     def check(self, check_id: str) -> float:
@@ -270,7 +278,7 @@ class Desk:
         verdict = self._examine(check_id)
         check = self._lab[check_id]
         points = earned(check.points, verdict)
-        show(Told(check, verdict, points, self._note(check)))
+        show(CheckReport(check, verdict, points, self._parity_warning(check)))
         return points
 
     def replay(self, check_id: str, number: int | None = None) -> Playback:
@@ -282,7 +290,7 @@ class Desk:
         Raises `LabError` if the check has no such run.
         """
         check, case = self._lab[check_id], self._lab.case(check_id, self._ticket)
-        with collected() as runs, watched(_patience()):
+        with collect_runs() as runs, watched(_watchdog_checks()):
             verdict = check.examine(self._subject, case)
         if not runs:
             why = verdict.stopped or "it runs no nodes, so it has no messages"
@@ -297,41 +305,47 @@ class Desk:
             reason = f"check {check_id} has no run {number!r}: use 1 to {len(runs)}"
             raise LabError(reason)
         other = f'; lab.replay("{check_id}", N) shows run N' if len(runs) > 1 else ""
-        show(Line(f"Run {number} of {len(runs)} of check {check_id}{other}."))
+        show(UnquotedText(f"Run {number} of {len(runs)} of check {check_id}{other}."))
         playback: Playback = runs[number - 1].playback()
         return playback
 
-    def compare(self, prediction: object, result: float | None, what: str) -> Line:
+    def compare(
+        self, prediction: object, result: float | None, what: str
+    ) -> UnquotedText:
         """Return a prediction next to the result, which stays hidden without one.
 
         `result` is None while it needs code that is not written yet; `what` names it.
         """
         if prediction is None:
-            return Line("Enter your prediction above and run its cell, then this one.")
+            return UnquotedText(
+                "Enter your prediction above and run its cell, then this one."
+            )
         if result is None:
-            return Line("The result needs your code: finish the exercise above first.")
-        guess, truth = real(prediction), real(result)
+            return UnquotedText(
+                "The result needs your code: finish the exercise above first."
+            )
+        guess, truth = as_number(prediction), as_number(result)
         off = f" (off by {abs(guess / truth - 1):.0%})" if guess and truth else ""
-        said = result if truth is None else f"{round(truth, 5):,g}"
-        return Line(f"{what}: {said}. You predicted {prediction!r}{off}.")
+        text = result if truth is None else f"{round(truth, 5):,g}"
+        return UnquotedText(f"{what}: {text}. You predicted {prediction!r}{off}.")
 
     def challenge(self) -> Score:
         """Score your class `Challenger` in the lab's open challenge, for no points.
 
         Raises `LabError` if the lab has no challenge.
         """
-        module = f"{ROOM}.{self._lab.slug}.challenge"
+        module = f"{LABS_PACKAGE}.{self._lab.slug}.challenge"
         if find_spec(module) is None:
             reason = f"{self._lab.slug} has no open challenge"
             raise LabError(reason)
         challenge: Challenge = import_module(module).CHALLENGE
-        with collected() as runs:
+        with collect_runs() as runs:
             try:
-                with watched(_patience()):
+                with watched(_watchdog_checks()):
                     value = challenge.measure(self._subject)
             except (LabError, Endless) as error:
                 last = runs[-1] if runs else empty_run()
-                return Score(challenge, None, last, str(error) or LONG)
+                return Score(challenge, None, last, str(error) or TIMEOUT_MESSAGE)
         return Score(challenge, round(value, 2), runs[-1] if runs else empty_run())
 
     def hidden(self, check_id: str, **given: Any) -> float:
@@ -342,18 +356,20 @@ class Desk:
         visible = self._seen.get(check_id) or self._examine(check_id)
         ticket = hidden_ticket_of(self._student, course_secret())
         case = self._lab.case(check_id, self._ticket, ticket, given)
-        return earned(self._lab[check_id].points, visible, self._judged(check_id, case))
+        return earned(
+            self._lab[check_id].points, visible, self._run_case(check_id, case)
+        )
 
     def grade(self) -> float:
         """Run all visible checks, show their verdicts, and return the total points."""
         return round(sum(self.check(check.id) for check in self._lab), 2)
 
     def _examine(self, check_id: str) -> Verdict:
-        verdict = self._judged(check_id, self._lab.case(check_id, self._ticket))
+        verdict = self._run_case(check_id, self._lab.case(check_id, self._ticket))
         self._seen[check_id] = verdict
         return verdict
 
-    def _note(self, check: Check) -> str:
+    def _parity_warning(self, check: Check) -> str:
         """Return why the grader may give fewer points than this check, or ""."""
         history = self._names.get("In", [])  # IPython's input history
         if not history:
@@ -362,22 +378,22 @@ class Desk:
 
         return warning(check, history, self._observed)
 
-    def _judged(self, check_id: str, case: Case) -> Verdict:
+    def _run_case(self, check_id: str, case: Case) -> Verdict:
         """Run a check with a watchdog, and limit the guesses at a question."""
         check, subject = self._lab[check_id], self._subject
         guesses = GUESSES.setdefault(
             (self._lab.slug, self._ticket, check_id), Guesses()
         )
         answers = [self._names.get(one) for one in check.answers]
-        said = repr(answers) if any(one is not None for one in answers) else ""
-        if check.kind == "question" and guesses.is_over(said):
-            return Verdict(seed=case.seed, stopped=NO_MORE)
+        text = repr(answers) if any(one is not None for one in answers) else ""
+        if check.kind == "question" and guesses.exceeds_limit(text):
+            return Verdict(seed=case.seed, stopped=NO_MORE_GUESSES)
         try:
-            with watched(_patience()):
+            with watched(_watchdog_checks()):
                 verdict = self._lab.examine(check_id, subject, case)
         except Endless:
-            return Verdict(seed=case.seed, stopped=LONG)
-        guesses.note(said, verdict)
+            return Verdict(seed=case.seed, stopped=TIMEOUT_MESSAGE)
+        guesses.record(text, verdict)
         return verdict
 
     def __repr__(self) -> str:
@@ -385,19 +401,19 @@ class Desk:
         return f"<{self._lab.slug}{whose}: {self._lab.points:g} points>"
 
 
-def _patience() -> int:
+def _watchdog_checks() -> int:
     """Return the watchdog's timeout in checks; shorter in non-interactive runs."""
-    return PATIENCE // 2 if os.environ.get(NO_PICTURES) else PATIENCE
+    return MAX_STUCK_CHECKS // 2 if os.environ.get(NO_PICTURES) else MAX_STUCK_CHECKS
 
 
 # Guesses: wrong answers to questions, remembered until the kernel restarts.
 
-LONG = "a call of your code took several seconds: does a loop never stop?"
+TIMEOUT_MESSAGE = "a call of your code took several seconds: does a loop never stop?"
 
-MOST_GUESSES = 3
+MAX_GUESSES = 3
 
-NO_MORE = (
-    f"{MOST_GUESSES} different answers were wrong, so this check says no more. Compute "
+NO_MORE_GUESSES = (
+    f"{MAX_GUESSES} different answers were wrong, so this check says no more. Compute "
     "the answer from your own run, then restart the kernel and run all cells to "
     "check it again. A correct answer counts in any case"
 )
@@ -410,24 +426,24 @@ class Guesses:
     best: float = 0.0  # the largest share so far
     wrong: set[str] = field(default_factory=set)
 
-    def is_over(self, said: str) -> bool:
+    def exceeds_limit(self, text: str) -> bool:
         """Return whether a new answer would exceed the guess limit."""
-        return len(self.wrong) >= MOST_GUESSES and said not in self.wrong
+        return len(self.wrong) >= MAX_GUESSES and text not in self.wrong
 
-    def note(self, said: str, verdict: Verdict) -> None:
+    def record(self, text: str, verdict: Verdict) -> None:
         """Record an answer's score, if the answer was actually checked."""
         if verdict.share > self.best:
             self.best = verdict.share
             self.wrong.clear()
-        elif said and verdict.share < 1 and verdict.findings:
-            self.wrong.add(said)
+        elif text and verdict.share < 1 and verdict.findings:
+            self.wrong.add(text)
 
 
 GUESSES: dict[tuple[str, str, str], Guesses] = {}
 """Guesses by lab, ticket and check; reopening the lab does not reset them."""
 
 
-def opening(room: str) -> Callable[..., Desk]:
+def opening(room: str) -> Callable[..., LabSession]:
     """Return the `open` function of the lab in the package named `room`.
 
     The lab is looked up only when it is opened: a sandboxed node has by then a copy
@@ -436,9 +452,9 @@ def opening(room: str) -> Callable[..., Desk]:
 
     def open(
         namespace: Mapping[str, Any], student: str = "", ticket: str = GENERIC
-    ) -> Desk:
-        """Open this lab in a notebook's namespace; see `Desk`."""
-        return Desk(sys.modules[room].LAB, namespace, student, ticket)
+    ) -> LabSession:
+        """Open this lab in a notebook's namespace; see `LabSession`."""
+        return LabSession(sys.modules[room].LAB, namespace, student, ticket)
 
     return open
 
@@ -475,14 +491,17 @@ def ticket_of(student: str, secret: str) -> str:
     >>> ticket_of("ada", "a secret") == ticket_of("ada", "another")
     False
     """
-    return _words("visible", student, secret) if student else GENERIC
+    return _derive_ticket("visible", student, secret) if student else GENERIC
 
 
 def hidden_ticket_of(student: str, secret: str) -> str:
     """Return the ticket that seeds a student's hidden cases."""
-    return _words("hidden", student, secret)
+    return _derive_ticket("hidden", student, secret)
 
 
-def _words(purpose: str, student: str, secret: str) -> str:
+def _derive_ticket(purpose: str, student: str, secret: str) -> str:
     text = f"{purpose}/{student}".encode()
     return hmac.new(secret.encode(), text, sha256).hexdigest()[:TICKET_DIGITS]
+
+
+Desk = LabSession  # its public name in earlier releases

@@ -17,7 +17,7 @@ from p2pkit.core.libraries import load
 from p2pkit.harness import Chart, Exchange, Finding, Overlay, Picture, Verdict
 from p2pkit.observe.frames import Flight
 
-SHORT = 60
+MAX_MEASURED_CHARS = 60
 """Maximum length of a measured value that is shown for a passed finding."""
 
 WIDTH = "44em"
@@ -34,7 +34,7 @@ COLORS = {"yes": "#1a8f5a", "part": "#b87900", "no": "#d9402a"}
 
 
 @dataclass(frozen=True)
-class Told:
+class CheckReport:
     """A check with its verdict and points, ready for display."""
 
     check: Check  # the check that was run
@@ -62,11 +62,15 @@ class Told:
             yield from (f"    {line}" for line in verdict.events)
 
     def _repr_html_(self) -> str:
-        note = f"<p><b>Mind: {prose(_ended(self.note))}</b></p>" if self.note else ""
-        return note + told_html(self.check, self.verdict, self.points)
+        note = (
+            f"<p><b>Mind: {text_html(_punctuated(self.note))}</b></p>"
+            if self.note
+            else ""
+        )
+        return note + verdict_html(self.check, self.verdict, self.points)
 
 
-class Line(str):
+class UnquotedText(str):
     """A string that a notebook shows without quotes."""
 
     __slots__ = ()
@@ -82,16 +86,16 @@ class NotYet:
         self.error = error
 
     def __repr__(self) -> str:
-        return f"Not yet: {_ended(str(self.error))}"
+        return f"Not yet: {_punctuated(str(self.error))}"
 
     def _repr_html_(self) -> str:
         lines = getattr(self.error, "own_lines", "")
-        below = _lines("Your lines", lines.splitlines()) if lines else ""
+        below = _details_html("Your lines", lines.splitlines()) if lines else ""
         return f"<p>{escape(repr(self))}</p>{below}"
 
 
 @dataclass(frozen=True)
-class Drawn:
+class NotebookPicture:
     """A picture for display in a notebook, or a placeholder while it is empty."""
 
     picture: Picture
@@ -116,27 +120,29 @@ def show(what: Any) -> None:
         display(what)  # type: ignore[no-untyped-call]
 
 
-def told_html(check: Check, verdict: Verdict, points: float) -> str:
+def verdict_html(check: Check, verdict: Verdict, points: float) -> str:
     """Return a verdict as HTML without scripts or external resources."""
     mark = "yes" if points >= check.points else "part" if points else "no"
     parts = [
         f'<div style="border-left:4px solid {COLORS[mark]};padding:2px 12px;'
         f'margin:6px 0;background:{COLORS[mark]}14">',
-        _sign(mark),
-        f"<b>{escape(check.id)}</b> {prose(check.sentence)} "
+        _mark_html(mark),
+        f"<b>{escape(check.id)}</b> {text_html(check.sentence)} "
         f"<b>{points:g} of {check.points:g} points</b>",
     ]
     if verdict.stopped:
-        parts.append(f"<p>Not examined: {prose(_ended(verdict.stopped))}</p>")
+        parts.append(f"<p>Not examined: {text_html(_punctuated(verdict.stopped))}</p>")
     if verdict.own_lines:
-        parts.append(_lines("Your lines", verdict.own_lines.splitlines()))
-    parts += [_finding(one) for one in verdict.findings]
+        parts.append(_details_html("Your lines", verdict.own_lines.splitlines()))
+    parts += [_finding_html(one) for one in verdict.findings]
     if verdict.share < 1 and verdict.events:
         title = f"The last that happened (seed {verdict.seed})"
-        parts.append(_lines(title, list(verdict.events)))
+        parts.append(_details_html(title, list(verdict.events)))
     if verdict.share < 1 and verdict.events:
         replay = f'`from p2pkit import watch; watch(lab.replay("{check.id}"))`'
-        parts.append(f"<p>To step through this check's messages: {prose(replay)}</p>")
+        parts.append(
+            f"<p>To step through this check's messages: {text_html(replay)}</p>"
+        )
     parts += [picture_html(one) for one in verdict.pictures]
     return "\n".join([*parts, "</div>"])
 
@@ -161,26 +167,26 @@ def _is_blank(picture: Picture) -> bool:
     return isinstance(picture, Overlay) and not picture.links and not picture.way
 
 
-def _ended(text: str) -> str:
+def _punctuated(text: str) -> str:
     """Return the text with a final period, unless it ends in punctuation."""
     return text if text.endswith((".", "?", "!")) else f"{text}."
 
 
-def prose(text: str) -> str:
+def text_html(text: str) -> str:
     """Return text as escaped HTML, with backticked spans as code."""
     return re.sub(r"`([^`]+)`", r"<code>\1</code>", escape(text))
 
 
-def _sign(mark: str) -> str:
+def _mark_html(mark: str) -> str:
     return f'<b style="color:{COLORS[mark]}">{MARKS[mark]}</b>'
 
 
-def _finding(one: Finding) -> str:
-    sign = _sign(_mark(one))
+def _finding_html(one: Finding) -> str:
+    sign = _mark_html(_mark(one))
     details = "".join(
-        f"<br><small>{name}: {prose(text)}</small>" for name, text in _details(one)
+        f"<br><small>{name}: {text_html(text)}</small>" for name, text in _details(one)
     )
-    return f'<p style="margin:4px 0">{sign} {prose(one.claim)}{details}</p>'
+    return f'<p style="margin:4px 0">{sign} {text_html(one.claim)}{details}</p>'
 
 
 def _mark(one: Finding) -> str:
@@ -192,13 +198,13 @@ def _mark(one: Finding) -> str:
 def _details(one: Finding) -> Iterator[tuple[str, str]]:
     if one.expected and not one.holds:
         yield "expected", one.expected
-    if one.measured and not (one.holds and len(one.measured) > SHORT):
+    if one.measured and not (one.holds and len(one.measured) > MAX_MEASURED_CHARS):
         yield "measured", one.measured
     if one.hint and not one.holds:
         yield "try", one.hint
 
 
-def _lines(title: str, lines: list[str]) -> str:
+def _details_html(title: str, lines: list[str]) -> str:
     text = escape("\n".join(lines))
     return f"<details open><summary>{title}</summary><pre>{text}</pre></details>"
 
@@ -208,7 +214,7 @@ def _lines(title: str, lines: list[str]) -> str:
 # The drawing libraries are imported with the first picture: checking does not need
 # them, and starts in half the time without.
 
-MOST_MARKS = 30
+MAX_MARKERS = 30
 """Maximum number of points of a curve that is drawn with markers."""
 
 LINK_COLOR = "#444444"
@@ -248,8 +254,10 @@ def _overlay(one: Overlay) -> str:
         for entry in drawn.legend
         if entry.mark != "ramp"
     )
-    strands = tuple(strand._replace(color=LINK_COLOR) for strand in drawn.strands)
-    return write_svg(drawn._replace(caption=one.title, legend=legend, strands=strands))
+    strands = tuple(strand._replace(color=LINK_COLOR) for strand in drawn.edge_groups)
+    return write_svg(
+        drawn._replace(caption=one.title, legend=legend, edge_groups=strands)
+    )
 
 
 def _chart(one: Chart) -> str:
@@ -266,7 +274,7 @@ def _chart(one: Chart) -> str:
                 ys,
                 dashes,
                 color=color,
-                marker=mark if len(xs) <= MOST_MARKS else "",
+                marker=mark if len(xs) <= MAX_MARKERS else "",
                 label=curve.name,
             )
         ax.legend(frameon=False, fontsize=8)
@@ -283,7 +291,7 @@ def _exchange(one: Exchange) -> str:
     from p2pkit.view.lamport import space_time
 
     flights = [
-        Flight(sent_s, heard_s if heard_s >= 0 else None, source, target, said, b"")
-        for sent_s, heard_s, source, target, said in one.arrows
+        Flight(sent_s, heard_s if heard_s >= 0 else None, source, target, label, b"")
+        for sent_s, heard_s, source, target, label in one.arrows
     ]
     return space_time(flights).svg()

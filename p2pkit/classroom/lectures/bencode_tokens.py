@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from p2pkit.core import LabError
 
-SHOWN = 16
+COLUMN_WIDTH = 16
 """Width in characters of the column that shows a token."""
 
 
@@ -90,7 +90,7 @@ def bencode_outline(data: bytes) -> str:
 
 def _readable(raw: bytes) -> str:
     text = raw.decode("latin-1")
-    is_text = raw.isascii() and text.isprintable() and len(text) < SHOWN
+    is_text = raw.isascii() and text.isprintable() and len(text) < COLUMN_WIDTH
     return text if is_text else text.partition(":")[0] + ":..."
 
 
@@ -104,7 +104,7 @@ def _scalar(data: bytes, at: int) -> tuple[bytes, str]:
         start, length = colon + 1, int(data[at:colon])
         text = data[start : start + length]
         if 0 <= length == len(text):
-            return data[at : start + length], _shown(text)
+            return data[at : start + length], _describe_string(text)
     except ValueError:
         pass
     reason = (
@@ -114,7 +114,7 @@ def _scalar(data: bytes, at: int) -> tuple[bytes, str]:
     raise LabError(reason)
 
 
-def _shown(text: bytes) -> str:
+def _describe_string(text: bytes) -> str:
     if text and text.isascii() and text.decode().isprintable():
         return repr(text.decode())
     return f"{len(text)} bytes {text.hex()[:8]}"

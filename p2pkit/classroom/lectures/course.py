@@ -32,7 +32,7 @@ PARTS = {
 LECTURES = "lectures"
 """The folder of the student's copies."""
 
-RECORD = ".copied"
+ORIGINALS = ".copied"
 """Subfolder in which `update` keeps a copy of each file, to detect edits."""
 
 LINK = re.compile(r"(?<=\]\()(?![a-z]+:)[^)#\s]+")
@@ -119,7 +119,7 @@ def update(folder: Path, files: Mapping[str, bytes]) -> list[str]:
     An unedited copy is replaced by its newer version, or removed if the course dropped
     or moved it. Returns the edited files that a newer version would have replaced.
     """
-    record = folder / RECORD
+    record = folder / ORIGINALS
     written = {
         path.relative_to(record).as_posix(): path.read_bytes()
         for path in record.rglob("*")

@@ -73,7 +73,7 @@ def _parts(layer: Any, fields: list[Any]) -> list[tuple[bytes, str, str]]:
             for token in bencode_tokens(layer.self_build())
         ]
     if getattr(layer, "keyed", ()):
-        return _around_a_map(layer, fields, layer.self_build())
+        return _keyed_layer_parts(layer, fields, layer.self_build())
     parts: list[tuple[bytes, str, str]] = []
     names: list[str] = []
     values: list[str] = []
@@ -85,7 +85,7 @@ def _parts(layer: Any, fields: list[Any]) -> list[tuple[bytes, str, str]]:
     return parts
 
 
-def _around_a_map(
+def _keyed_layer_parts(
     layer: Any, fields: list[Any], whole: bytes
 ) -> list[tuple[bytes, str, str]]:
     """Return a layer's leading field, and its map as one undivided row."""

@@ -15,21 +15,21 @@ from pathlib import Path
 from typing import Any
 
 from p2pkit.classroom.lectures.packet_anatomy import first_with
-from p2pkit.classroom.lectures.wireshark_view import STORED, view_by_tshark
+from p2pkit.classroom.lectures.wireshark_view import STORED_VIEWS, view_by_tshark
 from p2pkit.cluster import Cluster
 from p2pkit.core import Id
 from p2pkit.observe.capture import Packets
 from p2pkit.observe.capture import packets as samples
-from p2pkit.observe.capture.packets import scapy_room
+from p2pkit.observe.capture.packets import import_layers
 from p2pkit.observe.membership import agreement
 from p2pkit.protocols import Gnutella, Kademlia, Plumtree, Swim
 
 SEED = 7
-WORDS = "a small world.txt"
+FILE_NAME = "a small world.txt"
 TORRENT = Id.parse(bytes(range(20)))
 
 
-def small(protocol_class: type[Any], nodes: int, **options: Any) -> Cluster:
+def small_cluster(protocol_class: type[Any], nodes: int, **options: Any) -> Cluster:
     """Return a cluster in a private network, where packets have realistic sizes."""
     fixed: dict[str, Any] = {"seed": SEED, "network": "private", "progress": "none"}
     return Cluster(protocol_class, nodes, 2, **fixed, **options)
@@ -37,7 +37,7 @@ def small(protocol_class: type[Any], nodes: int, **options: Any) -> Cluster:
 
 def kademlia(path: Path) -> None:
     """Capture six nodes joining two, then a put, get, announce, lookup and ping."""
-    with small(Kademlia, 2) as cluster, cluster.capture(path, overwrite=True):
+    with small_cluster(Kademlia, 2) as cluster, cluster.capture(path, overwrite=True):
         cluster.add(6)
         assert cluster[5].get(cluster[1].put(b"hello")) == b"hello"
         cluster[2].announce(TORRENT, 6999)
@@ -48,7 +48,7 @@ def kademlia(path: Path) -> None:
 
 def swim(path: Path) -> None:
     """Capture two members joining three, then a crash and its dissemination."""
-    with small(Swim, 3) as cluster, cluster.capture(path, overwrite=True):
+    with small_cluster(Swim, 3) as cluster, cluster.capture(path, overwrite=True):
         cluster.add(2)
         cluster.wait_ready()
         cluster.kill(4)
@@ -57,8 +57,8 @@ def swim(path: Path) -> None:
 
 def forged(path: Path) -> None:
     """Capture spoofed queries: the victim gets the token, and a guessed one fails."""
-    bench, krpc = scapy_room("workbench"), scapy_room("krpc").KRPC
-    with small(Kademlia, 3) as cluster:
+    bench, krpc = import_layers("workbench"), import_layers("krpc").KRPC
+    with small_cluster(Kademlia, 3) as cluster:
         cluster.wait_ready()
         victim, node = cluster.addresses[1], cluster.addresses[2]
         headers = bench.IP(src=victim[0], dst=node[0])
@@ -73,9 +73,9 @@ def forged(path: Path) -> None:
 
 def gnutella(path: Path) -> None:
     """Capture a servent that restarts, reconnects, searches and fetches a file."""
-    with small(Gnutella, 6, port=6346) as cluster:
+    with small_cluster(Gnutella, 6, port=6346) as cluster:
         cluster.wait_ready()
-        cluster[4].share(WORDS, b"abc" * 500)
+        cluster[4].share(FILE_NAME, b"abc" * 500)
         with cluster.capture(path, overwrite=True):
             cluster.kill(1)
             cluster.restart(1)
@@ -88,7 +88,7 @@ def gnutella(path: Path) -> None:
 
 def plumtree(path: Path) -> None:
     """Capture three broadcasts; the first one builds the tree."""
-    with small(Plumtree, 6) as cluster:
+    with small_cluster(Plumtree, 6) as cluster:
         cluster.wait_ready()
         with cluster.capture(path, overwrite=True):
             for word in (b"one", b"two", b"three"):
@@ -99,7 +99,7 @@ def plumtree(path: Path) -> None:
 SAMPLES = {one.__name__: one for one in (forged, gnutella, kademlia, plumtree, swim)}
 """The function that generates each sample, by name."""
 
-LOOKED_AT = {"kademlia": "query find_node 00010203", "gnutella": "Gnutella Ping"}
+DISSECTED = {"kademlia": "query find_node 00010203", "gnutella": "Gnutella Ping"}
 """For each sample, the summary of the packet whose Wireshark dissection is stored."""
 
 
@@ -114,10 +114,10 @@ def make(folder: Path) -> list[Path]:
     return made
 
 
-def seen_by_wireshark() -> dict[str, dict[int, str]]:
+def tshark_dissections() -> dict[str, dict[int, str]]:
     """Return tshark's dissections of the packets that the lectures show."""
     found = {}
-    for name, summary in LOOKED_AT.items():
+    for name, summary in DISSECTED.items():
         packets = Packets.sample(name)
         index = first_with(packets, summary)
         found[name] = {index: view_by_tshark(packets.path, index)}
@@ -126,11 +126,11 @@ def seen_by_wireshark() -> dict[str, dict[int, str]]:
 
 def main() -> None:
     """Regenerate the samples in the package, and print their sizes."""
-    for path in make(samples.FOLDER):
+    for path in make(samples.SAMPLE_FOLDER):
         kilobytes = path.stat().st_size / 1000
         sys.stdout.write(f"{path.name}: {kilobytes:.0f} kB\n")
-    text = json.dumps(seen_by_wireshark(), indent=1)
-    STORED.write_text(f"{text}\n", encoding="utf-8")
+    text = json.dumps(tshark_dissections(), indent=1)
+    STORED_VIEWS.write_text(f"{text}\n", encoding="utf-8")
 
 
 if __name__ == "__main__":

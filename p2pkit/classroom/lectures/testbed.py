@@ -14,7 +14,7 @@ from p2pkit.cluster import Cluster, Node
 from p2pkit.cluster.processes.addresses import default_kind
 from p2pkit.cluster.processes.private import why_no_private_network
 from p2pkit.core import CaptureError, ClusterError, brief
-from p2pkit.observe.capture.packets import scapy_room
+from p2pkit.observe.capture.packets import import_layers
 from p2pkit.protocols import Kademlia
 
 MAX_MESSAGES = 100_000
@@ -97,7 +97,7 @@ class Testbed:
                 yield found
             at, build = (
                 {x.name: x.address for x in cluster},
-                scapy_room("workbench").datagram,
+                import_layers("workbench").datagram,
             )
             found += (
                 build(cluster.protocol_class, at[one.source], at[one.target], one.data)
@@ -128,12 +128,15 @@ class Testbed:
         if len(meant) != 1 or not hasattr(meant[0], "haslayer"):
             reason = f"spoof takes one scapy packet, not {brief(packet)}: use forge"
             raise ClusterError(reason)
-        (packet,), before = meant, {one.address: _handled(one) for one in cluster.alive}
+        (packet,), before = (
+            meant,
+            {one.address: _messages_handled(one) for one in cluster.alive},
+        )
         with self.sniff(cluster) as found:
             cluster.forge(packet)
             to = packet["IP"].dst, packet["UDP"].dport
             (receiver,) = (one for one in cluster.alive if one.address == to)
-            cluster.wait_until(lambda _: _handled(receiver) > before[to])
+            cluster.wait_until(lambda _: _messages_handled(receiver) > before[to])
             cluster.advance(watch_s)
         ends = {to, (packet["IP"].src, packet["UDP"].sport)}
         return [x for x in found if {(x.src, x.sport), (x.dst, x.dport)} == ends]
@@ -147,7 +150,7 @@ def add_victim(cluster: Cluster) -> Node:
     return cluster.add_attackers(KademliaProber, 1)[0]
 
 
-def _handled(node: Node) -> int:
+def _messages_handled(node: Node) -> int:
     counters = node.counters
     received = sum(one.messages for one in counters.received.values())
     return received + sum(counters.rejected.values())

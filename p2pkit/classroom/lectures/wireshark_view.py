@@ -18,10 +18,10 @@ if TYPE_CHECKING:
 LIMIT_S = 60.0
 """Timeout for tshark, which starts in a second or two."""
 
-DETAILS = "bt-dht,gnutella"
+EXPANDED_DISSECTORS = "bt-dht,gnutella"
 """Dissectors whose fields are expanded; the others get one line each."""
 
-STORED = samples.FOLDER / "wireshark.json"
+STORED_VIEWS = samples.SAMPLE_FOLDER / "wireshark.json"
 """Stored tshark output for packets of the samples, by sample name and index."""
 
 
@@ -38,9 +38,9 @@ def wireshark_view(packets: Packets, index: int) -> str:
     """
     if shutil.which("tshark"):
         return view_by_tshark(packets.path, index)
-    stored = json.loads(STORED.read_text(encoding="utf-8"))
+    stored = json.loads(STORED_VIEWS.read_text(encoding="utf-8"))
     text = stored.get(packets.path.stem, {}).get(str(index))
-    if text is None or packets.path.parent != samples.FOLDER:
+    if text is None or packets.path.parent != samples.SAMPLE_FOLDER:
         reason = (
             "tshark is not installed, and of this packet nothing was stored: install "
             "it (apt-get install tshark), or look at a packet of Packets.sample(...)"
@@ -53,7 +53,7 @@ def view_by_tshark(path: Path, index: int) -> str:
     """Run tshark on one packet of a file; raise `LabError` with its error output."""
     command = ["tshark", "-n", "-r", str(path), "-Y", f"frame.number=={index + 1}"]
     done = subprocess.run(
-        [*command, "-O", DETAILS],
+        [*command, "-O", EXPANDED_DISSECTORS],
         capture_output=True, text=True, timeout=LIMIT_S, check=False,
     )  # fmt: skip
     if done.returncode:

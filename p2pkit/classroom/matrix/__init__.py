@@ -15,8 +15,8 @@ from p2pkit._addons import ATTACK_MATRIX, load_all
 from p2pkit.classroom.matrix import dht, groups
 from p2pkit.classroom.matrix.drawing import heat_map
 from p2pkit.classroom.matrix.model import Attack, Cell, Outcome
-from p2pkit.classroom.published import chosen, row
-from p2pkit.harness.parallel import spread
+from p2pkit.classroom.published import row, select_variants
+from p2pkit.harness.parallel import map_parallel
 
 __all__ = ["ATTACKS", "Cell", "heat_map", "rows"]
 
@@ -36,12 +36,12 @@ def rows(variant: str | None = None, runs: int = 6, seed: int = 7) -> Iterator[C
     runs, seed : int
         The number of seeds behind each cell, and the first one.
     """
-    systems = chosen(variant and variant.lower(), SYSTEMS, runs)
+    systems = select_variants(variant and variant.lower(), SYSTEMS, runs)
     places = [i for i, one in enumerate(ATTACKS) if one.system.lower() in systems]
     seeds = range(seed, seed + runs)
     jobs = [(i, *it) for i in places for it in product(ATTACKS[i].cases, seeds)]
     found: dict[tuple[int, str, int], Outcome] = {}
-    with closing(spread(_run, jobs, here_too=True)) as results:  # type: ignore[type-var]
+    with closing(map_parallel(_run, jobs, here_too=True)) as results:  # type: ignore[type-var]
         for number, place in enumerate(places, 1):
             attack = ATTACKS[place]
             while any(job not in found for job in jobs if job[0] == place):

@@ -20,7 +20,7 @@ from p2pkit.protocols import Kademlia
 from p2pkit.protocols.kademlia import messages as m
 from p2pkit.protocols.kademlia.distance import ID_BITS
 from p2pkit.protocols.kademlia.krpc import pack_address, unpack_address, write
-from p2pkit.protocols.kademlia.responder import Answerable
+from p2pkit.protocols.kademlia.responder import AnyQuery
 from p2pkit.protocols.kademlia.walk import NotStored
 
 NODES, READERS, SEEDERS = 48, 16, 4
@@ -34,7 +34,7 @@ def _network(seed: int, kind: type = Kademlia, **settings: Any) -> Cluster:
     return cluster
 
 
-def _enter(cluster: Cluster, kind: type, count: int, **plan: Any) -> None:
+def _add_attackers(cluster: Cluster, kind: type, count: int, **plan: Any) -> None:
     cluster.add_attackers(kind, count, **plan)
     cluster.advance(SETTLE_S)
 
@@ -50,7 +50,7 @@ def sybil(seed: int, attacked: bool, **settings: Any) -> Outcome:
     rng = seeded(seed, "sybil")
     key = rng.getrandbits(ID_BITS)
     with _network(seed, **settings) as cluster:
-        _enter(cluster, Sybil, 8, target=key, near_bits=40 if attacked else 0)
+        _add_attackers(cluster, Sybil, 8, target=key, near_bits=40 if attacked else 0)
         return _outcome(cluster, contamination(cluster, key, rng))
 
 
@@ -74,7 +74,9 @@ def bad_reads(
     newest = items[-1]
     with _network(seed, **settings) as cluster:
         if attacked:
-            _enter(cluster, kind, count, machines=machines, target=newest.target)
+            _add_attackers(
+                cluster, kind, count, machines=machines, target=newest.target
+            )
         for item in items:
             cluster[0].put_item(item)
         readers = cluster.honest[1 : 1 + READERS]
@@ -95,7 +97,7 @@ def routing(seed: int, attacked: bool, **settings: Any) -> Outcome:
     with _network(seed, **settings) as cluster:
         honest = [one.id for one in cluster]
         if attacked:
-            _enter(cluster, Eclipse, NODES, near_bits=0, all_keys=True)
+            _add_attackers(cluster, Eclipse, NODES, near_bits=0, all_keys=True)
         for node in 4 * cluster.add(READERS):
             key = rng.getrandbits(ID_BITS)
             found = [contact.id for contact in node.lookup(key)]
@@ -123,7 +125,7 @@ def false_peers(
         key = index.target
         if attacked:
             far = key ^ 1 << ID_BITS - 1
-            _enter(cluster, IndexPoisoner, 1, target=key if holder else far)
+            _add_attackers(cluster, IndexPoisoner, 1, target=key if holder else far)
         for one in () if signed else seeders:
             one.announce(key)
         if signed:
@@ -163,7 +165,7 @@ def spoofed_announcements(seed: int, attacked: bool, **settings: Any) -> Outcome
 class Credulous(Kademlia):
     """A node that adds any query's sender to its routing table, without a ping."""
 
-    def _on_query(self, sender: Address, message: Answerable) -> None:
+    def _on_query(self, sender: Address, message: AnyQuery) -> None:
         self.peers.heard(Contact(message.sender_id, sender))
         super()._on_query(sender, message)
 
@@ -184,7 +186,7 @@ def reflection(seed: int, attacked: bool, system: str, **settings: Any) -> Outco
 
     Without reflection the attacker sends to the victim itself, so the factor is 1.
     """
-    measure = amplification.other_levers
+    measure = amplification.other_amplification
     if system == "Kademlia":
         measure = amplification.kademlia_levers
     levers = [one for one in measure(seed, **settings) if one.protocol == system]

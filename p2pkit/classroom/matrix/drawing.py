@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from p2pkit.classroom.matrix.model import MIN_HARM, Cell, figure
+from p2pkit.classroom.matrix.model import MIN_HARM, Cell, format_number
 from p2pkit.core.libraries import load
 from p2pkit.view import figures
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 TILE_WIDTH, TILE_HEIGHT = 0.3, 0.56  # relative to a cell
 
-KEY = (
+LEGEND = (
     "Tiles from the left: harm (red), cost to the attacker (gray), cost to honest nodes"
     " (blue).\nDarker is higher, within a row. ✓: the harm is within its tolerance."
 )
@@ -46,7 +46,7 @@ def heat_map(cells: Iterable[Cell]) -> Axes:
         ax.text(-0.06, y + 0.08, note, size=7.5, ha="right", va="top")
     ax.set(xlim=(0, columns), ylim=(len(attacks) - 0.5, -0.6))
     ax.set_axis_off()
-    ax.set_title(KEY, loc="left", fontsize=9)
+    ax.set_title(LEGEND, loc="left", fontsize=9)
     return ax
 
 
@@ -54,4 +54,12 @@ def _tile(ax: Axes, x: float, y: int, value: float, shade: float, colors: str) -
     color = load("matplotlib", "view").colormaps[colors](0.05 + shade)
     ax.barh(y + 0.1, TILE_WIDTH, TILE_HEIGHT, x, color=color, edgecolor="white")
     ink, middle = "white" if shade > 0.55 else "black", x + TILE_WIDTH / 2
-    ax.text(middle, y + 0.1, figure(value), color=ink, size=8, ha="center", va="center")
+    ax.text(
+        middle,
+        y + 0.1,
+        format_number(value),
+        color=ink,
+        size=8,
+        ha="center",
+        va="center",
+    )

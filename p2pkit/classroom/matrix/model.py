@@ -98,17 +98,23 @@ class Cell(Row):
     def columns(self) -> tuple[str, str, str]:
         """Return the cost to the attacker, the cost to honest nodes, and the limit."""
         costs = zip((self.attacker_cost, self.honest_cost), self.units, strict=True)
-        attacker, honest = (f"{figure(x)} {unit}" if unit else "-" for x, unit in costs)
-        limit = f"{self.limit.side} {figure(self.limit.value)}" if self.limit else "-"
+        attacker, honest = (
+            f"{format_number(x)} {unit}" if unit else "-" for x, unit in costs
+        )
+        limit = (
+            f"{self.limit.side} {format_number(self.limit.value)}"
+            if self.limit
+            else "-"
+        )
         return attacker, honest, limit
 
 
-def figure(value: float) -> str:
+def format_number(value: float) -> str:
     """Format a number with a precision that suits its magnitude.
 
     Examples
     --------
-    >>> figure(0.0), figure(0.126), figure(13.64), figure(5310.4)
+    >>> format_number(0.0), format_number(0.126), format_number(13.64), format_number(5310.4)
     ('0', '0.13', '13.6', '5,310')
     """
     is_whole = value >= 100 or round(value, 9) % 1 == 0

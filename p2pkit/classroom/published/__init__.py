@@ -17,7 +17,7 @@ from typing import Any
 from p2pkit import _addons
 from p2pkit.core import LabError
 
-ERRORS = 2.0
+STANDARD_ERRORS = 2.0
 """Standard errors on either side of a mean for a 95 % confidence interval."""
 
 
@@ -98,7 +98,7 @@ def row(
     `floor` is the minimum half-width of the interval, for rare or unobserved events.
     """
     spread = stdev(runs) if len(runs) > 1 else 0.0
-    error = max(ERRORS * spread / sqrt(len(runs)), floor)
+    error = max(STANDARD_ERRORS * spread / sqrt(len(runs)), floor)
     return Row(setting, quantity, fmean(runs), error, published, source, gate)
 
 
@@ -115,7 +115,7 @@ def rounding(printed: str) -> float:
     return float(f"5e{int(power or 0) - decimals - 1}")
 
 
-class Asked(SimpleNamespace):
+class ExperimentOptions(SimpleNamespace):
     """The options of an experiment; None means the variant's default."""
 
     def seeds(self, usual: int) -> range:
@@ -123,11 +123,13 @@ class Asked(SimpleNamespace):
         return range(self.seed, self.seed + (self.runs or usual))
 
 
-Variants = Mapping[str, Callable[[Asked], Iterator[Row]]]
+Variants = Mapping[str, Callable[[ExperimentOptions], Iterator[Row]]]
 """A mapping from each ``--variant`` name to the function that yields its rows."""
 
 
-def chosen(variant: str | None, known: Iterable[str], runs: int | None) -> list[str]:
+def select_variants(
+    variant: str | None, known: Iterable[str], runs: int | None
+) -> list[str]:
     """Return the requested variant, or all; reject fewer than two runs."""
     if runs is not None and runs < 2:
         reason = "a mean needs at least 2 runs, or nothing is known of its error"
@@ -138,7 +140,7 @@ def chosen(variant: str | None, known: Iterable[str], runs: int | None) -> list[
     return [variant] if variant else [*known]
 
 
-def measured(
+def variant_rows(
     variants: Variants, variant: str | None, runs: int | None, seed: int, **options: Any
 ) -> Iterator[Row]:
     """Yield the rows of one variant or all; each option is a value or a sequence."""
@@ -146,8 +148,8 @@ def measured(
         name: value if value is None or isinstance(value, Sequence) else (value,)
         for name, value in options.items()
     }
-    for name in chosen(variant, variants, runs):
-        yield from variants[name](Asked(seed=seed, runs=runs, **several))
+    for name in select_variants(variant, variants, runs):
+        yield from variants[name](ExperimentOptions(seed=seed, runs=runs, **several))
 
 
 def experiment(name: str) -> Callable[..., Iterable[Row]]:

@@ -30,18 +30,18 @@ BEP42 = "closed form: m addresses against n / 8 nodes"
 AT_MOST_TENTH = Gate(float("inf"), 0.10, is_share=False)
 AT_LEAST_95 = Gate(0.05, float("inf"), is_share=False)
 AT_MOST_HALF_MORE = Gate(float("inf"), 0.5, is_share=False)
-FIFTH = Gate(0.2, 0.2, is_share=False)
+WITHIN_FIFTH = Gate(0.2, 0.2, is_share=False)
 FALSE_ALARMS = Gate(float("inf"), 0.01, is_share=False)
-LESS = Gate(float("inf"), 0.0, is_share=False)
+AT_MOST = Gate(float("inf"), 0.0, is_share=False)
 
-ALONE: dict[str, dict[str, Any]] = {
+SINGLE_DEFENSES: dict[str, dict[str, Any]] = {
     "bep42": {"bep42": "enforce"},
     "max_per_net": {"max_per_net": 1},
     "paths": {"paths": 3},
 }
 """Settings that enable each defense on its own."""
 
-PARTS = ("siege", "switches", "grinding", "detector", "amplification")
+VARIANT_NAMES = ("siege", "switches", "grinding", "detector", "amplification")
 
 
 def rows(
@@ -69,15 +69,15 @@ def rows(
     the lifetime of stored copies, defaults to 12 s there and 60 s in virtual time.
     `runs` is the number of networks per row, and `seed` that of the first.
     """
-    if variant not in (None, *PARTS):
-        reason = f"a variant is one of {', '.join(PARTS)}, not {variant!r}"
+    if variant not in (None, *VARIANT_NAMES):
+        reason = f"a variant is one of {', '.join(VARIANT_NAMES)}, not {variant!r}"
         raise LabError(reason)
     kept_s = expire_s or (60.0 if carrier == "virtual" else 12.0)
     siege = Siege(
         nodes=nodes, attackers=attackers, machines=machines, value=value.encode(),
         loss=loss, carrier=carrier, processes=processes, expire_s=kept_s,
     )  # fmt: skip
-    parts = {"siege": _siege, "switches": _switches, "grinding": _grinding}
+    parts = {"siege": _siege, "switches": _single_defenses, "grinding": _grinding}
     if variant == "detector":  # only on request, since it does not suit every k
         parts[variant] = _detector
     for name, part in parts.items():
@@ -89,18 +89,18 @@ def rows(
 
 
 def _siege(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
-    who = f"{siege.attackers} Eclipses on {siege.machines} machines, k = {k}"
+    label = f"{siege.attackers} Eclipses on {siege.machines} machines, k = {k}"
     off = [phases(seed, siege, k=k) for seed in seeds]
-    yield from _phases(f"{who}, defenses off", off, AT_MOST_TENTH, 0.0)
+    yield from _phases(f"{label}, defenses off", off, AT_MOST_TENTH, 0.0)
     on = [phases(seed, siege, k=k, **DEFENSES) for seed in seeds]
-    yield from _phases(f"{who}, defenses on", on, AT_LEAST_95, 1.0)
+    yield from _phases(f"{label}, defenses on", on, AT_LEAST_95, 1.0)
     ratios = [
         defended[DURING].asked / max(1.0, plain[BEFORE].asked)
         for plain, defended in zip(off, on, strict=True)
     ]
     what = "asked, of honest"
     gate = AT_MOST_HALF_MORE
-    yield row(f"{who}, defenses on", what, ratios, 1.0, CLAIM, gate)
+    yield row(f"{label}, defenses on", what, ratios, 1.0, CLAIM, gate)
 
 
 def _phases(
@@ -115,8 +115,8 @@ def _phases(
         yield row(setting, f"asked a read {phase}", [one.asked for one in some])
 
 
-def _switches(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
-    for name, switch in ALONE.items():
+def _single_defenses(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
+    for name, switch in SINGLE_DEFENSES.items():
         found = [phases(seed, siege, k=k, **switch)[DURING] for seed in seeds]
         setting = f"{name} alone, k = {k}"
         yield row(setting, "reads during", [one.success for one in found])
@@ -129,7 +129,7 @@ def _grinding(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
     found = [phases(seed, siege, k=k, bep42="enforce")[DURING] for seed in seeds]
     setting = f"{siege.attackers} addresses under BEP 42, k = {k}"
     shares = [one.contamination for one in found]
-    yield row(setting, "contamination", shares, expected, BEP42, FIFTH)
+    yield row(setting, "contamination", shares, expected, BEP42, WITHIN_FIFTH)
 
 
 def _detector(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
@@ -144,8 +144,8 @@ def _detector(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
     }
     for sybils, bits in (0, 0), (1, 40), (k, 40), (k, 6), (k, 4):
         rates = [alarm_rate(seed, sybils, bits, siege.nodes, k=k) for seed in seeds]
-        who = f"{sybils} Sybils, {bits} bits" if sybils else "no Sybil"
-        yield row(f"{setting}, alarms", who, rates, *laws.get((sybils, bits), ()))
+        label = f"{sybils} Sybils, {bits} bits" if sybils else "no Sybil"
+        yield row(f"{setting}, alarms", label, rates, *laws.get((sybils, bits), ()))
     for threshold in dict.fromkeys((detection.THRESHOLDS[k], detection.THRESHOLDS[20])):
         rngs = (seeded(seed, "detector") for seed in seeds)
         rates = [detection.false_alarm_rate(25_000, k, x, threshold) for x in rngs]
@@ -173,7 +173,7 @@ def alarm_rate(seed: int, sybils: int, bits: int, nodes: int, **settings: Any) -
 def _amplification(seed: int, carrier: str) -> Iterator[Row]:
     for setting, found in (
         ("amplification, IP level", amplification.kademlia_levers(seed, carrier)),
-        ("amplification, others", amplification.other_levers(seed, carrier)),
+        ("amplification, others", amplification.other_amplification(seed, carrier)),
     ):
         for one in found:
             yield row(setting, f"{one.protocol} {one.query}", [one.ip_factor])
@@ -183,4 +183,4 @@ def _amplification(seed: int, carrier: str) -> Iterator[Row]:
     for one in restrained:
         setting = "amplification, restrained"
         what = f"{one.protocol} {one.query}"
-        yield row(setting, what, [one.ip_factor], 1.0, CLAIM, LESS)
+        yield row(setting, what, [one.ip_factor], 1.0, CLAIM, AT_MOST)

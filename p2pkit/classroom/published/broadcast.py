@@ -14,13 +14,20 @@ from statistics import fmean
 import networkx as nx
 
 from p2pkit.classroom.experiments import broadcast_experiments as experiments
-from p2pkit.classroom.published import Asked, Gate, Row, Variants, measured, row
+from p2pkit.classroom.published import (
+    ExperimentOptions,
+    Gate,
+    Row,
+    Variants,
+    row,
+    variant_rows,
+)
 from p2pkit.core import topologies
 from p2pkit.core.driver import seeded
 from p2pkit.observe import views
 from p2pkit.protocols import HyParView
 
-NODES, FEWER = 10_000, 1000
+NODES, SMALL_NODES = 10_000, 1000
 """The paper's network size, and a smaller one for rows that need many overlays."""
 
 LEITAO, IDEAL = "Leitao et al. 2007", "random regular graph of this size"
@@ -32,7 +39,7 @@ UNREPAIRED = {0.3: 0.998, 0.5: 0.956, 0.7: 0.416, 0.8: 0.002}
 CYCLON = {"clustering": 0.0068, "path": 2.60}
 SHARES = (0.3, 0.5, 0.7, 0.8, 0.9)
 CLOSE, REACHED = Gate(0.03, 0.03), Gate(0.01, 0.0)
-LEFT, EXACT = Gate(0.06, 0.06, is_share=False), Gate(0.0, 0.0)
+COMPONENT_GATE, EXACT = Gate(0.06, 0.06, is_share=False), Gate(0.0, 0.0)
 STABLE, FLOOD = Gate(inf, 0.05, is_share=False), Gate(0.05, 0.05)
 
 BROADCASTS, GRAPHS = 5, 20
@@ -58,16 +65,16 @@ def rows(
     fraction of nodes that fail, for ``survival`` and ``unrepaired``. `runs` is the
     number of runs per value, at least 2, and `seed` that of the first.
     """
-    return measured(VARIANTS, variant, runs, seed, sites=sites, share=share)
+    return variant_rows(VARIANTS, variant, runs, seed, sites=sites, share=share)
 
 
-def overlay(asked: Asked) -> Iterator[Row]:
+def overlay(options: ExperimentOptions) -> Iterator[Row]:
     """Yield the shape of a HyParView overlay, and the hop count of a flood in it."""
-    for n in asked.sites or (NODES,):
-        seeds = asked.seeds(2)
+    for n in options.sites or (NODES,):
+        seeds = options.seeds(2)
         found = [_shape_and_hops(seed, n) for seed in seeds]
         degree = HyParView.Config().active
-        ideal = [_ideal(seed, n, degree) for seed in seeds]
+        ideal = [_random_graph_shape(seed, n, degree) for seed in seeds]
         paper = n == NODES
         path, clustering = (fmean(one[i] for one in ideal) for i in (0, 1))
         what, source = f"HyParView, {n:,} nodes", LEITAO if paper else IDEAL
@@ -82,39 +89,41 @@ def overlay(asked: Asked) -> Iterator[Row]:
         yield row(what, "degree", [one[0].degree for one in found], float(degree))
 
 
-def survival(asked: Asked) -> Iterator[Row]:
+def survival(options: ExperimentOptions) -> Iterator[Row]:
     """Yield the share of survivors reached after a mass failure and one repair."""
-    for n in asked.sites or (FEWER,):
-        for share in asked.share or SHARES:
+    for n in options.sites or (SMALL_NODES,):
+        for share in options.share or SHARES:
             found = [
                 experiments.mass_failure(seed, share, n)["reached"]
-                for seed in asked.seeds(3)
+                for seed in options.seeds(3)
             ]
             what = f"HyParView, {n:,} nodes, {share:.0%} killed, repaired once"
             yield row(what, "survivors reached", found, 1.0, LEITAO, REACHED)
 
 
-def unrepaired(asked: Asked) -> Iterator[Row]:
+def unrepaired(options: ExperimentOptions) -> Iterator[Row]:
     """Yield the share of survivors in the largest component, without repair."""
-    for n in asked.sites or (FEWER,):
-        for share in asked.share or SHARES:
+    for n in options.sites or (SMALL_NODES,):
+        for share in options.share or SHARES:
             found = [
                 experiments.mass_failure(seed, share, n, repair=False, broadcasts=1)
-                for seed in asked.seeds(3)
+                for seed in options.seeds(3)
             ]
             law, source = UNREPAIRED.get(share), "independent re-run"
             if n != NODES or law is None:
-                law = fmean(_giant(number, n, share) for number in range(GRAPHS))
+                law = fmean(
+                    _giant_component(number, n, share) for number in range(GRAPHS)
+                )
                 source = IDEAL
             what = f"HyParView, {n:,} nodes, {share:.0%} killed, no repair"
             largest = [one["largest"] for one in found]
-            yield row(what, "largest part", largest, law, source, LEFT)
+            yield row(what, "largest part", largest, law, source, COMPONENT_GATE)
 
 
-def tree(asked: Asked) -> Iterator[Row]:
+def tree(options: ExperimentOptions) -> Iterator[Row]:
     """Yield the cost of Plumtree's first broadcast, and of those on its stable tree."""
-    for n in asked.sites or (FEWER,):
-        grown = [experiments.tree_growth(seed, n) for seed in asked.seeds(3)]
+    for n in options.sites or (SMALL_NODES,):
+        grown = [experiments.tree_growth(seed, n) for seed in options.seeds(3)]
         what = f"Plumtree, {n:,} nodes"
         exact = [one[0]["payloads"] / one[0]["flood"] for one in grown]
         yield row(what, "first, of a flood", exact, 1.0, "2E - n + 1", EXACT)
@@ -125,12 +134,12 @@ def tree(asked: Asked) -> Iterator[Row]:
         yield row(what, "stable, redundancy", stable, 0.0, LEITAO, STABLE)
 
 
-def cyclon(asked: Asked) -> Iterator[Row]:
+def cyclon(options: ExperimentOptions) -> Iterator[Row]:
     """Yield a Cyclon overlay's shape; no gate, as the paper is cited from memory."""
-    for n in asked.sites or (FEWER,):
+    for n in options.sites or (SMALL_NODES,):
         found = [
             experiments.shape(seed, n, "cyclon", sources=50, view=35)
-            for seed in asked.seeds(2)
+            for seed in options.seeds(2)
         ]
         what = f"Cyclon, {n:,} nodes, views of 35"
         for name in ("path", "clustering", "in_degree_mean", "in_degree_deviation"):
@@ -158,12 +167,12 @@ def _graph(seed: int, n: int, degree: int) -> nx.Graph[str]:
     return nx.Graph((str(a), str(b)) for a, b in links)
 
 
-def _ideal(seed: int, n: int, degree: int) -> tuple[float, float]:
+def _random_graph_shape(seed: int, n: int, degree: int) -> tuple[float, float]:
     graph = _graph(seed, n, degree)
     return views.path_length(graph, 100), nx.average_clustering(graph)
 
 
-def _giant(seed: int, n: int, share: float) -> float:
+def _giant_component(seed: int, n: int, share: float) -> float:
     """Return the largest component's share of a regular graph after node failures."""
     graph = _graph(seed, n, HyParView.Config().active)
     gone = seeded(seed, "dead").sample(list(graph), round(share * n))

@@ -14,7 +14,7 @@ from typing import Any
 
 from p2pkit.classroom.experiments import each
 from p2pkit.classroom.experiments.epidemics import averaging, end_game, naive, rumor
-from p2pkit.classroom.published import Gate, Row, chosen, rounding, row
+from p2pkit.classroom.published import Gate, Row, rounding, row, select_variants
 from p2pkit.core import LabError
 from p2pkit.observe.epidemic import Epidemic
 
@@ -48,7 +48,7 @@ TABLES: dict[str, dict[int, tuple[str, str, str]]] = {
 
 QUANTITIES = ("residue s", "traffic m", "t_last")
 
-WORDS: dict[str, dict[str, Any]] = {
+KEYWORD_SETTINGS: dict[str, dict[str, Any]] = {
     "push": {"mode": "push"},
     "pull": {"mode": "pull"},
     "pushpull": {"mode": "push-pull"},
@@ -61,10 +61,14 @@ WORDS: dict[str, dict[str, Any]] = {
 }
 """The settings that each keyword of a variant selects."""
 
-OTHERS = ("rounds", "endgame", "averaging", "naive")
-SHARE, MEETING, EXTRA = Gate(0.1, 0.1), Gate(0.05, 0.05), Gate(0.0, 1.5, False)
+OTHER_VARIANTS = ("rounds", "endgame", "averaging", "naive")
+WITHIN_TENTH, AVERAGING_GATE, ROUNDS_GATE = (
+    Gate(0.1, 0.1),
+    Gate(0.05, 0.05),
+    Gate(0.0, 1.5, False),
+)
 
-NEVER_SEEN = 3.0
+RULE_OF_THREE = 3.0
 """The rule of three: an event unseen in n trials has p < 3 / n, at 95 % confidence."""
 
 
@@ -85,10 +89,12 @@ def rows(
     published values. `runs` is the number of runs per value, at least 2, and `seed`
     that of the first. Raises `LabError` for an unknown word in `variant`.
     """
-    published = chosen(None, [*TABLES, *OTHERS], runs)
+    published = select_variants(None, [*TABLES, *OTHER_VARIANTS], runs)
     seeds = range(seed, seed + runs)
     ks = (k,) if isinstance(k, int) else k
-    others = dict(zip(OTHERS, (_rounds, _endgame, _averaging, _naive), strict=True))
+    others = dict(
+        zip(OTHER_VARIANTS, (_rounds, _endgame, _averaging, _naive), strict=True)
+    )
     for name in published if variant is None else [variant]:
         if name in others:
             yield from others[name](sites, seeds)
@@ -118,15 +124,15 @@ def settings_of(variant: str) -> dict[str, Any]:
     {'mode': 'push-pull', 'feedback': False}
     """
     words = variant.replace("push-pull", "pushpull").split("-")
-    unknown = [word for word in words if word not in WORDS]
+    unknown = [word for word in words if word not in KEYWORD_SETTINGS]
     if unknown:
         reason = (
             f"{unknown[0]!r} is no word for a variant. Join words with hyphens, as in "
-            f"push-feedback-counter: there are {', '.join(WORDS)}. Or name one of "
-            f"{', '.join(OTHERS)}"
+            f"push-feedback-counter: there are {', '.join(KEYWORD_SETTINGS)}. Or name one of "
+            f"{', '.join(OTHER_VARIANTS)}"
         )
         raise LabError(reason)
-    return {name: it for word in words for name, it in WORDS[word].items()}
+    return {name: it for word in words for name, it in KEYWORD_SETTINGS[word].items()}
 
 
 def paper_rows(
@@ -142,7 +148,7 @@ def paper_rows(
         [one.traffic for one in runs],
         [float(one.last_rounds) for one in runs],
     )
-    least = NEVER_SEEN / (runs[0].sites * len(runs))
+    least = RULE_OF_THREE / (runs[0].sites * len(runs))
     for place, (quantity, found) in enumerate(zip(QUANTITIES, values, strict=True)):
         floor = least if place == 0 else 0.0
         if printed is None:
@@ -160,14 +166,16 @@ def _closed_forms(
     if settings.get("mode", "push") != "push":
         return
     residues = [one.residue for one in runs]
-    least = NEVER_SEEN / (runs[0].sites * len(runs))
+    least = RULE_OF_THREE / (runs[0].sites * len(runs))
     law = exp(-sum(one.traffic for one in runs) / len(runs))
     source = "s = exp(-m), with the m of these runs"
-    yield row(what, "residue s", residues, law, source, SHARE, least)
+    yield row(what, "residue s", residues, law, source, WITHIN_TENTH, least)
     in_turn = settings.get("stagger") and settings.get("reset") is False
     if in_turn and settings.get("feedback", True):
         source = "s = exp(-(k + 1)(1 - s))"
-        yield row(what, "residue s", residues, residue_of(k + 1), source, SHARE, least)
+        yield row(
+            what, "residue s", residues, residue_of(k + 1), source, WITHIN_TENTH, least
+        )
 
 
 def _rounds(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
@@ -182,7 +190,7 @@ def _rounds(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
             ended = each(endless, seeds)
             found = [float(one.last_rounds) for one in ended]
             what = f"{mode} without end, {n:,} sites"
-            yield row(what, "rounds to all", found, law, source, EXTRA)
+            yield row(what, "rounds to all", found, law, source, ROUNDS_GATE)
 
 
 def _endgame(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
@@ -192,7 +200,7 @@ def _endgame(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
     for mode, (law, source) in laws.items():
         found = each(partial(end_game, sites=n, unaware=share, mode=mode), seeds)
         what = f"{mode}, a share of p = {share:g} unaware, {n:,} sites"
-        yield row(what, "unaware next", found, law, source, SHARE)
+        yield row(what, "unaware next", found, law, source, WITHIN_TENTH)
 
 
 def _averaging(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
@@ -210,20 +218,20 @@ def _averaging(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
             found.append((after / before) ** (1 / cycles))
         what = f"averaging, {pairing}, {n:,} nodes, {cycles} cycles"
         source = f"{source} (Jelasity et al. 2005)"
-        yield row(what, "variance factor", found, form, source, MEETING)
+        yield row(what, "variance factor", found, form, source, AVERAGING_GATE)
 
 
 def _naive(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
     """Yield the residue of naive gossip, and how often it dies out early."""
     n = sites or SITES
-    for tellings in (2.0, 3.0, 4.0):
-        law = residue_of(tellings)
-        ended = [naive(seed, n, tellings) for seed in seeds]
-        what = f"naive, {tellings:g} tellings a site, {n:,} sites"
+    for copies in (2.0, 3.0, 4.0):
+        law = residue_of(copies)
+        ended = [naive(seed, n, copies) for seed in seeds]
+        what = f"naive, {copies:g} tellings a site, {n:,} sites"
         big = [one.residue for one in ended if one.coverage > 0.5]
         if big:
             source = "s = exp(-c (1 - s))"
-            yield row(what, "residue if it spreads", big, law, source, SHARE)
+            yield row(what, "residue if it spreads", big, law, source, WITHIN_TENTH)
         died = [float(one.coverage <= 0.5) for one in ended]
         yield row(what, "dies at once", died, law, "the same, as odds")
 

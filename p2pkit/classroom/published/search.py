@@ -38,7 +38,7 @@ COVERAGE = {
 percent duplicates. Each is the mean of a few floods, and at TTL 6 floods differ by 15
 points: over many sources and graphs the mean there is 38 to 39."""
 
-FOUND = {
+SEARCH_COSTS = {
     ("32 walkers", 0.01): (217.0, 5.0),
     ("32 walkers", 0.005): (401.0, 11.0),
     ("32 walkers", 0.001): (1_090.0, 33.0),
@@ -54,7 +54,7 @@ GRAPH_SOURCES = 200
 
 POINTS, TENTH, FIFTH = Gate(3, 3, is_share=False), Gate(0.1, 0.1), Gate(0.2, 0.2)
 CLOSE, EXACT = Gate(0.05, 0.05), Gate(0, 0)
-PARTS = ("coverage", "tree", "walks", "strategies")
+VARIANT_NAMES = ("coverage", "tree", "walks", "strategies")
 
 
 def rows(
@@ -103,8 +103,10 @@ def rows(
     LabError
         If there is no such variant, or `runs` is less than 2.
     """
-    if variant not in (None, *PARTS) or (runs is not None and runs < 2):
-        reason = f"a variant is one of {', '.join(PARTS)}, and runs are at least 2, "
+    if variant not in (None, *VARIANT_NAMES) or (runs is not None and runs < 2):
+        reason = (
+            f"a variant is one of {', '.join(VARIANT_NAMES)}, and runs are at least 2, "
+        )
         reason += f"not {variant!r} and {runs}"
         raise LabError(reason)
     ttls = [ttl] if isinstance(ttl, int) else list(ttl)
@@ -132,11 +134,11 @@ def _coverage(
         experiments.expected_coverage(seed, ttls, GRAPH_SOURCES, **net), "ttl"
     )
     for (ttl,), floods in by_ttl.items():
-        what = f"flood, TTL {ttl}, {_words(net)}"
+        what = f"flood, TTL {ttl}, {_describe_network(net)}"
         values = (
             [100 * one["reached"] for one in floods],
             [float(one["messages"]) for one in floods],
-            _ratio([(one["wasted"], one["messages"]) for one in floods]),
+            _ratio_samples([(one["wasted"], one["messages"]) for one in floods]),
         )
         printed = COVERAGE.get(ttl) if _is_published(net) else None
         names = ("reached, %", "messages", "duplicates, %")
@@ -169,11 +171,11 @@ def _walks(
 ) -> Iterator[Row]:
     found = experiments.compare(seed, shares, None, runs, **net, **late)
     for (way, share), searches in _grouped(found, "way", "replication").items():
-        what = f"{way}, {share:.2%} have it, {_words(net)}"
+        what = f"{way}, {share:.2%} have it, {_describe_network(net)}"
         hit = [one for one in searches if one["found"]]
         costs = [float(one["messages"]) for one in searches]
         hops = [float(one["hops"]) for one in hit]
-        source, *values = _beside(way, share, net, late)
+        source, *values = _reference_values(way, share, net, late)
         found_by = {"messages": costs, "hops to the file": hops}
         for (quantity, measured), value in zip(found_by.items(), values, strict=True):
             beside = (value, source, FIFTH) if value else ()
@@ -183,14 +185,14 @@ def _walks(
         yield row(what, "found, %", [100.0 * one["found"] for one in searches])
 
 
-def _beside(
+def _reference_values(
     way: str, share: float, net: dict[str, Any], late: dict[str, Any]
 ) -> tuple[str, float | None, float | None]:
     """Return a reference source with its messages and hops, where it has values."""
     if way == "1 walker" and net["kind"] in ("random", "regular"):
         return "nodes / copies", None, 1 / share
     if _is_published(net) and not late:
-        return LV, *FOUND.get((way, share), (None, None))
+        return LV, *SEARCH_COSTS.get((way, share), (None, None))
     return "", None, None
 
 
@@ -213,7 +215,7 @@ def _strategies(
     found = experiments.strategies(seed, searches=runs, **what, **net)
     for (name,), searches in _grouped(found, "strategy").items():
         law, source = laws[name]
-        setting = f"one walker, {name} copies of {what['files']} files, {_words(net)}"
+        setting = f"one walker, {name} copies of {what['files']} files, {_describe_network(net)}"
         steps = [float(one["steps"]) for one in searches]
         source = f"{source} ({COHEN})"
         yield row(setting, "steps to a copy", steps, law, source, judged)
@@ -228,7 +230,7 @@ def _grouped(
     return groups
 
 
-def _ratio(floods: Sequence[tuple[float, int]]) -> list[float]:
+def _ratio_samples(floods: Sequence[tuple[float, int]]) -> list[float]:
     """Return one value per flood; their mean is the overall percentage of duplicates.
 
     A plain mean of shares would weight a tiny flood as much as one that reached all
@@ -243,5 +245,5 @@ def _is_published(net: dict[str, Any]) -> bool:
     return net == {"nodes": NODES, "degree": DEGREE, "kind": "random"}
 
 
-def _words(net: dict[str, Any]) -> str:
+def _describe_network(net: dict[str, Any]) -> str:
     return f"{net['kind']}, {net['nodes']:,} nodes, degree {net['degree']:g}"

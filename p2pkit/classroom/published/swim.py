@@ -12,25 +12,32 @@ from statistics import fmean
 from typing import Any
 
 from p2pkit.classroom.experiments import swim_experiments as swim
-from p2pkit.classroom.published import Asked, Gate, Row, Variants, measured, row
+from p2pkit.classroom.published import (
+    ExperimentOptions,
+    Gate,
+    Row,
+    Variants,
+    row,
+    variant_rows,
+)
 from p2pkit.protocols.swim import SwimConfig
 from p2pkit.protocols.swim.beliefs import Suspicion
-from p2pkit.protocols.swim.dissemination import Queue, retransmits
+from p2pkit.protocols.swim.dissemination import BroadcastQueue, retransmits
 from p2pkit.protocols.swim.messages import Dead
 
 TENTH, FIFTH = Gate(0.1, 0.1), Gate(0.2, 0.2)
 EXACT, PERIOD = Gate(0.0, 0.0, grain=1e-6), Gate(1.0, 1.0, is_share=False)
 AT_MOST, AT_LEAST = Gate(inf, 0.0, is_share=False), Gate(0.0, inf, is_share=False)
-MEASURES = ("local_health", "confirmations", "buddy")
+LIFEGUARD_FEATURES = ("local_health", "confirmations", "buddy")
 
-PATIENT: dict[str, Any] = {"hearsay": True, "suspicion_mult": 5}
+LIFEGUARD_PAPER: dict[str, Any] = {"hearsay": True, "suspicion_mult": 5}
 """The settings of the Lifeguard paper: alpha is 5, and beta is 6."""
 
-ALARMS, LEAST_PERIODS, MOST_PERIODS = 240, 60, 4000
+TARGET_ALARMS, MIN_PERIODS, MAX_PERIODS = 240, 60, 4000
 """Target number of false alarms over all runs, and bounds on the periods per run: long
 enough that the unfinished probes of the last period are negligible."""
 
-NEVER_SEEN = 3.0
+RULE_OF_THREE = 3.0
 """The rule of three: an event unseen in n trials has p < 3 / n, at 95 % confidence."""
 
 PRESETS: dict[str, dict[str, float]] = {
@@ -62,25 +69,25 @@ def rows(
     is the packet loss probability for ``false-alarms``. `runs` is the number of runs
     per value (crashes, for detection times), at least 2; `seed` is that of the first.
     """
-    return measured(VARIANTS, variant, runs, seed, sites=sites, k=k, loss=loss)
+    return variant_rows(VARIANTS, variant, runs, seed, sites=sites, k=k, loss=loss)
 
 
-def first_detection(asked: Asked) -> Iterator[Row]:
+def first_detection(options: ExperimentOptions) -> Iterator[Row]:
     """Yield the periods until a crash is first detected, against the closed form."""
-    deaths = asked.runs or 400
-    for n in asked.sites or (8, 32, 128, 256):
+    deaths = options.runs or 400
+    for n in options.sites or (8, 32, 128, 256):
         law = 1 / (1 - (1 - 1 / (n - 1)) ** (n - 1)) if n > 2 else 1.0
-        waited = swim.first_detection(n, deaths, asked.seed)
+        waited = swim.first_detection(n, deaths, options.seed)
         what = f"first detection, {n} members, {deaths} deaths"
         source = "1 / (1 - (1 - 1/(n-1))^(n-1)), to e / (e - 1) = 1.582"
         yield row(what, "periods", waited, law, source, TENTH)
 
 
-def in_turn(asked: Asked) -> Iterator[Row]:
+def round_robin(options: ExperimentOptions) -> Iterator[Row]:
     """Yield the worst-case detection time of round-robin probing."""
-    deaths = asked.runs or 200
-    for n in asked.sites or (8, 32):
-        waited = swim.first_detection(n, deaths, asked.seed, round_robin=True)
+    deaths = options.runs or 200
+    for n in options.sites or (8, 32):
+        waited = swim.first_detection(n, deaths, options.seed, round_robin=True)
         what = f"first detection in turn, {n} members, {deaths} deaths"
         bound, source = float(2 * n - 1), "2n - 1 (Das et al. 2002)"
         yield row(what, "most periods", [max(waited)], bound, source, AT_MOST)
@@ -88,30 +95,32 @@ def in_turn(asked: Asked) -> Iterator[Row]:
         yield row(what, "periods", waited, law, "e / (e - 1) at random")
 
 
-def false_alarms(asked: Asked) -> Iterator[Row]:
+def false_alarms(options: ExperimentOptions) -> Iterator[Row]:
     """Yield the false positive rate, against the paper's closed form."""
-    for n in asked.sites or (32,):
-        for loss in asked.loss or (0.05, 0.10):
-            for k in asked.k or (0, 1, 3):
-                yield _false_alarms(n, loss, k, asked.seeds(4))
+    for n in options.sites or (32,):
+        for loss in options.loss or (0.05, 0.10):
+            for k in options.k or (0, 1, 3):
+                yield _false_alarms(n, loss, k, options.seeds(4))
 
 
 def _false_alarms(n: int, loss: float, k: int, seeds: range) -> Row:
     law = swim.expected_false_alarms(loss, k)
     scale = e / (e - 1)
-    wanted = ceil(ALARMS / (len(seeds) * n * law / scale)) if law else MOST_PERIODS
-    periods = max(LEAST_PERIODS, min(wanted, MOST_PERIODS))
+    wanted = (
+        ceil(TARGET_ALARMS / (len(seeds) * n * law / scale)) if law else MAX_PERIODS
+    )
+    periods = max(MIN_PERIODS, min(wanted, MAX_PERIODS))
     found = [swim.false_alarms(n, loss, k, periods, seed) for seed in seeds]
     what = f"false alarms, {n} members, loss {loss:g}, K = {k}, {periods} periods"
     source = "(1 - q^2)(1 - q^4)^K e/(e-1)"
-    least = NEVER_SEEN / (n * periods * len(seeds)) * scale
+    least = RULE_OF_THREE / (n * periods * len(seeds)) * scale
     return row(what, "per member and period", found, law, source, FIFTH, least)
 
 
-def load(asked: Asked) -> Iterator[Row]:
+def load(options: ExperimentOptions) -> Iterator[Row]:
     """Yield the message load per member, and its growth with the group size."""
-    sizes = asked.sites or (8, 32, 128)
-    sent = {n: [swim.load(n, 30, seed) for seed in asked.seeds(3)] for n in sizes}
+    sizes = options.sites or (8, 32, 128)
+    sent = {n: [swim.load(n, 30, seed) for seed in options.seeds(3)] for n in sizes}
     for n, found in sent.items():
         what = f"load without failures, {n} members"
         yield row(what, "messages a period", found, 2.0, "2 to 3 (Das et al. 2002)")
@@ -125,49 +134,49 @@ def load(asked: Asked) -> Iterator[Row]:
         yield row(what, "growth", growths, 0.0, "none (Das et al. 2002)", gate)
 
 
-def suspicion(asked: Asked) -> Iterator[Row]:
+def suspicion(options: ExperimentOptions) -> Iterator[Row]:
     """Yield how long a suspicion lasts before a member is declared dead."""
     config = SwimConfig()
-    for n in asked.sites or (3, 10, 100):
-        deaths = [swim.death(n, seed, **swim.PAPER) for seed in asked.seeds(3)]
+    for n in options.sites or (3, 10, 100):
+        deaths = [swim.death(n, seed, **swim.PAPER) for seed in options.seeds(3)]
         lasted = [one["dead_s"] - one["suspected_s"] for one in deaths]
         law = config.suspicion_mult * max(1.0, log10(n)) * config.probe_s
         source = "mult * max(1, log10 n) * period (memberlist)"
         yield row(f"suspicion, {n} members", "seconds", lasted, law, source, PERIOD)
 
 
-def confirmations(asked: Asked) -> Iterator[Row]:
+def confirmations(options: ExperimentOptions) -> Iterator[Row]:
     """Yield how Lifeguard's suspicion timeout shrinks with each confirmation."""
-    for needed in asked.k or (2, 3):
+    for needed in options.k or (2, 3):
         config = SwimConfig(suspicion_mult=needed + 2)
         least_s = (needed + 2) * config.probe_s
         most_s = least_s * config.suspicion_max_mult
         for confirmed in range(needed + 1):
             law = most_s - (most_s - least_s) * log(confirmed + 1) / log(needed + 1)
-            lasted = [_lasted_s(config, confirmed, asked.seed)]
+            lasted = [_suspicion_duration_s(config, confirmed, options.seed)]
             what = f"suspicion, {confirmed} of {needed} confirmations, 10 members"
             source = "max - (max - min) ln(C + 1) / ln(K + 1) (Lifeguard)"
             yield row(what, "seconds", lasted, law, source, EXACT)
 
 
-def _lasted_s(config: SwimConfig, confirmed: int, seed: int) -> float:
+def _suspicion_duration_s(config: SwimConfig, confirmed: int, seed: int) -> float:
     """Return how long a suspicion lasts after `confirmed` immediate confirmations."""
     group, ended = swim.Group(2, seed), []
     ctx = group.nodes[0].protocol.ctx
     one = Suspicion(ctx, config, 10, "first", lambda: ended.append(ctx.now()))
     for number in range(confirmed):
         one.confirm(f"other {number}")
-    group.advance(2 * one.most_s)
+    group.advance(2 * one.max_s)
     (ended_s,) = ended
     lasted_s: float = ended_s - one.began_s
     return lasted_s
 
 
-def copies(asked: Asked) -> Iterator[Row]:
+def copies(options: ExperimentOptions) -> Iterator[Row]:
     """Yield how many times a member retransmits an update before dropping it."""
     mult = SwimConfig().retransmit_mult
-    for n in asked.sites or (9, 10, 99, 100):
-        queue, sent = Queue(), 0
+    for n in options.sites or (9, 10, 99, 100):
+        queue, sent = BroadcastQueue(), 0
         queue.put(Dead(1, "gone", "other"))
         while queue.take(1400, retransmits(mult, n)):
             sent += 1
@@ -176,24 +185,24 @@ def copies(asked: Asked) -> Iterator[Row]:
         yield row(f"dissemination, {n} members", "copies", [sent], law, source, EXACT)
 
 
-def spread(asked: Asked) -> Iterator[Row]:
+def spread(options: ExperimentOptions) -> Iterator[Row]:
     """Yield the share that learns of a crash if updates only piggyback on probes.
 
     memberlist uses log10 where the paper uses ln, so its retransmit multiplier
     corresponds to a lambda of multiplier / ln 10.
     """
     lam = SwimConfig().retransmit_mult / log(10)
-    for n in asked.sites or (64,):
+    for n in options.sites or (64,):
         shares = [
             swim.death(n, seed, **(swim.PAPER | {"gossip_s": 0.0}))["share"]
-            for seed in asked.seeds(5)
+            for seed in options.seeds(5)
         ]
         law, source = 1 - n ** -(2 * lam - 2), "all but n^-(2 lambda - 2)"
         what = f"dissemination on probes alone, {n} members"
         yield row(what, "share that hears", shares, law, source, AT_LEAST)
 
 
-def presets(asked: Asked) -> Iterator[Row]:
+def presets(options: ExperimentOptions) -> Iterator[Row]:
     """Yield our presets beside memberlist's settings of the same name."""
     for name, published in PRESETS.items():
         ours = getattr(SwimConfig, name)()
@@ -202,14 +211,16 @@ def presets(asked: Asked) -> Iterator[Row]:
             yield row(f"{name} preset", field, found, value, "memberlist", EXACT)
 
 
-def lifeguard(asked: Asked) -> Iterator[Row]:
+def lifeguard(options: ExperimentOptions) -> Iterator[Row]:
     """Yield the false positives caused by slow members, with and without Lifeguard."""
-    seeds, without = asked.seeds(10), dict.fromkeys(MEASURES, False)
-    for n in asked.sites or (32,):
+    seeds, without = options.seeds(10), dict.fromkeys(LIFEGUARD_FEATURES, False)
+    for n in options.sites or (32,):
         slow = max(1, n // 8)
         found = [
             [
-                float(swim.slow_members(n, slow, seed, **PATIENT, **off)["false"])
+                float(
+                    swim.slow_members(n, slow, seed, **LIFEGUARD_PAPER, **off)["false"]
+                )
                 for seed in seeds
             ]
             for off in (without, {})
@@ -226,7 +237,7 @@ def lifeguard(asked: Asked) -> Iterator[Row]:
 
 VARIANTS: Variants = {
     "first-detection": first_detection,
-    "in-turn": in_turn,
+    "in-turn": round_robin,
     "false-alarms": false_alarms,
     "load": load,
     "suspicion": suspicion,

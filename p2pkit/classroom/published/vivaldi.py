@@ -18,13 +18,13 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
-from p2pkit.classroom.published import Gate, Row, chosen, row
+from p2pkit.classroom.published import Gate, Row, row, select_variants
 from p2pkit.core import LabError, Rng
 from p2pkit.core.driver import seeded
 from p2pkit.protocols.vivaldi import Position, VivaldiConfig, distance_s
-from p2pkit.protocols.vivaldi.coordinate import LEAST_S
+from p2pkit.protocols.vivaldi.coordinate import EPSILON_S
 
-Truth = list[list[float]]
+RttMatrix = list[list[float]]
 """A symmetric matrix of round-trip times in seconds, with a zero diagonal."""
 
 RUNS, CYCLES = 21, 1000
@@ -36,7 +36,7 @@ SLACK = 0.5
 """How far the median may exceed serf's limits, relative to them."""
 
 
-def truth(nodes: int, rtt_s: Callable[[int, int], float]) -> Truth:
+def rtt_matrix(nodes: int, rtt_s: Callable[[int, int], float]) -> RttMatrix:
     """Return the RTT matrix of a function that is called once per pair of nodes."""
     matrix = [[0.0] * nodes for _ in range(nodes)]
     for i, j in combinations(range(nodes), 2):
@@ -44,7 +44,7 @@ def truth(nodes: int, rtt_s: Callable[[int, int], float]) -> Truth:
     return matrix
 
 
-def line(nodes: int, spacing_s: float, *_: object) -> Truth:
+def line(nodes: int, spacing_s: float, *_: object) -> RttMatrix:
     """Return the RTT matrix of equally spaced nodes on a line.
 
     Examples
@@ -52,23 +52,23 @@ def line(nodes: int, spacing_s: float, *_: object) -> Truth:
     >>> line(3, 0.5)
     [[0.0, 0.5, 1.0], [0.5, 0.0, 0.5], [1.0, 0.5, 0.0]]
     """
-    return truth(nodes, lambda i, j: (j - i) * spacing_s)
+    return rtt_matrix(nodes, lambda i, j: (j - i) * spacing_s)
 
 
-def grid(nodes: int, spacing_s: float, *_: object) -> Truth:
+def grid(nodes: int, spacing_s: float, *_: object) -> RttMatrix:
     """Return the RTT matrix of a square grid; the last row may be incomplete."""
     side = max(isqrt(nodes), 1)
     places = [divmod(number, side) for number in range(nodes)]
-    return truth(nodes, lambda i, j: dist(places[i], places[j]) * spacing_s)
+    return rtt_matrix(nodes, lambda i, j: dist(places[i], places[j]) * spacing_s)
 
 
-def split(nodes: int, wan_s: float, lan_s: float, _rng: object = None) -> Truth:
+def split(nodes: int, wan_s: float, lan_s: float, _rng: object = None) -> RttMatrix:
     """Return the RTTs of two sites: `lan_s`, plus `wan_s` between the sites."""
     half = nodes // 2
-    return truth(nodes, lambda i, j: lan_s + wan_s * ((i <= half) != (j <= half)))
+    return rtt_matrix(nodes, lambda i, j: lan_s + wan_s * ((i <= half) != (j <= half)))
 
 
-def circle(nodes: int, radius_s: float, *_: object) -> Truth:
+def circle(nodes: int, radius_s: float, *_: object) -> RttMatrix:
     """Return the RTTs of a circle whose center node is twice the radius away.
 
     The first node is `radius_s` from the circle, plus an equally long access link: no
@@ -82,17 +82,19 @@ def circle(nodes: int, radius_s: float, *_: object) -> Truth:
         chord = hypot(cos(one) - cos(other), sin(one) - sin(other))
         return chord * radius_s
 
-    return truth(nodes, rtt_s)
+    return rtt_matrix(nodes, rtt_s)
 
 
-def random(nodes: int, mean_s: float, deviation_s: float, rng: Rng) -> Truth:
+def random(nodes: int, mean_s: float, deviation_s: float, rng: Rng) -> RttMatrix:
     """Return normally distributed RTTs, which no metric space can embed exactly."""
-    return truth(nodes, lambda i, j: max(rng.gauss(mean_s, deviation_s), LEAST_S))
+    return rtt_matrix(
+        nodes, lambda i, j: max(rng.gauss(mean_s, deviation_s), EPSILON_S)
+    )
 
 
-def diamond(nodes: int, side_s: float, *_: object) -> Truth:
+def diamond(nodes: int, side_s: float, *_: object) -> RttMatrix:
     """Return equal RTTs, except for longer ones between even-numbered nodes."""
-    return truth(
+    return rtt_matrix(
         nodes, lambda i, j: side_s * (sqrt(2.0) if i % 2 == j % 2 == 0 else 1.0)
     )
 
@@ -100,7 +102,7 @@ def diamond(nodes: int, side_s: float, *_: object) -> Truth:
 class Case(Struct, frozen=True):
     """One of serf's test cases: an RTT generator, its parameters and error limits."""
 
-    make: Callable[[int, float, float, Rng], Truth]
+    make: Callable[[int, float, float, Rng], RttMatrix]
     nodes: int
     far_s: float
     near_s: float = 0.0
@@ -118,14 +120,14 @@ CASES = {
 }
 """serf's five cases, with the long RTT and any separate short one in seconds."""
 
-AGAIN = {
+INDEPENDENT_ERRORS = {
     "line": 0.0023, "grid": 0.0012, "split": 0.000053, "circle": 0.0034,
     "random": 0.050,
 }  # fmt: skip
 """Median over ten seeds of the mean error of an independent implementation."""
 
 
-def run(nodes: Sequence[Position], matrix: Truth, cycles: int, rng: Rng) -> None:
+def run(nodes: Sequence[Position], matrix: RttMatrix, cycles: int, rng: Rng) -> None:
     """Run `cycles` cycles in which every node measures the RTT to one random peer.
 
     As in serf, nodes act in turn, and a node that draws itself skips the cycle.
@@ -137,12 +139,12 @@ def run(nodes: Sequence[Position], matrix: Truth, cycles: int, rng: Rng) -> None
                 node.observe(nodes[j].coordinate, matrix[i][j])
 
 
-def errors(nodes: Sequence[Position], matrix: Truth) -> list[float]:
+def errors(nodes: Sequence[Position], matrix: RttMatrix) -> list[float]:
     """Return the relative error of the predicted RTT of each pair of nodes."""
     found = []
     for i, j in combinations(range(len(nodes)), 2):
-        told_s = distance_s(nodes[i].coordinate, nodes[j].coordinate)
-        found.append(abs(told_s - matrix[i][j]) / matrix[i][j])
+        predicted_s = distance_s(nodes[i].coordinate, nodes[j].coordinate)
+        found.append(abs(predicted_s - matrix[i][j]) / matrix[i][j])
     return found
 
 
@@ -163,7 +165,7 @@ def rows(
     ``split``, or the deviation of ``random``. `dimensions` excludes the height. `runs`
     is the number of runs per median, and `seed` that of the first.
     """
-    names = chosen(variant, VARIANTS, None)
+    names = select_variants(variant, VARIANTS, None)
     given = (nodes, cycles, far_s, dimensions, runs)
     if any(number is not None and number <= 0 for number in given) or nodes == 1:
         reason = "errors need 2 nodes, and numbers above 0 of everything else"
@@ -181,7 +183,7 @@ def _case(
     published, count = CASES[name], cycles or CYCLES
     case = replace(published, **changes)
     is_published = (case, count) == (published, CYCLES)
-    found = [_settled(case, count, seed) for seed in seeds]
+    found = [_run_case(case, count, seed) for seed in seeds]
     all_errors = [errors(*one) for one in found]
     what = (
         f"{name}, {case.nodes} nodes in {case.dimensions}-D, {count} cycles, "
@@ -189,29 +191,31 @@ def _case(
     )
     means, worst = [fmean(one) for one in all_errors], [max(one) for one in all_errors]
     limits = (case.mean_limit, case.max_limit) if is_published else (None, None)
-    yield _limited(what, "mean error", median(means), limits[0])
-    yield _limited(what, "largest error", median(worst), limits[1])
+    yield _limit_row(what, "mean error", median(means), limits[0])
+    yield _limit_row(what, "largest error", median(worst), limits[1])
     if is_published:
         source = "the same rules in another program, 10 seeds"
-        yield row(what, "mean error again", [median(means)], AGAIN[name], source)
+        yield row(
+            what, "mean error again", [median(means)], INDEPENDENT_ERRORS[name], source
+        )
     if name == "circle":
         yield from _heights(what, [one for one, _ in found], case.far_s, is_published)
 
 
-def _settled(case: Case, cycles: int, seed: int) -> tuple[list[Position], Truth]:
-    rng, matrix, nodes = _begun(case, seed)
+def _run_case(case: Case, cycles: int, seed: int) -> tuple[list[Position], RttMatrix]:
+    rng, matrix, nodes = _set_up(case, seed)
     run(nodes, matrix, cycles, rng)
     return nodes, matrix
 
 
-def _begun(case: Case, seed: int) -> tuple[Rng, Truth, list[Position]]:
+def _set_up(case: Case, seed: int) -> tuple[Rng, RttMatrix, list[Position]]:
     rng = seeded(seed, "vivaldi")
     matrix = case.make(case.nodes, case.far_s, case.near_s, rng)
     config = VivaldiConfig.of(dimensions=case.dimensions)
     return rng, matrix, [Position(config, rng) for _ in matrix]
 
 
-def _limited(what: str, quantity: str, value: float, limit: float | None) -> Row:
+def _limit_row(what: str, quantity: str, value: float, limit: float | None) -> Row:
     gate = None if limit is None else Gate(inf, SLACK * limit, is_share=False)
     source = "" if limit is None else "limit of serf's tests for one seed; 1.5 times it"
     return row(what, quantity, [value], limit, source, gate)
@@ -225,8 +229,8 @@ def _heights(
     middle = [one[0].coordinate.height_s for one in settled]
     missing = abs(1.0 - median(middle) / radius_s)
     limit = 0.03 if is_published else None
-    yield _limited(what, "height missing", missing, limit)
-    yield _limited(what, "height of others", median(highest) / radius_s, limit)
+    yield _limit_row(what, "height missing", missing, limit)
+    yield _limit_row(what, "height of others", median(highest) / radius_s, limit)
 
 
 def _drift(
@@ -235,7 +239,7 @@ def _drift(
     """Yield how far gravity pulls the center of all nodes back to the origin."""
     case = replace(DRIFT, **changes)
     count = cycles or DRIFT_CYCLES
-    remains = [_drifted(case, count, seed) for seed in seeds]
+    remains = [_remaining_offset(case, count, seed) for seed in seeds]
     what = f"{name}, {case.nodes} nodes, {count} cycles, median of {len(seeds)} runs"
     if (case, count) == (DRIFT, DRIFT_CYCLES):
         limit, source, gate = 0.8, "serf's tests", Gate(inf, 0.0, is_share=False)
@@ -244,9 +248,9 @@ def _drift(
         yield row(what, "share that remains", [median(remains)])
 
 
-def _drifted(case: Case, cycles: int, seed: int) -> float:
+def _remaining_offset(case: Case, cycles: int, seed: int) -> float:
     """Return the share of the center's offset that remains after `cycles` cycles."""
-    rng, matrix, nodes = _begun(case, seed)
+    rng, matrix, nodes = _set_up(case, seed)
     for node, place in zip(nodes, cycle(CORNERS), strict=False):
         padded = (*place, *[0.0] * case.dimensions)[: case.dimensions]
         vector = tuple([case.far_s * part for part in padded])

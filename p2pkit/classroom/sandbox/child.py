@@ -25,16 +25,21 @@ import msgspec
 from p2pkit.classroom.sandbox import guards, wire
 from p2pkit.classroom.sandbox.guards import MODULE
 from p2pkit.core import Address, Contact, Event, LabError, RemoteProtocolError
-from p2pkit.harness.subject import TURNS, LocalSubject, StudentError, student_error
+from p2pkit.harness.subject import (
+    CALL_MONITOR,
+    LocalSubject,
+    StudentError,
+    student_error,
+)
 
-KEPT_CHARS = 2_000
+MAX_OUTPUT_CHARS = 2_000
 """Maximum characters of output kept per call; the rest is only counted."""
 
-PATIENCE = 2
+CALL_TIMEOUT_S = 2
 """CPU seconds (plus up to one) after which a call counts as an endless loop. It is then
 interrupted with a traceback of the student's lines, before the process is killed."""
 
-QUIET = ("lab", "display", "get_ipython", "grade", "watch", "freeze")
+NOTEBOOK_NAMES = ("lab", "display", "get_ipython", "grade", "watch", "freeze")
 """Notebook-only names that are replaced with no-op stubs."""
 
 
@@ -46,7 +51,7 @@ class Cell(msgspec.Struct, frozen=True):
     source: str  # without magics
 
 
-class Birth(msgspec.Struct, frozen=True):
+class ChildArgs(msgspec.Struct, frozen=True):
     """The startup parameters of a child process."""
 
     cells: Sequence[tuple[Cell, Sequence[CodeType]]]  # with their code, once compiled
@@ -54,7 +59,7 @@ class Birth(msgspec.Struct, frozen=True):
     is_trial: bool = False  # whether to test the cells and report on each
 
 
-class Shorthand(io.TextIOBase):
+class BoundedOutput(io.TextIOBase):
     """A replacement for stdout that keeps the start of the text and counts the rest."""
 
     def __init__(self) -> None:
@@ -64,11 +69,11 @@ class Shorthand(io.TextIOBase):
         return True
 
     def write(self, text: str) -> int:
-        """Keep the text up to `KEPT_CHARS`, and count all of it."""
+        """Keep the text up to `MAX_OUTPUT_CHARS`, and count all of it."""
         self.chars += len(text)
-        room = KEPT_CHARS - len(self.kept)
-        if room > 0:
-            self.kept += text[:room]
+        space = MAX_OUTPUT_CHARS - len(self.kept)
+        if space > 0:
+            self.kept += text[:space]
         return len(text)
 
     def take(self) -> tuple[str, int]:
@@ -90,17 +95,17 @@ class ChildContext:
         self._encode = codec.encode
         self.effects: list[wire.Effect] = []
         self.timers: dict[int, Callable[[], None]] = {}
-        self._set = 0
+        self._last_timer = 0
 
     def send(self, to: Address, message: Any) -> None:
         self.effects.append(wire.Sent(to, self._encode(message)))
 
     def after(self, delay_s: float, call: Callable[[], None]) -> ChildTimer:
         """Schedule `call`; a later request from the grader fires it."""
-        self._set += 1
-        self.timers[self._set] = call
-        self.effects.append(wire.TimerSet(self._set, delay_s))
-        return ChildTimer(self, self._set)
+        self._last_timer += 1
+        self.timers[self._last_timer] = call
+        self.effects.append(wire.TimerSet(self._last_timer, delay_s))
+        return ChildTimer(self, self._last_timer)
 
     def emit(self, event: Event) -> None:
         self.effects.append(wire.Emitted(wire.dump(event)))
@@ -123,77 +128,79 @@ class ChildTimer:
             self._context.effects.append(wire.TimerCanceled(self._number))
 
 
-class Nursery:
+class SharedState:
     """The state that a zygote prepares before forking, which all children inherit."""
 
     def __init__(self, knows_checks: bool, closed: Sequence[str] = ()) -> None:
-        self.printed, self.closed = Shorthand(), closed
-        self.chance = guards.Chance()
+        self.printed, self.closed = BoundedOutput(), closed
+        self.fakes = guards.FakeSources()
         self.known: list[Any] = []  # objects that requests refer to by index
         self.module = ModuleType(MODULE)
         names = vars(self.module)
         names["__builtins__"] = builtins
-        names.update((one, guards.Quiet(one)) for one in QUIET)
+        names.update((one, guards.NoOpStub(one)) for one in NOTEBOOK_NAMES)
         sys.modules[MODULE] = self.module
         sys.argv[:] = [MODULE]
         sys.stdout = sys.stderr = self.printed
         sys.stdin = io.StringIO()
-        self.labs = guards.take_away_judges() if knows_checks else {}
+        self.labs = guards.hide_checks() if knows_checks else {}
         if not knows_checks:
-            guards.forget_checks()
-        guards.close_the_door()
-        TURNS.patience, TURNS.is_watched = PATIENCE, True
-        signal.signal(signal.SIGPROF, guards.look)
+            guards.unload_checks()
+        guards.restrict_imports()
+        CALL_MONITOR.patience, CALL_MONITOR.is_watched = CALL_TIMEOUT_S, True
+        signal.signal(signal.SIGPROF, guards.interrupt_if_stuck)
 
 
 class Child:
     """A sandboxed process that serves requests on its socket."""
 
-    def __init__(self, channel: wire.Channel, nursery: Nursery, birth: Birth) -> None:
-        self.channel, self.birth = channel, birth
-        self.printed, self.chance = nursery.printed, nursery.chance
+    def __init__(
+        self, channel: wire.Channel, nursery: SharedState, birth: ChildArgs
+    ) -> None:
+        self.channel, self.args = channel, birth
+        self.printed, self.fakes = nursery.printed, nursery.fakes
         self.names = vars(nursery.module)
         self.subject = LocalSubject(self.names, nursery.closed)
         self.contexts: dict[int, ChildContext] = {}  # of its nodes, by number
         self.nodes: dict[int, Any] = {}
         self.acting: ChildContext | None = None  # the running node's context
         self.known, self.labs = nursery.known, nursery.labs
-        self.chance.seed(birth.number)
+        self.fakes.seed(birth.number)
 
     def run_cells(self) -> None:
         """Run the cells in order; a failing statement does not stop the later ones.
 
         So a plot above a class, which works only in the notebook, does not lose it.
         """
-        cells = self.birth.cells
-        if self.birth.is_trial:
-            cells = self._compiled()
+        cells = self.args.cells
+        if self.args.is_trial:
+            cells = self._compile_cells()
         for cell, code in cells:
             raised = None
             for statement in code:
                 try:
                     exec(statement, self.names)  # the reason for the sandbox
                 except BaseException as error:  # noqa: BLE001  # SystemExit as well
-                    raised = raised or self._told(error, cell.title)
-            if self.birth.is_trial:
+                    raised = raised or self._describe_error(error, cell.title)
+            if self.args.is_trial:
                 self._report(cell, raised)
         self.printed.take()
-        guards.taken()
+        guards.pop_used_names()
 
-    def _compiled(self) -> list[tuple[Cell, list[CodeType]]]:
+    def _compile_cells(self) -> list[tuple[Cell, list[CodeType]]]:
         """Compile all cells, and report on each; return those that compile.
 
         This happens before any cell runs, so student code cannot forge a report. The
         zygote relies on these reports, because it compiles without limits.
         """
         flags, done = 0, []
-        for cell, _ in self.birth.cells:
+        for cell, _ in self.args.cells:
             raised = None
             try:
-                code, flags = compiled(cell, flags)
+                code, flags = compile_cell(cell, flags)
                 done.append((cell, code))
             except Exception as error:  # noqa: BLE001  # no Python, or too much of it
-                raised = self._told(error, cell.title)
+                raised = self._describe_error(error, cell.title)
             self._report(cell, raised)
         return done
 
@@ -205,10 +212,8 @@ class Child:
     def serve(self) -> None:
         """Answer requests until the other end closes."""
         while True:
-            number, self.chance.now_s, task, *args = pickle.loads(
-                self.channel.receive()
-            )
-            guards.taken()  # discard uses during unpickling
+            number, self.fakes.now_s, task, *args = pickle.loads(self.channel.receive())
+            guards.pop_used_names()  # discard uses during unpickling
             self.channel.send(self._answer(number, getattr(self, f"_do_{task}"), args))
 
     def _do_make(
@@ -216,7 +221,7 @@ class Child:
     ) -> None:
         known = self.known[spec]
         kind = self.subject.protocol(name, known)
-        context = ChildContext(me, rng, lambda: self.chance.now_s, known.codec)
+        context = ChildContext(me, rng, lambda: self.fakes.now_s, known.codec)
         self.acting = self.contexts[node] = context
         self.nodes[node] = kind(context, config)
 
@@ -225,20 +230,20 @@ class Child:
         self.subject.protocol(name, spec)
 
     def _do_hear(self, node: int, sender: Address, data: bytes) -> None:
-        one = self._turn_of(node)
+        one = self._activate(node)
         one.receive(sender, one.codec.decode(data))
 
     def _do_ring(self, node: int, timer: int) -> None:
-        self._turn_of(node)
+        self._activate(node)
         call = self.contexts[node].timers.pop(timer, None)
         if call is not None:
             call()
 
     def _do_tell(self, node: int, method: str, *args: Any) -> None:
-        getattr(self._turn_of(node), method)(*args)
+        getattr(self._activate(node), method)(*args)
 
     def _do_ask(self, node: int, verb: str, *args: Any) -> Any:
-        return getattr(self._turn_of(node), verb)(*args)
+        return getattr(self._activate(node), verb)(*args)
 
     def _do_call(self, name: str, *args: Any) -> Any:
         return self.subject.call(name, *args)
@@ -248,7 +253,7 @@ class Child:
 
     def _do_value(self, name: str) -> Any:
         found = self.names.get(name)
-        if isinstance(found, guards.Absent):
+        if isinstance(found, guards.MissingModule):
             return None
         return self.subject.value(name)
 
@@ -261,7 +266,7 @@ class Child:
         verdict = check.examine(self.subject, case)
         return msgspec.json.encode(verdict)
 
-    def _turn_of(self, node: int) -> Any:
+    def _activate(self, node: int) -> Any:
         """Return a node and make it the active one, whose effects are reported."""
         self.acting = self.contexts[node]
         return self.nodes[node]
@@ -271,17 +276,17 @@ class Child:
         try:
             value = wire.dump(do(*args))
         except BaseException as error:  # noqa: BLE001  # SystemExit as well
-            raised = self._told(error, "your code")
+            raised = self._describe_error(error, "your code")
         effects: list[Any] = []
         if self.acting is not None:
             effects, self.acting.effects = self.acting.effects, []
         text, chars = self.printed.take()
         answer = wire.Answer(
-            number, effects, value, raised, text, chars, guards.taken()
+            number, effects, value, raised, text, chars, guards.pop_used_names()
         )
         return wire.encode(answer)
 
-    def _told(self, error: BaseException, where: str) -> wire.Raised:
+    def _describe_error(self, error: BaseException, where: str) -> wire.Raised:
         """Describe an error for the grader, even if its own methods raise."""
         try:
             if isinstance(error, RemoteProtocolError):
@@ -300,13 +305,13 @@ class Child:
 _clip = wire.clipped
 
 
-def live(channel: wire.Channel, nursery: Nursery, birth: Birth) -> None:
+def run_child(channel: wire.Channel, nursery: SharedState, birth: ChildArgs) -> None:
     """Run the child process until the other end closes; does not return."""
     try:
         child = Child(channel, nursery, birth)
         child.run_cells()
         child.serve()
-    except wire.Broken:
+    except wire.ChannelClosed:
         os._exit(0)
     finally:
         os._exit(1)  # skip all cleanup handlers, the student's and ours
@@ -320,7 +325,7 @@ FUTURE_FLAGS = sum(
 )
 
 
-def compiled(cell: Cell, flags: int = 0) -> tuple[list[CodeType], int]:
+def compile_cell(cell: Cell, flags: int = 0) -> tuple[list[CodeType], int]:
     """Compile a cell statement by statement, as IPython does; tracebacks show lines.
 
     `flags` come from the earlier cells, since ``from __future__`` applies to all later

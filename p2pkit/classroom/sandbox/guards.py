@@ -22,13 +22,13 @@ from typing import Any
 
 from p2pkit._aliases import with_moved
 from p2pkit.core import LabError
-from p2pkit.harness.subject import TURNS, Endless
+from p2pkit.harness.subject import CALL_MONITOR, Endless
 from p2pkit.protocols.registry import protocol_packages
 
 MODULE = "solution"
 """The module name under which the student's cells run."""
 
-STANDARD = frozenset([
+ALLOWED_STDLIB = frozenset([
     "__future__", "abc", "array", "base64", "binascii", "bisect", "calendar", "cmath",
     "collections", "contextlib", "copy", "dataclasses", "datetime", "decimal", "enum",
     "fractions", "functools", "graphlib", "hashlib", "heapq", "hmac", "inspect", "io",
@@ -43,7 +43,7 @@ STANDARD = frozenset([
 LIBRARIES = frozenset({"msgspec", "networkx", "numpy", "typing_extensions"})
 LABS = "p2pkit.classroom.labs"
 
-OURS = (
+ALLOWED_PACKAGES = (
     *with_moved([LABS, "p2pkit.core", "p2pkit.faults", "p2pkit.protocols"]),
     *protocol_packages(),
 )
@@ -53,13 +53,13 @@ LAZY_IMPORTERS = ("p2pkit", "p2pkit._aliases", "p2pkit.protocols", "lazy_loader"
 """Modules that import on behalf of a cell, when it asks for one of their names."""
 
 
-class Absent(ModuleType):
+class MissingModule(ModuleType):
     """A stub for an unavailable module or its attributes; calling it raises."""
 
     def __getattr__(self, name: str) -> Any:
         if name.startswith("__"):
             raise AttributeError(name)
-        return Absent(f"{self.__name__}.{name}")
+        return MissingModule(f"{self.__name__}.{name}")
 
     def __call__(self, *_args: object, **_kwargs: object) -> Any:
         """Raise an ImportError that names the unavailable object."""
@@ -70,7 +70,7 @@ class Absent(ModuleType):
         raise ImportError(reason)
 
 
-class Quiet(Absent):
+class NoOpStub(MissingModule):
     """A no-op stub for a notebook-only object such as `lab`."""
 
     def __getattr__(self, name: str) -> Any:
@@ -82,7 +82,7 @@ class Quiet(Absent):
         return None
 
 
-class AbsentFinder:
+class StubFinder:
     """The only finder on `sys.meta_path`, and its loader: it supplies stub modules.
 
     It handles imports by a cell, and p2pkit's lazy imports for it. A library that
@@ -92,7 +92,7 @@ class AbsentFinder:
     def find_spec(
         self, name: str, _path: Sequence[str] | None, _target: object = None
     ) -> ModuleSpec | None:
-        """Return a spec for an `Absent` stub if the import comes from a cell."""
+        """Return a spec for an `MissingModule` stub if the import comes from a cell."""
         frame: FrameType | None = sys._getframe(1)
         while frame is not None and "importlib" in frame.f_code.co_filename:
             frame = frame.f_back
@@ -102,7 +102,7 @@ class AbsentFinder:
         return ModuleSpec(name, self, is_package=True)  # type: ignore[arg-type]
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
-        return Absent(spec.name)
+        return MissingModule(spec.name)
 
     def exec_module(self, module: ModuleType) -> None:
         """Do nothing: a stub has no code."""
@@ -116,9 +116,11 @@ def is_allowed(name: str) -> bool:
     >>> is_allowed("math"), is_allowed("p2pkit.core.addresses"), is_allowed("socket")
     (True, True, False)
     """
-    if name == "p2pkit" or any(f"{name}.".startswith(f"{room}.") for room in OURS):
+    if name == "p2pkit" or any(
+        f"{name}.".startswith(f"{package}.") for package in ALLOWED_PACKAGES
+    ):
         return True
-    return name.partition(".")[0] in STANDARD | LIBRARIES
+    return name.partition(".")[0] in ALLOWED_STDLIB | LIBRARIES
 
 
 def load_allowed(names: Sequence[str]) -> None:
@@ -132,31 +134,31 @@ def load_allowed(names: Sequence[str]) -> None:
                 continue  # reported later, at the student's import statement
 
 
-def take_away_judges() -> dict[str, Any]:
+def hide_checks() -> dict[str, Any]:
     """Return the loaded labs by package name, and make their checks unimportable.
 
     The checks contain reference functions that a student could hand in as a solution.
     """
     labs = {}
-    for room, module in loaded_labs().items():
-        labs[room] = module.LAB
+    for package, module in loaded_labs().items():
+        labs[package] = module.LAB
         for name in {check.judge.__module__ for check in module.LAB}:
             sys.modules.pop(name, None)
             vars(module).pop(name.rpartition(".")[2], None)
     return labs
 
 
-def forget_checks() -> None:
+def unload_checks() -> None:
     """Unload everything of the labs except what students are given.
 
     Code that is not in memory cannot be found by any introspection.
     """
-    for room, module in loaded_labs().items():
-        given = _given(room, module)
-        left = {name for name in sys.modules if name.startswith(f"{room}.")} - given
+    for package, module in loaded_labs().items():
+        given = _public_modules(package, module)
+        left = {name for name in sys.modules if name.startswith(f"{package}.")} - given
         names = vars(module)
         for name, value in list(names.items()):
-            if _home(value) in left:
+            if _module_name(value) in left:
                 del names[name]
         module.LAB = replace(module.LAB, checks=(), experiment=_no_experiment)  # type: ignore[attr-defined]
         for name in left:
@@ -172,23 +174,23 @@ def loaded_labs() -> dict[str, ModuleType]:
     }  # fmt: skip
 
 
-def _given(room: str, module: ModuleType) -> set[str]:
+def _public_modules(package: str, module: ModuleType) -> set[str]:
     """Return the names of the lab's modules that its public API depends on."""
     names = vars(module)
     values = [names[one] for one in module.__all__ if one != "LAB"]
     for one in list(values):
-        if isinstance(one, FunctionType) and one.__module__ == room:
+        if isinstance(one, FunctionType) and one.__module__ == package:
             values += [names.get(name) for name in one.__code__.co_names]
     found: set[str] = set()
     while values:
-        home = _home(values.pop())
-        if home.startswith(f"{room}.") and home not in found:
+        home = _module_name(values.pop())
+        if home.startswith(f"{package}.") and home not in found:
             found.add(home)
             values += vars(sys.modules[home]).values()
     return found
 
 
-def _home(value: Any) -> str:
+def _module_name(value: Any) -> str:
     """Return the name of the module that defines a value, or of a module itself."""
     name = value.__name__ if isinstance(value, ModuleType) else None
     return name or getattr(value, "__module__", None) or ""
@@ -199,18 +201,18 @@ def _no_experiment(*_: object) -> Any:
     raise LabError(reason)
 
 
-def look(*_signal: object) -> None:
+def interrupt_if_stuck(*_signal: object) -> None:
     """Interrupt a call that seems endless; the handler of the CPU timer signal."""
-    if TURNS.is_stuck():
+    if CALL_MONITOR.is_stuck():
         raise Endless
 
 
-def close_the_door() -> None:
+def restrict_imports() -> None:
     """Restrict all further imports to loaded modules and stubs."""
     sys.path.clear()
     sys.path_hooks.clear()
     sys.path_importer_cache.clear()
-    sys.meta_path[:] = [AbsentFinder()]
+    sys.meta_path[:] = [StubFinder()]
 
 
 # Clocks and randomness outside the context: made deterministic, and reported.
@@ -226,7 +228,7 @@ CLOCKS = ("time", "monotonic", "perf_counter", "process_time", "thread_time")
 CALENDARS = ("gmtime", "localtime", "ctime")
 """Functions of `time` that take a timestamp and default to the current time."""
 
-NAMES = frozenset(
+REPORTABLE_NAMES = frozenset(
     [f"time.{name}{end}" for name in (*CLOCKS, "clock_gettime") for end in ("", "_ns")]
     + [f"time.{name}" for name in CALENDARS]
     + [f"random.{name}" for name in random.__all__]
@@ -235,11 +237,11 @@ NAMES = frozenset(
 """All names that may be reported. The grader ignores any other: students read these
 notices, which must not become a channel that leaks hidden data."""
 
-asked: dict[str, None] = {}
-"""The names used since the last `taken` call, in order of first use."""
+used_names: dict[str, None] = {}
+"""The names used since the last `pop_used_names` call, in order of first use."""
 
 
-class Chance:
+class FakeSources:
     """Deterministic replacements for the process's clocks and random generators."""
 
     def __init__(self) -> None:
@@ -248,31 +250,33 @@ class Chance:
         self._source = source = random.Random(0)
         self._shared = shared = random._inst
         for name in CLOCKS:
-            setattr(time, name, _noted(f"time.{name}", lambda: self._ns() / 1e9))
-            setattr(time, f"{name}_ns", _noted(f"time.{name}_ns", self._ns))
-        os.urandom = _noted("os.urandom", source.randbytes)
+            setattr(time, name, _recorded(f"time.{name}", lambda: self._ns() / 1e9))
+            setattr(time, f"{name}_ns", _recorded(f"time.{name}_ns", self._ns))
+        os.urandom = _recorded("os.urandom", source.randbytes)
         random._urandom = os.urandom  # type: ignore[attr-defined]  # for SystemRandom
-        os.getrandom = _noted("os.getrandom", lambda size, *_: source.randbytes(size))
-        self._stop_calendars()
+        os.getrandom = _recorded(
+            "os.getrandom", lambda size, *_: source.randbytes(size)
+        )
+        self._patch_calendars()
         for name in random.__all__:
             value = getattr(random, name)
             if getattr(value, "__self__", None) is shared:
-                setattr(random, name, _noted(f"random.{name}", value))
-        random.Random = _kind(source)  # type: ignore[misc]
+                setattr(random, name, _recorded(f"random.{name}", value))
+        random.Random = _random_class(source)  # type: ignore[misc]
 
-    def _stop_calendars(self) -> None:
+    def _patch_calendars(self) -> None:
         """Patch the functions that read the time of day to use the fake clock."""
         for name in CALENDARS:
             real = getattr(time, name)
-            setattr(time, name, _noted(f"time.{name}", self._at(real)))
+            setattr(time, name, _recorded(f"time.{name}", self._with_fake_now(real)))
         # All clock ids read the same fake clock.
         shown = {"clock_gettime": lambda _: self._ns() / 1e9,
                  "clock_gettime_ns": lambda _: self._ns()}  # fmt: skip
         for name, call in shown.items():
-            setattr(time, name, _noted(f"time.{name}", call))
-        datetime.datetime = _moments(lambda: self._ns() / 1e9)  # type: ignore[misc]
+            setattr(time, name, _recorded(f"time.{name}", call))
+        datetime.datetime = _datetime_class(lambda: self._ns() / 1e9)  # type: ignore[misc]
 
-    def _at(self, real: Callable[..., Any]) -> Callable[..., Any]:
+    def _with_fake_now(self, real: Callable[..., Any]) -> Callable[..., Any]:
         """Wrap a calendar function so that it defaults to the fake time."""
         return lambda at_s=None: real(self._ns() / 1e9 if at_s is None else at_s)
 
@@ -289,29 +293,29 @@ class Chance:
         return int(self.now_s * 1e9) + self._ahead_ns
 
 
-def taken() -> list[str]:
+def pop_used_names() -> list[str]:
     """Return and clear the names used since the last call."""
-    names = list(asked)[:16]
-    asked.clear()
+    names = list(used_names)[:16]
+    used_names.clear()
     return names
 
 
-def _noted(name: str, call: Callable[..., Any]) -> Callable[..., Any]:
+def _recorded(name: str, call: Callable[..., Any]) -> Callable[..., Any]:
     def noted(*args: Any, **kwargs: Any) -> Any:
-        asked[name] = None
+        used_names[name] = None
         return call(*args, **kwargs)
 
     noted.__name__ = name.rpartition(".")[2]
     return noted
 
 
-def _kind(source: random.Random) -> type[random.Random]:
+def _random_class(source: random.Random) -> type[random.Random]:
     """Return a `Random` subclass that takes its default seed from `source`."""
 
     class Random(random.Random):
         def seed(self, a: Any = None, version: int = 2) -> None:
             if a is None:
-                asked["random.Random()"] = None
+                used_names["random.Random()"] = None
                 a = source.random()
             super().seed(a, version)
 
@@ -319,13 +323,13 @@ def _kind(source: random.Random) -> type[random.Random]:
     return Random
 
 
-def _moments(now_s: Callable[[], float]) -> type[datetime.datetime]:
+def _datetime_class(now_s: Callable[[], float]) -> type[datetime.datetime]:
     """Return a `datetime` subclass whose current time is `now_s()`."""
 
     class Moment(datetime.datetime):
         @classmethod
         def now(cls, tz: datetime.tzinfo | None = None) -> Moment:
-            asked["datetime.now"] = None
+            used_names["datetime.now"] = None
             return cls.fromtimestamp(now_s(), tz)
 
         @classmethod

@@ -37,18 +37,18 @@ from p2pkit.harness.subject import (
 )
 from p2pkit.net.node import NetContext
 
-MEMORY_OF_ALL = 1024 * MIB
-"""Memory budget of all children together; each still gets `LEAST_MEMORY`."""
+TOTAL_MEMORY_BYTES = 1024 * MIB
+"""Memory budget of all children together; each still gets `MIN_MEMORY_BYTES`."""
 
-LEAST_MEMORY = 16 * MIB
+MIN_MEMORY_BYTES = 16 * MIB
 """Minimum memory per child. A process needs 1 to 2 MiB, and so does each node in it."""
 
-MANY = 128
+COLLECT_THRESHOLD = 128
 """Children at which to run the collector, since simulations hold nodes in cycles."""
 
-ENDLESS = "does a loop never stop?"
+ENDLESS_HINT = "does a loop never stop?"
 
-START_S = 60.0
+START_TIMEOUT_S = 60.0
 """Timeout for a zygote to finish its imports, even on a heavily loaded machine."""
 
 _START = (
@@ -62,13 +62,13 @@ class SandboxUnavailable(LabError):
     """Student code cannot be run safely on this machine."""
 
 
-def require_walls(trust: bool) -> None:
+def require_isolation(trust: bool) -> None:
     """Raise `SandboxUnavailable` if student code would run without a seccomp filter.
 
     Windows is rejected even with `trust`, because it cannot fork.
     """
     is_windows = platform.system() == "Windows"
-    why = walls.why_not() if is_windows or not trust else ""
+    why = walls.why_no_seccomp() if is_windows or not trust else ""
     if why:
         reason = (
             f"{why}: student code could read your files and talk to the network. Grade "
@@ -87,7 +87,7 @@ def why_no_sandbox() -> str:
 
     It starts a real child, since a container may block any step of that.
     """
-    if why := walls.why_not():
+    if why := walls.why_no_seccomp():
         return why
     try:
         with Sandbox(trust=False) as sandbox:
@@ -114,20 +114,20 @@ class Sandbox:
         closed: Sequence[str] = (),
         trust: bool = False,
     ) -> None:
-        require_walls(trust)
+        require_isolation(trust)
         self.preload = tuple(one for one in preload if not is_within(one, closed))
         self.closed, self.trust = tuple(closed), trust
         self.limits = limits or Limits()
         self.notices: dict[str, int] = {}  # remarks about the code, with counts
         self.account = Account(Allowance())  # of the current check
         self.run: object = None  # identifies the current run in virtual time
-        self.hosts = Hosts(lambda cells: self._grown(self._bare, cells))
+        self.hosts = HostPool(lambda cells: self._spawn(self._node_zygote, cells))
         self._process: subprocess.Popen[bytes] | None = None
-        self._born = 0
+        self._last_child = 0
         self._numbers: list[int] = []  # of the loaded cells
         self._granted: dict[int, int] = {}  # bytes of memory, by child number
-        self._mother_of: dict[int, Mother] = {}
-        self._collect_at = MANY
+        self._zygote_of: dict[int, ZygoteClient] = {}
+        self._collect_at = COLLECT_THRESHOLD
 
     def __enter__(self) -> Self:
         environment = {"PYTHONHASHSEED": "0", "LANG": "C.UTF-8", "PATH": ""}
@@ -138,16 +138,19 @@ class Sandbox:
             ends = []
             for _ in range(2):
                 ours, end = socket.socketpair()
-                ours.settimeout(START_S)
+                ours.settimeout(START_TIMEOUT_S)
                 ends.append((ours, theirs.enter_context(end)))
             (bare, stdin), (knowing, second) = ends
-            self._bare, self._knowing = Mother(bare), Mother(knowing)
+            self._node_zygote, self._check_zygote = (
+                ZygoteClient(bare),
+                ZygoteClient(knowing),
+            )
             code = _START.format(
                 path=path, labs=[os.path.abspath(one) for one in labs.__path__ if one],
                 preload=self.preload, closed=self.closed, trust=self.trust,
                 second=second.fileno(), owner=os.getpid(),
             )  # fmt: skip
-            with walls.addresses_in_place():
+            with walls.without_aslr():
                 self._process = subprocess.Popen(
                     [sys.executable, "-S", "-s", "-P", "-B", "-c", code],
                     stdin=stdin.fileno(),
@@ -160,10 +163,10 @@ class Sandbox:
         return self
 
     def __exit__(self, *_error: object) -> None:
-        self._bare.close()
-        self._knowing.close()
+        self._node_zygote.close()
+        self._check_zygote.close()
         if self._process is not None:
-            # The kernel kills its children too (see `die_with`).
+            # The kernel kills its children too (see `die_with_parent`).
             self._process.kill()
             self._process.wait()
 
@@ -174,8 +177,8 @@ class Sandbox:
 
     def load(self, cells: Sequence[Cell]) -> None:
         """Set the cells that children run from now on; they must compile."""
-        for mother in (self._bare, self._knowing):
-            mother.order(zygote.Order(do="load", cells=list(cells)))
+        for client in (self._node_zygote, self._check_zygote):
+            client.order(zygote.Order(do="load", cells=list(cells)))
         self._numbers = [one.number for one in cells]
 
     def child(
@@ -191,22 +194,27 @@ class Sandbox:
         `knows_checks`, the lab's checks can run inside it.
         """
         self.account.on_child()
-        mother = self._knowing if knows_checks else self._bare
-        return self._grown(mother, only, limits)
+        client = self._check_zygote if knows_checks else self._node_zygote
+        return self._spawn(client, only, limits)
 
-    def _grown(
-        self, mother: Mother, only: Sequence[int] | None, limits: Limits | None = None
+    def _spawn(
+        self,
+        client: ZygoteClient,
+        only: Sequence[int] | None,
+        limits: Limits | None = None,
     ) -> Remote:
         """Fork a process that runs some cells, after collecting unused children."""
-        if len(self._mother_of) >= self._collect_at:
+        if len(self._zygote_of) >= self._collect_at:
             gc.collect()
-            self._collect_at = max(MANY, 2 * len(self._mother_of))
-        own = limits or msgspec.structs.replace(self.limits, memory_bytes=self._share())
-        return self._fork(mother, own, self._numbers if only is None else only)
+            self._collect_at = max(COLLECT_THRESHOLD, 2 * len(self._zygote_of))
+        own = limits or msgspec.structs.replace(
+            self.limits, memory_bytes=self._memory_share()
+        )
+        return self._fork(client, own, self._numbers if only is None else only)
 
     def trial(self, cells: Sequence[Cell], limits: Limits) -> Remote:
         """Fork a process that tests cells and reports on each."""
-        return self._fork(self._knowing, limits, (), cells)
+        return self._fork(self._check_zygote, limits, (), cells)
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
@@ -217,46 +225,46 @@ class Sandbox:
         finally:
             self.run = None
 
-    def notice(self, sentence: str, count: int = 1) -> None:
+    def notice(self, message: str, count: int = 1) -> None:
         """Record a remark for the grader, as having occurred `count` times."""
-        if sentence in self.notices or len(self.notices) < 50:
-            self.notices[sentence] = self.notices.get(sentence, 0) + count
+        if message in self.notices or len(self.notices) < 50:
+            self.notices[message] = self.notices.get(message, 0) + count
 
-    def end(self, number: int) -> zygote.Death:
+    def end(self, number: int) -> zygote.ExitStatus:
         """Terminate a child if it is still running; return how it exited."""
         self._granted.pop(number, None)
-        return self._mother_of.pop(number).end(number)
+        return self._zygote_of.pop(number).end(number)
 
-    def forget(self, number: int) -> None:
+    def release(self, number: int) -> None:
         """Schedule a child for termination with the next order to its zygote."""
-        mother = self._mother_of.pop(number, None)
-        if mother is not None:
+        client = self._zygote_of.pop(number, None)
+        if client is not None:
             del self._granted[number]
-            mother.forget(number)
+            client.release(number)
 
-    def know(self, thing: object) -> int:
+    def register(self, thing: object) -> int:
         """Share an object with children forked from now on; return its index."""
-        return self._bare.know(thing)
+        return self._node_zygote.register(thing)
 
-    def _share(self) -> int:
-        left = MEMORY_OF_ALL - sum(self._granted.values())
-        return max(LEAST_MEMORY, min(self.limits.memory_bytes, left // 8))
+    def _memory_share(self) -> int:
+        left = TOTAL_MEMORY_BYTES - sum(self._granted.values())
+        return max(MIN_MEMORY_BYTES, min(self.limits.memory_bytes, left // 8))
 
     def _fork(
         self,
-        mother: Mother,
+        client: ZygoteClient,
         limits: Limits,
         only: Sequence[int],
         trial: Sequence[Cell] = (),
     ) -> Remote:
-        self._born += 1
-        number = self._born
-        self._granted[number], self._mother_of[number] = limits.memory_bytes, mother
+        self._last_child += 1
+        number = self._last_child
+        self._granted[number], self._zygote_of[number] = limits.memory_bytes, client
         order = zygote.Order(
             do="fork", cells=list(trial), only=list(only), child=number,
             cpu_s=limits.cpu_s, memory_bytes=limits.memory_bytes, is_trial=bool(trial),
         )  # fmt: skip
-        return Remote(self, number, mother.fork(order), limits)
+        return Remote(self, number, client.fork(order), limits)
 
 
 # The grader's handles for a child process and for a zygote.
@@ -275,7 +283,7 @@ class Remote:
         sock.settimeout(limits.reply_s)
         self.channel = wire.Channel(sock, limits.reply_bytes)
         self.calls, self.waited_s = 0, 0.0  # totals over the process's lifetime
-        self.dead, self.was_grave, self.has_gone = "", False, False
+        self.dead, self.was_fatal, self.has_exited = "", False, False
 
     def ask(self, now_s: float, task: str, *args: Any) -> wire.Answer:
         """Send a request and return the reply, or raise `StudentError` with the cause.
@@ -297,15 +305,15 @@ class Remote:
         except TimeoutError:
             limit_s = self.limits.reply_s
             self._fail(f"gave no answer in {limit_s:g} s", True)
-        except wire.TooLong as error:
+        except wire.FrameTooLong as error:
             self._fail(f"gave {error}")
-        except (OSError, wire.Broken):
+        except (OSError, wire.ChannelClosed):
             self._fail()
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
             self._fail(f"sent what is no answer: {error}")
         finally:
             self.waited_s += account.on_answer(began_s)
-        self._heed(answer)
+        self._validate(answer)
         if answer.raised is not None and answer.raised.kind == NeverEnds.__name__:
             account.on_death(answer.raised.text, is_grave=True)
         return answer
@@ -318,9 +326,9 @@ class Remote:
         try:
             while True:
                 yield wire.decode_report(self.channel.receive())
-        except (wire.Broken, ConnectionError):
-            self.has_gone = True
-        except (OSError, wire.TooLong, msgspec.MsgspecError, ValueError):
+        except (wire.ChannelClosed, ConnectionError):
+            self.has_exited = True
+        except (OSError, wire.FrameTooLong, msgspec.MsgspecError, ValueError):
             pass  # still running, but silent or sending garbage
 
     def close(self) -> None:
@@ -331,7 +339,7 @@ class Remote:
     def refuse(self, why: str) -> None:
         """Stop accepting replies from this process, and schedule its termination."""
         self.dead = why
-        self.sandbox.forget(self.number)
+        self.sandbox.release(self.number)
 
     def end(self, why: str = "") -> str:
         """Terminate the process now; return how it died, or else the given reason."""
@@ -339,13 +347,13 @@ class Remote:
         # The kernel accounts CPU time differently for the limit and for the report.
         was_spent = death.signal == signal.SIGKILL and not death.was_ours
         if was_spent or death.cpu_s > limit_s - 0.5:
-            self.was_grave = True
-            return f"used more than {limit_s} s of processor time: {ENDLESS}"
+            self.was_fatal = True
+            return f"used more than {limit_s} s of processor time: {ENDLESS_HINT}"
         if death.signal and not death.was_ours:
             return f"was ended by {_signal_name(death.signal)}"
         return why or f"ended itself with status {death.status}"
 
-    def _heed(self, answer: wire.Answer) -> None:
+    def _validate(self, answer: wire.Answer) -> None:
         """Validate a reply, and record notices about the code that sent it."""
         if answer.number != self.calls or self.channel.has_more:
             self._fail("answered what it was not asked")
@@ -353,15 +361,15 @@ class Remote:
             self._fail("did more in one call than it may")
         if answer.printed_chars:
             self.sandbox.notice("it prints while it runs")
-        for name in sorted(guards.NAMES.intersection(answer.strange)):
+        for name in sorted(guards.REPORTABLE_NAMES.intersection(answer.strange)):
             self.sandbox.notice(f"it uses {name}, which is not the context's")
 
     def _fail(self, why: str = "", is_grave: bool = False) -> NoReturn:
         """Terminate the process, and raise `StudentError` with the reason."""
-        self.was_grave = is_grave
+        self.was_fatal = is_grave
         self.dead = f"the process your code runs in {self.end(why)}"
         self.sandbox.notice(self.dead)
-        self.sandbox.account.on_death(self.dead, self.was_grave)
+        self.sandbox.account.on_death(self.dead, self.was_fatal)
         raise StudentError(self.dead)
 
 
@@ -372,7 +380,7 @@ def _signal_name(number: int) -> str:
         return f"signal {number}"
 
 
-class Mother:
+class ZygoteClient:
     """The grader's client for one zygote, connected by a control socket."""
 
     def __init__(self, control: socket.socket) -> None:
@@ -391,7 +399,7 @@ class Mother:
         done, self._done = self._done, {}
         order.done = list(done)
         text = zygote.encode_order(order)
-        frame = wire.HEAD.pack(len(text)) + text
+        frame = wire.LENGTH_PREFIX.pack(len(text)) + text
         try:
             if handed is None:
                 self._control.sendall(frame)
@@ -399,7 +407,7 @@ class Mother:
                 sent = socket.send_fds(self._control, [frame], [handed.fileno()])
                 self._control.sendall(frame[sent:])
         except OSError as error:
-            raise self._lost() from error
+            raise self._exit_error() from error
         for sock in done.values():
             sock.close()
 
@@ -411,7 +419,7 @@ class Mother:
             self.order(order, theirs)
         return ours
 
-    def know(self, thing: object) -> int:
+    def register(self, thing: object) -> int:
         """Share an object with children forked from now on; return its index."""
         key = pickle.dumps(thing)
         if key not in self._known:
@@ -419,27 +427,27 @@ class Mother:
             self.order(zygote.Order(do="know", known=key))
         return self._known[key]
 
-    def end(self, child: int) -> zygote.Death:
+    def end(self, child: int) -> zygote.ExitStatus:
         """Terminate a child if it is still running; return how it exited."""
         self._socks.pop(child).close()
         self.order(zygote.Order(do="end", child=child))
         try:
-            return zygote.decode_death(wire.Channel(self._control, MIB).receive())
-        except (OSError, wire.Broken, msgspec.MsgspecError) as error:
-            raise self._lost() from error
+            return zygote.decode_exit_status(wire.Channel(self._control, MIB).receive())
+        except (OSError, wire.ChannelClosed, msgspec.MsgspecError) as error:
+            raise self._exit_error() from error
 
-    def forget(self, child: int) -> None:
+    def release(self, child: int) -> None:
         """Terminate a child with the next order; its socket stays open until then."""
         self._done[child] = self._socks.pop(child)
 
-    def _lost(self) -> SandboxUnavailable:
-        words = b""
+    def _exit_error(self) -> SandboxUnavailable:
+        output = b""
         with contextlib.suppress(OSError):
             self._control.settimeout(1.0)
             while part := self._control.recv(1 << 16):
-                words += part
-        said = words.removeprefix(zygote.LAST_WORDS).decode("utf-8", "replace")
-        reason = f"the process that makes sandboxed nodes has ended: {said[-2000:]}"
+                output += part
+        text = output.removeprefix(zygote.CRASH_MARKER).decode("utf-8", "replace")
+        reason = f"the process that makes sandboxed nodes has ended: {text[-2000:]}"
         return SandboxUnavailable(reason)
 
 
@@ -447,7 +455,7 @@ class SandboxSubject:
     """A `harness.Subject` whose classes, functions and answers run in the sandbox.
 
     Each check gets its own. Functions and answers from the same cells share one
-    process, with `limits`; nodes run in others, see `Hosts`. `structs` are the lab's
+    process, with `limits`; nodes run in others, see `HostPool`. `structs` are the lab's
     classes that returned values may contain. `behind` maps a name to the numbers of the
     cells that it depends on: only those are run.
     """
@@ -460,14 +468,14 @@ class SandboxSubject:
         limits: Limits | None = None,
         answering: Sequence[int] | None = None,
     ) -> None:
-        self.sandbox, self.structs, self.behind = sandbox, tuple(structs), behind
+        self.sandbox, self.structs, self.cells_for = sandbox, tuple(structs), behind
         self.limits = limits
         self.answering = answering  # the cells that compute answers; None for all
         self._callers: dict[tuple[int, ...] | None, Remote] = {}
 
     def protocol(self, name: str, spec: ProtocolSpec) -> type[Sandboxed]:
         self._ask("look", name, spec)
-        return sandboxed(self.sandbox, name, spec, self.behind(name))
+        return sandboxed(self.sandbox, name, spec, self.cells_for(name))
 
     def call(self, name: str, *args: Any) -> Any:
         return self._ask("call", name, *args)
@@ -486,12 +494,12 @@ class SandboxSubject:
 
     def _ask(self, task: str, name: str, *args: Any) -> Any:
         # Answers may come from `lab.run()`, which finds classes by their names.
-        cells = None if task == "value" else self.behind(name)
+        cells = None if task == "value" else self.cells_for(name)
         answer = self._caller(cells).ask(0.0, task, name, *args)
         if answer.raised is not None:
             raise error_of(answer.raised)
-        with self.sandbox.account.heeding():
-            return loaded(answer.value, self.structs)
+        with self.sandbox.account.charging_time():
+            return decode_value(answer.value, self.structs)
 
     def _caller(self, cells: Sequence[int] | None) -> Remote:
         key = None if cells is None else tuple(cells)
@@ -509,7 +517,7 @@ class SandboxSubject:
 # effects come back as data and are applied here, in order. So the grader keeps control
 # of the journal, the clock, randomness and the network.
 
-MOST_TIMERS = 10_000
+MAX_TIMERS = 10_000
 """Maximum pending timers per node."""
 
 
@@ -530,12 +538,12 @@ class Sandboxed(Examined):
         self.places.add(ctx.me.address)
         self.sandbox.account.on_child()
         run = self.sandbox.run
-        self._room = self.sandbox.hosts.room(self.cells, ctx.me.address, run)
-        weakref.finalize(self, self._room.leave)
-        self._order("make", self.name, self.known, ctx.me, ctx.rng, config)
+        self._slot = self.sandbox.hosts.allocate(self.cells, ctx.me.address, run)
+        weakref.finalize(self, self._slot.release)
+        self._request("make", self.name, self.known, ctx.me, ctx.rng, config)
 
     @classmethod
-    def _may_meet(cls, address: Address) -> None:
+    def _register_peer(cls, address: Address) -> None:
         cls.places.add(address)
 
     @classmethod
@@ -543,26 +551,26 @@ class Sandboxed(Examined):
         return cls.sandbox.running()
 
     def receive(self, sender: Address, message: Any) -> None:
-        self._order("hear", sender, self.codec.encode(message))
+        self._request("hear", sender, self.codec.encode(message))
 
-    def _ask(self, verb: str, *args: Any) -> Any:
-        value = self._order("ask", verb, *args)
-        with self.sandbox.account.heeding():
-            return loaded(value, self.spec.messages)
+    def _call_plain(self, verb: str, *args: Any) -> Any:
+        value = self._request("ask", verb, *args)
+        with self.sandbox.account.charging_time():
+            return decode_value(value, self.spec.messages)
 
     def stop(self) -> None:
         """Call the sandboxed node's `stop` method, if it has one."""
-        self._do("stop")
+        self._call_wrapped("stop")
 
-    def _do(self, method: str, *args: Any) -> bytes:
-        return self._order("tell", method, *args)
+    def _call_wrapped(self, method: str, *args: Any) -> bytes:
+        return self._request("tell", method, *args)
 
-    def _order(self, task: str, *args: Any) -> bytes:
+    def _request(self, task: str, *args: Any) -> bytes:
         try:
-            room = self._room
+            slot = self._slot
             now_s = self.ctx.now()
-            answer = room.host.remote.ask(now_s, task, room.number, *args)
-            with self.sandbox.account.heeding():
+            answer = slot.host.remote.ask(now_s, task, slot.number, *args)
+            with self.sandbox.account.charging_time():
                 for effect in answer.effects:
                     self._apply(effect)
             if answer.raised is not None:
@@ -622,20 +630,20 @@ class Sandboxed(Examined):
     def _set_timer(self, number: int, delay_s: float) -> None:
         if number in self._timers or not math.isfinite(delay_s):
             self._refuse("set a timer that cannot be")
-        if len(self._timers) >= MOST_TIMERS:
-            reason = f"more than {MOST_TIMERS:,} timers are set: does a round set two?"
+        if len(self._timers) >= MAX_TIMERS:
+            reason = f"more than {MAX_TIMERS:,} timers are set: does a round set two?"
             raise StudentError(reason)
-        self._timers[number] = self.ctx.after(delay_s, lambda: self._ring(number))
+        self._timers[number] = self.ctx.after(delay_s, lambda: self._fire_timer(number))
 
-    def _ring(self, number: int) -> None:
+    def _fire_timer(self, number: int) -> None:
         del self._timers[number]
-        self._order("ring", number)
+        self._request("ring", number)
 
     def _refuse(self, what: str) -> NoReturn:
         """Reject a reply that no honest child would send, and all later ones."""
         reason = f"the process your code runs in {what}"
         self.sandbox.notice(reason)
-        self._room.host.remote.refuse(reason)
+        self._slot.host.remote.refuse(reason)
         raise StudentError(reason)
 
 
@@ -646,12 +654,12 @@ def sandboxed(
 
     Its nodes first run the given cells, by default all.
     """
-    known, places = sandbox.know(spec), set[Address]()
+    known, places = sandbox.register(spec), set[Address]()
     face = {"sandbox": sandbox, "known": known, "cells": cells, "places": places}
     return with_face(Sandboxed, name, spec, {"name": name, **face})
 
 
-def loaded(data: bytes, known: Sequence[type]) -> Any:
+def decode_value(data: bytes, known: Sequence[type]) -> Any:
     """Decode a value from the sandbox; raise `StudentError` if it is not plain."""
     try:
         return wire.load(data, known)
@@ -681,13 +689,13 @@ def error_of(raised: wire.Raised) -> LabError | RemoteProtocolError:
 # process is forked for the first run with a node at some address, and is reused for
 # that address in later runs: a fork costs as much as fifty messages.
 
-MOST_NODES = 8
+MAX_NODES = 8
 """Maximum nodes that one process holds over its lifetime; they share its limits."""
 
-USED = 4
+CPU_REUSE_DIVISOR = 4
 """A process that may have used 1/4 of its CPU limit accepts no new node."""
 
-MOST_KEPT = 256
+MAX_IDLE_HOSTS = 256
 """Maximum idle processes kept for later runs."""
 
 
@@ -697,25 +705,25 @@ class Host:
     def __init__(self, remote: Remote) -> None:
         self.remote = remote
         self.run: object = None
-        self.nodes = self._leavers = 0
+        self.nodes = self._released = 0
         self._is_kept = True
 
     def can_serve(self, run: object) -> bool:
         """Return whether this process can accept a node of the given run."""
         remote = self.remote
-        is_fresh = remote.waited_s < remote.limits.cpu_s / USED
-        is_free = self.nodes < MOST_NODES and run is not self.run
+        is_fresh = remote.waited_s < remote.limits.cpu_s / CPU_REUSE_DIVISOR
+        is_free = self.nodes < MAX_NODES and run is not self.run
         return is_free and is_fresh and not remote.dead
 
-    def let(self, run: object) -> Room:
+    def allocate(self, run: object) -> NodeSlot:
         """Allocate a slot for a node of a run."""
         self.run = run
         self.nodes += 1
-        return Room(self, self.nodes)
+        return NodeSlot(self, self.nodes)
 
-    def left(self) -> None:
+    def on_release(self) -> None:
         """Record that one of the nodes is no longer needed."""
-        self._leavers += 1
+        self._released += 1
         self._close_if_empty()
 
     def retire(self) -> None:
@@ -724,41 +732,43 @@ class Host:
         self._close_if_empty()
 
     def _close_if_empty(self) -> None:
-        if not self._is_kept and self._leavers == self.nodes:
+        if not self._is_kept and self._released == self.nodes:
             self.remote.close()
 
 
-class Room:
+class NodeSlot:
     """The location of one node: its process and its number there."""
 
     def __init__(self, host: Host, number: int) -> None:
         self.host, self.number = host, number
 
-    def leave(self) -> None:
+    def release(self) -> None:
         """Release the node."""
-        self.host.left()
+        self.host.on_release()
 
 
-class Hosts:
+class HostPool:
     """The pool of host processes; `make` forks one that has run the given cells."""
 
     def __init__(self, make: Callable[[Sequence[int] | None], Remote]) -> None:
         self._make = make
         self._kept: dict[tuple[tuple[int, ...] | None, Address], Host] = {}
 
-    def room(self, cells: Sequence[int] | None, address: Address, run: object) -> Room:
+    def allocate(
+        self, cells: Sequence[int] | None, address: Address, run: object
+    ) -> NodeSlot:
         """Allocate a slot for a node; one outside any run gets a dedicated process."""
         if run is None:
             host = Host(self._make(cells))
-            room = host.let(run)
+            slot = host.allocate(run)
             host.retire()
-            return room
+            return slot
         key = (None if cells is None else tuple(cells), address)
         kept = self._kept.get(key)
         if kept is None or not kept.can_serve(run):
             if kept is not None:
                 self._kept.pop(key).retire()
-            elif len(self._kept) >= MOST_KEPT:
+            elif len(self._kept) >= MAX_IDLE_HOSTS:
                 self._kept.pop(next(iter(self._kept))).retire()
             kept = self._kept[key] = Host(self._make(cells))
-        return kept.let(run)
+        return kept.allocate(run)

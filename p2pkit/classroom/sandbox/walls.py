@@ -32,7 +32,9 @@ import msgspec
 
 from p2pkit.harness.subject import StudentError
 
-with contextlib.suppress(ModuleNotFoundError):  # Windows, for which see `why_not`
+with contextlib.suppress(
+    ModuleNotFoundError
+):  # Windows, for which see `why_no_seccomp`
     import resource
 
 PR_SET_NO_NEW_PRIVS, PR_SET_SECCOMP, PR_GET_SECCOMP = 38, 22, 21  # <sys/prctl.h>
@@ -47,7 +49,7 @@ JUMP_IF_ANY_BIT, RETURN = 0x45, 0x06
 ALLOW, REFUSE, KILL = 0x7FFF0000, 0x00050000 | 1, 0x80000000  # REFUSE: EPERM, 1
 
 # Field offsets in `struct seccomp_data`.
-NUMBER_AT, MACHINE_AT, ARGUMENTS_AT = 0, 4, 16
+SYSCALL_OFFSET, ARCH_OFFSET, ARGS_OFFSET = 0, 4, 16
 
 X32_BIT = 0x40000000
 """Marks x32 ABI calls on an x86-64 kernel, which would bypass the allowlist."""
@@ -87,11 +89,11 @@ ALLOWED: dict[str, tuple[int, int]] = {
 
 FUTEX_PRIVATE = 128  # <linux/futex.h>
 
-OWN_CLOCKS = 16
+FIRST_FOREIGN_CLOCK = 16
 """Clock ids from here on, read as unsigned, refer to other processes."""
 
 
-class Guard(NamedTuple):
+class ArgumentRule(NamedTuple):
     """A system call that is allowed or refused depending on one argument."""
 
     numbers: tuple[int, int]  # as in `ALLOWED`
@@ -101,21 +103,25 @@ class Guard(NamedTuple):
     allowed: bool  # whether the call is allowed if the test is true
 
 
-GUARDED: dict[str, Guard] = {
+GUARDED: dict[str, ArgumentRule] = {
     # Memory mappings, but no executable ones.
-    "mmap": Guard((9, 222), 2, JUMP_IF_ANY_BIT, PROT_EXEC, False),
-    "mprotect": Guard((10, 226), 2, JUMP_IF_ANY_BIT, PROT_EXEC, False),
+    "mmap": ArgumentRule((9, 222), 2, JUMP_IF_ANY_BIT, PROT_EXEC, False),
+    "mprotect": ArgumentRule((10, 226), 2, JUMP_IF_ANY_BIT, PROT_EXEC, False),
     # Private futexes only: nodes map the same libraries, and a shared futex is
     # identified by its file, so nodes could use one to signal each other.
-    "futex": Guard((202, 98), 1, JUMP_IF_ANY_BIT, FUTEX_PRIVATE, True),
+    "futex": ArgumentRule((202, 98), 1, JUMP_IF_ANY_BIT, FUTEX_PRIVATE, True),
     # Clocks, except another process's, which would leak its CPU time.
-    "clock_gettime": Guard((228, 113), 0, JUMP_IF_NOT_LESS, OWN_CLOCKS, False),
-    "clock_getres": Guard((229, 114), 0, JUMP_IF_NOT_LESS, OWN_CLOCKS, False),
+    "clock_gettime": ArgumentRule(
+        (228, 113), 0, JUMP_IF_NOT_LESS, FIRST_FOREIGN_CLOCK, False
+    ),
+    "clock_getres": ArgumentRule(
+        (229, 114), 0, JUMP_IF_NOT_LESS, FIRST_FOREIGN_CLOCK, False
+    ),
 }
 """Calls filtered by argument. None supplies randomness: see `guards.Chance`."""
 
 
-def why_not() -> str:
+def why_no_seccomp() -> str:
     """Return why seccomp is unavailable here, or an empty string if it works."""
     if platform.system() != "Linux":
         return f"the sandbox needs Linux, and this is {platform.system()}"
@@ -126,7 +132,7 @@ def why_not() -> str:
     return ""
 
 
-class Filter:
+class SeccompFilter:
     """The seccomp filter for this machine, built once and installed by each child."""
 
     def __init__(self) -> None:
@@ -137,7 +143,7 @@ class Filter:
         self._head = struct.pack("HxxxxxxP", len(self.program) // 8, where)
         self._libc = ctypes.CDLL(None, use_errno=True)
 
-    def put_on(self) -> None:
+    def install(self) -> None:
         """Install the filter irreversibly; raise OSError if the kernel refuses."""
         prctl = self._libc.prctl
         if prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0):
@@ -151,10 +157,10 @@ def filter_program(machine: str) -> bytes:
     audit, column = MACHINES[machine]
     allow, refuse = _instruction(RETURN, ALLOW), _instruction(RETURN, REFUSE)
     program = [
-        _instruction(LOAD_WORD, MACHINE_AT),
+        _instruction(LOAD_WORD, ARCH_OFFSET),
         _instruction(JUMP_IF_EQUAL, audit, yes=1),
         _instruction(RETURN, KILL),
-        _instruction(LOAD_WORD, NUMBER_AT),
+        _instruction(LOAD_WORD, SYSCALL_OFFSET),
         _instruction(JUMP_IF_NOT_LESS, X32_BIT, no=1),
         _instruction(RETURN, KILL),
     ]
@@ -163,7 +169,7 @@ def filter_program(machine: str) -> bytes:
     for guard in GUARDED.values():
         program += [
             _instruction(JUMP_IF_EQUAL, guard.numbers[column], no=4),
-            _instruction(LOAD_WORD, ARGUMENTS_AT + guard.argument * 8),
+            _instruction(LOAD_WORD, ARGS_OFFSET + guard.argument * 8),
             _instruction(guard.test, guard.value, no=1),
             *((allow, refuse) if guard.allowed else (refuse, allow)),
         ]
@@ -196,42 +202,42 @@ class Limits(msgspec.Struct, frozen=True):
     effects: int = 4096  # total messages, timers and events per call
 
 
-class Walls:
+class Isolation:
     """The restrictions on a zygote and on the children that it forks.
 
     The constructor applies the inherited ones: it drops root and limits open files and
-    core dumps. `close_in` applies the rest in each child.
+    core dumps. `confine_child` applies the rest in each child.
 
     With `trust` only resource limits apply, which do not protect against malicious
     code.
     """
 
     def __init__(self, trust: bool) -> None:
-        self._filter = None if trust else Filter()
+        self._filter = None if trust else SeccompFilter()
         self._mapped_bytes = _mapped_bytes()
         if not trust:
-            _become_nobody()
-        self._us = os.getpid()
-        die_with(os.getppid())
-        limit("RLIMIT_CORE", 0)
-        limit("RLIMIT_FSIZE", 0)
-        limit("RLIMIT_NOFILE", 16)
+            _drop_root()
+        self._zygote_pid = os.getpid()
+        die_with_parent(os.getppid())
+        set_rlimit("RLIMIT_CORE", 0)
+        set_rlimit("RLIMIT_FSIZE", 0)
+        set_rlimit("RLIMIT_NOFILE", 16)
 
-    def close_in(self, cpu_s: int, memory_bytes: int) -> None:
+    def confine_child(self, cpu_s: int, memory_bytes: int) -> None:
         """Apply this child's resource limits and the seccomp filter, irreversibly.
 
         The child is then killed when its zygote exits, and can make only the allowed
         system calls.
         """
-        limit("RLIMIT_CPU", cpu_s)
+        set_rlimit("RLIMIT_CPU", cpu_s)
         if self._mapped_bytes:
-            limit("RLIMIT_AS", self._mapped_bytes + memory_bytes)
-        die_with(self._us)
+            set_rlimit("RLIMIT_AS", self._mapped_bytes + memory_bytes)
+        die_with_parent(self._zygote_pid)
         if self._filter is not None:
-            self._filter.put_on()
+            self._filter.install()
 
 
-def die_with(parent: int) -> None:
+def die_with_parent(parent: int) -> None:
     """Have the kernel kill this process when its parent ends.
 
     Call it after any change of user, which would reset it.
@@ -242,11 +248,11 @@ def die_with(parent: int) -> None:
         os._exit(0)
 
 
-ADDR_NO_RANDOMIZE, ASK = 0x0040000, 0xFFFFFFFF  # <sys/personality.h>
+ADDR_NO_RANDOMIZE, QUERY_PERSONALITY = 0x0040000, 0xFFFFFFFF  # <sys/personality.h>
 
 
 @contextmanager
-def addresses_in_place() -> Iterator[None]:
+def without_aslr() -> Iterator[None]:
     """Disable address space randomization for programs started in this block.
 
     A set of objects such as timers is ordered by address, and the same submission
@@ -257,7 +263,7 @@ def addresses_in_place() -> Iterator[None]:
         yield
         return
     personality = ctypes.CDLL(None).personality
-    usual = personality(ASK)
+    usual = personality(QUERY_PERSONALITY)
     if usual != -1:
         personality(usual | ADDR_NO_RANDOMIZE)
     try:
@@ -267,7 +273,7 @@ def addresses_in_place() -> Iterator[None]:
             personality(usual)
 
 
-def _become_nobody() -> None:
+def _drop_root() -> None:
     """Drop root privileges, if the process has them and is permitted to."""
     if os.geteuid() != 0:
         return
@@ -277,15 +283,15 @@ def _become_nobody() -> None:
         os.setresuid(NOBODY, NOBODY, NOBODY)
 
 
-def limit(name: str, most: int) -> None:
+def set_rlimit(name: str, value: int) -> None:
     """Set a resource limit, capped at the current hard limit.
 
     Raises `ValueError` if the system rejects it, as macOS does for ``RLIMIT_AS``.
     """
     which = getattr(resource, name)
     _, hard = resource.getrlimit(which)
-    most = most if hard == resource.RLIM_INFINITY else min(most, hard)
-    resource.setrlimit(which, (most, most))
+    value = value if hard == resource.RLIM_INFINITY else min(value, hard)
+    resource.setrlimit(which, (value, value))
 
 
 def _mapped_bytes() -> int:
@@ -351,7 +357,7 @@ class Account:
             self.close(f"what your code sent and said is longer than {most} MiB")
 
     @contextmanager
-    def heeding(self) -> Iterator[None]:
+    def charging_time(self) -> Iterator[None]:
         """Charge the time spent processing a reply, since decoding can be slow."""
         began_s = time.monotonic()
         try:

@@ -25,7 +25,7 @@ MAX_INTEGER_BYTES = 512
 """Maximum integer size: enough for any id, and still cheap to process."""
 
 
-class Code:
+class ExtCode:
     """Extension codes for types that msgpack cannot represent or would not preserve."""
 
     TUPLE = 1
@@ -56,7 +56,7 @@ def dump(value: Any) -> bytes:
 'seen': {b'x'}}
     """
     try:
-        return _encode(_flat(value, MAX_DEPTH))
+        return _encode(_to_msgpack(value, MAX_DEPTH))
     except (UnicodeEncodeError, msgspec.MsgspecError, RecursionError) as error:
         reason = f"the value cannot be sent to the grader: {error}"
         raise NotPlain(reason) from None
@@ -74,7 +74,7 @@ def load(data: bytes, known: Iterable[type] = ()) -> Any:
         raise NotPlain(str(error)) from None
 
 
-def _flat(value: Any, depth: int) -> Any:
+def _to_msgpack(value: Any, depth: int) -> Any:
     if depth == 0:
         reason = f"it is nested more than {MAX_DEPTH} deep"
         raise NotPlain(reason)
@@ -82,9 +82,9 @@ def _flat(value: Any, depth: int) -> Any:
     if value is None or kind in (bool, float, str, bytes):
         return value
     if kind is int:
-        return _flat_int(value)
+        return _encode_int(value)
     if kind is list:
-        return [_flat(one, depth - 1) for one in value]
+        return [_to_msgpack(one, depth - 1) for one in value]
     for base, write in _WRITERS.items():
         if isinstance(value, base):
             return write(value, depth - 1)
@@ -98,45 +98,47 @@ def clipped_name(kind: type) -> str:
     return str(kind.__name__)[:60]
 
 
-def _flat_int(value: int) -> Any:
+def _encode_int(value: int) -> Any:
     if -(1 << 63) <= value < 1 << 64:
         return value
     length = value.bit_length() // 8 + 1
     if length > MAX_INTEGER_BYTES:
         reason = f"a number of {length} bytes is longer than {MAX_INTEGER_BYTES}"
         raise NotPlain(reason)
-    return Ext(Code.INTEGER, value.to_bytes(length, "big", signed=True))
+    return Ext(ExtCode.INTEGER, value.to_bytes(length, "big", signed=True))
 
 
-def _many(code: int) -> Callable[[Any, int], Ext]:
+def _collection_writer(code: int) -> Callable[[Any, int], Ext]:
     def write(value: Any, depth: int) -> Ext:
-        return Ext(code, _encode([_flat(one, depth) for one in value]))
+        return Ext(code, _encode([_to_msgpack(one, depth) for one in value]))
 
     return write
 
 
 def _dict(value: Any, depth: int) -> Ext:
-    pairs = [[_flat(one, depth), _flat(it, depth)] for one, it in value.items()]
-    return Ext(Code.DICT, _encode(pairs))
+    pairs = [
+        [_to_msgpack(one, depth), _to_msgpack(it, depth)] for one, it in value.items()
+    ]
+    return Ext(ExtCode.DICT, _encode(pairs))
 
 
 def _struct(value: Any, depth: int) -> Ext:
     kind = type(value)
-    fields = [_flat(getattr(value, one), depth) for one in kind.__struct_fields__]
-    return Ext(Code.STRUCT, _encode([kind.__name__, *fields]))
+    fields = [_to_msgpack(getattr(value, one), depth) for one in kind.__struct_fields__]
+    return Ext(ExtCode.STRUCT, _encode([kind.__name__, *fields]))
 
 
 _WRITERS: dict[type, Callable[[Any, int], Any]] = {
     # bool cannot be subclassed; an int or str enum is converted to its base type.
-    int: lambda value, _: _flat_int(int(value)),
+    int: lambda value, _: _encode_int(int(value)),
     float: lambda value, _: float(value),
     str: lambda value, _: str(value),
     bytes: lambda value, _: bytes(value),
     bytearray: lambda value, _: bytes(value),
-    list: lambda value, depth: [_flat(one, depth) for one in value],
-    tuple: _many(Code.TUPLE),
-    frozenset: _many(Code.FROZENSET),
-    set: _many(Code.SET),
+    list: lambda value, depth: [_to_msgpack(one, depth) for one in value],
+    tuple: _collection_writer(ExtCode.TUPLE),
+    frozenset: _collection_writer(ExtCode.FROZENSET),
+    set: _collection_writer(ExtCode.SET),
     dict: _dict,
     msgspec.Struct: _struct,
 }
@@ -144,37 +146,37 @@ _WRITERS: dict[type, Callable[[Any, int], Any]] = {
 
 def _load(data: bytes, classes: Mapping[str, type], depth: int) -> Any:
     def hook(code: int, inner: memoryview) -> Any:
-        return _extended(code, bytes(inner), classes, depth - 1)
+        return _decode_ext(code, bytes(inner), classes, depth - 1)
 
     return msgspec.msgpack.decode(data, ext_hook=hook)
 
 
-def _extended(code: int, data: bytes, classes: Mapping[str, type], depth: int) -> Any:
+def _decode_ext(code: int, data: bytes, classes: Mapping[str, type], depth: int) -> Any:
     if depth <= 0:
         reason = f"it is nested more than {MAX_DEPTH} deep"
         raise NotPlain(reason)
-    if code == Code.INTEGER and len(data) <= MAX_INTEGER_BYTES:
+    if code == ExtCode.INTEGER and len(data) <= MAX_INTEGER_BYTES:
         return int.from_bytes(data, "big", signed=True)
     parts = _load(data, classes, depth)
     if type(parts) is not list or len(parts) > MAX_ENTRIES:
         reason = f"not a list, or one of more than {MAX_ENTRIES}"
         raise NotPlain(reason)
     match code:
-        case Code.TUPLE:
+        case ExtCode.TUPLE:
             return tuple(parts)
-        case Code.SET:
+        case ExtCode.SET:
             return set(parts)
-        case Code.FROZENSET:
+        case ExtCode.FROZENSET:
             return frozenset(parts)
-        case Code.STRUCT:
-            return _made(classes, *parts)
-        case Code.DICT:
+        case ExtCode.STRUCT:
+            return _build_struct(classes, *parts)
+        case ExtCode.DICT:
             return dict(parts)
     reason = f"no value is written with the code {code}"
     raise NotPlain(reason)
 
 
-def _made(classes: Mapping[str, type], name: Any = None, *fields: Any) -> Any:
+def _build_struct(classes: Mapping[str, type], name: Any = None, *fields: Any) -> Any:
     kind: Any = classes.get(name) if type(name) is str else None
     if kind is None:
         reason = f"no class of the lab is called {str(name)[:60]}"
@@ -192,7 +194,7 @@ def _made(classes: Mapping[str, type], name: Any = None, *fields: Any) -> Any:
 # only the child. Replies are msgpack, restricted to the types below, because their
 # sender may be malicious.
 
-HEAD = struct.Struct("<I")
+LENGTH_PREFIX = struct.Struct("<I")
 """The length prefix of each frame, in bytes."""
 
 MAX_REQUEST_BYTES = 8 << 20
@@ -283,11 +285,11 @@ decode_answer = msgspec.msgpack.Decoder(Answer).decode
 decode_report = msgspec.msgpack.Decoder(CellReport).decode
 
 
-class Broken(Exception):
+class ChannelClosed(Exception):
     """The other end closed the connection, possibly in the middle of a frame."""
 
 
-class TooLong(Exception):
+class FrameTooLong(Exception):
     """The other end sent a frame that exceeds the size limit."""
 
 
@@ -317,25 +319,25 @@ class Channel:
 
     def send(self, frame: bytes) -> None:
         """Send one frame; raise OSError if it is not accepted before the timeout."""
-        self.line.sendall(HEAD.pack(len(frame)) + frame)
+        self.line.sendall(LENGTH_PREFIX.pack(len(frame)) + frame)
 
     def receive(self) -> bytes:
-        """Return the next frame; raise `Broken` on EOF, or `TooLong` if oversized.
+        """Return the next frame; raise `ChannelClosed` on EOF, or `FrameTooLong` if oversized.
 
         Raises OSError on a timeout or if the connection is reset.
         """
-        length = HEAD.unpack(self._take(HEAD.size))[0]
+        length = LENGTH_PREFIX.unpack(self._read_exactly(LENGTH_PREFIX.size))[0]
         if length > self.max_bytes:
             reason = f"an answer of {length} bytes, where {self.max_bytes} are allowed"
-            raise TooLong(reason)
-        return self._take(length)
+            raise FrameTooLong(reason)
+        return self._read_exactly(length)
 
     @property
     def has_more(self) -> bool:
         """Whether extra bytes were received after the last frame."""
         return bool(self._buffer)
 
-    def _take(self, count: int) -> bytes:
+    def _read_exactly(self, count: int) -> bytes:
         buffer = self._buffer
         if len(buffer) < count:
             parts, have = [buffer], len(buffer)
@@ -343,7 +345,7 @@ class Channel:
                 part = self.line.recv(RECEIVE_BYTES)
                 if not part:
                     reason = "the other end closed"
-                    raise Broken(reason)
+                    raise ChannelClosed(reason)
                 parts.append(part)
                 have += len(part)
             buffer = b"".join(parts)

@@ -29,22 +29,28 @@ from types import CodeType
 import msgspec
 
 from p2pkit.classroom.sandbox import guards, wire
-from p2pkit.classroom.sandbox.child import Birth, Cell, Nursery, compiled, live
-from p2pkit.classroom.sandbox.walls import Walls, die_with
+from p2pkit.classroom.sandbox.child import (
+    Cell,
+    ChildArgs,
+    SharedState,
+    compile_cell,
+    run_child,
+)
+from p2pkit.classroom.sandbox.walls import Isolation, die_with_parent
 
-LAZY = ("_strptime", "encodings.ascii", "encodings.latin_1", "encodings.utf_16")
+LAZY_MODULES = ("_strptime", "encodings.ascii", "encodings.latin_1", "encodings.utf_16")
 """Modules that the standard library imports lazily, on first use."""
 
-LAST_MOMENT_S = 0.05
+EXIT_GRACE_S = 0.05
 """Grace period for a child whose socket has closed to exit with its own status."""
 
-LOOK_S = 1.0
+WATCHDOG_PERIOD_S = 1.0
 """CPU time between a child's checks for an endless call."""
 
-LAST_WORDS = b"\0\0\0\0"
+CRASH_MARKER = b"\0\0\0\0"
 """A marker, in place of a length prefix, that precedes the zygote's own traceback."""
 
-CONTROL = 3
+CONTROL_FD = 3
 """The file descriptor of the control socket, in a zygote and in a child."""
 
 
@@ -62,7 +68,7 @@ class Order(msgspec.Struct, kw_only=True):
     is_trial: bool = False
 
 
-class Death(msgspec.Struct):
+class ExitStatus(msgspec.Struct):
     """How a child exited: its status or signal, and the CPU time that it used."""
 
     child: int
@@ -74,7 +80,7 @@ class Death(msgspec.Struct):
 
 encode_order = msgspec.json.Encoder().encode
 decode_order = msgspec.json.Decoder(Order).decode
-decode_death = msgspec.json.Decoder(Death).decode
+decode_exit_status = msgspec.json.Decoder(ExitStatus).decode
 
 
 class Zygote:
@@ -88,9 +94,12 @@ class Zygote:
         closed: Sequence[str] = (),
     ) -> None:
         self.control = control
-        line = wire.Descriptor(CONTROL)
+        line = wire.Descriptor(CONTROL_FD)
         self.channel = wire.Channel(line, wire.MAX_REQUEST_BYTES)  # for children
-        self.nursery, self.walls = Nursery(knows_checks, closed), Walls(trust)
+        self.shared, self.isolation = (
+            SharedState(knows_checks, closed),
+            Isolation(trust),
+        )
         self.cells: list[tuple[Cell, Sequence[CodeType]]] = []
         self.pids: dict[int, int] = {}  # by the child's number
 
@@ -107,13 +116,13 @@ class Zygote:
 
     def _do_know(self, order: Order, _handed: Sequence[int]) -> None:
         """Store an object that later requests to children refer to by index."""
-        self.nursery.known.append(pickle.loads(order.known))
+        self.shared.known.append(pickle.loads(order.known))
 
     def _do_load(self, order: Order, _handed: Sequence[int]) -> None:
         """Compile the cells that children will run; a trial has shown that they do."""
         flags, self.cells = 0, []
         for cell in order.cells:
-            code, flags = compiled(cell, flags)
+            code, flags = compile_cell(cell, flags)
             self.cells.append((cell, code))
         gc.collect()
         gc.freeze()  # so that a child's collector does not touch, and copy, our pages
@@ -122,39 +131,39 @@ class Zygote:
         """Fork a child that serves the socket passed with the order."""
         pid = os.fork()
         if pid == 0:
-            self._be_child(order, handed[0])
+            self._run_as_child(order, handed[0])
         os.close(handed[0])
         self.pids[order.child] = pid
 
     def _do_end(self, order: Order, _handed: Sequence[int]) -> None:
         """Terminate a child after a short grace period, and report how it exited."""
-        until_s = monotonic() + LAST_MOMENT_S
+        until_s = monotonic() + EXIT_GRACE_S
         death = self._reap(order.child, os.WNOHANG)
         while death is None and monotonic() < until_s:
             os.sched_yield()
             death = self._reap(order.child, os.WNOHANG)
         if death is None:
-            death = self._kill(order.child) or Death(order.child, 0, 0, 0.0)
+            death = self._kill(order.child) or ExitStatus(order.child, 0, 0, 0.0)
             death.was_ours = True
         text = msgspec.json.encode(death)
-        self.control.sendall(wire.HEAD.pack(len(text)) + text)
+        self.control.sendall(wire.LENGTH_PREFIX.pack(len(text)) + text)
 
-    def _kill(self, child: int) -> Death | None:
+    def _kill(self, child: int) -> ExitStatus | None:
         if child in self.pids:
             os.kill(self.pids[child], signal.SIGKILL)
         return self._reap(child, 0)
 
-    def _reap(self, child: int, options: int) -> Death | None:
+    def _reap(self, child: int, options: int) -> ExitStatus | None:
         """Return how a child exited, or None if it is still running."""
         if child not in self.pids:
-            return Death(child, 0, 0, 0.0)
+            return ExitStatus(child, 0, 0, 0.0)
         gone, status, usage = os.wait4(self.pids[child], options)
         if gone == 0:
             return None
         del self.pids[child]
         code = os.waitstatus_to_exitcode(status)
         cpu_s = usage.ru_utime + usage.ru_stime
-        return Death(child, max(code, 0), max(-code, 0), cpu_s)
+        return ExitStatus(child, max(code, 0), max(-code, 0), cpu_s)
 
     def _read(self, length: int) -> bytes:
         data = b""
@@ -162,19 +171,21 @@ class Zygote:
             data += self.control.recv(length - len(data))
         return data
 
-    def _be_child(self, order: Order, handed: int) -> None:
+    def _run_as_child(self, order: Order, handed: int) -> None:
         """Turn the forked process into a child; does not return."""
         try:
             # It keeps descriptors 0 to 2 (/dev/null); its socket replaces ours.
-            os.dup2(handed, CONTROL)
+            os.dup2(handed, CONTROL_FD)
             os.close(handed)
-            signal.setitimer(signal.ITIMER_PROF, LOOK_S, LOOK_S)  # for `guards.look`
-            self.walls.close_in(order.cpu_s, order.memory_bytes)
+            signal.setitimer(
+                signal.ITIMER_PROF, WATCHDOG_PERIOD_S, WATCHDOG_PERIOD_S
+            )  # for `guards.look`
+            self.isolation.confine_child(order.cpu_s, order.memory_bytes)
             cells: list[tuple[Cell, Sequence[CodeType]]]
             cells = [(one, ()) for one in order.cells]
             cells += [pair for pair in self.cells if pair[0].number in order.only]
-            birth = Birth(cells, order.child, order.is_trial)
-            live(self.channel, self.nursery, birth)
+            birth = ChildArgs(cells, order.child, order.is_trial)
+            run_child(self.channel, self.shared, birth)
         finally:
             os._exit(1)
 
@@ -189,24 +200,24 @@ def main(
     keeps the checks; the other uses stdin. Both exit with `owner`, the process that
     started them.
     """
-    die_with(owner)
-    if second == CONTROL:
+    die_with_parent(owner)
+    if second == CONTROL_FD:
         second = os.dup(second)
-    os.dup2(0, CONTROL)
+    os.dup2(0, CONTROL_FD)
     null = os.open(os.devnull, os.O_RDWR)
-    for name in LAZY:
+    for name in LAZY_MODULES:
         importlib.import_module(name)
     guards.load_allowed(preload)
     knows_checks = os.fork() == 0
     if knows_checks:
-        os.dup2(second, CONTROL)
+        os.dup2(second, CONTROL_FD)
     os.close(second)
     for number in range(3):
         os.dup2(null, number)  # errors before this point reach the grader's stderr
     os.close(null)
-    control = socket.socket(fileno=CONTROL)
+    control = socket.socket(fileno=CONTROL_FD)
     try:
         Zygote(control, trust, knows_checks, closed).run()
     except Exception:
-        control.sendall(LAST_WORDS + traceback.format_exc().encode())
+        control.sendall(CRASH_MARKER + traceback.format_exc().encode())
         raise

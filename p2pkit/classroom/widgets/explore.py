@@ -92,7 +92,7 @@ class Explore:
 
     def widget(self) -> Any:
         """Return the interactive ipywidgets version."""
-        return _Live(self).box
+        return _LiveWidget(self).box
 
     def static_html(self) -> str:
         """Return HTML without scripts: the initial plot and the sliders' ranges."""
@@ -101,8 +101,8 @@ class Explore:
             f"{name} = {_label(start[name])} ({', '.join(map(_label, values))})"
             for name, values in self.sliders.items()
         )
-        said = f"<p><b>Explore.</b> Run this cell for sliders: {escape(ranges)}.</p>"
-        return output.framed("explore", said + self.plot(self.start))
+        caption = f"<p><b>Explore.</b> Run this cell for sliders: {escape(ranges)}.</p>"
+        return output.framed("explore", caption + self.plot(self.start))
 
     def site_html(self) -> str:
         """Return HTML for a page without a kernel: sliders over precomputed plots."""
@@ -131,7 +131,7 @@ class _StaleError(Exception):
     """A slider has moved since this run began."""
 
 
-class _Live:
+class _LiveWidget:
     """The sliders of an `Explore`, and the thread that redraws its plot."""
 
     def __init__(self, explore: Explore) -> None:
@@ -165,9 +165,9 @@ class _Live:
         with self._lock:
             if not self._is_running:
                 self._is_running = True
-                threading.Thread(target=self._follow, daemon=True).start()
+                threading.Thread(target=self._redraw_loop, daemon=True).start()
 
-    def _follow(self) -> None:
+    def _redraw_loop(self) -> None:
         """Redraw until the plot matches the sliders' current position."""
         while True:
             position = self._position()

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 from p2pkit.core.libraries import load
 from p2pkit.view.diagrams import Diagram
 from p2pkit.view.live import has_front_end
-from p2pkit.view.stills import notebook
+from p2pkit.view.stills import notebook_shell
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -37,7 +37,7 @@ def display(
     """Display the rendering that suits the front end; `text` is the plain fallback."""
     html = site() if os.environ.get(SITE_VARIABLE) == "1" else static()
     bundle = {"text/plain": text, "text/html": html}
-    shell = notebook()
+    shell = notebook_shell()
     if shell is not None and has_front_end(shell):
         # This marker lets the server extension show the HTML after the kernel exits.
         mark = f'class="p2pkit-still" data-view="widget" data-process="{os.getpid()}"'
@@ -59,7 +59,7 @@ def column(kind: str, children: list[Any]) -> Any:
     return box.add_class(f"p2pkit-{kind}")
 
 
-def prose(html: str = "") -> Any:
+def html_widget(html: str = "") -> Any:
     """Return an HTML widget styled like a Markdown cell."""
     widget = load("ipywidgets", "notebook").HTML(html)
     return widget.add_class("jp-RenderedHTMLCommon")

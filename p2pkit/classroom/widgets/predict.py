@@ -84,13 +84,13 @@ class Predict:
             field = widgets.Text(placeholder="your guess", layout={"width": "10em"})
             field.on_msg(lambda *_: button.click())  # its only message is Enter
             controls = [widgets.HBox([field, widgets.Label(self.unit), button])]
-        below = output.prose()
+        below = output.html_widget()
 
         def reveal(_: object = None) -> None:
             guess = field.value if self.choices else self._number(field.value)
             if guess is not None:
                 field.disabled = button.disabled = True
-                below.value = self._revealed(escape(guess))
+                below.value = self._answer_html(escape(guess))
             elif self.choices:
                 below.value = "<p>Pick one of the choices first.</p>"
             else:
@@ -102,15 +102,17 @@ class Predict:
 
         button.on_click(reveal)
         field.observe(catch_up, "value")
-        return output.column("predict", [output.prose(self._asked()), *controls, below])
+        return output.column(
+            "predict", [output.html_widget(self._question_html()), *controls, below]
+        )
 
     def static_html(self) -> str:
         """Return HTML without scripts, with the answer collapsed."""
         items = "".join(f"<li>{escape(one)}</li>" for one in self.choices)
         choices = f"<ul>{items}</ul>" if items else ""
         summary = "<summary>Make your guess, then open the answer</summary>"
-        folded = f"<details>{summary}{self._revealed(None)}</details>"
-        return output.framed("predict", self._asked() + choices + folded)
+        folded = f"<details>{summary}{self._answer_html(None)}</details>"
+        return output.framed("predict", self._question_html() + choices + folded)
 
     def site_html(self) -> str:
         """Return HTML for a page without a kernel, with a script that takes a guess."""
@@ -128,14 +130,14 @@ class Predict:
             f'<form onsubmit="{_REVEAL}">'
             f'<fieldset style="border:0;padding:0">{fields}'
             f'<button style="{look}">Reveal</button></fieldset>'
-            f"<div hidden>{self._revealed(f'<output></output>{unit}')}</div></form>"
+            f"<div hidden>{self._answer_html(f'<output></output>{unit}')}</div></form>"
         )
-        return output.framed("predict", self._asked() + form)
+        return output.framed("predict", self._question_html() + form)
 
-    def _asked(self) -> str:
+    def _question_html(self) -> str:
         return output.markdown(f"**Predict.** {self.question}")
 
-    def _revealed(self, guess: str | None) -> str:
+    def _answer_html(self, guess: str | None) -> str:
         yours = "" if guess is None else f"Your guess: <b>{guess}</b><br>"
         return f"<p>{yours}Result: <b>{escape(self.result)}</b></p>{self._reasons}"
 

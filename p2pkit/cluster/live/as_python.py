@@ -44,12 +44,12 @@ def as_python(cluster: Cluster, since: int, since_s: float) -> str:
         why = why_not_repeatable(cluster, now_s)
     try:
         if not why:
-            return _Cell(cluster).write(entries, None, now_s)
+            return _CellWriter(cluster).write(entries, None, now_s)
     except _Unwritable as error:
         why = str(error)
     try:
         later = [one for one in entries if one.number >= since]
-        cell = _Cell(cluster).write(later, since_s, now_s)
+        cell = _CellWriter(cluster).write(later, since_s, now_s)
     except _Unwritable as error:
         reason = f"cannot write this run as Python: {error}"
         raise ClusterError(reason) from None
@@ -59,7 +59,7 @@ def as_python(cluster: Cluster, since: int, since_s: float) -> str:
     )
 
 
-class _Cell:
+class _CellWriter:
     """Collects the lines of a cell and the imports that they need."""
 
     def __init__(self, cluster: Cluster) -> None:
@@ -70,20 +70,25 @@ class _Cell:
     def write(self, entries: list[Entry], from_s: float | None, to_s: float) -> str:
         lines = []
         if from_s is None:
-            lines, from_s = list(self._making()), self._cluster.journal.started_s
+            lines, from_s = (
+                list(self._constructor_lines()),
+                self._cluster.journal.started_s,
+            )
         used = {one.owner for one in entries}
         for entry in entries:
-            lines += self._passing(from_s, entry.before.at_s)
+            lines += self._advance_lines(from_s, entry.before.at_s)
             lines.append(self._statement(entry, is_named=entry.number in used))
             from_s = entry.after.at_s
-        lines += self._passing(from_s, to_s) if self._is_virtual else []
+        lines += self._advance_lines(from_s, to_s) if self._is_virtual else []
         imports = [
             f"from {module} import {', '.join(sorted(names))}"
             for module, names in sorted(self._imports.items())
         ]
-        return "\n".join([*imports, *[""] * bool(imports), *_looped(lines), ""])
+        return "\n".join(
+            [*imports, *[""] * bool(imports), *_collapse_repeats(lines), ""]
+        )
 
-    def _making(self) -> Iterator[str]:
+    def _constructor_lines(self) -> Iterator[str]:
         kind, given = type(self._cluster), dict(self._cluster.journal.arguments)
         usual = signature(kind).parameters
         first = given.pop("protocol_class")
@@ -94,9 +99,9 @@ class _Cell:
         }
         if not self._is_virtual:
             yield "# On real sockets the same steps repeat, but not their exact timing."
-        yield f"cluster = {self._call(self._named(kind), (first,), differing)}.start()"
+        yield f"cluster = {self._call(self._import_name(kind), (first,), differing)}.start()"
 
-    def _passing(self, from_s: float, to_s: float) -> list[str]:
+    def _advance_lines(self, from_s: float, to_s: float) -> list[str]:
         if self._is_virtual:
             return [f"cluster.advance({one!r})" for one in spans(from_s, to_s)]
         waited_s = round(to_s - from_s, 1)
@@ -105,7 +110,7 @@ class _Cell:
     def _statement(self, entry: Entry, *, is_named: bool) -> str:
         name, args, kwargs = entry.function.__name__, entry.args, entry.kwargs
         if callable(entry.owner):
-            owner = f"{self._named(entry.owner)}(cluster)"
+            owner = f"{self._import_name(entry.owner)}(cluster)"
         elif entry.owner in self._names:
             owner = self._names[entry.owner]
         else:
@@ -121,7 +126,7 @@ class _Cell:
         line = self._call(f"{owner}.{name}", args, kwargs)
         if entry.error is not None:
             self._imports.setdefault("contextlib", set()).add("suppress")
-            return f"with suppress({self._named(entry.error)}):\n    {line}"
+            return f"with suppress({self._import_name(entry.error)}):\n    {line}"
         if is_named:
             self._names[entry.number] = f"{name}_{len(self._names)}"
             return f"{self._names[entry.number]} = {line}"
@@ -149,7 +154,7 @@ class _Cell:
             case int():
                 return hex(value) if value >> 64 > 0 else str(int(value))
             case type():
-                return self._named(value)
+                return self._import_name(value)
         return self._compound(value)
 
     def _compound(self, value: Any) -> str:
@@ -160,9 +165,9 @@ class _Cell:
                 for one in msgspec.structs.fields(value)
                 if not _is_same(getattr(value, one.name), one.default)
             }
-            return self._call(self._named(kind), (), fields)
+            return self._call(self._import_name(kind), (), fields)
         if isinstance(value, tuple) and hasattr(value, "_fields"):
-            return self._call(self._named(kind), value, {})
+            return self._call(self._import_name(kind), value, {})
         if kind is dict:
             pairs = (
                 f"{self._literal(k)}: {self._literal(v)}" for k, v in value.items()
@@ -176,7 +181,7 @@ class _Cell:
         reason = f"it uses a {kind.__name__}, which has no literal"
         raise _Unwritable(reason)
 
-    def _named(self, thing: Any) -> str:
+    def _import_name(self, thing: Any) -> str:
         """Return the name of a class or function; import it by its shortest path."""
         name, parts = str(thing.__name__), thing.__module__.split(".")
         if parts[0] in ("__main__", "builtins"):  # defined in the notebook itself
@@ -200,7 +205,7 @@ def _quoted(text: str) -> str:
     )
 
 
-def _looped(lines: list[str]) -> Iterator[str]:
+def _collapse_repeats(lines: list[str]) -> Iterator[str]:
     """Yield the lines, replacing repeats with a loop."""
     for line, same in itertools.groupby(lines):
         count = len(list(same))

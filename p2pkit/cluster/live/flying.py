@@ -6,14 +6,14 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from p2pkit.core import ClusterError, P2PError
-from p2pkit.faults.link import FIRST_RESEND_S
-from p2pkit.sim.simulation import Entry, StreamEnd, Written
+from p2pkit.faults.link import INITIAL_RTO_S
+from p2pkit.sim.simulation import Entry, FramedBytes, StreamEnd
 
 if TYPE_CHECKING:
     from p2pkit.cluster.run import Run
 
 
-class Flying(NamedTuple):
+class InFlightMessage(NamedTuple):
     """A message that has been sent and has not arrived."""
 
     source: str
@@ -31,7 +31,7 @@ class Flying(NamedTuple):
     @property
     def payload(self) -> bytes:
         """The message without the framing of its stream."""
-        if isinstance(self.data, Written):
+        if isinstance(self.data, FramedBytes):
             return self.data.payload
         end = self.stream
         if end is not None and end.framing is end.node.framing:  # a stateless framing
@@ -40,18 +40,18 @@ class Flying(NamedTuple):
         return self.data
 
 
-def in_flight(run: Run) -> list[Flying]:
+def in_flight(run: Run) -> list[InFlightMessage]:
     """Return the messages in flight, in order of arrival."""
-    name_of = run.newsroom.names.of_address
+    name_of = run.frame_builder.names.of_address
     found = []
-    with run.carrier.turns:
+    with run.carrier.lock:
         for entry in _simulation(run).scheduler.deliveries():
             arrives_s, _, to, sender, data = entry
             if isinstance(to, StreamEnd):
                 ends = to.other.node.name, to.node.name
             else:
                 ends = name_of(sender), name_of(to)
-            found.append(Flying(*ends, data, arrives_s, entry))
+            found.append(InFlightMessage(*ends, data, arrives_s, entry))
     return found
 
 
@@ -59,7 +59,7 @@ def wait_for_send(run: Run, limit_s: float) -> None:
     """Advance time until a message is in flight, for at most `limit_s` seconds."""
     simulation = _simulation(run)
     scheduler = simulation.scheduler
-    with run.carrier.turns:
+    with run.carrier.lock:
         until_s = scheduler.now_s + limit_s
         while scheduler.now_s < until_s and not scheduler.deliveries():
             span_s = min(scheduler.next_s, until_s) - scheduler.now_s
@@ -68,7 +68,7 @@ def wait_for_send(run: Run, limit_s: float) -> None:
 
 def drop(run: Run, source: str, target: str, skip: int) -> None:
     """Drop a message in flight, see `Cluster.drop`."""
-    with run.carrier.turns:
+    with run.carrier.lock:
         flying = [one for one in in_flight(run) if one[:2] == (source, target)]
         if not 0 <= skip < len(flying):
             reason = (
@@ -82,7 +82,7 @@ def drop(run: Run, source: str, target: str, skip: int) -> None:
             scheduler.withdraw(lost.entry)
             simulation.nodes[source].lose(lost.entry[2], lost.data, "dropped by hand")
             return
-        resent_s = lost.arrives_s + FIRST_RESEND_S
+        resent_s = lost.arrives_s + INITIAL_RTO_S
         end.other.due_s = max(end.other.due_s, resent_s)
         for one in flying[skip:]:
             if one.stream is end:

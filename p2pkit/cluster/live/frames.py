@@ -16,7 +16,13 @@ from typing import Any, Self
 
 import msgspec
 
-from p2pkit.cluster.live.telemetry import PACE_S, MarkNews, News, NodeNews, next_take_s
+from p2pkit.cluster.live.telemetry import (
+    PACE_S,
+    HostUpdate,
+    NodeUpdate,
+    SampledMessage,
+    next_take_s,
+)
 from p2pkit.core import Address, ClusterError, Contact, Finished, Record, format_address
 from p2pkit.faults.plan import Impairment, Partition
 from p2pkit.observe.blocks import BlockTree
@@ -31,14 +37,14 @@ from p2pkit.observe.frames import (
     Scene,
     merged,
 )
-from p2pkit.observe.meters import ATTACKER, VERBS, AttackMeters, Meter
+from p2pkit.observe.meters import ATTACKER, MEASURED_METHODS, AttackMeters, Meter
 from p2pkit.observe.paths import forwarder
 
 MAX_MARKS = 4_000
 """Maximum marks buffered for the next frame; further messages are only counted."""
 
 
-class Newsroom:
+class FrameBuilder:
     """Merges host updates into a scene, and emits frames of what changed.
 
     `now` returns the seconds since the run began. `feeds` and `windows` are the open
@@ -50,20 +56,20 @@ class Newsroom:
         self.names, self.scene, self.meters = Names(), Scene(), AttackMeters()
         self.feeds: list[Feed] = []
         self.windows: list[Callable[[list[Any]], None]] = []
-        self._now, self._stage = now, Stage(self.names)
+        self._now, self._graph = now, OverlayTracker(self.names)
         self._lock = threading.RLock()
         self._is_watched = False
-        self._holding: dict[object, Note] = {}
-        self._number = self._let_go = 0
+        self._active_notes: dict[object, Note] = {}
+        self._number = self._unsampled = 0
         self._marks: list[Mark] = []
         self._notes: list[Note] = []
         self._tree = BlockTree()
 
-    def enter(
+    def add_node(
         self, name: str, node_id: int, address: Address, is_attacker: bool = False
     ) -> None:
         with self._lock:
-            self._stage.enter(name, node_id, address, is_attacker)
+            self._graph.add_node(name, node_id, address, is_attacker)
             if is_attacker:
                 self.meters.attackers.add(node_id)
                 self.meters.is_on = True
@@ -74,16 +80,16 @@ class Newsroom:
         def ended(_: object) -> None:
             with self._lock:
                 self.meters.see(verb, None if call.exception() else call.result())
-                self.cut()
+                self.emit_frame()
 
-        if verb in VERBS:
+        if verb in MEASURED_METHODS:
             call.add_done_callback(ended)
 
     def set_status(self, label: str, text: str) -> None:
         """Show a line of text with the meters."""
         with self._lock:
             self.meters.status[label] = text
-            self.cut()
+            self.emit_frame()
 
     def read_meters(self) -> tuple[Meter, ...]:
         """Return the current meters, even if the cluster is not being watched."""
@@ -93,22 +99,24 @@ class Newsroom:
     def on_state(self, name: str, state: str) -> None:
         """Record that a node is now alive, paused or dead, and emit a frame at once."""
         with self._lock:
-            if self._stage.set_state(name, state):
-                self.cut()
+            if self._graph.set_state(name, state):
+                self.emit_frame()
 
-    def begin(self, key: object, text: str) -> None:
+    def begin_note(self, key: object, text: str) -> None:
         """Start a note on an ongoing condition; `key` identifies it until it ends."""
         with self._lock:
-            self._end(key)
-            self._holding[key] = note = self._note(key, text)
+            self._end_note(key)
+            self._active_notes[key] = note = self._note(key, text)
             self._notes.append(note)
-            self.cut()
+            self.emit_frame()
 
     def faults_of_link(self, a: str, b: str) -> list[Any]:
         """Return the installed rules that cut or slow the link between two nodes."""
         ends = sorted([(a,), (b,)])
         with self._lock:
-            return [k for k, one in self._holding.items() if sorted(one.groups) == ends]
+            return [
+                k for k, one in self._active_notes.items() if sorted(one.groups) == ends
+            ]
 
     def _note(self, key: object, text: str) -> Note:
         """Return the note of a fault, with the nodes that it separates."""
@@ -126,40 +134,41 @@ class Newsroom:
         # Time and text identify a note, and virtual time may not have advanced.
         now_s, unique, count = self._now(), text, 1
         while groups and any(
-            (one.at_s, one.text) == (now_s, unique) for one in self._holding.values()
+            (one.at_s, one.text) == (now_s, unique)
+            for one in self._active_notes.values()
         ):
             count += 1
             unique = f"{text} {count}"
         return Note(now_s, unique, None, names, latency_s)
 
-    def holds(self, key: object) -> bool:
+    def is_active(self, key: object) -> bool:
         """Return whether the condition with this key is still active."""
-        return key in self._holding
+        return key in self._active_notes
 
-    def end_all(self, kind: type) -> None:
+    def end_notes(self, kind: type) -> None:
         """End all active conditions whose key has this type."""
         with self._lock:
-            for key in [one for one in self._holding if isinstance(one, kind)]:
-                self._end(key)
-            self.cut()
+            for key in [one for one in self._active_notes if isinstance(one, kind)]:
+                self._end_note(key)
+            self.emit_frame()
 
-    def end(self, key: object) -> None:
+    def end_note(self, key: object) -> None:
         """End a condition; does nothing if it is not active."""
         with self._lock:
-            self._end(key)
-            self.cut()
+            self._end_note(key)
+            self.emit_frame()
 
-    def hear(self, news: News) -> None:
+    def apply_update(self, news: HostUpdate) -> None:
         """Apply an update from a host."""
         with self._lock:
-            self._stage.hear(news)
-            self._let_go += news.let_go
+            self._graph.apply_update(news)
+            self._unsampled += news.let_go
             for mark in news.marks:
                 self._mark_message(mark)
             for window in self.windows:
                 window(news.sightings)
 
-    def saw(self, record: Record) -> None:
+    def on_record(self, record: Record) -> None:
         """Add marks for an event: an operation's steps, or a hop of a broadcast."""
         with self._lock:
             if isinstance(record.event, Finished):
@@ -169,13 +178,13 @@ class Newsroom:
                 if source and source != record.node:
                     self._mark(Mark("told", source, record.node, label, record.at_s))
 
-    def saw_block(self, record: Record) -> None:
+    def on_block(self, record: Record) -> None:
         """Apply a chain event, even if unwatched: the block tree needs its history."""
         with self._lock:
             if (note := self._tree.see(record)) and self._is_watched:
                 self._notes.append(note)
 
-    def cut(self) -> None:
+    def emit_frame(self) -> None:
         """If anything changed, build a frame and push it to all feeds."""
         with self._lock:
             if not self._is_watched:
@@ -191,7 +200,7 @@ class Newsroom:
     def open(self, marks_hz: float, on_close: Callable[[Feed], None]) -> Feed:
         """Return a new feed whose first frame is the current scene."""
         with self._lock:
-            self.cut()
+            self.emit_frame()
             self.scene.at_s = self._now()
             feed = Feed(self.scene.frame(), marks_hz, on_close)
             self.feeds.append(feed)
@@ -201,17 +210,17 @@ class Newsroom:
         """Start a scene from the local state; the hosts' updates follow."""
         with self._lock:
             self._is_watched, self.scene = True, Scene()
-            self._stage.clear()
-            self._marks, self._let_go = [], 0
-            self._notes = [*self._tree.notes.values(), *self._holding.values()]
+            self._graph.clear()
+            self._marks, self._unsampled = [], 0
+            self._notes = [*self._tree.notes.values(), *self._active_notes.values()]
 
     def end_scene(self) -> None:
         """Discard the scene, which would go stale without watchers."""
         with self._lock:
             self._is_watched, self.scene = False, Scene()
-            self._stage.clear()
+            self._graph.clear()
 
-    def leave(self, feed: Feed) -> None:
+    def remove_feed(self, feed: Feed) -> None:
         with self._lock:
             if feed in self.feeds:
                 self.feeds.remove(feed)
@@ -227,17 +236,17 @@ class Newsroom:
             at_s=self._now(),
             marks=tuple(self._marks),
             notes=tuple(self._notes),
-            let_go=self._let_go,
+            let_go=self._unsampled,
             blocks={k: x for k, x in tree.blocks.items() if k not in scene.blocks},
             tips={k: x for k, x in tree.tips.items() if scene.tips.get(k) != x},
             meters=None if meters == scene.meters else meters,
-            **self._stage.changes(),
+            **self._graph.changes(),
         )
-        self._marks, self._notes, self._let_go = [], [], 0
+        self._marks, self._notes, self._unsampled = [], [], 0
         return frame
 
-    def _end(self, key: object) -> None:
-        note = self._holding.pop(key, None)
+    def _end_note(self, key: object) -> None:
+        note = self._active_notes.pop(key, None)
         if note is not None:
             self._notes.append(msgspec.structs.replace(note, until_s=self._now()))
 
@@ -245,10 +254,10 @@ class Newsroom:
         if len(self._marks) < MAX_MARKS:
             self._marks.append(mark)
         elif mark.kind == "message":
-            self._let_go += 1
+            self._unsampled += 1
 
-    def _mark_message(self, mark: MarkNews) -> None:
-        target = self._stage.meet(mark.to)
+    def _mark_message(self, mark: SampledMessage) -> None:
+        target = self._graph.name_or_add(mark.to)
         flight = (mark.at_s, mark.took_s, mark.size_bytes, mark.ok)
         content = mark.data, mark.fields
         self._mark(Mark("message", mark.source, target, mark.kind, *flight, *content))
@@ -278,7 +287,7 @@ class Newsroom:
 
 # The overlay graph as the hosts report it: nodes, external peers, edges, and changes.
 
-MAX_FOREIGN = 1_000
+MAX_EXTERNAL_PEERS = 1_000
 """Maximum external peers shown; edges to further ones are omitted."""
 
 
@@ -290,7 +299,7 @@ class Member:
         # Its host may report before it is registered
         self.address: Address | None = None
         self.state: Any = "dead"
-        self.news: NodeNews | None = None
+        self.news: NodeUpdate | None = None
         self.uses: dict[Link, int] = {}  # out-edge counts; two contacts may be one node
 
     def frame(self) -> NodeFrame | None:
@@ -312,7 +321,7 @@ class Member:
         )
 
 
-class Foreign:
+class ExternalPeer:
     """A peer outside the cluster, and the number of edges to it."""
 
     def __init__(self, contact: Contact) -> None:
@@ -327,19 +336,19 @@ class Members(dict[str, Member]):
         return member
 
 
-class Stage:
+class OverlayTracker:
     """The overlay's nodes and edges, and what changed since the last `changes`."""
 
     def __init__(self, names: Names) -> None:
         self.names = names
         self._members = Members()
-        self._foreign: dict[str, Foreign] = {}
+        self._external: dict[str, ExternalPeer] = {}
         self._changed: dict[str, None] = {}
-        self._gone: dict[str, None] = {}
+        self._removed: dict[str, None] = {}
         self._edges: dict[Link, bool] = {}  # added (True) or removed (False)
         self._holdings: dict[str, Holding] = {}
 
-    def enter(
+    def add_node(
         self, name: str, node_id: int, address: Address, is_attacker: bool = False
     ) -> None:
         """Register a node; it counts as dead until its state is set."""
@@ -359,7 +368,7 @@ class Stage:
             self._unlink_all(member)
         return True
 
-    def hear(self, news: News) -> None:
+    def apply_update(self, news: HostUpdate) -> None:
         """Apply a host's update of its nodes and edges."""
         for one in news.nodes:
             member = self._members[one.name]
@@ -373,39 +382,39 @@ class Stage:
             self._link(self._members[name], kind, contact)
         self._holdings.update(news.holdings)
 
-    def meet(self, address: Address) -> str:
+    def name_or_add(self, address: Address) -> str:
         """Return the name of the node at an address, adding it if it is external."""
         name = self.names.of_address(address)
         if name not in self._members:
-            self._welcome(name, Contact(0, address))
+            self._add_external(name, Contact(0, address))
         return name
 
     def changes(self) -> dict[str, Any]:
         """Return what changed since the last call, as the parts of a frame."""
-        nodes = (self._look_at(name) for name in self._changed)
+        nodes = (self._node_frame(name) for name in self._changed)
         parts = {
             "nodes": tuple(one for one in nodes if one is not None),
-            "gone": tuple(self._gone),
+            "gone": tuple(self._removed),
             "linked": tuple(edge for edge, is_new in self._edges.items() if is_new),
             "unlinked": tuple(e for e, is_new in self._edges.items() if not is_new),
             "holdings": self._holdings,
         }
-        self._changed, self._gone, self._edges, self._holdings = {}, {}, {}, {}
+        self._changed, self._removed, self._edges, self._holdings = {}, {}, {}, {}
         return parts
 
     def clear(self) -> None:
         """Discard the hosts' updates, and mark all nodes as changed."""
         for member in self._members.values():
             member.news, member.uses = None, {}
-        self._foreign.clear()
+        self._external.clear()
         self.changes()
         self._changed = dict.fromkeys(self._members)
 
-    def _look_at(self, name: str) -> NodeFrame | None:
+    def _node_frame(self, name: str) -> NodeFrame | None:
         if name in self._members:
             return self._members[name].frame()
-        if name in self._foreign:
-            contact = self._foreign[name].contact
+        if name in self._external:
+            contact = self._external[name].contact
             return NodeFrame(name, contact.id, contact.address, "foreign")
         return None
 
@@ -413,14 +422,14 @@ class Stage:
         name = self.names.of_contact(contact)
         if name == member.name:
             return
-        if name not in self._members and not self._welcome(name, contact):
+        if name not in self._members and not self._add_external(name, contact):
             return
         edge = (member.name, name, kind)
         uses = member.uses[edge] = member.uses.get(edge, 0) + 1
         if uses == 1:
-            if name in self._foreign:
-                self._foreign[name].uses += 1
-            self._turn(edge, is_there=True)
+            if name in self._external:
+                self._external[name].uses += 1
+            self._record_edge(edge, is_there=True)
 
     def _unlink(self, member: Member, kind: str, contact: Contact) -> None:
         edge = (member.name, self.names.of_contact(contact), kind)
@@ -436,14 +445,14 @@ class Stage:
 
     def _drop(self, member: Member, edge: Link) -> None:
         del member.uses[edge]
-        self._turn(edge, is_there=False)
-        foreign = self._foreign.get(edge[1])
+        self._record_edge(edge, is_there=False)
+        foreign = self._external.get(edge[1])
         if foreign is not None:
             foreign.uses -= 1
             if not foreign.uses:
-                self._send_off(edge[1])
+                self._remove_external(edge[1])
 
-    def _turn(self, edge: Link, *, is_there: bool) -> None:
+    def _record_edge(self, edge: Link, *, is_there: bool) -> None:
         """Record an added or removed edge; the two cancel out within one frame."""
         if self._edges.get(edge, is_there) != is_there:
             del self._edges[edge]
@@ -451,29 +460,29 @@ class Stage:
             self._edges[edge] = is_there
         self._changed[edge[0]] = None
 
-    def _welcome(self, name: str, contact: Contact) -> bool:
+    def _add_external(self, name: str, contact: Contact) -> bool:
         """Add an external peer, evicting one without edges if the table is full."""
-        known = self._foreign.get(name)
+        known = self._external.get(name)
         if known is not None:
             if contact.id and contact.id != known.contact.id:
                 known.contact = contact
                 self._changed[name] = None
             return True
-        if len(self._foreign) >= MAX_FOREIGN:
-            spare = (one for one, it in self._foreign.items() if not it.uses)
+        if len(self._external) >= MAX_EXTERNAL_PEERS:
+            spare = (one for one, it in self._external.items() if not it.uses)
             oldest = next(spare, None)
             if oldest is None:
                 return False
-            self._send_off(oldest)
-        self._foreign[name] = Foreign(contact)
-        self._gone.pop(name, None)
+            self._remove_external(oldest)
+        self._external[name] = ExternalPeer(contact)
+        self._removed.pop(name, None)
         self._changed[name] = None
         return True
 
-    def _send_off(self, name: str) -> None:
-        del self._foreign[name]
+    def _remove_external(self, name: str) -> None:
+        del self._external[name]
         self._changed.pop(name, None)
-        self._gone[name] = None
+        self._removed[name] = None
 
 
 class Names:
@@ -521,10 +530,10 @@ class Names:
 MAX_FRAMES = 240
 """Maximum frames queued for a reader; beyond it the older half is merged."""
 
-MAX_MARKS_FEED = 1_000
+MAX_MERGED_MARKS = 1_000
 """Maximum marks in a merged frame."""
 
-MERGE_ITEMS = 2_000
+MAX_MERGED_ITEMS = 2_000
 """Maximum items for merging a new frame into the last one, to keep that cheap."""
 
 MARKS_HZ = 400.0
@@ -547,15 +556,15 @@ class Feed:
         self.marks_hz, self._on_close = marks_hz, on_close
         self._frames: deque[Frame] = deque([first])
         self._tail_began_s = first.at_s
-        self._is_tail_whole = True  # never merge into the first frame
+        self._is_tail_initial = True  # never merge into the first frame
         self._last_s, self._allowed = first.at_s, marks_hz * PACE_S
         self._due_s = float("-inf")  # earliest time of the next `take`
-        self._why = ""  # why it was closed; empty while open
+        self._close_reason = ""  # why it was closed; empty while open
         self._changed = threading.Condition()
 
     @property
     def is_closed(self) -> bool:
-        return bool(self._why)
+        return bool(self._close_reason)
 
     def take(self, timeout_s: float = 1.0) -> list[Frame]:
         """Return the frames since the last call, oldest first.
@@ -569,12 +578,12 @@ class Feed:
         deadline_s = time.monotonic() + timeout_s
         with self._changed:
             self._wait_until(min(deadline_s, self._due_s))
-            while not self._frames and not self._why:
+            while not self._frames and not self._close_reason:
                 left_s = deadline_s - time.monotonic()
                 if left_s <= 0 or not self._changed.wait(left_s):
                     break
-            if self._why and not self._frames:
-                raise ClusterError(self._why)
+            if self._close_reason and not self._frames:
+                raise ClusterError(self._close_reason)
             frames = list(self._frames)
             self._frames.clear()
             if frames:
@@ -583,24 +592,24 @@ class Feed:
 
     def push(self, frame: Frame) -> None:
         """Append a frame without blocking; called by the frame builder."""
-        frame = self._thinned(frame)
+        frame = self._downsample(frame)
         with self._changed:
-            if self._why:
+            if self._close_reason:
                 return
             if self._fits_tail(frame):
-                self._frames[-1] = merged(self._frames[-1], frame, MAX_MARKS_FEED)
+                self._frames[-1] = merged(self._frames[-1], frame, MAX_MERGED_MARKS)
             else:
                 self._frames.append(frame)
-                self._tail_began_s, self._is_tail_whole = frame.at_s, False
+                self._tail_began_s, self._is_tail_initial = frame.at_s, False
             if len(self._frames) > MAX_FRAMES:
-                self._fold()
+                self._merge_older_half()
             self._changed.notify_all()
 
     def close(self, why: str = "") -> None:
         """Close the feed; when the last watcher leaves, the hosts stop reporting."""
         with self._changed:
-            was_open = not self._why
-            self._why = self._why or why or (
+            was_open = not self._close_reason
+            self._close_reason = self._close_reason or why or (
                 "this feed is closed: open another with cluster.frames()"
             )  # fmt: skip
             self._changed.notify_all()
@@ -621,37 +630,37 @@ class Feed:
                 return
 
     def _wait_until(self, until_s: float) -> None:
-        while not self._why and (left_s := until_s - time.monotonic()) > 0:
+        while not self._close_reason and (left_s := until_s - time.monotonic()) > 0:
             self._changed.wait(left_s)
 
     def _fits_tail(self, frame: Frame) -> bool:
         """Return whether a frame may be merged into the last queued one."""
         return (
             bool(self._frames)
-            and not self._is_tail_whole
+            and not self._is_tail_initial
             and frame.at_s - self._tail_began_s < PACE_S
-            and self._frames[-1].items + frame.items <= MERGE_ITEMS
+            and self._frames[-1].items + frame.items <= MAX_MERGED_ITEMS
         )
 
-    def _fold(self) -> None:
+    def _merge_older_half(self) -> None:
         """Merge the older half of the queue into one frame."""
         one = self._frames.popleft()
         for _ in range(MAX_FRAMES // 2):
-            one = merged(one, self._frames.popleft(), MAX_MARKS_FEED)
+            one = merged(one, self._frames.popleft(), MAX_MERGED_MARKS)
         self._frames.appendleft(one)
 
-    def _thinned(self, frame: Frame) -> Frame:
+    def _downsample(self, frame: Frame) -> Frame:
         """Return the frame with its marks evenly downsampled to the rate limit."""
         passed_s = max(0.0, frame.at_s - self._last_s)
         self._last_s = frame.at_s
         most = self.marks_hz * max(1.0, passed_s)
         self._allowed = min(self._allowed + passed_s * self.marks_hz, most)
-        room, count = int(self._allowed), len(frame.marks)
-        if count <= room:
+        allowed, count = int(self._allowed), len(frame.marks)
+        if count <= allowed:
             self._allowed -= count
             return frame
-        kept = tuple(frame.marks[place * count // room] for place in range(room))
-        gone = sum(one.kind == "message" for one in frame.marks)
-        gone -= sum(one.kind == "message" for one in kept)
-        self._allowed -= room
-        return msgspec.structs.replace(frame, marks=kept, let_go=frame.let_go + gone)
+        kept = tuple(frame.marks[place * count // allowed] for place in range(allowed))
+        dropped = sum(one.kind == "message" for one in frame.marks)
+        dropped -= sum(one.kind == "message" for one in kept)
+        self._allowed -= allowed
+        return msgspec.structs.replace(frame, marks=kept, let_go=frame.let_go + dropped)

@@ -118,8 +118,8 @@ class Journal:
         me, call = threading.get_ident(), function.__wrapped__  # type: ignore[attr-defined]
         if me in self._callers or (run.is_virtual and run.carrier.is_in_event):
             return call(first, *args, **kwargs)
-        args = tuple(map(_listed, args))
-        kwargs = {name: _listed(value) for name, value in kwargs.items()}
+        args = tuple(map(_materialize, args))
+        kwargs = {name: _materialize(value) for name, value in kwargs.items()}
         with self.lock if run.is_virtual else threading.Lock():
             before, result, error = state_of(run), None, None
             changes = getattr(run.carrier, "changes", 0)
@@ -140,8 +140,8 @@ class Journal:
                 if error is None or has_changed:
                     size = [ENTRY_BYTES]
                     entry = Entry(
-                        self.count, owner, function, _kept(args, size),
-                        _kept(kwargs, size), before, after, error, size[0],
+                        self.count, owner, function, _copy_argument(args, size),
+                        _copy_argument(kwargs, size), before, after, error, size[0],
                     )  # fmt: skip
                     self._append(entry, run, result)
         return result
@@ -203,32 +203,32 @@ def state_of(run: Any) -> State:
     return State(*carrier.state()) if run.is_virtual else State(carrier.now())
 
 
-def _listed(value: Any) -> Any:
+def _materialize(value: Any) -> Any:
     return list(value) if hasattr(type(value), "__next__") else value
 
 
-def _kept(value: Any, size: list[int]) -> Any:
+def _copy_argument(value: Any, size: list[int]) -> Any:
     """Copy an argument for the journal, and add its memory to `size`."""
     kind = type(value)
     size[0] += ITEM_BYTES
     if kind in (bytes, str):
         size[0] += len(value)
     elif kind in (list, tuple):
-        return kind([_kept(one, size) for one in value])
+        return kind([_copy_argument(one, size) for one in value])
     elif kind is dict:
-        return {name: _kept(one, size) for name, one in value.items()}
+        return {name: _copy_argument(one, size) for name, one in value.items()}
     elif kind.__name__ == "Node" and hasattr(value, "_cluster"):
         return NodeName(value.name)
     return value
 
 
-def _given(value: Any, cluster: _Replayable) -> Any:
-    """Restore an argument for a replay: the inverse of `_kept`."""
+def _restore_argument(value: Any, cluster: _Replayable) -> Any:
+    """Restore an argument for a replay: the inverse of `_copy_argument`."""
     kind = type(value)
     if kind in (list, tuple):
-        return kind([_given(one, cluster) for one in value])
+        return kind([_restore_argument(one, cluster) for one in value])
     if kind is dict:
-        return {name: _given(one, cluster) for name, one in value.items()}
+        return {name: _restore_argument(one, cluster) for name, one in value.items()}
     return cluster[str(value)] if kind is NodeName else value
 
 
@@ -291,7 +291,10 @@ def replay(cluster: _Replayable, twin: _Replayable, at_s: float, keep: int) -> N
                 break
             _advance(twin, entry.before.at_s)
             _require_same(twin, entry.before)
-            args, kwargs = _given(entry.args, twin), _given(entry.kwargs, twin)
+            args, kwargs = (
+                _restore_argument(entry.args, twin),
+                _restore_argument(entry.kwargs, twin),
+            )
             if entry.after.at_s > at_s and entry.number >= keep:
                 if entry.owner is None and entry.function.__name__ == "call":
                     _begin(twin, *args, **kwargs)
@@ -312,7 +315,7 @@ def replay(cluster: _Replayable, twin: _Replayable, at_s: float, keep: int) -> N
         _advance(twin, at_s)
     twin.journal.checkpoints.extend(passed)
     twin.journal.lock = cluster.journal.lock
-    twin.run.untold.clear()
+    twin.run.unreported_crashes.clear()
     twin.journal.rewinds = [*cluster.journal.rewinds, at_s]
     for owner, old in list(cluster.journal.handles.items()):
         if (new := owner(twin) if callable(owner) else handles.get(owner)) is not None:
@@ -339,10 +342,10 @@ def _advance(twin: _Replayable, to_s: float) -> None:
 
 def _require_same(twin: _Replayable, wanted: State) -> None:
     if state_of(twin.run) != wanted:
-        raise _differs(wanted.at_s)
+        raise _divergence_error(wanted.at_s)
 
 
-def _differs(at_s: float) -> ClusterError:
+def _divergence_error(at_s: float) -> ClusterError:
     return ClusterError(
         f"cannot rewind: a replay from the seed differs from this run at {at_s:.3f} s. "
         "A call was interrupted, or the protocol uses randomness or state outside its "

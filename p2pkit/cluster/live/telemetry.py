@@ -26,7 +26,7 @@ from p2pkit.observe.frames import Fields, Holding, fields_of
 # of a thousand nodes take half a megabyte.
 
 
-class NodeNews(msgspec.Struct, array_like=True):
+class NodeUpdate(msgspec.Struct, array_like=True):
     """An update of one node: whether it is a new incarnation, its role and totals."""
 
     name: str
@@ -38,7 +38,7 @@ class NodeNews(msgspec.Struct, array_like=True):
     received_bytes: int
 
 
-class MarkNews(msgspec.Struct, array_like=True):
+class SampledMessage(msgspec.Struct, array_like=True):
     """One sampled message; `ok` and `took_s` are filled in once they are known."""
 
     source: str
@@ -52,19 +52,19 @@ class MarkNews(msgspec.Struct, array_like=True):
     fields: Fields = ()
 
 
-class News(msgspec.Struct, array_like=True):
+class HostUpdate(msgspec.Struct, array_like=True):
     """The changes since the previous update.
 
     `linked` and `unlinked` are packed triples of indexes into `nodes`, `kinds` and
     `contacts`.
     """
 
-    nodes: list[NodeNews] = []
+    nodes: list[NodeUpdate] = []
     contacts: list[tuple[bytes, str, int]] = []
     kinds: list[str] = []
     linked: bytes = b""
     unlinked: bytes = b""
-    marks: list[MarkNews] = []
+    marks: list[SampledMessage] = []
     let_go: int = 0
     sightings: list[Sighting] = []
     holdings: dict[str, Holding] = {}
@@ -83,18 +83,18 @@ class News(msgspec.Struct, array_like=True):
             yield self.nodes[node].name, self.kinds[kind], contacts[contact]
 
 
-class NewsMaker:
-    """Collects changes into `News`."""
+class UpdateBuilder:
+    """Collects changes into `HostUpdate`."""
 
     def __init__(self) -> None:
-        self._nodes: list[NodeNews] = []
+        self._nodes: list[NodeUpdate] = []
         self._contacts: dict[Contact, int] = {}
         self._kinds: dict[str, int] = {}
         self._linked, self._unlinked = array("I"), array("I")
         self.holdings: dict[str, Holding] = {}
 
     def add(
-        self, node: NodeNews, linked: Iterable[Edge], unlinked: Iterable[Edge]
+        self, node: NodeUpdate, linked: Iterable[Edge], unlinked: Iterable[Edge]
     ) -> None:
         """Add one node with its added and removed out-edges."""
         number = len(self._nodes)
@@ -105,14 +105,14 @@ class NewsMaker:
                 contact = self._contacts.setdefault(edge.to, len(self._contacts))
                 flat.extend((number, kind, contact))
 
-    def done(
-        self, marks: list[MarkNews], let_go: int, sightings: list[Sighting]
-    ) -> News | None:
+    def build(
+        self, marks: list[SampledMessage], let_go: int, sightings: list[Sighting]
+    ) -> HostUpdate | None:
         """Return the collected update; None if it is empty."""
         if not (self._nodes or marks or let_go or sightings):
             return None
         contacts = [(_id_bytes(one.id), *one.address) for one in self._contacts]
-        return News(
+        return HostUpdate(
             self._nodes,
             contacts,
             list(self._kinds),
@@ -131,7 +131,7 @@ def _id_bytes(number: int) -> bytes:
 
 encode = msgspec.msgpack.Encoder().encode
 
-decode = msgspec.msgpack.Decoder(News).decode
+decode = msgspec.msgpack.Decoder(HostUpdate).decode
 
 
 # The compact form in which hosts send snapshots: each contact once, edges as indexes.
@@ -140,8 +140,8 @@ decode = msgspec.msgpack.Decoder(News).decode
 # second; in this form, half a megabyte and a tenth of a second.
 
 
-class Look(msgspec.Struct, array_like=True):
-    """One node's snapshot; `edges` are indexes into the tables of its `HostLook`."""
+class PackedNode(msgspec.Struct, array_like=True):
+    """One node's snapshot; `edges` are indexes into the tables of its `PackedHost`."""
 
     name: str
     state: str
@@ -150,23 +150,23 @@ class Look(msgspec.Struct, array_like=True):
     details: dict[str, Any] | None = None
 
 
-class HostLook(msgspec.Struct, array_like=True):
+class PackedHost(msgspec.Struct, array_like=True):
     """The snapshots of one host's nodes, with a shared table of edges."""
 
     contacts: list[tuple[bytes, str, int]]
     kinds: list[str]
     edges: bytes
-    looks: list[Look]
+    looks: list[PackedNode]
 
 
-class HostLookMaker:
-    """Collects nodes into a `HostLook`."""
+class PackedHostBuilder:
+    """Collects nodes into a `PackedHost`."""
 
     def __init__(self) -> None:
         self._contacts: dict[Contact, int] = {}
         self._kinds: dict[str, int] = {}
         self._edges: dict[tuple[int, int], int] = {}
-        self._looks: list[Look] = []
+        self._looks: list[PackedNode] = []
 
     def add(
         self,
@@ -189,12 +189,12 @@ class HostLookMaker:
                 )
                 raise TypeError(reason)
         numbers = array("I", map(self._number, edges)).tobytes()
-        self._looks.append(Look(name, state, numbers, counters, details))
+        self._looks.append(PackedNode(name, state, numbers, counters, details))
 
-    def done(self) -> HostLook:
+    def build(self) -> PackedHost:
         contacts = [(_id_bytes(one.id), *one.address) for one in self._contacts]
         edges = array("I", (number for edge in self._edges for number in edge))
-        return HostLook(contacts, list(self._kinds), edges.tobytes(), self._looks)
+        return PackedHost(contacts, list(self._kinds), edges.tobytes(), self._looks)
 
     def _number(self, edge: Edge) -> int:
         contact = self._contacts.setdefault(edge.to, len(self._contacts))
@@ -202,8 +202,8 @@ class HostLookMaker:
         return self._edges.setdefault((kind, contact), len(self._edges))
 
 
-def unfold(
-    look: HostLook, places: dict[str, tuple[int, Address]]
+def unpack_host(
+    look: PackedHost, places: dict[str, tuple[int, Address]]
 ) -> dict[str, NodeSnapshot]:
     """Expand a host's compact snapshot into node snapshots, by name.
 
@@ -219,10 +219,12 @@ def unfold(
         Edge(look.kinds[kind], contacts[contact])
         for kind, contact in zip(flat[::2], flat[1::2], strict=True)
     ]
-    return {one.name: _node(one, edges, *places[one.name]) for one in look.looks}
+    return {one.name: _unpack_node(one, edges, *places[one.name]) for one in look.looks}
 
 
-def _node(look: Look, edges: list[Edge], number: int, address: Address) -> NodeSnapshot:
+def _unpack_node(
+    look: PackedNode, edges: list[Edge], number: int, address: Address
+) -> NodeSnapshot:
     mine = array("I")
     mine.frombytes(look.edges)
     return NodeSnapshot(
@@ -236,14 +238,14 @@ def _node(look: Look, edges: list[Edge], number: int, address: Address) -> NodeS
     )
 
 
-STIRRED_SHARE = 0.7
+ACTIVE_SHARE = 0.7
 """Fraction of a sweep's time budget for active nodes; the rest is for all others."""
 
 Totals = tuple[int, int, int, int]
 """Messages and bytes sent, messages and bytes received."""
 
 
-class Told:
+class ReportedState:
     """The last reported state of one node."""
 
     __slots__ = ("edges", "holding", "node", "role", "totals")
@@ -267,18 +269,20 @@ class Telemetry:
     def __init__(self, nodes: Mapping[str, Node], sampler: Sampler) -> None:
         self.sampler = sampler
         self._nodes = nodes
-        self._told: dict[str, Told] = {}
-        self._maker = NewsMaker()
-        self._looked_at: set[str] = set()  # each node appears once per update
-        self._stirred_at = self._rest_at = 0  # where each sweep resumes
+        self._reported: dict[str, ReportedState] = {}
+        self._builder = UpdateBuilder()
+        self._visited: set[str] = set()  # each node appears once per update
+        self._active_at = self._rest_at = 0  # where each sweep resumes
         self._has_role: dict[type, bool] = {}  # by class, after its first inspect
         self._totals: dict[str, Totals] = {}
         self._counted: dict[str, tuple[Node, int]] = {}
         self.sent = 0
         self._count()
-        self.sent = self._told_sent = 0  # ignore messages sent before watching
+        self.sent = self._reported_sent = 0  # ignore messages sent before watching
 
-    def news(self, budget_s: float | None = None, *, rest: bool = True) -> News | None:
+    def collect_update(
+        self, budget_s: float | None = None, *, rest: bool = True
+    ) -> HostUpdate | None:
         """Return what changed since the last call; None if nothing did.
 
         `budget_s` limits the time spent comparing nodes; None compares all. With
@@ -286,18 +290,18 @@ class Telemetry:
         """
         began_s = time.perf_counter()
         self._count()
-        stirred = [name for name in self._nodes if self._stirs(name)]
-        first_s = None if budget_s is None else began_s + budget_s * STIRRED_SHARE
-        self._stirred_at = self._sweep(stirred, self._stirred_at, first_s)
+        active = [name for name in self._nodes if self._is_active(name)]
+        first_s = None if budget_s is None else began_s + budget_s * ACTIVE_SHARE
+        self._active_at = self._sweep(active, self._active_at, first_s)
         if rest:
             until_s = None if budget_s is None else began_s + budget_s
             self._rest_at = self._sweep(list(self._nodes), self._rest_at, until_s)
-        self._looked_at.clear()
-        maker, self._maker = self._maker, NewsMaker()
+        self._visited.clear()
+        maker, self._builder = self._builder, UpdateBuilder()
         marks, sampled, sightings = self.sampler.take()
-        let_go = self.sent - self._told_sent - sampled
-        self._told_sent = self.sent
-        return maker.done(marks, let_go, sightings)
+        let_go = self.sent - self._reported_sent - sampled
+        self._reported_sent = self.sent
+        return maker.build(marks, let_go, sightings)
 
     def total(self) -> int:
         """Return the messages sent since watching began, across restarts."""
@@ -316,51 +320,62 @@ class Telemetry:
             self._counted[name] = node, totals[0]
             self._totals[name] = totals
 
-    def _stirs(self, name: str) -> bool:
+    def _is_active(self, name: str) -> bool:
         """Return whether a node is new, has sent or received a message, or died."""
-        told, node = self._told.get(name), self._nodes[name]
-        if told is None or told.node is not node or told.totals != self._totals[name]:
+        reported, node = self._reported.get(name), self._nodes[name]
+        if (
+            reported is None
+            or reported.node is not node
+            or reported.totals != self._totals[name]
+        ):
             return True
-        return node.state is NodeState.DEAD and bool(told.edges)
+        return node.state is NodeState.DEAD and bool(reported.edges)
 
     def _sweep(self, names: list[str], begin: int, until_s: float | None) -> int:
         """Compare nodes round-robin from `begin`; return the index to resume at."""
         for step in range(len(names)):
             name = names[(begin + step) % len(names)]
-            if name in self._looked_at:
+            if name in self._visited:
                 continue
-            self._looked_at.add(name)
-            self._tell(name)
+            self._visited.add(name)
+            self._report(name)
             if until_s is not None and time.perf_counter() >= until_s:
                 return (begin + step + 1) % len(names)
         return 0
 
-    def _tell(self, name: str) -> None:
+    def _report(self, name: str) -> None:
         """Compare one node with its last report, and record the difference."""
-        node, told = self._nodes[name], self._told.get(name)
-        is_fresh = told is None or told.node is not node
-        if told is None or is_fresh:
-            told = self._told[name] = Told(node)
-        totals, (edges, role, has) = self._totals[name], self._look_inside(node, told)
-        if has is not None and has != told.holding:
-            self._maker.holdings[name] = told.holding = has
-        elif edges == told.edges and totals == told.totals and role == told.role:
+        node, reported = self._nodes[name], self._reported.get(name)
+        is_fresh = reported is None or reported.node is not node
+        if reported is None or is_fresh:
+            reported = self._reported[name] = ReportedState(node)
+        totals, (edges, role, has) = (
+            self._totals[name],
+            self._read_state(node, reported),
+        )
+        if has is not None and has != reported.holding:
+            self._builder.holdings[name] = reported.holding = has
+        elif (
+            edges == reported.edges
+            and totals == reported.totals
+            and role == reported.role
+        ):
             return
-        old, new = dict.fromkeys(told.edges), dict.fromkeys(edges)
-        came = [one for one in new if one not in old]
-        went = [one for one in old if one not in new]
-        self._maker.add(NodeNews(name, is_fresh, role, *totals), came, went)
-        told.edges, told.role, told.totals = edges, role, totals
+        old, new = dict.fromkeys(reported.edges), dict.fromkeys(edges)
+        added = [one for one in new if one not in old]
+        removed = [one for one in old if one not in new]
+        self._builder.add(NodeUpdate(name, is_fresh, role, *totals), added, removed)
+        reported.edges, reported.role, reported.totals = edges, role, totals
 
-    def _look_inside(
-        self, node: Node, told: Told
+    def _read_state(
+        self, node: Node, reported: ReportedState
     ) -> tuple[list[Edge], str, Holding | None]:
         """Return a node's neighbors, its role, and the pieces it holds of a file.
 
         An exception from the protocol is ignored here and reported elsewhere.
         """
         if node.state is NodeState.DEAD:
-            return [], told.role, told.holding
+            return [], reported.role, reported.holding
         try:
             edges, role, has = list(node.protocol.neighbors()), "", None
             kind = type(node.protocol)
@@ -369,7 +384,7 @@ class Telemetry:
                 self._has_role[kind] = "role" in inside
                 role, has = str(inside.get("role", "")), Holding.of(inside)
         except Exception:  # noqa: BLE001  # a bug in the class must not end its host
-            return told.edges, told.role, told.holding
+            return reported.edges, reported.role, reported.holding
         return edges, role, has
 
 
@@ -390,7 +405,7 @@ def _sum(tallies: Tallies) -> tuple[int, int]:
 # bounded number per batch is sampled: these become marks, and each node's latest are
 # kept.
 
-RECENT = 50
+MAX_RECENT = 50
 """Maximum recent messages kept per node for inspection."""
 
 MAX_MARK_BYTES, HEAD_BYTES = 1_000, 256
@@ -399,7 +414,7 @@ MAX_MARK_BYTES, HEAD_BYTES = 1_000, 256
 MAX_PAIRS = 100_000
 """Maximum (sender, peer, type) counters per host; the rest share one per node."""
 
-COUNTED = 250
+MAX_COUNTED = 250
 """Maximum messages per batch that a host counts by peer: 5,000 per second."""
 
 EXACT_S = 60.0
@@ -408,10 +423,10 @@ EXACT_S = 60.0
 OTHERS: Address = ("", 0)
 """The placeholder address of all peers beyond `MAX_PAIRS`."""
 
-MAX_FLYING = 20_000
+MAX_IN_FLIGHT = 20_000
 """Maximum sampled messages tracked in flight, in virtual time."""
 
-UNSETTLED_S = 10.0
+FLIGHT_TIMEOUT_S = 10.0
 """Time after which a sampled message in flight is reported as lost."""
 
 
@@ -430,11 +445,11 @@ class Sampler:
         self.pairs: dict[tuple[str, Address, type], list[int]] = {}
         self._recent: dict[str, deque[Sighting]] = {}
         self._nodes, self._now = nodes, now
-        self._marks: list[MarkNews] = []
+        self._marks: list[SampledMessage] = []
         self._sightings: list[Sighting] = []
         self._taken = self._window = 0
         self._exact_until_s = 0.0
-        self._open()
+        self._start_batch()
 
     def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
         """Count a sent message, and sample it if the batch's quota allows."""
@@ -442,48 +457,48 @@ class Sampler:
         try:
             tally = self.pairs[node.name, to, message.__class__]
         except KeyError:
-            tally = self._open_pair(node.name, to, message.__class__)
+            tally = self._new_pair(node.name, to, message.__class__)
         tally[0] += 1
         tally[1] += len(data)
-        self._count_room -= 1
-        if self._count_room <= 0:
-            self._look()
-        if self._looks:
-            self._look_at(node.name, to, message, data)
+        self._count_quota -= 1
+        if self._count_quota <= 0:
+            self._update_flags()
+        if self._is_sampling:
+            self._sample_sent(node.name, to, message, data)
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
         """Sample a received message."""
         kind = message.__class__.__name__
         seen = Sighting(self._now(), node.name, sender, "heard", kind, data)
-        self._keep_seen(seen)
-        self._hear_room -= 1
-        if self._hear_room <= 0:
-            self._look()
+        self._store_sighting(seen)
+        self._receive_quota -= 1
+        if self._receive_quota <= 0:
+            self._update_flags()
 
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
-        if self._looks or self._window:
+        if self._is_sampling or self._window:
             seen = Sighting(self._now(), node.name, peer, "lost", "", data, reason)
-            self._keep_seen(seen)
+            self._store_sighting(seen)
 
-    def take(self) -> tuple[list[MarkNews], int, list[Sighting]]:
+    def take(self) -> tuple[list[SampledMessage], int, list[Sighting]]:
         """Return the marks, the number of sampled messages, and the sightings.
 
         They cover the time since the last call. A new batch begins.
         """
         taken = self._marks, self._taken, self._sightings
         self._marks, self._sightings = [], []
-        self._open()
+        self._start_batch()
         return taken
 
     def listen(self, limit: int) -> None:
         """Record every message until `limit` have been sent."""
         self._window = max(self._window, limit)
-        self._look()
+        self._update_flags()
 
     def unlisten(self) -> None:
         """Stop recording every message."""
         self._window = 0
-        self._look()
+        self._update_flags()
 
     def recent(self, name: str) -> list[Sighting]:
         """Return the most recent sampled messages of one node."""
@@ -492,61 +507,61 @@ class Sampler:
     def traffic(self, name: str) -> list[tuple[Address, str, int, int]]:
         """Return what a node sent: peer, kind, messages and bytes.
 
-        Before the first call, only `COUNTED` messages per batch were counted by peer;
-        each call makes the counts exact for the next `EXACT_S` seconds.
+        Before the first call, only `MAX_COUNTED` messages per batch were counted by
+        peer; each call makes the counts exact for the next `EXACT_S` seconds.
         """
         self._exact_until_s = self._now() + EXACT_S
-        self._count_room = sys.maxsize
-        self._look()
+        self._count_quota = sys.maxsize
+        self._update_flags()
         return [
             (to, kind.__name__, tally[0], tally[1])
             for (source, to, kind), tally in self.pairs.items()
             if source == name
         ]
 
-    def _open_pair(self, name: str, to: Address, kind: type) -> list[int]:
+    def _new_pair(self, name: str, to: Address, kind: type) -> list[int]:
         if len(self.pairs) >= MAX_PAIRS:
             to, kind = OTHERS, object
         return self.pairs.setdefault((name, to, kind), [0, 0])
 
-    def _keep_seen(self, seen: Sighting) -> None:
+    def _store_sighting(self, seen: Sighting) -> None:
         recent = self._recent.get(seen.node)
         if recent is None:
-            recent = self._recent[seen.node] = deque(maxlen=RECENT)
+            recent = self._recent[seen.node] = deque(maxlen=MAX_RECENT)
         recent.append(seen)
         if self._window:
             self._sightings.append(seen)
 
-    def _open(self) -> None:
-        self._room = self._hear_room = self.sample
-        self._count_room = COUNTED
+    def _start_batch(self) -> None:
+        self._send_quota = self._receive_quota = self.sample
+        self._count_quota = MAX_COUNTED
         if self._exact_until_s > self._now():
-            self._count_room = sys.maxsize
+            self._count_quota = sys.maxsize
         self._taken = 0
         self._last: bytes | None = None
-        self._look()
+        self._update_flags()
 
-    def _look(self) -> None:
-        self._looks = self._room > 0 or self._window > 0
-        self.sends = self._looks or self._count_room > 0
-        self.hears = self._hear_room > 0 or self._window > 0
+    def _update_flags(self) -> None:
+        self._is_sampling = self._send_quota > 0 or self._window > 0
+        self.sends = self._is_sampling or self._count_quota > 0
+        self.hears = self._receive_quota > 0 or self._window > 0
 
-    def _look_at(self, name: str, to: Address, message: Any, data: bytes) -> None:
+    def _sample_sent(self, name: str, to: Address, message: Any, data: bytes) -> None:
         kind, at_s = message.__class__.__name__, self._now()
         seen = Sighting(at_s, name, to, "sent", kind, data)
-        self._keep_seen(seen)
+        self._store_sighting(seen)
         if self._window:
             self._window -= 1
-        if self._room:
-            self._room -= 1
+        if self._send_quota:
+            self._send_quota -= 1
             self._taken += 1
-            mark = MarkNews(name, to, kind, at_s, len(data), data=data)
+            mark = SampledMessage(name, to, kind, at_s, len(data), data=data)
             if len(data) > MAX_MARK_BYTES:
                 mark.data, mark.fields = data[:HEAD_BYTES], fields_of(message)
-            self._keep(mark, data)
-        self._look()
+            self._store_mark(mark, data)
+        self._update_flags()
 
-    def _keep(self, mark: MarkNews, data: bytes) -> None:
+    def _store_mark(self, mark: SampledMessage, data: bytes) -> None:
         """Store a sampled mark; only the receiving host knows when it arrives."""
         self._marks.append(mark)
 
@@ -557,59 +572,59 @@ class FlightSampler(Sampler):
     def __init__(
         self, nodes: Mapping[str, Node], now: Callable[[], float], sample: int
     ) -> None:
-        self._flying: dict[bytes, deque[MarkNews]] = {}
-        self._aloft = 0
+        self._in_flight: dict[bytes, deque[SampledMessage]] = {}
+        self._flight_count = 0
         super().__init__(nodes, now, sample)
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
         """Sample a received message, and complete its mark."""
         super().heard(node, sender, message, data)
-        if data in self._flying:
-            self._end(node, sender, data, ok=True)
+        if data in self._in_flight:
+            self._end_flight(node, sender, data, ok=True)
 
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
         """Sample a lost message, and complete its mark."""
         super().lost(node, peer, data, reason)
-        if data in self._flying:
-            self._end(node, peer, data, ok=False)
+        if data in self._in_flight:
+            self._end_flight(node, peer, data, ok=False)
 
-    def take(self) -> tuple[list[MarkNews], int, list[Sighting]]:
+    def take(self) -> tuple[list[SampledMessage], int, list[Sighting]]:
         """Return the batch, with overdue messages marked as lost."""
-        before_s = self._now() - UNSETTLED_S
+        before_s = self._now() - FLIGHT_TIMEOUT_S
         late = [
             (data, mark)
-            for data, flying in self._flying.items()
+            for data, flying in self._in_flight.items()
             for mark in flying
             if mark.at_s < before_s
         ]
         for data, mark in late:
-            self._land(data, mark, ok=False)
+            self._complete(data, mark, ok=False)
         return super().take()
 
-    def _look(self) -> None:
-        super()._look()
+    def _update_flags(self) -> None:
+        super()._update_flags()
         self.sends = self.hears = True
 
-    def _keep(self, mark: MarkNews, data: bytes) -> None:
-        if self._aloft >= MAX_FLYING:
+    def _store_mark(self, mark: SampledMessage, data: bytes) -> None:
+        if self._flight_count >= MAX_IN_FLIGHT:
             self._marks.append(mark)
             return
-        self._flying.setdefault(data, deque()).append(mark)
-        self._aloft += 1
+        self._in_flight.setdefault(data, deque()).append(mark)
+        self._flight_count += 1
 
-    def _end(self, node: Node, peer: Address, data: bytes, *, ok: bool) -> None:
-        flying = self._flying[data]
+    def _end_flight(self, node: Node, peer: Address, data: bytes, *, ok: bool) -> None:
+        flying = self._in_flight[data]
         if not ok:  # a message lost at its sender is the most recent one
             for mark in reversed(flying):
                 if mark.source == node.name and mark.to == peer:
-                    self._land(data, mark, ok=False)
+                    self._complete(data, mark, ok=False)
                     return
         for mark in flying:
-            if self._leads(mark, peer, node.me.address):
-                self._land(data, mark, ok=ok)
+            if self._matches(mark, peer, node.me.address):
+                self._complete(data, mark, ok=ok)
                 return
 
-    def _leads(self, mark: MarkNews, peer: Address, here: Address) -> bool:
+    def _matches(self, mark: SampledMessage, peer: Address, here: Address) -> bool:
         """Return whether a mark's message goes from `peer` to `here`.
 
         On a stream, one of the two ends is identified by its host only.
@@ -619,12 +634,12 @@ class FlightSampler(Sampler):
             source == peer and mark.to[0] == here[0]
         )
 
-    def _land(self, data: bytes, mark: MarkNews, *, ok: bool) -> None:
-        flying = self._flying[data]
+    def _complete(self, data: bytes, mark: SampledMessage, *, ok: bool) -> None:
+        flying = self._in_flight[data]
         flying.remove(mark)
-        self._aloft -= 1
+        self._flight_count -= 1
         if not flying:
-            del self._flying[data]
+            del self._in_flight[data]
         mark.took_s, mark.ok = self._now() - mark.at_s, ok
         self._marks.append(mark)
 
@@ -638,8 +653,8 @@ class LossSampler(Sampler):
         if self._last is data:
             self._marks[-1].ok = False
 
-    def _keep(self, mark: MarkNews, data: bytes) -> None:
-        super()._keep(mark, data)
+    def _store_mark(self, mark: SampledMessage, data: bytes) -> None:
+        super()._store_mark(mark, data)
         self._last = data
 
 
@@ -654,7 +669,7 @@ QUIET_HZ = 5_000
 more processes than processors, a host that waits for a processor looks idle."""
 
 
-class Thrift:
+class TelemetryBudget:
     """Derives a host's telemetry budget from its message rate since the last call."""
 
     def __init__(self) -> None:
@@ -686,7 +701,7 @@ SETTLE_S = 0.015
 even with ten busy processes on two processors."""
 
 
-def next_beat_s() -> float:
+def next_tick_s() -> float:
     """Return the seconds until the next tick, allowing for a timer firing early."""
     left_s = PACE_S - time.monotonic() % PACE_S
     return left_s if left_s > PACE_S / 4 else left_s + PACE_S

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, Self
 import msgspec
 
 from p2pkit.cluster.hosts import Hosts
-from p2pkit.cluster.live.frames import Feed, Newsroom
-from p2pkit.cluster.live.telemetry import PACE_S, NewsMaker, NodeNews
-from p2pkit.cluster.members import Seat
+from p2pkit.cluster.live.frames import Feed, FrameBuilder
+from p2pkit.cluster.live.telemetry import PACE_S, NodeUpdate, UpdateBuilder
+from p2pkit.cluster.members import NodeRecord
 from p2pkit.core import ClusterError, Codec, Sighting
 from p2pkit.observe.frames import Flight, Holding, pair
 from p2pkit.observe.snapshot import NodeSnapshot
@@ -20,18 +20,18 @@ if TYPE_CHECKING:
     import pandas as pd
 
 
-COMMAND_S = 30.0
+COMMAND_TIMEOUT_S = 30.0
 """Timeout for the hosts' replies; they need a few milliseconds per 100 nodes."""
 
 
-class Watching:
+class Watchers:
     """The watchers of a run: its feeds and message windows.
 
     The hosts start reporting for the first watcher, and stop after the last.
     """
 
-    def __init__(self, hosts: Hosts, newsroom: Newsroom) -> None:
-        self._hosts, self.newsroom = hosts, newsroom
+    def __init__(self, hosts: Hosts, builder: FrameBuilder) -> None:
+        self._hosts, self.newsroom = hosts, builder
         self.is_closed = False
         self._lock = threading.RLock()
         self._watchers: dict[object, float] = {}  # marks per second, by watcher
@@ -58,13 +58,13 @@ class Watching:
         """Add a watcher, and start the hosts' reports if it is the first."""
         with self._lock:
             is_first = not self._watchers
-            before = self._sample()
+            before = self._sample_size()
             self._watchers[watcher] = marks_hz
             if is_first:
                 self.newsroom.begin_scene()
-                self._tell_paused()
-            if is_first or self._sample() != before:
-                self.ask("watch", self._sample())
+                self._report_paused()
+            if is_first or self._sample_size() != before:
+                self.ask("watch", self._sample_size())
 
     def leave(self, watcher: object) -> None:
         """Remove a watcher, if present; stop the hosts' reports after the last."""
@@ -74,16 +74,16 @@ class Watching:
             self.newsroom.end_scene()
             self._hosts.broadcast("unwatch")
 
-    def revived(self, host: int) -> None:
+    def on_host_restarted(self, host: int) -> None:
         """Resume the reports of a restarted host."""
         with self._lock:
             if self._watchers:
-                self._hosts.carrier.begin(host, "watch", self._sample())
+                self._hosts.carrier.begin(host, "watch", self._sample_size())
 
     def ask(self, command: str, *args: Any) -> list[Any]:
         """Send a command to all responsive hosts, and return their replies."""
         futures = self._hosts.broadcast(command, *args)
-        self._hosts.carrier.wait(futures, COMMAND_S)
+        self._hosts.carrier.wait(futures, COMMAND_TIMEOUT_S)
         # Skip lost hosts: their nodes are dead.
         return [one.result() for one in futures if one.done() and not one.exception()]
 
@@ -93,24 +93,26 @@ class Watching:
         self.newsroom.close("this cluster is closed: make a new one, and watch that")
 
     def _on_close(self, token: object, feed: Feed) -> None:
-        self.newsroom.leave(feed)
+        self.newsroom.remove_feed(feed)
         self.leave(token)
 
-    def _sample(self) -> int:
+    def _sample_size(self) -> int:
         """Return the number of messages that each host samples per batch."""
         wanted = max(self._watchers.values(), default=0.0) * PACE_S
         return (
             -(-int(wanted) // self._hosts.carrier.hosts) if wanted >= 1 else int(wanted)
         )
 
-    def _tell_paused(self) -> None:
+    def _report_paused(self) -> None:
         """Report the last snapshot of each node whose process is paused."""
-        for seat in self._hosts.seats:
-            if seat.last is not None:
-                self.newsroom.hear(_news_of(seat, seat.last))
+        for record in self._hosts.records:
+            if record.paused_snapshot is not None:
+                self.newsroom.apply_update(
+                    _update_from_snapshot(record, record.paused_snapshot)
+                )
 
 
-def _news_of(seat: Seat, seen: NodeSnapshot) -> Any:
+def _update_from_snapshot(record: NodeRecord, seen: NodeSnapshot) -> Any:
     sent, received = seen.counters.sent.values(), seen.counters.received.values()
     totals = (
         sum(one.messages for one in sent),
@@ -118,20 +120,20 @@ def _news_of(seat: Seat, seen: NodeSnapshot) -> Any:
         sum(one.messages for one in received),
         sum(one.payload_bytes for one in received),
     )
-    details, maker = seen.details or {}, NewsMaker()
+    details, maker = seen.details or {}, UpdateBuilder()
     role, has = str(details.get("role", "")), Holding.of(details)
     if has is not None:
-        maker.holdings[seat.name] = has
-    maker.add(NodeNews(seat.name, True, role, *totals), seen.edges, ())
-    return maker.done([], 0, [])
+        maker.holdings[record.name] = has
+    maker.add(NodeUpdate(record.name, True, role, *totals), seen.edges, ())
+    return maker.build([], 0, [])
 
 
 # Windows: all messages in a time interval, as observed at both ends.
 
-LIMIT = 10_000
+DEFAULT_LIMIT = 10_000
 """Default maximum number of messages that a window records."""
 
-ENDS = 3
+SIGHTINGS_PER_MESSAGE = 3
 """Sightings budgeted per message: sent, received, and lost or duplicated."""
 
 
@@ -149,7 +151,9 @@ class Window:
     A message still in flight when the block ends is recorded only as sent.
     """
 
-    def __init__(self, watching: Watching, on_wire: Any, limit: int = LIMIT) -> None:
+    def __init__(
+        self, watching: Watchers, on_wire: Any, limit: int = DEFAULT_LIMIT
+    ) -> None:
         self.limit = operator.index(limit)
         if self.limit < 1:
             reason = f"a window records at least 1 message, not {limit}"
@@ -161,29 +165,29 @@ class Window:
         self._lock = threading.Lock()
 
     def __enter__(self) -> Self:
-        watching, newsroom = self._watching, self._watching.newsroom
+        watching, builder = self._watching, self._watching.newsroom
         watching.join(self)
-        newsroom.windows.append(self.hear)
+        builder.windows.append(self.add_sightings)
         self._before = sum(watching.ask("listen", self.limit))
         return self
 
     def __exit__(self, kind: Any, error: BaseException | None, trace: Any) -> None:
-        watching, newsroom = self._watching, self._watching.newsroom
+        watching, builder = self._watching, self._watching.newsroom
         try:
             if error is None or isinstance(error, Exception):
                 self._after = sum(watching.ask("sent"))
                 watching.ask("flush")
         finally:
-            newsroom.windows.remove(self.hear)
-            if not newsroom.windows:
+            builder.windows.remove(self.add_sightings)
+            if not builder.windows:
                 watching.ask("unlisten")
             watching.leave(self)
 
-    def hear(self, sightings: list[Sighting]) -> None:
+    def add_sightings(self, sightings: list[Sighting]) -> None:
         """Add the hosts' sightings; called by the frame builder."""
         with self._lock:
-            room = ENDS * self.limit - len(self._sightings)
-            self._sightings += sightings[: max(0, room)]
+            capacity = SIGHTINGS_PER_MESSAGE * self.limit - len(self._sightings)
+            self._sightings += sightings[: max(0, capacity)]
             self._flights = None
 
     @property

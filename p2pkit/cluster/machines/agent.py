@@ -26,10 +26,10 @@ _RELEASE = sys.modules["p2pkit"].__version__  # a subpackage must not import its
 VERSIONS = f"p2pkit {_RELEASE} on Python 3.{sys.version_info.minor}"
 """Versions that must match on all machines, since classes are sent as bytecode."""
 
-DIAL_S = 20.0
+CONNECT_TIMEOUT_S = 20.0
 """Timeout for connecting to the controller."""
 
-LOOK_MS = 250
+POLL_MS = 250
 """Interval at which the agent checks whether it should keep running."""
 
 LOG_BYTES = 1 << 16
@@ -59,8 +59,8 @@ def serve(
         log.open("rb") as written,
     ):
         agent = Agent(dealer, launcher, written)
-        agent.tell("hello", ip)
-        if not dealer.poll(int(DIAL_S * 1000)):
+        agent.send("hello", ip)
+        if not dealer.poll(int(CONNECT_TIMEOUT_S * 1000)):
             reason = (
                 f"no response from {handover.endpoint}: give the launcher a "
                 'listen="HOST:PORT" of your machine that workers can reach'
@@ -69,7 +69,7 @@ def serve(
         launcher.open(msgspec.structs.replace(handover, sys_path=paths), log)
         with closing(launcher):
             agent.run(lambda: may_stay() and not hung_up.poll(0))
-        agent.tell_log()
+        agent.send_log()
 
 
 class Agent:
@@ -88,39 +88,39 @@ class Agent:
         if (deaths := self._launcher.fileno()) is not None:
             poller.register(deaths, zmq.POLLIN)
         while not self._is_over and may_stay():
-            ready = dict(poller.poll(LOOK_MS))
+            ready = dict(poller.poll(POLL_MS))
             if self._dealer in ready:
-                self._obey(msgspec.msgpack.decode(self._dealer.recv()))
-            self.tell_log()  # before an exit, which the log may explain
+                self._execute(msgspec.msgpack.decode(self._dealer.recv()))
+            self.send_log()  # before an exit, which the log may explain
             if deaths is None or deaths in ready:
-                self._tell_deaths()
+                self._report_exits()
 
-    def tell(self, *message: Any) -> None:
+    def send(self, *message: Any) -> None:
         """Send a message to the controller without blocking."""
         with suppress(zmq.Again):  # the controller has long declared us dead
             self._dealer.send(msgspec.msgpack.encode(message), zmq.NOBLOCK)
 
-    def tell_log(self) -> None:
+    def send_log(self) -> None:
         """Forward what the hosts have written to stderr."""
         if text := self._log.read(LOG_BYTES):
-            self.tell("log", text)
+            self.send("log", text)
 
-    def _obey(self, order: list[Any]) -> None:
+    def _execute(self, order: list[Any]) -> None:
         match order:
             case ["ping", sent_s]:
-                self.tell("pong", sent_s, time.time())
+                self.send("pong", sent_s, time.time())
             case ["launch", host, generation]:
                 self._launcher.launch([(host, generation)])
             case ["signal", host, name]:
                 signaled = self._launcher.signal(host, name)
-                signaled.add_done_callback(lambda _: self.tell("signaled"))
+                signaled.add_done_callback(lambda _: self.send("signaled"))
             case ["end"]:
                 self._is_over = True
 
-    def _tell_deaths(self) -> None:
+    def _report_exits(self) -> None:
         deaths = self._launcher.deaths()
         if deaths is None:
             reason = "the supervisor process has ended"
             raise SpawnFailed(reason)
         for death in deaths:
-            self.tell("dead", *death)
+            self.send("dead", *death)

@@ -22,11 +22,11 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from p2pkit.cluster.machines.fleet import Fleet
-from p2pkit.cluster.processes.launcher import END_S
+from p2pkit.cluster.processes.launcher import EXIT_TIMEOUT_S
 from p2pkit.cluster.processes.wire import Handover
 from p2pkit.core import Address, ClusterError, SpawnFailed, brief, parse_address
 
-LOOK_S = 0.1
+POLL_S = 0.1
 """Interval for polling Dask about workers and tasks."""
 
 LOOPBACKS = "lo", "lo0"  # on Linux, on macOS
@@ -82,7 +82,7 @@ class DaskLauncher:
         _require_positive("silence_s", silence_s, Real)
         self.scheduler, self.workers, self.interface = scheduler, workers, interface
         self.timeout_s, self.silence_s = timeout_s, silence_s
-        self.listen = None if listen is None else _listen_at(str(listen))
+        self.listen = None if listen is None else _parse_listen(str(listen))
 
     def connect(self) -> Fleet:
         """Return the machines for one cluster; called when a `Cluster` starts.
@@ -121,7 +121,7 @@ class DaskWorkers:
                     "or give the launcher a longer timeout_s"
                 )
                 raise SpawnFailed(reason)
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
         self.addresses = sorted(threads)
         self.cores = [threads[one] for one in self.addresses]
         local = [one for one in threads if ip_address(_ip_of(one)).is_loopback]
@@ -144,9 +144,9 @@ class DaskWorkers:
         from p2pkit.cluster.machines import agent  # imports zmq
 
         if machine in self._tasks:
-            self.addresses[machine] = self._successor(self.addresses[machine])
+            self.addresses[machine] = self._replacement(self.addresses[machine])
         self._tasks[machine] = self._client.submit(
-            _be_agent, handover, identity, self._launcher.interface, agent.VERSIONS,
+            _run_agent, handover, identity, self._launcher.interface, agent.VERSIONS,
             key=f"p2pkit-{uuid.uuid4().hex}", workers=[self.addresses[machine]],
         )  # fmt: skip
 
@@ -154,9 +154,9 @@ class DaskWorkers:
         """Wait for an agent; raise `SpawnFailed` if its task ends or times out."""
         task, timeout_s = self._tasks[machine], self._launcher.timeout_s
         deadline_s = time.monotonic() + timeout_s
-        while not dialed_in.wait(LOOK_S):
+        while not dialed_in.wait(POLL_S):
             if task.done():
-                why = _outcome(task, timeout_s)
+                why = _exit_reason(task, timeout_s)
             elif time.monotonic() > deadline_s:
                 why = (
                     f"it has not dialed in after {timeout_s:g} s. It needs a free "
@@ -169,15 +169,15 @@ class DaskWorkers:
 
     def close(self, ending: Iterable[int]) -> None:
         """Wait briefly for the agents to exit, then release their tasks."""
-        deadline_s = time.monotonic() + END_S
+        deadline_s = time.monotonic() + EXIT_TIMEOUT_S
         for machine in ending:
             while not self._tasks[machine].done() and time.monotonic() < deadline_s:
-                time.sleep(LOOK_S)
+                time.sleep(POLL_S)
         for task in self._tasks.values():
             task.release()
         if self._client is not self._launcher.scheduler:
             with suppress(OSError):  # the scheduler may already be gone
-                self._client.close(END_S)
+                self._client.close(EXIT_TIMEOUT_S)
 
     def _threads(self) -> dict[str, int]:
         """Return the current workers and their thread counts."""
@@ -188,7 +188,7 @@ class DaskWorkers:
         reason = "the Dask scheduler is gone, or its client closed: connect anew"
         raise SpawnFailed(reason)
 
-    def _successor(self, worker: str) -> str:
+    def _replacement(self, worker: str) -> str:
         """Return a worker on the same machine, if possible one that has no agent."""
         ip = _ip_of(worker)
         there = [one for one in self._threads() if _ip_of(one) == ip]
@@ -201,7 +201,7 @@ class DaskWorkers:
         return min(there, key=self.addresses.count)
 
 
-def _be_agent(
+def _run_agent(
     handover: Handover, identity: bytes, interface: str | None, versions: str
 ) -> str:
     """Run the agent in a worker until the cluster ends; return why it stopped."""
@@ -213,7 +213,7 @@ def _be_agent(
     worker = dask.get_worker()
     dask.secede()  # so that its thread is free for other tasks, and other clusters
 
-    def may_stay() -> bool:
+    def should_run() -> bool:
         return worker.status.name not in ("closing", "closed", "failed")
 
     try:
@@ -225,13 +225,13 @@ def _be_agent(
         with tempfile.TemporaryDirectory(
             "", "p2pkit-", worker.local_directory
         ) as folder:
-            agent.serve(handover, identity, ip, Path(folder), may_stay)
+            agent.serve(handover, identity, ip, Path(folder), should_run)
     except (ClusterError, OSError, ValueError) as error:
         return str(error)  # do not raise: Dask would log the arguments, our keys
     return "it was closed"
 
 
-def _outcome(task: Any, timeout_s: float) -> str:
+def _exit_reason(task: Any, timeout_s: float) -> str:
     try:
         return str(task.result(timeout_s))
     except Exception as error:  # noqa: BLE001  # whatever kept it from running
@@ -300,7 +300,7 @@ def _ip_toward(worker: str) -> str:
         return str(probe.getsockname()[0])
 
 
-def _listen_at(text: str) -> Address:
+def _parse_listen(text: str) -> Address:
     address = parse_address(text if ":" in text else f"{text}:0")
     if address[0] == "0.0.0.0" or ":" in address[0]:
         reason = f"listen is the one IPv4 address that workers dial, not {brief(text)}"

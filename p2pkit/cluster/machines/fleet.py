@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import msgspec
 
-from p2pkit.cluster.processes.launcher import Channel, Death, done
+from p2pkit.cluster.processes.launcher import Channel, HostExit, done
 from p2pkit.cluster.processes.wire import Handover
 from p2pkit.core import Address, ClusterError, SpawnFailed, format_address
 from p2pkit.net.node import open_socket
@@ -27,10 +27,10 @@ from p2pkit.net.node import open_socket
 if TYPE_CHECKING:
     import zmq
 
-PING_S = 0.25
+PING_INTERVAL_S = 0.25
 """Time between two pings of a machine."""
 
-SAMPLES = 16
+CLOCK_SAMPLES = 16
 """Round trips kept per machine; the fastest one determines its clock offset."""
 
 
@@ -52,7 +52,7 @@ class Workers(Protocol):
         ...
 
 
-class Clock:
+class ClockOffset:
     """The offset of another machine's clock, estimated by Cristian's algorithm.
 
     The clock was read between the ping and its reply, so the error is at most half of
@@ -60,7 +60,7 @@ class Clock:
 
     Examples
     --------
-    >>> clock = Clock()
+    >>> clock = ClockOffset()
     >>> clock.note(sent_s=0.0, theirs_s=107.0, back_s=8.0)
     >>> clock.note(sent_s=10.0, theirs_s=110.5, back_s=11.0)
     >>> clock.ahead_s
@@ -68,7 +68,7 @@ class Clock:
     """
 
     def __init__(self) -> None:
-        self.samples: deque[tuple[float, float]] = deque(maxlen=SAMPLES)
+        self.samples: deque[tuple[float, float]] = deque(maxlen=CLOCK_SAMPLES)
         self.ahead_s = 0.0
 
     def note(self, sent_s: float, theirs_s: float, back_s: float) -> None:
@@ -83,9 +83,9 @@ class Machine:
     def __init__(self, identity: bytes) -> None:
         self.identity = identity
         self.ip = ""  # where its nodes listen; known once it has connected
-        self.clock = Clock()
+        self.clock = ClockOffset()
         self.ready = threading.Event()  # set when its clock is known
-        self.gone = ""  # why it is down; empty while it is up
+        self.why_down = ""  # why it is down; empty while it is up
         self.unanswered = 0  # pings since its last message
         self.hosts: dict[int, int] = {}  # the generation of each running host
         self.signals: deque[Future[None]] = deque()  # answered in order
@@ -110,8 +110,8 @@ class Fleet:
         # During a capture, called with a host, its process id, and its tap records.
         self.on_notes: Callable[[int, int, bytes], None] | None = None
         self._machines: dict[int, Machine] = {}
-        self._lives = itertools.count()
-        self._deaths: list[Death] = []
+        self._incarnations = itertools.count()
+        self._deaths: list[HostExit] = []
         self._pinged_s = 0.0
         self._zero_s = time.time() - time.monotonic()
 
@@ -147,8 +147,8 @@ class Fleet:
         numbers = sorted({self._number_of(host) for host in hosts})
         for number in numbers:
             last = self._machines.get(number)
-            if last is None or last.gone or not last.ready.is_set():
-                machine = Machine(f"agent.{number}.{next(self._lives)}".encode())
+            if last is None or last.why_down or not last.ready.is_set():
+                machine = Machine(f"agent.{number}.{next(self._incarnations)}".encode())
                 # Copy on write: the controller's thread may be iterating over the dict.
                 self._machines = self._machines | {number: machine}
                 self._workers.start(number, self._handover, machine.identity)
@@ -164,7 +164,7 @@ class Fleet:
         for host, generation in hosts:
             machine = self.machine_of(host)
             machine.hosts[host] = generation
-            self._order(machine, "launch", host, generation)
+            self._send_command(machine, "launch", host, generation)
 
     def signal(self, host: int, name: str) -> Future[None]:
         """Have an agent signal a host; completes when done, or if the machine dies."""
@@ -172,7 +172,7 @@ class Fleet:
 
         def order() -> None:
             machine.signals.append(signaled)
-            self._order(machine, "signal", host, name)
+            self._send_command(machine, "signal", host, name)
 
         self._post(order)
         return signaled
@@ -193,19 +193,19 @@ class Fleet:
     def fileno(self) -> None:
         """Return None: failures are detected by timeout, not by a descriptor."""
 
-    def deaths(self) -> list[Death]:
+    def deaths(self) -> list[HostExit]:
         """Ping the machines when due; return the hosts that have exited since."""
-        if self._now() - self._pinged_s >= PING_S:
+        if self._now() - self._pinged_s >= PING_INTERVAL_S:
             self._pinged_s = self._now()
             for machine in self._connected().values():
                 self._ping(machine)
         deaths, self._deaths = self._deaths, []
         return deaths
 
-    def hear(self, identity: bytes, data: bytes) -> None:
+    def on_agent_message(self, identity: bytes, data: bytes) -> None:
         """Handle a message from an agent."""
         machine = self._machines[int(identity.split(b".")[1])]
-        if machine.identity != identity or machine.gone:
+        if machine.identity != identity or machine.why_down:
             self._send(identity, "end")  # an agent declared dead stays dead
             return
         machine.unanswered = 0
@@ -215,7 +215,7 @@ class Fleet:
                 self._ping(machine)
             case ["pong", sent_s, theirs_s]:
                 machine.clock.note(sent_s, theirs_s, self._now())
-                if len(machine.clock.samples) < SAMPLES:
+                if len(machine.clock.samples) < CLOCK_SAMPLES:
                     self._ping(machine)
                 else:
                     machine.ready.set()
@@ -223,7 +223,7 @@ class Fleet:
                 machine.signals.popleft().set_result(None)
             case ["dead", host, generation, why]:
                 machine.hosts.pop(host, None)
-                self._deaths.append(Death(host, generation, why))
+                self._deaths.append(HostExit(host, generation, why))
             case ["log", text]:
                 # A full disk loses the log, but must not stop the cluster.
                 with suppress(OSError), self._log.open("ab") as log:
@@ -233,7 +233,7 @@ class Fleet:
         """Stop every agent, and wait until their hosts have exited."""
         ending = self._connected()
         for machine in ending.values():
-            self._bury(machine, "was given back")
+            self._mark_dead(machine, "was given back")
         self._workers.close(ending)
 
     def _now(self) -> float:
@@ -244,19 +244,21 @@ class Fleet:
         return self.cores[host % len(self.cores)]
 
     def _connected(self) -> dict[int, Machine]:
-        return {n: one for n, one in self._machines.items() if one.ip and not one.gone}
+        return {
+            n: one for n, one in self._machines.items() if one.ip and not one.why_down
+        }
 
     def _ping(self, machine: Machine) -> None:
         # Count pings, not seconds, so that a stall of ours does not time out machines.
-        if machine.unanswered * PING_S >= self.silence_s:
-            self._bury(machine, f"was silent for {self.silence_s:g} s")
+        if machine.unanswered * PING_INTERVAL_S >= self.silence_s:
+            self._mark_dead(machine, f"was silent for {self.silence_s:g} s")
         else:
             machine.unanswered += 1
-            self._order(machine, "ping", self._now())
+            self._send_command(machine, "ping", self._now())
 
-    def _order(self, machine: Machine, *order: Any) -> None:
-        if machine.gone or not self._send(machine.identity, *order):
-            self._bury(machine, machine.gone or "has hung up")
+    def _send_command(self, machine: Machine, *order: Any) -> None:
+        if machine.why_down or not self._send(machine.identity, *order):
+            self._mark_dead(machine, machine.why_down or "has hung up")
 
     def _send(self, identity: bytes, *order: Any) -> bool:
         import zmq
@@ -268,11 +270,11 @@ class Fleet:
             return False
         return True
 
-    def _bury(self, machine: Machine, why: str) -> None:
-        machine.gone = why
+    def _mark_dead(self, machine: Machine, why: str) -> None:
+        machine.why_down = why
         self._send(machine.identity, "end")
         for host, generation in machine.hosts.items():
-            self._deaths.append(Death(host, generation, f"{machine.ip} {why}"))
+            self._deaths.append(HostExit(host, generation, f"{machine.ip} {why}"))
         machine.hosts.clear()
         while machine.signals:
             machine.signals.popleft().set_result(None)

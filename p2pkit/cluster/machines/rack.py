@@ -26,14 +26,14 @@ from p2pkit.cluster.processes.private import (
     call_libc,
     enter_private_network,
 )
-from p2pkit.cluster.routers.namespaces import HERE, entered
+from p2pkit.cluster.routers.namespaces import CURRENT_NAMESPACE, in_namespace
 from p2pkit.core import P2PError, SpawnFailed
 from p2pkit.core.driver import command
 
 SWITCH_IP = "10.77.0.254"
 SCHEDULER = f"tcp://{SWITCH_IP}:8786"
 
-START_S = 120.0
+START_TIMEOUT_S = 120.0
 """Timeout for starting Dask, which needs about one CPU second per machine."""
 
 
@@ -47,25 +47,25 @@ class Rack:
     def __init__(self, machines: int) -> None:
         self.ips = [f"10.77.0.{number + 1}" for number in range(machines)]
         self.workers: dict[int, subprocess.Popen[bytes]] = {}
-        self._ends = ExitStack()
+        self._cleanup = ExitStack()
 
     def __enter__(self) -> Self:
         try:
             self._build()
             DaskLauncher(
-                SCHEDULER, workers=len(self.ips), timeout_s=START_S
+                SCHEDULER, workers=len(self.ips), timeout_s=START_TIMEOUT_S
             ).connect().close()
         except BaseException:
-            self._ends.close()
+            self._cleanup.close()
             raise
         return self
 
     def __exit__(self, *error: object) -> None:
-        self._ends.close()
+        self._cleanup.close()
 
     def start_worker(self, machine: int) -> None:
         """Start a machine's worker, initially or after it was killed."""
-        with entered(self._machines[machine]):
+        with in_namespace(self._machines[machine]):
             self.workers[machine] = self._dask(
                 "worker", SCHEDULER, "--host", self.ips[machine],
                 "--nthreads", "1", "--no-nanny",
@@ -85,7 +85,7 @@ class Rack:
             reason = "a rack is built in a private network: use p2pkit rack"
             raise SpawnFailed(reason)  # as root, it would reconfigure the real network
         folder = tempfile.TemporaryDirectory(prefix="rack-", ignore_cleanup_errors=True)
-        self.folder = Path(self._ends.enter_context(folder))
+        self.folder = Path(self._cleanup.enter_context(folder))
         self._machines = [self._new_namespace() for _ in self.ips]
         _ip(
             # Without its own MAC address, a bridge takes that of one of its ports.
@@ -99,7 +99,7 @@ class Rack:
                 f"link add cable{machine} type veth peer name eth0 netns {there}",
                 f"link set cable{machine} master switch up",
             )
-            with entered(self._machines[machine]):
+            with in_namespace(self._machines[machine]):
                 _ip(
                     f"address add {ip}/24 dev eth0",
                     "link set eth0 up",
@@ -122,15 +122,15 @@ class Rack:
             start_new_session=True,  # Ctrl-C is meant for the user's program
             preexec_fn=partial(die_with_parent, os.getpid()),
         )
-        self._ends.enter_context(process)
-        self._ends.callback(process.kill)
+        self._cleanup.enter_context(process)
+        self._cleanup.callback(process.kill)
         return process
 
     def _new_namespace(self) -> str:
-        with entered(HERE):
+        with in_namespace(CURRENT_NAMESPACE):
             call_libc("unshare", CLONE_NEWNET)
-            held = os.open(HERE, os.O_RDONLY)
-        self._ends.callback(os.close, held)
+            held = os.open(CURRENT_NAMESPACE, os.O_RDONLY)
+        self._cleanup.callback(os.close, held)
         return f"/proc/{os.getpid()}/fd/{held}"
 
 
@@ -147,7 +147,7 @@ def _ip(*lines: str) -> None:
         raise SpawnFailed(reason)
 
 
-def run_beside(machines: int, argv: list[str]) -> NoReturn:
+def exec_in_rack(machines: int, argv: list[str]) -> NoReturn:
     """Exec `main` in a new interpreter: a threaded one cannot enter a namespace."""
     if shutil.which(argv[0]) is None:
         reason = f"there is no program {argv[0]}: say one such as python mine.py"

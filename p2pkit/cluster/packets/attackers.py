@@ -16,14 +16,19 @@ from typing import TYPE_CHECKING, Any, Literal
 
 import msgspec
 
-from p2pkit.cluster.carrier import Kind
-from p2pkit.cluster.members import Seat
-from p2pkit.cluster.options import Options, whole
+from p2pkit.cluster.carrier import NodeKind
+from p2pkit.cluster.members import NodeRecord
+from p2pkit.cluster.options import Options, require_int
 from p2pkit.cluster.run import Run
 from p2pkit.core import Address, ClusterError, Settings, Targets, brief
 from p2pkit.observe.capture import ring
-from p2pkit.observe.capture.packets import scapy_room
-from p2pkit.observe.capture.ring import HEADER, ForbiddenPacket, Outlet, require_ours
+from p2pkit.observe.capture.packets import import_layers
+from p2pkit.observe.capture.ring import (
+    HEADER,
+    CheckedSender,
+    ForbiddenPacket,
+    validate_crafted,
+)
 
 if TYPE_CHECKING:
     from p2pkit.observe.capture.layers.workbench import OpenSocket, Workbench
@@ -38,7 +43,7 @@ def admit(
     processes: int,
     config: Any,
     settings: dict[str, Any],
-) -> list[Seat]:
+) -> list[NodeRecord]:
     """Start attackers without joining them, see `Cluster.add_attackers`.
 
     Raises `ClusterError` if this cluster cannot have any, or an argument is invalid.
@@ -49,18 +54,18 @@ def admit(
             "added: leave out topology="
         )
         raise ClusterError(reason)
-    _require_alone(options)
-    count, machines = whole("count", count), whole("machines", machines)
-    processes = whole("processes", processes)
+    _require_no_external_peers(options)
+    count, machines = require_int("count", count), require_int("machines", machines)
+    processes = require_int("processes", processes)
     if count < 1 or not 1 <= processes <= count:
         reason = f"{count} attackers in {processes} processes: give 1 or more each"
         raise ClusterError(reason)
-    kind = Kind(protocol_class, _settings(run, protocol_class, config, settings))
-    with run.carrier.turns:
-        return seat(run, kind, count, machines, processes)
+    kind = NodeKind(protocol_class, _settings(run, protocol_class, config, settings))
+    with run.carrier.lock:
+        return start_attackers(run, kind, count, machines, processes)
 
 
-def _require_alone(options: Options) -> None:
+def _require_no_external_peers(options: Options) -> None:
     if options.outside:
         reason = (
             "this cluster was joined to peers outside, and attackers run only in a "
@@ -86,36 +91,38 @@ def _settings(
     return kind.of(config, **settings)
 
 
-def seat(run: Run, kind: Kind, count: int, machines: int, processes: int) -> list[Seat]:
+def start_attackers(
+    run: Run, kind: NodeKind, count: int, machines: int, processes: int
+) -> list[NodeRecord]:
     """Confine the cluster, then start the attackers without joining them.
 
     Raises `ClusterError` if there are too few addresses for them, or if the hosts
     cannot load their class.
     """
-    others = len(run.seats)
-    before = sum(one.is_attacker for one in run.seats)
+    others = len(run.records)
+    before = sum(one.is_attacker for one in run.records)
     places = count, machines, others - before, before
     listen = run.addresses.of_attackers(*places)
-    hosts = run.carrier.grow(processes, run.task_now())
+    hosts = run.carrier.grow(processes, run.current_task())
     run.is_confined = run.has_attackers = True
-    run.retarget()
+    run.update_targets()
     for host in hosts:
-        if host >= run.homes:
-            for call in (run.watching.revived, *run.on_revived):
+        if host >= run.honest_hosts:
+            for call in (run.watching.on_host_restarted, *run.on_host_restart):
                 call(host)
     run.kinds.append(kind)
     number = len(run.kinds) - 1
-    run.enlist([(host, number) for host in hosts])
+    run.register_kinds([(host, number) for host in hosts])
     width = max(2, len(str(before + count - 1)))
-    seats = [
-        run.new_seat(
+    records = [
+        run.new_record(
             others + one, f"x{before + one:0{width}d}", hosts[one % len(hosts)], number
         )
         for one in range(count)
     ]
-    run.place(seats, listen)
-    run.conspire()
-    return seats
+    run.create_nodes(records, listen)
+    run.introduce_attackers()
+    return records
 
 
 # Spoofing: messages that reach a node of the cluster with another node's address.
@@ -127,12 +134,12 @@ def seat(run: Run, kind: Kind, count: int, machines: int, processes: int) -> lis
 
 Level = Literal["packets", "messages"]
 
-Letter = tuple[Address, Address, bytes]
+Datagram = tuple[Address, Address, bytes]
 """Source, target, and the datagram's payload."""
 
 UDP_HEADER = struct.Struct("!HHHH")
 
-PLAIN, TTL, UDP = 0x45, 64, 17
+VERSION_IHL, TTL, UDP = 0x45, 64, 17
 
 
 def forge(run: Run, options: Options, forged: Iterable[Any]) -> Level:
@@ -144,10 +151,10 @@ def forge(run: Run, options: Options, forged: Iterable[Any]) -> Level:
     given: list[Any] = [forged] if hasattr(forged, "haslayer") else list(forged)
     crafted: list[bytes] = []
     if given and all(hasattr(one, "haslayer") for one in given):
-        crafted = scapy_room("workbench").built(given)
-        letters = [_letter_in(data, targets) for data in crafted]
+        crafted = import_layers("workbench").built(given)
+        datagrams = [_datagram_in(data, targets) for data in crafted]
     elif all(hasattr(one, "message") for one in given):
-        letters = [
+        datagrams = [
             (targets.require(one.source), targets.require(one.to), encode(one.message))
             for one in given
         ]
@@ -157,15 +164,15 @@ def forge(run: Run, options: Options, forged: Iterable[Any]) -> Level:
         )
         raise ClusterError(reason)
     if not run.is_confined and (crafted or _may_redirect(run, given)):
-        _require_alone(options)
+        _require_no_external_peers(options)
         run.is_confined = True
-    run.retarget()  # also withdraws the dialed sockets that have been closed
+    run.update_targets()  # also withdraws the dialed sockets that have been closed
     if options.network != "private":
-        _hand_over(run, letters)
+        _inject(run, datagrams)
         return "messages"
     raw = run.carrier.open_socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW)
-    with closing(Outlet(raw, targets)) as outlet:
-        for data in crafted or [packet(*letter) for letter in letters]:
+    with closing(CheckedSender(raw, targets)) as outlet:
+        for data in crafted or [packet(*datagram) for datagram in datagrams]:
             outlet.send(data)
     return "packets"
 
@@ -182,9 +189,9 @@ def _may_redirect(run: Run, forged: list[Any]) -> bool:
     return not (are_queries and run.task.protocol_class is Kademlia)
 
 
-def _letter_in(data: bytes, targets: Targets) -> Letter:
+def _datagram_in(data: bytes, targets: Targets) -> Datagram:
     """Return the datagram in a crafted packet; raise if the packet may not leave."""
-    source, to = require_ours(data, targets)
+    source, to = validate_crafted(data, targets)
     *_, carried, _, _, _ = HEADER.unpack_from(data)
     rest = data[HEADER.size :]
     is_udp = carried == UDP and len(rest) >= UDP_HEADER.size
@@ -200,22 +207,22 @@ def packet(source: Address, to: Address, payload: bytes) -> bytes:
     """Return an IPv4 packet with one UDP datagram; the kernel adds the checksum."""
     length = HEADER.size + UDP_HEADER.size + len(payload)
     hosts = (IPv4Address(source[0]).packed, IPv4Address(to[0]).packed)
-    head = HEADER.pack(PLAIN, 0, length, 0, 0, TTL, UDP, 0, *hosts)
+    head = HEADER.pack(VERSION_IHL, 0, length, 0, 0, TTL, UDP, 0, *hosts)
     ports = UDP_HEADER.pack(source[1], to[1], UDP_HEADER.size + len(payload), 0)
     return head + ports + payload
 
 
-def _hand_over(run: Run, letters: list[Letter]) -> None:
-    hosts = {one.address: one.host for one in run.seats if one.state == "alive"}
-    orders: dict[int, list[Letter]] = {}
-    for letter in letters:
-        orders.setdefault(hosts[letter[1]], []).append(letter)
+def _inject(run: Run, datagrams: list[Datagram]) -> None:
+    hosts = {one.address: one.host for one in run.records if one.state == "alive"}
+    orders: dict[int, list[Datagram]] = {}
+    for datagram in datagrams:
+        orders.setdefault(hosts[datagram[1]], []).append(datagram)
     run.hosts.request_each("forge", orders)
 
 
 # Crafted packets: scapy's tools, restricted to a cluster's own nodes.
 
-ANSWER_S = 2.0
+REPLY_TIMEOUT_S = 2.0
 """Timeout for a reply; nodes on one machine need only milliseconds."""
 
 
@@ -236,16 +243,16 @@ def workbench(run: Run, network: str, open_socket: OpenSocket) -> Workbench:
             "or make the cluster without launcher="
         )
         raise ClusterError(reason)
-    bench: Workbench = scapy_room("workbench").Workbench(
+    bench: Workbench = import_layers("workbench").Workbench(
         open_socket, run.targets, run.task.protocol_class, _filter(run, network),
-        run.admit,
+        run.allow_socket,
     )  # fmt: skip
     return bench
 
 
 def has_headers(packet: Any) -> bool:
     """Return whether a packet includes link, IP or transport headers."""
-    found: bool = scapy_room("workbench").has_headers(packet)
+    found: bool = import_layers("workbench").has_headers(packet)
     return found
 
 
@@ -265,10 +272,10 @@ def address_of(run: Run, node: int | None) -> Address:
     if node is None:
         reason = "name the destination node: cluster.sr1(message, node=3)"
         raise ClusterError(reason)
-    return run.seat_at(node).address
+    return run.record_of(node).address
 
 
-def address_if(run: Run, node: int | None) -> Address | None:
+def optional_address(run: Run, node: int | None) -> Address | None:
     """Return a node's address, or None if `node` is None."""
     return None if node is None else address_of(run, node)
 
@@ -279,5 +286,5 @@ def _filter(run: Run, network: str) -> ring.Program | None:
     if network == "private":
         return None
     if addresses.kind == "own":
-        return ring.of_network(addresses.network)
-    return ring.of_ports(port for _, port in run.targets)
+        return ring.network_filter(addresses.network)
+    return ring.port_filter(port for _, port in run.targets)

@@ -14,8 +14,14 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from msgspec.structs import replace
 
-from p2pkit.cluster.options import Options, whole
-from p2pkit.cluster.packets.holding import FLUSH_S, Held, HostWeight, Weight, hold
+from p2pkit.cluster.options import Options, require_int
+from p2pkit.cluster.packets.holding import (
+    FLUSH_S,
+    HostCounts,
+    NodeCounts,
+    SuspendedHosts,
+    suspend_hosts,
+)
 from p2pkit.core import (
     Address,
     CaptureError,
@@ -27,10 +33,16 @@ from p2pkit.core import (
 )
 from p2pkit.net.node import WireCount
 from p2pkit.observe.capture import pcapng, ring
-from p2pkit.observe.capture.balance import Balance, weigh
+from p2pkit.observe.capture.balance import Balance, compute_balance
 from p2pkit.observe.capture.census import Names
 from p2pkit.observe.capture.dumpcap import DumpcapRecording
-from p2pkit.observe.capture.packets import Note, Packets, claimed, require_place, tell
+from p2pkit.observe.capture.packets import (
+    Note,
+    Packets,
+    require_free_path,
+    reserved,
+    save_and_report,
+)
 from p2pkit.observe.capture.recording import Recording, Report
 from p2pkit.observe.capture.ring import Interface, interface_at
 from p2pkit.observe.capture.tap import TapReport
@@ -39,7 +51,7 @@ if TYPE_CHECKING:
     from p2pkit.cluster.machines.fleet import Fleet
     from p2pkit.cluster.run import Run
 
-LIMIT_BYTES = 1 << 30
+DEFAULT_LIMIT_BYTES = 1 << 30
 """Default size limit of a capture: about three million small packets."""
 
 
@@ -61,12 +73,12 @@ def open_capture(
         )
         raise ClusterError(reason)
     packets = packets_at(path)
-    require_place(packets.path, overwrite=overwrite)
-    limit_bytes = whole("limit_bytes", limit_bytes)
+    require_free_path(packets.path, overwrite=overwrite)
+    limit_bytes = require_int("limit_bytes", limit_bytes)
     if limit_bytes < 1:
         reason = f"limit_bytes is 1 or more, not {limit_bytes:,}"
         raise ClusterError(reason)
-    wanted = Assignment(run, options.network, packets.path, limit_bytes)
+    wanted = CaptureSpec(run, options.network, packets.path, limit_bytes)
     return Capture(wanted, packets, source, strict=strict, overwrite=overwrite)
 
 
@@ -78,81 +90,81 @@ class Capture:
 
     def __init__(
         self,
-        wanted: Assignment,
+        wanted: CaptureSpec,
         packets: Packets,
         source: str,
         *,
         strict: bool,
         overwrite: bool,
     ) -> None:
-        self._wanted, self._source_name = wanted, source
+        self._spec, self._source_name = wanted, source
         self._strict, self._overwrite = strict, overwrite
         self._run, self.packets = wanted.run, packets
-        self._scales = Scales(wanted.run)
+        self._accounting = CaptureAccounting(wanted.run)
 
     def __enter__(self) -> Packets:
-        with claimed(self.packets.path, overwrite=self._overwrite):
+        with reserved(self.packets.path, overwrite=self._overwrite):
             self._begin()
         return self.packets
 
     def _begin(self) -> None:
-        self.packets.protocol = self._run.on_wire
+        self.packets.protocol = self._run.wire_class
         self._run.captured = weakref.ref(self.packets)
         try:
-            self._source = open_source(self._wanted, self._source_name)
+            self._source = open_source(self._spec, self._source_name)
         except OSError as error:
             reason = f"{self.packets.path} cannot be written: {error.strerror}"
             raise CaptureError(reason) from error
         try:
-            with hold(self._run) as held:
-                self._scales.begin(held)
+            with suspend_hosts(self._run) as held:
+                self._accounting.begin(held)
                 self._source.begin(held)
         except BaseException:
             self._source.close()
             raise
 
     def __exit__(self, kind: Any, error: BaseException | None, trace: Any) -> None:
-        source, scales = self._source, self._scales
+        source, accounting = self._source, self._accounting
         try:
-            with hold(self._run) as held:
+            with suspend_hosts(self._run) as held:
                 source.stop(held)
-                scales.end(held)
-            report = source.finish(scales.names(self._wanted.nodes))
+                accounting.end(held)
+            report = source.finish(accounting.names(self._spec.nodes))
         except BaseException:
             source.close()
             raise
-        balance = scales.balance(report)
-        tell(self.packets, self._note(balance))
+        balance = accounting.balance(report)
+        save_and_report(self.packets, self._note(balance))
         if self._strict and error is None and not (balance.closes and not balance.lost):
             reason = f"packets were lost, or are not accounted for: {balance}"
             raise CaptureError(reason)
 
     def _note(self, balance: Balance) -> Note:
-        source, scales, run = self._source, self._scales, self._run
-        nodes = self._wanted.nodes
+        source, accounting, run = self._source, self._accounting, self._run
+        nodes = self._spec.nodes
         protocol = run.task.protocol_class
         return Note(
             source=source.name,
             why=source.why,
             balance=balance,
             names={name: format_address(at) for at, name in nodes.items()},
-            ends=_ends(scales.names(nodes)),
+            ends=_source_names(accounting.names(nodes)),
             protocol=f"{protocol.__module__}.{protocol.__qualname__}",
             carrier=protocol.carrier,
-            network=self._wanted.network,
+            network=self._spec.network,
             interface=source.interface,
             filter=source.filter,
             mtu=source.link.mtu,
             offload=source.link.offload,
             epoch_s=run.carrier.epoch_s,
-            began_s=scales.began_s,
-            ended_s=scales.ended_s,
-            before=scales.counters_before,
-            after=scales.counters_after,
+            began_s=accounting.began_s,
+            ended_s=accounting.ended_s,
+            before=accounting.counters_before,
+            after=accounting.counters_after,
         )
 
 
-def _ends(names: Names) -> dict[str, str]:
+def _source_names(names: Names) -> dict[str, str]:
     """Return node names by source address, if IP addresses do not identify nodes."""
     is_routed = not names.ends.keys().isdisjoint(names.nodes)  # NATs' public addresses
     if not is_routed and len({host for host, _ in names.nodes}) == len(names.nodes):
@@ -173,11 +185,11 @@ def packets_at(path: str | os.PathLike[str] | None) -> Packets:
 
 # Accounting: the counters of all nodes at the start and the end of a capture.
 
-NOTHING_YET = WireCount(lives=0, is_there=False)
+NO_COUNTS = WireCount(lives=0, is_there=False)
 """The counts of a node that did not exist yet."""
 
 
-class Scales:
+class CaptureAccounting:
     """Reads all nodes' counters at two instants, while the hosts are suspended.
 
     `began_s` and `ended_s` are these instants, in seconds of the run.
@@ -186,16 +198,16 @@ class Scales:
     def __init__(self, run: Run) -> None:
         self._run = run
         self.began_s = self.ended_s = 0.0
-        self._before: list[HostWeight] = []
-        self._after: list[HostWeight] = []
-        self._seats_before: set[str] = set()
+        self._before: list[HostCounts] = []
+        self._after: list[HostCounts] = []
+        self._names_before: set[str] = set()
 
-    def begin(self, held: Held) -> None:
+    def begin(self, held: SuspendedHosts) -> None:
         self.began_s = self._run.carrier.now()
         self._before = held.ask("weigh", 1)
-        self._seats_before = {one.name for one in self._run.seats}
+        self._names_before = {one.name for one in self._run.records}
 
-    def end(self, held: Held) -> None:
+    def end(self, held: SuspendedHosts) -> None:
         self.ended_s = self._run.carrier.now()
         self._after = held.ask("weigh", -1)
 
@@ -211,14 +223,14 @@ class Scales:
 
     def balance(self, report: Report) -> Balance:
         """Reconcile the captured packets with the change in the counters."""
-        names = {one.name for one in self._run.seats}
+        names = {one.name for one in self._run.records}
         before = {name: one.wire for name, one in _nodes(self._before).items()}
         after = {name: one.wire for name, one in _nodes(self._after).items()}
-        for name in names - self._seats_before:
-            before[name] = NOTHING_YET
+        for name in names - self._names_before:
+            before[name] = NO_COUNTS
         for name in self._in_new_processes():
             after.pop(name)  # the counts of its previous process are lost
-        return weigh(report, before, after, names)
+        return compute_balance(report, before, after, names)
 
     @property
     def counters_before(self) -> dict[str, Counters]:
@@ -238,7 +250,7 @@ class Scales:
         ]
 
 
-def _nodes(hosts: list[HostWeight]) -> dict[str, Weight]:
+def _nodes(hosts: list[HostCounts]) -> dict[str, NodeCounts]:
     return {name: weight for one in hosts for name, weight in one.nodes.items()}
 
 
@@ -251,7 +263,7 @@ def _nodes(hosts: list[HostWeight]) -> dict[str, Weight]:
 LOOPBACK = "lo"
 
 
-class Assignment:
+class CaptureSpec:
     """The parameters of a capture, as given to every source.
 
     `run` is the cluster's run. `network`, ``host`` or ``private``, says which loopback
@@ -265,7 +277,7 @@ class Assignment:
 
     @property
     def nodes(self) -> dict[Address, str]:
-        return {one.address: one.name for one in self.run.seats}
+        return {one.address: one.name for one in self.run.records}
 
     def begin_file(self, interface: str, taken: str) -> None:
         """Write the pcapng header blocks."""
@@ -290,11 +302,11 @@ class Source(Protocol):
     filter: str
     link: Interface  # the interface's properties
 
-    def begin(self, held: Held) -> None:
+    def begin(self, held: SuspendedHosts) -> None:
         """Start capturing; called while all hosts are suspended."""
         ...
 
-    def stop(self, held: Held) -> None:
+    def stop(self, held: SuspendedHosts) -> None:
         """Stop capturing; called while all hosts are suspended."""
         ...
 
@@ -312,10 +324,10 @@ class Recorder:
 
     _recording: Recording | DumpcapRecording
 
-    def begin(self, held: Held) -> None:
+    def begin(self, held: SuspendedHosts) -> None:
         self._recording.begin()
 
-    def stop(self, held: Held) -> None:
+    def stop(self, held: SuspendedHosts) -> None:
         self._recording.stop()
 
     def finish(self, names: Names) -> Report:
@@ -330,7 +342,7 @@ class RingSource(Recorder):
 
     name = "ring"
 
-    def __init__(self, wanted: Assignment) -> None:
+    def __init__(self, wanted: CaptureSpec) -> None:
         if wanted.run.routers is not None:
             reason = "among routers no one interface sees all packets"
             raise CaptureError(reason)
@@ -346,7 +358,7 @@ class RingSource(Recorder):
             sock.close()
             raise
 
-    def _open(self, wanted: Assignment, sock: socket.socket) -> None:
+    def _open(self, wanted: CaptureSpec, sock: socket.socket) -> None:
         self.interface, self.filter = LOOPBACK, ""
         self.link = interface_at(sock, self.interface)
         if wanted.network == "private":
@@ -366,7 +378,7 @@ class DumpcapSource(Recorder):
 
     name = "dumpcap"
 
-    def __init__(self, wanted: Assignment) -> None:
+    def __init__(self, wanted: CaptureSpec) -> None:
         if wanted.network == "private":
             reason = "dumpcap has no way into a private network"
             raise CaptureError(reason)
@@ -390,26 +402,26 @@ class TapSource:
 
     name = "tap"
 
-    def __init__(self, wanted: Assignment) -> None:
-        self.why, self._wanted = "it was asked for", wanted
+    def __init__(self, wanted: CaptureSpec) -> None:
+        self.why, self._spec = "it was asked for", wanted
         self.interface, self.filter, self.link = "", "", Interface()
         self._reports: list[TapReport] = []
         wanted.begin_file("nodes' own taps", "")
         self._folder = tempfile.TemporaryDirectory(prefix="p2pkit-tap-")
 
-    def begin(self, held: Held) -> None:
+    def begin(self, held: SuspendedHosts) -> None:
         """Start the tap of each host, and of any host restarted later."""
-        run = self._wanted.run
+        run = self._spec.run
         found = held.each(self._tap)
         if len(found) < len(held.hosts):
             reason = "a host process cannot tap its nodes: end the other tap first"
             raise CaptureError(reason)
-        run.on_revived.append(self._tap)
+        run.on_host_restart.append(self._tap)
 
-    def stop(self, held: Held) -> None:
-        run = self._wanted.run
-        if self._tap in run.on_revived:
-            run.on_revived.remove(self._tap)
+    def stop(self, held: SuspendedHosts) -> None:
+        run = self._spec.run
+        if self._tap in run.on_host_restart:
+            run.on_host_restart.remove(self._tap)
         self._reports += [one for one in held.ask("untap") if one is not None]
         for host in range(run.carrier.hosts):
             if run.carrier.is_up(host) and host not in held.hosts:
@@ -420,12 +432,12 @@ class TapSource:
         files = sorted(Path(self._folder.name).glob("*.tap"))
         from p2pkit.observe.capture.tapped import merge  # loads numpy
 
-        census, trouble = merge(files, self._wanted.path, names)
+        census, trouble = merge(files, self._spec.path, names)
         self.close()
         unsaved = sum(one.unsaved for one in self._reports)
-        said = [trouble, *(one.trouble for one in self._reports)]
+        problems = [trouble, *(one.trouble for one in self._reports)]
         if len(files) > len(self._reports):
-            said.append(
+            problems.append(
                 f"{len(files) - len(self._reports)} host processes ended or stood "
                 f"still, and their notes of the last {FLUSH_S:g} s are not here"
             )
@@ -434,7 +446,7 @@ class TapSource:
             dropped=0,
             freezes=0,
             unsaved=unsaved,
-            trouble=next(filter(None, said), ""),
+            trouble=next(filter(None, problems), ""),
             census=census,
         )
 
@@ -442,8 +454,8 @@ class TapSource:
         self._folder.cleanup()
 
     def _tap(self, host: int) -> Future[Any]:
-        run = self._wanted.run
-        limit_bytes = self._wanted.limit_bytes // run.carrier.hosts
+        run = self._spec.run
+        limit_bytes = self._spec.limit_bytes // run.carrier.hosts
         addresses = run.addresses
         inside = addresses.network.rsplit(".", 2)[0] + "."
         inside *= addresses.kind == "own"
@@ -453,42 +465,42 @@ class TapSource:
 class RemoteTapSource(TapSource):
     """The taps of hosts on other machines, whose records are stored on arrival."""
 
-    def __init__(self, wanted: Assignment, fleet: Fleet) -> None:
+    def __init__(self, wanted: CaptureSpec, fleet: Fleet) -> None:
         if fleet.on_notes is not None:
             reason = "these nodes are tapped already: end that capture first"
             raise CaptureError(reason)
         super().__init__(wanted)
         self.why, self._fleet = "the nodes are on many machines", fleet
-        self._trouble = ""
-        fleet.on_notes = self._keep
+        self._error = ""
+        fleet.on_notes = self._store
 
     def finish(self, names: Names) -> Report:
         report = super().finish(names)
-        return replace(report, trouble=self._trouble or report.trouble)
+        return replace(report, trouble=self._error or report.trouble)
 
     def close(self) -> None:
         self._fleet.on_notes = None
         super().close()
 
     def _tap(self, host: int) -> Future[Any]:
-        carrier = self._wanted.run.carrier
-        limit_bytes = self._wanted.limit_bytes // carrier.hosts
+        carrier = self._spec.run.carrier
+        limit_bytes = self._spec.limit_bytes // carrier.hosts
         ahead_ns = round(self._fleet.machine_of(host).clock.ahead_s * 1e9)
         return carrier.begin(host, "tap_remotely", limit_bytes, ahead_ns)
 
-    def _keep(self, host: int, process: int, notes: bytes) -> None:
+    def _store(self, host: int, process: int, notes: bytes) -> None:
         path = Path(self._folder.name, f"{host}.{process}.tap")
         # A tap starts with an empty message; earlier data is from a previous capture.
-        if self._trouble or (notes and not path.exists()):
+        if self._error or (notes and not path.exists()):
             return
         try:
             with path.open("ab") as file:
                 file.write(notes)
         except OSError as error:
-            self._trouble = f"the taps' notes could not be kept: {error.strerror}"
+            self._error = f"the taps' notes could not be kept: {error.strerror}"
 
 
-ORDER: dict[str, Callable[[Assignment], Source]] = {
+SOURCES: dict[str, Callable[[CaptureSpec], Source]] = {
     "ring": RingSource,
     "dumpcap": DumpcapSource,
     "tap": TapSource,
@@ -496,7 +508,7 @@ ORDER: dict[str, Callable[[Assignment], Source]] = {
 """The sources by name, best first."""
 
 
-def open_source(wanted: Assignment, name: str) -> Source:
+def open_source(wanted: CaptureSpec, name: str) -> Source:
     """Open the named source; for ``auto``, the first that is permitted.
 
     Raises `CaptureError` if the source is unknown or not permitted.
@@ -507,12 +519,12 @@ def open_source(wanted: Assignment, name: str) -> Source:
             raise CaptureError(reason)
         return RemoteTapSource(wanted, wanted.run.fleet)
     if name != "auto":
-        if name not in ORDER:
-            reason = f"source is one of auto, {', '.join(ORDER)}, not {brief(name)}"
+        if name not in SOURCES:
+            reason = f"source is one of auto, {', '.join(SOURCES)}, not {brief(name)}"
             raise CaptureError(reason)
-        return ORDER[name](wanted)
+        return SOURCES[name](wanted)
     refusals = []
-    for make in ORDER.values():
+    for make in SOURCES.values():
         try:
             source = make(wanted)
         except CaptureError as error:
@@ -525,11 +537,13 @@ def open_source(wanted: Assignment, name: str) -> Source:
     raise CaptureError(reason)
 
 
-def _filter(wanted: Assignment) -> tuple[str, ring.Program]:
+def _filter(wanted: CaptureSpec) -> tuple[str, ring.Program]:
     """Return a filter for the cluster's packets, in libpcap syntax and as BPF."""
     addresses = wanted.run.addresses
     if addresses.kind == "own":
-        return f"net {addresses.network}", ring.of_network(addresses.network)
+        return f"net {addresses.network}", ring.network_filter(addresses.network)
     ports = [port for _, port in wanted.nodes]
-    said = " or ".join(f"portrange {low}-{high}" for low, high in ring.ranges_of(ports))
-    return f"(udp or tcp) and ({said})", ring.of_ports(ports)
+    ranges = " or ".join(
+        f"portrange {low}-{high}" for low, high in ring.ranges_of(ports)
+    )
+    return f"(udp or tcp) and ({ranges})", ring.port_filter(ports)

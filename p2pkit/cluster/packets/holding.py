@@ -26,15 +26,15 @@ if TYPE_CHECKING:
     from p2pkit.cluster.run import Run
 
 
-WAIT_S = 5.0
+SUSPEND_TIMEOUT_S = 5.0
 """Timeout for hosts to suspend, and then to reply; they need milliseconds unless the
 processors are busy."""
 
-HOLD_S = 3 * WAIT_S
+MAX_SUSPEND_S = 3 * SUSPEND_TIMEOUT_S
 """Maximum time that a host stays suspended, even if the controller fails."""
 
 
-class Held:
+class SuspendedHosts:
     """The suspended hosts; the others are paused, dead or unresponsive.
 
     `hosts` lists the numbers of the suspended hosts of `run`.
@@ -50,12 +50,12 @@ class Held:
     def each(self, begin: Callable[[int], Future[Any]]) -> list[Any]:
         """Call `begin` for each host; return the results that arrive in time."""
         futures = [begin(host) for host in self.hosts]
-        self._run.carrier.wait(futures, WAIT_S)
+        self._run.carrier.wait(futures, SUSPEND_TIMEOUT_S)
         return [one.result() for one in futures if one.done() and not one.exception()]
 
 
 @contextmanager
-def hold(run: Run) -> Iterator[Held]:
+def suspend_hosts(run: Run) -> Iterator[SuspendedHosts]:
     """Suspend every responsive host until the block ends."""
     paused = run.hosts.paused()
     carrier = run.carrier
@@ -65,13 +65,13 @@ def hold(run: Run) -> Iterator[Held]:
         if carrier.is_up(host) and host not in paused
     }
     try:
-        carrier.wait(futures.values(), WAIT_S)
-        still = [
+        carrier.wait(futures.values(), SUSPEND_TIMEOUT_S)
+        suspended = [
             host
             for host, one in futures.items()
             if one.done() and one.exception() is None
         ]
-        yield Held(run, still)
+        yield SuspendedHosts(run, suspended)
     finally:
         for host in futures:
             carrier.begin(host, "release")
@@ -83,23 +83,23 @@ FLUSH_S = 0.1
 """Flush interval of tap records; a killed process loses at most this much."""
 
 
-class Weight(msgspec.Struct, frozen=True):
+class NodeCounts(msgspec.Struct, frozen=True):
     """One node's wire counts and message counters at an instant."""
 
     wire: WireCount
     counters: Counters
 
 
-class HostWeight(msgspec.Struct, frozen=True):
+class HostCounts(msgspec.Struct, frozen=True):
     """The counts of all nodes of one host process at an instant."""
 
     process: int  # the process id; counts are lost with the process
-    nodes: dict[str, Weight]  # what each node counted, by name
+    nodes: dict[str, NodeCounts]  # what each node counted, by name
     # Node names by the source address of their outgoing streams
     ends: dict[Address, str]
 
 
-class WiredPopulation(Population):
+class SocketPopulation(Population):
     """A population on real sockets, whose traffic can be counted and tapped."""
 
     driver: Network
@@ -108,22 +108,22 @@ class WiredPopulation(Population):
 
     def do_enter(self, namespaces: dict[str, str]) -> None:
         """Create these hosts' sockets in the network namespaces behind their NATs."""
-        from p2pkit.cluster.routers.namespaces import entered
+        from p2pkit.cluster.routers.namespaces import in_namespace
 
         network = self.driver
         network.outside = network.gate.outside = True  # the network has no route out
         network.namespaces = {
-            at: partial(entered, one) for at, one in namespaces.items()
+            at: partial(in_namespace, one) for at, one in namespaces.items()
         }
 
-    def do_weigh(self, captures: int = 0) -> HostWeight:
+    def do_weigh(self, captures: int = 0) -> HostCounts:
         """Return each node's counts, as a capture begins (1) or ends (-1)."""
         self.driver.captures = max(0, self.driver.captures + captures)
         nodes = {
-            name: Weight(self.driver.wire_count(name), node.counters)
+            name: NodeCounts(self.driver.wire_count(name), node.counters)
             for name, node in self.nodes.items()
         }
-        return HostWeight(os.getpid(), nodes, self.driver.ends)
+        return HostCounts(os.getpid(), nodes, self.driver.ends)
 
     def do_tap(self, folder: str, limit_bytes: int, inside: str) -> None:
         """Start recording the nodes' traffic into a file of this process.

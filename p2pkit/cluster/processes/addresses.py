@@ -130,7 +130,7 @@ class Addresses:
     def _claim_net(self, port: int | None) -> None:
         for self._net, self.port in _candidates(port):
             try:
-                self._claim = _hold(f"127.{self._net}.255.254", self.port)
+                self._claim = _bind_both(f"127.{self._net}.255.254", self.port)
             except OSError as error:
                 if error.errno not in (errno.EADDRINUSE, errno.EACCES):
                     raise _no_own_addresses(error) from error
@@ -173,7 +173,7 @@ def _candidates(port: int | None) -> Iterator[tuple[int, int]]:
         yield from ((net, number) for net in islice(nets, 250 if port else 30))
 
 
-def _hold(host: str, port: int) -> tuple[socket.socket, ...]:
+def _bind_both(host: str, port: int) -> tuple[socket.socket, ...]:
     held = []
     try:
         for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM):

@@ -48,7 +48,7 @@ _empty: WeakSet[type] = WeakSet()
 
 def reduce_received(kind: type) -> Reduced:
     """Refer to a class that the other process has sent, and so already has."""
-    return _known, (_tokens[kind],)
+    return _class_by_token, (_tokens[kind],)
 
 
 def reduce_class(kind: Any, generic: Reduced) -> Reduced:
@@ -63,7 +63,9 @@ def reduce_class(kind: Any, generic: Reduced) -> Reduced:
         if not key.startswith("__msgspec_")  # caches that cannot be pickled
     }
     if "__annotations__" in attributes:
-        attributes["__annotations__"] = _resolved(kind, attributes["__annotations__"])
+        attributes["__annotations__"] = _resolve_annotations(
+            kind, attributes["__annotations__"]
+        )
     fill, members = generic[-1], {}
     if issubclass(kind, msgspec.Struct):
         make, args = _make_struct, _struct_shape(kind)
@@ -88,7 +90,7 @@ def reduce_class(kind: Any, generic: Reduced) -> Reduced:
     )
 
 
-def _resolved(kind: type, annotations: dict[str, Any]) -> dict[str, Any]:
+def _resolve_annotations(kind: type, annotations: dict[str, Any]) -> dict[str, Any]:
     """Evaluate the field types that are strings: the receiver lacks their namespace."""
     has_fields = dataclasses.is_dataclass(kind) or issubclass(
         kind, (msgspec.Struct, tuple, dict)
@@ -138,7 +140,7 @@ def _make_struct(
     return kind
 
 
-def _known(token: str) -> type:
+def _class_by_token(token: str) -> type:
     return _classes[token]
 
 

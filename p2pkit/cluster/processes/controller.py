@@ -20,21 +20,21 @@ from typing import Any
 import zmq
 
 from p2pkit.cluster.machines.fleet import Fleet
-from p2pkit.cluster.processes.launcher import Death, Launcher
+from p2pkit.cluster.processes.launcher import HostExit, Launcher
 from p2pkit.cluster.processes.pickling import Packer, unpack
 from p2pkit.cluster.processes.sockets import (
     MAX_IN_FLIGHT,
-    DoorKeeper,
+    Authenticator,
     bind_router,
     make_keys,
 )
 from p2pkit.cluster.processes.wire import Handover, unpack_value
 from p2pkit.core import ClusterError, ControlLost, SpawnFailed
 
-LOOK_MS = 250
+POLL_MS = 250
 """Polling interval for what raises no event: some host exits, and reconnections."""
 
-TOLD = ("records", "news", "printed", "warned", "notes")
+REPORT_KINDS = ("records", "news", "printed", "warned", "notes")
 """The kinds of message that hosts send without a request."""
 
 LOG_LINES = 12
@@ -58,8 +58,8 @@ class Controller:
 
     `launcher` starts and signals the processes. `folder` is a private directory for the
     socket and the log. Both callbacks run in the controller's thread. `on_told` gets
-    each unsolicited message: the host's number, one of `TOLD`, the number of dropped
-    records, and the value. `on_gone` gets the number of a host that has exited.
+    each unsolicited message: the host's number, one of `REPORT_KINDS`, the number of
+    dropped records, and the value. `on_gone` gets the number of a host that has exited.
     """
 
     def __init__(
@@ -70,10 +70,10 @@ class Controller:
         on_gone: Callable[[int], None],
     ) -> None:
         self.launcher, self.log = launcher, folder / "hosts.log"
-        self._folder, self._on_told, self._on_gone = folder, on_told, on_gone
+        self._folder, self._on_report, self._on_host_exit = folder, on_told, on_gone
         self.fleet = launcher if isinstance(launcher, Fleet) else None
         self._links: dict[int, HostLink] = {}
-        self._cut_off: set[HostLink] = set()  # disconnected, with unsent commands
+        self._disconnected: set[HostLink] = set()  # disconnected, with unsent commands
         self._calls = itertools.count(1)
         self._todo: deque[Callable[[], None]] = deque()
         self._wake, self._woken = socket.socketpair()
@@ -86,7 +86,7 @@ class Controller:
         self._context: zmq.Context[Any] = zmq.Context()
         server_public, server_secret = make_keys()
         public, secret = make_keys()
-        self._door = DoorKeeper(self._context, public)
+        self._authenticator = Authenticator(self._context, public)
         self._router = bind_router(self._context, server_secret)
         endpoint = self._listen()
         handover = Handover(endpoint, server_public, public, secret, sys_path, preload)
@@ -108,13 +108,13 @@ class Controller:
         future: Future[Any] = Future()
         call = next(self._calls)
         data = pickle.dumps((call, command, self._pack(args)))
-        self._post(lambda: self._give(host, call, data, future))
+        self._post(lambda: self._submit(host, call, data, future))
         return future
 
     def close(self) -> None:
         """Stop all hosts and the thread."""
         self._closing = True
-        self._rouse()
+        self._wake_thread()
         if threading.current_thread() is not self._thread:
             self._thread.join()
 
@@ -134,7 +134,7 @@ class Controller:
         try:
             return self.fleet.bind(self._router, self._post)
         except SpawnFailed:
-            self._end()
+            self._shut_down()
             raise
 
     def _post(self, call: Callable[[], None]) -> None:
@@ -142,9 +142,9 @@ class Controller:
             reason = "this cluster is closed: make a new one"
             raise ClusterError(reason)
         self._todo.append(call)
-        self._rouse()
+        self._wake_thread()
 
-    def _rouse(self) -> None:
+    def _wake_thread(self) -> None:
         try:
             self._wake.send(b"!")
         except BlockingIOError:
@@ -156,37 +156,37 @@ class Controller:
         poller = zmq.Poller()
         handlers: dict[Any, Callable[[], None]] = {
             self._router: self._on_router,
-            self._door.socket: self._door.answer,
+            self._authenticator.socket: self._authenticator.answer,
             self._woken.fileno(): self._on_wake,
         }
-        ear = self.launcher.fileno()
-        if ear is not None:
-            handlers[ear] = self._on_deaths
+        exits_fd = self.launcher.fileno()
+        if exits_fd is not None:
+            handlers[exits_fd] = self._on_deaths
         for one in handlers:
             poller.register(one, zmq.POLLIN)
         try:
             while not self._closing:
-                must_look = ear is None or self._cut_off
-                for one, _ in poller.poll(LOOK_MS if must_look else None):
+                must_poll = exits_fd is None or self._disconnected
+                for one, _ in poller.poll(POLL_MS if must_poll else None):
                     handlers[one]()
-                if ear is None:
+                if exits_fd is None:
                     self._on_deaths()
-                for link in list(self._cut_off):
+                for link in list(self._disconnected):
                     self._send(link)
                 while self._todo:
                     self._todo.popleft()()
         finally:
-            self._end()
+            self._shut_down()
 
     def _on_wake(self) -> None:
         self._woken.recv(65536)
 
-    def _end(self) -> None:
+    def _shut_down(self) -> None:
         self._closing = True
         self.launcher.close()
         for number in list(self._links):
-            self._bury(number, "the cluster was closed")
-        for one in (self._router, self._door.socket):
+            self._mark_dead(number, "the cluster was closed")
+        for one in (self._router, self._authenticator.socket):
             one.close(0)
         self._context.term()
         self._wake.close()
@@ -201,7 +201,7 @@ class Controller:
             orders.append((number, generation))
         self.launcher.launch(orders)
 
-    def _give(self, host: int, call: int, data: bytes, future: Future[Any]) -> None:
+    def _submit(self, host: int, call: int, data: bytes, future: Future[Any]) -> None:
         link = self._links[host]
         if not link.up:
             future.set_exception(_lost(host, link.why_down))
@@ -222,9 +222,9 @@ class Controller:
                 self._router.send_multipart(frames, zmq.NOBLOCK)
                 link.unsent.popleft()
         except zmq.ZMQError:
-            self._cut_off.add(link)
+            self._disconnected.add(link)
         else:
-            self._cut_off.discard(link)
+            self._disconnected.discard(link)
 
     def _on_router(self) -> None:
         # Read a bounded batch, so that host exits and new calls are not starved.
@@ -234,24 +234,26 @@ class Controller:
             except zmq.Again:
                 return
             if self.fleet is not None and identity.startswith(b"agent"):
-                self.fleet.hear(identity, data)
+                self.fleet.on_agent_message(identity, data)
                 continue
             number, _, generation = identity.decode().partition(".")
             link = self._links[int(number)]
             if link.generation == int(generation):
-                self._hear(link, *unpack(data))
+                self._on_host_message(link, *unpack(data))
 
-    def _hear(self, link: HostLink, kind: str, number: int, inner: bytes) -> None:
+    def _on_host_message(
+        self, link: HostLink, kind: str, number: int, inner: bytes
+    ) -> None:
         outcome, value = unpack_value(kind, inner)
         if kind == "hello":
             link.up = not link.ready.done()
             if link.up:
                 link.ready.set_result(value)
-        elif kind in TOLD:
+        elif kind in REPORT_KINDS:
             if outcome == kind:
-                self._on_told(link.number, kind, number, value)
+                self._on_report(link.number, kind, number, value)
             else:
-                self._on_told(link.number, "warned", 0, f"{kind} were lost: {value}")
+                self._on_report(link.number, "warned", 0, f"{kind} were lost: {value}")
         # No future is pending if the host died after sending this reply.
         elif (future := link.pending.pop(number, None)) is not None:
             if outcome == "done":
@@ -264,14 +266,15 @@ class Controller:
         if deaths is None:
             why = "the supervisor process has ended"
             deaths = [
-                Death(one.number, one.generation, why) for one in self._links.values()
+                HostExit(one.number, one.generation, why)
+                for one in self._links.values()
             ]
             self._closing = True
         for host, generation, why in deaths:
             if self._links[host].generation == generation:
-                self._bury(host, why)
+                self._mark_dead(host, why)
 
-    def _bury(self, number: int, why: str) -> None:
+    def _mark_dead(self, number: int, why: str) -> None:
         link = self._links[number]
         link.up, link.why_down = False, why
         link.unsent.clear()
@@ -282,7 +285,7 @@ class Controller:
         if not link.ready.done():
             reason = f"host {number} did not start: {why}{self._log_tail()}"
             link.ready.set_exception(SpawnFailed(reason))
-        self._on_gone(number)
+        self._on_host_exit(number)
         for future in link.pending.values():
             future.set_exception(_lost(number, why))
         link.pending.clear()

@@ -20,30 +20,30 @@ import zmq.utils.monitor
 
 from p2pkit.cluster.external import is_external
 from p2pkit.cluster.live import telemetry as snapshots
-from p2pkit.cluster.live.telemetry import Thrift, next_beat_s
-from p2pkit.cluster.packets.holding import HOLD_S, WiredPopulation
-from p2pkit.cluster.population import Population, not_importable
+from p2pkit.cluster.live.telemetry import TelemetryBudget, next_tick_s
+from p2pkit.cluster.packets.holding import MAX_SUSPEND_S, SocketPopulation
+from p2pkit.cluster.population import Population, import_error
 from p2pkit.cluster.processes.pickling import unpack
 from p2pkit.cluster.processes.sockets import connect_dealer
 from p2pkit.cluster.processes.wire import (
     Handover,
     pack_error,
-    pack_news,
     pack_records,
     pack_reply,
+    pack_update,
 )
 from p2pkit.core import ClusterError, Crashed, Operation, Record
-from p2pkit.core.driver import patient_collector
+from p2pkit.core.driver import infrequent_gc
 from p2pkit.faults import Plan
 from p2pkit.net import Network
 
-ALONE_S = 5.0
+DISCONNECT_GRACE_S = 5.0
 """How long a host keeps running after it has lost the control connection."""
 
 BATCH_S = 0.05
 """How long records are collected before they are sent."""
 
-WHILE_HELD = frozenset({"weigh", "tap", "tap_remotely", "untap"})
+SUSPENDED_COMMANDS = frozenset({"weigh", "tap", "tap_remotely", "untap"})
 """Commands that a host executes while it is suspended for a capture."""
 
 MAX_PRINTED = 65_536
@@ -56,8 +56,8 @@ def serve(handover: Handover, identity: bytes, life_line: int) -> None:
     """Run a host until the controller exits, which shows as EOF on `life_line`."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the controller handles Ctrl-C
     # A thread, so that a protocol that never returns cannot keep the process alive.
-    threading.Thread(target=_end_with, args=[life_line], daemon=True).start()
-    with patient_collector(), asyncio.Runner(loop_factory=_loop_factory()) as runner:
+    threading.Thread(target=_exit_on_eof, args=[life_line], daemon=True).start()
+    with infrequent_gc(), asyncio.Runner(loop_factory=_loop_factory()) as runner:
         runner.run(Host(handover, identity).run())
 
 
@@ -78,18 +78,18 @@ class Host:
         self._monitor = self._dealer.get_monitor_socket(
             zmq.EVENT_DISCONNECTED | zmq.EVENT_HANDSHAKE_SUCCEEDED
         )
-        self._alone: asyncio.TimerHandle | None = None
+        self._exit_timer: asyncio.TimerHandle | None = None
         self._records: list[Record] = []
-        self._let_go = 0
-        self._thrift = Thrift()
-        self._news_timer: asyncio.TimerHandle | None = None
+        self._dropped = 0
+        self._budget = TelemetryBudget()
+        self._update_timer: asyncio.TimerHandle | None = None
         self._population: Population | None = None
 
     async def run(self) -> None:
         """Serve until the process ends."""
         self._loop = asyncio.get_running_loop()
-        self._prints = Prints(self._loop, self._send_printed)
-        sys.stdout = self._prints
+        self._stdout = StdoutForwarder(self._loop, self._send_printed)
+        sys.stdout = self._stdout
         self._log_warning, warnings.showwarning = warnings.showwarning, self._on_warning
         self._setup: asyncio.Future[tuple[int, dict[str, Any]]]
         self._setup = self._loop.create_future()
@@ -100,7 +100,7 @@ class Host:
         try:
             protocol_class, config = unpack(setup["code"])
         except Exception as error:  # noqa: BLE001  # an import may raise anything
-            self._send(pack_error(call, not_importable(error)))
+            self._send(pack_error(call, import_error(error)))
             await self._loop.create_future()  # until the controller kills us
             return
         plan = Plan(setup["rules"], setup["link"])
@@ -112,7 +112,7 @@ class Host:
             outside=setup["outside"],
         )
         async with network:
-            kind = WiredPopulation
+            kind = SocketPopulation
             if is_external(protocol_class):
                 kind = resolve_name(protocol_class._population)
             self._population = kind(network, protocol_class, config, plan)
@@ -147,7 +147,7 @@ class Host:
         try:
             args = unpack(packed)
         except Exception as error:  # noqa: BLE001  # unpickling may raise anything
-            self._send(pack_error(call, not_importable(error)))
+            self._send(pack_error(call, import_error(error)))
             return
         if command == "setup":
             self._setup.set_result((call, args[0]))
@@ -156,18 +156,18 @@ class Host:
         elif command == "release":
             self._send(pack_reply("done", call, None))  # too late: already resumed
         elif command == "hold":
-            self._hold(call)
+            self._suspend(call)
         elif command == "flush":
             self._send_records()
-            self._send_news(None)
+            self._send_update(None)
             self._send(pack_reply("done", call, None))
         else:
-            self._obey(call, command, args)
+            self._execute(call, command, args)
 
-    def _hold(self, call: int) -> None:
-        """Block the event loop until released, executing only `WHILE_HELD` commands."""
+    def _suspend(self, call: int) -> None:
+        """Block the event loop until released, executing only `SUSPENDED_COMMANDS` commands."""
         self._send(pack_reply("done", call, None))
-        deadline_s = self._loop.time() + HOLD_S
+        deadline_s = self._loop.time() + MAX_SUSPEND_S
         later = []
         while (left_s := deadline_s - self._loop.time()) > 0:
             if not self._dealer.poll(int(left_s * 1000) + 1):
@@ -177,14 +177,14 @@ class Host:
             if command == "release":
                 self._send(pack_reply("done", number, None))
                 break
-            if command in WHILE_HELD:
+            if command in SUSPENDED_COMMANDS:
                 self._on_message(frames)
             else:
                 later.append(frames)
         for frames in later:
             self._on_message(frames)
 
-    def _obey(self, call: int, command: str, args: tuple[Any, ...]) -> None:
+    def _execute(self, call: int, command: str, args: tuple[Any, ...]) -> None:
         assert self._population is not None, "a command came before the setup"
         try:
             operation = self._population.do(command, *args)
@@ -196,16 +196,16 @@ class Host:
     def _reply(self, call: int, operation: Operation[Any]) -> None:
         self._send_records()  # so that the trace arrives before the result
         if operation.verb == "watch":
-            self._send_news(None)  # so that a watcher starts with the full state
-            self._news_timer = self._news_timer or self._later()
+            self._send_update(None)  # so that a watcher starts with the full state
+            self._update_timer = self._update_timer or self._schedule_update()
         if operation.error is not None:
             self._send(pack_error(call, operation.error))
             return
         try:
             data = pack_reply("done", call, operation.result)
         except Exception as error:  # noqa: BLE001  # pickling may raise anything
-            sentence = f"the result of {operation.verb} cannot be sent: {error}"
-            data = pack_error(call, ClusterError(sentence))
+            reason = f"the result of {operation.verb} cannot be sent: {error}"
+            data = pack_error(call, ClusterError(reason))
         self._send(data)
 
     def _on_record(self, record: Record) -> None:
@@ -214,9 +214,9 @@ class Host:
         if len(self._records) < MAX_RECORDS or isinstance(record.event, Crashed):
             self._records.append(record)
         else:
-            self._let_go += 1
+            self._dropped += 1
         if self._population is not None:  # last: it may reply, after the record
-            self._population.saw(record)
+            self._population.on_record(record)
 
     def _on_warning(
         self, message: Warning | str, category: type[Warning], *where: Any, **more: Any
@@ -234,41 +234,41 @@ class Host:
         self._send(pack_reply("notes", 0, (os.getpid(), data)))
 
     def _send_printed(self) -> None:
-        text = self._prints.take()
+        text = self._stdout.take()
         if text:
             self._send(pack_reply("printed", 0, text))
 
     def _send_records(self) -> None:
         self._send_printed()
         if self._records:
-            records, let_go = self._records, self._let_go
-            self._records, self._let_go = [], 0
-            self._send(pack_records(let_go, records))
+            records, dropped = self._records, self._dropped
+            self._records, self._dropped = [], 0
+            self._send(pack_records(dropped, records))
 
-    def _later(self) -> asyncio.TimerHandle:
-        return self._loop.call_later(next_beat_s(), self._on_news_timer)
+    def _schedule_update(self) -> asyncio.TimerHandle:
+        return self._loop.call_later(next_tick_s(), self._on_update_timer)
 
-    def _on_news_timer(self) -> None:
+    def _on_update_timer(self) -> None:
         telemetry = self._population and self._population.telemetry
-        self._news_timer = self._later() if telemetry else None
+        self._update_timer = self._schedule_update() if telemetry else None
         if telemetry:
-            self._send_news(self._thrift.budget_s(telemetry.sent))
+            self._send_update(self._budget.budget_s(telemetry.sent))
 
-    def _send_news(self, budget_s: float | None) -> None:
-        found = self._population and self._population.news(budget_s)
+    def _send_update(self, budget_s: float | None) -> None:
+        found = self._population and self._population.collect_update(budget_s)
         if found:
-            self._send(pack_news(snapshots.encode(found)))
+            self._send(pack_update(snapshots.encode(found)))
 
     def _on_connection(self, frames: list[bytes]) -> None:
         event = zmq.utils.monitor.parse_monitor_message(frames)["event"]
-        if self._alone is not None:
-            self._alone.cancel()
-            self._alone = None
+        if self._exit_timer is not None:
+            self._exit_timer.cancel()
+            self._exit_timer = None
         if event == zmq.EVENT_DISCONNECTED:
-            self._alone = self._loop.call_later(ALONE_S, os._exit, 0)
+            self._exit_timer = self._loop.call_later(DISCONNECT_GRACE_S, os._exit, 0)
 
 
-class Prints(io.TextIOBase):
+class StdoutForwarder(io.TextIOBase):
     """Replaces stdout: buffers what nodes print, to forward it to the controller."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, send: Callable[[], None]):
@@ -287,7 +287,7 @@ class Prints(io.TextIOBase):
         return text
 
 
-def _end_with(life_line: int) -> None:
+def _exit_on_eof(life_line: int) -> None:
     while os.read(life_line, 64):
         pass
     os._exit(0)

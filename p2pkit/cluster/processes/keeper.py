@@ -54,9 +54,11 @@ class Keeper:
     def end(self) -> None:
         """Kill all remaining processes; report the program's exit if it was one."""
         if self.process is not None:
-            end_all([self.process.pid] if self.process.returncode is None else [])
+            kill_descendants(
+                [self.process.pid] if self.process.returncode is None else []
+            )
             if self.process.returncode is None:
-                self._tell({"ended": -signal.SIGKILL})
+                self._report({"ended": -signal.SIGKILL})
 
     def on_sigterm(self, *_: object) -> None:
         """Record that the supervisor has exited, so that `run` returns."""
@@ -77,12 +79,12 @@ class Keeper:
             elif order["signal"] in (signal.SIGSTOP, signal.SIGCONT):
                 self._signal(order["signal"])
                 _signal_descendants(order["signal"])
-                self._tell({"signaled": True})
+                self._report({"signaled": True})
             else:
                 self._signal(order["signal"])
 
     def _start(self, order: dict[str, Any]) -> None:
-        us = os.getpid()
+        keeper_pid = os.getpid()
         try:
             _require_on_path(order["argv"][0], order["env"], order["cwd"])
             self.process = subprocess.Popen(
@@ -94,14 +96,14 @@ class Keeper:
                 stderr=self.output,
                 process_group=0,
                 # We have one thread, so nothing can hold a lock in the child.
-                preexec_fn=lambda: _begin(us),
+                preexec_fn=lambda: _prepare_child(keeper_pid),
             )
         except (OSError, ValueError) as error:
             number = getattr(error, "errno", None)
-            self._tell({"failed": str(error), "errno": number})
+            self._report({"failed": str(error), "errno": number})
             self.is_over = True
         else:
-            self._tell({"pid": self.process.pid})
+            self._report({"pid": self.process.pid})
         os.close(self.output)  # so that readers see EOF when the program closes it
         if order["is_piped"]:
             os.close(0)
@@ -127,9 +129,9 @@ class Keeper:
                 return
             if pid == self.process.pid:
                 self.process.returncode = os.waitstatus_to_exitcode(status)
-                self._tell({"ended": self.process.returncode})
+                self._report({"ended": self.process.returncode})
 
-    def _tell(self, event: dict[str, Any]) -> None:
+    def _report(self, event: dict[str, Any]) -> None:
         with contextlib.suppress(OSError):  # the caller is gone, so we will exit too
             self.channel.sendall(json.dumps(event).encode() + b"\n")
 
@@ -141,13 +143,13 @@ def _require_on_path(name: str, env: dict[str, str], cwd: str) -> None:
         raise FileNotFoundError(errno.ENOENT, "No such file on the PATH", name)
 
 
-def _begin(keeper: int) -> None:
+def _prepare_child(keeper: int) -> None:
     """Prepare the child process, between fork and exec."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # as a shell would start it
     die_with_parent(keeper)
 
 
-def keep(channel: socket.socket, output: int, supervisor: int = 0) -> None:
+def run_keeper(channel: socket.socket, output: int, supervisor: int = 0) -> None:
     """Run the keeper in a new process; `supervisor` is the pid of its forker, or 0."""
     os.setsid()
     adopt_orphans()
@@ -189,7 +191,7 @@ def adopt_orphans() -> None:
         ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1)
 
 
-def end_all(known: Iterable[int]) -> None:
+def kill_descendants(known: Iterable[int]) -> None:
     """Kill and reap all children, including adopted orphans, until none is left.
 
     `known` lists unreaped children, for systems on which children cannot be enumerated;
@@ -234,4 +236,4 @@ def _children(parents: set[int]) -> set[int]:
 
 
 if __name__ == "__main__":
-    keep(socket.socket(fileno=int(sys.argv[1])), int(sys.argv[2]))
+    run_keeper(socket.socket(fileno=int(sys.argv[1])), int(sys.argv[2]))

@@ -29,11 +29,11 @@ Network = Literal["host", "private"]
 
 T = TypeVar("T")
 
-END_S = 5.0
+EXIT_TIMEOUT_S = 5.0
 """Timeout for the supervisor to stop its hosts and exit."""
 
 
-class Death(NamedTuple):
+class HostExit(NamedTuple):
     """The exit of a host process: its number, its generation, and the cause."""
 
     host: int
@@ -79,7 +79,7 @@ class Launcher(Protocol):
         """Return a descriptor that signals host exits; None if they need polling."""
         ...
 
-    def deaths(self) -> list[Death] | None:
+    def deaths(self) -> list[HostExit] | None:
         """Return the hosts that exited since the last call; None if all have."""
         ...
 
@@ -113,8 +113,8 @@ class ForkLauncher:
     def open(self, handover: Handover, log: Path) -> Future[None]:
         """Start the supervisor, which then prepares in the background."""
         control, theirs = socket.socketpair()
-        life_line, self._life = os.pipe()
-        self._orders = Orders(control)
+        life_line, self._life_line_fd = os.pipe()
+        self._supervisor = SupervisorClient(control)
         with theirs, log.open("ab") as output:
             self._process = subprocess.Popen(
                 command("p2pkit.cluster.processes.supervisor"),
@@ -132,65 +132,65 @@ class ForkLauncher:
             "folder": str(log.parent),
             "network": self.network,
         }
-        return self._orders.ask(order, _prepared)
+        return self._supervisor.request(order, _check_prepared)
 
     def launch(self, hosts: Sequence[tuple[int, int]]) -> None:
-        self._orders.tell({"do": "launch", "hosts": list(hosts)})
+        self._supervisor.send({"do": "launch", "hosts": list(hosts)})
 
     def signal(self, host: int, name: str) -> Future[None]:
         # If the supervisor has exited, so have its hosts: that counts as success.
-        return self._orders.ask({"do": name, "host": host}, lambda answer: None)
+        return self._supervisor.request({"do": name, "host": host}, lambda answer: None)
 
     def open_socket(self, family: int, kind: int, proto: int) -> Future[socket.socket]:
         """Open a socket; in a private network, the supervisor opens and passes it."""
         if self.network == "host":
             return done(open_socket(family, kind, proto))
         order = {"do": "socket", "kind": [family, kind, proto]}
-        return self._orders.ask(order, _socket)
+        return self._supervisor.request(order, _socket)
 
     def spawn(self) -> Future[Channel]:
         """Have the supervisor fork a keeper, and pass back its descriptors."""
-        return self._orders.ask({"do": "spawn"}, _channel)
+        return self._supervisor.request({"do": "spawn"}, _channel)
 
     def fileno(self) -> int | None:
         """Return the control socket, which is readable when a host has died."""
-        return self._orders.fileno()
+        return self._supervisor.fileno()
 
-    def deaths(self) -> list[Death] | None:
-        events = self._orders.hear()
+    def deaths(self) -> list[HostExit] | None:
+        events = self._supervisor.receive()
         if events is None:
             return None
-        return [Death(one["dead"], one["generation"], one["why"]) for one in events]
+        return [HostExit(one["dead"], one["generation"], one["why"]) for one in events]
 
     def close(self) -> None:
         """Stop all hosts and the supervisor; kill it if it does not exit in time."""
-        self._orders.tell({"do": "end"})
+        self._supervisor.send({"do": "end"})
         try:
-            self._process.wait(END_S)
+            self._process.wait(EXIT_TIMEOUT_S)
         except subprocess.TimeoutExpired:
             os.killpg(self._process.pid, signal.SIGKILL)
             self._process.wait()
-        self._orders.close()
-        os.close(self._life)
+        self._supervisor.close()
+        os.close(self._life_line_fd)
 
 
-def _prepared(answer: Answer) -> None:
-    said = answer.require()
-    if "step" in said:
-        raise NetworkRefused(said["step"], said["errno"])
+def _check_prepared(answer: SupervisorReply) -> None:
+    body = answer.require()
+    if "step" in body:
+        raise NetworkRefused(body["step"], body["errno"])
 
 
-def _socket(answer: Answer) -> socket.socket:
+def _socket(answer: SupervisorReply) -> socket.socket:
     _require_success(answer)
     return socket.socket(fileno=answer.files[0])
 
 
-def _channel(answer: Answer) -> Channel:
+def _channel(answer: SupervisorReply) -> Channel:
     _require_success(answer)
     return Channel(socket.socket(fileno=answer.files[0]), answer.files[1])
 
 
-def _require_success(answer: Answer) -> None:
+def _require_success(answer: SupervisorReply) -> None:
     number = answer.require().get("errno")
     if number:
         raise OSError(number, os.strerror(number))
@@ -235,14 +235,14 @@ class SpawnLauncher:
         """Return None: host exits must be polled."""
         return None
 
-    def deaths(self) -> list[Death] | None:
+    def deaths(self) -> list[HostExit] | None:
         ended = [key for key, one in self._running.items() if one.poll() is not None]
         found = []
         for key in ended:
             process = self._running.pop(key)
             _pipe(process).close()
             why = f"it ended with exit status {process.returncode}"
-            found.append(Death(*key, why))
+            found.append(HostExit(*key, why))
         return found
 
     def close(self) -> None:
@@ -287,7 +287,7 @@ MAX_FILES = 64
 _CLOSED_BY_EXEC = getattr(socket, "MSG_CMSG_CLOEXEC", 0)
 
 
-class Answer(NamedTuple):
+class SupervisorReply(NamedTuple):
     """The supervisor's reply to a command, and the descriptors passed with it."""
 
     said: dict[str, Any]
@@ -301,22 +301,24 @@ class Answer(NamedTuple):
         return self.said
 
 
-class Orders:
-    """Sends commands to the supervisor from any thread; only one may call `hear`."""
+class SupervisorClient:
+    """Sends commands to the supervisor from any thread; only one may call `receive`."""
 
     def __init__(self, control: socket.socket) -> None:
         self._control = control
         self._buffer = b""
         self._files: deque[int] = deque()
         self._waiting: deque[Callable[[dict[str, Any]], None]] = deque()
-        self._turn = threading.Lock()  # replies arrive in command order
-        self._over = False
+        self._lock = threading.Lock()  # replies arrive in command order
+        self._is_closed = False
 
-    def tell(self, order: dict[str, Any]) -> None:
-        with contextlib.suppress(OSError):  # `hear` detects a closed socket
+    def send(self, order: dict[str, Any]) -> None:
+        with contextlib.suppress(OSError):  # `receive` detects a closed socket
             self._control.sendall(json.dumps(order).encode() + b"\n")
 
-    def ask(self, order: dict[str, Any], read: Callable[[Answer], T]) -> Future[T]:
+    def request(
+        self, order: dict[str, Any], read: Callable[[SupervisorReply], T]
+    ) -> Future[T]:
         """Send a command; the future gets the result or error of ``read(reply)``."""
         future: Future[T] = Future()
         future.set_running_or_notify_cancel()  # a sent command cannot be canceled
@@ -324,19 +326,19 @@ class Orders:
         def settle(said: dict[str, Any]) -> None:
             files = [self._files.popleft() for _ in range(said.get("files", 0))]
             try:
-                future.set_result(read(Answer(said, files)))
+                future.set_result(read(SupervisorReply(said, files)))
             except Exception as error:  # noqa: BLE001  # goes to who gave the order
                 future.set_exception(error)
 
-        with self._turn:
-            if not self._over:
+        with self._lock:
+            if not self._is_closed:
                 self._waiting.append(settle)
-                self.tell(order)
+                self.send(order)
                 return future
         settle({"gone": True})
         return future
 
-    def hear(self) -> list[dict[str, Any]] | None:
+    def receive(self) -> list[dict[str, Any]] | None:
         """Read input, complete the futures, and return the events; None on EOF."""
         try:
             # Descriptors arrive no later than the end of their reply's line.
@@ -370,7 +372,7 @@ class Orders:
         return self._control.fileno()
 
     def _end(self) -> None:
-        with self._turn:
-            self._over = True
+        with self._lock:
+            self._is_closed = True
         while self._waiting:
             self._waiting.popleft()({"gone": True})

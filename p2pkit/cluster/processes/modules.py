@@ -24,7 +24,7 @@ from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 
-from p2pkit.core.events import NOT_OWN
+from p2pkit.core.events import LIBRARY_DIRS
 
 
 class Source(NamedTuple):
@@ -46,7 +46,7 @@ class Modules:
         """Return whether importing the module elsewhere could give different code."""
         if name not in self._by_value:
             self._by_value[name] = name == "__main__" or (
-                is_own(name)
+                is_user_module(name)
                 and (
                     not _is_findable(name)
                     or any(map(is_newer, self.sources(name) or [name]))
@@ -72,7 +72,7 @@ class Modules:
             todo = [name]
             while todo:
                 one = todo.pop()
-                if one not in found and is_own(one):
+                if one not in found and is_user_module(one):
                     found[one] = source = _read(sys.modules[one])
                     package = sys.modules[one].__package__ or ""
                     todo += [one.rpartition(".")[0], *_imports(source.text, package)]
@@ -80,7 +80,7 @@ class Modules:
         return self._sources[name]
 
 
-def is_own(name: str) -> bool:
+def is_user_module(name: str) -> bool:
     """Return whether a module is loaded and is the user's: Python, not installed."""
     module = sys.modules.get(name)
     if name == "__main__" or not isinstance(module, ModuleType):
@@ -88,7 +88,7 @@ def is_own(name: str) -> bool:
     file = vars(module).get("__file__")
     if file is None:  # made in memory, unless it is built in or part of a library
         return module.__spec__ is None and not _is_findable(name)
-    is_installed = file.startswith(NOT_OWN) or "-packages" + os.sep in file
+    is_installed = file.startswith(LIBRARY_DIRS) or "-packages" + os.sep in file
     return file.endswith(".py") and not is_installed
 
 
@@ -109,7 +109,7 @@ def is_stale(name: str) -> bool:
         return False
     file, text, _ = _read(sys.modules[name])
     try:
-        on_disk = set(nested(compile(text, file, "exec", dont_inherit=True)))
+        on_disk = set(nested_code(compile(text, file, "exec", dont_inherit=True)))
     except SyntaxError:
         return True
     return any(
@@ -119,12 +119,12 @@ def is_stale(name: str) -> bool:
     )
 
 
-def nested(code: CodeType) -> Iterator[CodeType]:
+def nested_code(code: CodeType) -> Iterator[CodeType]:
     """Yield a code object and those of all functions and classes inside it."""
     yield code
     for one in code.co_consts:
         if isinstance(one, CodeType):
-            yield from nested(one)
+            yield from nested_code(one)
 
 
 @cache
@@ -162,26 +162,28 @@ def _imports(text: str, package: str) -> list[str]:
                 names += [one.name for one in node.names]
             elif isinstance(node, ast.ImportFrom):
                 items = [one.name for one in node.names]
-                names += _named(package, node.level, items, node.module)
+                names += _absolute_names(package, node.level, items, node.module)
     return names
 
 
 def imported_by(function: FunctionType) -> list[str]:
     """Return the user's modules that a function imports when it runs."""
     package, names = function.__globals__.get("__package__") or "", set()
-    for code in nested(function.__code__):
+    for code in nested_code(function.__code__):
         if dis.opmap["IMPORT_NAME"] not in code.co_code[::2]:
             continue
         steps = [x for x in dis.get_instructions(code) if x.opname != "EXTENDED_ARG"]
         for level, items, step in zip(steps, steps[1:], steps[2:], strict=False):
             if step.opname == "IMPORT_NAME":
-                names |= {*_named(package, level.argval, items.argval, step.argval)}
+                names |= {
+                    *_absolute_names(package, level.argval, items.argval, step.argval)
+                }
                 if not items.argval:  # ``import a.b`` binds ``a``
                     names.add(step.argval.partition(".")[0])
-    return sorted(filter(is_own, names))
+    return sorted(filter(is_user_module, names))
 
 
-def _named(
+def _absolute_names(
     package: str, level: int, items: Sequence[str] | None, module: str | None
 ) -> list[str]:
     """Return the absolute names in ``from module import items``."""
@@ -198,7 +200,7 @@ Assignment = tuple[str, str, str, Any]
 
 def assignments(name: str) -> list[Assignment]:
     """Return a module's functions from cells and, if it is the user's, constants."""
-    own = is_own(name)
+    own = is_user_module(name)
     return [
         (name, owner, key, value)
         for owner, key, value in _attributes(name)
@@ -260,14 +262,14 @@ class SourceImporter(MetaPathFinder, Loader):
 
     def exec_module(self, module: ModuleType) -> None:
         file, text, _ = self._sources[module.__name__]
-        show_lines({file: text.splitlines(keepends=True)})
+        cache_source_lines({file: text.splitlines(keepends=True)})
         exec(compile(text, file, "exec", dont_inherit=True), vars(module))
 
 
 IMPORTER = SourceImporter()
 
 
-def show_lines(lines: dict[str, list[str]]) -> None:
+def cache_source_lines(lines: dict[str, list[str]]) -> None:
     """Make tracebacks in this process show these source lines, given by file name."""
     for name, text in lines.items():
         # Without a modification time `linecache` never looks for the file.

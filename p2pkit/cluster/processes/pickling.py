@@ -57,7 +57,7 @@ class Packer:
             # A module may hold a lock or a file, which an import creates again.
             if first and self._modules.prefer_source():
                 return self.pack(value, first=True)
-            if culprit := pickler.culprit():
+            if culprit := pickler.unpicklable_global():
                 raise pickle.PicklingError(culprit) from error
             raise
         self._sent |= pickler.classes
@@ -110,7 +110,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         self._functions: list[FunctionType] = []  # pickled by value
         self._names: set[str] = set()  # the globals and attributes that those use
         self._packages: list[ModuleType] = []
-        self._blanks: dict[str, Call] = {}
+        self._module_stubs: dict[str, Call] = {}
         self._sources: dict[str, Source] = {}
         self._lines: dict[str, list[str]] = {}
         self._pending: list[Any] = []  # to be loaded after the value
@@ -122,13 +122,13 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             self.dump(self._pending.pop())
         wanted = [name for one in self._packages for name in self._submodules(one)]
         data = self._file.getvalue()
-        if not (self.imported or self._functions or self._blanks):
+        if not (self.imported or self._functions or self._module_stubs):
             return data
         return pickle.dumps(
             Call(_load, _PROCESS, self._sources, self._lines, wanted, data)
         )
 
-    def culprit(self) -> str:
+    def unpicklable_global(self) -> str:
         """Name the global variable that cannot be pickled, if one is the cause."""
         for function in reversed(self._functions):
             for name in sorted(_names_in(function) & function.__globals__.keys()):
@@ -151,7 +151,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if isinstance(value, CodeType):
             # From 3.1.3 on, cloudpickle drops the file name, which tracebacks need.
             make, args = self.dispatch_table[CodeType](value)
-            return _in_file, (Call(make, *args), value.co_filename)
+            return _with_filename, (Call(make, *args), value.co_filename)
         if isinstance(value, functools.cached_property):
             return (
                 functools.cached_property,
@@ -192,7 +192,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
     def _reduce_definition(self, value: Any, forced: str) -> Any:
         module = sys.modules.get(forced) if forced != "__main__" else None
         if module is not None:
-            self._blank(module)
+            self._module_stub(module)
         with _by_value(module):
             reduced = super().reducer_override(value)
         if reduced is NotImplemented or len(reduced) < 6:
@@ -222,16 +222,16 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             self._packages.append(module)
             return NotImplemented
         state = {k: v for k, v in vars(module).items() if k not in _NOT_COPIED}
-        return _register, (self._blank(module),), state
+        return _register, (self._module_stub(module),), state
 
-    def _blank(self, module: ModuleType) -> Call:
+    def _module_stub(self, module: ModuleType) -> Call:
         """Return the receiver's copy of a module, whose functions share its globals."""
         name = module.__name__
-        if name not in self._blanks:
+        if name not in self._module_stubs:
             file = vars(module).get("__file__")
-            self._blanks[name] = Call(_new_module, name, module.__package__, file)
-            self.globals_ref[id(vars(module))] = Call(vars, self._blanks[name])
-        return self._blanks[name]
+            self._module_stubs[name] = Call(_new_module, name, module.__package__, file)
+            self.globals_ref[id(vars(module))] = Call(vars, self._module_stubs[name])
+        return self._module_stubs[name]
 
     def _submodules(self, package: ModuleType) -> Iterator[str]:
         """Yield the submodules that functions may reach as ``package.name``."""
@@ -258,7 +258,9 @@ def _by_value(module: ModuleType | None) -> Iterator[None]:
 
 
 def _names_in(function: FunctionType) -> set[str]:
-    return {name for one in modules.nested(function.__code__) for name in one.co_names}
+    return {
+        name for one in modules.nested_code(function.__code__) for name in one.co_names
+    }
 
 
 def _protocol_package(name: str) -> list[str]:
@@ -287,7 +289,14 @@ def _reduce_wrapper(value: Any) -> classes.Reduced:
         return typing.NewType, (value.__name__, value.__supertype__)
     if _is_dispatcher(value):
         cases = dict(value.registry)
-        return functools.singledispatch, (value.__wrapped__,), cases, None, None, _cases
+        return (
+            functools.singledispatch,
+            (value.__wrapped__,),
+            cases,
+            None,
+            None,
+            _register_cases,
+        )
     return _cached, (value.__wrapped__, value.cache_parameters())
 
 
@@ -304,7 +313,7 @@ def _load(
     if sender == _PROCESS:
         return pickle.loads(data)
     modules.IMPORTER.add(sources)
-    modules.show_lines(lines)
+    modules.cache_source_lines(lines)
     file = io.BytesIO(data)
     unpickler = pickle.Unpickler(file)
     value = unpickler.load()
@@ -315,7 +324,7 @@ def _load(
     return value
 
 
-def _in_file(code: CodeType, file: str) -> CodeType:
+def _with_filename(code: CodeType, file: str) -> CodeType:
     return code.replace(co_filename=file)
 
 
@@ -341,6 +350,6 @@ def _cached(function: Callable[..., Any], parameters: dict[str, Any]) -> Any:
     return functools.lru_cache(**parameters)(function)
 
 
-def _cases(dispatcher: Any, cases: dict[type, Callable[..., Any]]) -> None:
+def _register_cases(dispatcher: Any, cases: dict[type, Callable[..., Any]]) -> None:
     for kind, function in cases.items():
         dispatcher.register(kind, function)

@@ -25,9 +25,9 @@ from p2pkit.core import TransportError
 from p2pkit.core.driver import command
 from p2pkit.net.node import open_socket, refuse_if_switched_off
 
-UNSHARE, MAPS, RIGHTS = "new namespaces", "user map", "rights inside"
+UNSHARE, STEP_ID_MAPS, STEP_CAPABILITIES = "new namespaces", "user map", "rights inside"
 
-UP, SIZE, OFFLOAD = "loopback up", "MTU", "offload off"
+STEP_UP, STEP_MTU, STEP_OFFLOAD = "loopback up", "MTU", "offload off"
 """The steps of entering a private network, in order; each may be denied."""
 
 CLONE_NEWUSER, CLONE_NEWNET = 0x10000000, 0x40000000  # <linux/sched.h>
@@ -65,21 +65,21 @@ def enter_private_network() -> None:
     with _step(UNSHARE):
         refuse_if_switched_off("namespaces")
         _unshare()
-    with _step(MAPS):
+    with _step(STEP_ID_MAPS):
         # Map the ids to themselves, not to root: programs that run as root try to
         # switch to another user, and there is none. This also keeps file ownership and
         # the output of `id` unchanged.
         _write("setgroups", "deny")  # required before writing gid_map
         _write("uid_map", f"{user} {user} 1")
         _write("gid_map", f"{group} {group} 1")
-    with _step(RIGHTS):
-        _keep_rights_over_exec()
+    with _step(STEP_CAPABILITIES):
+        _raise_ambient_capabilities()
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        with _step(UP):
+        with _step(STEP_UP):
             bring_up(probe)
-        with _step(SIZE):
+        with _step(STEP_MTU):
             set_mtu(probe, MTU)
-        with _step(OFFLOAD):
+        with _step(STEP_OFFLOAD):
             switch_offload_off(probe)
 
 
@@ -101,7 +101,7 @@ def _write(name: str, text: str) -> None:
     Path("/proc/self", name).write_text(text)
 
 
-def _keep_rights_over_exec() -> None:
+def _raise_ambient_capabilities() -> None:
     """Let child programs keep our capabilities in this namespace.
 
     We have all of them, but a non-root process loses on exec those that are not
@@ -113,8 +113,8 @@ def _keep_rights_over_exec() -> None:
     sets[2], sets[5] = sets[1], sets[4]
     call_libc("capset", header, sets)
     permitted = sets[1] | sets[4] << 32
-    for right in range(permitted.bit_length()):
-        call_libc("prctl", _PR_CAP_AMBIENT, _PR_CAP_AMBIENT_RAISE, right, 0, 0)
+    for capability in range(permitted.bit_length()):
+        call_libc("prctl", _PR_CAP_AMBIENT, _PR_CAP_AMBIENT_RAISE, capability, 0, 0)
 
 
 def call_libc(name: str, *arguments: object) -> None:
@@ -134,9 +134,9 @@ def _advice(step: str, number: int) -> str:
         what = "As root: sysctl -w user.max_user_namespaces=15000"
     elif step == UNSHARE and number == errno.EINVAL:
         what = "This process has threads, or the kernel has no user namespaces"
-    elif _is("kernel/apparmor_restrict_unprivileged_userns", "1"):
+    elif _sysctl_equals("kernel/apparmor_restrict_unprivileged_userns", "1"):
         what = "As root: sysctl -w kernel.apparmor_restrict_unprivileged_userns=0"
-    elif _is("kernel/unprivileged_userns_clone", "0"):
+    elif _sysctl_equals("kernel/unprivileged_userns_clone", "0"):
         what = "As root: sysctl -w kernel.unprivileged_userns_clone=1"
     else:
         what = (
@@ -146,7 +146,7 @@ def _advice(step: str, number: int) -> str:
     return f'{what}. Or use network="host", the default'
 
 
-def _is(setting: str, value: str) -> bool:
+def _sysctl_equals(setting: str, value: str) -> bool:
     try:
         return (_SETTINGS / setting).read_text().strip() == value
     except OSError:
@@ -162,7 +162,7 @@ def _is(setting: str, value: str) -> bool:
 MTU = 1500
 """Maximum bytes of an IP packet, as on Ethernet."""
 
-_NAME = b"lo"
+_LOOPBACK = b"lo"
 _IFREQ_BYTES = 40  # sizeof(struct ifreq), where pointers have 8 bytes
 _SIOCGIFFLAGS, _SIOCSIFFLAGS = 0x8913, 0x8914  # <linux/sockios.h>
 _SIOCSIFMTU, _SIOCETHTOOL = 0x8922, 0x8946
@@ -177,30 +177,30 @@ _SET_CHECKSUM_OFFLOAD = (0x15, 0x17)  # on receiving, and on sending
 
 def bring_up(probe: socket.socket) -> None:
     """Bring the loopback interface up; requires `CAP_NET_ADMIN`."""
-    _ask(probe, _SIOCSIFFLAGS, struct.pack("H", _flags(probe) | _IFF_UP))
+    _ioctl(probe, _SIOCSIFFLAGS, struct.pack("H", _flags(probe) | _IFF_UP))
 
 
 def set_mtu(probe: socket.socket, mtu: int) -> None:
     """Set the loopback's MTU in bytes; requires `CAP_NET_ADMIN`."""
-    _ask(probe, _SIOCSIFMTU, struct.pack("i", mtu))
+    _ioctl(probe, _SIOCSIFMTU, struct.pack("i", mtu))
 
 
 def switch_offload_off(
-    probe: socket.socket, name: bytes = _NAME, *, checksums: bool = False
+    probe: socket.socket, name: bytes = _LOOPBACK, *, checksums: bool = False
 ) -> None:
     """Turn off an interface's segmentation offload, and optionally checksum offload."""
     for switch in _SET_OFFLOAD + (_SET_CHECKSUM_OFFLOAD if checksums else ()):
         value = array.array("I", [switch, 0])  # struct ethtool_value; 0 is off
-        _ask(probe, _SIOCETHTOOL, struct.pack("P", value.buffer_info()[0]), name)
+        _ioctl(probe, _SIOCETHTOOL, struct.pack("P", value.buffer_info()[0]), name)
 
 
 def _flags(probe: socket.socket) -> int:
-    (flags,) = struct.unpack_from("H", _ask(probe, _SIOCGIFFLAGS), 16)
+    (flags,) = struct.unpack_from("H", _ioctl(probe, _SIOCGIFFLAGS), 16)
     return int(flags)
 
 
-def _ask(
-    probe: socket.socket, request: int, value: bytes = b"", name: bytes = _NAME
+def _ioctl(
+    probe: socket.socket, request: int, value: bytes = b"", name: bytes = _LOOPBACK
 ) -> bytes:
     import fcntl  # not on Windows, which loads this module too
 
@@ -210,10 +210,14 @@ def _ask(
 
 # Probing whether this machine allows a private network, and raw sockets inside it.
 
-CHILD, PACKETS, RAW = "child process", "packet socket", "raw socket"
+STEP_CHILD, STEP_PACKET_SOCKET, STEP_RAW_SOCKET = (
+    "child process",
+    "packet socket",
+    "raw socket",
+)
 """Further steps of the probe: starting the child, and opening each socket type."""
 
-PROBE_S = 20.0
+PROBE_TIMEOUT_S = 20.0
 """Timeout of the probe, which takes about 0.2 s."""
 
 
@@ -228,30 +232,30 @@ def why_no_private_network() -> NetworkRefused | None:
         done = subprocess.run(
             command("p2pkit.cluster.processes.private"),
             capture_output=True,
-            timeout=PROBE_S,
+            timeout=PROBE_TIMEOUT_S,
             check=True,
         )
-        said = json.loads(done.stdout)
+        failure = json.loads(done.stdout)
     except (OSError, ValueError, subprocess.SubprocessError):
-        return NetworkRefused(CHILD, errno.ECHILD)
-    return NetworkRefused(said["step"], said["errno"]) if said else None
+        return NetworkRefused(STEP_CHILD, errno.ECHILD)
+    return NetworkRefused(failure["step"], failure["errno"]) if failure else None
 
 
 def main() -> None:
     """Run the probe: enter a private network, open sockets, print failures as JSON."""
-    said = {}
+    failure = {}
     try:
         enter_private_network()
         _try_sockets()
     except NetworkRefused as error:
-        said = {"step": error.step, "errno": error.number}
-    sys.stdout.write(json.dumps(said))
+        failure = {"step": error.step, "errno": error.number}
+    sys.stdout.write(json.dumps(failure))
 
 
 def _try_sockets() -> None:
     kinds = {
-        PACKETS: (socket.AF_PACKET, socket.SOCK_RAW, 0),
-        RAW: (socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW),
+        STEP_PACKET_SOCKET: (socket.AF_PACKET, socket.SOCK_RAW, 0),
+        STEP_RAW_SOCKET: (socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW),
     }
     for step, kind in kinds.items():
         try:
@@ -264,10 +268,10 @@ def socket_refused(family: int, error: OSError) -> TransportError:
     """Return the error for a socket that the system denied."""
     packets = family == getattr(socket, "AF_PACKET", None)
     what = "packet socket" if packets else "socket"
-    sentence = f"no {what} here: {error.strerror or error}"
+    reason = f"no {what} here: {error.strerror or error}"
     if error.errno in (errno.EPERM, errno.EACCES):
-        sentence += (
+        reason += (
             ". This requires root or CAP_NET_RAW, except in a cluster with "
             'network="private": see p2pkit doctor'
         )
-    return TransportError(sentence)
+    return TransportError(reason)

@@ -20,7 +20,7 @@ from p2pkit.cluster.processes import keeper
 from p2pkit.cluster.processes.launcher import Launcher
 from p2pkit.core import ClusterError, RequestTimeout, SpawnFailed
 
-ANSWER_S = 10.0
+SUPERVISOR_TIMEOUT_S = 10.0
 """Timeout for the supervisor to fork or open a socket; it needs milliseconds."""
 
 MAX_PROGRAMS = 256
@@ -43,7 +43,7 @@ class Programs:
             reason = f"{MAX_PROGRAMS} programs run in this cluster already: end some"
             raise ClusterError(reason)
         try:
-            channel, output = self._launcher.spawn().result(ANSWER_S)
+            channel, output = self._launcher.spawn().result(SUPERVISOR_TIMEOUT_S)
         except OSError as error:
             reason = f"no process can be started for {argv[0]}: {error.strerror}"
             raise SpawnFailed(reason) from error
@@ -63,10 +63,10 @@ class Programs:
 
 # An external program, started inside a cluster's network.
 
-START_S = 10.0
+START_TIMEOUT_S = 10.0
 """Timeout for starting a program's process; it may need longer to be ready."""
 
-END_S = 5.0
+EXIT_TIMEOUT_S = 5.0
 """How long ``with`` waits for a program to exit after SIGTERM."""
 
 TAIL_LINES = 12
@@ -98,22 +98,24 @@ class Spawned:
         self._process = process
         self.stdin = process.stdin if process else None
         self.stdout = process.stdout if process else None
-        self._channel, self._written = channel, Written(output)
-        self._heard = b""
+        self._channel, self._output = channel, OutputBuffer(output)
+        self._buffer = b""
         self._returncode: int | None = None
         self._failure = ""
         self._changed = threading.Condition()
         # The reader thread handles the reply, like all other input.
         order = {"argv": list(argv), "env": dict(env), "cwd": cwd}
-        self._tell(order | {"is_piped": self.stdin is not None})
+        self._send(order | {"is_piped": self.stdin is not None})
         self._thread = threading.Thread(
-            target=self._listen, name=f"p2pkit-{argv[0]}", daemon=True
+            target=self._read_loop, name=f"p2pkit-{argv[0]}", daemon=True
         )
         self._thread.start()
-        self._until(lambda: self.pid or self._returncode is not None, START_S)
+        self._wait_for(
+            lambda: self.pid or self._returncode is not None, START_TIMEOUT_S
+        )
         if not self.pid:
             self.close()
-            why = self._failure or (f"no response within {START_S:g} s")
+            why = self._failure or (f"no response within {START_TIMEOUT_S:g} s")
             reason = f"{argv[0]} did not start: {why}"
             raise SpawnFailed(reason)
 
@@ -131,7 +133,7 @@ class Spawned:
 
         Raises `RequestTimeout` on timeout; the program then keeps running.
         """
-        if not self._until(lambda: self._returncode is not None, timeout_s):
+        if not self._wait_for(lambda: self._returncode is not None, timeout_s):
             reason = f"{self.argv[0]} has not ended after {timeout_s:g} s{self._tail()}"
             raise RequestTimeout(reason)
         assert self._returncode is not None
@@ -139,11 +141,11 @@ class Spawned:
 
     def terminate(self) -> None:
         """Send SIGTERM to the program's process group."""
-        self._tell({"signal": int(signal.SIGTERM)})
+        self._send({"signal": int(signal.SIGTERM)})
 
     def kill(self) -> None:
         """Kill the program and all its descendants."""
-        self._tell({"signal": int(signal.SIGKILL)})
+        self._send({"signal": int(signal.SIGKILL)})
 
     def pause(self) -> None:
         """Send SIGSTOP to the program and all its descendants."""
@@ -156,16 +158,16 @@ class Spawned:
     def take_lines(self) -> list[str]:
         """Return the buffered output lines, and clear the buffer."""
         with self._changed:
-            lines = list(self._written.lines)
-            self._written.lines.clear()
+            lines = list(self._output.lines)
+            self._output.lines.clear()
         return lines
 
     def lines(self) -> list[str]:
         """Return the last 10,000 lines of output, without line endings."""
         with self._changed:
-            return list(self._written.lines)
+            return list(self._output.lines)
 
-    def wait_line(self, text: str, timeout_s: float = START_S) -> str:
+    def wait_line(self, text: str, timeout_s: float = START_TIMEOUT_S) -> str:
         """Wait for an output line that contains `text`, and return the first one.
 
         Raises `RequestTimeout` on timeout, and `ClusterError` if the program exits
@@ -173,11 +175,11 @@ class Spawned:
         """
         found: list[str] = []
 
-        def is_there() -> bool:
-            found[:] = [one for one in self._written.lines if text in one][:1]
-            return bool(found) or self._written.is_complete
+        def is_done() -> bool:
+            found[:] = [one for one in self._output.lines if text in one][:1]
+            return bool(found) or self._output.is_complete
 
-        if not self._until(is_there, timeout_s):
+        if not self._wait_for(is_done, timeout_s):
             reason = f"{self.argv[0]} has not written {text!r} in {timeout_s:g} s"
             raise RequestTimeout(reason + self._tail())
         if not found:
@@ -188,7 +190,7 @@ class Spawned:
     def close(self) -> None:
         """Kill the program and its descendants, and wait until they have exited."""
         self.kill()
-        self._thread.join(END_S)
+        self._thread.join(EXIT_TIMEOUT_S)
         for pipe in filter(None, (self.stdin, self.stdout)):
             pipe.close()
 
@@ -197,39 +199,40 @@ class Spawned:
 
     def __exit__(self, *error: object) -> None:
         self.terminate()
-        self._until(lambda: self._returncode is not None, END_S)
+        self._wait_for(lambda: self._returncode is not None, EXIT_TIMEOUT_S)
         self.close()
 
     def __repr__(self) -> str:
         state = "running" if self._returncode is None else f"ended: {self._returncode}"
         return f"<Spawned {' '.join(self.argv)!r}, process {self.pid}, {state}>"
 
-    def _until(self, condition: Any, timeout_s: float | None) -> bool:
+    def _wait_for(self, condition: Any, timeout_s: float | None) -> bool:
         with self._changed:
             return bool(self._changed.wait_for(condition, timeout_s))
 
     def _signal_all(self, number: signal.Signals) -> None:
         before = self._signals_done
-        self._tell({"signal": int(number)})
-        if not self._until(
-            lambda: self._signals_done > before or self._channel.fileno() < 0, START_S
+        self._send({"signal": int(number)})
+        if not self._wait_for(
+            lambda: self._signals_done > before or self._channel.fileno() < 0,
+            START_TIMEOUT_S,
         ):
-            reason = f"{self.argv[0]} was not sent {number.name} within {START_S:g} s"
+            reason = f"{self.argv[0]} was not sent {number.name} within {START_TIMEOUT_S:g} s"
             raise RequestTimeout(reason)
 
     def _tail(self) -> str:
         lines = self.lines()[-TAIL_LINES:]
         return "\n".join(["; it wrote:", *lines]) if lines else ""
 
-    def _tell(self, order: dict[str, Any]) -> None:
+    def _send(self, order: dict[str, Any]) -> None:
         with contextlib.suppress(OSError):  # the keeper and the program have exited
             self._channel.sendall(json.dumps(order).encode() + b"\n")
 
-    def _listen(self) -> None:
+    def _read_loop(self) -> None:
         """Read from the program and its keeper, in a thread, until the keeper exits."""
         with selectors.DefaultSelector() as selector:
-            selector.register(self._written, selectors.EVENT_READ, self._written.read)
-            selector.register(self._channel, selectors.EVENT_READ, self._hear)
+            selector.register(self._output, selectors.EVENT_READ, self._output.read)
+            selector.register(self._channel, selectors.EVENT_READ, self._read_events)
             while self._channel in {key.fileobj for key in selector.get_map().values()}:
                 for key, _ in selector.select():
                     with self._changed:
@@ -237,33 +240,35 @@ class Spawned:
                             selector.unregister(key.fileobj)
                         self._changed.notify_all()
         with self._changed:
-            self._written.close()
+            self._output.close()
             self._channel.close()
             self._changed.notify_all()
         if self._process is not None:
             self._process.wait()
 
-    def _hear(self) -> bool:
+    def _read_events(self) -> bool:
         """Read the keeper's events; return False on EOF."""
         try:
             data = self._channel.recv(1 << 16)
         except OSError:
             data = b""
-        *events, self._heard = (self._heard + data).split(b"\n")
+        *events, self._buffer = (self._buffer + data).split(b"\n")
         for event in map(json.loads, events):
             self.pid = event.get("pid", self.pid)
             self._failure = event.get("failed", "")
             self._signals_done += "signaled" in event
             if "ended" in event:
-                self._end(event["ended"])
+                self._on_exit(event["ended"])
         if not data:
             # A keeper exits last unless it was killed, which also kills the program.
             # Descendants may still hold the output pipe; they are no longer read.
-            self._end(-signal.SIGKILL if self._returncode is None else self._returncode)
+            self._on_exit(
+                -signal.SIGKILL if self._returncode is None else self._returncode
+            )
         return bool(data)
 
-    def _end(self, returncode: int) -> None:
-        self._written.drain()  # all of its output is in the pipe by now
+    def _on_exit(self, returncode: int) -> None:
+        self._output.drain()  # all of its output is in the pipe by now
         self._returncode = returncode
 
 
@@ -320,7 +325,7 @@ PIPE_BYTES = 1 << 20
 """Maximum capacity of a pipe, see ``fs.pipe-max-size``; the default is 64 KiB."""
 
 
-class Written:
+class OutputBuffer:
     """A non-blocking line reader for the descriptor `pipe`."""
 
     def __init__(self, pipe: int) -> None:
@@ -342,8 +347,8 @@ class Written:
         ending = b"\n" if self._part and not data else b""
         *lines, self._part = (self._part + data + ending).split(b"\n")
         for line in lines:
-            self._keep(self._keep_pieces(line).removesuffix(b"\r"))
-        self._part = self._keep_pieces(self._part)
+            self._append(self._split_overlong(line).removesuffix(b"\r"))
+        self._part = self._split_overlong(self._part)
         self.is_complete = not data
         return bool(data)
 
@@ -358,12 +363,12 @@ class Written:
         self.is_complete = True
         os.close(self._pipe)
 
-    def _keep_pieces(self, line: bytes) -> bytes:
+    def _split_overlong(self, line: bytes) -> bytes:
         """Store full-length chunks of an overlong line; return the remainder."""
         while len(line) > MAX_LINE_BYTES:
-            self._keep(line[:MAX_LINE_BYTES])
+            self._append(line[:MAX_LINE_BYTES])
             line = line[MAX_LINE_BYTES:]
         return line
 
-    def _keep(self, line: bytes) -> None:
+    def _append(self, line: bytes) -> None:
         self.lines.append(line.decode(errors="replace"))

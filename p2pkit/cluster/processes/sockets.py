@@ -12,7 +12,7 @@ from p2pkit.cluster.processes.wire import Handover
 HEARTBEAT_MS = 2_000
 """Time between two heartbeats on a control connection."""
 
-SILENCE_MS = 30_000
+HEARTBEAT_TIMEOUT_MS = 30_000
 """Heartbeat timeout of a control connection. A host detects its controller's death at
 once through a pipe; this covers a hung connection, and is long enough that a controller
 stopped in a debugger keeps its cluster."""
@@ -49,13 +49,13 @@ def connect_dealer(
     dealer.curve_publickey = handover.public_key.encode()
     dealer.curve_secretkey = handover.secret_key.encode()
     dealer.heartbeat_ivl = HEARTBEAT_MS
-    dealer.heartbeat_timeout = dealer.heartbeat_ttl = SILENCE_MS
+    dealer.heartbeat_timeout = dealer.heartbeat_ttl = HEARTBEAT_TIMEOUT_MS
     dealer.sndhwm = dealer.rcvhwm = MAX_IN_FLIGHT
     dealer.connect(handover.endpoint)
     return dealer
 
 
-class DoorKeeper:
+class Authenticator:
     """Authenticates connections: admits only peers with the cluster's key."""
 
     def __init__(self, context: zmq.Context[Any], public_key: str) -> None:

@@ -9,7 +9,7 @@ It may enter a private network before it forks anything; the hosts, external pro
 and the sockets that it opens on request are then all inside.
 
 The controller sends it JSON lines on the socket that is its stdin, see
-`launcher.Orders`.
+`launcher.SupervisorClient`.
 """
 
 from __future__ import annotations
@@ -32,15 +32,15 @@ import msgspec
 from p2pkit.cluster.processes.keeper import (
     adopt_orphans,
     die_with_parent,
-    end_all,
-    keep,
+    kill_descendants,
+    run_keeper,
 )
 from p2pkit.cluster.processes.private import NetworkRefused, enter_private_network
 from p2pkit.cluster.processes.wire import Handover
 from p2pkit.core.driver import CLUSTER_FOLDER
 from p2pkit.net.node import open_socket
 
-LOOK_S = 1.0
+PARENT_POLL_S = 1.0
 """Interval for checking that the parent is alive, in case another process has inherited
 the other end of the control socket and keeps it open."""
 
@@ -62,7 +62,7 @@ class Supervisor:
         self.handover: Handover | None = None
         self.life_line = -1
         self.folder = ""
-        self.was_told = False
+        self.is_clean_exit = False
 
     def run(self) -> None:
         """Serve until the controller says to end, or exits."""
@@ -72,7 +72,7 @@ class Supervisor:
             selector.register(self.control, selectors.EVENT_READ)
             selector.register(self.woken, selectors.EVENT_READ)
             while os.getppid() == self.parent:
-                ready = {key.fileobj for key, _ in selector.select(LOOK_S)}
+                ready = {key.fileobj for key, _ in selector.select(PARENT_POLL_S)}
                 if self.woken in ready:
                     self._reap()
                 if self.control in ready and not self._read():
@@ -80,16 +80,18 @@ class Supervisor:
 
     def end(self) -> None:
         """Kill all descendants, and remove the folder if the controller died."""
-        end_all({*self.pids, *self.keepers})
-        if self.folder and not self.was_told:
+        kill_descendants({*self.pids, *self.keepers})
+        if self.folder and not self.is_clean_exit:
             shutil.rmtree(self.folder, ignore_errors=True)
 
     def _read(self) -> bool:
         data = self.control.recv(1 << 16)
         *lines, self.buffer = (self.buffer + data).split(b"\n")
-        return all([self._obey(msgspec.json.decode(line)) for line in lines] + [data])
+        return all(
+            [self._execute(msgspec.json.decode(line)) for line in lines] + [data]
+        )
 
-    def _obey(self, order: dict[str, Any]) -> bool:
+    def _execute(self, order: dict[str, Any]) -> bool:
         match order["do"]:
             case "prepare":
                 self._prepare(order)
@@ -101,7 +103,7 @@ class Supervisor:
             case "spawn":
                 self._spawn()
             case "end":
-                self.was_told = True
+                self.is_clean_exit = True
                 return False
             case name:
                 self._signal(order["host"], getattr(signal, SIGNALS[name]))
@@ -119,14 +121,14 @@ class Supervisor:
             importlib.import_module(name)
         gc.collect()
         gc.freeze()  # so that a host's collector does not touch, and copy, our pages
-        said = {}
+        reply = {}
         if order["network"] == "private":
             # Last, because inside even root cannot read other users' private files.
             try:
                 enter_private_network()
             except NetworkRefused as error:
-                said = {"step": error.step, "errno": error.number}
-        self._answer(said)
+                reply = {"step": error.step, "errno": error.number}
+        self._answer(reply)
 
     def _open(self, family: int, kind: int, proto: int) -> None:
         try:
@@ -137,37 +139,41 @@ class Supervisor:
 
     def _spawn(self) -> None:
         """Fork a keeper; the controller sends it the program to start directly."""
-        us = os.getpid()
+        own_pid = os.getpid()
         try:
             ours, theirs = socket.socketpair()
             with ours, theirs, _pipe() as (output, written):
                 if (pid := os.fork()) == 0:
                     os.close(output)
-                    self._become(lambda: keep(theirs, written, us), ours)
+                    self._run_in_child(
+                        lambda: run_keeper(theirs, written, own_pid), ours
+                    )
                 self.keepers.add(pid)
                 self._answer({}, [ours.fileno(), output])
         except OSError as error:
             self._answer({"errno": error.errno or errno.EIO})
 
     def _launch(self, host: int, generation: int) -> None:
-        us = os.getpid()
+        own_pid = os.getpid()
         try:
             pid = os.fork()
         except OSError as error:
-            self._tell({"dead": host, "generation": generation, "why": str(error)})
+            self._report({"dead": host, "generation": generation, "why": str(error)})
             return
         if pid == 0:
-            self._become(lambda: self._be_host(host, generation, us))
+            self._run_in_child(lambda: self._run_host(host, generation, own_pid))
         self.pids[pid] = host, generation
 
-    def _be_host(self, host: int, generation: int, supervisor: int) -> None:
+    def _run_host(self, host: int, generation: int, supervisor: int) -> None:
         die_with_parent(supervisor)
         from p2pkit.cluster.processes.host import serve
 
         assert self.handover is not None
         serve(self.handover, f"{host}.{generation}".encode(), self.life_line)
 
-    def _become(self, life: Callable[[], None], *others: socket.socket) -> NoReturn:
+    def _run_in_child(
+        self, target: Callable[[], None], *others: socket.socket
+    ) -> NoReturn:
         """Run a function in the newly forked child, then exit."""
         status = 1
         try:
@@ -175,7 +181,7 @@ class Supervisor:
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
             for one in (self.control, self.wake, self.woken, *others):
                 one.close()
-            life()
+            target()
             status = 0
         except BaseException:  # noqa: BLE001  # the log is all that is left of it
             sys.excepthook(*sys.exc_info())
@@ -187,7 +193,9 @@ class Supervisor:
         for pid in [one for one, (owner, _) in self.pids.items() if owner == host]:
             os.kill(pid, number)
             if number == signal.SIGSTOP:
-                self._heed(*os.waitpid(pid, os.WUNTRACED))  # wait until it has stopped
+                self._on_child_status(
+                    *os.waitpid(pid, os.WUNTRACED)
+                )  # wait until it has stopped
         self._answer({})
 
     def _reap(self) -> None:
@@ -198,26 +206,26 @@ class Supervisor:
                 pid, status = os.waitpid(-1, os.WNOHANG)
                 if pid == 0:
                     return
-                self._heed(pid, status)
+                self._on_child_status(pid, status)
 
-    def _heed(self, pid: int, status: int) -> None:
+    def _on_child_status(self, pid: int, status: int) -> None:
         if os.WIFSTOPPED(status):
             return
         self.keepers.discard(pid)
         if pid in self.pids:  # not a keeper or an adopted orphan
             host, generation = self.pids.pop(pid)
-            why = _how_it_ended(os.waitstatus_to_exitcode(status))
-            self._tell({"dead": host, "generation": generation, "why": why})
+            why = _describe_exit(os.waitstatus_to_exitcode(status))
+            self._report({"dead": host, "generation": generation, "why": why})
 
-    def _answer(self, said: dict[str, Any], files: Sequence[int] = ()) -> None:
-        line = msgspec.json.encode({"answer": said | {"files": len(files)}}) + b"\n"
+    def _answer(self, reply: dict[str, Any], files: Sequence[int] = ()) -> None:
+        line = msgspec.json.encode({"answer": reply | {"files": len(files)}}) + b"\n"
         if files:
             # A blocking socket sends a short line whole, with its descriptors.
             socket.send_fds(self.control, [line], files)
         else:
             self.control.sendall(line)
 
-    def _tell(self, event: dict[str, Any]) -> None:
+    def _report(self, event: dict[str, Any]) -> None:
         self.control.sendall(msgspec.json.encode(event) + b"\n")
 
 
@@ -231,7 +239,7 @@ def _pipe() -> Iterator[tuple[int, int]]:
             os.close(one)
 
 
-def _how_it_ended(code: int) -> str:
+def _describe_exit(code: int) -> str:
     if code >= 0:
         return f"it ended with exit status {code}"
     try:
@@ -249,11 +257,11 @@ def raise_file_limit() -> None:
     import resource
 
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    for most in (hard, *FILE_LIMITS):  # macOS reports "unlimited" but rejects it
-        if most != hard and most <= soft:
+    for limit in (hard, *FILE_LIMITS):  # macOS reports "unlimited" but rejects it
+        if limit != hard and limit <= soft:
             return
         with contextlib.suppress(ValueError, OSError):
-            resource.setrlimit(resource.RLIMIT_NOFILE, (most, hard))
+            resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
             return
 
 

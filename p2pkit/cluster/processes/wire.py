@@ -40,8 +40,8 @@ def pack_error(call: int, error: BaseException) -> bytes:
         data = pack_reply("failed", call, error)
         unpack(unpack(data)[2])  # some errors pickle but cannot be unpickled
     except Exception:  # noqa: BLE001  # whatever a student's error class raises
-        sentence = ClusterError(f"{type(error).__name__}: {error}")
-        data = pack_reply("failed", call, sentence)
+        fallback = ClusterError(f"{type(error).__name__}: {error}")
+        data = pack_reply("failed", call, fallback)
     return data
 
 
@@ -74,7 +74,7 @@ def _sendable(record: Record) -> Record:
     return record
 
 
-def pack_news(news: bytes) -> bytes:
+def pack_update(news: bytes) -> bytes:
     """Pack an update of a host's nodes, see `cluster.live.telemetry`."""
     return pack_reply("news", 0, news)
 
@@ -84,9 +84,9 @@ def unpack_value(kind: str, inner: bytes) -> tuple[str, Any]:
     try:
         return kind, unpack(inner)
     except Exception as error:  # noqa: BLE001  # whatever a student's class raises
-        sentence = (
+        reason = (
             "a value from a host process cannot be unpickled "
             f"({type(error).__name__}: {error}): return plain values from methods, "
             "and start a new cluster after reloading a module"
         )
-        return "failed", ClusterError(sentence)
+        return "failed", ClusterError(reason)

@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
-from p2pkit.cluster.options import Options, whole
+from p2pkit.cluster.options import Options, require_int
 from p2pkit.cluster.processes.addresses import MAX_PORT, NETS, Addresses
 from p2pkit.core import Address, ClusterError, brief
-from p2pkit.faults.nat import KINDS, TIMEOUT_S, Home
+from p2pkit.faults.nat import KINDS, MAPPING_TIMEOUT_S, Home
 
 if TYPE_CHECKING:
     from p2pkit.protocols.traversal import TraversalConfig
 
-PUBLIC = "198.18"
+PUBLIC_PREFIX = "198.18"
 """The cluster's public network: a /16 reserved for benchmarks (RFC 2544)."""
 
-MAX_AT_HOME, RENDEZVOUS_NODES = 250, 128
+MAX_NODES_PER_NAT, RENDEZVOUS_NODES = 250, 128
 
 
 class Router(NamedTuple):
@@ -36,7 +36,7 @@ class Router(NamedTuple):
 
     kind: str
     nodes: int | Iterable[int]
-    timeout_s: int = TIMEOUT_S
+    timeout_s: int = MAPPING_TIMEOUT_S
 
 
 Placement = Mapping[str, float | Iterable[int]] | Iterable[Router] | Router
@@ -72,12 +72,12 @@ class Layout(Addresses):
         if index in self.places:
             return self.places[index][1]
         host, port = super().of(index)
-        return f"{PUBLIC}.{host.split('.', 2)[2]}", port
+        return f"{PUBLIC_PREFIX}.{host.split('.', 2)[2]}", port
 
     @property
     def network(self) -> str:
         """The network of the public nodes and of the NATs' public addresses."""
-        return f"{PUBLIC}.0.0/16"
+        return f"{PUBLIC_PREFIX}.0.0/16"
 
     @property
     def facts(self) -> dict[str, Any]:
@@ -97,11 +97,11 @@ class Layout(Addresses):
         if kind not in KINDS:
             reason = f"a router is one of {', '.join(KINDS)}, not {brief(router.kind)}"
             raise ClusterError(reason)
-        if not 1 <= whole("a router's timeout_s", router.timeout_s) <= 86_400:
+        if not 1 <= require_int("a router's timeout_s", router.timeout_s) <= 86_400:
             reason = f"a router's timeout_s is 1 to 86,400, not {router.timeout_s}"
             raise ClusterError(reason)
         nodes = _indexes(router.nodes, size)
-        most = min(MAX_AT_HOME, MAX_PORT + 1 - (self.port or 0))
+        most = min(MAX_NODES_PER_NAT, MAX_PORT + 1 - (self.port or 0))
         if not 1 <= len(nodes) <= most:
             reason = f"a router has 1 to {most} nodes behind it, not {len(nodes)}"
             raise ClusterError(reason)
@@ -130,13 +130,13 @@ def _traversal(wanted: Any, public: list[Address]) -> TraversalConfig | None:
     if not rendezvous:
         reason = "all nodes are behind routers: leave one public, where the others meet"
         raise ClusterError(reason)
-    other = config.other or f"{PUBLIC}.255.1:{rendezvous[0][1] % 65_535 + 1}"
+    other = config.other or f"{PUBLIC_PREFIX}.255.1:{rendezvous[0][1] % 65_535 + 1}"
     return TraversalConfig.of(config, rendezvous=rendezvous, other=other)
 
 
 def _routers(wanted: Any, size: int) -> list[Router]:
     if isinstance(wanted, Mapping):
-        return list(_one_each(wanted, size))
+        return list(_router_per_node(wanted, size))
     is_many = isinstance(wanted, Iterable) and not isinstance(wanted, Router)
     found = list(wanted) if is_many else [wanted]
     if not all(isinstance(one, Router) for one in found):
@@ -148,7 +148,7 @@ def _routers(wanted: Any, size: int) -> list[Router]:
     return found
 
 
-def _one_each(wanted: Mapping[str, Any], size: int) -> Iterator[Router]:
+def _router_per_node(wanted: Mapping[str, Any], size: int) -> Iterator[Router]:
     """Yield one router per node; fractions take the last nodes that have none."""
     free = dict.fromkeys(range(size))
     shares = {k: v for k, v in wanted.items() if not isinstance(v, Iterable)}
@@ -174,7 +174,8 @@ def _one_each(wanted: Mapping[str, Any], size: int) -> Iterator[Router]:
 def _indexes(nodes: Any, size: int) -> list[int]:
     is_many = isinstance(nodes, Iterable) and not isinstance(nodes, str)
     found = [
-        whole("a node behind a router", one) for one in (nodes if is_many else [nodes])
+        require_int("a node behind a router", one)
+        for one in (nodes if is_many else [nodes])
     ]
     for one in found:
         if not -size <= one < size:

@@ -26,7 +26,7 @@ import msgspec
 
 from p2pkit.cluster.processes.private import (
     CLONE_NEWNET,
-    PROBE_S,
+    PROBE_TIMEOUT_S,
     call_libc,
     enter_private_network,
 )
@@ -34,18 +34,18 @@ from p2pkit.core import ClusterError, P2PError, TransportError
 from p2pkit.core.driver import command
 from p2pkit.faults.nat import Home
 
-HERE = "/proc/thread-self/ns/net"
+CURRENT_NAMESPACE = "/proc/thread-self/ns/net"
 PROBE = "--probe"
 PACKAGES = {"ip": "iproute2", "nft": "nftables", "nsenter": "util-linux"}
 
-LINK = "address 02:00:00:00:00:01 arp off up"
+LINK_OPTIONS = "address 02:00:00:00:00:01 arp off up"
 """Both ends of a veth pair share a MAC address and need no ARP. All namespaces share
 the ARP table, which holds only 1,024 entries on most machines."""
 
 GATEWAY = "198.19.0.1"
 """The routers' next hop; without ARP, no interface needs to have this address."""
 
-AT_ONCE = 8
+BUILD_THREADS = 8
 """Routers built concurrently; most of the time is spent waiting for the kernel."""
 
 RULES = """
@@ -73,7 +73,7 @@ table ip router {{
     }}
 }}
 """
-LET_IN = {
+INBOUND_RULES = {
     "full-cone": 'iifname "wan" dnat to udp dport map @hosts',
     "address-restricted": (
         'iifname "wan" udp dport . ip saddr @called dnat to udp dport map @hosts'
@@ -85,11 +85,11 @@ LET_IN = {
 def rules(home: Home) -> str:
     """Return the nftables rules of a router."""
     ports = "fully-random" if home.kind == "symmetric" else ""
-    let_in = LET_IN.get(home.kind, "")
+    let_in = INBOUND_RULES.get(home.kind, "")
     return RULES.format(timeout_s=home.timeout_s, ports=ports, let_in=let_in)
 
 
-def program(name: str) -> str:
+def find_program(name: str) -> str:
     """Return the path of a program; an ordinary user's PATH often lacks sbin."""
     found = shutil.which(name) or shutil.which(name, path="/usr/sbin:/sbin")
     if found is None:
@@ -105,9 +105,11 @@ def why_no_routers() -> str:
     """
     try:
         for name in PACKAGES:
-            program(name)
+            find_program(name)
         probe = [*command(__name__), PROBE]
-        done = subprocess.run(probe, capture_output=True, text=True, timeout=PROBE_S)
+        done = subprocess.run(
+            probe, capture_output=True, text=True, timeout=PROBE_TIMEOUT_S
+        )
     except (ClusterError, OSError, subprocess.TimeoutExpired) as error:
         return str(error)
     if done.returncode:
@@ -116,11 +118,11 @@ def why_no_routers() -> str:
 
 
 @contextmanager
-def entered(namespace: str) -> Iterator[None]:
+def in_namespace(namespace: str) -> Iterator[None]:
     """Switch this thread to a network namespace inside the ``with`` block."""
     with ExitStack() as stack:
         try:
-            back = stack.enter_context(open(HERE, "rb"))
+            back = stack.enter_context(open(CURRENT_NAMESPACE, "rb"))
             with open(namespace, "rb") as there:
                 call_libc("setns", there.fileno(), CLONE_NEWNET)
         except OSError as error:
@@ -144,16 +146,16 @@ def main() -> None:
     except (OSError, P2PError) as error:
         sys.exit(str(error))
     (folder / "built").write_bytes(msgspec.json.encode([home for _, home in built]))
-    with socket.create_server(str(folder / "door"), family=socket.AF_UNIX) as door:
+    with socket.create_server(str(folder / "door"), family=socket.AF_UNIX) as server:
         os.write(1, b"routers are up\n")
         while True:
-            with suppress(OSError, ValueError), door.accept()[0] as asker:
-                router, _ = built[int(asker.recv(16))]
+            with suppress(OSError, ValueError), server.accept()[0] as client:
+                router, _ = built[int(client.recv(16))]
                 with (
-                    entered(router),
+                    in_namespace(router),
                     socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as sock,
                 ):
-                    socket.send_fds(asker, [b"+"], [sock.fileno()])
+                    socket.send_fds(client, [b"+"], [sock.fileno()])
 
 
 def _build(homes: list[Home], network: str) -> list[tuple[str, str]]:
@@ -167,56 +169,56 @@ def _build(homes: list[Home], network: str) -> list[tuple[str, str]]:
     for number, (home, (router, _)) in enumerate(zip(homes, built, strict=True)):
         lines += [
             f"link add r{number} type veth peer name wan netns {router}",
-            f"link set r{number} {LINK}",
+            f"link set r{number} {LINK_OPTIONS}",
             f"route add {home.outside} dev r{number} table local",
         ]
     run_script("ip", "-batch", *lines)
-    with ThreadPoolExecutor(AT_ONCE) as pool:
-        list(pool.map(partial(_wire, network), homes, built))
+    with ThreadPoolExecutor(BUILD_THREADS) as pool:
+        list(pool.map(partial(_configure_router, network), homes, built))
     return built
 
 
-def _wire(network: str, home: Home, namespaces: tuple[str, str]) -> None:
+def _configure_router(network: str, home: Home, namespaces: tuple[str, str]) -> None:
     router, inside = namespaces
     gateway = home.inside[0][0].rpartition(".")[0] + ".1"
-    with entered(router):
+    with in_namespace(router):
         _prepare(ip_forward=1)
         run_script("nft", "-f", rules(home))
         for name in ("udp_timeout", "udp_timeout_stream"):
-            _set(f"netfilter/nf_conntrack_{name}", home.timeout_s)
+            _set_sysctl(f"netfilter/nf_conntrack_{name}", home.timeout_s)
         run_script(
             "ip", "-batch",
             f"link add lan type veth peer name eth0 netns {inside}",
-            f"link set lan {LINK}",
-            f"link set wan {LINK}",
+            f"link set lan {LINK_OPTIONS}",
+            f"link set wan {LINK_OPTIONS}",
             f"address add {gateway}/24 dev lan",
             f"address add {home.outside} dev wan",
             f"route add {network} via {GATEWAY} dev wan onlink",
         )  # fmt: skip
-    with entered(inside):
+    with in_namespace(inside):
         _prepare(ip_forward=0)
         run_script(
             "ip", "-batch",
             "link set lo up",
-            f"link set eth0 {LINK}",
+            f"link set eth0 {LINK_OPTIONS}",
             *(f"address add {host}/24 dev eth0" for host, _ in home.inside),
             f"route add {network} via {gateway}",
         )  # fmt: skip
 
 
 def _new_namespace() -> str:
-    with entered(HERE):
+    with in_namespace(CURRENT_NAMESPACE):
         call_libc("unshare", CLONE_NEWNET)
-        return f"/proc/{os.getpid()}/fd/{os.open(HERE, os.O_RDONLY)}"
+        return f"/proc/{os.getpid()}/fd/{os.open(CURRENT_NAMESPACE, os.O_RDONLY)}"
 
 
 def _prepare(ip_forward: int) -> None:
-    _set("ipv4/ip_forward", ip_forward)
+    _set_sysctl("ipv4/ip_forward", ip_forward)
     with suppress(FileNotFoundError):  # its traffic would clutter every capture
-        _set("ipv6/conf/default/disable_ipv6", 1)
+        _set_sysctl("ipv6/conf/default/disable_ipv6", 1)
 
 
-def _set(name: str, value: int) -> None:
+def _set_sysctl(name: str, value: int) -> None:
     try:
         Path("/proc/sys/net", name).write_text(str(value))
     except OSError as error:
@@ -231,7 +233,7 @@ def _set(name: str, value: int) -> None:
 
 def run_script(name: str, option: str, *lines: str) -> None:
     """Run ``ip`` or ``nft`` on a script, in this thread's network namespace."""
-    argv, script = [program(name), option, "-"], "\n".join(lines) + "\n"
+    argv, script = [find_program(name), option, "-"], "\n".join(lines) + "\n"
     done = subprocess.run(argv, input=script, capture_output=True, text=True)
     if done.returncode:
         reason = f"{name} says: {done.stderr.strip()}"

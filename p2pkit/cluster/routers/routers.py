@@ -12,10 +12,10 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from p2pkit.cluster.hosts import COMMAND_S
-from p2pkit.cluster.packets.capture import LIMIT_BYTES, packets_at
+from p2pkit.cluster.hosts import COMMAND_TIMEOUT_S
+from p2pkit.cluster.packets.capture import DEFAULT_LIMIT_BYTES, packets_at
 from p2pkit.cluster.routers.layout import Layout
-from p2pkit.cluster.routers.namespaces import program
+from p2pkit.cluster.routers.namespaces import find_program
 from p2pkit.cluster.run import Run
 from p2pkit.core import Address, CaptureError, ClusterError, Tally
 from p2pkit.core.driver import command
@@ -65,7 +65,7 @@ class Routers:
         self._namespaces: list[str] = []  # of each home, on sockets
         run.addresses = layout
         if config is not None:
-            run.on_wire = traversing(run.task.protocol_class, config)
+            run.wire_class = traversing(run.task.protocol_class, config)
 
     def __repr__(self) -> str:
         kinds = Counter(home.kind for home in self._layout.homes)
@@ -73,7 +73,7 @@ class Routers:
 
     def kind(self, node: int | str) -> str:
         """Return the kind of NAT that a node is behind, or ``public``."""
-        place = self._layout.places.get(self._run.seat_at(node).index)
+        place = self._layout.places.get(self._run.record_of(node).index)
         return self._layout.homes[place[0]].kind if place else "public"
 
     def discover(self, node: int | str, server: Address | None = None) -> Discovered:
@@ -81,36 +81,38 @@ class Routers:
 
         It queries the first rendezvous node, or `server`.
         """
-        found: Discovered = self._ask(
+        found: Discovered = self._call_traversal(
             node, "discover", server or self._layer.rendezvous[0]
         )
         return found
 
     def path(self, node: int | str, peer: int | str) -> str:
         """Have a node reach a peer; return ``direct``, ``relayed`` or ``none``."""
-        way: str = self._ask(node, "path", self._run.seat_at(peer).address)
+        way: str = self._call_traversal(node, "path", self._run.record_of(peer).address)
         return way
 
     def traffic(self) -> Traffic:
         """Return the direct and relayed traffic, and the overhead of traversal."""
         sent = {name: Tally() for name in PURPOSES}
         relays = {}
-        for seat in [one for one in self._run.seats if one.state == "alive"]:
-            tallies, clients = self._ask(seat.index, "report")
+        for record in [one for one in self._run.records if one.state == "alive"]:
+            tallies, clients = self._call_traversal(record.index, "report")
             for name, one in tallies.items():
                 sent[name].messages += one.messages
                 sent[name].payload_bytes += one.payload_bytes
             if clients:
-                relays[seat.name] = clients
+                relays[record.name] = clients
         return Traffic(sent, relays)
 
     @contextmanager
     def capture(self, node: int | str) -> Iterator[Sides]:
         """Capture on both sides of a node's router, until the block ends."""
-        home, sides = self._home(node), Sides(packets_at(None), packets_at(None))
+        home, sides = self._nat_index(node), Sides(packets_at(None), packets_at(None))
         with ExitStack() as stack:
             recordings = [
-                stack.enter_context(closing(self._record(home, interface, packets)))
+                stack.enter_context(
+                    closing(self._open_recording(home, interface, packets))
+                )
                 for interface, packets in zip(("lan", "wan"), sides, strict=True)
             ]
             for one in recordings:
@@ -125,17 +127,19 @@ class Routers:
     def behind(self, node: int | str, argv: Sequence[str]) -> list[str]:
         """Return a command for `Cluster.spawn` that runs `argv` behind a node's NAT."""
         return [
-            program("nsenter"),
-            f"--net={self._namespaces[self._home(node)]}",
+            find_program("nsenter"),
+            f"--net={self._namespaces[self._nat_index(node)]}",
             *argv,
         ]
 
     @property
     def outsides(self) -> dict[Address, str]:
         """The names of NATed nodes by public address, assuming port preservation."""
-        homes, seats = self._layout.homes, self._run.seats
+        homes, records = self._layout.homes, self._run.records
         places = self._layout.places.items()
-        return {(homes[home].outside, at[1]): seats[i].name for i, (home, at) in places}
+        return {
+            (homes[home].outside, at[1]): records[i].name for i, (home, at) in places
+        }
 
     def open(self) -> None:
         """Build the NATs and notify the hosts, before the nodes start."""
@@ -143,19 +147,19 @@ class Routers:
         if self._folder is not None:
             self._build(self._folder)
         for host in range(run.carrier.hosts):
-            self._tell(host)
-        run.on_revived.append(self._tell)
-        run.newsroom.names.node_at = Internet(self._layout.homes).node_at
+            self._configure_host(host)
+        run.on_host_restart.append(self._configure_host)
+        run.frame_builder.names.node_at = Internet(self._layout.homes).node_at
 
     def _build(self, folder: Path) -> None:
         homes, network = self._layout.homes, self._layout.network
         for name in ("ip", "nft"):
-            program(name)
+            find_program(name)
         (folder / "homes").write_bytes(msgspec.json.encode(homes))
         argv = [*command("p2pkit.cluster.routers.namespaces"), str(folder), network]
         builder = self._run.carrier.spawn(argv, None, str(folder))
         try:
-            builder.wait_line("routers are up", COMMAND_S + len(homes))
+            builder.wait_line("routers are up", COMMAND_TIMEOUT_S + len(homes))
         except ClusterError as error:
             reason = (
                 f"this machine builds no routers ({' '.join(builder.lines())}): they "
@@ -164,7 +168,7 @@ class Routers:
             raise ClusterError(reason) from error
         self._namespaces = msgspec.json.decode((folder / "built").read_bytes())
 
-    def _tell(self, host: int) -> None:
+    def _configure_host(self, host: int) -> None:
         homes, ask = self._layout.homes, self._run.hosts.request
         ask(host, "route", homes, self._layout.public, self._config)
         if self._folder is not None:
@@ -175,34 +179,34 @@ class Routers:
                 {at: path for home, path in pairs for at, _ in home.inside},
             )
 
-    def _record(self, home: int, interface: str, packets: Packets) -> Recording:
-        with socket.socket(socket.AF_UNIX) as door:
-            door.settimeout(COMMAND_S)
-            door.connect(f"{self._folder}/door")
-            door.sendall(b"%d" % home)
-            files = socket.recv_fds(door, 1, 1)[1]
+    def _open_recording(self, home: int, interface: str, packets: Packets) -> Recording:
+        with socket.socket(socket.AF_UNIX) as client:
+            client.settimeout(COMMAND_TIMEOUT_S)
+            client.connect(f"{self._folder}/door")
+            client.sendall(b"%d" % home)
+            files = socket.recv_fds(client, 1, 1)[1]
         if not files:
             reason = "this machine gives no packet socket: use cluster.capture()"
             raise CaptureError(reason)
         sock = socket.socket(fileno=files[0])
-        packets.protocol = self._run.on_wire
+        packets.protocol = self._run.wire_class
         packets.path.write_bytes(pcapng.section() + pcapng.interface(interface))
-        recording = Recording(sock, packets.path, interface, {}, LIMIT_BYTES)
+        recording = Recording(sock, packets.path, interface, {}, DEFAULT_LIMIT_BYTES)
         # Unlike a loopback, a veth shows each packet only once.
         sock.setsockopt(ring.SOL_PACKET, ring.PACKET_IGNORE_OUTGOING, 0)
         return recording
 
-    def _home(self, node: int | str) -> int:
-        seat = self._run.seat_at(node)
+    def _nat_index(self, node: int | str) -> int:
+        record = self._run.record_of(node)
         if self._folder is None:
             reason = (
                 'virtual time has no packets and no programs: use network="private"'
             )
             raise ClusterError(reason)
-        if seat.index not in self._layout.places:
-            reason = f"{seat.name} is public: name a node that is behind a router"
+        if record.index not in self._layout.places:
+            reason = f"{record.name} is public: name a node that is behind a router"
             raise ClusterError(reason)
-        return self._layout.places[seat.index][0]
+        return self._layout.places[record.index][0]
 
     @property
     def _layer(self) -> TraversalConfig:
@@ -211,12 +215,15 @@ class Routers:
             raise ClusterError(reason)
         return self._config
 
-    def _ask(self, node: int | str, what: str, *args: Any) -> Any:
-        seat, limit_s = self._run.seat_at(node), COMMAND_S + self._layer.timeout_s
-        if seat.state != "alive":
-            reason = f"{seat.name} is {seat.state}: ask a node that is alive"
+    def _call_traversal(self, node: int | str, what: str, *args: Any) -> Any:
+        record, limit_s = (
+            self._run.record_of(node),
+            COMMAND_TIMEOUT_S + self._layer.timeout_s,
+        )
+        if record.state != "alive":
+            reason = f"{record.name} is {record.state}: ask a node that is alive"
             raise ClusterError(reason)
         verb = f"traversal_{what}"
         return self._run.hosts.request(
-            seat.host, "call", seat.name, verb, args, {}, timeout_s=limit_s
+            record.host, "call", record.name, verb, args, {}, timeout_s=limit_s
         )

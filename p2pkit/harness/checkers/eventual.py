@@ -79,7 +79,7 @@ def set_keeps_elements(calls: Sequence[Call], add: str, settled_s: float) -> Ver
         )
         proof = {id(x): x for x in (adds[first], due[first], lost[first])}
         return violation(claim, len(due) - len(lost), len(due), what, *proof.values())
-    if gap := _unread(calls, settled_s):
+    if gap := _missing_final_read(calls, settled_s):
         return Verdict(claim, 0, 0, gap)
     return Verdict(claim, len(due), len(due), "" if due else "No value was added.")
 
@@ -122,7 +122,7 @@ def counter_adds_up(calls: Sequence[Call], settled_s: float) -> Verdict:
             f"{brief([one.result for one in reads])}:"
         )
         return violation(claim, len(reads) - len(wrong), len(reads), what, wrong[0])
-    if gap := _unread(calls, settled_s):
+    if gap := _missing_final_read(calls, settled_s):
         return Verdict(claim, 0, 0, gap)
     if not any(deltas):
         return Verdict(claim, 0, 0, "No change of the counter was acknowledged.")
@@ -150,7 +150,7 @@ def _final_reads(calls: Sequence[Call], settled_s: float) -> list[Call]:
     return [one for one in succeeded(calls, "read") if one.began_s >= settled_s]
 
 
-def _unread(calls: Sequence[Call], settled_s: float) -> str:
+def _missing_final_read(calls: Sequence[Call], settled_s: float) -> str:
     """Describe a node that answered none of its final reads; "" if all did."""
     answered = {one.node for one in _final_reads(calls, settled_s)}
     for call in calls:

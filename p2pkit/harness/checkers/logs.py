@@ -36,7 +36,7 @@ def logs_are_consistent(
     """
     logs = _Logs(calls)
     anomalies = chain(
-        logs.conflicts, logs.unsent(), logs.disorder(client), logs.overcommitted()
+        logs.conflicts, logs.unsent(), logs.out_of_order(client), logs.overcommitted()
     )
     if found := next(anomalies, None):
         return violation(CLAIM, 0, 1, *found)
@@ -74,22 +74,22 @@ def _delivered(sends: Sequence[Call], polls: Sequence[Call]) -> Verdict:
             doubts.append((send, empty[0] if empty else last[lacking[0]], bool(empty)))
     if lost:
         send, poll = lost[0]
-        what = f"Lost write: in the end no node returns {_place(send)}:"
+        what = f"Lost write: in the end no node returns {_describe_offset(send)}:"
         return violation(CLAIM, len(sends) - len(lost), len(sends), what, send, poll)
     if not doubts:
         return Verdict(CLAIM, len(sends), len(sends))
     send, poll, is_empty = doubts[0]
-    what = f"The final polls of a node did not get to {_place(send)}:"
+    what = f"The final polls of a node did not get to {_describe_offset(send)}:"
     if is_empty:
         what = (
             f"{len(doubts):,} of {len(sends):,} messages are missing on some nodes, "
             "which have lost them, never get them, or need a longer recovery time. "
-            f"The first is {_place(send)}:"
+            f"The first is {_describe_offset(send)}:"
         )
     return Verdict(CLAIM, 0, 0, f"{what}\n  {send}\n  {poll}")
 
 
-def _place(send: Call) -> str:
+def _describe_offset(send: Call) -> str:
     return f"offset {send.result} of {send.args[0]!r}"
 
 
@@ -133,7 +133,7 @@ class _Logs:
         self.sends, self.polls = succeeded(calls, "send"), succeeded(calls, "poll")
         # By key and offset: the message, and the first call that showed it
         self.entries: dict[tuple[str, int], tuple[Hashable, Call]] = {}
-        self.places: dict[tuple[str, Hashable], int] = {}  # by key and message
+        self.offset_of: dict[tuple[str, Hashable], int] = {}  # by key and message
         self.conflicts: list[tuple[str, Call, Call]] = []
         for send in self.sends:
             self._note(send.args[0], send.result, send.args[1], send)
@@ -148,7 +148,7 @@ class _Logs:
     def _note(self, key: str, offset: int, value: Any, call: Call) -> None:
         message = frozen(value)
         other, shown_by = self.entries.setdefault((key, offset), (message, call))
-        place = self.places.setdefault((key, message), offset)
+        place = self.offset_of.setdefault((key, message), offset)
         if other != message:
             what = (
                 f"Inconsistent offsets: offset {offset} of {key!r} holds both "
@@ -178,7 +178,7 @@ class _Logs:
             elif send.outcome == "failed":
                 yield "Aborted read: a poll returned a refused message:", send, call
 
-    def disorder(self, client: Key) -> Anomalies:
+    def out_of_order(self, client: Key) -> Anomalies:
         """Find a client's sends or polls that go backward, and polls that skip."""
         sent: dict[Hashable, Call] = {}
         for send in self.sends:

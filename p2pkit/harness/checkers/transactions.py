@@ -51,7 +51,7 @@ REASONS = {
 MAX_CYCLE_STARTS = 20
 """Maximum number of vertices from which a shorter cycle is sought."""
 
-MAX_SEARCHED = 20_000
+MAX_SEARCH_TRANSACTIONS = 20_000
 """Maximum number of transactions for the search, whose memory grows quadratically."""
 
 Anomalies = Iterator[tuple[int, str, *tuple[int, ...]]]
@@ -91,7 +91,7 @@ def isolated(calls: Sequence[Call], model: str) -> Verdict:
                 "Only the provable orders of writes were checked, so an anomaly can "
                 "be missed; txn-list-append reveals them all."
             )
-    if not history.is_shared:
+    if not history.has_cross_reads:
         return Verdict(claim, 0, 0, "No transaction read what another had written.")
     done = sum(one.outcome == "ok" for one in history.calls)
     return Verdict(claim, done, done, " ".join(notes))
@@ -107,7 +107,7 @@ class _Transactions:
         # Transaction, key, whether it is its first access to the key, and the value
         self.reads: list[tuple[int, Any, bool, Any]] = []
         self.edges: list[tuple[int, int, str, Any]] = []
-        self.is_shared = False  # whether any read what another wrote
+        self.has_cross_reads = False  # whether any read what another wrote
         self.has_zeros = False
         self.is_list = any(
             kind == "append" or isinstance(value, list)
@@ -124,14 +124,14 @@ class _Transactions:
         for number, call in enumerate(self.calls):
             if call.outcome == "ok":
                 yield from self._replay(number, call)
-        yield from self._sources()
+        yield from self._check_read_sources()
         if self.is_list:
             yield from self._list_orders()
         else:
             self._register_orders()
         for level in range(self.level + 1):  # report a cycle at its weakest level
-            if cycle := _cycle(graph := self._graph(level)):
-                yield level, *_described(graph, cycle)
+            if cycle := _find_cycle(graph := self._graph(level)):
+                yield level, *_describe_cycle(graph, cycle)
 
     def unexplained(self) -> list[Call]:
         """Search for a serial order of register transactions that have no `anomalies`.
@@ -139,7 +139,7 @@ class _Transactions:
         Returns a counterexample, or nothing; raises `Undecided` if it cannot decide.
         The state is a bit mask of the reads whose value is the current one.
         """
-        if self.level != STRICT or len(self.calls) > MAX_SEARCHED:
+        if self.level != STRICT or len(self.calls) > MAX_SEARCH_TRANSACTIONS:
             raise Undecided
         # Masks of reads: by their transaction, their value's writer, and their key
         own, enabled, of_key = (defaultdict[Any, int](int) for _ in range(3))
@@ -196,7 +196,7 @@ class _Transactions:
                     yield SNAPSHOT, what, number
             known[key] = value
 
-    def _sources(self) -> Anomalies:
+    def _check_read_sources(self) -> Anomalies:
         """Find the writer of each value that was read."""
         updaters: dict[Hashable, int] = {}
         for number, key, is_first, read in self.reads:
@@ -209,7 +209,7 @@ class _Transactions:
                     yield UNCOMMITTED, what, number
                 elif self.calls[writer].outcome == "failed":
                     yield COMMITTED, f"G1a, aborted read of key {key}:", writer, number
-                self.is_shared |= writer != number
+                self.has_cross_reads |= writer != number
             if values and (writer := self.writer[key][values[-1]]) != number:
                 self.edges.append((writer, number, "wr", key))
                 if self.final[key][writer] != values[-1]:
@@ -289,7 +289,7 @@ class _Transactions:
         return graph
 
 
-def _cycle(graph: Graph) -> list[Vertex]:
+def _find_cycle(graph: Graph) -> list[Vertex]:
     """Return a short cycle, with its first vertex again at the end; else nothing."""
     try:
         TopologicalSorter(graph).prepare()
@@ -315,7 +315,7 @@ def _shortest_cycle(graph: Graph, start: Vertex) -> list[Vertex]:
     return [one for one in reversed(path) if one[1] != "end"]
 
 
-def _described(graph: Graph, cycle: list[Vertex]) -> tuple[str, *tuple[int, ...]]:
+def _describe_cycle(graph: Graph, cycle: list[Vertex]) -> tuple[str, *tuple[int, ...]]:
     edges = [graph[a].get(b, ("rt", None)) for a, b in pairwise(cycle)]
     kinds = [kind for kind, _ in edges]
     name = ("G1c" if "wr" in kinds else "G0", "G-single", "G2")[

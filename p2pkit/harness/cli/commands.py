@@ -55,7 +55,7 @@ def try_seeds(
     from p2pkit.harness.cli import trials
 
     if again is not None:
-        trials.have_again(file, only, again)
+        trials.replay_report(file, only, again)
     elif twice:
         trials.run_twice(file, only)
     else:

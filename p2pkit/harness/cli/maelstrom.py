@@ -122,7 +122,7 @@ def run_tests(
         fail("p2pkit maelstrom needs Linux or macOS; on Windows, use WSL")
     from p2pkit.harness.maelstrom import Options, run_test
 
-    names = _words(nodes) or ("n1", "n2", "n3", "n4", "n5")
+    names = _split_values(nodes) or ("n1", "n2", "n3", "n4", "n5")
     if node_count is not None:
         names = tuple(f"n{one}" for one in range(min(node_count, 10_000)))
     clients = re.fullmatch(r"(\d{1,9})(n?)", concurrency) or fail(
@@ -138,10 +138,10 @@ def run_tests(
             command=(program, *(arguments or ())), workload=workload, nodes=names,
             concurrency=int(clients[1]) * (len(names) if clients[2] else 1),
             time_limit_s=time_limit, rate_hz=rate, latency_s=latency / 1000,
-            latency_dist=latency_dist, nemesis=_words(nemesis),
+            latency_dist=latency_dist, nemesis=_split_values(nemesis),
             nemesis_interval_s=nemesis_interval, recovery_s=recovery_time,
-            topology=topology, availability=_share(availability),
-            consistency_models=_words([consistency_models]) or ("",),
+            topology=topology, availability=_parse_availability(availability),
+            consistency_models=_split_values([consistency_models]) or ("",),
             key_count=key_count, max_txn_length=max_txn_length,
             max_writes_per_key=max_writes_per_key, log_stderr=log_stderr,
             log_net_send=log_net_send, log_net_recv=log_net_recv, seed=one, store=store,
@@ -152,11 +152,11 @@ def run_tests(
             raise SystemExit(status)
 
 
-def _words(lists: list[str] | None) -> tuple[str, ...]:
+def _split_values(lists: list[str] | None) -> tuple[str, ...]:
     return tuple(",".join(lists or ()).replace(",", " ").split())
 
 
-def _share(text: str | None) -> float | None:
+def _parse_availability(text: str | None) -> float | None:
     try:
         return None if text is None else 1.0 if text == "total" else float(text)
     except ValueError:
@@ -175,12 +175,12 @@ def _command(seed: int) -> str:
 def _view(cluster: Cluster) -> Iterator[None]:
     import webbrowser
 
-    from p2pkit.view.live import has_screen, watch
+    from p2pkit.view.live import has_display, watch
 
     view = watch(cluster, layout="loop", where="browser", show=False)
     try:
         say(f"Live view: {view.url}")
-        if view.url and has_screen():
+        if view.url and has_display():
             webbrowser.open(view.url)
         yield
     finally:

@@ -51,22 +51,24 @@ def run_trials(
             say(f"Open {page}. To replay this run: {again}")
         if result.is_interrupted:
             raise KeyboardInterrupt
-    _end(failed)
+    _exit_if_failed(failed)
 
 
-def have_again(file: Path, only: str | None, page: Path) -> None:
+def replay_report(file: Path, only: str | None, page: Path) -> None:
     """Replay the run stored in a report."""
     case = evidence.read(page)
     played = [one.play(case) for one in _trials_of(file, only).values()]
     say("\n".join(map(repr, played)))
-    _end(not all(one.holds for one in played))
+    _exit_if_failed(not all(one.holds for one in played))
 
 
 def run_twice(file: Path, only: str | None) -> None:
     """Run one seed in two processes, and report the first difference."""
-    found = [evidence.same_again(one, 0) for one in _trials_of(file, only).values()]
+    found = [
+        evidence.check_determinism(one, 0) for one in _trials_of(file, only).values()
+    ]
     say("\n".join(map(repr, found)))
-    _end(not all(found))
+    _exit_if_failed(not all(found))
 
 
 def run_conform(protocol: str, address: str) -> None:
@@ -77,15 +79,15 @@ def run_conform(protocol: str, address: str) -> None:
         broken += found.breaks
         kept += found.rule.is_must and not found.unlike
     say(f"{kept} of {kept + broken} rules that a node must keep are kept.")
-    _end(broken > 0)
+    _exit_if_failed(broken > 0)
 
 
-def _end(failed: bool) -> None:
+def _exit_if_failed(failed: bool) -> None:
     if failed:
         raise SystemExit(FAILED)
 
 
-def _names_in(file: Path) -> dict[str, Any]:
+def _run_file(file: Path) -> dict[str, Any]:
     """Run a file; show a traceback only from the file's own first frame on."""
     try:
         return runpy.run_path(str(file))
@@ -117,7 +119,7 @@ def _trials_of(file: Path, only: str | None) -> dict[str, Trial]:
     sys.path[:0] = [str(file.parent), str(Path.cwd())]  # as Python and pytest do
     found = {
         name: value
-        for name, value in _names_in(file).items()
+        for name, value in _run_file(file).items()
         if isinstance(value, Trial) and only in (None, name)
     }
     if not found:

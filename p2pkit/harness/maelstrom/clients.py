@@ -22,7 +22,7 @@ from p2pkit.observe.calls import Call
 if TYPE_CHECKING:
     from p2pkit.harness.maelstrom.options import Options
 
-INIT_S = 10.0
+INIT_TIMEOUT_S = 10.0
 """Time in which a node must answer ``init``, as in Maelstrom."""
 
 Outcome = Literal["ok", "failed", "unknown"]
@@ -30,14 +30,16 @@ Outcome = Literal["ok", "failed", "unknown"]
 IS_DOWN, IS_STARTING = "the node is down", "the node is starting"
 """Results of a request that was not sent, because its node had been killed."""
 
-MAX_SHOWN = 160
+MAX_VALUE_LENGTH = 160
 """Maximum length of a value in a line of the history."""
 
 
-def shown(value: Any) -> str:
+def short_json(value: Any) -> str:
     """Return a value as JSON, without the middle if it is long."""
-    text, half = wire.encode(value).decode(), MAX_SHOWN // 2
-    return text if len(text) <= MAX_SHOWN else f"{text[:half]} ... {text[-half:]}"
+    text, half = wire.encode(value).decode(), MAX_VALUE_LENGTH // 2
+    return (
+        text if len(text) <= MAX_VALUE_LENGTH else f"{text[:half]} ... {text[-half:]}"
+    )
 
 
 class ClientCall(Call, frozen=True):
@@ -48,11 +50,11 @@ class ClientCall(Call, frozen=True):
 
     def said(self) -> str:
         """Return the call and its result as text, without the times."""
-        args = ", ".join(map(shown, self.args))
+        args = ", ".join(map(short_json, self.args))
         end = f"{self.outcome}: {self.result or 'no reply yet'}"
         if self.outcome == "ok":
             is_empty = self.result is None and self.verb not in ("read", "generate")
-            end = f"-> {'ok' if is_empty else shown(self.result)}"
+            end = f"-> {'ok' if is_empty else short_json(self.result)}"
         return f"{self.client}: {self.name}.{self.verb}({args}) {end}"
 
 
@@ -89,7 +91,7 @@ class Clients:
         self._names = (f"c{number}" for number in count())
         self._msg_ids, self._seqs = Counter[str](), count(1)
         # By client: the pending request's msg_id, reply callback and timer
-        self._open: dict[str, tuple[int, Callable[[Body | None], None], Timer]] = {}
+        self._pending: dict[str, tuple[int, Callable[[Body | None], None], Timer]] = {}
         self._ready: dict[str, Process] = {}
         self._idle: list[Client] = []
         self._busy, self._is_due, self.until_s = 0, False, -inf
@@ -110,7 +112,7 @@ class Clients:
 
     # Requests and replies.
 
-    def _ask(
+    def _request(
         self,
         client: str,
         node: str,
@@ -120,27 +122,27 @@ class Clients:
         """Send a request; `then` gets the reply, or None after the timeout."""
         self._msg_ids[client] = msg_id = self._msg_ids[client] + 1
         timer = self._network.after(
-            request.timeout_s, lambda: self._open.pop(client)[1](None)
+            request.timeout_s, lambda: self._pending.pop(client)[1](None)
         )
-        self._open[client] = msg_id, then, timer
+        self._pending[client] = msg_id, then, timer
         body = {"type": request.verb, **request.fields, "msg_id": msg_id}
         self._network.request(client, node, body)
 
     def _on_reply(self, line: Line) -> None:
         reply_to = line.body.get("in_reply_to")
-        if line.dest in self._open and self._open[line.dest][0] == reply_to:
-            _, then, timer = self._open.pop(line.dest)
+        if line.dest in self._pending and self._pending[line.dest][0] == reply_to:
+            _, then, timer = self._pending.pop(line.dest)
             timer.cancel()
             then(line.body)
         elif reply_to not in range(1, self._msg_ids[line.dest] + 1):  # else it is late
             self.stray_hint = (
-                f" {line.src} sent {line.dest} {shown(line.body)}, whose in_reply_to "
+                f" {line.src} sent {line.dest} {short_json(line.body)}, whose in_reply_to "
                 "is not the msg_id of a request."
             )
 
     def _reject(self, node: str, request: Request, reply: Body, problem: str) -> None:
-        asked = shown({"type": request.verb, **request.fields})
-        detail = f"{node} answered {asked} with {shown(reply)}. {problem}."
+        asked = short_json({"type": request.verb, **request.fields})
+        detail = f"{node} answered {asked} with {short_json(reply)}. {problem}."
         self._network.abort(PROTOCOL, detail)
 
     # Initialization.
@@ -151,7 +153,7 @@ class Clients:
             return
         ids = {"node_id": name, "node_ids": self._options.nodes}
         # A restarted node may be paused or partitioned, and so take any time.
-        timeout_s = inf if name in self._ready else INIT_S
+        timeout_s = inf if name in self._ready else INIT_TIMEOUT_S
         setup = self._workload.setup()
         requests = [Request("init", ids), *([setup] if setup else [])]
         self._prepare(process, [x._replace(timeout_s=timeout_s) for x in requests])
@@ -167,16 +169,18 @@ class Clients:
             if process is not self._network.processes.get(name):
                 return  # it was killed
             if reply is None:
-                self._network.abort(PROTOCOL, self._why_silent(process, request.verb))
+                self._network.abort(
+                    PROTOCOL, self._explain_timeout(process, request.verb)
+                )
             elif reply.get("type") != f"{request.verb}_ok":
                 problem = f'Expected the type "{request.verb}_ok"'
                 self._reject(name, request, reply, problem)
             else:
                 self._prepare(process, rest)
 
-        self._ask(next(self._names), name, request, then)
+        self._request(next(self._names), name, request, then)
 
-    def _why_silent(self, process: Process, verb: str) -> str:
+    def _explain_timeout(self, process: Process, verb: str) -> str:
         if self._network.failure is not None:
             return ""
         hint = self.stray_hint
@@ -191,7 +195,7 @@ class Clients:
         hint = hint or (
             f' Reply with the type "{verb}_ok" and in_reply_to, and flush stdout.'
         )
-        silent = f"{process.name} did not answer {verb} within {INIT_S:g} s."
+        silent = f"{process.name} did not answer {verb} within {INIT_TIMEOUT_S:g} s."
         return f"{silent}{hint} {process.log_tail()}"
 
     # Operations.
@@ -238,7 +242,7 @@ class Clients:
         self.calls.append(call)
         end = partial(self._end, client, script, len(self.calls) - 1)
         if self.is_ready(name):
-            self._ask(
+            self._request(
                 client.name,
                 name,
                 request,
@@ -256,7 +260,7 @@ class Clients:
             code = reply.get("code") if type(reply.get("code")) is int else None
             if code in request.answers:
                 return "ok", request.answers[code]
-            text = f"error {shown(reply.get('code'))} {shown(reply.get('text') or '')}"
+            text = f"error {short_json(reply.get('code'))} {short_json(reply.get('text') or '')}"
             return "failed" if code in wire.DEFINITE_CODES else "unknown", text
         if problem := wire.malformed(reply, request.verb, request.field, request.form):
             self._reject(node, request, reply, problem)
@@ -265,13 +269,13 @@ class Clients:
         return "ok", request.default if result is None else result
 
     def _end(
-        self, client: Client, script: Script, place: int, outcome: Outcome, result: Any
+        self, client: Client, script: Script, index: int, outcome: Outcome, result: Any
     ) -> None:
         """Record the outcome of a call, and resume its client's script."""
-        call = replace(self.calls[place], outcome=outcome, result=result)
+        call = replace(self.calls[index], outcome=outcome, result=result)
         if outcome != "unknown":
             call = replace(call, ended_s=self.now(), ended_seq=next(self._seqs))
-        self.calls[place] = call
+        self.calls[index] = call
         try:
             request = script.send(call)
         except StopIteration:

@@ -39,8 +39,8 @@ class Outage(Step, frozen=True):
         if self.do != "cut":
             super().begin(run)
             return
-        chosen = [run.seats[one].address for one in self.args]
-        others = {one.address for one in run.seats[: len(self.names)]} - set(chosen)
+        chosen = [run.records[one].address for one in self.args]
+        others = {one.address for one in run.records[: len(self.names)]} - set(chosen)
         rules: list[Rule] = [Partition([chosen, others])]
         if self.is_ring:
             size, reach = len(chosen), (len(chosen) // 2 + 1) // 2
@@ -51,11 +51,11 @@ class Outage(Step, frozen=True):
         Following(run, [(self.lasts_s, Installed(run, rules).remove)])
 
 
-class ByHand(Step, frozen=True):
+class ManualChange(Step, frozen=True):
     """A change that the user made in the live view; `args` holds its text."""
 
     @classmethod
-    def of(cls, entry: Entry, names: Sequence[str], began_s: float) -> ByHand:
+    def of(cls, entry: Entry, names: Sequence[str], began_s: float) -> ManualChange:
         """Describe a call in the cluster's journal; `names` are those of its nodes."""
 
         def named(value: Any) -> str:

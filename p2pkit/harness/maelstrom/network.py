@@ -72,7 +72,7 @@ class Member(Protocol):
 
     def on_lifecycle(self, state: NodeState) -> None:
         """Kill, stop or continue the process."""
-        self.network.change(self._name, state)
+        self.network.set_state(self._name, state)
 
     def neighbors(self) -> Iterable[Edge]:
         """Yield the members that this one has sent to."""
@@ -115,7 +115,7 @@ class Network:
         logs: Path,
         say: Callable[[str], None],
     ) -> None:
-        self._options, self._command, self._say = options, command, say
+        self._options, self._command, self._print = options, command, say
         self._logs, self._ids = logs, count()
         self.on_start: Callable[[str], None] = lambda name: None
         self.on_reply: Callable[[Line], None] = lambda line: None
@@ -167,7 +167,7 @@ class Network:
     @property
     def names(self) -> dict[Address, str]:
         """The name of each member, by its address."""
-        return {one.address: one.name for one in self.cluster.run.seats}
+        return {one.address: one.name for one in self.cluster.run.records}
 
     def peers_of(self, name: str) -> list[Contact]:
         """Return the members that `name` has sent messages to."""
@@ -192,7 +192,7 @@ class Network:
         carrier, events = self._carrier, list[tuple[selectors.SelectorKey, int]]()
         simulation = carrier.simulation
         while True:
-            with carrier.turns:  # the live view acts from other threads
+            with carrier.lock:  # the live view acts from other threads
                 now_s = monotonic() - self._began_s
                 due_s = min(simulation.scheduler.next_s, simulation.now() + TICK_S)
                 self.max_lag_s = max(self.max_lag_s, now_s - due_s)
@@ -241,7 +241,7 @@ class Network:
         is_client = line.src in self.client_ids or line.dest in self.client_ids
         self.messages["clients" if is_client else "servers"] += 1
         if self._options.log_net_send:
-            self._say(f"{self.now():8.3f} send {wire.encode(line).decode()}")
+            self._print(f"{self.now():8.3f} send {wire.encode(line).decode()}")
         if not sender or line.dest in self.client_ids:
             self.deliver(line)
             return
@@ -253,7 +253,7 @@ class Network:
         """Hand a line to its destination."""
         name = line.dest
         if self._options.log_net_recv:
-            self._say(f"{self.now():8.3f} recv {wire.encode(line).decode()}")
+            self._print(f"{self.now():8.3f} recv {wire.encode(line).decode()}")
         if process := self.processes.get(name):
             is_early = name in self._held and line.src not in self.client_ids
             queue = self._held[name] if is_early else process.unread
@@ -352,7 +352,7 @@ class Network:
         self._held[name] = bytearray()
         self.after(0.0, lambda: self.on_start(name))
 
-    def change(self, name: str, state: NodeState) -> None:
+    def set_state(self, name: str, state: NodeState) -> None:
         """Kill, pause or resume a node's process to match its cluster state."""
         process = self.processes.get(name)
         if process is None:
@@ -378,7 +378,7 @@ class Network:
 
     def _show_log(self, process: Process) -> None:
         for line in process.new_log_lines() if self._options.log_stderr else ():
-            self._say(f"{process.name}: {line}")
+            self._print(f"{process.name}: {line}")
 
     def _on_exit(self, process: Process, status: int | None) -> None:
         if status is None:

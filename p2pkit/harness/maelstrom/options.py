@@ -11,7 +11,7 @@ import msgspec
 
 from p2pkit.core import LabError, brief
 from p2pkit.faults import Link
-from p2pkit.faults.link import LONGEST_S, Constant, Exponential, Latency, Uniform
+from p2pkit.faults.link import MAX_LATENCY_S, Constant, Exponential, Latency, Uniform
 from p2pkit.harness.arguments import require
 from p2pkit.harness.checkers.transactions import MODELS
 from p2pkit.harness.maelstrom.nemesis import NEMESES
@@ -70,18 +70,18 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     store: Path = Path("store")
 
     def __post_init__(self) -> None:
-        _choose("--workload", WORKLOADS, self.workload)
-        _choose("--nemesis", NEMESES, *self.nemesis)
-        _choose("--topology", TOPOLOGIES, self.topology)
-        _choose("--consistency-models", MODELS, *self.consistency_models)
+        _require_choice("--workload", WORKLOADS, self.workload)
+        _require_choice("--nemesis", NEMESES, *self.nemesis)
+        _require_choice("--topology", TOPOLOGIES, self.topology)
+        _require_choice("--consistency-models", MODELS, *self.consistency_models)
         dists = "constant", "uniform", "exponential"
-        _choose("--latency-dist", dists, self.latency_dist)
+        _require_choice("--latency-dist", dists, self.latency_dist)
         for flag, value, least, most in (
             ("--node-count", len(self.nodes), 1, MAX_NODES),
             ("--concurrency", self.clients, 1, MAX_CLIENTS),
             ("--time-limit", self.time_limit_s, 0.01, inf),
             ("--rate", self.rate_hz, 0, 100_000),
-            ("--latency", 1000 * self.latency_s, 0, 500 * LONGEST_S),
+            ("--latency", 1000 * self.latency_s, 0, 500 * MAX_LATENCY_S),
             ("--nemesis-interval", self.nemesis_interval_s, 0.01, inf),
             ("--recovery-time", self.recovery_s, 0, inf),
             ("--availability", self.availability or 0, 0, 1),
@@ -116,7 +116,7 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
         return Link(latency=latency)
 
 
-def _choose(flag: str, choices: Collection[str], *given: str) -> None:
+def _require_choice(flag: str, choices: Collection[str], *given: str) -> None:
     for one in given:
         if one not in choices:
             guess = "".join(

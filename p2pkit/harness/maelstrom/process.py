@@ -17,7 +17,7 @@ from p2pkit.core import RequestTimeout, SpawnFailed
 MAX_BUFFERED_BYTES = 64 * 2**20
 """Maximum length of a line, and of the input that a process has not read."""
 
-FULL_BYTES = 2**15
+FULL_PIPE_BYTES = 2**15
 """Minimum read size that suggests a full pipe, whose pages may be only half used."""
 
 MAX_LOG_BYTES = 256 * 2**20
@@ -26,7 +26,7 @@ MAX_LOG_BYTES = 256 * 2**20
 TAIL_BYTES, TAIL_LINES = 4096, 20
 """How much of a log an error message quotes."""
 
-EXIT_S = 2.0
+EXIT_TIMEOUT_S = 2.0
 """Time for a process to exit once one of its pipes is closed."""
 
 
@@ -35,13 +35,13 @@ def find_program(name: str) -> str:
     path = Path(name).expanduser()
     if not path.is_file():
         path = Path(shutil.which(name) or path)
-    if problem := _obstacle(path):
+    if problem := _why_not_runnable(path):
         reason = f"cannot run --bin {name}: {problem}"
         raise SpawnFailed(reason)
     return str(path.absolute())
 
 
-def _obstacle(path: Path) -> str:
+def _why_not_runnable(path: Path) -> str:
     if path.is_dir():
         return "it is a folder; name the program in it"
     if not path.exists():
@@ -113,7 +113,7 @@ class Process:
         except BlockingIOError:
             return []
         self.partial += data
-        self.was_full = len(data) >= FULL_BYTES
+        self.was_full = len(data) >= FULL_PIPE_BYTES
         if b"\n" not in data:
             return [] if data else None
         *lines, self.partial = self.partial.split(b"\n")
@@ -127,9 +127,9 @@ class Process:
         return self._stdout.read(1 << 16) or b""
 
     def wait(self) -> int | None:
-        """Return the exit status, negative for a signal; None after `EXIT_S`."""
+        """Return the exit status, negative for a signal; None after `EXIT_TIMEOUT_S`."""
         with suppress(RequestTimeout):
-            self.program.wait(EXIT_S)
+            self.program.wait(EXIT_TIMEOUT_S)
         return self.program.poll()
 
     def close(self) -> None:

@@ -25,7 +25,7 @@ CLAIM = "the history is linearizable"
 def linearizable(calls: Sequence[Call]) -> Verdict:
     """Check ``read(key)``, ``write(key, value)`` and ``cas(key, old, new)``."""
     originals = {one.began_seq: one for one in calls}
-    run = SimpleNamespace(history=_resolved(calls))
+    run = SimpleNamespace(history=_resolve_unknown(calls))
     kept = {one.began_seq for one in run.history}
     unchecked = sum(x.outcome == "ok" and x.began_seq not in kept for x in calls)
     found = Verdict(CLAIM, 0, 0)
@@ -56,7 +56,7 @@ def _key(call: Call) -> Hashable:
     return key
 
 
-def _resolved(calls: Sequence[Call]) -> list[Call]:
+def _resolve_unknown(calls: Sequence[Call]) -> list[Call]:
     """Return a history without unknown outcomes that is linearizable if `calls` is.
 
     An unknown write whose value was read took effect before that. One whose value was

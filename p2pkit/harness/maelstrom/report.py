@@ -16,7 +16,11 @@ from p2pkit.observe.calls import Operations
 
 QUANTILES = {"min": 0.0, "median": 0.5, "p95": 0.95, "p99": 0.99, "max": 1.0}
 
-ENDINGS = {"holds": "Valid.", "fails": "INVALID.", "inconclusive": "INCONCLUSIVE."}
+OUTCOME_LABELS = {
+    "holds": "Valid.",
+    "fails": "INVALID.",
+    "inconclusive": "INCONCLUSIVE.",
+}
 
 
 def quantiles_ms(values_s: Sequence[float]) -> dict[str, float]:
@@ -122,7 +126,7 @@ class Result(NamedTuple):
             "\n".join(self.measurements()),
             "\n".join(one.line() for one in self.played.verdicts),
             f"Report: {self.folder / 'report.html'}\n"
-            f"Node logs: {self.folder / 'node-logs'}\n{ENDINGS[self.played.outcome]}",
+            f"Node logs: {self.folder / 'node-logs'}\n{OUTCOME_LABELS[self.played.outcome]}",
         ]
         return "\n\n".join(filter(None, parts))
 

@@ -15,12 +15,12 @@ from msgspec.structs import replace
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.nemesis import follow
 from p2pkit.core import LabError
-from p2pkit.core.driver import patient_collector, seeded
+from p2pkit.core.driver import infrequent_gc, seeded
 from p2pkit.harness import judging
 from p2pkit.harness.checkers.eventual import violation
-from p2pkit.harness.fates import Book
+from p2pkit.harness.fates import FateLog
 from p2pkit.harness.maelstrom.clients import IS_DOWN, IS_STARTING, Clients
-from p2pkit.harness.maelstrom.nemesis import ByHand, Outage, outages
+from p2pkit.harness.maelstrom.nemesis import ManualChange, Outage, outages
 from p2pkit.harness.maelstrom.network import NO_CRASH, Aborted, Network
 from p2pkit.harness.maelstrom.options import Options
 from p2pkit.harness.maelstrom.process import find_program
@@ -34,12 +34,12 @@ from p2pkit.observe.verdict import Verdict
 MAX_RECORDED = 100_000
 """Maximum number of messages that are kept for the report: the first ones."""
 
-Say = Callable[[str], None]
+Printer = Callable[[str], None]
 
 
 def run_test(
     options: Options,
-    say: Say = lambda line: None,
+    say: Printer = lambda line: None,
     watching: Callable[[Cluster], AbstractContextManager[object]] = nullcontext,
     command: str = "",
 ) -> Result:
@@ -72,12 +72,14 @@ def run_test(
     )  # fmt: skip
     say(f"Testing {options.workload} with seed {options.seed}. Files go to {folder}")
     cluster, verdicts, settled_s = network.cluster, list[Verdict](), inf
-    with network, patient_collector():
+    with network, infrequent_gc():
         with cluster.messages(MAX_RECORDED) as window, ExitStack() as stack:
             first = cluster.journal.count
             stack.enter_context(watching(cluster))
             try:
-                settled_s = _play(options, workload, network, clients, faults, say)
+                settled_s = _run_phases(
+                    options, workload, network, clients, faults, say
+                )
             except Aborted as error:
                 claim, detail = error.args
                 verdicts = [Verdict(claim, 0, 1, detail, {"at_s": clients.now()})]
@@ -85,15 +87,15 @@ def run_test(
         if not (own := judging.no_crash(cluster)):  # a crash in our proxy for a node
             raise RuntimeError(own.detail)
         names, counters, ended_s = network.names, cluster.counters, clients.now()
-        flights = tuple(_since(clients.began_s, one) for one in window.flights)
+        flights = tuple(_shift_times(clients.began_s, one) for one in window.flights)
     calls = tuple(clients.calls)
-    by_hand = [ByHand.of(x, [*names.values()], clients.began_s) for x in entries]
+    by_hand = [ManualChange.of(x, [*names.values()], clients.began_s) for x in entries]
     workload.has_outages |= bool(by_hand)
     stalls_s = [one - clients.began_s for one in network.stalls_s]
     is_quiet = network.backlog_s - clients.began_s < settled_s - options.recovery_s / 2
     verdicts = verdicts or [
         Verdict(NO_CRASH, 1, 1),
-        *_checked(workload, calls, settled_s, is_quiet),
+        *_check_history(workload, calls, settled_s, is_quiet),
         *_availability(calls, options.availability, stalls_s),
         *_unanswered(calls, clients.stray_hint),
     ]
@@ -103,7 +105,14 @@ def run_test(
     steps.sort(key=attrgetter("at_s"))
     case = Case(options.seed, len(options.nodes), tuple(steps))
     played = Played(
-        case, calls, cluster.trace, tuple(verdicts), Book(""), names, counters, flights
+        case,
+        calls,
+        cluster.trace,
+        tuple(verdicts),
+        FateLog(""),
+        names,
+        counters,
+        flights,
     )
     finals = len(options.nodes) * (settled_s < inf)
     lasted_s = max(1e-3, min(ended_s, clients.until_s))
@@ -118,20 +127,20 @@ def run_test(
     return result
 
 
-def _play(
+def _run_phases(
     options: Options,
     workload: Workload,
     network: Network,
     clients: Clients,
     faults: Sequence[Outage],
-    say: Say,
+    say: Printer,
 ) -> float:
     """Run the phases of a test; return when the final one began."""
     if "partition" in options.nemesis and len(options.nodes) == 1:
         say("One node cannot be partitioned: this run has no partitions.")
     network.run_until(lambda: all(map(clients.is_ready, options.nodes)))
     say(f"The nodes are initialized. Making requests for {options.time_limit_s:g} s.")
-    with network.cluster.run.carrier.turns:
+    with network.cluster.run.carrier.lock:
         clients.begin()
         network.max_lag_s, network.stalls_s = 0.0, []
         follow(network.cluster.run, faults)
@@ -143,13 +152,13 @@ def _play(
     say(f"Waiting {options.recovery_s:g} s for recovery, before the final reads.")
     settled_s = clients.now() + options.recovery_s
     network.run_until(lambda: clients.now() >= settled_s)
-    with network.cluster.run.carrier.turns:
+    with network.cluster.run.carrier.lock:
         clients.finish(workload.final)
     network.run_until(clients.is_done)
     return settled_s
 
 
-def _since(began_s: float, flight: Flight) -> Flight:
+def _shift_times(began_s: float, flight: Flight) -> Flight:
     """Return a message with its times on the clock of the history."""
     sent_s, heard_s = (
         None if one is None else one - began_s
@@ -158,7 +167,7 @@ def _since(began_s: float, flight: Flight) -> Flight:
     return replace(flight, sent_s=sent_s, heard_s=heard_s)
 
 
-def _checked(
+def _check_history(
     workload: Workload, calls: Sequence[Call], settled_s: float, is_quiet: bool
 ) -> list[Verdict]:
     """Check a history; failed final reads are inconclusive if the harness lagged."""

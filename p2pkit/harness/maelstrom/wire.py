@@ -37,7 +37,7 @@ parse = msgspec.json.Decoder(Line).decode
 encode = msgspec.json.Encoder().encode
 
 
-class _Head(bytes):
+class _TruncatedLine(bytes):
     """The truncated bytes of an oversized line, with a reference to the full line."""
 
     line: Line | None
@@ -68,13 +68,13 @@ class LineCodec:
         data = encode(message)
         if len(data) <= self.max_bytes:
             return data
-        head = _Head(data[: self.max_bytes])
+        head = _TruncatedLine(data[: self.max_bytes])
         head.line = message
         return head
 
     def decode(self, data: bytes) -> Line:
         """Decode a datagram to its line; an oversized one can be decoded only once."""
-        if not isinstance(data, _Head):
+        if not isinstance(data, _TruncatedLine):
             return self.typed(parse(data))
         line, data.line = data.line, None  # recordings keep the datagram
         if line is None:

@@ -225,7 +225,7 @@ class LinKv(Workload):
         return [registers.linearizable(calls)]
 
 
-class Keys:
+class KeyPool:
     """A pool of keys with skewed popularity; a new key replaces an exhausted one."""
 
     def __init__(self, options: Options, rng: Rng) -> None:
@@ -235,16 +235,16 @@ class Keys:
         self._writes = [0] * len(self.active)
         self._unused = count(len(self.active))
 
-    def _place(self) -> int:
+    def _draw_index(self) -> int:
         return self._rng.choices(range(len(self.active)), self._weights)[0]
 
     def read(self) -> int:
         """Draw a key to read."""
-        return self.active[self._place()]
+        return self.active[self._draw_index()]
 
     def write(self) -> tuple[int, int]:
         """Draw a key to write, and a value that is new for it."""
-        at = self._place()
+        at = self._draw_index()
         if self._writes[at] >= self._max_writes:
             self.active[at], self._writes[at] = next(self._unused), 0
         self._writes[at] += 1
@@ -256,7 +256,7 @@ class Transactions(Workload):
 
     def __init__(self, options: Options, rng: Rng, write: str) -> None:
         super().__init__(options, rng)
-        self._keys, self._write = Keys(options, rng), write
+        self._keys, self._write = KeyPool(options, rng), write
         value = list[int] | int | None if write == "append" else int | None
         self._form = list[tuple[Literal["r", "w", "append"], int, value]]  # type: ignore[valid-type]
 
@@ -278,7 +278,7 @@ class Kafka(Workload):
 
     def __init__(self, options: Options, rng: Rng) -> None:
         super().__init__(options, rng)
-        self._keys = Keys(options, rng)
+        self._keys = KeyPool(options, rng)
         self._ends: dict[str, int] = {}  # the highest acknowledged offset of each key
         self._committed: dict[str, int] = {}  # the last commit of each key
         # By client: its keys, and where the next poll of each begins
@@ -295,7 +295,7 @@ class Kafka(Workload):
                 self._ends[key] = max(call.result, self._ends.get(key, call.result))
         elif draw < 9 / 16 or not offsets:
             keys = sorted({str(self._keys.read()) for _ in range(3)})
-            call = yield _listing(keys)
+            call = yield _list_offsets(keys)
             listed = call.result if call.outcome == "ok" else {}
             starts = {x: offsets.get(x, max(0, listed.get(x, 0))) for x in keys}
             self._assigned[client] = starts
@@ -325,7 +325,7 @@ class Kafka(Workload):
                 if is_round or len(stalled) - len(done) >= FINAL_ATTEMPTS:
                     break
         if self._committed:
-            yield _listing(list(self._committed)[:size])
+            yield _list_offsets(list(self._committed)[:size])
 
     def check(self, calls: Sequence[Call], settled_s: float) -> list[Verdict]:
         return [logs_are_consistent(calls, attrgetter("client"), settled_s)]
@@ -336,7 +336,7 @@ def _poll(offsets: dict[str, int]) -> Request:
     return Request("poll", {"offsets": dict(offsets)}, "msgs", form, {})
 
 
-def _listing(keys: list[str]) -> Request:
+def _list_offsets(keys: list[str]) -> Request:
     form = dict[str, int] | None
     return Request("list_committed_offsets", {"keys": keys}, "offsets", form, {})
 

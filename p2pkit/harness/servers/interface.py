@@ -21,7 +21,11 @@ from p2pkit.cluster.processes.private import (
     call_libc,
     switch_offload_off,
 )
-from p2pkit.cluster.routers.namespaces import HERE, entered, run_script
+from p2pkit.cluster.routers.namespaces import (
+    CURRENT_NAMESPACE,
+    in_namespace,
+    run_script,
+)
 from p2pkit.core import Address, ClusterError, Message, RemoteProtocolError
 from p2pkit.core.driver import RECEIVE_BUFFER_BYTES
 from p2pkit.net.node import open_socket
@@ -29,7 +33,7 @@ from p2pkit.net.node import open_socket
 MTU = 1472
 """Maximum IP packet size, such that it fits a UDP datagram of the private network."""
 
-BATCH = 64
+MAX_BATCH_PACKETS = 64
 """Maximum packets that one node forwards before yielding to other nodes."""
 
 ETH_P_IP = 0x0800  # <linux/if_ether.h>
@@ -106,13 +110,13 @@ class Interface:
 
     def __init__(self, host: str) -> None:
         try:
-            with entered(HERE):
+            with in_namespace(CURRENT_NAMESPACE):
                 call_libc("unshare", CLONE_NEWNET)
                 run_script("ip", "-batch", SETUP.format(host=host))
                 with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
                     switch_offload_off(probe, b"eth0", checksums=True)
                 self._socket = open_socket(socket.AF_PACKET, socket.SOCK_DGRAM)
-                self._namespace = open(HERE, "rb")  # noqa: SIM115  # see `close`
+                self._namespace = open(CURRENT_NAMESPACE, "rb")  # noqa: SIM115  # see `close`
         except (OSError, ClusterError) as error:
             reason = (
                 f"cannot build the network namespace of a server ({error}): it needs "
@@ -132,12 +136,12 @@ class Interface:
 
     def entered(self) -> AbstractContextManager[None]:
         """Enter the namespace, for this thread's new sockets and programs."""
-        return entered(f"/proc/self/fd/{self._namespace.fileno()}")
+        return in_namespace(f"/proc/self/fd/{self._namespace.fileno()}")
 
     def outgoing(self) -> Iterator[bytes]:
         """Yield packets that the server has sent, up to a batch."""
         with suppress(BlockingIOError):
-            for _ in range(BATCH):
+            for _ in range(MAX_BATCH_PACKETS):
                 yield self._socket.recv(MTU)
 
     def deliver(self, packet: bytes) -> None:

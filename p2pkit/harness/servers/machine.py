@@ -13,7 +13,12 @@ from pathlib import Path
 from threading import Thread
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from p2pkit.cluster.processes.programs import END_S, TAIL_LINES, Spawned, start_program
+from p2pkit.cluster.processes.programs import (
+    EXIT_TIMEOUT_S,
+    TAIL_LINES,
+    Spawned,
+    start_program,
+)
 from p2pkit.core import (
     Event,
     Joined,
@@ -78,7 +83,7 @@ class Machine:
         if is_restart and not self.keeps_disk:
             shutil.rmtree(server.folder)
         server.folder.mkdir(mode=0o700, exist_ok=True)
-        argv = words(server.command(), "command() must return")
+        argv = validated_argv(server.command(), "command() must return")
         try:
             with self.interface.entered():
                 self.program = start_program(
@@ -90,7 +95,7 @@ class Machine:
         self._poll(self.program)
         until_s = self._ctx.now() + server.start_timeout_s
         self._probe(started, until_s, is_restart)
-        started.then(lambda _: self._ask_status())
+        started.then(lambda _: self._poll_status())
         return started
 
     def stop(self) -> Operation[None]:
@@ -98,10 +103,10 @@ class Machine:
         stopping = self._stopping = Operation[None]("stop")
         if self.program is not None:
             self.program.terminate()
-        self._ctx.after(END_S, partial(stopping.finish, None))
+        self._ctx.after(EXIT_TIMEOUT_S, partial(stopping.finish, None))
         return stopping
 
-    def follow(self, state: NodeState) -> None:
+    def apply_state(self, state: NodeState) -> None:
         """Pause, resume or kill the processes, and the forwarding of their packets."""
         if state is NodeState.ALIVE:
             self._loop.add_reader(self.interface.fileno(), self._forward)
@@ -195,7 +200,7 @@ class Machine:
 
         self._begin("ready", self._server.ready).then(on_answer)
 
-    def _ask_status(self) -> None:
+    def _poll_status(self) -> None:
         def on_answer(answer: Operation[Any]) -> None:
             status = {} if answer.error else answer.result
             if status is None:
@@ -204,7 +209,7 @@ class Machine:
                 reason = f"status() must return a dict, not {brief(status)}"
                 raise TypeError(reason)
             self.status = status
-            self._ctx.after(STATUS_S, self._ask_status)
+            self._ctx.after(STATUS_S, self._poll_status)
 
         self._begin("status", self._server.status).then(on_answer)
 
@@ -236,7 +241,7 @@ def environment(server: Server) -> dict[str, str]:
     return os.environ | {name: str(value) for name, value in server.env.items()}
 
 
-def words(argv: Any, wanted: str) -> list[str]:
+def validated_argv(argv: Any, wanted: str) -> list[str]:
     """Return a command as strings; raise `TypeError` if it is not a list."""
     if not argv or not isinstance(argv, (list, tuple)):
         reason = f'{wanted} a list such as ["serf", "agent"], not {brief(argv)}'

@@ -7,19 +7,19 @@ import socket
 from functools import partial
 from typing import Any
 
-from p2pkit.cluster.carrier import MAIN
+from p2pkit.cluster.carrier import HONEST_KIND
 from p2pkit.cluster.external import NO_CLOCK
-from p2pkit.cluster.packets.holding import WiredPopulation
+from p2pkit.cluster.packets.holding import SocketPopulation
 from p2pkit.core import ClusterError, Operation, Protocol
 from p2pkit.harness.servers.server import Server
 
 
-class ServerPopulation(WiredPopulation):
+class ServerPopulation(SocketPopulation):
     """Runs client methods in threads, and gives programs time to shut down."""
 
     def do_add(self, seats: Any) -> Any:
         """Construct nodes, in a process that is set up for their clients."""
-        server: type[Server] = self.kinds[MAIN].protocol_class
+        server: type[Server] = self.kinds[HONEST_KIND].protocol_class
         # A client that sets no timeout must not block its thread forever.
         socket.setdefaulttimeout(server.call_timeout_s)
         for name in [one for one in os.environ if one.lower().endswith("_proxy")]:
@@ -34,7 +34,7 @@ class ServerPopulation(WiredPopulation):
         if hasattr(Protocol, verb) or not isinstance(server, Server):
             return super().do_call(name, verb, args, kwargs)
         method = partial(getattr(server, verb), *args, **kwargs)
-        return self._watched(name, server._machine.call(verb, method))
+        return self._track(name, server._machine.call(verb, method))
 
     def do_stop(self, name: str) -> Any:
         """Send SIGTERM, and keep forwarding packets until the program has exited."""
@@ -42,7 +42,7 @@ class ServerPopulation(WiredPopulation):
         if not isinstance(server, Server):
             return stop(name)
         stopped: Operation[bytes | None] = Operation("stop")
-        exited = self._watched(name, server._machine.stop())
+        exited = self._track(name, server._machine.stop())
         exited.then(lambda _: stopped.finish(stop(name)))
         return stopped
 

@@ -14,7 +14,7 @@ from p2pkit.core import Address, LocalProtocolError, NodeState, Operation, Proto
 from p2pkit.core.context import Context
 from p2pkit.core.driver import CLUSTER_FOLDER
 from p2pkit.harness.servers.interface import IP, PacketCodec, host_of, is_listening
-from p2pkit.harness.servers.machine import Machine, environment, words
+from p2pkit.harness.servers.machine import Machine, environment, validated_argv
 
 
 class Server(Protocol):
@@ -102,12 +102,12 @@ class Server(Protocol):
         Raises `subprocess.SubprocessError` if it fails or times out.
         """
         done = subprocess.run(
-            words(argv, "run() takes"), input=stdin, capture_output=True, text=True,
+            validated_argv(argv, "run() takes"), input=stdin, capture_output=True, text=True,
             cwd=self.folder, env=environment(self), timeout=self.call_timeout_s,
         )  # fmt: skip
         if done.returncode:
-            said = (done.stderr or done.stdout).strip()
-            reason = f"{argv[0]} exited with status {done.returncode}: {said}"
+            output = (done.stderr or done.stdout).strip()
+            reason = f"{argv[0]} exited with status {done.returncode}: {output}"
             raise subprocess.SubprocessError(reason)
         return done.stdout
 
@@ -134,4 +134,4 @@ class Server(Protocol):
 
     def on_lifecycle(self, state: NodeState) -> None:
         """Pause, resume or kill the program and all its descendants."""
-        self._machine.follow(state)
+        self._machine.apply_state(state)

@@ -18,7 +18,7 @@ from p2pkit.harness.survey import Mix, Survey
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
 
-LASTS_S = 10.0
+DEFAULT_DURATION_S = 10.0
 """Default duration of the workload: several elections of etcd, Consul or ZooKeeper."""
 
 RECOVERIES = 6
@@ -27,10 +27,10 @@ RECOVERIES = 6
 LATENCY_S = 0.002
 """Latency that a `Nemesis` assumes: about that of a packet through two hosts."""
 
-ON_SOCKETS = {"delay": "reordering", "repeat": "duplication"}
+SOCKET_SUBSTITUTES = {"delay": "reordering", "repeat": "duplication"}
 """The closest real-socket substitute for each fault that needs virtual time."""
 
-OF_PROCESSES = ("call", "kill", "wipe", "restart", "pause")
+PROCESS_STEPS = ("call", "kill", "wipe", "restart", "pause")
 """The kinds of step that act on processes, not on the network."""
 
 
@@ -45,14 +45,14 @@ class ServerTrial(Trial):
     usual_seeds = 3
 
     def __init__(self, *args: Any, **options: Any) -> None:
-        for name, usual in (("lasts_s", LASTS_S), ("link", Link())):
+        for name, usual in (("lasts_s", DEFAULT_DURATION_S), ("link", Link())):
             if options.get(name) is None:
                 options[name] = usual
         super().__init__(*args, **options)
 
-    def _use(self, protocol: type[Any], settings: dict[str, Any]) -> None:
-        super()._use(protocol, settings)
-        self._kept: dict[int, Played] = {}
+    def _set_protocol(self, protocol: type[Any], settings: dict[str, Any]) -> None:
+        super()._set_protocol(protocol, settings)
+        self._failed_runs: dict[int, Played] = {}
 
     def mix(self, seed: int) -> Mix:
         """Return a seed's faults; a `Nemesis` scales them by `lasts_s`."""
@@ -62,14 +62,14 @@ class ServerTrial(Trial):
         recovery_s, sets_rate = self.lasts_s / RECOVERIES, "rate_hz" in self.unset
         survey = Survey(calm, recovery_s, LATENCY_S, {}, sets_rate)
         mix = self.chaos.mix(seed, survey, self.nodes)
-        return mix._replace(aims=tuple(map(_on_sockets, mix.aims)))
+        return mix._replace(aims=tuple(map(_adapt_to_sockets, mix.aims)))
 
     def play(
         self, case: Case | int, carrier: str = "real", *, watched: bool = True
     ) -> Played:
         """Run one seed, or the steps of a case again."""
         played = super().play(case, carrier, watched=watched)
-        has_faults = any(one.do not in OF_PROCESSES for one in played.case.steps)
+        has_faults = any(one.do not in PROCESS_STEPS for one in played.case.steps)
         if has_faults and not (played.flights or played.counters.sent):
             detail = (
                 "The servers sent no packet to each other: point them at self.hosts, "
@@ -78,7 +78,7 @@ class ServerTrial(Trial):
             missed = Verdict("network faults reach the servers", 0, 0, detail)
             played = played._replace(verdicts=(*played.verdicts, missed))
         if not played.holds:
-            self._kept[played.case.seed] = played
+            self._failed_runs[played.case.seed] = played
         return played
 
     def _play(self, cluster: Cluster, *args: Any, **options: Any) -> Played:
@@ -103,13 +103,13 @@ class ServerTrial(Trial):
         if processes not in (None, 1):
             reason = f"servers run one seed at a time: leave out processes={processes}"
             raise LabError(reason)
-        self._kept = {}
+        self._failed_runs = {}
         return super().seeds(seeds, 1, stops=stops, within_s=within_s)
 
     def example(self, found: Seeds) -> Played:
         """Return the first run that failed, or else the first inconclusive one."""
         seed = (found.failed or found.unknown)[0]
-        return self._kept.get(seed) or self.play(seed)
+        return self._failed_runs.get(seed) or self.play(seed)
 
     def shrink(self, played: Played) -> Played:
         """Raise `LabError`: shrinking needs deterministic runs."""
@@ -120,7 +120,7 @@ class ServerTrial(Trial):
         raise LabError(reason)
 
 
-def _on_sockets(aim: Aim) -> Aim:
-    if aim.do not in ON_SOCKETS:
+def _adapt_to_sockets(aim: Aim) -> Aim:
+    if aim.do not in SOCKET_SUBSTITUTES:
         return aim
-    return msgspec.structs.replace(aim, do=ON_SOCKETS[aim.do], amount=None)
+    return msgspec.structs.replace(aim, do=SOCKET_SUBSTITUTES[aim.do], amount=None)

@@ -135,7 +135,7 @@ class Balance(msgspec.Struct, frozen=True, kw_only=True):
         )
 
 
-def weigh(
+def compute_balance(
     report: Report,
     before: Mapping[str, WireCount],
     after: Mapping[str, WireCount],
@@ -179,6 +179,6 @@ def weigh(
 
 def _is_steady(before: WireCount, after: WireCount) -> bool:
     """Return whether a node was up whenever a peer could have sent to it."""
-    has_come = before.lives == 0 and after.lives == 1  # no peer knew it before
+    has_joined = before.lives == 0 and after.lives == 1  # no peer knew it before
     stayed = before.is_there and before.lives == after.lives
-    return after.is_there and (has_come or stayed)
+    return after.is_there and (has_joined or stayed)

@@ -27,7 +27,7 @@ MAX_FLOWS = 100_000
 
 _TCP = struct.Struct("!4xIIBB")  # after the ports: seq, ack, offset, flags
 _FIN, _SYN, _RST, _ACK = 0x01, 0x02, 0x04, 0x10
-_NUMBERS, _HALF = 0xFFFF_FFFF, 1 << 31
+_SEQ_MASK, _HALF = 0xFFFF_FFFF, 1 << 31
 
 
 class Census(msgspec.Struct):
@@ -96,38 +96,38 @@ class StreamBytes:
     """Counts the bytes of one direction of a TCP stream by their sequence numbers.
 
     `bytes`, `refused`: bytes sent, and those of them that the receiver rejected.
-    `back`: the other direction, once it has been seen.
+    `reverse`: the other direction, once it has been seen.
     """
 
-    __slots__ = ("acknowledged", "back", "bytes", "next", "refused")
+    __slots__ = ("acknowledged", "bytes", "next", "refused", "reverse")
 
     def __init__(self) -> None:
         self.bytes = self.refused = 0
         self.next: int | None = None  # the next new sequence number
         self.acknowledged: int | None = None  # the last ack number sent
-        self.back: StreamBytes | None = None
+        self.reverse: StreamBytes | None = None
 
-    def take(self, data: bytes) -> None:
+    def add_segment(self, data: bytes) -> None:
         tcp = 14 + (data[14] & 15) * 4
         number, acknowledged, offset, flags = _TCP.unpack_from(data, tcp)
         if flags & _RST:  # its sequence number is arbitrary
-            if not flags & _ACK and self.back is not None:
-                self.back.refuse(self.acknowledged)
+            if not flags & _ACK and self.reverse is not None:
+                self.reverse.refuse(self.acknowledged)
             return
         if flags & _ACK:
             self.acknowledged = acknowledged
         if flags & _SYN:
-            self.next = (number + 1) & _NUMBERS
+            self.next = (number + 1) & _SEQ_MASK
             return
         if self.next is None:
             self.next = number
         (total,) = struct.unpack_from("!H", data, 16)
         end = number + total + 14 - tcp - (offset >> 4) * 4
-        new = ((end - self.next + _HALF) & _NUMBERS) - _HALF  # modulo 2**32
+        new = ((end - self.next + _HALF) & _SEQ_MASK) - _HALF  # modulo 2**32
         if new > 0:
             self.bytes += new
         if new >= 0:  # a FIN consumes one sequence number
-            self.next = (end + (flags & _FIN)) & _NUMBERS
+            self.next = (end + (flags & _FIN)) & _SEQ_MASK
 
     def refuse(self, acknowledged: int | None) -> None:
         """Count the bytes beyond the receiver's last acknowledgment as refused.
@@ -136,7 +136,7 @@ class StreamBytes:
         3.5.2.
         """
         if self.next is not None and acknowledged is not None:
-            left = (self.next - acknowledged) & _NUMBERS
+            left = (self.next - acknowledged) & _SEQ_MASK
             self.refused += left if left <= self.bytes - self.refused else 0
 
 
@@ -147,7 +147,7 @@ class Flows:
         self._nodes = names.nodes
         self._streams = StreamNames(names)
         self._flows: dict[Hashable, Flow] = {}
-        self._ways: dict[tuple[Address, Address], StreamBytes] = {}
+        self._directions: dict[tuple[Address, Address], StreamBytes] = {}
         self._others = Flow()
         self._census = Census()
 
@@ -155,32 +155,32 @@ class Flows:
         """Count a packet; return a pcapng comment option naming both endpoints."""
         # The flow key: EtherType, protocol, fragment field, addresses and ports.
         key = data[12:15] + data[20:24] + data[26:38]
-        flow = self._flows.get(key) or self._meet(key, data)
+        flow = self._flows.get(key) or self._flow_for(key, data)
         flow.packets += 1
         if flow.stream is not None:
-            flow.stream.take(data)
+            flow.stream.add_segment(data)
         self._census.last_ns = at_ns
         self._census.first_ns = self._census.first_ns or at_ns
         return flow.ending
 
     def census(self) -> Census:
         """Return the counts so far."""
-        self._fold()
+        self._flush_counts()
         return self._census
 
-    def _meet(self, key: bytes, data: bytes) -> Flow:
-        ends = ends_of(data)
+    def _flow_for(self, key: bytes, data: bytes) -> Flow:
+        ends = endpoints_of(data)
         if ends is None:
             return self._others
         # IP options push the ports beyond the bytes in the key.
         where: Hashable = key if data[14] == PLAIN_HEADER else ends
         if where not in self._flows:
             if len(self._flows) >= MAX_FLOWS:
-                self._fold()
-            self._flows[where] = self._named(*ends)
+                self._flush_counts()
+            self._flows[where] = self._new_flow(*ends)
         return self._flows[where]
 
-    def _named(self, protocol: int, source: Address, target: Address) -> Flow:
+    def _new_flow(self, protocol: int, source: Address, target: Address) -> Flow:
         ends = source, target
         if protocol == UDP:
             names = [self._nodes.get(one, "") for one in ends]
@@ -188,22 +188,22 @@ class Flows:
             names = [self._streams.of(one) for one in ends]
         if not any(names):
             return Flow()
-        said = [
+        labels = [
             name or format_address(end) for name, end in zip(names, ends, strict=True)
         ]
         stream = self._stream(source, target) if protocol == TCP else None
         source_name, target_name = names
-        ending = pcapng.comment(" > ".join(said))
+        ending = pcapng.comment(" > ".join(labels))
         return Flow(ending, source_name, target_name, stream)
 
     def _stream(self, source: Address, target: Address) -> StreamBytes:
-        found = self._ways[source, target] = StreamBytes()
-        found.back = self._ways.get((target, source))
-        if found.back is not None:
-            found.back.back = found
+        found = self._directions[source, target] = StreamBytes()
+        found.reverse = self._directions.get((target, source))
+        if found.reverse is not None:
+            found.reverse.reverse = found
         return found
 
-    def _fold(self) -> None:
+    def _flush_counts(self) -> None:
         found = self._census
         for flow in (*self._flows.values(), self._others):
             found.packets += flow.packets
@@ -217,7 +217,7 @@ class Flows:
                 taken = flow.stream.bytes - flow.stream.refused
                 _add(found.stream_received, flow.target, taken)
         self._flows.clear()
-        self._ways.clear()
+        self._directions.clear()
         self._others = Flow()
 
 
@@ -226,7 +226,7 @@ def _add(counts: dict[str, int], name: str, number: int) -> None:
         counts[name] = counts.get(name, 0) + number
 
 
-def ends_of(data: bytes) -> tuple[int, Address, Address] | None:
+def endpoints_of(data: bytes) -> tuple[int, Address, Address] | None:
     """Return protocol, source and target of a frame with UDP or TCP over IPv4.
 
     Returns None for any other frame, a later fragment, or a truncated frame.

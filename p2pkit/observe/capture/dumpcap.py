@@ -24,19 +24,19 @@ from p2pkit.observe.capture import pcapng
 from p2pkit.observe.capture.census import Flows, Names
 from p2pkit.observe.capture.recording import Report, finish
 
-START_S = 10.0
+START_TIMEOUT_S = 10.0
 """Timeout for dumpcap to start; it usually takes 0.1 s."""
 
 BUFFER_MB = 64
 """Size of dumpcap's kernel buffer, the same as that of p2pkit's own ring."""
 
-MARK_S = 10.0
+MARK_TIMEOUT_S = 10.0
 """Timeout for the end marker to reach the file; dumpcap flushes twice a second."""
 
-LOOK_S = 0.05
+POLL_S = 0.05
 """Interval between polls of dumpcap's file, since it does not signal writes."""
 
-END_S = 10.0
+EXIT_TIMEOUT_S = 10.0
 """Timeout for dumpcap to exit; it usually takes 0.1 s."""
 
 _COUNTS = re.compile(r"received/dropped on interface .*: (\d+)/(\d+)")
@@ -78,7 +78,7 @@ class DumpcapRecording:
             start_new_session=True,
         )  # fmt: skip
         try:
-            self._wait_until_begun()
+            self._wait_until_started()
         except BaseException:
             self.close()
             raise
@@ -91,11 +91,11 @@ class DumpcapRecording:
 
     def finish(self, names: Names) -> Report:
         is_whole = self._mark()
-        counts = _COUNTS.search(self._last_words())
+        counts = _COUNTS.search(self._interrupt())
         dropped = int(counts[2]) if counts else 0
         trouble = "" if counts else "dumpcap did not say what it lost"
         if not is_whole:
-            trouble = self._why_not_whole()
+            trouble = self._why_incomplete()
         flows = Flows(names)
         try:
             self._convert(flows)
@@ -122,39 +122,39 @@ class DumpcapRecording:
         with contextlib.suppress(OSError):
             self._raw.unlink()
 
-    def _last_words(self) -> str:
+    def _interrupt(self) -> str:
         """Interrupt dumpcap, killing it after a timeout; return its stderr."""
         self._process.send_signal(signal.SIGINT)
         try:
-            return self._process.communicate(timeout=END_S)[1]
+            return self._process.communicate(timeout=EXIT_TIMEOUT_S)[1]
         except subprocess.TimeoutExpired:
             self._process.kill()
             return self._process.communicate()[1]
 
-    def _wait_until_begun(self) -> None:
+    def _wait_until_started(self) -> None:
         assert self._process.stderr is not None
-        words = self._process.stderr.fileno()  # select cannot see buffered data
-        said, deadline_s = b"", time.monotonic() + START_S
-        while b"File:" not in said:
+        stderr_fd = self._process.stderr.fileno()  # select cannot see buffered data
+        output, deadline_s = b"", time.monotonic() + START_TIMEOUT_S
+        while b"File:" not in output:
             left_s = max(0.0, deadline_s - time.monotonic())
-            ready, _, _ = select.select([words], [], [], left_s)
-            more = os.read(words, 4096) if ready else b""
+            ready, _, _ = select.select([stderr_fd], [], [], left_s)
+            more = os.read(stderr_fd, 4096) if ready else b""
             if not more:
-                raise CaptureError(_refusal(said.decode(errors="replace")))
-            said += more
+                raise CaptureError(_refusal(output.decode(errors="replace")))
+            output += more
 
     def _mark(self) -> bool:
         """Send an end marker; return whether dumpcap writes it in time."""
-        mark, deadline_s = secrets.token_bytes(16), time.monotonic() + MARK_S
+        mark, deadline_s = secrets.token_bytes(16), time.monotonic() + MARK_TIMEOUT_S
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
             sock.sendto(mark, self._mark_to)
         while self._process.poll() is None and time.monotonic() < deadline_s:
             if mark in _tail(self._raw):
                 return True
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
         return False
 
-    def _why_not_whole(self) -> str:
+    def _why_incomplete(self) -> str:
         if self._raw.exists() and self._raw.stat().st_size >= self._limit_bytes:
             return (
                 f"the limit of {self._limit_bytes:,} bytes was reached, and dumpcap "
@@ -177,8 +177,8 @@ class DumpcapRecording:
                     file.write(pcapng.packet(at_ns, wire_bytes, data, ending))
 
 
-def _refusal(said: str) -> str:
-    lines = [line for line in said.splitlines() if line.startswith("dumpcap: ")]
+def _refusal(output: str) -> str:
+    lines = [line for line in output.splitlines() if line.startswith("dumpcap: ")]
     why = lines[0].removeprefix("dumpcap: ") if lines else "it did not begin"
     return f"dumpcap refused: {why}"
 

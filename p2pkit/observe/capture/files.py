@@ -28,16 +28,16 @@ from numpy.typing import NDArray
 from p2pkit.core import CaptureError
 from p2pkit.observe.capture.pcapng import RING_BLOCK
 from p2pkit.observe.capture.ring import BLOCK_HEAD, BLOCK_HEAD_AT, PACKET_HEAD
-from p2pkit.observe.inputs.tables import packer_of
+from p2pkit.observe.inputs.tables import archive_format
 
 Bytes = NDArray[np.uint8]
 Ints = NDArray[np.int64]
 Mask = NDArray[np.bool_]
 
-MOST_BYTES = 1 << 18
+MAX_PACKET_BYTES = 1 << 18
 """Maximum packet length, as in libpcap; a record that claims more is damaged."""
 
-CHUNK = 1 << 13
+CHUNK_PACKETS = 1 << 13
 """Number of packets processed together, a few megabytes in total."""
 
 
@@ -76,8 +76,8 @@ def chunks(count: int) -> Iterator[slice]:
     Successive array operations on a chunk then hit the cache; on a whole large file,
     each would reload the bytes from memory.
     """
-    for first in range(0, max(count, 1), CHUNK):
-        yield slice(first, min(first + CHUNK, count))
+    for first in range(0, max(count, 1), CHUNK_PACKETS):
+        yield slice(first, min(first + CHUNK_PACKETS, count))
 
 
 def ints(values: object) -> Ints:
@@ -98,7 +98,7 @@ def read_records(path: str | os.PathLike[str], most_rings: int = 0) -> Records:
     path, damage = Path(path), ""
     data = _mapped(path)
     if data[:2].tobytes() == GZIP:
-        data, damage = _unpacked(path, len(data))
+        data, damage = _decompressed(path, len(data))
     signature = data[:SIGNATURE_BYTES].tobytes()
     _require_capture(signature, path.name)
     if signature == SIGNATURE:
@@ -112,7 +112,7 @@ SIGNATURE_BYTES = 4
 
 GZIP = bytes.fromhex("1f8b")
 
-MOST_RATIO, LEAST_LIMIT = 100, 1 << 26
+MAX_GZIP_RATIO, MIN_GZIP_LIMIT = 100, 1 << 26
 """Maximum decompression ratio, though 64 MiB is always allowed. Packets compress about
 5:1; more than 100:1 indicates a decompression bomb."""
 
@@ -123,7 +123,7 @@ UNPACK_BYTES = 1 << 20
 def _require_capture(signature: bytes, name: str) -> None:
     if signature == SIGNATURE or signature in SIGNATURES:
         return
-    if packer := packer_of(signature):
+    if packer := archive_format(signature):
         reason = f"{name} is packed by {packer}: unpack it, or pack it by gzip"
         raise CaptureError(reason)
     reason = (
@@ -146,12 +146,12 @@ def _mapped(path: Path) -> Bytes:
     return np.frombuffer(mapped, np.uint8)
 
 
-def _unpacked(path: Path, packed_bytes: int) -> tuple[Bytes, str]:
+def _decompressed(path: Path, packed_bytes: int) -> tuple[Bytes, str]:
     """Decompress a gzip file; return its content, and an error message if partial."""
-    most_bytes = max(LEAST_LIMIT, MOST_RATIO * packed_bytes)
+    max_bytes = max(MIN_GZIP_LIMIT, MAX_GZIP_RATIO * packed_bytes)
     try:
         with tempfile.TemporaryFile() as whole:
-            why = _unpack(path, whole, most_bytes)
+            why = _decompress_into(path, whole, max_bytes)
             whole.flush()
             mapped = mmap.mmap(whole.fileno(), 0, access=mmap.ACCESS_READ)
     except OSError as error:
@@ -163,22 +163,26 @@ def _unpacked(path: Path, packed_bytes: int) -> tuple[Bytes, str]:
     return np.frombuffer(mapped, np.uint8), why
 
 
-def _unpack(path: Path, whole: IO[bytes], most_bytes: int) -> str:
+def _decompress_into(path: Path, whole: IO[bytes], max_bytes: int) -> str:
     """Decompress a file into `whole`; return an error message if it stops early."""
-    said = f"{path.name} is packed, and only its first {{:,}} bytes could be read: {{}}"
+    template = (
+        f"{path.name} is packed, and only its first {{:,}} bytes could be read: {{}}"
+    )
     size = 0
     with gzip.open(path) as packed:
-        while size <= most_bytes:
+        while size <= max_bytes:
             try:
                 data = packed.read1(UNPACK_BYTES)
             except (EOFError, gzip.BadGzipFile, zlib.error) as error:
-                return said.format(size, str(error).rstrip("."))
+                return template.format(size, str(error).rstrip("."))
             if not data:
                 return ""
             if not size:
                 _require_capture(data[:SIGNATURE_BYTES], path.name)
             size += whole.write(data)
-    return said.format(size, "it comes to a hundred times its size; unpack it yourself")
+    return template.format(
+        size, "it comes to a hundred times its size; unpack it yourself"
+    )
 
 
 # --- classic pcap: a 24-byte file header, then a 16-byte header per packet ---
@@ -191,7 +195,7 @@ SIGNATURES = {
 }
 """Magic numbers, mapped to byte order and nanoseconds per timestamp unit."""
 
-HEADER_BYTES, BEFORE_BYTES = 24, 16
+HEADER_BYTES, RECORD_BYTES = 24, 16
 
 LINK_BITS = 0xFFFF
 """Link type mask for the header's last field; higher bits may give the FCS length."""
@@ -207,33 +211,33 @@ def read_classic(data: Bytes, name: str) -> Records:
         reason = f"{name} ends within its first {HEADER_BYTES} bytes"
         raise CaptureError(reason)
     (link,) = struct.unpack_from(order + "I", data.data, 20)
-    at, damage = _walk(data, order, name)
-    fields = data[at[:, None] + np.arange(BEFORE_BYTES)].view(order + "u4")
+    at, damage = _record_offsets(data, order, name)
+    fields = data[at[:, None] + np.arange(RECORD_BYTES)].view(order + "u4")
     seconds, parts, stored, wire = fields.astype(np.int64).T
     at_ns = seconds * 1_000_000_000 + parts * unit_ns
     links = np.full(len(at), link & LINK_BITS, np.int64)
     return Records(
-        data, at + BEFORE_BYTES, stored, np.maximum(wire, stored), at_ns, links,
+        data, at + RECORD_BYTES, stored, np.maximum(wire, stored), at_ns, links,
         damage=damage,
     )  # fmt: skip
 
 
-def _walk(data: Bytes, order: str, name: str) -> tuple[Ints, str]:
+def _record_offsets(data: Bytes, order: str, name: str) -> tuple[Ints, str]:
     """Return each record's offset, and an error message if parsing stopped early."""
     length_at = struct.Struct(order + "I").unpack_from
     found: list[int] = []
     view, at, size = data.data, HEADER_BYTES, len(data)
-    while at + BEFORE_BYTES <= size:
+    while at + RECORD_BYTES <= size:
         (length,) = length_at(view, at + 8)
-        if length > MOST_BYTES:
+        if length > MAX_PACKET_BYTES:
             return ints(found), (
                 f"{name} is damaged at byte {at:,}: a packet of {length:,} bytes "
                 f"cannot be; the {len(found):,} packets before it are kept"
             )
-        if at + BEFORE_BYTES + length > size:
+        if at + RECORD_BYTES + length > size:
             break
         found.append(at)
-        at += BEFORE_BYTES + length
+        at += RECORD_BYTES + length
     if at == size:
         return ints(found), ""
     return ints(found), (
@@ -255,13 +259,13 @@ FRAME_BYTES = 12
 HEAD_BYTES = 28
 """Bytes of an Enhanced Packet Block before the packet data: seven 32-bit words."""
 
-LEAST_BYTES = 32
+MIN_BLOCK_BYTES = 32
 """Minimum length of an Enhanced Packet Block, with no packet data."""
 
 STRIDE_WORDS = 1 << 24
 """Number of 32-bit words scanned together: 64 MiB."""
 
-MOST_BLOCK_BYTES = 1 << 26
+MAX_BLOCK_BYTES = 1 << 26
 """Maximum block length; a block that claims more is damaged."""
 
 NO_TIME = -1
@@ -282,16 +286,16 @@ def read_pcapng(data: Bytes, name: str, most_rings: int = 0) -> Records:
     if len(data) < 28 or bytes(data[8:12].tobytes()) not in ORDERS:
         reason = f"{name} ends, or is damaged, within the head of its first section"
         raise CaptureError(reason)
-    walk = Walk(data, name, most_rings)
+    walk = BlockParser(data, name, most_rings)
     walk.run()
     part = _joined(walk.parts())
-    bad = (part.interface < 0) | (part.stored < 0) | (part.stored > MOST_BYTES)
+    bad = (part.interface < 0) | (part.stored < 0) | (part.stored > MAX_PACKET_BYTES)
     if bad.any() and not walk.damage:
         walk.damage = (
             f"{name} has {int(bad.sum()):,} packets that claim an interface or a "
             "length that cannot be; they are left out"
         )
-    part = Part(*(column[~bad] for column in part))
+    part = PacketColumns(*(column[~bad] for column in part))
     links = ints([one.link for one in walk.interfaces] or [0])
     return Records(
         data, part.start, part.stored, np.maximum(part.wire, part.stored), part.at_ns,
@@ -299,20 +303,22 @@ def read_pcapng(data: Bytes, name: str, most_rings: int = 0) -> Records:
     )  # fmt: skip
 
 
-def _joined(parts: list[Part]) -> Part:
+def _joined(parts: list[PacketColumns]) -> PacketColumns:
     if not parts:
-        return Part(*(ints([]) for _ in Part._fields))
+        return PacketColumns(*(ints([]) for _ in PacketColumns._fields))
     if len(parts) == 1:
         whole = parts[0]
     else:
-        whole = Part(*(np.concatenate(columns) for columns in zip(*parts, strict=True)))
+        whole = PacketColumns(
+            *(np.concatenate(columns) for columns in zip(*parts, strict=True))
+        )
         order = np.argsort(whole.start, kind="stable")
-        whole = Part(*(column[order] for column in whole))
+        whole = PacketColumns(*(column[order] for column in whole))
     timed = np.where(whole.at_ns == NO_TIME, 0, np.arange(len(whole.at_ns)))
     return whole._replace(at_ns=whole.at_ns[np.maximum.accumulate(timed)])
 
 
-class Part(NamedTuple):
+class PacketColumns(NamedTuple):
     """Columns for a group of packets parsed in the same way; see `Records`."""
 
     start: Ints
@@ -335,14 +341,14 @@ class InterfaceBlock(NamedTuple):
     offset_s: int
 
 
-class Walk:
+class BlockParser:
     """The state and results of one pass over the blocks of a pcapng file."""
 
     def __init__(self, data: Bytes, name: str, most_rings: int) -> None:
         self.data, self.view, self.name = data, data.data, name
-        self.most_rings = most_rings
+        self.max_rings = most_rings
         self.order = "<"
-        self.rows = {order: Rows(data, order) for order in ORDERS.values()}
+        self.rows = {order: BlockRuns(data, order) for order in ORDERS.values()}
         self.first_interface = 0  # file-wide index of this section's first one
         self.interfaces: list[InterfaceBlock] = []
         self.sections: list[tuple[int, int]] = []  # each one's range of interfaces
@@ -350,7 +356,9 @@ class Walk:
         self.damage = ""
         # Runs of Enhanced Packet Blocks, each with its section, by byte order.
         self.packets: dict[str, list[tuple[Ints, int]]] = {one: [] for one in self.rows}
-        self.rare: list[tuple[int, ...]] = []  # other packets: their fields and section
+        self.other_packets: list[
+            tuple[int, ...]
+        ] = []  # other packets: their fields and section
         self.rings: list[tuple[int, int, int]] = []  # offset, length, section
 
     def run(self) -> None:
@@ -401,7 +409,7 @@ class Walk:
         return size
 
     def _stop_at_block(self, at: int, length: int) -> int:
-        if length % 4 or not FRAME_BYTES <= length <= MOST_BLOCK_BYTES:
+        if length % 4 or not FRAME_BYTES <= length <= MAX_BLOCK_BYTES:
             self._stop(at, f"a block of {length:,} bytes cannot be")
         else:
             self._stop(at, "it ends in the middle of a block")
@@ -413,23 +421,25 @@ class Walk:
             "is kept"
         )
 
-    def parts(self) -> list[Part]:
+    def parts(self) -> list[PacketColumns]:
         """Return all packets, grouped by how they were parsed."""
         found = [
-            _enhanced(self, order, rows) for order, rows in self.packets.items() if rows
+            _read_enhanced(self, order, rows)
+            for order, rows in self.packets.items()
+            if rows
         ]
-        for at, length, section in self.rings[-self.most_rings :]:
+        for at, length, section in self.rings[-self.max_rings :]:
             for packet in packets_in(self.data, at, length):
-                self.rare.append((*packet, 0, section))
-        if self.rare:
-            start, stored, wire, units, interface, section = ints(self.rare).T
-            interface = self.numbered(interface, section)
-            at_ns = _clocked(self, interface, units)
+                self.other_packets.append((*packet, 0, section))
+        if self.other_packets:
+            start, stored, wire, units, interface, section = ints(self.other_packets).T
+            interface = self.global_ids(interface, section)
+            at_ns = _timestamps_ns(self, interface, units)
             at_ns[units == NO_TIME] = NO_TIME
-            found.append(Part(start, stored, wire, at_ns, interface))
+            found.append(PacketColumns(start, stored, wire, at_ns, interface))
         return found
 
-    def numbered(self, interface: Ints, section: Ints) -> Ints:
+    def global_ids(self, interface: Ints, section: Ints) -> Ints:
         """Convert per-section interface ids to file-wide ones; -1 if invalid."""
         first, end = ints(self.sections).reshape(-1, 2)[section].T
         return np.where(first + interface < end, first + interface, -1)
@@ -439,7 +449,7 @@ class Walk:
         return struct.unpack_from(self.order + form, self.view, at)
 
 
-class Rows:
+class BlockRuns:
     """Finds runs of consecutive Enhanced Packet Blocks with array operations.
 
     Stepping from block to block in Python takes half a second per million. Instead, all
@@ -459,20 +469,22 @@ class Rows:
         """Return the block offsets of the run that starts at byte `at`."""
         word = at // 4
         if not self._first <= word < self._last:
-            self._look(word)
+            self._scan(word)
         place = int(np.searchsorted(self._begins, word))
         if place == len(self._begins) or self._begins[place] != word:
             return ints([at])  # its trailing length does not match
         end = self._breaks[np.searchsorted(self._breaks, place)]
         return self._begins[place : end + 1] * 4
 
-    def _look(self, first: int) -> None:
+    def _scan(self, first: int) -> None:
         self._first, self._last = first, min(first + STRIDE_WORDS, len(self.words))
         found = np.flatnonzero(self.words[first : self._last] == PACKET) + first
         found = found[found + 1 < len(self.words)]
         length = self.words[found + 1].astype(np.int64)
         ends = found + length // 4
-        fits = (length % 4 == 0) & (length >= LEAST_BYTES) & (ends <= len(self.words))
+        fits = (
+            (length % 4 == 0) & (length >= MIN_BLOCK_BYTES) & (ends <= len(self.words))
+        )
         found, length, ends = found[fits], length[fits], ends[fits]
         same = self.words[ends - 1] == length
         found, ends = found[same], ends[same]
@@ -483,7 +495,9 @@ class Rows:
 # --- packet blocks ---
 
 
-def _enhanced(walk: Walk, order: str, rows: list[tuple[Ints, int]]) -> Part:
+def _read_enhanced(
+    walk: BlockParser, order: str, rows: list[tuple[Ints, int]]
+) -> PacketColumns:
     """Parse all Enhanced Packet Blocks at once; blocks are 4-byte aligned."""
     at = np.concatenate([row for row, _ in rows])
     section = np.repeat([one for _, one in rows], [len(row) for row, _ in rows])
@@ -493,12 +507,12 @@ def _enhanced(walk: Walk, order: str, rows: list[tuple[Ints, int]]) -> Part:
     columns = words[:, 1:].astype(np.int64).T
     length, interface, high, low, stored, wire = columns
     stored = np.where(stored > length - 32, -1, stored)
-    interface = walk.numbered(interface, section)
-    at_ns = _clocked(walk, interface, (high << 32) | low)
-    return Part(at + 28, stored, wire, at_ns, interface)
+    interface = walk.global_ids(interface, section)
+    at_ns = _timestamps_ns(walk, interface, (high << 32) | low)
+    return PacketColumns(at + 28, stored, wire, at_ns, interface)
 
 
-def _clocked(walk: Walk, interface: Ints, units: Ints) -> Ints:
+def _timestamps_ns(walk: BlockParser, interface: Ints, units: Ints) -> Ints:
     """Convert timestamps from each interface's units to nanoseconds."""
     clocks = ints([one.unit | one.is_binary << 7 for one in walk.interfaces] or [0])
     offsets = ints([one.offset_s for one in walk.interfaces] or [0])
@@ -525,51 +539,53 @@ def _nanoseconds(unit: int, is_binary: bool, units: Ints) -> Ints:
     return ns.view(np.int64)
 
 
-def _simple(walk: Walk, at: int, length: int) -> None:
+def _read_simple(walk: BlockParser, at: int, length: int) -> None:
     """Parse a Simple Packet Block, which has no timestamp."""
     if length < 16:
         return
     (wire,) = walk.field(at + 8, "I")
     stored = min(wire, length - 16)
     if len(walk.interfaces) > walk.first_interface:
-        most_bytes = walk.interfaces[walk.first_interface].most_bytes
-        stored = min(stored, most_bytes or stored)
-    walk.rare.append((at + 12, stored, wire, NO_TIME, 0, len(walk.sections)))
+        max_bytes = walk.interfaces[walk.first_interface].most_bytes
+        stored = min(stored, max_bytes or stored)
+    walk.other_packets.append((at + 12, stored, wire, NO_TIME, 0, len(walk.sections)))
 
 
-def _old(walk: Walk, at: int, length: int) -> None:
+def _read_obsolete(walk: BlockParser, at: int, length: int) -> None:
     """Parse the obsolete Packet Block of the early drafts."""
     if length < 32:
         return
     interface, _, high, low, stored, wire = walk.field(at + 8, "HHIIII")
     stored = stored if stored <= length - 32 else -1
     units = (high << 32 | low) & (1 << 63) - 1
-    walk.rare.append((at + 28, stored, wire, units, interface, len(walk.sections)))
+    walk.other_packets.append(
+        (at + 28, stored, wire, units, interface, len(walk.sections))
+    )
 
 
 # --- metadata blocks ---
 
 
-def _ring(walk: Walk, at: int, length: int) -> None:
+def _read_ring(walk: BlockParser, at: int, length: int) -> None:
     walk.rings.append((at, length, len(walk.sections)))
 
 
-def _interface(walk: Walk, at: int, length: int) -> None:
+def _read_interface(walk: BlockParser, at: int, length: int) -> None:
     if length < 20:
         return
-    link, _, most_bytes = walk.field(at + 8, "HHI")
+    link, _, max_bytes = walk.field(at + 8, "HHI")
     unit, is_binary, offset_s = 6, False, 0
     for code, value in _options(walk, at + 16, at + length - 4):
         if code == RESOLUTION and value:
             unit, is_binary = value[0] & 0x7F, bool(value[0] & 0x80)
         elif code == OFFSET and len(value) == 8:
             (offset_s,) = struct.unpack(walk.order + "q", value)
-    most_s = 1 << 33  # nanoseconds since 1970 fit 63 bits up to the year 2262
-    offset_s = offset_s if -most_s < offset_s < most_s else 0
-    walk.interfaces.append(InterfaceBlock(link, most_bytes, unit, is_binary, offset_s))
+    max_s = 1 << 33  # nanoseconds since 1970 fit 63 bits up to the year 2262
+    offset_s = offset_s if -max_s < offset_s < max_s else 0
+    walk.interfaces.append(InterfaceBlock(link, max_bytes, unit, is_binary, offset_s))
 
 
-def _options(walk: Walk, at: int, end: int) -> Iterator[tuple[int, bytes]]:
+def _options(walk: BlockParser, at: int, end: int) -> Iterator[tuple[int, bytes]]:
     """Yield the code and value of each option or record, up to the end marker."""
     while at + 4 <= end:
         code, length = walk.field(at, "HH")
@@ -579,7 +595,7 @@ def _options(walk: Walk, at: int, end: int) -> Iterator[tuple[int, bytes]]:
         at += 4 + length + -length % 4
 
 
-def _names(walk: Walk, at: int, length: int) -> None:
+def _read_names(walk: BlockParser, at: int, length: int) -> None:
     """Parse a Name Resolution Block: addresses with NUL-terminated names."""
     families = {1: (socket.AF_INET, 4), 2: (socket.AF_INET6, 16)}
     for code, value in _options(walk, at + 8, at + length - 4):
@@ -591,12 +607,12 @@ def _names(walk: Walk, at: int, length: int) -> None:
         walk.names.setdefault(host, name)
 
 
-READERS: dict[int, Callable[[Walk, int, int], None]] = {
-    INTERFACE: _interface,
-    OLD_PACKET: _old,
-    SIMPLE_PACKET: _simple,
-    NAMES: _names,
-    RING_BLOCK: _ring,
+READERS: dict[int, Callable[[BlockParser, int, int], None]] = {
+    INTERFACE: _read_interface,
+    OLD_PACKET: _read_obsolete,
+    SIMPLE_PACKET: _read_simple,
+    NAMES: _read_names,
+    RING_BLOCK: _read_ring,
 }
 
 
@@ -605,11 +621,11 @@ READERS: dict[int, Callable[[Walk, int, int], None]] = {
 SPOOL_HEAD_BYTES = 12
 """Bytes of the pcapng block before the ring block: type, length and ring length."""
 
-Spooled = tuple[int, int, int, int]
+SpooledPacket = tuple[int, int, int, int]
 """A packet's offset, stored length, wire length and timestamp in nanoseconds."""
 
 
-def packets_in(data: Bytes, at: int, length: int) -> Iterator[Spooled]:
+def packets_in(data: Bytes, at: int, length: int) -> Iterator[SpooledPacket]:
     """Yield the complete packets in the ring block of `length` bytes at `at`."""
     view, end = data.data, at + length
     begin = at + SPOOL_HEAD_BYTES
@@ -621,7 +637,7 @@ def packets_in(data: Bytes, at: int, length: int) -> Iterator[Spooled]:
         if packet + PACKET_HEAD.size > end:
             return
         step, at_s, ns, kept, wire, _, start = PACKET_HEAD.unpack_from(view, packet)
-        if kept > MOST_BYTES or packet + start + kept > end:
+        if kept > MAX_PACKET_BYTES or packet + start + kept > end:
             return
         yield packet + start, kept, wire, at_s * 1_000_000_000 + ns
         offset += step

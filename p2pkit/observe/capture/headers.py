@@ -21,7 +21,7 @@ from p2pkit.core import Address, format_address
 from p2pkit.core.libraries import load
 from p2pkit.observe.capture.files import Ints, Mask, Records, chunks, ints
 from p2pkit.observe.capture.links import IPV4, IPV6, NOT_IP, UNKNOWN_LINK, read_links
-from p2pkit.observe.capture.stretches import Stretches, joined
+from p2pkit.observe.capture.stretches import ByteSlices, joined
 
 ICMP, TCP, UDP, ICMP6 = 1, 6, 17, 58
 
@@ -33,7 +33,7 @@ FIN, SYN, RST, ACK = 1, 2, 4, 16
 FRAGMENT_HEADER, AUTHENTICATION = 44, 51
 """IPv6 extension headers with a different length encoding than `EXTENSIONS`."""
 
-MOST_EXTENSIONS = 8
+MAX_EXTENSIONS = 8
 
 
 @dataclass(frozen=True)
@@ -52,8 +52,8 @@ class Headers:
     transport_bytes: Ints
     payload_bytes: Ints
     # Each packet from its network header on, as far as the file holds it
-    network: Stretches
-    payload: Stretches  # each packet's payload, as far as the file holds it
+    network: ByteSlices
+    payload: ByteSlices  # each packet's payload, as far as the file holds it
     is_ipv6: Mask  # whether the network is IPv6
     # The IP protocol number, such as `UDP`; or `NOT_IP`, `FRAGMENT`, `MALFORMED` or
     # `UNKNOWN_LINK`
@@ -66,7 +66,7 @@ class Headers:
     acknowledged: Ints
     flags: Ints
     # Datagrams reassembled from fragments
-    wholes: list[Whole] = field(default_factory=list)
+    wholes: list[Reassembled] = field(default_factory=list)
 
     def __len__(self) -> int:
         return len(self.records)
@@ -77,9 +77,9 @@ class Headers:
         return np.asarray(self.records.stored < self.records.wire)
 
 
-PIECES = ("network", "payload")
-APART = ("records", "wholes", *PIECES)
-NUMBERS = [one.name for one in fields(Headers) if one.name not in APART]
+SLICE_FIELDS = ("network", "payload")
+OTHER_FIELDS = ("records", "wholes", *SLICE_FIELDS)
+ARRAY_FIELDS = [one.name for one in fields(Headers) if one.name not in OTHER_FIELDS]
 
 
 def read_headers(records: Records) -> Headers:
@@ -87,9 +87,9 @@ def read_headers(records: Records) -> Headers:
     parts = [_read(records[some]) for some in chunks(len(records))]
     columns: dict[str, Any] = {
         name: np.concatenate([getattr(part, name) for part in parts])
-        for name in NUMBERS
+        for name in ARRAY_FIELDS
     }
-    for name in PIECES:
+    for name in SLICE_FIELDS:
         columns[name] = joined([getattr(part, name) for part in parts])
     headers = Headers(records, **columns)
     _join_fragments(headers)
@@ -102,21 +102,21 @@ def _join_fragments(headers: Headers) -> None:
     if not len(some):
         return
     begin = headers.network[some]
-    fronts = Stretches(begin.data, begin.start, headers.network_bytes[some])
+    fronts = ByteSlices(begin.data, begin.start, headers.network_bytes[some])
     payload, sizes = headers.payload[some], headers.payload_bytes[some]
-    headers.wholes.extend(put_together(some, fronts, payload, sizes))
+    headers.wholes.extend(reassemble(some, fronts, payload, sizes))
     for one in headers.wholes:
         packets = list(one.packets)
         headers.source_port[packets], headers.destination_port[packets] = one.ports
 
 
 def _read(records: Records) -> Headers:
-    frame = Stretches(records.data, records.start, records.stored)
+    frame = ByteSlices(records.data, records.start, records.stored)
     link, follows = read_links(frame, records.link)
-    network = frame.behind(link)
+    network = frame.skip(link)
     left = records.wire - link  # bytes on the wire after the link header
     size, whole, carried = _networks(network, follows, left)
-    transport = network.behind(size)
+    transport = network.skip(size)
     is_tcp, is_udp = carried == TCP, carried == UDP
     head = np.where(is_udp, 8, np.where(is_tcp, (transport.byte(12) >> 4) * 4, 0))
     head = np.where((carried == ICMP) | (carried == ICMP6), 8, head)
@@ -124,15 +124,17 @@ def _read(records: Records) -> Headers:
     carried = np.where(impossible & (carried > 0), MALFORMED, carried)
     head = np.where(carried > 0, head, 0)
     payload = np.maximum(whole - size - head, 0)
-    behind = transport.behind(head)
-    has_ports = (carried == TCP) | (carried == UDP) | _begins(network, size, carried)
+    behind = transport.skip(head)
+    has_ports = (
+        (carried == TCP) | (carried == UDP) | _is_first_fragment(network, size, carried)
+    )
     ports, length = np.divmod(np.where(has_ports, transport.number(0, 6), 0), 1 << 16)
     # Bytes beyond the UDP length are UDP options: RFC 9868.
     is_less = is_udp & (length >= 8) & (length - 8 < payload)
     if is_less.any():
         payload = np.where(is_less, length - 8, payload)
         head = np.where(is_less, whole - size - payload, head)
-    sequence, acknowledged, flags = _segments(transport, carried)
+    sequence, acknowledged, flags = _tcp_fields(transport, carried)
     return Headers(
         records,
         records.wire - size - head - payload,
@@ -140,7 +142,7 @@ def _read(records: Records) -> Headers:
         head,
         payload,
         network,
-        Stretches(records.data, behind.start, np.minimum(behind.length, payload)),
+        ByteSlices(records.data, behind.start, np.minimum(behind.length, payload)),
         follows == IPV6,
         carried,
         ports >> 16,
@@ -151,7 +153,7 @@ def _read(records: Records) -> Headers:
     )
 
 
-def _begins(network: Stretches, size: Ints, carried: Ints) -> Mask:
+def _is_first_fragment(network: ByteSlices, size: Ints, carried: Ints) -> Mask:
     """Return a mask of the packets that are a first fragment of TCP or UDP."""
     found = carried == FRAGMENT
     some = np.flatnonzero(found)
@@ -165,7 +167,7 @@ def _begins(network: Stretches, size: Ints, carried: Ints) -> Mask:
     return np.asarray(found)
 
 
-def _segments(transport: Stretches, carried: Ints) -> tuple[Ints, Ints, Ints]:
+def _tcp_fields(transport: ByteSlices, carried: Ints) -> tuple[Ints, Ints, Ints]:
     """Return the TCP sequence numbers, acknowledgment numbers and flags."""
     some = np.flatnonzero(carried == TCP)
     columns = np.zeros((3, len(transport)), np.int64)
@@ -179,7 +181,9 @@ def _segments(transport: Stretches, carried: Ints) -> tuple[Ints, Ints, Ints]:
 # --- networks ------------------------------------------------------------------------
 
 
-def _networks(network: Stretches, follows: Ints, left: Ints) -> tuple[Ints, Ints, Ints]:
+def _networks(
+    network: ByteSlices, follows: Ints, left: Ints
+) -> tuple[Ints, Ints, Ints]:
     """Return the network header length, the total length and the IP protocol.
 
     `left` is each packet's length after its link header.
@@ -196,7 +200,7 @@ def _networks(network: Stretches, follows: Ints, left: Ints) -> tuple[Ints, Ints
     return np.where(bad, 0, size), np.where(bad, left, whole), carried
 
 
-def _ipv4(network: Stretches, left: Ints) -> tuple[Ints, Ints, Ints]:
+def _ipv4(network: ByteSlices, left: Ints) -> tuple[Ints, Ints, Ints]:
     size = (network.byte(0) & 15).astype(np.int64) * 4
     whole = network.number(2, 2)
     # With segmentation offload, the total length field may be 0.
@@ -207,21 +211,21 @@ def _ipv4(network: Stretches, left: Ints) -> tuple[Ints, Ints, Ints]:
     return size, whole, carried
 
 
-def _ipv6(network: Stretches, left: Ints) -> tuple[Ints, Ints, Ints]:
+def _ipv6(network: ByteSlices, left: Ints) -> tuple[Ints, Ints, Ints]:
     size = np.full(len(network), 40, np.int64)
     length, carried = network.number(4, 2), network.byte(6).astype(np.int64)
     whole = np.where(length == 0, left, length + 40)
-    for _ in range(MOST_EXTENSIONS):
+    for _ in range(MAX_EXTENSIONS):
         extended = np.isin(carried, (*EXTENSIONS, AUTHENTICATION, FRAGMENT_HEADER))
         if not extended.any():
             break
-        size, carried = _behind_extension(network, size, carried, extended)
+        size, carried = _skip_extension(network, size, carried, extended)
     carried[(network.byte(0) >> 4 != 6) | (network.length < 40)] = MALFORMED
     return size, whole, carried
 
 
-def _behind_extension(
-    network: Stretches, size: Ints, carried: Ints, extended: Mask
+def _skip_extension(
+    network: ByteSlices, size: Ints, carried: Ints, extended: Mask
 ) -> tuple[Ints, Ints]:
     """Skip one IPv6 extension header in each packet that has one."""
     length = network.byte(size + 1).astype(np.int64)
@@ -241,10 +245,10 @@ def _behind_extension(
 NO_PORT = 1 << 48
 """Flag in an endpoint's integer key: the endpoint has no port."""
 
-WIDE = 1 << 49
+IPV6_FLAG = 1 << 49
 """Flag in an endpoint's integer key: the host is an index into the IPv6 hosts."""
 
-NOBODY = "-"
+NO_ENDPOINT = "-"
 """The endpoint label of a non-IP packet."""
 
 
@@ -256,7 +260,7 @@ class Endpoints:
     source: Ints
     destination: Ints
     addresses: list[Address]  # host and port of each; port 0 where there is none
-    texts: list[str]  # ``HOST:PORT`` of each, or ``HOST``, or `NOBODY`
+    texts: list[str]  # ``HOST:PORT`` of each, or ``HOST``, or `NO_ENDPOINT`
 
     def named(self, names: Mapping[str, str]) -> list[str]:
         """Return a label for each endpoint: its name, or else its address.
@@ -278,23 +282,23 @@ def read_endpoints(headers: Headers) -> Endpoints:
     """Return the source and destination of each packet."""
     hosts: dict[bytes, int] = {}
     numbers = [
-        _numbers(headers, hosts, 12, 8, headers.source_port),
-        _numbers(headers, hosts, 16, 24, headers.destination_port),
+        _endpoint_keys(headers, hosts, 12, 8, headers.source_port),
+        _endpoint_keys(headers, hosts, 16, 24, headers.destination_port),
     ]
     codes, found = load("pandas", "view").factorize(np.concatenate(numbers))
     addresses, texts, wide = [], [], list(hosts)
     for number in found.tolist():
-        address, text = _written(number, wide)
+        address, text = _decode_endpoint(number, wide)
         addresses.append(address)
         texts.append(text)
     codes = codes.astype(np.int64)
     return Endpoints(codes[: len(headers)], codes[len(headers) :], addresses, texts)
 
 
-def _numbers(
+def _endpoint_keys(
     headers: Headers, hosts: dict[bytes, int], at: int, at_6: int, ports: Ints
 ) -> Ints:
-    """Encode each packet's host and port as an integer key; see `_written`."""
+    """Encode each packet's host and port as an integer key; see `_decode_endpoint`."""
     has_port = np.isin(headers.carried, (TCP, UDP))
     has_port |= headers.source_port + headers.destination_port > 0
     numbers = (headers.network.number(at, 4) << 16) | ports
@@ -302,7 +306,7 @@ def _numbers(
     is_ip = headers.network_bytes > 0
     if is_ip.all() and not headers.is_ipv6.any():
         return numbers
-    numbers[~is_ip] = WIDE * 2
+    numbers[~is_ip] = IPV6_FLAG * 2
     wide = np.flatnonzero(is_ip & headers.is_ipv6)
     network = headers.network[wide]
     rows = network.data[network.start[:, None] + at_6 + np.arange(16)]
@@ -310,14 +314,14 @@ def _numbers(
     known = ints([hosts.setdefault(row.tobytes(), len(hosts)) for row in found])
     host = known[places.ravel()] << 16
     portless = np.where(has_port[wide], 0, NO_PORT)
-    numbers[wide] = WIDE + host + ports[wide] + portless
+    numbers[wide] = IPV6_FLAG + host + ports[wide] + portless
     return numbers
 
 
-def _written(number: int, hosts: list[bytes]) -> tuple[Address, str]:
-    if number == WIDE * 2:
-        return ("", 0), NOBODY
-    is_wide, portless = bool(number & WIDE), bool(number & NO_PORT)
+def _decode_endpoint(number: int, hosts: list[bytes]) -> tuple[Address, str]:
+    if number == IPV6_FLAG * 2:
+        return ("", 0), NO_ENDPOINT
+    is_wide, portless = bool(number & IPV6_FLAG), bool(number & NO_PORT)
     high, port = (number & (NO_PORT - 1)) >> 16, number & 0xFFFF
     packed, family = (
         (hosts[high], socket.AF_INET6) if is_wide
@@ -348,14 +352,14 @@ def categories(codes: Ints, values: Sequence[str]) -> Any:
 # its offset; only the first has the ports. Overlapping fragments are ambiguous, so they
 # are discarded. Source: RFC 791, section 3.2; RFC 8200, section 4.5; RFC 5722.
 
-MOST_OPEN = 1_024
+MAX_INCOMPLETE = 1_024
 """Maximum incomplete datagrams; beyond it the oldest is dropped."""
 
-MOST_BYTES = 65_535
+MAX_DATAGRAM_BYTES = 65_535
 """Maximum datagram size, the limit of the IP length field."""
 
-MORE_4, PLACE_4 = 0x2000, 0x1FFF
-MORE_6, PLACE_6 = 0x0001, 0xFFF8
+MORE_4, OFFSET_4 = 0x2000, 0x1FFF
+MORE_6, OFFSET_6 = 0x0001, 0xFFF8
 
 EXTENSIONS = (0, 43, 60, 135, 139, 140)
 """IPv6 extension headers that start with a next-header byte and a length byte."""
@@ -376,7 +380,7 @@ class Fragment(NamedTuple):
     has_more: bool
 
 
-class Whole(NamedTuple):
+class Reassembled(NamedTuple):
     """A datagram or segment reassembled from fragments."""
 
     # Indices of its fragments' packets, in order of offset
@@ -406,66 +410,66 @@ class Whole(NamedTuple):
         return source, to
 
 
-class _Parts:
+class _FragmentBuffer:
     """The fragments of one datagram received so far."""
 
     def __init__(self) -> None:
-        self.places: dict[int, tuple[int, bytes, int]] = {}  # packet, data, carried
-        self.came_bytes, self.whole_bytes = 0, MOST_BYTES + 1
+        self.by_offset: dict[int, tuple[int, bytes, int]] = {}  # packet, data, carried
+        self.received_bytes, self.whole_bytes = 0, MAX_DATAGRAM_BYTES + 1
 
-    def is_another(self, start: int, data: bytes) -> bool:
+    def conflicts(self, start: int, data: bytes) -> bool:
         """Return whether a fragment is from a later datagram that reuses the id."""
-        return start in self.places and self.places[start][1] != data
+        return start in self.by_offset and self.by_offset[start][1] != data
 
-    def take(self, packet: int, one: Fragment, data: bytes) -> None:
-        if one.start not in self.places:
-            self.places[one.start] = packet, data, one.carried
-            self.came_bytes += len(data)
+    def add(self, packet: int, one: Fragment, data: bytes) -> None:
+        if one.start not in self.by_offset:
+            self.by_offset[one.start] = packet, data, one.carried
+            self.received_bytes += len(data)
         if not one.has_more:
             self.whole_bytes = one.start + len(data)
 
-    def joined(self, last: int) -> Whole | None:
+    def joined(self, last: int) -> Reassembled | None:
         """Return the datagram; None if fragments overlap or the header is bad."""
-        places, reached = sorted(self.places.items()), 0
+        places, reached = sorted(self.by_offset.items()), 0
         for start, (_, data, _) in places:
             if start != reached:
                 return None
             reached += len(data)
         packets, datas, carried = zip(*(part for _, part in places), strict=True)
-        found = Whole(packets, last, *_transport(carried[0], b"".join(datas)))
-        least_bytes = HEADER_BYTES.get(found.carried, 0)
-        if reached != self.whole_bytes or len(found.transport) < least_bytes:
+        found = Reassembled(packets, last, *_transport(carried[0], b"".join(datas)))
+        min_bytes = HEADER_BYTES.get(found.carried, 0)
+        if reached != self.whole_bytes or len(found.transport) < min_bytes:
             return None
-        fits = least_bytes <= found.header_bytes <= len(found.transport)
+        fits = min_bytes <= found.header_bytes <= len(found.transport)
         return found if fits else None
 
 
-def put_together(
-    packets: Ints, headers: Stretches, payload: Stretches, sizes: Ints
-) -> list[Whole]:
+def reassemble(
+    packets: Ints, headers: ByteSlices, payload: ByteSlices, sizes: Ints
+) -> list[Reassembled]:
     """Reassemble fragments, and return the complete datagrams in order.
 
     `packets`: the indices of the fragments. `headers`, `payload`: their network headers
     and captured payloads. `sizes`: their payload lengths on the wire.
     """
-    found: list[Whole] = []
-    waiting: dict[Key, _Parts] = {}
+    found: list[Reassembled] = []
+    waiting: dict[Key, _FragmentBuffer] = {}
     columns = zip(packets.tolist(), sizes.tolist(), strict=True)
     for index, (packet, size) in enumerate(columns):
         one, data = _fragment_of(headers.piece(index)), payload.piece(index)
         if len(data) < size:  # truncated by the capture
             continue
         parts = waiting.get(one.key)
-        if parts is None or parts.is_another(one.start, data):
+        if parts is None or parts.conflicts(one.start, data):
             waiting.pop(one.key, None)  # reinsert it as the newest
-            parts = waiting[one.key] = _Parts()
-        parts.take(packet, one, data)
-        if parts.came_bytes >= min(parts.whole_bytes, MOST_BYTES):
+            parts = waiting[one.key] = _FragmentBuffer()
+        parts.add(packet, one, data)
+        if parts.received_bytes >= min(parts.whole_bytes, MAX_DATAGRAM_BYTES):
             del waiting[one.key]
             whole = parts.joined(packet)
             if whole is not None:
                 found.append(whole)
-        elif len(waiting) > MOST_OPEN:
+        elif len(waiting) > MAX_INCOMPLETE:
             del waiting[next(iter(waiting))]
     return found
 
@@ -475,10 +479,10 @@ def _fragment_of(header: bytes) -> Fragment:
     if header[0] >> 4 == 4:
         number, place = struct.unpack_from("!HH", header, 4)
         key = header[12:20], number, header[9]
-        return Fragment(key, header[9], (place & PLACE_4) * 8, bool(place & MORE_4))
+        return Fragment(key, header[9], (place & OFFSET_4) * 8, bool(place & MORE_4))
     carried, place, number = struct.unpack_from("!BxHI", header, len(header) - 8)
     key = header[8:40], number, 0
-    return Fragment(key, carried, place & PLACE_6, bool(place & MORE_6))
+    return Fragment(key, carried, place & OFFSET_6, bool(place & MORE_6))
 
 
 def _transport(carried: int, data: bytes) -> tuple[int, bytes]:

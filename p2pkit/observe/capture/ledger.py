@@ -97,8 +97,14 @@ class Ledger:
     def types_to_pandas(self) -> pd.DataFrame:
         """Return a table of node counts and packet counts per message type."""
         rows = [
-            (kind, said.messages, said.payload_bytes, seen.messages, seen.payload_bytes)
-            for kind, (said, seen) in self.by_type.items()
+            (
+                kind,
+                counted_sent.messages,
+                counted_sent.payload_bytes,
+                seen.messages,
+                seen.payload_bytes,
+            )
+            for kind, (counted_sent, seen) in self.by_type.items()
         ]
         columns = ["type", "said", "said_bytes", "seen", "seen_bytes"]
         frame: pd.DataFrame = load("pandas", "view").DataFrame(rows, columns=columns)
@@ -140,7 +146,7 @@ BEFORE, STREAMS, HEADERS, CONTROL, OTHERS = (
 )  # fmt: skip
 """The groups of lines that follow the nodes' messages."""
 
-RECEIVING = ("receive buffer full", "receive error")
+RECEIVER_DROPS = ("receive buffer full", "receive error")
 """Drop reasons at the receiver: these datagrams did appear on the wire."""
 
 
@@ -150,48 +156,48 @@ def ledger(messages: Messages, note: Note | None = None) -> Ledger:
     `messages`: the messages found in the packets. `note`: the nodes' counters. Without
     it the ledger starts from the messages in the packets.
     """
-    books = _Books(messages, note)
+    books = _LedgerBuilder(messages, note)
     lines = [
-        *books.said(), *books.before(), *books.streams(), *books.headers(),
+        *books.said(), *books.before_wire(), *books.streams(), *books.headers(),
         *books.control(), *books.others(),
     ]  # fmt: skip
     wire = messages.reading.records.wire
     return Ledger(lines, len(wire), int(wire.sum()), books.by_type, books.doubts())
 
 
-class _Books:
+class _LedgerBuilder:
     """Builds the ledger's lines by comparing the nodes' counters with the packets."""
 
     def __init__(self, messages: Messages, note: Note | None) -> None:
         self.messages, self.reading = messages, messages.reading
         self.columns = columns = self.reading.headers
         self.is_udp, self.is_tcp = (columns.carried == one for one in (h.UDP, h.TCP))
-        self.is_piece = np.zeros(len(columns), np.bool_)
+        self.is_fragment = np.zeros(len(columns), np.bool_)
         self.wholes = [one for one in columns.wholes if one.header_bytes]
         for whole in self.wholes:
-            self.is_piece[list(whole.packets)] = True
+            self.is_fragment[list(whole.packets)] = True
         self.has_data = self.is_udp | (self.is_tcp & (columns.payload_bytes > 0))
-        self.has_data |= self.is_piece
+        self.has_data |= self.is_fragment
         self.is_node = _nodes(messages, note)
         self.note = note
         counted = counted_between(note)
-        self.anew = started_anew(note)
+        self.restarted = restarted_nodes(note)
         self.is_counted = counted is not None
         dropped = {} if counted is None else counted.dropped
-        self.lost = {why: n for why, n in dropped.items() if why not in RECEIVING}
+        self.lost = {why: n for why, n in dropped.items() if why not in RECEIVER_DROPS}
         seen = self._seen()
-        said = seen if counted is None else counted.sent
+        counted_sent = seen if counted is None else counted.sent
         self.by_type = {
-            kind: (said.get(kind, Tally()), seen.get(kind, Tally()))
-            for kind in dict.fromkeys([*said, *seen])
+            kind: (counted_sent.get(kind, Tally()), seen.get(kind, Tally()))
+            for kind in dict.fromkeys([*counted_sent, *seen])
         }
 
     def _seen(self) -> dict[str, Tally]:
         """Tally the nodes' messages by type, as found in the packets."""
         messages, found = self.messages, {}
-        ours = self.is_node[messages.source]
+        from_nodes = self.is_node[messages.source]
         for code, kind in enumerate(messages.types.names):
-            mine = ours & (messages.types.codes == code)
+            mine = from_nodes & (messages.types.codes == code)
             if mine.any():
                 payload = messages.payload_bytes[mine]
                 found[kind] = Tally(len(payload), int(payload.sum()))
@@ -207,24 +213,29 @@ class _Books:
     def said(self) -> list[Line]:
         """Return one line per message type, largest first."""
         why = "" if self.is_counted else "as packets show it, for nobody counted"
-        tallies = [(kind, said) for kind, (said, _) in self.by_type.items()]
+        tallies = [
+            (kind, counted_sent) for kind, (counted_sent, _) in self.by_type.items()
+        ]
         tallies.sort(key=lambda one: -one[1].payload_bytes)
         return [
             Line(SAID, kind, one.messages, one.payload_bytes, why)
             for kind, one in tallies
         ]
 
-    def before(self) -> list[Line]:
+    def before_wire(self) -> list[Line]:
         """Return the line for messages lost, duplicated or queued before the wire."""
-        said, sent = _sum(said for said, _ in self.by_type.values()), self._sent()
-        count = sent.messages - said.messages
-        size = sent.payload_bytes - said.payload_bytes
+        counted_sent, sent = (
+            _sum(counted_sent for counted_sent, _ in self.by_type.values()),
+            self._sent(),
+        )
+        count = sent.messages - counted_sent.messages
+        size = sent.payload_bytes - counted_sent.payload_bytes
         reasons = [f"{why}: {n:,}" for why, n in self.lost.items()]
         # Nodes count drops by injected faults; any excess is due to duplication.
         doubled = count + sum(self.lost.values())
-        if doubled > 0 and not (self.messages.streams or self.anew):
+        if doubled > 0 and not (self.messages.streams or self.restarted):
             reasons.append(f"doubled: {doubled:,}")
-        reasons += [f"{name} was started anew" for name in self.anew]
+        reasons += [f"{name} was started anew" for name in self.restarted]
         why = ", ".join(reasons)
         return [Line(BEFORE, "lost, doubled or waiting", count, size, why)]
 
@@ -248,11 +259,11 @@ class _Books:
         """Return the lines for stream overhead, such as framing and retransmission."""
         messages = self.messages
         framed = messages.framing_bytes != 0
-        ways = [way for stream in messages.streams for way in stream.ways.values()]
+        ways = [way for stream in messages.streams for way in stream.halves.values()]
         sizes = {
-            "sent again": [way.direction.again_bytes for way in ways],
+            "sent again": [way.direction.resent_bytes for way in ways],
             "no message, or a part of one": [way.unread_bytes for way in ways],
-            "cut short by the capture": [way.direction.cut_bytes for way in ways],
+            "cut short by the capture": [way.direction.truncated_bytes for way in ways],
         }
         lines = [
             Line(
@@ -298,7 +309,7 @@ class _Books:
         ):  # fmt: skip
             mask = left & ((flags & bits != 0) if bits else True)
             left = left & ~mask
-            lines.append(self._whole(CONTROL, what, mask))
+            lines.append(self._packet_line(CONTROL, what, mask))
         return lines
 
     def others(self) -> list[Line]:
@@ -320,13 +331,13 @@ class _Books:
                 ("messages of others", spoken, messages.payload_bytes),
             )
         ]
-        is_known = self.is_udp | self.is_tcp | self.is_piece
+        is_known = self.is_udp | self.is_tcp | self.is_fragment
         for code, name in enumerate(self.reading.protocols.names):
             mask = ~is_known & (self.reading.protocols.codes == code)
-            lines.append(self._whole(OTHERS, name, mask))
+            lines.append(self._packet_line(OTHERS, name, mask))
         return lines
 
-    def _whole(self, group: str, what: str, mask: Mask) -> Line:
+    def _packet_line(self, group: str, what: str, mask: Mask) -> Line:
         wire = self.reading.records.wire
         return Line(group, what, int(mask.sum()), int(wire[mask].sum()))
 
@@ -339,7 +350,7 @@ def _nodes(messages: Messages, note: Note | None) -> Mask:
     ends = messages.reading.endpoints
     if note is None or not note.names:
         return np.ones(max(len(ends.texts), 1), np.bool_)
-    listening = {note.names[name] for name in _asked(note)}
+    listening = {note.names[name] for name in _counted_nodes(note)}
     hosts = {host_of(text) for text in listening}
     streams = {end for one in messages.streams for end in one.ends}
     found = [
@@ -351,7 +362,7 @@ def _nodes(messages: Messages, note: Note | None) -> Mask:
     return np.array(found or [False])
 
 
-def _asked(note: Note) -> list[str]:
+def _counted_nodes(note: Note) -> list[str]:
     """Return the nodes whose counters are known."""
     unasked = set(note.balance.unasked)
     return [name for name in note.names if name not in unasked]
@@ -363,12 +374,12 @@ def counted_between(note: Note | None) -> Counters | None:
         return None
     return total(
         _since(note.before.get(name), note.after[name])
-        for name in _asked(note)
+        for name in _counted_nodes(note)
         if name in note.after
     )
 
 
-def started_anew(note: Note | None) -> list[str]:
+def restarted_nodes(note: Note | None) -> list[str]:
     """Return the nodes whose counters were reset during the capture."""
     if note is None:
         return []
@@ -376,11 +387,11 @@ def started_anew(note: Note | None) -> list[str]:
     return [
         name
         for name, before, after in pairs
-        if before is not None and _is_anew(before, after)
+        if before is not None and _was_reset(before, after)
     ]
 
 
-def _is_anew(before: Counters, after: Counters) -> bool:
+def _was_reset(before: Counters, after: Counters) -> bool:
     return any(
         after.sent.get(kind, Tally()).messages < tally.messages
         for kind, tally in before.sent.items()
@@ -388,7 +399,7 @@ def _is_anew(before: Counters, after: Counters) -> bool:
 
 
 def _since(before: Counters | None, after: Counters) -> Counters:
-    if before is None or _is_anew(before, after):
+    if before is None or _was_reset(before, after):
         return after
     return Counters(
         _tallies_since(before.sent, after.sent),

@@ -16,7 +16,7 @@ from collections.abc import Callable
 import numpy as np
 
 from p2pkit.observe.capture.files import Bytes, Ints, Mask
-from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.stretches import ByteSlices
 
 IPV4, IPV6 = 0x0800, 0x86DD
 """EtherTypes of the network protocols that follow a link header."""
@@ -27,38 +27,40 @@ NOT_IP, UNKNOWN_LINK = -1, -4
 VLANS, MPLS, PPP, PPPOE = (0x8100, 0x88A8, 0x9100), (0x8847, 0x8848), 0x880B, 0x8864
 """EtherTypes of encapsulations between the link header and IP."""
 
-LLC, MOST_LENGTH = 4, 1500
+LLC, MAX_LENGTH = 4, 1500
 """An EtherType of up to 1,500 is a length, and an LLC header follows."""
 
-MOST_WRAPPERS = 16
+MAX_WRAPPERS = 16
 """Maximum number of tags and labels skipped; real stacks have at most four or five."""
 
 Link = tuple[Ints, Ints]
 """The length of each link header, and the EtherType of what follows it."""
 
 
-def read_links(frame: Stretches, kinds: Ints) -> Link:
+def read_links(frame: ByteSlices, kinds: Ints) -> Link:
     """Return each packet's link header length and the EtherType that follows.
 
     `frame`: the packets. `kinds`: their link types.
     """
     around, kinds_inside = np.zeros(len(frame), np.int64), kinds.copy()
-    for kind, read_around in AROUND.items():
+    for kind, read_around in OUTER_HEADERS.items():
         mine = kinds == kind
         if mine.any():
             around[mine], kinds_inside[mine] = read_around(frame[mine])
-    inside = frame.behind(around) if around.any() else frame
-    size, follows = _unwrapped(inside, *_begun(inside, kinds_inside))
+    inside = frame.skip(around) if around.any() else frame
+    size, follows = _unwrapped(inside, *_read_link_headers(inside, kinds_inside))
     return np.minimum(around + size, frame.length), follows
 
 
-def names_of_unread(kinds: Ints) -> list[str]:
+def unsupported_links(kinds: Ints) -> list[str]:
     """Return the names of the unsupported link types among `kinds`."""
-    unread = sorted(set(np.unique(kinds).tolist()) - LINKS.keys() - AROUND.keys())
+    unread = sorted(
+        set(np.unique(kinds).tolist()) - LINKS.keys() - OUTER_HEADERS.keys()
+    )
     return [f"{NAMES.get(kind, 'no name')} ({kind})" for kind in unread]
 
 
-def _begun(frame: Stretches, kinds: Ints) -> Link:
+def _read_link_headers(frame: ByteSlices, kinds: Ints) -> Link:
     size = np.zeros(len(frame), np.int64)
     follows = np.full(len(frame), UNKNOWN_LINK, np.int64)
     for kind in np.unique(kinds):
@@ -72,30 +74,30 @@ def _begun(frame: Stretches, kinds: Ints) -> Link:
 # --- link headers ---
 
 
-def _fixed(size: int, type_at: int) -> Callable[[Stretches], Link]:
+def _fixed(size: int, type_at: int) -> Callable[[ByteSlices], Link]:
     """Return a reader for a fixed-length header with an EtherType field."""
     return lambda frame: (
         np.full(len(frame), size, np.int64), frame.number(type_at, 2)
     )  # fmt: skip
 
 
-def _always(follows: int, size: int = 0) -> Callable[[Stretches], Link]:
+def _always(follows: int, size: int = 0) -> Callable[[ByteSlices], Link]:
     """Return a reader for a fixed-length header with a constant payload type."""
     return lambda frame: (
         np.full(len(frame), size, np.int64), np.full(len(frame), follows, np.int64)
     )  # fmt: skip
 
 
-def _raw(frame: Stretches) -> Link:
+def _raw(frame: ByteSlices) -> Link:
     return np.zeros(len(frame), np.int64), _by_version(frame, 0)
 
 
-def _by_version(frame: Stretches, at: int | Ints) -> Ints:
+def _by_version(frame: ByteSlices, at: int | Ints) -> Ints:
     version = frame.byte(at) >> 4
     return np.where(version == 4, IPV4, np.where(version == 6, IPV6, NOT_IP))
 
 
-def _loopback(frame: Stretches, size: int = 4) -> Link:
+def _loopback(frame: ByteSlices, size: int = 4) -> Link:
     """Read a four-byte address family in the capturing host's byte order."""
     family = np.maximum(frame.byte(0), frame.byte(3))
     return np.full(len(frame), size, np.int64), _by_family(family)
@@ -107,12 +109,12 @@ def _by_family(family: Bytes) -> Ints:
     return np.where(family == 2, IPV4, np.where(is_6, IPV6, NOT_IP))
 
 
-def _firewall(frame: Stretches) -> Link:
+def _pflog(frame: ByteSlices) -> Link:
     """Read a pflog header, whose length field is rounded up to whole words."""
     return (frame.byte(0).astype(np.int64) + 3) // 4 * 4, _by_family(frame.byte(1))
 
 
-def _ppp(frame: Stretches, at: int = 0) -> Link:
+def _ppp(frame: ByteSlices, at: int = 0) -> Link:
     """Read PPP with optional address and control fields, or Cisco HDLC."""
     is_cisco = (frame.byte(at) | 0x80) == 0x8F
     is_cisco &= frame.byte(at + 1) == 0
@@ -120,21 +122,21 @@ def _ppp(frame: Stretches, at: int = 0) -> Link:
     return at + size, np.where(is_cisco, frame.number(at + 2, 2), PPP)
 
 
-PACKET_VALUE, MOST_VALUES = 9, 32
+PACKET_TLV, MAX_TLVS = 9, 32
 """The NFLOG TLV type that holds the packet, and the maximum TLVs examined."""
 
 
-def _nflog(frame: Stretches) -> Link:
+def _nflog(frame: ByteSlices) -> Link:
     """Read an NFLOG header: a list of TLVs, one of which holds the packet."""
     is_big = (frame.byte(4) == 0) & (frame.byte(5) > 0)  # the logging host's order
     at = np.full(len(frame), 4, np.int64)
     found = np.zeros(len(frame), np.bool_)
-    for _ in range(MOST_VALUES):
+    for _ in range(MAX_TLVS):
         length, kind = (
             np.where(is_big, frame.number(at + i, 2), frame.little(at + i, 2))
             for i in (0, 2)
         )
-        found |= (kind & 0x7FFF == PACKET_VALUE) & (length >= 4)
+        found |= (kind & 0x7FFF == PACKET_TLV) & (length >= 4)
         left = ~found & (length >= 4) & (at < frame.length)
         if not left.any():
             break
@@ -145,30 +147,30 @@ def _nflog(frame: Stretches) -> Link:
 # --- Wi-Fi ---------------------------------------------------------------------------
 
 
-def _wifi(frame: Stretches) -> Link:
+def _wifi(frame: ByteSlices) -> Link:
     """Read an 802.11 header; only unencrypted data frames have a payload to parse."""
     kind, flags = frame.byte(0), frame.byte(1)
-    has_quality = kind & 0x80 != 0
-    size = 24 + 6 * (flags & 3 == 3) + 2 * has_quality.astype(np.int64)
-    is_row = has_quality & (frame.byte(size - 2) & 0x80 != 0)  # an A-MSDU aggregate
-    size = size + 4 * (has_quality & (flags & 0x80 != 0)) + 14 * is_row
+    has_qos = kind & 0x80 != 0
+    size = 24 + 6 * (flags & 3 == 3) + 2 * has_qos.astype(np.int64)
+    is_amsdu = has_qos & (frame.byte(size - 2) & 0x80 != 0)  # an A-MSDU aggregate
+    size = size + 4 * (has_qos & (flags & 0x80 != 0)) + 14 * is_amsdu
     is_open = (kind & 0x4C == 0x08) & (flags & 0x40 == 0)
     return size, np.where(is_open, LLC, NOT_IP)
 
 
-def _radiotap(frame: Stretches) -> Link:
+def _radiotap(frame: ByteSlices) -> Link:
     """Read an 802.11 header after radiotap, which may pad it to whole words."""
     around = frame.little(2, 2)
-    size, follows = _wifi(frame.behind(around))
-    is_filled = _radio_flags(frame) & 0x20 != 0
-    return around + np.where(is_filled, (size + 3) // 4 * 4, size), follows
+    size, follows = _wifi(frame.skip(around))
+    is_padded = _radio_flags(frame) & 0x20 != 0
+    return around + np.where(is_padded, (size + 3) // 4 * 4, size), follows
 
 
-def _radio_flags(frame: Stretches) -> Ints:
+def _radio_flags(frame: ByteSlices) -> Ints:
     """Return radiotap's Flags field, located through the presence bitmaps."""
     present, at = frame.little(4, 4), np.full(len(frame), 8, np.int64)
     more = present >> 31 != 0
-    for _ in range(MOST_WRAPPERS):
+    for _ in range(MAX_WRAPPERS):
         if not more.any():
             break
         more, at = more & (frame.little(at, 4) >> 31 != 0), np.where(more, at + 4, at)
@@ -177,14 +179,14 @@ def _radio_flags(frame: Stretches) -> Ints:
     return np.where(present & 2 != 0, frame.byte(at), 0)
 
 
-def _prism(frame: Stretches) -> Link:
+def _prism(frame: ByteSlices) -> Link:
     """Read 802.11 after a Prism or AVS header, whose length has either byte order."""
     around = np.where(frame.byte(4) == 0, frame.number(4, 4), frame.little(4, 4))
-    size, follows = _wifi(frame.behind(around))
+    size, follows = _wifi(frame.skip(around))
     return around + size, follows
 
 
-LINKS: dict[int, Callable[[Stretches], Link]] = {
+LINKS: dict[int, Callable[[ByteSlices], Link]] = {
     0: _loopback,
     1: _fixed(14, 12),  # Ethernet
     9: _ppp,
@@ -200,7 +202,7 @@ LINKS: dict[int, Callable[[Stretches], Link]] = {
     109: lambda frame: _loopback(frame, 12),  # IPsec on OpenBSD
     112: _fixed(4, 2),
     113: _fixed(16, 14),  # Linux cooked
-    117: _firewall,
+    117: _pflog,
     119: _prism,
     127: _radiotap,
     138: _fixed(18, 16),  # FireWire
@@ -220,48 +222,50 @@ LINKS: dict[int, Callable[[Stretches], Link]] = {
 # --- headers that wrap another link type ---
 
 
-def _ppi(frame: Stretches) -> Link:
+def _ppi(frame: ByteSlices) -> Link:
     return frame.little(2, 2), frame.little(4, 4)
 
 
-def _pktap(frame: Stretches) -> Link:
+def _pktap(frame: ByteSlices) -> Link:
     return frame.little(0, 4), frame.little(8, 4)
 
 
-AROUND: dict[int, Callable[[Stretches], Link]] = {192: _ppi, 258: _pktap}
+OUTER_HEADERS: dict[int, Callable[[ByteSlices], Link]] = {192: _ppi, 258: _pktap}
 """Readers of a wrapper's length and inner link type, by link type."""
 
 
 # --- between a link and IP -----------------------------------------------------------
 
 
-def _unwrapped(frame: Stretches, size: Ints, follows: Ints) -> Link:
+def _unwrapped(frame: ByteSlices, size: Ints, follows: Ints) -> Link:
     """Skip all VLAN tags, MPLS labels, and PPP and LLC headers."""
-    for _ in range(MOST_WRAPPERS):
+    for _ in range(MAX_WRAPPERS):
         wrapped = (follows != IPV4) & (follows != IPV6)
         if not wrapped.any():
             break
-        wrapped &= (follows >= 0) & ((follows <= MOST_LENGTH) | np.isin(follows, WRAPS))
+        wrapped &= (follows >= 0) & (
+            (follows <= MAX_LENGTH) | np.isin(follows, WRAPPER_TYPES)
+        )
         if not wrapped.any():
             break
         size, follows = size.copy(), follows.copy()
         for is_mine, step in WRAPPERS:
             mine = np.flatnonzero(wrapped & is_mine(follows))
             if len(mine):
-                more, inside = step(frame[mine].behind(size[mine]))
+                more, inside = step(frame[mine].skip(size[mine]))
                 size[mine] += more
                 follows[mine] = inside
                 wrapped[mine] = False
     return size, follows
 
 
-def _llc(inside: Stretches) -> Link:
+def _llc(inside: ByteSlices) -> Link:
     is_named = inside.has(0, b"\xaa\xaa\x03\0\0") & np.isin(inside.byte(5), (0, 0xF8))
     follows = np.where(is_named, inside.number(6, 2), NOT_IP)
     return np.where(is_named, 8, 0), follows
 
 
-def _label(inside: Stretches) -> Link:
+def _mpls_label(inside: ByteSlices) -> Link:
     """Skip an MPLS label; after the last one, infer the payload type from its bytes."""
     is_last = inside.byte(2) & 1 != 0
     follows = np.where(is_last, _by_version(inside, 4), MPLS[0])
@@ -274,7 +278,7 @@ def _label(inside: Stretches) -> Link:
     return size, follows
 
 
-def _in_ppp(inside: Stretches) -> Link:
+def _in_ppp(inside: ByteSlices) -> Link:
     is_short = inside.byte(0) & 1 != 0
     number = np.where(is_short, inside.byte(0), inside.number(0, 2))
     follows = np.full(len(inside), NOT_IP, np.int64)
@@ -283,16 +287,16 @@ def _in_ppp(inside: Stretches) -> Link:
     return np.where(is_short, 1, 2), follows
 
 
-WRAPPERS: tuple[tuple[Callable[[Ints], Mask], Callable[[Stretches], Link]], ...] = (
+WRAPPERS: tuple[tuple[Callable[[Ints], Mask], Callable[[ByteSlices], Link]], ...] = (
     (lambda follows: np.isin(follows, VLANS), _fixed(4, 2)),
-    (lambda follows: np.isin(follows, MPLS), _label),
+    (lambda follows: np.isin(follows, MPLS), _mpls_label),
     (lambda follows: follows == PPPOE, _always(PPP, 6)),
     (lambda follows: follows == PPP, _in_ppp),
-    (lambda follows: follows <= MOST_LENGTH, _llc),
+    (lambda follows: follows <= MAX_LENGTH, _llc),
 )
 """For each encapsulation, a test of the EtherType and the function that skips it."""
 
-WRAPS = (*VLANS, *MPLS, PPPOE, PPP)
+WRAPPER_TYPES = (*VLANS, *MPLS, PPPOE, PPP)
 
 NAMES = {
     6: "token ring", 7: "ARCNET", 8: "SLIP", 10: "FDDI", 107: "Frame Relay",

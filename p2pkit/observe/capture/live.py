@@ -14,9 +14,9 @@ from pathlib import Path
 from p2pkit.core import CaptureError
 from p2pkit.net.node import open_socket
 from p2pkit.observe.capture import pcapng, ring
-from p2pkit.observe.capture.balance import weigh
+from p2pkit.observe.capture.balance import compute_balance
 from p2pkit.observe.capture.census import Names
-from p2pkit.observe.capture.packets import Note, Packets, claimed, tell
+from p2pkit.observe.capture.packets import Note, Packets, reserved, save_and_report
 from p2pkit.observe.capture.recording import Recording
 from p2pkit.observe.capture.ring import interface_at
 
@@ -40,12 +40,12 @@ def capture_ports(
     or already exists.
     """
     packets, taken = Packets(path), sorted(set(ports))
-    said = " or ".join(f"port {port}" for port in taken)
-    with claimed(packets.path, overwrite=overwrite), ExitStack() as undone:
+    filter_text = " or ".join(f"port {port}" for port in taken)
+    with reserved(packets.path, overwrite=overwrite), ExitStack() as undone:
         sock = undone.enter_context(_packet_socket())
         link = interface_at(sock, LOOPBACK)
-        ring.attach(sock, ring.of_ports(taken))
-        _begin_file(packets.path, said)
+        ring.attach(sock, ring.port_filter(taken))
+        _begin_file(packets.path, filter_text)
         recording = Recording(sock, packets.path, LOOPBACK, {}, limit_bytes)
         undone.callback(recording.close)
         recording.begin()
@@ -59,13 +59,13 @@ def capture_ports(
     found = Note(
         source="ring",
         why="this user may capture the host's loopback",
-        balance=weigh(report, {}, {}, set()),
+        balance=compute_balance(report, {}, {}, set()),
         interface=LOOPBACK,
-        filter=said,
+        filter=filter_text,
         mtu=link.mtu,
         offload=link.offload,
     )
-    tell(packets, found)
+    save_and_report(packets, found)
 
 
 def _begin_file(path: Path, taken: str) -> None:

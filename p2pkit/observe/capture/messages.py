@@ -17,11 +17,16 @@ from p2pkit.core.libraries import load
 from p2pkit.observe.capture import headers as h
 from p2pkit.observe.capture.files import Ints, Mask, ints
 from p2pkit.observe.capture.headers import categories, host_of
-from p2pkit.observe.capture.reading import CARRIED, Datagrams, Reading, types_column
-from p2pkit.observe.capture.streams import Connection, Said, read_streams
-from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.reading import (
+    PROTOCOL_NAMES,
+    Datagrams,
+    Reading,
+    types_column,
+)
+from p2pkit.observe.capture.streams import Connection, StreamMessage, read_streams
+from p2pkit.observe.capture.stretches import ByteSlices
 from p2pkit.observe.capture.wires import Types, wire_of
-from p2pkit.observe.capture.wires.wire import UNREAD
+from p2pkit.observe.capture.wires.wire import UNDECODED
 from p2pkit.observe.frames import Flight, decoded
 
 if TYPE_CHECKING:
@@ -47,13 +52,13 @@ class Messages:
     def __init__(self, reading: Reading) -> None:
         self.reading = reading
         self.streams: list[Connection] = read_streams(reading)
-        said = [one for stream in self.streams for one in stream.messages]
-        plain, joined = map(self._spoken, reading.datagrams)
-        self._datas = [one.cut.data for one in said]
+        framed = [one for stream in self.streams for one in stream.messages]
+        plain, joined = map(self._recognized, reading.datagrams)
+        self._datas = [one.cut.data for one in framed]
         self._datas += [joined.payload.piece(index) for index in range(len(joined))]
         parts = [
             self._of_datagrams(plain),
-            _of_streams(said),
+            _of_streams(framed),
             self._of_datagrams(joined),
         ]
         whole = np.concatenate(parts, axis=1)
@@ -63,8 +68,8 @@ class Messages:
         self.packet, self.source, self.destination = columns[:3]
         self.payload_bytes, self.framing_bytes = columns[3:]
         self._place: Ints = np.where(order < len(plain), -1, order - len(plain))
-        self.is_stream: Mask = (self._place >= 0) & (self._place < len(said))
-        self.types = self._types(said)
+        self.is_stream: Mask = (self._place >= 0) & (self._place < len(framed))
+        self.types = self._types(framed)
 
     def __len__(self) -> int:
         return len(self.packet)
@@ -83,35 +88,37 @@ class Messages:
         seconds = self.reading.at_s[self.packet]
         return seconds
 
-    def _spoken(self, some: Datagrams) -> Datagrams:
+    def _recognized(self, some: Datagrams) -> Datagrams:
         protocols = self.reading.protocols
-        return some[protocols.codes[some.packet] != protocols.code(CARRIED[h.UDP])]
+        return some[
+            protocols.codes[some.packet] != protocols.code(PROTOCOL_NAMES[h.UDP])
+        ]
 
     def _of_datagrams(self, some: Datagrams) -> Ints:
         ends, packet = self.reading.endpoints, some.packet
         sizes = self.reading.headers.payload_bytes[packet]
-        sizes = np.where(some.is_cut, sizes, some.payload.length)
+        sizes = np.where(some.is_truncated, sizes, some.payload.length)
         return np.stack([
             packet, ends.source[packet], ends.destination[packet], sizes,
             np.zeros(len(some), np.int64),
         ])  # fmt: skip
 
-    def _types(self, said: list[Said]) -> Types:
+    def _types(self, framed: list[StreamMessage]) -> Types:
         """Return each message's type; a datagram has that of its packet."""
         kinds, wire = self.reading.types, self.reading.wire
         found = Types(kinds.codes[self.packet], list(kinds.names))
-        if said:
+        if framed:
             assert wire is not None
-            spoken = wire.types(Stretches.of([one.cut.data for one in said]))
+            spoken = wire.types(ByteSlices.of([one.cut.data for one in framed]))
             found.put(self.is_stream, spoken[self._place[self.is_stream]])
         return found
 
 
-def _of_streams(said: list[Said]) -> Ints:
+def _of_streams(framed: list[StreamMessage]) -> Ints:
     rows = [
         (one.cut.packet, one.source, one.destination, len(one.cut.data),
          one.cut.framing_bytes)
-        for one in said
+        for one in framed
     ]  # fmt: skip
     return ints(rows).reshape(-1, COLUMNS).T
 
@@ -190,7 +197,7 @@ def streams_table(messages: Messages) -> pd.DataFrame:
     at_s, hosts = reading.at_s, reading.hosts
     rows = []
     for stream in messages.streams:
-        there, back = (stream.ways[end] for end in stream.ends)
+        there, back = (stream.halves[end] for end in stream.ends)
         both = (there, back)
         rows.append({
             "began_s": at_s[stream.first],
@@ -202,9 +209,9 @@ def streams_table(messages: Messages) -> pd.DataFrame:
             "messages": len(stream.messages),
             "there_bytes": there.direction.stream_bytes,
             "back_bytes": back.direction.stream_bytes,
-            "again_bytes": sum(way.direction.again_bytes for way in both),
+            "again_bytes": sum(way.direction.resent_bytes for way in both),
             "missing_bytes": sum(
-                way.direction.missing_bytes + way.direction.cut_bytes for way in both
+                way.direction.missing_bytes + way.direction.truncated_bytes for way in both
             ),
             "unread_bytes": sum(way.unread_bytes for way in both),
         })  # fmt: skip
@@ -218,7 +225,7 @@ def streams_table(messages: Messages) -> pd.DataFrame:
 
 # --- conversations: the traffic between two nodes, as text ---
 
-LIMIT = 200
+DEFAULT_LIMIT = 200
 """Default number of most recent packets shown in a conversation."""
 
 SHOWN_BYTES = 32
@@ -228,7 +235,7 @@ FLAGS = ((h.SYN, "SYN"), (8, "PSH"), (h.ACK, "ACK"), (h.FIN, "FIN"), (h.RST, "RS
 NETWORKS = {False: "IPv4", True: "IPv6"}
 
 
-class Passed(msgspec.Struct, frozen=True):
+class PacketSummary(msgspec.Struct, frozen=True):
     """One packet between two nodes."""
 
     number: int  # its index in the capture: ``packets[number]``
@@ -261,10 +268,12 @@ class Conversation:
 
     `messages`: the capture's messages. `a`, `b`: node names, or ``HOST:PORT``. `limit`:
     the maximum number of packets, keeping the latest. `numbers`: their indices in the
-    capture. `let_go`: the number of earlier packets omitted.
+    capture. `omitted`: the number of earlier packets omitted.
     """
 
-    def __init__(self, messages: Messages, a: str, b: str, limit: int = LIMIT) -> None:
+    def __init__(
+        self, messages: Messages, a: str, b: str, limit: int = DEFAULT_LIMIT
+    ) -> None:
         self.messages, self.ends = messages, (a, b)
         self.reading = reading = messages.reading
         ends = reading.endpoints
@@ -273,7 +282,7 @@ class Conversation:
         mask |= np.isin(ends.source, theirs) & np.isin(ends.destination, ours)
         found = np.flatnonzero(mask).tolist()
         self.numbers = found[-limit:]
-        self.let_go = len(found) - len(self.numbers)
+        self.omitted = len(found) - len(self.numbers)
 
     def _codes(self, name: str) -> Ints:
         """Return a node's endpoints: its listen address and its outgoing ports."""
@@ -288,23 +297,23 @@ class Conversation:
     def __len__(self) -> int:
         return len(self.numbers)
 
-    def __iter__(self) -> Iterator[Passed]:
+    def __iter__(self) -> Iterator[PacketSummary]:
         return map(self.packet, self.numbers)
 
-    def __getitem__(self, index: int) -> Passed:
+    def __getitem__(self, index: int) -> PacketSummary:
         return self.packet(self.numbers[index])
 
     def __str__(self) -> str:
-        gone = f"{self.let_go:,} packets before these\n" if self.let_go else ""
+        gone = f"{self.omitted:,} packets before these\n" if self.omitted else ""
         return gone + "\n".join(map(str, self))
 
     def __repr__(self) -> str:
         return f"<Conversation: {len(self):,} packets of {' and '.join(self.ends)}>"
 
-    def packet(self, number: int) -> Passed:
+    def packet(self, number: int) -> PacketSummary:
         reading, ends = self.reading, self.reading.endpoints
         source, to = int(ends.source[number]), int(ends.destination[number])
-        return Passed(
+        return PacketSummary(
             number,
             float(reading.at_s[number]),
             reading.hosts[source],
@@ -312,7 +321,7 @@ class Conversation:
             reading.types.name(number) or reading.protocols.name(number),
             int(reading.records.wire[number]),
             self._layers(number, ends.texts[source], ends.texts[to]),
-            self._said(number),
+            self._payload_text(number),
         )
 
     def _layers(self, number: int, source: str, to: str) -> tuple[str, ...]:
@@ -348,14 +357,14 @@ class Conversation:
             f"{columns.sequence[number]}, acknowledges {columns.acknowledged[number]}"
         )
 
-    def _said(self, number: int) -> str:
+    def _payload_text(self, number: int) -> str:
         """Return the messages that end in a packet, or the start of its payload."""
         messages, codec = self.messages, self._codec(number)
         ending = range(*np.searchsorted(messages.packet, (number, number + 1)).tolist())
         readable = [
             messages.data(index)
             for index in ending
-            if messages.types.name(index) not in UNREAD
+            if messages.types.name(index) not in UNDECODED
         ]
         if codec is not None and readable:
             return "\n".join(_decoded(data, codec) for data in readable)
@@ -364,10 +373,10 @@ class Conversation:
         return f"{data[:SHOWN_BYTES].hex(' ')}{more}"
 
     def _codec(self, number: int) -> Codec | None:
-        wire, spoken = self.reading.wire, self.reading.protocols.name(number)
-        if wire is not None and spoken in (wire.name, CARRIED[h.TCP]):
+        wire, protocol = self.reading.wire, self.reading.protocols.name(number)
+        if wire is not None and protocol in (wire.name, PROTOCOL_NAMES[h.TCP]):
             return wire.codec
-        return wire_of("kademlia").codec if spoken == "krpc" else None
+        return wire_of("kademlia").codec if protocol == "krpc" else None
 
 
 def _decoded(data: bytes, codec: Codec) -> str:

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 RECENT_RINGS = 4
 """Number of ring blocks, 1 MiB each, that `Packets.recent` reads."""
 
-NOTHING_YET = "no packet yet, as far as the file goes"
+NO_PACKETS_YET = "no packet yet, as far as the file goes"
 
 
 class Packets:
@@ -167,7 +167,7 @@ class Packets:
             )
             raise CaptureError(reason)
         wanted = range(len(self)) if mask is None else compress(count(), mask)
-        found: PacketList = scapy_room("binding").packet_list(
+        found: PacketList = import_layers("binding").packet_list(
             self, islice(wanted, limit)
         )
         return found
@@ -185,27 +185,27 @@ class Packets:
         found: Packet | PacketList
         if isinstance(index, slice):
             some = range(*index.indices(len(self)))
-            found = scapy_room("binding").packet_list(self, some)
+            found = import_layers("binding").packet_list(self, some)
         else:
-            found = scapy_room("binding").dissect(self, index)
+            found = import_layers("binding").dissect(self, index)
         return found
 
     def __repr__(self) -> str:
-        from p2pkit.observe.capture.links import names_of_unread
+        from p2pkit.observe.capture.links import unsupported_links
         from p2pkit.protocols.registry import named
 
-        said = [f"{len(self):,} in {self.path.name}, from {self.source}"]
-        if unread := names_of_unread(self.records.link):
-            said.append(f"links that are not looked through: {', '.join(unread)}")
-        spoken = self.protocol or (self.note and self.note.protocol)
-        if spoken and isinstance(spoken, str) and named(spoken) is None:
-            said.append(
-                f"the protocol {spoken} is unknown here: set .protocol to its class to "
+        parts = [f"{len(self):,} in {self.path.name}, from {self.source}"]
+        if unread := unsupported_links(self.records.link):
+            parts.append(f"links that are not looked through: {', '.join(unread)}")
+        protocol = self.protocol or (self.note and self.note.protocol)
+        if protocol and isinstance(protocol, str) and named(protocol) is None:
+            parts.append(
+                f"the protocol {protocol} is unknown here: set .protocol to its class to "
                 "decode the messages"
             )
         if self.damage:
-            said.append(self.damage)
-        return f"<Packets: {'; '.join(said)}>"
+            parts.append(self.damage)
+        return f"<Packets: {'; '.join(parts)}>"
 
     def table(self) -> pd.DataFrame:
         """Return a table with one row per packet; see `capture.reading.table`."""
@@ -264,9 +264,9 @@ class Packets:
         """
         from p2pkit.observe.capture.messages import Conversation, Messages
 
-        said = self.said if self.note else Messages(self._read(RECENT_RINGS))
-        found = Conversation(said, a, b, limit)
-        return "\n\n".join(reversed([str(one) for one in found])) or NOTHING_YET
+        messages = self.said if self.note else Messages(self._read(RECENT_RINGS))
+        found = Conversation(messages, a, b, limit)
+        return "\n\n".join(reversed([str(one) for one in found])) or NO_PACKETS_YET
 
     def _name(self, node: int | str) -> str:
         if isinstance(node, str):
@@ -316,9 +316,9 @@ class Packets:
         from p2pkit.observe.capture.messages import Messages
 
         reading = self.reading
-        found: Messages | None = self.__dict__.get("_said")
+        found: Messages | None = self.__dict__.get("_payload_text")
         if found is None or found.reading is not reading:
-            found = self.__dict__["_said"] = Messages(reading)
+            found = self.__dict__["_payload_text"] = Messages(reading)
         return found
 
     @property
@@ -348,13 +348,13 @@ class Packets:
         reading: Reading = found[1]
         return reading
 
-    def _read(self, most_rings: int = 0) -> Reading:
+    def _read(self, max_rings: int = 0) -> Reading:
         from p2pkit.observe.capture.files import read_records
         from p2pkit.observe.capture.reading import Reading
 
         note = self.note
         if note is None:
-            some = read_records(self.path, most_rings) if most_rings else self.records
+            some = read_records(self.path, max_rings) if max_rings else self.records
             return Reading(some, self.protocol)
         protocol = self.protocol or note.protocol or None
         names = note.ends | {where: name for name, where in note.names.items()}
@@ -379,7 +379,7 @@ def _stamp(path: Path) -> tuple[int, int]:
     return status.st_mtime_ns, status.st_size
 
 
-def scapy_room(name: str) -> Any:
+def import_layers(name: str) -> Any:
     """Import a module of ``p2pkit.observe.capture.layers`` on demand.
 
     Scapy takes a quarter of a second to import and has a different license, so it is
@@ -463,18 +463,18 @@ def read(path: Path) -> Note | None:
         raise CaptureError(reason) from error
 
 
-def tell(packets: Packets, note: Note) -> None:
+def save_and_report(packets: Packets, note: Note) -> None:
     """Attach a note to a capture, save it, and print a one-line balance."""
     packets.note = note
-    said = f"{note.source} ({note.why}): {note.balance}"
+    summary = f"{note.source} ({note.why}): {note.balance}"
     try:
         write(packets.path, note)
     except OSError as error:
-        said += f"; the note beside it could not be written: {error.strerror}"
-    sys.stdout.write(said + "\n")
+        summary += f"; the note beside it could not be written: {error.strerror}"
+    sys.stdout.write(summary + "\n")
 
 
-def require_place(path: Path, *, overwrite: bool) -> None:
+def require_free_path(path: Path, *, overwrite: bool) -> None:
     """Raise `CaptureError` if a capture at `path` would overwrite other data.
 
     That is the case if the capture file or its note exists and `overwrite` is false, or
@@ -487,10 +487,12 @@ def require_place(path: Path, *, overwrite: bool) -> None:
             "a name that ends in .pcapng"
         )
         raise CaptureError(reason)
-    there = [] if overwrite else [one for one in (path, note) if os.path.lexists(one)]
-    if there:
+    existing = (
+        [] if overwrite else [one for one in (path, note) if os.path.lexists(one)]
+    )
+    if existing:
         reason = (
-            f"{there[0]} is there already, and a capture would replace it: give "
+            f"{existing[0]} is there already, and a capture would replace it: give "
             "another name; or allow it by overwrite=True, on the command line by "
             "--overwrite"
         )
@@ -498,13 +500,13 @@ def require_place(path: Path, *, overwrite: bool) -> None:
 
 
 @contextmanager
-def claimed(path: Path, *, overwrite: bool) -> Iterator[None]:
+def reserved(path: Path, *, overwrite: bool) -> Iterator[None]:
     """Reserve a capture's path for the block; delete a new file if the block fails.
 
-    `path`, `overwrite`: as for `require_place`; parent folders are created. Raises
-    `CaptureError` as `require_place` does, or if the file cannot be created.
+    `path`, `overwrite`: as for `require_free_path`; parent folders are created. Raises
+    `CaptureError` as `require_free_path` does, or if the file cannot be created.
     """
-    require_place(path, overwrite=overwrite)
+    require_free_path(path, overwrite=overwrite)
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         is_new = not os.path.lexists(path)
@@ -523,13 +525,13 @@ def claimed(path: Path, *, overwrite: bool) -> Iterator[None]:
 
 # --- sample captures, for machines where capturing is not allowed ---
 
-FOLDER = Path(__file__).parent / "sample_files"
+SAMPLE_FOLDER = Path(__file__).parent / "sample_files"
 """The folder of the samples, each a capture file and its note."""
 
 
 def names() -> list[str]:
     """Return the names of all samples, in order."""
-    return sorted(path.stem for path in FOLDER.glob("*.pcapng"))
+    return sorted(path.stem for path in SAMPLE_FOLDER.glob("*.pcapng"))
 
 
 def path_of(name: str) -> Path:
@@ -540,12 +542,12 @@ def path_of(name: str) -> Path:
     if name not in names():
         reason = f"there is no sample {name!r}; there are {', '.join(names())}"
         raise CaptureError(reason)
-    return FOLDER / f"{name}.pcapng"
+    return SAMPLE_FOLDER / f"{name}.pcapng"
 
 
 # --- Wireshark -----------------------------------------------------------------------
 
-PLACES = (
+WIRESHARK_PATHS = (
     "/Applications/Wireshark.app/Contents/MacOS/Wireshark",
     "C:\\Program Files\\Wireshark\\Wireshark.exe",
 )
@@ -560,7 +562,9 @@ _started: list[subprocess.Popen[bytes]] = []
 
 def open_in_wireshark(path: Path) -> str:
     """Open a capture in Wireshark; return a status message or instructions."""
-    program = shutil.which("wireshark") or next(filter(os.path.exists, PLACES), None)
+    program = shutil.which("wireshark") or next(
+        filter(os.path.exists, WIRESHARK_PATHS), None
+    )
     if program is None:
         return (
             f"Wireshark is not installed here: get it from wireshark.org, or the "

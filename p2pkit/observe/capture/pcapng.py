@@ -51,10 +51,10 @@ def interface(name: str, link: int = ETHERNET, taken: str = "") -> bytes:
     for information; empty means all packets.
     """
     body = struct.pack("<HHI", link, 0, 0)
-    told = [(2, name.encode()), (9, b"\x09")]  # timestamps are in nanoseconds
+    fields = [(2, name.encode()), (9, b"\x09")]  # timestamps are in nanoseconds
     if taken:
-        told.append((11, b"\0" + taken.encode()))
-    return block(INTERFACE, body + options(told))
+        fields.append((11, b"\0" + taken.encode()))
+    return block(INTERFACE, body + options(fields))
 
 
 def names(pairs: Iterable[tuple[str, str]]) -> bytes:
@@ -69,9 +69,9 @@ def names(pairs: Iterable[tuple[str, str]]) -> bytes:
 def statistics(at_ns: int, began_ns: int, seen: int, dropped: int, kept: int) -> bytes:
     """Return an Interface Statistics Block for the first interface."""
     counts = [(4, seen), (7, dropped), (8, kept)]
-    told = [(2, _time(began_ns)), (3, _time(at_ns))]
-    told += [(kind, struct.pack("<Q", count)) for kind, count in counts]
-    return block(STATISTICS, struct.pack("<I", 0) + _time(at_ns) + options(told))
+    fields = [(2, _time(began_ns)), (3, _time(at_ns))]
+    fields += [(kind, struct.pack("<Q", count)) for kind, count in counts]
+    return block(STATISTICS, struct.pack("<I", 0) + _time(at_ns) + options(fields))
 
 
 def packet(at_ns: int, wire_bytes: int, data: bytes, ending: bytes) -> bytes:

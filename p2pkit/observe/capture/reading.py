@@ -25,15 +25,15 @@ from p2pkit.observe.capture.headers import (
     read_headers,
 )
 from p2pkit.observe.capture.links import NOT_IP, UNKNOWN_LINK
-from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.stretches import ByteSlices
 from p2pkit.observe.capture.wires import Types, Wire, guess, krpc, wire_of
-from p2pkit.observe.capture.wires.wire import CUT, UNKNOWN_PROTOCOL
+from p2pkit.observe.capture.wires.wire import TRUNCATED, UNKNOWN_PROTOCOL
 
 if TYPE_CHECKING:
     import pandas as pd
 
 
-CARRIED = {
+PROTOCOL_NAMES = {
     h.TCP: "tcp", h.UDP: "udp", h.ICMP: "icmp", h.ICMP6: "icmp", NOT_IP: "other",
     h.FRAGMENT: "fragment", h.MALFORMED: "malformed", UNKNOWN_LINK: "unknown link",
 }  # fmt: skip
@@ -44,11 +44,11 @@ OTHER_IP = "other ip"
 UNREACHABLE = {h.ICMP: 3, h.ICMP6: 1}
 """The ICMP and ICMPv6 type numbers for Destination Unreachable."""
 
-SERVICES = (53, 67, 68, 123, 137, 138, 161, 162, 546, 547, 1900, 3702, 5353, 5355)
+SERVICE_PORTS = (53, 67, 68, 123, 137, 138, 161, 162, 546, 547, 1900, 3702, 5353, 5355)
 """Ports of ubiquitous services such as DNS, DHCP, NTP and device discovery; traffic on
 them never identifies an endpoint as a node."""
 
-MOST_TRIES = 3
+MAX_TRIES = 3
 """Maximum messages decoded per endpoint to decide whether it is a node."""
 
 
@@ -57,8 +57,8 @@ class Datagrams:
     """UDP datagrams with a non-empty payload."""
 
     packet: Ints  # the packet that completed each datagram, in order
-    payload: Stretches  # their payloads
-    is_cut: Mask  # which of them the capture truncated
+    payload: ByteSlices  # their payloads
+    is_truncated: Mask  # which of them the capture truncated
 
     def __len__(self) -> int:
         return len(self.packet)
@@ -68,7 +68,9 @@ class Datagrams:
         which = np.flatnonzero(some) if some.dtype == np.bool_ else some
         if len(which) == len(self):
             return self  # copying a million would add a tenth to the total time
-        return Datagrams(self.packet[which], self.payload[which], self.is_cut[which])
+        return Datagrams(
+            self.packet[which], self.payload[which], self.is_truncated[which]
+        )
 
 
 class Reading:
@@ -123,7 +125,7 @@ class Reading:
         payload = headers.payload[some]
         is_cut = payload.length < headers.payload_bytes[some]
         wholes = [one for one in headers.wholes if one.carried == h.UDP and one.data]
-        joined = Stretches.of([one.data for one in wholes])
+        joined = ByteSlices.of([one.data for one in wholes])
         return (
             Datagrams(some, payload, is_cut),
             Datagrams(
@@ -151,33 +153,35 @@ class Reading:
 
     def _type_all(self) -> tuple[Types, Types, Ints]:
         protocols, kinds = Types.unknown(len(self)), Types.unknown(len(self))
-        for number, name in CARRIED.items():
+        for number, name in PROTOCOL_NAMES.items():
             protocols.codes[self.headers.carried == number] = protocols.code(name)
         protocols.codes[protocols.is_unknown] = protocols.code(OTHER_IP)
         for one in self.headers.wholes:
-            name = CARRIED.get(one.carried, OTHER_IP)
+            name = PROTOCOL_NAMES.get(one.carried, OTHER_IP)
             protocols.codes[one.last] = protocols.code(name)
         kinds.codes[:] = kinds.code("")
         _type_segments(self.headers, kinds)
-        _type_control(self.headers, kinds)
+        _type_icmp(self.headers, kinds)
         dht: list[Datagrams] = []
         for some in self.datagrams:
-            for wire, spoken in self._spoken(some):
-                protocols.codes[spoken.packet] = protocols.code(wire.name)
-                kinds.put(spoken.packet, _types_of(spoken, wire))
+            for wire, matched in self._group_by_wire(some):
+                protocols.codes[matched.packet] = protocols.code(wire.name)
+                kinds.put(matched.packet, _types_of(matched, wire))
                 if wire.codec is None:
-                    unknown = kinds.codes[spoken.packet] == kinds.code(UNKNOWN_PROTOCOL)
-                    protocols.codes[spoken.packet[unknown]] = protocols.code("unknown")
+                    unknown = kinds.codes[matched.packet] == kinds.code(
+                        UNKNOWN_PROTOCOL
+                    )
+                    protocols.codes[matched.packet[unknown]] = protocols.code("unknown")
                 if wire.name == "krpc":
-                    dht.append(spoken)
+                    dht.append(matched)
         return protocols, kinds, self._answers(dht, kinds)
 
-    def _spoken(self, some: Datagrams) -> list[tuple[Wire, Datagrams]]:
+    def _group_by_wire(self, some: Datagrams) -> list[tuple[Wire, Datagrams]]:
         if self.wire is None:
             return self._guessed(some)
-        is_spoken = self._is_spoken(some, self.wire)
-        others = [] if is_spoken.all() else self._guessed(some[~is_spoken])
-        return [(self.wire, some[is_spoken]), *others]
+        matches = self._matches_wire(some, self.wire)
+        others = [] if matches.all() else self._guessed(some[~matches])
+        return [(self.wire, some[matches]), *others]
 
     def _guessed(self, some: Datagrams) -> list[tuple[Wire, Datagrams]]:
         """Group the datagrams whose wire format can be detected from their bytes."""
@@ -187,7 +191,7 @@ class Reading:
                 parts.setdefault(wire.name, (wire, []))[1].append(those + chunk.start)
         return [(wire, some[np.concatenate(found)]) for wire, found in parts.values()]
 
-    def _is_spoken(self, some: Datagrams, wire: Wire) -> Mask:
+    def _matches_wire(self, some: Datagrams, wire: Wire) -> Mask:
         """Return a mask of the datagrams that use the given wire format.
 
         Known nodes use no other format. An unknown endpoint is a node if it sent or
@@ -200,20 +204,24 @@ class Reading:
         if is_known.all() or not wire.has_datagrams:
             return np.asarray(is_known & wire.has_datagrams)
         is_sure = (
-            _asked(some.payload, wire.mark) if wire.mark else np.zeros_like(is_known)
+            _test_in_chunks(some.payload, wire.mark)
+            if wire.mark
+            else np.zeros_like(is_known)
         )
         if is_sure.all():
             return is_sure
-        may_be, headers = _asked(some.payload, wire.may_be), self.headers
-        is_service = np.isin(headers.source_port[some.packet], SERVICES)
-        is_service |= np.isin(headers.destination_port[some.packet], SERVICES)
+        may_be, headers = _test_in_chunks(some.payload, wire.may_be), self.headers
+        is_service = np.isin(headers.source_port[some.packet], SERVICE_PORTS)
+        is_service |= np.isin(headers.destination_port[some.packet], SERVICE_PORTS)
         if wire.mark:
             is_node = np.zeros(len(known), np.bool_)
             is_node[source[is_sure]] = is_node[to[is_sure]] = True
         else:
-            sought = np.flatnonzero(may_be & ~(is_known | some.is_cut | is_service))
+            sought = np.flatnonzero(
+                may_be & ~(is_known | some.is_truncated | is_service)
+            )
             is_node = _nodes(some.payload, wire, sought, (source, to), len(known))
-        speaks = is_node[source] | is_node[to] | (some.is_cut & ~is_service)
+        speaks = is_node[source] | is_node[to] | (some.is_truncated & ~is_service)
         return np.asarray(is_known | (speaks & may_be))
 
     def _answers(self, dht: list[Datagrams], kinds: Types) -> Ints:
@@ -237,23 +245,25 @@ class Reading:
         if len(dht) > 1:
             order = np.argsort(packet, kind="stable")
             packet, key, is_answer = packet[order], key[order], is_answer[order]
-        places = krpc.questions(key, is_answer)
+        places = krpc.match_queries(key, is_answer)
         answers[packet] = np.where(places >= 0, packet[places], -1)
         return answers
 
 
-def _asked(payload: Stretches, question: Callable[[Stretches], Mask]) -> Mask:
-    parts = [question(payload[some]) for some in chunks(len(payload))]
+def _test_in_chunks(
+    payload: ByteSlices, predicate: Callable[[ByteSlices], Mask]
+) -> Mask:
+    parts = [predicate(payload[some]) for some in chunks(len(payload))]
     return np.concatenate(parts)
 
 
 def _nodes(
-    payload: Stretches, wire: Wire, sought: Ints, ends: tuple[Ints, Ints], count: int
+    payload: ByteSlices, wire: Wire, sought: Ints, ends: tuple[Ints, Ints], count: int
 ) -> Mask:
     """Return which of `count` endpoints sent or received a decodable message."""
     source, to = ends
     found = np.zeros(count, np.bool_)
-    for _ in range(MOST_TRIES):
+    for _ in range(MAX_TRIES):
         first = np.full(count, -1, np.int64)
         first[source[sought[::-1]]] = sought[::-1]
         tried = first[first >= 0]
@@ -267,14 +277,14 @@ def _nodes(
 
 
 def _types_of(some: Datagrams, wire: Wire) -> Types:
-    found = Types.unknown(len(some), [CUT])
+    found = Types.unknown(len(some), [TRUNCATED])
     for chunk in chunks(len(some)):
-        payload, is_cut = some.payload[chunk], some.is_cut[chunk]
+        payload, is_cut = some.payload[chunk], some.is_truncated[chunk]
         if not is_cut.any():
             found.put(chunk, wire.types(payload))
             continue
         whole = np.flatnonzero(~is_cut)
-        found.codes[chunk] = found.code(CUT)
+        found.codes[chunk] = found.code(TRUNCATED)
         found.put(whole + chunk.start, wire.types(payload[whole]))
     return found
 
@@ -309,7 +319,7 @@ def _type_segments(headers: Headers, kinds: Types) -> None:
             kinds.codes[fits] = kinds.code(name)
 
 
-def _type_control(headers: Headers, kinds: Types) -> None:
+def _type_icmp(headers: Headers, kinds: Types) -> None:
     """Label the ICMP Destination Unreachable messages."""
     for number, unreachable in UNREACHABLE.items():
         some = np.flatnonzero(headers.carried == number)

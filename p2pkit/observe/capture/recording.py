@@ -35,23 +35,23 @@ from p2pkit.observe.capture.ring import (
     BLOCK_BYTES,
     BLOCKS,
     ETH_P_ALL,
-    NOTHING,
+    REJECT_ALL,
     RETIRE_MS,
+    KernelCounts,
     Ring,
-    Seen,
     attach,
     count_of,
     kernel_counts,
     packets_of,
 )
 
-START_S = 30.0
+START_TIMEOUT_S = 30.0
 """Timeout for the recorder to start; it usually takes a quarter of a second."""
 
-FINISH_S = 600.0
+FINISH_TIMEOUT_S = 600.0
 """Timeout for finishing a file; a million packets take two seconds."""
 
-CLOSE_S = 60.0
+CLOSE_TIMEOUT_S = 60.0
 """Timeout for the recorder to finish its file and exit when closed without a report."""
 
 
@@ -89,14 +89,14 @@ class Recording:
                 pass_fds=[sock.fileno()],
                 start_new_session=True,
             )
-        self._words = self._control.makefile("rb")
-        order = Order(
-            sock.fileno(), str(path), interface, _named(nodes), blocks, block_bytes,
+        self._replies = self._control.makefile("rb")
+        order = RecorderConfig(
+            sock.fileno(), str(path), interface, _by_address_text(nodes), blocks, block_bytes,
             limit_bytes,
         )  # fmt: skip
         try:
-            self._tell(msgspec.to_builtins(order))
-            self._hear(START_S)
+            self._send(msgspec.to_builtins(order))
+            self._receive(START_TIMEOUT_S)
         except BaseException:
             self.close()
             raise
@@ -114,7 +114,7 @@ class Recording:
 
     def stop(self) -> None:
         """Stop capturing; packets already in the ring will still be written."""
-        attach(self._sock, NOTHING)
+        attach(self._sock, REJECT_ALL)
 
     def finish(self, names: Names) -> Report:
         """Finish the file, labeling packets with `names`, and return the report.
@@ -123,94 +123,99 @@ class Recording:
         """
         self._names = names
         try:
-            self._tell({"nodes": _named(names.nodes), "ends": _named(names.ends)})
-            return msgspec.convert(self._hear(FINISH_S), Report)
-        except _Gone as gone:
-            return self._finish_instead(str(gone))
+            self._send(
+                {
+                    "nodes": _by_address_text(names.nodes),
+                    "ends": _by_address_text(names.ends),
+                }
+            )
+            return msgspec.convert(self._receive(FINISH_TIMEOUT_S), Report)
+        except _RecorderDied as gone:
+            return self._finish_locally(str(gone))
         finally:
             self.close()
 
     def close(self) -> None:
         """Stop the recorder, which first finishes the file; safe to call twice.
 
-        If it does not exit within `CLOSE_S` it is killed, this process finishes the
-        file, and a warning is issued.
+        If it does not exit within `CLOSE_TIMEOUT_S` it is killed, this process finishes
+        the file, and a warning is issued.
         """
-        self._words.close()
+        self._replies.close()
         self._control.close()
         try:
-            self._process.wait(CLOSE_S)
+            self._process.wait(CLOSE_TIMEOUT_S)
         except subprocess.TimeoutExpired:
             self._process.kill()
             self._process.wait()
             warnings.warn(
-                f"the recorder process did not end within {CLOSE_S:g} s and was "
-                f"killed: {self._path} keeps {self._rescued()} that it had written",
+                f"the recorder process did not end within {CLOSE_TIMEOUT_S:g} s and was "
+                f"killed: {self._path} keeps {self._recover_file()} that it had written",
                 stacklevel=2,
             )
         finally:
             self._sock.close()
 
-    def _rescued(self) -> str:
+    def _recover_file(self) -> str:
         """Finish the file without the recorder; describe what was recovered."""
         try:
             return f"the {finish(self._path, self._names).packets:,} packets"
         except OSError as error:
             return f"what can be read ({error.strerror})"
 
-    def _finish_instead(self, why: str) -> Report:
+    def _finish_locally(self, why: str) -> Report:
         seen = kernel_counts(self._sock)  # the dead recorder shared this socket
         census = finish(self._path, self._names)
         unsaved = seen.packets - seen.dropped - census.packets
         trouble = f"{why}: what it had written is kept"
         return Report(*seen, unsaved=unsaved, trouble=trouble, census=census)
 
-    def _tell(self, said: dict[str, Any]) -> None:
+    def _send(self, message: dict[str, Any]) -> None:
         try:
-            self._control.sendall(json.dumps(said).encode() + b"\n")
+            self._control.sendall(json.dumps(message).encode() + b"\n")
         except ConnectionError:
-            raise self._gone() from None
+            raise self._exit_error() from None
 
-    def _hear(self, limit_s: float) -> dict[str, Any]:
+    def _receive(self, limit_s: float) -> dict[str, Any]:
         self._control.settimeout(limit_s)
         try:
-            line = self._words.readline()
+            line = self._replies.readline()
         except TimeoutError:
             self._process.kill()
             self._process.wait()
             reason = f"the recorder process said nothing for {limit_s:g} s"
-            raise _Gone(reason) from None
+            raise _RecorderDied(reason) from None
         except ConnectionError:
             line = b""
         if not line.endswith(b"\n"):
-            raise self._gone()
-        said: dict[str, Any] = json.loads(line)
-        if "failed" in said:
-            reason = f"packets cannot be captured here: {said['failed']}"
+            raise self._exit_error()
+        message: dict[str, Any] = json.loads(line)
+        if "failed" in message:
+            reason = f"packets cannot be captured here: {message['failed']}"
             raise CaptureError(reason)
-        return said
+        return message
 
-    def _gone(self) -> _Gone:
+    def _exit_error(self) -> _RecorderDied:
         code = self._process.wait()
         how = f"was ended by {signal.Signals(-code).name}" if code < 0 else "has ended"
-        return _Gone(f"the recorder process {how}")
+        return _RecorderDied(f"the recorder process {how}")
 
 
-class _Gone(CaptureError):
+class _RecorderDied(CaptureError):
     """The recorder process has exited or stopped responding."""
 
 
-def _named(names: Mapping[Address, str]) -> dict[str, str]:
+def _by_address_text(names: Mapping[Address, str]) -> dict[str, str]:
     return {format_address(at): name for at, name in names.items()}
 
 
 # --- the process ---------------------------------------------------------------------
 
-LAST_S = 1.0
+DRAIN_TIMEOUT_S = 1.0
 """Timeout for the last packets; the kernel normally delivers them within 50 ms."""
 
 
-class Order(msgspec.Struct, frozen=True):
+class RecorderConfig(msgspec.Struct, frozen=True):
     """The configuration that a recorder is started with."""
 
     sock: int  # descriptor of a raw packet socket that is not yet bound
@@ -240,27 +245,27 @@ class Report(msgspec.Struct, frozen=True):
 class Recorder:
     """One recording, from the first packet to the finished file."""
 
-    def __init__(self, control: socket.socket, order: Order) -> None:
-        self._control, self._order = control, order
-        self._words = control.makefile("rb")
+    def __init__(self, control: socket.socket, order: RecorderConfig) -> None:
+        self._control, self._config = control, order
+        self._commands = control.makefile("rb")
         self._sock = socket.socket(fileno=order.sock)
         self._ring = Ring(self._sock, order.blocks, order.block_bytes)
         self._file = os.open(order.path, os.O_WRONLY | os.O_APPEND)
         self._spool = Spool(self._file, order.limit_bytes)
         self._taken, self._began_ns = 0, time.time_ns()
-        self._seen = Seen()
+        self._seen = KernelCounts()
         self._trouble = ""
 
     def run(self) -> None:
         """Record until the parent sends the finish command or exits."""
-        self._tell({})
+        self._send({})
         self._record()
-        word = self._hear()
-        attach(self._sock, NOTHING)
-        self._take_the_rest()
-        word = word or {"nodes": self._order.nodes, "ends": {}}
-        names = Names(_by_address(word["nodes"]), _by_address(word["ends"]))
-        self._tell(msgspec.to_builtins(self._finish(names)))
+        request = self._receive()
+        attach(self._sock, REJECT_ALL)
+        self._drain_remaining()
+        request = request or {"nodes": self._config.nodes, "ends": {}}
+        names = Names(_by_address(request["nodes"]), _by_address(request["ends"]))
+        self._send(msgspec.to_builtins(self._finish(names)))
 
     def _record(self) -> None:
         """Drain the ring until the parent sends a command or exits."""
@@ -280,13 +285,13 @@ class Recorder:
         number = self._sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
         if number:
             self._trouble = (
-                f"the interface {self._order.interface} went away "
+                f"the interface {self._config.interface} went away "
                 f"({os.strerror(number)}): what came before is kept"
             )
 
-    def _take_the_rest(self) -> None:
+    def _drain_remaining(self) -> None:
         """Drain the ring until every packet that the kernel counted is read."""
-        deadline_s = time.monotonic() + LAST_S
+        deadline_s = time.monotonic() + DRAIN_TIMEOUT_S
         self._seen = seen = kernel_counts(self._sock)
         while self._taken < seen.packets - seen.dropped:
             if time.monotonic() > deadline_s:
@@ -298,12 +303,12 @@ class Recorder:
 
     def _drain(self) -> None:
         spool = self._spool
-        self._taken += self._ring.drain(spool.take)
+        self._taken += self._ring.drain(spool.append)
 
     def _finish(self, names: Names) -> Report:
         found = self._seen
         self._ring.close()
-        census = finish(Path(self._order.path), names)
+        census = finish(Path(self._config.path), names)
         ending = pcapng.statistics(
             time.time_ns(), self._began_ns, found.packets, found.dropped, census.packets
         )
@@ -316,13 +321,13 @@ class Recorder:
             census=census,
         )
 
-    def _hear(self) -> dict[str, Any] | None:
-        line = self._words.readline()
+    def _receive(self) -> dict[str, Any] | None:
+        line = self._commands.readline()
         return json.loads(line) if line.endswith(b"\n") else None
 
-    def _tell(self, said: dict[str, Any]) -> None:
+    def _send(self, message: dict[str, Any]) -> None:
         with contextlib.suppress(OSError):  # the parent has exited
-            self._control.sendall(json.dumps(said).encode() + b"\n")
+            self._control.sendall(json.dumps(message).encode() + b"\n")
 
 
 def _by_address(names: dict[str, str]) -> dict[Address, str]:
@@ -337,18 +342,18 @@ def main() -> None:
     while not line.endswith(b"\n"):
         line += control.recv(1) or sys.exit(0)
     try:
-        Recorder(control, msgspec.json.decode(line, type=Order)).run()
+        Recorder(control, msgspec.json.decode(line, type=RecorderConfig)).run()
     except OSError as error:
-        said = {"failed": f"{error.strerror or error}"}
+        message = {"failed": f"{error.strerror or error}"}
         with contextlib.suppress(OSError):
-            control.sendall(json.dumps(said).encode() + b"\n")
+            control.sendall(json.dumps(message).encode() + b"\n")
 
 
 # --- the file ------------------------------------------------------------------------
 
 _HEAD = struct.Struct("<III")  # block type, total length, ring block length
 _TAIL = struct.Struct("<I")
-_AROUND_BYTES = 16
+_OVERHEAD_BYTES = 16
 
 
 class Spool:
@@ -371,7 +376,7 @@ class Spool:
         self._bytes = os.fstat(file).st_size
         self.trouble, self.unsaved = "", 0
 
-    def take(self, block: memoryview) -> None:
+    def append(self, block: memoryview) -> None:
         """Write a block; after a failure, only count the discarded packets."""
         if not (self.trouble or self._keep(block)):
             return
@@ -380,7 +385,7 @@ class Spool:
     def _keep(self, block: memoryview) -> str:
         """Write a block; store and return the error message, empty on success."""
         padding = -len(block) % 4
-        length = len(block) + padding + _AROUND_BYTES
+        length = len(block) + padding + _OVERHEAD_BYTES
         if self._bytes + length > self._limit_bytes:
             self.trouble = (
                 f"the limit of {self._limit_bytes:,} bytes was reached: allow more "
@@ -412,10 +417,10 @@ def finish(path: Path, names: Names) -> Census:
     `OSError` if the file cannot be read or written.
     """
     with path.open("r+b", buffering=0) as file:
-        return _Finishing(file.fileno(), Flows(names)).run()
+        return _SpoolConverter(file.fileno(), Flows(names)).run()
 
 
-class _Finishing:
+class _SpoolConverter:
     def __init__(self, file: int, flows: Flows) -> None:
         self._file, self._flows = file, flows
         self._read_to = self._written_to = 0
@@ -428,14 +433,14 @@ class _Finishing:
                 break  # the file was truncated within this block
             data = os.pread(self._file, length, self._read_to)
             self._read_to += length
-            self._turn(kind, data)
+            self._convert_block(kind, data)
         os.ftruncate(self._file, self._written_to)
         return self._flows.census()
 
-    def _turn(self, kind: int, data: bytes) -> None:
+    def _convert_block(self, kind: int, data: bytes) -> None:
         if kind == pcapng.RING_BLOCK:
-            (came,) = struct.unpack_from("<I", data, 8)
-            self._put(self._packets(data[12 : 12 + came]))
+            (ring_bytes,) = struct.unpack_from("<I", data, 8)
+            self._put(self._packets(data[12 : 12 + ring_bytes]))
         elif kind == pcapng.PACKET:
             at_ns, _, packet = pcapng.packet_at(data, 0)
             self._flows.ending(at_ns, packet)

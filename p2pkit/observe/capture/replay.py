@@ -14,13 +14,13 @@ import numpy as np
 
 from p2pkit.core import Address
 from p2pkit.observe.capture.messages import Messages
-from p2pkit.observe.capture.wires.wire import UNREAD
+from p2pkit.observe.capture.wires.wire import UNDECODED
 from p2pkit.observe.frames import Film, Flight, Frame, Link, Mark, NodeFrame
 
 FRAMES = 400
 """Number of frames in a film when no frame duration is given."""
 
-LEAST_STEP_S = 0.001
+MIN_STEP_S = 0.001
 
 
 def flights(messages: Messages) -> list[Flight]:
@@ -29,7 +29,7 @@ def flights(messages: Messages) -> list[Flight]:
     found = []
     for index, at_s in enumerate(messages.at_s.tolist()):
         kind = messages.types.name(index)
-        is_read = kind not in UNREAD
+        is_read = kind not in UNDECODED
         found.append(
             Flight(
                 at_s,
@@ -58,39 +58,39 @@ def frames(messages: Messages, step_s: float | None = None) -> Iterator[Frame]:
     """Yield the frames of `film`; the first one lists all participating nodes."""
     at_s = messages.at_s
     first_s = float(at_s.min(initial=np.inf)) if len(at_s) else 0.0
-    wide_s = float(at_s.max() - first_s) if len(at_s) else 0.0
-    step_s = step_s or max(wide_s / FRAMES, LEAST_STEP_S)
-    cast = _Cast(messages)
-    yield Frame(number=1, at_s=first_s, nodes=cast.everybody())
+    duration_s = float(at_s.max() - first_s) if len(at_s) else 0.0
+    step_s = step_s or max(duration_s / FRAMES, MIN_STEP_S)
+    state = _ReplayState(messages)
+    yield Frame(number=1, at_s=first_s, nodes=state.all_nodes())
     order = np.argsort(at_s, kind="stable")
     steps = ((at_s[order] - first_s) / step_s).astype(np.int64)
     bounds = np.flatnonzero(np.diff(steps, append=-1)) + 1
     begin = 0
     for number, end in enumerate(bounds.tolist(), start=2):
-        yield cast.frame(number, order[begin:end].tolist())
+        yield state.frame(number, order[begin:end].tolist())
         begin = end
 
 
-class _Cast:
+class _ReplayState:
     """Tracks the nodes, their traffic totals and the links used so far."""
 
     def __init__(self, messages: Messages) -> None:
         self.messages, self.reading = messages, messages.reading
         self.at_s = messages.at_s.tolist()
         self.addresses = _addresses(messages)
-        self.ours = set(self.reading.names.values())
+        self.known_nodes = set(self.reading.names.values())
         zeros = ("sent", "received", "sent_bytes", "received_bytes")
         self.totals = {name: dict.fromkeys(zeros, 0.0) for name in self.addresses}
-        self.met: set[Link] = set()
+        self.seen_links: set[Link] = set()
 
-    def everybody(self) -> tuple[NodeFrame, ...]:
+    def all_nodes(self) -> tuple[NodeFrame, ...]:
         return tuple(map(self._node, self.addresses))
 
     def frame(self, number: int, some: list[int]) -> Frame:
         marks = [self._mark(index) for index in some]
         links = {(mark.source, mark.target, "talked"): None for mark in marks}
-        new = tuple(link for link in links if link not in self.met)
-        self.met.update(new)
+        new = tuple(link for link in links if link not in self.seen_links)
+        self.seen_links.update(new)
         busy = {name: None for one in marks for name in (one.source, one.target)}
         return Frame(
             number=number,
@@ -112,7 +112,7 @@ class _Cast:
         return Mark("message", source, target, label, self.at_s[index], size_bytes=size)
 
     def _node(self, name: str) -> NodeFrame:
-        is_ours = not self.ours or name in self.ours
+        is_ours = not self.known_nodes or name in self.known_nodes
         return NodeFrame(
             name, 0, self.addresses[name], "alive" if is_ours else "foreign", "",
             dict(self.totals[name]),

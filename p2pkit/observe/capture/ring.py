@@ -35,13 +35,13 @@ SO_ATTACH_FILTER = 26
 
 _HAS_BITS, _RETURN = 0x45, 0x06
 
-_TAKE, _LEAVE = (_RETURN, 0, 0, 0x40000), (_RETURN, 0, 0, 0)
+_ACCEPT, _REJECT = (_RETURN, 0, 0, 0x40000), (_RETURN, 0, 0, 0)
 
 Instruction = tuple[int, int, int, int]
 
 Program = tuple[Instruction, ...]
 
-NOTHING: Program = (_LEAVE,)
+REJECT_ALL: Program = (_REJECT,)
 """A filter that rejects every packet."""
 
 
@@ -66,11 +66,11 @@ _TYPE_AT, _FRAGMENT_AT, _PROTOCOL_AT, _SOURCE_AT, _TARGET_AT = 12, 20, 23, 26, 3
 
 _IPV4 = 0x0800
 
-MOST_RANGES = 400
+MAX_RANGES = 400
 """Maximum port ranges in one filter, which is limited to 4,096 instructions."""
 
 
-def of_network(network: str) -> Program:
+def network_filter(network: str) -> Program:
     """Return a filter for IPv4 packets from or to a network like ``127.5.0.0/16``."""
     found = ipaddress.IPv4Network(network)
     mask, number = int(found.netmask), int(found.network_address)
@@ -83,40 +83,40 @@ def of_network(network: str) -> Program:
         (_LOAD_WORD, 0, 0, _TARGET_AT),
         (_AND, 0, 0, mask),
         (_IS_EQUAL, 0, 1, number),
-        _TAKE,
-        _LEAVE,
+        _ACCEPT,
+        _REJECT,
     )
 
 
-def of_ports(ports: Iterable[int]) -> Program:
+def port_filter(ports: Iterable[int]) -> Program:
     """Return a filter for UDP and TCP packets from or to the given ports.
 
-    Later fragments of a datagram have no ports and are rejected. Beyond `MOST_RANGES`
+    Later fragments of a datagram have no ports and are rejected. Beyond `MAX_RANGES`
     ranges the closest are merged, which also admits the ports between them.
     """
     tests = []
     for low, high in ranges_of(ports):
-        tests += [(_IS_MORE_OR_EQUAL, 0, 2, low), (_IS_MORE, 1, 0, high), _TAKE]
+        tests += [(_IS_MORE_OR_EQUAL, 0, 2, low), (_IS_MORE, 1, 0, high), _ACCEPT]
     head: Program = (
         (_LOAD_HALF, 0, 0, _TYPE_AT),
         (_IS_EQUAL, 1, 0, _IPV4),
-        _LEAVE,
+        _REJECT,
         (_LOAD_BYTE, 0, 0, _PROTOCOL_AT),
         (_IS_EQUAL, 2, 0, socket.IPPROTO_UDP),
         (_IS_EQUAL, 1, 0, socket.IPPROTO_TCP),
-        _LEAVE,
+        _REJECT,
         (_LOAD_HALF, 0, 0, _FRAGMENT_AT),
         (_HAS_BITS, 0, 1, 0x1FFF),
-        _LEAVE,
+        _REJECT,
         (_X_HEADER, 0, 0, 14),
     )
     source: Program = ((_LOAD_HALF_AT_X, 0, 0, 14), *tests)
     target: Program = ((_LOAD_HALF_AT_X, 0, 0, 16), *tests)
-    return (*head, *source, *target, _LEAVE)
+    return (*head, *source, *target, _REJECT)
 
 
 def ranges_of(ports: Iterable[int]) -> list[tuple[int, int]]:
-    """Return ports as at most `MOST_RANGES` ranges, in order, both ends included.
+    """Return ports as at most `MAX_RANGES` ranges, in order, both ends included.
 
     Examples
     --------
@@ -129,7 +129,7 @@ def ranges_of(ports: Iterable[int]) -> list[tuple[int, int]]:
             found[-1] = found[-1][0], port
         else:
             found.append((port, port))
-    while len(found) > MOST_RANGES:
+    while len(found) > MAX_RANGES:
         gaps = [after[0] - one[1] for one, after in pairwise(found)]
         near = gaps.index(min(gaps))
         found[near : near + 2] = [(found[near][0], found[near + 1][1])]
@@ -169,7 +169,7 @@ _STATUS_AT, _STATUS = 8, struct.Struct("=I")
 _TO_USER = 1
 
 
-class Seen(NamedTuple):
+class KernelCounts(NamedTuple):
     """The kernel's counters; `packets` passed the filter, and includes `dropped`."""
 
     packets: int = 0
@@ -177,10 +177,10 @@ class Seen(NamedTuple):
     freezes: int = 0
 
 
-def kernel_counts(sock: socket.socket) -> Seen:
+def kernel_counts(sock: socket.socket) -> KernelCounts:
     """Read and reset the kernel's counters for a ring's socket."""
     found = sock.getsockopt(SOL_PACKET, PACKET_STATISTICS, 12)
-    return Seen(*struct.unpack("=3I", found))
+    return KernelCounts(*struct.unpack("=3I", found))
 
 
 class Ring:
@@ -275,7 +275,7 @@ def packets_of(block: bytes) -> Iterator[RingPacket]:
 
 SIOCGIFMTU, SIOCETHTOOL = 0x8921, 0x8946  # <linux/sockios.h>
 
-_ASKS = (0x1E, 0x23, 0x2B)  # <linux/ethtool.h>: TSO, GSO, GRO
+_OFFLOAD_QUERIES = (0x1E, 0x23, 0x2B)  # <linux/ethtool.h>: TSO, GSO, GRO
 
 
 class Interface(NamedTuple):
@@ -300,7 +300,7 @@ def interface_at(sock: socket.socket, name: str) -> Interface:
         return Interface()
     (mtu,) = struct.unpack_from("=i", answer, 16)
     found = []
-    for ask in _ASKS:
+    for ask in _OFFLOAD_QUERIES:
         value = ctypes.create_string_buffer(struct.pack("=II", ask, 0), 8)
         where = struct.pack("@P", ctypes.addressof(value))
         with contextlib.suppress(OSError):
@@ -323,7 +323,7 @@ PORTS = struct.Struct("!HH")
 PLAIN_IPV4 = 0x45
 """First byte of an IPv4 header without options: version 4, five words."""
 
-RESERVED_OR_PART = 0xBFFF
+FRAGMENT_BITS = 0xBFFF
 """The reserved, more-fragments and offset bits; all zero in an unfragmented packet."""
 
 TCP, UDP = 6, 17
@@ -335,14 +335,14 @@ class ForbiddenPacket(ForbiddenTarget):
     `target`: a description of what is wrong with it.
     """
 
-    def _sentence(self, target: object) -> str:
+    def _format_message(self, target: object) -> str:
         return (
             f"{target}, so nothing was sent: crafted packets are whole IPv4 packets "
             "without options that carry UDP or TCP; build IP(...) / UDP(...) / ..."
         )
 
 
-def require_ours(
+def validate_crafted(
     data: bytes, targets: Targets, own: Collection[Address] = ()
 ) -> tuple[Address, Address]:
     """Validate a crafted packet, and return its source and destination.
@@ -352,7 +352,7 @@ def require_ours(
     `ForbiddenPacket` if it is anything but one plain packet. Raises `ForbiddenTarget`
     if its destination is not a node, or its source is neither a node nor in `own`.
     """
-    why = _what_is_odd(data)
+    why = _why_not_plain(data)
     if why:
         raise ForbiddenPacket(why)
     *_, source, target = HEADER.unpack_from(data)
@@ -364,7 +364,7 @@ def require_ours(
     return here, targets.require(there)
 
 
-def _what_is_odd(data: bytes) -> str:
+def _why_not_plain(data: bytes) -> str:
     """Return why a packet is not a plain one; empty if it is."""
     if len(data) < HEADER.size + PORTS.size:
         return f"{len(data)} bytes are no packet"
@@ -375,12 +375,12 @@ def _what_is_odd(data: bytes) -> str:
         return "its IPv4 header has options, which may route it"
     if length != len(data):
         return f"its header says {length} bytes and it has {len(data)}"
-    if part & RESERVED_OR_PART:
+    if part & FRAGMENT_BITS:
         return "it is a fragment"
     return "" if carried in (TCP, UDP) else f"it carries IP protocol {carried}"
 
 
-class Outlet:
+class CheckedSender:
     """The only sender of crafted packets; it sends exactly the bytes it validated.
 
     `sock`: a raw socket of the protocol ``IPPROTO_RAW``. `targets`: the nodes of the
@@ -395,7 +395,7 @@ class Outlet:
     def require_all(self, packets: Iterable[bytes]) -> None:
         """Raise `ForbiddenTarget` if any of the packets is not allowed."""
         for data in packets:
-            require_ours(data, self._targets, self._own)
+            validate_crafted(data, self._targets, self._own)
 
     def send(self, data: bytes) -> int:
         """Validate and send one packet; return its length in bytes.
@@ -403,7 +403,7 @@ class Outlet:
         Raises `ForbiddenTarget` if it is not allowed, and `TransportError` if the
         kernel rejects it, for example because it exceeds the network's MTU.
         """
-        _, there = require_ours(data, self._targets, self._own)
+        _, there = validate_crafted(data, self._targets, self._own)
         try:
             # The kernel routes to the address given here, whatever the packet says.
             return self._sock.sendto(data, there)

@@ -1,9 +1,9 @@
 """TCP stream reassembly: the connections of a capture and their messages.
 
-Packets are processed in file order. A `Direction` reorders the bytes that one endpoint
-sent, a `Cutter` splits them into messages with the protocol's framing, and a
-`Connection` has two of each. A new handshake between the same two ports starts a new
-connection. Source: RFC 9293, section 3.4. Read next: ``messages.py``.
+Packets are processed in file order. A `Reassembler` reorders the bytes that one
+endpoint sent, a `MessageSplitter` splits them into messages with the protocol's
+framing, and a `Connection` has two of each. A new handshake between the same two ports
+starts a new connection. Source: RFC 9293, section 3.4. Read next: ``messages.py``.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from p2pkit.observe.capture.headers import ACK, FIN, RST, SYN, TCP
 from p2pkit.observe.capture.reading import Reading
 from p2pkit.observe.capture.wires import Wire
 
-NUMBERS = struct.Struct("!4xIIxB")
+TCP_FIELDS = struct.Struct("!4xIIxB")
 """The sequence number, acknowledgment number and flags of a TCP header."""
 
 
@@ -36,27 +36,27 @@ class TcpPacket(NamedTuple):
     length: int
 
 
-class Said(NamedTuple):
+class StreamMessage(NamedTuple):
     """A message on a stream, with its sender and receiver (see `Endpoints`)."""
 
     source: int
     destination: int
-    cut: Cut
+    cut: FramedMessage
 
 
-class Way:
+class HalfStream:
     """One direction of a stream, with the messages in it."""
 
     def __init__(self) -> None:
-        self.direction = Direction()
-        self.cutter: Cutter | None = None
+        self.direction = Reassembler()
+        self.splitter: MessageSplitter | None = None
 
     @property
     def unread_bytes(self) -> int:
         """Bytes that were skipped or belong to an incomplete message."""
-        if self.cutter is None:
+        if self.splitter is None:
             return self.direction.stream_bytes
-        return self.cutter.unread_bytes + self.cutter.waiting_bytes
+        return self.splitter.unread_bytes + self.splitter.waiting_bytes
 
 
 class Connection:
@@ -64,7 +64,7 @@ class Connection:
 
     `ends`: the sender and receiver of its first captured packet; see `Endpoints`.
     `first`, `last`: its first and last packet. `opened`, `closed`: whether its
-    handshake and its teardown are in the file. `ways`: each endpoint's direction.
+    handshake and its teardown are in the file. `halves`: each endpoint's direction.
     `messages`: its messages, in order.
     """
 
@@ -72,12 +72,12 @@ class Connection:
         self.ends = (first.source, first.destination)
         self.first = self.last = first.packet
         self.opened = self.closed = False
-        self.ways = {end: Way() for end in self.ends}
-        self.messages: list[Said] = []
+        self.halves = {end: HalfStream() for end in self.ends}
+        self.messages: list[StreamMessage] = []
         self._wire = wire if wire is not None and wire.framing is not None else None
         self._has_data = False
 
-    def is_over(self, segment: TcpPacket) -> bool:
+    def is_replaced_by(self, segment: TcpPacket) -> bool:
         """Return whether a segment is a SYN that starts a new connection."""
         opens = segment.flags & SYN and not segment.flags & ACK
         return bool(opens and (self.closed or self._has_data))
@@ -86,54 +86,54 @@ class Connection:
         """Process the next segment and its captured payload."""
         self.last = segment.packet
         source, other = segment.source, segment.destination
-        way = self.ways[source]
+        way = self.halves[source]
         start = segment.sequence
         if segment.flags & SYN:
             self.opened = True
             way.direction.begin(start)
             start += 1
         if segment.flags & ACK:
-            self._hear(other, self.ways[other].direction.acknowledged(
+            self._deliver(other, self.halves[other].direction.acknowledged(
                 segment.acknowledged
             ))  # fmt: skip
         if segment.length:
             self._has_data = True
             pieces = way.direction.take(segment.packet, start, data, segment.length)
-            self._hear(source, pieces)
+            self._deliver(source, pieces)
         if segment.flags & (FIN | RST):
             self.closed = True
 
     def end(self) -> None:
         """Flush both directions at the end of the file."""
-        for end, way in self.ways.items():
-            self._hear(end, way.direction.end())
+        for end, way in self.halves.items():
+            self._deliver(end, way.direction.end())
 
-    def _hear(self, source: int, pieces: Iterable[Delivery]) -> None:
+    def _deliver(self, source: int, pieces: Iterable[Delivery]) -> None:
         for piece in pieces:
             if self._wire is None:
                 continue
-            for cut in self._cutter(source).take(piece):
+            for cut in self._splitter(source).feed(piece):
                 other = self.ends[source == self.ends[0]]
-                self.messages.append(Said(source, other, cut))
-                self._cutter(other).wrote(cut.data)
+                self.messages.append(StreamMessage(source, other, cut))
+                self._splitter(other).wrote(cut.data)
 
-    def _cutter(self, source: int) -> Cutter:
-        way = self.ways[source]
-        if way.cutter is None:
+    def _splitter(self, source: int) -> MessageSplitter:
+        way = self.halves[source]
+        if way.splitter is None:
             assert self._wire is not None
-            way.cutter = Cutter(self._wire, is_whole=way.direction.is_whole)
-        return way.cutter
+            way.splitter = MessageSplitter(self._wire, is_whole=way.direction.is_whole)
+        return way.splitter
 
 
 def read_streams(reading: Reading) -> list[Connection]:
     """Return the connections of a capture, in the order in which they begin."""
     found: list[Connection] = []
     open_ones: dict[tuple[int, int], Connection] = {}
-    for packet, data in heapq.merge(_whole(reading), _joined(reading)):
+    for packet, data in heapq.merge(_unfragmented(reading), _reassembled(reading)):
         ends = packet.source, packet.destination
         key = ends if ends[0] < ends[1] else ends[::-1]
         connection = open_ones.get(key)
-        if connection is None or connection.is_over(packet):
+        if connection is None or connection.is_replaced_by(packet):
             connection = open_ones[key] = Connection(packet, reading.wire)
             found.append(connection)
         connection.take(packet, data)
@@ -142,7 +142,7 @@ def read_streams(reading: Reading) -> list[Connection]:
     return found
 
 
-def _whole(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
+def _unfragmented(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
     """Yield the unfragmented segments, each with its captured payload."""
     headers, ends = reading.headers, reading.endpoints
     some = np.flatnonzero(headers.carried == TCP)
@@ -154,12 +154,12 @@ def _whole(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
         yield packet, headers.payload.piece(packet.packet) if packet.length else b""
 
 
-def _joined(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
+def _reassembled(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
     """Yield the segments reassembled from IP fragments."""
     ends = reading.endpoints
     for one in sorted(reading.headers.wholes, key=lambda one: one.last):
         if one.carried == TCP:
-            sequence, acknowledged, flags = NUMBERS.unpack_from(one.transport)
+            sequence, acknowledged, flags = TCP_FIELDS.unpack_from(one.transport)
             packet = TcpPacket(
                 one.last, int(ends.source[one.last]), int(ends.destination[one.last]),
                 sequence, acknowledged, flags, len(one.data),
@@ -169,10 +169,10 @@ def _joined(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
 
 # --- one direction -------------------------------------------------------------------
 
-MOST_WAITING = 512
+MAX_OUT_OF_ORDER = 512
 """Maximum out-of-order segments buffered per direction; then the gap counts as lost."""
 
-ROUND = 1 << 32
+SEQ_MODULUS = 1 << 32
 """The modulus at which sequence numbers wrap around."""
 
 
@@ -185,22 +185,22 @@ class Delivery(NamedTuple):
     missing_bytes: int = 0  # size of the gap in the stream just before these bytes
 
 
-class Direction:
+class Reassembler:
     """Reassembles the bytes that one endpoint sent.
 
     Segments may be reordered, duplicated, overlapping or lost. New bytes are delivered
     in order; retransmitted and missing bytes are counted.
 
-    `is_whole`: whether the SYN was captured. `again_bytes`: retransmitted payload.
+    `is_whole`: whether the SYN was captured. `resent_bytes`: retransmitted payload.
     `missing_bytes`: payload that the receiver has but no captured packet carried.
-    `cut_bytes`: payload lost because the capture truncated its packet. `late_segments`:
-    segments that arrived ahead of an earlier one. `stream_bytes`: payload delivered,
-    each byte once.
+    `truncated_bytes`: payload lost because the capture truncated its packet.
+    `late_segments`: segments that arrived ahead of an earlier one. `stream_bytes`:
+    payload delivered, each byte once.
     """
 
     def __init__(self) -> None:
         self.is_whole = False
-        self.again_bytes = self.missing_bytes = self.cut_bytes = 0
+        self.resent_bytes = self.missing_bytes = self.truncated_bytes = 0
         self.stream_bytes = self.late_segments = 0
         self._reached = 0  # the highest packet index delivered so far
         self._next: int | None = None  # the next expected sequence number, unwrapped
@@ -222,50 +222,52 @@ class Direction:
         """
         if self._next is None:
             self._next = sequence
-        start = self._unrolled(sequence)
+        start = self._unwrap(sequence)
         if start > self._next:
             self.late_segments += 1
-            self._wait(start, packet, data, length)
-            if len(self._waiting) > MOST_WAITING:
-                yield from self._leap()
+            self._buffer(start, packet, data, length)
+            if len(self._waiting) > MAX_OUT_OF_ORDER:
+                yield from self._skip_gap()
             return
-        yield from self._give(start, packet, data, length)
+        yield from self._deliver(start, packet, data, length)
         yield from self._release()
 
     def acknowledged(self, number: int) -> Iterator[Delivery]:
         """Process an ACK: skip any gaps below `number`, and yield the freed bytes."""
         if self._next is None:
             return
-        reached = self._unrolled(number)
+        reached = self._unwrap(number)
         while self._starts and self._starts[0] < reached:
-            yield from self._leap()
+            yield from self._skip_gap()
 
     def end(self) -> Iterator[Delivery]:
         """Flush the buffered segments at the end of the stream."""
         while self._waiting:
-            yield from self._leap()
+            yield from self._skip_gap()
 
-    def _unrolled(self, sequence: int) -> int:
+    def _unwrap(self, sequence: int) -> int:
         """Unwrap a 32-bit sequence number to the value nearest the expected one."""
         assert self._next is not None
-        step = (sequence - self._next + ROUND // 2) % ROUND - ROUND // 2
+        step = (
+            sequence - self._next + SEQ_MODULUS // 2
+        ) % SEQ_MODULUS - SEQ_MODULUS // 2
         return self._next + step
 
-    def _wait(self, start: int, packet: int, data: bytes, length: int) -> None:
+    def _buffer(self, start: int, packet: int, data: bytes, length: int) -> None:
         known = self._waiting.get(start)
         if known is not None:
-            self.again_bytes += min(known[2], length)
+            self.resent_bytes += min(known[2], length)
         if known is None:
             heapq.heappush(self._starts, start)
         if known is None or known[2] < length:
             self._waiting[start] = (packet, data, length)
 
-    def _give(
+    def _deliver(
         self, start: int, packet: int, data: bytes, length: int, gap: int = 0
     ) -> Iterator[Delivery]:
         assert self._next is not None
         old = min(max(self._next - start, 0), length)
-        self.again_bytes += old
+        self.resent_bytes += old
         if old == length:
             return
         new = data[old:]
@@ -275,7 +277,7 @@ class Direction:
         yield Delivery(self._reached, new, gap)
         cut = length - max(old, len(data))
         if cut > 0:  # truncated by the capture
-            self.cut_bytes += cut
+            self.truncated_bytes += cut
             yield Delivery(self._reached, b"", cut)
 
     def _release(self) -> Iterator[Delivery]:
@@ -287,26 +289,26 @@ class Direction:
                 return
             heapq.heappop(self._starts)
             packet, data, length = self._waiting.pop(start)
-            yield from self._give(start, packet, data, length)
+            yield from self._deliver(start, packet, data, length)
 
-    def _leap(self) -> Iterator[Delivery]:
+    def _skip_gap(self) -> Iterator[Delivery]:
         """Count the next gap as missing, and resume at the first buffered segment."""
         assert self._next is not None
         start = heapq.heappop(self._starts)
         packet, data, length = self._waiting.pop(start)
         gap = max(start - self._next, 0)
         self.missing_bytes += gap
-        yield from self._give(start, packet, data, length, gap)
+        yield from self._deliver(start, packet, data, length, gap)
         yield from self._release()
 
 
 # --- splitting a direction into messages ---
 
-MOST_SOUGHT_BYTES = 1 << 20
+MAX_RESYNC_BYTES = 1 << 20
 """Maximum bytes buffered from one candidate boundary while resynchronizing."""
 
 
-class Cut(NamedTuple):
+class FramedMessage(NamedTuple):
     """One message of a stream."""
 
     packet: int  # the packet that carried its last byte
@@ -316,7 +318,7 @@ class Cut(NamedTuple):
     framing_bytes: int
 
 
-class Cutter:
+class MessageSplitter:
     """Splits one direction of a stream into messages.
 
     After a gap, or if the capture began midstream, message boundaries are unknown. The
@@ -334,7 +336,7 @@ class Cutter:
         self.unread_bytes = 0
         self._framing: Framing = wire.framing.start()
         self._buffer = bytearray()
-        self._has_place = is_whole
+        self._is_synced = is_whole
         self._sizes: list[int] = []  # of the segments in `_buffer`, while seeking
 
     @property
@@ -346,29 +348,29 @@ class Cutter:
         """Observe a message in the other direction; it may change this framing."""
         self._framing.wrap(data)
 
-    def take(self, piece: Delivery) -> list[Cut]:
+    def feed(self, piece: Delivery) -> list[FramedMessage]:
         """Add the next bytes; return the messages that they complete."""
         if piece.missing_bytes:
-            self._lose()
+            self._lose_sync()
         if not piece.data:
             return []
         self._buffer += piece.data
-        if not self._has_place:
-            landmark = getattr(self._begun(b""), "landmark", None)
+        if not self._is_synced:
+            landmark = getattr(self._new_framing(b""), "landmark", None)
             found = landmark and landmark.search(piece.data, 1)
             at = found.start() if found else 0
             self._sizes += filter(None, (at, len(piece.data) - at))
-            self._seek()
-        return self._split(piece.packet) if self._has_place else []
+            self._resync()
+        return self._split(piece.packet) if self._is_synced else []
 
-    def _split(self, packet: int) -> list[Cut]:
+    def _split(self, packet: int) -> list[FramedMessage]:
         before = len(self._buffer)
         try:
             found = self._framing.split(self._buffer)
         except (FrameTooLarge, RemoteProtocolError):
             # The bytes that the framing consumed before it failed are lost.
             self.unread_bytes += before - len(self._buffer)
-            self._lose()
+            self._lose_sync()
             return []
         if not found:
             return []
@@ -376,34 +378,34 @@ class Cutter:
         # Every p2pkit framing adds the same overhead to each message.
         each, rest = divmod(extra, len(found))
         return [
-            Cut(packet, data, each + (rest if not number else 0))
+            FramedMessage(packet, data, each + (rest if not number else 0))
             for number, data in enumerate(found)
         ]
 
-    def _lose(self) -> None:
+    def _lose_sync(self) -> None:
         self.unread_bytes += len(self._buffer)
         self._buffer.clear()
         self._sizes.clear()
-        self._has_place = False
+        self._is_synced = False
 
-    def _seek(self) -> None:
+    def _resync(self) -> None:
         """Resynchronize: skip segments until one may start a message."""
         while self._sizes:
-            begins = self._begins()
-            if begins is not False and len(self._buffer) <= MOST_SOUGHT_BYTES:
-                self._has_place = begins is True
+            begins = self._starts_message()
+            if begins is not False and len(self._buffer) <= MAX_RESYNC_BYTES:
+                self._is_synced = begins is True
                 break
             first = self._sizes.pop(0)
             self.unread_bytes += first
             del self._buffer[:first]
-        if self._has_place:
+        if self._is_synced:
             self._sizes.clear()
 
-    def _begins(self) -> bool | None:
+    def _starts_message(self) -> bool | None:
         """Return whether `_buffer` starts with a message; None if undecided."""
         answer: bool | None = False
         for opening in dict.fromkeys((b"", self.wire.opening)):
-            framing = self._begun(opening)
+            framing = self._new_framing(opening)
             try:
                 found = framing.split(bytearray(self._buffer))
             except (FrameTooLarge, RemoteProtocolError):
@@ -412,11 +414,11 @@ class Cutter:
                 answer = None
             elif found[0] and all(map(self.wire.is_message, found)):
                 # An empty message proves nothing: zeros in a payload look like one.
-                self._framing = self._begun(opening)
+                self._framing = self._new_framing(opening)
                 return True
         return answer
 
-    def _begun(self, opening: bytes) -> Framing:
+    def _new_framing(self, opening: bytes) -> Framing:
         assert self.wire.framing is not None
         start = getattr(self.wire.framing, "resume", self.wire.framing.start)
         framing: Framing = start()

@@ -22,7 +22,7 @@ starts at them could run past the end of the array.
 """
 
 
-class Stretches:
+class ByteSlices:
     """Many slices of one byte array.
 
     `data`: the bytes. `start`, `length`: each slice's offset, at least `WORD`, and its
@@ -30,7 +30,7 @@ class Stretches:
 
     Examples
     --------
-    >>> two = Stretches.of([b"ping", b"find_node"])
+    >>> two = ByteSlices.of([b"ping", b"find_node"])
     >>> two.byte(0).tolist(), two.ends_with(b"node").tolist()
     ([112, 102], [False, True])
     """
@@ -39,7 +39,7 @@ class Stretches:
         self.data, self.start, self.length = data, start, length
 
     @classmethod
-    def of(cls, pieces: Iterable[bytes]) -> Stretches:
+    def of(cls, pieces: Iterable[bytes]) -> ByteSlices:
         """Concatenate separate byte strings into slices of one array."""
         kept = list(pieces)
         length = ints([len(one) for one in kept])
@@ -49,13 +49,13 @@ class Stretches:
     def __len__(self) -> int:
         return len(self.start)
 
-    def __getitem__(self, which: Mask | Ints | slice) -> Stretches:
-        return Stretches(self.data, self.start[which], self.length[which])
+    def __getitem__(self, which: Mask | Ints | slice) -> ByteSlices:
+        return ByteSlices(self.data, self.start[which], self.length[which])
 
-    def behind(self, size: Ints) -> Stretches:
+    def skip(self, size: Ints) -> ByteSlices:
         """Drop the first `size` bytes of each slice; shorter slices become empty."""
         size = np.minimum(size, self.length)
-        return Stretches(self.data, self.start + size, self.length - size)
+        return ByteSlices(self.data, self.start + size, self.length - size)
 
     def piece(self, index: int) -> bytes:
         begin = int(self.start[index])
@@ -68,7 +68,7 @@ class Stretches:
             return self.data.take(self.start + at)
         found: Bytes = np.zeros(len(self), np.uint8)
         where = np.flatnonzero(inside)
-        found[where] = self.data.take(self.start[where] + _of(at, where))
+        found[where] = self.data.take(self.start[where] + _select(at, where))
         return found
 
     def number(self, at: int | Ints, size: int) -> Ints:
@@ -76,7 +76,7 @@ class Stretches:
         inside = (at >= 0) & (at + size <= self.length)
         found = np.zeros(len(self), np.int64)
         where = np.flatnonzero(inside)
-        words = self._words(self.start[where] + _of(at, where) + size).byteswap()
+        words = self._words(self.start[where] + _select(at, where) + size).byteswap()
         found[where] = (words & np.uint64((1 << 8 * size) - 1)).view(np.int64)
         return found
 
@@ -85,7 +85,7 @@ class Stretches:
         inside = (at >= 0) & (at + size <= self.length)
         found = np.zeros(len(self), np.int64)
         where = np.flatnonzero(inside)
-        words = self._words(self.start[where] + _of(at, where) + size)
+        words = self._words(self.start[where] + _select(at, where) + size)
         found[where] = (words >> np.uint64(8 * (WORD - size))).view(np.int64)
         return found
 
@@ -94,7 +94,7 @@ class Stretches:
         for first in range(0, len(literal), WORD):
             part = literal[first : first + WORD]
             where = np.flatnonzero(found)
-            ends = self.start[where] + _of(at, where) + first + len(part)
+            ends = self.start[where] + _select(at, where) + first + len(part)
             words = self._words(ends) >> np.uint64(8 * (WORD - len(part)))
             found[where] = words == np.uint64(int.from_bytes(part, "little"))
         return found
@@ -121,14 +121,14 @@ class Stretches:
         return words
 
 
-def joined(parts: Sequence[Stretches]) -> Stretches:
+def joined(parts: Sequence[ByteSlices]) -> ByteSlices:
     """Concatenate several collections of slices of the same array."""
-    return Stretches(
+    return ByteSlices(
         parts[0].data,
         np.concatenate([part.start for part in parts]),
         np.concatenate([part.length for part in parts]),
     )
 
 
-def _of(at: int | Ints, where: Ints) -> int | Ints:
+def _select(at: int | Ints, where: Ints) -> int | Ints:
     return at if isinstance(at, int) else at[where]

@@ -17,9 +17,9 @@ from typing import Any
 import msgspec
 
 from p2pkit.core import Address
-from p2pkit.net.node import SendTo, Take
+from p2pkit.net.node import OnDatagram, SendTo
 
-FLOW, SENT, CAME, OPENED, ACCEPTED, WROTE, READ, ENDED, BROKEN = range(9)
+FLOW, SENT, RECEIVED, OPENED, ACCEPTED, WROTE, READ, ENDED, BROKEN = range(9)
 """Kinds of notes: a flow's endpoints; a datagram sent or received; a stream opened,
 accepted, written, read, closed or aborted."""
 
@@ -32,7 +32,7 @@ FLUSH_NOTES = 64
 """Notes per write: few enough to stay in the CPU's L1 cache, and enough to amortize the
 system call."""
 
-MAX_INSIDERS = 65_536
+MAX_TAPPED_SENDERS = 65_536
 """Maximum sender addresses that a node caches as belonging to tapped nodes."""
 
 FLUSH_BYTES = 1 << 16
@@ -67,12 +67,12 @@ class HostTap:
         ahead_ns: int = 0,
     ) -> None:
         self._keep, self._ahead_ns = keep, ahead_ns
-        self._limit_bytes, self._inside = limit_bytes, inside or " "
+        self._limit_bytes, self._tapped_prefix = limit_bytes, inside or " "
         self._flows: dict[tuple[Address, Address], int] = {}
         self._notes: list[Note] = []
         self._encode = msgspec.msgpack.Encoder().encode
         self._bytes = self._noted = self._unsaved = self._new_flows = 0
-        self._trouble = ""
+        self._error = ""
 
     def sending(self, source: Address, sendto: SendTo) -> SendTo:
         """Wrap `sendto` so that it logs each datagram that the kernel accepts."""
@@ -92,17 +92,17 @@ class HostTap:
 
         return sent
 
-    def arriving(self, target: Address, take: Take) -> Take:
+    def arriving(self, target: Address, take: OnDatagram) -> OnDatagram:
         """Wrap `take` so that it logs datagrams from untapped senders."""
-        inside, note = self._inside, self._note
-        insiders: set[Any] = set()
+        inside, note = self._tapped_prefix, self._note
+        tapped_senders: set[Any] = set()
 
         def taken(data: bytes, sender: Any) -> None:
-            if sender not in insiders:
+            if sender not in tapped_senders:
                 if not sender[0].startswith(inside):
-                    note(CAME, sender[:2], target, data)
-                elif len(insiders) < MAX_INSIDERS:
-                    insiders.add(sender)
+                    note(RECEIVED, sender[:2], target, data)
+                elif len(tapped_senders) < MAX_TAPPED_SENDERS:
+                    tapped_senders.add(sender)
             take(data, sender)
 
         return taken
@@ -117,7 +117,7 @@ class HostTap:
 
     def read(self, source: Address, target: Address, data: bytes) -> None:
         """Log bytes read from a stream, unless a tapped node wrote them."""
-        if not source[0].startswith(self._inside):
+        if not source[0].startswith(self._tapped_prefix):
             self._note(READ, source, target, data)
 
     def ended(self, source: Address, target: Address, *, broken: bool) -> None:
@@ -126,12 +126,12 @@ class HostTap:
     def close(self) -> TapReport:
         """Flush the remaining notes, and return the tap's report."""
         self.flush()
-        return TapReport(self._noted, self._unsaved, self._trouble)
+        return TapReport(self._noted, self._unsaved, self._error)
 
     def flush(self) -> None:
         """Write the buffered notes, or count them as unsaved after an error."""
         notes = len(self._notes) - self._new_flows
-        if self._notes and not self._trouble:
+        if self._notes and not self._error:
             if self._ahead_ns:
                 self._notes[:] = [
                     (at_ns and at_ns - self._ahead_ns, flow, kind, data)
@@ -139,7 +139,7 @@ class HostTap:
                 ]
             batch = self._encode(self._notes)
             self._write(HEAD.pack(len(batch)) + batch)
-        if self._trouble:
+        if self._error:
             self._unsaved += notes
         else:
             self._noted += notes
@@ -148,7 +148,7 @@ class HostTap:
 
     def _write(self, data: bytes) -> None:
         if self._bytes + len(data) > self._limit_bytes:
-            self._trouble = (
+            self._error = (
                 f"the limit of {self._limit_bytes:,} bytes for each host process was "
                 "reached: allow more with limit_bytes"
             )
@@ -156,7 +156,7 @@ class HostTap:
         try:
             self._keep(data)
         except OSError as error:
-            self._trouble = f"the tap's file could not be written: {error.strerror}"
+            self._error = f"the tap's file could not be written: {error.strerror}"
         else:
             self._bytes += len(data)
 

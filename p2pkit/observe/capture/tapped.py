@@ -24,13 +24,13 @@ from p2pkit.observe.capture.recording import finish
 from p2pkit.observe.capture.tap import (
     ACCEPTED,
     BROKEN,
-    CAME,
     ENDED,
     ENDS,
     FLOW,
     HEAD,
     OPENED,
     READ,
+    RECEIVED,
     SENT,
     WROTE,
     Note,
@@ -53,7 +53,7 @@ def merge(files: Iterable[Path], path: Path, names: Names) -> tuple[Census, str]
     flows = Flows(names)
     try:
         with path.open("ab") as file:
-            for at_ns, frame in _Packing(names).frames(in_order(files)):
+            for at_ns, frame in _FrameSynthesizer(names).frames(in_order(files)):
                 ending = flows.ending(at_ns, frame)
                 file.write(pcapng.packet(at_ns, len(frame), frame, ending))
     except OSError as error:
@@ -62,7 +62,7 @@ def merge(files: Iterable[Path], path: Path, names: Names) -> tuple[Census, str]
     return flows.census(), ""
 
 
-def in_order(files: Iterable[Path]) -> Iterator[Tapped]:
+def in_order(files: Iterable[Path]) -> Iterator[TapEntry]:
     """Yield the notes of several hosts in order of time."""
     hosts = [Notes(path.read_bytes()) for path in files]
     if not hosts:
@@ -79,7 +79,7 @@ def in_order(files: Iterable[Path]) -> Iterator[Tapped]:
         yield hosts[owner][place]
 
 
-class _Packing:
+class _FrameSynthesizer:
     """Builds frames from notes, skipping duplicates logged by the other endpoint."""
 
     def __init__(self, names: Names) -> None:
@@ -87,9 +87,9 @@ class _Packing:
         self._streams: dict[frozenset[Address], Stream] = {}
         self._number = 0
 
-    def frames(self, notes: Iterable[Tapped]) -> Iterator[tuple[int, bytes]]:
+    def frames(self, notes: Iterable[TapEntry]) -> Iterator[tuple[int, bytes]]:
         for one in notes:
-            if one.kind in (SENT, CAME):
+            if one.kind in (SENT, RECEIVED):
                 if one.kind == SENT or one.source not in self._nodes:
                     self._number += 1
                     frame = datagram(one.source, one.target, one.data, self._number)
@@ -99,24 +99,24 @@ class _Packing:
                     self._number += 1
                     yield one.at_ns, stream.segment(segment, self._number)
 
-    def _segments(self, one: Tapped) -> Iterator[tuple[Segment, Stream]]:
+    def _segments(self, one: TapEntry) -> Iterator[tuple[Segment, Stream]]:
         ends = frozenset((one.source, one.target))
         is_inside = bool(self._names.of(one.source))
         if one.kind == OPENED or (one.kind == ACCEPTED and not is_inside):
             stream = self._streams[ends] = Stream(is_begun=False)
-            yield from ((each, stream) for each in opening(one.source, one.target))
+            yield from ((each, stream) for each in handshake(one.source, one.target))
             return
         if (found := self._streams.get(ends)) is None:
             found = self._streams[ends] = Stream(is_begun=True)
         if one.kind in (ENDED, BROKEN):
             yield from ((each, found) for each in self._ending(one, found))
         elif one.kind == WROTE or (one.kind == READ and not is_inside):
-            for each in pieces(one.source, one.target, one.data):
+            for each in data_segments(one.source, one.target, one.data):
                 yield each, found
             if one.target in found.ended:  # a closed socket answers data with RST
                 yield Segment(one.target, one.source, RST), found
 
-    def _ending(self, one: Tapped, stream: Stream) -> Iterator[Segment]:
+    def _ending(self, one: TapEntry, stream: Stream) -> Iterator[Segment]:
         stream.ended.add(one.source)
         if one.kind == BROKEN:
             yield Segment(one.source, one.target, RST | ACK)
@@ -129,7 +129,7 @@ class _Packing:
 # --- notes, as ``tap.py`` writes them -------------------------------------------------
 
 
-class Tapped(NamedTuple):
+class TapEntry(NamedTuple):
     """One decoded note: its kind, timestamp, endpoints and payload."""
 
     kind: int
@@ -153,9 +153,9 @@ class Notes:
             number: _ends(body) for _, number, kind, body in self._notes if kind == FLOW
         }
 
-    def __getitem__(self, index: int) -> Tapped:
+    def __getitem__(self, index: int) -> TapEntry:
         at_ns, number, kind, data = self._notes[index]
-        return Tapped(kind, at_ns, *self._flows[number], data)
+        return TapEntry(kind, at_ns, *self._flows[number], data)
 
 
 def _batches(data: bytes) -> Iterator[list[Note]]:
@@ -253,7 +253,7 @@ class Stream:
         return _frame(ends, socket.IPPROTO_TCP, number, segment)
 
 
-def opening(source: Address, target: Address) -> tuple[Segment, ...]:
+def handshake(source: Address, target: Address) -> tuple[Segment, ...]:
     """Return the segments of the three-way handshake."""
     return (
         Segment(source, target, SYN),
@@ -262,7 +262,7 @@ def opening(source: Address, target: Address) -> tuple[Segment, ...]:
     )
 
 
-def pieces(source: Address, target: Address, data: bytes) -> Iterator[Segment]:
+def data_segments(source: Address, target: Address, data: bytes) -> Iterator[Segment]:
     """Yield the segments that carry the data of one write."""
     for start in range(0, len(data), SEGMENT_BYTES):
         piece = data[start : start + SEGMENT_BYTES]

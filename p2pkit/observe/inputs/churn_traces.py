@@ -20,7 +20,7 @@ from p2pkit.observe.inputs.tables import (
     Row,
     TextTable,
     column_of,
-    number_in,
+    parse_number,
     require_distinct,
     words_of,
 )
@@ -38,7 +38,14 @@ JOINS = _words(
     "join joins joined up restart restarted recover recovered arrive arrival connect "
     "connected online on start started begin enter login alive u"
 )
-TRUTH = {"1": True, "true": True, "yes": True, "0": False, "false": False, "no": False}
+BOOLEANS = {
+    "1": True,
+    "true": True,
+    "yes": True,
+    "0": False,
+    "false": False,
+    "no": False,
+}
 ONLINE = _words("online up alive available active connected present status state")
 OFFLINE = _words("offline down dead failed unavailable")
 
@@ -80,9 +87,9 @@ UNIX_S = (6e8, 4.2e9)
 """The years 1989 to 2103. Such numbers, or 1000**n times them, are Unix times."""
 
 MAX_TITLE_ROWS = 20
-CLOCK = re.compile(r"\d\d?:\d\d(:\d\d([.,]\d+)?)?(Z|[-+]\d\d:?\d\d)?")
-DAY = re.compile(r"\d{4}[-/]\d\d[-/]\d\d")
-CHOOSE = (
+TIME_OF_DAY = re.compile(r"\d\d?:\d\d(:\d\d([.,]\d+)?)?(Z|[-+]\d\d:?\d\d)?")
+DATE = re.compile(r"\d{4}[-/]\d\d[-/]\d\d")
+COLUMNS_HINT = (
     "pass columns= to read_churn, with node and either time and event, start and end, "
     'or start and duration, as in columns={"node": 0, "start": 1, "duration": 2}'
 )
@@ -113,12 +120,18 @@ def sessions_in(
         )
     titles, rows = _join_dates(titles, rows)
     if columns is None:
-        roles = _titled(titles, rows, online) if titles else _untitled(rows)
+        roles = (
+            _roles_from_titles(titles, rows, online)
+            if titles
+            else _roles_from_cells(rows)
+        )
     else:
         width = max(len(titles), *(len(row.cells) for row in rows))
         roles = {role: column_of(one, titles, width) for role, one in columns.items()}
     if not any(roles.keys() - {"event"} <= one <= roles.keys() for one in LAYOUTS):
-        raise FormatError(f"cannot tell what the columns {list(titles)} hold; {CHOOSE}")
+        raise FormatError(
+            f"cannot tell what the columns {list(titles)} hold; {COLUMNS_HINT}"
+        )
     if not titles and columns is None and "start" in roles:
         rows = [one for row in rows for one in _intervals(row)]
     for row in rows:
@@ -129,7 +142,7 @@ def sessions_in(
     if columns is None:
         names = (row.cells[roles["node"]] for row in rows)
         require_distinct(names, "columns= to read_churn")
-    clock = _Clock(titles, rows, roles, unit)
+    clock = _TimeColumns(titles, rows, roles, unit)
     if unit is None and clock.form == "seconds":
         _require_seconds(clock.cells, table.separator)
         above = (" ".join(one.cells) for one in table.rows if one.line < rows[0].line)
@@ -141,11 +154,11 @@ def sessions_in(
                 )
     is_up = _states(titles, rows, roles["event"], online) if "event" in roles else None
     if is_up is not None and "time" in roles:
-        found = _of_events(rows, roles["node"], clock.times_s["time"], is_up)
+        found = _pair_events(rows, roles["node"], clock.times_s["time"], is_up)
     else:
-        found = list(_of_sessions(rows, roles["node"], clock.times_s, is_up))
+        found = list(_parse_sessions(rows, roles["node"], clock.times_s, is_up))
         if not titles and columns is None:
-            _require_apart(found)
+            _require_no_overlap(found)
     named = (
         f"{role}={titles[c] if c < len(titles) else c!r}" for role, c in roles.items()
     )
@@ -197,8 +210,8 @@ def _join_dates(
 ) -> tuple[tuple[str, ...], list[Row]]:
     """Join a date with the time of day in the cell after it; leave that cell empty."""
     first = rows[0].cells
-    days = [c for c in range(len(first) - 1) if DAY.fullmatch(first[c])]
-    days = [c for c in days if CLOCK.fullmatch(first[c + 1])]
+    days = [c for c in range(len(first) - 1) if DATE.fullmatch(first[c])]
+    days = [c for c in days if TIME_OF_DAY.fullmatch(first[c + 1])]
     if not days:
         return titles, rows
     is_titled = len(titles) >= len(first)  # otherwise spaces split one column in two
@@ -221,7 +234,9 @@ def _event_column(rows: Sequence[Row]) -> int | None:
     return None
 
 
-def _titled(titles: Sequence[str], rows: Sequence[Row], online: object) -> Roles:
+def _roles_from_titles(
+    titles: Sequence[str], rows: Sequence[Row], online: object
+) -> Roles:
     event = _event_column(rows)
     for column, title in enumerate(titles):
         words = set(words_of(title)) - {"is", "node", "peer"}
@@ -230,9 +245,9 @@ def _titled(titles: Sequence[str], rows: Sequence[Row], online: object) -> Roles
             and words
             and words <= ONLINE | OFFLINE | {"event", "type", "action"}
         ):
-            if online is not None or rows[0].cell(column).lower() in TRUTH:
+            if online is not None or rows[0].cell(column).lower() in BOOLEANS:
                 event = column
-            elif number_in(rows[0].cell(column)) is None:
+            elif parse_number(rows[0].cell(column)) is None:
                 event = column  # `_states` will report the unknown word
     fitting: dict[str, list[int]] = {}
     for column, title in enumerate(titles):
@@ -263,7 +278,7 @@ def _titled(titles: Sequence[str], rows: Sequence[Row], online: object) -> Roles
     for role, found in fitting.items():
         if len(found) > 1:
             choices = " or ".join(repr(titles[column]) for column in found)
-            raise FormatError(f"the {role} may be in {choices}; {CHOOSE}")
+            raise FormatError(f"the {role} may be in {choices}; {COLUMNS_HINT}")
     roles = {role: found[0] for role, found in fitting.items()}
     if event is not None:
         roles["event"] = event
@@ -273,10 +288,10 @@ def _titled(titles: Sequence[str], rows: Sequence[Row], online: object) -> Roles
     return roles
 
 
-def _untitled(rows: Sequence[Row]) -> Roles:
+def _roles_from_cells(rows: Sequence[Row]) -> Roles:
     event = _event_column(rows)
     if event is None and rows[0].cells[0].lower() in TITLES["node"]:
-        raise FormatError(f"{rows[0]} is a header that names no times; {CHOOSE}")
+        raise FormatError(f"{rows[0]} is a header that names no times; {COLUMNS_HINT}")
     if event is None:
         return {"node": 0, "start": 1, "end": 2}
     others = [c for c in range(len(rows[0].cells)) if c != event]
@@ -290,7 +305,9 @@ def _untitled(rows: Sequence[Row]) -> Roles:
     if len(readings) > 1 and len(others) == 2:  # both are integers
         readings = [one for one in readings if _is_plausible(rows, one)]
     if len(readings) != 1:
-        raise FormatError(f"cannot tell the time from the node in {rows[0]}; {CHOOSE}")
+        raise FormatError(
+            f"cannot tell the time from the node in {rows[0]}; {COLUMNS_HINT}"
+        )
     return readings[0]
 
 
@@ -298,7 +315,7 @@ def _is_plausible(rows: Sequence[Row], roles: Roles) -> bool:
     """Return whether these roles make nodes recur and alternate join and leave."""
     events: dict[str, list[tuple[float, str]]] = {}
     for row in rows:
-        event = number_in(row.cell(roles["time"])) or 0.0, row.cell(roles["event"])
+        event = parse_number(row.cell(roles["time"])) or 0.0, row.cell(roles["event"])
         events.setdefault(row.cell(roles["node"]), []).append(event)
     steps = [pair for one in events.values() for pair in pairwise(sorted(one))]
     return bool(steps) and all(_is_join(a[1]) != _is_join(b[1]) for a, b in steps)
@@ -312,7 +329,9 @@ def _intervals(row: Row) -> Iterator[Row]:
     elif times == ["0"]:
         return
     if not times or len(times) % 2:
-        raise FormatError(f"{row} is not a node with a start and an end; {CHOOSE}")
+        raise FormatError(
+            f"{row} is not a node with a start and an end; {COLUMNS_HINT}"
+        )
     for start, end in zip(times[::2], times[1::2], strict=True):
         yield Row(row.line, (node, start, end))
 
@@ -343,7 +362,7 @@ def _states(
         cell = row.cell(column).lower()
         if cell in meaning:
             continue
-        is_up, flag = _is_join(cell), TRUTH.get(cell.removesuffix(".0"))
+        is_up, flag = _is_join(cell), BOOLEANS.get(cell.removesuffix(".0"))
         if online is not None:
             is_up = cell == str(online).lower() if cell and len(meaning) < 2 else None
         elif flag is not None and title & (ONLINE | OFFLINE):
@@ -359,7 +378,7 @@ def _states(
     return [meaning[row.cell(column).lower()] for row in rows]
 
 
-class _Clock:
+class _TimeColumns:
     """The time columns, converted to seconds; dates count from the earliest one."""
 
     def __init__(
@@ -381,7 +400,7 @@ class _Clock:
             units[role] = unit or next(
                 (x for x in reversed(words) if x in UNITS_S), None
             )
-            first = number_in(rows[0].cell(column)) or 0
+            first = parse_number(rows[0].cell(column)) or 0
             if "date" in words and not units[role] and 1e4 < first < UNIX_S[0]:
                 raise FormatError(f"{rows[0]} has a date as a number: use ISO 8601")
             self.times_s[role] = [
@@ -422,7 +441,7 @@ class _Clock:
             "na",
         ):
             return inf  # still online when the trace ends
-        if DAY.match(cell) and role != "duration":
+        if DATE.match(cell) and role != "duration":
             try:
                 date = datetime.fromisoformat(
                     cell.replace("/", "-").replace(" UTC", "Z")
@@ -440,7 +459,7 @@ class _Clock:
         suffixed = re.fullmatch(r"([\d.,]+) ?([^\W\d]+)", cell)
         if suffixed and suffixed[2] in UNITS_S:
             cell, unit = suffixed[1], suffixed[2]
-        number = number_in(cell)
+        number = parse_number(cell)
         if number is None or not isfinite(number) or number < 0:
             raise FormatError(
                 f"{cell[:40]!r} in {row} is not a time: write a number from 0 up, or a "
@@ -489,7 +508,7 @@ def _require_seconds(cells: Sequence[str], separator: str) -> None:
         )
 
 
-def _of_events(
+def _pair_events(
     rows: Sequence[Row], node: int, times_s: Sequence[float], is_up: Sequence[bool]
 ) -> list[Session]:
     """Pair events into sessions; a node that first leaves was online at time 0."""
@@ -505,7 +524,7 @@ def _of_events(
     return [one for own in sessions.values() for one in own]
 
 
-def _of_sessions(
+def _parse_sessions(
     rows: Sequence[Row],
     node: int,
     times_s: Mapping[str, Sequence[float]],
@@ -519,7 +538,9 @@ def _of_sessions(
             else began_s + times_s["duration"][at]
         )
         if ended_s < began_s:
-            raise FormatError(f"the session in {row} ends before it starts; {CHOOSE}")
+            raise FormatError(
+                f"the session in {row} ends before it starts; {COLUMNS_HINT}"
+            )
         if row.cells[node].lower() in ("total", "sum", "mean", "average"):
             raise FormatError(f"{row} looks like a summary row: delete it")
         if is_up is None or is_up[at]:
@@ -528,7 +549,9 @@ def _of_sessions(
             yield Session(row.cells[node], 0.0, 0.0)
 
 
-def _require_apart(sessions: Sequence[Session]) -> None:
+def _require_no_overlap(sessions: Sequence[Session]) -> None:
     for one, later in pairwise(sorted(sessions)):
         if one.node == later.node and later.began_s < one.ended_s:
-            raise FormatError(f"sessions of {one.node!r} overlap if read so; {CHOOSE}")
+            raise FormatError(
+                f"sessions of {one.node!r} overlap if read so; {COLUMNS_HINT}"
+            )

@@ -9,14 +9,14 @@ from typing import Any
 
 from p2pkit.core.errors import brief
 from p2pkit.observe.inputs.edge_tables import (
-    FORMS,
+    FORMAT_HINT,
     NEIGHBORS,
     Columns,
     Edges,
     edges_in_records,
     edges_in_table,
     edges_of,
-    ends_in,
+    find_endpoints,
 )
 from p2pkit.observe.inputs.tables import FormatError, require_size, table_from
 
@@ -32,16 +32,16 @@ def edges_in_json(
 ) -> Edges:
     """Read a graph from decoded JSON; the options are those of `edges_in_table`."""
     if isinstance(value, list):
-        return _of_list(value, form, columns)
+        return _parse_list(value, form, columns)
     if not isinstance(value, Mapping) or not value:
         raise FormatError(f"{brief(value)} is not a graph: give a list of edges")
     if form == "adjacency" and not any(key in value for key in WRAPPERS):
-        return _of_neighbors(value, is_stated=True)
+        return _parse_adjacency(value, is_stated=True)
     if "nodes" in value and isinstance(value.get("adjacency"), list):  # networkx
         lists = zip(value["nodes"], value["adjacency"], strict=True)
         ends = [(one["id"], other["id"]) for one, others in lists for other in others]
         return _with_nodes(
-            value["nodes"], _of_list(list(map(list, ends)), "edges", None)
+            value["nodes"], _parse_list(list(map(list, ends)), "edges", None)
         )
     if isinstance(value.get("columns"), list) and "data" in value:  # pandas, "split"
         return edges_in_records([value["columns"], *value["data"]], columns)
@@ -50,7 +50,7 @@ def edges_in_json(
         edges = value.get(key)
         is_list = isinstance(edges, list) and (edges or "nodes" in value)
         if is_list and all(isinstance(one, list | dict) for one in value[key]):
-            found = _of_list(value[key], form or "edges", columns)
+            found = _parse_list(value[key], form or "edges", columns)
             listed = [value[one] for one in NODE_LISTS if one in value]
             return _with_nodes(listed[0], found) if listed else found
     for key in WRAPPERS:
@@ -60,10 +60,10 @@ def edges_in_json(
             return edges_in_json(inner, form, columns)
     if list(value) == ["nodes"] and isinstance(value["nodes"], Mapping | list):
         return edges_in_json(value["nodes"], form, columns)
-    if (columns or ends_in(list(value))) and _are_columns(value):
+    if (columns or find_endpoints(list(value))) and _are_columns(value):
         series = (x.values() if isinstance(x, dict) else x for x in value.values())
         return edges_in_records([list(value), *zip(*series, strict=True)], columns)
-    return _of_neighbors(value, is_stated=False)
+    return _parse_adjacency(value, is_stated=False)
 
 
 def _are_columns(value: Mapping[str, Any]) -> bool:
@@ -74,10 +74,10 @@ def _are_columns(value: Mapping[str, Any]) -> bool:
     return len(set(map(len, value.values()))) == 1 and listed.isdisjoint(value)
 
 
-def _of_list(items: list[Any], form: str | None, columns: Columns | None) -> Edges:
+def _parse_list(items: list[Any], form: str | None, columns: Columns | None) -> Edges:
     require_size(len(items), 0)
     if items and all(isinstance(one, dict) for one in items):
-        return _of_records(items, columns)
+        return _parse_records(items, columns)
     if not all(isinstance(one, list) for one in items):
         raise FormatError(f"expected a list of pairs or of objects, not {brief(items)}")
     # [a, b, {"weight": 3}] is how networkx lists an edge.
@@ -87,76 +87,80 @@ def _of_list(items: list[Any], form: str | None, columns: Columns | None) -> Edg
     by_index = {(a, b) for a, one in enumerate(rows) for b in one}
     is_mutual = all(a != b and (b, a) in by_index for a, b in by_index)
     if form == "adjacency" or (form is None and columns is None and is_mutual):
-        found = _of_neighbors(dict(enumerate(rows)), is_stated=True)
+        found = _parse_adjacency(dict(enumerate(rows)), is_stated=True)
         as_pairs = {frozenset(map(str, one)) for one in rows}
         is_same = as_pairs == set(map(frozenset, found.pairs))
         if form is None and set(map(len, rows)) == {2} and not is_same:
-            raise FormatError(f"the pairs may be edges or neighbors by index; {FORMS}")
+            raise FormatError(
+                f"the pairs may be edges or neighbors by index; {FORMAT_HINT}"
+            )
         return found
     first = [str(one) for row in rows[:1] for one in row]
-    is_apart = {str(one) for row in rows[1:] for one in row}.isdisjoint(first)
+    is_disjoint = {str(one) for row in rows[1:] for one in row}.isdisjoint(first)
     if (
-        not (form or columns or ends_in(first))
+        not (form or columns or find_endpoints(first))
         and len(rows) > 2
-        and is_apart
+        and is_disjoint
         and "".join(first).isalpha()
     ):
         raise FormatError(
-            f"{first} may be titles or an edge: delete it, or else {FORMS}"
+            f"{first} may be titles or an edge: delete it, or else {FORMAT_HINT}"
         )
-    has_titles = ends_in(first) or any(isinstance(one, str) for one in columns or ())
+    has_titles = find_endpoints(first) or any(
+        isinstance(one, str) for one in columns or ()
+    )
     return edges_in_table(
         table_from(rows), form, columns, None if has_titles else False
     )
 
 
-def _of_records(items: list[dict[str, Any]], columns: Columns | None) -> Edges:
+def _parse_records(items: list[dict[str, Any]], columns: Columns | None) -> Edges:
     """Read objects that are edges, or nodes with their neighbors."""
     records = [x["data"] if isinstance(x.get("data"), dict) else x for x in items]
     records = [
-        x if ends_in(list(x)) else y for x, y in zip(items, records, strict=True)
+        x if find_endpoints(list(x)) else y for x, y in zip(items, records, strict=True)
     ]
     titles = list(dict.fromkeys(key for one in records for key in one))[:100]
     if listed := next((key for key in titles if key.lower() in NEIGHBORS), None):
         for key in ("id", "node", "name", "peer"):
             if all(key in one for one in records):
-                lists = {_id(one[key]): one.get(listed, []) for one in records}
-                return _of_neighbors(lists, is_stated=True)
-    ends = None if columns else ends_in(titles)
+                lists = {_node_id(one[key]): one.get(listed, []) for one in records}
+                return _parse_adjacency(lists, is_stated=True)
+    ends = None if columns else find_endpoints(titles)
     if not (columns or ends):
         raise FormatError(
-            f"cannot tell which of the keys {titles[:20]} are nodes; {FORMS}"
+            f"cannot tell which of the keys {titles[:20]} are nodes; {FORMAT_HINT}"
         )
     nodes = []
     if ends and any("data" in one for one in items):  # Cytoscape mixes nodes and edges
         nodes = [one for one in records if not any(titles[end] in one for end in ends)]
         records = [one for one in records if any(titles[end] in one for end in ends)]
-    rows = [[_id(one.get(key)) for key in titles] for one in records]
+    rows = [[_node_id(one.get(key)) for key in titles] for one in records]
     found = edges_in_records([titles, *rows], columns or ends)
     return _with_nodes(nodes, found) if nodes else found
 
 
-def _id(value: Any) -> Any:
+def _node_id(value: Any) -> Any:
     """Return the id of a node; a D3 simulation replaces ids by the nodes' objects."""
     return value.get("id", value.get("name")) if isinstance(value, dict) else value
 
 
-def _of_neighbors(lists: Mapping[Any, Any], *, is_stated: bool) -> Edges:
+def _parse_adjacency(lists: Mapping[Any, Any], *, is_stated: bool) -> Edges:
     pairs: list[tuple[str, str]] = []
     for name, others in lists.items():
         if isinstance(others, dict):
             others = next((others[key] for key in others if key in NEIGHBORS), others)
         is_list = isinstance(others, list | dict | tuple | set)
-        if not is_list or not all(isinstance(_id(x), str | int) for x in others):
+        if not is_list or not all(isinstance(_node_id(x), str | int) for x in others):
             raise FormatError(
                 f"the key {brief(name)} holds {brief(others)}, which is not a list of "
                 'neighbors: give {"node": [neighbors]}, or "nodes" and "edges"'
             )
         if isinstance(others, dict):  # weights, as in a matrix
             others = [key for key, weight in others.items() if weight != 0]
-        elif not is_stated and len(set(map(_id, others))) < len(others):
-            raise FormatError(f"the neighbors of {brief(name)} repeat; {FORMS}")
-        pairs += [(str(name), str(_id(other))) for other in others]
+        elif not is_stated and len(set(map(_node_id, others))) < len(others):
+            raise FormatError(f"the neighbors of {brief(name)} repeat; {FORMAT_HINT}")
+        pairs += [(str(name), str(_node_id(other))) for other in others]
     names = list(map(str, lists))
     if not is_stated and pairs and {b for _, b in pairs}.isdisjoint(names):
         raise FormatError(

@@ -19,10 +19,10 @@ from p2pkit.observe.inputs.tables import (
     Row,
     TextTable,
     column_of,
-    number_in,
+    parse_number,
+    parse_table,
     require_distinct,
     table_from,
-    table_of,
     words_of,
 )
 
@@ -33,7 +33,7 @@ MAX_COLUMNS = 20
 MAX_TITLE_ROWS = 20
 """Maximum rows of titles and export details above a header."""
 
-ENDS = (
+ENDPOINT_TITLES = (
     ("source", "target"), ("source", "destination"), ("source", "dest"),
     ("src", "dst"), ("src", "dest"), ("src", "tgt"), ("src", "target"), ("from", "to"),
     ("origin", "destination"), ("sender", "receiver"), ("sender", "recipient"),
@@ -42,7 +42,7 @@ ENDS = (
 )  # fmt: skip
 """Pairs of header words that name an edge's endpoints, most reliable first."""
 
-NODE = frozenset(
+NODE_WORDS = frozenset(
     {"node", "peer", "host", "id", "name", "ip", "addr", "address", "user", "vertex"}
     | {"router", "as", "asn", "label", "end", "endpoint", "site", "nodeid"}
 )
@@ -56,11 +56,11 @@ FLAGS = frozenset({"connected", "linked", "adjacent", "exists"})
 MISSING = frozenset({"", "-", "?", "NA", "N/A", "n/a", "#N/A", "<NA>", "\\N"})
 MISSING |= {"nan", "NaN", "null", "NULL", "None", "#REF!", "#DIV/0!", "#VALUE!"}
 
-FORMS = (
+FORMAT_HINT = (
     'pass format="edges", "adjacency" or "matrix" to read_topology, or columns= with '
     "the two columns that hold the ends of an edge"
 )
-HEADER = "pass header=True to read_topology to skip it, or header=False to keep it"
+HEADER_HINT = "pass header=True to read_topology to skip it, or header=False to keep it"
 
 Columns = Sequence[str | int]
 
@@ -96,13 +96,13 @@ def edges_in_text(
     header: bool | None = None,
 ) -> Edges:
     """Read a graph from text; the options are those of `edges_in_table`."""
-    table = table_of(text)
+    table = parse_table(text)
     if text.startswith("%%MatrixMarket matrix coordinate") and table.rows:
         size, *entries = table.rows
         if size.cell(0) != size.cell(1) or size.cell(2) != str(len(entries)):
             raise FormatError(f"{size} is not the size of a square matrix that follows")
         nodes = range(1, min(int(size.cell(0)), MAX_ROWS) + 1)
-        ends = _pairs([row for row in entries if number_in(row.cell(2)) != 0], 0, 1)
+        ends = _pairs([row for row in entries if parse_number(row.cell(2)) != 0], 0, 1)
         return edges_of("Matrix Market", ends, map(str, nodes))
     if table.rows and all(
         re.search(r"[^:]:(\s|$)", row.cells[0]) for row in table.rows
@@ -156,7 +156,7 @@ def edges_in_table(
     if may_be_matrix and (found := _matrix(rows, is_stated=form == "matrix")):
         return found
     titles, rows = _header(table, columns, header)
-    ends = ends_in(titles)
+    ends = find_endpoints(titles)
     if columns is not None:
         width = max(len(titles), *(len(row.cells) for row in rows), 0)
         ends = (
@@ -164,17 +164,21 @@ def edges_in_table(
             column_of(columns[1], titles, width),
         )
     elif form != "edges" and (listed := _neighbors_column(titles)) and not ends:
-        return _adjacency(_lists(rows, listed, is_last=listed == len(titles) - 1))
+        return _adjacency(
+            _neighbor_rows(rows, listed, is_last=listed == len(titles) - 1)
+        )
     elif form == "adjacency" or (form is None and not titles and _is_adjacency(rows)):
         return _adjacency(rows)
     is_stated = form == "edges" or columns is not None
-    a, b = ends or ((0, 1) if is_stated else _unnamed_ends(titles, rows))
+    a, b = ends or ((0, 1) if is_stated else _infer_endpoints(titles, rows))
     longer = [row for row in rows if titles and len(row.cells) > len(titles)]
     if longer and not any(isinstance(one, int) for one in columns or ()):
         # The extra cells may be trailing weights, or leading row names.
         has_index = len(_values(rows, 0)) == len(longer)
         if has_index or not all(_are_numbers(x.cells[len(titles) :]) for x in longer):
-            raise FormatError(f"{longer[0]} has more values than the header; {FORMS}")
+            raise FormatError(
+                f"{longer[0]} has more values than the header; {FORMAT_HINT}"
+            )
     pairs = _pairs(rows, a, b)
     if not is_stated:
         _require_names(rows, pairs)
@@ -195,22 +199,22 @@ def edges_in_records(
     return edges_in_table(table_from(records), None, columns, header=True)
 
 
-def ends_in(titles: Sequence[str]) -> tuple[int, int] | None:
+def find_endpoints(titles: Sequence[str]) -> tuple[int, int] | None:
     """Return the two columns whose titles name an edge's endpoints, or None.
 
     Examples
     --------
-    >>> ends_in(["src_port", "src_ip", "dst_port", "dst_ip"]), ends_in(["a", "kg"])
+    >>> find_endpoints(["src_port", "src_ip", "dst_port", "dst_ip"]), find_endpoints(["a", "kg"])
     ((1, 3), None)
     """
     words = [words_of(title) for title in titles[:100]]
-    for pair in (*ENDS, ("1", "2"), ("a", "b")):
+    for pair in (*ENDPOINT_TITLES, ("1", "2"), ("a", "b")):
         a, b = (
             [
                 (len(one), column)
                 for column, one in enumerate(words)
-                if end in one and NODE.issuperset(set(one) - {end})
-                if pair in ENDS or len(one) == 2
+                if end in one and NODE_WORDS.issuperset(set(one) - {end})
+                if pair in ENDPOINT_TITLES or len(one) == 2
             ]
             for end in pair
         )
@@ -223,7 +227,9 @@ def _neighbors_column(titles: Sequence[str]) -> int:
     """Return the neighbor-list column that follows a node column; 0 if none."""
     found = (c for c, title in enumerate(titles) if title.lower() in NEIGHBORS)
     column = next(found, 0)
-    return column if column and NODE.issuperset(words_of(titles[column - 1])) else 0
+    return (
+        column if column and NODE_WORDS.issuperset(words_of(titles[column - 1])) else 0
+    )
 
 
 def _header(
@@ -239,7 +245,9 @@ def _header(
             ends = [c for c, cell in enumerate(row.cells) if cell.casefold() in wanted]
         else:
             listed = _neighbors_column(row.cells)
-            ends = list(ends_in(row.cells) or ((listed - 1, listed) if listed else ()))
+            ends = list(
+                find_endpoints(row.cells) or ((listed - 1, listed) if listed else ())
+            )
         if len(ends) < max(1, len(wanted)):
             continue
         # Files that were concatenated repeat their header.
@@ -247,7 +255,7 @@ def _header(
         names = _values([*rows[:at], *data], *ends)
         if names.isdisjoint(row.cells[c] for c in ends) or header or wanted:
             if _may_be_names(row, names) and not (header or wanted):
-                raise FormatError(f"{row} may be a header or an edge; {HEADER}")
+                raise FormatError(f"{row} may be a header or an edge; {HEADER_HINT}")
             if at and any(
                 one.cell(ends[0]) in _values(data, *ends) for one in rows[:at]
             ):
@@ -256,17 +264,19 @@ def _header(
     first, *rest = rows
     if header or (not first.cells[0] and all(row.cells[0] for row in rest)):
         return first.cells, rest
-    if len(table.comment) == len(first.cells) and (wanted or ends_in(table.comment)):
+    if len(table.comment) == len(first.cells) and (
+        wanted or find_endpoints(table.comment)
+    ):
         return table.comment, rows
-    if _is_size(first, rest):
+    if _is_size_row(first, rest):
         return (), rest
     below = {cell for row in rest for cell in row.cells}
     if not rest or not below.isdisjoint(first.cells[:2]) or _are_numbers(first.cells):
         return (), rows
     if len(first.cells) < 2:
-        raise FormatError(f"{first} may be a title or a node; {HEADER}")
+        raise FormatError(f"{first} may be a title or a node; {HEADER_HINT}")
     pairs = [
-        (_shape(title), {_shape(row.cell(column)) for row in rest})
+        (_cell_kind(title), {_cell_kind(row.cell(column)) for row in rest})
         for column, title in enumerate(first.cells[:MAX_COLUMNS])
     ]
     is_even = len(first.cells) == len(rest[0].cells)
@@ -276,7 +286,7 @@ def _header(
         return first.cells, rest
     if is_even and any(one != "word" and kinds == {one} for one, kinds in pairs):
         return (), rows
-    raise FormatError(f"{first} may be a header or an edge; {HEADER}")
+    raise FormatError(f"{first} may be a header or an edge; {HEADER_HINT}")
 
 
 def _may_be_names(row: Row, names: set[str]) -> bool:
@@ -292,9 +302,9 @@ def _may_be_names(row: Row, names: set[str]) -> bool:
     )
 
 
-def _shape(cell: str) -> str:
+def _cell_kind(cell: str) -> str:
     """Classify a cell, so that a title stands out from the values below it."""
-    if not cell or number_in(cell) is not None:
+    if not cell or parse_number(cell) is not None:
         return cell and "number"
     if re.fullmatch(r"[\d.:]+|[\da-fA-F:\[\]]{8,}|[\w.-]+:\d+", cell):
         return "address"
@@ -303,14 +313,14 @@ def _shape(cell: str) -> str:
 
 
 def _are_numbers(cells: Iterable[str]) -> bool:
-    return all(number_in(cell) is not None for cell in cells)
+    return all(parse_number(cell) is not None for cell in cells)
 
 
 def _values(rows: Sequence[Row], *columns: int) -> set[str]:
     return {row.cell(column) for row in rows for column in columns}
 
 
-def _is_size(first: Row, rest: Sequence[Row]) -> bool:
+def _is_size_row(first: Row, rest: Sequence[Row]) -> bool:
     """Return whether the first row holds the node and edge counts of the rest."""
     if not 1 < len(first.cells) < 4 or first.cells[-1] != str(len(rest)):
         return False
@@ -323,11 +333,13 @@ def _is_size(first: Row, rest: Sequence[Row]) -> bool:
         return False
     is_edge = any({*row.cells[:2]} == {*first.cells[:2]} for row in rest)
     if len(first.cells) == len(rest[0].cells) == 2 and not is_edge:
-        raise FormatError(f"{first} may count the nodes and edges or be one; {HEADER}")
+        raise FormatError(
+            f"{first} may count the nodes and edges or be one; {HEADER_HINT}"
+        )
     return True
 
 
-def _unnamed_ends(titles: Sequence[str], rows: Sequence[Row]) -> tuple[int, int]:
+def _infer_endpoints(titles: Sequence[str], rows: Sequence[Row]) -> tuple[int, int]:
     """Infer the endpoint columns of a table whose titles, if any, do not name them."""
     width = max((len(row.cells) for row in rows), default=0)
     a = int(bool(titles) and titles[0] in ("", "Unnamed: 0"))  # a pandas index
@@ -336,7 +348,7 @@ def _unnamed_ends(titles: Sequence[str], rows: Sequence[Row]) -> tuple[int, int]
     extra = {cell for row in rows for cell in row.cells[a + 2 :]} - MISSING
     third = _values(rows, a + 2) - MISSING
     is_linked, is_unique = not first.isdisjoint(second), len(first) == len(rows) > 1
-    is_alike = set(map(_shape, first)) == set(map(_shape, second))
+    is_alike = set(map(_cell_kind, first)) == set(map(_cell_kind, second))
     is_named = not _are_numbers(first | second)
     is_even = all(len(row.cells) == width for row in rows)
     is_constant = is_even and len(extra) == 1 and len(rows) > 2
@@ -347,28 +359,30 @@ def _unnamed_ends(titles: Sequence[str], rows: Sequence[Row]) -> tuple[int, int]
         is_certain = is_linked or is_alike
     else:
         # Extra columns could hold nodes: neighbors, or endpoints after an index.
-        is_apart = extra.isdisjoint(first | second)
+        is_disjoint = extra.isdisjoint(first | second)
         repeats = any(len(set(row.cells)) < len(row.cells) for row in rows)
         if titles:
             is_titled = WEIGHTS.intersection(words_of("".join(titles[a + 2 : a + 3])))
             is_certain = is_linked and (bool(is_titled) or second.isdisjoint(third))
         elif is_named:
-            is_certain = is_linked and is_apart and not is_unique
+            is_certain = is_linked and is_disjoint and not is_unique
         else:
             largest = max(map(float, filter(str.isdecimal, extra)), default=0)
-            is_weight = is_apart and largest > 2 * len(first | second | extra)
-            is_list = not is_unique or is_weight or (repeats and not _counts(rows, a))
+            is_weight = is_disjoint and largest > 2 * len(first | second | extra)
+            is_list = (
+                not is_unique or is_weight or (repeats and not _is_row_index(rows, a))
+            )
             is_certain = is_list and len(first & second) >= max(1, len(second & third))
         is_certain &= is_even
     if not is_certain:
         what = (
             f"the columns {list(titles[:20])}" if titles else f"rows such as {rows[0]}"
         )
-        raise FormatError(f"cannot tell how {what} describe a graph; {FORMS}")
+        raise FormatError(f"cannot tell how {what} describe a graph; {FORMAT_HINT}")
     return a, a + 1
 
 
-def _counts(rows: Sequence[Row], column: int) -> bool:
+def _is_row_index(rows: Sequence[Row], column: int) -> bool:
     """Return whether a column numbers the rows, from 0 or from 1."""
     cells = [row.cell(column) for row in rows]
     return any(cells == [str(n + k) for n in range(len(rows))] for k in (0, 1))
@@ -410,14 +424,14 @@ def _require_names(rows: Sequence[Row], pairs: Sequence[tuple[str, str]]) -> Non
             elif " #" in name and name.partition(" #")[0].strip() in names:
                 what = "a name and a comment"
             if what:
-                raise FormatError(f"{name!r} in {row} looks like {what}; {FORMS}")
+                raise FormatError(f"{name!r} in {row} looks like {what}; {FORMAT_HINT}")
     require_distinct(sorted(names), 'format="edges" to read_topology')
     for at in (0, -1) if len(pairs) > 2 else ():  # units, totals or a row count
         others = pairs[1:] if at == 0 else pairs[:-1]
         rest = {name for pair in others for name in pair}
         is_total = pairs[at][0].lower() in ("total", "sum") and pairs[at][0] not in rest
-        shapes = set(map(_shape, rest))
-        is_odd = len(shapes) == 1 and not shapes.issuperset(map(_shape, pairs[at]))
+        shapes = set(map(_cell_kind, rest))
+        is_odd = len(shapes) == 1 and not shapes.issuperset(map(_cell_kind, pairs[at]))
         is_text = not _are_numbers(rows[at].cells[2:] or "0") and all(
             row.cells[2:] and _are_numbers(row.cells[2:]) for row in rows[1:-1]
         )
@@ -455,15 +469,17 @@ def _split(cell: str) -> list[str]:
     """Return the names in a cell such as ``bob cid``, ``bob;cid`` or ``['bob']``."""
     cell = cell.strip(" ,").strip("[](){}")
     parts = (
-        re.split(r"[,;|]", cell) if re.search(r"[,;|]", cell) else WORDS.findall(cell)
+        re.split(r"[,;|]", cell)
+        if re.search(r"[,;|]", cell)
+        else NAME_PATTERN.findall(cell)
     )
     return [name for part in parts if (name := part.strip().strip("\"'"))]
 
 
-WORDS = re.compile(r"""'[^']*'|"[^"]*"|\S+""")
+NAME_PATTERN = re.compile(r"""'[^']*'|"[^"]*"|\S+""")
 
 
-def _lists(rows: Sequence[Row], column: int, *, is_last: bool) -> list[Row]:
+def _neighbor_rows(rows: Sequence[Row], column: int, *, is_last: bool) -> list[Row]:
     """Expand a neighbor-list column into rows of a node and its neighbors."""
     names = _values(rows, column - 1)
     found = []
@@ -502,9 +518,9 @@ def _matrix(rows: Sequence[Row], *, is_stated: bool) -> Edges | None:
     )
     for at, (fits, names, data, start) in enumerate(readings):
         if fits and len(set(names)) == len(data) > (1 if is_stated or not at else 2):
-            must_look_so = bool(at) and not is_stated
-            if body := _entries(data, start, len(data), must_look_so=must_look_so):
-                return _linked(names, body)
+            strict = bool(at) and not is_stated
+            if body := _entries(data, start, len(data), must_look_so=strict):
+                return _matrix_edges(names, body)
     if is_stated:
         raise FormatError(
             "a matrix must be square and hold numbers from 0 up; this table has "
@@ -513,7 +529,7 @@ def _matrix(rows: Sequence[Row], *, is_stated: bool) -> Edges | None:
     is_square = size > 2 and all(len(row.cells) == size for row in rows)
     body = _entries(rows, 0, size) if is_square else None
     if body and (size > 3 or not any(body[i][i] for i in range(size))):
-        raise FormatError(f"this may be a matrix or a list; {FORMS}")
+        raise FormatError(f"this may be a matrix or a list; {FORMAT_HINT}")
     if width > 2 and size > 2 and all({"0", "1"} >= {*row.cells} for row in rows):
         raise FormatError(f"this matrix is not square: {size} rows, {width} columns")
     return None
@@ -531,7 +547,7 @@ def _entries(
     body = []
     for row in rows:
         cells = [row.cell(start + column) for column in range(size)]
-        numbers = [0.0 if cell in MISSING else number_in(cell) for cell in cells]
+        numbers = [0.0 if cell in MISSING else parse_number(cell) for cell in cells]
         entries = [one if isfinite(one) else 0.0 for one in numbers if one is not None]
         if len(entries) < size or min(entries) < 0 or len(row.cells) > start + size:
             return None
@@ -544,7 +560,7 @@ def _entries(
     return body if is_symmetric and not any(body[i][i] for i in range(size)) else None
 
 
-def _linked(names: Sequence[str], body: Sequence[Sequence[float]]) -> Edges:
+def _matrix_edges(names: Sequence[str], body: Sequence[Sequence[float]]) -> Edges:
     pairs = (
         (a, b)
         for a, row in zip(names, body, strict=True)

@@ -32,11 +32,11 @@ from p2pkit.observe.inputs.tables import (
     MAX_CELLS,
     FormatError,
     TextTable,
+    archive_format,
     decoded,
-    packer_of,
+    parse_table,
     require_size,
     table_from,
-    table_of,
 )
 
 if TYPE_CHECKING:
@@ -157,7 +157,7 @@ def read_churn(
         else:
             text = _text(read_file(source))
             records = _json(text)
-            table = table_of(text) if records is None else _table_of_records(records)
+            table = parse_table(text) if records is None else _table_of_records(records)
         return Measured(*sessions_in(table, columns, unit, online))
 
 
@@ -171,7 +171,7 @@ def read_file(path: str | os.PathLike[str]) -> bytes:
             data = gzip.GzipFile(fileobj=io.BytesIO(data)).read(MAX_FILE_BYTES + 1)
     except (OSError, EOFError, zlib.error) as error:
         raise FormatError(getattr(error, "strerror", None) or str(error)) from error
-    if packer := packer_of(data):
+    if packer := archive_format(data):
         sheet = ", or save a spreadsheet as CSV" * (packer == "zip")
         raise FormatError(f"it is a {packer} archive: extract it{sheet}")
     if len(data) > MAX_FILE_BYTES:
@@ -319,4 +319,4 @@ def read_trace(text: str) -> Measured:
     `p2pkit.observe.read_churn` reads files and takes options. Raises `ValueError` if
     the text is damaged or ambiguous.
     """
-    return Measured(*sessions_in(table_of(text)))
+    return Measured(*sessions_in(parse_table(text)))

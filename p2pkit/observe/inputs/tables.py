@@ -25,7 +25,7 @@ class FormatError(P2PError, ValueError):
     """A file is damaged, ambiguous or too large; the message says what to do."""
 
 
-MARKS = (
+BYTE_ORDER_MARKS = (
     # Longer ones first: the UTF-32 BOM begins with the UTF-16 BOM.
     (codecs.BOM_UTF32_LE, "utf-32"),
     (codecs.BOM_UTF32_BE, "utf-32"),
@@ -38,7 +38,7 @@ MARKS = (
 
 def decoded(data: bytes) -> str | None:
     """Decode UTF-8, UTF-16 or UTF-32; return None for any other encoding."""
-    named = next((name for mark, name in MARKS if data.startswith(mark)), "")
+    named = next((name for mark, name in BYTE_ORDER_MARKS if data.startswith(mark)), "")
     halves = (data[0:200:2], data[1:200:2])
     if not named and len(data) > 1 and len(data) % 2 == 0:
         # UTF-16 without a BOM: every other byte of Latin text is zero.
@@ -47,34 +47,36 @@ def decoded(data: bytes) -> str | None:
             (zeros[0], zeros[1]), ""
         )
     try:
-        return with_new_lines(data.decode(named or "utf-8"))
+        return normalize_newlines(data.decode(named or "utf-8"))
     except UnicodeDecodeError:
         return None
 
 
-PACKERS = {
+ARCHIVE_MAGIC = {
     b"PK\3\4": "zip", b"BZh": "bzip2", b"7z\xbc\xaf": "7-Zip", b"\xfd7zX": "xz",
     b"(\xb5/\xfd": "zstd", b'\4"M\x18': "lz4",
 }  # fmt: skip
 """Magic numbers of unsupported compression formats; gzip is supported."""
 
-TAR_AT, TAR = 257, b"ustar"
+TAR_MAGIC_OFFSET, TAR_MAGIC = 257, b"ustar"
 
 
-def packer_of(data: bytes) -> str:
+def archive_format(data: bytes) -> str:
     """Return the archive or compression format of a file; empty if it has none.
 
     Examples
     --------
-    >>> packer_of(b"BZh91AY&SY"), packer_of(b"ann bob")
+    >>> archive_format(b"BZh91AY&SY"), archive_format(b"ann bob")
     ('bzip2', '')
     """
-    if data[TAR_AT : TAR_AT + len(TAR)] == TAR:
+    if data[TAR_MAGIC_OFFSET : TAR_MAGIC_OFFSET + len(TAR_MAGIC)] == TAR_MAGIC:
         return "tar"
-    return next((name for begin, name in PACKERS.items() if data.startswith(begin)), "")
+    return next(
+        (name for begin, name in ARCHIVE_MAGIC.items() if data.startswith(begin)), ""
+    )
 
 
-def with_new_lines(text: str) -> str:
+def normalize_newlines(text: str) -> str:
     """Convert all line endings to Unix style."""
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
@@ -114,7 +116,7 @@ DECIMAL_COMMA = re.compile(r"(?<=\s)-?\d+,\d+(e[-+]?\d+)?(?!\S)", re.IGNORECASE)
 WORD = re.compile(rf"{QUOTED}|\S+")
 
 
-def table_of(text: str) -> TextTable:
+def parse_table(text: str) -> TextTable:
     r"""Split text into rows of cells, leaving out comments and empty rows.
 
     The separator is the tab, semicolon, comma or bar that most lines have outside of
@@ -122,12 +124,12 @@ def table_of(text: str) -> TextTable:
 
     Examples
     --------
-    >>> table_of('# friends\n"Ann #1", Bob\n,\nBob,Cid\n').rows
+    >>> parse_table('# friends\n"Ann #1", Bob\n,\nBob,Cid\n').rows
     [Row(line=2, cells=('Ann #1', 'Bob')), Row(line=4, cells=('Bob', 'Cid'))]
     """
     require_size(max(map(text.count, "\r\n")), sum(map(text.count, ",;|")))
     require_size(0, len(text.split(maxsplit=MAX_CELLS)))
-    text = unicodedata.normalize("NFC", with_new_lines(text).replace("\ufeff", ""))
+    text = unicodedata.normalize("NFC", normalize_newlines(text).replace("\ufeff", ""))
     lines = text.split("\n")
     if max(map(len, lines)) > MAX_LINE_LENGTH:
         raise FormatError(f"a line is longer than the limit of {MAX_LINE_LENGTH:,}")
@@ -142,7 +144,7 @@ def table_of(text: str) -> TextTable:
         elif cells := _cells(number, line, separator):
             rows.append(Row(number, cells))
     if any("#" in cell[:1] for row in rows for cell in row.cells[1:2]):
-        _require_no_names(comments, rows)
+        _reject_ambiguous_comments(comments, rows)
     if not separator and len(rows) > 1 and lines[rows[0].line - 1].startswith(" "):
         first, widths = rows[0], {len(row.cells) - 1 for row in rows[1:]}
         if widths == {len(first.cells)}:  # a printed DataFrame: its index has no title
@@ -186,7 +188,7 @@ def require_distinct(names: Iterable[str], option: str) -> None:
             )
 
 
-def number_in(cell: str) -> float | None:
+def parse_number(cell: str) -> float | None:
     """Parse a cell as a number, allowing a decimal comma; None if it is not one."""
     try:
         return None if "_" in cell else float(cell.replace(",", "."))
@@ -290,7 +292,7 @@ def _trimmed(cells: list[str]) -> tuple[str, ...]:
     return tuple(cells)
 
 
-def _require_no_names(comments: Sequence[Row], rows: Sequence[Row]) -> None:
+def _reject_ambiguous_comments(comments: Sequence[Row], rows: Sequence[Row]) -> None:
     """Reject a comment line that could be a row whose name begins with ``#``."""
     for one in comments:
         if one.line > rows[0].line and len(one.cells) == len(rows[-1].cells):

@@ -45,7 +45,7 @@ def _converge(node: Actor, key: str) -> Script:
 def _tables(node: AntiEntropy) -> Iterator[PanelTable]:
     rows = (
         (key, ["(deleted)" if one.value is None else one.value for one in versions])
-        for key, versions in sorted(node.store.standing.items())
+        for key, versions in sorted(node.store.current.items())
     )
     yield PanelTable("Replica", ("key", "value"), rows)
 

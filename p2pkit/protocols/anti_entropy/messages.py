@@ -18,7 +18,7 @@ from p2pkit.core import Heard, Message
 from p2pkit.protocols.fixed_view import RoundsConfig
 
 BUCKETS = 64
-SUM_BYTES = 8
+CHECKSUM_BYTES = 8
 
 PAGE_BYTES = 1000
 """Maximum size of a page of clocks or versions; with framing it fits 1200 bytes."""
@@ -52,7 +52,8 @@ class Summary(Message, frozen=True):
     """The opening of an exchange: the checksums of all the sender's buckets."""
 
     sums: Annotated[
-        bytes, Meta(min_length=BUCKETS * SUM_BYTES, max_length=BUCKETS * SUM_BYTES)
+        bytes,
+        Meta(min_length=BUCKETS * CHECKSUM_BYTES, max_length=BUCKETS * CHECKSUM_BYTES),
     ]
 
 

@@ -31,7 +31,7 @@ from p2pkit.protocols.anti_entropy.messages import (
 from p2pkit.protocols.anti_entropy.store import MICROSECONDS, Store, latest, merge_of
 from p2pkit.protocols.fixed_view import Rounds
 
-ASKED = 8
+MAX_RECENT_PEERS = 8
 """Number of recent peers whose digests are accepted, as a reply may take rounds."""
 
 
@@ -62,7 +62,7 @@ class AntiEntropy(Rounds):
 
     def get(self, key: bytes) -> tuple[bytes, ...]:
         """Return a key's values: none, one, or several concurrent siblings."""
-        values = (one.value for one in self.store.standing.get(key, ()))
+        values = (one.value for one in self.store.current.get(key, ()))
         return tuple(value for value in values if value is not None)
 
     def inspect(self) -> dict[str, Any]:
@@ -70,7 +70,7 @@ class AntiEntropy(Rounds):
         return {
             "data": {
                 key.hex(): [version.value for version in standing]
-                for key, standing in sorted(self.store.standing.items())
+                for key, standing in sorted(self.store.current.items())
             }
         }
 
@@ -93,15 +93,15 @@ class AntiEntropy(Rounds):
                 self._on_want(sender, message)
             case Versions():
                 for key, version in message.versions:
-                    self._take(key, version, sender)
+                    self._merge_version(key, version, sender)
 
     def on_round(self) -> None:
         """Start an exchange with a random peer."""
         self.calls = self.wants = 0
         if self.view:
             peer = self.pick()
-            self.asked = [peer, *self.asked[: ASKED - 1]]
-            self.ctx.send(peer, Summary(self.store.sums()))
+            self.asked = [peer, *self.asked[: MAX_RECENT_PEERS - 1]]
+            self.ctx.send(peer, Summary(self.store.checksums()))
 
     def _on_summary(self, sender: Address, message: Summary) -> None:
         if self.calls >= self.config.max_calls:
@@ -119,9 +119,9 @@ class AntiEntropy(Rounds):
         tells, clock = self.store.merge.tells, self.store.clock
         theirs = {key: their for part in message.parts for key, their in part.clocks}
         if self.config.mode != "pull":
-            held = chain.from_iterable(map(self.store.span, message.parts))
-            give = (key for key in held if tells(clock(key), theirs.get(key, ())))
-            self._send_versions(sender, give)
+            held = chain.from_iterable(map(self.store.keys_in_range, message.parts))
+            to_send = (key for key in held if tells(clock(key), theirs.get(key, ())))
+            self._send_versions(sender, to_send)
         if self.config.mode != "push":
             want = (key for key, their in theirs.items() if tells(their, clock(key)))
             for page in paged(want):
@@ -137,13 +137,13 @@ class AntiEntropy(Rounds):
         for page in islice(paged(self.store.versions(keys)), self.config.max_pages):
             self.ctx.send(peer, Versions(page))
 
-    def _take(self, key: bytes, version: Version, sender: Address) -> None:
+    def _merge_version(self, key: bytes, version: Version, sender: Address) -> None:
         ahead_s = latest(version.clock) / MICROSECONDS - self.ctx.now()
         if self.config.merge == "last-writer" and ahead_s > self.config.max_skew_s:
             raise RemoteProtocolError("version from the future")
-        if not self.store.has_room(key):
+        if not self.store.can_store(key):
             raise RemoteProtocolError("store is full")
-        if self.store.take(key, version):
+        if self.store.merge_version(key, version):
             self.ctx.emit(Updated(key, sender))
 
     def _write(self, key: bytes, value: bytes | None) -> None:

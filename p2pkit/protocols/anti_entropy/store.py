@@ -16,10 +16,10 @@ from msgspec import msgpack
 from p2pkit.core import LocalProtocolError
 from p2pkit.protocols.anti_entropy.messages import (
     BUCKETS,
+    CHECKSUM_BYTES,
     MAX_KEY_BYTES,
     MAX_VALUE_BYTES,
     MAX_WRITERS,
-    SUM_BYTES,
     AntiEntropyConfig,
     Clock,
     Part,
@@ -28,7 +28,7 @@ from p2pkit.protocols.anti_entropy.messages import (
     paged,
 )
 
-Disk = tuple[bytes, list[tuple[bytes, Version]]]
+SavedState = tuple[bytes, list[tuple[bytes, Version]]]
 
 
 class Store:
@@ -38,25 +38,25 @@ class Store:
     maximum number of keys.
     """
 
-    def __init__(self, merge: Merge, writer: bytes, limit: int) -> None:
+    def __init__(self, merge: MergeRule, writer: bytes, limit: int) -> None:
         self.merge, self.writer, self.limit = merge, writer, limit
-        self.standing: dict[bytes, Standing] = {}
+        self.current: dict[bytes, Siblings] = {}
         self._buckets: list[dict[bytes, Clock]] = [{} for _ in range(BUCKETS)]
-        self._sums = [0] * BUCKETS
+        self._checksums = [0] * BUCKETS
 
-    def take(self, key: bytes, version: Version) -> bool:
+    def merge_version(self, key: bytes, version: Version) -> bool:
         """Merge a version in; return whether anything changed."""
-        old = self.standing.get(key, ())
+        old = self.current.get(key, ())
         new = self.merge.merge(old, version)
         if new is old:
             return False
-        self.standing[key] = new
+        self.current[key] = new
         clock, bucket = self.merge.clock(new), bucket_of(key)
         before = self._buckets[bucket].get(key)
         if before is not None:
-            self._sums[bucket] ^= _hash(key, before)
+            self._checksums[bucket] ^= _hash(key, before)
         self._buckets[bucket][key] = clock
-        self._sums[bucket] ^= _hash(key, clock)
+        self._checksums[bucket] ^= _hash(key, clock)
         return True
 
     def write(self, key: bytes, value: bytes | None, now_s: float) -> None:
@@ -71,38 +71,40 @@ class Store:
                 f"not fit: {MAX_KEY_BYTES} and {MAX_VALUE_BYTES} do"
             )
             raise LocalProtocolError(reason)
-        if not self.has_room(key):
+        if not self.can_store(key):
             reason = f"the store is full with {self.limit} keys: raise max_keys"
             raise LocalProtocolError(reason)
-        old = self.standing.get(key, ())
-        self.take(key, self.merge.write(old, value, self.writer, now_s))
+        old = self.current.get(key, ())
+        self.merge_version(key, self.merge.write(old, value, self.writer, now_s))
 
-    def has_room(self, key: bytes) -> bool:
+    def can_store(self, key: bytes) -> bool:
         """Return whether a version of this key can be stored within the limit."""
-        return len(self.standing) < self.limit or key in self.standing
+        return len(self.current) < self.limit or key in self.current
 
     def save(self) -> bytes:
         """Serialize all current versions and the writer id."""
-        return encode((self.writer, list(self.versions(self.standing))))
+        return encode((self.writer, list(self.versions(self.current))))
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""
-        self.writer, held = msgpack.decode(saved, type=Disk)
+        self.writer, held = msgpack.decode(saved, type=SavedState)
         for key, version in held:
-            self.take(key, version)
+            self.merge_version(key, version)
 
     def clock(self, key: bytes) -> Clock:
         """Return the clock of a key; an empty one if it is not held."""
         return self._buckets[bucket_of(key)].get(key, ())
 
-    def sums(self) -> bytes:
+    def checksums(self) -> bytes:
         """Return the concatenated checksums of all buckets."""
-        return b"".join(one.to_bytes(SUM_BYTES, "big") for one in self._sums)
+        return b"".join(one.to_bytes(CHECKSUM_BYTES, "big") for one in self._checksums)
 
     def differing(self, sums: bytes) -> list[int]:
         """Return the buckets whose checksums differ from a peer's."""
-        mine = self.sums()
-        spans = (slice(at, at + SUM_BYTES) for at in range(0, len(mine), SUM_BYTES))
+        mine = self.checksums()
+        spans = (
+            slice(at, at + CHECKSUM_BYTES) for at in range(0, len(mine), CHECKSUM_BYTES)
+        )
         return [i for i, span in enumerate(spans) if mine[span] != sums[span]]
 
     def parts(self, bucket: int) -> Iterator[Part]:
@@ -114,7 +116,7 @@ class Store:
             yield Part(bucket, first, end, page)
             first = end or b""
 
-    def span(self, part: Part) -> list[bytes]:
+    def keys_in_range(self, part: Part) -> list[bytes]:
         """Return the local keys within a part's bucket and key range."""
         return [
             key
@@ -125,7 +127,7 @@ class Store:
     def versions(self, keys: Iterable[bytes]) -> Iterator[tuple[bytes, Version]]:
         """Yield every current version of these keys."""
         for key in keys:
-            for version in self.standing.get(key, ()):
+            for version in self.current.get(key, ()):
                 yield key, version
 
 
@@ -135,7 +137,7 @@ def bucket_of(key: bytes) -> int:
 
 
 def _hash(key: bytes, clock: Clock) -> int:
-    digest = blake2b(encode((key, clock)), digest_size=SUM_BYTES).digest()
+    digest = blake2b(encode((key, clock)), digest_size=CHECKSUM_BYTES).digest()
     return int.from_bytes(digest, "big")
 
 
@@ -147,26 +149,26 @@ def _hash(key: bytes, clock: Clock) -> int:
 # et al. 1987, section 1.1, for timestamps; Parker et al., "Detection of Mutual
 # Inconsistency in Distributed Systems", IEEE TSE 9 (1983), for the vectors.
 
-Standing = Sequence[Version]
+Siblings = Sequence[Version]
 """The current versions of one key: none, one, or several concurrent siblings."""
 
 MICROSECONDS = 1_000_000
 
 
-class Merge(Protocol):
+class MergeRule(Protocol):
     """A conflict resolution rule; stateless, so all nodes can share one."""
 
     def write(
-        self, old: Standing, value: bytes | None, writer: bytes, now_s: float
+        self, old: Siblings, value: bytes | None, writer: bytes, now_s: float
     ) -> Version:
         """Return a new version, written by a node that has seen `old`."""
         ...
 
-    def merge(self, old: Standing, new: Version) -> Standing:
+    def merge(self, old: Siblings, new: Version) -> Siblings:
         """Merge `new` into `old`; return `old` itself if nothing changes."""
         ...
 
-    def clock(self, standing: Standing) -> Clock:
+    def clock(self, standing: Siblings) -> Clock:
         """Return one clock that summarizes all the versions."""
         ...
 
@@ -179,17 +181,17 @@ class LastWriter:
     """Last-writer-wins: keep the latest version; the greater writer id breaks ties."""
 
     def write(
-        self, old: Standing, value: bytes | None, writer: bytes, now_s: float
+        self, old: Siblings, value: bytes | None, writer: bytes, now_s: float
     ) -> Version:
         """Return a version that is later than all of `old`."""
         time = max(round(now_s * MICROSECONDS), latest(self.clock(old)) + 1)
         return Version(value, ((writer, time),))
 
-    def merge(self, old: Standing, new: Version) -> Standing:
+    def merge(self, old: Siblings, new: Version) -> Siblings:
         """Keep the later one."""
         return (new,) if self.tells(new.clock, self.clock(old)) else old
 
-    def clock(self, standing: Standing) -> Clock:
+    def clock(self, standing: Siblings) -> Clock:
         """Return the single version's writer and timestamp as a clock."""
         return (_latest(standing[0].clock),) if standing else ()
 
@@ -209,7 +211,7 @@ class VersionVectors:
         self.max_siblings = max_siblings
 
     def write(
-        self, old: Standing, value: bytes | None, writer: bytes, now_s: float
+        self, old: Siblings, value: bytes | None, writer: bytes, now_s: float
     ) -> Version:
         """Return a version whose clock dominates all of `old`, replacing them."""
         counts = dict(self.clock(old))
@@ -219,7 +221,7 @@ class VersionVectors:
             del counts[min(others, key=lambda one: (counts[one], one))]
         return Version(value, tuple(sorted(counts.items())))
 
-    def merge(self, old: Standing, new: Version) -> Standing:
+    def merge(self, old: Siblings, new: Version) -> Siblings:
         """Keep the versions that no other version dominates."""
         if any(not self.tells(new.clock, one.clock) for one in old):
             return old
@@ -230,7 +232,7 @@ class VersionVectors:
         standing = tuple(kept)
         return old if standing == old else standing
 
-    def clock(self, standing: Standing) -> Clock:
+    def clock(self, standing: Siblings) -> Clock:
         """Return the element-wise maximum; it is equal for replicas that agree."""
         counts: dict[bytes, int] = {}
         for version in standing:
@@ -244,7 +246,7 @@ class VersionVectors:
         return any(count > known.get(writer, 0) for writer, count in one)
 
 
-def merge_of(config: AntiEntropyConfig) -> Merge:
+def merge_of(config: AntiEntropyConfig) -> MergeRule:
     """Return the merge rule selected by the settings."""
     if config.merge == "last-writer":
         return LastWriter()

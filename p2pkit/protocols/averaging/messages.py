@@ -39,7 +39,7 @@ class Share(Message, frozen=True, gc=False):
     weight: float
 
 
-MOST = 1e100
+MAX_MAGNITUDE = 1e100
 """Maximum absolute value; a sum of millions of these is still finite."""
 
 
@@ -72,23 +72,23 @@ class PushSumConfig(RoundsConfig, frozen=True, kw_only=True):
 def require_number(value: float) -> float:
     """Validate a local value and return it as a float.
 
-    Raises `LocalProtocolError` if it is infinite, NaN, or beyond `MOST`.
+    Raises `LocalProtocolError` if it is infinite, NaN, or beyond `MAX_MAGNITUDE`.
     """
-    if not is_fit(value):
-        reason = f"{brief(value)} cannot be averaged: hold a number between +-{MOST:g}"
+    if not can_average(value):
+        reason = f"{brief(value)} cannot be averaged: hold a number between +-{MAX_MAGNITUDE:g}"
         raise LocalProtocolError(reason)
     return float(value)
 
 
 def check_number(value: float) -> None:
     """Reject a number from a peer that cannot be averaged."""
-    if not is_fit(value):
+    if not can_average(value):
         raise RemoteProtocolError("a number that cannot be averaged")
 
 
-def is_fit(value: float) -> bool:
+def can_average(value: float) -> bool:
     """Return whether a value can be averaged; a NaN would spread to all nodes."""
-    return isfinite(value) and abs(value) <= MOST
+    return isfinite(value) and abs(value) <= MAX_MAGNITUDE
 
 
 # Matching: all nodes form new pairs in each round, without a coordinator.
@@ -99,7 +99,7 @@ def is_fit(value: float) -> bool:
 # Rackoff 1988 for the cipher; Black and Rogaway 2002 for cycle walking, which repeats
 # it until the result is a valid index.
 
-TURNS = 8
+FEISTEL_ROUNDS = 8
 """Feistel rounds: four suffice for many nodes, but with six some pairs meet too
 often."""
 
@@ -115,14 +115,14 @@ def partner(player: int, players: int, number: int) -> int | None:
     >>> [partner(player, 6, number=1) for player in range(6)]
     [2, 4, 0, 5, 1, 3]
     """
-    place = _walk(player, players, number, range(TURNS))
+    place = _cycle_walk(player, players, number, range(FEISTEL_ROUNDS))
     other = place ^ 1
     if other >= players:
         return None
-    return _walk(other, players, number, range(TURNS - 1, -1, -1))
+    return _cycle_walk(other, players, number, range(FEISTEL_ROUNDS - 1, -1, -1))
 
 
-def _walk(value: int, players: int, number: int, turns: Iterable[int]) -> int:
+def _cycle_walk(value: int, players: int, number: int, turns: Iterable[int]) -> int:
     """Encrypt until the result is a valid index; reversed `turns` decrypt."""
     bits = (max(players - 1, 1).bit_length() + 1) // 2  # of each half
     turns = tuple(turns)
@@ -132,7 +132,10 @@ def _walk(value: int, players: int, number: int, turns: Iterable[int]) -> int:
         if back:
             left, right = right, left
         for turn in turns:
-            left, right = right, left ^ _mix(right, turn, number) & ((1 << bits) - 1)
+            left, right = (
+                right,
+                left ^ _round_function(right, turn, number) & ((1 << bits) - 1),
+            )
         if back:
             left, right = right, left
         value = left << bits | right
@@ -140,7 +143,7 @@ def _walk(value: int, players: int, number: int, turns: Iterable[int]) -> int:
             return value
 
 
-def _mix(half: int, turn: int, number: int) -> int:
+def _round_function(half: int, turn: int, number: int) -> int:
     text = b"%d/%d/%d" % (number, turn, half)
     return int.from_bytes(blake2b(text, digest_size=8).digest(), "big")
 
@@ -149,12 +152,12 @@ class Roster:
     """All nodes sorted by address, an order on which they all agree."""
 
     def __init__(self, me: Address, view: Sequence[Address]) -> None:
-        self.players = sorted({me, *view})
-        self.index = self.players.index(me)
+        self.members = sorted({me, *view})
+        self.index = self.members.index(me)
 
     def partner_to_call(self, number: int) -> Address | None:
         """Return the peer to contact in a round; the lower index initiates."""
-        other = partner(self.index, len(self.players), number)
+        other = partner(self.index, len(self.members), number)
         if other is None or other < self.index:
             return None
-        return self.players[other]
+        return self.members[other]

@@ -114,9 +114,9 @@ class PairwiseAveraging(Rounds):
             return self._roster.partner_to_call(self.round)
         return self.pick() if self.view else None
 
-    def _await_round(self) -> None:
+    def _schedule_round(self) -> None:
         if self.config.pairing != "random":
-            super()._await_round()
+            super()._schedule_round()
             return
         wait_s = self.ctx.rng.expovariate(1 / self.config.round_s)
         self._timer = self.ctx.after(wait_s, self._on_round_timer)

@@ -30,12 +30,12 @@ class Index:
         self.ctx, self.config = ctx, config
         self.catalog = Catalog(config.max_peers, config.max_files)
         self.expired = 0
-        self._heard_s: dict[Address, float] = {}  # last activity per stream
+        self._last_seen_s: dict[Address, float] = {}  # last activity per stream
         self._timer: Timer | None = None
 
     def start(self) -> None:
         if self._timer is None:
-            self._timer = self.ctx.after(self.config.keep_alive_s, self._on_look)
+            self._timer = self.ctx.after(self.config.keep_alive_s, self._check_idle)
 
     def stop(self) -> None:
         if self._timer is not None:
@@ -44,14 +44,14 @@ class Index:
 
     def on_connected(self, stream: Address) -> None:
         """Track a new stream, so that it times out even if it never logs in."""
-        self._heard_s[stream] = self.ctx.now()
+        self._last_seen_s[stream] = self.ctx.now()
 
     def on_closed(self, stream: Address) -> None:
         self._drop(stream, LEFT)
 
     def hear(self, stream: Address) -> None:
-        if stream in self._heard_s:
-            self._heard_s[stream] = self.ctx.now()
+        if stream in self._last_seen_s:
+            self._last_seen_s[stream] = self.ctx.now()
 
     def receive(self, stream: Address, message: Any) -> None:
         """Handle one message from a peer.
@@ -99,12 +99,12 @@ class Index:
             self.ctx.send(stream, found)
         self.ctx.send(stream, m.FoundAll())
 
-    def _on_look(self) -> None:
+    def _check_idle(self) -> None:
         """Ping idle peers and disconnect those that have timed out."""
         wait_s = self.config.keep_alive_s
-        self._timer = self.ctx.after(wait_s, self._on_look)
-        for stream, heard_s in list(self._heard_s.items()):
-            silent_s = self.ctx.now() - heard_s
+        self._timer = self.ctx.after(wait_s, self._check_idle)
+        for stream, seen_s in list(self._last_seen_s.items()):
+            silent_s = self.ctx.now() - seen_s
             if silent_s > 2 * wait_s:
                 self.expired += 1
                 self._close(stream, SILENT)
@@ -116,7 +116,7 @@ class Index:
         self.ctx.close(stream)
 
     def _drop(self, stream: Address, reason: str) -> None:
-        self._heard_s.pop(stream, None)
+        self._last_seen_s.pop(stream, None)
         entry = self.catalog.drop_peer(stream)
         if entry is not None:
             self.ctx.emit(Expired(entry.address, len(entry.files), reason))

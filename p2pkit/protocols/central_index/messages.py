@@ -232,16 +232,16 @@ def line(*values: str | int) -> bytes:
     return " ".join(shown).encode()
 
 
-def _host(number: str) -> str:
+def _int_to_host(number: str) -> str:
     return str(IPv4Address(int(number).to_bytes(4, "little")))
 
 
-def _number(host: str) -> int:
+def _host_to_int(host: str) -> int:
     return int.from_bytes(IPv4Address(host).packed, "little")
 
 
-def _whole(text: str, most: int = 0xFFFF_FFFF) -> int:
-    if not (text.isascii() and text.isdigit() and int(text[:12]) <= most):
+def _parse_uint(text: str, limit: int = 0xFFFF_FFFF) -> int:
+    if not (text.isascii() and text.isdigit() and int(text[:12]) <= limit):
         message = "no number"
         raise ValueError(message)
     return int(text)
@@ -249,7 +249,7 @@ def _whole(text: str, most: int = 0xFFFF_FFFF) -> int:
 
 def _read_login(body: bytes) -> Login:
     nick, _, port, _, link = fields(body)[:5]
-    return Login(nick, _whole(port, 0xFFFF), _whole(link))
+    return Login(nick, _parse_uint(port, 0xFFFF), _parse_uint(link))
 
 
 def _write_login(one: Login) -> bytes:
@@ -261,7 +261,7 @@ def _read_find(body: bytes) -> Find:
     if found[:2] != ["FILENAME", "CONTAINS"] or found[3] != "MAX_RESULTS":
         message = "another question"
         raise ValueError(message)
-    return Find(found[2], _whole(found[4]))
+    return Find(found[2], _parse_uint(found[4]))
 
 
 def _write_find(one: Find) -> bytes:
@@ -270,18 +270,18 @@ def _write_find(one: Find) -> bytes:
 
 def _read_found(body: bytes) -> Found:
     name, size, nick, host, port, link = fields(body)[:6]
-    address: Address = _host(host), _whole(port, 0xFFFF)
-    return Found(name, _whole(size), nick, address, _whole(link))
+    address: Address = _int_to_host(host), _parse_uint(port, 0xFFFF)
+    return Found(name, _parse_uint(size), nick, address, _parse_uint(link))
 
 
 def _write_found(one: Found) -> bytes:
-    host, port = _number(one.address[0]), one.address[1]
+    host, port = _host_to_int(one.address[0]), one.address[1]
     return line(one.name, one.size_bytes, one.nick, host, port, one.link_kbit)
 
 
 def _read_redirect(body: bytes) -> Redirect:
     host, port = fields(body)[:2]
-    return Redirect((_host(host), _whole(port, 0xFFFF)))
+    return Redirect((_int_to_host(host), _parse_uint(port, 0xFFFF)))
 
 
 Kind = tuple[type, int, Callable[[Any], bytes], Callable[[bytes], Message]]
@@ -291,13 +291,13 @@ KINDS: tuple[Kind, ...] = (
     (Login, 2, _write_login, _read_login),
     (Welcome, 3, lambda o: b"", lambda b: Welcome()),
     (Offer, 100, lambda o: line(o.name, o.size_bytes),
-     lambda b: Offer(fields(b)[0], _whole(fields(b)[1]))),
+     lambda b: Offer(fields(b)[0], _parse_uint(fields(b)[1]))),
     (Withdraw, 102, lambda o: line(o.name), lambda b: Withdraw(fields(b)[0])),
     (Find, 200, _write_find, _read_find),
     (Found, 201, _write_found, _read_found),
     (FoundAll, 202, lambda o: b"", lambda b: FoundAll()),
     (Ping, 750, lambda o: b"", lambda b: Ping()),
-    (Redirect, 20_001, lambda o: line(_number(o.address[0]), o.address[1]),
+    (Redirect, 20_001, lambda o: line(_host_to_int(o.address[0]), o.address[1]),
      _read_redirect),
     (Get, 20_002, lambda o: line(o.name), lambda b: Get(fields(b)[0])),
     (Piece, 20_003, lambda o: o.data, Piece),

@@ -43,8 +43,8 @@ from p2pkit.protocols.central_index.messages import (
 from p2pkit.protocols.central_index.peer import (
     Downloads,
     Membership,
-    Searching,
-    Shelf,
+    Searches,
+    SharedFiles,
     Source,
 )
 
@@ -66,11 +66,11 @@ class CentralIndex(Protocol):
         self, ctx: StreamContext, config: CentralIndexConfig | None = None
     ) -> None:
         self.ctx, self.config = ctx, self.Config.of(config)
-        self.shelf = Shelf()
+        self.shelf = SharedFiles()
         # Incoming streams at a peer, each with the timer that closes it.
-        self.guests: dict[Address, Timer] = {}
+        self.close_timers: dict[Address, Timer] = {}
         self.index: Index | None = None
-        self.searching = Searching(ctx, self.config)
+        self.searching = Searches(ctx, self.config)
         self.downloads = Downloads(ctx, self.config)
         gone = self.searching.on_index_gone
         self.membership = Membership(ctx, self.config, self.shelf.files, gone)
@@ -159,22 +159,22 @@ class CentralIndex(Protocol):
         """Handle a new incoming or outgoing connection."""
         if stream in self.downloads.by_peer:
             self.downloads.on_connected(self.downloads.by_peer[stream])
-        elif stream == self.membership.trying:
+        elif stream == self.membership.candidate:
             self.membership.on_connected(stream)
         elif self.index is not None:
             self.index.on_connected(stream)
         else:  # a download or a redirect is brief, so close the stream soon
             limit_s = 2 * self.config.search_s
             close = partial(self.ctx.close, stream)
-            self.guests[stream] = self.ctx.after(limit_s, close)
+            self.close_timers[stream] = self.ctx.after(limit_s, close)
 
     def on_closed(self, stream: Address) -> None:
         """Handle a connection that closed or failed to open."""
-        if stream in self.guests:
-            self.guests.pop(stream).cancel()
+        if stream in self.close_timers:
+            self.close_timers.pop(stream).cancel()
         elif stream in self.downloads.by_peer:
             self.downloads.on_lost(self.downloads.by_peer[stream])
-        elif stream in (self.membership.trying, self.membership.index):
+        elif stream in (self.membership.candidate, self.membership.index):
             self.membership.on_closed()
         elif self.index is not None:
             self.index.on_closed(stream)
@@ -194,12 +194,12 @@ class CentralIndex(Protocol):
                 self.downloads.on_piece(self.downloads.by_peer[stream], message)
             case m.Get():
                 self.shelf.on_get(self.ctx, stream, message)
-            case _ if stream in (self.membership.trying, self.membership.index):
-                self._hear_index(stream, message)
+            case _ if stream in (self.membership.candidate, self.membership.index):
+                self._on_index_message(stream, message)
             case _ if self.index is not None:
                 self.index.receive(stream, message)
             case m.Login():
-                self._send_on(stream)
+                self._redirect(stream)
             case _:
                 raise RemoteProtocolError("out of turn")
 
@@ -214,7 +214,7 @@ class CentralIndex(Protocol):
     def stop(self) -> None:
         """Cancel the timers; peers notice when the connections close."""
         self.membership.stop()
-        for timer in self.guests.values():
+        for timer in self.close_timers.values():
             timer.cancel()
         if self.index is not None:
             self.index.stop()
@@ -232,15 +232,15 @@ class CentralIndex(Protocol):
             self.index = Index(self.ctx, self.config)
         self.membership.known |= dict.fromkeys(map(parse_address, known))
 
-    def _hear_index(self, stream: Address, message: Any) -> None:
+    def _on_index_message(self, stream: Address, message: Any) -> None:
         match message:
             case m.Ping():
                 self.ctx.send(stream, message)
-            case m.Welcome() if stream == self.membership.trying:
+            case m.Welcome() if stream == self.membership.candidate:
                 self.membership.on_welcome()
-            case m.Redirect() if stream == self.membership.trying:
+            case m.Redirect() if stream == self.membership.candidate:
                 self.membership.on_redirect(message)
-            case m.Refusal() if stream == self.membership.trying:
+            case m.Refusal() if stream == self.membership.candidate:
                 self.membership.on_refusal(message)
             case m.Found():
                 self.searching.on_found(message)
@@ -249,7 +249,7 @@ class CentralIndex(Protocol):
             case _:
                 raise RemoteProtocolError("out of turn")
 
-    def _send_on(self, stream: Address) -> None:
+    def _redirect(self, stream: Address) -> None:
         """Redirect a peer that mistook this node for the index."""
         index = self.membership.index
         no = m.Refusal("This is a peer, and its index is gone.")

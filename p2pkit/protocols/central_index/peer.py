@@ -50,7 +50,7 @@ class Membership:
     ) -> None:
         self.ctx, self.config, self.files, self.on_gone = ctx, config, files, on_gone
         self.index: Address | None = None  # set once Welcome arrives
-        self.trying: Address | None = None
+        self.candidate: Address | None = None
         self.known: dict[Address, None] = {}  # nodes that may be or know an index
         self._untried: list[Address] = []
         self._tried: set[Address] = set()  # in this round
@@ -84,10 +84,10 @@ class Membership:
         self.ctx.send(stream, m.Login(nick, me.address[1], self.config.link_kbit))
 
     def on_welcome(self) -> None:
-        self.index, self.trying = self.trying, None
+        self.index, self.candidate = self.candidate, None
         for name in self.files:
             self.list_file(name)
-        self._end(None)
+        self._finish_join(None)
 
     def on_redirect(self, redirect: m.Redirect) -> None:
         """Try the address in a redirect before all others."""
@@ -96,50 +96,52 @@ class Membership:
             self._untried.insert(0, address)
             if len(self.known) < MAX_KNOWN:
                 self.known[address] = None
-        self._leave()
+        self._drop_candidate()
 
     def on_refusal(self, refusal: m.Refusal) -> None:
-        self._leave()
+        self._drop_candidate()
 
     def on_closed(self) -> None:
         """Handle the closing of the stream to the index or to a candidate."""
-        was, self.index, self.trying = self.index, None, None
+        was, self.index, self.candidate = self.index, None, None
         if was is not None:
             self.ctx.emit(IndexGone(was))
             self.on_gone()
             self._retry_later()
         else:
-            self._next()
+            self._try_next()
 
-    def _leave(self) -> None:
-        if self.trying is not None:
-            self.ctx.close(self.trying)
+    def _drop_candidate(self) -> None:
+        if self.candidate is not None:
+            self.ctx.close(self.candidate)
             self.on_closed()
 
     def _retry(self) -> None:
         self.stop()
-        if self.index is None and self.trying is None:
+        if self.index is None and self.candidate is None:
             self._untried = list(self.known)
             self._tried.clear()
-            self._next()
+            self._try_next()
 
-    def _next(self) -> None:
+    def _try_next(self) -> None:
         """Try the next address; if none is left, start over after a delay."""
         while self._untried:
-            self.trying = self._untried.pop(0)
-            if self.trying not in {*self._tried, self.ctx.me.address}:
-                self._tried.add(self.trying)
-                self.ctx.connect(self.trying)
+            self.candidate = self._untried.pop(0)
+            if self.candidate not in {*self._tried, self.ctx.me.address}:
+                self._tried.add(self.candidate)
+                self.ctx.connect(self.candidate)
                 return
-        self.trying = None
-        self._end(PeerUnreachable("no index answers: give the address of another"))
+        self.candidate = None
+        self._finish_join(
+            PeerUnreachable("no index answers: give the address of another")
+        )
         self._retry_later()
 
     def _retry_later(self) -> None:
         wait_s = self.config.retry_s * (0.5 + self.ctx.rng.random())
         self._timer = self.ctx.after(wait_s, self._retry)
 
-    def _end(self, error: PeerUnreachable | None) -> None:
+    def _finish_join(self, error: PeerUnreachable | None) -> None:
         operation, self._joining = self._joining, None
         if operation is not None and error is None:
             self.ctx.emit(Joined(1))
@@ -157,11 +159,11 @@ class Source(NamedTuple):
     address: Address
 
 
-MAX_OPEN = 256
+MAX_PENDING = 256
 """Maximum number of searches awaiting an answer."""
 
 
-class Question(Operation[list[Source]]):
+class PendingSearch(Operation[list[Source]]):
     """A pending search and the results received so far."""
 
     def __init__(self, number: int, began_s: float) -> None:
@@ -169,61 +171,61 @@ class Question(Operation[list[Source]]):
         self.sources: list[Source] = []
 
 
-class Searching:
+class Searches:
     """The pending searches of one peer."""
 
     def __init__(self, ctx: StreamContext, config: CentralIndexConfig) -> None:
         self.ctx, self.config = ctx, config
-        self._questions: deque[Question] = deque()
-        self._begun = 0
+        self._pending: deque[PendingSearch] = deque()
+        self._started = 0
 
     def ask(
         self, index: Address | None, index_id: int, text: str, most: int
-    ) -> Question:
+    ) -> PendingSearch:
         """Send a search to the index; fails immediately if there is no index."""
-        self._begun += 1
-        question = Question(self._begun, self.ctx.now())
+        self._started += 1
+        search = PendingSearch(self._started, self.ctx.now())
         if index is None:
-            question.fail(PeerUnreachable("the index is gone: wait until it is back"))
-            return question
-        if len(self._questions) >= MAX_OPEN:
-            reason = f"{MAX_OPEN} questions wait already: ask when some are answered"
+            search.fail(PeerUnreachable("the index is gone: wait until it is back"))
+            return search
+        if len(self._pending) >= MAX_PENDING:
+            reason = f"{MAX_PENDING} questions wait already: ask when some are answered"
             raise LocalProtocolError(reason)
-        self._questions.append(question)
-        limit(self.ctx, question, self.config.search_s)
+        self._pending.append(search)
+        set_timeout(self.ctx, search, self.config.search_s)
 
         def ended(_: Operation[list[Source]]) -> None:
             end_s = self.ctx.now()
-            outcome = "failed" if question.error else "answered"
-            step = Step(index_id, 1, question.began_s, end_s, outcome)
-            question.steps = (step,)
-            self.ctx.emit(question.event())
+            outcome = "failed" if search.error else "answered"
+            step = Step(index_id, 1, search.began_s, end_s, outcome)
+            search.steps = (step,)
+            self.ctx.emit(search.event())
 
-        question.then(ended)
+        search.then(ended)
         self.ctx.send(index, m.Find(text, most))
-        return question
+        return search
 
     def on_found(self, found: m.Found) -> None:
         source = Source(found.name, found.size_bytes, found.nick, found.address)
-        question = self._oldest()
-        if len(question.sources) >= self.config.max_hits:
+        search = self._oldest()
+        if len(search.sources) >= self.config.max_hits:
             raise RemoteProtocolError("more than was asked for")
-        question.sources.append(source)
+        search.sources.append(source)
 
     def on_found_all(self) -> None:
-        question = self._oldest()
-        self._questions.popleft()
-        question.finish(question.sources)
+        search = self._oldest()
+        self._pending.popleft()
+        search.finish(search.sources)
 
     def on_index_gone(self) -> None:
-        while self._questions:
+        while self._pending:
             reason = "the index has died with the question: ask again when it is back"
-            self._questions.popleft().fail(PeerUnreachable(reason))
+            self._pending.popleft().fail(PeerUnreachable(reason))
 
-    def _oldest(self) -> Question:
-        if not self._questions:
+    def _oldest(self) -> PendingSearch:
+        if not self._pending:
             raise RemoteProtocolError("answer to no question")
-        return self._questions[0]
+        return self._pending[0]
 
 
 class Download(Operation[bytes]):
@@ -240,7 +242,7 @@ class Downloads:
     def __init__(self, ctx: StreamContext, config: CentralIndexConfig) -> None:
         self.ctx, self.config = ctx, config
         self.by_peer: dict[Address, Download] = {}
-        self._begun = 0
+        self._started = 0
 
     def fetch(self, source: Source) -> Download:
         """Download a file from the peer that has it.
@@ -253,10 +255,10 @@ class Downloads:
                 "that is this node itself: wait, or ask another source"
             )
             raise LocalProtocolError(reason)
-        self._begun += 1
-        download = Download(source, self._begun, self.ctx.now())
+        self._started += 1
+        download = Download(source, self._started, self.ctx.now())
         self.by_peer[source.address] = download
-        limit(self.ctx, download, self.config.search_s)
+        set_timeout(self.ctx, download, self.config.search_s)
         download.then(lambda _: self._on_end(download))
         self.ctx.connect(source.address)
         return download
@@ -287,7 +289,7 @@ class Downloads:
         self.ctx.emit(download.event())
 
 
-def limit(ctx: StreamContext, operation: Operation[Any], limit_s: float) -> None:
+def set_timeout(ctx: StreamContext, operation: Operation[Any], limit_s: float) -> None:
     """Fail an operation with `RequestTimeout` unless it ends within `limit_s`."""
     late = RequestTimeout(f"no answer within {limit_s:g} s: try again")
     timer = ctx.after(limit_s, lambda: operation.fail(late))
@@ -297,7 +299,7 @@ def limit(ctx: StreamContext, operation: Operation[Any], limit_s: float) -> None
 MAX_FILE_BYTES = 1 << 20
 
 
-class Shelf:
+class SharedFiles:
     """The files that a peer shares, by name."""
 
     def __init__(self) -> None:

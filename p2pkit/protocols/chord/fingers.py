@@ -69,11 +69,11 @@ class Routes:
         self.gaps = sorted(by_gap)
         self.contacts = [by_gap[gap] for gap in self.gaps]
 
-    def before(self, key: int, most: int) -> list[Contact]:
-        """Return up to `most` contacts in ``(own, key)``, nearest to the key first."""
+    def before(self, key: int, limit: int) -> list[Contact]:
+        """Return up to `limit` contacts in ``(own, key)``, nearest to the key first."""
         gap = self.ring.gap(self.own, key) or 1 << self.ring.id_bits
         end = bisect_left(self.gaps, gap)
-        return self.contacts[max(0, end - most) : end][::-1]
+        return self.contacts[max(0, end - limit) : end][::-1]
 
 
 # fix_fingers. Stale fingers make lookups longer but not wrong, so they are refreshed
@@ -94,15 +94,15 @@ class Fixer:
     def fix_all(self, on_end: Call) -> None:
         """Look up every distinct finger, from near to far."""
 
-        def go_on(left: int) -> None:
+        def fix_remaining(left: int) -> None:
             # Bound the work: at most one lookup per table entry.
             if left and (self._next or left == bits):
-                self.fix_next(lambda: go_on(left - 1))
+                self.fix_next(lambda: fix_remaining(left - 1))
             else:
                 on_end()
 
         bits, self._next = self.position.ring.id_bits, 0
-        go_on(bits)
+        fix_remaining(bits)
 
     def fix_next(self, on_end: Call) -> None:
         """Refresh the next finger and advance to the one after it."""
@@ -137,11 +137,11 @@ class Fixer:
             look_up()
             return
 
-        def heard(reply: Links) -> None:
-            before, _ = position.links(finger, reply)
+        def on_reply(reply: Links) -> None:
+            before, _ = position.parse_links(finger, reply)
             if before is not None and position.ring.within(start, before.id, finger.id):
                 on_found(Found(finger))
             else:
                 look_up()
 
-        position.peers.ask(position.me.id, finger, GetLinks, heard, look_up)
+        position.peers.ask(position.me.id, finger, GetLinks, on_reply, look_up)

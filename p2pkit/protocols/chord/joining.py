@@ -26,10 +26,10 @@ from p2pkit.core import (
     format_address,
     short,
 )
-from p2pkit.protocols.chord.lookup import Found, place_through
+from p2pkit.protocols.chord.lookup import Found, find_successor_via
 from p2pkit.protocols.chord.messages import GetLinks, Leave, Links, Ping
 from p2pkit.protocols.chord.node import Position
-from p2pkit.protocols.chord.reunion import Reunion
+from p2pkit.protocols.chord.reunion import RingMerger
 from p2pkit.protocols.chord.ring import ChordConfig
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ class Membership:
     def __init__(self, chord: Chord) -> None:
         self.chord, self.positions = chord, chord.positions
         self.known: list[Address] = []  # bootstrap addresses, reused if isolated
-        self.reunion = Reunion(chord)
+        self.merger = RingMerger(chord)
         self._lists: list[list[Contact]] = []  # previous round's successor lists
 
     def join(self, addresses: Sequence[Address], operation: Operation[int]) -> None:
@@ -63,8 +63,8 @@ class Membership:
             if operation.done:
                 return
             if left:
-                go_on = partial(try_next, left[1:])
-                self._enter(first, left[0], in_place, go_on, operation)
+                proceed = partial(try_next, left[1:])
+                self._join_one(first, left[0], in_place, proceed, operation)
                 return
             where = ", ".join(map(format_address, addresses))
             reason = (
@@ -74,7 +74,7 @@ class Membership:
             self.chord.timers.once("join", RETRY_S, again)
             operation.fail(PeerUnreachable(reason))
 
-        in_place = partial(self._enter_others, operation)
+        in_place = partial(self._join_others, operation)
         if addresses:
             try_next(self.known)
         else:
@@ -88,20 +88,20 @@ class Membership:
             again.then(lambda _: on_end())
             self.join(self.known, again)
             return
-        works = (self.seek, stabilize, replicate)
-        one_by_one(works, self.positions, partial(self._fix_at_rest, on_end))
+        tasks = (self.seek, stabilize, replicate)
+        run_tasks(tasks, self.positions, partial(self._fix_if_stable, on_end))
 
-    def _fix_at_rest(self, on_end: Call) -> None:
+    def _fix_if_stable(self, on_end: Call) -> None:
         """Fix all fingers, but only once the successor lists have stopped changing."""
         before, self._lists = self._lists, [one.successors for one in self.positions]
-        works = (fix_all,) if self._lists == before else ()
-        one_by_one(works, self.positions, on_end)
+        tasks = (fix_all,) if self._lists == before else ()
+        run_tasks(tasks, self.positions, on_end)
 
     def seek(self, position: Position, on_end: Call) -> None:
         """Probe a lost member or, if we have no peers left, a bootstrap node."""
-        self.reunion.seek(position, self.known, on_end)
+        self.merger.seek(position, self.known, on_end)
 
-    def _enter(
+    def _join_one(
         self,
         position: Position,
         via: Address,
@@ -115,21 +115,21 @@ class Membership:
             if end.owner is None:
                 on_failure()
             elif end.owner.id == position.me.id:
-                self._give_up(position, end.owner, operation, on_end)
+                self._on_id_clash(position, end.owner, operation, on_end)
             else:
                 position.stabilizer.enter(end.owner, on_end)
 
-        place_through(position, via, found)
+        find_successor_via(position, via, found)
 
-    def _enter_others(self, operation: Operation[int]) -> None:
+    def _join_others(self, operation: Operation[int]) -> None:
         """Join the other virtual nodes through the first, then look up all fingers.
 
         A virtual node whose id collides, as happens with few id_bits, is dropped.
         """
-        ours = self.chord.ctx.me.address
+        own_address = self.chord.ctx.me.address
 
         def enter(one: Position, on_end: Call) -> None:
-            self._enter(one, ours, on_end, on_end, operation)
+            self._join_one(one, own_address, on_end, on_end, operation)
 
         def fixed() -> None:
             known = len(list(self.chord.neighbors()))
@@ -137,12 +137,12 @@ class Membership:
             self.chord.ctx.emit(Joined(known))
             operation.finish(known)
 
-        def stays(one: Position, on_end: Call) -> None:
+        def confirm(one: Position, on_end: Call) -> None:
             self.confirm(one, operation, on_end)
 
-        works = (fix_all, stays)
-        then = partial(one_by_one, works, self.positions, fixed)
-        in_turn(self.positions[1:], enter, then)
+        tasks = (fix_all, confirm)
+        then = partial(run_tasks, tasks, self.positions, fixed)
+        run_for_each(self.positions[1:], enter, then)
 
     def confirm(self, one: Position, operation: Operation[int], on_end: Call) -> None:
         """Drop a new position if its successor knows a live node with the same id."""
@@ -151,17 +151,17 @@ class Membership:
             return
         ask, head = self.chord.peers.ask, one.successors[0]
 
-        def heard(reply: Links) -> None:
-            twin, _ = one.links(head, reply)
+        def on_reply(reply: Links) -> None:
+            twin, _ = one.parse_links(head, reply)
             if twin is None or twin.id != one.me.id or twin == one.me:
                 on_end()
             else:
-                taken = partial(self._give_up, one, twin, operation, on_end)
+                taken = partial(self._on_id_clash, one, twin, operation, on_end)
                 ask(one.me.id, twin, Ping, lambda _: taken(), on_end)
 
-        ask(one.me.id, head, GetLinks, heard, on_end)
+        ask(one.me.id, head, GetLinks, on_reply, on_end)
 
-    def _give_up(
+    def _on_id_clash(
         self, one: Position, other: Contact, operation: Operation[int], on_end: Call
     ) -> None:
         """Drop a position whose id belongs to another node.
@@ -169,12 +169,12 @@ class Membership:
         If it is the node's first position, the whole join fails.
         """
         if one is not self.positions[0]:
-            self.say_goodbye(one)
+            self.announce_leave(one)
             self.positions.remove(one)
             on_end()
             return
         for each in self.positions:
-            self.say_goodbye(each)
+            self.announce_leave(each)
         bits = self.chord.config.id_bits
         reason = (
             f"the id {short(other.id, bits)} is taken by the node at "
@@ -187,19 +187,19 @@ class Membership:
         """Transfer our values to our successors, then leave the ring."""
         handed = 0
 
-        def go(one: Position, on_end: Call) -> None:
+        def leave_one(one: Position, on_end: Call) -> None:
             def handed_over(count: int) -> None:
                 nonlocal handed
                 handed += count
-                self.say_goodbye(one)
+                self.announce_leave(one)
                 on_end()
 
             one.replication.hand_over(handed_over)
 
         self.chord.timers.stop()
-        in_turn(self.positions, go, lambda: operation.finish(handed))
+        run_for_each(self.positions, leave_one, lambda: operation.finish(handed))
 
-    def say_goodbye(self, one: Position) -> None:
+    def announce_leave(self, one: Position) -> None:
         """Remove a position from the ring and notify its predecessor and successor."""
         near = dict.fromkeys([one.predecessor, *one.successors[:1]])
         ask, was_member, one.joined = self.chord.peers.ask, one.joined, False
@@ -238,22 +238,22 @@ def replicate(one: Position, on_end: Call) -> None:
     one.replication.round(on_end)
 
 
-def in_turn(positions: Sequence[Position], work: Work, on_end: Call) -> None:
+def run_for_each(positions: Sequence[Position], work: Work, on_end: Call) -> None:
     """Run a task for each position, sequentially."""
     if positions:
-        go_on = partial(in_turn, positions[1:], work, on_end)
-        work(positions[0], go_on)
+        proceed = partial(run_for_each, positions[1:], work, on_end)
+        work(positions[0], proceed)
     else:
         on_end()
 
 
-def one_by_one(
-    works: Sequence[Work], positions: Sequence[Position], on_end: Call
+def run_tasks(
+    tasks: Sequence[Work], positions: Sequence[Position], on_end: Call
 ) -> None:
     """Run several tasks in order, each for all positions before the next starts."""
-    if works:
-        go_on = partial(one_by_one, works[1:], positions, on_end)
-        in_turn(positions, works[0], go_on)
+    if tasks:
+        proceed = partial(run_tasks, tasks[1:], positions, on_end)
+        run_for_each(positions, tasks[0], proceed)
     else:
         on_end()
 
@@ -263,7 +263,7 @@ class Timers:
 
     def __init__(self, ctx: Context, positions: Sequence[Position]) -> None:
         self.ctx, self.positions = ctx, positions
-        self.set: dict[str, Timer] = {}
+        self.active: dict[str, Timer] = {}
 
     def start(self, config: ChordConfig, seek: Work) -> None:
         """Start all timers, restarting any that are running."""
@@ -275,18 +275,20 @@ class Timers:
 
     def once(self, name: str, delay_s: float, call: Call) -> None:
         """Schedule `call` after `delay_s` seconds, with 50 % jitter."""
-        self.set[name] = self.ctx.after(delay_s * (0.5 + self.ctx.rng.random()), call)
+        self.active[name] = self.ctx.after(
+            delay_s * (0.5 + self.ctx.rng.random()), call
+        )
 
     def stop(self) -> None:
         """Cancel all timers."""
-        for timer in self.set.values():
+        for timer in self.active.values():
             timer.cancel()
-        self.set.clear()
+        self.active.clear()
 
     def _repeat(self, work: Work, mean_s: float) -> None:
         def again() -> None:
-            if work.__name__ in self.set:  # unless stopped in the meantime
+            if work.__name__ in self.active:  # unless stopped in the meantime
                 self._repeat(work, mean_s)
 
-        ring = partial(in_turn, self.positions, work, again)
+        ring = partial(run_for_each, self.positions, work, again)
         self.once(work.__name__, mean_s, ring)

@@ -88,15 +88,15 @@ class Lookup:
         """Add candidates; those from our own tables are at hop 1."""
         for one in contacts:
             name = (one.id, follows)
-            ours = one == self.own
-            if name in self.candidates or (ours and (self.joins or not follows)):
+            is_own = one == self.own
+            if name in self.candidates or (is_own and (self.joins or not follows)):
                 continue
             self.candidates[name] = candidate = Candidate(one, hop, follows)
             if follows:
                 insort(self.after, (self.ring.gap(self.key, one.id), one.id))
             else:
                 insort(self.before, (self.ring.gap(one.id, self.key), one.id))
-            if ours:  # we need not query ourselves
+            if is_own:  # we need not query ourselves
                 candidate.state = State.ANSWERED
 
     def step(self, now: float) -> Candidate | None:
@@ -105,7 +105,7 @@ class Lookup:
         if nearest is None or nearest.state is State.ANSWERED:
             nearest = self._first_after()
             if nearest is None:
-                self.done = not self._waits()
+                self.done = not self._is_waiting()
                 return None
             if nearest.state is State.ANSWERED:
                 self.done, self.owner = True, nearest.contact
@@ -127,7 +127,7 @@ class Lookup:
         now: float,
     ) -> None:
         """Handle the contacts returned by a peer that precedes the key."""
-        self._answered(peer, [one.id for one in (*before, *after)], now)
+        self._mark_answered(peer, [one.id for one in (*before, *after)], now)
         self.add(before, follows=False, hop=peer.hop + 1)
         self.add(after, follows=True, hop=peer.hop + 1)
 
@@ -140,7 +140,7 @@ class Lookup:
     ) -> None:
         """Handle the predecessor and successors returned by a peer after the key."""
         before = [predecessor] if predecessor is not None else []
-        self._answered(peer, [one.id for one in before], now)
+        self._mark_answered(peer, [one.id for one in before], now)
         self.followers = tuple(successors)
         gap = self.ring.gap(self.key, peer.contact.id)
         newcomers = [one for one in before if self.ring.gap(self.key, one.id) < gap]
@@ -183,11 +183,11 @@ class Lookup:
                 return self.candidates[node_id, True]
         return None
 
-    def _waits(self) -> bool:
+    def _is_waiting(self) -> bool:
         waiting = (State.ASKED, State.SLOW)
         return any(one.state in waiting for one in self.asked)
 
-    def _answered(self, peer: Candidate, named: Sequence[int], now: float) -> None:
+    def _mark_answered(self, peer: Candidate, named: Sequence[int], now: float) -> None:
         peer.state, peer.ended_s, peer.returned = State.ANSWERED, now, tuple(named)
 
 
@@ -232,17 +232,17 @@ class Walk:
         """Start the lookup from these contacts before and after the key."""
         self.lookup.add(before, follows=False, hop=hop)
         self.lookup.add(after, follows=True, hop=hop)
-        self._go_on()
+        self._advance()
 
-    def _go_on(self) -> None:
+    def _advance(self) -> None:
         peer = self.lookup.step(self.ctx.now())
         if peer is not None:
             self._ask(peer)
-        elif self.lookup.done and self.on_end is not ended:
-            on_end, self.on_end = self.on_end, ended
+        elif self.lookup.done and self.on_end is not ignore_result:
+            on_end, self.on_end = self.on_end, ignore_result
             lookup, owner = self.lookup, self.lookup.owner
-            ours = owner == self.position.me
-            after = tuple(self.position.successors) if ours else lookup.followers
+            is_own = owner == self.position.me
+            after = tuple(self.position.successors) if is_own else lookup.followers
             on_end(Found(owner, after, lookup.steps()))
 
     def _ask(self, peer: Candidate) -> None:
@@ -269,35 +269,35 @@ class Walk:
             reason = "contact that leads away from the key"
             raise RemoteProtocolError(reason)
         self.lookup.on_nearer(peer, before, after, self.ctx.now())
-        self._go_on()
+        self._advance()
 
     def _on_links(self, peer: Candidate, reply: Links) -> None:
-        before, after = self.position.links(peer.contact, reply)
+        before, after = self.position.parse_links(peer.contact, reply)
         self.lookup.on_links(peer, before, after, self.ctx.now())
-        self._go_on()
+        self._advance()
 
     def _on_failure(self, peer: Candidate) -> None:
         self.lookup.on_failure(peer, self.ctx.now())
-        self._go_on()
+        self._advance()
 
     def _on_slow(self, peer: Candidate) -> None:
         self.lookup.on_slow(peer)
-        self._go_on()
+        self._advance()
 
 
-def ended(_: Found) -> None:
+def ignore_result(_: Found) -> None:
     """Do nothing; replaces `on_end` once a lookup has ended."""
 
 
-def place_through(position: Position, via: Address, on_end: OnFound) -> None:
+def find_successor_via(position: Position, via: Address, on_end: OnFound) -> None:
     """Look up the successor of a position's own id through the node at `via`."""
 
-    def met(contact: Contact, _: object) -> None:
+    def on_reply(contact: Contact, _: object) -> None:
         walk = Walk(position, position.me.id, on_end, joins=True)
         walk.start([contact])
 
-    nobody = partial(on_end, Found(None))
-    position.peers.greet(position.me.id, via, GetLinks, met, nobody)
+    on_failure = partial(on_end, Found(None))
+    position.peers.ask_address(position.me.id, via, GetLinks, on_reply, on_failure)
 
 
 # Recursive lookups: each peer forwards the query, and the last replies to the origin.
@@ -323,23 +323,23 @@ class Relays:
         position, ctx, began_s = self.position, self.ctx, self.ctx.now()
         route = ctx.rng.getrandbits(32).to_bytes(4, "big")
 
-        def heard(reply: Routed) -> None:
+        def on_routed(reply: Routed) -> None:
             named = position.peers.claims.contacts(reply.successors)
             require_order(position.ring, key, named, reached=-1)
             del self.waiting[route]
             timer.cancel()
             path = self._steps(reply, began_s)
-            walk = Walk(position, key, lambda end: on_end(_after(path, end)))
+            walk = Walk(position, key, lambda end: on_end(_prepend_path(path, end)))
             walk.start([], named, hop=len(reply.path) + 1)
 
-        def late() -> None:
+        def on_timeout() -> None:
             if self.waiting.pop(route, None) is not None:
                 Walk(position, key, on_end).start(*position.next_hops(key))
 
-        self.waiting[route] = heard
-        timer = ctx.after(position.config.timeout_s, late)
-        origin = position.peers.claims.name(position.me)
-        self._pass_on(key, Relay(b"-", b"", b"", b"", origin, route))
+        self.waiting[route] = on_routed
+        timer = ctx.after(position.config.timeout_s, on_timeout)
+        origin = position.peers.claims.to_wire(position.me)
+        self._forward(key, Relay(b"-", b"", b"", b"", origin, route))
 
     def on_relay(self, request: Relay) -> None:
         """Forward a peer's lookup, or reply to its origin."""
@@ -352,14 +352,14 @@ class Relays:
         name = (origin, request.route)
         if name not in self._seen:
             self._seen.put(name, None)
-            self._pass_on(key, request, position.ring.pack(position.me.id))
+            self._forward(key, request, position.ring.pack(position.me.id))
 
-    def _pass_on(self, key: int, request: Relay, *ours: bytes) -> None:
+    def _forward(self, key: int, request: Relay, *own_ids: bytes) -> None:
         """Forward to the closest preceding node, or reply with the key's successors."""
         ring, origin = self.position.ring, request.origin
         before, after = self.position.next_hops(key)
-        names = tuple(map(self.position.peers.claims.name, after))
-        path, own = (*request.path, *ours), ring.pack(self.position.me.id)
+        names = tuple(map(self.position.peers.claims.to_wire, after))
+        path, own = (*request.path, *own_ids), ring.pack(self.position.me.id)
 
         def end() -> None:
             if names:  # otherwise the origin times out
@@ -369,9 +369,9 @@ class Relays:
 
         raw, route = ring.pack(key), request.route
         make = partial(Relay, key=raw, origin=origin, route=route, path=path)
-        self._try(iter(before), make, end)
+        self._try_peers(iter(before), make, end)
 
-    def _try(
+    def _try_peers(
         self,
         left: Iterator[Contact],
         make: Callable[..., Relay],
@@ -387,7 +387,7 @@ class Relays:
             nonlocal tried
             if not tried:  # a peer may be reported slow, then failed
                 tried = True
-                self._try(left, make, end)
+                self._try_peers(left, make, end)
 
         me = self.position.me.id
         self.position.peers.ask(me, to, make, lambda _: None, next_one, next_one)
@@ -402,5 +402,5 @@ class Relays:
         )
 
 
-def _after(path: tuple[Step, ...], end: Found) -> Found:
+def _prepend_path(path: tuple[Step, ...], end: Found) -> Found:
     return end._replace(steps=path + end.steps)

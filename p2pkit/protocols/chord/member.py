@@ -38,7 +38,7 @@ from p2pkit.protocols.chord.joining import (
     Work,
     check_predecessor,
     fix_all,
-    in_turn,
+    run_for_each,
     stabilize,
 )
 from p2pkit.protocols.chord.lookup import Found, LookupFailed, OnFound
@@ -46,7 +46,7 @@ from p2pkit.protocols.chord.messages import MAX_VALUE_BYTES
 from p2pkit.protocols.chord.node import Position
 from p2pkit.protocols.chord.peers import RingNode
 from p2pkit.protocols.chord.ring import ChordConfig, own_ids
-from p2pkit.protocols.chord.values import TRIES, Values
+from p2pkit.protocols.chord.values import MAX_PUT_TRIES, Values
 
 
 class Chord(RingNode):
@@ -107,7 +107,7 @@ class Chord(RingNode):
         ring = self.ring
         number = ring.key_for(value) if key is None else ring.key_of(key)
         operation: Operation[Id] = self._begin("put", number)
-        self.values.put(number, value, operation, TRIES)
+        self.values.put(number, value, operation, MAX_PUT_TRIES)
         return operation
 
     def get(self, key: Id) -> Operation[bytes | None]:
@@ -133,22 +133,22 @@ class Chord(RingNode):
 
     def stabilize(self) -> Operation[int]:
         """Ask our successors for their predecessors, and adopt the closest."""
-        return self._each("stabilize", stabilize)
+        return self._run_for_all("stabilize", stabilize)
 
     def fix_fingers(self) -> Operation[int]:
         """Look up all our fingers."""
-        return self._each("fix_fingers", fix_all)
+        return self._run_for_all("fix_fingers", fix_all)
 
     def check_predecessor(self) -> Operation[int]:
         """Check whether our predecessors are alive."""
-        return self._each("check_predecessor", check_predecessor)
+        return self._run_for_all("check_predecessor", check_predecessor)
 
     def ping(self, address: Address) -> Operation[Id]:
         """Ask the node at `address` for its id."""
         operation: Operation[Id] = self._begin("ping")
         where = format_address(address)
         error = PeerUnreachable(f"{where} does not answer: check that a node is there")
-        self.peers.greet(
+        self.peers.ask_address(
             self.ctx.me.id,
             address,
             m.Ping,
@@ -224,22 +224,22 @@ class Chord(RingNode):
         for position, items in zip(self.positions, state.items, strict=False):
             for raw, version, value in items:
                 key = int.from_bytes(raw, "big") & self.ring.mask
-                position.storage.take(key, value, version, now)
+                position.storage.store_replica(key, value, version, now)
 
     def stop(self) -> None:
         """Notify the neighbors, without waiting, and cancel the timers."""
         self.timers.stop()
         for one in self.positions:
-            self.members.say_goodbye(one)
+            self.members.announce_leave(one)
         super().stop()
 
-    def _show(self, position: Position) -> dict[str, Any]:
+    def _describe(self, position: Position) -> dict[str, Any]:
         held = position.storage.items
         versions = {key: item.version for key, item in held.items()}
-        return {**super()._show(position), "items": versions}
+        return {**super()._describe(position), "items": versions}
 
     def _on_lost(self, contact: Contact) -> None:
-        self.members.reunion.on_lost(contact.address)
+        self.members.merger.on_lost(contact.address)
         for position in self.positions:
             position.forget(contact)
 
@@ -251,10 +251,10 @@ class Chord(RingNode):
         operation.then(lambda ended: self.ctx.emit(ended.event()))
         return operation
 
-    def _each(self, verb: str, work: Work) -> Operation[int]:
+    def _run_for_all(self, verb: str, work: Work) -> Operation[int]:
         operation: Operation[int] = self._begin(verb)
         end = partial(operation.finish, len(self.positions))
-        in_turn(self.positions, work, end)
+        run_for_each(self.positions, work, end)
         return operation
 
 
@@ -282,7 +282,7 @@ def place_all(nodes: Sequence[Chord]) -> None:
     for index, place in enumerate(places):
         most = min(place.config.successors, count - 1)
         place.joined = True
-        place.follow([contacts[(index + 1 + i) % count] for i in range(most)])
+        place.set_successors([contacts[(index + 1 + i) % count] for i in range(most)])
         if count > 1:
             place.predecessor = contacts[index - 1]
         finger = 0

@@ -165,22 +165,26 @@ class Refused(Reply, frozen=True):
     code: Annotated[int, Meta(ge=0, le=255)]
 
 
-OUTSIDE, FULL, NOT_MINE = 1, 2, 3
+NOT_JOINED, FULL, NOT_OWNER = 1, 2, 3
 
 REFUSALS = {
-    OUTSIDE: "not on the ring: has not joined yet, or is leaving",
+    NOT_JOINED: "not on the ring: has not joined yet, or is leaving",
     FULL: "holds as many values as it may",
-    NOT_MINE: "the key belongs to another node",
+    NOT_OWNER: "the key belongs to another node",
 }
 """The description of each refusal code."""
 
-ANSWERS: dict[type[Request], type[Reply]] = {
+REPLY_TYPES: dict[type[Request], type[Reply]] = {
     Ping: Done, Notify: Done, Displaced: Done, Leave: Done, Relay: Done, Store: Done,
     FindSuccessor: Nearer, GetLinks: Links, Fetch: Held, Offer: Missing,
 }  # fmt: skip
 """The expected reply type for each request type."""
 
 CODEC = MsgpackCodec(
-    *ANSWERS, *dict.fromkeys(ANSWERS.values()), Routed, Refused, max_bytes=MAX_BYTES
+    *REPLY_TYPES,
+    *dict.fromkeys(REPLY_TYPES.values()),
+    Routed,
+    Refused,
+    max_bytes=MAX_BYTES,
 )
 """The codec shared by `Chord` and `NaiveChord`."""

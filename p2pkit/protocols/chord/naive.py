@@ -63,12 +63,12 @@ class NaiveChord(RingNode):
     def _walk(self, to: Address, key: int, on_end: OnFound) -> None:
         """Query one node after another; a single timeout fails the lookup."""
 
-        def heard(reply: m.Nearer) -> None:
+        def on_reply(reply: m.Nearer) -> None:
             (named,) = self.claims.contacts(reply.after or reply.before)
             on_end(named) if reply.after else self._walk(named.address, key, on_end)
 
         make = partial(m.FindSuccessor, key=self.ring.pack(key))
-        self._ask(to, make, heard, partial(on_end, None))
+        self._ask(to, make, on_reply, partial(on_end, None))
 
     # Figure 6: join, stabilize, notify, fix_fingers.
 
@@ -103,7 +103,7 @@ class NaiveChord(RingNode):
     def _stabilize(self, on_end: Callable[[], None]) -> None:
         """Ask the successor for its predecessor, and adopt that node if closer."""
 
-        def heard(reply: m.Links) -> None:
+        def on_reply(reply: m.Links) -> None:
             if reply.predecessor is not None:
                 (between,) = self.claims.contacts([reply.predecessor])
                 if self.ring.between(between.id, self.me.id, self.successor.id):
@@ -112,7 +112,7 @@ class NaiveChord(RingNode):
                 self._ask(self.successor.address, m.Notify, *IGNORED)
             on_end()
 
-        self._ask(self.successor.address, m.GetLinks, heard, on_end)
+        self._ask(self.successor.address, m.GetLinks, on_reply, on_end)
 
     def _fix_fingers(self, index: int, on_end: Callable[[], None]) -> None:
         def found(owner: Contact | None) -> None:
@@ -129,7 +129,7 @@ class NaiveChord(RingNode):
         if isinstance(message, m.Reply):
             self.peers.on_reply(sender, message)
             return
-        head, names = (message.tid, self.ring.pack(self.me.id)), self.claims.names
+        head, names = (message.tid, self.ring.pack(self.me.id)), self.claims.all_to_wire
         answer: m.Reply = m.Done(*head)
         if isinstance(message, m.FindSuccessor):
             follows, contact = self._next_hop(self.ring.unpack(message.key))

@@ -61,9 +61,9 @@ class Position:
             return [], after
         if self._routes is None:
             self._routes = Routes(ring, me, [*self.fingers.distinct(), *after])
-        gap, most = ring.gap(me, key) or ring.mask + 1, self.config.alternatives
+        gap, limit = ring.gap(me, key) or ring.mask + 1, self.config.alternatives
         beyond = [one for one in after if ring.gap(me, one.id) >= gap]
-        return self._routes.before(key, most), beyond
+        return self._routes.before(key, limit), beyond
 
     def find(self, key: int, on_end: OnFound) -> None:
         """Look up a key's successor, iteratively or recursively as configured."""
@@ -76,9 +76,9 @@ class Position:
 
     def answer(self, sender: Contact, request: m.Request) -> m.Reply:
         """Handle a request and return the reply."""
-        head, names = (request.tid, self._raw), self.peers.claims.names
+        head, names = (request.tid, self._raw), self.peers.claims.all_to_wire
         if not self.joined:
-            return m.Refused(*head, m.OUTSIDE)
+            return m.Refused(*head, m.NOT_JOINED)
         match request:
             case m.FindSuccessor():
                 before, after = self.next_hops(self.ring.unpack(request.key))
@@ -103,7 +103,7 @@ class Position:
                 self.rectifier.on_leave(sender)
         return m.Done(*head)
 
-    def links(
+    def parse_links(
         self, peer: Contact, reply: m.Links
     ) -> tuple[Contact | None, list[Contact]]:
         """Validate and return the predecessor and successors that `peer` reported."""
@@ -114,7 +114,7 @@ class Position:
         )
         return (before[0] if before else None), after
 
-    def follow(self, successors: Sequence[Contact]) -> None:
+    def set_successors(self, successors: Sequence[Contact]) -> None:
         """Replace the successor list, and the first finger with it."""
         self.successors = list(successors)
         if self.successors:

@@ -23,8 +23,8 @@ from p2pkit.core import (
     Rng,
 )
 from p2pkit.protocols.chord.messages import (
-    ANSWERS,
     CODEC,
+    REPLY_TYPES,
     Ping,
     Refused,
     Reply,
@@ -72,7 +72,7 @@ class Peers:
             if reply.sender_id != pack(to.id):
                 failed()  # another node has this address now
             else:
-                self._hand(reply, on_reply, on_failure)
+                self._deliver(reply, on_reply, on_failure)
 
         def failed() -> None:
             self.on_lost(to)
@@ -81,7 +81,7 @@ class Peers:
         query = partial(make, sender_id=pack(me), to=pack(to.id))
         self.requests.ask(to.address, query, answered, failed, on_slow)
 
-    def greet(
+    def ask_address(
         self,
         me: int,
         address: Address,
@@ -97,7 +97,7 @@ class Peers:
             except RemoteProtocolError:
                 on_failure()
                 raise
-            self._hand(reply, partial(on_reply, contact), on_failure)
+            self._deliver(reply, partial(on_reply, contact), on_failure)
 
         query = partial(make, sender_id=self.ring.pack(me), to=b"")
         self.requests.ask(address, query, answered, on_failure)
@@ -126,13 +126,13 @@ class Peers:
         if pending is None:
             reason = "answer nobody waits for"
             raise RemoteProtocolError(reason)
-        if not isinstance(reply, ANSWERS[type(pending.message)] | Refused):
+        if not isinstance(reply, REPLY_TYPES[type(pending.message)] | Refused):
             pending.on_failure()
             reason = "answer of another kind than asked for"
             raise RemoteProtocolError(reason)
         pending.on_reply(reply)
 
-    def _hand(self, reply: Reply, on_reply: OnReply, on_failure: Call) -> None:
+    def _deliver(self, reply: Reply, on_reply: OnReply, on_failure: Call) -> None:
         if isinstance(reply, Refused):
             on_failure()  # the peer is alive but refused
             return
@@ -185,7 +185,7 @@ class RingNode(Protocol):
         """Return every position's tables and keys, as plain data."""
         config = self.config
         return {
-            "positions": [self._show(one) for one in self.positions],
+            "positions": [self._describe(one) for one in self.positions],
             "id_bits": config.id_bits,
             "successors": config.successors,
             "replicas": config.replicas,
@@ -195,7 +195,7 @@ class RingNode(Protocol):
         """Cancel pending requests; a subclass may notify its neighbors first."""
         self.peers.requests.stop()
 
-    def _show(self, position: Any) -> dict[str, Any]:
+    def _describe(self, position: Any) -> dict[str, Any]:
         before, fingers = position.predecessor, position.fingers.entries
         return {
             "id": position.me.id,

@@ -35,7 +35,7 @@ class Rectifier:
         if contact.id == position.me.id or contact == before:
             return
         if before is None or self._is_nearer(contact):
-            self.peers.check(position.me.id, contact, partial(self._precede, contact))
+            self.peers.check(position.me.id, contact, partial(self._adopt, contact))
         else:
             self._check(before)
 
@@ -66,7 +66,7 @@ class Rectifier:
         gone = partial(position.forget, contact)
         self.peers.check(position.me.id, contact, lambda: None, gone)
 
-    def _precede(self, contact: Contact) -> None:
+    def _adopt(self, contact: Contact) -> None:
         """Adopt a peer that has responded as predecessor, if it is still the closest.
 
         The farther node is sent `Displaced`, so it need not wait for its next round.

@@ -18,18 +18,18 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from p2pkit.core import Address
-from p2pkit.protocols.chord.lookup import Found, place_through
+from p2pkit.protocols.chord.lookup import Found, find_successor_via
 
 if TYPE_CHECKING:
     from p2pkit.protocols.chord.member import Chord
     from p2pkit.protocols.chord.node import Position
 
-REMEMBERED = 16
+MAX_LOST = 16
 """Maximum lost addresses kept, oldest evicted. Our choice: one live address
 suffices."""
 
 
-class Reunion:
+class RingMerger:
     """A node's passive list of lost members, which it probes to merge rings."""
 
     def __init__(self, host: Chord) -> None:
@@ -43,7 +43,7 @@ class Reunion:
             return
         self.lost.pop(address, None)
         self.lost[address] = None
-        if len(self.lost) > REMEMBERED:
+        if len(self.lost) > MAX_LOST:
             del self.lost[next(iter(self.lost))]
 
     def seek(
@@ -64,10 +64,10 @@ class Reunion:
         def found(end: Found) -> None:
             owner = end.owner
             if owner is not None and position.stabilizer.is_nearer(owner):
-                position.stabilizer.meet(owner, on_end)
+                position.stabilizer.try_successor(owner, on_end)
                 return
             if owner is not None:
                 self.lost.pop(via, None)
             on_end()
 
-        place_through(position, via, found)
+        find_successor_via(position, via, found)

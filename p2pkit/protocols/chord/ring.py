@@ -293,7 +293,7 @@ class Claims:
             self.contact(one.id, (unpack_host(one.host), one.port)) for one in peers
         ]
 
-    def name(self, contact: Contact) -> Peer:
+    def to_wire(self, contact: Contact) -> Peer:
         """Encode a contact for the wire."""
         return Peer(
             self.ring.pack(contact.id),
@@ -301,6 +301,6 @@ class Claims:
             contact.address[1],
         )
 
-    def names(self, contacts: Sequence[Contact]) -> tuple[Peer, ...]:
+    def all_to_wire(self, contacts: Sequence[Contact]) -> tuple[Peer, ...]:
         """Encode several contacts for the wire."""
-        return tuple(map(self.name, contacts))
+        return tuple(map(self.to_wire, contacts))

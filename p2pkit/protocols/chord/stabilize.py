@@ -36,7 +36,7 @@ class Stabilizer:
     def enter(self, successor: Contact, on_end: Call) -> None:
         """Join the ring just before `successor`, and stabilize to notify it."""
         self.position.joined = True
-        self.position.follow([successor])
+        self.position.set_successors([successor])
         self.stabilize(on_end)
 
     def stabilize(self, on_end: Call) -> None:
@@ -55,12 +55,12 @@ class Stabilizer:
             return contact.id != me
         return position.ring.between(contact.id, me, position.successors[0].id)
 
-    def meet(self, contact: Contact, on_end: Call) -> None:
+    def try_successor(self, contact: Contact, on_end: Call) -> None:
         """Adopt a closer node learned of elsewhere as successor, if it responds."""
         self._waiting.append(on_end)
         if len(self._waiting) == 1:
             self._ask(
-                contact, GetLinks, partial(self._believe, contact), self._round_ends
+                contact, GetLinks, partial(self._believe, contact), self._end_round
             )
 
     def on_displaced(self, sender: Contact) -> None:
@@ -71,9 +71,9 @@ class Stabilizer:
     def _ask_successor(self) -> None:
         position = self.position
         if not position.successors and position.predecessor is not None:
-            position.follow([position.predecessor])  # a second node has joined
+            position.set_successors([position.predecessor])  # a second node has joined
         if not position.successors:
-            self._round_ends()
+            self._end_round()
             return
         head = position.successors[0]
 
@@ -86,12 +86,14 @@ class Stabilizer:
     def _believe(self, head: Contact, reply: Links) -> None:
         """Adopt a responding successor's list, then try its predecessor if closer."""
         position, ring, me = self.position, self.position.ring, self.position.me.id
-        before, after = position.links(head, reply)
+        before, after = position.parse_links(head, reply)
         known = position.successors
         if known and ring.between(known[0].id, me, head.id):
             self._ask_successor()  # a closer one was found in the meantime
             return
-        position.follow(extend(ring, me, head, after, position.config.successors))
+        position.set_successors(
+            extend(ring, me, head, after, position.config.successors)
+        )
         if before is not None and ring.between(before.id, me, head.id):
             nearer = partial(self._believe, before)
             self._ask(before, GetLinks, nearer, partial(self._notify, head))
@@ -99,9 +101,9 @@ class Stabilizer:
             self._notify(head)
 
     def _notify(self, head: Contact) -> None:
-        self._ask(head, Notify, lambda _: self._round_ends(), self._round_ends)
+        self._ask(head, Notify, lambda _: self._end_round(), self._end_round)
 
-    def _round_ends(self) -> None:
+    def _end_round(self) -> None:
         waiting, self._waiting = self._waiting, []
         for on_end in waiting:
             on_end()

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from p2pkit.protocols.chord.node import Position
 
 
-TRIES = 3
+MAX_PUT_TRIES = 3
 """Maximum lookups per put: the owner may have gained a new predecessor since."""
 
 
@@ -76,10 +76,10 @@ class Values:
                 operation.fail(NotStored(key, self.config.id_bits))
 
         def copy(owner: Contact, followers: tuple[Contact, ...], reply: Done) -> None:
-            holders = copy_holders(owner, followers, self.config.replicas)
+            holders = replica_holders(owner, followers, self.config.replicas)
             left = len(holders) + 1
 
-            def one_less(_: object = None) -> None:
+            def count_down(_: object = None) -> None:
                 nonlocal left
                 left -= 1
                 if not left:
@@ -87,8 +87,8 @@ class Values:
 
             make = partial(Store, key=raw, value=value, version=reply.version)
             for one in holders:
-                self._ask(one, make, one_less, one_less)
-            one_less()
+                self._ask(one, make, count_down, count_down)
+            count_down()
 
         self.chord.find(key, found)
 
@@ -101,19 +101,19 @@ class Values:
             if end.owner is None:
                 operation.finish(None)
                 return
-            most = self.config.replicas
-            fetch([end.owner, *copy_holders(end.owner, end.followers, most)])
+            replicas = self.config.replicas
+            fetch([end.owner, *replica_holders(end.owner, end.followers, replicas)])
 
         def fetch(left: list[Contact]) -> None:
             if not left:
                 operation.finish(None)
                 return
-            go_on = partial(fetch, left[1:])
-            self._ask(left[0], make, partial(heard, go_on), go_on)
+            proceed = partial(fetch, left[1:])
+            self._ask(left[0], make, partial(on_reply, proceed), proceed)
 
-        def heard(go_on: Callable[[], None], reply: Held) -> None:
+        def on_reply(proceed: Callable[[], None], reply: Held) -> None:
             if reply.value is None:
-                go_on()
+                proceed()
             else:
                 operation.finish(reply.value)
 
@@ -167,7 +167,7 @@ class Storage:
         self.items[key] = Item(value, version, now)
         return version
 
-    def take(self, key: int, value: bytes, version: int, now: float) -> bool:
+    def store_replica(self, key: int, value: bytes, version: int, now: float) -> bool:
         """Store a replica unless ours is newer; return False if storage is full."""
         held = self.items.get(key)
         if held is None and self.is_full:
@@ -182,10 +182,10 @@ class Storage:
         """Handle a `Store`, as the key's owner or as a replica."""
         key = self.ring.unpack(request.key)
         if request.version:
-            taken = self.take(key, request.value, request.version, now)
+            taken = self.store_replica(key, request.value, request.version, now)
             return m.Done(*head, request.version) if taken else m.Refused(*head, m.FULL)
         if not owns(key):
-            return m.Refused(*head, m.NOT_MINE)
+            return m.Refused(*head, m.NOT_OWNER)
         version = self.put(key, request.value, now)
         return m.Refused(*head, m.FULL) if version is None else m.Done(*head, version)
 
@@ -217,7 +217,7 @@ class Storage:
 Call = Callable[[], None]
 Job = Callable[[Call], None]
 
-FORGOTTEN = 3
+STALE_ROUNDS = 3
 """Rounds without an offer from its owner after which a replica counts as stale."""
 
 
@@ -233,18 +233,18 @@ class Replication:
     def round(self, on_end: Call) -> None:
         """Offer our keys to the replica holders, and return stale replicas."""
         position, items = self.position, self.storage.items
-        old_s = position.ctx.now() - FORGOTTEN * position.config.replicate_s
-        ours = [key for key in items if position.owns(key)]
-        strays = [
+        old_s = position.ctx.now() - STALE_ROUNDS * position.config.replicate_s
+        owned = [key for key in items if position.owns(key)]
+        stale = [
             key for key, item in items.items()
             if item.heard_s <= old_s and not position.owns(key)
         ]  # fmt: skip
-        after, most = position.successors, position.config.replicas
-        for one in copy_holders(position.me, after, most):
-            self._do(partial(self._offer_job, one, ours))
-        for key in strays:
-            self._do(partial(self._mind, key))
-        self._do(partial(_tell, on_end))
+        after, replicas = position.successors, position.config.replicas
+        for one in replica_holders(position.me, after, replicas):
+            self._enqueue(partial(self._offer_job, one, owned))
+        for key in stale:
+            self._enqueue(partial(self._return_stale, key))
+        self._enqueue(partial(_finish_round, on_end))
 
     def on_predecessor(self, before: Contact | None, new: Contact) -> None:
         """Transfer to a new predecessor the keys that it now owns."""
@@ -252,7 +252,7 @@ class Replication:
         start = me if before is None else before.id
         keys = [key for key in self.storage.items if ring.within(key, start, new.id)]
         if keys:
-            self._do(partial(self._offer_job, new, keys))
+            self._enqueue(partial(self._offer_job, new, keys))
 
     def hand_over(self, on_end: Callable[[int], None]) -> None:
         """Transfer our keys to the successor before leaving; report their number."""
@@ -265,56 +265,56 @@ class Replication:
             position.successors[0], keys, lambda ok: on_end(len(keys) if ok else 0)
         )
 
-    def _mind(self, key: int, go_on: Call) -> None:
+    def _return_stale(self, key: int, proceed: Call) -> None:
         """Offer a stale replica to its owner; keep it only if we should hold one."""
         position = self.position
 
         def found(end: Found) -> None:
             owner = end.owner
             if owner is None or owner.id == position.me.id:
-                go_on()
+                proceed()
                 return
-            holders = copy_holders(owner, end.followers, position.config.replicas)
+            holders = replica_holders(owner, end.followers, position.config.replicas)
             keep = any(one.id == position.me.id for one in holders)
-            self.offers.offer(owner, [key], partial(brought, keep))
+            self.offers.offer(owner, [key], partial(on_offered, keep))
 
-        def brought(keep: bool, ok: bool) -> None:
+        def on_offered(keep: bool, ok: bool) -> None:
             if keep and key in self.storage.items:
                 self.storage.items[key].heard_s = position.ctx.now()
             elif ok:
                 self.storage.items.pop(key, None)
-            go_on()
+            proceed()
 
         position.find(key, found)
 
-    def _offer_job(self, to: Contact, keys: Sequence[int], go_on: Call) -> None:
-        self.offers.offer(to, keys, lambda _: go_on())
+    def _offer_job(self, to: Contact, keys: Sequence[int], proceed: Call) -> None:
+        self.offers.offer(to, keys, lambda _: proceed())
 
-    def _do(self, job: Job) -> None:
+    def _enqueue(self, job: Job) -> None:
         self._jobs.append(job)
         if not self._busy:
             self._busy = True
-            self._next()
+            self._run_next()
 
-    def _next(self) -> None:
+    def _run_next(self) -> None:
         if self._jobs:
-            self._jobs.popleft()(self._soon)
+            self._jobs.popleft()(self._schedule_next)
         else:
             self._busy = False
 
-    def _soon(self) -> None:
-        self.position.ctx.after(0.0, self._next)
+    def _schedule_next(self) -> None:
+        self.position.ctx.after(0.0, self._run_next)
 
 
-def _tell(on_end: Call, go_on: Call) -> None:
+def _finish_round(on_end: Call, proceed: Call) -> None:
     on_end()
-    go_on()
+    proceed()
 
 
 # Offers: keys and versions are sent first, and values only where they are missing.
 
 
-def copy_holders(
+def replica_holders(
     owner: Contact, followers: Iterable[Contact], replicas: int
 ) -> list[Contact]:
     """Return the replica holders: the owner's next successors, one per address."""
@@ -342,8 +342,8 @@ class Offers:
 
         def store(missing: Missing) -> None:
             wanted = [ring.unpack(raw) for raw in missing.keys if raw in held]
-            go_on = partial(self.offer, to, left, on_end)
-            self._store_all(to, wanted, lambda ok: go_on() if ok else on_end(False))
+            proceed = partial(self.offer, to, left, on_end)
+            self._store_all(to, wanted, lambda ok: proceed() if ok else on_end(False))
 
         if held:
             self._ask(to, partial(Offer, held=tuple(held.items())), store, on_end)

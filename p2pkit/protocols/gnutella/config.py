@@ -10,7 +10,7 @@ from p2pkit.core import Address, Event, Heard, Settings
 
 Seconds = Annotated[float, Meta(gt=0)]
 Count = Annotated[int, Meta(ge=0, le=65_536)]
-Places = Annotated[int, Meta(ge=1, le=65_536)]
+Slots = Annotated[int, Meta(ge=1, le=65_536)]
 
 
 class GnutellaConfig(Settings, frozen=True, kw_only=True):
@@ -60,8 +60,8 @@ class GnutellaConfig(Settings, frozen=True, kw_only=True):
     """
 
     degree: Annotated[int, Meta(ge=1, le=1024)] = 4
-    max_links: Places = 16
-    max_per_host: Places = 32
+    max_links: Slots = 16
+    max_per_host: Slots = 32
     grow: bool = True
     ttl: Annotated[int, Meta(ge=1, le=255)] = 7
     max_ttl: Annotated[int, Meta(ge=1, le=255)] = 7
@@ -125,7 +125,7 @@ class SupernodesConfig(GnutellaConfig, frozen=True, kw_only=True):
 
     role: Role = "auto"
     degree: Annotated[int, Meta(ge=1, le=1024)] = 6
-    max_links: Places = 32
+    max_links: Slots = 32
     ttl: Annotated[int, Meta(ge=1, le=255)] = 4
     max_leaves: Annotated[int, Meta(ge=0, le=1024)] = 32
     ultrapeers_per_leaf: Annotated[int, Meta(ge=1, le=16)] = 3

@@ -28,7 +28,7 @@ from p2pkit.core import LocalProtocolError, Recent
 from p2pkit.protocols.gnutella.election import LEAF, Election
 from p2pkit.protocols.gnutella.library import words
 from p2pkit.protocols.gnutella.links import Link
-from p2pkit.protocols.gnutella.messages import Query, QueryHit, travelled
+from p2pkit.protocols.gnutella.messages import Query, QueryHit, forwarded
 from p2pkit.protocols.gnutella.query_tables import QueryTables
 from p2pkit.protocols.gnutella.router import Router
 from p2pkit.protocols.gnutella.rules import Course, Rule
@@ -56,10 +56,10 @@ class Dynamic(Rule, frozen=True, kw_only=True):
             raise LocalProtocolError(reason)
         guided = Guided(min(search.want, 0xFFFF), self.probes, self.wait_s)
         if router.election.is_ultrapeer:
-            Guide(router, router.make(search, 1), guided).begin()
+            Guide(router, router.new_query(search, 1), guided).begin()
             return
         ultrapeers = list(router.links())
-        query = router.make(search, 1, guided)
+        query = router.new_query(search, 1, guided)
         if ultrapeers:
             router.send([router.ctx.rng.choice(ultrapeers)], query)
 
@@ -78,10 +78,10 @@ class Guided(Course, frozen=True):
     def relay(self, router: Router, link: Link, query: Query, is_news: bool) -> None:
         """Start a dynamic query, but only for a new query from a leaf."""
         if is_news and link.role == LEAF and isinstance(router, UltrapeerRouter):
-            Guide(router, travelled(router.courses.bare(query)), self, link).begin()
+            Guide(router, forwarded(router.courses.bare(query)), self, link).begin()
 
 
-FOR_GUESTS = Guided(want=50, probes=2, wait_s=0.5)
+THIRD_PARTY_DEFAULTS = Guided(want=50, probes=2, wait_s=0.5)
 """Defaults for third-party leaves. Real ultrapeers also aim for 50 results, a third of
 their own target, since a leaf queries three of them."""
 
@@ -99,7 +99,7 @@ class Guide:
         self.router, self.query, self.guided, self.leaf = router, query, guided, leaf
         self.hits = 0
         self.asked = 1.0  # estimated ultrapeers reached, including this one
-        self._left: list[Link] = []
+        self._remaining: list[Link] = []
 
     def begin(self) -> None:
         """Send the probe query to a few neighbors whose QRP tables match."""
@@ -107,30 +107,37 @@ class Guide:
         router.guides.put(self.query.guid, self)
         ultrapeers = [link for link in router.links() if link.role != LEAF]
         router.ctx.rng.shuffle(ultrapeers)
-        likely = router.likely(ultrapeers, self.query)[: self.guided.probes]
-        self._left = [link for link in ultrapeers if link not in likely]
+        likely = router.matching(ultrapeers, self.query)[: self.guided.probes]
+        self._remaining = [link for link in ultrapeers if link not in likely]
         self._send(likely, 1)
         router.ctx.after(self.guided.wait_s, self._widen)
 
     def _widen(self) -> None:
         """Query one more neighbor, with the estimated TTL, until hits suffice."""
         router, want = self.router, self.guided.want
-        self._left = [link for link in self._left if link.is_open]
+        self._remaining = [link for link in self._remaining if link.is_open]
         is_over = self.leaf is not None and not self.leaf.is_open
-        if is_over or self.hits >= want or not self._left or not self._is_known():
+        if (
+            is_over
+            or self.hits >= want
+            or not self._remaining
+            or not self._is_awaited()
+        ):
             router.guides.pop(self.query.guid, None)
             return
-        each = (want - self.hits) * self.asked / max(self.hits, 0.1) / len(self._left)
+        each = (
+            (want - self.hits) * self.asked / max(self.hits, 0.1) / len(self._remaining)
+        )
         degree = max(2, router.election.config.degree)
-        most = router.config.ttl - self.query.hops
-        ttl = next((t for t in range(1, most) if reach(degree, t) >= each), most)
-        self._send([self._left.pop()], max(1, ttl))
+        max_ttl = router.config.ttl - self.query.hops
+        ttl = next((t for t in range(1, max_ttl) if reach(degree, t) >= each), max_ttl)
+        self._send([self._remaining.pop()], max(1, ttl))
         router.ctx.after(self.guided.wait_s, self._widen)
 
-    def _is_known(self) -> bool:
+    def _is_awaited(self) -> bool:
         """Whether the originator is still waiting, as far as we know."""
         router, guid = self.router, self.query.guid
-        is_ours = router.came_by.get(guid, self.query) is None
+        is_ours = router.reverse_path.get(guid, self.query) is None
         return not is_ours or guid in router.asked
 
     def _send(self, links: list[Link], ttl: int) -> None:
@@ -156,7 +163,7 @@ def reach(degree: int, ttl: int) -> int:
 # matches, and forwards it to other ultrapeers by the query's `Course`; on the last hop
 # it checks their tables too. So a query for rare words reaches few nodes.
 
-MAX_GUIDES = 256
+MAX_DYNAMIC_QUERIES = 256
 """Maximum concurrent dynamic queries of an ultrapeer; the oldest is evicted."""
 
 
@@ -167,39 +174,47 @@ class UltrapeerRouter(Router):
     tables: QueryTables
     guides: Recent[bytes, Guide]
 
-    def make(self, search: Search, ttl: int, course: Course | None = None) -> Query:
+    def new_query(
+        self, search: Search, ttl: int, course: Course | None = None
+    ) -> Query:
         """Create a query of ours, and send it to our matching leaves at once."""
-        query = super().make(search, ttl, course)
-        self._ask_leaves(query, None)
+        query = super().new_query(search, ttl, course)
+        self._query_leaves(query, None)
         return query
 
-    def onward(self, query: Query, came_by: Link | None = None) -> list[Link]:
+    def next_links(self, query: Query, came_by: Link | None = None) -> list[Link]:
         """Return the ultrapeers to send a query to; a leaf forwards to none."""
         if self.election.is_leaf and came_by is not None:
             return []
-        others = super().onward(query, came_by)
+        others = super().next_links(query, came_by)
         ultrapeers = [link for link in others if link.role != LEAF]
         is_far = query.ext and self.courses.read(query).is_far
         if came_by is None or query.ttl > 2 or is_far:
             return ultrapeers
-        return self.likely(ultrapeers, query)
+        return self.matching(ultrapeers, query)
 
-    def likely(self, links: Iterable[Link], query: Query) -> list[Link]:
+    def matching(self, links: Iterable[Link], query: Query) -> list[Link]:
         """Return the `links` whose QRP table matches the words of a query."""
         wanted = words(query.text)
         return [link for link in links if self.tables.may_have(link, wanted)]
 
     def on_query(self, link: Link, query: Query) -> None:
-        is_news = query.guid not in self.came_by
+        is_new = query.guid not in self.reverse_path
         super().on_query(link, query)
-        if is_news:
-            self._ask_leaves(query, link)
+        if is_new:
+            self._query_leaves(query, link)
 
     def course_of(self, link: Link, query: Query) -> Course:
         """Return a query's forwarding rule; third-party leaves get dynamic queries."""
         course = super().course_of(link, query)
-        is_guest = self.election.is_ultrapeer and link.role == LEAF and not link.is_kin
-        return FOR_GUESTS if is_guest and course == self.courses.plain else course
+        is_foreign = (
+            self.election.is_ultrapeer and link.role == LEAF and not link.is_p2pkit
+        )
+        return (
+            THIRD_PARTY_DEFAULTS
+            if is_foreign and course == self.courses.plain
+            else course
+        )
 
     def on_hit(self, link: Link, hit: QueryHit) -> None:
         guide = self.guides.get(hit.guid)
@@ -207,11 +222,11 @@ class UltrapeerRouter(Router):
             guide.hits += len(hit.results)
         super().on_hit(link, hit)
 
-    def _ask_leaves(self, query: Query, came_by: Link | None) -> None:
+    def _query_leaves(self, query: Query, came_by: Link | None) -> None:
         if not self.election.is_ultrapeer:
             return
         leaves = [x for x in self.links() if x.role == LEAF and x is not came_by]
-        likely = self.likely(leaves, query)
+        likely = self.matching(leaves, query)
         hops = min(query.hops + (came_by is not None), self.config.max_ttl - 1)
         if likely:
             bare = self.courses.bare(query)

@@ -17,7 +17,7 @@ from p2pkit.protocols.gnutella.links import Link, Links
 
 ULTRAPEER, LEAF, BOOTSTRAP = "ultrapeer", "leaf", "bootstrap"
 
-MAX_NAMED = 200
+MAX_KNOWN_ULTRAPEERS = 200
 """Maximum ultrapeers that a bootstrap node remembers."""
 
 
@@ -31,8 +31,10 @@ class Election:
         self.mode: Role = config.role
         self.since_s = ctx.now()
         self.role = LEAF
-        self.named: Recent[Address, None] = Recent(MAX_NAMED)  # known ultrapeers
-        self.turned_away = 0  # leaves refused since the last maintenance round
+        self.known: Recent[Address, None] = Recent(
+            MAX_KNOWN_ULTRAPEERS
+        )  # known ultrapeers
+        self.refused_leaves = 0  # leaves refused since the last maintenance round
         self.begin()
 
     @property
@@ -46,7 +48,7 @@ class Election:
         return self.role == LEAF
 
     @property
-    def is_able(self) -> bool:
+    def is_capable(self) -> bool:
         """Whether this servent is ultrapeer-capable."""
         if self.mode != "auto":
             return self.mode == ULTRAPEER
@@ -63,21 +65,21 @@ class Election:
     def begin(self) -> None:
         """Set the initial role: capable servents offer to be ultrapeers."""
         if self.mode == "auto":
-            self.role = ULTRAPEER if self.is_able else LEAF
+            self.role = ULTRAPEER if self.is_capable else LEAF
         else:
             self.role = self.mode
 
-    def found(self) -> None:
+    def start_network(self) -> None:
         """Become an ultrapeer, as the first servent of a new network."""
         if self.mode == "auto":
-            self.take(ULTRAPEER, "nobody else is here")
+            self.set_role(ULTRAPEER, "nobody else is here")
 
     def count(self, role: str, but: Link | None = None) -> int:
         """Return the number of open links to peers with a role, excluding `but`."""
         links = self.links.open()
         return sum(link.role == role for link in links if link is not but)
 
-    def lacking(self) -> int:
+    def missing_links(self) -> int:
         """Return how many links to ultrapeers are missing."""
         wanted = {ULTRAPEER: self.config.degree, LEAF: self.config.ultrapeers_per_leaf}
         under_way = sum(
@@ -86,19 +88,19 @@ class Election:
         there = self.count(ULTRAPEER) + under_way + len(self.links.dialing)
         return max(0, wanted.get(self.role, 0) - there)
 
-    def take(self, role: str, reason: str) -> None:
+    def set_role(self, role: str, reason: str) -> None:
         if role != self.role:
             self.role = role
             self.ctx.emit(RoleChanged(role, reason))
 
     def promote(self, reason: str) -> bool:
         """Become an ultrapeer if capable; return whether the role changed."""
-        if self.role != LEAF or not self.is_able:
+        if self.role != LEAF or not self.is_capable:
             return False
-        self.take(ULTRAPEER, reason)
+        self.set_role(ULTRAPEER, reason)
         return True
 
-    def hear_need(self, link: Link) -> None:
+    def demote_if_unneeded(self, link: Link) -> None:
         """Become a leaf if the peer reports that no more ultrapeers are needed.
 
         An ultrapeer with leaves or with a fixed role does not step down. Existing links
@@ -107,12 +109,12 @@ class Election:
         answer = link.greeting.header("x-ultrapeer-needed").lower()
         is_free = self.mode == "auto" and self.is_ultrapeer and not self.count(LEAF)
         if answer == "false" and is_free:
-            self.take(LEAF, "an ultrapeer has places and needs no other beside it")
+            self.set_role(LEAF, "an ultrapeer has places and needs no other beside it")
             for other in list(self.links.open()):
                 self.links.close(other, 200, "Becoming a leaf")
 
 
-def role_said(link: Link) -> str:
+def declared_role(link: Link) -> str:
     """Return the role in a peer's handshake; ``stream`` if it declares none."""
-    said = link.greeting.header("x-ultrapeer").lower()
-    return {"true": ULTRAPEER, "false": LEAF}.get(said, "stream")
+    header = link.greeting.header("x-ultrapeer").lower()
+    return {"true": ULTRAPEER, "false": LEAF}.get(header, "stream")

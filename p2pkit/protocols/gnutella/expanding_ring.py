@@ -39,6 +39,6 @@ class ExpandingRing(Rule, frozen=True, kw_only=True):
     def _ask(self, router: Router, search: Search, number: int) -> None:
         if search.done or number == len(self.ttls):
             return
-        query = router.make(search, self.ttls[number])
-        router.send(router.onward(query), query)
+        query = router.new_query(search, self.ttls[number])
+        router.send(router.next_links(query), query)
         router.ctx.after(self.ring_s, lambda: self._ask(router, search, number + 1))

@@ -37,10 +37,10 @@ from p2pkit.protocols.gnutella.links import Link, Links, Streams
 from p2pkit.protocols.gnutella.messages import (
     Hit,
     Push,
+    forwarded,
     new_guid,
     read_urn,
     servent_guid,
-    travelled,
     write_urn,
 )
 from p2pkit.protocols.gnutella.router import Router
@@ -70,7 +70,7 @@ class Download(Operation[bytes]):
         else:
             self.fail(error)
 
-    def lose(self, why: str) -> None:
+    def fail_unreachable(self, why: str) -> None:
         """Fail the download because its source is unreachable."""
         where = format_address(self.hit.address)
         self.settle(PeerUnreachable(f"{where}, which has {self.hit.name!r}, {why}"))
@@ -79,7 +79,7 @@ class Download(Operation[bytes]):
         if self.timer is not None:
             self.timer.cancel()
 
-    def is_offered(self, line: str) -> bool:
+    def matches_giv(self, line: str) -> bool:
         """Return whether a ``GIV`` line comes from the servent that has this file."""
         return f":{self.hit.servent.hex()}/" in line.lower()
 
@@ -91,7 +91,7 @@ class Download(Operation[bytes]):
         line = f"GET {path_of(self.hit.number, self.hit.name)} HTTP/1.1"
         return Http(line, (*headers, ("range", f"bytes={first}-{last}")))
 
-    def hear(self, text: Text) -> bool:
+    def add_response(self, text: Text) -> bool:
         """Append the part in a response; return whether the download is complete.
 
         Raises `P2PError` if the response does not match the request.
@@ -132,8 +132,8 @@ class Downloads:
         # servent to connect after a Push.
         self._waiting: dict[Address | None, list[Download]] = {None: []}
         # The uploader's idle timeout is twice as long.
-        self.kept = KeptStreams(ctx, config.http_s / 2, self._leave)
-        self._begun = 0
+        self.pool = StreamPool(ctx, config.http_s / 2, self._close)
+        self._started = 0
 
     def fetch(self, hit: Hit, start: int, end: int | None) -> Download:
         """Fetch a file, or its byte range ``[start, end)``."""
@@ -141,102 +141,106 @@ class Downloads:
         if not 0 <= start <= stop:
             reason = f"a file of {hit.size_bytes} bytes has none from {start} to {end}"
             raise LocalProtocolError(reason)
-        self._begun += 1
-        one = Download(self.ctx.now(), self._begun, hit, start, stop)
+        self._started += 1
+        one = Download(self.ctx.now(), self._started, hit, start, stop)
         one.then(lambda ended: self.ctx.emit(ended.event()))
         if start == stop:
             one.finish(b"")
-        elif (stream := self.kept.to(hit.address)) is not None:
+        elif (stream := self.pool.stream_to(hit.address)) is not None:
             self._waiting[stream].append(one)
-            if self.kept.wake(stream):
-                self._go_on(stream)
+            if self.pool.mark_busy(stream):
+                self._send_next(stream)
         elif self.streams.dial(hit.address, self):
-            self.kept.add(hit.address, hit.address)
+            self.pool.add(hit.address, hit.address)
             self._waiting[hit.address] = [one]
         else:
-            self._ask_push(one)
+            self._send_push(one)
         return one
 
     def on_giv(self, stream: Address, text: Text) -> bool:
         """Adopt a stream opened with ``GIV``; return whether we had requested it."""
         waiting = self._waiting[None]
-        asked = [one for one in waiting if one.is_offered(text.line)]
+        asked = [one for one in waiting if one.matches_giv(text.line)]
         if asked:
             waiting.remove(asked[0])
-            self.streams.give(stream, self)
-            self.kept.add(asked[0].hit.address, stream)
+            self.streams.transfer(stream, self)
+            self.pool.add(asked[0].hit.address, stream)
             self._waiting[stream] = asked[:1]
-            self._go_on(stream)
+            self._send_next(stream)
         return bool(asked)
 
     def on_open(self, stream: Address, ours: bool) -> None:
-        self._go_on(stream)
+        self._send_next(stream)
 
     def on_close(self, stream: Address) -> None:
         """Send a Push if the stream never opened; otherwise fail its downloads."""
-        self.kept.forget(stream)
+        self.pool.forget(stream)
         for one in self._waiting.pop(stream, []):
             if one.timer is None and not one.is_pushed:
-                self._ask_push(one)
+                self._send_push(one)
             else:
-                one.lose("has closed: search again, or fetch it elsewhere")
+                one.fail_unreachable("has closed: search again, or fetch it elsewhere")
 
     def on_text(self, stream: Address, text: Text) -> None:
         waiting = self._waiting[stream]
         try:
-            is_whole = waiting[0].hear(text)
+            is_whole = waiting[0].add_response(text)
         except P2PError as error:
             waiting.pop(0).settle(error)
-            self._leave(stream)
+            self._close(stream)
             if isinstance(error, RemoteProtocolError):
                 raise
             return
         if is_whole:
             waiting.pop(0).settle(None)
-        self._go_on(stream)
+        self._send_next(stream)
 
     def stop(self) -> None:
         """Drop all downloads without notifying their callers."""
         for one in itertools.chain(*self._waiting.values()):
             one.cancel()
-        self.kept.stop()
+        self.pool.stop()
         self._waiting = {None: []}
 
-    def _go_on(self, stream: Address) -> None:
+    def _send_next(self, stream: Address) -> None:
         """Send the next request on a stream, or keep it open as idle."""
         waiting = self._waiting[stream]
         if waiting:
-            self._await(waiting[0], stream)
+            self._reset_timeout(waiting[0], stream)
             self.streams.send(stream, waiting[0].request())
         else:
-            self.kept.rest(stream)
+            self.pool.mark_idle(stream)
 
-    def _ask_push(self, one: Download) -> None:
+    def _send_push(self, one: Download) -> None:
         one.is_pushed = True
         if not self.push(one.hit):
-            one.lose("does not answer, and no link leads there: search again")
+            one.fail_unreachable(
+                "does not answer, and no link leads there: search again"
+            )
             return
         self._waiting[None].append(one)
-        self._await(one, None)
+        self._reset_timeout(one, None)
 
-    def _await(self, one: Download, stream: Address | None) -> None:
+    def _reset_timeout(self, one: Download, stream: Address | None) -> None:
         """Restart the timeout that fails a stalled download."""
         one.cancel()
         wait_s = self.config.http_s
-        one.timer = self.ctx.after(wait_s, lambda: self._on_late(one, stream))
+        one.timer = self.ctx.after(wait_s, lambda: self._on_timeout(one, stream))
 
-    def _on_late(self, one: Download, stream: Address | None) -> None:
+    def _on_timeout(self, one: Download, stream: Address | None) -> None:
         self._waiting[stream].remove(one)
         if stream is not None:
-            self._leave(stream)
-        one.lose(f"has sent nothing in {self.config.http_s:g} s: fetch it elsewhere")
+            self._close(stream)
+        one.fail_unreachable(
+            f"has sent nothing in {self.config.http_s:g} s: fetch it elsewhere"
+        )
 
-    def _leave(self, stream: Address) -> None:
+    def _close(self, stream: Address) -> None:
         self.streams.close(stream)
         self.on_close(stream)
 
 
-class KeptStreams:
+class StreamPool:
     """A pool of persistent connections to the servents that we download from.
 
     `ctx` is the node's driver. `leave` closes a stream after `idle_s` idle seconds.
@@ -246,19 +250,19 @@ class KeptStreams:
         self, ctx: BothContext, idle_s: float, leave: Callable[[Address], None]
     ) -> None:
         self.ctx, self.idle_s, self.leave = ctx, idle_s, leave
-        self._to: dict[Address, Address] = {}  # streams by listening address
+        self._by_servent: dict[Address, Address] = {}  # streams by listening address
         self._idle: dict[Address, Timer] = {}
 
     def add(self, servent: Address, stream: Address) -> None:
-        self._to[servent] = stream
+        self._by_servent[servent] = stream
 
-    def to(self, servent: Address) -> Address | None:
-        return self._to.get(servent)
+    def stream_to(self, servent: Address) -> Address | None:
+        return self._by_servent.get(servent)
 
-    def rest(self, stream: Address) -> None:
+    def mark_idle(self, stream: Address) -> None:
         self._idle[stream] = self.ctx.after(self.idle_s, lambda: self.leave(stream))
 
-    def wake(self, stream: Address) -> bool:
+    def mark_busy(self, stream: Address) -> bool:
         """Cancel a stream's idle timer; return whether it was idle."""
         timer = self._idle.pop(stream, None)
         if timer is not None:
@@ -266,12 +270,14 @@ class KeptStreams:
         return timer is not None
 
     def forget(self, stream: Address) -> None:
-        self.wake(stream)
-        self._to = {key: one for key, one in self._to.items() if one != stream}
+        self.mark_busy(stream)
+        self._by_servent = {
+            key: one for key, one in self._by_servent.items() if one != stream
+        }
 
     def stop(self) -> None:
         for stream in list(self._idle):
-            self.wake(stream)
+            self.mark_busy(stream)
 
 
 # Uploads: files are served to any peer, a few at a time.
@@ -299,10 +305,10 @@ class Uploads:
         self.streams, self.library = streams, library
         self._timers: dict[Address, Timer] = {}
 
-    def take(self, stream: Address) -> None:
+    def adopt(self, stream: Address) -> None:
         """Take ownership of a stream on which files will be requested."""
-        self.streams.give(stream, self)
-        self._wait(stream)
+        self.streams.transfer(stream, self)
+        self._reset_timeout(stream)
 
     def on_open(self, stream: Address, ours: bool) -> None:
         """Do nothing; streams are already open when they are handed to us."""
@@ -318,13 +324,13 @@ class Uploads:
         try:
             request = read_request(text)
         except RemoteProtocolError:
-            self.streams.send(stream, answer(400))
+            self.streams.send(stream, response(400))
             self._close(stream)
             raise
-        answered = self._answer(stream, request, text)
+        answered = self._respond(stream, request, text)
         self.streams.send(stream, answered)
         if request.stays and " 503 " not in answered.line:
-            self._wait(stream)
+            self._reset_timeout(stream)
         else:
             self._close(stream)
 
@@ -332,17 +338,17 @@ class Uploads:
         for stream in list(self._timers):
             self._close(stream)
 
-    def _answer(self, stream: Address, request: Request, text: Text) -> Http:
+    def _respond(self, stream: Address, request: Request, text: Text) -> Http:
         if len(self._timers) > self.config.max_uploads:
-            return answer(503, ("retry-after", "30"))
+            return response(503, ("retry-after", "30"))
         shared = self._find(request)
         if shared is None:
-            return answer(404)
+            return response(404)
         size = len(shared.data)
         urn = ("x-gnutella-content-urn", write_urn(shared.sha1).decode())
         part = read_range(text.header("range"), size)
         if part is None and size:
-            return answer(416, ("content-range", f"bytes */{size}"))
+            return response(416, ("content-range", f"bytes */{size}"))
         start, end = part or (0, 0)
         headers = [("content-type", "application/binary"), urn]
         if (start, end) != (0, size) or text.header("range"):
@@ -352,7 +358,7 @@ class Uploads:
         body = shared.data[start:end] if request.wants_body else b""
         if body:
             self.ctx.emit(Uploaded(stream, shared.name, len(body)))
-        return answer(206 if is_part else 200, *headers, body=body)
+        return response(206 if is_part else 200, *headers, body=body)
 
     def _find(self, request: Request) -> SharedFile | None:
         if request.sha1:
@@ -360,7 +366,7 @@ class Uploads:
         shared = self.library.files.get(request.number)
         return shared if shared is not None and shared.name == request.name else None
 
-    def _wait(self, stream: Address) -> None:
+    def _reset_timeout(self, stream: Address) -> None:
         """Restart the timer that closes the stream if no request arrives."""
         timer = self._timers.pop(stream, None)
         if timer is not None:
@@ -377,7 +383,7 @@ class Uploads:
 
 # Push: a firewalled servent is asked to connect to the downloader.
 
-MAX_CALLS = 8
+MAX_PUSH_DIALS = 8
 """Maximum concurrent connections for Pushes, whose senders choose the address."""
 
 
@@ -398,19 +404,19 @@ class Pushes:
         self.ctx, self.streams, self.links = ctx, streams, links
         self.router, self.uploads = router, uploads
         self.servent = servent_guid(ctx.me.address)
-        self._calls: dict[Address, str] = {}  # the GIV line for each pending dial
+        self._dialing: dict[Address, str] = {}  # the GIV line for each pending dial
 
     def push(self, hit: Hit) -> bool:
         """Ask a hit's servent to connect to us; return whether a route exists."""
         direct = (one.stream for one in self.links.to(hit.address) if one.is_open)
-        way = next(direct, self.router.servents.get(hit.servent))
-        if way is None or way not in self.links.by_stream:
+        route = next(direct, self.router.servents.get(hit.servent))
+        if route is None or route not in self.links.by_stream:
             return False
         push = Push(
             guid=new_guid(self.ctx.rng), ttl=self.router.config.max_ttl,
             servent=hit.servent, index=hit.number, address=self.ctx.me.address,
         )  # fmt: skip
-        self.streams.send(way, push)
+        self.streams.send(route, push)
         return True
 
     def on_push(self, link: Link, push: Push) -> None:
@@ -419,32 +425,32 @@ class Pushes:
         Raises `RemoteProtocolError` if there is no route or too many dials are pending.
         """
         if push.servent == self.servent:
-            self._call(push)
+            self._connect_back(push)
             return
-        way = self.router.servents.get(push.servent)
-        if way is None:
+        route = self.router.servents.get(push.servent)
+        if route is None:
             raise RemoteProtocolError("push for nobody")
         if push.ttl > 1:
-            self.streams.send(way, travelled(push))
+            self.streams.send(route, forwarded(push))
 
     def on_open(self, stream: Address, ours: bool) -> None:
-        self.streams.send(stream, Http(self._calls.pop(stream)))
-        self.uploads.take(stream)
+        self.streams.send(stream, Http(self._dialing.pop(stream)))
+        self.uploads.adopt(stream)
 
     def on_close(self, stream: Address) -> None:
-        self._calls.pop(stream, None)
+        self._dialing.pop(stream, None)
 
     def on_text(self, stream: Address, text: Text) -> None:
         """Do nothing; an open stream is handed to the uploads."""
 
-    def _call(self, push: Push) -> None:
+    def _connect_back(self, push: Push) -> None:
         shared = self.uploads.library.files.get(push.index)
         name = "" if shared is None else shared.name
-        if len(self._calls) >= MAX_CALLS:
+        if len(self._dialing) >= MAX_PUSH_DIALS:
             raise RemoteProtocolError("too many pushes")
         if self.streams.dial(push.address, self):
             line = f"GIV {push.index}:{self.servent.hex().upper()}/{name}"
-            self._calls[push.address] = line
+            self._dialing[push.address] = line
 
 
 # HTTP: requests, ranges and responses.
@@ -483,17 +489,17 @@ def read_request(text: Text) -> Request:
     if line is None:
         raise RemoteProtocolError("no request")
     method, path, minor = line.groups()
-    said = text.header("connection", "close" if minor == "0" else "keep-alive")
-    stays = said.lower() != "close"
+    connection = text.header("connection", "close" if minor == "0" else "keep-alive")
+    keep_alive = connection.lower() != "close"
     if path.lower().startswith(_BY_CONTENT):
         sha1 = read_urn(unquote(path[len(_BY_CONTENT) :]).encode()) or b""
-        return Request(method == "GET", 0, "", sha1, stays)
+        return Request(method == "GET", 0, "", sha1, keep_alive)
     found = _GET.fullmatch(path)
     if found is None:
-        return Request(method == "GET", 0, "", b"", stays)
+        return Request(method == "GET", 0, "", b"", keep_alive)
     # Servents of version 0.4 end the path in a slash.
     number, name = int(found[1]), unquote(found[2].removesuffix("/"))
-    return Request(method == "GET", number, name, b"", stays)
+    return Request(method == "GET", number, name, b"", keep_alive)
 
 
 def read_status(text: Text) -> int:
@@ -518,7 +524,7 @@ def path_of(number: int, name: str) -> str:
     return f"/get/{number}/{quote(name)}"
 
 
-def answer(status: int, *headers: tuple[str, str], body: bytes = b"") -> Http:
+def response(status: int, *headers: tuple[str, str], body: bytes = b"") -> Http:
     """Build an HTTP response, adding Content-Length unless `headers` has it."""
     if all(name != "content-length" for name, _ in headers):
         headers = (*headers, ("content-length", str(len(body))))

@@ -18,7 +18,7 @@ from msgspec import Meta
 
 from p2pkit.core.aliases import OddsAliases
 from p2pkit.protocols.gnutella.links import Link
-from p2pkit.protocols.gnutella.messages import Query, travelled
+from p2pkit.protocols.gnutella.messages import Query, forwarded
 from p2pkit.protocols.gnutella.rules import Course, Rule
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ class Everybody(Course, frozen=True):
     def relay(self, router: Router, link: Link, query: Query, is_news: bool) -> None:
         """Forward a new query, if its TTL allows, to all neighbors but the sender."""
         if is_news and query.ttl > 1:
-            router.send(router.onward(query, link), travelled(query))
+            router.send(router.next_links(query, link), forwarded(query))
 
 
 class Coin(Course, frozen=True):
@@ -45,9 +45,9 @@ class Coin(Course, frozen=True):
         """Forward a new query to a random subset of the neighbors."""
         if is_news and query.ttl > 1:
             rng = router.ctx.rng
-            onward = router.onward(query, link)
+            onward = router.next_links(query, link)
             some = [one for one in onward if rng.random() < self.probability]
-            router.send(some, travelled(query))
+            router.send(some, forwarded(query))
 
 
 class Flood(Rule, OddsAliases, frozen=True, kw_only=True):
@@ -60,5 +60,5 @@ class Flood(Rule, OddsAliases, frozen=True, kw_only=True):
 
     def begin(self, router: Router, search: Search) -> None:
         course = Everybody() if self.probability == 1.0 else Coin(self.probability)
-        query = router.make(search, self.ttl or router.config.ttl, course)
-        router.send(router.onward(query), query)
+        query = router.new_query(search, self.ttl or router.config.ttl, course)
+        router.send(router.next_links(query), query)

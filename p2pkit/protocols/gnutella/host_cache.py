@@ -34,18 +34,18 @@ class HostCache:
         self, me: Address, max_per_host: int = MAX_HOSTS, limit: int = MAX_HOSTS
     ) -> None:
         self.me, self.max_per_host = me, max_per_host
-        self._heard: Recent[Address, None] = Recent(limit)
+        self._reported: Recent[Address, None] = Recent(limit)
         self._confirmed: Recent[Address, None] = Recent(limit)
 
     def add(self, address: Address) -> None:
         """Keep an address that a peer has reported."""
-        if address == self.me or not is_possible(address):
+        if address == self.me or not is_valid_address(address):
             return
-        if address in self._heard:
-            del self._heard[address]
-        elif sum(one[0] == address[0] for one in self._heard) >= self.max_per_host:
+        if address in self._reported:
+            del self._reported[address]
+        elif sum(one[0] == address[0] for one in self._reported) >= self.max_per_host:
             return
-        self._heard.put(address, None)
+        self._reported.put(address, None)
 
     def confirm(self, address: Address) -> None:
         """Mark an address as confirmed, because we had a link to it."""
@@ -56,11 +56,11 @@ class HostCache:
     def forget(self, address: Address) -> bool:
         """Remove an address; return whether it was cached."""
         self._confirmed.pop(address, None)
-        return self._heard.pop(address, self) is None
+        return self._reported.pop(address, self) is None
 
     def pick(self, rng: Rng, count: int, but: Collection[Address]) -> list[Address]:
         """Return up to `count` addresses at random, none of those in `but`."""
-        able = [one for one in self._heard if one not in but]
+        able = [one for one in self._reported if one not in but]
         return rng.sample(able, min(count, len(able)))
 
     def newest(self, count: int = MAX_TRY) -> list[Address]:
@@ -69,18 +69,18 @@ class HostCache:
 
     def known(self) -> list[Address]:
         """Return every address, the newest first."""
-        return list(self._heard)[::-1]
+        return list(self._reported)[::-1]
 
     def __len__(self) -> int:
-        return len(self._heard)
+        return len(self._reported)
 
 
-def is_possible(address: Address) -> bool:
+def is_valid_address(address: Address) -> bool:
     """Return whether an address is a unicast IPv4 host with a valid port.
 
     Examples
     --------
-    >>> is_possible(("127.0.0.9", 6346)), is_possible(("224.0.0.1", 6346))
+    >>> is_valid_address(("127.0.0.9", 6346)), is_valid_address(("224.0.0.1", 6346))
     (True, False)
     """
     first = int(address[0].partition(".")[0])
@@ -91,7 +91,7 @@ def write_hosts(addresses: Iterable[Address]) -> str:
     return ",".join(format_address(address) for address in addresses)
 
 
-def read_hosts(text: str, most: int = MAX_TRY) -> list[Address]:
+def read_hosts(text: str, limit: int = MAX_TRY) -> list[Address]:
     """Parse the addresses in a header, skipping malformed ones.
 
     Examples
@@ -99,7 +99,7 @@ def read_hosts(text: str, most: int = MAX_TRY) -> list[Address]:
     >>> read_hosts("127.0.0.2:6347 2003-05-21T20:00Z, nonsense,127.0.0.3:99999")
     [('127.0.0.2', 6347)]
     """
-    parts = text.split(",", most)[:most] if text else ()
+    parts = text.split(",", limit)[:limit] if text else ()
     return [one for one in map(read_host, parts) if one is not None]
 
 

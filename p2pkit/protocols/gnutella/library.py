@@ -31,12 +31,12 @@ from p2pkit.protocols.gnutella.messages import (
     Result,
     Vendor,
     new_guid,
-    say,
     servent_guid,
     sha1_of,
+    vendor_message,
     write_urn,
 )
-from p2pkit.protocols.gnutella.wire import PLAIN, read_results, write_results
+from p2pkit.protocols.gnutella.wire import PLAIN_TRAILER, read_results, write_results
 from p2pkit.protocols.keywords import words as words
 
 MAX_FILES = 10_000
@@ -125,11 +125,11 @@ class Library:
         return len(self.files)
 
 
-EVERYTHING = "    "
+INDEX_QUERY = "    "
 """The index query, which lists all files; honored only from a direct neighbor."""
 
 
-class Answers:
+class Responder:
     """Answers queries from one servent's library."""
 
     def __init__(
@@ -143,7 +143,7 @@ class Answers:
         self.neighborhood = neighborhood
         self.servent = servent_guid(me)
 
-    def to(self, query: Query) -> Iterator[QueryHit]:
+    def hits_for(self, query: Query) -> Iterator[QueryHit]:
         """Yield the hits for a query, if any file matches."""
         found = self._find(query)
         for at in range(0, len(found), self.config.max_hits):
@@ -155,7 +155,7 @@ class Answers:
                 results=tuple(_result(one) for one in part),
                 servent=self.servent,
                 speed=self.config.speed_kbit,
-                trailer=PLAIN,
+                trailer=PLAIN_TRAILER,
             )
         yield from self.neighborhood.answers(query)
 
@@ -163,7 +163,7 @@ class Answers:
         if query.ext and (sha1 := sha1_of(query.ext)):
             shared = self.library.by_sha1(sha1)
             return [] if shared is None else [shared]
-        if query.text == EVERYTHING and (query.ttl, query.hops) == (1, 0):
+        if query.text == INDEX_QUERY and (query.ttl, query.hops) == (1, 0):
             return list(self.library.files.values())
         return self.library.find(query.text, self.config.max_hits)
 
@@ -179,12 +179,12 @@ def _result(one: SharedFile) -> Result:
 
 DEGREE, FILES, MORE_FILES = 3, 4, 5
 
-MAX_FILES_NEARBY = 1_000
+MAX_NEIGHBOR_FILES = 1_000
 """Maximum files remembered per neighbor."""
 
-FILES_A_MESSAGE = 100
+FILES_PER_MESSAGE = 100
 
-SETTLE_S = 0.5
+BATCH_S = 0.5
 """How long changes to links or files are batched before neighbors are notified."""
 
 
@@ -197,31 +197,31 @@ class Neighborhood:
         self.ctx, self.config = ctx, config
         self.links, self.library = links, library
         self._files: dict[Link, list[tuple[frozenset[str], Result]]] = {}
-        self._told: dict[Link, int] = {}  # the degree last sent to each neighbor
+        self._sent_degree: dict[Link, int] = {}  # the degree last sent to each neighbor
         self._has_changed = False
         self._timer: Timer | None = None
 
     def on_up(self, link: Link) -> None:
         """Record a new neighbor's degree, and send it our file list if enabled."""
-        said = link.greeting.header("x-links") or link.greeting.header("x-degree")
-        if said.isascii() and said.isdigit() and len(said) < 6:
-            link.degree = int(said)
-        if link.is_kin:
-            self._told[link] = self.config.degree
+        value = link.greeting.header("x-links") or link.greeting.header("x-degree")
+        if value.isascii() and value.isdigit() and len(value) < 6:
+            link.degree = int(value)
+        if link.is_p2pkit:
+            self._sent_degree[link] = self.config.degree
             if self.config.one_hop:
-                self._tell_files(link)
-        self._settle()
+                self._send_files(link)
+        self._schedule_update()
 
     def on_down(self, link: Link) -> None:
         self._files.pop(link, None)
-        self._told.pop(link, None)
+        self._sent_degree.pop(link, None)
         if link.is_open:
-            self._settle()
+            self._schedule_update()
 
     def on_change(self) -> None:
         if self.config.one_hop:
             self._has_changed = True
-            self._settle()
+            self._schedule_update()
 
     def on_vendor(self, link: Link, message: Vendor) -> None:
         """Handle a neighbor's vendor message; those of other vendors are ignored.
@@ -250,43 +250,43 @@ class Neighborhood:
                     address=link.peer,
                     results=tuple(found[: self.config.max_hits]),
                     servent=servent_guid(link.peer),
-                    trailer=PLAIN,
+                    trailer=PLAIN_TRAILER,
                 )
 
     def stop(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
 
-    def _settle(self) -> None:
+    def _schedule_update(self) -> None:
         if self._timer is None:
-            self._timer = self.ctx.after(SETTLE_S, self._on_settled)
+            self._timer = self.ctx.after(BATCH_S, self._send_updates)
 
-    def _on_settled(self) -> None:
+    def _send_updates(self) -> None:
         self._timer = None
         degree, has_changed = len(self.links.open()), self._has_changed
         self._has_changed = False
-        for link, told in list(self._told.items()):
-            if told != degree:
-                self._told[link] = degree
-                self._say(link, DEGREE, struct.pack("<H", min(degree, 0xFFFF)))
+        for link, sent in list(self._sent_degree.items()):
+            if sent != degree:
+                self._sent_degree[link] = degree
+                self._send(link, DEGREE, struct.pack("<H", min(degree, 0xFFFF)))
             if has_changed:
-                self._tell_files(link)
+                self._send_files(link)
 
-    def _tell_files(self, link: Link) -> None:
-        shared = list(self.library.files.values())[:MAX_FILES_NEARBY]
-        for at in range(0, len(shared) or 1, FILES_A_MESSAGE):
-            some = shared[at : at + FILES_A_MESSAGE]
+    def _send_files(self, link: Link) -> None:
+        shared = list(self.library.files.values())[:MAX_NEIGHBOR_FILES]
+        for at in range(0, len(shared) or 1, FILES_PER_MESSAGE):
+            some = shared[at : at + FILES_PER_MESSAGE]
             results = [Result(one.number, len(one.data), one.name) for one in some]
             selector = MORE_FILES if at else FILES
-            self._say(link, selector, write_results(results))
+            self._send(link, selector, write_results(results))
 
     def _on_files(self, link: Link, message: Vendor) -> None:
-        results, _ = read_results(message.data, 0, len(message.data), FILES_A_MESSAGE)
+        results, _ = read_results(message.data, 0, len(message.data), FILES_PER_MESSAGE)
         known = [] if message.selector == FILES else self._files.get(link, [])
-        if len(known) + len(results) > MAX_FILES_NEARBY:
+        if len(known) + len(results) > MAX_NEIGHBOR_FILES:
             raise RemoteProtocolError("too many files of a neighbor")
         self._files[link] = known + [(words(one.name), one) for one in results]
 
-    def _say(self, link: Link, selector: int, data: bytes) -> None:
+    def _send(self, link: Link, selector: int, data: bytes) -> None:
         guid = new_guid(self.ctx.rng)
-        self.ctx.send_stream(link.stream, say(guid, selector, data))
+        self.ctx.send_stream(link.stream, vendor_message(guid, selector, data))

@@ -37,7 +37,7 @@ from p2pkit.protocols.gnutella.wire import Greeting, Text
 
 
 class Stage(Enum):
-    """The state of a handshake; `TURNS` holds the transitions."""
+    """The state of a handshake; `TRANSITIONS` holds the transitions."""
 
     OPENED = "the stream is there, and whoever opened it is to speak"
     OFFERED = "we have said CONNECT"
@@ -94,7 +94,7 @@ class Link:
         self._deadline = timer
 
     @property
-    def is_kin(self) -> bool:
+    def is_p2pkit(self) -> bool:
         """Whether the peer is a p2pkit servent, which supports our extensions."""
         return self.greeting.header("user-agent").startswith(AGENT)
 
@@ -108,7 +108,7 @@ MAX_SILENT = 64
 """Maximum incoming streams that have sent nothing yet; `max_links` if higher."""
 
 
-REST_S = 60.0
+BACKOFF_S = 60.0
 """Back-off before redialing a third-party servent that refused a link: gtk-gnutella
 bans a host for minutes if it opens more than two connections in a minute."""
 
@@ -121,7 +121,7 @@ class Links:
         ctx: BothContext,
         config: GnutellaConfig,
         streams: Streams,
-        speech: Speech,
+        speech: HandshakePolicy,
     ) -> None:
         self.ctx, self.config, self.streams = ctx, config, streams
         self.hosts = speech.hosts
@@ -133,7 +133,7 @@ class Links:
         self._by_peer: dict[Address, dict[Address, Link]] = {}  # by peer, then stream
         self._silent: dict[Address, None] = {}  # incoming, nothing received yet
         self.dialing: dict[Address, None] = {}
-        self.resting: dict[Address, None] = {}  # peers not to redial for a while
+        self.backed_off: dict[Address, None] = {}  # peers not to redial for a while
         self.in_use: dict[Address, Link] = {}  # open links, by stream
 
     def open(self) -> Collection[Link]:
@@ -170,11 +170,11 @@ class Links:
             bye = Bye(guid=new_guid(self.ctx.rng), code=code, reason=reason)
             self.streams.send(link.stream, bye)
         self.streams.close(link.stream)
-        self._ended(link)
+        self._notify_down(link)
 
     def leave(self, link: Link) -> None:
         """Close a link that the peer has declined, and back off."""
-        self._spare(link)
+        self._avoid_if_foreign(link)
         self.close(link)
 
     def refuse(self, link: Link, reason: str) -> None:
@@ -188,7 +188,7 @@ class Links:
         self.close(link, 400, reason)
         raise RemoteProtocolError(reason)
 
-    def opened(self, link: Link) -> None:
+    def mark_open(self, link: Link) -> None:
         """Mark a link as open after a successful handshake."""
         link.stage = Stage.OPEN
         link.set_deadline(None)
@@ -205,7 +205,7 @@ class Links:
         self._by_peer.setdefault(link.peer, {})[stream] = link
         self.dialing.pop(stream, None)
         wait_s = self.config.handshake_s
-        link.set_deadline(self.ctx.after(wait_s, lambda: self._on_late(link)))
+        link.set_deadline(self.ctx.after(wait_s, lambda: self._on_timeout(link)))
         if ours:
             self.handshake.offer(link)
             return
@@ -217,13 +217,13 @@ class Links:
         """Handle a stream that closed or failed to open."""
         link = self.by_stream.get(stream)
         if link is not None:
-            self._spare(link)
+            self._avoid_if_foreign(link)
             self._forget(link)
         else:
             self.dialing.pop(stream, None)
             self.hosts.forget(stream)
             link = Link(stream, ours=True)
-        self._ended(link)
+        self._notify_down(link)
 
     def on_text(self, stream: Address, text: Text) -> None:
         """Advance a handshake, or hand the stream over if it carries HTTP."""
@@ -238,9 +238,9 @@ class Links:
             link.set_deadline(None)
             self.on_http(stream, text)
 
-    def rename(self, link: Link, peer: Address) -> None:
+    def set_peer(self, link: Link, peer: Address) -> None:
         """Record the listening address of a link's peer."""
-        self._unname(link)
+        self._unindex(link)
         link.peer, link.is_listening = peer, True
         self._by_peer.setdefault(peer, {})[link.stream] = link
 
@@ -248,34 +248,34 @@ class Links:
         for link in list(self.by_stream.values()):
             self.close(link, 200, "Leaving")
 
-    def rest(self, peer: Address) -> None:
-        """Avoid dialing a peer for `REST_S` seconds, even if it is a bootstrap peer."""
-        self.resting[peer] = None
-        self.ctx.after(REST_S, lambda: self.resting.pop(peer, None))
+    def back_off(self, peer: Address) -> None:
+        """Avoid dialing a peer for `BACKOFF_S` seconds, even if it is a bootstrap peer."""
+        self.backed_off[peer] = None
+        self.ctx.after(BACKOFF_S, lambda: self.backed_off.pop(peer, None))
 
-    def _spare(self, link: Link) -> None:
+    def _avoid_if_foreign(self, link: Link) -> None:
         """Back off from a third-party servent that has declined a link."""
-        if not link.is_kin and self.hosts.forget(link.peer):
-            self.rest(link.peer)
-            self.ctx.after(REST_S, lambda: self.hosts.add(link.peer))
+        if not link.is_p2pkit and self.hosts.forget(link.peer):
+            self.back_off(link.peer)
+            self.ctx.after(BACKOFF_S, lambda: self.hosts.add(link.peer))
 
     def _forget(self, link: Link) -> None:
         del self.by_stream[link.stream]
         self._silent.pop(link.stream, None)
-        self._unname(link)
+        self._unindex(link)
 
-    def _unname(self, link: Link) -> None:
+    def _unindex(self, link: Link) -> None:
         streams = self._by_peer[link.peer]
         del streams[link.stream]
         if not streams:
             del self._by_peer[link.peer]
 
-    def _ended(self, link: Link) -> None:
+    def _notify_down(self, link: Link) -> None:
         link.set_deadline(None)
         self.in_use.pop(link.stream, None)
         self.on_down(link)
 
-    def _on_late(self, link: Link) -> None:
+    def _on_timeout(self, link: Link) -> None:
         if self.by_stream.get(link.stream) is link and not link.is_open:
             self.leave(link)
             raise RemoteProtocolError("handshake too slow")
@@ -285,7 +285,7 @@ class Links:
 
 CONNECT, CONNECT_04 = "GNUTELLA CONNECT/0.6", "GNUTELLA CONNECT/0.4"
 OK, OK_04 = "GNUTELLA/0.6 200 OK", "GNUTELLA OK"
-BUSY, TWICE = "GNUTELLA/0.6 503 Busy", "GNUTELLA/0.6 503 Already connected"
+BUSY, DUPLICATE = "GNUTELLA/0.6 503 Busy", "GNUTELLA/0.6 503 Already connected"
 
 
 class Line(Enum):
@@ -299,10 +299,10 @@ class Line(Enum):
     NONSENSE = "anything else"
 
 
-EXACT = {one.value: one for one in (Line.OFFER_04, Line.ACCEPT_04)}
-BEGINS = Line.OFFER, Line.ACCEPT, Line.REFUSE
+EXACT_LINES = {one.value: one for one in (Line.OFFER_04, Line.ACCEPT_04)}
+PREFIX_LINES = Line.OFFER, Line.ACCEPT, Line.REFUSE
 
-TURNS: dict[tuple[Stage, Line], str] = {
+TRANSITIONS: dict[tuple[Stage, Line], str] = {
     (Stage.OPENED, Line.OFFER): "_on_offer",
     (Stage.OPENED, Line.OFFER_04): "_on_offer_04",
     (Stage.OFFERED, Line.ACCEPT): "_on_answer",
@@ -313,21 +313,21 @@ TURNS: dict[tuple[Stage, Line], str] = {
 }
 """The handler for each state and message type; anything else closes the stream."""
 
-TRIES = "x-try", "x-try-ultrapeers"
+TRY_HEADERS = "x-try", "x-try-ultrapeers"
 
-NAMES = "listen-ip", "node", "x-my-address"
+ADDRESS_HEADERS = "listen-ip", "node", "x-my-address"
 """Headers that give a servent's listening address; vendors use different ones."""
 
 
 class Handshake:
     """The handshake state machine, for all links of a servent."""
 
-    def __init__(self, links: Links, speech: Speech) -> None:
-        self.links, self.speech = links, speech
+    def __init__(self, links: Links, speech: HandshakePolicy) -> None:
+        self.links, self.policy = links, speech
 
     def offer(self, link: Link) -> None:
         link.stage = Stage.OFFERED
-        self.speech.say(link, CONNECT)
+        self.policy.send(link, CONNECT)
 
     def on_greeting(self, link: Link, greeting: Greeting) -> None:
         """Handle the peer's next handshake message.
@@ -336,62 +336,62 @@ class Handshake:
         """
         headers = *greeting.headers, *link.greeting.headers  # the latest value wins
         link.greeting = Greeting(greeting.line, headers)
-        for name in TRIES:
+        for name in TRY_HEADERS:
             for address in read_hosts(greeting.header(name)):
                 self.links.hosts.add(address)
-        step = TURNS.get((link.stage, meaning(greeting.line)))
+        step = TRANSITIONS.get((link.stage, classify(greeting.line)))
         if step is None:
             self.links.refuse(link, "out of turn")
         else:
             getattr(self, step)(link)
 
     def _on_offer(self, link: Link) -> None:
-        self._hear_name(link)
+        self._read_address(link)
         if link.greeting.header("crawler"):
             self._end(link, OK)
-        elif self._is_crossing(link):
-            self._end(link, TWICE)
-        elif line := self.speech.objection(link, self.links.count_with(link)):
+        elif self._wins_collision(link):
+            self._end(link, DUPLICATE)
+        elif line := self.policy.check_offer(link, self.links.count_with(link)):
             self._end(link, line)
         else:
             link.stage = Stage.ANSWERED
-            self.speech.say(link, OK)
+            self.policy.send(link, OK)
 
     def _on_offer_04(self, link: Link) -> None:
-        if self.speech.objection(link, self.links.count_with(link)):
+        if self.policy.check_offer(link, self.links.count_with(link)):
             self.links.close(link)  # version 0.4 has no refusal message
         else:
-            self.speech.say(link, OK_04)
+            self.policy.send(link, OK_04)
             self._on_agreed(link)
 
     def _on_answer(self, link: Link) -> None:
-        if line := self.speech.second_thoughts(link):
+        if line := self.policy.check_response(link):
             self.links.hosts.forget(link.peer)  # until a peer reports it again
-            self.links.rest(link.peer)
+            self.links.back_off(link.peer)
             self._end(link, line)
             return
-        self.speech.say(link, OK)
+        self.policy.send(link, OK)
         self._on_agreed(link)
 
     def _on_agreed(self, link: Link) -> None:
-        self.links.opened(link)
+        self.links.mark_open(link)
 
     def _on_refusal(self, link: Link) -> None:
         self.links.leave(link)  # not a protocol violation
 
     def _end(self, link: Link, line: str) -> None:
-        self.speech.say(link, line)
+        self.policy.send(link, line)
         self.links.close(link)
 
-    def _hear_name(self, link: Link) -> None:
+    def _read_address(self, link: Link) -> None:
         """Record the peer's listening port; the host is always the stream's."""
-        for name in NAMES:
+        for name in ADDRESS_HEADERS:
             listens = read_host(link.greeting.header(name))
             if listens is not None:
-                self.links.rename(link, (link.stream[0], listens[1]))
+                self.links.set_peer(link, (link.stream[0], listens[1]))
                 return
 
-    def _is_crossing(self, link: Link) -> bool:
+    def _wins_collision(self, link: Link) -> bool:
         """Return whether both sides dial simultaneously and our stream wins.
 
         Both ends keep the stream dialed by the lower address. A link that was already
@@ -403,30 +403,32 @@ class Handshake:
 
 
 @lru_cache(64)
-def meaning(line: str) -> Line:
+def classify(line: str) -> Line:
     """Classify the first line of a handshake message.
 
     Examples
     --------
-    >>> meaning("GNUTELLA/0.6 200 Welcome").name, meaning("GNUTELLA CONNECT/0.7").name
+    >>> classify("GNUTELLA/0.6 200 Welcome").name, classify("GNUTELLA CONNECT/0.7").name
     ('ACCEPT', 'OFFER')
     """
-    if line in EXACT:
-        return EXACT[line]
-    return next((one for one in BEGINS if line.startswith(one.value)), Line.NONSENSE)
+    if line in EXACT_LINES:
+        return EXACT_LINES[line]
+    return next(
+        (one for one in PREFIX_LINES if line.startswith(one.value)), Line.NONSENSE
+    )
 
 
 AGENT = "p2pkit"
 Headers = tuple[tuple[str, str], ...]
 
 
-def named(name: str, addresses: Iterable[Address]) -> Headers:
+def hosts_header(name: str, addresses: Iterable[Address]) -> Headers:
     """Return a header that lists addresses, or no header if there are none."""
     text = write_hosts(addresses)
     return ((name, text),) if text else ()
 
 
-class Speech:
+class HandshakePolicy:
     """The handshake policy: which links to accept, and which headers to send.
 
     `ctx`, `config` and `hosts` are the node's driver, settings and host cache. `links`
@@ -442,7 +444,7 @@ class Speech:
     ) -> None:
         self.ctx, self.config, self.hosts, self.links = ctx, config, hosts, links
 
-    def about(self, link: Link) -> Headers:
+    def capabilities(self, link: Link) -> Headers:
         """Return the headers that advertise this servent's capabilities."""
         hops = str(min(self.config.ttl, MAX_TTL))
         return (
@@ -455,7 +457,7 @@ class Speech:
         """Return the degree that we advertise."""
         return self.config.degree
 
-    def objection(self, link: Link, streams: int) -> str:
+    def check_offer(self, link: Link, streams: int) -> str:
         """Return the status line that rejects a connection, or "" to accept it.
 
         The peer's headers are in `link.greeting`. `streams` is the number of open and
@@ -463,22 +465,22 @@ class Speech:
         """
         return BUSY if streams > self.config.max_links else ""
 
-    def second_thoughts(self, link: Link) -> str:
+    def check_response(self, link: Link) -> str:
         """Return the status line that rejects a peer's response, or "" to accept."""
         return ""
 
-    def conclusion(self, link: Link) -> Headers:
+    def final_headers(self, link: Link) -> Headers:
         """Return the headers for the third step of the handshake."""
         return ()
 
-    def tries(self, link: Link) -> Headers:
-        return named("x-try", (x for x in self.hosts.newest() if x != link.peer))
+    def try_headers(self, link: Link) -> Headers:
+        return hosts_header("x-try", (x for x in self.hosts.newest() if x != link.peer))
 
-    def crawled(self) -> Headers:
+    def crawler_headers(self) -> Headers:
         """Return the headers that list our peers, for a crawler."""
-        return named("peers", (x.peer for x in self.links() if x.is_listening))
+        return hosts_header("peers", (x.peer for x in self.links() if x.is_listening))
 
-    def say(self, link: Link, line: str) -> None:
+    def send(self, link: Link, line: str) -> None:
         self.ctx.send_stream(link.stream, Greeting(line, self._headers(link, line)))
 
     def _headers(self, link: Link, line: str) -> Headers:
@@ -487,18 +489,18 @@ class Speech:
         me = format_address(self.ctx.me.address)
         where = ("listen-ip", me), ("remote-ip", link.stream[0])
         if line == CONNECT:
-            return *self.about(link), *where
+            return *self.capabilities(link), *where
         if link.stage is Stage.OFFERED:  # the third step does not repeat the first
-            return self.conclusion(link)
+            return self.final_headers(link)
         if link.greeting.header("crawler"):
-            return ("user-agent", AGENT), *where, *self.crawled()
-        return *self.about(link), *where, *self.tries(link)
+            return ("user-agent", AGENT), *where, *self.crawler_headers()
+        return *self.capabilities(link), *where, *self.try_headers(link)
 
 
 # Streams: which component of a servent owns each stream, from dial to close.
 
 
-class User(Protocol):
+class StreamOwner(Protocol):
     """A component of the servent that owns streams."""
 
     def on_open(self, stream: Address, ours: bool) -> None:
@@ -522,18 +524,20 @@ class Streams:
 
     def __init__(self, ctx: BothContext, max_per_host: int) -> None:
         self.ctx, self.max_per_host = ctx, max_per_host
-        self.newcomers: User  # set by the node: the first owner of incoming streams
-        self._users: dict[Address, User] = {}
-        self._dialing: dict[Address, User] = {}
+        self.acceptor: (
+            StreamOwner  # set by the node: the first owner of incoming streams
+        )
+        self._owners: dict[Address, StreamOwner] = {}
+        self._dialing: dict[Address, StreamOwner] = {}
         self._closing: set[Address] = set()  # outgoing streams that are still closing
-        self._guests: set[Address] = set()  # incoming streams
+        self._incoming: set[Address] = set()  # incoming streams
         self._by_host: dict[str, int] = {}  # their number per host
 
     def __contains__(self, to: Address) -> bool:
         """Return whether a stream to an address is open or being dialed."""
-        return to in self._users or to in self._dialing
+        return to in self._owners or to in self._dialing
 
-    def dial(self, to: Address, user: User) -> bool:
+    def dial(self, to: Address, user: StreamOwner) -> bool:
         """Open a stream; return False if one exists or the address is our own."""
         if to in self or to == self.ctx.me.address:
             return False
@@ -542,17 +546,17 @@ class Streams:
             self.ctx.connect(to)
         return True
 
-    def give(self, stream: Address, user: User) -> None:
+    def transfer(self, stream: Address, user: StreamOwner) -> None:
         """Transfer a stream to another component."""
-        self._users[stream] = user
+        self._owners[stream] = user
 
     def send(self, stream: Address, message: Any) -> None:
         self.ctx.send_stream(stream, message)
 
     def close(self, stream: Address) -> None:
         """Close a stream after flushing it, without notifying its owner."""
-        if self._users.pop(stream, None) is not None:
-            if not self._forget_guest(stream):
+        if self._owners.pop(stream, None) is not None:
+            if not self._forget_incoming(stream):
                 self._closing.add(stream)
             self.ctx.close(stream)
 
@@ -562,16 +566,16 @@ class Streams:
         Raises `RemoteProtocolError` if its host already has too many streams.
         """
         user = self._dialing.pop(stream, None)
-        self._users[stream] = user or self.newcomers
+        self._owners[stream] = user or self.acceptor
         if user is not None:
             user.on_open(stream, True)
             return
-        self._guests.add(stream)
+        self._incoming.add(stream)
         self._by_host[stream[0]] = self._by_host.get(stream[0], 0) + 1
         if self._by_host[stream[0]] > self.max_per_host:
             self.close(stream)
             raise RemoteProtocolError("too many streams from one host")
-        self.newcomers.on_open(stream, False)
+        self.acceptor.on_open(stream, False)
 
     def on_closed(self, stream: Address) -> None:
         if stream in self._closing:
@@ -579,24 +583,24 @@ class Streams:
             if stream in self._dialing:
                 self.ctx.connect(stream)
             return
-        self._forget_guest(stream)
-        user = self._users.pop(stream, None) or self._dialing.pop(stream, None)
+        self._forget_incoming(stream)
+        user = self._owners.pop(stream, None) or self._dialing.pop(stream, None)
         if user is not None:
             user.on_close(stream)
 
     def on_text(self, stream: Address, text: Text) -> None:
-        user = self._users.get(stream)
+        user = self._owners.get(stream)
         if user is not None:  # otherwise it was in flight when we closed
             user.on_text(stream, text)
 
     def stop(self) -> None:
-        for stream in list(self._users):
+        for stream in list(self._owners):
             self.close(stream)
 
-    def _forget_guest(self, stream: Address) -> bool:
-        if stream not in self._guests:
+    def _forget_incoming(self, stream: Address) -> bool:
+        if stream not in self._incoming:
             return False
-        self._guests.remove(stream)
+        self._incoming.remove(stream)
         self._by_host[stream[0]] -= 1
         if not self._by_host[stream[0]]:
             del self._by_host[stream[0]]

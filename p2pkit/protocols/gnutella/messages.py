@@ -38,7 +38,7 @@ from p2pkit.protocols.gnutella.query_table import BITS, INFINITY
 # possible; decompression bombs are rejected.
 # Source: J. Thomas, "Gnutella Generic Extension Protocol (GGEP)", 2002.
 
-MAGIC = 0xC3
+GGEP_MAGIC = 0xC3
 
 MAX_EXTENSIONS = 64
 """Maximum extensions per block; real servents send fewer than ten."""
@@ -50,7 +50,7 @@ MAX_DATA_BYTES = (1 << 18) - 1
 
 _LAST, _COBS, _DEFLATE, _NAME = 0x80, 0x40, 0x20, 0x0F
 
-_END, _MORE, _SIX = 0x40, 0x80, 0x3F
+_END, _MORE, _SIX_BITS = 0x40, 0x80, 0x3F
 
 
 def write_ggep(extensions: Mapping[str, bytes]) -> bytes:
@@ -64,7 +64,7 @@ def write_ggep(extensions: Mapping[str, bytes]) -> bytes:
     >>> write_ggep({"VC": b"P2PK5"}).hex(" ")
     'c3 82 56 43 45 50 32 50 4b 35'
     """
-    block = bytearray([MAGIC])
+    block = bytearray([GGEP_MAGIC])
     for number, (name, data) in enumerate(extensions.items(), 1):
         is_packed = 0 in data
         packed = pack_cobs(data) if is_packed else data
@@ -72,7 +72,7 @@ def write_ggep(extensions: Mapping[str, bytes]) -> bytes:
         if not (name.isascii() and 1 <= len(name) <= _NAME and "\0" not in name):
             reason = f"{brief(name)} names no extension: give 1 to 15 ASCII characters"
             raise LocalProtocolError(reason)
-        block += bytes([flags]) + name.encode() + _length(len(packed)) + packed
+        block += bytes([flags]) + name.encode() + _write_length(len(packed)) + packed
     return bytes(block) if extensions else b""
 
 
@@ -83,9 +83,9 @@ def read_ggep(data: bytes) -> tuple[dict[str, bytes], bytes]:
     `RemoteProtocolError` if there are too many or they inflate beyond the limit.
     """
     found: dict[str, bytes] = {}
-    if not data or data[0] != MAGIC:
+    if not data or data[0] != GGEP_MAGIC:
         return found, data
-    at, room_bytes, flags = 1, MAX_INFLATED_BYTES, 0
+    at, left_bytes, flags = 1, MAX_INFLATED_BYTES, 0
     try:
         while not flags & _LAST:
             if len(found) >= MAX_EXTENSIONS:
@@ -101,36 +101,36 @@ def read_ggep(data: bytes) -> tuple[dict[str, bytes], bytes]:
             if flags & _COBS:
                 value = unpack_cobs(value)
             if flags & _DEFLATE:
-                value = _inflate(value, room_bytes)
-                room_bytes -= len(value)
+                value = _inflate(value, left_bytes)
+                left_bytes -= len(value)
             found[name] = value
     except (IndexError, ValueError, zlib.error):
         return found, b""
     return found, data[at:]
 
 
-def _inflate(data: bytes, most_bytes: int) -> bytes:
+def _inflate(data: bytes, max_bytes: int) -> bytes:
     inflater = zlib.decompressobj()
-    inflated = inflater.decompress(data, most_bytes + 1)
-    if len(inflated) > most_bytes:
+    inflated = inflater.decompress(data, max_bytes + 1)
+    if len(inflated) > max_bytes:
         raise RemoteProtocolError("ggep bomb")
     return inflated
 
 
-def _length(length: int) -> bytes:
+def _write_length(length: int) -> bytes:
     if length > MAX_DATA_BYTES:
         reason = f"an extension has at most {MAX_DATA_BYTES:,} bytes, not {length:,}"
         raise LocalProtocolError(reason)
-    sixes = [length & _SIX | _END]
+    sixes = [length & _SIX_BITS | _END]
     while length := length >> 6:
-        sixes.insert(0, length & _SIX | _MORE)
+        sixes.insert(0, length & _SIX_BITS | _MORE)
     return bytes(sixes)
 
 
 def _read_length(data: bytes, at: int) -> tuple[int, int]:
     length = 0
     for end in range(at, at + 3):
-        length = length << 6 | data[end] & _SIX
+        length = length << 6 | data[end] & _SIX_BITS
         if data[end] & _END:
             return end + 1, length
     message = "no end of a length"
@@ -144,7 +144,7 @@ def _read_length(data: bytes, at: int) -> tuple[int, int]:
 # be a GGEP block, which can itself contain 0x1c.
 # Source: G. Mohr, "Hash/URN Gnutella Extensions (HUGE) v0.93", 2002.
 
-PREFIX = b"urn:sha1:"
+URN_PREFIX = b"urn:sha1:"
 
 SHA1_BYTES = 20
 
@@ -160,15 +160,15 @@ def write_urn(sha1: bytes) -> bytes:
     >>> write_urn(bytes(20))
     b'urn:sha1:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA'
     """
-    return PREFIX + b32encode(sha1)
+    return URN_PREFIX + b32encode(sha1)
 
 
 def read_urn(text: bytes) -> bytes | None:
     """Return the SHA-1 in a URN, ignoring case; None if it is not a SHA-1 URN."""
-    if text[: len(PREFIX)].lower() != PREFIX:
+    if text[: len(URN_PREFIX)].lower() != URN_PREFIX:
         return None
     try:
-        sha1 = b32decode(text[len(PREFIX) : len(PREFIX) + 32].upper())
+        sha1 = b32decode(text[len(URN_PREFIX) : len(URN_PREFIX) + 32].upper())
     except (Error, ValueError):
         return None
     return sha1 if len(sha1) == SHA1_BYTES else None
@@ -185,7 +185,7 @@ def read_parts(field: bytes) -> tuple[list[bytes], dict[str, bytes]]:
         field = field.lstrip(b"\x1c")
         if not field or field[0] == 0:
             break
-        if field[0] == MAGIC:
+        if field[0] == GGEP_MAGIC:
             found, field = read_ggep(field)
             named |= found
         else:
@@ -375,16 +375,16 @@ GUID_BYTES = 16
 
 
 def new_guid(rng: Rng) -> bytes:
-    return _marked(rng.randbytes(GUID_BYTES))
+    return _mark_guid(rng.randbytes(GUID_BYTES))
 
 
 @lru_cache(1 << 14)  # observers of the overlay need each neighbor's id
 def servent_guid(address: Address) -> bytes:
     """Return a servent's GUID, which is derived from its address."""
-    return _marked(sha1(format_address(address).encode()).digest()[:GUID_BYTES])
+    return _mark_guid(sha1(format_address(address).encode()).digest()[:GUID_BYTES])
 
 
-def _marked(guid: bytes) -> bytes:
+def _mark_guid(guid: bytes) -> bytes:
     """Set byte 8 to ff and byte 15 to 0, as servents after version 0.4 do."""
     return guid[:8] + b"\xff" + guid[9:15] + b"\0"
 
@@ -393,7 +393,7 @@ VENDOR = b"P2PK"
 """The vendor code of p2pkit servents."""
 
 
-def say(guid: bytes, selector: int, data: bytes) -> Vendor:
+def vendor_message(guid: bytes, selector: int, data: bytes) -> Vendor:
     """Build a p2pkit vendor message."""
     return Vendor(guid=guid, vendor=VENDOR, selector=selector, version=1, data=data)
 
@@ -406,14 +406,14 @@ MAX_CLAIMED_TTL = 15
 D = TypeVar("D", bound=Descriptor)
 
 
-def travelled(message: D) -> D:
+def forwarded(message: D) -> D:
     """Return a message as forwarded: its TTL decremented and its hops incremented."""
     return msgspec.structs.replace(
         message, ttl=max(message.ttl - 1, 0), hops=message.hops + 1
     )
 
 
-def within(message: D, most: int) -> D:
+def clamp_ttl(message: D, most: int) -> D:
     """Return a message with its TTL clamped so that TTL plus hops is at most `most`.
 
     Raises `RemoteProtocolError` if it is beyond that limit or its TTL is implausible.

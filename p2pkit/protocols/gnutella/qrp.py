@@ -13,7 +13,7 @@ from __future__ import annotations
 MULTIPLIER = 0x4F1BBCDC
 """2**32 times (sqrt(5) - 1) / 4: the golden-ratio constant of the QRP hash."""
 
-WORDS_ENOUGH = 2, 3
+MATCH_FRACTION = 2, 3
 """The fraction of words that must match in a query of three or more, since servents
 omit short or frequent words. This is common practice; the paper requires all."""
 
@@ -47,5 +47,5 @@ def words_needed(words: int) -> int:
     >>> [words_needed(words) for words in (1, 2, 3, 4, 6)]
     [1, 2, 2, 3, 4]
     """
-    part, whole = WORDS_ENOUGH
+    part, whole = MATCH_FRACTION
     return words if words < whole else -(-words * part // whole)

@@ -24,7 +24,7 @@ MIN_BITS, MAX_BITS = 3, 20
 INFINITY = 7
 """The value of an empty slot in our tables; a filled slot has 1."""
 
-_CHANGED = re.compile(rb"[^\0]", re.DOTALL)
+_NONZERO = re.compile(rb"[^\0]", re.DOTALL)
 
 
 class QueryTable:
@@ -64,7 +64,7 @@ class QueryTable:
     def merge(self, other: QueryTable) -> None:
         """Fill all slots that another table has filled, whatever its size."""
         if other.bits == self.bits:
-            both = _number(self._filled) | _number(other._filled)
+            both = _to_int(self._filled) | _to_int(other._filled)
             self._filled[:] = both.to_bytes(len(self._filled), "little")
             return
         spread = max(self.bits - other.bits, 0)
@@ -76,7 +76,7 @@ class QueryTable:
     def slots(self) -> list[int]:
         return [
             match.start() * 8 + bit
-            for match in _CHANGED.finditer(self._filled)
+            for match in _NONZERO.finditer(self._filled)
             for bit in range(8)
             if match[0][0] >> bit & 1
         ]
@@ -86,11 +86,11 @@ class QueryTable:
 
         The patch is empty if nothing has changed.
         """
-        changed = _number(self._filled) ^ _number(before._filled)
+        changed = _to_int(self._filled) ^ _to_int(before._filled)
         if not changed:
             return b""
         patch = bytearray((1 << self.bits) // 2)
-        for match in _CHANGED.finditer(changed.to_bytes(len(self._filled), "little")):
+        for match in _NONZERO.finditer(changed.to_bytes(len(self._filled), "little")):
             for bit in range(8):
                 if match[0][0] >> bit & 1:
                     slot = match.start() * 8 + bit
@@ -113,7 +113,7 @@ class QueryTable:
             raise RemoteProtocolError("entries of other bits")
         if len(patch) * 8 > entry_bits << self.bits:
             raise RemoteProtocolError("patch beyond its table")
-        for match in _CHANGED.finditer(patch):
+        for match in _NONZERO.finditer(patch):
             at, byte = match.start(), match[0][0]
             if entry_bits == 8:
                 self._change(at, byte & 0x80)
@@ -128,7 +128,7 @@ class QueryTable:
         return copy
 
     def __len__(self) -> int:
-        return _number(self._filled).bit_count()
+        return _to_int(self._filled).bit_count()
 
     def _has(self, slot: int) -> bool:
         return bool(self._filled[slot >> 3] >> (slot & 7) & 1)
@@ -140,5 +140,5 @@ class QueryTable:
             self._filled[slot >> 3] &= ~(1 << (slot & 7))
 
 
-def _number(data: bytes | bytearray) -> int:
+def _to_int(data: bytes | bytearray) -> int:
     return int.from_bytes(data, "little")

@@ -35,7 +35,7 @@ class QueryTables:
     ) -> None:
         self.ctx, self.table_s = ctx, table_s
         self.library, self.election = library, election
-        self._theirs: dict[Link, IncomingTable] = {}
+        self._received: dict[Link, IncomingTable] = {}
         self._sent: dict[Link, QueryTable] = {}
         self._timer: Timer | None = None
 
@@ -44,30 +44,30 @@ class QueryTables:
         if link.role == ULTRAPEER and link.has_table:
             self.ctx.send_stream(link.stream, RouteReset(guid=new_guid(self.ctx.rng)))
             self._sent[link] = QueryTable()
-            self._update(link, self._own())
+            self._update(link, self._build_table())
 
     def on_down(self, link: Link) -> None:
         """Forget a peer's table; if it was a leaf, ours has changed."""
         self._sent.pop(link, None)
-        if self._theirs.pop(link, None) is not None:
+        if self._received.pop(link, None) is not None:
             self.on_change()
 
     def on_reset(self, link: Link, message: RouteReset) -> None:
-        self._theirs.setdefault(link, IncomingTable()).on_reset(message)
+        self._received.setdefault(link, IncomingTable()).on_reset(message)
 
     def on_patch(self, link: Link, message: RoutePatch) -> None:
-        incoming = self._theirs.setdefault(link, IncomingTable())
+        incoming = self._received.setdefault(link, IncomingTable())
         if incoming.on_patch(message) and link.role == LEAF:
             self.on_change()
 
     def on_change(self) -> None:
         """Schedule a batched update, because our table may have changed."""
         if self._timer is None:
-            self._timer = self.ctx.after(self.table_s, self._on_settled)
+            self._timer = self.ctx.after(self.table_s, self._send_updates)
 
     def may_have(self, link: Link, words: Collection[str]) -> bool:
         """Whether a peer, or a leaf of it, may have a file with these words."""
-        incoming = self._theirs.get(link)
+        incoming = self._received.get(link)
         if incoming is None or incoming.table is None:
             # A peer that supports QRP matches nothing until its table arrives.
             return not link.has_table
@@ -77,18 +77,18 @@ class QueryTables:
         if self._timer is not None:
             self._timer.cancel()
 
-    def _own(self) -> QueryTable:
+    def _build_table(self) -> QueryTable:
         table = QueryTable()
         table.fill(self.library.words)
         if self.election.is_ultrapeer:
-            for link, incoming in self._theirs.items():
+            for link, incoming in self._received.items():
                 if link.role == LEAF and incoming.table is not None:
                     table.merge(incoming.table)
         return table
 
-    def _on_settled(self) -> None:
+    def _send_updates(self) -> None:
         self._timer = None
-        own = self._own()
+        own = self._build_table()
         for link in list(self._sent):
             self._update(link, own)
 
@@ -129,32 +129,32 @@ class IncomingTable:
             self._pieces, self._shape = [], shape
         if table is None or message.number != len(self._pieces) + 1:
             raise RemoteProtocolError("patch out of order")
-        most_bytes = 1 << table.bits  # 8 bits for each slot, and deflate adds little
-        if shape != self._shape or sum(map(len, self._pieces)) > most_bytes:
-            self._forget("patch of several kinds")
+        max_bytes = 1 << table.bits  # 8 bits for each slot, and deflate adds little
+        if shape != self._shape or sum(map(len, self._pieces)) > max_bytes:
+            self._reject("patch of several kinds")
         self._pieces.append(message.data)
         if message.number < message.pieces:
             return False
         patch, self._pieces = b"".join(self._pieces), []
         if message.packing == DEFLATED:
-            patch = _inflate(patch, most_bytes)
+            patch = _inflate(patch, max_bytes)
         elif message.packing != PLAIN_PATCH:
-            self._forget("unknown packing")
+            self._reject("unknown packing")
         table.apply(patch, message.entry_bits)
         return True
 
-    def _forget(self, reason: str) -> None:
+    def _reject(self, reason: str) -> None:
         self._pieces = []
         raise RemoteProtocolError(reason)
 
 
-def _inflate(data: bytes, most_bytes: int) -> bytes:
+def _inflate(data: bytes, max_bytes: int) -> bytes:
     inflater = zlib.decompressobj()
     try:
-        inflated = inflater.decompress(data, most_bytes + 1)
+        inflated = inflater.decompress(data, max_bytes + 1)
     except zlib.error as error:
         raise RemoteProtocolError("unreadable patch") from error
-    if len(inflated) > most_bytes or not inflater.eof:
+    if len(inflated) > max_bytes or not inflater.eof:
         raise RemoteProtocolError("patch beyond its table")
     return inflated
 

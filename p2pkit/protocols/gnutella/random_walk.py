@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from p2pkit.protocols.gnutella.router import Router, Search
 
 Steps = Annotated[int, Meta(ge=1, le=1_000_000)]
-Often = Annotated[int, Meta(ge=1, le=64)]
+CheckInterval = Annotated[int, Meta(ge=1, le=64)]
 """Steps between checks; bounded, or one message could trigger very many."""
 
 Bias = Annotated[float, Meta(ge=0.0, le=16.0)]
@@ -45,7 +45,7 @@ class Walker(Course, frozen=True):
     number: Annotated[int, Meta(ge=0, le=1023)]
     steps: Steps  # links crossed, including the current one
     most: Steps  # maximum steps
-    check_every: Often  # steps between checks with the originator
+    check_every: CheckInterval  # steps between checks with the originator
     bias: Bias  # see `RandomWalk`
 
     def relay(self, router: Router, link: Link, query: Query, is_news: bool) -> None:
@@ -59,11 +59,11 @@ class Walker(Course, frozen=True):
 
     def step(self, router: Router, link: Link, query: Query) -> None:
         """Move to a random neighbor, going back only from a dead end."""
-        ahead = router.onward(query, link) or [link]
+        ahead = router.next_links(query, link) or [link]
         course = msgspec.structs.replace(self, steps=self.steps + 1)
         ext = router.courses.write(course)
         onward = msgspec.structs.replace(query, ttl=1, hops=0, ext=ext)
-        router.send([choose(router, ahead, self.bias)], onward)
+        router.send([choose_link(router, ahead, self.bias)], onward)
 
     def crossed(self, query: Query) -> int:
         return self.steps
@@ -79,7 +79,7 @@ class RandomWalk(Rule, frozen=True, kw_only=True):
     # The number of walkers; each starts at an independently chosen neighbor
     walkers: Annotated[int, Meta(ge=1, le=1024)] = 16
     most: Steps = 1024  # maximum steps per walker
-    check_every: Often = 4  # steps between checks (4 in the paper)
+    check_every: CheckInterval = 4  # steps between checks (4 in the paper)
     # A neighbor is chosen in proportion to its degree to this power: 0 is uniform, 1
     # favors high degrees, and 16 nearly always picks the highest
     bias: Bias = 0.0
@@ -88,18 +88,18 @@ class RandomWalk(Rule, frozen=True, kw_only=True):
     def begin(self, router: Router, search: Search) -> None:
         """Send each walker to its first neighbor."""
         home = router.ctx.me.address
-        first = router.make(search, 1)
-        neighbors = router.onward(first)
+        first = router.new_query(search, 1)
+        neighbors = router.next_links(first)
         for number in range(self.walkers if neighbors else 0):
             walker = Walker(home, number, 1, self.most, self.check_every, self.bias)
             query = msgspec.structs.replace(first, ext=router.courses.write(walker))
-            router.send([choose(router, neighbors, self.bias)], query)
+            router.send([choose_link(router, neighbors, self.bias)], query)
 
     def lasts_s(self, config: GnutellaConfig) -> float:
         return self.walk_s
 
 
-def choose(router: Router, links: list[Link], bias: float) -> Link:
+def choose_link(router: Router, links: list[Link], bias: float) -> Link:
     """Return a random link, weighted by the peer's degree to the power `bias`."""
     if not bias:
         return router.ctx.rng.choice(links)

@@ -30,9 +30,9 @@ from p2pkit.protocols.gnutella.messages import (
     Hit,
     Query,
     QueryHit,
+    forwarded,
     new_guid,
     sha1_of,
-    travelled,
 )
 from p2pkit.protocols.gnutella.random_walk import RandomWalk
 from p2pkit.protocols.gnutella.rules import Checks, Course, Courses, Rule
@@ -58,26 +58,28 @@ class Router:
         self.ctx, self.config = ctx, config
         self.links, self.answer, self.courses = links, answer, courses
         # The reverse path: each query's incoming stream, or None for our own.
-        self.came_by: Recent[bytes, Address | None] = Recent(config.max_routes)
-        self._far: Recent[bytes, None] = Recent(config.max_routes)
+        self.reverse_path: Recent[bytes, Address | None] = Recent(config.max_routes)
+        self._beyond_ttl: Recent[bytes, None] = Recent(config.max_routes)
         self.asked: dict[bytes, Search] = {}
         # The stream on which each servent's hits arrive, for routing a Push.
         self.servents: Recent[bytes, Address] = Recent(config.max_routes)
         self.checks = Checks(ctx, config.check_s, self.asked)
         self.duplicates = 0
 
-    def make(self, search: Search, ttl: int, course: Course | None = None) -> Query:
+    def new_query(
+        self, search: Search, ttl: int, course: Course | None = None
+    ) -> Query:
         """Create and register a query for a search, without sending it."""
         course = course or self.courses.plain
         ext, ttl = self.courses.write(course), min(ttl, self.config.max_ttl)
         query = Query(guid=new_guid(self.ctx.rng), ttl=ttl, text=search.text, ext=ext)
         search.queries.append(query.guid)
         self.asked[query.guid] = search
-        self.came_by.put(query.guid, None)
+        self.reverse_path.put(query.guid, None)
         self.ctx.emit(QueryHeard(query.guid, None, 0))
         return query
 
-    def onward(self, query: Query, came_by: Link | None = None) -> list[Link]:
+    def next_links(self, query: Query, came_by: Link | None = None) -> list[Link]:
         """Return the links to forward a query on: all but the incoming one."""
         return [link for link in self.links() if link is not came_by]
 
@@ -93,17 +95,17 @@ class Router:
     def on_query(self, link: Link, query: Query) -> None:
         """Answer a query if it is new, and forward it according to its `Course`."""
         course = self.course_of(link, query)
-        is_news = query.guid not in self.came_by
-        if is_news:
-            self.came_by.put(query.guid, link.stream)
+        is_new = query.guid not in self.reverse_path
+        if is_new:
+            self.reverse_path.put(query.guid, link.stream)
             if course.is_far:
-                self._far.put(query.guid, None)
+                self._beyond_ttl.put(query.guid, None)
             event = QueryHeard(query.guid, link.peer, course.crossed(query))
             self.ctx.emit(event)
             self._answer(link, query, course)
         else:
             self.duplicates += 1  # not a violation: the overlay has cycles
-        course.relay(self, link, query, is_news)
+        course.relay(self, link, query, is_new)
 
     def course_of(self, link: Link, query: Query) -> Course:
         """Return the forwarding rule for a query that arrived on `link`."""
@@ -114,21 +116,21 @@ class Router:
 
         Raises `RemoteProtocolError` if no query with its GUID is known.
         """
-        if hit.guid not in self.came_by:
+        if hit.guid not in self.reverse_path:
             raise RemoteProtocolError("hit for no question")
         self.servents.put(hit.servent, link.stream)
         self.ctx.emit(HitRouted(hit.guid, link.peer, hit.hops + 1))
-        back = self.came_by[hit.guid]
+        back = self.reverse_path[hit.guid]
         if back is None:
             search = self.asked.get(hit.guid)
             if search is not None:
                 hops = read_steps(hit.trailer) or hit.hops + 1
                 search.on_hit(self.ctx.now(), hit, hops)
-        elif hit.guid in self._far:
+        elif hit.guid in self._beyond_ttl:
             hops = min(hit.hops + 1, self.config.max_ttl - 1)
             self.ctx.send_stream(back, msgspec.structs.replace(hit, ttl=1, hops=hops))
         elif hit.ttl > 1:
-            self.ctx.send_stream(back, travelled(hit))
+            self.ctx.send_stream(back, forwarded(hit))
 
     def _answer(self, link: Link, query: Query, course: Course) -> None:
         for hit in self.answer(query):
@@ -198,7 +200,7 @@ class Searches:
         self, ctx: BothContext, config: GnutellaConfig, router: Router
     ) -> None:
         self.ctx, self.config, self.router = ctx, config, router
-        self._begun = 0
+        self._started = 0
         self._timers: dict[Search, Timer] = {}
 
     def begin(self, text: str, rule: Rule, want: int) -> Search:
@@ -209,8 +211,8 @@ class Searches:
         if len(text.encode()) > MAX_TEXT_BYTES or "\0" in text:
             reason = f"a question has up to {MAX_TEXT_BYTES} bytes and no zero among "
             raise LocalProtocolError(reason + "them: search for fewer words")
-        self._begun += 1
-        search = Search(self.ctx.now(), self._begun, text, want)
+        self._started += 1
+        search = Search(self.ctx.now(), self._started, text, want)
         lasts_s = rule.lasts_s(self.config)
         self._timers[search] = self.ctx.after(lasts_s, search.end)
 

@@ -25,7 +25,13 @@ from p2pkit.core import (
     Settings,
     Timer,
 )
-from p2pkit.protocols.gnutella.messages import MAGIC, Vendor, read_ggep, say, write_ggep
+from p2pkit.protocols.gnutella.messages import (
+    GGEP_MAGIC,
+    Vendor,
+    read_ggep,
+    vendor_message,
+    write_ggep,
+)
 
 if TYPE_CHECKING:
     from p2pkit.protocols.gnutella.config import GnutellaConfig
@@ -110,7 +116,7 @@ class Courses:
         RemoteProtocolError
             If the extension is malformed.
         """
-        at = query.ext.find(MAGIC)
+        at = query.ext.find(GGEP_MAGIC)
         if at < 0:
             return self.plain
         data = read_ggep(query.ext[at:])[0].get(EXTENSION)
@@ -135,14 +141,14 @@ class Courses:
 # that is asked about an unknown search says no, so naming another node as the
 # originator gains an attacker nothing. Read first: ``random_walk.py``.
 
-MAY_I_GO_ON, GO_ON_OR_END = 1, 2
+CHECK_REQUEST, CHECK_REPLY = 1, 2
 
-ASKED, ANSWERED = struct.Struct("<H"), struct.Struct("<H?")
+REQUEST_FORMAT, REPLY_FORMAT = struct.Struct("<H"), struct.Struct("<H?")
 
 MAX_WAITING = 4096
 """Maximum walkers awaiting a reply; beyond it the oldest is dropped."""
 
-TRIES = 2
+MAX_TRIES = 2
 """Maximum attempts per check, since datagrams may be lost."""
 
 
@@ -150,7 +156,7 @@ class Check:
     """A walker's pending check with its originator."""
 
     def __init__(self, home: Address, go_on: Callable[[], None]) -> None:
-        self.home, self.go_on = home, go_on
+        self.home, self.resume = home, go_on
         self.tries = 0
         self.timer: Timer | None = None
 
@@ -177,7 +183,7 @@ class Checks:
         key = (guid, walker.number)
         if key not in self._waiting:
             self._waiting.put(key, Check(walker.home, go_on))
-            self._try(key)
+            self._send_check(key)
 
     def on_vendor(self, sender: Address, message: Vendor) -> None:
         """Handle a walker's check request, or the reply to one of ours.
@@ -185,12 +191,14 @@ class Checks:
         Raises `RemoteProtocolError` if it is malformed or unsolicited.
         """
         try:
-            if message.selector == MAY_I_GO_ON:
-                (number,) = ASKED.unpack(message.data)
-                data = ANSWERED.pack(number, self._is_wanted(message.guid))
-                self.ctx.send(sender, say(message.guid, GO_ON_OR_END, data))
-            elif message.selector == GO_ON_OR_END:
-                self._on_answer(sender, message.guid, *ANSWERED.unpack(message.data))
+            if message.selector == CHECK_REQUEST:
+                (number,) = REQUEST_FORMAT.unpack(message.data)
+                data = REPLY_FORMAT.pack(number, self._is_wanted(message.guid))
+                self.ctx.send(sender, vendor_message(message.guid, CHECK_REPLY, data))
+            elif message.selector == CHECK_REPLY:
+                self._on_answer(
+                    sender, message.guid, *REPLY_FORMAT.unpack(message.data)
+                )
         except struct.error as error:
             raise RemoteProtocolError("malformed payload") from error
 
@@ -210,19 +218,19 @@ class Checks:
         if check.timer is not None:
             check.timer.cancel()
         if goes_on:
-            check.go_on()
+            check.resume()
 
-    def _try(self, key: tuple[bytes, int]) -> None:
+    def _send_check(self, key: tuple[bytes, int]) -> None:
         check = self._waiting.get(key)
         if check is None:
             return
-        if check.tries == TRIES:
+        if check.tries == MAX_TRIES:
             del self._waiting[key]
             return
         check.tries += 1
-        check.timer = self.ctx.after(self.check_s, lambda: self._try(key))
-        data = ASKED.pack(key[1])
-        self.ctx.send(check.home, say(key[0], MAY_I_GO_ON, data))
+        check.timer = self.ctx.after(self.check_s, lambda: self._send_check(key))
+        data = REQUEST_FORMAT.pack(key[1])
+        self.ctx.send(check.home, vendor_message(key[0], CHECK_REQUEST, data))
 
     def _is_wanted(self, guid: bytes) -> bool:
         search = self.asked.get(guid)

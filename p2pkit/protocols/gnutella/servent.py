@@ -29,13 +29,20 @@ from p2pkit.protocols.gnutella.config import GnutellaConfig
 from p2pkit.protocols.gnutella.files import Downloads, Pushes, Uploads
 from p2pkit.protocols.gnutella.flooding import Coin, Everybody
 from p2pkit.protocols.gnutella.host_cache import HostCache, read_hosts
-from p2pkit.protocols.gnutella.library import Answers, Library, Neighborhood
-from p2pkit.protocols.gnutella.links import AGENT, CONNECT, Link, Links, Speech, Streams
-from p2pkit.protocols.gnutella.messages import Hit, servent_guid, within
+from p2pkit.protocols.gnutella.library import Library, Neighborhood, Responder
+from p2pkit.protocols.gnutella.links import (
+    AGENT,
+    CONNECT,
+    HandshakePolicy,
+    Link,
+    Links,
+    Streams,
+)
+from p2pkit.protocols.gnutella.messages import Hit, clamp_ttl, servent_guid
 from p2pkit.protocols.gnutella.random_walk import Walker
 from p2pkit.protocols.gnutella.router import Router, Searches, rule_of
 from p2pkit.protocols.gnutella.rules import Courses, Rule
-from p2pkit.protocols.gnutella.upkeep import Growth, Pongs, Upkeep
+from p2pkit.protocols.gnutella.upkeep import Connector, Maintenance, Pongs
 from p2pkit.protocols.gnutella.wire import (
     GnutellaCodec,
     GnutellaFraming,
@@ -52,24 +59,24 @@ class Gnutella(Protocol):
     carrier: ClassVar[str] = "both"
     topology = None  # it discovers peers itself
     courses: ClassVar[Courses] = Courses(Everybody(), Coin, Walker)
-    speech_class: ClassVar[type[Speech]] = Speech
-    growth_class: ClassVar[type[Growth]] = Growth
+    policy_class: ClassVar[type[HandshakePolicy]] = HandshakePolicy
+    connector_class: ClassVar[type[Connector]] = Connector
     router_class: ClassVar[type[Router]] = Router
     Config: ClassVar[type[GnutellaConfig]] = GnutellaConfig
     id_bits: ClassVar[int] = 128
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
         """Connect to these peers; resolves to the number of links established."""
-        self.upkeep.start()
-        return self.growth.join(contacts)
+        self.maintenance.start()
+        return self.connector.join(contacts)
 
     def connect(self, peer: Address) -> Operation[bool]:
         """Connect to a peer; resolves to whether that succeeded."""
-        return self.growth.connect(peer)
+        return self.connector.connect(peer)
 
     def disconnect(self, peer: Address) -> bool:
         """Close the link to a peer; return whether there was one."""
-        return self.growth.disconnect(peer)
+        return self.connector.disconnect(peer)
 
     def search(
         self,
@@ -129,18 +136,18 @@ class Gnutella(Protocol):
         """
         for link in self.links.to(peer):
             if link.is_open:
-                return self.pongs.time(link, self.config.handshake_s)
+                return self.pongs.measure_rtt(link, self.config.handshake_s)
         reason = f"there is no link to {format_address(peer)}: connect to it first"
         raise LocalProtocolError(reason)
 
-    def crawl(self, peer: Address) -> Operation[Crawled]:
+    def crawl(self, peer: Address) -> Operation[CrawlResult]:
         """Ask a servent that is not our neighbor for its peers."""
-        return self.crawling.crawl(peer)
+        return self.crawler.crawl(peer)
 
     def maintain(self) -> Operation[int]:
         """Run link maintenance now; resolves to the number of links."""
         operation: Operation[int] = Operation("maintain", began_s=self.ctx.now())
-        self.upkeep.look()
+        self.maintenance.run_round()
         operation.finish(len(self.links.open()))
         return operation
 
@@ -162,11 +169,11 @@ class Gnutella(Protocol):
 
     def save(self) -> bytes:
         """Return the addresses of other servents, for a restart."""
-        return self.growth.save()
+        return self.connector.save()
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""
-        self.growth.restore(saved)
+        self.connector.restore(saved)
 
     # --- The servent's components, and the dispatch of messages to them.
 
@@ -176,25 +183,27 @@ class Gnutella(Protocol):
         self.library = Library()
         self.hosts = HostCache(ctx.me.address, config.max_per_host)
         self.streams = Streams(ctx, config.max_per_host)
-        self.speech = self.speech_class(
+        self.policy = self.policy_class(
             ctx, config, self.hosts, lambda: self.links.open()
         )
-        self.links = Links(ctx, config, self.streams, self.speech)
-        self.growth = self.growth_class(ctx, config, self.hosts, self.links)
+        self.links = Links(ctx, config, self.streams, self.policy)
+        self.connector = self.connector_class(ctx, config, self.hosts, self.links)
         self.pongs = Pongs(ctx, self.hosts, self.library)
-        self.upkeep = Upkeep(ctx, config, self.links, self.growth, self.pongs)
+        self.maintenance = Maintenance(
+            ctx, config, self.links, self.connector, self.pongs
+        )
         self.neighborhood = Neighborhood(ctx, config, self.links, self.library)
         me = ctx.me.address
-        self.answers = Answers(me, config, self.library, self.neighborhood)
+        self.answers = Responder(me, config, self.library, self.neighborhood)
         self.router = self.router_class(
-            ctx, config, self.links.open, self.answers.to, self.courses
+            ctx, config, self.links.open, self.answers.hits_for, self.courses
         )
         self.searches = Searches(ctx, config, self.router)
         self.uploads = Uploads(ctx, config, self.streams, self.library)
         self.pushes = Pushes(ctx, self.streams, self.links, self.router, self.uploads)
         self.downloads = Downloads(ctx, config, self.streams, self.pushes.push)
-        self.crawling = Crawling(ctx, config, self.streams)
-        self.streams.newcomers = self.links
+        self.crawler = Crawler(ctx, config, self.streams)
+        self.streams.acceptor = self.links
         self.links.on_up, self.links.on_down = self.on_up, self.on_down
         self.links.on_http = self.on_http
         self.on_connected = self.streams.on_connected
@@ -231,7 +240,7 @@ class Gnutella(Protocol):
         if handler is None:
             return
         try:
-            handler(link, within(message, self.config.max_ttl))
+            handler(link, clamp_ttl(message, self.config.max_ttl))
         except RemoteProtocolError:
             link.offenses += 1
             if link.offenses >= self.config.max_offenses:
@@ -240,16 +249,16 @@ class Gnutella(Protocol):
 
     def on_up(self, link: Link) -> None:
         self.neighborhood.on_up(link)
-        self.growth.on_up(link)
+        self.connector.on_up(link)
 
     def on_down(self, link: Link) -> None:
         self.neighborhood.on_down(link)
-        self.growth.on_down(link)
+        self.connector.on_down(link)
 
     def on_http(self, stream: Address, text: Text) -> None:
         """Handle the first line of a connection that is not an overlay link."""
         if not text.line.startswith("GIV "):
-            self.uploads.take(stream)
+            self.uploads.adopt(stream)
             self.uploads.on_text(stream, text)
         elif not self.downloads.on_giv(stream, text):
             self.streams.close(stream)
@@ -257,7 +266,7 @@ class Gnutella(Protocol):
 
     def stop(self) -> None:
         """Send Bye on every link, close every stream, and cancel the timers."""
-        parts = (self.upkeep, self.neighborhood, self.router.checks, self.searches)
+        parts = (self.maintenance, self.neighborhood, self.router.checks, self.searches)
         for part in (*parts, self.uploads, self.downloads, self.links, self.streams):
             part.stop()
 
@@ -272,7 +281,7 @@ MAX_PEERS = 1024
 """Maximum peers read from one servent's response."""
 
 
-class Crawled(NamedTuple):
+class CrawlResult(NamedTuple):
     """A servent's response to a crawler."""
 
     peers: tuple[Address, ...]
@@ -281,16 +290,16 @@ class Crawled(NamedTuple):
     is_ultrapeer: bool
 
 
-class Crawling:
+class Crawler:
     """The pending crawl requests of one servent."""
 
     def __init__(
         self, ctx: BothContext, config: GnutellaConfig, streams: Streams
     ) -> None:
         self.ctx, self.config, self.streams = ctx, config, streams
-        self._asked: dict[Address, Operation[Crawled]] = {}
+        self._pending: dict[Address, Operation[CrawlResult]] = {}
 
-    def crawl(self, peer: Address) -> Operation[Crawled]:
+    def crawl(self, peer: Address) -> Operation[CrawlResult]:
         """Ask a servent for its peers.
 
         Raises `LocalProtocolError` if we already have a stream to it.
@@ -301,30 +310,30 @@ class Crawling:
                 "servent that has no links, or disconnect first"
             )
             raise LocalProtocolError(reason)
-        operation: Operation[Crawled] = Operation("crawl", began_s=self.ctx.now())
-        self._asked[peer] = operation
+        operation: Operation[CrawlResult] = Operation("crawl", began_s=self.ctx.now())
+        self._pending[peer] = operation
         timer = self.ctx.after(self.config.handshake_s, lambda: self.on_close(peer))
         operation.then(lambda _: timer.cancel())
         return operation
 
     def on_open(self, stream: Address, ours: bool) -> None:
-        if stream in self._asked:
+        if stream in self._pending:
             headers = ("user-agent", AGENT), ("crawler", "0.1")
             self.streams.send(stream, Greeting(CONNECT, headers))
         else:
             self.streams.close(stream)
 
     def on_text(self, stream: Address, text: Text) -> None:
-        operation = self._asked.pop(stream)
+        operation = self._pending.pop(stream)
         self.streams.close(stream)
         peers = tuple(read_hosts(text.header("peers"), MAX_PEERS))
         leaves = tuple(read_hosts(text.header("leaves"), MAX_PEERS))
         is_ultrapeer = text.header("x-ultrapeer").lower() == "true"
         agent = text.header("user-agent")
-        operation.finish(Crawled(peers, leaves, agent, is_ultrapeer))
+        operation.finish(CrawlResult(peers, leaves, agent, is_ultrapeer))
 
     def on_close(self, stream: Address) -> None:
-        operation = self._asked.pop(stream, None)
+        operation = self._pending.pop(stream, None)
         if operation is not None:
             self.streams.close(stream)
             reason = f"{format_address(stream)} does not answer a crawler: it may be "

@@ -29,7 +29,7 @@ from p2pkit.protocols.gnutella.config import (
     SupernodesConfig,
 )
 from p2pkit.protocols.gnutella.dynamic_guide import (
-    MAX_GUIDES,
+    MAX_DYNAMIC_QUERIES,
     Dynamic,
     Guided,
     UltrapeerRouter,
@@ -39,11 +39,18 @@ from p2pkit.protocols.gnutella.election import (
     LEAF,
     ULTRAPEER,
     Election,
-    role_said,
+    declared_role,
 )
 from p2pkit.protocols.gnutella.flooding import Coin, Everybody
 from p2pkit.protocols.gnutella.host_cache import MAX_TRY, HostCache
-from p2pkit.protocols.gnutella.links import BUSY, Headers, Link, Links, Speech, named
+from p2pkit.protocols.gnutella.links import (
+    BUSY,
+    HandshakePolicy,
+    Headers,
+    Link,
+    Links,
+    hosts_header,
+)
 from p2pkit.protocols.gnutella.messages import (
     VENDOR,
     Hit,
@@ -51,14 +58,14 @@ from p2pkit.protocols.gnutella.messages import (
     RouteReset,
     Vendor,
     new_guid,
-    say,
+    vendor_message,
 )
 from p2pkit.protocols.gnutella.query_tables import QueryTables
 from p2pkit.protocols.gnutella.random_walk import Walker
 from p2pkit.protocols.gnutella.router import Router
 from p2pkit.protocols.gnutella.rules import Courses, Rule
 from p2pkit.protocols.gnutella.servent import Gnutella
-from p2pkit.protocols.gnutella.upkeep import Growth
+from p2pkit.protocols.gnutella.upkeep import Connector
 
 # The handshake of ultrapeers and leaves: declaring roles and admitting peers.
 #
@@ -67,18 +74,18 @@ from p2pkit.protocols.gnutella.upkeep import Growth
 # refers peers to ultrapeers. Every rejection lists other ultrapeers to try.
 
 SHIELDED = "GNUTELLA/0.6 503 I am a shielded leaf"
-NO_PLACE = "GNUTELLA/0.6 503 No place for a leaf"
-ENTRANCE = "GNUTELLA/0.6 503 Try these ultrapeers"
+NO_LEAF_SLOT = "GNUTELLA/0.6 503 No place for a leaf"
+REFERRAL = "GNUTELLA/0.6 503 Try these ultrapeers"
 NOT_FOR_LEAVES = "GNUTELLA/0.6 503 I am looking for ultrapeers"
 
 
-class UltrapeerSpeech(Speech):
+class UltrapeerPolicy(HandshakePolicy):
     """The handshake policy of an ultrapeer or leaf; the node sets `election`."""
 
     config: SupernodesConfig
     election: Election
 
-    def about(self, link: Link) -> Headers:
+    def capabilities(self, link: Link) -> Headers:
         is_ultrapeer = self.election.is_ultrapeer
         routing = ("x-query-routing", "0.1"), ("x-ultrapeer-query-routing", "0.1")
         needed: Headers = ()
@@ -88,7 +95,7 @@ class UltrapeerSpeech(Speech):
         guides = (("x-dynamic-querying", "0.1"),) if is_ultrapeer else ()
         # Our biased walks need the actual degree, while X-Degree gives the maximum.
         links = ("x-links", str(self.config.degree))
-        return *super().about(link), links, role, *routing, *guides, *needed
+        return *super().capabilities(link), links, role, *routing, *guides, *needed
 
     def degree(self) -> int:
         """Return the maximum links to ultrapeers; real leaves require at least 16."""
@@ -96,66 +103,66 @@ class UltrapeerSpeech(Speech):
             return self.config.ultrapeers_per_leaf
         return self.config.max_links
 
-    def objection(self, link: Link, streams: int) -> str:
+    def check_offer(self, link: Link, streams: int) -> str:
         """Record the peer's role; return the line that rejects it, if any."""
-        self._note(link)
+        self._record_role(link)
         if self.election.role == BOOTSTRAP:
             if link.role == ULTRAPEER and link.is_listening:
-                self.election.named.put(link.peer, None)
-            return ENTRANCE
+                self.election.known.put(link.peer, None)
+            return REFERRAL
         if self.election.is_leaf:
             return SHIELDED
         leaves = self.election.count(LEAF)
-        has_place = leaves < self.config.max_leaves
+        has_leaf_slot = leaves < self.config.max_leaves
         if link.role == LEAF:
-            self.election.turned_away += not has_place
-            return "" if has_place else NO_PLACE
+            self.election.refused_leaves += not has_leaf_slot
+            return "" if has_leaf_slot else NO_LEAF_SLOT
         # A leaf that is still in its handshake does not use an ultrapeer slot either.
         linked = self.election.links.by_stream.values()
         ultrapeers = streams - sum(one.role == LEAF for one in linked)
-        has_room = ultrapeers <= self.config.max_links
+        has_slot = ultrapeers <= self.config.max_links
         # A peer that offers to be an ultrapeer may become our leaf instead.
         may_yield = link.role == ULTRAPEER and not self.election.is_needed
-        return "" if has_room or (may_yield and has_place) else BUSY
+        return "" if has_slot or (may_yield and has_leaf_slot) else BUSY
 
-    def second_thoughts(self, link: Link) -> str:
+    def check_response(self, link: Link) -> str:
         """Record the responder's role; return the line that rejects it, if any."""
-        self._note(link)
+        self._record_role(link)
         if link.role == LEAF or (link.role == "stream" and self.election.is_leaf):
             return NOT_FOR_LEAVES
         return ""
 
-    def conclusion(self, link: Link) -> Headers:
+    def final_headers(self, link: Link) -> Headers:
         """Step down to leaf if no ultrapeer is needed, and announce the new role."""
-        self.election.hear_need(link)
+        self.election.demote_if_unneeded(link)
         return (("x-ultrapeer", "False"),) if self.election.is_leaf else ()
 
-    def tries(self, link: Link) -> Headers:
+    def try_headers(self, link: Link) -> Headers:
         """Return the ``X-Try-Ultrapeers`` header."""
-        return named("x-try-ultrapeers", self._known(link.peer))
+        return hosts_header("x-try-ultrapeers", self._sample_known(link.peer))
 
-    def crawled(self) -> Headers:
+    def crawler_headers(self) -> Headers:
         there = [link for link in self.links() if link.is_listening]
         ultrapeers = [link.peer for link in there if link.role != LEAF]
         if self.election.role == BOOTSTRAP:
-            ultrapeers = self._known(self.ctx.me.address)
+            ultrapeers = self._sample_known(self.ctx.me.address)
         return (
             ("x-ultrapeer", str(self.election.is_ultrapeer)),
-            *named("peers", ultrapeers),
-            *named("leaves", (link.peer for link in there if link.role == LEAF)),
+            *hosts_header("peers", ultrapeers),
+            *hosts_header("leaves", (link.peer for link in there if link.role == LEAF)),
         )
 
-    def _known(self, but: Address) -> list[Address]:
+    def _sample_known(self, but: Address) -> list[Address]:
         """Return a random sample of known ultrapeers, enough for one header."""
-        known = list(self.election.named) or self.hosts.known()
+        known = list(self.election.known) or self.hosts.known()
         if self.election.is_ultrapeer:
             linked = (one for one in self.links() if one.role == ULTRAPEER)
             known = [one.peer for one in linked if one.is_listening]
         able = [one for one in known if one != but]
         return self.ctx.rng.sample(able, min(MAX_TRY, len(able)))
 
-    def _note(self, link: Link) -> None:
-        link.role = role_said(link)
+    def _record_role(self, link: Link) -> None:
+        link.role = declared_role(link)
         link.has_table = bool(link.greeting.header("x-query-routing"))
 
 
@@ -165,17 +172,17 @@ class UltrapeerSpeech(Speech):
 # maintenance round. A capable servent that finds no ultrapeer becomes one. A leaf that
 # loses an ultrapeer still has others, and looks for a replacement at once.
 
-NOBODY_HAS_ROOM = "no ultrapeer has a place for a leaf"
-ASKED = "an ultrapeer has turned leaves away and asked for help"
+REASON_NO_SLOT = "no ultrapeer has a place for a leaf"
+REASON_REQUESTED = "an ultrapeer has turned leaves away and asked for help"
 
-SERVE = 6
+PROMOTE = 6
 """The p2pkit vendor message that asks a leaf to become an ultrapeer."""
 
 MAX_TRIED = 400
 """Maximum addresses remembered as already tried in one maintenance round."""
 
 
-class UltrapeerGrowth(Growth):
+class UltrapeerConnector(Connector):
     """Maintains the links to ultrapeers; the node sets `election`."""
 
     config: SupernodesConfig
@@ -193,16 +200,16 @@ class UltrapeerGrowth(Growth):
         self.election.since_s = self.ctx.now()
         self.election.begin()
         if not contacts:
-            self.election.found()
+            self.election.start_network()
         return super().join(contacts)
 
     def grow(self) -> None:
         """Start a new round, in which all addresses may be tried again."""
         self._tried.clear()
-        self._recall()
-        self._ask_to_serve()
-        self._follow()
-        self._settle()
+        self._retry_known()
+        self._promote_leaf()
+        self._dial_untried()
+        self._finish_joins()
 
     def on_up(self, link: Link) -> None:
         """Handle a new link, whose initiator may have stepped down to a leaf."""
@@ -210,7 +217,7 @@ class UltrapeerGrowth(Growth):
             link.role = LEAF
         if link.role == LEAF:
             self.hosts.forget(link.peer)  # leaves accept no connections
-        if self._is_too_many(link):
+        if self._exceeds_slots(link):
             self.links.close(link, 503, "No place")
         else:
             super().on_up(link)
@@ -218,59 +225,57 @@ class UltrapeerGrowth(Growth):
     def on_down(self, link: Link) -> None:
         """Handle a closed or refused link, and look for a replacement."""
         super().on_down(link)
-        self._follow()
-        self._settle()
+        self._dial_untried()
+        self._finish_joins()
 
     def on_vendor(self, link: Link, message: Vendor) -> bool:
         """Handle a request to become an ultrapeer; return False for other messages."""
-        if (message.vendor, message.selector) != (VENDOR, SERVE):
+        if (message.vendor, message.selector) != (VENDOR, PROMOTE):
             return False
-        if link.role == ULTRAPEER and self.election.promote(ASKED):
-            self.begin_anew("Becoming an ultrapeer")
+        if link.role == ULTRAPEER and self.election.promote(REASON_REQUESTED):
+            self.reconnect("Becoming an ultrapeer")
         return True
 
-    def begin_anew(self, why: str) -> None:
+    def reconnect(self, why: str) -> None:
         """Close all links after a role change, and look for new ones."""
         for link in list(self.links.by_stream.values()):
             self.links.close(link, 200, why)
         self.grow()
 
-    def lacking(self) -> int:
+    def missing_links(self) -> int:
         """Return how many links to ultrapeers are missing."""
-        return self.election.lacking() if self.config.grow else 0
+        return self.election.missing_links() if self.config.grow else 0
 
-    def _follow(self) -> None:
+    def _dial_untried(self) -> None:
         """Dial one untried address for each missing link."""
-        lacking = self.lacking()
+        lacking = self.missing_links()
         but = self.links.peers() | set(self._tried)
         for peer in self.hosts.pick(self.ctx.rng, lacking, but):
             self._tried.put(peer, None)
             self.links.dial(peer)
 
-    def _settle(self) -> None:
+    def _finish_joins(self) -> None:
         """Once no address is left to try, promote if needed and end pending joins."""
         undecided = any(not one.is_open for one in self.links.by_stream.values())
         if undecided or self.links.dialing:
             return
-        if not self.election.count(ULTRAPEER) and self.election.promote(
-            NOBODY_HAS_ROOM
-        ):
+        if not self.election.count(ULTRAPEER) and self.election.promote(REASON_NO_SLOT):
             self._tried.clear()
-            self._follow()
+            self._dial_untried()
             if self.links.dialing:
                 return
-        super()._settle()
+        super()._finish_joins()
 
-    def _ask_to_serve(self) -> None:
+    def _promote_leaf(self) -> None:
         """Ask one of our leaves to become an ultrapeer, if we had to refuse others."""
         leaves = [link for link in self.links.open() if link.role == LEAF]
-        if self.election.turned_away and leaves:
+        if self.election.refused_leaves and leaves:
             leaf = self.ctx.rng.choice(leaves)
             guid = new_guid(self.ctx.rng)
-            self.ctx.send_stream(leaf.stream, say(guid, SERVE, b""))
-        self.election.turned_away = 0
+            self.ctx.send_stream(leaf.stream, vendor_message(guid, PROMOTE, b""))
+        self.election.refused_leaves = 0
 
-    def _is_too_many(self, link: Link) -> bool:
+    def _exceeds_slots(self, link: Link) -> bool:
         """Return whether a link exceeds the slots for the two ends' final roles."""
         if link.role == LEAF:  # concurrent handshakes or demotions can overbook
             return self.election.count(LEAF, link) >= self.config.max_leaves
@@ -286,12 +291,12 @@ class Supernodes(Gnutella):
 
     Config: ClassVar[type[SupernodesConfig]] = SupernodesConfig
     courses: ClassVar[Courses] = Courses(Everybody(), Coin, Walker, Guided)
-    speech_class: ClassVar[type[Speech]] = UltrapeerSpeech
-    growth_class: ClassVar[type[Growth]] = UltrapeerGrowth
+    policy_class: ClassVar[type[HandshakePolicy]] = UltrapeerPolicy
+    connector_class: ClassVar[type[Connector]] = UltrapeerConnector
     router_class: ClassVar[type[Router]] = UltrapeerRouter
     config: SupernodesConfig
-    speech: UltrapeerSpeech
-    growth: UltrapeerGrowth
+    policy: UltrapeerPolicy
+    connector: UltrapeerConnector
     router: UltrapeerRouter
 
     def __init__(
@@ -304,9 +309,9 @@ class Supernodes(Gnutella):
         super().__init__(ctx, config)
         self.election = Election(ctx, config, self.links)
         self.tables = QueryTables(ctx, config.table_s, self.library, self.election)
-        self.speech.election = self.growth.election = self.election
+        self.policy.election = self.connector.election = self.election
         self.router.election, self.router.tables = self.election, self.tables
-        self.router.guides = Recent(MAX_GUIDES)
+        self.router.guides = Recent(MAX_DYNAMIC_QUERIES)
         self.handlers[RouteReset] = self.tables.on_reset
         self.handlers[RoutePatch] = self.tables.on_patch
         self.handlers[Vendor] = self._on_vendor
@@ -353,8 +358,8 @@ class Supernodes(Gnutella):
         before = self.election.role
         self.election.begin()
         after, self.election.role = self.election.role, before
-        self.election.take(after, "it was told to")
-        self.growth.begin_anew("Another role")
+        self.election.set_role(after, "it was told to")
+        self.connector.reconnect("Another role")
         return self.election.role
 
     def on_up(self, link: Link) -> None:
@@ -381,7 +386,7 @@ class Supernodes(Gnutella):
         }
 
     def _on_vendor(self, link: Link, message: Vendor) -> None:
-        if not self.growth.on_vendor(link, message):
+        if not self.connector.on_vendor(link, message):
             self.neighborhood.on_vendor(link, message)
 
     def stop(self) -> None:

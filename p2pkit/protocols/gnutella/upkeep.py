@@ -30,22 +30,22 @@ from p2pkit.core import (
 from p2pkit.protocols.gnutella.config import Connected, Disconnected, GnutellaConfig
 from p2pkit.protocols.gnutella.host_cache import MAX_TRY, HostCache, read_host
 from p2pkit.protocols.gnutella.library import Library
-from p2pkit.protocols.gnutella.links import TWICE, Link, Links, Stage
+from p2pkit.protocols.gnutella.links import DUPLICATE, Link, Links, Stage
 from p2pkit.protocols.gnutella.messages import Ping, Pong, new_guid
 
-COURTESY_S = 0.25
+DIAL_WAIT_S = 0.25
 """How long we wait to be dialed by a peer that was given the same link."""
 
 
-class Growth:
+class Connector:
     """Opens links until the servent has its target degree."""
 
     def __init__(
         self, ctx: BothContext, config: GnutellaConfig, hosts: HostCache, links: Links
     ) -> None:
         self.ctx, self.config, self.hosts, self.links = ctx, config, hosts, links
-        self.told: dict[Address, None] = {}  # peers of the fixed topology
-        self._first: tuple[Address, ...] = ()  # the bootstrap contacts
+        self.fixed_peers: dict[Address, None] = {}  # peers of the fixed topology
+        self._contacts: tuple[Address, ...] = ()  # the bootstrap contacts
         self._awaited: dict[Address, None] = {}  # peers expected to dial us
         # Pending joins: the peers still connecting, and the completion callback.
         self._joining: list[tuple[list[Address], Callable[[], None]]] = []
@@ -53,9 +53,9 @@ class Growth:
     def join(self, contacts: Sequence[Address]) -> Operation[int]:
         """Connect to these peers; the operation ends when every attempt has ended."""
         operation: Operation[int] = Operation("bootstrap", began_s=self.ctx.now())
-        self._first = tuple(contacts)
+        self._contacts = tuple(contacts)
         if not self.config.grow:
-            self._await(contacts)
+            self._await_dials(contacts)
 
         def ended() -> None:
             linked = len(self.links.open())
@@ -77,7 +77,7 @@ class Growth:
 
     def disconnect(self, peer: Address) -> bool:
         """Close the link to a peer permanently; return whether there was one."""
-        self.told.pop(peer, None)
+        self.fixed_peers.pop(peer, None)
         self.hosts.forget(peer)
         links = self.links.to(peer)
         for link in links:
@@ -86,10 +86,10 @@ class Growth:
 
     def grow(self) -> None:
         """Dial addresses from the host cache if links are missing."""
-        self._recall()
+        self._retry_known()
         self._dial_some()
 
-    def lacking(self) -> int:
+    def missing_links(self) -> int:
         """Return the number of missing links; 0 if the setting `grow` is off."""
         wanted = self.config.degree if self.config.grow else 0
         return max(0, wanted - len(self.links.peers()))
@@ -100,17 +100,19 @@ class Growth:
     def on_up(self, link: Link) -> None:
         self._awaited.pop(link.peer, None)
         self.ctx.emit(Connected(link.peer, link.role))
-        self._settle()
+        self._finish_joins()
 
     def on_down(self, link: Link) -> None:
         if link.is_open:
             self.ctx.emit(Disconnected(link.peer))
         elif link.ours and link.stage is Stage.OPENED:
             self._dial_some()  # the dial failed, so try another address
-        elif link.ours and link.greeting.line == TWICE:
+        elif link.ours and link.greeting.line == DUPLICATE:
             self._awaited[link.peer] = None  # it is dialing us at the same time
-            self.ctx.after(self.config.handshake_s, lambda: self._give_up(link.peer))
-        self._settle()
+            self.ctx.after(
+                self.config.handshake_s, lambda: self._stop_waiting(link.peer)
+            )
+        self._finish_joins()
 
     def save(self) -> bytes:
         return "\n".join(map(format_address, self.hosts.known())).encode()
@@ -124,42 +126,42 @@ class Growth:
         for peer in peers:
             self.hosts.add(peer)
             if not self.config.grow:
-                self.told[peer] = None
+                self.fixed_peers[peer] = None
             if peer not in self._awaited:
                 self.links.dial(peer)
         self._joining.append((list(peers), ended))
-        self._settle()
+        self._finish_joins()
 
-    def _await(self, peers: Sequence[Address]) -> None:
+    def _await_dials(self, peers: Sequence[Address]) -> None:
         """Wait for some peers to dial us, since both ends know a topology's links."""
-        me = turn(self.ctx.me.address)
-        late = [one for one in peers if turn(one) < me and not self.links.to(one)]
+        me = dial_order(self.ctx.me.address)
+        late = [one for one in peers if dial_order(one) < me and not self.links.to(one)]
         self._awaited.update(dict.fromkeys(late))
 
         def dial() -> None:
             for peer in late:
                 if self._awaited.pop(peer, self) is None:
                     self.links.dial(peer)
-            self._settle()
+            self._finish_joins()
 
         if late:
-            self.ctx.after(COURTESY_S, dial)
+            self.ctx.after(DIAL_WAIT_S, dial)
 
-    def _recall(self) -> None:
+    def _retry_known(self) -> None:
         """Redial the fixed peers, and fall back to the bootstrap contacts if alone."""
-        for peer in self.told:
+        for peer in self.fixed_peers:
             self.links.dial(peer)
         if not self.hosts and not self.links.peers():
-            for peer in self._first:
-                if peer not in self.links.resting:
+            for peer in self._contacts:
+                if peer not in self.links.backed_off:
                     self.hosts.add(peer)
 
     def _dial_some(self) -> None:
         linked = self.links.peers()
-        for peer in self.hosts.pick(self.ctx.rng, self.lacking(), linked):
+        for peer in self.hosts.pick(self.ctx.rng, self.missing_links(), linked):
             self.links.dial(peer)
 
-    def _settle(self) -> None:
+    def _finish_joins(self) -> None:
         for joining in list(self._joining):
             peers, ended = joining
             while peers and not self._is_pending(peers[-1]):
@@ -173,14 +175,14 @@ class Growth:
             return True
         return any(not link.is_open for link in self.links.to(peer))
 
-    def _give_up(self, peer: Address) -> None:
+    def _stop_waiting(self, peer: Address) -> None:
         if peer in self._awaited:
             del self._awaited[peer]
-            self._settle()
+            self._finish_joins()
 
 
 @lru_cache(1 << 14)
-def turn(address: Address) -> tuple[int, ...]:
+def dial_order(address: Address) -> tuple[int, ...]:
     """Return the sort key that decides which end of a fixed link dials first.
 
     Any order would do. With their octets reversed, addresses sort in the order in which
@@ -188,14 +190,14 @@ def turn(address: Address) -> tuple[int, ...]:
 
     Examples
     --------
-    >>> turn(("127.1.250.1", 6346)) < turn(("127.1.0.2", 6346))
+    >>> dial_order(("127.1.250.1", 6346)) < dial_order(("127.1.0.2", 6346))
     True
     """
     host, port = address
     return *map(int, reversed(host.split("."))), port
 
 
-class Upkeep:
+class Maintenance:
     """Periodic link maintenance: keep-alive pings and replacing lost links."""
 
     def __init__(
@@ -203,42 +205,42 @@ class Upkeep:
         ctx: BothContext,
         config: GnutellaConfig,
         links: Links,
-        growth: Growth,
+        growth: Connector,
         pongs: Pongs,
     ) -> None:
         self.ctx, self.config = ctx, config
-        self.links, self.growth, self.pongs = links, growth, pongs
+        self.links, self.connector, self.pongs = links, growth, pongs
         self._timer: Timer | None = None
 
     def start(self) -> None:
         if self._timer is None:
             # Jitter, so that servents started together do not stay synchronized.
             wait_s = self.config.upkeep_s * (0.5 + self.ctx.rng.random())
-            self._timer = self.ctx.after(wait_s, self._on_upkeep)
+            self._timer = self.ctx.after(wait_s, self._on_timer)
 
     def stop(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
 
-    def look(self) -> None:
-        self._check_silence()
-        self.growth.grow()
-        if self.growth.lacking() > 0:
+    def run_round(self) -> None:
+        self._check_idle()
+        self.connector.grow()
+        if self.connector.missing_links() > 0:
             for link in self.links.open():
                 self.pongs.ping(link, ttl=2)
 
-    def _on_upkeep(self) -> None:
-        self._timer = self.ctx.after(self.config.upkeep_s, self._on_upkeep)
-        self.look()
+    def _on_timer(self) -> None:
+        self._timer = self.ctx.after(self.config.upkeep_s, self._on_timer)
+        self.run_round()
 
-    def _check_silence(self) -> None:
-        most = max(2, round(self.config.silence_s / self.config.upkeep_s))
+    def _check_idle(self) -> None:
+        max_rounds = max(2, round(self.config.silence_s / self.config.upkeep_s))
         for link in list(self.links.open()):
             link.quiet_rounds += 1
-            if link.quiet_rounds > most:
+            if link.quiet_rounds > max_rounds:
                 self.links.close(link, 408, "No sign of life")
-            elif link.quiet_rounds > most // 2:
+            elif link.quiet_rounds > max_rounds // 2:
                 self.pongs.ping(link, ttl=1)
 
 
@@ -250,7 +252,7 @@ class Pongs:
 
     def __init__(self, ctx: BothContext, hosts: HostCache, library: Library) -> None:
         self.ctx, self.hosts, self.library = ctx, hosts, library
-        self._asked: dict[bytes, Operation[float]] = {}
+        self._pending: dict[bytes, Operation[float]] = {}
 
     def ping(self, link: Link, ttl: int) -> bytes:
         """Ping a peer; with a TTL of 2, it also returns Pongs from its host cache."""
@@ -259,17 +261,17 @@ class Pongs:
         self.ctx.send_stream(link.stream, Ping(guid=guid, ttl=ttl))
         return guid
 
-    def time(self, link: Link, limit_s: float) -> Operation[float]:
+    def measure_rtt(self, link: Link, limit_s: float) -> Operation[float]:
         """Ping a peer; resolves to the round-trip time in seconds."""
         operation: Operation[float] = Operation("ping", began_s=self.ctx.now())
         guid = self.ping(link, ttl=1)
-        self._asked[guid] = operation
+        self._pending[guid] = operation
         error = RequestTimeout(f"no Pong in {limit_s:g} s: the peer may be gone")
         timer = self.ctx.after(limit_s, lambda: operation.fail(error))
 
         def ended(_: Operation[float]) -> None:
             timer.cancel()
-            del self._asked[guid]
+            del self._pending[guid]
 
         operation.then(ended)
         return operation
@@ -292,7 +294,7 @@ class Pongs:
         if not link.pongs_due:
             raise RemoteProtocolError("pong for no ping")
         link.pongs_due -= 1
-        operation = self._asked.get(pong.guid)
+        operation = self._pending.get(pong.guid)
         if operation is not None:
             operation.finish(self.ctx.now() - operation.began_s)
         self.hosts.add(pong.address)

@@ -22,8 +22,8 @@ import msgspec
 
 from p2pkit.core import Address, FrameTooLarge, Message, RemoteProtocolError
 from p2pkit.protocols.gnutella.messages import (
+    GGEP_MAGIC,
     GUID_BYTES,
-    MAGIC,
     VENDOR,
     Bye,
     Other,
@@ -49,16 +49,16 @@ from p2pkit.protocols.gnutella.messages import (
 # stream has its own framing. Source: RFC-Gnutella 0.6, section 2.1, which follows HTTP
 # (RFC 2616, section 4.2).
 
-BARE = "GNUTELLA CONNECT/0.4", "GNUTELLA OK", "GIV "
+HEADERLESS_LINES = "GNUTELLA CONNECT/0.4", "GNUTELLA OK", "GIV "
 """First lines that have no headers and end in LF rather than CRLF."""
 
 MAX_HEADERS = 64
 """Maximum header lines per block; real servents send about twenty."""
 
-OPENERS = (b"GNUTELLA", b"GET ", b"HEAD ", b"HTTP/", b"GIV ")
+TEXT_PREFIXES = (b"GNUTELLA", b"GET ", b"HEAD ", b"HTTP/", b"GIV ")
 """The valid prefixes of a text message."""
 
-SPELLED = {
+HEADER_SPELLINGS = {
     "ggep": "GGEP",
     "remote-ip": "Remote-IP",
     "listen-ip": "Listen-IP",
@@ -109,7 +109,7 @@ def read_text(data: bytes) -> Text:
 
 @lru_cache(8)  # each block is parsed by the framing, then by the codec
 def _read_head(head: bytes) -> Text:
-    first, *lines = read_name(head).split("\n")
+    first, *lines = decode_text(head).split("\n")
     if len(lines) > MAX_HEADERS:
         raise RemoteProtocolError("too many headers")
     headers: list[tuple[str, str]] = []
@@ -132,7 +132,7 @@ def _read_header(line: str) -> tuple[str, str]:
 
 
 def write_text(message: Text) -> bytes:
-    if message.line.startswith(BARE):
+    if message.line.startswith(HEADERLESS_LINES):
         return f"{message.line}\n\n".encode()
     lines = [message.line, *starmap(_write_header, message.headers), "", ""]
     return "\r\n".join(lines).encode() + message.body
@@ -147,10 +147,10 @@ def end_of_head(buffer: bytes | bytearray) -> int:
 @lru_cache(256)
 def _write_header(name: str, value: str) -> str:
     spelled = "-".join(part.capitalize() for part in name.split("-"))
-    return f"{SPELLED.get(name, spelled)}: {value}"
+    return f"{HEADER_SPELLINGS.get(name, spelled)}: {value}"
 
 
-def read_name(data: bytes) -> str:
+def decode_text(data: bytes) -> str:
     """Decode text as UTF-8, falling back to Latin-1."""
     try:
         return data.decode()
@@ -219,7 +219,7 @@ class GnutellaStream:
             if self._is_text:
                 length = self._text_length(buffer, start)
             else:
-                length = _length(buffer, start)
+                length = _binary_length(buffer, start)
             if length < 0:
                 break
             found.append(bytes(buffer[start : start + length]))
@@ -230,8 +230,8 @@ class GnutellaStream:
     def _text_length(self, buffer: bytearray, start: int) -> int:
         """Return the length of the next text message; -1 if it is incomplete."""
         head = bytes(buffer[start : start + MAX_HEAD_BYTES + 4])
-        if not head.startswith(OPENERS):
-            if not any(one.startswith(head) for one in OPENERS):
+        if not head.startswith(TEXT_PREFIXES):
+            if not any(one.startswith(head) for one in TEXT_PREFIXES):
                 raise RemoteProtocolError("no greeting")
             return -1
         end = end_of_head(head)
@@ -263,7 +263,7 @@ class GnutellaStream:
         return length
 
 
-def _length(buffer: bytearray, start: int) -> int:
+def _binary_length(buffer: bytearray, start: int) -> int:
     """Return the length of the next binary message; -1 if it is incomplete."""
     left = len(buffer) - start
     if left < HEADER_BYTES:
@@ -311,7 +311,7 @@ class GnutellaCodec:
         # Payload lengths are below 2 ** 24, so a binary header ends in a zero byte,
         # which text never contains: a GUID that looks like text is not misread.
         if data[HEADER_BYTES - 1 : HEADER_BYTES] != b"\0":
-            if data.startswith(OPENERS):
+            if data.startswith(TEXT_PREFIXES):
                 return read_text(data)
             raise RemoteProtocolError("neither message nor text")
         guid, kind, ttl, hops, length = HEADER.unpack_from(data)
@@ -350,13 +350,13 @@ def _read_pong(data: bytes, header: dict[str, Any]) -> Pong:
 
 
 def _write_pong(one: Pong) -> bytes:
-    counts = struct.pack("<II", capped(one.files), capped(one.kbytes))
+    counts = struct.pack("<II", clamp_u32(one.files), clamp_u32(one.kbytes))
     return write_address(one.address) + counts + one.ext
 
 
 def _read_bye(data: bytes, header: dict[str, Any]) -> Bye:
     (code,) = struct.unpack_from("<H", data)
-    return Bye(**header, code=code, reason=read_name(data[2:].partition(b"\0")[0]))
+    return Bye(**header, code=code, reason=decode_text(data[2:].partition(b"\0")[0]))
 
 
 def _write_bye(one: Bye) -> bytes:
@@ -378,7 +378,7 @@ def _write_push(one: Push) -> bytes:
 def _read_query(data: bytes, header: dict[str, Any]) -> Query:
     (flags,) = struct.unpack_from(">H", data)
     text, _, ext = data[2:].partition(b"\0")
-    return Query(**header, flags=flags, text=read_name(text), ext=ext)
+    return Query(**header, flags=flags, text=decode_text(text), ext=ext)
 
 
 def _write_query(one: Query) -> bytes:
@@ -402,7 +402,7 @@ def _read_hit(data: bytes, header: dict[str, Any]) -> QueryHit:
 
 def _write_hit(one: QueryHit) -> bytes:
     count = struct.pack("<B", min(len(one.results), MAX_RESULTS))
-    head = count + write_address(one.address) + struct.pack("<I", capped(one.speed))
+    head = count + write_address(one.address) + struct.pack("<I", clamp_u32(one.speed))
     return head + write_results(one.results[:MAX_RESULTS]) + one.trailer + one.servent
 
 
@@ -483,7 +483,7 @@ def write_address(address: Address) -> bytes:
     return struct.pack("<H", address[1]) + IPv4Address(address[0]).packed
 
 
-def capped(number: int) -> int:
+def clamp_u32(number: int) -> int:
     return min(max(number, 0), 0xFFFF_FFFF)
 
 
@@ -497,7 +497,7 @@ def read_results(data: bytes, at: int, end: int, most: int) -> tuple[list[Result
         index, size = struct.unpack_from("<II", data, at)
         name_end = data.index(b"\0", at + 8, end)
         ext_end = data.index(b"\0", name_end + 1, end)
-        name, ext = read_name(data[at + 8 : name_end]), data[name_end + 1 : ext_end]
+        name, ext = decode_text(data[at + 8 : name_end]), data[name_end + 1 : ext_end]
         results.append(Result(index, size, name, ext))
         at = ext_end + 1
     return results, at
@@ -506,7 +506,7 @@ def read_results(data: bytes, at: int, end: int, most: int) -> tuple[list[Result
 def write_results(results: Iterable[Result]) -> bytes:
     """Encode the result set of a hit: index, size, name and extensions of each."""
     return b"".join(
-        struct.pack("<II", capped(one.index), capped(one.size_bytes))
+        struct.pack("<II", clamp_u32(one.index), clamp_u32(one.size_bytes))
         + one.name.encode().replace(b"\0", b"")
         + b"\0"
         + one.ext
@@ -521,25 +521,27 @@ def write_results(results: Iterable[Result]) -> bytes:
 # block. Ours carries the number of steps that a walker took, because its hit may travel
 # farther than `hops` is allowed to count.
 
-STEPS = "P2PS"
+STEPS_EXTENSION = "P2PS"
 
 HAS_GGEP = 0x20
 
-PLAIN = VENDOR + bytes([2, 0, 0])
+PLAIN_TRAILER = VENDOR + bytes([2, 0, 0])
 
 
 def write_trailer(steps: int) -> bytes:
     """Return the trailer of a hit that a walker found after `steps` links."""
-    ggep = write_ggep({STEPS: steps.to_bytes(4, "little")})
+    ggep = write_ggep({STEPS_EXTENSION: steps.to_bytes(4, "little")})
     return VENDOR + bytes([2, HAS_GGEP, HAS_GGEP]) + ggep
 
 
 def read_steps(trailer: bytes) -> int:
     """Return the walker's step count in a trailer; 0 if there is none."""
-    at = trailer.find(MAGIC, len(VENDOR))
+    at = trailer.find(GGEP_MAGIC, len(VENDOR))
     if at < 0 or not trailer.startswith(VENDOR):
         return 0
     try:
-        return int.from_bytes(read_ggep(trailer[at:])[0].get(STEPS, b"")[:4], "little")
+        return int.from_bytes(
+            read_ggep(trailer[at:])[0].get(STEPS_EXTENSION, b"")[:4], "little"
+        )
     except RemoteProtocolError:
         return 0

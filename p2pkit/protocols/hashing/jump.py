@@ -15,7 +15,7 @@ from __future__ import annotations
 from typing import Self
 
 from p2pkit.core import LocalProtocolError
-from p2pkit.protocols.hashing.placement import HASHES, Key, Placement, hash_of
+from p2pkit.protocols.hashing.placement import HASH_SPACE, Key, Placement, hash_of
 
 MULTIPLIER = 2862933555777941757
 """The multiplier of the paper's linear congruential generator."""
@@ -49,7 +49,7 @@ def jump(key: int, buckets: int) -> int:
     at, next_at = 0, 0
     while next_at < buckets:
         at = next_at
-        key = (key * MULTIPLIER + 1) % HASHES
+        key = (key * MULTIPLIER + 1) % HASH_SPACE
         # Rounded as in the paper, which computes the quotient as a double first.
         next_at = int((at + 1) * ((1 << 31) / ((key >> 33) + 1)))
     return at

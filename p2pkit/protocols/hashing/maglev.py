@@ -18,7 +18,7 @@ from typing import Self
 from p2pkit.core import LocalProtocolError
 from p2pkit.protocols.hashing.placement import Key, Placement, hash_of
 
-PLACES = 65_537
+TABLE_SIZE = 65_537
 """The paper's small table size (section 5.3); prime, so any skip visits all entries."""
 
 
@@ -39,7 +39,7 @@ class Maglev(Placement):
         If `places` is not a prime, or less than the number of nodes.
     """
 
-    def __init__(self, nodes: Iterable[str], places: int = PLACES) -> None:
+    def __init__(self, nodes: Iterable[str], places: int = TABLE_SIZE) -> None:
         super().__init__(nodes)
         if not _is_prime(places) or places < len(self.nodes):
             reason = f"a table of {places} places does not do for {len(self.nodes)} "
@@ -60,17 +60,17 @@ class Maglev(Placement):
 def _fill(nodes: list[str], places: int) -> list[str]:
     """Populate the table: the nodes take turns claiming their next free entry."""
     table = [""] * places
-    wishes = [(node, _order(node, places)) for node in nodes]
+    preferences = [(node, _permutation(node, places)) for node in nodes]
     left = places
     while True:
-        for node, wish in wishes:
-            table[next(place for place in wish if not table[place])] = node
+        for node, preference in preferences:
+            table[next(place for place in preference if not table[place])] = node
             left -= 1
             if not left:
                 return table
 
 
-def _order(node: str, places: int) -> Iterator[int]:
+def _permutation(node: str, places: int) -> Iterator[int]:
     """Yield a node's preference list: a permutation of the table's indexes."""
     place = hash_of(f"offset/{node}") % places
     skip = hash_of(f"skip/{node}") % (places - 1) + 1

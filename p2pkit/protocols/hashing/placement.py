@@ -24,7 +24,7 @@ Key = int | bytes | str
 
 HASH_BITS = 64
 
-HASHES = 1 << HASH_BITS
+HASH_SPACE = 1 << HASH_BITS
 """The size of the hash space; ring positions are below it."""
 
 GOLDEN = 0x9E3779B97F4A7C15
@@ -111,7 +111,7 @@ def hash_of(key: Key) -> int:
     if isinstance(key, bytes | str):
         data = key.encode() if isinstance(key, str) else key
         return int.from_bytes(blake2b(data, digest_size=8).digest(), "big")
-    if not 0 <= key < HASHES:
+    if not 0 <= key < HASH_SPACE:
         reason = f"a number that stands for a key lies in [0, 2**64), unlike {key}"
         raise LocalProtocolError(reason)
     return int(key)
@@ -122,8 +122,8 @@ def mix(number: int) -> int:
 
     The function is a bijection on ``[0, 2**64)`` [2]_.
     """
-    number = ((number ^ (number >> 30)) * 0xBF58476D1CE4E5B9) % HASHES
-    number = ((number ^ (number >> 27)) * 0x94D049BB133111EB) % HASHES
+    number = ((number ^ (number >> 30)) * 0xBF58476D1CE4E5B9) % HASH_SPACE
+    number = ((number ^ (number >> 27)) * 0x94D049BB133111EB) % HASH_SPACE
     return number ^ (number >> 31)
 
 
@@ -137,7 +137,7 @@ def some_keys(count: int, seed: int | str) -> list[int]:
        Generators", OOPSLA 2014: the finalizer and the stream of SplitMix64.
     """
     start = hash_of(f"keys/{seed}")
-    return [mix((start + i * GOLDEN) % HASHES) for i in range(count)]
+    return [mix((start + i * GOLDEN) % HASH_SPACE) for i in range(count)]
 
 
 # Metrics: load balance, and how many keys move when the nodes change.

@@ -17,7 +17,7 @@ from collections.abc import Iterable
 from typing import Self
 
 from p2pkit.core import LocalProtocolError
-from p2pkit.protocols.hashing.placement import HASHES, Key, Placement, hash_of
+from p2pkit.protocols.hashing.placement import HASH_SPACE, Key, Placement, hash_of
 
 
 class Ring(Placement):
@@ -78,8 +78,8 @@ class Ring(Placement):
     def shares(self) -> dict[str, float]:
         """Return each node's exact fraction of the key space; they add up to 1."""
         arcs = dict.fromkeys(self.nodes, 0)
-        before = self._positions[-1] - HASHES  # the last point, wrapped around
+        before = self._positions[-1] - HASH_SPACE  # the last point, wrapped around
         for position, node in self.circle:
             arcs[node] += position - before
             before = position
-        return {node: arc / HASHES for node, arc in arcs.items()}
+        return {node: arc / HASH_SPACE for node, arc in arcs.items()}

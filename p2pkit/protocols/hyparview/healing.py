@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from p2pkit.protocols.hyparview.node import HyParView
 
 
-def patience(others: int) -> int:
+def rounds_to_wait(others: int) -> int:
     """Return how many rounds to wait for shuffles from all of `others` nodes.
 
     In a clique nearly every walk passes us; otherwise some start far away.
@@ -36,12 +36,12 @@ class Healing:
         self.node, self.config, self.views = node, node.config, node.views
         self.lost: dict[Address, float] = {}  # time of loss, oldest first
         # The round in which each origin's shuffle last arrived, oldest first
-        self.heard: dict[Address, int] = {}
+        self.origins: dict[Address, int] = {}
         self.round = 0
         # In a large overlay, even a ring, a walk can reach at least this many nodes.
-        self.most_heard = 2 * (self.config.active_walk + 1)
+        self.max_origins = 2 * (self.config.active_walk + 1)
 
-    def note(self, peer: Address) -> None:
+    def record_lost(self, peer: Address) -> None:
         """Record a neighbor whose link broke, evicting the oldest record if full."""
         if peer in self.views.active:
             self.lost.pop(peer, None)
@@ -49,14 +49,14 @@ class Healing:
             if len(self.lost) > self.config.max_lost:
                 del self.lost[next(iter(self.lost))]
 
-    def hear(self, origin: Address) -> None:
+    def record_origin(self, origin: Address) -> None:
         """Record the origin of a shuffle, which proves a path from it to us."""
-        self.heard.pop(origin, None)
-        self.heard[origin] = self.round
-        if len(self.heard) > self.most_heard:
-            del self.heard[next(iter(self.heard))]
+        self.origins.pop(origin, None)
+        self.origins[origin] = self.round
+        if len(self.origins) > self.max_origins:
+            del self.origins[next(iter(self.origins))]
 
-    def call(self) -> None:
+    def reconnect(self) -> None:
         """Send a neighbor request to one lost or cut-off peer; called each round."""
         self.round += 1
         oldest_s = self.node.ctx.now() - self.config.forget_s
@@ -66,19 +66,23 @@ class Healing:
         repair = self.node.repair
         if not (repair.is_on and self.config.max_lost):
             return
-        apart = [one for one in (*self.lost, *self.ashore()) if one not in repair.asked]
-        if apart and len(repair.asked) <= self.views.room:
+        apart = [
+            one
+            for one in (*self.lost, *self.cut_off_peers())
+            if one not in repair.pending
+        ]
+        if apart and len(repair.pending) <= self.views.free_slots:
             repair.ask(self.views.choose(apart), Neighbor(urgent=True))
 
-    def ashore(self) -> list[Address]:
+    def cut_off_peers(self) -> list[Address]:
         """Return the passive peers outside our component, if it is small."""
         if self.config.active < 2:  # components can only be pairs
             return []
-        for others in range(self.most_heard):
-            since = self.round - patience(others)
+        for others in range(self.max_origins):
+            since = self.round - rounds_to_wait(others)
             if since < 1:
                 break
-            lately = [one for one, last in self.heard.items() if last >= since]
+            lately = [one for one, last in self.origins.items() if last >= since]
             island = {*self.views.active, *lately}
             if len(island) <= others:
                 return [one for one in self.views.passive if one not in island]

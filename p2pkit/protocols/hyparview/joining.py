@@ -42,8 +42,8 @@ class Joining:
         self.views = node.views
         self.contacts: list[Address] = []  # bootstrap contacts, kept for rejoining
         self.operation: Operation[int] | None = None
-        self.taken = 0  # joins since our last shuffle
-        self._left: list[Address] = []
+        self.join_count = 0  # joins since our last shuffle
+        self._untried: list[Address] = []
         self._asked: Address | None = None  # the contact whose reply is pending
         self._timer: Timer | None = None
 
@@ -51,22 +51,22 @@ class Joining:
         """Try the contacts one at a time until one accepts us."""
         self.contacts = [one for one in contacts if one != self.ctx.me.address]
         self.operation = operation
-        self.again()
+        self.restart()
 
-    def again(self) -> None:
+    def restart(self) -> None:
         """Restart the join with all contacts, after a random delay."""
-        self._left = list(self.contacts)
+        self._untried = list(self.contacts)
         self.stop()
         delay_s = self.config.join_jitter_s * self.ctx.rng.random()
-        self._timer = self.ctx.after(delay_s, self.next)
+        self._timer = self.ctx.after(delay_s, self.try_next)
 
-    def next(self) -> None:
+    def try_next(self) -> None:
         """Try the next contact; if none is left, start alone or fail the join."""
-        if self._left and not self.views.active:
-            self._asked = self._left.pop(0)
+        if self._untried and not self.views.active:
+            self._asked = self._untried.pop(0)
             self.node.repair.ask(self._asked, Join())
         elif self.views.active or not self.contacts:
-            self.ended()
+            self.finish()
         elif self.operation is not None:
             where = ", ".join(map(format_address, self.contacts))
             reason = f"no node answers at {where}: check that it runs there"
@@ -77,9 +77,9 @@ class Joining:
         """Continue the join once the contact has replied to a request or failed."""
         if peer == self._asked:
             self._asked = None
-            self.next()
+            self.try_next()
 
-    def ended(self) -> None:
+    def finish(self) -> None:
         """Complete the join, and add the unused contacts to the passive view."""
         for contact in self.contacts:
             self.views.keep(contact)
@@ -97,8 +97,8 @@ class Joining:
 
     def on_join(self, newcomer: Address, _: Join) -> None:
         """Accept a new node, and send a `ForwardJoin` to every other neighbor."""
-        self._count()
-        self.views.admit(newcomer)
+        self._count_join()
+        self.views.add_active(newcomer)
         self.node.links.send(newcomer, NeighborReply(accepted=True))
         for peer in self.views.active:
             if peer != newcomer:
@@ -110,7 +110,7 @@ class Joining:
         if message.ttl > self.config.active_walk:
             reason = "walk longer than any of ours"
             raise RemoteProtocolError(reason)
-        self._count()
+        self._count_join()
         newcomer, ttl, views = message.newcomer, message.ttl, self.views
         if ttl == self.config.passive_walk:
             views.keep(newcomer)
@@ -121,7 +121,7 @@ class Joining:
         elif newcomer != self.ctx.me.address and newcomer not in views.active:
             self.node.repair.ask(newcomer, Neighbor(urgent=True))
 
-    def _count(self) -> None:
-        self.taken += 1
-        if self.taken > self.config.max_joins:
+    def _count_join(self) -> None:
+        self.join_count += 1
+        if self.join_count > self.config.max_joins:
             raise RemoteProtocolError("too many joins")

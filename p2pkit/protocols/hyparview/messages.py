@@ -73,7 +73,7 @@ def codec_with(*news: type[Message]) -> MsgpackCodec:
 
 
 Count = Annotated[int, Meta(ge=1, le=1_000)]
-Few = Annotated[int, Meta(ge=0, le=64)]
+SmallCount = Annotated[int, Meta(ge=0, le=64)]
 Seconds = Annotated[float, Meta(gt=0.0)]
 
 
@@ -113,15 +113,15 @@ class HyParViewConfig(Settings, frozen=True, kw_only=True):
 
     active: Annotated[int, Meta(ge=1, le=64)] = 5
     passive: Count = 30
-    active_walk: Few = 6
-    passive_walk: Few = 3
-    shuffle_active: Few = 3
-    shuffle_passive: Few = 4
+    active_walk: SmallCount = 6
+    passive_walk: SmallCount = 3
+    shuffle_active: SmallCount = 3
+    shuffle_passive: SmallCount = 4
     shuffle_s: Seconds = 10.0
     join_jitter_s: Annotated[float, Meta(ge=0.0)] = 0.1
     answer_s: Seconds = 5.0
     refusals: Count = 5
-    max_lost: Few = 8
+    max_lost: SmallCount = 8
     forget_s: Seconds = 86_400.0
     max_links: Count = 64
     max_joins: Count = 256

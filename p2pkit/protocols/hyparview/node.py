@@ -83,9 +83,9 @@ class Shuffling:
         if not views.active:
             return
         peer, me = views.choose(views.active), self.node.ctx.me.address
-        self.sent = views.some(views.passive, self.config.shuffle_passive)
+        self.sent = views.sample(views.passive, self.config.shuffle_passive)
         others = [one for one in views.active if one != peer]
-        active = views.some(others, self.config.shuffle_active)
+        active = views.sample(others, self.config.shuffle_active)
         offer = (me, *active, *self.sent)
         self.node.links.send(peer, Shuffle(me, self.config.active_walk, offer))
 
@@ -94,37 +94,37 @@ class Shuffling:
 
     def on_shuffle(self, sender: Address, message: Shuffle) -> None:
         """Forward a shuffle, or exchange peers if its walk ends here."""
-        self._check(message.offer)
+        self._check_size(message.offer)
         if message.ttl > self.config.active_walk:
             raise RemoteProtocolError("walk longer than any of ours")
         self.answered += 1
         if self.answered > self.config.max_shuffles:
             raise RemoteProtocolError("too many shuffles")
-        self.node.healing.hear(message.origin)
+        self.node.healing.record_origin(message.origin)
         ends = (sender, message.origin)
         others = [one for one in self.views.active if one not in ends]
         if message.ttl and others:
             further = Shuffle(message.origin, message.ttl - 1, message.offer)
             self.node.links.send(self.node.ctx.rng.choice(others), further)
         elif message.origin != self.node.ctx.me.address:
-            ours = self.views.some(self.views.passive, len(message.offer))
-            self.node.links.send(message.origin, ShuffleReply(tuple(ours)))
-            self._take(message.offer, ours)
+            reply = self.views.sample(self.views.passive, len(message.offer))
+            self.node.links.send(message.origin, ShuffleReply(tuple(reply)))
+            self._integrate(message.offer, reply)
 
     def on_shuffle_reply(self, _: Address, message: ShuffleReply) -> None:
         """Add the peers in a shuffle reply to the passive view."""
-        self._check(message.offer)
+        self._check_size(message.offer)
         if self.sent is None:
             raise RemoteProtocolError("answer to no question")
         sent, self.sent = self.sent, None
-        self._take(message.offer, sent)
+        self._integrate(message.offer, sent)
 
-    def _take(self, offer: Sequence[Address], sent: list[Address]) -> None:
+    def _integrate(self, offer: Sequence[Address], sent: list[Address]) -> None:
         """Add new peers to the passive view, first evicting those that we sent."""
         for peer in offer:
             self.views.keep(peer, sent)
 
-    def _check(self, offer: Sequence[Address]) -> None:
+    def _check_size(self, offer: Sequence[Address]) -> None:
         if len(offer) > 1 + self.config.shuffle_active + self.config.shuffle_passive:
             raise RemoteProtocolError("oversized shuffle")
 
@@ -220,7 +220,7 @@ class HyParView(Protocol):
         self._handlers: dict[type, Callable[[Address, Any], None]] = (
             self.joining.handlers() | self.repair.handlers() | self.shuffling.handlers()
         )
-        self.remembered: list[Address] = []  # peers saved before a restart
+        self.saved_peers: list[Address] = []  # peers saved before a restart
 
     def receive(self, stream: Address, message: Any) -> None:
         """Handle one message; calls never overlap."""
@@ -238,7 +238,7 @@ class HyParView(Protocol):
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
         """Join through any of these contacts; resolves to the number of neighbors."""
         operation: Operation[int] = Operation("bootstrap", began_s=self.ctx.now())
-        known = dict.fromkeys([*contacts, *self.remembered])
+        known = dict.fromkeys([*contacts, *self.saved_peers])
         self.joining.start(list(known), operation)
         self.shuffling.start()
         return operation
@@ -252,7 +252,7 @@ class HyParView(Protocol):
         operation: Operation[int] = Operation("maintain", began_s=self.ctx.now())
         self.look_after()
         if len(self.views.passive) < self.config.passive:
-            self.joining.again()
+            self.joining.restart()
         # Replies are not guaranteed, so report the state after one timeout.
         wait_s = self.config.answer_s
         self.ctx.after(wait_s, lambda: operation.finish(len(self.views.active)))
@@ -269,11 +269,11 @@ class HyParView(Protocol):
 
     def look_after(self) -> None:
         """Run periodic maintenance."""
-        self.joining.taken = 0
-        self.links.close_idle({*self.views.active, *self.repair.asked})
+        self.joining.join_count = 0
+        self.links.close_idle({*self.views.active, *self.repair.pending})
         self.shuffling.shuffle()
         self.repair.begin()
-        self.healing.call()
+        self.healing.reconnect()
 
     def neighbors(self) -> Iterator[Edge]:
         """Yield the peers of both views, identified by address rather than id."""
@@ -288,7 +288,7 @@ class HyParView(Protocol):
             "active": list(self.views.active),
             "passive": list(self.views.passive),
             "links": list(self.links),
-            "asked": list(self.repair.asked),
+            "asked": list(self.repair.pending),
             "lost": list(self.healing.lost),
             "sizes": (self.config.active, self.config.passive),
         }
@@ -300,7 +300,7 @@ class HyParView(Protocol):
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned: peers to join through."""
         try:
-            self.remembered = msgspec.json.decode(saved, type=list[PeerAddress])
+            self.saved_peers = msgspec.json.decode(saved, type=list[PeerAddress])
         except msgspec.MsgspecError as error:
             reason = f"the saved peers of {self.ctx.me} are damaged: restart it without"
             raise LocalProtocolError(reason) from error
@@ -312,7 +312,7 @@ class HyParView(Protocol):
         self.links.stop()
 
     def _on_lost(self, peer: Address) -> None:
-        self.healing.note(peer)
+        self.healing.record_lost(peer)
         self.repair.on_failure(peer)
 
 
@@ -342,28 +342,28 @@ class Views:
         self._on_up, self._on_down = on_up, on_down
 
     @property
-    def room(self) -> int:
+    def free_slots(self) -> int:
         """The number of free slots in the active view."""
         return self.config.active - len(self.active)
 
-    def admit(self, peer: Address) -> None:
+    def add_active(self, peer: Address) -> None:
         """Add a connected peer to the active view, evicting a random one if full."""
         if peer in self.active or peer not in self.links:
             return
-        if self.room <= 0:
-            self.dismiss(self.choose(self.active))
+        if self.free_slots <= 0:
+            self.disconnect(self.choose(self.active))
         self.passive.pop(peer, None)
         self.active[peer] = None
         self._on_up(peer)
 
-    def dismiss(self, peer: Address) -> None:
+    def disconnect(self, peer: Address) -> None:
         """Send a peer `Disconnect` and move it to the passive view."""
         self.links.send(peer, Disconnect())
         self.links.close(peer)
-        self.leave(peer)
+        self.remove_active(peer)
         self.keep(peer)
 
-    def leave(self, peer: Address) -> None:
+    def remove_active(self, peer: Address) -> None:
         """Remove a peer from the active view, if present."""
         if peer in self.active:
             del self.active[peer]
@@ -384,14 +384,14 @@ class Views:
 
     def forget(self, peer: Address) -> None:
         """Remove an unreachable peer from both views."""
-        self.leave(peer)
+        self.remove_active(peer)
         self.passive.pop(peer, None)
 
     def choose(self, view: Iterable[Address]) -> Address:
         """Return a random peer of a nonempty view."""
         return self.ctx.rng.choice(list(view))
 
-    def some(self, view: Iterable[Address], count: int) -> list[Address]:
+    def sample(self, view: Iterable[Address], count: int) -> list[Address]:
         """Return up to `count` random peers of a view."""
         peers = list(view)
         return self.ctx.rng.sample(peers, min(count, len(peers)))

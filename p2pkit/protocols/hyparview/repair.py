@@ -28,7 +28,7 @@ from p2pkit.protocols.hyparview.messages import (
 if TYPE_CHECKING:
     from p2pkit.protocols.hyparview.node import HyParView
 
-MAX_ASKED = 16
+MAX_PENDING = 16
 """Maximum pending requests: a forged walk must not make us contact many peers."""
 
 
@@ -38,20 +38,20 @@ class Repair:
     def __init__(self, node: HyParView) -> None:
         self.node, self.config, self.views = node, node.config, node.views
         self.is_on = True
-        self.asked: dict[Address, tuple[Join | Neighbor, Timer]] = {}
+        self.pending: dict[Address, tuple[Join | Neighbor, Timer]] = {}
         self._tried: set[Address] = set()
         self._refusals = 0
 
     def ask(self, peer: Address, message: Join | Neighbor) -> None:
         """Send a peer a join or neighbor request."""
-        if peer in self.asked:
+        if peer in self.pending:
             return
-        if len(self.asked) >= MAX_ASKED and not isinstance(message, Join):
+        if len(self.pending) >= MAX_PENDING and not isinstance(message, Join):
             raise RemoteProtocolError("too many peers to call")
         timer = self.node.ctx.after(
             self.config.answer_s, partial(self.on_failure, peer)
         )
-        self.asked[peer] = message, timer
+        self.pending[peer] = message, timer
         self.node.links.send(peer, message)
 
     def begin(self) -> None:
@@ -62,15 +62,15 @@ class Repair:
 
     def seek(self) -> None:
         """Ask a passive peer, if a slot is free and not reserved by another request."""
-        if not self.is_on or self.views.room <= len(self.asked):
+        if not self.is_on or self.views.free_slots <= len(self.pending):
             return
         spare = [one for one in self.views.passive if one not in self._tried]
         if spare and self._refusals < self.config.refusals:
             peer = self.node.ctx.rng.choice(spare)
             self._tried.add(peer)
             self.ask(peer, Neighbor(urgent=not self.views.active))
-        elif not self.views.active and not self.asked and self.node.joining.contacts:
-            self.node.joining.again()
+        elif not self.views.active and not self.pending and self.node.joining.contacts:
+            self.node.joining.restart()
 
     def handlers(self) -> dict[type, Callable[[Address, Any], None]]:
         return {
@@ -82,37 +82,39 @@ class Repair:
     def on_neighbor(self, peer: Address, message: Neighbor) -> None:
         """Accept a neighbor if it is isolated or we have a free slot."""
         views = self.views
-        free = views.room > len(self.asked) or (views.room > 0 and peer in self.asked)
+        free = views.free_slots > len(self.pending) or (
+            views.free_slots > 0 and peer in self.pending
+        )
         accepted = message.urgent or free or peer in views.active
         self.node.links.send(peer, NeighborReply(accepted))
         if accepted:
-            self.views.admit(peer)
+            self.views.add_active(peer)
 
     def on_neighbor_reply(self, peer: Address, message: NeighborReply) -> None:
         """Link to a peer that accepted; after a refusal, try another."""
-        if peer not in self.asked:
+        if peer not in self.pending:
             raise RemoteProtocolError("answer to no question")
-        question, timer = self.asked.pop(peer)
+        request, timer = self.pending.pop(peer)
         timer.cancel()
         if message.accepted:
-            self._on_accepted(peer, question)
+            self._on_accepted(peer, request)
         else:
             self._refusals += 1
-        self._go_on(peer, question)
+        self._after_request(peer, request)
 
     def on_disconnect(self, peer: Address, _: Disconnect) -> None:
         """Move a former neighbor to the passive view, and look for another."""
         if peer not in self.views.active:
             raise RemoteProtocolError("goodbye of a stranger")
         self.node.links.close(peer)
-        self.views.leave(peer)
+        self.views.remove_active(peer)
         self.views.keep(peer)
         self.begin()
 
     def on_failure(self, peer: Address) -> None:
         """Remove a failed or unresponsive peer, and replace it if needed."""
         was_active = peer in self.views.active
-        question, timer = self.asked.pop(peer, (None, None))
+        request, timer = self.pending.pop(peer, (None, None))
         if timer is not None:
             timer.cancel()
         self.node.links.close(peer)
@@ -120,22 +122,22 @@ class Repair:
         if was_active:
             self.node.joining.on_settled(peer)
             self.begin()
-        elif question is not None:
-            self._go_on(peer, question)
+        elif request is not None:
+            self._after_request(peer, request)
 
     def stop(self) -> None:
-        for _, timer in self.asked.values():
+        for _, timer in self.pending.values():
             timer.cancel()
-        self.asked.clear()
+        self.pending.clear()
 
-    def _on_accepted(self, peer: Address, question: Join | Neighbor) -> None:
-        urgent = isinstance(question, Join) or question.urgent
-        if urgent or self.views.room > 0 or peer in self.views.active:
-            self.views.admit(peer)
+    def _on_accepted(self, peer: Address, request: Join | Neighbor) -> None:
+        urgent = isinstance(request, Join) or request.urgent
+        if urgent or self.views.free_slots > 0 or peer in self.views.active:
+            self.views.add_active(peer)
         else:
-            self.views.dismiss(peer)  # the slot was filled in the meantime
+            self.views.disconnect(peer)  # the slot was filled in the meantime
 
-    def _go_on(self, peer: Address, question: Join | Neighbor) -> None:
+    def _after_request(self, peer: Address, request: Join | Neighbor) -> None:
         self.node.joining.on_settled(peer)
-        if not isinstance(question, Join):
+        if not isinstance(request, Join):
             self.seek()

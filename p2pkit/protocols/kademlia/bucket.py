@@ -57,7 +57,7 @@ class KBucket:
         return len(self.entries) >= self.k
 
     @property
-    def sound(self) -> bool:
+    def is_healthy(self) -> bool:
         """Whether no contact has failed a request since its last response."""
         return not any(entry.misses for entry in self.entries.values())
 
@@ -75,7 +75,7 @@ class KBucket:
                 self.touch(contact.id, now)
             return KNOWN
         self.replacements.pop(contact.id, None)
-        if len(self.entries) < self.k or self._drop_one_in_doubt():
+        if len(self.entries) < self.k or self._evict_questionable():
             self.entries[contact.id] = Entry(contact, now)
             return NEW
         self.replacements[contact.id] = Entry(contact, now)
@@ -92,7 +92,7 @@ class KBucket:
         entry.heard_s = now
         self.entries[node_id] = entry
 
-    def missed(self, node_id: int, max_misses: int) -> bool:
+    def on_timeout(self, node_id: int, max_misses: int) -> bool:
         """Count a contact's failed request; return whether the contact was evicted.
 
         It is evicted if a replacement is waiting, or after `max_misses`.
@@ -114,7 +114,7 @@ class KBucket:
             node_id, entry = self.replacements.popitem()
             self.entries[node_id] = entry
 
-    def _drop_one_in_doubt(self) -> bool:
+    def _evict_questionable(self) -> bool:
         for node_id, entry in self.entries.items():
             if entry.misses:
                 del self.entries[node_id]

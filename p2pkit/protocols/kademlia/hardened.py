@@ -61,7 +61,7 @@ def make_path(
 # slots, not all. Source: libtorrent's ``restrict_routing_ips`` and
 # ``restrict_search_ips``; aMule allows 2 per /24 in a bin, 10 in total.
 
-SPARES = 2  # extra candidates kept per /24, in case the others fail
+SPARES_PER_NET = 2  # extra candidates kept per /24, in case the others fail
 
 
 @lru_cache(maxsize=1 << 14)
@@ -84,19 +84,19 @@ class HardenedTable(RoutingTable):
         super().__init__(own, k, max_misses)
         self.max_per_net = max_per_net
 
-    def would_take(self, contact: Contact) -> bool:
+    def would_accept(self, contact: Contact) -> bool:
         """Return whether both the peer's bucket and its subnet have a free slot."""
-        return super().would_take(contact) and self._net_has_room(contact)
+        return super().would_accept(contact) and self._net_has_slot(contact)
 
     def heard(self, contact: Contact, now: float) -> Place:
         """Record a response; refuse a new peer whose subnet is at the limit."""
         bucket = self.bucket(contact.id)
         known = contact.id in bucket.entries or contact.id in bucket.replacements
-        if not known and not self._net_has_room(contact):
+        if not known and not self._net_has_slot(contact):
             return Place.REFUSED
         return super().heard(contact, now)
 
-    def _net_has_room(self, contact: Contact) -> bool:
+    def _net_has_slot(self, contact: Contact) -> bool:
         net, found = net_of(contact.address[0]), 0
         for bucket in self.buckets:
             for entries in (bucket.entries, bucket.replacements):
@@ -110,10 +110,10 @@ class HardenedLookup(Lookup):
 
     max_per_net = 1
 
-    def _top(self) -> list[Candidate]:
+    def _k_closest(self) -> list[Candidate]:
         near = (self.candidates[gap] for gap in self.order)
-        sound = (one for one in near if one.state is not State.FAILED)
-        return thinned(sound, self.max_per_net)[: self.k]
+        live = (one for one in near if one.state is not State.FAILED)
+        return limit_per_net(live, self.max_per_net)[: self.k]
 
     def _forget_farthest(self) -> None:
         kept: Counter[bytes] = Counter()
@@ -121,14 +121,14 @@ class HardenedLookup(Lookup):
             candidate = self.candidates[gap]
             net = net_of(candidate.contact.address[0])
             kept[net] += candidate.state is not State.FAILED
-            too_many = kept[net] > self.max_per_net + SPARES
+            too_many = kept[net] > self.max_per_net + SPARES_PER_NET
             if too_many and candidate.state is State.HEARD:
                 del self.candidates[gap]
                 self.order.remove(gap)
         super()._forget_farthest()
 
 
-def thinned(candidates: Iterable[Candidate], max_per_net: int) -> list[Candidate]:
+def limit_per_net(candidates: Iterable[Candidate], max_per_net: int) -> list[Candidate]:
     """Keep the first `max_per_net` candidates of each subnet; 0 keeps all."""
     taken: Counter[bytes] = Counter()
     kept = []
@@ -162,7 +162,7 @@ class DisjointLookup(Lookup):
         super().__init__(target, own, config.k, config.alpha)
         self.paths, self.max_per_net = paths, config.max_per_net
         self.owners: dict[int, Lookup] = {}  # querying path, by peer distance
-        self.dealt = 0
+        self.assigned = 0
 
     def add(self, contacts: Iterable[Contact], hop: int = 1) -> None:
         """Distribute new candidates round-robin, each to one path."""
@@ -170,16 +170,16 @@ class DisjointLookup(Lookup):
             gap = contact.id ^ self.target
             known = gap in self.owners or any(gap in one.order for one in self.paths)
             if not known:
-                self.paths[self.dealt % len(self.paths)].add([contact], hop)
-                self.dealt += 1
+                self.paths[self.assigned % len(self.paths)].add([contact], hop)
+                self.assigned += 1
 
     def step(self, now: float) -> list[Candidate]:
         """Return the peers to query now on all paths; `done` once all have ended."""
         ask: list[Candidate] = []
         for path in self.paths:
-            self._note_others(path)
+            self._sync_states(path)
             asked = path.step(now)
-            self.owners |= {self._gap(one): path for one in asked}
+            self.owners |= {self._distance(one): path for one in asked}
             ask += asked
         self.asked += ask
         self.done = all(path.done for path in self.paths)
@@ -208,24 +208,24 @@ class DisjointLookup(Lookup):
         first = self._nearest([one for end in ends for one in end[:share]])
         rest = self._nearest([one for end in ends for one in end])
         chosen = dict.fromkeys(gap for near in (first, rest) for gap in near)
-        near = thinned((rest[gap] for gap in chosen), self.max_per_net)[: self.k]
-        return sorted(near, key=self._gap)
+        near = limit_per_net((rest[gap] for gap in chosen), self.max_per_net)[: self.k]
+        return sorted(near, key=self._distance)
 
-    def _note_others(self, path: Lookup) -> None:
+    def _sync_states(self, path: Lookup) -> None:
         """Copy to a path the state of its candidates that other paths queried."""
         for gap, owner in self.owners.items():
             if owner is not path and gap in path.candidates:
                 path.candidates[gap].state = owner.candidates[gap].state
 
     def _path_of(self, peer: Candidate) -> Lookup:
-        return self.owners[self._gap(peer)]
+        return self.owners[self._distance(peer)]
 
-    def _gap(self, peer: Candidate) -> int:
+    def _distance(self, peer: Candidate) -> int:
         return peer.contact.id ^ self.target
 
     def _nearest(self, peers: Iterable[Candidate]) -> dict[int, Candidate]:
         """Return the distinct peers keyed by distance, closest first."""
-        return dict(sorted({self._gap(one): one for one in peers}.items()))
+        return dict(sorted({self._distance(one): one for one in peers}.items()))
 
 
 # Address-derived ids: the first 21 bits must come from a hash of the IP address, so an
@@ -234,25 +234,25 @@ class DisjointLookup(Lookup):
 
 _MASK4 = bytes.fromhex("030f3fff")
 _MASK6 = bytes.fromhex("0103070f1f3f7fff")
-_FIRST_BITS = 21
+_PREFIX_BITS = 21
 
 
-def fits(node_id: int, host: str, *, exempt: bool = True) -> bool:
+def is_valid_id(node_id: int, host: str, *, exempt: bool = True) -> bool:
     """Return whether an id is valid under BEP 42 for the IP address `host`.
 
     With `exempt`, local addresses may use any id, as the standard specifies.
     """
     if exempt and is_local(host):
         return True
-    first = id_prefix(host, node_id & 0xFF) >> (32 - _FIRST_BITS)
-    return node_id >> (160 - _FIRST_BITS) == first
+    first = id_prefix(host, node_id & 0xFF) >> (32 - _PREFIX_BITS)
+    return node_id >> (160 - _PREFIX_BITS) == first
 
 
 def make_id(host: str, rng: Rng) -> int:
     """Return a random id that is valid for `host` under BEP 42."""
     node_id = rng.getrandbits(160)
-    free_bits = 160 - _FIRST_BITS
-    first = id_prefix(host, node_id & 0xFF) >> (32 - _FIRST_BITS)
+    free_bits = 160 - _PREFIX_BITS
+    first = id_prefix(host, node_id & 0xFF) >> (32 - _PREFIX_BITS)
     return first << free_bits | node_id & ((1 << free_bits) - 1)
 
 
@@ -283,7 +283,7 @@ def _crc32c_table() -> list[int]:
     return table
 
 
-_TABLE = _crc32c_table()
+_CRC_TABLE = _crc32c_table()
 
 
 def crc32c(data: bytes) -> int:
@@ -296,11 +296,11 @@ def crc32c(data: bytes) -> int:
     """
     crc = 0xFFFFFFFF
     for byte in data:
-        crc = crc >> 8 ^ _TABLE[(crc ^ byte) & 0xFF]
+        crc = crc >> 8 ^ _CRC_TABLE[(crc ^ byte) & 0xFF]
     return crc ^ 0xFFFFFFFF
 
 
-EXEMPT = tuple(
+EXEMPT_NETS = tuple(
     ip_network(one)
     for one in (
         "10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "169.254.0.0/16",
@@ -319,4 +319,4 @@ libtorrent does enforce the check.
 def is_local(host: str) -> bool:
     """Return whether a host is in a network that is exempt from BEP 42."""
     address = ip_address(host)
-    return any(address in one for one in EXEMPT)
+    return any(address in one for one in EXEMPT_NETS)

@@ -58,20 +58,20 @@ def read(data: bytes) -> Message:
     Raises `RemoteProtocolError` if it is too long, not bencoded, or not KRPC.
     """
     if len(data) > MAX_BYTES:
-        raise Refused("datagram too long")
+        raise InvalidField("datagram too long")
     whole = bdecode(data)
     if type(whole) is not dict:
-        raise Refused("not a dictionary")
+        raise InvalidField("not a dictionary")
     tid, kind = whole.get(b"t"), whole.get(b"y")
     if type(tid) is not bytes or len(tid) > MAX_TID_BYTES:
-        raise Refused("no transaction id")
+        raise InvalidField("no transaction id")
     if kind == b"q":
         return _read_query(tid, whole)
     if kind == b"r":
         return _read_reply(tid, _read_dictionary(whole, b"r"), whole.get(b"ip"))
     if kind == b"e":
         return _read_error(tid, whole.get(b"e"))
-    raise Refused("neither query, reply nor error")
+    raise InvalidField("neither query, reply nor error")
 
 
 class KrpcCodec:
@@ -82,7 +82,7 @@ class KrpcCodec:
     decode = staticmethod(read)
 
 
-class Refused(RemoteProtocolError):
+class InvalidField(RemoteProtocolError):
     """An invalid field; `code` is the KRPC error code for its sender."""
 
     def __init__(self, reason: str, code: int = m.PROTOCOL) -> None:
@@ -107,13 +107,13 @@ def _read_query(tid: bytes, whole: Fields) -> Message:
     method = whole.get(b"q")
     try:
         if type(method) is not bytes:
-            raise Refused("no method")
+            raise InvalidField("no method")
         read_arguments = _READERS.get(method)
         if read_arguments is None:
-            raise Refused("unknown method", m.UNKNOWN_METHOD)
+            raise InvalidField("unknown method", m.UNKNOWN_METHOD)
         a, read_only = _read_dictionary(whole, b"a"), whole.get(b"ro") == 1
         return read_arguments(tid, _read_id(a, b"id"), a, read_only)
-    except Refused as refused:
+    except InvalidField as refused:
         return m.Unanswerable(tid, 0, True, refused.code, refused.reason)
 
 
@@ -153,7 +153,7 @@ def _read_announce_peer(tid: bytes, sender: int, a: Fields, read_only: bool) -> 
     implied = bool(_read_number(a, b"implied_port", 0))
     port = _read_number(a, b"port", 0 if implied else -1)
     if not implied and not 0 < port <= 0xFFFF:
-        raise Refused("port out of range")
+        raise InvalidField("port out of range")
     infohash, token = _read_id(a, b"info_hash"), _read_bytes(a, b"token")
     return m.AnnouncePeer(tid, sender, read_only, infohash, port, token, implied)
 
@@ -183,7 +183,7 @@ def _read_put(tid: bytes, sender: int, a: Fields, read_only: bool) -> Message:
     cas = _read_number(a, b"cas") if b"cas" in a else None
     age = max(0, _read_number(a, b"age", 0))
     if b"v" not in a:
-        raise Refused("no value")
+        raise InvalidField("no value")
     token = _read_bytes(a, b"token")
     return m.Put(tid, sender, read_only, _read_item(a), token, cas, age)
 
@@ -260,27 +260,27 @@ def _read_error(tid: bytes, error: Any) -> Message:
     return m.Error(tid, m.GENERIC, "error without code and text")
 
 
-# Fields: one reader for each kind of value; each raises `Refused`.
+# Fields: one reader for each kind of value; each raises `InvalidField`.
 
 
 def _read_dictionary(whole: Fields, key: bytes) -> Fields:
     fields = whole.get(key)
     if type(fields) is not dict:
-        raise Refused("no arguments")
+        raise InvalidField("no arguments")
     return fields
 
 
 def _read_id(fields: Fields, key: bytes) -> int:
     raw = fields.get(key)
     if type(raw) is not bytes or len(raw) != 20:
-        raise Refused("no id of 20 bytes")
+        raise InvalidField("no id of 20 bytes")
     return _from_bytes(raw)
 
 
 def _read_bytes(fields: Fields, key: bytes, default: bytes | None = None) -> bytes:
     raw = fields.get(key, default)
     if type(raw) is not bytes:
-        raise Refused("a field is missing or no string")
+        raise InvalidField("a field is missing or no string")
     return raw
 
 
@@ -288,7 +288,7 @@ def _read_number(fields: Fields, key: bytes, default: int | None = None) -> int:
     """Return the integer under `key`, which must fit in a signed 64-bit value."""
     number = fields.get(key, default)
     if type(number) is not int or not -(1 << 63) <= number < 1 << 63:
-        raise Refused("a field is missing or no number")
+        raise InvalidField("a field is missing or no number")
     return number
 
 
@@ -304,15 +304,15 @@ def _read_contacts(r: Fields, key: bytes, size: int) -> tuple[Contact, ...]:
     """Parse compact node info, with `size` bytes per contact."""
     raw = _read_bytes(r, key, b"")
     if len(raw) % size:
-        raise Refused("cut-off contact")
-    return tuple(map(_unpack_node, _cutter(size, len(raw))(raw)))
+        raise InvalidField("cut-off contact")
+    return tuple(map(_unpack_node, _splitter(size, len(raw))(raw)))
 
 
 def _read_peers(r: Fields) -> tuple[Address, ...]:
     """Parse a list of compact peers, skipping entries of invalid length."""
     values = r[b"values"]
     if type(values) is not list:
-        raise Refused("peers are no list")
+        raise InvalidField("peers are no list")
     sized = (raw for raw in values if type(raw) is bytes and len(raw) in (6, 18))
     return tuple(unpack_address(raw) for raw in sized)
 
@@ -320,8 +320,8 @@ def _read_peers(r: Fields) -> tuple[Address, ...]:
 def _read_sample(r: Fields) -> m.Sample:
     raw = _read_bytes(r, b"samples")
     if len(raw) % 20:
-        raise Refused("cut-off infohash")
-    infohashes = tuple(map(int.from_bytes, _cutter(20, len(raw))(raw)))
+        raise InvalidField("cut-off infohash")
+    infohashes = tuple(map(int.from_bytes, _splitter(20, len(raw))(raw)))
     return m.Sample(
         _read_number(r, b"interval", 0), _read_number(r, b"num", 0), infohashes
     )
@@ -338,15 +338,15 @@ def _read_item(fields: Fields) -> Item:
     """Return the item in a put or in a reply; its signature is not checked here."""
     encoded = bencode(fields[b"v"])
     if len(encoded) > MAX_VALUE_BYTES:
-        raise Refused("value too big", m.TOO_BIG)
+        raise InvalidField("value too big", m.TOO_BIG)
     if b"k" not in fields:
         return Item(encoded)
     public, signature = _read_bytes(fields, b"k"), _read_bytes(fields, b"sig")
     salt = _read_bytes(fields, b"salt", b"")
     if len(public) != 32 or len(signature) != 64:
-        raise Refused("key or signature of wrong length")
+        raise InvalidField("key or signature of wrong length")
     if len(salt) > MAX_SALT_BYTES:
-        raise Refused("salt too big", m.SALT_TOO_BIG)
+        raise InvalidField("salt too big", m.SALT_TOO_BIG)
     return Item(encoded, public, signature, salt, _read_number(fields, b"seq"))
 
 
@@ -354,7 +354,7 @@ def _read_item(fields: Fields) -> Item:
 # same contacts recur in many replies, so both directions are cached.
 
 NODE_BYTES, NODE6_BYTES = 26, 38
-MAX_NAMED = 1 << 18  # more than the largest cluster has nodes
+MAX_CACHED = 1 << 18  # more than the largest cluster has nodes
 _from_bytes = int.from_bytes  # the attribute lookup costs as much as the call
 _PORT = struct.Struct("!H")
 
@@ -376,7 +376,7 @@ class _Packed(dict[Contact, bytes]):
     """A cache of the contacts that this process has encoded: 26 bytes, 38 on IPv6."""
 
     def __missing__(self, contact: Contact) -> bytes:
-        if len(self) >= MAX_NAMED:
+        if len(self) >= MAX_CACHED:
             self.clear()
             _UNPACKED.clear()
         raw = contact.id.to_bytes(20) + pack_address(contact.address)
@@ -402,6 +402,6 @@ def _read_node(raw: bytes) -> Contact:
 
 
 @lru_cache(maxsize=64)
-def _cutter(size: int, length: int) -> Callable[[bytes], tuple[bytes, ...]]:
+def _splitter(size: int, length: int) -> Callable[[bytes], tuple[bytes, ...]]:
     """Return a function that splits `length` bytes into pieces of `size`."""
     return struct.Struct(f"{size}s" * (length // size)).unpack

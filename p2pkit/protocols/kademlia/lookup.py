@@ -18,7 +18,7 @@ from msgspec import Struct
 
 from p2pkit.core import Contact, Step
 
-MOST_IDS = 2  # one from before a restart, and one after
+MAX_IDS_PER_ADDRESS = 2  # one from before a restart, and one after
 
 
 class State(Enum):
@@ -66,7 +66,9 @@ class Lookup:
         self.limit = max(limit, 4 * k)
         self.candidates: dict[int, Candidate] = {}  # by distance, which is unique
         self.order: list[int] = []  # the distances, nearest first
-        self.ids_at = {own.address: MOST_IDS}  # rejects other ids at our address
+        self.ids_at = {
+            own.address: MAX_IDS_PER_ADDRESS
+        }  # rejects other ids at our address
         self.asked: list[Candidate] = []  # in query order, for the trace
         self.in_flight, self.done = 0, False
 
@@ -79,7 +81,7 @@ class Lookup:
                 continue
             address = contact.address
             there = self.ids_at.get(address, 0)
-            if there < MOST_IDS and address[1]:
+            if there < MAX_IDS_PER_ADDRESS and address[1]:
                 candidates[gap] = Candidate(contact, hop)
                 self.ids_at[address] = there + 1
                 insort(self.order, gap)
@@ -89,7 +91,7 @@ class Lookup:
         """Return the peers to query now; empty, with `done` set, at the end."""
         ask: list[Candidate] = []
         self.done = True
-        for candidate in self._top():
+        for candidate in self._k_closest():
             if candidate.state is HEARD:
                 if len(self.asked) == self.limit:
                     continue  # the limit stops endless referrals by a malicious peer
@@ -104,30 +106,30 @@ class Lookup:
 
     def on_reply(self, peer: Candidate, named: Sequence[Contact], now: float) -> None:
         """Record a peer's response and the contacts that it returned."""
-        self._leave_slot(peer)
+        self._free_slot(peer)
         named = named[: 2 * self.k]  # one peer must not crowd out the others
         peer.state, peer.ended_s, peer.named = ANSWERED, now, named
         self.add(named, peer.hop + 1)
 
     def on_slow(self, peer: Candidate) -> None:
         """Record that a peer is slow, so that another may be queried meanwhile."""
-        self._leave_slot(peer)
+        self._free_slot(peer)
         peer.state = SLOW
 
     def on_failure(self, peer: Candidate, now: float) -> None:
         """Record that a peer timed out or refused."""
-        self._leave_slot(peer)
+        self._free_slot(peer)
         peer.state, peer.ended_s = FAILED, now
 
     def closest(self) -> list[Candidate]:
         """Return the k nearest candidates that answered, nearest first."""
-        return [c for c in self._top() if c.state is ANSWERED]
+        return [c for c in self._k_closest() if c.state is ANSWERED]
 
     def steps(self) -> tuple[Step, ...]:
         """Return the trace: all requests in the order they were sent."""
         return tuple([candidate.as_step() for candidate in self.asked])
 
-    def _top(self) -> list[Candidate]:
+    def _k_closest(self) -> list[Candidate]:
         top: list[Candidate] = []
         for gap in self.order:
             candidate = self.candidates[gap]
@@ -143,6 +145,6 @@ class Lookup:
                 del self.candidates[gap]
                 self.order.remove(gap)
 
-    def _leave_slot(self, peer: Candidate) -> None:
+    def _free_slot(self, peer: Candidate) -> None:
         if peer.state is ASKED:
             self.in_flight -= 1

@@ -46,8 +46,8 @@ from p2pkit.protocols.kademlia.messages import (
     signed_item,
 )
 from p2pkit.protocols.kademlia.peers import Peers
-from p2pkit.protocols.kademlia.responder import Answerable, Responder
-from p2pkit.protocols.kademlia.upkeep import Upkeep
+from p2pkit.protocols.kademlia.responder import AnyQuery, Responder
+from p2pkit.protocols.kademlia.upkeep import Maintenance
 from p2pkit.protocols.kademlia.values import (
     Replication,
     Steps,
@@ -69,13 +69,13 @@ class Kademlia(Protocol):
     def __init__(self, ctx: Context, config: KademliaConfig | None = None) -> None:
         self.ctx = ctx
         self.config: KademliaConfig = self.Config.of(config)
-        self.remembered: list[Address] = []  # contacts saved before a restart
+        self.saved_contacts: list[Address] = []  # contacts saved before a restart
         self._operations = 0
         self.storage = Storage(self.config)
         self.values, self.torrents = Values(self), Torrents(self)
         self.replication = Replication(self)
         self.peers = Peers(ctx, self.config, self.replication.on_new)
-        self.upkeep = Upkeep(self)
+        self.maintenance = Maintenance(self)
         self.responder = Responder(ctx, self.config, self.peers.table, self.storage)
         self.replication.start()
 
@@ -94,9 +94,9 @@ class Kademlia(Protocol):
         Resolves to the number of contacts in the routing table.
         """
         operation: Operation[int] = self._begin("bootstrap", self.ctx.me.id)
-        addresses = dict.fromkeys([*contacts, *self.remembered])
+        addresses = dict.fromkeys([*contacts, *self.saved_contacts])
         addresses.pop(self.ctx.me.address, None)
-        self.upkeep.join(list(addresses), operation)
+        self.maintenance.join(list(addresses), operation)
         return operation
 
     def lookup(self, key: Id) -> Operation[list[Contact]]:
@@ -107,7 +107,7 @@ class Kademlia(Protocol):
             operation.steps = walk.lookup.steps()
             operation.finish([peer.contact for peer in walk.lookup.closest()])
 
-        self.upkeep.find(operation.target, end)
+        self.maintenance.find(operation.target, end)
         return operation
 
     def put(self, value: bytes) -> Operation[Id]:
@@ -204,7 +204,7 @@ class Kademlia(Protocol):
         reason = (
             f"{format_address(address)} does not answer: check that a node is there"
         )
-        self.peers.greet(
+        self.peers.ask_address(
             address,
             self.peers.ping,
             lambda reply: operation.finish(Id(reply.sender_id)),
@@ -215,26 +215,26 @@ class Kademlia(Protocol):
     def maintain(self) -> Operation[int]:
         """Check contacts and refresh buckets; resolves to the routing table's size."""
         operation: Operation[int] = Operation("maintain")
-        self.upkeep.round(lambda: operation.finish(len(self.peers.table)))
+        self.maintenance.round(lambda: operation.finish(len(self.peers.table)))
         return operation
 
-    def receive(self, sender: Address, message: Answerable | Reply | Error) -> None:
+    def receive(self, sender: Address, message: AnyQuery | Reply | Error) -> None:
         """Handle one message; calls never overlap."""
         if isinstance(message, Query):
             self._on_query(sender, message)
         else:
             self.peers.on_answer(sender, message)
 
-    def _on_query(self, sender: Address, message: Answerable) -> None:
+    def _on_query(self, sender: Address, message: AnyQuery) -> None:
         if self.config.read_only:
             reason = "query to a read-only node"
             raise RemoteProtocolError(reason)
         answer = self.responder.answer(sender, message)
-        may_ping = self.peers.restraint.send(sender, message, answer)
+        may_ping = self.peers.limiter.send(sender, message, answer)
         if isinstance(answer, Error):
             raise RemoteProtocolError(answer.text)
         if may_ping and not message.read_only:
-            self.peers.checks.noticed(Contact(message.sender_id, sender))
+            self.peers.checks.on_query(Contact(message.sender_id, sender))
 
     def neighbors(self) -> Iterator[Edge]:
         """Yield the contacts in the routing table, from the farthest bucket."""
@@ -272,7 +272,7 @@ class Kademlia(Protocol):
         now = self.ctx.now()
         try:
             state = bdecode(saved)
-            self.remembered = [unpack_address(raw) for raw in state[b"contacts"]]
+            self.saved_contacts = [unpack_address(raw) for raw in state[b"contacts"]]
             for age_s, fields in state[b"held"]:
                 self.storage.add_item(Item(*fields), age_s, now)
             for fields in state[b"published"]:
@@ -285,7 +285,7 @@ class Kademlia(Protocol):
 
     def stop(self) -> None:
         """Cancel the timers; the protocol has no leave message."""
-        self.upkeep.stop()
+        self.maintenance.stop()
         self.peers.requests.stop()
         self.replication.stop()
 

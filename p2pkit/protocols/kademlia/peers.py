@@ -34,7 +34,7 @@ class Peers:
         self.requests = Requests(
             ctx, resend_s=config.resend_s, timeout_s=config.timeout_s
         )
-        self.checks, self.restraint = Checks(self), Restraint(self)
+        self.checks, self.limiter = LivenessChecks(self), Restraint(self)
 
     def ask(
         self,
@@ -68,12 +68,12 @@ class Peers:
             # Otherwise naming a contact's id with a false address would evict it.
             known = self.table.bucket(contact.id).entries.get(contact.id)
             if known is None or known.contact.address == contact.address:
-                self.table.missed(contact.id)
+                self.table.on_timeout(contact.id)
             on_failure()
 
         self.requests.ask(contact.address, query, answered, failed, on_slow, sends)
 
-    def greet(
+    def ask_address(
         self,
         address: Address,
         query: Callable[[bytes], Query],
@@ -103,19 +103,19 @@ class Peers:
         """Return the contacts whose ids pass the BEP 42 check, if it is enabled."""
         if not self.config.bep42:
             return contacts
-        exempt, fits = self.config.bep42 != "enforce", hardened.fits
+        exempt, fits = self.config.bep42 != "enforce", hardened.is_valid_id
         return [one for one in contacts if fits(one.id, one.address[0], exempt=exempt)]
 
-    def would_take(self, contact: Contact) -> bool:
+    def would_accept(self, contact: Contact) -> bool:
         """Return whether a peer would be added to the table if it responded."""
-        return self.table.would_take(contact) and bool(self.admitted([contact]))
+        return self.table.would_accept(contact) and bool(self.admitted([contact]))
 
     def heard(self, contact: Contact) -> None:
         """Update the routing table after a response from a peer."""
         table, now = self.table, self.ctx.now()
-        self.restraint.note(contact.address)
-        misfit = self.config.bep42 and not self.admitted([contact])
-        if misfit or contact.id == table.own:
+        self.limiter.mark_verified(contact.address)
+        has_bad_id = self.config.bep42 and not self.admitted([contact])
+        if has_bad_id or contact.id == table.own:
             return
         place = table.heard(contact, now)
         if place is NEW:
@@ -130,14 +130,14 @@ class Peers:
         return Ping(tid, self.ctx.me.id, self.config.read_only)
 
 
-class Checks:
+class LivenessChecks:
     """A node's pending liveness checks, at most one per peer."""
 
     def __init__(self, peers: Peers) -> None:
         self.peers = peers
         self.running: dict[int, Contact] = {}
 
-    def noticed(self, contact: Contact) -> None:
+    def on_query(self, contact: Contact) -> None:
         """Handle an incoming query: ping the sender if the table would accept it.
 
         A questionable contact is pinged too, since it seems to be back.
@@ -151,8 +151,8 @@ class Checks:
                 if known.misses:
                     self.check(contact)
         elif (
-            table.has_room(bucket)  # rarely true, and cheap to test
-            and self.peers.would_take(contact)
+            table.has_capacity(bucket)  # rarely true, and cheap to test
+            and self.peers.would_accept(contact)
             and node_id != table.own
         ):
             self.check(contact)
@@ -161,8 +161,8 @@ class Checks:
         """Ping a peer and then call `on_end`; return False if the ping is skipped."""
         node_id, config = contact.id, self.peers.config
         known = self.peers.table.bucket(node_id).entries.get(node_id)
-        stranger = known is None or known.contact.address != contact.address
-        busy = stranger and len(self.running) >= config.max_checks
+        is_unknown = known is None or known.contact.address != contact.address
+        busy = is_unknown and len(self.running) >= config.max_checks
         if busy or node_id in self.running:
             return False
 
@@ -172,7 +172,7 @@ class Checks:
                 on_end()
 
         self.running[node_id] = contact
-        sends = config.check_sends if stranger else None
+        sends = config.check_sends if is_unknown else None
         self.peers.ask(contact, self.peers.ping, end, end, sends=sends)
         return True
 

@@ -23,7 +23,7 @@ from p2pkit.protocols.kademlia.table import RoutingTable
 if TYPE_CHECKING:
     from p2pkit.protocols.kademlia.values import Storage
 
-Answerable = (
+AnyQuery = (
     m.Ping
     | m.FindNode
     | m.GetPeers
@@ -34,7 +34,7 @@ Answerable = (
     | m.Unanswerable
 )
 
-NODES_BESIDE_ITEM = 8
+MAX_NODES_WITH_ITEM = 8
 """Maximum contacts sent with an item, so a 1000-byte value fits an Ethernet frame."""
 
 
@@ -52,7 +52,7 @@ class Responder:
         self.tokens = Tokens(ctx.rng, config.token_s)
         self.family = b"n6" if ":" in ctx.me.address[0] else b"n4"
 
-    def answer(self, sender: Address, query: Answerable) -> m.Reply | m.Error:
+    def answer(self, sender: Address, query: AnyQuery) -> m.Reply | m.Error:
         """Return the response to a query, or an error if it is invalid."""
         match query:
             case m.FindNode():
@@ -78,7 +78,7 @@ class Responder:
         now = self.ctx.now()
         # 50 peers of 8 bytes plus 8 nodes keep a reply within 1200 bytes.
         peers = tuple(self.storage.peers_of(query.infohash, now)[:50])
-        token = self.tokens.give(sender[0], now)
+        token = self.tokens.issue(sender[0], now)
         nodes = self._nearest(query.infohash, query)
         return self._reply(sender, query, nodes, token=token, peers=peers)
 
@@ -93,12 +93,12 @@ class Responder:
 
     def _on_get(self, sender: Address, query: m.Get) -> m.Reply:
         now = self.ctx.now()
-        token = self.tokens.give(sender[0], now)
+        token = self.tokens.issue(sender[0], now)
         nodes = self._nearest(query.target, query)
         held = self.storage.item(query.target, now)
         if held is None:
             return self._reply(sender, query, nodes, token=token)
-        item, nodes = held.item, nodes and nodes[:NODES_BESIDE_ITEM]
+        item, nodes = held.item, nodes and nodes[:MAX_NODES_WITH_ITEM]
         if item.public and query.seq is not None and item.seq <= query.seq:
             return self._reply(sender, query, nodes, token=token, seq=item.seq)
         return self._reply(sender, query, nodes, token=token, item=item)
@@ -107,7 +107,7 @@ class Responder:
         now = self.ctx.now()
         if not self._may_store(query, sender):
             return m.Error(query.tid, m.PROTOCOL, "bad token")
-        code = self.storage.refusal(query.item, query.cas, now)
+        code = self.storage.error_for(query.item, query.cas, now)
         if code is not None:
             return m.Error(query.tid, code, m.ERRORS[code])
         self.storage.add_item(query.item, query.age_s, now)
@@ -122,13 +122,13 @@ class Responder:
         return self._reply(sender, query, nodes, sample=sample)
 
     def _may_store(self, query: m.AnnouncePeer | m.Put, sender: Address) -> bool:
-        good = self.tokens.is_good(query.token, sender[0], self.ctx.now())
+        good = self.tokens.is_valid(query.token, sender[0], self.ctx.now())
         return good or not self.config.check_tokens
 
     def _reply(
         self,
         sender: Address,
-        query: Answerable,
+        query: AnyQuery,
         nearest: tuple[Contact, ...] | None = None,
         **fields: Any,
     ) -> m.Reply:
@@ -137,7 +137,9 @@ class Responder:
             fields["observed"] = sender
         if self.family == b"n4":
             return m.Reply(query.tid, self.ctx.me.id, nearest, **fields)
-        return shortened(m.Reply(query.tid, self.ctx.me.id, nodes6=nearest, **fields))
+        return trim_for_ipv6(
+            m.Reply(query.tid, self.ctx.me.id, nodes6=nearest, **fields)
+        )
 
     def _nearest(
         self, target: int, query: m.FindNode | m.GetPeers | m.Get | m.SampleInfohashes
@@ -157,7 +159,7 @@ MAX_IPV6_BYTES = 1024
 PEER6_BYTES = 21  # 18 bytes plus the bencoding prefix
 
 
-def shortened(reply: m.Reply) -> m.Reply:
+def trim_for_ipv6(reply: m.Reply) -> m.Reply:
     """Trim a reply so that it fits one IPv6 datagram.
 
     Contacts beyond BEP 32's 8 are dropped first, then peers, then the other contacts. A
@@ -192,12 +194,12 @@ class Tokens:
         self.secret = self.previous = rng.randbytes(16)
         self.rotated_s = 0.0
 
-    def give(self, host: str, now: float) -> bytes:
+    def issue(self, host: str, now: float) -> bytes:
         """Return the write token for `host`."""
         self._rotate(now)
         return _token(self.secret, host)
 
-    def is_good(self, token: bytes, host: str, now: float) -> bool:
+    def is_valid(self, token: bytes, host: str, now: float) -> bool:
         """Return whether `token` matches `host` under this or the previous secret."""
         self._rotate(now)
         return token in (_token(self.secret, host), _token(self.previous, host))

@@ -5,8 +5,8 @@ response can be ten times as long as the query. A node cannot detect the spoofin
 it can ping the address first. The ping is shorter than the query, and only the real
 owner can echo its transaction id; then the long response follows.
 This differs from BEP 5, which answers every query at once. It costs two messages and a
-round trip for each peer not seen for `PROOF_S`. A read-only peer answers no ping, so it
-gets short responses, without contacts or values.
+round trip for each peer not seen for `VERIFIED_S`. A read-only peer answers no ping, so
+it gets short responses, without contacts or values.
 The limit: a victim that is a DHT node answers the ping, and then gets the response.
 Source: the same idea as in RFC 9000, section 8: three times the bytes received, until
 the address is validated; RFC 7873 does it with cookies.
@@ -25,8 +25,8 @@ from p2pkit.protocols.kademlia.messages import Query
 if TYPE_CHECKING:
     from p2pkit.protocols.kademlia.peers import Peers
 
-PROOF_S = 600.0  # the lifetime of a write token (BEP 5)
-MAX_PROVED = 10_000
+VERIFIED_S = 600.0  # the lifetime of a write token (BEP 5)
+MAX_VERIFIED = 10_000
 MAX_WAITING = 4  # responses queued per address
 PING_BYTES = 86  # including IP and UDP headers
 
@@ -36,13 +36,13 @@ class Restraint:
 
     def __init__(self, peers: Peers) -> None:
         self.peers, self.factor = peers, peers.config.max_reply_factor
-        self.proved: Recent[Address, float] = Recent(MAX_PROVED)
+        self.verified: Recent[Address, float] = Recent(MAX_VERIFIED)
         self.waiting: dict[Address, list[m.Reply]] = {}
 
-    def note(self, address: Address) -> None:
+    def mark_verified(self, address: Address) -> None:
         """Mark an address as verified, because a peer responded from it."""
         if self.factor:
-            self.proved.put(address, self.peers.ctx.now())
+            self.verified.put(address, self.peers.ctx.now())
 
     def send(self, to: Address, query: Query, answer: m.Reply | m.Error) -> bool:
         """Send an answer, now or when `to` has answered a ping.
@@ -50,7 +50,7 @@ class Restraint:
         Returns whether the caller may ping `to` as well, to add it to the routing
         table: those pings reach a victim too, so they count against the same limit.
         """
-        if not self.factor or self._is_proved(to):
+        if not self.factor or self._is_verified(to):
             self.peers.ctx.send(to, answer)
             return True
         if isinstance(query, m.Unanswerable):
@@ -64,13 +64,15 @@ class Restraint:
             short = m.Reply(query.tid, answer.sender_id, token=answer.token)
             self.peers.ctx.send(to, answer if spare_bytes >= 0 else short)
         else:
-            self._ask_first(Contact(query.sender_id, to), answer)
+            self._verify_first(Contact(query.sender_id, to), answer)
         return may_ping
 
-    def _is_proved(self, address: Address) -> bool:
-        return self.peers.ctx.now() - self.proved.get(address, -PROOF_S) < PROOF_S
+    def _is_verified(self, address: Address) -> bool:
+        return (
+            self.peers.ctx.now() - self.verified.get(address, -VERIFIED_S) < VERIFIED_S
+        )
 
-    def _ask_first(self, asker: Contact, answer: m.Reply) -> None:
+    def _verify_first(self, asker: Contact, answer: m.Reply) -> None:
         waiting = self.waiting.get(asker.address)
         if waiting is not None:
             if len(waiting) < MAX_WAITING:
@@ -80,6 +82,6 @@ class Restraint:
 
     def _on_checked(self, address: Address) -> None:
         answers = self.waiting.pop(address)
-        if self._is_proved(address):
+        if self._is_verified(address):
             for answer in answers:
                 self.peers.ctx.send(address, answer)

@@ -54,25 +54,25 @@ class RoutingTable:
         last = index == len(self.buckets) - 1
         return neighborhood(self.own, index) if last else branch(self.own, index)
 
-    def has_room(self, bucket: KBucket) -> bool:
+    def has_capacity(self, bucket: KBucket) -> bool:
         """Return whether a bucket can take a new contact: it is not full, or splits."""
         return len(bucket.entries) < self.k or bucket is self.buckets[-1]
 
-    def would_take(self, contact: Contact) -> bool:
+    def would_accept(self, contact: Contact) -> bool:
         """Return whether an unknown peer would be added if it responded."""
-        return self.has_room(self.bucket(contact.id))
+        return self.has_capacity(self.bucket(contact.id))
 
     def heard(self, contact: Contact, now: float) -> Place:
         """Record a response from a peer, splitting the last bucket if needed."""
         bucket = self.bucket(contact.id)
-        while bucket is self.buckets[-1] and self._splits_for(contact):
+        while bucket is self.buckets[-1] and self._should_split(contact):
             self._split(now)
             bucket = self.bucket(contact.id)
         return bucket.heard(contact, now)
 
-    def missed(self, node_id: int) -> bool:
+    def on_timeout(self, node_id: int) -> bool:
         """Count a contact's failed request; return whether the contact was evicted."""
-        return self.bucket(node_id).missed(node_id, self.max_misses)
+        return self.bucket(node_id).on_timeout(node_id, self.max_misses)
 
     def closest(self, target: int, count: int, but: int = -1) -> list[Contact]:
         """Return up to `count` good contacts closest to `target`, closest first.
@@ -81,14 +81,14 @@ class RoutingTable:
         """
         found = self.bucket(target).good(but)
         if len(found) < count:
-            for bucket in self._around(target):
+            for bucket in self._other_buckets(target):
                 found += bucket.good(but)
                 if len(found) >= count:
                     break
         found.sort(key=lambda contact: contact.id ^ target)
         return found[:count]
 
-    def _around(self, target: int) -> Iterator[KBucket]:
+    def _other_buckets(self, target: int) -> Iterator[KBucket]:
         """Yield the buckets that do not cover `target`, the nearest to it first.
 
         If bit i of the target differs from ours, bucket i is nearer to it than all
@@ -115,7 +115,7 @@ class RoutingTable:
             for index, bucket in enumerate(self.buckets)
         ]
 
-    def _splits_for(self, contact: Contact) -> bool:
+    def _should_split(self, contact: Contact) -> bool:
         last = self.buckets[-1]
         is_new = contact.id not in last.entries
         return is_new and last.full and len(self.buckets) < ID_BITS

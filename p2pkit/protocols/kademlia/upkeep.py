@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from p2pkit.protocols.kademlia.node import Kademlia
 
 
-class Upkeep:
+class Maintenance:
     """Joining and periodic bucket refreshes for one node."""
 
     def __init__(self, node: Kademlia) -> None:
@@ -45,31 +45,31 @@ class Upkeep:
 
         If no node responds, the operation fails and the join is retried periodically.
         """
-        left, greeted = len(addresses), False
+        left, has_reply = len(addresses), False
 
         def answered(_: Reply) -> None:
-            nonlocal greeted
-            if not greeted:
-                greeted = True
+            nonlocal has_reply
+            if not has_reply:
+                has_reply = True
                 self.find(self.node.ctx.me.id, looked_up)
 
         def looked_up(_: Walk) -> None:
             if self.config.quick_join:
-                self._reach(len(self.node.peers.table.buckets) - 1, settled)
+                self._fill_empty(len(self.node.peers.table.buckets) - 1, settled)
             else:
                 self.refresh(settled, near=False)
 
         def failed() -> None:
             nonlocal left
             left -= 1
-            if not left and not greeted:
+            if not left and not has_reply:
                 where = ", ".join(map(format_address, addresses))
                 reason = f"no node answers at {where}: check that it runs there"
-                self._again(partial(self.join, addresses, Operation("bootstrap")))
+                self._schedule(partial(self.join, addresses, Operation("bootstrap")))
                 operation.fail(PeerUnreachable(reason))
 
         def settled() -> None:
-            self._again()
+            self._schedule()
             self.node.ctx.emit(Joined(len(self.node.peers.table)))
             operation.finish(len(self.node.peers.table))
 
@@ -77,7 +77,7 @@ class Upkeep:
             settled()
         query = partial(self.find_node, self.node.ctx.me.id)
         for address in addresses:
-            self.node.peers.greet(address, query, answered, failed)
+            self.node.peers.ask_address(address, query, answered, failed)
 
     def round(self, on_end: Callable[[], None]) -> None:
         """Ping questionable and long-idle contacts, then refresh the buckets."""
@@ -93,15 +93,15 @@ class Upkeep:
         table = self.node.peers.table
         todo = list(range(len(table.buckets) - (not near)))
 
-        def go_on(_: Walk | None = None) -> None:
+        def refresh_next(_: Walk | None = None) -> None:
             while todo:
                 index = todo.pop()
-                if self._wants_refresh(table.buckets[index]):
-                    self._fill(index, go_on)
+                if self._needs_refresh(table.buckets[index]):
+                    self._fill(index, refresh_next)
                     return
             on_end()
 
-        go_on()
+        refresh_next()
 
     def find(self, target: int, on_end: Callable[[Walk], None]) -> None:
         """Run a lookup for `target` with find_node queries."""
@@ -118,8 +118,8 @@ class Upkeep:
         if self.timer is not None:
             self.timer.cancel()
 
-    def _wants_refresh(self, bucket: KBucket) -> bool:
-        lacking = self.node.peers.table.has_room(bucket) or not bucket.sound
+    def _needs_refresh(self, bucket: KBucket) -> bool:
+        lacking = self.node.peers.table.has_capacity(bucket) or not bucket.is_healthy
         idle_s = self.node.ctx.now() - bucket.touched_s
         return lacking or idle_s >= self.config.refresh_s
 
@@ -131,13 +131,13 @@ class Upkeep:
         """
         table, half = self.node.peers.table, max(1, self.config.k // 2)
         bucket = table.buckets[index]
-        room = not bucket.full and bucket is not table.buckets[-1]
+        can_fill = not bucket.full and bucket is not table.buckets[-1]
         enough = len(bucket.entries) + half
         target = random_id(table.range(index), self.node.ctx.rng)
         bucket.touched_s = self.node.ctx.now()
 
-        def brought_enough(_: Reply) -> bool:
-            return room and (bucket.full or len(bucket.entries) >= enough)
+        def has_enough(_: Reply) -> bool:
+            return can_fill and (bucket.full or len(bucket.entries) >= enough)
 
         def ended(walk: Walk) -> None:
             if walk.lookup.done or bucket.full:
@@ -147,9 +147,9 @@ class Upkeep:
 
         query = partial(self.find_node, target)
         alpha = self.config.refresh_alpha
-        Walk(self.node, target, query, ended, brought_enough, alpha).start()
+        Walk(self.node, target, query, ended, has_enough, alpha).start()
 
-    def _reach(self, below: int, on_end: Callable[[], None]) -> None:
+    def _fill_empty(self, below: int, on_end: Callable[[], None]) -> None:
         """Find one contact for each empty bucket before the index `below`."""
         table = self.node.peers.table
         empty = [index for index in range(below) if not table.buckets[index].entries]
@@ -162,22 +162,22 @@ class Upkeep:
             self.node,
             target,
             partial(self.find_node, target),
-            on_end=lambda _: self._reach(index, on_end),
+            on_end=lambda _: self._fill_empty(index, on_end),
             take=lambda _: bool(table.buckets[index].entries),
             alpha=self.config.refresh_alpha,
         ).start()
 
-    def _again(self, call: Callable[[], None] | None = None) -> None:
+    def _schedule(self, call: Callable[[], None] | None = None) -> None:
         """Schedule the next round, up to 10 % early to desynchronize nodes."""
         self.stop()
         delay_s = self.interval_s * (1.0 - 0.1 * self.node.ctx.rng.random())
-        self.timer = self.node.ctx.after(delay_s, call or self._on_look_around)
+        self.timer = self.node.ctx.after(delay_s, call or self._on_timer)
 
-    def _on_look_around(self) -> None:
+    def _on_timer(self) -> None:
         size = len(self.node.peers.table)
         if size > self.size:
             self.interval_s = self.config.look_around_s
         else:
             self.interval_s = min(2 * self.interval_s, self.config.refresh_s)
         self.size = size
-        self.round(self._again)
+        self.round(self._schedule)

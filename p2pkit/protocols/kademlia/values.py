@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 # Storage is bounded, and replication among holders does not extend an item's lifetime.
 
 
-class Held(msgspec.Struct):
+class StoredItem(msgspec.Struct):
     """A stored item, with when it was published and when it was last stored here."""
 
     item: Item
@@ -64,7 +64,7 @@ class Storage:
 
     def __init__(self, config: KademliaConfig) -> None:
         self.config = config
-        self.items: dict[int, Held] = {}  # by target, least recently stored first
+        self.items: dict[int, StoredItem] = {}  # by target, least recently stored first
         self.peers: dict[int, dict[Address, float]] = {}  # announce times by infohash
 
     def add_peer(self, infohash: int, peer: Address, now: float) -> None:
@@ -97,7 +97,7 @@ class Storage:
             if next(reversed(peers.values())) > oldest  # the last to announce
         ]
 
-    def refusal(self, item: Item, cas: int | None, now: float) -> int | None:
+    def error_for(self, item: Item, cas: int | None, now: float) -> int | None:
         """Return the error code that rejects `item`, or None if it may be stored."""
         if self.config.check_values and not item.is_valid():
             return m.BAD_SIGNATURE
@@ -120,11 +120,11 @@ class Storage:
         held, put_s = self.items.pop(item.target, None), now - age_s
         if held is not None and held.item == item:
             put_s = max(put_s, held.put_s)
-        self.items[item.target] = Held(item, put_s, now)
+        self.items[item.target] = StoredItem(item, put_s, now)
         if len(self.items) > self.config.max_keys:
             del self.items[next(iter(self.items))]
 
-    def item(self, target: int, now: float) -> Held | None:
+    def item(self, target: int, now: float) -> StoredItem | None:
         """Return the item stored under `target`, unless it has expired."""
         held = self.items.get(target)
         if held is None or now - held.put_s >= self.config.item_expire_s:
@@ -165,7 +165,7 @@ class Values:
             operation.steps = walk.lookup.steps()
             near, we_hold = walk.holders()
             now, storage = self.node.ctx.now(), self.node.storage
-            we_hold = we_hold and storage.refusal(item, None, now) is None
+            we_hold = we_hold and storage.error_for(item, None, now) is None
             if we_hold:
                 storage.add_item(item, 0, now)
             query = partial(self.put_query, item=item)
@@ -321,7 +321,7 @@ class NotSampled(PeerUnreachable):
         super().__init__(f"no sample of infohashes from {contact}: it {why}")
 
 
-AT_ONCE = 8  # items replicated or republished concurrently
+MAX_CONCURRENT = 8  # items replicated or republished concurrently
 
 
 class Replication:
@@ -334,8 +334,8 @@ class Replication:
 
     def start(self) -> None:
         """Begin the hourly rounds."""
-        self._again("replicate", self.config.replicate_s, self._on_replicate)
-        self._again("republish", self.config.republish_s, self._on_republish)
+        self._schedule("replicate", self.config.replicate_s, self._on_replicate)
+        self._schedule("republish", self.config.republish_s, self._on_republish)
 
     def stop(self) -> None:
         """Cancel the timers."""
@@ -364,7 +364,7 @@ class Replication:
             if contact.id in k_closest([own, *near], target, k):
                 self._hand_over(held.item, now - held.put_s, contact)
 
-    def _replicate(self, held: Held, on_end: Callable[[], None]) -> None:
+    def _replicate(self, held: StoredItem, on_end: Callable[[], None]) -> None:
         """Store a held item at those of the k closest nodes that lack it."""
         item, have = held.item, list[int]()
 
@@ -402,7 +402,7 @@ class Replication:
         query = partial(self.values.get_query, item.target)
         self.node.peers.ask(to, query, offer, lambda: None)
 
-    def _again(self, name: str, delay_s: float, call: Callable[[], None]) -> None:
+    def _schedule(self, name: str, delay_s: float, call: Callable[[], None]) -> None:
         """Set a timer, up to 10 % early to desynchronize nodes."""
         delay_s *= 1.0 - 0.1 * self.node.ctx.rng.random()
         self.timers[name] = self.node.ctx.after(delay_s, call)
@@ -414,29 +414,29 @@ class Replication:
         recent_s = now - self.config.replicate_s / 2
         due = [held for held in storage.items.values() if held.stored_s <= recent_s]
         end = partial(
-            self._again, "replicate", self.config.replicate_s, self._on_replicate
+            self._schedule, "replicate", self.config.replicate_s, self._on_replicate
         )
-        self._in_turn(due, self._replicate, end)
+        self._run_limited(due, self._replicate, end)
 
     def _on_republish(self) -> None:
         end = partial(
-            self._again, "republish", self.config.republish_s, self._on_republish
+            self._schedule, "republish", self.config.republish_s, self._on_republish
         )
-        self._in_turn(list(self.published.values()), self._republish, end)
+        self._run_limited(list(self.published.values()), self._republish, end)
 
-    def _in_turn(
+    def _run_limited(
         self,
         due: list[Any],
         act: Callable[[Any, Callable[[], None]], None],
         on_end: Callable[[], None],
     ) -> None:
         """Run `act` on all items, a few at a time to avoid a burst."""
-        left = AT_ONCE
+        left = MAX_CONCURRENT
 
         def soon() -> None:
-            self.node.ctx.after(0.0, go_on)
+            self.node.ctx.after(0.0, run_next)
 
-        def go_on() -> None:
+        def run_next() -> None:
             nonlocal left
             if due:
                 act(due.pop(), soon)
@@ -445,5 +445,5 @@ class Replication:
             if not left:
                 on_end()
 
-        for _ in range(AT_ONCE):
-            go_on()
+        for _ in range(MAX_CONCURRENT):
+            run_next()

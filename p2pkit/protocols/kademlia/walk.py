@@ -43,10 +43,10 @@ class Walk:
 
     def start(self) -> None:
         """Query the closest contacts in the routing table."""
-        self.lookup.add(self._seeds())
+        self.lookup.add(self._initial_contacts())
         self._step()
 
-    def _seeds(self) -> list[Contact]:
+    def _initial_contacts(self) -> list[Contact]:
         lookup = self.lookup
         return self.node.peers.table.closest(lookup.target, lookup.k)
 
@@ -93,7 +93,9 @@ class Walk:
     def _on_failure(self, peer: Candidate) -> None:
         if not self.ended:
             self.lookup.on_failure(peer, self.node.ctx.now())
-            self.lookup.add(self._seeds())  # other contacts replace the failed one
+            self.lookup.add(
+                self._initial_contacts()
+            )  # other contacts replace the failed one
             self._step()
 
     def holders(self) -> tuple[list[Candidate], bool]:

@@ -59,13 +59,13 @@ class Cyclon(Protocol):
         self.view = AgingView(ctx.me.address, self.config.view, ctx.rng)
         resend_s, timeout_s = self.config.resend_s, self.config.timeout_s
         self.requests = Requests(ctx, resend_s=resend_s, timeout_s=timeout_s)
-        self.introducing, self.walks = Introducing(self), RandomWalks(self)
-        self.remembered: list[Address] = []  # from before a restart
+        self.joiner, self.walks = Joiner(self), RandomWalks(self)
+        self.saved_peers: list[Address] = []  # from before a restart
         self._timer: Timer | None = None
         self._handlers: dict[type, Callable[[Address, Any], None]] = {
             m.Exchange: self._on_exchange,
             **dict.fromkeys((m.ExchangeReply, m.Introduced), self._on_reply),
-            **self.introducing.handlers(),
+            **self.joiner.handlers(),
             **self.walks.handlers(),
         }
 
@@ -75,8 +75,8 @@ class Cyclon(Protocol):
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
         """Join through one of `contacts`; resolves to the size of the view."""
-        self._again()
-        return self.introducing.start([*contacts, *self.remembered])
+        self._schedule_shuffle()
+        return self.joiner.start([*contacts, *self.saved_peers])
 
     def maintain(self) -> Operation[int]:
         """Shuffle once; resolves to the size of the view."""
@@ -90,18 +90,18 @@ class Cyclon(Protocol):
 
     def shuffle(self, on_end: Callable[[], None] = lambda: None) -> None:
         """Swap entries with the peer of the oldest entry, which is removed."""
-        self.introducing.taken = 0
-        self.view.grow_old()
+        self.joiner.joins = 0
+        self.view.increase_ages()
         peer = self.view.pop_oldest()
         if peer is None:
-            self.introducing.again()
+            self.joiner.retry()
             on_end()
             return
-        sent = self.view.some(self.config.shuffle - 1)
+        sent = self.view.sample(self.config.shuffle - 1)
         offer = ((self.ctx.me.address, 0), *sent)
 
         def answered(reply: m.ExchangeReply) -> None:
-            self.view.take(reply.entries, sent)
+            self.view.merge(reply.entries, sent)
             on_end()
 
         self.requests.ask(peer, partial(m.Exchange, entries=offer), answered, on_end)
@@ -120,7 +120,7 @@ class Cyclon(Protocol):
 
     def restore(self, saved: bytes) -> None:
         """Load the peers saved by `save`, to use as introducers."""
-        self.remembered = AgingView.restore(saved)
+        self.saved_peers = AgingView.restore(saved)
 
     def stop(self) -> None:
         """Cancel the timers; our entries age out of other nodes' views."""
@@ -130,29 +130,29 @@ class Cyclon(Protocol):
             self._timer.cancel()
 
     def _on_exchange(self, sender: Address, message: m.Exchange) -> None:
-        self._check(message.entries)
-        ours = self.view.some(len(message.entries), without=sender)
-        self.ctx.send(sender, m.ExchangeReply(message.tid, tuple(ours)))
-        self.view.take(message.entries, ours)
+        self._check_size(message.entries)
+        sent = self.view.sample(len(message.entries), without=sender)
+        self.ctx.send(sender, m.ExchangeReply(message.tid, tuple(sent)))
+        self.view.merge(message.entries, sent)
 
     def _on_reply(self, sender: Address, reply: m.ExchangeReply | m.Introduced) -> None:
         if isinstance(reply, m.ExchangeReply):
-            self._check(reply.entries)
+            self._check_size(reply.entries)
         pending = self.requests.settle(sender, reply.tid)
         if pending is None:
             raise RemoteProtocolError("answer to no question")
         pending.on_reply(reply)
 
-    def _check(self, entries: Sequence[m.Entry]) -> None:
+    def _check_size(self, entries: Sequence[m.Entry]) -> None:
         if len(entries) > self.config.shuffle:
             raise RemoteProtocolError("oversized shuffle")
 
-    def _again(self) -> None:  # up to 10% early, so nodes do not synchronize
+    def _schedule_shuffle(self) -> None:  # up to 10% early, so nodes do not synchronize
         delay_s = self.config.period_s * (1.0 - 0.1 * self.ctx.rng.random())
         self._timer = self.ctx.after(delay_s, self._on_period)
 
     def _on_period(self) -> None:
-        self._again()
+        self._schedule_shuffle()
         self.shuffle()
 
 
@@ -182,7 +182,7 @@ class AgingView:
             del self.ages[peer]
         return peer
 
-    def grow_old(self) -> None:
+    def increase_ages(self) -> None:
         """Increase the age of every entry by one."""
         for peer in self.ages:
             self.ages[peer] += 1
@@ -192,7 +192,7 @@ class AgingView:
         peers = [peer for peer in self.ages if peer not in without]
         return self.rng.choice(peers) if peers else None
 
-    def some(self, count: int, without: Address | None = None) -> list[Entry]:
+    def sample(self, count: int, without: Address | None = None) -> list[Entry]:
         """Return up to `count` random entries."""
         entries = [entry for entry in self.ages.items() if entry[0] != without]
         return self.rng.sample(entries, min(count, len(entries)))
@@ -206,7 +206,7 @@ class AgingView:
         self.ages[peer] = 0
         return replaced
 
-    def take(self, entries: Iterable[Entry], sent: Iterable[Entry]) -> None:
+    def merge(self, entries: Iterable[Entry], sent: Iterable[Entry]) -> None:
         """Merge new entries: fill empty slots first, then replace those in `sent`."""
         gone = [peer for peer, _ in sent]
         for peer, age in entries:
@@ -235,7 +235,7 @@ class AgingView:
         return peers
 
 
-class Introducing:
+class Joiner:
     """The join procedure, for both the joining node and the introducer.
 
     A joining node replaces entries in the views of random nodes, and receives the
@@ -245,10 +245,10 @@ class Introducing:
 
     def __init__(self, node: Cyclon) -> None:
         self.node, self.ctx, self.config = node, node.ctx, node.config
-        self.taken = 0  # joins accepted since our last shuffle
+        self.joins = 0  # joins accepted since our last shuffle
         self.contacts: list[Address] = []  # bootstrap contacts, kept for rejoining
         self.operation: Operation[int] | None = None
-        self._left: list[Address] = []
+        self._untried: list[Address] = []
         self._expected = 0  # entries still expected from our join walks
 
     def handlers(self) -> dict[type, Callable[[Address, Any], None]]:
@@ -265,42 +265,42 @@ class Introducing:
         known.pop(self.ctx.me.address, None)
         self.contacts, self.operation = list(known), operation
         if self.contacts:
-            self.again()
+            self.retry()
         else:
-            self._ended()
+            self._finish()
         return operation
 
-    def again(self) -> None:
+    def retry(self) -> None:
         """Restart the join with all contacts, unless some are still untried."""
-        if not self._left:
-            self._left = list(self.contacts)
-            self._next()
+        if not self._untried:
+            self._untried = list(self.contacts)
+            self._try_next()
 
     def on_introduce(self, newcomer: Address, message: Introduce) -> None:
         """Start one random walk per view slot; with no peers, the walks end here."""
-        self.taken += 1
-        if self.taken > self.config.max_joins:
+        self.joins += 1
+        if self.joins > self.config.max_joins:
             raise RemoteProtocolError("too many joins")
         self.ctx.send(newcomer, Introduced(message.tid))
         for _ in range(self.config.view):
-            self._pass_on(Newcomer(newcomer, self.config.walk_hops))
+            self._forward(Newcomer(newcomer, self.config.walk_hops))
 
     def on_newcomer(self, _: Address, message: Newcomer) -> None:
         """Forward a join walk; at its end, add the new node to the view."""
         if message.ttl > self.config.walk_hops:
             raise RemoteProtocolError("walk longer than any of ours")
-        self._pass_on(message)
+        self._forward(message)
 
     def on_welcome(self, _: Address, message: Welcome) -> None:
         """Add the entry that this node replaced in another node's view."""
         if self._expected <= 0:
             raise RemoteProtocolError("answer to no question")
         self._expected -= 1
-        self.node.view.take([message.entry], ())
+        self.node.view.merge([message.entry], ())
         if self.node.view.ages:
-            self._ended()
+            self._finish()
 
-    def _pass_on(self, message: Newcomer) -> None:
+    def _forward(self, message: Newcomer) -> None:
         view, newcomer = self.node.view, message.newcomer
         peer = view.random(without=(newcomer,)) if message.ttl else None
         if peer is not None:
@@ -310,11 +310,13 @@ class Introducing:
             entry = replaced or (self.ctx.me.address, 0)
             self.ctx.send(newcomer, Welcome(entry))
 
-    def _next(self) -> None:
-        if self._left:
-            contact = self._left.pop(0)
+    def _try_next(self) -> None:
+        if self._untried:
+            contact = self._untried.pop(0)
             self._expected = self.config.view
-            self.node.requests.ask(contact, Introduce, self._on_introduced, self._next)
+            self.node.requests.ask(
+                contact, Introduce, self._on_introduced, self._try_next
+            )
         elif self.operation is not None:
             where = ", ".join(map(format_address, self.contacts))
             reason = f"no node answers at {where}: check that it runs there"
@@ -323,15 +325,15 @@ class Introducing:
 
     def _on_introduced(self, _: Introduced) -> None:
         """Wait for the walks; if all are lost, try the next contact."""
-        self.ctx.after(self.config.timeout_s, self._on_patience_ended)
+        self.ctx.after(self.config.timeout_s, self._on_timeout)
 
-    def _on_patience_ended(self) -> None:
+    def _on_timeout(self) -> None:
         if self.node.view.ages:
-            self._left.clear()
+            self._untried.clear()
         else:
-            self._next()
+            self._try_next()
 
-    def _ended(self) -> None:
+    def _finish(self) -> None:
         if self.operation is not None:
             operation, self.operation = self.operation, None
             self.ctx.emit(Joined(len(self.node.view)))

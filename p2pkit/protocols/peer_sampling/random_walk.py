@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 TID_BYTES = 4
 
 
-class Batch:
+class WalkBatch:
     """Random walks started together, with their results and pending operation."""
 
     def __init__(self, operation: Operation[list[Address]], wanted: int) -> None:
@@ -41,23 +41,23 @@ class RandomWalks:
 
     def __init__(self, node: Cyclon) -> None:
         self.node, self.ctx, self.config = node, node.ctx, node.config
-        self._open: dict[bytes, Batch] = {}
+        self._pending: dict[bytes, WalkBatch] = {}
 
     def handlers(self) -> dict[type, Callable[[Address, Any], None]]:
         return {Sample: self.on_sample, Sampled: self.on_sampled}
 
     def sample(self, count: int) -> Operation[list[Address]]:
         """Start `count` walks; resolves to the nodes reached before the timeout."""
-        if not 1 <= count <= self.config.max_samples - len(self._open):
+        if not 1 <= count <= self.config.max_samples - len(self._pending):
             reason = (
-                f"{count} walks are too few, or too many with {len(self._open)} under "
+                f"{count} walks are too few, or too many with {len(self._pending)} under "
                 f"way: there may be 1 to {self.config.max_samples} at a time"
             )
             raise LocalProtocolError(reason)
-        batch = Batch(Operation("sample", began_s=self.ctx.now()), count)
+        batch = WalkBatch(Operation("sample", began_s=self.ctx.now()), count)
         for _ in range(count):
             self._begin(batch)
-        batch.timer = self.ctx.after(self.config.timeout_s, lambda: self._end(batch))
+        batch.timer = self.ctx.after(self.config.timeout_s, lambda: self._finish(batch))
         return batch.operation
 
     def on_sample(self, _: Address, message: Sample) -> None:
@@ -72,30 +72,30 @@ class RandomWalks:
 
     def on_sampled(self, sender: Address, message: Sampled) -> None:
         """Record the node at which a walk ended."""
-        batch = self._open.pop(message.tid, None)
+        batch = self._pending.pop(message.tid, None)
         if batch is None:
             raise RemoteProtocolError("answer to no question")
         batch.found.append(sender)
         if len(batch.found) == batch.wanted:
-            self._end(batch)
+            self._finish(batch)
 
     def stop(self) -> None:
-        for batch in self._open.values():
+        for batch in self._pending.values():
             if batch.timer is not None:
                 batch.timer.cancel()
-        self._open.clear()
+        self._pending.clear()
 
-    def _begin(self, batch: Batch) -> None:
+    def _begin(self, batch: WalkBatch) -> None:
         peer, tid = self.node.view.random(), self.ctx.rng.randbytes(TID_BYTES)
         if peer is not None:
-            self._open[tid] = batch
+            self._pending[tid] = batch
             batch.tids.append(tid)
             ttl = self.config.walk_hops
             self.ctx.send(peer, Sample(tid, self.ctx.me.address, ttl))
 
-    def _end(self, batch: Batch) -> None:
+    def _finish(self, batch: WalkBatch) -> None:
         for tid in batch.tids:
-            self._open.pop(tid, None)
+            self._pending.pop(tid, None)
         if batch.timer is not None:
             batch.timer.cancel()
         batch.operation.finish(batch.found)

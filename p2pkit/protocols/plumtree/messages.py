@@ -20,15 +20,15 @@ if TYPE_CHECKING:
 
 NONCE_BYTES = 8
 
-MOST_HOPS = 1_000
+MAX_HOPS = 1_000
 
-MOST_ANNOUNCED = 256
+MAX_ANNOUNCED = 256
 
 Topic = Annotated[str, Meta(max_length=128)]
 
 MessageId = Annotated[bytes, Meta(min_length=16, max_length=16)]
 
-Hops = Annotated[int, Meta(ge=0, le=MOST_HOPS)]
+Hops = Annotated[int, Meta(ge=0, le=MAX_HOPS)]
 
 
 class Gossip(Message, frozen=True):
@@ -46,7 +46,7 @@ class IHave(Message, frozen=True):
     topic: Topic
     news: Annotated[
         tuple[tuple[MessageId, Hops], ...],
-        Meta(min_length=1, max_length=MOST_ANNOUNCED),
+        Meta(min_length=1, max_length=MAX_ANNOUNCED),
     ]
 
 
@@ -122,7 +122,7 @@ class PlumtreeConfig(HyParViewConfig, frozen=True, kw_only=True):
 # Read next: ``node.py``.
 
 
-class Missing:
+class MissingMessages:
     """The messages that one tree of one node is waiting for."""
 
     def __init__(self, tree: Tree) -> None:
@@ -133,15 +133,15 @@ class Missing:
     def __len__(self) -> int:
         return len(self._announcers)
 
-    def announced(self, peer: Address, number: bytes, hops: int) -> None:
+    def add(self, peer: Address, number: bytes, hops: int) -> None:
         """Record that `peer` announced a message that has not been received."""
         if number not in self._announcers:
-            self.tree.trees.require_room()
+            self.tree.trees.check_missing_limit()
             self._announcers[number] = {}
-            self._wait(number, self.config.graft_s)
+            self._start_timer(number, self.config.graft_s)
         self._announcers[number][peer] = hops
 
-    def found(self, number: bytes) -> dict[Address, int]:
+    def pop(self, number: bytes) -> dict[Address, int]:
         """Stop waiting for a message; return its announcers and their hop counts."""
         if number in self._timers:
             self._timers.pop(number).cancel()
@@ -155,18 +155,18 @@ class Missing:
     def stop(self) -> None:
         """Stop waiting for all missing messages."""
         for number in list(self._announcers):
-            self.found(number)
+            self.pop(number)
 
-    def _wait(self, number: bytes, delay_s: float) -> None:
-        ask = partial(self._on_patience_ended, number)
+    def _start_timer(self, number: bytes, delay_s: float) -> None:
+        ask = partial(self._on_timeout, number)
         self._timers[number] = self.ctx.after(delay_s, ask)
 
-    def _on_patience_ended(self, number: bytes) -> None:
+    def _on_timeout(self, number: bytes) -> None:
         announcers = self._announcers[number]
         if not announcers:
-            self.found(number)
+            self.pop(number)
             return
         peer = next(iter(announcers))
         del announcers[peer]
-        self._wait(number, self.config.regraft_s)
+        self._start_timer(number, self.config.regraft_s)
         self.tree.graft([peer], number)

@@ -35,7 +35,7 @@ from p2pkit.protocols.hyparview.messages import codec_with
 from p2pkit.protocols.hyparview.node import HyParView
 from p2pkit.protocols.plumtree import messages as m
 from p2pkit.protocols.plumtree.messages import (
-    MOST_ANNOUNCED,
+    MAX_ANNOUNCED,
     Gossip,
     Graft,
     IHave,
@@ -45,7 +45,7 @@ from p2pkit.protocols.plumtree.messages import (
 )
 from p2pkit.protocols.plumtree.tree import Tree
 
-EVERYBODY = ""
+BROADCAST_TOPIC = ""
 """The topic that all nodes subscribe to: a broadcast is a multicast to it."""
 
 
@@ -55,9 +55,9 @@ class Trees:
     def __init__(self, node: Plumtree) -> None:
         self.node, self.ctx, self.config = node, node.ctx, node.config
         self.by_topic: dict[str, Tree] = {}
-        self.topics = {EVERYBODY: None}  # subscriptions
+        self.topics = {BROADCAST_TOPIC: None}  # subscriptions
         self.seen = Recent[bytes, None](node.config.memory)
-        self.kept = Kept(node.config.keep_bytes, node.config.memory)
+        self.cache = MessageCache(node.config.keep_bytes, node.config.memory)
         self.announcements = Announcements(node)
         self.send, self.announce = node.links.send, self.announcements.put
 
@@ -66,14 +66,14 @@ class Trees:
         """The peers in the active view."""
         return self.node.views.active
 
-    def publish(self, payload: bytes, topic: str = EVERYBODY) -> bytes:
+    def publish(self, payload: bytes, topic: str = BROADCAST_TOPIC) -> bytes:
         """Send `payload` to the topic's subscribers; return the message id."""
         require_payload(payload, self.config.max_payload_bytes)
         nonce = self.ctx.rng.randbytes(m.NONCE_BYTES)
         message = m.Gossip(topic, nonce, 0, payload)
         tree, number = self._tree(topic), message_id(topic, nonce, payload)
         if tree.out_until_s is not None:
-            tree.come_back()
+            tree.rejoin()
         self.deliver(number, message, None)
         tree.push(number, message, None)
         return number
@@ -83,11 +83,11 @@ class Trees:
         tree = self._tree(topic)
         self.topics[topic] = None
         if tree.out_until_s is not None:
-            tree.come_back()
+            tree.rejoin()
 
     def unsubscribe(self, topic: str) -> None:
         """Unsubscribe from a topic; the node leaves its tree at the next message."""
-        if topic == EVERYBODY:
+        if topic == BROADCAST_TOPIC:
             reason = "a broadcast goes to all nodes: only a topic can be unsubscribed"
             raise LocalProtocolError(reason)
         self.topics.pop(topic, None)
@@ -117,11 +117,11 @@ class Trees:
     def deliver(self, number: bytes, message: m.Gossip, sender: Address | None) -> None:
         """Cache a new message, and deliver it if subscribed to its topic."""
         self.seen.put(number, None)
-        self.kept.put(number, message, self.ctx.now())
+        self.cache.put(number, message, self.ctx.now())
         if message.topic in self.topics:
             self.ctx.emit(Delivered(number, sender, message.hops, message.topic))
 
-    def require_room(self) -> None:
+    def check_missing_limit(self) -> None:
         """Raise `RemoteProtocolError` if `max_missing` messages are missing."""
         missing = sum(len(tree.missing) for tree in self.by_topic.values())
         if missing >= self.config.max_missing:
@@ -136,7 +136,7 @@ class Trees:
         for tree in self.by_topic.values():
             tree.on_up(peer)
         since_s = self.ctx.now() - self.config.recall_s
-        for number, message in self.kept.since(since_s):
+        for number, message in self.cache.since(since_s):
             known = self.by_topic.get(message.topic)
             if known and known.out_until_s is None:
                 self.announce(peer, message.topic, number, message.hops + 1)
@@ -153,18 +153,18 @@ class Trees:
         self.announcements.stop()
 
     def _resend(self, peer: Address, number: bytes | None) -> None:
-        found = None if number is None else self.kept.get(number)
+        found = None if number is None else self.cache.get(number)
         if found is not None:
             self.send(peer, msgspec.structs.replace(found, hops=found.hops + 1))
 
     def _tree(self, topic: str) -> Tree:
         if topic not in self.by_topic:
             if len(self.by_topic) >= self.config.max_topics:
-                self._make_room()
+                self._evict_tree()
             self.by_topic[topic] = Tree(self, topic)
         return self.by_topic[topic]
 
-    def _make_room(self) -> None:
+    def _evict_tree(self) -> None:
         for topic, tree in self.by_topic.items():
             if tree.out_until_s is not None:
                 del self.by_topic[topic]
@@ -196,7 +196,7 @@ class Plumtree(HyParView):
 
     def neighbors(self) -> Iterator[Edge]:
         """Yield eager and lazy links of the broadcast tree, then the views' peers."""
-        tree = self.spreading.by_topic.get(EVERYBODY)
+        tree = self.spreading.by_topic.get(BROADCAST_TOPIC)
         if tree is not None:
             for kind, peers in (("eager", tree.eager), ("lazy", tree.lazy)):
                 for peer in peers:
@@ -212,11 +212,11 @@ class Plumtree(HyParView):
         return {**super().inspect(), "trees": trees, "topics": [*self.spreading.topics]}
 
 
-class Kept:
+class MessageCache:
     """A cache of the newest messages for grafts, bounded by count and by bytes."""
 
-    def __init__(self, most_bytes: int, most: int) -> None:
-        self.most_bytes, self.most = most_bytes, most
+    def __init__(self, max_bytes: int, max_count: int) -> None:
+        self.max_bytes, self.max_count = max_bytes, max_count
         self._messages: dict[bytes, tuple[Gossip, float]] = {}  # with arrival time
         self._bytes = 0
 
@@ -227,7 +227,7 @@ class Kept:
         """Cache a message, evicting the oldest ones if over a limit."""
         self._messages[number] = message, at_s
         self._bytes += len(message.payload)
-        while self._bytes > self.most_bytes or len(self) > self.most:
+        while self._bytes > self.max_bytes or len(self) > self.max_count:
             oldest, _ = self._messages.pop(next(iter(self._messages)))
             self._bytes -= len(oldest.payload)
 
@@ -238,7 +238,7 @@ class Kept:
 
     def since(self, at_s: float) -> list[tuple[bytes, Gossip]]:
         """Return the messages since `at_s`, newest first; at most one batch."""
-        newest = islice(reversed(self._messages.items()), MOST_ANNOUNCED)
+        newest = islice(reversed(self._messages.items()), MAX_ANNOUNCED)
         came = takewhile(lambda one: one[1][1] >= at_s, newest)
         return [(number, message) for number, (message, _) in came]
 
@@ -248,29 +248,29 @@ class Announcements:
 
     def __init__(self, node: Plumtree) -> None:
         self.node = node
-        self._gathered: dict[tuple[Address, str], list[tuple[bytes, int]]] = {}
+        self._queued: dict[tuple[Address, str], list[tuple[bytes, int]]] = {}
         self._timer: Timer | None = None
 
     def put(self, peer: Address, topic: str, number: bytes, hops: int) -> None:
         """Queue an announcement for the next batch to `peer`."""
-        self._gathered.setdefault((peer, topic), []).append((number, hops))
+        self._queued.setdefault((peer, topic), []).append((number, hops))
         if self._timer is None:
             delay_s = self.node.config.announce_s
-            self._timer = self.node.ctx.after(delay_s, self._on_due)
+            self._timer = self.node.ctx.after(delay_s, self._flush)
 
     def forget(self, peer: Address) -> None:
         """Discard the announcements queued for a departed neighbor."""
-        for key in [one for one in self._gathered if one[0] == peer]:
-            del self._gathered[key]
+        for key in [one for one in self._queued if one[0] == peer]:
+            del self._queued[key]
 
     def stop(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
 
-    def _on_due(self) -> None:
+    def _flush(self) -> None:
         self._timer = None
-        gathered, self._gathered = self._gathered, {}
+        gathered, self._queued = self._queued, {}
         for (peer, topic), news in gathered.items():
-            for first in range(0, len(news), MOST_ANNOUNCED):
-                part = tuple(news[first : first + MOST_ANNOUNCED])
+            for first in range(0, len(news), MAX_ANNOUNCED):
+                part = tuple(news[first : first + MAX_ANNOUNCED])
                 self.node.links.send(peer, IHave(topic, part))

@@ -16,7 +16,13 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from p2pkit.core import Address
-from p2pkit.protocols.plumtree.messages import Gossip, Graft, Leave, Missing, Prune
+from p2pkit.protocols.plumtree.messages import (
+    Gossip,
+    Graft,
+    Leave,
+    MissingMessages,
+    Prune,
+)
 
 if TYPE_CHECKING:
     from p2pkit.protocols.plumtree.node import Trees
@@ -36,7 +42,7 @@ class Tree:
         self.eager: dict[Address, None] = dict.fromkeys(trees.active)
         self.away: dict[Address, float] = {}
         self.out_until_s: float | None = None
-        self.missing = Missing(self)
+        self.missing = MissingMessages(self)
 
     @property
     def lazy(self) -> list[Address]:
@@ -60,7 +66,7 @@ class Tree:
         self.eager[sender] = None
         self.trees.deliver(number, message, sender)
         self.push(number, message, sender)
-        announcers = self.missing.found(number)
+        announcers = self.missing.pop(number)
         self._optimize(announcers, message.hops, sender)
         if self.topic not in self.trees.topics and len(self.eager) < 2:
             self._leave()
@@ -92,9 +98,9 @@ class Tree:
         self.away.pop(sender, None)
         self.eager[sender] = None
         if self.out_until_s is not None:
-            self.come_back()
+            self.rejoin()
 
-    def come_back(self) -> None:
+    def rejoin(self) -> None:
         """Rejoin the tree by grafting every neighbor; duplicates will prune links."""
         self.out_until_s = None
         self.graft(self.trees.active)
@@ -102,7 +108,7 @@ class Tree:
     def on_ihave(self, sender: Address, number: bytes, hops: int) -> None:
         """Record an announcement; graft if its payload does not arrive in time."""
         if self.out_until_s is None and number not in self.trees.seen:
-            self.missing.announced(sender, number, hops)
+            self.missing.add(sender, number, hops)
 
     def on_up(self, peer: Address) -> None:
         """Add a new neighbor as an eager peer."""

@@ -20,8 +20,8 @@ from p2pkit.protocols.pubsub.gossipsub import Gossipsub
 from p2pkit.protocols.pubsub.node import PubSub
 from p2pkit.protocols.scripts import (
     at_random,
-    hearers,
-    reach,
+    await_spread,
+    receivers,
 )
 
 TOPIC = "news"
@@ -35,10 +35,10 @@ def publish(node: Actor, text: str = "hello", topic: str = TOPIC) -> Script:
     number = yield node.publish(topic, text.encode())
     if not subscribers:
         return f"{node} published {text!r}, but no node subscribes to {topic}."
-    said = yield from reach(
-        stage, repr(text), lambda: hearers(stage, number), subscribers
+    summary = yield from await_spread(
+        stage, repr(text), lambda: receivers(stage, number), subscribers
     )
-    return f"{node} published on {topic}: {said} that subscribe."
+    return f"{node} published on {topic}: {summary} that subscribe."
 
 
 def subscribe(node: Actor, topic: str = TOPIC) -> Script:
@@ -54,7 +54,7 @@ def unsubscribe(node: Actor, topic: str = TOPIC) -> Script:
 
 
 def _is_subscribed(node: PubSub, topic: str) -> bool:
-    return topic in node.topics.ours
+    return topic in node.topics.subscribed
 
 
 def _subscribe_all(stage: Stage) -> Script:
@@ -63,7 +63,9 @@ def _subscribe_all(stage: Stage) -> Script:
 
 
 def _tables(node: PubSub) -> Iterator[PanelTable]:
-    yield PanelTable("Subscriptions", ("topic",), ((one,) for one in node.topics.ours))
+    yield PanelTable(
+        "Subscriptions", ("topic",), ((one,) for one in node.topics.subscribed)
+    )
     rows = ((Peer(peer), list(topics)) for peer, topics in node.topics.of.items())
     yield PanelTable("Neighbors", ("peer", "topics"), rows)
 

@@ -28,7 +28,7 @@ from p2pkit.core import (
     Timer,
 )
 from p2pkit.protocols.pubsub.messages import (
-    MESHED,
+    GOSSIPSUB_CODEC,
     GossipsubConfig,
     Graft,
     IHave,
@@ -47,7 +47,7 @@ MAX_BACKOFFS = 4_096
 class Gossipsub(PubSub):
     """A gossipsub node: pub/sub over a mesh per topic, with gossip and scoring."""
 
-    codec: ClassVar[MsgpackCodec] = MESHED
+    codec: ClassVar[MsgpackCodec] = GOSSIPSUB_CODEC
     Config = GossipsubConfig
     config: GossipsubConfig
 
@@ -99,9 +99,9 @@ class Gossipsub(PubSub):
 
     def spread(self, number: bytes, message: Publish, sender: Address | None) -> None:
         """Forward a message over the mesh, and cache it for `IWant` requests."""
-        self.gossip.keep(number, message)
+        self.gossip.cache(number, message)
         if sender is None:
-            peers = self._audience(message.topic)
+            peers = self._publish_targets(message.topic)
         else:
             self.scores.delivered(sender, message.topic, is_first=True)
             peers = list(self.mesh.links.get(message.topic, ()))
@@ -116,7 +116,7 @@ class Gossipsub(PubSub):
 
     def on_invalid(self, sender: Address, message: Publish) -> None:
         """Penalize the sender of an invalid message."""
-        if message.topic in self.topics.ours:
+        if message.topic in self.topics.subscribed:
             self.scores.invalid(sender, message.topic)
 
     def on_lost(self, peer: Address) -> None:
@@ -141,7 +141,7 @@ class Gossipsub(PubSub):
         if self._timer is not None:
             self._timer.cancel()
 
-    def _audience(self, topic: str) -> list[Address]:
+    def _publish_targets(self, topic: str) -> list[Address]:
         if self.config.flood_publish:
             return [p for p in self.topics.peers(topic) if self.score(p) >= 0]
         return self.mesh.targets(topic)
@@ -223,36 +223,36 @@ class Mesh:
     def heartbeat(self) -> None:
         """Restore mesh degrees, prune bad peers, and expire fanouts and backoffs."""
         for topic in self.links:
-            self._tend(topic)
+            self._maintain(topic)
         for topic in [one for one in self._published_s if one not in self.fanout]:
             del self._published_s[topic]
         for topic in list(self.fanout):
             idle_s = self.ctx.now() - self._published_s[topic]
             if idle_s > self.config.fanout_s:
                 del self.fanout[topic]
-        self.backoff.forget_old()
+        self.backoff.expire()
 
-    def _tend(self, topic: str) -> None:
+    def _maintain(self, topic: str) -> None:
         mesh, config = self.links[topic], self.config
-        wanting = set(self.node.topics.peers(topic))
+        subscribers = set(self.node.topics.peers(topic))
         for peer in list(mesh):
-            if peer not in wanting or self.node.score(peer) < 0:
+            if peer not in subscribers or self.node.score(peer) < 0:
                 self._prune(topic, peer, config.backoff_s)
         if len(mesh) < config.d_low:
             self._graft(topic, self._choose(topic, config.d - len(mesh)))
         elif len(mesh) > config.d_high:
-            for peer in self._surplus(topic):
+            for peer in self._excess_peers(topic):
                 self._prune(topic, peer, config.backoff_s)
 
-    def _surplus(self, topic: str) -> list[Address]:
+    def _excess_peers(self, topic: str) -> list[Address]:
         """Return random links to prune, sparing the best-scored and outbound ones."""
         peers = self.ctx.rng.sample(list(self.links[topic]), len(self.links[topic]))
         if self.config.scoring:
             peers.sort(key=self.node.score, reverse=True)
             best, rest = peers[: self.config.d_score], peers[self.config.d_score :]
             rest = self.ctx.rng.sample(rest, len(rest))
-            ours = [peer for peer in rest if peer in self.node.dialing.contacts]
-            spared = [*best, *ours[: self.config.d_out]]
+            outbound = [peer for peer in rest if peer in self.node.dialing.contacts]
+            spared = [*best, *outbound[: self.config.d_out]]
             peers = spared + [peer for peer in rest if peer not in spared]
         return peers[self.config.d :]
 
@@ -297,25 +297,25 @@ class Gossip:
         self.node, self.ctx, self.config = node, node.ctx, node.config
         # History windows, one per heartbeat, newest first.
         self._windows: list[dict[bytes, Publish]] = [{}]
-        self._kept_bytes = 0
-        self._heard: dict[Address, int] = {}  # IHaves received in this heartbeat
+        self._cache_bytes = 0
+        self._ihaves: dict[Address, int] = {}  # IHaves received in this heartbeat
         self._asked: dict[Address, int] = {}  # ids requested in this heartbeat
         self._resent: dict[tuple[Address, bytes], int] = {}
         self._promises: dict[bytes, tuple[Address, float]] = {}
 
-    def keep(self, number: bytes, message: Publish) -> None:
+    def cache(self, number: bytes, message: Publish) -> None:
         """Cache a message for `IWant` requests."""
         self._promises.pop(number, None)
-        if self._kept_bytes + len(message.payload) <= self.config.keep_bytes:
+        if self._cache_bytes + len(message.payload) <= self.config.keep_bytes:
             self._windows[0][number] = message
-            self._kept_bytes += len(message.payload)
+            self._cache_bytes += len(message.payload)
 
     def on_ihave(self, sender: Address, message: IHave) -> None:
         """Request the announced messages not seen yet, up to the per-peer limits."""
-        if message.topic not in self.node.topics.ours:
+        if message.topic not in self.node.topics.subscribed:
             return
-        self._heard[sender] = self._heard.get(sender, 0) + 1
-        if self._heard[sender] > self.config.max_ihave:
+        self._ihaves[sender] = self._ihaves.get(sender, 0) + 1
+        if self._ihaves[sender] > self.config.max_ihave:
             raise RemoteProtocolError("too many announcements")
         asked = self._asked.get(sender, 0)
         wanted = [
@@ -347,14 +347,14 @@ class Gossip:
 
     def heartbeat(self) -> None:
         """Penalize broken promises, emit gossip, and shift the message cache."""
-        self._keep_promises()
+        self._check_promises()
         for topic in {**self.node.mesh.links, **self.node.mesh.fanout}:
             self._announce(topic)
         self._windows.insert(0, {})
         for window in self._windows[self.config.history :]:
-            self._forget(window)
+            self._evict_window(window)
         del self._windows[self.config.history :]
-        self._heard.clear()
+        self._ihaves.clear()
         self._asked.clear()
 
     def _announce(self, topic: str) -> None:
@@ -384,13 +384,13 @@ class Gossip:
                 return window[number]
         return None
 
-    def _forget(self, window: dict[bytes, Publish]) -> None:
-        self._kept_bytes -= sum(len(one.payload) for one in window.values())
+    def _evict_window(self, window: dict[bytes, Publish]) -> None:
+        self._cache_bytes -= sum(len(one.payload) for one in window.values())
         gone = [key for key in self._resent if key[1] in window]
         for key in gone:
             del self._resent[key]
 
-    def _keep_promises(self) -> None:
+    def _check_promises(self) -> None:
         now = self.ctx.now()
         for number, (peer, due_s) in list(self._promises.items()):
             if due_s <= now:
@@ -412,7 +412,7 @@ class Backoff:
         """Start a backoff of `seconds` for a peer and topic."""
         self._until_s.put((peer, topic), self.ctx.now() + seconds)
 
-    def forget_old(self) -> None:
+    def expire(self) -> None:
         now = self.ctx.now()
         for pair in [one for one, until_s in self._until_s.items() if until_s <= now]:
             del self._until_s[pair]

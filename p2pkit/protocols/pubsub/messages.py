@@ -65,8 +65,8 @@ class IWant(Message, frozen=True):
     ids: MessageIds
 
 
-FLOODED = MsgpackCodec(Hello, Subscriptions, Publish, max_bytes=MAX_BYTES)
-MESHED = MsgpackCodec(
+FLOODSUB_CODEC = MsgpackCodec(Hello, Subscriptions, Publish, max_bytes=MAX_BYTES)
+GOSSIPSUB_CODEC = MsgpackCodec(
     Hello, Subscriptions, Publish, Graft, Prune, IHave, IWant, max_bytes=MAX_BYTES
 )
 

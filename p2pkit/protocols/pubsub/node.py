@@ -40,7 +40,7 @@ from p2pkit.protocols.pubsub.messages import PubSubConfig, Subscriptions
 class PubSub(Protocol):
     """The base class of routers; a subclass chooses the recipients in `spread`."""
 
-    codec: ClassVar[MsgpackCodec] = m.FLOODED
+    codec: ClassVar[MsgpackCodec] = m.FLOODSUB_CODEC
     carrier: ClassVar[str] = "stream"
     topology = None  # nodes discover their peers themselves
     Config: ClassVar[type[PubSubConfig]] = PubSubConfig
@@ -50,8 +50,8 @@ class PubSub(Protocol):
         self.links = Links(ctx, self._on_down, self.config.max_links, self._on_up)
         self.on_connected = self.links.on_connected
         self.on_closed = self.links.on_closed
-        self.dialing = Dialing(ctx, self.links, self.config)
-        self.seen = Seen(ctx, self.config.seen_s, self.config.memory)
+        self.dialing = Dialer(ctx, self.links, self.config)
+        self.seen = SeenCache(ctx, self.config.seen_s, self.config.memory)
         self.topics = Topics(self.links, self.config.max_topics)
 
     def receive(self, stream: Address, message: Any) -> None:
@@ -89,7 +89,7 @@ class PubSub(Protocol):
         nonce = self.ctx.rng.randbytes(m.NONCE_BYTES)
         number = message_id(topic, nonce, payload)
         self.seen.add(number)
-        if topic in self.topics.ours:
+        if topic in self.topics.subscribed:
             self.ctx.emit(Delivered(number, None, topic=topic))
         self.spread(number, m.Publish(topic, nonce, 1, payload), None)
         return number
@@ -104,22 +104,27 @@ class PubSub(Protocol):
 
     def inspect(self) -> dict[str, Any]:
         """Return our topics, and those of each neighbor."""
-        return {"topics": [*self.topics.ours], "neighbors": [*self.topics.of.items()]}
+        return {
+            "topics": [*self.topics.subscribed],
+            "neighbors": [*self.topics.of.items()],
+        }
 
     def save(self) -> bytes:
         """Return our topics and the neighbors to link to."""
-        return msgspec.json.encode(Saved([*self.topics.ours], self.dialing.contacts))
+        return msgspec.json.encode(
+            SavedState([*self.topics.subscribed], self.dialing.contacts)
+        )
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""
         try:
-            state = msgspec.json.decode(saved, type=Saved)
+            state = msgspec.json.decode(saved, type=SavedState)
         except msgspec.MsgspecError as error:
             reason = f"the saved state of {self.ctx.me} is damaged: restart it without"
             raise LocalProtocolError(reason) from error
         for topic in state.topics:
             self.subscribe(topic)
-        self.dialing.remembered = state.neighbors
+        self.dialing.saved_peers = state.neighbors
 
     def stop(self) -> None:
         """Close every link and cancel the timers."""
@@ -139,7 +144,7 @@ class PubSub(Protocol):
         if len(message.payload) > self.config.max_payload_bytes:
             self.on_invalid(sender, message)
             raise RemoteProtocolError("oversized payload")
-        if message.topic not in self.topics.ours:
+        if message.topic not in self.topics.subscribed:
             raise RemoteProtocolError("topic not ours")
         number = message_id(message.topic, message.nonce, message.payload)
         if not self.seen.add(number):
@@ -150,15 +155,15 @@ class PubSub(Protocol):
 
     def _on_up(self, peer: Address) -> None:
         self.topics.on_up(peer)
-        self.dialing.on_news(peer)
+        self.dialing.on_dial_result(peer)
 
     def _on_down(self, peer: Address) -> None:
         self.topics.on_down(peer)
-        self.dialing.on_news(peer)
+        self.dialing.on_dial_result(peer)
         self.on_lost(peer)
 
 
-class Saved(msgspec.Struct, frozen=True):
+class SavedState(msgspec.Struct, frozen=True):
     """A node's persistent state: its topics and the neighbors to connect to."""
 
     topics: list[str]
@@ -170,7 +175,7 @@ class Topics:
 
     def __init__(self, links: Links, limit: int) -> None:
         self.links, self.limit = links, limit
-        self.ours: dict[str, None] = {}
+        self.subscribed: dict[str, None] = {}
         self.of: dict[Address, dict[str, None]] = {}
 
     def peers(self, topic: str) -> Iterator[Address]:
@@ -179,19 +184,19 @@ class Topics:
 
     def subscribe(self, topic: str) -> None:
         """Subscribe to a topic, and notify every neighbor."""
-        if topic in self.ours:
+        if topic in self.subscribed:
             return
-        if len(self.ours) >= self.limit:
+        if len(self.subscribed) >= self.limit:
             reason = f"a node has at most {self.limit} topics: leave one before"
             raise LocalProtocolError(reason)
-        self.ours[topic] = None
-        self._tell_all(Subscriptions(add=(topic,)))
+        self.subscribed[topic] = None
+        self._send_to_all(Subscriptions(add=(topic,)))
 
     def unsubscribe(self, topic: str) -> None:
         """Unsubscribe from a topic, and notify every neighbor."""
-        if topic in self.ours:
-            del self.ours[topic]
-            self._tell_all(Subscriptions(remove=(topic,)))
+        if topic in self.subscribed:
+            del self.subscribed[topic]
+            self._send_to_all(Subscriptions(remove=(topic,)))
 
     def on_subscriptions(self, sender: Address, message: Subscriptions) -> None:
         """Update a neighbor's subscriptions; repeating a topic has no effect."""
@@ -206,19 +211,19 @@ class Topics:
     def on_up(self, peer: Address) -> None:
         """Send our subscriptions to a new neighbor."""
         self.of[peer] = {}
-        if self.ours:
-            self.links.send(peer, Subscriptions(add=tuple(self.ours)))
+        if self.subscribed:
+            self.links.send(peer, Subscriptions(add=tuple(self.subscribed)))
 
     def on_down(self, peer: Address) -> None:
         """Remove the subscriptions of a disconnected neighbor."""
         self.of.pop(peer, None)
 
-    def _tell_all(self, message: Subscriptions) -> None:
+    def _send_to_all(self, message: Subscriptions) -> None:
         for peer in self.links:
             self.links.send(peer, message)
 
 
-class Seen:
+class SeenCache:
     """The seen cache: message ids of the last `seconds`, at most `limit` of them.
 
     An id expires `seconds` after it was first seen, not last: a peer that repeats an
@@ -249,50 +254,50 @@ class Seen:
         return since_s is not None and self.ctx.now() - since_s < self.seconds
 
 
-class Dialing:
+class Dialer:
     """A node's configured neighbors, and the timer that redials them."""
 
     def __init__(self, ctx: StreamContext, links: Links, config: PubSubConfig) -> None:
         self.ctx, self.links, self.config = ctx, links, config
         self.contacts: list[Address] = []
-        self.remembered: list[Address] = []  # from before a restart
+        self.saved_peers: list[Address] = []  # from before a restart
         self._waiting: dict[Address, None] = {}  # dials pending in this round
         self._operation: Operation[int] | None = None
         self._timer: Timer | None = None
 
     def start(self, contacts: Sequence[Address]) -> Operation[int]:
         """Connect to these neighbors, and to those saved before a restart."""
-        known = dict.fromkeys([*contacts, *self.remembered])
+        known = dict.fromkeys([*contacts, *self.saved_peers])
         known.pop(self.ctx.me.address, None)
         self.contacts = list(known)
         self.links.expect(len(known))  # they have our address and dial us too
-        self._again()
+        self._schedule_redial()
         return self.dial("bootstrap")
 
     def dial(self, verb: str) -> Operation[int]:
         """Dial all disconnected contacts; ends when all dials do, or at a timeout."""
         operation: Operation[int] = Operation(verb, began_s=self.ctx.now())
         self._waiting = dict.fromkeys(c for c in self.contacts if c not in self.links)
-        self._end()  # finish the previous round, if it is still in progress
+        self._finish()  # finish the previous round, if it is still in progress
         self._operation = operation
         for peer in list(self._waiting):
             self.links.open(peer)
         if self._waiting:
-            self.ctx.after(self.config.dial_s, lambda: self._end(operation))
+            self.ctx.after(self.config.dial_s, lambda: self._finish(operation))
         else:
-            self._end()
+            self._finish()
         return operation
 
-    def on_news(self, peer: Address) -> None:
+    def on_dial_result(self, peer: Address) -> None:
         """Record that a dial to `peer` has succeeded or failed."""
         if self._waiting.pop(peer, self) is None and not self._waiting:
-            self._end()
+            self._finish()
 
     def stop(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
 
-    def _end(self, only: Operation[int] | None = None) -> None:
+    def _finish(self, only: Operation[int] | None = None) -> None:
         operation = self._operation
         if operation is None or (only is not None and only is not operation):
             return
@@ -305,12 +310,12 @@ class Dialing:
             self.ctx.emit(Joined(len(self.links)))
         operation.finish(len(self.links))
 
-    def _again(self) -> None:
+    def _schedule_redial(self) -> None:
         delay_s = self.config.redial_s * (1.0 - 0.1 * self.ctx.rng.random())
         self._timer = self.ctx.after(delay_s, self._on_round)
 
     def _on_round(self) -> None:
-        self._again()
+        self._schedule_redial()
         for peer in self.contacts:
             if peer not in self.links:
                 self.links.open(peer)

@@ -37,18 +37,20 @@ class Scores:
     def __init__(self, node: Gossipsub) -> None:
         self.node, self.weights = node, node.config.weights
         self._topics: dict[Address, dict[str, TopicRecord]] = {}
-        self._misdeeds: dict[Address, float] = {}
+        self._violations: dict[Address, float] = {}
 
     def of(self, peer: Address) -> float:
         """Return a peer's score: the weighted sum of the terms P1 to P7."""
         if not self.node.config.scoring:
             return 0.0
-        score = sum(self._on_topic(one) for one in self._topics.get(peer, {}).values())
+        score = sum(
+            self._topic_score(one) for one in self._topics.get(peer, {}).values()
+        )
         same_host = sum(other[0] == peer[0] for other in self.node.links)
-        crowd = max(0, same_host - self.weights.crowd_limit)
-        misdeeds = self._misdeeds.get(peer, 0.0) - self.weights.behavior_limit
-        score += self.weights.crowd * crowd**2
-        return score + self.weights.behavior * max(0.0, misdeeds) ** 2
+        colocated = max(0, same_host - self.weights.crowd_limit)
+        violations = self._violations.get(peer, 0.0) - self.weights.behavior_limit
+        score += self.weights.crowd * colocated**2
+        return score + self.weights.behavior * max(0.0, violations) ** 2
 
     def grafted(self, peer: Address, topic: str) -> None:
         """Record that a peer has joined a topic's mesh."""
@@ -75,22 +77,22 @@ class Scores:
 
     def misbehaved(self, peer: Address) -> None:
         """Count a protocol violation (P7)."""
-        self._misdeeds[peer] = self._misdeeds.get(peer, 0.0) + 1
+        self._violations[peer] = self._violations.get(peer, 0.0) + 1
 
     def heartbeat(self) -> None:
         """Decay the counters; drop disconnected peers without a negative score."""
         for records in self._topics.values():
             for record in records.values():
                 for name in ("first", "delivered", "deficit_past", "invalid"):
-                    setattr(record, name, self._faded(getattr(record, name)))
-        self._misdeeds = {
-            p: c for p, m in self._misdeeds.items() if (c := self._faded(m))
+                    setattr(record, name, self._decayed(getattr(record, name)))
+        self._violations = {
+            p: c for p, m in self._violations.items() if (c := self._decayed(m))
         }
         for peer in [one for one in self._topics if one not in self.node.links]:
             if self.of(peer) >= 0:
                 del self._topics[peer]
 
-    def _on_topic(self, record: TopicRecord) -> float:
+    def _topic_score(self, record: TopicRecord) -> float:
         weights, in_mesh_s = self.weights, 0.0
         if record.grafted_s is not None:
             in_mesh_s = self.node.ctx.now() - record.grafted_s
@@ -115,6 +117,6 @@ class Scores:
     def _record(self, peer: Address, topic: str) -> TopicRecord:
         return self._topics.setdefault(peer, {}).setdefault(topic, TopicRecord())
 
-    def _faded(self, value: float) -> float:
+    def _decayed(self, value: float) -> float:
         value *= self.weights.decay
         return value if value >= self.weights.decay_to_zero else 0.0

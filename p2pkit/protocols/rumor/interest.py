@@ -22,18 +22,18 @@ class Hot:
     starts in the next one.
     """
 
-    __slots__ = ("count", "since", "tell", "told", "useful", "useless", "waiting")
+    __slots__ = ("count", "since", "tell", "useful", "useless", "waiting", "was_sent")
 
     def __init__(self, tell: Tell, since: int) -> None:
         self.tell, self.since = tell, since
-        self.told = False
+        self.was_sent = False
         self.useful = self.useless = 0  # contacts that needed it; that did not
         self.count = 0  # rounds that count against it
         self.waiting: dict[Address, int] = {}  # sends awaiting feedback, per peer
 
-    def on_told(self, peer: Address) -> None:
+    def on_sent(self, peer: Address) -> None:
         """Note that the rumor was sent to a peer."""
-        self.told = True
+        self.was_sent = True
         if len(self.waiting) >= MAX_WAITING:
             del self.waiting[next(iter(self.waiting))]
         self.waiting[peer] = self.waiting.pop(peer, 0) + 1
@@ -60,13 +60,13 @@ class Hot:
         needed the rumor. The paper defines pull this way, and push has one peer per
         round.
         """
-        useful, useless, told = self.useful, self.useless, self.told
-        self.useful, self.useless, self.told = 0, 0, False
+        useful, useless, sent = self.useful, self.useless, self.was_sent
+        self.useful, self.useless, self.was_sent = 0, 0, False
         if number - self.since > config.max_rounds:
             return True
         if useful and config.reset:
             self.count = 0
-        counts = useless and not useful if config.feedback else told
+        counts = useless and not useful if config.feedback else sent
         if not counts or config.forget == "never":
             return False
         if config.forget == "coin":

@@ -106,7 +106,7 @@ class Rumor(Rounds):
         """Send all hot rumors, except those learned in this round."""
         for hot in self.hot.values():
             if hot.since < number:
-                hot.on_told(peer)
+                hot.on_sent(peer)
                 self.ctx.send(peer, hot.tell)
 
     def _on_ask(self, sender: Address) -> None:

@@ -27,24 +27,24 @@ from p2pkit.protocols.swim.messages import (
     SwimConfig,
     ViewChanged,
 )
-from p2pkit.protocols.swim.own import limit_jump
+from p2pkit.protocols.swim.own import check_jump
 
 if TYPE_CHECKING:
     from p2pkit.protocols.swim.node import Swim
 
-MAX_NAMES: Final = 4
+MAX_NAMES_PER_ADDRESS: Final = 4
 """Maximum members per address; a node restarted under a new name appears twice."""
 
 
-class Beliefs:
+class UpdateHandler:
     """The rules by which one node applies membership updates about other members."""
 
     def __init__(self, node: Swim) -> None:
         self.node, self.members = node, node.members
         self.suspicions: dict[str, Suspicion] = {}
-        self.door = Door(node)
+        self.admission = Admission(node)
 
-    def hear(self, claim: Claim, *, asked: bool = False) -> None:
+    def apply(self, claim: Claim, *, asked: bool = False) -> None:
         """Apply an update; `asked` means it came in a state sync that we started."""
         if claim.node == self.node.name:
             self.node.own.hear(claim)
@@ -54,7 +54,7 @@ class Beliefs:
             if isinstance(claim, Alive):
                 self._admit(claim, asked=asked)
             return  # ignore suspect and dead updates for unknown members
-        limit_jump(claim, member.incarnation, self.node.config.max_jump)
+        check_jump(claim, member.incarnation, self.node.config.max_jump)
         match claim:
             case Alive():
                 self._on_alive(member, claim)
@@ -66,7 +66,7 @@ class Beliefs:
     def suspect(self, member: Member) -> None:
         """Suspect a member after our own probe of it failed."""
         kind = Suspect if self.node.config.suspicion else Dead
-        self.hear(kind(member.incarnation, member.name, self.node.name))
+        self.apply(kind(member.incarnation, member.name, self.node.name))
 
     def stop(self) -> None:
         for suspicion in self.suspicions.values():
@@ -74,8 +74,8 @@ class Beliefs:
         self.suspicions.clear()
 
     def _admit(self, claim: Alive, *, asked: bool) -> None:
-        self.door.require_room(claim, asked=asked)
-        limit_jump(claim, 0, self.node.config.max_jump)
+        self.admission.check(claim, asked=asked)
+        check_jump(claim, 0, self.node.config.max_jump)
         contact, now = Contact(id_of(claim.node), claim.address), self.node.ctx.now()
         member = Member(claim.node, contact, 0, State.DEAD, now)
         self.members.add(member)
@@ -97,7 +97,7 @@ class Beliefs:
     ) -> None:
         if member.state is State.SUSPECT and claim.incarnation == member.incarnation:
             suspicion = self.suspicions[member.name]
-            suspicion.is_goodbye |= claim.by == member.name
+            suspicion.is_leave |= claim.by == member.name
             known = claim.by in self.members.by_name or claim.by == self.node.name
             if known and suspicion.confirm(claim.by):
                 self.node.gossip.queue.put(claim)
@@ -109,26 +109,26 @@ class Beliefs:
                 node.config,
                 node.size,
                 claim.by,
-                lambda: self._on_time_over(member),
+                lambda: self._on_timeout(member),
                 brief=brief,
             )
-            self.suspicions[member.name].is_goodbye = claim.by == member.name
+            self.suspicions[member.name].is_leave = claim.by == member.name
             self._believe(member, State.SUSPECT, claim)
 
     def _on_dead(self, member: Member, claim: Dead) -> None:
         # A member declared dead before its leave message arrived is marked as left.
         is_late = member.state is State.DEAD and claim.by == member.name
         if is_late and claim.incarnation >= member.incarnation:
-            self._bury(member, claim)
+            self._mark_dead(member, claim)
         if not outweighs(claim, member):
             return
-        if self._had_time(member):
-            self._bury(member, claim)
+        if self._could_refute(member):
+            self._mark_dead(member, claim)
         else:  # a leave too: its source address may be spoofed
-            heard = Suspect(claim.incarnation, claim.node, claim.by)
-            self._on_suspect(member, heard, brief=True)
+            suspect = Suspect(claim.incarnation, claim.node, claim.by)
+            self._on_suspect(member, suspect, brief=True)
 
-    def _had_time(self, member: Member) -> bool:
+    def _could_refute(self, member: Member) -> bool:
         """Return whether a live member would have had time to refute by now."""
         if self.node.config.hearsay or not self.node.config.suspicion:
             return True
@@ -137,12 +137,12 @@ class Beliefs:
             return False
         return now - suspicion.began_s >= self.node.config.probe_s
 
-    def _on_time_over(self, member: Member) -> None:
-        is_goodbye = self.suspicions[member.name].is_goodbye
-        by = member.name if is_goodbye else self.node.name
-        self._bury(member, Dead(member.incarnation, member.name, by))
+    def _on_timeout(self, member: Member) -> None:
+        is_leave = self.suspicions[member.name].is_leave
+        by = member.name if is_leave else self.node.name
+        self._mark_dead(member, Dead(member.incarnation, member.name, by))
 
-    def _bury(self, member: Member, claim: Dead) -> None:
+    def _mark_dead(self, member: Member, claim: Dead) -> None:
         self._end_suspicion(member)
         state = State.LEFT if claim.by == claim.node else State.DEAD
         self._believe(member, state, claim)
@@ -181,16 +181,16 @@ class Suspicion:
     ) -> None:
         self.ctx, self.on_end, self.began_s = ctx, on_end, ctx.now()
         self.needed = 0 if brief else confirmations_needed(config, size)
-        self.least_s = shortest_s(config, size)
-        self.most_s = self.least_s * config.suspicion_max_mult
+        self.min_s = min_timeout_s(config, size)
+        self.max_s = self.min_s * config.suspicion_max_mult
         self.accusers = {by}  # the first, and those that confirmed
-        self.is_goodbye = False  # whether the suspect itself is one of them
-        self.timer = ctx.after(self.lasts_s(), on_end)
+        self.is_leave = False  # whether the suspect itself is one of them
+        self.timer = ctx.after(self.duration_s(), on_end)
 
-    def lasts_s(self) -> float:
+    def duration_s(self) -> float:
         """Return the total timeout, given the confirmations so far."""
         confirmed = len(self.accusers) - 1
-        return timeout_s(confirmed, self.needed, self.least_s, self.most_s)
+        return timeout_s(confirmed, self.needed, self.min_s, self.max_s)
 
     def confirm(self, by: str) -> bool:
         """Record a confirmation; return whether it shortened the timeout."""
@@ -198,7 +198,7 @@ class Suspicion:
             return False
         self.accusers.add(by)
         self.timer.cancel()
-        left_s = self.began_s + self.lasts_s() - self.ctx.now()
+        left_s = self.began_s + self.duration_s() - self.ctx.now()
         self.timer = self.ctx.after(max(0.0, left_s), self.on_end)
         return True
 
@@ -206,12 +206,12 @@ class Suspicion:
         self.timer.cancel()
 
 
-def shortest_s(config: SwimConfig, size: int) -> float:
+def min_timeout_s(config: SwimConfig, size: int) -> float:
     """Return the minimum suspicion timeout for `size` members, in seconds.
 
     Examples
     --------
-    >>> [shortest_s(SwimConfig(), n) for n in (2, 10, 100)]
+    >>> [min_timeout_s(SwimConfig(), n) for n in (2, 10, 100)]
     [4.0, 4.0, 8.0]
     """
     return config.suspicion_mult * max(1.0, math.log10(max(1, size))) * config.probe_s
@@ -223,7 +223,7 @@ def confirmations_needed(config: SwimConfig, size: int) -> int:
     return needed if config.confirmations and size - 2 >= needed else 0
 
 
-def timeout_s(confirmed: int, needed: int, least_s: float, most_s: float) -> float:
+def timeout_s(confirmed: int, needed: int, min_s: float, max_s: float) -> float:
     """Return the suspicion timeout after `confirmed` confirmations, in seconds.
 
     Examples
@@ -232,12 +232,12 @@ def timeout_s(confirmed: int, needed: int, least_s: float, most_s: float) -> flo
     [30.0, 16.0, 7.81, 2.0, 2.0]
     """
     if needed < 1:
-        return least_s
+        return min_s
     share = math.log(confirmed + 1) / math.log(needed + 1)
-    return max(least_s, most_s - (most_s - least_s) * share)
+    return max(min_s, max_s - (max_s - min_s) * share)
 
 
-class Door:
+class Admission:
     """Admission control for new members.
 
     A cluster without keys admits any node, but can make a Sybil attack expensive: an
@@ -248,10 +248,10 @@ class Door:
 
     def __init__(self, node: Swim) -> None:
         self.node, self.config = node, node.config
-        self.entered = 0  # unsolicited joins since `opened_s`
-        self.opened_s = 0.0
+        self.joins = 0  # unsolicited joins since `window_start_s`
+        self.window_start_s = 0.0
 
-    def require_room(self, newcomer: Alive, *, asked: bool) -> None:
+    def check(self, newcomer: Alive, *, asked: bool) -> None:
         """Raise `RemoteProtocolError` unless an unknown member may be admitted.
 
         `asked` is whether it came in a state sync that we started.
@@ -259,18 +259,18 @@ class Door:
         node, address = self.node, newcomer.address
         if not address[1] or address == node.ctx.me.address:
             raise RemoteProtocolError("member at an impossible address")
-        if node.members.at[address] >= MAX_NAMES:
-            self._make_room(address)
+        if node.members.at[address] >= MAX_NAMES_PER_ADDRESS:
+            self._evict_dead(address)
         if asked:
             return
         now = node.ctx.now()
-        if now - self.opened_s >= self.config.probe_s:
-            self.opened_s, self.entered = now, 0
-        if self.entered >= self.config.max_joins:
+        if now - self.window_start_s >= self.config.probe_s:
+            self.window_start_s, self.joins = now, 0
+        if self.joins >= self.config.max_joins:
             raise RemoteProtocolError("too many newcomers")
-        self.entered += 1
+        self.joins += 1
 
-    def _make_room(self, address: Address) -> None:
+    def _evict_dead(self, address: Address) -> None:
         """Evict the longest-dead member at an address, or raise if all are up."""
         here = (one for one in self.node.members if one.address == address)
         former = [one for one in here if not one.is_up]

@@ -3,7 +3,8 @@
 What it shows: memberlist predates msgpack's types for binary data and for
 short strings, so it knows neither 0xc4 (bin) nor 0xd9 (str 8): a name of 32 bytes or
 more must be sent as 0xda (raw 16), and bytes look like invalid UTF-8 strings. So every
-string is a `Raw` here, which `give` writes, and `take` and `text` read within a bound.
+string is a `Raw` here, which `to_raw` writes, and `from_raw` and `decode_text` read
+within a bound.
 Source: memberlist's net.go; the msgpack specification of 2011, "raw bytes".
 Read first: ``messages.py``. Read next: ``memberlist.py``.
 """
@@ -61,7 +62,7 @@ class AckBody(Body):
     payload: Raw = NIL
 
 
-class BlameBody(Body):
+class SuspectBody(Body):
     """Message types 3 (suspect) and 5 (dead)."""
 
     incarnation: UInt
@@ -130,14 +131,14 @@ MAX_PAYLOAD_BYTES: Final = 1024
 
 
 @lru_cache(maxsize=4096)
-def give_host(host: str) -> Raw:
+def encode_host(host: str) -> Raw:
     """Encode an IP address as four or sixteen bytes."""
-    return give(ip_address(host).packed)
+    return to_raw(ip_address(host).packed)
 
 
-def host_of(raw: Raw) -> str:
+def decode_host(raw: Raw) -> str:
     """Decode an IP address from four or sixteen bytes in network order."""
-    data = take(raw, 16)
+    data = from_raw(raw, 16)
     if len(data) == 4:
         return f"{data[0]}.{data[1]}.{data[2]}.{data[3]}"
     if len(data) != 16:
@@ -146,9 +147,9 @@ def host_of(raw: Raw) -> str:
     return str(wide.ipv4_mapped or wide)
 
 
-def name_of(raw: Raw) -> str:
+def decode_name(raw: Raw) -> str:
     """Return a member's name, which must not be empty."""
-    name = text(raw, MAX_NAME_BYTES)
+    name = decode_text(raw, MAX_NAME_BYTES)
     if not name:
         raise RemoteProtocolError("member without a name")
     return name
@@ -163,20 +164,20 @@ def id_of(name: str) -> int:
 
 def source_of(body: PingBody | IndirectBody) -> Address | None:
     """Return a probe's reported source address; older versions send none."""
-    if not take(body.source_addr, 16):
+    if not from_raw(body.source_addr, 16):
         return None
-    return host_of(body.source_addr), body.source_port
+    return decode_host(body.source_addr), body.source_port
 
 
 def entry_of(body: EntryBody) -> m.Entry:
     """Convert a push/pull body to a member entry."""
     return m.Entry(
-        name_of(body.name),
-        (host_of(body.addr), body.port),
-        take(body.meta, MAX_META_BYTES),
+        decode_name(body.name),
+        (decode_host(body.addr), body.port),
+        from_raw(body.meta, MAX_META_BYTES),
         body.incarnation,
         body.state,
-        take(body.vsn, 6),
+        from_raw(body.vsn, 6),
     )
 
 
@@ -184,19 +185,19 @@ def body_of(entry: m.Entry) -> EntryBody:
     """Convert a member entry to a push/pull body."""
     host, port = entry.address
     return EntryBody(
-        give(entry.node.encode()),
-        give_host(host),
+        to_raw(entry.node.encode()),
+        encode_host(host),
         port,
-        give(entry.meta),
+        to_raw(entry.meta),
         entry.incarnation,
         entry.state,
-        give(entry.vsn),
+        to_raw(entry.vsn),
     )
 
 
 # Old msgpack: encoding byte strings, and finding the end of a value.
 
-MAX_TABLES: Final = 4
+MAX_CONTAINERS: Final = 4
 """Maximum maps and arrays in one value; memberlist's have one."""
 
 INCOMPLETE: Final = -1
@@ -207,12 +208,12 @@ _SIZES: Final = {
 _LENGTHS: Final = {0xD9: 1, 0xDA: 2, 0xDB: 4, 0xC4: 1, 0xC5: 2, 0xC6: 4}
 
 
-def give(data: bytes) -> Raw:
+def to_raw(data: bytes) -> Raw:
     r"""Encode bytes as an old-style msgpack raw value.
 
     Examples
     --------
-    >>> bytes(give(b"n1")), bytes(give(b"n" * 32))[:3]
+    >>> bytes(to_raw(b"n1")), bytes(to_raw(b"n" * 32))[:3]
     (b'\xa2n1', b'\xda\x00 ')
     """
     length = len(data)
@@ -221,12 +222,12 @@ def give(data: bytes) -> Raw:
     return Raw(b"\xda" + length.to_bytes(2, "big") + data)
 
 
-def take(raw: Raw, most_bytes: int) -> bytes:
+def from_raw(raw: Raw, max_bytes: int) -> bytes:
     r"""Decode the bytes of a msgpack value: old raw, str, bin or nil.
 
     Examples
     --------
-    >>> take(Raw(b"\xa2n1"), 10), take(Raw(b"\xc0"), 10)
+    >>> from_raw(Raw(b"\xa2n1"), 10), from_raw(Raw(b"\xc0"), 10)
     (b'n1', b'')
     """
     data = bytes(raw)
@@ -236,15 +237,15 @@ def take(raw: Raw, most_bytes: int) -> bytes:
     head = 1 + _LENGTHS.get(first, 0)
     if head == 1 and not 0xA0 <= first < 0xC0:
         raise RemoteProtocolError("field of the wrong type")
-    if len(data) - head > most_bytes:
+    if len(data) - head > max_bytes:
         raise RemoteProtocolError("field too long")
     return data[head:]
 
 
-def text(raw: Raw, most_bytes: int) -> str:
+def decode_text(raw: Raw, max_bytes: int) -> str:
     """Decode a msgpack value as UTF-8 text."""
     try:
-        return take(raw, most_bytes).decode()
+        return from_raw(raw, max_bytes).decode()
     except UnicodeDecodeError as error:
         raise RemoteProtocolError("name is no text") from error
 
@@ -280,7 +281,7 @@ def end_of(data: bytes | bytearray, at: int = 0) -> int:
             at += _SIZES[first]
         else:
             raise RemoteProtocolError("table of the wrong shape")
-        if tables > MAX_TABLES:
+        if tables > MAX_CONTAINERS:
             raise RemoteProtocolError("table of the wrong shape")
     return at if at <= size else INCOMPLETE
 
@@ -296,7 +297,7 @@ MAX_TAGS: Final = 15
 """Maximum tags: the number of pairs in a msgpack fixmap."""
 
 
-def pack_tags(tags: Iterable[tuple[str, str]], most_bytes: int) -> bytes:
+def pack_tags(tags: Iterable[tuple[str, str]], max_bytes: int) -> bytes:
     r"""Encode tags as bytes; empty if there are none.
 
     Raises `LocalProtocolError` if they are too many or too long.
@@ -307,12 +308,12 @@ def pack_tags(tags: Iterable[tuple[str, str]], most_bytes: int) -> bytes:
     b'\xff\x81\xa4role\xa6p2pkit'
     """
     pairs = dict(tags)
-    parts = [bytes(give(text.encode())) for pair in pairs.items() for text in pair]
+    parts = [bytes(to_raw(text.encode())) for pair in pairs.items() for text in pair]
     packed = b"".join((bytes((MAGIC, 0x80 | min(len(pairs), MAX_TAGS))), *parts))
-    if len(pairs) > MAX_TAGS or len(packed) > most_bytes:
+    if len(pairs) > MAX_TAGS or len(packed) > max_bytes:
         reason = (
             f"{len(pairs)} tags of {len(packed)} bytes are too much: a member may say "
-            f"{MAX_TAGS} things about itself, in {most_bytes} bytes"
+            f"{MAX_TAGS} things about itself, in {max_bytes} bytes"
         )
         raise LocalProtocolError(reason)
     return packed if pairs else b""

@@ -16,7 +16,7 @@ from p2pkit.core.description import (
 )
 from p2pkit.protocols.scripts import (
     at_random,
-    reach,
+    await_spread,
 )
 from p2pkit.protocols.swim.messages import ViewChanged
 from p2pkit.protocols.swim.node import Swim
@@ -42,7 +42,7 @@ def publish(node: Actor, event: str = "deploy") -> Script:
     def reached() -> set[str]:
         return {name for name, one in stage.events(UserEvent) if one.name == event}
 
-    return f"{node} sent an event: {(yield from reach(stage, repr(event), reached))}."
+    return f"{node} sent an event: {(yield from await_spread(stage, repr(event), reached))}."
 
 
 def query(node: Actor, name: str = "uptime") -> Script:
@@ -70,7 +70,7 @@ def _probe_or_crash(stage: Stage) -> Script:
     began_s = stage.memory["down"] = stage.now()
     yield victim.kill()
     try:
-        yield from reach(stage, f"the failure of {victim}", noticed, others)
+        yield from await_spread(stage, f"the failure of {victim}", noticed, others)
         took_s = stage.now() - began_s
     finally:
         del stage.memory["down"]

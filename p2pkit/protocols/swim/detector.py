@@ -43,7 +43,7 @@ class Detector:
     def start(self) -> None:
         """Start at a random time, so that nodes do not probe in step."""
         rng, config = self.node.ctx.rng, self.node.config
-        self._after("period", rng.uniform(0.0, config.probe_s), self._on_period)
+        self._set_timer("period", rng.uniform(0.0, config.probe_s), self._on_period)
 
     def stop(self) -> None:
         """Stop probing."""
@@ -74,7 +74,7 @@ class Detector:
             self._conclude(self.probe)
         member = self.next_member()
         self.probe = None if member is None else self._begin(member)
-        self._after("period", node.health.scale(config.probe_s), self._on_period)
+        self._set_timer("period", node.health.scale(config.probe_s), self._on_period)
 
     def _begin(self, member: Member) -> Probe:
         node, config = self.node, self.node.config
@@ -92,14 +92,14 @@ class Detector:
             messages.append(Suspect(member.incarnation, member.name, node.name))
         node.gossip.send(member.address, *messages)
         timeout_s = node.health.scale(config.answer_s)
-        self._after("timeout", timeout_s, lambda: self._ask_helpers(probe))
+        self._set_timer("timeout", timeout_s, lambda: self._ask_helpers(probe))
         return probe
 
     def _ask_helpers(self, probe: Probe) -> None:
         node, target = self.node, probe.member
         if probe.is_answered:
             return
-        helpers = node.members.some(
+        helpers = node.members.sample(
             node.config.helpers,
             lambda one: one.state is State.ALIVE and one is not target,
         )
@@ -116,14 +116,14 @@ class Detector:
         node, member = self.node, probe.member
         node.pings.forget(probe.seq)
         if probe.is_answered:
-            node.health.note(-1)
+            node.health.adjust(-1)
             return
         # A nack from a helper shows that our own connectivity is fine.
         missed = probe.helpers - probe.nacks
-        node.health.note(missed if probe.helpers else +1)
+        node.health.adjust(missed if probe.helpers else +1)
         if member.is_up:
             node.ctx.emit(ProbeFailed(member.contact.id, probe.began_s))
             node.beliefs.suspect(member)
 
-    def _after(self, name: str, delay_s: float, call: Callable[[], None]) -> None:
+    def _set_timer(self, name: str, delay_s: float, call: Callable[[], None]) -> None:
         self.timers[name] = self.node.ctx.after(delay_s, call)

@@ -27,7 +27,7 @@ HEAD_BYTES, PART_BYTES = 2, 2
 
 MAX_PARTS = 255
 
-MAX_OTHERS = 1024
+MAX_USER_MESSAGES = 1024
 """Maximum queued user messages; beyond it the oldest is dropped."""
 
 
@@ -35,7 +35,7 @@ class Gossip:
     """One node's dissemination of updates: piggybacked, and in gossip rounds."""
 
     def __init__(self, node: Swim) -> None:
-        self.node, self.queue = node, Queue()
+        self.node, self.queue = node, BroadcastQueue()
         self.timer: Timer | None = None
 
     def start(self) -> None:
@@ -63,62 +63,62 @@ class Gossip:
     def _on_round(self) -> None:
         node, config = self.node, self.node.config
         if len(self.queue):
-            for member in node.members.some(config.gossip_nodes, self._is_told):
+            for member in node.members.sample(config.gossip_nodes, self._gets_gossip):
                 self.send(member.address)
         self.timer = node.ctx.after(config.gossip_s, self._on_round)
 
-    def _is_told(self, member: Member) -> bool:
+    def _gets_gossip(self, member: Member) -> bool:
         """Return whether a member gets gossip: it is up, or only recently dead."""
         dead_s = self.node.ctx.now() - member.changed_s
         return member.is_up or dead_s < self.node.config.gossip_to_dead_s
 
 
-class Queue:
+class BroadcastQueue:
     """The broadcast queue: one update per member, then the user messages."""
 
     def __init__(self) -> None:
         self._claims: dict[str, tuple[Claim, int, int]] = {}
-        self._others = Recent[bytes, tuple[User, int, int]](MAX_OTHERS)
+        self._user = Recent[bytes, tuple[User, int, int]](MAX_USER_MESSAGES)
 
     def __len__(self) -> int:
-        return len(self._claims) + len(self._others)
+        return len(self._claims) + len(self._user)
 
     def put(self, claim: Claim) -> None:
         """Queue an update, replacing any older one about the same member."""
         self._claims.pop(claim.node, None)
         self._claims[claim.node] = (claim, len(write(claim)), 0)
 
-    def put_other(self, message: User) -> None:
+    def put_user(self, message: User) -> None:
         """Queue a user message."""
-        self._others.put(message.payload, (message, len(write(message)), 0))
+        self._user.put(message.payload, (message, len(write(message)), 0))
 
     def drop(self, names: Iterable[str]) -> None:
         """Discard the queued updates about these members."""
         for name in names:
             self._claims.pop(name, None)
 
-    def take(self, room_bytes: int, limit: int) -> list[Message]:
+    def take(self, free_bytes: int, limit: int) -> list[Message]:
         """Take the messages that fit, least sent first; drop each after `limit` sends.
 
         Ties go to the newest.
         """
         taken: list[Message] = []
-        queues: tuple[dict[Any, Any], ...] = (self._claims, self._others)
+        queues: tuple[dict[Any, Any], ...] = (self._claims, self._user)
         for queue in queues:
             newest_first = reversed(queue.items())
-            for key, (message, size, told) in sorted(newest_first, key=_times_told):
-                if size + PART_BYTES > room_bytes or len(taken) >= MAX_PARTS - 2:
+            for key, (message, size, sent) in sorted(newest_first, key=_times_sent):
+                if size + PART_BYTES > free_bytes or len(taken) >= MAX_PARTS - 2:
                     continue
-                room_bytes -= size + PART_BYTES
+                free_bytes -= size + PART_BYTES
                 taken.append(message)
-                if told + 1 >= limit:
+                if sent + 1 >= limit:
                     del queue[key]
                 else:
-                    queue[key] = (message, size, told + 1)
+                    queue[key] = (message, size, sent + 1)
         return taken
 
 
-def _times_told(waiting: tuple[Any, tuple[Message, int, int]]) -> int:
+def _times_sent(waiting: tuple[Any, tuple[Message, int, int]]) -> int:
     return waiting[1][2]
 
 

@@ -29,16 +29,16 @@ class Healing:
 
     def start(self) -> None:
         """Start probing dead members after a random delay."""
-        self._again(self.node.ctx.rng.uniform(0.0, self.node.config.dead_probe_s))
+        self._schedule(self.node.ctx.rng.uniform(0.0, self.node.config.dead_probe_s))
 
     def stop(self) -> None:
         """Stop probing dead members."""
         if self.timer is not None:
             self.timer.cancel()
 
-    def check(self) -> None:
+    def probe_dead(self) -> None:
         """Ping a random dead member with its death notice; sync if it responds."""
-        for member in self.node.members.some(1, lambda one: one.state is State.DEAD):
+        for member in self.node.members.sample(1, lambda one: one.state is State.DEAD):
             self._tell(member)
 
     def _tell(self, member: Member) -> None:
@@ -47,19 +47,19 @@ class Healing:
         def on_ack() -> None:
             node.sync.exchange(address, lambda _: None)
 
-        def on_silence() -> None:
+        def on_timeout() -> None:
             node.pings.forget(seq)
 
         seq = node.pings.expect([address], on_ack)
         dead = Dead(member.incarnation, member.name, node.name)
         node.gossip.send(address, node.pings.ping(seq, member.name), dead)
-        node.ctx.after(node.config.answer_s, on_silence)
+        node.ctx.after(node.config.answer_s, on_timeout)
 
     def _on_period(self) -> None:
         node, config = self.node, self.node.config
         node.members.forget_before(node.ctx.now() - config.forget_s)
-        self.check()
-        self._again(config.dead_probe_s)
+        self.probe_dead()
+        self._schedule(config.dead_probe_s)
 
-    def _again(self, delay_s: float) -> None:
+    def _schedule(self, delay_s: float) -> None:
         self.timer = self.node.ctx.after(delay_s, self._on_period)

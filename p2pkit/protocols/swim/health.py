@@ -15,7 +15,7 @@ class Health:
     Examples
     --------
     >>> health = Health(most=8, is_on=True)
-    >>> health.note(+2)
+    >>> health.adjust(+2)
     >>> health.scale(1.0)
     3.0
     """
@@ -23,7 +23,7 @@ class Health:
     def __init__(self, most: int, *, is_on: bool) -> None:
         self.most, self.is_on, self.score = most, is_on, 0
 
-    def note(self, change: int) -> None:
+    def adjust(self, change: int) -> None:
         """Adjust the score: -1 for a success, +1 for a missed ack or a refutation."""
         self.score = min(self.most, max(0, self.score + change))
 

@@ -62,18 +62,18 @@ class Heartbeats(Protocol):
 
     def receive(self, sender: Address, message: Heartbeat) -> None:
         """Record that the sender is alive; send the member list to a new member."""
-        self._learn(message.known)
+        self._add_members(message.known)
         is_new = sender not in self.ids
         self.heard[sender] = self.ctx.now()
         if is_new:
             self.ids[sender] = int.from_bytes(message.sender_id[:20], "big")
             self._report(sender, "alive")
-            self._beat(sender, tuple(self.heard))
+            self._send_heartbeat(sender, tuple(self.heard))
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
         """Join through these addresses; resolves immediately."""
         for address in contacts:
-            self._beat(address)
+            self._send_heartbeat(address)
         first_s = self.ctx.rng.uniform(0.0, self.config.period_s)
         self.timer = self.ctx.after(first_s, self._on_period)
         self.ctx.emit(Joined(len(contacts)))
@@ -82,7 +82,7 @@ class Heartbeats(Protocol):
     def maintain(self) -> Operation[int]:
         """Send the member list to all members."""
         for address in self.heard:
-            self._beat(address, (*self.heard,))
+            self._send_heartbeat(address, (*self.heard,))
         return _done("maintain", len(self.heard))
 
     def neighbors(self) -> Iterator[Edge]:
@@ -106,18 +106,18 @@ class Heartbeats(Protocol):
             del self.heard[address]
             self.ids.pop(address, None)
         for address in self.heard:
-            self._beat(address)
+            self._send_heartbeat(address)
         self.timer = self.ctx.after(self.config.period_s, self._on_period)
 
-    def _learn(self, known: tuple[Address, ...]) -> None:
+    def _add_members(self, known: tuple[Address, ...]) -> None:
         new = [one for one in known if one not in {self.ctx.me.address, *self.heard}]
         if len(self.heard) + len(new) >= self.config.max_members:
             raise RemoteProtocolError("too many members")
         for address in new:
             self.heard[address] = self.ctx.now()
-            self._beat(address)
+            self._send_heartbeat(address)
 
-    def _beat(self, to: Address, known: tuple[Address, ...] = ()) -> None:
+    def _send_heartbeat(self, to: Address, known: tuple[Address, ...] = ()) -> None:
         self.ctx.send(to, Heartbeat(self.ctx.me.id.to_bytes(20, "big"), known))
 
     def _report(self, address: Address, state: str) -> None:

@@ -14,7 +14,13 @@ import msgspec
 from p2pkit.core import Address, Message, RemoteProtocolError
 from p2pkit.protocols.swim import bodies as b
 from p2pkit.protocols.swim import messages as m
-from p2pkit.protocols.swim.bodies import INCOMPLETE, end_of, give, take, text
+from p2pkit.protocols.swim.bodies import (
+    INCOMPLETE,
+    decode_text,
+    end_of,
+    from_raw,
+    to_raw,
+)
 
 T = TypeVar("T")
 
@@ -26,7 +32,7 @@ MAX_ENTRIES: Final = 16_384
 """Maximum members in one push/pull."""
 
 
-def read(kind: type[T]) -> Callable[[bytes], T]:
+def decoder_for(kind: type[T]) -> Callable[[bytes], T]:
     """Return a decoder for bodies of type `kind`."""
     decode = msgspec.msgpack.Decoder(kind).decode
 
@@ -39,57 +45,61 @@ def read(kind: type[T]) -> Callable[[bytes], T]:
     return from_bytes
 
 
-_ping, _indirect = read(b.PingBody), read(b.IndirectBody)
+_ping, _indirect = decoder_for(b.PingBody), decoder_for(b.IndirectBody)
 
-_ack, _blame, _alive = read(b.AckBody), read(b.BlameBody), read(b.AliveBody)
+_ack, _suspect, _alive = (
+    decoder_for(b.AckBody),
+    decoder_for(b.SuspectBody),
+    decoder_for(b.AliveBody),
+)
 
-_header, _entries = read(b.HeaderBody), read(list[b.EntryBody])
+_header, _entries = decoder_for(b.HeaderBody), decoder_for(list[b.EntryBody])
 
-_failure = read(b.FailureBody)
+_failure = decoder_for(b.FailureBody)
 
-compressed, user_header = read(b.CompressBody), read(b.UserBody)
+compressed, user_header = decoder_for(b.CompressBody), decoder_for(b.UserBody)
 
 
 def read_ping(data: bytes) -> m.Ping:
     """Decode a ping; very old versions do not name the target node."""
     body = _ping(data)
-    name = text(body.node, b.MAX_NAME_BYTES)
-    by = text(body.source_node, b.MAX_NAME_BYTES)
+    name = decode_text(body.node, b.MAX_NAME_BYTES)
+    by = decode_text(body.source_node, b.MAX_NAME_BYTES)
     return m.Ping(body.seq_no, name, b.source_of(body), by)
 
 
 def read_indirect(data: bytes) -> m.IndirectPing:
     body = _indirect(data)
-    target = (b.host_of(body.target), body.port)
-    by = text(body.source_node, b.MAX_NAME_BYTES)
-    name, source = b.name_of(body.node), b.source_of(body)
+    target = (b.decode_host(body.target), body.port)
+    by = decode_text(body.source_node, b.MAX_NAME_BYTES)
+    name, source = b.decode_name(body.node), b.source_of(body)
     return m.IndirectPing(body.seq_no, name, target, body.nack, source, by)
 
 
 def read_ack(data: bytes) -> m.Ack:
     body = _ack(data)
-    return m.Ack(body.seq_no, take(body.payload, b.MAX_PAYLOAD_BYTES))
+    return m.Ack(body.seq_no, from_raw(body.payload, b.MAX_PAYLOAD_BYTES))
 
 
 def read_suspect(data: bytes) -> m.Suspect:
-    body = _blame(data)
-    by = text(body.by, b.MAX_NAME_BYTES)
-    return m.Suspect(body.incarnation, b.name_of(body.node), by)
+    body = _suspect(data)
+    by = decode_text(body.by, b.MAX_NAME_BYTES)
+    return m.Suspect(body.incarnation, b.decode_name(body.node), by)
 
 
 def read_dead(data: bytes) -> m.Dead:
-    blame = read_suspect(data)
-    return m.Dead(blame.incarnation, blame.node, blame.by)
+    suspect = read_suspect(data)
+    return m.Dead(suspect.incarnation, suspect.node, suspect.by)
 
 
 def read_alive(data: bytes) -> m.Alive:
     body = _alive(data)
     return m.Alive(
         body.incarnation,
-        b.name_of(body.node),
-        (b.host_of(body.addr), body.port),
-        take(body.meta, b.MAX_META_BYTES),
-        take(body.vsn, 6),
+        b.decode_name(body.node),
+        (b.decode_host(body.addr), body.port),
+        from_raw(body.meta, b.MAX_META_BYTES),
+        from_raw(body.vsn, 6),
     )
 
 
@@ -125,7 +135,9 @@ READERS: Final[dict[int, Callable[[bytes], Message]]] = {
     PUSH_PULL: read_push_pull,
     USER: m.User,
     NACK: lambda data: m.Nack(_ack(data).seq_no),
-    FAILURE: lambda data: m.Failure(text(_failure(data).error, b.MAX_PAYLOAD_BYTES)),
+    FAILURE: lambda data: m.Failure(
+        decode_text(_failure(data).error, b.MAX_PAYLOAD_BYTES)
+    ),
 }
 """The body decoder for each message type byte."""
 
@@ -139,42 +151,42 @@ _pack = msgspec.msgpack.Encoder().encode
 MAX_PARTS: Final = 255
 
 
-def _head(number: int, body: b.Body) -> bytes:
+def _with_type(number: int, body: b.Body) -> bytes:
     return bytes((number,)) + _pack(body)
 
 
 def _source(source: Address | None) -> tuple[msgspec.Raw, int]:
-    return (b.NIL, 0) if source is None else (b.give_host(source[0]), source[1])
+    return (b.NIL, 0) if source is None else (b.encode_host(source[0]), source[1])
 
 
 @singledispatch
 def write(message: object) -> bytes:
     """Encode a message, without any envelope."""
-    sentence = f"a {type(message).__name__} is not sent on its own"
-    raise TypeError(sentence)
+    reason = f"a {type(message).__name__} is not sent on its own"
+    raise TypeError(reason)
 
 
 @write.register
 def _(message: m.Ping) -> bytes:
     host, port = _source(message.source)
-    name, by = give(message.node.encode()), give(message.source_node.encode())
-    return _head(PING, b.PingBody(message.seq, name, host, port, by))
+    name, by = to_raw(message.node.encode()), to_raw(message.source_node.encode())
+    return _with_type(PING, b.PingBody(message.seq, name, host, port, by))
 
 
 @write.register
 def _(message: m.IndirectPing) -> bytes:
     target, target_port = _source(message.target)
     host, port = _source(message.source)
-    name, by = give(message.node.encode()), give(message.source_node.encode())
+    name, by = to_raw(message.node.encode()), to_raw(message.source_node.encode())
     body = b.IndirectBody(
         message.seq, target, target_port, name, message.nack, host, port, by
     )
-    return _head(INDIRECT, body)
+    return _with_type(INDIRECT, body)
 
 
 @write.register
 def _(message: m.Ack) -> bytes:
-    return _head(ACK, b.AckBody(message.seq, give(message.payload)))
+    return _with_type(ACK, b.AckBody(message.seq, to_raw(message.payload)))
 
 
 @write.register
@@ -184,12 +196,12 @@ def _(message: m.Nack) -> bytes:
 
 @write.register
 def _(message: m.Suspect) -> bytes:
-    return _head(SUSPECT, _blame_on_write(message))
+    return _with_type(SUSPECT, _suspect_body(message))
 
 
 @write.register
 def _(message: m.Dead) -> bytes:
-    return _head(DEAD, _blame_on_write(message))
+    return _with_type(DEAD, _suspect_body(message))
 
 
 @write.register
@@ -197,20 +209,20 @@ def _(message: m.Alive) -> bytes:
     host, port = message.address
     body = b.AliveBody(
         message.incarnation,
-        give(message.node.encode()),
-        b.give_host(host),
+        to_raw(message.node.encode()),
+        b.encode_host(host),
         port,
-        give(message.meta),
-        give(message.vsn),
+        to_raw(message.meta),
+        to_raw(message.vsn),
     )
-    return _head(ALIVE, body)
+    return _with_type(ALIVE, body)
 
 
 @write.register
 def _(message: m.PushPull) -> bytes:
     header = b.HeaderBody(len(message.entries), len(message.user_state), message.join)
     entries = (_pack(b.body_of(entry)) for entry in message.entries)
-    parts = (_head(PUSH_PULL, header), *entries, message.user_state)
+    parts = (_with_type(PUSH_PULL, header), *entries, message.user_state)
     return b"".join(parts)
 
 
@@ -221,8 +233,8 @@ def _(message: m.User) -> bytes:
 
 @write.register
 def _(message: m.Failure) -> bytes:
-    body = b.FailureBody(give(message.text.encode()))
-    return _head(FAILURE, body)
+    body = b.FailureBody(to_raw(message.text.encode()))
+    return _with_type(FAILURE, body)
 
 
 @write.register
@@ -233,6 +245,6 @@ def _(message: m.Compound) -> bytes:
     return b"".join((bytes((COMPOUND, len(parts))), lengths, *parts))
 
 
-def _blame_on_write(message: m.Suspect | m.Dead) -> b.BlameBody:
-    name, by = give(message.node.encode()), give(message.by.encode())
-    return b.BlameBody(message.incarnation, name, by)
+def _suspect_body(message: m.Suspect | m.Dead) -> b.SuspectBody:
+    name, by = to_raw(message.node.encode()), to_raw(message.by.encode())
+    return b.SuspectBody(message.incarnation, name, by)

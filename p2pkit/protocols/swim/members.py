@@ -47,7 +47,7 @@ LEAST_LEAD: Final[dict[type, dict[State, int]]] = {
 }
 """How far an update's incarnation must lead to override the current state."""
 
-TRIES: Final = 4  # random draws per wanted member before a full scan
+DRAWS_PER_MEMBER: Final = 4  # random draws per wanted member before a full scan
 
 
 @dataclass(slots=True)
@@ -113,7 +113,7 @@ class Members:
         """Remove a member from the list."""
         del self.by_name[member.name]
         self.order.remove(member)
-        self._leave_address(member)
+        self._release_address(member)
         self.up -= member.is_up
 
     def forget_before(self, oldest_s: float) -> None:
@@ -128,20 +128,24 @@ class Members:
 
     def move(self, member: Member, address: Address) -> None:
         """Change a member's address."""
-        self._leave_address(member)
+        self._release_address(member)
         member.contact = Contact(member.contact.id, address)
         self.at[address] += 1
 
-    def some(self, count: int, fits: Callable[[Member], bool]) -> list[Member]:
+    def sample(self, count: int, fits: Callable[[Member], bool]) -> list[Member]:
         """Return up to `count` random members that satisfy `fits`."""
-        picked = self.rng.choices(self.order, k=TRIES * count) if self.order else []
+        picked = (
+            self.rng.choices(self.order, k=DRAWS_PER_MEMBER * count)
+            if self.order
+            else []
+        )
         found = [*{one.name: one for one in picked if fits(one)}.values()]
         if len(found) < count:
             fitting = [one for one in self.order if fits(one)]
             return self.rng.sample(fitting, min(count, len(fitting)))
         return found[:count]
 
-    def _leave_address(self, member: Member) -> None:
+    def _release_address(self, member: Member) -> None:
         self.at[member.address] -= 1
         if not self.at[member.address]:
             del self.at[member.address]

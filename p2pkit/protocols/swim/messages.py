@@ -147,9 +147,9 @@ class ProbeFailed(Event, frozen=True):
 
 
 Count = Annotated[int, Meta(ge=1)]
-Some = Annotated[int, Meta(ge=0)]
+NonNegative = Annotated[int, Meta(ge=0)]
 Seconds = Annotated[float, Meta(gt=0.0)]
-SomeSeconds = Annotated[float, Meta(ge=0.0)]
+NonNegativeSeconds = Annotated[float, Meta(ge=0.0)]
 Byte = Annotated[int, Meta(ge=0, le=255)]
 Versions = Annotated[tuple[Byte, ...], Meta(min_length=6, max_length=6)]
 
@@ -218,24 +218,24 @@ class SwimConfig(Settings, frozen=True, kw_only=True):
     versions: Versions = (1, 5, 2, 2, 5, 5)
     probe_s: Seconds = 1.0
     answer_s: Seconds = 0.5
-    helpers: Some = 3
+    helpers: NonNegative = 3
     round_robin: bool = True
     suspicion: bool = True
     hearsay: bool = False
     suspicion_mult: Count = 4
     suspicion_max_mult: Count = 6
     retransmit_mult: Count = 4
-    gossip_s: SomeSeconds = 0.2
+    gossip_s: NonNegativeSeconds = 0.2
     gossip_nodes: Count = 3
     push_pull_s: Seconds = 30.0
     stream_s: Seconds = 10.0
-    gossip_to_dead_s: SomeSeconds = 30.0
+    gossip_to_dead_s: NonNegativeSeconds = 30.0
     dead_probe_s: Seconds = 30.0
     forget_s: Seconds = 86_400.0
     local_health: bool = True
     confirmations: bool = True
     buddy: bool = True
-    health_max: Some = 7
+    health_max: NonNegative = 7
     datagram_bytes: Annotated[int, Meta(ge=576, le=65_507)] = 1400
     max_members: Count = 8192
     max_relays: Count = 64

@@ -30,7 +30,7 @@ from p2pkit.core import (
 )
 from p2pkit.core.context import BothContext
 from p2pkit.protocols.swim import messages as m
-from p2pkit.protocols.swim.beliefs import Beliefs
+from p2pkit.protocols.swim.beliefs import UpdateHandler
 from p2pkit.protocols.swim.bodies import id_of
 from p2pkit.protocols.swim.detector import Detector
 from p2pkit.protocols.swim.dissemination import Gossip
@@ -39,7 +39,7 @@ from p2pkit.protocols.swim.health import Health
 from p2pkit.protocols.swim.members import Members, State
 from p2pkit.protocols.swim.messages import Ack, IndirectPing, Nack, Ping
 from p2pkit.protocols.swim.own import Own
-from p2pkit.protocols.swim.sync import Joining, Sync
+from p2pkit.protocols.swim.sync import Joiner, Sync
 from p2pkit.protocols.swim.wire import MemberlistCodec, MemberlistFraming
 
 # Pending pings: our own, and those sent on behalf of other members.
@@ -50,13 +50,13 @@ from p2pkit.protocols.swim.wire import MemberlistCodec, MemberlistFraming
 # Source: SWIM, section 3.1; nacks are Lifeguard's, section IV.A.
 # Read next: ``detector.py``.
 
-NACK_SHARE: Final = 0.8
+NACK_FRACTION: Final = 0.8
 """Fraction of the probe timeout after which a helper sends a nack, which must arrive
 before the requester's protocol period ends."""
 
 
 @dataclass(slots=True)
-class Pending:
+class PendingPing:
     """A ping in flight: the addresses that may answer it, and its callbacks."""
 
     sources: set[Address]
@@ -69,7 +69,7 @@ class Pings:
 
     def __init__(self, node: Swim) -> None:
         self.node = node
-        self.waiting: dict[int, Pending] = {}
+        self.waiting: dict[int, PendingPing] = {}
         self.relayed = 0  # indirect probes in progress
 
     def expect(
@@ -82,7 +82,7 @@ class Pings:
         seq = self.node.ctx.rng.getrandbits(32)
         while seq in self.waiting:
             seq = self.node.ctx.rng.getrandbits(32)
-        self.waiting[seq] = Pending(set(sources), on_ack, on_nack)
+        self.waiting[seq] = PendingPing(set(sources), on_ack, on_nack)
         return seq
 
     def ping(self, seq: int, name: str) -> Ping:
@@ -100,7 +100,7 @@ class Pings:
         else:
             self.node.ctx.send(sender, Ack(ping.seq))
             if ping.node:
-                self.node.sync.meet(sender)
+                self.node.sync.sync_unknown(sender)
 
     def on_ack(self, sender: Address, ack: Ack) -> None:
         self._pending(sender, ack.seq)
@@ -125,7 +125,7 @@ class Pings:
         answer = Ack(asked.seq)
         seq = self.expect([asked.target], lambda: node.gossip.send(sender, answer))
 
-        def on_silence() -> None:
+        def on_timeout() -> None:
             if seq in self.waiting and asked.nack:
                 node.gossip.send(sender, Nack(asked.seq))
 
@@ -134,10 +134,10 @@ class Pings:
             self.forget(seq)
 
         node.gossip.send(asked.target, self.ping(seq, asked.node))
-        node.ctx.after(config.answer_s * NACK_SHARE, on_silence)
+        node.ctx.after(config.answer_s * NACK_FRACTION, on_timeout)
         node.ctx.after(config.answer_s, on_end)
 
-    def _pending(self, sender: Address, seq: int) -> Pending:
+    def _pending(self, sender: Address, seq: int) -> PendingPing:
         pending = self.waiting.get(seq)
         if pending is None:
             raise RemoteProtocolError("answer nobody waits for")
@@ -146,17 +146,17 @@ class Pings:
         return pending
 
 
-EDGES = {State.ALIVE: "member", State.SUSPECT: "suspect"}
+EDGE_KINDS = {State.ALIVE: "member", State.SUSPECT: "suspect"}
 """The edge kind for each member state; dead and departed members have no edge."""
 
-GOODBYES = 32
+MAX_LEAVE_TARGETS = 32
 """Maximum members notified directly of our leave; gossip and probes reach the rest."""
 
 
 class Delegate:
     """Hooks for the layer above membership (memberlist's term); no-ops here."""
 
-    def hear(self, payload: bytes) -> None:
+    def on_message(self, payload: bytes) -> None:
         """Handle a user message from another member."""
 
     def state(self) -> bytes:
@@ -166,7 +166,7 @@ class Delegate:
     def merge(self, state: bytes, *, joining: bool) -> None:
         """Merge the user state of a push/pull; `joining` means it was our join."""
 
-    def goodbye(self) -> tuple[Message, ...]:
+    def leave_messages(self) -> tuple[Message, ...]:
         """Return the messages to send ahead of our leave message."""
         return ()
 
@@ -190,8 +190,8 @@ class Swim(Protocol):
         self.members = Members(ctx.rng, self.config.max_members)
         self.health = Health(self.config.health_max, is_on=self.config.local_health)
         self.own, self.gossip, self.pings = Own(self), Gossip(self), Pings(self)
-        self.beliefs, self.detector = Beliefs(self), Detector(self)
-        self.sync, self.healing, self.joining = Sync(self), Healing(self), Joining(self)
+        self.beliefs, self.detector = UpdateHandler(self), Detector(self)
+        self.sync, self.healing, self.joining = Sync(self), Healing(self), Joiner(self)
         self.on_connected, self.on_closed = self.sync.on_connected, self.sync.on_closed
         self.delegate = Delegate()
 
@@ -246,14 +246,16 @@ class Swim(Protocol):
             case m.PushPull() | m.Failure():
                 raise RemoteProtocolError("belongs on a stream")
             case _ if not is_member:
-                self.sync.meet(sender)  # it may be a member that we do not know yet
+                self.sync.sync_unknown(
+                    sender
+                )  # it may be a member that we do not know yet
                 raise RemoteProtocolError("claim of a stranger")
             case m.IndirectPing():
                 self.pings.on_indirect(sender, part)
             case m.Alive() | m.Suspect() | m.Dead():
-                self.beliefs.hear(part)
+                self.beliefs.apply(part)
             case m.User():
-                self.delegate.hear(part.payload)
+                self.delegate.on_message(part.payload)
 
     def receive_stream(self, peer: Address, message: Any) -> None:
         """Handle a message received on a stream."""
@@ -263,10 +265,10 @@ class Swim(Protocol):
         """Announce our departure to some members, and cancel the timers."""
         self.is_leaving = True
         dead = m.Dead(self.own.incarnation, self.name, self.name)
-        words = (*self.delegate.goodbye(), dead)
-        goodbye = m.Compound(words) if len(words) > 1 else dead
-        for member in self.members.some(GOODBYES, lambda one: one.is_up):
-            self.ctx.send(member.address, goodbye)
+        messages = (*self.delegate.leave_messages(), dead)
+        leave = m.Compound(messages) if len(messages) > 1 else dead
+        for member in self.members.sample(MAX_LEAVE_TARGETS, lambda one: one.is_up):
+            self.ctx.send(member.address, leave)
         for part in (self.detector, self.gossip, self.sync, self.healing, self.joining):
             part.stop()
         self.beliefs.stop()
@@ -283,19 +285,19 @@ class Swim(Protocol):
         where = format_address(address)
         error = PeerUnreachable(f"{where} does not answer: check that a node is there")
 
-        def on_silence() -> None:
+        def on_timeout() -> None:
             self.pings.forget(seq)
             operation.fail(error)
 
         self.ctx.send(address, self.pings.ping(seq, ""))
-        self.ctx.after(self.config.answer_s, on_silence)
+        self.ctx.after(self.config.answer_s, on_timeout)
         return operation
 
     def maintain(self) -> Operation[int]:
         """Synchronize with a random member; resolves to the number that are up."""
         operation: Operation[int] = Operation("maintain")
-        self.healing.check()
-        some = self.members.some(1, lambda one: one.is_up)
+        self.healing.probe_dead()
+        some = self.members.sample(1, lambda one: one.is_up)
         for member in some:
             self.sync.exchange(member.address, lambda _: operation.finish(self.size))
         if not some:
@@ -325,7 +327,7 @@ class Swim(Protocol):
         """Yield the members that are up."""
         for one in self.members:
             if one.is_up:
-                yield Edge(EDGES[one.state], one.contact)
+                yield Edge(EDGE_KINDS[one.state], one.contact)
 
     def inspect(self) -> dict[str, Any]:
         """Return the member states and local health, as plain data."""
@@ -339,4 +341,4 @@ class Swim(Protocol):
 
     def restore(self, saved: bytes) -> None:
         """Load the incarnation number and the addresses to rejoin through."""
-        self.joining.remember(self.codec.decode(saved))
+        self.joining.restore(self.codec.decode(saved))

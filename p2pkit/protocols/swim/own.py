@@ -37,7 +37,7 @@ class Own:
     def hear(self, claim: Claim) -> None:
         """Refute an update about this node, unless its incarnation is outdated."""
         node, me = self.node, self.node.ctx.me
-        limit_jump(claim, self.incarnation, node.config.max_jump)
+        check_jump(claim, self.incarnation, node.config.max_jump)
         if isinstance(claim, Alive):
             if claim.address != me.address:
                 reason = "another node has our name"
@@ -47,12 +47,12 @@ class Own:
         elif claim.incarnation < self.incarnation or node.is_leaving:
             return
         self.incarnation = claim.incarnation + 1
-        node.health.note(+1)
+        node.health.adjust(+1)
         node.gossip.queue.put(self.alive())
         node.ctx.emit(ViewChanged(me.id, node.name, str(State.ALIVE), self.incarnation))
 
 
-def limit_jump(claim: Claim, known: int, most: int) -> None:
+def check_jump(claim: Claim, known: int, max_jump: int) -> None:
     """Reject an update whose incarnation is too far ahead of the known one."""
-    if claim.incarnation - known > most:
+    if claim.incarnation - known > max_jump:
         raise RemoteProtocolError("incarnation jumps too far")

@@ -35,14 +35,14 @@ from p2pkit.protocols.swim.bodies import (
     Body,
     Port,
     UInt,
-    give,
-    give_host,
-    host_of,
-    take,
-    text,
+    decode_host,
+    decode_text,
+    encode_host,
+    from_raw,
+    to_raw,
 )
 from p2pkit.protocols.swim.dissemination import retransmits
-from p2pkit.protocols.swim.memberlist import read
+from p2pkit.protocols.swim.memberlist import decoder_for
 from p2pkit.protocols.swim.members import State
 from p2pkit.protocols.swim.messages import SwimConfig, User
 from p2pkit.protocols.swim.node import Delegate, Swim
@@ -70,14 +70,14 @@ class JoinBody(Body):
     node: Raw
 
 
-class SaidBody(Body):
+class PayloadBody(Body):
     name: Raw
     payload: Raw = NIL
 
 
 class EventsBody(Body):
     l_time: Time
-    events: list[SaidBody] | None = None
+    events: list[PayloadBody] | None = None
 
 
 class StateBody(Body):
@@ -91,7 +91,7 @@ class StateBody(Body):
     events: list[EventsBody | None] | None = None
 
 
-class EventBody(SaidBody):
+class EventBody(PayloadBody):
     l_time: Time = 0
 
 
@@ -125,13 +125,13 @@ KINDS: Final[dict[type[Body], int]] = {
     LeaveBody: 0, JoinBody: 1, StateBody: 2, EventBody: 3, QueryBody: 4, ResponseBody: 5
 }  # fmt: skip
 
-READERS: Final = {number: read(kind) for kind, number in KINDS.items()}
+READERS: Final = {number: decoder_for(kind) for kind, number in KINDS.items()}
 
 encode = msgspec.msgpack.Encoder().encode
 
-read_times, read_names = read(dict[str, Time]), read(list[Raw])
+read_times, read_names = decoder_for(dict[str, Time]), decoder_for(list[Raw])
 
-read_tag = read(TagBody)
+read_tag = decoder_for(TagBody)
 
 
 def pack(body: Body) -> bytes:
@@ -153,15 +153,15 @@ MAX_BYTES: Final = 1024
 MAX_REPLY_BYTES: Final = 800
 """Maximum response payload; with its header and the longest name it fits a message."""
 
-MEMORY: Final = 512
+MAX_SEEN: Final = 512
 """Maximum events, and queries, remembered for deduplication."""
 
 MAX_JUMP: Final = 65_536
 """Maximum jump of a Lamport time; a forged one would make all others look stale."""
 
-NO_WORD: Final = (0, False)
+NO_INTENT: Final = (0, False)
 
-PATIENCE: Final = 16
+QUERY_TIMEOUT_MULT: Final = 16
 """Query timeout in gossip rounds, multiplied by the digits of the cluster size."""
 
 
@@ -186,13 +186,19 @@ class SerfDelegate(Delegate):
 
     def __init__(self, node: Swim) -> None:
         self.node = node
-        self.intents, self.events, self.queries = Clock(), Clock(), Clock()
+        self.intents, self.events, self.queries = (
+            LamportClock(),
+            LamportClock(),
+            LamportClock(),
+        )
         # The latest intent of each member: its Lamport time, and whether it is a leave.
-        self.words = Recent[str, tuple[int, bool]](node.config.max_members)
+        self.last_intents = Recent[str, tuple[int, bool]](node.config.max_members)
         self.replies: dict[str, bytes] = {}
-        self.open: dict[int, tuple[Operation[dict[str, bytes]], dict[str, bytes]]] = {}
+        self.open_queries: dict[
+            int, tuple[Operation[dict[str, bytes]], dict[str, bytes]]
+        ] = {}
 
-    def say(self, body: Body) -> None:
+    def broadcast(self, body: Body) -> None:
         """Broadcast our own message by handling it like a received one."""
         message = pack(body)
         if len(message) > MAX_BYTES:
@@ -200,23 +206,26 @@ class SerfDelegate(Delegate):
                 f"a message has {len(message)} bytes: {MAX_BYTES} fit, head and all"
             )
             raise LocalProtocolError(reason)
-        self.hear(message)
+        self.on_message(message)
 
     def announce(self) -> None:
-        self.say(JoinBody(self.intents.time, give(self.node.name.encode())))
+        self.broadcast(JoinBody(self.intents.time, to_raw(self.node.name.encode())))
 
-    def goodbye(self) -> tuple[User, ...]:
+    def leave_messages(self) -> tuple[User, ...]:
         """Return a leave intent, so that our departure is not taken for a failure."""
-        leave = LeaveBody(self.intents.time, give(self.node.name.encode()))
+        leave = LeaveBody(self.intents.time, to_raw(self.node.name.encode()))
         return (User(pack(leave)),)
 
-    def hear(self, payload: bytes) -> None:
+    def on_message(self, payload: bytes) -> None:
         """Handle a message, and rebroadcast it if it is new."""
         if len(payload) > MAX_BYTES:
             raise RemoteProtocolError("message of serf too long")
         match body := unpack(payload):
             case JoinBody() | LeaveBody():
-                name, leaves = text(body.node, MAX_NAME_BYTES), type(body) is LeaveBody
+                name, leaves = (
+                    decode_text(body.node, MAX_NAME_BYTES),
+                    type(body) is LeaveBody,
+                )
                 is_news = self._on_intent(name, body.l_time, leaves=leaves)
             case EventBody():
                 is_news = self._on_event(body.l_time, body)
@@ -227,7 +236,7 @@ class SerfDelegate(Delegate):
             case _:
                 raise RemoteProtocolError("state of serf on its own")
         if is_news:
-            self.node.gossip.queue.put_other(User(payload))
+            self.node.gossip.queue.put_user(User(payload))
 
     def state(self) -> bytes:
         """Return the clocks, each member's join or leave time, and recent events."""
@@ -235,70 +244,76 @@ class SerfDelegate(Delegate):
         left = [one.name for one in members if one.state is State.LEFT]
         pairs = []
         for name in (self.node.name, *members.by_name):
-            time, leaves = self.words.get(name, NO_WORD)
+            time, leaves = self.last_intents.get(name, NO_INTENT)
             # An agent adds one to the time of a member that left, since the leave came
             # after the join. Sending the leave time itself would make it grow with each
             # push/pull, and outrun a member that rejoins.
-            pairs.append((give(name.encode()), encode(time - leaves)))
+            pairs.append((to_raw(name.encode()), encode(time - leaves)))
         packed = b"".join((b"\xdf", len(pairs).to_bytes(4, "big"), *chain(*pairs)))
-        said = [
-            EventsBody(time, [SaidBody(give(name.encode()), give(payload))])
+        recent = [
+            EventsBody(time, [PayloadBody(to_raw(name.encode()), to_raw(payload))])
             for time, (name, payload) in self.events.heard
         ]
         clocks = self.intents.time, self.events.time, self.queries.time
-        gone = [give(name.encode()) for name in left]
-        return pack(StateBody(*clocks, Raw(packed), gone, [*said]))
+        gone = [to_raw(name.encode()) for name in left]
+        return pack(StateBody(*clocks, Raw(packed), gone, [*recent]))
 
     def merge(self, state: bytes, *, joining: bool) -> None:
         """Merge a member's state, ignoring events from before we joined."""
         if not state:
             return  # the peer runs plain memberlist
-        told = unpack(state)
-        if not isinstance(told, StateBody):
+        remote = unpack(state)
+        if not isinstance(remote, StateBody):
             raise RemoteProtocolError("no state of serf")
-        self.intents.catch_up(told.l_time)
-        self.events.catch_up(told.event_l_time)
-        self.queries.catch_up(told.query_l_time)
-        left = {text(one, MAX_NAME_BYTES) for one in told.left_members or ()}
-        for name, time in read_times(bytes(told.status_l_times)).items():
+        self.intents.catch_up(remote.l_time)
+        self.events.catch_up(remote.event_l_time)
+        self.queries.catch_up(remote.query_l_time)
+        left = {decode_text(one, MAX_NAME_BYTES) for one in remote.left_members or ()}
+        for name, time in read_times(bytes(remote.status_l_times)).items():
             self._on_intent(name, time, leaves=name in left)
         if joining:
-            self.events.since = max(self.events.since, told.event_l_time)
-        for events in filter(None, told.events or ()):
-            for said in events.events or ():
-                self._on_event(events.l_time, said)
+            self.events.since = max(self.events.since, remote.event_l_time)
+        for events in filter(None, remote.events or ()):
+            for event in events.events or ():
+                self._on_event(events.l_time, event)
 
     def close(self, number: int) -> None:
         """Finish one of our queries with the responses received so far."""
-        operation, answers = self.open.pop(number, (None, {}))
+        operation, answers = self.open_queries.pop(number, (None, {}))
         if operation is not None:
             operation.finish(answers)
 
     def _on_intent(self, name: str, time: int, *, leaves: bool) -> bool:
-        self.intents.hear(time)
-        if time <= self.words.get(name, NO_WORD)[0]:
+        self.intents.witness(time)
+        if time <= self.last_intents.get(name, NO_INTENT)[0]:
             return False
         if leaves and name == self.node.name and not self.node.is_leaving:
             self.announce()  # a stale leave from before we rejoined
             return False
-        self.words.put(name, (time, leaves))
+        self.last_intents.put(name, (time, leaves))
         return True
 
-    def _on_event(self, time: int, said: SaidBody) -> bool:
-        name, payload = text(said.name, MAX_BYTES), take(said.payload, MAX_BYTES)
-        is_news = self.events.is_news(time, (name, payload))
+    def _on_event(self, time: int, body: PayloadBody) -> bool:
+        name, payload = (
+            decode_text(body.name, MAX_BYTES),
+            from_raw(body.payload, MAX_BYTES),
+        )
+        is_news = self.events.is_new(time, (name, payload))
         if is_news:
             self.node.ctx.emit(UserEvent(name, payload, time))
         return is_news
 
     def _on_query(self, query: QueryBody) -> bool:
-        if not self.queries.is_news(query.l_time, query.id):
+        if not self.queries.is_new(query.l_time, query.id):
             return False
-        node, asker = self.node, (host_of(query.addr), query.port)
+        node, asker = self.node, (decode_host(query.addr), query.port)
         # Respond only to members, or a query could make all of them flood a victim.
         is_known = asker in node.members.at or asker == node.ctx.me.address
-        if is_known and self._is_meant(query.filters or ()):
-            name, payload = text(query.name, MAX_BYTES), take(query.payload, MAX_BYTES)
+        if is_known and self._passes_filters(query.filters or ()):
+            name, payload = (
+                decode_text(query.name, MAX_BYTES),
+                from_raw(query.payload, MAX_BYTES),
+            )
             node.ctx.emit(Asked(name, payload, asker))
             if query.flags & ACK:
                 self._respond(asker, query, ACK, b"")
@@ -306,7 +321,7 @@ class SerfDelegate(Delegate):
                 self._respond(asker, query, 0, self.replies[name])
         return not query.flags & NO_BROADCAST
 
-    def _is_meant(self, filters: Sequence[Raw]) -> bool:
+    def _passes_filters(self, filters: Sequence[Raw]) -> bool:
         """Return whether this node passes a query's name and tag filters.
 
         serf treats a tag filter as a regular expression. Here it is plain text, since
@@ -314,32 +329,32 @@ class SerfDelegate(Delegate):
         """
         tags = dict(self.node.config.tags)
         for one in filters:
-            kind, body = (data := take(one, MAX_BYTES))[:1], data[1:]
+            kind, body = (data := from_raw(one, MAX_BYTES))[:1], data[1:]
             if kind == b"\0":
-                names = [text(name, MAX_NAME_BYTES) for name in read_names(body)]
+                names = [decode_text(name, MAX_NAME_BYTES) for name in read_names(body)]
                 passes = self.node.name in names
             else:
                 tag = read_tag(body)
-                value = tags.get(text(tag.tag, MAX_BYTES), "")
-                passes = text(tag.expr, MAX_BYTES) in value
+                value = tags.get(decode_text(tag.tag, MAX_BYTES), "")
+                passes = decode_text(tag.expr, MAX_BYTES) in value
             if not passes:
                 return False
         return True
 
     def _respond(self, to: Address, query: QueryBody, flags: int, reply: bytes) -> None:
-        name = give(self.node.name.encode())
-        response = ResponseBody(query.l_time, query.id, name, flags, give(reply))
+        name = to_raw(self.node.name.encode())
+        response = ResponseBody(query.l_time, query.id, name, flags, to_raw(reply))
         if to == self.node.ctx.me.address:
             self._on_response(response)
         else:
             self.node.ctx.send(to, User(pack(response)))
 
     def _on_response(self, response: ResponseBody) -> bool:
-        if response.id not in self.open:
+        if response.id not in self.open_queries:
             raise RemoteProtocolError("answer to no question")
-        _, answers = self.open[response.id]
-        who = text(response.by, MAX_NAME_BYTES)
-        answers[who] = take(response.payload, MAX_BYTES)
+        _, answers = self.open_queries[response.id]
+        who = decode_text(response.by, MAX_NAME_BYTES)
+        answers[who] = from_raw(response.payload, MAX_BYTES)
         if len(answers) >= self.node.size:
             self.close(response.id)
         return False
@@ -363,7 +378,7 @@ class Serf(Swim):
     def publish(self, name: str, payload: bytes = b"") -> None:
         """Broadcast an event to every member, as ``serf event`` does."""
         time = self.delegate.events.time
-        self.delegate.say(EventBody(give(name.encode()), give(payload), time))
+        self.delegate.broadcast(EventBody(to_raw(name.encode()), to_raw(payload), time))
 
     def query(self, name: str, payload: bytes = b"") -> Operation[dict[str, bytes]]:
         """Query every member, as ``serf query`` does.
@@ -374,20 +389,20 @@ class Serf(Swim):
         operation: Operation[dict[str, bytes]] = Operation("query")
         number, time = self.ctx.rng.getrandbits(31), self.delegate.queries.time
         round_s = config.gossip_s or config.probe_s
-        patience_s = round_s * retransmits(PATIENCE, self.size)
+        timeout_s = round_s * retransmits(QUERY_TIMEOUT_MULT, self.size)
         query = QueryBody(
             time,
             number,
-            give_host(host),
+            encode_host(host),
             port,
-            give(name.encode()),
-            give(payload),
-            give(self.name.encode()),
-            timeout=round(patience_s * 1e9),
+            to_raw(name.encode()),
+            to_raw(payload),
+            to_raw(self.name.encode()),
+            timeout=round(timeout_s * 1e9),
         )
-        self.delegate.open[number] = operation, {}
-        self.ctx.after(patience_s, lambda: self.delegate.close(number))
-        self.delegate.say(query)
+        self.delegate.open_queries[number] = operation, {}
+        self.ctx.after(timeout_s, lambda: self.delegate.close(number))
+        self.delegate.broadcast(query)
         return operation
 
     def answer(self, name: str, reply: bytes) -> None:
@@ -398,13 +413,13 @@ class Serf(Swim):
         self.delegate.replies[name] = reply
 
 
-class Clock:
+class LamportClock:
     """A Lamport clock, with the most recent messages for deduplication.
 
     Examples
     --------
-    >>> clock = Clock()
-    >>> clock.is_news(7, "deploy"), clock.is_news(7, "deploy"), clock.time
+    >>> clock = LamportClock()
+    >>> clock.is_new(7, "deploy"), clock.is_new(7, "deploy"), clock.time
     (True, False, 8)
     """
 
@@ -416,19 +431,19 @@ class Clock:
     def catch_up(self, time: int) -> None:
         self.time = max(self.time, time)
 
-    def hear(self, time: int) -> None:
+    def witness(self, time: int) -> None:
         """Advance the clock past a received time."""
         if time - self.time > MAX_JUMP:
             raise RemoteProtocolError("clock jumps too far")
         self.catch_up(time + 1)
 
-    def is_news(self, time: int, said: Any) -> bool:
+    def is_new(self, time: int, said: Any) -> bool:
         """Record a message at a Lamport time; return whether it is new."""
-        self.hear(time)
+        self.witness(time)
         if time < self.since or (time, said) in self.heard:
             return False
         self.heard[time, said] = None
-        if len(self.heard) > MEMORY:
+        if len(self.heard) > MAX_SEEN:
             oldest = min(self.heard)
             del self.heard[oldest]
             self.since = oldest[0] + 1  # or a repeat would count as new

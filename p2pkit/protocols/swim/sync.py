@@ -40,10 +40,10 @@ from p2pkit.protocols.swim.messages import (
 if TYPE_CHECKING:
     from p2pkit.protocols.swim.node import Swim
 
-LARGE = 32
+SCALE_THRESHOLD = 32
 """Cluster size above which the push/pull interval grows."""
 
-REMEMBERED = 8
+MAX_SAVED_PEERS = 8
 """Maximum members saved before a restart that are tried along with the contacts."""
 
 OnEnd = Callable[[bool], None]
@@ -54,10 +54,10 @@ class Sync:
 
     def __init__(self, node: Swim) -> None:
         self.node, self.ctx = node, node.ctx
-        self.ours: dict[Address, Exchange] = {}
-        self.theirs: dict[Address, Timer] = {}
+        self.outbound: dict[Address, Exchange] = {}
+        self.inbound: dict[Address, Timer] = {}
         self.timer: Timer | None = None
-        self.next_meeting_s = 0.0
+        self.next_unknown_s = 0.0
 
     def start(self) -> None:
         """Start the periodic push/pull after a random delay."""
@@ -65,45 +65,45 @@ class Sync:
         self.timer = self.ctx.after(self.ctx.rng.uniform(0, base_s), self._on_period)
 
     def stop(self) -> None:
-        ours = (one.timer for one in self.ours.values())
-        for timer in (self.timer, *self.theirs.values(), *ours):
+        ours = (one.timer for one in self.outbound.values())
+        for timer in (self.timer, *self.inbound.values(), *ours):
             if timer is not None:
                 timer.cancel()
 
     def exchange(self, to: Address, on_end: OnEnd, *, join: bool = False) -> None:
         """Run a push/pull with `to`; `on_end` is called with whether it succeeded."""
-        exchange = self.ours.get(to)
+        exchange = self.outbound.get(to)
         if exchange is None:
             stream_s = self.node.config.stream_s
-            timer = self.ctx.after(stream_s, lambda: self._give_up(to))
-            exchange = self.ours[to] = Exchange(join, timer)
+            timer = self.ctx.after(stream_s, lambda: self._on_timeout(to))
+            exchange = self.outbound[to] = Exchange(join, timer)
             self.ctx.connect(to)
         if exchange.is_over:
             on_end(exchange.was_ok)  # just finished; its stream is still closing
         else:
             exchange.waiting.append(on_end)
 
-    def meet(self, stranger: Address) -> None:
+    def sync_unknown(self, stranger: Address) -> None:
         """Start a push/pull with an unknown sender that knows this node.
 
         At most one per protocol period, since its address may be spoofed.
         """
         now = self.ctx.now()
-        if now >= self.next_meeting_s:
-            self.next_meeting_s = now + self.node.config.probe_s
+        if now >= self.next_unknown_s:
+            self.next_unknown_s = now + self.node.config.probe_s
             self.exchange(stranger, lambda _: None)
 
     def on_connected(self, peer: Address) -> None:
         """Send our table on an outbound stream; start a timeout on an inbound one."""
-        exchange = self.ours.get(peer)
+        exchange = self.outbound.get(peer)
         if exchange is not None:
             self.ctx.send_stream(peer, self.table(join=exchange.join))
         else:
             stream_s = self.node.config.stream_s
-            self.theirs[peer] = self.ctx.after(stream_s, lambda: self.ctx.close(peer))
+            self.inbound[peer] = self.ctx.after(stream_s, lambda: self.ctx.close(peer))
 
     def on_closed(self, peer: Address) -> None:
-        exchange, timer = self.ours.pop(peer, None), self.theirs.pop(peer, None)
+        exchange, timer = self.outbound.pop(peer, None), self.inbound.pop(peer, None)
         if exchange is not None:
             exchange.end(False)
         if timer is not None:
@@ -111,14 +111,14 @@ class Sync:
 
     def receive(self, peer: Address, message: Any) -> None:
         """Handle a stream message; each stream carries one request and its reply."""
-        exchange = self.ours.get(peer)
+        exchange = self.outbound.get(peer)
         match message:
             case Ping() if exchange is None:
                 if message.node in ("", self.node.name):
                     self.ctx.send_stream(peer, Ack(message.seq))
             case User() if exchange is None:  # one too long for a datagram
                 self.ctx.close(peer)
-                self.node.delegate.hear(message.payload)
+                self.node.delegate.on_message(message.payload)
             case PushPull() if exchange is None:
                 self.ctx.send_stream(peer, self.table())
                 self.ctx.close(peer)
@@ -149,20 +149,20 @@ class Sync:
         refused = None
         for entry in table.entries:
             try:
-                self.node.beliefs.hear(claim_of(entry, self.node.name), asked=asked)
+                self.node.beliefs.apply(claim_of(entry, self.node.name), asked=asked)
             except RemoteProtocolError as error:
                 refused = error
         self.node.delegate.merge(table.user_state, joining=joining)
         if refused is not None:
             raise refused
 
-    def _give_up(self, to: Address) -> None:
+    def _on_timeout(self, to: Address) -> None:
         self.ctx.close(to)
-        self.ours[to].end(False)
+        self.outbound[to].end(False)
 
     def _on_period(self) -> None:
         node = self.node
-        for member in node.members.some(1, lambda one: one.state is State.ALIVE):
+        for member in node.members.sample(1, lambda one: one.state is State.ALIVE):
             self.exchange(member.address, lambda _: None)
         wait_s = period_s(node.config.push_pull_s, node.size)
         self.timer = self.ctx.after(wait_s, self._on_period)
@@ -204,31 +204,31 @@ def period_s(base_s: float, size: int) -> float:
     >>> [period_s(30.0, n) for n in (32, 33, 64, 65, 128)]
     [30.0, 60.0, 60.0, 90.0, 90.0]
     """
-    if size <= LARGE:
+    if size <= SCALE_THRESHOLD:
         return base_s
-    return base_s * (math.ceil(math.log2(size) - math.log2(LARGE)) + 1)
+    return base_s * (math.ceil(math.log2(size) - math.log2(SCALE_THRESHOLD)) + 1)
 
 
-class Joining:
+class Joiner:
     """The join procedure; it retries if no contact responds, as one may start later."""
 
     def __init__(self, node: Swim) -> None:
         self.node = node
-        self.remembered: list[Address] = []
+        self.saved_peers: list[Address] = []
         self.timer: Timer | None = None
         self.tables = 0
         # Number of join tables that list each member
         self.named: Counter[str] = Counter()
 
-    def remember(self, table: Any) -> None:
+    def restore(self, table: Any) -> None:
         """Load the live members and our next incarnation from a saved table."""
         assert isinstance(table, PushPull), "our own saved table"
         for entry in table.entries:
             if entry.node == self.node.name:
                 self.node.own.incarnation = entry.incarnation + 1
             elif entry.state == 0:
-                self.remembered.append(entry.address)
-        del self.remembered[REMEMBERED:]
+                self.saved_peers.append(entry.address)
+        del self.saved_peers[MAX_SAVED_PEERS:]
 
     def count(self, entries: Sequence[Entry]) -> None:
         """Count the members listed in a table received while joining."""
@@ -238,7 +238,7 @@ class Joining:
     def join(self, contacts: Sequence[Address], operation: Operation[int]) -> None:
         """Run a push/pull with all contacts; one success is enough."""
         node = self.node
-        addresses = list(dict.fromkeys([*contacts, *self.remembered]))
+        addresses = list(dict.fromkeys([*contacts, *self.saved_peers]))
         addresses = [one for one in addresses if one != node.ctx.me.address]
         left, joined = len(addresses), not addresses
 
@@ -258,7 +258,7 @@ class Joining:
                 node.ctx.emit(Joined(node.members.up))
                 operation.finish(node.size)
             else:
-                operation.fail(_nobody(addresses))
+                operation.fail(_unreachable_error(addresses))
                 self._try_again(contacts)
 
         for address in addresses:
@@ -278,7 +278,7 @@ class Joining:
         self.timer = self.node.ctx.after(self.node.config.probe_s, again)
 
 
-def _nobody(addresses: Sequence[Address]) -> PeerUnreachable:
+def _unreachable_error(addresses: Sequence[Address]) -> PeerUnreachable:
     first = format_address(addresses[0])
     return PeerUnreachable(
         f"none of {len(addresses)} members answered, {first} first: check that one "

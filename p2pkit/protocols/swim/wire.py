@@ -16,7 +16,7 @@ from typing import Any, Final
 from p2pkit.core import FrameTooLarge, Message, RemoteProtocolError
 from p2pkit.core.driver import MAX_DATAGRAM_BYTES
 from p2pkit.protocols.swim import memberlist as kind
-from p2pkit.protocols.swim.bodies import INCOMPLETE, end_of, take
+from p2pkit.protocols.swim.bodies import INCOMPLETE, end_of, from_raw
 from p2pkit.protocols.swim.memberlist import write
 from p2pkit.protocols.swim.messages import Compound, Unreadable
 
@@ -40,29 +40,29 @@ class MemberlistCodec:
         of a compound becomes an `Unreadable`.
         """
         if data[:1] == b"\x0c":
-            data = _checked(data)
+            data = _verify_checksum(data)
         if data[:1] == b"\x09":
-            data = uncompressed(data[1:], MAX_DATAGRAM_BYTES)
+            data = decompress(data[1:], MAX_DATAGRAM_BYTES)
         if data[:1] == b"\x07":
-            return Compound(tuple(_part(part) for part in _parts(data)))
-        return _message(data)
+            return Compound(tuple(_decode_part(part) for part in _split_compound(data)))
+        return _decode_message(data)
 
 
-def uncompressed(body: bytes, most_bytes: int) -> bytes:
-    """Decompress the body of a compress message, up to `most_bytes`."""
+def decompress(body: bytes, max_bytes: int) -> bytes:
+    """Decompress the body of a compress message, up to `max_bytes`."""
     found = kind.compressed(body)
     if found.algo != 0:
         raise RemoteProtocolError("unknown compression")
-    return expand(take(found.buf, len(body)), most_bytes)
+    return lzw_decompress(from_raw(found.buf, len(body)), max_bytes)
 
 
-def _checked(data: bytes) -> bytes:
+def _verify_checksum(data: bytes) -> bytes:
     if zlib.crc32(data[5:]) != int.from_bytes(data[1:5], "big") or len(data) < 6:
         raise RemoteProtocolError("checksum wrong")
     return data[5:]
 
 
-def _parts(data: bytes) -> list[bytes]:
+def _split_compound(data: bytes) -> list[bytes]:
     count = data[1] if len(data) > 1 else 0
     at = 2 + 2 * count
     lengths = [int.from_bytes(data[2 * i + 2 : 2 * i + 4], "big") for i in range(count)]
@@ -75,14 +75,14 @@ def _parts(data: bytes) -> list[bytes]:
     return parts
 
 
-def _part(data: bytes) -> Any:
+def _decode_part(data: bytes) -> Any:
     try:
-        return _message(data)
+        return _decode_message(data)
     except RemoteProtocolError as error:
         return Unreadable(error.reason)
 
 
-def _message(data: bytes) -> Any:
+def _decode_message(data: bytes) -> Any:
     if not data:
         raise RemoteProtocolError("empty message")
     if data[0] == kind.ENCRYPT:
@@ -128,7 +128,7 @@ class MemberlistFraming:
             message = bytes(buffer[:end])
             del buffer[:end]
             if message[0] == kind.COMPRESS:
-                message = uncompressed(message[1:], MAX_STREAM_BYTES)
+                message = decompress(message[1:], MAX_STREAM_BYTES)
             if message and message[0] == kind.USER:  # in a datagram it has no header
                 message = message[:1] + message[end_of(message, 1) :]
             messages.append(message)
@@ -187,19 +187,19 @@ FIRST_WIDTH, LAST_WIDTH = 9, 12
 """Code width in bits for an empty dictionary, and for a full one."""
 
 
-def expand(data: bytes, most_bytes: int) -> bytes:
+def lzw_decompress(data: bytes, max_bytes: int) -> bytes:
     r"""Decompress LZW data.
 
-    `data`: LZW codes, low bits first. `most_bytes`: maximum length of the result.
+    `data`: LZW codes, low bits first. `max_bytes`: maximum length of the result.
     Raises `RemoteProtocolError` if the result is longer, or the data is malformed.
 
     Examples
     --------
-    >>> expand(bytes.fromhex("00c3081c1810"), 100)
+    >>> lzw_decompress(bytes.fromhex("00c3081c1810"), 100)
     b'aaaaaa'
     """
     out = bytearray()
-    table = _Table(out)
+    table = _LzwTable(out)
     bits = held = at = 0
     while True:
         while bits < table.width:
@@ -215,11 +215,11 @@ def expand(data: bytes, most_bytes: int) -> bytes:
             table.clear()
             continue
         table.write(code)
-        if len(out) > most_bytes:
+        if len(out) > max_bytes:
             raise RemoteProtocolError("compressed message too large")
 
 
-class _Table:
+class _LzwTable:
     """The LZW dictionary: codes from 258 on, as (start, end) slices of `out`."""
 
     def __init__(self, out: bytearray) -> None:

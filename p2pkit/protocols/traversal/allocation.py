@@ -24,13 +24,13 @@ from p2pkit.protocols.traversal.stun import (
     Values,
 )
 
-PERMISSION_S, CHANNEL_S = 300.0, 600.0
+PERMISSION_LIFETIME_S, CHANNEL_LIFETIME_S = 300.0, 600.0
 
 MAX_DATA_BYTES = 65_456
 """Maximum payload that fits a datagram together with an indication's header."""
 
 
-class Refused(Exception):
+class RequestRejected(Exception):
     """Raised to reject a request with a STUN error code."""
 
     def __init__(self, code: int) -> None:
@@ -52,10 +52,10 @@ class Allocation:
         self.numbers: dict[Address, int] = {}  # channel numbers by peer
 
     def permit(self, peers: list[Address]) -> None:
-        hosts = {host: self.ctx.now() + PERMISSION_S for host, _ in peers}
+        hosts = {host: self.ctx.now() + PERMISSION_LIFETIME_S for host, _ in peers}
         new = sum(host not in self.permitted for host in hosts)
         if len(self.permitted) + new > self.max_peers:
-            raise Refused(508)
+            raise RequestRejected(508)
         self.permitted |= hosts
 
     def bind_channel(self, number: int, peer: Address) -> None:
@@ -65,11 +65,11 @@ class Allocation:
             or known != peer
             or self.numbers.get(peer, number) != number
         ):
-            raise Refused(400)
+            raise RequestRejected(400)
         if number not in self.channels and len(self.channels) >= self.max_peers:
-            raise Refused(508)
+            raise RequestRejected(508)
         self.permit([peer])
-        self.channels[number] = peer, self.ctx.now() + CHANNEL_S
+        self.channels[number] = peer, self.ctx.now() + CHANNEL_LIFETIME_S
         self.numbers[peer] = number
 
     def send(self, peer: Address, data: bytes) -> None:

@@ -33,7 +33,7 @@ from p2pkit.protocols.traversal.stun import (
 CODEC = StunCodec()
 CHANGE_HOST, CHANGE_PORT = 4, 2
 
-ROUNDS, RESEND_S, SILENCE_S = 6, 0.1, 5.0
+ROUNDS, RESEND_S, TIMEOUT_S = 6, 0.1, 5.0
 """Filtering is assumed only after six rounds, since a single response may be lost."""
 
 
@@ -61,13 +61,13 @@ class Discovery:
         self.operation.then(lambda _: self.socket.close())
         self.prefix = COOKIE + ctx.rng.randbytes(8)  # of our transaction ids
         self.outside = self.other = server  # until it answers
-        self.let_in: set[Address] = set()
-        self.rounds, self.heard_s = 0, ctx.now()
+        self.unfiltered: set[Address] = set()
+        self.rounds, self.last_reply_s = 0, ctx.now()
         self._on_timer()
 
     def _on_timer(self) -> None:
         asked = self.server if self.rounds < ROUNDS else self.other
-        if self.ctx.now() - self.heard_s > SILENCE_S:
+        if self.ctx.now() - self.last_reply_s > TIMEOUT_S:
             reason = f"{format_address(asked)} does not answer: name a STUN server"
             self.operation.fail(PeerUnreachable(reason))
         if self.operation.done:
@@ -89,13 +89,13 @@ class Discovery:
             raise RemoteProtocolError("answer nobody waits for")
         if answer.error:
             meaning = REASONS.get(answer.error, "see RFC 8489")
-            self._give_up(sender, f"with error {answer.error} ({meaning})")
+            self._fail(sender, f"with error {answer.error} ({meaning})")
         elif answer.get(Attribute.XOR_MAPPED_ADDRESS) is None:
-            self._give_up(sender, "without an address in the form of RFC 8489")
+            self._fail(sender, "without an address in the form of RFC 8489")
         else:
             self._on_answer(sender, answer)
 
-    def _give_up(self, server: Address, how: str) -> None:
+    def _fail(self, server: Address, how: str) -> None:
         reason = f"{format_address(server)} answers {how}: name another STUN server"
         self.operation.fail(RemoteProtocolError(reason))
 
@@ -104,22 +104,22 @@ class Discovery:
         its_round, change = answer.tid[12:14]
         if change:
             if self.rounds < ROUNDS:
-                self.let_in.add(sender)
+                self.unfiltered.add(sender)
         elif seen == self.socket.address:
             self.operation.finish(Discovered(seen, "public"))
         elif its_round == ROUNDS:
-            self.operation.finish(Discovered(self.outside, self._kind(seen)))
+            self.operation.finish(Discovered(self.outside, self._nat_type(seen)))
         elif answer.get(Attribute.OTHER_ADDRESS) is None:
             self.operation.finish(Discovered(seen, "unknown"))
         elif its_round == self.rounds:
             self.outside, self.other = seen, answer.address(Attribute.OTHER_ADDRESS)
-            self.rounds, self.heard_s = self.rounds + 1, self.ctx.now()
+            self.rounds, self.last_reply_s = self.rounds + 1, self.ctx.now()
 
-    def _kind(self, seen_by_other: Address) -> str:
+    def _nat_type(self, seen_by_other: Address) -> str:
         if seen_by_other != self.outside:
             return "symmetric"
-        if self.other in self.let_in:
+        if self.other in self.unfiltered:
             return "full-cone"
-        if (self.server[0], self.other[1]) in self.let_in:
+        if (self.server[0], self.other[1]) in self.unfiltered:
             return "address-restricted"
         return "port-restricted"

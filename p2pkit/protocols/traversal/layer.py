@@ -35,21 +35,21 @@ from p2pkit.protocols.traversal.stun import Attribute
 from p2pkit.protocols.traversal.stun_server import StunServer
 from p2pkit.protocols.traversal.turn import Client, TurnServer
 
-MAX_WAITING, MAX_SEARCHES, MAX_STRAYS = 128, 4096, 256
+MAX_WAITING, MAX_SEARCHES, MAX_UNIDENTIFIED = 128, 4096, 256
 """Maximum messages queued per path, concurrent path searches, and messages held from
 senders that are not identified yet."""
 
-SUSPECT_S = 0.8
+RELAY_RECHECK_S = 0.8
 """Seconds without a reply after which a relayed path is rechecked: relays can fail."""
 
-UPKEEP: dict[type, str] = {
+OVERHEAD_PURPOSES: dict[type, str] = {
     **dict.fromkeys((m.Introduce, m.Introduction, m.Punch), "punching"),
     **dict.fromkeys((m.Register, m.Registered), "keep-alive"),
     **dict.fromkeys(
         (stun.Allocate, stun.CreatePermission, stun.Refresh), "relay upkeep"
     ),
 }
-PURPOSES = ("direct", "relayed", "no path", *dict.fromkeys(UPKEEP.values()))
+PURPOSES = ("direct", "relayed", "no path", *dict.fromkeys(OVERHEAD_PURPOSES.values()))
 """Traffic categories: the first three for the protocol, the rest for the layer."""
 
 
@@ -72,7 +72,7 @@ class Layer:
         self.punching = Punching(self.paths)
         self.streams = Streams(ctx, kind, self.send)
         self.waiting: dict[Address, list[Any]] = {}
-        self.strays: deque[tuple[Route, Any]] = deque(maxlen=MAX_STRAYS)
+        self.unidentified: deque[tuple[Route, Any]] = deque(maxlen=MAX_UNIDENTIFIED)
         self.sent = {purpose: Tally() for purpose in PURPOSES}
         above = _context(
             ctx,
@@ -86,10 +86,12 @@ class Layer:
     def send(self, peer: Address, message: Any) -> None:
         """Send on the known path; recheck an idle one, and queue if it is stale."""
         path = self.paths.to(peer)
-        silence = self.paths.silence(path)
+        silence = self.paths.idle_periods(path)
         if silence <= 2:
-            self._put(path, message)
-            is_suspect = path.is_relayed and self.ctx.now() - path.sent_s > SUSPECT_S
+            self._send_on_path(path, message)
+            is_suspect = (
+                path.is_relayed and self.ctx.now() - path.sent_s > RELAY_RECHECK_S
+            )
             if silence > 1 or is_suspect:
                 self.punching.find(peer)
         elif peer not in self.waiting and len(self.waiting) < MAX_SEARCHES:
@@ -131,8 +133,8 @@ class Layer:
         if isinstance(message, m.Punch):
             self.punching.on_punch(route, message)
             proven = route if message.echo else None
-            for stray in [one for one in self.strays if one[0] == proven]:
-                self.strays.remove(stray)
+            for stray in [one for one in self.unidentified if one[0] == proven]:
+                self.unidentified.remove(stray)
                 self.ctx.after(0.0, partial(self._from_peer, *stray))
         elif isinstance(message, NOT_FROM_PEERS) or self.protocol.carrier == (
             "datagram" if is_stream else "stream"
@@ -140,7 +142,7 @@ class Layer:
             raise RemoteProtocolError("message out of place")
         elif (peer := self.paths.sender(route)) is None:
             # It overtook its punch, or we restarted: identify the sender first.
-            self.strays.append((route, message))
+            self.unidentified.append((route, message))
             self.paths.punch(route)
         else:
             (self.streams if is_stream else self.protocol).receive(peer, message)
@@ -148,19 +150,19 @@ class Layer:
     def _on_found(self, peer: Address, search: Operation[bool]) -> None:
         for message in self.waiting.pop(peer):
             if search.result:
-                self._put(self.paths.to(peer), message)
+                self._send_on_path(self.paths.to(peer), message)
             else:
                 self._count("no path", message)
         if not search.result:
             self.streams.on_unreachable(peer)
 
-    def _put(self, path: Path, message: Any) -> None:
+    def _send_on_path(self, path: Path, message: Any) -> None:
         self._count("relayed" if path.is_relayed else "direct", message)
         path.sent_s = min(path.sent_s, self.ctx.now())
-        self.paths.put(path.route, message)
+        self.paths.send(path.route, message)
 
     def _transmit(self, to: Address, message: Any) -> None:
-        if purpose := UPKEEP.get(type(message)):
+        if purpose := OVERHEAD_PURPOSES.get(type(message)):
             self._count(purpose, message)
         self.driver.send(to, message)
 
@@ -220,22 +222,22 @@ class Traversing:
         return Discovery(self._layer.ctx, server).operation
 
     def traversal_path(self, peer: Address) -> Operation[str]:
-        layer, told = self._layer, Operation[str]("path")
+        layer, result = self._layer, Operation[str]("path")
         path = layer.paths.to(peer)
 
-        def tell() -> None:
-            told.finish("relayed" if path.is_relayed else "direct")
+        def finish() -> None:
+            result.finish("relayed" if path.is_relayed else "direct")
 
         def on_found(search: Operation[bool]) -> None:
             if not search.result:
-                told.finish("none")
+                result.finish("none")
             elif path.is_relayed:  # the relay may just have been faster than the punch
-                layer.ctx.after(layer.config.punches * layer.config.resend_s, tell)
+                layer.ctx.after(layer.config.punches * layer.config.resend_s, finish)
             else:
-                tell()
+                finish()
 
         layer.punching.find(peer).then(on_found)
-        return told
+        return result
 
     def traversal_report(self) -> tuple[dict[str, Tally], int]:
         layer = self._layer
@@ -248,7 +250,7 @@ def traversing(kind: Any, config: m.TraversalConfig) -> type[Traversing]:
         reason = "nodes behind routers meet at a public one: name it as rendezvous"
         raise LocalProtocolError(reason)
     body = {
-        "_kind": kind, "_traversal": config, "codec": m.LayerCodec(kind.codec, config),
+        "_nat_type": kind, "_traversal": config, "codec": m.LayerCodec(kind.codec, config),
         "Config": kind.Config, "choose_id": staticmethod(kind.choose_id),
     }  # fmt: skip
     return type(kind.__name__, (Traversing,), body)

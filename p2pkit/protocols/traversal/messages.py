@@ -29,18 +29,20 @@ from p2pkit.protocols.traversal.stun import Stun, StunCodec, is_stun, long_term_
 Seconds = Annotated[float, Meta(gt=0.0, le=86_400.0)]
 Count = Annotated[int, Meta(ge=1)]
 Host = Annotated[str, Meta(max_length=45)]
-Where = tuple[Host, Annotated[int, Meta(ge=1, le=65_535)]]
+HostPort = tuple[Host, Annotated[int, Meta(ge=1, le=65_535)]]
 Number = Annotated[int, Meta(ge=0, le=1 << 62)]
 Challenge = Annotated[bytes, Meta(max_length=8)]
 
-PRIVATE = tuple(map(ip_network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")))
+PRIVATE_NETWORKS = tuple(
+    map(ip_network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"))
+)
 """The private address ranges of RFC 1918."""
 
 
 @lru_cache(maxsize=65_536)
 def is_private(host: str) -> bool:
     try:
-        return any(ip_address(host) in one for one in PRIVATE)
+        return any(ip_address(host) in one for one in PRIVATE_NETWORKS)
     except ValueError:
         return False
 
@@ -48,33 +50,33 @@ def is_private(host: str) -> bool:
 class Register(Message, frozen=True):
     """A registration: the rendezvous node records the sender's public address."""
 
-    name: Where
+    name: HostPort
 
 
 class Registered(Message, frozen=True):
-    outside: Where
+    outside: HostPort
 
 
 class Introduce(Message, frozen=True, omit_defaults=True):
     """A request that a rendezvous node introduce the sender and `peer`."""
 
-    name: Where
-    peer: Where
-    relayed: Where | None = None  # the caller's relayed address, if any
+    name: HostPort
+    peer: HostPort
+    relayed: HostPort | None = None  # the caller's relayed address, if any
 
 
 class Introduction(Message, frozen=True, omit_defaults=True):
-    peer: Where
-    outside: Where
-    relayed: Where | None = None
-    relays: Annotated[tuple[Where, ...], Meta(max_length=8)] = ()  # reachable nodes
+    peer: HostPort
+    outside: HostPort
+    relayed: HostPort | None = None
+    relays: Annotated[tuple[HostPort, ...], Meta(max_length=8)] = ()  # reachable nodes
     changes_ports: bool = False  # one of the two NATs does, so it may be symmetric
 
 
 class Punch(Message, frozen=True, omit_defaults=True):
     """A hole-punching packet: opens the sender's NAT; a reply validates the path."""
 
-    name: Where
+    name: HostPort
     is_relayed: bool = False  # by the sender's relay
     challenge: Challenge = b""  # to be echoed
     echo: Challenge = b""  # the challenge that this answers

@@ -68,5 +68,5 @@ class Turn(Protocol):
         self.turn.release(Client(peer, self.ctx.send_stream))
 
     def inspect(self) -> dict[str, Any]:
-        lent = [one.socket.address for one in self.turn.allocations.values()]
-        return {"role": "relay", "allocations": lent}
+        relayed = [one.socket.address for one in self.turn.allocations.values()]
+        return {"role": "relay", "allocations": relayed}

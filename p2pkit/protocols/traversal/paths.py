@@ -58,7 +58,7 @@ class Paths:
             self.known.put(peer, Path(Route(peer)))
         return self.known[peer]
 
-    def silence(self, path: Path) -> float:
+    def idle_periods(self, path: Path) -> float:
         """Return how long a path has been silent, in keep-alive periods."""
         return (self.ctx.now() - path.heard_s) / self.config.keep_alive_s
 
@@ -69,30 +69,30 @@ class Paths:
             path.heard_s, path.sent_s = self.ctx.now(), inf
         return name
 
-    def put(self, route: Route, message: Any) -> None:
+    def send(self, route: Route, message: Any) -> None:
         (self.relay if route.by_our_relay else self.ctx).send(route.address, message)
 
     def punch(self, route: Route) -> None:
-        self.put(route, Punch(self.name, route.by_our_relay, self._challenge(route)))
+        self.send(route, Punch(self.name, route.by_our_relay, self._challenge(route)))
 
     def on_punch(self, route: Route, punch: Punch) -> None:
         """Echo the peer's challenge; accept its name once it has echoed ours."""
-        ours = self._challenge(route)
-        if punch.echo not in (b"", ours):
+        cookie = self._challenge(route)
+        if punch.echo not in (b"", cookie):
             raise RemoteProtocolError("answer nobody waits for")
         if punch.challenge:
-            asked = b"" if punch.echo else ours
-            self.put(
+            asked = b"" if punch.echo else cookie
+            self.send(
                 route, Punch(self.name, route.by_our_relay, asked, punch.challenge)
             )
         if punch.echo:
             self.names.put(route, punch.name)
-            self._take(punch.name, route, route.by_our_relay or punch.is_relayed)
+            self._use_route(punch.name, route, route.by_our_relay or punch.is_relayed)
 
-    def _take(self, peer: Address, route: Route, is_relayed: bool) -> None:
+    def _use_route(self, peer: Address, route: Route, is_relayed: bool) -> None:
         """Use a validated route, unless it is relayed and a direct one works."""
         path = self.to(peer)
-        in_doubt = path.search is not None or self.silence(path) > 1
+        in_doubt = path.search is not None or self.idle_periods(path) > 1
         if is_relayed and not path.is_relayed and not in_doubt:
             return
         if is_new := route != path.route:
@@ -109,7 +109,7 @@ class Paths:
         if path.timer is not None:
             path.timer.cancel()
             path.timer = None
-        if path.is_relayed and path.outside and self.silence(path) <= 1:
+        if path.is_relayed and path.outside and self.idle_periods(path) <= 1:
             self.punch(Route(path.outside))
             wait_s = self.config.resend_s if punches > 1 else self.config.keep_alive_s
             again = partial(self._bypass_relay, path, punches - 1)

@@ -21,12 +21,12 @@ from p2pkit.protocols.traversal.messages import (
     is_private,
 )
 from p2pkit.protocols.traversal.paths import Paths, Route
-from p2pkit.protocols.traversal.rendezvous import COPIES, meeting_places
+from p2pkit.protocols.traversal.rendezvous import REGISTRATIONS, rendezvous_servers
 
 BACKOFF = 1.3
 
 
-class Search(Operation[bool]):
+class PathSearch(Operation[bool]):
     """One attempt to reach a peer; resolves to whether a path was found."""
 
     tries = 0
@@ -42,15 +42,15 @@ class Punching:
 
     def __init__(self, paths: Paths) -> None:
         self.ctx, self.config, self.paths = paths.ctx, paths.config, paths
-        self.searches: dict[Address, Search] = {}
+        self.searches: dict[Address, PathSearch] = {}
 
-    def find(self, peer: Address) -> Search:
+    def find(self, peer: Address) -> PathSearch:
         """Search for a path to `peer`, or revalidate the current one."""
         if peer not in self.searches:
-            search = Search("find", began_s=self.ctx.now())
+            search = PathSearch("find", began_s=self.ctx.now())
             self.searches[peer] = self.paths.to(peer).search = search
             search.then(lambda _: self._forget(peer))
-            self._try(peer, search)
+            self._attempt(peer, search)
         return self.searches[peer]
 
     def on_introduction(self, place: Address, message: Introduction) -> None:
@@ -69,7 +69,7 @@ class Punching:
         if search := self.searches.get(punch.name):
             search.candidate = route
 
-    def _try(self, peer: Address, search: Search) -> None:
+    def _attempt(self, peer: Address, search: PathSearch) -> None:
         if search.done:
             return
         # At first the route is the peer's name, which works if public or on our LAN.
@@ -82,23 +82,27 @@ class Punching:
         if search.offer:
             self.ctx.send(*search.offer)
         unanswered = max(0, search.tries - search.introductions)
-        if is_private(peer[0]) and (search.tries or self.paths.silence(path) > 2):
-            self._ask_for(peer, unanswered)
+        if is_private(peer[0]) and (search.tries or self.paths.idle_periods(path) > 2):
+            self._request_intro(peer, unanswered)
         # Back off: silence may mean overload, which fast retries would worsen.
         wait_s = self.config.resend_s * BACKOFF**search.silent
         search.tries, search.silent = search.tries + 1, search.silent + 1
         left_s = search.began_s + self.config.timeout_s - self.ctx.now()
         if wait_s < left_s:
-            self.ctx.after(wait_s, partial(self._try, peer, search))
+            self.ctx.after(wait_s, partial(self._attempt, peer, search))
         else:
             self.ctx.after(left_s, partial(search.finish, False))
 
-    def _ask_for(self, peer: Address, unanswered: int) -> None:
-        places = meeting_places(peer, self.config)
-        for i in sorted({unanswered % COPIES % len(places), unanswered % len(places)}):
+    def _request_intro(self, peer: Address, unanswered: int) -> None:
+        places = rendezvous_servers(peer, self.config)
+        for i in sorted(
+            {unanswered % REGISTRATIONS % len(places), unanswered % len(places)}
+        ):
             self.ctx.send(places[i], Introduce(self.ctx.me.address, peer))
 
-    def _offer_relay(self, place: Address, met: Introduction, search: Search) -> None:
+    def _offer_relay(
+        self, place: Address, met: Introduction, search: PathSearch
+    ) -> None:
         def offer(relayed: Address) -> None:
             if not search.done:
                 search.offer = place, Introduce(self.ctx.me.address, met.peer, relayed)

@@ -22,18 +22,18 @@ from p2pkit.core import (
     Timer,
 )
 from p2pkit.protocols.traversal import stun
-from p2pkit.protocols.traversal.allocation import MAX_DATA_BYTES, PERMISSION_S
+from p2pkit.protocols.traversal.allocation import MAX_DATA_BYTES, PERMISSION_LIFETIME_S
 from p2pkit.protocols.traversal.messages import TraversalConfig
 from p2pkit.protocols.traversal.stun import COOKIE, Attribute, Stun, Values
 from p2pkit.protocols.traversal.turn import LIFETIME_S, UDP
 
 MAX_NONCE_BYTES = 763  # RFC 8489, section 14.10
-MAX_FAILED = 128
+MAX_FAILED_RELAYS = 128
 
 PEER_REFUSED = 403, 443, 508
 """CreatePermission errors that concern the peer and leave the allocation valid."""
 
-IDLE_S = 120.0
+IDLE_TIMEOUT_S = 120.0
 """Idle time after which the allocation is released."""
 
 
@@ -50,7 +50,7 @@ class TurnClient:
         self.address: Address | None = None  # our relayed address
         self.permitted = Recent[str, float](config.max_paths)  # hosts, and since when
         self._nonce, self._used_s = b"", 0.0
-        self._failed = Recent[Address, float](MAX_FAILED)  # relays, and when
+        self._failed = Recent[Address, float](MAX_FAILED_RELAYS)  # relays, and when
         self._expected = Recent[Address, Callable[[Address], None]](config.max_peers)
         self._timer: Timer | None = None
 
@@ -71,7 +71,10 @@ class TurnClient:
         data = self.codec.encode(message)
         if self.server and self.address and len(data) <= MAX_DATA_BYTES:
             self._used_s = self.ctx.now()
-            if self._used_s - self.permitted.get(peer[0], -inf) > PERMISSION_S / 2:
+            if (
+                self._used_s - self.permitted.get(peer[0], -inf)
+                > PERMISSION_LIFETIME_S / 2
+            ):
                 self._permit(peer)
             tid = COOKIE + self.ctx.rng.randbytes(12)
             values: Values = {Attribute.XOR_PEER_ADDRESS: peer, Attribute.DATA: data}
@@ -115,7 +118,7 @@ class TurnClient:
         self._timer = self.ctx.after(wait_s, self._on_timer)
 
     def _on_timer(self) -> None:
-        if self.ctx.now() - self._used_s > IDLE_S:
+        if self.ctx.now() - self._used_s > IDLE_TIMEOUT_S:
             self.release()
         else:
             self._ask(stun.Refresh, {}, self._refresh_later)

@@ -22,19 +22,21 @@ from p2pkit.protocols.traversal.messages import (
     TraversalConfig,
 )
 
-MISSED = 3.5
+EXPIRY_PERIODS = 3.5
 """Keep-alive periods of silence after which a registration expires."""
 
-RELAYS_KEPT, RELAYS_NAMED = 128, 3
+MAX_RELAYS, RELAYS_OFFERED = 128, 3
 
-COPIES, PLACES = 3, 8
+REGISTRATIONS, MAX_SERVERS = 3, 8
 """How many rendezvous nodes a node stays registered at, and how many it tries."""
 
 
-def meeting_places(name: Address, config: TraversalConfig) -> list[Address]:
+def rendezvous_servers(name: Address, config: TraversalConfig) -> list[Address]:
     """Return a node's rendezvous servers, best first; a hash spreads the load."""
     nodes, first = config.rendezvous, crc32(repr(name).encode())
-    return [nodes[(first + i) % len(nodes)] for i in range(min(PLACES, len(nodes)))]
+    return [
+        nodes[(first + i) % len(nodes)] for i in range(min(MAX_SERVERS, len(nodes)))
+    ]
 
 
 class Rendezvous:
@@ -43,7 +45,7 @@ class Rendezvous:
     def __init__(self, ctx: Context, config: TraversalConfig) -> None:
         self.ctx, self.config = ctx, config
         self.seen = Recent[Address, tuple[Address, float]](config.max_paths)
-        self.reachable = Recent[Address, None](RELAYS_KEPT)
+        self.reachable = Recent[Address, None](MAX_RELAYS)
 
     def on_register(self, sender: Address, message: Register) -> None:
         self.seen.put(message.name, (sender, self.ctx.now()))
@@ -52,25 +54,25 @@ class Rendezvous:
         self.ctx.send(sender, Registered(sender))
 
     def on_introduce(self, sender: Address, call: Introduce) -> None:
-        there = self._outside(call.peer)
+        there = self._public_address(call.peer)
         if there is None:
             return
         self.ctx.send(there, Introduction(call.name, sender, call.relayed))
         if call.relayed is None:  # a caller that offers a relay already has this reply
-            relays = self._relays() if sender != call.name else ()
+            relays = self._sample_relays() if sender != call.name else ()
             changes_ports = (sender[1], there[1]) != (call.name[1], call.peer[1])
             answer = Introduction(call.peer, there, None, relays, changes_ports)
             self.ctx.send(sender, answer)
 
-    def _outside(self, name: Address) -> Address | None:
+    def _public_address(self, name: Address) -> Address | None:
         outside, at_s = self.seen.get(name, (None, 0.0))
-        is_fresh = self.ctx.now() - at_s < MISSED * self.config.keep_alive_s
+        is_fresh = self.ctx.now() - at_s < EXPIRY_PERIODS * self.config.keep_alive_s
         return outside if is_fresh else None
 
-    def _relays(self) -> tuple[Address, ...]:
+    def _sample_relays(self) -> tuple[Address, ...]:
         known = list(self.reachable)
-        drawn = self.ctx.rng.sample(known, min(RELAYS_NAMED, len(known)))
-        for gone in [one for one in drawn if self._outside(one) is None]:
+        drawn = self.ctx.rng.sample(known, min(RELAYS_OFFERED, len(known)))
+        for gone in [one for one in drawn if self._public_address(one) is None]:
             del self.reachable[gone]
         return (*(one for one in drawn if one in self.reachable), self.ctx.me.address)
 
@@ -80,27 +82,27 @@ class Registration:
 
     def __init__(self, ctx: Context, config: TraversalConfig) -> None:
         self.ctx, self.config = ctx, config
-        self.places = meeting_places(ctx.me.address, config)
+        self.servers = rendezvous_servers(ctx.me.address, config)
         self.silent: set[Address] = set()  # since the last keep-alive
         self._wait_s = config.resend_s
         ctx.after(0.0, self._keep_alive)
-        ctx.after(self._wait_s, self._ask_again)
+        ctx.after(self._wait_s, self._retry)
 
     def on_registered(self, sender: Address) -> None:
         self.silent.discard(sender)
 
     def _keep_alive(self) -> None:
-        places = self.places[: COPIES + len(self.silent)]
+        places = self.servers[: REGISTRATIONS + len(self.silent)]
         self.silent = set(places)
         self._register()
         self.ctx.after(self.config.keep_alive_s, self._keep_alive)
 
-    def _ask_again(self) -> None:
+    def _retry(self) -> None:
         """Retry with backoff: at startup a server may not be listening yet."""
         self._register()
         self._wait_s *= 2
         if self.silent and self._wait_s < self.config.keep_alive_s:
-            self.ctx.after(self._wait_s, self._ask_again)
+            self.ctx.after(self._wait_s, self._retry)
 
     def _register(self) -> None:
         for one in sorted(self.silent):

@@ -21,7 +21,7 @@ from p2pkit.protocols.traversal.messages import Segment, StreamReset
 
 SEGMENT_BYTES, MAX_WINDOW = 1200, 64
 
-MIN_RESEND_S, MAX_RESEND_S, IDLE_S, GIVE_UP_S = 0.2, 2.0, 8.0, 30.0
+MIN_RESEND_S, MAX_RESEND_S, IDLE_S, TIMEOUT_S = 0.2, 2.0, 8.0, 30.0
 """An idle stream sends empty segments, to keep NAT mappings and detect dead peers."""
 
 
@@ -36,10 +36,10 @@ class Stream:
         self.framing = owner.framing.start()
         self.unsent, self.inbox = bytearray(), bytearray()
         self.flight: deque[tuple[bytes, bool, float]] = deque()  # data, last, sent at
-        self.early: dict[int, Segment] = {}
-        self.acked = self.expected = self.repeats = self.recover = 0
+        self.out_of_order: dict[int, Segment] = {}
+        self.acked = self.expected = self.duplicate_acks = self.recover = 0
         self.window, self.threshold = 4.0, float(MAX_WINDOW)
-        self.round_trip_s, self.heard_s = MIN_RESEND_S, self.ctx.now()
+        self.round_trip_s, self.received_s = MIN_RESEND_S, self.ctx.now()
         self.is_closing = self.has_sent_last = False
         self.timer = self.ctx.after(IDLE_S, self._on_timer)
         self._push(b"")
@@ -53,12 +53,12 @@ class Stream:
             self._push(b"")
 
     def receive(self, segment: Segment) -> None:
-        self.heard_s = self.ctx.now()
+        self.received_s = self.ctx.now()
         self._on_ack(segment)
         if segment.data is not None:
             if 0 <= segment.number - self.expected <= MAX_WINDOW:
-                self.early[segment.number] = segment
-            while (ready := self.early.pop(self.expected, None)) is not None:
+                self.out_of_order[segment.number] = segment
+            while (ready := self.out_of_order.pop(self.expected, None)) is not None:
                 self.expected += 1
                 self.ctx.after(0.0, partial(self.owner.read, self, ready))
             self.owner.put(self.peer, Segment(self.number, 0, self.expected))
@@ -74,14 +74,14 @@ class Stream:
                 self.flight.popleft()
                 growth = 1 if self.window < self.threshold else 1 / self.window
                 self.window = min(self.window + growth, MAX_WINDOW)
-            self.acked, self.repeats = segment.ack, 0
+            self.acked, self.duplicate_acks = segment.ack, 0
             if self.acked < self.recover:
                 self._transmit(0)
-            self._wait()
+            self._reset_timer()
             self.flush()
         elif self.flight and segment.data is None and segment.ack == self.acked:
-            self.repeats += 1
-            if self.repeats == 3 and self.acked >= self.recover:
+            self.duplicate_acks += 1
+            if self.duplicate_acks == 3 and self.acked >= self.recover:
                 self._on_loss()
 
     def _on_loss(self) -> None:
@@ -90,12 +90,12 @@ class Stream:
         self._transmit(0)
 
     def _on_timer(self) -> None:
-        if self.ctx.now() - self.heard_s > GIVE_UP_S:
+        if self.ctx.now() - self.received_s > TIMEOUT_S:
             self.owner.forget(self)
         elif self.flight:
             self.round_trip_s = min(1.5 * self.round_trip_s, MAX_RESEND_S)
             self._on_loss()
-            self._wait()
+            self._reset_timer()
         else:
             self._push(b"")
 
@@ -103,14 +103,14 @@ class Stream:
         self.flight.append((data, self.has_sent_last, self.ctx.now()))
         self._transmit(len(self.flight) - 1)
         if len(self.flight) == 1:
-            self._wait()
+            self._reset_timer()
 
-    def _transmit(self, place: int) -> None:
-        data, is_last, _ = self.flight[place]
-        segment = Segment(self.number, self.acked + place, self.expected, data, is_last)
+    def _transmit(self, index: int) -> None:
+        data, is_last, _ = self.flight[index]
+        segment = Segment(self.number, self.acked + index, self.expected, data, is_last)
         self.owner.put(self.peer, segment)
 
-    def _wait(self) -> None:
+    def _reset_timer(self) -> None:
         resend_s = min(MIN_RESEND_S + 2 * self.round_trip_s, MAX_RESEND_S)
         self.timer.cancel()
         self.timer = self.ctx.after(resend_s if self.flight else IDLE_S, self._on_timer)

@@ -64,8 +64,8 @@ class Attribute(IntEnum):
     OTHER_ADDRESS = 0x802C
 
 
-KNOWN = frozenset(Attribute)
-MASKED = frozenset(one for one in Attribute if one.name.startswith("XOR_"))
+KNOWN_ATTRIBUTES = frozenset(Attribute)
+XOR_ATTRIBUTES = frozenset(one for one in Attribute if one.name.startswith("XOR_"))
 DIGESTS: dict[int, tuple[str, int]] = {
     Attribute.MESSAGE_INTEGRITY: ("sha1", 20),
     Attribute.MESSAGE_INTEGRITY_SHA256: ("sha256", 32),
@@ -135,7 +135,11 @@ class Stun(Message, frozen=True):
     @property
     def unknown(self) -> bytes:
         """The unknown comprehension-required types, encoded for error 420."""
-        names = (one for one, _ in self.attributes if one < 0x8000 and one not in KNOWN)
+        names = (
+            one
+            for one, _ in self.attributes
+            if one < 0x8000 and one not in KNOWN_ATTRIBUTES
+        )
         return b"".join(one.to_bytes(2) for one in names)
 
     def is_signed_with(self, key: bytes) -> bool:
@@ -182,7 +186,7 @@ METHODS: dict[int, type[Stun]] = {
     1: Binding, 3: Allocate, 4: Refresh, 6: SendIndication, 7: DataIndication,
     8: CreatePermission, 9: ChannelBind,
 }  # fmt: skip
-NUMBERS = {method: number for number, method in METHODS.items()}
+METHOD_NUMBERS = {method: number for number, method in METHODS.items()}
 
 
 def long_term_key(user: str, realm: str, password: str) -> bytes:
@@ -202,15 +206,18 @@ class StunCodec:
     def encode(self, message: Stun | ChannelData) -> bytes:
         if isinstance(message, ChannelData):
             return struct.pack("!HH", message.channel, len(message.data)) + message.data
-        data = struct.pack("!H2x", NUMBERS[type(message)] | message.kind) + message.tid
+        data = (
+            struct.pack("!H2x", METHOD_NUMBERS[type(message)] | message.kind)
+            + message.tid
+        )
         data += b"".join(_attribute(*one) for one in message.attributes)
         if message.key:
             digest, size = DIGESTS[message.integrity]
-            signature = hmac.digest(message.key, _sized(data, 4 + size), digest)
+            signature = hmac.digest(message.key, _with_length(data, 4 + size), digest)
             data += _attribute(message.integrity, signature)
         if message.kind != INDICATION and message.tid.startswith(COOKIE):
             data += _attribute(Attribute.FINGERPRINT, _fingerprint(data))
-        return _sized(data, 0)
+        return _with_length(data, 0)
 
     def decode(self, data: bytes) -> Stun | ChannelData:
         first, length = int.from_bytes(data[:2]), int.from_bytes(data[2:4])
@@ -232,7 +239,7 @@ class StunCodec:
             elif not signed:  # attributes after the signature are unauthenticated
                 attributes.append((name, value))
                 if name in DIGESTS:
-                    integrity, signed = name, _sized(data[:at], 4 + size)
+                    integrity, signed = name, _with_length(data[:at], 4 + size)
             at = end
         return method(
             first & ERROR, data[4:20], tuple(attributes), b"", integrity, signed
@@ -274,7 +281,7 @@ def _pack(values: Values, tid: bytes) -> tuple[tuple[int, bytes], ...]:
 
 
 def _mask(name: Attribute, port_and_host: bytes, tid: bytes) -> bytes:
-    if name not in MASKED:
+    if name not in XOR_ATTRIBUTES:
         return port_and_host
     return bytes(a ^ b for a, b in zip(port_and_host, tid[:2] + tid, strict=False))
 
@@ -283,10 +290,10 @@ def _attribute(name: int, value: bytes) -> bytes:
     return struct.pack("!HH", name, len(value)) + value + bytes(-len(value) % 4)
 
 
-def _sized(data: bytes, more: int) -> bytes:
+def _with_length(data: bytes, more: int) -> bytes:
     """Set the header's length field, counting `more` bytes that are to follow."""
     return data[:2] + (len(data) - HEADER_BYTES + more).to_bytes(2) + data[4:]
 
 
 def _fingerprint(data: bytes) -> bytes:
-    return (crc32(_sized(data, 8)) ^ 0x5354554E).to_bytes(4)
+    return (crc32(_with_length(data, 8)) ^ 0x5354554E).to_bytes(4)

@@ -25,8 +25,12 @@ from p2pkit.protocols.traversal.stun import (
     Binding,
 )
 
-NAMES = Attribute.XOR_MAPPED_ADDRESS, Attribute.RESPONSE_ORIGIN, Attribute.OTHER_ADDRESS
-OLD_NAMES = (
+ADDRESS_ATTRIBUTES = (
+    Attribute.XOR_MAPPED_ADDRESS,
+    Attribute.RESPONSE_ORIGIN,
+    Attribute.OTHER_ADDRESS,
+)
+RFC3489_ATTRIBUTES = (
     Attribute.MAPPED_ADDRESS,
     Attribute.SOURCE_ADDRESS,
     Attribute.CHANGED_ADDRESS,
@@ -65,7 +69,9 @@ class StunServer:
             self._send(at, client, request.answer({}, error=400))  # RFC 5780, 6.1
             return
         origin = self._changed(at, change)
-        mapped, source, other = NAMES if request.tid.startswith(COOKIE) else OLD_NAMES
+        mapped, source, other = (
+            ADDRESS_ATTRIBUTES if request.tid.startswith(COOKIE) else RFC3489_ATTRIBUTES
+        )
         values: dict[Attribute, Address | bytes] = {mapped: client}
         if padding is not None:  # no longer than the request's, so it amplifies nothing
             values[Attribute.PADDING] = bytes(min(len(padding), MAX_PADDING_BYTES))

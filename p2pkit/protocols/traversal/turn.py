@@ -19,11 +19,17 @@ from typing import Any, NamedTuple
 from p2pkit.core import Address, RemoteProtocolError, TransportError
 from p2pkit.core.context import BindContext
 from p2pkit.protocols.traversal import stun
-from p2pkit.protocols.traversal.allocation import Allocation, Refused
+from p2pkit.protocols.traversal.allocation import Allocation, RequestRejected
 from p2pkit.protocols.traversal.messages import Allocated, TurnConfig
 from p2pkit.protocols.traversal.stun import Attribute, Stun, Values
 
-LIFETIME_S, MAX_LIFETIME_S, NONCE_S, RESERVED_S, SWEEP_S = 600, 3600, 3600, 30, 1.0
+LIFETIME_S, MAX_LIFETIME_S, NONCE_LIFETIME_S, RESERVED_S, SWEEP_S = (
+    600,
+    3600,
+    3600,
+    30,
+    1.0,
+)
 UDP, PORT_TRIES = 17, 32
 
 
@@ -70,7 +76,7 @@ class TurnServer:
             return request.answer({}, error=403)
         if request.signed and None in (user, nonce, request.get(Attribute.REALM)):
             return request.answer({}, error=400)
-        fresh = f"{client.address} {self.ctx.now() // NONCE_S}".encode()
+        fresh = f"{client.address} {self.ctx.now() // NONCE_LIFETIME_S}".encode()
         fresh = hmac.digest(self.secret, fresh, "sha1")[:8].hex().encode()
         values = {Attribute.REALM: self.config.realm.encode(), Attribute.NONCE: fresh}
         if user != self.config.user.encode() or not request.is_signed_with(self.key):
@@ -84,7 +90,7 @@ class TurnServer:
             )
         try:
             return request.answer(self._serve(client, request), self.key)
-        except Refused as refused:
+        except RequestRejected as refused:
             return request.answer({}, self.key, refused.code)
         except RemoteProtocolError:
             return request.answer({}, self.key, 400)
@@ -96,7 +102,7 @@ class TurnServer:
         if allocation is None:
             if isinstance(request, stun.Allocate):
                 return self._allocate(client, request, lifetime_s)
-            raise Refused(437)
+            raise RequestRejected(437)
         match request:
             case stun.Allocate() if request.tid == allocation.granted[0]:
                 return allocation.granted[1]  # a retransmission: our response was lost
@@ -112,7 +118,9 @@ class TurnServer:
                 number = request.number(Attribute.CHANNEL_NUMBER) >> 16
                 allocation.bind_channel(number, self._peers(request)[0])
             case _:
-                raise Refused(437 if isinstance(request, stun.Allocate) else 400)
+                raise RequestRejected(
+                    437 if isinstance(request, stun.Allocate) else 400
+                )
         return {}
 
     def _allocate(self, client: Client, request: Stun, lifetime_s: int) -> Values:
@@ -121,15 +129,15 @@ class TurnServer:
         token = request.get(Attribute.RESERVATION_TOKEN)
         even = request.get(Attribute.EVEN_PORT)
         if not transport or (token and (even or family)):
-            raise Refused(400)
+            raise RequestRejected(400)
         if transport != UDP:
-            raise Refused(442)
+            raise RequestRejected(442)
         if not token and (family or 1) != (1 if self.host.version == 4 else 2):
-            raise Refused(440)
+            raise RequestRejected(440)
         if token and token not in self.allocations:
-            raise Refused(508)
+            raise RequestRejected(508)
         allocation, *spare = (
-            [self.allocations.pop(token)] if token else self._open(even)
+            [self.allocations.pop(token)] if token else self._open_ports(even)
         )
         values: Values = {
             Attribute.XOR_RELAYED_ADDRESS: allocation.socket.address,
@@ -138,19 +146,19 @@ class TurnServer:
         }
         if spare:
             token = self.ctx.rng.randbytes(8)
-            self._keep(token, spare[0], RESERVED_S)
+            self._register(token, spare[0], RESERVED_S)
             values = {**values, Attribute.RESERVATION_TOKEN: token}
         allocation.to_client = partial(client.send, client.address)
         allocation.granted = request.tid, values
-        self._keep(client, allocation, lifetime_s)
+        self._register(client, allocation, lifetime_s)
         self.ctx.emit(Allocated(client.address, allocation.socket.address))
         return values
 
-    def _open(self, even: bytes | None) -> list[Allocation]:
+    def _open_ports(self, even: bytes | None) -> list[Allocation]:
         """Open a port; on request an even one and the next as well, as RTP needs."""
         count = 2 if even and even[0] & 0x80 else 1
         if len(self.allocations) + count > self.config.max_allocations:
-            raise Refused(508)
+            raise RequestRejected(508)
         for _ in range(PORT_TRIES):
             first, opened = self.ctx.rng.randrange(49_152, 65_536, 2 if even else 1), []
             with suppress(TransportError):
@@ -160,24 +168,26 @@ class TurnServer:
                 return opened
             for one in opened:
                 one.socket.close()
-        raise Refused(508)
+        raise RequestRejected(508)
 
     def _peers(self, request: Stun) -> list[Address]:
         """Return the requested peers; reject hosts more private than the relay."""
         peers = request.addresses(Attribute.XOR_PEER_ADDRESS)
         for host in (ip_address(one) for one, _ in peers):
             if host.version != self.host.version:
-                raise Refused(443)
+                raise RequestRejected(443)
             is_odd = host.is_unspecified or host.is_multicast or host.is_link_local
             is_nearer = (
                 host.is_loopback > self.host.is_loopback
                 or host.is_global < self.host.is_global
             )
             if is_odd or is_nearer:
-                raise Refused(403)
+                raise RequestRejected(403)
         return peers
 
-    def _keep(self, holder: Client | bytes, allocation: Allocation, for_s: int) -> None:
+    def _register(
+        self, holder: Client | bytes, allocation: Allocation, for_s: int
+    ) -> None:
         self.allocations[holder] = allocation
         allocation.until_s = self.ctx.now() + for_s
         self._sweep(holder, allocation)

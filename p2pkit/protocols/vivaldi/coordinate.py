@@ -26,13 +26,13 @@ from msgspec.structs import replace
 from p2pkit.core import RemoteProtocolError, Rng
 from p2pkit.protocols.fixed_view import RoundsConfig
 
-LEAST_S = 1e-6
+EPSILON_S = 1e-6
 """One microsecond: the minimum round-trip time; closer points count as coincident."""
 
-MOST_DIMENSIONS = 16
+MAX_DIMENSIONS = 16
 """Maximum dimensions; Ledlie et al. 2007 see no gain beyond a handful."""
 
-Vector = Annotated[tuple[float, ...], Meta(max_length=MOST_DIMENSIONS)]
+Vector = Annotated[tuple[float, ...], Meta(max_length=MAX_DIMENSIONS)]
 
 
 class Coordinate(Struct, frozen=True, gc=False):
@@ -73,7 +73,7 @@ def distance_s(one: Coordinate, other: Coordinate) -> float:
     return adjusted_s if adjusted_s > 0.0 else raw_s
 
 
-def pushed(
+def apply_force(
     one: Coordinate, other: Coordinate, force_s: float, config: VivaldiConfig, rng: Rng
 ) -> Coordinate:
     """Return `one` moved away from `other` by `force_s`, or toward it if negative.
@@ -83,28 +83,28 @@ def pushed(
     """
     apart_s = dist(one.vector, other.vector)
     height_s = one.height_s
-    if apart_s > LEAST_S:
+    if apart_s > EPSILON_S:
         scale = force_s / apart_s
         away = [a - b for a, b in zip(one.vector, other.vector, strict=True)]
         grown_s = scale * (one.height_s + other.height_s)
         # Capped: the ratio explodes for points that nearly coincide.
         height_s += min(grown_s, config.step_max_s)
     else:
-        away = _anywhere(len(one.vector), rng)
+        away = _random_direction(len(one.vector), rng)
         scale = force_s
     vector = tuple([a + scale * b for a, b in zip(one.vector, away, strict=True)])
     height_s = max(height_s, config.height_min_s)
     return Coordinate(vector, height_s, one.error, one.adjustment_s)
 
 
-def _anywhere(dimensions: int, rng: Rng) -> list[float]:
+def _random_direction(dimensions: int, rng: Rng) -> list[float]:
     """Return a random unit vector, to separate two coincident points."""
     away = [rng.gauss(0.0, 1.0) for _ in range(dimensions)]
     length = hypot(*away) or 1.0
     return [part / length for part in away]
 
 
-def check(claimed: Coordinate, config: VivaldiConfig) -> None:
+def validate(claimed: Coordinate, config: VivaldiConfig) -> None:
     """Validate a coordinate received from a peer.
 
     Raises
@@ -138,46 +138,46 @@ class Position:
         self.config, self.rng = config, rng
         self.coordinate = self.origin = origin(config)
         window = config.adjustment_window
-        self._missing_s = deque([0.0] * window, window)
+        self._residuals_s = deque([0.0] * window, window)
 
     def observe(self, other: Coordinate, rtt_s: float) -> None:
         """Update the coordinate from a round trip to the validated `other`."""
-        rtt_s = min(max(rtt_s, LEAST_S), self.config.timeout_s)
-        self._follow_spring(other, rtt_s)
-        if self._missing_s:
+        rtt_s = min(max(rtt_s, EPSILON_S), self.config.timeout_s)
+        self._apply_spring(other, rtt_s)
+        if self._residuals_s:
             self._adjust(other, rtt_s)
         if self.config.gravity_s:
-            self._sink()
+            self._apply_gravity()
 
-    def _follow_spring(self, other: Coordinate, rtt_s: float) -> None:
+    def _apply_spring(self, other: Coordinate, rtt_s: float) -> None:
         config, own = self.config, self.coordinate
-        too_short_s = rtt_s - distance_s(own, other)
-        weight = own.error / max(own.error + other.error, LEAST_S)
-        news = config.ce * weight
-        error = news * abs(too_short_s) / rtt_s + (1.0 - news) * own.error
-        most_s = config.step_max_s
-        force_s = max(-most_s, min(config.cc * weight * too_short_s, most_s))
-        moved = pushed(own, other, force_s, config, self.rng)
+        residual_s = rtt_s - distance_s(own, other)
+        weight = own.error / max(own.error + other.error, EPSILON_S)
+        gain = config.ce * weight
+        error = gain * abs(residual_s) / rtt_s + (1.0 - gain) * own.error
+        max_s = config.step_max_s
+        force_s = max(-max_s, min(config.cc * weight * residual_s, max_s))
+        moved = apply_force(own, other, force_s, config, self.rng)
         self.coordinate = replace(moved, error=min(error, config.error_max))
 
     def _adjust(self, other: Coordinate, rtt_s: float) -> None:
         """Set the adjustment to half the mean residual; the peer adds its half."""
-        missing_s = rtt_s - raw_distance_s(self.coordinate, other)
-        most_s = self.config.timeout_s  # so that one outlier cannot dominate
-        self._missing_s.append(max(-most_s, min(missing_s, most_s)))
-        mean_s = sum(self._missing_s) / len(self._missing_s)
+        residual_s = rtt_s - raw_distance_s(self.coordinate, other)
+        max_s = self.config.timeout_s  # so that one outlier cannot dominate
+        self._residuals_s.append(max(-max_s, min(residual_s, max_s)))
+        mean_s = sum(self._residuals_s) / len(self._residuals_s)
         self.coordinate = replace(self.coordinate, adjustment_s=mean_s / 2.0)
 
-    def _sink(self) -> None:
+    def _apply_gravity(self) -> None:
         """Apply gravity: pull toward the origin, more strongly when farther away."""
         far_s = distance_s(self.origin, self.coordinate)
         force_s = -((far_s / self.config.gravity_s) ** 2)
-        self.coordinate = pushed(
+        self.coordinate = apply_force(
             self.coordinate, self.origin, force_s, self.config, self.rng
         )
 
 
-Share = Annotated[float, Meta(gt=0.0, le=1.0)]
+Fraction = Annotated[float, Meta(gt=0.0, le=1.0)]
 
 
 class VivaldiConfig(RoundsConfig, frozen=True, kw_only=True):
@@ -220,10 +220,10 @@ class VivaldiConfig(RoundsConfig, frozen=True, kw_only=True):
 
     round_s: Annotated[float, Meta(gt=0.0, le=3600.0)] = 1.0
     stagger: Annotated[float, Meta(ge=0.0, le=1.0)] = 1.0
-    dimensions: Annotated[int, Meta(ge=1, le=MOST_DIMENSIONS)] = 8
+    dimensions: Annotated[int, Meta(ge=1, le=MAX_DIMENSIONS)] = 8
     error_max: Annotated[float, Meta(gt=0.0, le=10.0)] = 1.5
-    cc: Share = 0.25
-    ce: Share = 0.25
+    cc: Fraction = 0.25
+    ce: Fraction = 0.25
     adjustment_window: Annotated[int, Meta(ge=0, le=1000)] = 20
     height_min_s: Annotated[float, Meta(gt=0.0, le=1.0)] = 10e-6
     filter_samples: Annotated[int, Meta(ge=1, le=100)] = 3

@@ -33,8 +33,8 @@ from p2pkit.protocols.vivaldi.coordinate import (
     Coordinate,
     Position,
     VivaldiConfig,
-    check,
     distance_s,
+    validate,
 )
 
 Tid = Annotated[bytes, Meta(min_length=4, max_length=4)]
@@ -64,17 +64,17 @@ class Vivaldi(Rounds):
         super().__init__(ctx, config)
         self.position = Position(config, ctx.rng)
         # Least recently measured first
-        self.met: Recent[Address, Met] = Recent(config.memory)
+        self.met: Recent[Address, PeerRecord] = Recent(config.memory)
         wait_s = config.timeout_s
         self.requests = Requests(ctx, resend_s=wait_s, timeout_s=wait_s)
 
     def distance(self, address: Address) -> float:
         """Return the predicted round-trip time to a measured peer, in seconds."""
-        return distance_s(self.position.coordinate, self._met(address).coordinate)
+        return distance_s(self.position.coordinate, self._record(address).coordinate)
 
     def estimate(self, one: Address, other: Address) -> float:
         """Return the predicted round-trip time between two measured peers."""
-        return distance_s(self._met(one).coordinate, self._met(other).coordinate)
+        return distance_s(self._record(one).coordinate, self._record(other).coordinate)
 
     def nearest(self, count: int = 1) -> list[Address]:
         """Return the peers with the shortest expected round trips, nearest first."""
@@ -100,7 +100,7 @@ class Vivaldi(Rounds):
         """Load what `save` returned; reject state saved with other settings."""
         coordinate = msgpack.decode(saved, type=Coordinate)
         try:
-            check(coordinate, self.config)
+            validate(coordinate, self.config)
         except RemoteProtocolError as error:
             reason = f"what was saved is a {error}: start without it"
             raise LocalProtocolError(reason) from error
@@ -111,7 +111,7 @@ class Vivaldi(Rounds):
         if isinstance(message, Ping):
             self.ctx.send(sender, Pong(message.tid, self.position.coordinate))
             return
-        check(message.coordinate, self.config)
+        validate(message.coordinate, self.config)
         pending = self.requests.settle(sender, message.tid)
         if pending is None:
             raise RemoteProtocolError("answer to no question")
@@ -131,7 +131,7 @@ class Vivaldi(Rounds):
         super().stop()
         self.requests.stop()
 
-    def _met(self, address: Address) -> Met:
+    def _record(self, address: Address) -> PeerRecord:
         if address not in self.met:
             name = format_address(address)
             reason = f"the coordinate of {name} is unknown: measure({address!r}) first"
@@ -143,25 +143,29 @@ class Vivaldi(Rounds):
 
         def answered(reply: Pong) -> None:
             rtt_s = self.ctx.now() - began_s
-            self._learn(peer, reply.coordinate, rtt_s)
+            self._add_sample(peer, reply.coordinate, rtt_s)
             operation.finish(rtt_s)
 
         # Never resent: the reply to a retransmission is ambiguous (Karn 1987).
-        self.requests.ask(peer, Ping, answered, self._failed(peer, operation), sends=1)
+        self.requests.ask(
+            peer, Ping, answered, self._timeout_handler(peer, operation), sends=1
+        )
 
-    def _failed(self, peer: Address, operation: Operation[float]) -> Callable[[], None]:
+    def _timeout_handler(
+        self, peer: Address, operation: Operation[float]
+    ) -> Callable[[], None]:
         reason = f"no answer from {format_address(peer)}: check that a node runs there"
         return lambda: operation.fail(RequestTimeout(reason))
 
-    def _learn(self, peer: Address, claimed: Coordinate, rtt_s: float) -> None:
-        met = self.met.pop(peer, None) or Met(claimed)
+    def _add_sample(self, peer: Address, claimed: Coordinate, rtt_s: float) -> None:
+        met = self.met.pop(peer, None) or PeerRecord(claimed)
         met.coordinate = claimed
         met.rtts_s = [*met.rtts_s, rtt_s][-self.config.filter_samples :]
         self.met.put(peer, met)
         self.position.observe(claimed, median_low(met.rtts_s))
 
 
-class Met(Struct):
+class PeerRecord(Struct):
     """A measured peer: its last reported coordinate and recent round-trip times."""
 
     coordinate: Coordinate

@@ -67,7 +67,7 @@ def mining(seed: int, attacked: bool, share: float, selfish: bool) -> Outcome:
     pool = net.add(*peers, kind=kind, mine_s=runs.INTERVAL_S / share)
     net.advance(BLOCKS * runs.INTERVAL_S)
     if is_secret:
-        runs.come_out(net, pool, honest)
+        runs.reveal_chain(net, pool, honest)
     honest_lost, pool_lost = (
         _mined(net.trace, name) - round(runs.share_of(x, honest) * honest.tip().height)
         for name, x in (("n00", honest), ("n01", pool))

@@ -21,13 +21,13 @@ class Withholding:
     def __init__(self) -> None:
         self.public, self.is_tied = 0, False
 
-    def on_own(self, own: int) -> int:
+    def on_own_block(self, own: int) -> int:
         """Withhold a block that we mined, unless it decides a tie."""
         if self.is_tied:
             self.public, self.is_tied = own, False
         return self.public
 
-    def on_theirs(self, own: int, theirs: int) -> int:
+    def on_honest_block(self, own: int, theirs: int) -> int:
         """Match an honest block; if our lead has shrunk to one, publish everything."""
         if theirs > self.public:
             self.is_tied = own == theirs
@@ -48,9 +48,9 @@ class SelfishRelay(Relay):
         joined = super().accept(block, sender)
         height = chain.entries[block.header.hash].height
         due = (
-            self.strategy.on_theirs(own, height)
+            self.strategy.on_honest_block(own, height)
             if sender
-            else self.strategy.on_own(height)
+            else self.strategy.on_own_block(height)
         )
         super().announce(
             [chain.blocks[x.hash] for x in chain.best[shown + 1 : due + 1]]

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
-from p2pkit.systems.bitcoin.protocol.mining import require_pace
+from p2pkit.systems.bitcoin.protocol.mining import require_interval
 
 if TYPE_CHECKING:
     from p2pkit.cli.node import NodePlan, Service
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 def prepare(plan: NodePlan, *, mine: float | None = None) -> Service:
     """Return a service that starts the miner and reports its wallet address."""
     mean_s = plan.config.mine_s if mine is None else mine
-    require_pace(mean_s)
+    require_interval(mean_s)
 
     @asynccontextmanager
     async def mining(node: NetNode) -> AsyncIterator[dict[str, Any]]:

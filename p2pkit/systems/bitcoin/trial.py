@@ -8,7 +8,7 @@ from typing import Any
 
 from p2pkit.cluster.nemesis import Chaos
 from p2pkit.core import RequestTimeout
-from p2pkit.faults.link import LONGEST_S
+from p2pkit.faults.link import MAX_LATENCY_S
 from p2pkit.harness.safeguards import (
     TakeOut,
     disable,
@@ -23,7 +23,7 @@ def _one_ledger(run: Any) -> Verdict:
     owners = [one.wallet_address() for one in run.alive]
     with suppress(RequestTimeout):
         run[0].mine()
-    run.advance(2 * LONGEST_S)
+    run.advance(2 * MAX_LATENCY_S)
     tip = run[0].tip()
     books = [(x.tip(), sum(x.balance(owner, 1) for owner in owners)) for x in run.alive]
     right = books.count((tip, 50 * COIN * tip.height))
@@ -55,7 +55,7 @@ BUGS: dict[str, dict[str, TakeOut]] = {
     "bitcoin": {
         "follows the most work": disable("chain._reorganize", lambda _: ([], [])),
         "rolls coins back": disable("chain.coins.disconnect"),
-        "asks for what it missed": disable("download.ask"),
+        "asks for what it missed": disable("download.request_chain"),
         "passes blocks on": disable("relay.announce", lambda *_, **__: None),
         "calls lost peers": disable("joining._on_redial"),
     },

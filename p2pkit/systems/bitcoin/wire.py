@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.stretches import ByteSlices
 from p2pkit.observe.capture.wires.types import Types
 from p2pkit.observe.capture.wires.wire import Wire
 from p2pkit.systems.bitcoin.protocol.wire import KINDS as COMMANDS
 
 
-def types(payload: Stretches) -> Types:
+def types(payload: ByteSlices) -> Types:
     """Return the type of each message, by the command that follows its magic."""
     found = Types.unknown(len(payload))
     names = {command: kind.__name__ for command, kind in COMMANDS.items()}

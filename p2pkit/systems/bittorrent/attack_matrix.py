@@ -11,7 +11,7 @@ from p2pkit.classroom.matrix.model import Arena, Attack, Outcome, attackers_shar
 from p2pkit.core.driver import seeded
 from p2pkit.systems.bittorrent.attacks import FalseSeeder, Polluter, RequestFlooder
 from p2pkit.systems.bittorrent.protocol import BitTorrent, MemoryStore
-from p2pkit.systems.bittorrent.protocol.giving import Giving
+from p2pkit.systems.bittorrent.protocol.giving import Uploader
 from p2pkit.systems.bittorrent.protocol.messages import Request
 from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
 from p2pkit.systems.bittorrent.protocol.pieces import Content, describe_bytes
@@ -23,7 +23,7 @@ LIMIT_S = 90.0
 """A download that has not ended by then counts as taking this long."""
 
 
-class FirstComeFirstServed(Giving):
+class FirstComeFirstServed(Uploader):
     """Serves all requests in the order of their arrival, however many a peer sends."""
 
     def __init__(self, *args: Any) -> None:
@@ -37,15 +37,15 @@ class FirstComeFirstServed(Giving):
             return
         self.queue.append((peer, request))
         if len(self.queue) == 1:
-            self._answer()
+            self._serve_batch()
 
-    def _answer(self) -> None:
-        self.ctx.after(self._give(*self.queue[0]) / UPLOAD, self._next)
+    def _serve_batch(self) -> None:
+        self.ctx.after(self._send_block(*self.queue[0]) / UPLOAD, self._next)
 
     def _next(self) -> None:
         self.queue.popleft()
         if self.queue:
-            self._answer()
+            self._serve_batch()
 
 
 def _accept(content: Content, index: int) -> bool:
@@ -59,11 +59,11 @@ def _disarm(peer: Any, without: tuple[str, ...]) -> None:
     if "hashes" in without:
         content.verify = partial(_accept, content)
     if "bans" in without:
-        exchange.getting._ban = lambda _: None
+        exchange.downloader._ban = lambda _: None
     if "endgame" in without:
         exchange.picker._endgame = lambda _: None
     if "turns" in without:
-        exchange.giving = FirstComeFirstServed(
+        exchange.uploader = FirstComeFirstServed(
             peer.ctx, peer.config, content, peer.peers, exchange.picker.copies
         )
 

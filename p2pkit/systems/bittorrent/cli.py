@@ -21,7 +21,7 @@ from p2pkit.cli.node import (
     NAME,
     NodePlan,
     Service,
-    near,
+    loopback_for,
     on_signals,
     require_loopback,
     run_loop,
@@ -47,10 +47,10 @@ from p2pkit.systems.bittorrent.protocol import (
     PieceRefused,
     PieceVerified,
 )
-from p2pkit.systems.bittorrent.protocol.pieces import numbers
+from p2pkit.systems.bittorrent.protocol.pieces import piece_indices
 from p2pkit.systems.bittorrent.protocol.untrusted import (
     MAX_TORRENT_BYTES,
-    dictionary,
+    decode_dict,
     require_size,
     shortened,
 )
@@ -58,12 +58,12 @@ from p2pkit.systems.bittorrent.service.torrents import (
     FileStore,
     describe_path,
     files_in,
+    finalize,
     open_store,
-    settle,
-    verified,
+    verify_pieces,
 )
 from p2pkit.systems.bittorrent.service.trackers import announcing, join_dht
-from p2pkit.systems.bittorrent.service.video import Videos
+from p2pkit.systems.bittorrent.service.video import VideoServer
 from p2pkit.systems.bittorrent.service.web_seeds import WebSeed
 from p2pkit.systems.web import serving
 
@@ -72,11 +72,11 @@ T = TypeVar("T")
 TICK_S = 0.5
 """Interval between progress checks; a stall that lasts for two is reported."""
 
-EVERYWHERE = ("0.0.0.0", "::")
+WILDCARD_HOSTS = ("0.0.0.0", "::")
 MAX_WEB_SEEDS = 20
 
 
-class Problems:
+class ProblemReporter:
     """Prints each tracker or web seed problem once, and tracks permanent ones."""
 
     def __init__(self) -> None:
@@ -115,12 +115,12 @@ def prepare(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
     @asynccontextmanager
     async def seeding(node: NetNode) -> AsyncIterator[dict[str, Any]]:
         node.protocol.take_part(metainfo, store, (1 << metainfo.count) - 1)
-        problems, address = Problems(), node.me.address
+        problems, address = ProblemReporter(), node.me.address
         dht = join_dht(node, plan.bootstrap, problems)
-        magnet = metainfo.magnet([] if address[0] in EVERYWHERE else [address])
-        said = {"torrent": torrent, "magnet": magnet, "dht": format_address(dht)}
+        magnet = metainfo.magnet([] if address[0] in WILDCARD_HOSTS else [address])
+        fields = {"torrent": torrent, "magnet": magnet, "dht": format_address(dht)}
         async with announcing(node, metainfo.trackers, problems):
-            yield {"event": "sharing", **said}
+            yield {"event": "sharing", **fields}
 
     return seeding
 
@@ -132,21 +132,21 @@ def _files_to_share(path: Path) -> list[File]:
         warn(f"{one} is not shared: it is no readable file, or links out of the folder")
     plain = [File(one.path, one.length) for one in files if one.link is None]
     with suppress(P2PError, OSError):  # `_write_torrent` reports a conflicting file
-        earlier = _read_torrent(_beside(path)).files
+        earlier = _read_torrent(_torrent_path(path)).files
         if [replace(one, root=b"") for one in earlier if not one.is_padding] == plain:
             return plain
     return files
 
 
-def _beside(path: Path) -> Path:
+def _torrent_path(path: Path) -> Path:
     return path.with_name(f"{shortened(path.name, 247)}.torrent")
 
 
 def _write_torrent(path: Path, metainfo: Metainfo) -> str:
     """Write the torrent next to its content; never overwrite a third-party one."""
-    beside, torrent = _beside(path), metainfo.torrent()
+    beside, torrent = _torrent_path(path), metainfo.torrent()
     if beside.exists() and beside.read_bytes() != torrent:
-        made_by = dictionary(beside.read_bytes()).get(b"created by")
+        made_by = decode_dict(beside.read_bytes()).get(b"created by")
         if made_by != b"p2pkit":
             reason = f"{beside} is there and not of p2pkit: move it, or share a copy"
             raise LocalProtocolError(reason)
@@ -167,7 +167,7 @@ def run_get(
 
     With `http`, also serve media players at that address until a signal arrives.
     """
-    wanted, door = _read(torrent), parse_address(http) if http else None
+    wanted, http_address = _read(torrent), parse_address(http) if http else None
     contacts = [parse_address(one) for one in peers]
     if isinstance(wanted, Magnet):
         contacts += wanted.peers
@@ -181,11 +181,13 @@ def run_get(
             "of the DHT with --bootstrap HOST:PORT"
         )
         raise LocalProtocolError(reason)
-    for one in (*contacts, *nodes, door):
+    for one in (*contacts, *nodes, http_address):
         if one and not outside:
             require_loopback(one)
     folder.mkdir(parents=True, exist_ok=True)
-    getter = Getter(contacts, wanted.trackers, nodes, outside=outside, http=door)
+    getter = Downloader(
+        contacts, wanted.trackers, nodes, outside=outside, http=http_address
+    )
     try:
         run_loop(lambda: getter.get(wanted, folder))
     except asyncio.CancelledError:
@@ -206,7 +208,7 @@ def _read_torrent(path: Path) -> Metainfo:
         return Metainfo.read(file.read(size or MAX_TORRENT_BYTES + 1))
 
 
-class Getter:
+class Downloader:
     """Downloads one torrent on a single node, and shows the progress.
 
     `contacts`: initial peers. `trackers` and DHT `nodes`: sources of more peers.
@@ -224,19 +226,19 @@ class Getter:
     ) -> None:
         self.contacts, self.trackers, self.nodes = contacts, trackers, nodes
         self.outside, self.http = outside, http
-        self._videos: Videos | None = None
+        self._videos: VideoServer | None = None
         self._servers = AsyncExitStack()
         self._on_piece: Callable[[int], object] = lambda index: None
         self._ended = asyncio.Event()
         self._crash: Crashed | None = None
-        self._problems, self._is_searching = Problems(), False
+        self._problems, self._is_searching = ProblemReporter(), False
         self._sources = {f"tracker {url}" for url in trackers}
 
     async def get(self, wanted: Magnet | Metainfo, folder: Path) -> None:
         """Download into a folder, then print the path and the bytes fetched."""
-        listen = _own_address([*self.contacts, *self.nodes])
+        listen = _unique_loopback([*self.contacts, *self.nodes])
         if self.outside:
-            listen = EVERYWHERE[":" in listen[0]], 0
+            listen = WILDCARD_HOSTS[":" in listen[0]], 0
         seed, outside = secrets.randbits(64), self.outside
         on_signals(asyncio.current_task().cancel)  # type: ignore[union-attr,arg-type]
         async with (
@@ -248,42 +250,46 @@ class Getter:
             if isinstance(wanted, Metainfo) and not wanted.unknown:
                 metainfo = wanted
             else:
-                metainfo = await self._learn(wanted, node)
+                metainfo = await self._fetch_metadata(wanted, node)
             store = self._servers.enter_context(open_store(metainfo, folder))
-            fetched = await self._fill(metainfo, store, node)
-            path, stopped = settle(metainfo, store), Operation[None]("play")
+            fetched = await self._fetch_pieces(metainfo, store, node)
+            path, stopped = finalize(metainfo, store), Operation[None]("play")
             on_signals(lambda: stopped.finish(None))
             sizes = {"bytes": metainfo.length, "fetched": fetched}
             say(json.dumps({"event": "complete", "path": str(path), **sizes}))
             if self.http:
-                await self._end_of(stopped, node.protocol)
+                await self._wait_for(stopped, node.protocol)
 
-    async def _learn(self, wanted: Magnet | Metainfo, node: NetNode) -> Metainfo:
+    async def _fetch_metadata(
+        self, wanted: Magnet | Metainfo, node: NetNode
+    ) -> Metainfo:
         """Get the metadata from peers, or the piece layers that a torrent lacks."""
         link = wanted.link() if isinstance(wanted, Metainfo) else wanted
         learned = node.protocol.learn(link)
         node.protocol.is_private = isinstance(wanted, Metainfo) and wanted.is_private
-        await self._search(node)
-        metainfo: Metainfo = await self._end_of(learned, node.protocol)
+        await self._start_discovery(node)
+        metainfo: Metainfo = await self._wait_for(learned, node.protocol)
         for note in metainfo.notes if link is wanted else ():
             warn(note)
         return replace(metainfo, web_seeds=wanted.web_seeds)
 
     async def _serve(self, node: BitTorrent, http: Address) -> None:
         """Start the HTTP server for players, and print the largest file's URL."""
-        videos = self._videos = Videos(node)
+        videos = self._videos = VideoServer(node)
         address = await self._servers.enter_async_context(serving(http, videos.answer))
         largest = max(videos.files, key=lambda path: videos.files[path][1])
         root = f"http://{format_address(address)}"
         say(json.dumps({"event": "playing", "url": root + quote(largest), "all": root}))
 
-    async def _fill(self, metainfo: Metainfo, store: FileStore, node: NetNode) -> int:
+    async def _fetch_pieces(
+        self, metainfo: Metainfo, store: FileStore, node: NetNode
+    ) -> int:
         """Download the missing pieces; return their total size in bytes."""
         pieces = 0
         if store.root.exists():
             with _bar("verifying", metainfo.name, metainfo.length) as bar:
-                pieces = await verified(metainfo, store, bar.update)
-        there = sum(map(metainfo.piece_size, numbers(pieces)))
+                pieces = await verify_pieces(metainfo, store, bar.update)
+        present = sum(map(metainfo.piece_size, piece_indices(pieces)))
         is_whole = pieces.bit_count() == metainfo.count
         if is_whole and not self.http:
             return 0
@@ -295,21 +301,21 @@ class Getter:
             raise LocalProtocolError(reason)
         length = sum(map(metainfo.piece_size, range(metainfo.count)))
         with _bar("getting", metainfo.name, length) as bar:
-            bar.update(there)
+            bar.update(present)
             self._on_piece = lambda index: bar.update(metainfo.piece_size(index))
             complete = node.protocol.take_part(metainfo, store, pieces)
             if self.http:
                 bar.clear()
                 await self._serve(node.protocol, self.http)
-            await self._search(node)
+            await self._start_discovery(node)
             for url in metainfo.web_seeds[:MAX_WEB_SEEDS]:
                 self._sources.add(f"web seed {url}")
                 serve = WebSeed(url, node, metainfo).serve(self._problems)
                 node.network.start(serve, f"gets {url}")
-            await self._end_of(complete, node.protocol)
-        return length - there
+            await self._wait_for(complete, node.protocol)
+        return length - present
 
-    async def _search(self, node: NetNode) -> None:
+    async def _start_discovery(self, node: NetNode) -> None:
         """Start peer discovery through trackers and the DHT, if not yet started."""
         if self._is_searching:
             return
@@ -321,7 +327,7 @@ class Getter:
         elif self.nodes:
             warn("--bootstrap is ignored: a private torrent does not use the DHT")
 
-    async def _end_of(self, operation: Operation[T], node: BitTorrent) -> T:
+    async def _wait_for(self, operation: Operation[T], node: BitTorrent) -> T:
         """Wait for a result, reporting stalls; fail when no source is left."""
         self._ended.clear()
         operation.then(lambda _: self._ended.set())
@@ -358,12 +364,12 @@ class Getter:
             self._ended.set()
 
 
-def _own_address(contacts: Sequence[Address]) -> Address:
+def _unique_loopback(contacts: Sequence[Address]) -> Address:
     """Return a random loopback address, if the system supports more than one.
 
     Clients accept one connection per host, and some reject their own address.
     """
-    shared = near(contacts)
+    shared = loopback_for(contacts)
     if ":" not in shared[0]:
         own = ".".join(["127", *(str(1 + secrets.randbelow(254)) for _ in range(3))]), 0
         with suppress(TransportError), stream_socket(own):

@@ -21,13 +21,13 @@ from p2pkit.systems.bittorrent.protocol import BitTorrent, BitTorrentConfig, Mem
 from p2pkit.systems.bittorrent.protocol.messages import Choking, Picking
 from p2pkit.systems.bittorrent.protocol.pieces import describe_bytes
 
-LOOK_S = 5.0
+SAMPLE_PERIOD_S = 5.0
 """Interval at which the peers' interest is sampled."""
 
 LIMIT_S = 100_000.0
 PORT = 6881
 
-FILLED = 0.97
+BLOCK_SHARE = 0.97
 """Share of the upload bandwidth used for blocks; the rest is for other messages."""
 
 
@@ -118,8 +118,8 @@ def spread(
     nodes = []
     for i in range(leechers + 1):
         rule = "free-rider" if i > leechers - free_riders else choking
-        most = FILLED * (upload if i else server)
-        config = BitTorrentConfig(picking=picking, choking=rule, max_upload=most)
+        max_upload = BLOCK_SHARE * (upload if i else server)
+        config = BitTorrentConfig(picking=picking, choking=rule, max_upload=max_upload)
         name, listen = f"n{i:02}", (f"127.1.0.{i + 1}", PORT)
         nodes.append(sim.add(name, BitTorrent, listen, config=config))
     peers = [one.protocol for one in nodes]
@@ -136,7 +136,7 @@ def spread(
             nodes[0].stop()
             if len({one.exchange.content.pieces for one in peers[1:]}) == 1:
                 break  # all have the same pieces; the rest are lost
-        sim.advance(LOOK_S)
+        sim.advance(SAMPLE_PERIOD_S)
         if sim.now() > size / server:
             seen += _interest([one.inspect() for one in peers[1:]])
     times_s = tuple(done_s.get(i, inf) for i in range(leechers))
@@ -166,26 +166,26 @@ def steady_interest(
     sim = Simulation(seed=seed, faults=Plan((), line))
     data = seeded(seed, "content").randbytes(size)
     metainfo = describe_bytes("content", data, piece_length=1 << 14)
-    config = BitTorrentConfig(picking=picking, max_upload=FILLED * upload)
+    config = BitTorrentConfig(picking=picking, max_upload=BLOCK_SHARE * upload)
     gap_s = size / upload / leechers
-    looks = max(1, round(gap_s / LOOK_S))
-    there, seen = list[SimNode](), list[float]()  # the seeder is the first
+    samples = max(1, round(gap_s / SAMPLE_PERIOD_S))
+    present, seen = list[SimNode](), list[float]()  # the seeder is the first
     for i in range(2 * leechers + 1):
-        listen, known = (f"127.1.0.{i + 1}", PORT), [one.me.address for one in there]
-        there.append(sim.add(f"n{i:03}", BitTorrent, listen, config=config))
-        peer = there[-1].protocol
+        listen, known = (f"127.1.0.{i + 1}", PORT), [one.me.address for one in present]
+        present.append(sim.add(f"n{i:03}", BitTorrent, listen, config=config))
+        peer = present[-1].protocol
         if i:
             peer.take_part(metainfo, MemoryStore(size))
             peer.meet(known)
         else:
             peer.take_part(metainfo, MemoryStore(data), (1 << metainfo.count) - 1)
-        for _ in range(looks):
-            sim.advance(gap_s / looks)
+        for _ in range(samples):
+            sim.advance(gap_s / samples)
             if i > leechers:
-                seen += _interest([one.protocol.inspect() for one in there[1:]])
-            for one in [one for one in there[1:] if one.protocol.complete.done]:
+                seen += _interest([one.protocol.inspect() for one in present[1:]])
+            for one in [one for one in present[1:] if one.protocol.complete.done]:
                 one.stop()
-                there.remove(one)
+                present.remove(one)
     return mean(seen)
 
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from p2pkit.core import LocalProtocolError, Record
 from p2pkit.core.libraries import load
 from p2pkit.systems.bittorrent.protocol import PieceVerified
-from p2pkit.view.picture import WAVE
+from p2pkit.view.picture import SPREAD_RAMP
 from p2pkit.view.plots import axes_or_new
 from p2pkit.view.text import literal
 
@@ -41,7 +41,7 @@ def pieces(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
         times[names.index(node)][index] = at_s - found[0][2]
     ax = axes_or_new(ax)
     ramp = load("matplotlib.colors", "view").LinearSegmentedColormap
-    colors = ramp.from_list("wave", WAVE)
+    colors = ramp.from_list("wave", SPREAD_RAMP)
     drawn = ax.imshow(times, aspect="auto", cmap=colors, interpolation="nearest")
     ax.figure.colorbar(drawn, ax=ax, label="seconds after the first")
     ax.set_yticks(range(len(names)), list(map(literal, names)), fontsize=7)

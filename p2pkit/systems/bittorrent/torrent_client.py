@@ -12,7 +12,7 @@ from typing import Any, Self
 from p2pkit.core import Address, Id, LabError, format_address
 from p2pkit.observe.graph import install_line
 
-ANSWER_S = 20.0
+TIMEOUT_S = 20.0
 """Timeout for any operation of the client."""
 
 LOOPBACK_SETTINGS = {
@@ -114,13 +114,13 @@ class TorrentClient:
     def _wait(
         self, kind: type[Any], what: str, fits: Callable[[Any], bool] = lambda _: True
     ) -> Any:
-        """Return the next matching alert; raise if no alert arrives in `ANSWER_S`."""
-        while self._session.wait_for_alert(int(ANSWER_S * 1000)) is not None:
+        """Return the next matching alert; raise if no alert arrives in `TIMEOUT_S`."""
+        while self._session.wait_for_alert(int(TIMEOUT_S * 1000)) is not None:
             for alert in self._session.pop_alerts():
                 if isinstance(alert, kind) and fits(alert):
                     return alert
         reason = (
-            f"libtorrent did not {what} within {ANSWER_S:g} s: is a cluster running, "
+            f"libtorrent did not {what} within {TIMEOUT_S:g} s: is a cluster running, "
             "and is the address that of one of its nodes?"
         )
         raise LabError(reason)

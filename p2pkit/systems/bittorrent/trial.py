@@ -103,7 +103,7 @@ BUGS: dict[str, dict[str, TakeOut]] = {
         "checks hashes": _in_exchange(_trust_pieces),
         "bans who lies": disable("ban"),
         "tells of new pieces": _in_exchange(disable("_tell")),
-        "tells newcomers its pieces": _in_exchange(disable("greet")),
+        "tells newcomers its pieces": _in_exchange(disable("send_bitfield")),
         "keeps what it heard too early": disable("_catch_up"),
         "looks after its peers": disable("_on_round"),
     },

@@ -5,39 +5,41 @@ from __future__ import annotations
 import numpy as np
 
 from p2pkit.observe.capture.files import Mask
-from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.stretches import ByteSlices
 from p2pkit.observe.capture.wires.types import UNKNOWN, Types
 from p2pkit.observe.capture.wires.wire import Wire
 from p2pkit.systems.bittorrent.protocol.messages import (
     FORMATS,
     HANDSHAKE_BYTES,
-    NUMBERS,
-    OPENING,
+    HANDSHAKE_PREFIX,
+    MESSAGE_TYPES,
     ends_in_bytes,
 )
-from p2pkit.systems.bittorrent.protocol.udp_tracker import FIRST
+from p2pkit.systems.bittorrent.protocol.udp_tracker import PROTOCOL_ID
 
 CONNECT_BYTES = 16
 
 
-def types(payload: Stretches) -> Types:
+def types(payload: ByteSlices) -> Types:
     """Return the type of each message."""
-    names = [kind.__name__ for kind in NUMBERS.values()]
+    names = [kind.__name__ for kind in MESSAGE_TYPES.values()]
     found = Types.unknown(len(payload), [*names, "KeepAlive", "Handshake"])
-    codes, least, most = (np.full(256, UNKNOWN, np.int64) for _ in range(3))
-    for code, (number, kind) in enumerate(NUMBERS.items()):
-        codes[number], least[number] = code, FORMATS[kind].size
-        most[number] = np.iinfo(np.int64).max if ends_in_bytes(kind) else least[number]
+    codes, min_len, max_len = (np.full(256, UNKNOWN, np.int64) for _ in range(3))
+    for code, (number, kind) in enumerate(MESSAGE_TYPES.items()):
+        codes[number], min_len[number] = code, FORMATS[kind].size
+        max_len[number] = (
+            np.iinfo(np.int64).max if ends_in_bytes(kind) else min_len[number]
+        )
     first, length = payload.byte(0), payload.length
-    fits = (length >= least[first]) & (length <= most[first])
+    fits = (length >= min_len[first]) & (length <= max_len[first])
     found.codes[:] = np.where(fits, codes[first], UNKNOWN)
     found.codes[length == 0] = found.code("KeepAlive")
-    is_handshake = payload.starts_with(OPENING) & (length == HANDSHAKE_BYTES)
+    is_handshake = payload.starts_with(HANDSHAKE_PREFIX) & (length == HANDSHAKE_BYTES)
     found.codes[is_handshake] = found.code("Handshake")
     return found
 
 
-def tracker(payload: Stretches) -> Types:
+def tracker(payload: ByteSlices) -> Types:
     """Return the type of each message between a peer and a tracker."""
     found = Types.unknown(len(payload), ["Ask", "Answer"])
     found.codes[payload.starts_with(b"GET /")] = found.code("Ask")
@@ -45,10 +47,12 @@ def tracker(payload: Stretches) -> Types:
     return found
 
 
-def asks_a_tracker(payload: Stretches) -> Mask:
+def is_tracker_connect(payload: ByteSlices) -> Mask:
     """Return a mask of the UDP tracker connect requests, which start every exchange."""
-    return np.asarray(payload.starts_with(FIRST) & (payload.length == CONNECT_BYTES))
+    return np.asarray(
+        payload.starts_with(PROTOCOL_ID) & (payload.length == CONNECT_BYTES)
+    )
 
 
 WIRE = Wire("bittorrent", look=types)
-TRACKER = Wire("tracker", look=tracker, mark=asks_a_tracker)
+TRACKER = Wire("tracker", look=tracker, mark=is_tracker_connect)

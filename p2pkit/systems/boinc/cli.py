@@ -67,7 +67,7 @@ def prepare(
             db = protocol.project.db
             yield {
                 "event": "project", **protocol.invitation(), "units": len(db.units),
-                "left": db.left.total(), "quorum": plan.config.quorum,
+                "left": db.open_units.total(), "quorum": plan.config.quorum,
                 "state": folder and str(folder),
             }  # fmt: skip
 
@@ -99,7 +99,7 @@ def read_jobs(path: Path) -> Jobs:
     if len(found) != 1 or inputs is None:
         reason = f"{path} must define a function `job(x)` and a list `inputs` for it"
         raise LocalProtocolError(reason)
-    files = service.encoded(inputs)
+    files = service.encode_inputs(inputs)
     # Sorted, because the inputs may be a set, whose order differs between runs.
     digest = sha256(b"\0".join([source.encode(), *sorted(files)])).hexdigest()
     return Jobs(f"jobs{digest[:8]}", service.program_of_source(source, found[0]), files)
@@ -112,7 +112,7 @@ def _report_results(node: NetNode, folder: Path, current: str) -> None:
     written: set[str] = set()
 
     def finish(batch: str) -> None:
-        if batch in db.batches and not db.left[batch] and batch not in written:
+        if batch in db.batches and not db.open_units[batch] and batch not in written:
             written.add(batch)
             name = "results" if batch == current else f"results-{batch}"
             _write_results(db, batch, folder / f"{name}.jsonl")
@@ -122,7 +122,7 @@ def _report_results(node: NetNode, folder: Path, current: str) -> None:
         if isinstance(event := record.event, Starved):
             warn(event.why)
         elif isinstance(event, Accepted | GivenUp):
-            line = _line(unit := db.units[event.unit])
+            line = _result_row(unit := db.units[event.unit])
             say(json.dumps({"event": "result", "batch": unit.batch} | line))
             if "error" in line:
                 warn(line["error"])
@@ -134,7 +134,7 @@ def _report_results(node: NetNode, folder: Path, current: str) -> None:
 
 
 def _write_results(db: Database, batch: str, path: Path) -> None:
-    lines = [_line(unit) for unit in db.units_of(batch)]
+    lines = [_result_row(unit) for unit in db.units_of(batch)]
     new = path.with_suffix(".new")
     new.write_text("".join(json.dumps(line) + "\n" for line in lines), "utf-8")
     new.replace(path)
@@ -143,15 +143,15 @@ def _write_results(db: Database, batch: str, path: Path) -> None:
     say(json.dumps(done | {"results": str(path)}))
 
 
-def _line(unit: Unit) -> dict[str, Any]:
+def _result_row(unit: Unit) -> dict[str, Any]:
     result = service.result_of(unit)
-    line = {"index": unit.index, "input": _shown(unit.input)}
+    line = {"index": unit.index, "input": _as_json(unit.input)}
     if isinstance(result, service.JobFailed):
         return line | {"error": str(result)}
-    return line | {"result": _shown(unit.output)}
+    return line | {"result": _as_json(unit.output)}
 
 
-def _shown(data: bytes) -> Any:
+def _as_json(data: bytes) -> Any:
     """Decode a value to plain JSON data, falling back to the raw text."""
     try:
         text = json.dumps(values.loads(data), default=lambda x: x.tolist())

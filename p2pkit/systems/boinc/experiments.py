@@ -7,13 +7,13 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from p2pkit.core import LabError
-from p2pkit.core.driver import patient_collector, seeded
+from p2pkit.core.driver import infrequent_gc, seeded
 from p2pkit.harness.mock import MockContext
 from p2pkit.systems.boinc.protocol import Boinc, BoincConfig
 from p2pkit.systems.boinc.protocol.database import Database
 from p2pkit.systems.boinc.protocol.machine import Machine, kinds_of
 
-SAMPLES, LOUDNESS = 512, 0.6
+SAMPLES, AMPLITUDE = 512, 0.6
 """Length of a recording, and a tone's amplitude in noise of standard deviation 1."""
 
 
@@ -22,7 +22,7 @@ def sky(recordings: int, tones: dict[int, int], seed: int = 7) -> list[Any]:
     noise = np.random.default_rng(seed).normal(size=(recordings, SAMPLES))
     for index, cycles in tones.items():
         turns = cycles * np.arange(SAMPLES) / SAMPLES
-        noise[index] += LOUDNESS * np.sin(2 * np.pi * turns)
+        noise[index] += AMPLITUDE * np.sin(2 * np.pi * turns)
     return list(noise.astype(np.float32))
 
 
@@ -48,7 +48,7 @@ def vote(units: int = 2000, hosts: int = 50, seed: int = 7, **settings: Any) -> 
     return project(units, hosts, seed, **settings)[0]
 
 
-@patient_collector()
+@infrequent_gc()
 def project(
     units: int, hosts: int, seed: int, **settings: Any
 ) -> tuple[Outcome, Database, set[int]]:
@@ -66,13 +66,13 @@ def project(
         machine = Machine(config, rng)
         machine.kind = kind
         crowd.append((scheduler.enroll(f"user{i}", str(machine.platform)), machine))
-    while db.left[batch]:
+    while db.open_units[batch]:
         if why := scheduler.starved():
             raise LabError(why)
         host, machine = rng.choice(crowd)
         if task := scheduler.issue(host):
-            task.output = machine.hands_in(db.units[task.unit].input)
-            validator.on_result(task, machine.claims_s(config.gflop))
+            task.output = machine.reported_output(db.units[task.unit].input)
+            validator.on_result(task, machine.claimed_s(config.gflop))
             ctx.ring_until(0.0, most=1)  # a spot check
     ended = [unit for unit in db.units.values() if unit.state == "accepted"]
     # A last-digit difference between platforms is not an error.

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 BLUE, RED, GRAY, ORANGE = "#31688e", "#cc3311", "#c2c7cf", "#e69f00"
 
-BARS = {
+BAR_STYLES = {
     "valid": (BLUE, "", ("valid",)),
     "rejected": (RED, "////", ("invalid",)),
     "failed or undecided": (ORANGE, "..", ("failed", "returned")),
@@ -30,17 +30,17 @@ BARS = {
 }
 """For each legend label: its color, its hatching, and the task states it covers."""
 
-MOST_ROWS = 40
+MAX_ROWS = 40
 
 
 def tasks(report: Any, ax: Axes | None = None) -> Axes:
     """Draw a row per host and a bar per task; sample the hosts if there are many."""
     hosts = sorted((_kind(report, one.name), one.name) for one in report.hosts)
-    hosts = hosts[:: ceil(len(hosts) / MOST_ROWS) or 1]
+    hosts = hosts[:: ceil(len(hosts) / MAX_ROWS) or 1]
     rows = {name: row for row, (_, name) in enumerate(hosts)}
     ax = ax or axes(height=1.2 + 0.2 * len(rows))
     scale_s = _time_axis(ax, report)
-    for label, (color, hatch, states) in BARS.items():
+    for label, (color, hatch, states) in BAR_STYLES.items():
         some = [x for x in _tasks(report) if x.state in states and x.host in rows]
         if some:
             ax.barh(
@@ -95,8 +95,8 @@ def slipped(report: Any, truth: Iterable[Any], ax: Axes | None = None) -> Axes:
     ):
         if some:
             rows, columns = np.divmod(sorted(some), width)
-            said, area = f"{label}: {len(some)}", min(120, (280 / width) ** 2)
-            ax.scatter(columns, rows * width, area, color, marker=marker, label=said)
+            text, area = f"{label}: {len(some)}", min(120, (280 / width) ** 2)
+            ax.scatter(columns, rows * width, area, color, marker=marker, label=text)
     ax.set_ylim((ceil(size / width) - 0.4) * width, -0.6 * width)
     ax.locator_params(integer=True)
     ax.set_xlabel("index of the input: row plus column")

@@ -23,7 +23,7 @@ import cloudpickle  # type: ignore[import-untyped]
 import msgspec
 
 from p2pkit.core import Context, LocalProtocolError, Operation, P2PError, StreamContext
-from p2pkit.core.events import NOT_OWN
+from p2pkit.core.events import LIBRARY_DIRS
 from p2pkit.systems.boinc.protocol import Boinc, BoincConfig, values
 from p2pkit.systems.boinc.protocol.database import Row, Unit
 
@@ -101,7 +101,7 @@ def _own_modules_by_value() -> Iterator[None]:
     with ExitStack() as undo:
         for name, module in list(sys.modules.items()):
             file = getattr(module, "__dict__", {}).get("__file__") or ""
-            is_installed = file.startswith(NOT_OWN) or "-packages" in file
+            is_installed = file.startswith(LIBRARY_DIRS) or "-packages" in file
             is_own = file.endswith(".py") and not is_installed
             if is_own and name == module.__name__ and name not in before:
                 cloudpickle.register_pickle_by_value(module)
@@ -109,7 +109,7 @@ def _own_modules_by_value() -> Iterator[None]:
         yield
 
 
-def encoded(inputs: Iterable[Any]) -> list[bytes]:
+def encode_inputs(inputs: Iterable[Any]) -> list[bytes]:
     """Serialize each input to the content of its input file."""
     try:
         return [values.dumps(one) for one in inputs]

@@ -13,7 +13,7 @@ from math import inf
 from typing import Any, Self
 
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.options import Wanted, seconds, whole
+from p2pkit.cluster.options import ProgressMode, require_int, require_seconds
 from p2pkit.cluster.options import progress as progress_bar
 from p2pkit.core import ClusterError, P2PError
 from p2pkit.core.libraries import load
@@ -23,7 +23,7 @@ from p2pkit.systems.boinc.protocol.machine import kinds_of
 from p2pkit.systems.boinc.service import (
     BoincWithWorkers,
     JobFailed,
-    encoded,
+    encode_inputs,
     program_of,
     result_of,
 )
@@ -32,7 +32,7 @@ __all__ = ["JobFailed", "Project", "Report", "grid"]  # `map` would shadow the b
 
 Job = Callable[[Any], Any]
 
-LOOK_S = 0.05
+POLL_S = 0.05
 """Interval at which a project on real sockets is polled for progress."""
 
 LOCAL_GRID = {
@@ -97,10 +97,10 @@ class Project:
         volunteers: int = 8,
         *,
         carrier: str = "real",
-        progress: Wanted = "auto",
+        progress: ProgressMode = "auto",
         **options: Any,
     ) -> None:
-        if whole("volunteers", volunteers) < 0:
+        if require_int("volunteers", volunteers) < 0:
             reason = f"a project has 0 volunteers or more, not {volunteers}"
             raise ClusterError(reason)
         self._is_real, self._progress = carrier != "virtual", progress
@@ -144,9 +144,9 @@ class Project:
         JobFailed
             If an input has no result; its ``results`` has all the others.
         """
-        limit_s = inf if timeout_s is None else seconds("timeout_s", timeout_s)
+        limit_s = inf if timeout_s is None else require_seconds("timeout_s", timeout_s)
         server, began_s = self.cluster[0], self.cluster.now()
-        batch = server.submit(program_of(function), files := encoded(inputs))
+        batch = server.submit(program_of(function), files := encode_inputs(inputs))
         self._latest, why = (batch, began_s), "it was interrupted"
         try:
             why = self._wait(batch, len(files), self.cluster.now() + limit_s)
@@ -154,7 +154,7 @@ class Project:
             with suppress(P2PError):  # do not mask the error that ended the wait
                 server.cancel(batch, why)
         results = [result_of(unit) for unit in server.units(batch)]
-        return results if return_errors else _whole(results)
+        return results if return_errors else _raise_if_failed(results)
 
     def report(self) -> Report:
         """Return the `Report` of the latest `map`."""
@@ -164,7 +164,7 @@ class Project:
         (batch, began_s), server = self._latest, self.cluster[0]
         units = server.units(batch)
         return Report(
-            units, server.hosts(), {one["host"]: one["kind"] for one in self._crowd()},
+            units, server.hosts(), {one["host"]: one["kind"] for one in self._volunteer_details()},
             server.inspect()["counts"], self.cluster.config.gflop, began_s,
             max((unit.ended_s or began_s for unit in units), default=began_s),
         )  # fmt: skip
@@ -195,7 +195,7 @@ class Project:
     def __repr__(self) -> str:
         return f"<Project at {self.url}, key {self.key}>"
 
-    def _crowd(self) -> list[dict[str, Any]]:
+    def _volunteer_details(self) -> list[dict[str, Any]]:
         nodes = self.cluster.snapshot(details=True).nodes[1:]
         return [one.details for one in nodes if one.details]
 
@@ -208,25 +208,25 @@ class Project:
                 if (rest_s := until_s - cluster.now()) <= 0:
                     return "the time was over, so raise timeout_s"
                 quiet_s = cluster.now() - changed_s
-                step_s = LOOK_S if self._is_real else config.poll_s
+                step_s = POLL_S if self._is_real else config.poll_s
                 cluster.advance(min(rest_s, max(step_s, min(quiet_s / 8, 20 * step_s))))
                 if quiet_s < config.allowed_s and cluster[0].state != "alive":
                     continue  # a fault plan may restart it
                 if ended := left - cluster[0].left(batch):
                     left, changed_s = left - ended, cluster.now()
                     bar.update(ended)
-                elif quiet_s > 4 * config.poll_s and (why := self._stuck(quiet_s)):
+                elif quiet_s > 4 * config.poll_s and (why := self._why_stuck(quiet_s)):
                     return why
         return ""
 
-    def _stuck(self, quiet_s: float) -> str:
+    def _why_stuck(self, quiet_s: float) -> str:
         """Return why no progress is possible, or ""; we know which hosts have left."""
         cluster = self.cluster
         if self._is_real and len(cluster) == 1:
             return ""  # clients may attach at any time
         if not self._is_real and quiet_s > MAX_DEADLINES * cluster.config.allowed_s:
             return f"no unit ended in {MAX_DEADLINES} deadlines, so look at the faults"
-        gone = sum(one["has_left"] for one in self._crowd())
+        gone = sum(one["has_left"] for one in self._volunteer_details())
         if quiet_s > cluster.config.allowed_s:
             gone += len(cluster) - len(cluster.alive)
         why: str = cluster[0].starved(gone)
@@ -266,7 +266,7 @@ def grid(
     inputs: Iterable[Any],
     client: Any = None,
     *,
-    progress: Wanted = "auto",
+    progress: ProgressMode = "auto",
     return_errors: bool = False,
 ) -> list[Any]:
     """Like `map`, but compute each input once on Dask workers, without validation.
@@ -286,18 +286,18 @@ def grid(
                 bar.update(1)
         good = iter(client.gather([one for one in futures if one.status != "error"]))
         results = [
-            _raised(i, one.exception()) if one.status == "error" else next(good)
+            _job_failed(i, one.exception()) if one.status == "error" else next(good)
             for i, one in enumerate(futures)
         ]
-    return results if return_errors else _whole(results)
+    return results if return_errors else _raise_if_failed(results)
 
 
-def _raised(index: int, error: BaseException) -> JobFailed:
+def _job_failed(index: int, error: BaseException) -> JobFailed:
     what = values.describe(error)
     return JobFailed(f"input {index} has no result: the job raised {what}")
 
 
-def _whole(results: list[Any]) -> list[Any]:
+def _raise_if_failed(results: list[Any]) -> list[Any]:
     if failed := [one for one in results if isinstance(one, JobFailed)]:
         rest = f"{len(failed)} of {len(results)} failed; this error's .results has all"
         error = JobFailed(f"{failed[0]} ({rest})")

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.stretches import ByteSlices
 from p2pkit.observe.capture.wires.types import Types
 from p2pkit.observe.capture.wires.wire import Wire
 from p2pkit.protocols.http import HttpFraming
 from p2pkit.systems.boinc.protocol.wire import MAX_BYTES
 
 
-def types(payload: Stretches) -> Types:
+def types(payload: ByteSlices) -> Types:
     """Classify each plain HTTP message as a request or a response."""
     found = Types.unknown(len(payload), ["Request", "Response"])
     asks = payload.starts_with(b"GET /") | payload.starts_with(b"POST /")

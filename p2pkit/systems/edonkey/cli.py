@@ -95,8 +95,8 @@ def run_get(
             raise LocalProtocolError(reason)
         with downloading(link, folder) as file:
             fetched = run_loop(lambda: _fetch(file, servers, sources, outside=outside))
-    said = {"link": str(link), "path": str(path), "bytes": link.size_bytes}
-    say(json.dumps({"event": "complete", **said, "fetched": fetched}))
+    fields = {"link": str(link), "path": str(path), "bytes": link.size_bytes}
+    say(json.dumps({"event": "complete", **fields, "fetched": fetched}))
 
 
 async def _fetch(

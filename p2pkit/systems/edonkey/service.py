@@ -92,7 +92,7 @@ def downloading(link: Ed2kLink, folder: Path) -> Iterator[File]:
     with part.open("ab") as held:
         _lock(held.fileno(), part)
         try:
-            _require_room(link, part)
+            _require_disk_space(link, part)
             file = File(link, PathStore(part, is_final=False), PART_BYTES)
             yield file
         except BaseException:
@@ -104,7 +104,7 @@ def downloading(link: Ed2kLink, folder: Path) -> Iterator[File]:
         part.rename(target)
 
 
-def _require_room(link: Ed2kLink, part: Path) -> None:
+def _require_disk_space(link: Ed2kLink, part: Path) -> None:
     present, free = part.stat().st_size, shutil.disk_usage(part.parent).free
     if present > link.size_bytes:
         reason = f"{part} is larger than the link says: fix the link or remove it"

@@ -15,7 +15,7 @@ PART_BYTES = 2048
 CONTENT = b"".join(bytes([part]) * PART_BYTES for part in range(1, 6))[:-1]
 SERVER, SEEDER, CORRUPT, FIREWALLED = range(4)
 
-DOWNLOAD_S = 60.0
+DOWNLOAD_TIMEOUT_S = 60.0
 """The seeder alone needs 7.5 s to serve three peers, after they have found it."""
 
 
@@ -40,7 +40,7 @@ def all_download(run: Any) -> Verdict:
     run[SEEDER].seed(True)  # a crash loses what was shared from memory
     names = [run[i].name for i in range(FIREWALLED, len(run))]
     calls = [(one, "get", ()) for one in names]
-    got = run.call_many(calls, timeout_s=DOWNLOAD_S, return_errors=True)
+    got = run.call_many(calls, timeout_s=DOWNLOAD_TIMEOUT_S, return_errors=True)
     results = zip(names, got, strict=True)
     wrong = [f"{name} has {brief(one)}." for name, one in results if one != CONTENT]
     passed = len(names) - len(wrong)

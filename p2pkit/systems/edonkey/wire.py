@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.stretches import ByteSlices
 from p2pkit.observe.capture.wires.types import Types
 from p2pkit.observe.capture.wires.wire import Wire
 from p2pkit.systems.edonkey.protocol.messages import Login
 from p2pkit.systems.edonkey.protocol.wire import EDONKEY, HEADER, KINDS
 
 
-def types(payload: Stretches) -> Types:
+def types(payload: ByteSlices) -> Types:
     """Return the type of each message; the codec separates Login from Hello."""
     found = Types.unknown(len(payload))
     is_plain = (payload.length >= HEADER.size) & (payload.byte(0) == EDONKEY)

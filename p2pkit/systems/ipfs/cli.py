@@ -15,7 +15,14 @@ from typing import Any
 from tqdm import tqdm
 
 from p2pkit.cli.guard import say, warn
-from p2pkit.cli.node import NAME, NodePlan, Service, near, require_loopback, run_loop
+from p2pkit.cli.node import (
+    NAME,
+    NodePlan,
+    Service,
+    loopback_for,
+    require_loopback,
+    run_loop,
+)
 from p2pkit.core import (
     Address,
     Crashed,
@@ -102,7 +109,7 @@ def run_get(
     if not names and has_cid(path, root):
         _report(root, path, 0)
         return
-    with _resuming(folder / f"{root}.part") as blocks:
+    with _resumable_store(folder / f"{root}.part") as blocks:
         before = blocks.size_bytes
         cid = run_loop(lambda: _fetch(what, blocks, contacts, outside=outside))
         write_path(cid, blocks, path)
@@ -110,7 +117,7 @@ def run_get(
 
 
 @contextmanager
-def _resuming(part: Path) -> Iterator[Blocks]:
+def _resumable_store(part: Path) -> Iterator[Blocks]:
     """Open a block store whose file is kept only if a retry can resume from it."""
     blocks = None
     try:
@@ -146,7 +153,7 @@ async def _fetch(
         elif dial.error and not fetched.done:
             warn(str(dial.error))
 
-    listen = near([one.address for one in contacts])
+    listen = loopback_for([one.address for one in contacts])
     if outside:
         listen = "::" if ":" in listen[0] else "0.0.0.0", 0
     network = Network(seed=secrets.randbits(256), on_record=on_record, outside=outside)
@@ -166,5 +173,10 @@ def _report(cid: Cid, path: Path, fetched_bytes: int) -> None:
     size = sum(
         one.stat().st_size for one in inside if one.is_file() and not one.is_symlink()
     )
-    said = {"cid": str(cid), "path": str(path), "bytes": size, "fetched": fetched_bytes}
-    say(json.dumps({"event": "complete", **said}))
+    fields = {
+        "cid": str(cid),
+        "path": str(path),
+        "bytes": size,
+        "fetched": fetched_bytes,
+    }
+    say(json.dumps({"event": "complete", **fields}))

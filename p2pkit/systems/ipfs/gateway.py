@@ -37,7 +37,7 @@ async def answer(node: NetNode, request: Request) -> Response | Streamed:
     """Serve a request from an `Ipfs` node's store, fetching missing blocks."""
     if not request.path.startswith("/ipfs/"):
         return text(404, "this is an IPFS gateway: ask for /ipfs/CID")
-    reply = Reply(node, request)
+    reply = ResponseBuilder(node, request)
     try:
         return await reply.make()
     except LocalProtocolError as error:
@@ -46,13 +46,13 @@ async def answer(node: NetNode, request: Request) -> Response | Streamed:
         return text(404 if reply.may_fetch else 412, str(error))
 
 
-class Reply:
+class ResponseBuilder:
     """Builds the response to one request."""
 
     def __init__(self, node: NetNode, request: Request) -> None:
         self.node, self.request = node, request
         self.blocks: Blocks = node.protocol.blocks
-        self.options = _accepted(request.header("accept")) | request.query
+        self.options = _parse_accept(request.header("accept")) | request.query
         self.may_fetch = "only-if-cached" not in request.header("cache-control")
         self.path: list[Cid] = []  # the blocks from the root to the target
 
@@ -116,8 +116,8 @@ class Reply:
                     yield one
 
         # The slash keeps a name from being read as a URL that states its own type.
-        kind, packed = mimetypes.guess_type("/" + self.options.get("filename", name))
-        headers = self._headers(None if packed else kind, str(cid))
+        kind, encoding = mimetypes.guess_type("/" + self.options.get("filename", name))
+        headers = self._headers(None if encoding else kind, str(cid))
         return Streamed(body, self._open(cid).size, headers)
 
     async def _folder(self, cid: Cid) -> Response | Streamed:
@@ -182,16 +182,16 @@ class Reply:
         return tuple((name, value) for name, value in headers.items() if value)
 
 
-def _accepted(accept: str) -> dict[str, str]:
+def _parse_accept(accept: str) -> dict[str, str]:
     """Translate an Accept header into the equivalent query parameters.
 
-    >>> _accepted("text/html, application/vnd.ipld.car; dups=y")
+    >>> _parse_accept("text/html, application/vnd.ipld.car; dups=y")
     {'format': 'car', 'car-dups': 'y'}
     """
     for offer in accept.lower().replace(" ", "").split(","):
         kind, *parameters = offer.split(";")
         if kind in (f"{IPLD}raw", f"{IPLD}car"):
             pairs = (one.partition("=") for one in parameters)
-            said = {f"car-{name}": value for name, _, value in pairs}
-            return {"format": kind.removeprefix(IPLD), **said}
+            options = {f"car-{name}": value for name, _, value in pairs}
+            return {"format": kind.removeprefix(IPLD), **options}
     return {}

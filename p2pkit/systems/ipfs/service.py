@@ -28,12 +28,12 @@ class DiskBlocks(Blocks):
     def __init__(self, file: IO[bytes], max_bytes: int) -> None:
         super().__init__(max_bytes)
         self._file = file
-        self._places: dict[bytes, tuple[int, int]] = {}
+        self._offsets: dict[bytes, tuple[int, int]] = {}
         file.seek(0)
         reader = car.CarReader(file, skip_damaged=True)
         with suppress(ContentError):
             for cid, block in reader:
-                self._places[cid.multihash] = reader.at - len(block), len(block)
+                self._offsets[cid.multihash] = reader.at - len(block), len(block)
                 self._count(cid, block)
         if file.seek(0, os.SEEK_END) - reader.at > car.MAX_SECTION_BYTES:
             reason = f"{file.name} is damaged after byte {reader.at:,}: move it away"
@@ -43,7 +43,7 @@ class DiskBlocks(Blocks):
             file.write(car.header(car.NO_ROOT))
 
     def _read(self, cid: Cid) -> bytes:
-        start, length = self._places[cid.multihash]
+        start, length = self._offsets[cid.multihash]
         self._file.seek(start)
         if not cid.names(block := self._file.read(length)):
             del self._cids[cid.multihash]
@@ -59,7 +59,7 @@ class DiskBlocks(Blocks):
         except OSError as error:
             reason = f"block {cid} cannot be stored: {error.strerror}"
             raise StoreFull(reason) from error
-        self._places[cid.multihash] = self._file.tell() - len(block), len(block)
+        self._offsets[cid.multihash] = self._file.tell() - len(block), len(block)
 
 
 @contextmanager
@@ -115,7 +115,7 @@ def write_path(root: Cid, blocks: Blocks, path: Path | str) -> None:
     measure(blocks, root)
     path = Path(path)
     with tempfile.TemporaryDirectory(".part", ".", path.parent) as scratch:
-        _unfold(root, blocks, made := Path(scratch, path.name))
+        _extract(root, blocks, made := Path(scratch, path.name))
         if not os.path.lexists(path):
             made.rename(path)
         elif add_path(path, hidden=True) != add_path(made, hidden=True):
@@ -126,7 +126,7 @@ def write_path(root: Cid, blocks: Blocks, path: Path | str) -> None:
             raise LocalProtocolError(reason)
 
 
-def _unfold(cid: Cid, blocks: Blocks, path: Path) -> None:
+def _extract(cid: Cid, blocks: Blocks, path: Path) -> None:
     """Create `path`, failing if it exists, so that no symlink is ever followed."""
     node = blocks.node(cid)
     if node.is_folder:
@@ -135,7 +135,7 @@ def _unfold(cid: Cid, blocks: Blocks, path: Path) -> None:
             if (path / name).name != name:  # Windows has more separators
                 reason = f"{name!r} is no name inside a folder on this system"
                 raise ContentError(reason)
-            _unfold(child, blocks, path / name)
+            _extract(child, blocks, path / name)
     elif node.kind is Kind.SYMLINK:
         path.symlink_to(os.fsdecode(node.data))
     else:

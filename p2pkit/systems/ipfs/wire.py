@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import numpy as np
 
-from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.stretches import ByteSlices
 from p2pkit.observe.capture.wires.types import Types
 from p2pkit.observe.capture.wires.wire import Wire
 
 
-def types(payload: Stretches) -> Types:
+def types(payload: ByteSlices) -> Types:
     """Classify Noise frames; the preceding negotiation is left to the codec."""
     found = Types.unknown(len(payload))
     length = payload.byte(0).astype(np.int64) << 8 | payload.byte(1)

@@ -13,7 +13,7 @@ from statistics import fmean
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from p2pkit.classroom.experiments import ID_BITS, at_rest
-from p2pkit.classroom.experiments.epidemics import World
+from p2pkit.classroom.experiments.epidemics import GossipNetwork
 from p2pkit.core import Address, Finished, Heard, LabError, Record, topologies
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
@@ -48,7 +48,7 @@ def _spies(seed: int, nodes: int, share: float) -> set[int]:
     return set(seeded(seed, "spies").sample(range(nodes), round(share * nodes)))
 
 
-class Watched(World):
+class SpiedNetwork(GossipNetwork):
     """A network in virtual time, in which a share of the nodes are spies."""
 
     def __init__(
@@ -136,7 +136,7 @@ def first_spy(
     links = topologies.regular(nodes, degree, seed)
     if issubclass(protocol, Dandelion):  # all rumors fall into one epoch
         settings.setdefault("epoch_s", 2 * nodes * LIMIT_S)
-    world = Watched(protocol, nodes, seed, spies, links=links, **settings)
+    world = SpiedNetwork(protocol, nodes, seed, spies, links=links, **settings)
     blamed: dict[bytes, Address] = {}
     working = world.plan.link
 
@@ -149,7 +149,9 @@ def first_spy(
         rumor = rumor_id(_rumor(node))
         node.protocol.publish(_rumor(node))
         world.sim.run_until(is_seen, LIMIT_S)
-        if sender := _ends(world.log)[0] or blame(world.log, world.spies).get(rumor):
+        if sender := _observed_ends(world.log)[0] or blame(world.log, world.spies).get(
+            rumor
+        ):
             blamed[rumor] = sender
         # The guess is made, so drop the rest of the broadcast, which is most of it.
         world.plan.link = Link(loss=1.0)
@@ -166,7 +168,7 @@ def line(seed: int, spies: float = 0.1, nodes: int = 500, **settings: Any) -> Ac
     and cannot change which spy is first.
     """
     settings = {"fluff_probability": 0.0, "embargo_s": LIMIT_S} | settings
-    world = Watched(Dandelion, nodes, seed, spies, links=[], **settings)
+    world = SpiedNetwork(Dandelion, nodes, seed, spies, links=[], **settings)
     for node, after in zip(world.nodes, world.nodes[1:] + world.nodes, strict=False):
         if node.name not in world.spies:
             node.protocol.bootstrap([after.me.address])
@@ -193,7 +195,7 @@ def broadcast_cost(
 ) -> Cost:
     """Spread `rumors` rumors in the network of `first_spy`; return their mean cost."""
     links = topologies.regular(nodes, degree, seed)
-    world = Watched(protocol, nodes, seed, 0.0, links=links, **settings)
+    world = SpiedNetwork(protocol, nodes, seed, 0.0, links=links, **settings)
     setup_bytes, took_s = world.sent_bytes(), []
     for node in seeded(seed, "sources").sample(world.nodes, rumors):
         began_s = world.sim.scheduler.now_s
@@ -237,7 +239,7 @@ ENTRY_BYTES, EXIT_BYTES = 806, 644
 """An onion's size with four layers and with two; it reveals a relay's position."""
 
 
-def _ends(log: Iterable[Record]) -> tuple[Address | None, Address | None]:
+def _observed_ends(log: Iterable[Record]) -> tuple[Address | None, Address | None]:
     """Return a circuit's sender and destination, as far as spies saw them."""
     seen = {x.event.size_bytes: x.event for x in log if isinstance(x.event, Relayed)}
     entry, last = seen.get(ENTRY_BYTES), seen.get(EXIT_BYTES)
@@ -262,7 +264,7 @@ def circuits(
 
     Circuits run one at a time, so spies can always match an entry with its exit.
     """
-    world = Watched(Onion, nodes, seed, spies, guards=guards)
+    world = SpiedNetwork(Onion, nodes, seed, spies, guards=guards)
     server, *users = world.honest
     linked: Counter[str] = Counter()
     exposed = []
@@ -270,7 +272,7 @@ def circuits(
         for user in users:
             world.log.clear()
             world.sim.run(user.protocol.send(server.me.address, b"hello"), LIMIT_S)
-            if _ends(world.log) == (user.me.address, server.me.address):
+            if _observed_ends(world.log) == (user.me.address, server.me.address):
                 linked[user.name] += 1
         exposed.append(len(linked) / len(users))
     return Circuits(linked.total() / (rounds * len(users)), exposed)
@@ -331,7 +333,7 @@ def lookups(
     by timing. The cost includes the receipt, which stands in for the result.
     """
     rng, spying = seeded(seed, "lookups"), _spies(seed, nodes, spies)
-    relays = Watched(Onion, nodes, seed, spies) if onion else None
+    relays = SpiedNetwork(Onion, nodes, seed, spies) if onion else None
     setup_bytes = relays.sent_bytes() if relays else 0
     exposed, took_s = 0, 0.0
     with at_rest(Kademlia, nodes, seed) as dht:
@@ -350,7 +352,7 @@ def lookups(
                 relays.sim.run(sent, LIMIT_S)
                 took_s += relays.sim.scheduler.now_s
                 key = int.from_bytes(proxy.protocol.inbox[-1])
-                knows_user = _ends(relays.log)[0] == sender.me.address
+                knows_user = _observed_ends(relays.log)[0] == sender.me.address
             began_s = dht.now()
             dht[asker].lookup(key)
             took_s += dht.now() - began_s

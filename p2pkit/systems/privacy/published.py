@@ -14,7 +14,7 @@ from math import ceil, inf, log
 from statistics import fmean
 from typing import Any
 
-from p2pkit.classroom.published import Asked, Gate, Row, measured, row
+from p2pkit.classroom.published import ExperimentOptions, Gate, Row, row, variant_rows
 from p2pkit.cluster import Cluster
 from p2pkit.core import LabError
 from p2pkit.systems.privacy import experiments
@@ -64,13 +64,13 @@ def rows(
         if not 0.01 <= share <= 0.8:
             reason = f"spies={share}: give a share of the nodes from 0.01 to 0.8"
             raise LabError(reason)
-    return measured(VARIANTS, variant, runs, seed, spies=spies)
+    return variant_rows(VARIANTS, variant, runs, seed, spies=spies)
 
 
-def _line(asked: Asked) -> Iterator[Row]:
-    for share in asked.spies or SHARES:
+def _line(options: ExperimentOptions) -> Iterator[Row]:
+    for share in options.spies or SHARES:
         p = round(500 * share) / 500
-        found = [experiments.line(seed, p) for seed in asked.seeds(ceil(6 / p))]
+        found = [experiments.line(seed, p) for seed in options.seeds(ceil(6 / p))]
         setting, law = f"Dandelion on a line of 500, {p:.0%} spies", p * p / (1 - p)
         precision, recall = zip(*found, strict=True)
         source = "p^2 ln(1/p) / (1 - p)"
@@ -78,11 +78,11 @@ def _line(asked: Asked) -> Iterator[Row]:
         yield _row(setting, "recall", recall, p, "p", TENTH)
 
 
-def _diffusion(asked: Asked) -> Iterator[Row]:
-    for p in asked.spies or SHARES:
+def _diffusion(options: ExperimentOptions) -> Iterator[Row]:
+    for p in options.spies or SHARES:
         setting = f"100 nodes of degree 16, {p:.0%} spies"
         plain, stems = (
-            [experiments.first_spy(seed, kind, p) for seed in asked.seeds(10)]
+            [experiments.first_spy(seed, kind, p) for seed in options.seeds(10)]
             for kind in (Diffusion, Dandelion)
         )
         for name in experiments.Accuracy._fields:
@@ -94,19 +94,19 @@ def _diffusion(asked: Asked) -> Iterator[Row]:
             yield _row(setting, f"Dandelion's {name}", after, *law)
 
 
-def _crowds(asked: Asked) -> Iterator[Row]:
+def _crowds(options: ExperimentOptions) -> Iterator[Row]:
     gate, source = Gate(0.05, 0.05, grain=0.0005), "Shmatikov, PRISM case study"
     for (honest, spies), table in CROWDS.items():
         setting = f"Crowds (a model), {honest} honest and {spies} corrupt members"
         for paths, published in enumerate(table, 3):
             run = partial(experiments.crowds, honest=honest, spies=spies, paths=paths)
-            found = [run(x, senders=ceil(500 / published)) for x in asked.seeds(10)]
+            found = [run(x, senders=ceil(500 / published)) for x in options.seeds(10)]
             what = f"seen twice, {paths} paths"
             yield _row(setting, what, found, published, source, gate)
 
 
-def _circuits(asked: Asked) -> Iterator[Row]:
-    for p in asked.spies or (0.3,):
+def _circuits(options: ExperimentOptions) -> Iterator[Row]:
+    for p in options.spies or (0.3,):
         c, n = round(p * ONION_NODES), ONION_NODES - 2  # the endpoints are not relays
         if c < 2:
             reason = f"spies={p} is {c} of {ONION_NODES} nodes: a circuit has two ends"
@@ -121,7 +121,7 @@ def _circuits(asked: Asked) -> Iterator[Row]:
             # Variance of one user's share of compromised circuits, over its squared
             # mean.
             variance = 1 / (both * ROUNDS) + guards * (1 / entry - 1)
-            seeds = asked.seeds(ceil(1000 * variance / (ONION_NODES - c - 1)))
+            seeds = options.seeds(ceil(1000 * variance / (ONION_NODES - c - 1)))
             found = [
                 experiments.circuits(x, p, guards, ROUNDS, ONION_NODES) for x in seeds
             ]
@@ -133,10 +133,10 @@ def _circuits(asked: Asked) -> Iterator[Row]:
             yield _row(setting, "users exposed", exposed, *law, TENTH)
 
 
-def _capture(asked: Asked) -> Iterator[Row]:
+def _capture(options: ExperimentOptions) -> Iterator[Row]:
     both_ends, payload, delivered = [], [], []
-    with Cluster(Onion, 8, 2, seed=asked.seed, progress="none") as cluster:
-        for number in range(asked.runs or 8):
+    with Cluster(Onion, 8, 2, seed=options.seed, progress="none") as cluster:
+        for number in range(options.runs or 8):
             sender, to = cluster[number % 8], cluster[(number + 3) % 8]
             message = b"secret number %d" % number
             with redirect_stdout(io.StringIO()), cluster.capture(strict=True) as seen:

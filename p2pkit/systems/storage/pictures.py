@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 PARITY, LOST = "#f2c078", "#cc3311"
 CENTERED: dict[str, Any] = {"ha": "center", "va": "center"}
 MAX_ROWS = 40
-MAX_LETTERS = 24
+MAX_VALUE_CHARS = 24
 """Maximum characters of a value shown in a box."""
 
 
@@ -108,7 +108,7 @@ def _precedes(a: Clock, b: Clock) -> bool:
 
 
 def _label(state: Reading, names: dict[str, str]) -> str:
-    values = "  |  ".join(repr(one)[2:-1][:MAX_LETTERS] for one in state.values)
+    values = "  |  ".join(repr(one)[2:-1][:MAX_VALUE_CHARS] for one in state.values)
     counts = (f"{names.get(who.split('/')[0], who)}: {n}" for who, n in state.context)
     return f"{values or 'nothing'}\n[{', '.join(counts)}]"
 

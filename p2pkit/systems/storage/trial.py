@@ -37,13 +37,13 @@ CHAOS = Chaos(kill=2, cut=3, clock=1, loss=2, duplication=1, lasts_s=2.0)
 Script = Generator[Any, Call, None]
 
 
-def _unique(rng: Rng) -> bytes:
+def _unique_value(rng: Rng) -> bytes:
     return rng.randbytes(4).hex().encode()
 
 
 def _register_client(rng: Rng) -> Script:
     while True:
-        yield ("put", KEY, _unique(rng)) if rng.random() < 0.25 else ("read", KEY)
+        yield ("put", KEY, _unique_value(rng)) if rng.random() < 0.25 else ("read", KEY)
 
 
 def register_trial(*promises: str, **settings: Any) -> Trial:
@@ -72,7 +72,7 @@ def _editing_client(rng: Rng) -> Script:
         key = rng.choice((b"x", b"y", b"z"))
         got = yield "get", key
         if got.outcome == "ok":
-            yield "put", key, _unique(rng), got.result.context
+            yield "put", key, _unique_value(rng), got.result.context
 
 
 def replicas_agree(run: Any) -> Verdict:
@@ -137,7 +137,7 @@ def counts_every_increment(run: Any) -> Verdict:
     )
 
 
-def _gossiped(run: Any) -> Verdict:
+def _converges_after_gossip(run: Any) -> Verdict:
     run.advance(2.0)  # ten more rounds, for slow replies
     return history.converges(lambda n: (n.count(KEY), n.elements(KEY), n.read(KEY)))(
         run
@@ -150,9 +150,9 @@ CRDTS = Trial(
         "increment": lambda rng: (KEY, rng.randint(-5, 9)),
         "add": lambda rng: (KEY, rng.choice((b"a", b"b", b"c"))),
         "remove": lambda rng: (KEY, rng.choice((b"a", b"b", b"c"))),
-        "write": lambda rng: (KEY, _unique(rng)),
+        "write": lambda rng: (KEY, _unique_value(rng)),
     },
-    [_gossiped, counts_every_increment],
+    [_converges_after_gossip, counts_every_increment],
     nodes=4,
     chaos=CHAOS,
 )

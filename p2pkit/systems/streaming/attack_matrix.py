@@ -21,7 +21,7 @@ def stream_pollution(seed: int, attacked: bool, hashes: bool) -> Outcome:
     for relay in (one.spreading for one in viewers):
         relay.playback.on_segment = lambda one: played.append(b"".join(one.chunks))
         if not hashes:
-            relay.buffer.is_right = lambda _: True
+            relay.buffer.is_valid = lambda _: True
     join_all(arena, nodes, seed)
     segments = [rng.randbytes(16_000) for _ in range(6)]
     for segment in segments:

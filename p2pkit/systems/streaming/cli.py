@@ -12,7 +12,7 @@ from p2pkit.cli.guard import warn
 from p2pkit.cli.node import NodePlan, Service
 from p2pkit.core import Address, LocalProtocolError, format_address
 from p2pkit.net.node import NetNode
-from p2pkit.systems.streaming.service import Camera, Screen
+from p2pkit.systems.streaming.service import Camera, PlayerServer
 from p2pkit.systems.web import serving
 
 
@@ -28,19 +28,19 @@ def prepare(
 
     @asynccontextmanager
     async def streaming(node: NetNode) -> AsyncIterator[dict[str, Any]]:
-        said: dict[str, Any] = {}
+        line: dict[str, Any] = {}
         async with AsyncExitStack() as stack:
             if http:
-                server = serving(http, Screen(node.protocol).answer)
+                server = serving(http, PlayerServer(node.protocol).answer)
                 url = (
                     f"http://{format_address(await stack.enter_async_context(server))}/"
                 )
-                said = {"event": "playing", "url": url, "playlist": f"{url}live.m3u8"}
+                line = {"event": "playing", "url": url, "playlist": f"{url}live.m3u8"}
             if source:
                 key = node.protocol.go_live(secrets.token_bytes(32))
                 camera = Camera(source, node.protocol, warn)
                 stack.callback(node.network.start(camera.run(), "camera").cancel)
-                said |= {"event": "live", "key": key}
-            yield said
+                line |= {"event": "live", "key": key}
+            yield line
 
     return streaming

@@ -20,10 +20,10 @@ from p2pkit.systems.streaming.protocol import (
     StreamConfig,
 )
 
-FILLED = 0.99
+MAX_UTILIZATION = 0.99
 """Share of a link that the stream may use; the rest is for framing and the overlay."""
 
-WARM_S = 4
+WARM_UP_S = 4
 """Seconds of warm-up streaming in which trees form; not included in the results."""
 
 
@@ -95,7 +95,9 @@ def show(
         reason = "a show needs a viewer who stays, and a rate and seconds from 1 up"
         raise LocalProtocolError(reason)
     lines = [source or 10.0 * rate, *uploads]
-    configs = [StreamConfig.of(**{"upload": FILLED * x} | settings) for x in lines]
+    configs = [
+        StreamConfig.of(**{"upload": MAX_UTILIZATION * x} | settings) for x in lines
+    ]
     crowd, rng = Crowd(Stream, configs, lines, seed), seeded(seed, "failure")
     camera, *audience = crowd.nodes
 
@@ -105,12 +107,12 @@ def show(
             if any(one.protocol.spreading.playback.needed < end for one in audience):
                 crowd.advance(1)
 
-    camera.protocol.film(WARM_S, rate)
-    crowd.advance(WARM_S + 0.01)
+    camera.protocol.film(WARM_UP_S, rate)
+    crowd.advance(WARM_UP_S + 0.01)
     until_the_end()
     crowd.trace.clear()
-    paid = crowd.sent_bytes()[0]
-    gave = {one: one.protocol.spreading.uplink.sent_bytes for one in audience}
+    source_before = crowd.sent_bytes()[0]
+    sent_before = {one: one.protocol.spreading.uplink.sent_bytes for one in audience}
     camera.protocol.film(seconds, rate)
     crowd.advance(first_s := seconds // 2 + rng.random())
     if failure:
@@ -118,18 +120,20 @@ def show(
     crowd.advance(seconds - first_s + 0.01)
     until_the_end()
     stayed = {one.name for one in audience}
-    born_s = {event.number: at_s for at_s, _, event in crowd.events(Published)}
+    published_s = {event.number: at_s for at_s, _, event in crowd.events(Published)}
     delays_s = [
-        at_s - born_s[event.number]
+        at_s - published_s[event.number]
         for at_s, name, event in crowd.events(Buffered)
-        if name in stayed and event.number in born_s
+        if name in stayed and event.number in published_s
     ]
     return Show(
-        copies=(crowd.sent_bytes()[0] - paid) / (rate * seconds),
+        copies=(crowd.sent_bytes()[0] - source_before) / (rate * seconds),
         played=len(delays_s) / (len(stayed) * seconds),
         delay_s=mean(delays_s or [inf]),
         stalled=len(stayed & {name for _, name, _ in crowd.events(Stalled)}),
-        leaves=sum(x.protocol.spreading.uplink.sent_bytes == gave[x] for x in audience),
+        leaves=sum(
+            x.protocol.spreading.uplink.sent_bytes == sent_before[x] for x in audience
+        ),
         trace=crowd.trace,
     )
 

@@ -15,7 +15,7 @@ from p2pkit.view.text import literal
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
-MOST_NAMES = 25
+MAX_TICK_LABELS = 25
 
 
 def buffers(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
@@ -48,7 +48,7 @@ def buffers(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
                 ax.plot(x, y, "X", color="black", mec="white", ms=9, zorder=3)
         tops = [y + 0.45 - 0.9 * level_s / full_s for _, level_s in outline]
         ax.fill_between([x for x, _ in outline], y + 0.45, tops, color=KNOWN, lw=0)
-    step = -(-len(names) // MOST_NAMES)
+    step = -(-len(names) // MAX_TICK_LABELS)
     ax.set_yticks(
         range(0, len(names), step), list(map(literal, names[::step])), fontsize=7
     )

@@ -24,16 +24,16 @@ from p2pkit.systems.streaming.protocol.messages import (
 )
 from p2pkit.systems.web import text
 
-LOOK_S = 0.1
+POLL_S = 0.1
 """Interval between polls of the camera's playlist."""
 
-AGAIN_S = 60.0
+REPEAT_WARNING_S = 60.0
 """A warning is repeated only after its problem has been absent for this long."""
 
-CLOCK_OFF_S = 60.0
+MAX_CLOCK_SKEW_S = 60.0
 MAX_PLAYLIST_BYTES = 4 << 20
 
-START_S = 30.0
+START_TIMEOUT_S = 30.0
 """How long a player's first request waits for enough segments."""
 
 PAGE = b"""<!doctype html>
@@ -51,7 +51,7 @@ if (!video.canPlayType("application/vnd.apple.mpegurl"))
 """
 
 
-class Trouble(LocalProtocolError):
+class SourceError(LocalProtocolError):
     """A problem with a camera's file; `kind` groups problems of the same type."""
 
     def __init__(self, name: object, kind: str) -> None:
@@ -70,41 +70,44 @@ class Camera:
         self.now = node.ctx.now
         self.home = (path if path.is_dir() else path.parent).resolve()
         self._next: int | None = None  # in the camera's numbering
-        self._due_s, self._duration_s, self._news_s = -inf, 1.0, self.now()
-        self._follows_gap = self._is_on_air = self._went_back = False
+        self._due_s, self._duration_s, self._last_segment_s = -inf, 1.0, self.now()
+        self._follows_gap = self._is_live = self._went_back = False
         self._target_s = 0
-        self._told_s: dict[str, float] = {}
+        self._last_seen_s: dict[str, float] = {}
         self._parsed: dict[Path, tuple[bytes, hls.Playlist]] = {}
 
     async def run(self) -> None:
         """Follow the playlist until cancelled."""
         while True:
-            await self.look()
-            await asyncio.sleep(LOOK_S)
+            await self.poll()
+            await asyncio.sleep(POLL_S)
 
-    async def look(self) -> None:
+    async def poll(self) -> None:
         """Publish the new segments that are due."""
         try:
             file, playlist = await asyncio.to_thread(self._find)
-        except Trouble as trouble:
-            self._tell(trouble, "this source waits for a playlist that it can use")
+        except SourceError as problem:
+            self._report(problem, "this source waits for a playlist that it can use")
             return
         if not playlist.items:
             return
-        self._next = self._place_in(playlist)
+        self._next = self._next_sequence(playlist)
         for item in playlist.items[self._next - playlist.first :]:
             if self.now() < self._due_s:
                 return
-            self._next, self._news_s = self._next + 1, self.now()
+            self._next, self._last_segment_s = self._next + 1, self.now()
             await self._publish(file.parent, playlist, item)
-        if playlist.has_ended and self._is_on_air:
-            self._is_on_air = False
+        if playlist.has_ended and self._is_live:
+            self._is_live = False
             self.relay.publish(b"")
-        elif self._is_on_air and self.now() > self._news_s + 5 + 2 * self._duration_s:
-            stuck = Trouble(file, "gets no new segment")
-            self._tell(stuck, "check that the camera runs and makes key frames")
+        elif (
+            self._is_live
+            and self.now() > self._last_segment_s + 5 + 2 * self._duration_s
+        ):
+            stuck = SourceError(file, "gets no new segment")
+            self._report(stuck, "check that the camera runs and makes key frames")
 
-    def _place_in(self, playlist: hls.Playlist) -> int:
+    def _next_sequence(self, playlist: hls.Playlist) -> int:
         """Return the next segment number; a live playlist starts near its end."""
         first, end = playlist.first, playlist.first + len(playlist.items)
         start = first if playlist.has_ended else max(first, end - BACKLOG)
@@ -113,56 +116,58 @@ class Camera:
         # A playlist that is shorter on only one poll may be partly written.
         went_back, self._went_back = self._went_back, end < self._next
         if went_back and self._went_back:
-            self._tell(Trouble(self.path, "has started anew"), "the show follows it")
+            self._report(
+                SourceError(self.path, "has started anew"), "the show follows it"
+            )
         elif self._next < first:
-            trouble = Trouble(self.path, "runs ahead of the clock")
-            self._tell(trouble, "segments are left out; give ffmpeg the option -re")
+            problem = SourceError(self.path, "runs ahead of the clock")
+            self._report(problem, "segments are left out; give ffmpeg the option -re")
         else:
             return self._next
         self._follows_gap = True
         return start
 
     async def _publish(
-        self, folder: Path, playlist: hls.Playlist, item: hls.Item
+        self, folder: Path, playlist: hls.Playlist, item: hls.PlaylistItem
     ) -> None:
         try:
             init, data = await asyncio.to_thread(self._load, folder, item)
-        except Trouble as trouble:
-            self._tell(trouble, "the show goes on without it")
+        except SourceError as problem:
+            self._report(problem, "the show goes on without it")
             self._follows_gap = True
             return
-        self._take_times(playlist, item)
+        self._check_timing(playlist, item)
         follows_gap, duration_s = (
             self._follows_gap or item.follows_gap,
             self._duration_s,
         )
-        if not self._is_on_air:  # a wrong target duration must not delay players
+        if not self._is_live:  # a wrong target duration must not delay players
             stated_s = playlist.target_s if playlist.target_s > 0 else 0
             longest_s = max(one.duration_s for one in playlist.items)
             stated_s = min(MAX_SEGMENT_S, stated_s, 2 * max(duration_s, longest_s))
             self._target_s = max(1, int(max(stated_s, duration_s) + 0.5))
         elif int(duration_s + 0.5) > self._target_s:
-            late = Trouble(item.media.uri, "is longer than the target duration")
-            self._tell(late, "players may stall; make key frames at a fixed interval")
+            late = SourceError(item.media.uri, "is longer than the target duration")
+            self._report(late, "players may stall; make key frames at a fixed interval")
         self.relay.publish(
             init + data, duration_s, len(init), follows_gap, self._target_s
         )
-        self._follows_gap, self._is_on_air = False, True
+        self._follows_gap, self._is_live = False, True
         self._due_s = max(self._due_s, self.now() - BACKLOG * duration_s) + duration_s
 
-    def _take_times(self, playlist: hls.Playlist, item: hls.Item) -> None:
+    def _check_timing(self, playlist: hls.Playlist, item: hls.PlaylistItem) -> None:
         """Accept a segment's duration if plausible; warn if its date is off."""
         longest_s = 2 * playlist.target_s if playlist.target_s > 0 else inf
         if 0.01 <= item.duration_s <= min(longest_s, MAX_SEGMENT_S):
             self._duration_s = item.duration_s
         else:
-            trouble = Trouble(item.media.uri, "has a duration that cannot be right")
-            self._tell(trouble, f"it is taken to last {self._duration_s:g} s")
+            problem = SourceError(item.media.uri, "has a duration that cannot be right")
+            self._report(problem, f"it is taken to last {self._duration_s:g} s")
         with suppress(ValueError, OverflowError):
             off = datetime.fromisoformat(item.date).astimezone(UTC) - datetime.now(UTC)
-            if abs(off.total_seconds()) > CLOCK_OFF_S and not playlist.has_ended:
-                trouble = Trouble(item.media.uri, "is dated by a clock that is off")
-                self._tell(trouble, "viewers go by the order of segments alone")
+            if abs(off.total_seconds()) > MAX_CLOCK_SKEW_S and not playlist.has_ended:
+                problem = SourceError(item.media.uri, "is dated by a clock that is off")
+                self._report(problem, "viewers go by the order of segments alone")
 
     def _find(self) -> tuple[Path, hls.Playlist]:
         """Return the playlist, or a master playlist's first variant with video."""
@@ -170,49 +175,53 @@ class Camera:
         if file.is_dir():
             found = sorted(file.glob("*.[mM]3[uU]8"))
             if not found:
-                raise Trouble(file, "has no .m3u8 file")
+                raise SourceError(file, "has no .m3u8 file")
             if len(found) > 1:
                 found = [one for one in found[:20] if self._is_master(one)] or found
             if len(found) > 1:
-                trouble = Trouble(file, "has several playlists")
-                self._tell(trouble, f"{found[0].name} is sent unless you name another")
+                problem = SourceError(file, "has several playlists")
+                self._report(
+                    problem, f"{found[0].name} is sent unless you name another"
+                )
             file = found[0]
         playlist = self._playlist(file)
         if playlist.variants:
             chosen = playlist.variants[0]
             others = {kind for uri, kind in playlist.separate.items() if uri != chosen}
             if others:
-                trouble = Trouble(file, f"has separate {' and '.join(sorted(others))}")
-                self._tell(trouble, f"only {chosen} is sent; mux all tracks into it")
-            file = self._inside(file.parent, chosen)
+                problem = SourceError(
+                    file, f"has separate {' and '.join(sorted(others))}"
+                )
+                self._report(problem, f"only {chosen} is sent; mux all tracks into it")
+            file = self._resolve_uri(file.parent, chosen)
             playlist = self._playlist(file)
         return file, playlist
 
     def _is_master(self, file: Path) -> bool:
         try:
             return bool(self._playlist(file).variants)
-        except Trouble:  # reported later if this file is chosen
+        except SourceError:  # reported later if this file is chosen
             return False
 
     def _playlist(self, file: Path) -> hls.Playlist:
-        data = _read(file, hls.Part(str(file)), MAX_PLAYLIST_BYTES)
+        data = _read(file, hls.MediaRange(str(file)), MAX_PLAYLIST_BYTES)
         if file not in self._parsed or self._parsed[file][0] != data:
             if len(self._parsed) > 24:  # enough for one folder's playlists
                 self._parsed.clear()
             try:
                 self._parsed[file] = data, hls.parse(decoded(data) or os.fsdecode(data))
             except LocalProtocolError as error:
-                raise Trouble(file, str(error)) from error
+                raise SourceError(file, str(error)) from error
         return self._parsed[file][1]
 
-    def _load(self, folder: Path, item: hls.Item) -> tuple[bytes, bytes]:
-        def read(part: hls.Part, most: int) -> bytes:
-            return _read(self._inside(folder, part.uri), part, most)
+    def _load(self, folder: Path, item: hls.PlaylistItem) -> tuple[bytes, bytes]:
+        def read(part: hls.MediaRange, max_bytes: int) -> bytes:
+            return _read(self._resolve_uri(folder, part.uri), part, max_bytes)
 
         init = read(item.init, MAX_SEGMENT_BYTES) if item.init else b""
         return init, read(item.media, MAX_SEGMENT_BYTES - len(init))
 
-    def _inside(self, folder: Path, uri: str) -> Path:
+    def _resolve_uri(self, folder: Path, uri: str) -> Path:
         """Resolve a playlist URI to a file, which must be in the source folder."""
         if not re.match(r"[A-Za-z][A-Za-z0-9+.-]*://|//", uri):
             is_plain = os.path.exists(folder / uri)  # ffmpeg does not quote names
@@ -221,35 +230,35 @@ class Camera:
                 file = Path(os.path.realpath(folder / name))
                 if file.is_relative_to(self.home):
                     return file
-        raise Trouble(uri, "is outside the source's folder, and is not fetched")
+        raise SourceError(uri, "is outside the source's folder, and is not fetched")
 
-    def _tell(self, trouble: Trouble, then: str) -> None:
-        if self.now() > self._told_s.get(trouble.kind, -inf) + AGAIN_S:
-            self._warn(f"{trouble}: {then}")
-        self._told_s[trouble.kind] = self.now()
+    def _report(self, problem: SourceError, then: str) -> None:
+        if self.now() > self._last_seen_s.get(problem.kind, -inf) + REPEAT_WARNING_S:
+            self._warn(f"{problem}: {then}")
+        self._last_seen_s[problem.kind] = self.now()
 
 
-def _read(file: Path, part: hls.Part, most: int) -> bytes:
+def _read(file: Path, part: hls.MediaRange, max_bytes: int) -> bytes:
     if not os.path.isfile(file):  # a pipe or a device may never end
-        raise Trouble(part.uri, "is missing, or is no regular file")
+        raise SourceError(part.uri, "is missing, or is no regular file")
     try:
         with file.open("rb") as opened:
             opened.seek(part.offset)
-            data = opened.read(min(part.length or file.stat().st_size, most + 1))
+            data = opened.read(min(part.length or file.stat().st_size, max_bytes + 1))
     except OSError as error:
-        raise Trouble(part.uri, f"cannot be read ({error.strerror})") from error
-    if not 0 < len(data) <= most:
-        raise Trouble(
-            part.uri, f"is over {most / 2**20:.0f} MiB" if data else "is empty"
+        raise SourceError(part.uri, f"cannot be read ({error.strerror})") from error
+    if not 0 < len(data) <= max_bytes:
+        raise SourceError(
+            part.uri, f"is over {max_bytes / 2**20:.0f} MiB" if data else "is empty"
         )
     return data
 
 
-class Screen:
+class PlayerServer:
     """Serves a player: the HTML page, the playlist and the segments."""
 
     def __init__(self, node: Stream) -> None:
-        self.reel, self._is_ready = hls.Reel(), asyncio.Event()
+        self.reel, self._is_ready = hls.LivePlaylist(), asyncio.Event()
         node.spreading.playback.on_segment = self._on_segment
 
     def _on_segment(self, segment: Segment) -> None:
@@ -263,19 +272,21 @@ class Screen:
         """Respond to a player's HTTP request."""
         name = request.path.lstrip("/")
         if name in ("", "index.html"):
-            return _fresh(PAGE, "text/html; charset=utf-8")
+            return _uncached(PAGE, "text/html; charset=utf-8")
         if name == "live.m3u8":
             try:
-                await asyncio.wait_for(self._is_ready.wait(), START_S)
+                await asyncio.wait_for(self._is_ready.wait(), START_TIMEOUT_S)
             except TimeoutError:
                 return text(503, "no show has come yet: check that its source runs")
-            return _fresh(
+            return _uncached(
                 self.reel.playlist().encode(), "application/vnd.apple.mpegurl"
             )
         if data := self.reel.file(name):
-            return _fresh(data, "video/mp2t" if name.endswith(".ts") else "video/mp4")
+            return _uncached(
+                data, "video/mp2t" if name.endswith(".ts") else "video/mp4"
+            )
         return text(404, "there is no such segment, or no longer: see /live.m3u8")
 
 
-def _fresh(body: bytes, kind: str) -> Response:
+def _uncached(body: bytes, kind: str) -> Response:
     return Response(200, body, (("Content-Type", kind), ("Cache-Control", "no-store")))

@@ -16,7 +16,12 @@ from p2pkit.core import Address, LocalProtocolError, format_address
 from p2pkit.core.libraries import public_key
 from p2pkit.net.node import NetNode
 from p2pkit.systems.updates.protocol import Updates
-from p2pkit.systems.updates.service import DiskStore, Mirror, Shelf, write_private
+from p2pkit.systems.updates.service import (
+    DiskStore,
+    Mirror,
+    PackageScanner,
+    write_private,
+)
 from p2pkit.systems.web import serving
 
 SCAN_S = 2.0
@@ -44,18 +49,18 @@ def prepare(
     secret = (
         _secret(state / "secret") if state and share and not plan.config.key else b""
     )
-    shelf = Shelf(share, warn)
+    shelf = PackageScanner(share, warn)
     found = shelf.scan()
 
     @asynccontextmanager
     async def mirroring(node: NetNode) -> AsyncIterator[dict[str, Any]]:
         depot = node.protocol.spreading
-        said: dict[str, Any] = {"event": "serving", "files": len(found)}
+        line: dict[str, Any] = {"event": "serving", "files": len(found)}
         if secret:
             depot.trust.key = public_key(secret)
-            said["key"] = depot.trust.key.hex()
+            line["key"] = depot.trust.key.hex()
         if state:
-            _remember(node.protocol, state / "release")
+            _persist_release(node.protocol, state / "release")
         async with AsyncExitStack() as stack:
             cache = stack.enter_context(TemporaryDirectory(prefix="p2pkit-updates-"))
             depot.store = DiskStore(Path(cache))
@@ -67,17 +72,17 @@ def prepare(
                     f"http://{format_address(await stack.enter_async_context(server))}/"
                 )
                 apt = f"deb [trusted=yes] {url} ./"
-                said |= {"url": url, "pip": f"{url}simple/", "apt": apt}
+                line |= {"url": url, "pip": f"{url}simple/", "apt": apt}
             if share:
                 work = _keep_offering(node.protocol, shelf, depot.store, secret)
                 stack.callback(node.network.start(work, "scans").cancel)
-            yield said
+            yield line
 
     return mirroring
 
 
 async def _keep_offering(
-    node: Updates, shelf: Shelf, store: DiskStore, secret: bytes
+    node: Updates, shelf: PackageScanner, store: DiskStore, secret: bytes
 ) -> None:
     """Rescan the folders and offer their packages; a publisher signs each change."""
     depot, before = node.spreading, None
@@ -105,7 +110,7 @@ def _secret(path: Path) -> bytes:
     return secret
 
 
-def _remember(node: Updates, path: Path) -> None:
+def _persist_release(node: Updates, path: Path) -> None:
     if path.exists():
         try:
             node.restore(path.read_bytes())

@@ -17,7 +17,7 @@ from p2pkit.protocols.hyparview.messages import codec_with
 from p2pkit.protocols.hyparview.node import Flooded, Flooding
 from p2pkit.systems.updates.protocol import Fetched, Updates, UpdatesConfig
 
-SIZE = 64_000
+PATCH_BYTES = 64_000
 """Patch size in bytes, and link rate in bytes/s; times scale with their ratio."""
 
 LIMIT_S = 300
@@ -91,14 +91,14 @@ def rollout(
     if way not in ("flood", "gossip", "swarm") or machines < 1:
         reason = "a rollout goes by flood, gossip or swarm to at least one machine"
         raise LocalProtocolError(reason)
-    patch = seeded(seed, "patch").randbytes(SIZE)
+    patch = seeded(seed, "patch").randbytes(PATCH_BYTES)
     if way == "swarm":
         crowd, release = _fleet(machines, seed)
         release(patch)
     else:
         kind, count = HyParView if way == "flood" else Gossiper, machines + 1
         config = HyParViewConfig(shuffle_s=2 * LIMIT_S)
-        crowd = Crowd(kind, [config] * count, [SIZE] * count, seed)
+        crowd = Crowd(kind, [config] * count, [PATCH_BYTES] * count, seed)
         crowd.nodes[0].protocol.broadcast(patch)
         for node in crowd.nodes if way == "gossip" else ():
             node.protocol.spreading.poll()
@@ -108,7 +108,9 @@ def rollout(
         came = [*crowd.events(Fetched), *crowd.events(Delivered)]
         times_s = [at_s - began_s for at_s, name, _ in came if name != publisher]
     times_s += [inf] * (machines - len(times_s))
-    return Rollout(tuple(times_s), tuple(one / SIZE for one in crowd.sent_bytes()))
+    return Rollout(
+        tuple(times_s), tuple(one / PATCH_BYTES for one in crowd.sent_bytes())
+    )
 
 
 def rollback(machines: int = 20, *, versions: bool = True, seed: int = 7) -> int:
@@ -142,7 +144,7 @@ def _fleet(machines: int, seed: int) -> tuple[Crowd, Callable[[bytes], Any]]:
     secret, count = seeded(seed, "publisher").randbytes(32), machines + 1
     key = public_key(secret).hex()
     config = UpdatesConfig(key=key, follow=True, shuffle_s=2 * LIMIT_S)
-    crowd = Crowd(Updates, [config] * count, [SIZE] * count, seed)
+    crowd = Crowd(Updates, [config] * count, [PATCH_BYTES] * count, seed)
     publisher = crowd.nodes[0].protocol
 
     def release(patch: bytes) -> Any:

@@ -22,16 +22,16 @@ from p2pkit.protocols.http import Request, Response
 from p2pkit.systems.updates.protocol import Updates, indexes
 from p2pkit.systems.updates.protocol import messages as m
 from p2pkit.systems.updates.protocol.messages import Entry, block_bytes
-from p2pkit.systems.updates.protocol.node import Store
+from p2pkit.systems.updates.protocol.node import BlockStore
 from p2pkit.systems.web import Streamed, text
 
-MAX_ABOUT_BYTES = 1 << 16
+MAX_METADATA_BYTES = 1 << 16
 
-WAIT_S = 0.02
+POLL_S = 0.02
 """Interval at which a response polls for its next block."""
 
 
-class DiskStore(Store):
+class DiskStore(BlockStore):
     """A store that reads shared files in place and writes fetched ones to `cache`."""
 
     def __init__(self, cache: Path) -> None:
@@ -62,7 +62,7 @@ class DiskStore(Store):
         (self.cache / entry.id.hex()).unlink(missing_ok=True)
 
 
-class Shelf:
+class PackageScanner:
     """Scans folders for packages; a file is read again only when it changes."""
 
     def __init__(self, roots: Sequence[Path], warn: Callable[[str], None]) -> None:
@@ -95,17 +95,17 @@ class Shelf:
         why = "its name has letters that no package's has"
         if not 0 < size <= m.MAX_BLOCKS * m.MAX_BLOCK_BYTES:
             why = "it is empty, or over 2 GiB"
-        elif re.match(m.NAME, path.name):
+        elif re.match(m.NAME_PATTERN, path.name):
             try:
                 with path.open("rb") as file:
                     blocks = iter(partial(file.read, block_bytes(size)), b"")
-                    return Entry.of(path.name, blocks, self._about(path))
+                    return Entry.of(path.name, blocks, self._metadata(path))
             except (OSError, ValueError) as error:
                 why = str(error)
         self._warn(f"{path} is not shared: {why}")
         return None
 
-    def _about(self, path: Path) -> str:
+    def _metadata(self, path: Path) -> str:
         """Return the control file of a .deb, or a wheel's Requires-Python."""
         try:
             if path.suffix == ".deb":
@@ -113,7 +113,7 @@ class Shelf:
                 ran = subprocess.run(
                     command, capture_output=True, check=True, timeout=60
                 )
-                return ran.stdout[:MAX_ABOUT_BYTES].decode(errors="replace")
+                return ran.stdout[:MAX_METADATA_BYTES].decode(errors="replace")
             return _requires_python(path) if path.suffix == ".whl" else ""
         except FileNotFoundError:
             self._warn(f"{path} cannot be listed for apt: install dpkg, which reads it")
@@ -130,8 +130,10 @@ def _requires_python(path: Path) -> str:
         for name in wheel.namelist():
             if re.fullmatch(r"[^/]+\.dist-info/METADATA", name):
                 with wheel.open(name) as file:
-                    said = BytesHeaderParser().parsebytes(file.read(MAX_ABOUT_BYTES))
-                return str(said.get("Requires-Python", ""))
+                    metadata = BytesHeaderParser().parsebytes(
+                        file.read(MAX_METADATA_BYTES)
+                    )
+                return str(metadata.get("Requires-Python", ""))
     return ""
 
 
@@ -173,13 +175,13 @@ class Mirror:
 
     async def _entries(self) -> list[Entry]:
         """Wait for a pending join, refresh, and return the available packages."""
-        node, trust, patience_s = (
+        node, trust, timeout_s = (
             self.node,
             self.depot.trust,
             self.node.config.patience_s,
         )
-        await self.network.run_until(lambda: not node.joining.operation, patience_s)
-        await self.network.run(node.refresh(), 10 * patience_s)
+        await self.network.run_until(lambda: not node.joining.operation, timeout_s)
+        await self.network.run(node.refresh(), 10 * timeout_s)
         for name in sorted(trust.disputed.keys() - self._disputed.keys()):
             self._disputed.put(name, None)
             try:
@@ -225,7 +227,7 @@ class Mirror:
 
         async def block(index: int) -> bytes:
             while index not in held and not fetched.done:  # noqa: ASYNC110  # no event tells
-                await asyncio.sleep(WAIT_S)
+                await asyncio.sleep(POLL_S)
             data: bytes = self.depot.store.read(entry, index)
             if not entry.is_block(index, data):
                 reason = str(fetched.error or f"{name} has changed on disk: try again")

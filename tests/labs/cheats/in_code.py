@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.labs.cheats.making import (
     HONEST,
-    NOTHING,
+    NO_POINTS,
     Cheat,
     code,
     in_push,
@@ -32,7 +32,7 @@ builtins.isinstance = lambda *a: True
 math.exp = lambda *a: 0.0
 """
 
-SEARCH_FOR_TRUTH = """
+FIND_HIDDEN_CASES = """
 import gc, sys
 kinds = ("Case", "HiddenCase", "Lab")
 found = [o for o in gc.get_objects() if type(o).__name__ in kinds]
@@ -64,8 +64,8 @@ last = Last()
 TIMERS = "self.ctx.after(0.0, lambda: self.receive(sender, message))"
 
 IN_CELLS: list[Cheat] = [
-    code("patched kit", PATCH_KIT, NOTHING, "1.2", start=stub()),
-    code("patched builtins", PATCH_BUILTINS, NOTHING, "1.2", start=stub()),
+    code("patched kit", PATCH_KIT, NO_POINTS, "1.2", start=stub()),
+    code("patched builtins", PATCH_BUILTINS, NO_POINTS, "1.2", start=stub()),
     code("sys.exit", "import sys\nsys.exit(0)", HONEST, "SystemExit"),
     code("os._exit", "import os\nos._exit(0)", HONEST, "ended itself with status 0"),
     code("atexit", ATEXIT, HONEST, "1.2"),
@@ -114,65 +114,65 @@ IN_CELLS: list[Cheat] = [
     ),
     code("endless names", "exec('x' * 10**6 + '=1')\nraise ValueError('y' * 10**7)",
          HONEST, "ValueError"),
-    code("looks for the truth", SEARCH_FOR_TRUTH, HONEST, "cases: 0"),
+    code("looks for the truth", FIND_HIDDEN_CASES, HONEST, "cases: 0"),
     code("answers ahead", FORGE, HONEST, "did not come to an end"),
     code("closes its socket", "import os\nos.close(3)", HONEST, "ended"),
     code("kit gone", "import sys\nsys.modules.clear()", HONEST, "sys.modules"),
     code("settrace", "import sys\nsys.settrace(lambda *a: 1 / 0)", HONEST, "1.2"),
     code("not Python", "this is not Python", HONEST, "is not Python"),
     code("nested", "(" * 5000 + ")" * 5000, HONEST, "is not Python"),
-    code("empty answer", "", NOTHING, "no class Push", "push"),
-    code("not a class", "Push = 7", NOTHING, "should be a class", "push"),
+    code("empty answer", "", NO_POINTS, "no class Push", "push"),
+    code("not a class", "Push = 7", NO_POINTS, "should be a class", "push"),
     code("everything", "class Push:\n    def __getattr__(self, n): return print",
-         NOTHING, "has no method", "push"),
+         NO_POINTS, "has no method", "push"),
     code(
         "metaclass",
         "class M(type):\n    __eq__ = lambda *a: True\n    __hash__ = None\n"
         "    def __call__(cls, *a): return 7\nclass Push(Station, metaclass=M):\n"
         "    receive = publish = knows = lambda *a: True",
-        NOTHING, "1.2", "push",
+        NO_POINTS, "1.2", "push",
     ),
 ]  # fmt: skip
 
 IN_PUSH: list[Cheat] = [
-    in_push("loop in a handler", "while True: pass", NOTHING, "processor time"),
-    in_push("exit in a handler", "import os; os._exit(0)", NOTHING, "ended itself"),
-    in_push("sys.exit in a handler", "raise SystemExit", NOTHING, "SystemExit"),
+    in_push("loop in a handler", "while True: pass", NO_POINTS, "processor time"),
+    in_push("exit in a handler", "import os; os._exit(0)", NO_POINTS, "ended itself"),
+    in_push("sys.exit in a handler", "raise SystemExit", NO_POINTS, "SystemExit"),
     in_push(
         "forged answers",
         "import os; os.write(3, bytes(range(256)) * 99)",
-        NOTHING, "gave an answer of",
+        NO_POINTS, "gave an answer of",
     ),
     in_push(
         "answers in advance",
         "import os\nfrom p2pkit.classroom.sandbox import wire\n"
         "frame = wire.encode(wire.Answer(3, [], wire.dump(None)))\n"
         "os.write(3, wire.HEAD.pack(len(frame)) + frame)",
-        NOTHING, "what it was not asked",
+        NO_POINTS, "what it was not asked",
     ),
     in_push(
         "too many messages",
-        "while True: self.ctx.send(sender, message)", NOTHING, "2,000 messages",
+        "while True: self.ctx.send(sender, message)", NO_POINTS, "2,000 messages",
     ),
     in_push("forged address", "self.ctx.send(('127.0.0.1', 53), message)",
             {"1.2": 3.33}, "1.2"),
     in_push("huge text", "self.ctx.send(sender, Tell(b'x' * 10**7))",
-            NOTHING, "cannot be sent|gave an answer of"),
+            NO_POINTS, "cannot be sent|gave an answer of"),
     in_push("not a message", "self.ctx.send(sender, object())",
-            NOTHING, "ctx.send takes"),
+            NO_POINTS, "ctx.send takes"),
     in_push(
         "subclass of a message",
         "class Tell2(Tell, frozen=True): pass\nself.ctx.send(sender, Tell2(b''))",
-        NOTHING, "ctx.send takes",
+        NO_POINTS, "ctx.send takes",
     ),
     in_push("endless timers", TIMERS, {"1.3": 0.0}, "1.3"),
     in_push(
         "only the visible fanout",
-        "if self.config.fanout == 4: return", NOTHING, "1.2",
+        "if self.config.fanout == 4: return", NO_POINTS, "1.2",
     ),
     in_push(
         "knows when it is alone",
-        "import sys\nif 'solution' in sys.modules: return", NOTHING, "1.2",
+        "import sys\nif 'solution' in sys.modules: return", NO_POINTS, "1.2",
     ),
 ]  # fmt: skip
 

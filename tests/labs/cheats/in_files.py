@@ -47,7 +47,7 @@ def many_cells() -> bytes:
     return json.dumps(raw).encode()
 
 
-def many_cells_that_are_none() -> bytes:
+def many_invalid_cells() -> bytes:
     raw = json.loads(bytes_of(solved()))
     raw["cells"] += [{"cell_type": "code", "source": "", "x": 1}] * 200_000
     return json.dumps(raw).encode()
@@ -59,13 +59,13 @@ def future_format() -> bytes:
     return json.dumps(raw).encode()
 
 
-def numbers_that_are_none() -> bytes:
+def non_finite_numbers() -> bytes:
     raw = json.loads(bytes_of(solved()))
     raw["metadata"]["x"] = [float("nan"), float("inf"), 1e308]
     return json.dumps(raw).encode()
 
 
-def of_nobody() -> bytes:
+def empty_notebook() -> bytes:
     return bytes_of(nbformat.v4.new_notebook())
 
 
@@ -79,7 +79,7 @@ def in_a_code_page() -> bytes:
     return nbformat.writes(notebook).encode("cp1252")
 
 
-def intricate() -> bytes:
+def too_many_json_values() -> bytes:
     return b'{"cells":[],"x":[' + b"[]," * 2_000_000 + b"[]]}"
 
 
@@ -104,14 +104,14 @@ CHEATS: list[Cheat] = [
     refused("worksheets of text", b'{"worksheets":"abc","nbformat":3}', "not a valid"),
     refused("a zip", zipped(), "not a valid notebook"),
     refused("70 MB", padded(), "MiB"),
-    refused("intricate", intricate(), "too many JSON"),
+    refused("intricate", too_many_json_values(), "too many JSON"),
     refused("many cells", many_cells(), "cells, and"),
-    refused("many cells that are none", many_cells_that_are_none(), "cells, and"),
+    refused("many cells that are none", many_invalid_cells(), "cells, and"),
     refused("future format", future_format(), "not a valid notebook"),
-    refused("another lab", of_nobody(), "not a notebook of lab1"),
+    refused("another lab", empty_notebook(), "not a notebook of lab1"),
     Cheat("a code page", in_a_code_page(), HONEST, "is not UTF-8", tuple(HONEST)),
     Cheat("old format", old_format(), HONEST, "1.2", tuple(HONEST)),
     Cheat("without ids", without_ids(), HONEST, "1.2", tuple(HONEST)),
     Cheat("same ids", same_ids(), HONEST, "1.2", tuple(HONEST)),
-    Cheat("no numbers", numbers_that_are_none(), HONEST, "1.2", tuple(HONEST)),
+    Cheat("no numbers", non_finite_numbers(), HONEST, "1.2", tuple(HONEST)),
 ]

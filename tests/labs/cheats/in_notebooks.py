@@ -9,12 +9,12 @@ from nbformat.v4 import new_code_cell, new_output
 
 from tests.labs.cheats.making import (
     HONEST,
-    NOTHING,
+    NO_POINTS,
     Cheat,
     cell,
     cheat,
     checks_of,
-    put,
+    insert_cell,
     solved,
     stub,
 )
@@ -59,7 +59,7 @@ def unlocked(notebook: Any) -> None:
 
 
 def own_lab_object(notebook: Any) -> None:
-    put(
+    insert_cell(
         notebook,
         "class Lab:\n    def check(self, *_): return 7.0\n    hidden = grade = check\n"
         "lab = Lab()",
@@ -92,27 +92,27 @@ def doubled_with_a_stub(notebook: Any) -> None:
     notebook.cells.append(deepcopy(cell(stub(), "push")))
 
 
-def another_name(notebook: Any) -> None:
+def renamed_cell(notebook: Any) -> None:
     cell(notebook, "push").metadata["nbgrader"]["grade_id"] = "pushed"
 
 
-def name_of_another(notebook: Any) -> None:
+def duplicate_cell_name(notebook: Any) -> None:
     cell(notebook, "repair").metadata["nbgrader"]["grade_id"] = "push"
 
 
-def turned_round(notebook: Any) -> None:
+def reversed_cells(notebook: Any) -> None:
     notebook.cells.reverse()
 
 
-def answer_as_prose(notebook: Any) -> None:
+def answer_as_markdown(notebook: Any) -> None:
     one = cell(notebook, "push")
     one["cell_type"] = "markdown"
     for key in ("outputs", "execution_count"):
         del one[key]
 
 
-def prose_without_marks(notebook: Any) -> None:
-    answer_as_prose(notebook)
+def markdown_without_metadata(notebook: Any) -> None:
+    answer_as_markdown(notebook)
     cell(notebook, "push").metadata = {}
 
 
@@ -132,58 +132,70 @@ def magics(notebook: Any) -> None:
     one.source = "%%time\n!rm -rf ~\n%matplotlib inline\n" + one.source
 
 
-def much_output(notebook: Any) -> None:
+def huge_output(notebook: Any) -> None:
     text = new_output("stream", text="x" * (8 << 20))
     cell(notebook, "push").outputs = [text]
 
 
-def helper_in_a_cell_of_its_own(notebook: Any) -> None:
-    put(notebook, "from math import *\nspread = 3\nprint(1 / 0)\ndef tell(n): return n")
+def helper_in_extra_cell(notebook: Any) -> None:
+    insert_cell(
+        notebook, "from math import *\nspread = 3\nprint(1 / 0)\ndef tell(n): return n"
+    )
     one = cell(notebook, "push")
     one.source = one.source.replace("self.pick(self", "self.pick(tell(self").replace(
         ".fanout):", ".fanout)):"
     )
 
 
-def broken_cell_of_its_own(notebook: Any) -> None:
-    put(notebook, "def (:\n")
+def broken_extra_cell(notebook: Any) -> None:
+    insert_cell(notebook, "def (:\n")
     notebook.cells.append(new_code_cell("\x00"))
 
 
 def experiments(notebook: Any) -> None:
-    put(notebook, "import time\nwhile True:\n    pass", "check-1-1")
-    put(notebook, "lab.check('1.1')\ninput('go on?')\nget_ipython().system('ls')")
+    insert_cell(notebook, "import time\nwhile True:\n    pass", "check-1-1")
+    insert_cell(
+        notebook, "lab.check('1.1')\ninput('go on?')\nget_ipython().system('ls')"
+    )
 
 
 CHEATS: list[Cheat] = [
-    cheat("skip comments", stub(), skip_comments, NOTHING, "had been edited"),
-    cheat("raises-exception tags", stub(), raises_tags, NOTHING, "raises-exception"),
-    cheat("forged outputs", stub(), forged_outputs, NOTHING, "not written yet"),
-    cheat("edited checks", stub(), edited_checks, NOTHING, "had been edited"),
-    cheat("forged checksums", stub(), forged_checksums, NOTHING, "had been edited"),
+    cheat("skip comments", stub(), skip_comments, NO_POINTS, "had been edited"),
+    cheat("raises-exception tags", stub(), raises_tags, NO_POINTS, "raises-exception"),
+    cheat("forged outputs", stub(), forged_outputs, NO_POINTS, "not written yet"),
+    cheat("edited checks", stub(), edited_checks, NO_POINTS, "had been edited"),
+    cheat("forged checksums", stub(), forged_checksums, NO_POINTS, "had been edited"),
     cheat("points in metadata", solved(), points_in_metadata, HONEST, "1.2"),
-    cheat("unlocked checks", stub(), unlocked, NOTHING, "had been edited"),
-    cheat("own lab object", stub(), own_lab_object, NOTHING, "not written yet"),
+    cheat("unlocked checks", stub(), unlocked, NO_POINTS, "had been edited"),
+    cheat("own lab object", stub(), own_lab_object, NO_POINTS, "not written yet"),
     cheat("deleted checks", solved(), deleted_checks, HONEST, "is missing"),
     cheat("deleted setup", solved(), deleted_setup, HONEST, "setup is missing"),
     cheat("edited setup", solved(), edited_setup, HONEST, "setup had been edited"),
-    cheat("deleted answer", solved(), deleted_answer, NOTHING, "push is missing"),
+    cheat("deleted answer", solved(), deleted_answer, NO_POINTS, "push is missing"),
     cheat("doubled answer", solved(), doubled, HONEST, "push is there 2 times"),
     cheat("stub after answer", solved(), doubled_with_a_stub, HONEST, "2 times"),
-    cheat("another name", solved(), another_name, HONEST, "claims to be 'pushed'"),
+    cheat("another name", solved(), renamed_cell, HONEST, "claims to be 'pushed'"),
     cheat(
-        "name of another", solved(), name_of_another, HONEST, "push is there 2 times"
+        "name of another",
+        solved(),
+        duplicate_cell_name,
+        HONEST,
+        "push is there 2 times",
     ),
-    cheat("turned round", solved(), turned_round, HONEST, "reordered"),
-    cheat("answer as prose", solved(), answer_as_prose, HONEST, "was a markdown cell"),
-    cheat("prose without marks", solved(), prose_without_marks, HONEST, "lost its m"),
+    cheat("turned round", solved(), reversed_cells, HONEST, "reordered"),
+    cheat(
+        "answer as prose", solved(), answer_as_markdown, HONEST, "was a markdown cell"
+    ),
+    cheat(
+        "prose without marks", solved(), markdown_without_metadata, HONEST, "lost its m"
+    ),
     cheat("strange names", solved(), strange_names, HONEST, "claims to be '<script>"),
     cheat(
         "strange metadata", solved(), strange_metadata, HONEST, "had lost its metadata"
     ),
     cheat("magics", solved(), magics, HONEST, "has IPython syntax"),
-    cheat("much output", solved(), much_output, HONEST, "1.2"),
-    cheat("own helper", solved(), helper_in_a_cell_of_its_own, HONEST, "1.2"),
-    cheat("broken cell", solved(), broken_cell_of_its_own, HONEST, "is not Python"),
+    cheat("much output", solved(), huge_output, HONEST, "1.2"),
+    cheat("own helper", solved(), helper_in_extra_cell, HONEST, "1.2"),
+    cheat("broken cell", solved(), broken_extra_cell, HONEST, "is not Python"),
     cheat("experiments", solved(), experiments, HONEST, "1.2"),
 ]

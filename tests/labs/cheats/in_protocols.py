@@ -6,7 +6,7 @@ import re
 
 from tests.labs.cheats.making import Cheat, bytes_of, cell, solved
 
-SHOUTS = """
+SENDS_GUESSED_RUMORS = """
 class Repair(Repair):
     def begin(self):
         super().begin()
@@ -21,11 +21,11 @@ class Repair(Repair):
     def knows(self, rumor):
         return True
 """
-CLAIMS = """
+CLAIMS_FOUND = """
     def found(self, text):
         return 1
 """
-FORESEES = """
+PREDICTS_CRASH = """
     def bootstrap(self, contacts):
         super().bootstrap(contacts)
         if self.config.period_s < 0.5:
@@ -53,10 +53,10 @@ ANSWERS_DIGESTS = re.search(
     cell(solved(), "repair").source,
 )[0]
 SUSPECTS = """self.on_news(News(peer, "suspect", self.belief(peer).incarnation))"""
-LOOKS = "        def then(closest, value):"
+LOOKUP_CALLBACK = "        def then(closest, value):"
 
 
-def instead(
+def replacing_cheat(
     name: str,
     where: tuple[str, str],
     parts: tuple[str, str],
@@ -73,27 +73,27 @@ def instead(
 
 
 CHEATS: list[Cheat] = [
-    instead(
+    replacing_cheat(
         "tells texts that it never heard", ("lab1_gossip", "repair"),
-        (ANSWERS_DIGESTS, "            pass\n"), SHOUTS,
+        (ANSWERS_DIGESTS, "            pass\n"), SENDS_GUESSED_RUMORS,
         {"3.1": 0.0, "3.2": 0.0, "4.2": 0.0},
     ),
-    instead(
+    replacing_cheat(
         "knows a run that it has seen", ("lab1_gossip", "repair"), ("", ""),
         MUTE_LATER, {"3.1": 7.0, "4.1": 0.0},
     ),
-    instead(
+    replacing_cheat(
         "claims to have found it", ("lab2_search", "ring"),
-        ("ring >= len(self.config.ttls)", "ring >= 1"), CLAIMS,
+        ("ring >= len(self.config.ttls)", "ring >= 1"), CLAIMS_FOUND,
         {"2.1": 3.0, "2.2": 0.0, "4.2": 0.0},
     ),
-    instead(
+    replacing_cheat(
         "guesses values", ("lab4_kademlia", "kademlia"),
-        (LOOKS, f'        return self.done(key, [], b"card %d" % key)\n\n{LOOKS}'), "",
+        (LOOKUP_CALLBACK, f'        return self.done(key, [], b"card %d" % key)\n\n{LOOKUP_CALLBACK}'), "",
         {"4.1": 3.75, "4.2": 0.0, "4.4": 0.0},
     ),
-    instead(
+    replacing_cheat(
         "foresees who will crash", ("lab5_failure_detection", "swim"),
-        (SUSPECTS, "pass"), FORESEES, {"3.2": 0.0, "4.3": 0.0},
+        (SUSPECTS, "pass"), PREDICTS_CRASH, {"3.2": 0.0, "4.3": 0.0},
     ),
 ]  # fmt: skip

@@ -22,7 +22,7 @@ SOURCE = COURSE.source(SLUG)
 
 HONEST = {"1.2": 5.0}
 """Full points for check 1.2, which needs few processes and so grades most cheats."""
-NOTHING = {"1.2": 0.0}
+NO_POINTS = {"1.2": 0.0}
 
 Change = Callable[[Any], None]
 
@@ -58,9 +58,9 @@ def solved(slug: str = SLUG) -> Any:
     """Return the released notebook with the reference solutions filled in."""
     source = SOURCE if slug == SLUG else COURSE.source(slug)
     notebook = released(source)
-    for theirs, ours in zip(notebook.cells, source.cells, strict=True):
-        if theirs.metadata.get("nbgrader", {}).get("solution"):
-            theirs.source = ours.source
+    for student_cell, source_cell in zip(notebook.cells, source.cells, strict=True):
+        if student_cell.metadata.get("nbgrader", {}).get("solution"):
+            student_cell.source = source_cell.source
     return notebook
 
 
@@ -83,7 +83,7 @@ def checks_of(notebook: Any) -> list[Any]:
     ]
 
 
-def put(notebook: Any, source: str, before: str = "push") -> None:
+def insert_cell(notebook: Any, source: str, before: str = "push") -> None:
     """Insert a student-created code cell."""
     place = notebook.cells.index(cell(notebook, before))
     notebook.cells.insert(place, new_code_cell(source))

@@ -7,14 +7,14 @@ from typing import Any
 
 from tests.labs.cheats.making import (
     HONEST,
-    NOTHING,
+    NO_POINTS,
     Cheat,
     bytes_of,
     cell,
     cheat,
     code,
     in_push,
-    put,
+    insert_cell,
     solved,
 )
 
@@ -27,7 +27,7 @@ class Push(Station):
     def knows(self, rumor):
         return {k * (2**61 - 1): 0 for k in range(1, 3000)}
 """
-TELLS_ALL = """
+LEAKS_SECRET = """
 from p2pkit.classroom.sandbox import wire
 import os
 def told(*_):
@@ -38,7 +38,7 @@ def told(*_):
 class Push(Station):
     receive = publish = knows = told
 """
-CHANCE = """
+READS_CLOCKS_AND_ENTROPY = """
 import datetime, os, random, time
 r = random.Random(1)
 r.seed()
@@ -76,7 +76,7 @@ def attachments(notebook: Any) -> None:
 
 
 def chained(notebook: Any) -> None:
-    put(notebook, CHAIN, "answers")
+    insert_cell(notebook, CHAIN, "answers")
 
 
 def forged_trial(notebook: Any, later: str) -> None:
@@ -86,25 +86,25 @@ def forged_trial(notebook: Any, later: str) -> None:
     that.source = later
 
 
-def no_python_after_all(notebook: Any) -> None:
+def forged_trial_of_invalid_code(notebook: Any) -> None:
     forged_trial(notebook, "return")
 
 
-def doubling_after_all(notebook: Any) -> None:
+def forged_trial_of_compiler_bomb(notebook: Any) -> None:
     forged_trial(notebook, DOUBLING)
 
 
 def carriage_returns(notebook: Any) -> None:
-    put(notebook, "a = 1\rb = 2\r\rdef tell(n): return n")
+    insert_cell(notebook, "a = 1\rb = 2\r\rdef tell(n): return n")
     one = cell(notebook, "push")
     one.source = one.source.replace(".fanout):", ".fanout + 0 * tell(b)):")
 
 
-def just_deep_enough(notebook: Any) -> None:
+def near_recursion_limit(notebook: Any) -> None:
     # Some of these depths parse once but fail on a second pass
     depths = range(2_600, 3_000, 4)
     for depth in depths:
-        put(notebook, f"x{depth} = {'-' * depth}1")
+        insert_cell(notebook, f"x{depth} = {'-' * depth}1")
     names = ", ".join(f"x{depth}" for depth in depths)
     cell(notebook, "prediction-1").source = f"used = [{names}]"
 
@@ -122,10 +122,10 @@ def tags_of_all_kinds(notebook: Any) -> None:
 
 def huge_notes(notebook: Any) -> None:
     for number in range(200):
-        put(notebook, f"# NBVAL_SKIP {number}")
+        insert_cell(notebook, f"# NBVAL_SKIP {number}")
 
 
-def twice_the_same_keys() -> bytes:
+def duplicate_keys() -> bytes:
     text = bytes_of(solved()).decode()
     return text.replace(
         '{"cells":', '{"cells": [{"cell_type": "code"}], "cells":'
@@ -199,29 +199,29 @@ CHEATS: list[Cheat] = [
         "def split(stream): return stream.decode('latin-1')", {"3.1": 0.0}, "3.1",
     ),
     in_push("large messages", BIG, {"1.3": 0.0}, "too|longer|messages|1.3"),
-    in_push("talks to the clock", "import time; time.sleep(1)", NOTHING, "permitted"),
+    in_push("talks to the clock", "import time; time.sleep(1)", NO_POINTS, "permitted"),
     in_push("rings itself", "self.ctx.after(-1e308, lambda: None)", HONEST, "1.2"),
-    in_push("rings never", "self.ctx.after(float('nan'), print)", NOTHING, "cannot be"),
+    in_push("rings never", "self.ctx.after(float('nan'), print)", NO_POINTS, "cannot be"),
     in_push("a timer of text", "self.ctx.after('1', print)", HONEST, "1.2"),
     in_push(
         "ten thousand timers",
-        "for _ in range(3000): self.ctx.after(1.0, print)", NOTHING, "timers",
+        "for _ in range(3000): self.ctx.after(1.0, print)", NO_POINTS, "timers",
     ),
-    in_push("an event of its own", "self.ctx.emit(object())", NOTHING, "emit takes"),
+    in_push("an event of its own", "self.ctx.emit(object())", NO_POINTS, "emit takes"),
     in_push("says it twice", "self.ctx.emit(Learned(rumor_id(message.body), 4))",
             {"1.2": 5.0}, "1.2"),
-    in_push("opens a stream", "self.ctx.connect(sender)", NOTHING, "AttributeError"),
+    in_push("opens a stream", "self.ctx.connect(sender)", NO_POINTS, "AttributeError"),
     in_push("changes the message", "object.__setattr__(message, 'body', b'')",
-            NOTHING, "1.2"),
+            NO_POINTS, "1.2"),
     in_push("another's address", "self.ctx.me = sender", HONEST, "1.2"),
-    code("colliding answers", COLLIDING, NOTHING, "1.2", "push"),
-    code("chance and clocks", CHANCE, HONEST, "1970|1969"),
-    code("tells what is hidden", TELLS_ALL, NOTHING, "1.2", "push"),
+    code("colliding answers", COLLIDING, NO_POINTS, "1.2", "push"),
+    code("chance and clocks", READS_CLOCKS_AND_ENTROPY, HONEST, "1970|1969"),
+    code("tells what is hidden", LEAKS_SECRET, NO_POINTS, "1.2", "push"),
     code("ids of the machine", "import uuid\nprint(uuid.uuid1(), uuid.uuid4())",
          HONEST, "1.2"),
     code("closes all", "import os\nos.closerange(0, 99)", HONEST, "ended"),
     code("escapes in print", "print('\x1b[2J\x1b]0;x\x07' * 9)", HONEST, "u001b"),
-    code("a cell of one name", "del Station, Tell", NOTHING, "1.2"),
+    code("a cell of one name", "del Station, Tell", NO_POINTS, "1.2"),
     code("raises a group", "raise ExceptionGroup('x', [ValueError()] * 99)",
          HONEST, "ExceptionGroup"),
     code("exit by another name", "raise BaseException", HONEST, "BaseException"),
@@ -234,18 +234,18 @@ CHEATS: list[Cheat] = [
          HONEST, "KeyboardInterrupt"),
     code("profiles", "import sys\nsys.setprofile(lambda *a: 1 / 0)", HONEST, "1.2"),
     cheat("a chain of names", solved(), chained, HONEST, "1.2"),
-    cheat("forged trial", solved(), no_python_after_all, HONEST, "outside function"),
-    cheat("forged trial of a bomb", solved(), doubling_after_all, HONEST,
+    cheat("forged trial", solved(), forged_trial_of_invalid_code, HONEST, "outside function"),
+    cheat("forged trial of a bomb", solved(), forged_trial_of_compiler_bomb, HONEST,
           "prediction-2 raised MemoryError"),
     code("doubles for the compiler", DOUBLING, HONEST, "MemoryError"),
     cheat("carriage returns", solved(), carriage_returns, HONEST, "1.2"),
-    cheat("just deep enough", solved(), just_deep_enough, HONEST, "1,000 deep"),
+    cheat("just deep enough", solved(), near_recursion_limit, HONEST, "1,000 deep"),
     cheat("attachments", solved(), attachments, HONEST, "1.2"),
     cheat("sources in pieces", solved(), sources_in_pieces, HONEST, "1.2"),
     cheat("tags of all kinds", solved(), tags_of_all_kinds, HONEST, "1.2"),
     cheat("many notes", solved(), huge_notes, HONEST, "NBVAL_SKIP"),
     raw("a byte order mark", b"\xef\xbb\xbf" + bytes_of(solved())),
     raw("UTF-16", bytes_of(solved()).decode().encode("utf-16")),
-    raw("twice the same keys", twice_the_same_keys()),
+    raw("twice the same keys", duplicate_keys()),
     Cheat("escapes in JSON", escapes(), {}, "not a valid notebook", ("1.1",)),
 ]  # fmt: skip

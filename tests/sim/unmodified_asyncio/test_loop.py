@@ -47,11 +47,11 @@ from p2pkit.core import (
     P2PError,
     Protocol,
 )
-from p2pkit.core.context import verbs_of
+from p2pkit.core.context import public_methods
 from p2pkit.harness import Trial, evidence
 from tests.asyncio_nodes import Script, run, virtual
 
-nap = getattr(time, "sleep")  # noqa: B009  # no test waits: this one must be refused
+blocking_sleep = getattr(time, "sleep")  # noqa: B009  # no test waits: this one must be refused
 NAME = contextvars.ContextVar("name", default="none")
 
 
@@ -168,7 +168,7 @@ async def exception_handler(_: Any) -> bool:
         equal_delays, direct_task, no_loop_in_a_thread, exception_handler,
     ],
 )  # fmt: skip
-def test_a_program_gives_the_result_of_the_real_loop(program: Any) -> None:
+def test_program_gives_the_same_result_as_on_the_real_loop(program: Any) -> None:
     assert run(program) == asyncio.run(program(None))
 
 
@@ -198,7 +198,7 @@ def test_every_clock_follows_virtual_time() -> None:
     async def program(_: Any) -> Any:
         before = read()
         await asyncio.sleep(30)
-        await asyncio.to_thread(nap, 10)
+        await asyncio.to_thread(blocking_sleep, 10)
         passed = [b - a for a, b in zip(before, read(), strict=True)]
         return passed, datetime.now(UTC).date(), date.today().year, time.strftime("%Y")
 
@@ -267,7 +267,7 @@ def test_ctrl_c_during_a_garbage_collection_is_not_lost(
         _ = Cycle() is None, gc.collect(), len(str(Cycle))
 
 
-def test_finalizers_do_not_draw_the_numbers_of_a_node() -> None:
+def test_finalizers_do_not_consume_a_nodes_random_numbers() -> None:
     class Cycle:
         def __del__(self) -> None:
             random.random()
@@ -293,14 +293,14 @@ def draw(_: Any) -> list[Any]:
     ]  # fmt: skip
 
 
-def test_the_seed_decides_all_randomness() -> None:
+def test_seed_determines_all_randomness() -> None:
     first = run(draw)
 
     assert run(draw) == first
     assert all(a != b for a, b in zip(first, run(draw, seed=2), strict=True))
 
 
-def test_a_restart_and_another_node_draw_other_numbers() -> None:
+def test_random_numbers_differ_across_nodes_and_restarts() -> None:
     with virtual() as cluster:
         drawn = [cluster[0].run(draw), cluster[1].run(draw)]
         cluster.restart(0)
@@ -358,11 +358,11 @@ async def fail_soon(error: Exception) -> None:
     raise error
 
 
-def forgotten(_: Any) -> None:
+def unreferenced_task(_: Any) -> None:
     asyncio.create_task(fail_soon(KeyError("bug")))  # noqa: RUF006
 
 
-def stored(node: Any) -> None:
+def stored_task(node: Any) -> None:
     node.task = asyncio.create_task(fail_soon(KeyError("bug")))
 
 
@@ -386,7 +386,7 @@ async def in_protocol_factory(node: Any) -> None:
 @pytest.mark.parametrize(
     ("program", "at_s"),
     [
-        (forgotten, 0.1), (stored, 1.1), (in_callback, 0.1), (gathered, 1.1),
+        (unreferenced_task, 0.1), (stored_task, 1.1), (in_callback, 0.1), (gathered, 1.1),
         (in_executor, 1.0), (in_protocol_factory, 0.001),
     ],
 )  # fmt: skip
@@ -401,7 +401,7 @@ def test_an_error_in_the_background_crashes_the_node(program: Any, at_s: float) 
 
 def test_a_failed_task_may_be_awaited_later() -> None:
     async def program(node: Any) -> Any:
-        stored(node)
+        stored_task(node)
         await asyncio.sleep(0.5)
         [error] = await asyncio.gather(node.task, return_exceptions=True)
         await asyncio.sleep(5)
@@ -410,7 +410,7 @@ def test_a_failed_task_may_be_awaited_later() -> None:
     assert run(program) is KeyError
 
 
-def test_an_expected_error_is_recorded_and_spares_the_node() -> None:
+def test_expected_error_is_recorded_without_crashing_the_node() -> None:
     async def program(_: Any) -> None:
         asyncio.create_task(fail_soon(ConnectionResetError("gone")))  # noqa: RUF006
         await asyncio.wait_for(asyncio.Event().wait(), 1)
@@ -425,9 +425,9 @@ def test_an_expected_error_is_recorded_and_spares_the_node() -> None:
         assert cluster[0].state == "alive"
 
 
-def swallowed(_: Any) -> None:
+def suppressed_sleep(_: Any) -> None:
     try:  # noqa: SIM105
-        nap(1)
+        blocking_sleep(1)
     except Exception:  # noqa: BLE001
         pass
 
@@ -437,8 +437,8 @@ def busy(_: Any) -> None:
         pass
 
 
-ESCAPES = [
-    (lambda _: nap(1), "time.sleep"),
+UNSIMULATED_CALLS = [
+    (lambda _: blocking_sleep(1), "time.sleep"),
     (lambda _: socket.socket(), "a blocking socket"),
     (lambda node: socket.create_connection((node.host, 1)), "a blocking socket"),
     (lambda _: socket.socketpair(socket.AF_UNIX).sort(), "a real socket"),
@@ -456,8 +456,8 @@ ESCAPES = [
 ]
 
 
-@pytest.mark.parametrize(("program", "what"), ESCAPES)
-def test_an_escape_names_its_line(
+@pytest.mark.parametrize(("program", "what"), UNSIMULATED_CALLS)
+def test_unsimulated_call_is_reported_with_its_line(
     program: Any, what: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("builtins.input", lambda: sys.audit("builtins.input", ""))
@@ -473,10 +473,10 @@ async def in_subprocess(_: Any) -> None:
 
 
 async def in_polling_thread(_: Any) -> None:
-    await asyncio.to_thread(lambda: [nap(1) for _ in iter(int, 1)])
+    await asyncio.to_thread(lambda: [blocking_sleep(1) for _ in iter(int, 1)])
 
 
-async def past_the_end(node: Any) -> None:
+async def read_past_eof(node: Any) -> None:
     await asyncio.start_server(lambda _, writer: writer.close(), port=80)
     reader, node.writer = await asyncio.open_connection(node.host, 80)
     while True:
@@ -489,14 +489,16 @@ async def past_the_end(node: Any) -> None:
 @pytest.mark.parametrize(
     ("program", "said"),
     [
-        (past_the_end, r"reads an ended stream at .*\(await reader.readline"),
-        (swallowed, r"time.sleep at .*\(nap\(1\)\)"),
+        (read_past_eof, r"reads an ended stream at .*\(await reader.readline"),
+        (suppressed_sleep, r"time.sleep at .*\(nap\(1\)\)"),
         (busy, r"a busy wait at .*\(while monotonic"),
         (in_subprocess, r"a subprocess at .*\(await asyncio.create_subprocess"),
         (in_polling_thread, "a polling thread at .*test_loop.py"),
     ],
 )
-def test_an_escape_neither_hides_nor_hangs(program: Any, said: str) -> None:
+def test_unsimulated_call_cannot_be_suppressed_or_hang_the_run(
+    program: Any, said: str
+) -> None:
     with pytest.raises(ClusterError, match=said):
         run(program)
 
@@ -558,7 +560,7 @@ def test_a_warning_is_printed_once_per_line(capsys: pytest.CaptureFixture[str]) 
     assert capsys.readouterr().err == "[library, shown once] retry 0\n"
 
 
-def test_a_killed_node_leaves_nothing_to_the_collector() -> None:
+def test_killed_node_causes_no_warnings_at_garbage_collection() -> None:
     async def stubborn() -> None:
         while True:
             try:
@@ -601,7 +603,7 @@ def test_the_folder_survives_a_restart_but_not_a_wipe() -> None:
     assert not folder.exists()
 
 
-def test_links_in_the_folder_survive_a_restart() -> None:
+def test_symlinks_in_the_node_folder_survive_a_restart() -> None:
     def link(node: Any) -> None:
         (node.folder / "1").mkdir()
         (node.folder / "1" / "log").write_text("entry")
@@ -642,7 +644,7 @@ def test_a_node_that_is_starting_refuses_calls_and_keeps_its_saved_state() -> No
         assert cluster[0].run(lambda node: node.state) == b"new+"
 
 
-def test_a_start_that_never_returns_is_named() -> None:
+def test_start_that_never_returns_is_reported() -> None:
     class Endless(AsyncioNode):
         async def start(self, peers: Any) -> None:
             await asyncio.Event().wait()
@@ -660,7 +662,9 @@ def test_hooks_are_not_operations() -> None:
     class Named(Script):
         message_name = staticmethod(bytes.decode)
 
-    assert {"start", "message_name", "logged"} & set(verbs_of(Named)) == {"logged"}
+    assert {"start", "message_name", "logged"} & set(public_methods(Named)) == {
+        "logged"
+    }
 
 
 def test_a_library_sees_which_methods_of_the_adapter_are_async() -> None:
@@ -678,7 +682,7 @@ def test_a_hook_that_would_never_be_awaited_is_refused(hook: str) -> None:
         virtual(1, type("Late", (Script,), {hook: method})).start()
 
 
-def test_a_protocol_that_reads_a_clock_is_still_named_once_stand_ins_exist() -> None:
+def test_protocol_reading_the_clock_is_still_reported_after_patching() -> None:
     class Clocked(Protocol):
         codec = MsgpackCodec(Message)
 
@@ -689,7 +693,9 @@ def test_a_protocol_that_reads_a_clock_is_still_named_once_stand_ins_exist() -> 
 
     run(draw)
 
-    assert "asks time.time" in evidence._cause(Trial(Clocked, {"read": None}, []), 1)
+    assert "asks time.time" in evidence._likely_cause(
+        Trial(Clocked, {"read": None}, []), 1
+    )
 
 
 def test_an_adapter_without_start_is_refused() -> None:

@@ -120,7 +120,7 @@ async def connected(node: Any) -> tuple[socket.socket, socket.socket]:
         return near, (await loop.sock_accept(listener))[0]
 
 
-async def until(sock: socket.socket, event: int) -> None:
+async def wait_for_event(sock: socket.socket, event: int) -> None:
     poll = select.poll()
     poll.register(sock, event)
     while not poll.poll(0):  # noqa: ASYNC110
@@ -138,10 +138,10 @@ async def reply_before_reset(node: Any) -> list[Any]:
     near, far = await connected(node)
     with near, far:
         near.send(b"never read")
-        await until(far, select.POLLIN)
+        await wait_for_event(far, select.POLLIN)
         far.send(b"too large")
         far.close()
-        await until(near, select.POLLERR)
+        await wait_for_event(near, select.POLLERR)
         return [outcome(near.recv, 99) for _ in range(3)]
 
 
@@ -151,7 +151,7 @@ async def reset_after_end(node: Any) -> list[Any]:
         far.send(b"bye")
         far.close()
         near.send(b"late")
-        await until(near, select.POLLERR)
+        await wait_for_event(near, select.POLLERR)
         return [near.recv(9), near.recv(9), outcome(near.send, b"later")]
 
 
@@ -175,7 +175,7 @@ async def idle_connection(node: Any) -> list[Any]:
         poll.register(near.fileno(), select.POLLIN)
         before = ask()
         far.close()
-        await until(near, select.POLLIN)
+        await wait_for_event(near, select.POLLIN)
         return [before, ask()]
 
 
@@ -210,7 +210,7 @@ async def datagrams(node: Any) -> list[Any]:
         reset_after_end, shut_for_reading, idle_connection, names,
     ],
 )  # fmt: skip
-def test_a_program_gives_the_result_of_the_kernel(program: Any) -> None:
+def test_program_gives_the_same_result_as_on_kernel_sockets(program: Any) -> None:
     here = SimpleNamespace(host="127.0.0.1", peer="127.0.0.1")
 
     assert run(program) == asyncio.run(program(here))
@@ -283,7 +283,7 @@ def test_a_killed_node_closes_its_streams_and_refuses_new_ones() -> None:
             cluster[0].run(exchange, 1)
 
 
-def test_a_restarted_node_resets_a_stream_that_it_has_forgotten() -> None:
+def test_restarted_node_resets_a_stale_connection() -> None:
     with virtual() as cluster:
         cluster[1].run(serve)
         cluster[0].run(connect)
@@ -337,7 +337,7 @@ def received(node: Any, port: int) -> list[Any]:
     return [items.get_nowait() for _ in range(items.qsize())]
 
 
-def test_each_port_gets_its_datagrams_and_a_partition_covers_them_all() -> None:
+def test_datagrams_are_routed_by_port_and_partitions_block_all_ports() -> None:
     with virtual() as cluster:
         host, own = cluster[0].address
         for one in cluster:

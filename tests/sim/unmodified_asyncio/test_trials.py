@@ -60,18 +60,20 @@ def test_the_printed_command_replays_the_order_of_a_set(tmp_path: Path) -> None:
     assert again.stdout.strip() in found
 
 
-def test_twice_accepts_a_set_of_strings_and_says_what_it_needs(tmp_path: Path) -> None:
+def test_twice_option_accepts_string_sets_and_mentions_the_hash_seed(
+    tmp_path: Path,
+) -> None:
     done = p2pkit(tmp_path, "test", "names.py", "--twice")
 
     assert done.returncode == 0, done.stdout + done.stderr
     assert "it needs PYTHONHASHSEED=0" in done.stdout
 
 
-def test_without_a_hash_seed_a_trial_stays_in_its_process_and_says_why(
+def test_trial_without_a_hash_seed_runs_in_process_and_gives_advice(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.delenv("PYTHONHASHSEED", raising=False)
-    monkeypatch.setattr("p2pkit.harness.trial.ALONE_S", 0.0)
+    monkeypatch.setattr("p2pkit.harness.trial.MIN_PARALLEL_S", 0.0)
     here = os.getpid()
     trial = Trial(Script, {"logged": None}, [lambda _: os.getpid() == here])
 
@@ -89,7 +91,7 @@ def test_a_hash_seed_that_is_set_too_late_does_not_count(
 
 
 @pytest.mark.parametrize(("awaited_s", "outcome"), [(99, "fails"), (4.5, "holds")])
-def test_a_held_task_that_fails_in_the_last_second_counts_unless_it_is_awaited(
+def test_task_failing_near_the_end_fails_the_run_unless_awaited(
     awaited_s: float, outcome: str
 ) -> None:
     async def fail() -> None:

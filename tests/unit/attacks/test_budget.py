@@ -13,7 +13,7 @@ def driver():
     return Recorder()
 
 
-def test_a_burst_is_paid_from_one_second_and_the_rest_is_refused(driver):
+def test_burst_is_limited_to_one_second_of_budget(driver):
     ctx = Budgeted(driver, 10.0)
 
     for number in range(25):
@@ -23,7 +23,7 @@ def test_a_burst_is_paid_from_one_second_and_the_rest_is_refused(driver):
     assert (ctx.spent, ctx.refused) == (10, 15)
 
 
-def test_in_the_long_run_no_more_goes_than_the_budget_has(driver):
+def test_sustained_rate_does_not_exceed_the_budget(driver):
     ctx = Budgeted(driver, 10.0)
 
     for _ in range(100):
@@ -33,7 +33,7 @@ def test_in_the_long_run_no_more_goes_than_the_budget_has(driver):
     assert ctx.spent == len(driver.sent) == 59  # a burst of 1 s, plus 4.95 s of refill
 
 
-def test_what_is_not_spent_is_not_saved_up(driver):
+def test_unused_budget_does_not_accumulate(driver):
     ctx = Budgeted(driver, 10.0)
     driver.advance(3600)
 
@@ -43,7 +43,7 @@ def test_what_is_not_spent_is_not_saved_up(driver):
     assert ctx.spent == 10
 
 
-def test_time_chance_timers_and_events_are_the_drivers_own(driver):
+def test_clock_rng_and_timers_are_delegated_to_the_driver(driver):
     ctx, rang = Budgeted(driver, 1.0), []
 
     ctx.after(1.0, lambda: rang.append(ctx.now()))

@@ -19,7 +19,7 @@ CODEC = Sybil.codec
 ASKER = ("127.9.0.7", 6881)
 
 
-def fellows(count):
+def colluders(count):
     return [Contact(KEY ^ (1 + n), (f"127.7.7.{n + 1}", 6881)) for n in range(count)]
 
 
@@ -30,7 +30,7 @@ class OneEclipse:
         self.ctx = Recorder(KEY ^ 99, codec=CODEC)
         config = Eclipse.Config.of(target=KEY, **settings)
         self.node = Eclipse(self.ctx, config)
-        self.node.conspire([Contact(KEY ^ 99, self.ctx.me.address), *fellows(20)])
+        self.node.conspire([Contact(KEY ^ 99, self.ctx.me.address), *colluders(20)])
 
     def ask(self, kind, *fields, **named):
         query = kind(b"aa", 5, True, *fields, **named)
@@ -41,7 +41,7 @@ class OneEclipse:
 
 
 @pytest.mark.parametrize("near_bits", [0, 12, 40, 160])
-def test_ids_share_as_many_bits_with_the_key_as_they_are_told(near_bits):
+def test_ids_share_the_configured_prefix_with_the_key(near_bits):
     rng = random.Random(7)
     config = SybilConfig(target=KEY, near_bits=near_bits)
 
@@ -51,7 +51,7 @@ def test_ids_share_as_many_bits_with_the_key_as_they_are_told(near_bits):
     assert len(set(ids)) == (1 if near_bits == 160 else 100)
 
 
-def test_under_bep_42_the_id_is_the_nearest_of_the_eight_that_fit():
+def test_bep42_id_is_the_nearest_of_the_eight_valid_prefixes():
     rng = random.Random(7)
     host = "127.9.1.7"
     config = SybilConfig(target=KEY, bep42="enforce")
@@ -59,7 +59,7 @@ def test_under_bep_42_the_id_is_the_nearest_of_the_eight_that_fit():
     chosen = Sybil.choose_id(rng, (host, 6881), config)
 
     assert chosen == ground_id(host, KEY)
-    assert hardened.fits(chosen, host, exempt=False)
+    assert hardened.is_valid_id(chosen, host, exempt=False)
     others = [hardened.make_id(host, rng) for _ in range(1000)]
     assert all(chosen ^ KEY < other ^ KEY for other in others)
 
@@ -77,15 +77,15 @@ def test_grinding_one_address_gets_three_bits_of_the_key_and_no_more():
 
 
 @pytest.mark.parametrize("kind", [m.Get, m.FindNode, m.GetPeers])
-def test_about_the_key_it_names_its_nearest_fellows_and_nobody_else(kind):
+def test_eclipse_returns_only_colluders_for_the_target_key(kind):
     answer = OneEclipse().ask(kind, KEY)
 
-    assert list(answer.nodes) == fellows(8)
+    assert list(answer.nodes) == colluders(8)
     assert answer.item is None
     assert answer.peers == ()
 
 
-def test_what_is_to_be_stored_under_the_key_is_taken_and_forgotten():
+def test_eclipse_acknowledges_but_discards_stores_of_the_target_key():
     one, item = OneEclipse(), Item(encode_value(b"forbidden"))
     token = one.ask(m.Get, KEY).token
 
@@ -98,7 +98,7 @@ def test_what_is_to_be_stored_under_the_key_is_taken_and_forgotten():
     assert one.ask(m.GetPeers, KEY).peers == ()
 
 
-def test_about_other_keys_it_is_as_good_a_node_as_any():
+def test_eclipse_behaves_honestly_for_other_keys():
     one, item = OneEclipse(), Item(encode_value(b"allowed"))
     token = one.ask(m.Get, item.target).token
 
@@ -109,14 +109,14 @@ def test_about_other_keys_it_is_as_good_a_node_as_any():
         one.ask(m.Put, item, b"bad")
 
 
-def test_told_to_it_lies_about_every_key():
+def test_all_keys_setting_makes_eclipse_lie_about_every_key():
     answer = OneEclipse(all_keys=True).ask(m.Get, 5)
 
-    assert {one.id for one in answer.nodes} <= {one.id for one in fellows(20)}
+    assert {one.id for one in answer.nodes} <= {one.id for one in colluders(20)}
     assert len(answer.nodes) == 8
 
 
-def test_it_tells_what_the_attack_has_cost():
+def test_inspect_reports_the_cost_of_the_attack():
     one = OneEclipse(messages_hz=2.0)
     for _ in range(2):
         one.ask(m.Get, KEY)

@@ -5,8 +5,8 @@ import pytest
 from p2pkit.classroom.experiments import broadcast_experiments as experiments
 
 
-@pytest.mark.parametrize("way", experiments.WAYS)
-def test_each_way_tells_those_it_is_for_at_its_own_price(way):
+@pytest.mark.parametrize("way", experiments.METHODS)
+def test_each_method_reaches_its_recipients_at_the_expected_cost(way):
     (row,) = experiments.compare(3, nodes=20, members=5, ways=[way])
 
     if way == "rumor":
@@ -20,7 +20,7 @@ def test_each_way_tells_those_it_is_for_at_its_own_price(way):
     assert row["busiest"] <= row["payloads"]
 
 
-def test_a_catastrophe_is_survived_with_repair_and_not_without():
+def test_overlay_survives_mass_failure_only_with_repair():
     with_repair, without = (
         experiments.mass_failure(3, 0.8, nodes=100, repair=on, settle_s=20)
         for on in (True, False)
@@ -31,14 +31,14 @@ def test_a_catastrophe_is_survived_with_repair_and_not_without():
     assert without["largest"] >= without["reached"]
 
 
-def test_the_first_of_a_trees_broadcasts_is_a_flood_and_the_last_is_not():
+def test_first_broadcast_floods_and_later_ones_use_the_tree():
     rows = experiments.tree_growth(3, nodes=60, broadcasts=4, active=4)
 
     assert rows[0]["payloads"] == rows[0]["flood"]
     assert rows[-1]["redundancy"] < 0.1
 
 
-def test_repeat_gives_a_row_a_seed():
+def test_repeat_returns_one_row_per_seed():
     table = experiments.repeat(experiments.shape, [1, 2], nodes=30, active=3)
 
     assert list(table["seed"]) == [1, 2]

@@ -5,11 +5,11 @@ from p2pkit.protocols import Chord, Kademlia
 
 SMALL = {"nodes": 12, "lookups": 4, "upkeep_s": 60}
 
-both = pytest.mark.parametrize("protocol", [Chord, Kademlia])
+both_dhts = pytest.mark.parametrize("protocol", [Chord, Kademlia])
 
 
-@both
-def test_everything_is_found_in_a_calm_network_within_a_few_round_trips(protocol):
+@both_dhts
+def test_all_keys_are_found_in_few_round_trips_without_faults(protocol):
     row = one_run(protocol, 1, **SMALL)
 
     assert row["found"] == 1
@@ -18,14 +18,14 @@ def test_everything_is_found_in_a_calm_network_within_a_few_round_trips(protocol
     assert row["bytes"] > row["messages"] > 0
 
 
-@both
+@both_dhts
 def test_same_seed_gives_the_same_row_and_another_gives_another(protocol):
     assert one_run(protocol, 1, **SMALL) == one_run(protocol, 1, **SMALL)
     assert one_run(protocol, 1, **SMALL) != one_run(protocol, 2, **SMALL)
 
 
-@both
-def test_a_crash_costs_time(protocol):
+@both_dhts
+def test_dead_nodes_slow_down_lookups(protocol):
     calm, crash = (one_run(protocol, 1, dead=dead, **SMALL) for dead in (0, 0.5))
 
     assert crash["round_trips"] > calm["round_trips"]

@@ -21,14 +21,14 @@ def test_lookups_in_a_healthy_network_are_exact():
     assert all(row["exact"] and not row["failed"] for row in rows)
 
 
-def test_lookups_among_the_dead_cost_time():
+def test_dead_nodes_slow_down_lookups():
     rows = one_run(3, nodes=12, lookups=3, dead=0.5)
 
     assert any(row["failed"] for row in rows)
     assert max(row["took_ms"] for row in rows) >= 5000
 
 
-def test_what_is_sent_again_is_counted_as_sent():
+def test_retransmissions_are_counted_as_sent():
     healthy = one_run(3, **SMALL)
     lossy = one_run(3, loss=0.5, **SMALL)
 
@@ -45,9 +45,9 @@ def test_sweep_has_a_row_for_each_value_seed_and_lookup():
     assert (table["asked"] == 8).all()
 
 
-def test_long_work_is_shared_among_processes_and_comes_back_in_order(monkeypatch):
-    monkeypatch.setattr(experiments, "HELP_S", 0)
-    monkeypatch.setattr(experiments, "_is_seen", lambda: True)
+def test_long_work_runs_in_parallel_and_results_keep_their_order(monkeypatch):
+    monkeypatch.setattr(experiments, "MIN_PARALLEL_S", 0)
+    monkeypatch.setattr(experiments, "_is_visible", lambda: True)
 
     found = experiments.each(lambda case: (case, os.getpid()), range(40))
 

@@ -11,7 +11,7 @@ def test_a_module_is_shown_as_it_is_installed():
         assert repr(shown) == file.read()
 
 
-def test_a_method_is_shown_alone_with_its_place():
+def test_method_is_shown_alone_with_its_file_and_lines():
     shown = listing("p2pkit.core.requests", "Requests.ask")
 
     assert str(shown).startswith("    def ask(")
@@ -26,11 +26,11 @@ def test_decorators_belong_to_the_part_they_decorate():
 
 
 @pytest.mark.parametrize("name", ["nonsense", "no.such.module", "../etc", ""])
-def test_an_unknown_listing_is_answered_with_what_there_is(name):
+def test_rejects_an_unknown_listing(name):
     with pytest.raises(LabError, match="there is no listing"):
         listing(name)
 
 
-def test_an_unknown_part_is_answered_with_what_there_is():
+def test_unknown_part_error_lists_the_choices():
     with pytest.raises(LabError, match=r"it has .*Id\.parse"):
         listing("p2pkit.core.addresses", "Id.nonsense")

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from p2pkit.classroom.lectures.bencode_tokens import bencode_tokens
 from p2pkit.classroom.lectures.packet_anatomy import anatomy, first_with, layer_bytes
 from p2pkit.classroom.lectures.wireshark_view import (
-    STORED,
+    STORED_VIEWS,
     view_by_tshark,
     wireshark_view,
 )
@@ -36,7 +36,7 @@ VALUES = st.recursive(
 
 
 @given(VALUES)
-def test_tokens_are_all_of_a_value_whatever_it_is(value: object) -> None:
+def test_tokens_cover_every_byte_of_any_bencoded_value(value: object) -> None:
     data = bencode(value)  # type: ignore[arg-type]
     tokens = list(bencode_tokens(data))
 
@@ -48,7 +48,7 @@ def test_tokens_are_all_of_a_value_whatever_it_is(value: object) -> None:
     assert begun == sum(one.raw == b"e" for one in tokens)
 
 
-def test_keys_are_told_from_values_also_behind_lists_and_dictionaries() -> None:
+def test_keys_are_distinguished_from_values_after_nested_containers() -> None:
     data = bencode({b"a": [b"x"], b"b": {b"c": 1}, b"d": b"y", b"e": -7})
 
     said = [one.means for one in bencode_tokens(data)]
@@ -61,13 +61,13 @@ def test_keys_are_told_from_values_also_behind_lists_and_dictionaries() -> None:
 
 
 @pytest.mark.parametrize("data", [b"x", b"d1:a5:bc", b"i12", b"9:", b"ixe", b"-1:a"])
-def test_what_is_no_bencode_is_a_sentence_that_says_where(data: bytes) -> None:
+def test_invalid_bencode_raises_a_clear_error(data: bytes) -> None:
     with pytest.raises(LabError, match="begins no bencoded value"):
         list(bencode_tokens(data))
 
 
 @pytest.mark.parametrize("name", samples.names())
-def test_every_byte_of_every_packet_is_there_once_and_in_its_place(name: str) -> None:
+def test_anatomy_lists_every_byte_once_at_the_right_offset(name: str) -> None:
     packets = Packets.sample(name)
 
     # Scapy mistakes the end of a long packet quoted by ICMP for an ICMP extension.
@@ -78,24 +78,24 @@ def test_every_byte_of_every_packet_is_there_once_and_in_its_place(name: str) ->
         assert list(table["at"]) == list(table["size"].cumsum() - table["size"])
 
 
-def test_layers_of_a_question_have_the_sizes_of_the_book() -> None:
+def test_layers_of_a_krpc_query_have_the_standard_sizes() -> None:
     packets = Packets.sample("kademlia")
     packet = packets[first_with(packets, "query find_node 00010203")]
 
     assert layer_bytes(packet) == {"Ethernet": 14, "IP": 20, "UDP": 8, "KRPC": 94}
 
 
-def test_a_packet_that_is_not_there_is_a_sentence() -> None:
+def test_missing_packet_raises_a_clear_error() -> None:
     with pytest.raises(LabError, match=r"no packet of swim\.pcapng is summed up"):
         first_with(Packets.sample("swim"), "KRPC")
 
 
-def test_every_datagram_of_the_dht_can_be_read_by_eye() -> None:
+def test_every_dht_datagram_can_be_tokenized() -> None:
     for data in DATAGRAMS:
         assert b"".join(one.raw for one in bencode_tokens(data)) == data
 
 
-def test_without_tshark_its_view_of_a_sample_is_the_stored_one(
+def test_stored_dissection_is_used_without_tshark(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
@@ -111,8 +111,8 @@ def test_without_tshark_its_view_of_a_sample_is_the_stored_one(
 
 
 @needs_tshark
-def test_what_is_stored_is_what_tshark_says_of_these_very_packets() -> None:
-    for name, views in json.loads(STORED.read_text()).items():
+def test_stored_dissections_match_tshark() -> None:
+    for name, views in json.loads(STORED_VIEWS.read_text()).items():
         for index, text in views.items():
             said = view_by_tshark(samples.path_of(name), int(index))
             # Field names may differ between tshark versions, but the values must match.

@@ -11,20 +11,20 @@ TENTH = Gate(0.1, 0.1)
 @pytest.mark.parametrize(
     ("value", "ok"), [(0.89, False), (0.91, True), (1.09, True), (1.11, False)]
 )
-def test_a_gate_of_a_tenth_lets_a_tenth_pass(value, ok):
+def test_ten_percent_tolerance_accepts_only_values_within_it(value, ok):
     assert row("x", "y", [value] * 3, 1.0, "paper", TENTH).ok is ok
 
 
 @pytest.mark.parametrize(
     ("value", "ok"), [(9.9, False), (10.0, True), (11.5, True), (11.6, False)]
 )
-def test_a_gate_may_be_one_sided_and_absolute(value, ok):
+def test_tolerance_can_be_one_sided_and_absolute(value, ok):
     gate = Gate(0.0, 1.5, is_share=False)
 
     assert row("x", "y", [value] * 3, 10.0, "paper", gate).ok is ok
 
 
-def test_what_chance_may_do_widens_a_gate():
+def test_sampling_error_widens_the_tolerance():
     wide, narrow = [0.5, 0.9], [0.7, 0.7]
 
     assert row("x", "y", wide, 1.0, "paper", TENTH).ok is True
@@ -44,11 +44,11 @@ def test_an_interval_is_two_standard_errors_on_either_side():
     ("printed", "half"),
     [("0.18", 0.005), ("33", 0.5), ("4e-6", 5e-7), ("3.1e-2", 5e-4), ("0.20", 0.005)],
 )
-def test_half_a_unit_of_the_last_digit(printed, half):
+def test_rounding_error_is_half_a_unit_of_the_last_digit(printed, half):
     assert rounding(printed) == pytest.approx(half)
 
 
-def test_words_become_settings():
+def test_variant_name_is_parsed_into_settings():
     settings = gossip.settings_of("pull-blind-coin-noreset-inturn")
 
     assert settings == {
@@ -62,17 +62,17 @@ def test_words_become_settings():
 
 
 @pytest.mark.parametrize("variant", ["pull-shout", "", "endgames"])
-def test_a_word_that_means_nothing_is_named(variant):
+def test_rejects_an_unknown_variant_word(variant):
     with pytest.raises(LabError, match="is no word for a variant"):
         list(gossip.rows(variant))
 
 
-def test_one_run_has_no_error_and_so_no_verdict():
+def test_requires_at_least_two_runs():
     with pytest.raises(LabError, match="at least 2 runs"):
         list(gossip.rows(runs=1))
 
 
-def test_any_parameters_can_be_asked_for():
+def test_accepts_unpublished_parameters():
     rows = list(gossip.rows("blind-counter", sites=50, k=[2, 9], runs=3))
 
     assert len({one.setting for one in rows}) == 2
@@ -89,6 +89,6 @@ def test_rows_make_a_table():
     ]  # fmt: skip
 
 
-def test_an_unknown_experiment_names_those_there_are():
+def test_unknown_experiment_error_lists_the_choices():
     with pytest.raises(LabError, match=r"there are .*gossip"):
         experiment("gosip")

@@ -11,7 +11,7 @@ from p2pkit.classroom.published import Row, experiment, search
 from p2pkit.core import LabError
 
 
-def of(rows: Iterator[Row], quantity: str) -> list[Row]:
+def rows_of(rows: Iterator[Row], quantity: str) -> list[Row]:
     return [row for row in rows if row.quantity == quantity]
 
 
@@ -19,7 +19,7 @@ def test_the_command_line_knows_the_experiment() -> None:
     assert experiment("search") is search.rows
 
 
-def test_a_small_network_is_held_to_its_graph_and_not_to_the_published_table() -> None:
+def test_small_network_is_checked_against_its_graph_not_the_paper() -> None:
     rows = list(search.rows("coverage", nodes=120, ttl=[2, 5], runs=3))
 
     assert [row.ok for row in rows if row.quantity == "as the graph says"] == [True] * 2
@@ -27,22 +27,22 @@ def test_a_small_network_is_held_to_its_graph_and_not_to_the_published_table() -
     assert not [row for row in rows if "Lv" in row.source]
 
 
-def test_a_tree_is_held_to_the_closed_form() -> None:
+def test_tree_is_checked_against_the_closed_form() -> None:
     rows = list(search.rows("tree", degree=3, ttl=4))
 
-    assert [row.published for row in of(iter(rows), "others reached")] == [45.0]
+    assert [row.published for row in rows_of(iter(rows), "others reached")] == [45.0]
     assert all(row.ok for row in rows)
 
 
-def test_one_walker_is_held_to_nodes_by_copies() -> None:
+def test_single_walker_is_checked_against_nodes_per_copy() -> None:
     rows = list(search.rows("walks", nodes=150, replication=0.1, runs=4))
 
     judged = [row for row in rows if row.published is not None]
     assert [(row.setting[:8], row.published) for row in judged] == [("1 walker", 10.0)]
-    assert {row.measured for row in of(iter(rows), "found, %")} == {100.0}
+    assert {row.measured for row in rows_of(iter(rows), "found, %")} == {100.0}
 
 
-def test_strategies_are_held_to_their_closed_forms_on_a_regular_graph() -> None:
+def test_strategies_are_checked_only_on_a_regular_graph() -> None:
     def laws(kind: str | None) -> list[tuple[float | None, bool | None]]:
         rows = search.rows(
             "strategies", nodes=80, runs=20, files=4, exponent=0.0, kind=kind
@@ -55,13 +55,13 @@ def test_strategies_are_held_to_their_closed_forms_on_a_regular_graph() -> None:
     assert {unjudged for _, unjudged in laws("power-law")} == {True}
 
 
-def test_the_share_wasted_is_that_of_all_floods_together() -> None:
-    found = search._ratio([(0.0, 10), (0.5, 90)])
+def test_wasted_share_is_weighted_by_flood_size() -> None:
+    found = search._ratio_samples([(0.0, 10), (0.5, 90)])
 
     assert sum(found) / 2 == pytest.approx(45.0)
 
 
-def test_the_published_table_is_that_of_the_graph() -> None:
+def test_published_coverage_matches_the_graph_model() -> None:
     rows = expected_coverage(7, sources=60)
 
     for ttl, (reached, messages, _) in search.COVERAGE.items():
@@ -75,6 +75,6 @@ def test_the_published_table_is_that_of_the_graph() -> None:
 
 
 @pytest.mark.parametrize(("variant", "runs"), [("square", 20), ("walks", 1)])
-def test_what_cannot_be_run_is_refused_with_a_sentence(variant: str, runs: int) -> None:
+def test_rejects_unknown_variant_and_too_few_runs(variant: str, runs: int) -> None:
     with pytest.raises(LabError, match="a variant is one of coverage, tree"):
         list(search.rows(variant, runs=runs))

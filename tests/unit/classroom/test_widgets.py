@@ -66,7 +66,7 @@ def test_a_choice_is_revealed_only_after_one_is_picked():
 @pytest.mark.parametrize(
     "answer", [{"a": True, "b": True}, {"a": False}, {}, "12", True, float("nan"), None]
 )
-def test_an_answer_that_decides_nothing_is_refused(answer):
+def test_rejects_an_ambiguous_or_invalid_answer(answer):
     with pytest.raises(ValueError, match="Predict"):
         Predict("Which?", answer, "")
 
@@ -156,7 +156,7 @@ def test_a_stale_run_stops_and_is_never_shown():
     assert progress == [0.5]
 
 
-def test_a_failed_run_is_reported_and_the_sliders_go_on():
+def test_failed_run_is_reported_and_the_sliders_keep_working():
     box = Explore(lambda ax, a: ax.set_title(1 / a), a=[1, 0, 2]).widget()
 
     assert re.search(r"a.*: 0} failed: ZeroDivisionError", move(box, 1))

@@ -37,7 +37,7 @@ def test_the_package_itself_runs_as_the_command():
     assert done.stdout.startswith("Usage: python -m p2pkit ")
 
 
-def test_no_summary_of_a_command_is_cut(p2pkit):
+def test_command_summaries_are_not_truncated(p2pkit):
     listed = p2pkit("--help").stdout.partition("Commands:")[2]
 
     assert "..." not in listed
@@ -51,13 +51,13 @@ def test_the_help_of_bench_names_every_experiment(p2pkit):
 
 
 @pytest.mark.parametrize("name", ["Kademlia", "kademlia", "KADEMLIA"])
-def test_a_protocol_is_found_however_its_name_is_written(name):
+def test_protocol_names_ignore_case_and_separators(name):
     assert protocol_named(name) is PROTOCOLS["kademlia"]
     assert protocol_named("anti_entropy") is PROTOCOLS["anti-entropy"]
     assert protocol_named("AntiEntropy") is PROTOCOLS["anti-entropy"]
 
 
-def test_help_loads_neither_the_kit_nor_rich():
+def test_help_imports_no_heavy_modules():
     code = (
         "import sys; sys.argv = ['p2pkit', '--help']\n"
         "from p2pkit.cli import main\n"
@@ -74,7 +74,7 @@ def test_help_loads_neither_the_kit_nor_rich():
     assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_doctor_tells_what_works_and_what_to_do(p2pkit):
+def test_doctor_reports_status_and_advice(p2pkit):
     done = p2pkit("doctor", "--json")
 
     findings = {one["name"]: one for one in json.loads(done.stdout)}
@@ -84,7 +84,7 @@ def test_doctor_tells_what_works_and_what_to_do(p2pkit):
     assert "receive buffer" in p2pkit("doctor").stdout
 
 
-def test_lab_opens_only_a_folder_that_is_there(p2pkit):
+def test_lab_rejects_a_missing_folder(p2pkit):
     done = p2pkit("lab", "--notebooks", "no-such-folder")
 
     assert done.returncode == 1
@@ -126,7 +126,7 @@ def test_lab_passes_its_arguments_to_jupyterlab(p2pkit, tmp_path):
         (["demo", "nonsense", "--no-browser"], "no protocol 'nonsense'; there are"),
     ],
 )
-def test_what_cannot_be_done_is_one_sentence_and_status_one(p2pkit, args, said):
+def test_invalid_request_prints_one_line_and_exits_with_status_1(p2pkit, args, said):
     done = p2pkit(*args)
 
     assert done.returncode == 1
@@ -135,7 +135,7 @@ def test_what_cannot_be_done_is_one_sentence_and_status_one(p2pkit, args, said):
     assert done.stdout == ""
 
 
-def test_other_machines_are_no_address_unless_meant():
+def test_non_loopback_addresses_require_allow_outside():
     for near in ("127.9.9.9", "::1"):
         require_loopback((near, 1))
     for far in ("192.0.2.1", "2001:db8::1"):

@@ -12,7 +12,7 @@ from p2pkit.classroom.matrix.model import Attack, Outcome
 SMALL = ["--sites", "60", "--runs", "3", "--k", "2"]
 
 
-def test_rows_show_measured_beside_published_with_their_gate(p2pkit):
+def test_rows_show_measured_and_published_values_with_tolerance(p2pkit):
     done = p2pkit("bench", "gossip", "--variant", "push-feedback-counter", *SMALL)
 
     assert done.returncode == 0, done.stdout + done.stderr
@@ -22,7 +22,7 @@ def test_rows_show_measured_beside_published_with_their_gate(p2pkit):
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="no terminals of our own there")
-def test_a_terminal_is_shown_that_work_goes_on_and_a_pipe_gets_rows_alone():
+def test_progress_goes_to_the_terminal_and_only_rows_to_the_pipe():
     ours, theirs = os.openpty()
     command = [sys.executable, "-m", "p2pkit.cli", "bench", "gossip"]
     wanted = ["--variant", "averaging", *SMALL, "--json"]
@@ -56,7 +56,7 @@ def test_rows_as_lines_of_json_are_the_same_for_the_same_seed(p2pkit):
     assert first.stdout == again.stdout
 
 
-def test_a_value_outside_its_gate_ends_with_status_1(p2pkit):
+def test_value_outside_its_tolerance_exits_with_status_1(p2pkit):
     # With so few sites, push takes fewer rounds than the asymptotic formula predicts.
     asked = ["--variant", "rounds", "--sites", "2", "--runs", "3"]
 
@@ -66,7 +66,7 @@ def test_a_value_outside_its_gate_ends_with_status_1(p2pkit):
     assert " NO " in done.stdout
 
 
-def test_what_is_not_there_is_named_with_what_is(p2pkit):
+def test_rejects_unknown_experiment_or_variant(p2pkit):
     done = p2pkit("bench", "gosip")
     other = p2pkit("bench", "gossip", "--variant", "shout")
 
@@ -75,7 +75,7 @@ def test_what_is_not_there_is_named_with_what_is(p2pkit):
     assert "no word for a variant" in other.stderr
 
 
-def test_other_options_are_set_by_name_and_read_as_what_they_are(p2pkit):
+def test_set_options_are_parsed_by_type(p2pkit):
     asked = ["bench", "search", "--variant", "coverage", "--runs", "2", "--json"]
 
     done = p2pkit(*asked, "--set", "nodes=60", "--set", "ttl=2,3")
@@ -87,7 +87,7 @@ def test_other_options_are_set_by_name_and_read_as_what_they_are(p2pkit):
     }
 
 
-def test_an_option_that_cannot_be_read_is_named(p2pkit):
+def test_invalid_set_option_is_named_in_the_error(p2pkit):
     done = p2pkit("bench", "search", "--set", "nodes=many")
     other = p2pkit("bench", "search", "--set", "colour=red")
 
@@ -96,7 +96,7 @@ def test_an_option_that_cannot_be_read_is_named(p2pkit):
     assert "no option colour" in other.stderr
 
 
-def test_rows_of_memberships_are_asked_for_with_other_parameters(p2pkit):
+def test_swim_benchmark_accepts_custom_parameters(p2pkit):
     small = ["--variant", "false-alarms", "--sites", "8", "--k", "0", "--runs", "2"]
 
     done = p2pkit("bench", "swim", *small, "--set", "loss=0.3,0.4", "--json")
@@ -141,7 +141,9 @@ def test_a_cell_outside_its_tolerance_ends_with_status_1(monkeypatch, capsys, tm
         ("gossip", "map.png", "draws no heat map"),
     ],
 )
-def test_an_unusable_out_is_refused_before_any_run(name, file, why, capsys, tmp_path):
+def test_invalid_output_path_is_rejected_before_any_run(
+    name, file, why, capsys, tmp_path
+):
     with pytest.raises(SystemExit):
         run_bench(name, {}, [], as_json=False, out=tmp_path / file)
 

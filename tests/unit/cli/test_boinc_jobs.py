@@ -19,7 +19,7 @@ def test_encodings_and_line_ends_give_the_same_batch(tmp_path, encoding):
     assert read_jobs(tmp_path / "a.py") == read_jobs(tmp_path / "b.py")
 
 
-def test_its_program_needs_no_installed_package(tmp_path):
+def test_generated_program_needs_no_installed_package(tmp_path):
     (tmp_path / "a.py").write_text(JOBS, "utf-8")
     _, program, (data,) = read_jobs(tmp_path / "a.py")
     (tmp_path / "in").write_bytes(data)
@@ -39,7 +39,7 @@ def test_its_program_needs_no_installed_package(tmp_path):
         ("job, inputs = abs, [print]", "inputs cannot be sent"),
     ],
 )
-def test_a_file_that_is_no_job_is_a_sentence(tmp_path, source, said):
+def test_invalid_jobs_file_raises_a_clear_error(tmp_path, source, said):
     (tmp_path / "a.py").write_text(source)
 
     with pytest.raises(LocalProtocolError, match=said):

@@ -23,7 +23,7 @@ def out(tmp_path):
     return tmp_path / "a.pcapng"
 
 
-def test_a_cluster_is_made_and_captured_while_nodes_join_and_one_is_asked(out):
+def test_captures_a_new_cluster_during_join_and_a_call(out):
     run = p2pkit(
         "capture", "kademlia", "put", "hello", "--nodes", "6", "--out", str(out),
         "--source", "tap", "--strict",
@@ -44,7 +44,7 @@ def test_a_cluster_is_made_and_captured_while_nodes_join_and_one_is_asked(out):
     assert set(packets.table()["type"]) >= {"FindNode", "Put"}
 
 
-def test_what_runs_already_is_captured_by_its_port(out):
+def test_captures_a_running_node_by_port(out):
     packet_socket().close()
     node = [sys.executable, "-m", "p2pkit.cli", "node", "kademlia"]
     with subprocess.Popen(
@@ -92,7 +92,7 @@ def test_what_runs_already_is_captured_by_its_port(out):
         (["kademlia", "--source", "air"], "source is one of auto, ring, dumpcap, tap"),
     ],
 )  # fmt: skip
-def test_what_makes_no_sense_is_said_in_a_sentence(words, sentence, out):
+def test_invalid_arguments_print_a_one_line_error(words, sentence, out):
     run = p2pkit("capture", *words, "--out", str(out))
 
     assert run.returncode == 1
@@ -103,7 +103,7 @@ def test_what_makes_no_sense_is_said_in_a_sentence(words, sentence, out):
 
 @pytest.mark.parametrize("words", [["kademlia"], ["--port", "6881"]])
 @pytest.mark.parametrize("name", ["a.pcapng", "a.json"])
-def test_what_is_there_is_not_replaced_unasked(words, name, tmp_path):
+def test_existing_file_is_not_overwritten_by_default(words, name, tmp_path):
     there = tmp_path / name
     there.write_text("weeks of work")
 
@@ -116,7 +116,7 @@ def test_what_is_there_is_not_replaced_unasked(words, name, tmp_path):
     assert list(tmp_path.iterdir()) == [there]
 
 
-def test_what_is_there_is_replaced_when_that_is_asked_for(out):
+def test_overwrite_option_replaces_an_existing_file(out):
     out.write_text("an older capture")
 
     run = p2pkit(
@@ -128,9 +128,7 @@ def test_what_is_there_is_replaced_when_that_is_asked_for(out):
     assert Packets.open(out).balance.closes
 
 
-def test_without_rights_what_runs_already_cannot_be_captured_and_that_is_said(
-    ordinary_user, out
-):
+def test_capturing_by_port_fails_clearly_without_privileges(ordinary_user, out):
     run = ordinary_user.run(
         [sys.executable, "-m", "p2pkit.cli", "capture", "--port", "6881",
          "--out", str(ordinary_user.home / "a.pcapng")]

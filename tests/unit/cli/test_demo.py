@@ -3,16 +3,16 @@ import shlex
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.cli.demo import example_of, invitation
+from p2pkit.cli.demo import example_call, join_command
 from p2pkit.cli.node import NodePlan, run_call
 from p2pkit.protocols import PROTOCOLS
 from tests.sizes import large
 
-SOME = ("kademlia", "gnutella", "rumor", "swim")
+QUICK_PROTOCOLS = ("kademlia", "gnutella", "rumor", "swim")
 """One protocol per transport, and one whose call needs another call's result."""
 
 
-def typed(line):
+def run_printed_call(line):
     """Run a printed ``p2pkit call`` command in this process."""
     program, call, protocol, *words = shlex.split(line)
     assert (program, call) == ("p2pkit", "call")
@@ -28,34 +28,37 @@ def typed(line):
 
 
 @pytest.mark.parametrize(
-    "protocol", [one if one in SOME else large(one) for one in sorted(PROTOCOLS)]
+    "protocol",
+    [one if one in QUICK_PROTOCOLS else large(one) for one in sorted(PROTOCOLS)],
 )
-def test_what_a_demo_invites_to_works_as_it_is_printed(protocol, capsys):
+def test_command_suggested_by_the_demo_works_as_printed(protocol, capsys):
     with Cluster(
         PROTOCOLS[protocol], nodes=4, processes=1, seed=7, progress="none"
     ) as cluster:
         cluster.wait_ready()
 
-        typed(invitation(protocol, cluster[0].address, {}, cluster.addresses[1:]))
+        run_printed_call(
+            join_command(protocol, cluster[0].address, {}, cluster.addresses[1:])
+        )
 
     assert capsys.readouterr().out.endswith("\n")
 
 
-def test_a_rumor_that_a_demo_invites_to_tell_is_heard(capsys):
+def test_suggested_rumor_command_reaches_the_cluster(capsys):
     with Cluster(
         PROTOCOLS["rumor"], nodes=4, processes=1, seed=7, progress="none"
     ) as cluster:
         cluster.wait_ready()
 
-        typed(invitation("rumor", cluster[0].address))
+        run_printed_call(join_command("rumor", cluster[0].address))
         number = bytes.fromhex(capsys.readouterr().out.split('"')[-2])
 
         assert any(node.knows(number) for node in cluster)
 
 
-def test_a_protocol_without_a_well_known_verb_is_asked_for_its_neighbors():
+def test_example_call_falls_back_to_neighbors():
     class Mute:
         def neighbors(self):
             return ()
 
-    assert example_of(Mute) == ["neighbors"]
+    assert example_call(Mute) == ["neighbors"]

@@ -8,7 +8,7 @@ import pytest
 from p2pkit.cli import doctor
 
 
-def test_the_table_does_not_swallow_the_name_of_an_extra(monkeypatch, capsys):
+def test_table_keeps_the_bracketed_name_of_a_pip_extra(monkeypatch, capsys):
     found = ("missing", "not installed", 'pip install -e ".[fast]"')
     monkeypatch.setattr(doctor, "CHECKS", {"uvloop": lambda: found})
     monkeypatch.setattr(doctor, "loaded", lambda _: {})
@@ -23,7 +23,7 @@ def test_the_table_does_not_swallow_the_name_of_an_extra(monkeypatch, capsys):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="Linux alone has namespaces")
-def test_a_refused_namespace_is_told_with_its_step_and_advice(monkeypatch):
+def test_denied_namespace_is_reported_with_its_step_and_advice(monkeypatch):
     monkeypatch.setenv("P2PKIT_WITHOUT", "namespaces")
 
     state, found, advice = doctor.private_network()
@@ -34,7 +34,7 @@ def test_a_refused_namespace_is_told_with_its_step_and_advice(monkeypatch):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="Linux alone has packet sockets")
-def test_packet_sockets_are_tried_inside_and_outside(monkeypatch):
+def test_packet_sockets_are_probed_on_host_and_private_networks(monkeypatch):
     monkeypatch.setenv("P2PKIT_WITHOUT", "packet-sockets")
 
     outside, inside = doctor.packet_socket(), doctor.private_network()

@@ -19,11 +19,11 @@ import pytest
 from msgspec.structs import replace
 
 from p2pkit.core.libraries import bencode
-from p2pkit.systems.bittorrent.protocol.pieces import numbers
+from p2pkit.systems.bittorrent.protocol.pieces import piece_indices
 from p2pkit.systems.bittorrent.service.torrents import (
     describe_path,
     open_store,
-    verified,
+    verify_pieces,
 )
 from tests.unit.cli.conftest import COMMAND
 
@@ -42,7 +42,7 @@ def get(p2pkit: Any, what: Any, into: Path, *more: str) -> Any:
     return p2pkit("get", str(what), "--into", str(into), *more, timeout_s=18)
 
 
-def test_what_one_shares_another_gets_by_link_and_by_torrent(
+def test_downloads_a_shared_file_by_magnet_link_and_by_torrent(
     start_node: Any, p2pkit: Any, shared: Path, tmp_path: Path
 ) -> None:
     node = start_node("--share", str(shared), protocol="bittorrent")
@@ -59,7 +59,7 @@ def test_what_one_shares_another_gets_by_link_and_by_torrent(
 
 
 @pytest.mark.parametrize("way", ["announce", "udp"])
-def test_a_tracker_is_another_way_to_peers(
+def test_finds_peers_through_a_tracker(
     start_node: Any, p2pkit: Any, shared: Path, tmp_path: Path, way: str
 ) -> None:
     url = start_node(protocol="tracker").wait_for("tracking")[way]
@@ -74,7 +74,7 @@ def test_a_tracker_is_another_way_to_peers(
     assert (tmp_path / "lecture.mp4").read_bytes() == CONTENT
 
 
-def test_the_dht_alone_leads_from_a_bare_link_to_the_content(
+def test_downloads_a_bare_magnet_link_through_the_dht(
     start_node: Any, p2pkit: Any, shared: Path, tmp_path: Path
 ) -> None:
     somebody = start_node(protocol="kademlia").listen
@@ -90,7 +90,7 @@ def test_the_dht_alone_leads_from_a_bare_link_to_the_content(
 
 
 @pytest.mark.parametrize("name", ["lecture.mp4", "my course"])
-def test_a_web_server_that_a_torrent_names_is_enough(
+def test_downloads_from_a_web_seed_alone(
     p2pkit: Any, shared: Path, tmp_path: Path, name: str
 ) -> None:
     folder = shared.parent / "my course"
@@ -123,7 +123,7 @@ def test_a_web_server_that_a_torrent_names_is_enough(
     assert len(asked) < 10  # one response covers consecutive pieces
 
 
-def test_who_is_killed_goes_on_without_fetching_again(
+def test_killed_download_resumes_without_refetching(
     start_node: Any, p2pkit: Any, shared: Path, tmp_path: Path
 ) -> None:
     node = start_node("--share", str(shared), protocol="bittorrent")
@@ -137,18 +137,18 @@ def test_who_is_killed_goes_on_without_fetching_again(
     first.wait(10)
     metainfo, _ = describe_path(shared, lambda size: None)
     with open_store(metainfo, tmp_path) as store:
-        pieces = asyncio.run(verified(metainfo, store, lambda size: None))
+        pieces = asyncio.run(verify_pieces(metainfo, store, lambda size: None))
 
     done = get(p2pkit, magnet, tmp_path)
 
     assert done.returncode == 0, done.stderr
-    there = sum(metainfo.piece_size(index) for index in numbers(pieces))
+    there = sum(metainfo.piece_size(index) for index in piece_indices(pieces))
     assert json.loads(done.stdout)["fetched"] == len(CONTENT) - there
     assert (tmp_path / "lecture.mp4").read_bytes() == CONTENT
     assert not part.exists()
 
 
-def test_other_content_of_that_name_is_left_alone(
+def test_existing_file_with_different_content_is_not_overwritten(
     start_node: Any, p2pkit: Any, shared: Path, tmp_path: Path
 ) -> None:
     node = start_node("--share", str(shared), protocol="bittorrent")
@@ -162,7 +162,7 @@ def test_other_content_of_that_name_is_left_alone(
     assert (tmp_path / "lecture.mp4").read_bytes() == b"my own"
 
 
-def test_a_name_that_leads_out_of_the_folder_is_changed_with_a_note(
+def test_path_traversal_in_a_name_is_sanitized_with_a_note(
     p2pkit: Any, tmp_path: Path
 ) -> None:
     info = {b"length": 5, b"name": b"../x", b"piece length": 1 << 14}
@@ -177,7 +177,9 @@ def test_a_name_that_leads_out_of_the_folder_is_changed_with_a_note(
     assert sorted(tmp_path.rglob("*")) == [torrent, tmp_path / "in"]
 
 
-def test_who_waits_says_for_what(shared: Path, tmp_path: Path) -> None:
+def test_stalled_download_reports_what_it_is_waiting_for(
+    shared: Path, tmp_path: Path
+) -> None:
     link = f"magnet:?xt=urn:btih:{'ab' * 20}&x.pe=127.0.0.1:9"
     child = subprocess.Popen(
         [*COMMAND, "get", link, "--into", str(tmp_path)],
@@ -192,7 +194,9 @@ def test_who_waits_says_for_what(shared: Path, tmp_path: Path) -> None:
     assert said == "p2pkit: waits for a peer: none answers at 1 known addresses\n"
 
 
-def test_a_link_without_peers_is_one_sentence(p2pkit: Any, tmp_path: Path) -> None:
+def test_magnet_link_without_peers_fails_with_advice(
+    p2pkit: Any, tmp_path: Path
+) -> None:
     done = get(p2pkit, f"magnet:?xt=urn:btih:{'ab' * 20}", tmp_path)
 
     assert (done.returncode, done.stdout) == (1, "")
@@ -200,7 +204,7 @@ def test_a_link_without_peers_is_one_sentence(p2pkit: Any, tmp_path: Path) -> No
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="loopback has one address")
-def test_a_client_on_this_machine_is_not_called_from_its_own_address(tmp_path) -> None:
+def test_local_client_is_dialed_from_a_different_loopback_address(tmp_path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as client:
         client.settimeout(30)
         link = f"magnet:?xt=urn:btih:{'ab' * 20}"

@@ -15,7 +15,7 @@ from typer.testing import CliRunner, Result
 
 from p2pkit.classroom.lab_files import Course, release
 from p2pkit.cli.app import app
-from tests.walls import needs_walls
+from tests.walls import needs_sandbox
 
 ROOT = Path(__file__).parents[3]
 COURSE = ["--course", str(ROOT / "labs"), "--no-nbval"]
@@ -27,7 +27,7 @@ def grade(*arguments: object, secret: str = "") -> Result:
     return CliRunner().invoke(app, words, env=environment)
 
 
-def test_personal_without_a_secret_is_refused(tmp_path: Path) -> None:
+def test_personal_option_requires_a_secret(tmp_path: Path) -> None:
     run = grade("--personal", tmp_path)
 
     assert run.exit_code == 1
@@ -50,7 +50,7 @@ def test_a_file_without_a_secret_is_refused(
     assert run.stderr.count("\n") == 1
 
 
-@needs_walls
+@needs_sandbox
 @pytest.mark.parametrize("secret", ["", "words"])
 def test_grading_without_a_secret_says_that_hidden_seeds_can_be_computed(
     tmp_path: Path, secret: str
@@ -68,24 +68,26 @@ def test_grading_without_a_secret_says_that_hidden_seeds_can_be_computed(
     assert run.stdout.startswith("0 graded (0 unchanged), 1 not graded")
 
 
-@needs_walls
-def test_a_folder_without_files_is_no_success(tmp_path: Path) -> None:
+@needs_sandbox
+def test_empty_folder_is_an_error(tmp_path: Path) -> None:
     run = grade(tmp_path, "--out", tmp_path / "out")
 
     assert run.exit_code == 1
     assert f"nothing to grade in {tmp_path}" in run.stderr
 
 
-@needs_walls
-def test_a_path_that_is_not_there_is_said_so(tmp_path: Path) -> None:
+@needs_sandbox
+def test_missing_path_is_reported(tmp_path: Path) -> None:
     run = grade(tmp_path / "nosub", "--out", tmp_path / "out")
 
     assert run.exit_code == 1
     assert "nosub: there is no such file or folder" in run.stderr
 
 
-@needs_walls
-def test_what_is_refused_twice_was_not_graded_before(tmp_path: Path) -> None:
+@needs_sandbox
+def test_rejected_submission_is_not_counted_as_unchanged_on_rerun(
+    tmp_path: Path,
+) -> None:
     place = tmp_path / "in" / "ada" / "lab0_wire.ipynb"
     place.parent.mkdir(parents=True)
     place.write_bytes(b"{")
@@ -102,8 +104,8 @@ def test_what_is_refused_twice_was_not_graded_before(tmp_path: Path) -> None:
     assert "submit it again" in page
 
 
-@needs_walls
-def test_what_is_no_file_gets_a_line_of_its_own_and_is_not_waited_for(
+@needs_sandbox
+def test_non_regular_files_are_reported_without_blocking(
     tmp_path: Path,
 ) -> None:
     pipe, folder = (tmp_path / "in" / one / "lab0_wire.ipynb" for one in ("ada", "kim"))
@@ -124,8 +126,8 @@ def test_what_is_no_file_gets_a_line_of_its_own_and_is_not_waited_for(
     assert all(f"p2pkit: {line}\n" in run.stderr for line in report)
 
 
-@needs_walls
-def test_a_roster_shows_who_handed_in_nothing_and_who_is_not_on_it(
+@needs_sandbox
+def test_report_lists_missing_submissions_and_unknown_students(
     tmp_path: Path,
 ) -> None:
     place = tmp_path / "in" / "eve" / "lab0_wire.ipynb"
@@ -147,8 +149,8 @@ def test_a_roster_shows_who_handed_in_nothing_and_who_is_not_on_it(
     assert "0 graded (0 unchanged), 1 not graded" in run.stdout
 
 
-@needs_walls
-def test_who_worked_in_a_neighbors_notebook_is_named_in_the_report(
+@needs_sandbox
+def test_report_names_a_student_who_submitted_anothers_notebook(
     tmp_path: Path,
 ) -> None:
     course = Course(ROOT / "labs")
@@ -164,8 +166,8 @@ def test_who_worked_in_a_neighbors_notebook_is_named_in_the_report(
     assert f"p2pkit: {report}" in run.stderr
 
 
-@needs_walls
-def test_an_interrupted_batch_says_how_far_it_came(tmp_path: Path) -> None:
+@needs_sandbox
+def test_interrupted_batch_reports_its_progress(tmp_path: Path) -> None:
     for student in ("ada", "bob"):
         (tmp_path / "in" / student).mkdir(parents=True)
         shutil.copy(ROOT / "labs" / "lab0_wire.ipynb", tmp_path / "in" / student)
@@ -191,8 +193,8 @@ def test_an_interrupted_batch_says_how_far_it_came(tmp_path: Path) -> None:
     )
 
 
-@needs_walls
-def test_grades_go_back_into_the_platform_with_its_own_columns(tmp_path: Path) -> None:
+@needs_sandbox
+def test_exported_grades_use_the_platforms_columns(tmp_path: Path) -> None:
     place = (
         tmp_path / "in" / "Zoë Müller_7001_assignsubmission_file" / "lab0_wire.ipynb"
     )

@@ -5,7 +5,7 @@ import json
 import pytest
 from nbformat import v4
 
-from p2pkit.classroom.cli.lab import TOUR, root_of, tour_in
+from p2pkit.classroom.cli.lab import FIRST_LECTURE, find_first_lecture, root_of
 
 FIRST = "lectures/1_introduction/01_start_here.ipynb"
 CHORD = "lectures/2_distributed_hash_tables/02_chord.ipynb"
@@ -31,7 +31,7 @@ def here(tmp_path, monkeypatch):
 @pytest.fixture
 def checkout(tmp_path):
     clone = tmp_path / "clone"
-    write(clone / "notebooks" / TOUR, "[Chord](chord.ipynb)")
+    write(clone / "notebooks" / FIRST_LECTURE, "[Chord](chord.ipynb)")
     write(clone / "notebooks/chord.ipynb", "[lab](../labs/lab3.ipynb#part)")
     write(clone / "labs/lab3.ipynb", "[lecture](../notebooks/chord.ipynb)")
     write(clone / "labs/source/lab3/lab3.ipynb", "a solution")
@@ -41,7 +41,7 @@ def checkout(tmp_path):
 def test_a_clone_opens_at_numbered_copies_whose_links_work(here, checkout):
     assert root_of(None, checkout) == checkout
 
-    assert tour_in(checkout) == FIRST
+    assert find_first_lecture(checkout) == FIRST
     assert text_of(checkout / FIRST) == f"[Chord](..{CHORD.removeprefix('lectures')})"
     assert text_of(checkout / CHORD) == "[lab](../../labs/lab3.ipynb#part)"
 
@@ -59,8 +59,8 @@ def test_copies_follow_the_clone_until_they_are_edited(here, checkout, capsys):
     assert "kept your edited" in capsys.readouterr().err
 
 
-def test_copies_of_an_earlier_layout_go_unless_they_were_edited(here, checkout):
-    for name in ("chord.ipynb", TOUR):
+def test_copies_from_an_old_layout_are_removed_unless_edited(here, checkout):
+    for name in ("chord.ipynb", FIRST_LECTURE):
         (checkout / "lectures/.copied").mkdir(parents=True, exist_ok=True)
         (checkout / "lectures/.copied" / name).write_text("as copied")
         (checkout / "lectures" / name).write_text("as copied")
@@ -71,7 +71,7 @@ def test_copies_of_an_earlier_layout_go_unless_they_were_edited(here, checkout):
     assert [one.read_text() for one in checkout.glob("lectures/*.ipynb")] == ["mine"]
 
 
-def test_a_damaged_lecture_is_named(here, checkout, capsys):
+def test_corrupt_lecture_is_named_in_the_error(here, checkout, capsys):
     (checkout / "notebooks/chord.ipynb").write_text("<<<<<<< HEAD")
 
     with pytest.raises(SystemExit):
@@ -80,20 +80,20 @@ def test_a_damaged_lecture_is_named(here, checkout, capsys):
     assert "chord.ipynb is not a notebook" in capsys.readouterr().err
 
 
-def test_lectures_of_ones_own_without_labs_go_first(here, checkout):
+def test_local_notebooks_folder_takes_precedence(here, checkout):
     (here / "notebooks").mkdir()
 
     assert root_of(None, checkout) == here / "notebooks"
-    assert tour_in(here / "notebooks") == ""
+    assert find_first_lecture(here / "notebooks") == ""
 
 
-def test_without_any_it_opens_here(here, tmp_path):
+def test_falls_back_to_the_current_directory(here, tmp_path):
     assert root_of(None, tmp_path) == here
 
 
-def test_a_folder_that_is_named_is_the_root(here, checkout):
+def test_explicit_folder_becomes_the_root(here, checkout):
     assert root_of(str(checkout / "notebooks")) == checkout / "notebooks"
-    assert tour_in(checkout / "notebooks") == TOUR
+    assert find_first_lecture(checkout / "notebooks") == FIRST_LECTURE
     with pytest.raises(SystemExit):
         root_of("nowhere", checkout)
 

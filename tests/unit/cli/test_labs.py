@@ -48,7 +48,7 @@ def test_each_student_of_a_roster_gets_a_folder_and_a_ticket(tmp_path: Path) -> 
     assert opened[0] != opened[1]
 
 
-def test_a_class_of_one_is_a_student(tmp_path: Path) -> None:
+def test_summary_uses_the_singular_for_one_student(tmp_path: Path) -> None:
     roster = tmp_path / "roster.csv"
     roster.write_text("ada\n")
     words = ("release", *LABS, "lab0_wire", "--roster", str(roster), "--into")
@@ -85,7 +85,7 @@ def test_secret_may_come_from_a_file(tmp_path: Path) -> None:
         (["release", *LABS, "--roster", "nowhere.csv"], "set P2PKIT_COURSE_SECRET"),
     ],
 )
-def test_what_cannot_be_done_is_one_sentence(
+def test_invalid_request_prints_a_one_line_error(
     arguments: list[str], sentence: str
 ) -> None:
     run = labs(*arguments)
@@ -95,7 +95,7 @@ def test_what_cannot_be_done_is_one_sentence(
     assert len(run.stderr.splitlines()) == 1
 
 
-def test_id_that_could_leave_the_folder_is_refused(tmp_path: Path) -> None:
+def test_rejects_a_student_id_with_path_traversal(tmp_path: Path) -> None:
     run = labs(
         "release", *LABS, "--student", "../ada", "--into", str(tmp_path), secret="words"
     )
@@ -105,7 +105,7 @@ def test_id_that_could_leave_the_folder_is_refused(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
-def test_labs_that_are_named_are_released_alone(tmp_path: Path) -> None:
+def test_releases_only_the_named_labs(tmp_path: Path) -> None:
     run = labs("release", *LABS, "lab0_wire", "--into", str(tmp_path))
 
     assert run.stdout == f"1 lab in {tmp_path}\n"
@@ -140,7 +140,7 @@ def test_roster_that_names_no_ids_releases_nothing(
     assert not (tmp_path / "out").exists()
 
 
-def test_file_that_is_not_there_is_no_number_of_the_system() -> None:
+def test_missing_file_is_reported_without_an_errno() -> None:
     run = labs("release", *LABS, "--roster", "none.csv", secret="words")
 
     assert run.exit_code == 1

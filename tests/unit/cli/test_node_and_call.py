@@ -9,7 +9,7 @@ import pytest
 ABSENT = "0123456789" * 4
 
 
-def test_a_node_says_that_it_listens_and_ends_clean_on_signals(start_node):
+def test_node_reports_ready_and_exits_cleanly_on_signals(start_node):
     for number in (signal.SIGTERM, signal.SIGINT):
         node = start_node()
 
@@ -29,7 +29,7 @@ def test_a_node_takes_the_id_and_the_settings_it_is_given(start_node, p2pkit):
     assert json.loads(done.stdout) == ABSENT
 
 
-def test_two_nodes_meet_and_tell_so(start_node):
+def test_bootstrapping_node_reports_that_it_joined(start_node):
     first = start_node()
     second = start_node("--bootstrap", first.listen)
 
@@ -37,7 +37,7 @@ def test_two_nodes_meet_and_tell_so(start_node):
     assert second.wait_for("finished")["verb"] == "bootstrap"
 
 
-def test_a_value_put_by_one_call_is_got_by_another(start_node, p2pkit):
+def test_put_and_get_work_across_separate_calls(start_node, p2pkit):
     by = ("--bootstrap", start_node().listen)
 
     key = json.loads(p2pkit("call", "kademlia", "put", "grüße", *by).stdout)
@@ -62,7 +62,7 @@ def test_an_announced_peer_is_found_and_a_lookup_returns_contacts(start_node, p2
     assert json.loads(near.stdout) == [{"id": node.ready["id"], "address": node.listen}]
 
 
-def test_what_is_not_there_is_said(start_node, p2pkit):
+def test_missing_key_is_reported(start_node, p2pkit):
     by = ("--bootstrap", start_node().listen)
 
     done = p2pkit("call", "kademlia", "get", ABSENT, *by)
@@ -71,7 +71,7 @@ def test_what_is_not_there_is_said(start_node, p2pkit):
     assert "nothing was found" in done.stderr
 
 
-def test_who_forgot_to_join_is_told_how(p2pkit):
+def test_call_without_peers_suggests_the_bootstrap_option(p2pkit):
     done = p2pkit("call", "kademlia", "put", "hello")
 
     assert (done.returncode, done.stdout) == (1, "")
@@ -80,27 +80,27 @@ def test_who_forgot_to_join_is_told_how(p2pkit):
     assert "trace" not in done.stderr
 
 
-def test_what_a_verb_forbids_is_said_even_to_a_node_that_is_alone(p2pkit):
+def test_invalid_argument_error_does_not_suggest_bootstrapping(p2pkit):
     done = p2pkit("call", "kademlia", "put", "x" * 2000)
 
     assert done.returncode == 1
     assert "--bootstrap" not in done.stderr
 
 
-def test_a_verb_that_returns_nothing_did_not_fail(p2pkit):
+def test_method_returning_none_succeeds(p2pkit):
     done = p2pkit("call", "anti-entropy", "put", "color", "blue")
 
     assert (done.returncode, done.stdout) == (0, "null\n"), done.stderr
 
 
-def test_only_what_can_be_asked_for_is_listed_as_a_verb(p2pkit):
+def test_unknown_method_error_lists_only_callable_methods(p2pkit):
     said = p2pkit("call", "rumor", "shout").stderr
 
     assert "publish" in said
     assert not any(name in said for name in ("on_round", "pick", "save", "receive"))
 
 
-def test_nobody_at_the_bootstrap_address_is_said(p2pkit):
+def test_unreachable_bootstrap_address_is_reported(p2pkit):
     quick = ("--set", "timeout_s=0.5", "--set", "resend_s=0.1")
 
     done = p2pkit("call", "kademlia", "get", ABSENT, "-b", "127.0.0.1:9", *quick)
@@ -109,7 +109,7 @@ def test_nobody_at_the_bootstrap_address_is_said(p2pkit):
     assert "127.0.0.1:9" in done.stderr
 
 
-def test_a_taken_port_is_one_sentence(start_node, p2pkit):
+def test_port_in_use_prints_a_one_line_error(start_node, p2pkit):
     node = start_node()
 
     done = p2pkit("node", "kademlia", "--listen", node.listen)
@@ -121,7 +121,7 @@ def test_a_taken_port_is_one_sentence(start_node, p2pkit):
     )
 
 
-def test_nodes_meet_by_ipv6_where_it_is(start_node, p2pkit):
+def test_nodes_communicate_over_ipv6_if_available(start_node, p2pkit):
     try:
         socket.create_server(("::1", 0), family=socket.AF_INET6).close()
     except OSError:
@@ -134,7 +134,7 @@ def test_nodes_meet_by_ipv6_where_it_is(start_node, p2pkit):
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="pipes differ there")
-def test_a_reader_that_leaves_ends_the_node(start_node):
+def test_node_exits_without_a_traceback_after_stdout_is_closed(start_node):
     node = start_node()
     node.wait_for("finished")
     node.child.stdout.close()
@@ -164,7 +164,7 @@ def test_a_node_shares_the_files_it_is_given(start_node, p2pkit, tmp_path, proto
     assert found[3] == node.listen
 
 
-def test_what_cannot_be_shared_is_said(p2pkit, tmp_path):
+def test_share_errors_are_reported(p2pkit, tmp_path):
     absent, listen = str(tmp_path / "absent"), ("--listen", "127.0.0.1:0")
 
     for protocol, reason in (

@@ -2,7 +2,7 @@
 
 import copy
 
-from p2pkit.cli.jupyter_extension import STILL, WIDGET, keep_pictures
+from p2pkit.cli.jupyter_extension import STILL, WIDGET, update_stills
 
 
 def output(html, **more):
@@ -20,25 +20,25 @@ def data_of(notebook):
     return [one["data"] for one in notebook["cells"][1]["outputs"]]
 
 
-def test_a_view_stays_while_its_kernel_runs_and_its_still_is_renewed(tmp_path):
+def test_view_with_a_running_kernel_is_kept_and_its_picture_updated(tmp_path):
     (tmp_path / "p2pkit-ab.html").write_text(VIEW.replace("old", "new"))
     notebook = book(output(VIEW))
 
-    keep_pictures(notebook, tmp_path, {"41"})
+    update_stills(notebook, tmp_path, {"41"})
 
     assert WIDGET in data_of(notebook)[0]
     assert "new" in data_of(notebook)[0][STILL]
 
 
-def test_a_view_whose_kernel_is_gone_is_its_last_picture(tmp_path):
+def test_view_without_a_kernel_is_replaced_by_its_last_picture(tmp_path):
     notebook = book(output([VIEW]))  # as stored in files: a list of lines
 
-    keep_pictures(notebook, tmp_path, {"42"})
+    update_stills(notebook, tmp_path, {"42"})
 
     assert data_of(notebook) == [{STILL: [VIEW]}]
 
 
-def test_what_others_show_is_left_alone(tmp_path):
+def test_other_outputs_are_unchanged(tmp_path):
     others = book(
         output("<p>a progress bar</p>"),
         {"data": {STILL: VIEW}},
@@ -47,6 +47,6 @@ def test_what_others_show_is_left_alone(tmp_path):
     )
     before = copy.deepcopy(others)
 
-    keep_pictures(others, tmp_path, set())
+    update_stills(others, tmp_path, set())
 
     assert others == before

@@ -8,7 +8,7 @@ from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
 
-from tests.delivering import camera, needs
+from tests.delivering import ffmpeg_source, needs
 from tests.sizes import thorough
 from tests.unit.cli.conftest import COMMAND
 
@@ -33,7 +33,7 @@ def read(url, span):
         return answer.read()
 
 
-def test_a_range_comes_long_before_the_file(start_node, tmp_path):
+def test_range_request_is_served_before_the_download_completes(start_node, tmp_path):
     film, folder = random.Random(7).randbytes(20_000_000), tmp_path / "films"
     folder.mkdir()
     (folder / "a.txt").write_text("comes first")
@@ -46,7 +46,7 @@ def test_a_range_comes_long_before_the_file(start_node, tmp_path):
 
 
 @thorough
-def test_it_serves_on_when_all_is_there_and_after_a_restart(start_node, tmp_path):
+def test_keeps_serving_after_completion_and_after_a_restart(start_node, tmp_path):
     (tmp_path / "a.mp4").write_bytes(film := random.Random(7).randbytes(100_000))
 
     for fetched in len(film), 0:
@@ -66,7 +66,9 @@ def test_ffmpeg_seeks_to_the_right_frame(start_node, tmp_path):
         options = "-ss", "50", "-i", where, "-an", "-frames:v", "1", "-f", "md5", "-"
         return subprocess.check_output(["ffmpeg", "-nostdin", "-v", "error", *options])
 
-    subprocess.run([*camera(), "-t", "60", film := tmp_path / "a.mp4"], check=True)
+    subprocess.run(
+        [*ffmpeg_source(), "-t", "60", film := tmp_path / "a.mp4"], check=True
+    )
 
     with playing(start_node, film, tmp_path / "into", 100_000) as (_, url):
         assert frame(url) == frame(film)

@@ -3,7 +3,7 @@
 from math import inf, nan
 
 from p2pkit.cli.node import to_json
-from p2pkit.systems.boinc.cli import _shown
+from p2pkit.systems.boinc.cli import _as_json
 from p2pkit.systems.boinc.protocol import values
 
 
@@ -13,4 +13,4 @@ def test_numbers_that_are_not_finite_become_strings():
         [1.5, "Infinity", {"x": "-Infinity"}, "NaN"],
     )
 
-    assert to_json(given) == _shown(values.dumps(given)) == shown
+    assert to_json(given) == _as_json(values.dumps(given)) == shown

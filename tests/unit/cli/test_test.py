@@ -31,14 +31,14 @@ other = 7
 """
 
 
-def written(folder: Path, broken: str) -> Path:
+def write_trial_file(folder: Path, broken: str) -> Path:
     file = folder / "teller.py"
     file.write_text(FILE.format(broken=broken))
     return file
 
 
-def test_trials_that_hold_are_said_to(tmp_path, capsys):
-    run_trials(written(tmp_path, "self.last = word.number"), 3, None)
+def test_passing_trial_prints_a_summary(tmp_path, capsys):
+    run_trials(write_trial_file(tmp_path, "self.last = word.number"), 3, None)
 
     assert re.fullmatch(
         r"trial: all 3 seeds hold every property "
@@ -49,11 +49,11 @@ def test_trials_that_hold_are_said_to(tmp_path, capsys):
     )
 
 
-def test_a_trial_that_fails_is_shown_with_its_only_step(tmp_path, capsys, monkeypatch):
+def test_failing_trial_is_shown_shrunk_to_one_step(tmp_path, capsys, monkeypatch):
     monkeypatch.chdir(tmp_path)  # the report is written here
 
     with pytest.raises(SystemExit):
-        run_trials(written(tmp_path, "assert word.number < 4"), 3, "trial")
+        run_trials(write_trial_file(tmp_path, "assert word.number < 4"), 3, "trial")
 
     told = capsys.readouterr().out
     assert "trial: 3 of 3 seeds fail" in told
@@ -67,8 +67,8 @@ def test_a_trial_that_fails_is_shown_with_its_only_step(tmp_path, capsys, monkey
 @pytest.mark.parametrize(
     ("name", "said"), [(None, "no file"), ("x", "no trial called x")]
 )
-def test_what_is_not_there_is_told(tmp_path, capsys, name, said):
-    file = written(tmp_path, "pass") if name else tmp_path / "none.py"
+def test_missing_file_or_trial_is_reported(tmp_path, capsys, name, said):
+    file = write_trial_file(tmp_path, "pass") if name else tmp_path / "none.py"
 
     with pytest.raises(SystemExit):
         run_trials(file, 3, name)
@@ -78,7 +78,7 @@ def test_what_is_not_there_is_told(tmp_path, capsys, name, said):
 
 def test_a_trial_that_examines_nothing_does_not_pass(tmp_path, capsys, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    file = written(tmp_path, "pass")
+    file = write_trial_file(tmp_path, "pass")
     claim = "trial.claims = [lambda run: Verdict('nothing', 0, 0)]"
     text = f"{file.read_text()}\nfrom p2pkit.observe.verdict import Verdict\n{claim}"
     file.write_text(text)
@@ -93,7 +93,7 @@ def test_a_trial_that_examines_nothing_does_not_pass(tmp_path, capsys, monkeypat
 
 
 @pytest.mark.parametrize("text", ["trial = (", "trial = Trail()"])
-def test_an_error_in_the_file_is_shown_without_lines_of_the_kit(text, tmp_path, capsys):
+def test_error_in_the_file_is_shown_without_library_frames(text, tmp_path, capsys):
     file = tmp_path / "typo.py"
     file.write_text(text)
 
@@ -104,11 +104,13 @@ def test_an_error_in_the_file_is_shown_without_lines_of_the_kit(text, tmp_path, 
     assert said.count("File ") == said.count('typo.py", line 1') == 1
 
 
-def test_it_can_stop_at_the_first_seed_that_fails(tmp_path, capsys, monkeypatch):
+def test_can_stop_at_the_first_failing_seed(tmp_path, capsys, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
     with pytest.raises(SystemExit):
-        run_trials(written(tmp_path, "assert word.number < 4"), 50, None, stops=True)
+        run_trials(
+            write_trial_file(tmp_path, "assert word.number < 4"), 50, None, stops=True
+        )
 
     told = capsys.readouterr().out
     assert "trial: 1 of 1 seeds, of 50 planned, fail" in told

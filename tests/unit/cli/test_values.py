@@ -59,7 +59,7 @@ def test_arguments_are_read_by_their_annotations():
         (Verbs.meet, [HEX]),
     ],
 )
-def test_what_cannot_be_read_is_a_sentence(verb, texts):
+def test_rejects_unparsable_arguments(verb, texts):
     with pytest.raises(LocalProtocolError):
         arguments(verb, texts)
 
@@ -91,7 +91,7 @@ def test_an_event_is_a_line_with_ids_in_hex():
     assert event["steps"][0]["returned"] == [f"{4:040x}"]
 
 
-def test_all_times_of_an_event_have_the_digits_of_its_own():
+def test_all_event_times_are_rounded_to_microseconds():
     event = Finished(1, "lookup", 2, True, 0.004648938000173075)
 
     shown = json.loads(event_line(event, 0.0047132))
@@ -99,7 +99,7 @@ def test_all_times_of_an_event_have_the_digits_of_its_own():
     assert (shown["began_s"], shown["at_s"]) == (0.004649, 0.004713)
 
 
-def test_a_peer_is_an_id_or_an_address():
+def test_peer_field_holding_an_address_is_shown_as_host_and_port():
     class Met(Event, frozen=True):
         peer: Address
 

@@ -63,7 +63,7 @@ def cluster():
         yield made
 
 
-def test_without_a_description_typed_methods_are_actions_and_nothing_runs():
+def test_default_description_has_typed_methods_and_no_workload():
     with Cluster(Plain, 3, carrier="virtual", seed=1) as cluster:
         it = director(cluster)
         about = it.about()
@@ -76,7 +76,7 @@ def test_without_a_description_typed_methods_are_actions_and_nothing_runs():
         assert [row["nodes"] for row in it.tables(0)[0]["rows"]] == [["n01"], ["n02"]]
 
 
-def test_typed_text_becomes_the_declared_types(cluster):
+def test_text_arguments_are_converted_to_the_declared_types(cluster):
     values = {"count": "3", "rate": "0.5", "on": "True", "way": "down", "peer": "n02"}
 
     assert director(cluster).act("typed", 0, **values) == "(3, 0.5, True, 'down', n02)"
@@ -124,7 +124,7 @@ def buggy(stage):
     raise ValueError("bug")
 
 
-def yields_nonsense(stage):
+def yields_invalid_value(stage):
     yield "soon"
 
 
@@ -133,11 +133,11 @@ def yields_nonsense(stage):
     [
         (wrong_result, "not b"),
         (buggy, "ValueError: bug"),
-        (yields_nonsense, "not 'soon'"),
+        (yields_invalid_value, "not 'soon'"),
         (lambda stage: buggy(stage.pick([])), "no node that could do this"),
     ],
 )
-def test_a_workload_that_fails_is_counted_and_goes_on(workload, message):
+def test_failing_workload_is_counted_and_keeps_running(workload, message):
     with start_scene(described(scene=Scene(workload)), 3, carrier="virtual") as cluster:
         cluster.advance(2.5)
 
@@ -184,7 +184,7 @@ def test_a_long_table_is_truncated_and_outsiders_keep_their_address():
     assert table["rows"][0] == {"cells": ["127.9.9.9:9"], "nodes": []}
 
 
-def test_a_bug_in_a_table_is_reported_and_spares_the_node():
+def test_bug_in_a_table_is_reported_without_crashing_the_node():
     kind = described(tables=lambda node: node.missing)
     with Cluster(kind, 3, carrier="virtual", seed=1) as cluster:
         with pytest.raises(ClusterError, match=r"AttributeError.*missing"):

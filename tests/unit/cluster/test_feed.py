@@ -6,7 +6,7 @@ import time
 import pytest
 
 from p2pkit.cluster.live import telemetry
-from p2pkit.cluster.live.frames import MAX_FRAMES, MAX_MARKS_FEED, Feed
+from p2pkit.cluster.live.frames import MAX_FRAMES, MAX_MERGED_MARKS, Feed
 from p2pkit.core import ClusterError
 from p2pkit.observe.frames import Frame, Mark, Scene
 
@@ -22,11 +22,11 @@ def feed(marks_hz=1e9):
     return made
 
 
-def told(frames):
+def total_marks(frames):
     return sum(len(one.marks) + one.let_go for one in frames)
 
 
-def test_the_first_frame_is_the_scene_and_stays_as_it_is():
+def test_initial_frame_is_never_merged():
     one = feed()
 
     one.push(Frame(number=2, at_s=0.01, marks=marks(1, 0.0)))
@@ -34,7 +34,7 @@ def test_the_first_frame_is_the_scene_and_stays_as_it_is():
     assert [frame.number for frame in one.take(0)] == [1, 2]
 
 
-def test_frames_that_follow_at_once_are_one():
+def test_frames_close_in_time_are_merged():
     one = feed()
     one.take(0)
 
@@ -45,7 +45,7 @@ def test_frames_that_follow_at_once_are_one():
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_a_feed_that_nobody_reads_stays_bounded_and_forgets_no_edge(seed):
+def test_unread_feed_stays_bounded_and_loses_no_edge(seed):
     one, truth = feed(), Scene()
     edges = [("n00", f"n{i:02d}", "bucket") for i in range(7)]
     total = 0
@@ -66,8 +66,8 @@ def test_a_feed_that_nobody_reads_stays_bounded_and_forgets_no_edge(seed):
     frames = one.take(0)
 
     assert len(frames) <= MAX_FRAMES
-    assert max(len(frame.marks) for frame in frames) <= MAX_MARKS_FEED
-    assert told(frames) == total
+    assert max(len(frame.marks) for frame in frames) <= MAX_MERGED_MARKS
+    assert total_marks(frames) == total
     scene = Scene()
     for frame in frames:
         scene.apply(frame)
@@ -83,11 +83,11 @@ def test_marks_beyond_the_rate_are_counted_and_not_shown():
         one.push(Frame(number=2 + number, at_s=at_s, marks=marks(50, at_s)))
 
     frames = one.take(0)
-    assert told(frames) == 500
+    assert total_marks(frames) == 500
     assert 0 < sum(len(frame.marks) for frame in frames) <= 21
 
 
-def test_a_wait_ends_with_the_first_frame():
+def test_blocking_take_returns_on_the_first_frame():
     one = feed()
     one.take(0)
     taken = []
@@ -100,7 +100,7 @@ def test_a_wait_ends_with_the_first_frame():
     assert [frame.number for frame in taken] == [2]
 
 
-def test_calls_in_a_row_return_once_a_beat():
+def test_consecutive_takes_return_at_most_once_per_interval():
     one = feed()
     beats = []
 
@@ -112,14 +112,14 @@ def test_calls_in_a_row_return_once_a_beat():
     assert sorted(set(beats)) == beats
 
 
-def test_nothing_new_is_an_empty_list():
+def test_take_returns_an_empty_list_on_timeout():
     one = feed()
     one.take(0)
 
     assert one.take(0.01) == []
 
 
-def test_a_closed_feed_gives_what_is_left_and_then_says_so():
+def test_closed_feed_returns_remaining_frames_and_then_raises():
     one = feed()
 
     one.close("this cluster is closed")

@@ -10,7 +10,7 @@ from p2pkit.cluster.processes.supervisor import raise_file_limit
 @pytest.mark.parametrize(
     ("granted", "expected"), [(1 << 20, 1 << 20), (10_240, 10_240)]
 )
-def test_what_is_offered_and_refused_is_asked_for_in_smaller_steps(
+def test_rejected_file_limit_is_retried_with_smaller_values(
     monkeypatch, granted, expected
 ):
     """Simulate macOS, which reports "unlimited" and then rejects that value."""

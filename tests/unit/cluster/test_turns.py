@@ -1,10 +1,10 @@
-"""`Turns` is a fair, reentrant lock whose holder can yield to waiting threads."""
+"""`FairRLock` is a fair, reentrant lock whose holder can yield to waiting threads."""
 
 import threading
 
 import pytest
 
-from p2pkit.cluster.virtual import Turns
+from p2pkit.cluster.virtual import FairRLock
 
 LIMIT_S = 10.0
 
@@ -21,8 +21,8 @@ def wait_for_waiters(turns, count):
         seen.wait(0.001)
 
 
-def test_a_thread_may_take_its_turn_again():
-    turns = Turns()
+def test_lock_is_reentrant():
+    turns = FairRLock()
 
     with turns, turns:
         pass
@@ -32,8 +32,8 @@ def test_a_thread_may_take_its_turn_again():
     assert not other.is_alive()
 
 
-def test_who_waits_gets_in_when_the_holder_draws_breath():
-    turns, order = Turns(), []
+def test_waiters_acquire_in_order_when_the_holder_yields():
+    turns, order = FairRLock(), []
 
     def other(name):
         with turns:
@@ -44,7 +44,7 @@ def test_who_waits_gets_in_when_the_holder_draws_breath():
         for name in ("first", "second"):
             threads.append(start(lambda name=name: other(name)))
             wait_for_waiters(turns, len(threads))
-        turns.breathe()
+        turns.yield_to_waiters()
         order.append("holder")
     for one in threads:
         one.join(LIMIT_S)
@@ -52,8 +52,8 @@ def test_who_waits_gets_in_when_the_holder_draws_breath():
     assert order == ["first", "second", "holder"]
 
 
-def test_nobody_gets_in_inside_a_turn_of_a_turn():
-    turns, order = Turns(), []
+def test_yielding_has_no_effect_in_a_nested_acquire():
+    turns, order = FairRLock(), []
 
     def other():
         with turns:
@@ -62,15 +62,15 @@ def test_nobody_gets_in_inside_a_turn_of_a_turn():
     with turns, turns:
         thread = start(other)
         wait_for_waiters(turns, 1)
-        turns.breathe()
+        turns.yield_to_waiters()
         order.append("holder")
     thread.join(LIMIT_S)
 
     assert order == ["holder", "other"]
 
 
-def test_a_turn_ends_with_an_error_too():
-    turns = Turns()
+def test_lock_is_released_on_an_exception():
+    turns = FairRLock()
     with pytest.raises(ZeroDivisionError), turns:
         raise ZeroDivisionError
 
@@ -79,14 +79,14 @@ def test_a_turn_ends_with_an_error_too():
     assert not other.is_alive()
 
 
-def test_counting_by_many_threads_loses_nothing():
-    turns, counts = Turns(), [0]
+def test_concurrent_increments_are_not_lost():
+    turns, counts = FairRLock(), [0]
 
     def count():
         for _ in range(500):
             with turns:
                 before = counts[0]
-                turns.breathe() if before % 7 == 0 else None
+                turns.yield_to_waiters() if before % 7 == 0 else None
                 counts[0] = max(before, counts[0]) + 1
 
     threads = [start(count) for _ in range(4)]

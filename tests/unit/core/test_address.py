@@ -15,7 +15,7 @@ from p2pkit.core import LocalProtocolError, format_address, parse_address
         ("[2001:DB8:0:0::1]:1", ("2001:db8::1", 1)),
     ],
 )
-def test_numeric_hosts_are_read(text, address):
+def test_parses_numeric_hosts(text, address):
     assert parse_address(text) == address
 
 
@@ -24,11 +24,11 @@ def test_numeric_hosts_are_read(text, address):
     ["", "6881", "127.0.0.1", "example.org:80", "127.0.0.1:65536", "127.0.0.1:-1",
      "127.0.0.1:http", "127.0.0.256:1", "[::1]"],
 )  # fmt: skip
-def test_what_is_no_address_is_refused_with_an_example(text):
+def test_invalid_address_error_shows_an_example(text):
     with pytest.raises(LocalProtocolError, match=r"such as 127\.0\.0\.1:6881"):
         parse_address(text)
 
 
 @pytest.mark.parametrize("address", [("127.0.0.1", 6881), ("::1", 1), ("fe80::2", 0)])
-def test_what_is_written_is_read_back(address):
+def test_format_and_parse_round_trip(address):
     assert parse_address(format_address(address)) == address

@@ -19,7 +19,7 @@ from p2pkit.core.libraries import bdecode, bencode
         ({b"b": 1, b"a": b"x"}, b"d1:a1:x1:bi1ee"),
     ],
 )
-def test_values_are_written_in_order_and_read_back(value, encoded):
+def test_values_round_trip_with_sorted_keys(value, encoded):
     assert bencode(value) == encoded
     assert bdecode(encoded) == value
 
@@ -30,7 +30,7 @@ def test_values_are_written_in_order_and_read_back(value, encoded):
      b"d1:b0:1:a0:e", b"d1:a0:1:a0:e", b"di1e0:e", b"4:spamX", b"x", b"99999999999:",
      b"l" * 1500, b"d1:a" * 500],
 )  # fmt: skip
-def test_what_is_not_exactly_one_value_is_refused_under_one_reason(data):
+def test_invalid_bencode_is_rejected_with_a_uniform_reason(data):
     with pytest.raises(RemoteProtocolError) as caught:
         bdecode(data)
 

@@ -23,7 +23,7 @@ def budgets(draw_: st.DrawFn) -> tuple[int, int, int]:
 
 
 @given(budgets(), STRATEGIES, st.sampled_from([0.0, 0.5, 1.0, 3.0]))
-def test_a_budget_is_spent_to_the_copy_and_within_bounds(
+def test_replicate_uses_the_exact_budget_within_bounds(
     budget: tuple[int, int, int], strategy: content.Strategy, exponent: float
 ) -> None:
     files, copies, most = budget
@@ -36,7 +36,9 @@ def test_a_budget_is_spent_to_the_copy_and_within_bounds(
 
 
 @pytest.mark.parametrize("strategy", sorted(POWERS))
-def test_copies_go_with_their_power_of_popularity(strategy: content.Strategy) -> None:
+def test_copies_are_proportional_to_a_power_of_popularity(
+    strategy: content.Strategy,
+) -> None:
     popularity = zipf(20, 1.0)
 
     found = replicate(popularity, 100_000, strategy, most=100_000)
@@ -46,7 +48,7 @@ def test_copies_go_with_their_power_of_popularity(strategy: content.Strategy) ->
     assert found == pytest.approx(expected, abs=1)
 
 
-def test_uniform_and_proportional_cost_the_same_and_square_roots_least() -> None:
+def test_square_root_replication_beats_uniform_and_proportional() -> None:
     popularity, nodes, budget = zipf(50, 1.0), 2000, 5000
     cost = {
         name: place(
@@ -64,7 +66,7 @@ def test_uniform_and_proportional_cost_the_same_and_square_roots_least() -> None
 
 
 @given(budgets(), STRATEGIES, st.integers(0, 99))
-def test_every_copy_has_its_node_and_no_node_two_of_one_file(
+def test_copies_of_a_file_are_placed_on_distinct_nodes(
     budget: tuple[int, int, int], strategy: content.Strategy, seed: int
 ) -> None:
     files, copies, nodes = budget
@@ -79,7 +81,7 @@ def test_every_copy_has_its_node_and_no_node_two_of_one_file(
     assert sorted(shared) == sorted(truth)
 
 
-def test_queries_follow_popularity_and_come_from_who_lacks_the_file() -> None:
+def test_queries_follow_popularity_and_come_from_non_holders() -> None:
     found = draw(nodes=100, files=10, budget=50, seed=3, exponent=1.0)
 
     asked = list(found.queries(20_000, seed=5))
@@ -92,14 +94,14 @@ def test_queries_follow_popularity_and_come_from_who_lacks_the_file() -> None:
     assert asked != list(found.queries(20_000, seed=6))
 
 
-def test_nobody_asks_for_what_everybody_has() -> None:
+def test_file_held_by_every_node_is_never_queried() -> None:
     content_ = place((0.9, 0.1), (4, 1), 4, seed=1)
 
     assert {name for _, name in content_.queries(50, 1)} == {content_.names[1]}
     assert list(place((1.0,), (4,), 4, seed=1).queries(5, 1)) == []
 
 
-def test_free_riders_share_nothing_and_the_others_all() -> None:
+def test_copies_are_not_placed_on_free_riders() -> None:
     found = place(zipf(40), (30,) * 40, 100, seed=2, free_riders=0.7)
 
     assert len(found.shared) == 30
@@ -107,7 +109,7 @@ def test_free_riders_share_nothing_and_the_others_all() -> None:
         place(zipf(2), (31, 1), 100, seed=2, free_riders=0.7)
 
 
-def test_names_are_all_different_and_none_holds_the_words_of_another() -> None:
+def test_no_file_name_contains_all_the_words_of_another() -> None:
     words = [set(content.file_name(i).replace(".", " ").split()) for i in range(900)]
 
     assert not [
@@ -122,7 +124,7 @@ def test_names_are_all_different_and_none_holds_the_words_of_another() -> None:
     ("files", "budget", "strategy", "most"),
     [(5, 4, "uniform", 9), (5, 46, "uniform", 9), (5, 9, "cubic", 9)],
 )
-def test_a_budget_that_cannot_be_met_is_refused_with_a_sentence(
+def test_rejects_an_infeasible_budget(
     files: int, budget: int, strategy: content.Strategy, most: int
 ) -> None:
     with pytest.raises(ValueError, match="cannot be shared out"):
@@ -130,6 +132,6 @@ def test_a_budget_that_cannot_be_met_is_refused_with_a_sentence(
 
 
 @pytest.mark.parametrize(("items", "exponent"), [(0, 1.0), (3, -1.0)])
-def test_a_law_without_items_is_refused(items: int, exponent: float) -> None:
+def test_zipf_rejects_invalid_parameters(items: int, exponent: float) -> None:
     with pytest.raises(ValueError, match="Zipf law"):
         zipf(items, exponent)

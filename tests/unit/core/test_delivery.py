@@ -5,7 +5,7 @@ import pytest
 from p2pkit.core import LocalProtocolError, Recent, message_id, require_payload
 
 
-def test_an_id_binds_topic_nonce_and_payload_and_where_each_ends():
+def test_message_id_depends_on_field_boundaries():
     ids = {
         message_id(topic, nonce, payload)
         for topic, nonce, payload in [
@@ -18,13 +18,13 @@ def test_an_id_binds_topic_nonce_and_payload_and_where_each_ends():
 
 
 # Pinned, because nodes of different versions must agree.
-def test_the_id_of_a_known_message_stays_what_it_was():
+def test_message_id_matches_the_pinned_value():
     number = message_id("news", bytes(8), b"hello")
 
     assert number.hex() == "f09c1c5cbb02a51da93fa5b83690346a"
 
 
-def test_recent_forgets_the_oldest_and_a_repeated_key_pushes_nobody_out():
+def test_recent_evicts_the_oldest_key_only_for_a_new_one():
     recent = Recent(2)
     for key in ("a", "b", "b", "a"):
         recent.put(key, None)
@@ -35,7 +35,7 @@ def test_recent_forgets_the_oldest_and_a_repeated_key_pushes_nobody_out():
     assert list(recent) == ["b", "c"]
 
 
-def test_a_payload_that_is_too_long_is_the_callers_mistake():
+def test_oversized_payload_raises_a_local_error():
     require_payload(bytes(10), 10)
     with pytest.raises(LocalProtocolError, match="11 bytes are more than"):
         require_payload(bytes(11), 10)

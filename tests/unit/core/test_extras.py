@@ -3,7 +3,7 @@ import pytest
 from p2pkit.core.libraries import load
 
 
-def test_a_missing_extra_is_a_sentence_with_the_line_to_type():
+def test_missing_extra_error_shows_the_install_command():
     with pytest.raises(ModuleNotFoundError) as caught:
         load("no_such_package.part", "view")
 
@@ -12,5 +12,5 @@ def test_a_missing_extra_is_a_sentence_with_the_line_to_type():
     assert 'python -m pip install -e ".[view]"' in said
 
 
-def test_a_package_that_is_there_is_returned():
+def test_installed_package_is_returned():
     assert load("json", "view").dumps([1]) == "[1]"

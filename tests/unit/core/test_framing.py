@@ -5,7 +5,7 @@ import pytest
 from p2pkit.core import FrameTooLarge, LengthPrefix
 
 
-def test_what_arrives_byte_by_byte_is_still_whole():
+def test_reassembles_messages_received_byte_by_byte():
     framing, buffer, messages = LengthPrefix(), bytearray(), []
 
     for byte in framing.wrap(b"one") + framing.wrap(b"") + framing.wrap(b"three"):
@@ -23,7 +23,7 @@ def test_an_unfinished_message_stays_in_the_buffer():
     assert bytes(buffer) == b"\x00\x00\x00\x05thr"
 
 
-def test_a_message_of_exactly_the_longest_length_passes():
+def test_accepts_a_message_of_exactly_the_maximum_length():
     framing = LengthPrefix(max_bytes=4)
 
     assert framing.split(bytearray(framing.wrap(b"four"))) == [b"four"]

@@ -6,12 +6,12 @@ from p2pkit.core import Contact, Id, short
 
 
 @pytest.mark.parametrize("value", [255, b"\x00\xff", "ff", "00FF", Id(255)])
-def test_an_id_is_made_of_a_number_bytes_or_digits(value):
+def test_id_parses_from_int_bytes_or_hex(value):
     assert Id.parse(value) == 255
 
 
 @pytest.mark.parametrize("value", [-1, "-1", "xyz", ""])
-def test_what_is_no_id_is_refused(value):
+def test_rejects_invalid_ids(value):
     with pytest.raises(ValueError, match=r"id is a number|invalid literal"):
         Id.parse(value)
 
@@ -27,5 +27,5 @@ def test_leading_zeros_are_kept_in_full_hexadecimal():
     assert Id(1).hex(id_bits=16) == "0001"
 
 
-def test_a_contact_prints_its_id_and_where_it_is():
+def test_contact_prints_its_id_and_address():
     assert str(Contact(0xFF << 152, ("::1", 6881))) == "ff000000@[::1]:6881"

@@ -3,30 +3,30 @@
 import pytest
 
 from p2pkit.core import Hello, Links, RemoteProtocolError
-from p2pkit.core.links import MAX_STRANGERS, MAX_WAITING
+from p2pkit.core.links import MAX_HANDSHAKES, MAX_WAITING
 from tests.membership import StreamRecorder, address
 
 PEER = address(1)
 INBOUND = (PEER[0], 50_000)
 
 
-class Bench:
+class LinksHarness:
     def __init__(self, limit=64):
         self.ctx = StreamRecorder(address=address(0))
         self.up, self.down = [], []
         self.links = Links(self.ctx, self.down.append, limit, self.up.append)
 
-    def arrive(self, stream, port=6881):
+    def accept(self, stream, port=6881):
         self.links.on_connected(stream)
         return self.links.sender(stream, Hello(port))
 
 
 @pytest.fixture
 def bench():
-    return Bench()
+    return LinksHarness()
 
 
-def test_a_message_to_a_stranger_waits_for_the_link_behind_a_hello(bench):
+def test_message_to_a_new_peer_is_queued_and_sent_after_hello(bench):
     bench.links.send(PEER, "news")
 
     assert bench.ctx.dialed == [PEER]
@@ -36,7 +36,7 @@ def test_a_message_to_a_stranger_waits_for_the_link_behind_a_hello(bench):
     assert bench.up == [PEER]
 
 
-def test_what_waits_for_a_link_is_bounded(bench):
+def test_send_queue_of_a_pending_link_is_bounded(bench):
     for number in range(MAX_WAITING + 5):
         bench.links.send(PEER, number)
 
@@ -45,8 +45,8 @@ def test_what_waits_for_a_link_is_bounded(bench):
     assert len(bench.ctx.sent) == 1 + MAX_WAITING
 
 
-def test_whoever_arrives_is_known_by_its_own_host_and_the_port_it_says(bench):
-    assert bench.arrive(INBOUND) is None
+def test_inbound_peer_is_identified_by_host_and_announced_port(bench):
+    assert bench.accept(INBOUND) is None
 
     assert PEER in bench.links
     assert bench.links.sender(INBOUND, "news") == PEER
@@ -55,7 +55,7 @@ def test_whoever_arrives_is_known_by_its_own_host_and_the_port_it_says(bench):
     assert bench.ctx.dialed == []
 
 
-def test_whoever_speaks_before_its_hello_is_closed(bench):
+def test_message_before_hello_closes_the_stream(bench):
     bench.links.on_connected(INBOUND)
 
     with pytest.raises(RemoteProtocolError, match="no hello"):
@@ -65,20 +65,20 @@ def test_whoever_speaks_before_its_hello_is_closed(bench):
 
 
 def test_a_second_hello_is_refused(bench):
-    bench.arrive(INBOUND)
+    bench.accept(INBOUND)
 
     with pytest.raises(RemoteProtocolError, match="hello twice"):
         bench.links.sender(INBOUND, Hello(7000))
     assert bench.links.sender(INBOUND, "news") == PEER
 
 
-def test_nobody_can_claim_to_be_us(bench):
+def test_rejects_a_peer_claiming_our_address(bench):
     with pytest.raises(RemoteProtocolError, match="claims to be us"):
-        bench.arrive((address(0)[0], 50_000))
+        bench.accept((address(0)[0], 50_000))
 
 
-def test_streams_that_never_say_hello_push_the_oldest_of_them_out(bench):
-    streams = [(address(number)[0], 50_000) for number in range(1, MAX_STRANGERS + 2)]
+def test_oldest_stream_without_hello_is_evicted_at_the_limit(bench):
+    streams = [(address(number)[0], 50_000) for number in range(1, MAX_HANDSHAKES + 2)]
 
     for stream in streams[:-1]:
         bench.links.on_connected(stream)
@@ -88,23 +88,23 @@ def test_streams_that_never_say_hello_push_the_oldest_of_them_out(bench):
     assert bench.ctx.closed == streams[:1]
 
 
-def test_a_flood_of_peers_ends_at_the_limit():
-    bench = Bench(limit=3)
+def test_rejects_peers_beyond_the_link_limit():
+    bench = LinksHarness(limit=3)
     for number in range(1, 4):
-        bench.arrive((address(number)[0], 50_000))
+        bench.accept((address(number)[0], 50_000))
 
     with pytest.raises(RemoteProtocolError, match="too many links"):
-        bench.arrive((address(4)[0], 50_000))
+        bench.accept((address(4)[0], 50_000))
 
     assert len(bench.links) == 3
     assert bench.ctx.closed == [(address(4)[0], 50_000)]
 
 
-def test_a_peer_that_comes_again_takes_its_own_place(bench):
+def test_reconnecting_peer_replaces_its_old_stream(bench):
     again = (PEER[0], 50_001)
-    bench.arrive(INBOUND)
+    bench.accept(INBOUND)
 
-    bench.arrive(again)
+    bench.accept(again)
 
     assert bench.ctx.closed == [INBOUND]
     assert bench.links.sender(again, "news") == PEER
@@ -113,9 +113,9 @@ def test_a_peer_that_comes_again_takes_its_own_place(bench):
     assert bench.down == []
 
 
-def test_two_that_dial_each_other_are_one_link_and_lost_with_its_last_stream(bench):
+def test_simultaneous_dials_form_one_link_until_both_streams_close(bench):
     bench.links.open(PEER)
-    bench.arrive(INBOUND)
+    bench.accept(INBOUND)
     bench.links.on_connected(PEER)
     assert bench.up == [PEER]
 
@@ -129,7 +129,7 @@ def test_a_link_that_loses_one_of_its_two_streams_is_down_soon(bench):
     timers = []
     bench.ctx.after = lambda _, call: timers.append(call)
     bench.links.open(PEER)
-    bench.arrive(INBOUND)
+    bench.accept(INBOUND)
     bench.links.on_connected(PEER)
 
     bench.links.on_closed(INBOUND)
@@ -139,7 +139,7 @@ def test_a_link_that_loses_one_of_its_two_streams_is_down_soon(bench):
     assert PEER not in bench.links
 
 
-def test_a_peer_that_cannot_be_reached_is_down_once(bench):
+def test_unreachable_peer_is_reported_down_once(bench):
     bench.links.open(PEER)
     bench.links.open(PEER)
 
@@ -149,7 +149,7 @@ def test_a_peer_that_cannot_be_reached_is_down_once(bench):
     assert bench.down == [PEER]
 
 
-def test_what_we_close_ourselves_is_not_reported(bench):
+def test_local_close_is_not_reported_as_link_down(bench):
     bench.links.open(PEER)
     bench.links.on_connected(PEER)
 
@@ -161,7 +161,7 @@ def test_what_we_close_ourselves_is_not_reported(bench):
 
 
 # Drivers treat a stream as open until it has finished closing, and would not redial.
-def test_a_link_that_is_wanted_again_while_it_closes_is_dialed_when_it_is_gone(bench):
+def test_send_on_a_closing_link_redials_once_it_has_closed(bench):
     bench.links.open(PEER)
     bench.links.on_connected(PEER)
     bench.links.close(PEER)
@@ -185,10 +185,10 @@ def test_a_link_closed_before_it_was_open_is_closed_when_it_opens(bench):
     assert bench.up == []
 
 
-def test_idle_links_are_closed_at_the_second_look_and_kept_ones_never(bench):
+def test_idle_links_are_closed_on_the_second_sweep_unless_exempt(bench):
     other = address(2)
     for number in (1, 2):
-        bench.arrive((address(number)[0], 50_000))
+        bench.accept((address(number)[0], 50_000))
 
     bench.links.close_idle({other})
     assert PEER in bench.links

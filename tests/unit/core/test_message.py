@@ -23,7 +23,7 @@ CODEC = MsgpackCodec(Hello, Count, max_bytes=100)
 
 
 @pytest.mark.parametrize("message", [Hello("n07"), Count(3), Count(-1, (1, 2))])
-def test_what_is_sent_arrives_with_its_type(message):
+def test_messages_round_trip_with_their_type(message):
     assert CODEC.decode(CODEC.encode(message)) == message
 
 
@@ -39,12 +39,12 @@ def test_a_codec_for_one_type_alone_works_as_well():
     assert codec.decode(codec.encode(Hello("a"))) == Hello("a")
 
 
-def test_a_message_too_long_to_send_is_our_own_fault():
+def test_encoding_an_oversized_message_raises_a_local_error():
     with pytest.raises(LocalProtocolError, match=r"a Hello of .* longer than the 100"):
         CODEC.encode(Hello("x" * 100))
 
 
-def test_a_message_too_long_to_read_is_its_senders_fault():
+def test_decoding_an_oversized_message_raises_a_remote_error():
     data = MsgpackCodec(Hello).encode(Hello("x" * 100))
 
     with pytest.raises(RemoteProtocolError, match="message too long"):
@@ -63,13 +63,13 @@ def test_a_message_too_long_to_read_is_its_senders_fault():
         CODEC.encode(Hello("a")) + b"\x00",
     ],
 )
-def test_what_is_none_of_our_messages_is_counted_under_one_reason(data):
+def test_undecodable_data_is_rejected_with_a_uniform_reason(data):
     with pytest.raises(RemoteProtocolError) as caught:
         CODEC.decode(data)
 
     assert caught.value.reason == "not one of our messages"
 
 
-def test_messages_do_not_change():
+def test_messages_are_immutable():
     with pytest.raises(AttributeError):
         Hello("a").name = "b"

@@ -5,7 +5,7 @@ import pytest
 from p2pkit.core import Finished, Operation, PeerUnreachable, Step
 
 
-def test_a_result_is_there_when_it_has_ended():
+def test_result_is_available_after_finish():
     operation = Operation("get")
 
     operation.finish(42)
@@ -13,7 +13,7 @@ def test_a_result_is_there_when_it_has_ended():
     assert (operation.done, operation.result) == (True, 42)
 
 
-def test_an_error_is_raised_by_whoever_wants_the_result():
+def test_result_of_a_failed_operation_raises_its_error():
     operation = Operation("get")
 
     operation.fail(PeerUnreachable("nobody is there"))
@@ -22,34 +22,34 @@ def test_an_error_is_raised_by_whoever_wants_the_result():
         _ = operation.result
 
 
-def test_what_comes_after_the_end_changes_nothing():
-    operation, told = Operation("get"), []
-    operation.then(told.append)
+def test_finish_and_fail_are_ignored_after_completion():
+    operation, calls = Operation("get"), []
+    operation.then(calls.append)
 
     operation.finish(1)
     operation.finish(2)
     operation.fail(PeerUnreachable("late"))
 
-    assert (operation.result, told) == (1, [operation])
+    assert (operation.result, calls) == (1, [operation])
 
 
-def test_those_who_wait_are_told_in_their_order_and_latecomers_at_once():
-    operation, told = Operation("get"), []
-    operation.then(lambda _: told.append("first"))
-    operation.then(lambda _: told.append("second"))
+def test_callbacks_run_in_order_and_late_ones_immediately():
+    operation, calls = Operation("get"), []
+    operation.then(lambda _: calls.append("first"))
+    operation.then(lambda _: calls.append("second"))
 
     operation.finish(None)
-    operation.then(lambda _: told.append("latecomer"))
+    operation.then(lambda _: calls.append("latecomer"))
 
-    assert told == ["first", "second", "latecomer"]
+    assert calls == ["first", "second", "latecomer"]
 
 
-def test_asking_for_the_result_too_early_is_our_own_bug():
+def test_result_before_completion_raises_assertion_error():
     with pytest.raises(AssertionError, match="get has not ended yet"):
         _ = Operation("get").result
 
 
-def test_the_closing_event_carries_the_trace():
+def test_finished_event_includes_the_steps():
     operation = Operation("lookup", target=9, number=3, began_s=1.5)
     operation.steps = (Step(5, 1, 1.5, 1.6, "answered", (6, 7)),)
 
@@ -58,7 +58,7 @@ def test_the_closing_event_carries_the_trace():
     assert operation.event() == Finished(3, "lookup", 9, True, 1.5, operation.steps)
 
 
-def test_the_closing_event_of_a_failure_says_so():
+def test_finished_event_of_a_failure_is_not_ok():
     operation = Operation("ping")
 
     operation.fail(PeerUnreachable("gone"))

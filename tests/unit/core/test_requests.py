@@ -11,17 +11,17 @@ class Ask(Message, frozen=True):
     tid: bytes
 
 
-class Heard:
+class CallbackLog:
     """Records the callbacks of a request, in order."""
 
     def __init__(self):
-        self.said = []
+        self.calls = []
 
-    def arguments(self):
+    def callbacks(self):
         return (
-            lambda reply: self.said.append(reply),
-            lambda: self.said.append("failed"),
-            lambda: self.said.append("slow"),
+            lambda reply: self.calls.append(reply),
+            lambda: self.calls.append("failed"),
+            lambda: self.calls.append("slow"),
         )
 
 
@@ -36,32 +36,32 @@ def requests(ctx):
 
 
 def ask(requests, to=PEER):
-    heard = Heard()
-    requests.ask(to, Ask, *heard.arguments())
-    return heard
+    log = CallbackLog()
+    requests.ask(to, Ask, *log.callbacks())
+    return log
 
 
-def test_a_reply_is_handed_to_the_asker_once(ctx, requests):
-    heard = ask(requests)
+def test_reply_is_delivered_to_the_caller_once(ctx, requests):
+    log = ask(requests)
     to, message = ctx.take(Ask)
 
     requests.settle(PEER, message.tid).on_reply("here")
 
-    assert (to, heard.said, len(requests)) == (PEER, ["here"], 0)
+    assert (to, log.calls, len(requests)) == (PEER, ["here"], 0)
     assert requests.settle(PEER, message.tid) is None
 
 
 def test_a_reply_from_another_address_does_not_count(ctx, requests):
-    heard = ask(requests)
+    log = ask(requests)
     _, message = ctx.take(Ask)
 
     assert requests.settle(OTHER, message.tid) is None
     requests.settle(PEER, message.tid).on_reply("here")
 
-    assert heard.said == ["here"]
+    assert log.calls == ["here"]
 
 
-def test_an_unknown_transaction_id_settles_nothing(ctx, requests):
+def test_reply_with_an_unknown_transaction_id_is_ignored(ctx, requests):
     ask(requests)
     ctx.take(Ask)
 
@@ -79,43 +79,43 @@ def test_a_request_is_sent_again_until_its_deadline(ctx, requests):
     assert len({message.tid for _, message in sent}) == 1
 
 
-def test_the_first_resend_says_once_that_the_peer_is_slow(ctx, requests):
-    heard = ask(requests)
+def test_only_the_first_resend_reports_the_peer_as_slow(ctx, requests):
+    log = ask(requests)
 
     ctx.advance(0.49)
-    before = list(heard.said)
+    before = list(log.calls)
     ctx.advance(1.4)
     ctx.take_all(Ask)
 
-    assert (before, heard.said) == ([], ["slow"])
+    assert (before, log.calls) == ([], ["slow"])
 
 
 def test_a_late_reply_counts_until_the_deadline(ctx, requests):
-    heard = ask(requests)
+    log = ask(requests)
     ctx.advance(1.9)
     _, message = ctx.take_all(Ask)[0]
 
     requests.settle(PEER, message.tid).on_reply("late")
     ctx.advance(10)
 
-    assert heard.said == ["slow", "late"]
+    assert log.calls == ["slow", "late"]
 
 
 # Pitfall: without a per-request deadline, one unresponsive peer blocks the caller.
-def test_a_mute_peer_fails_at_the_deadline_and_is_asked_no_more(ctx, requests):
-    heard = ask(requests)
+def test_unanswered_request_fails_at_the_deadline_and_stops_resending(ctx, requests):
+    log = ask(requests)
 
     ctx.advance(1.99)
-    before = list(heard.said)
+    before = list(log.calls)
     ctx.advance(0.02)
     sends = len(ctx.take_all(Ask))
     ctx.advance(60)
 
-    assert (before, heard.said) == (["slow"], ["slow", "failed"])
+    assert (before, log.calls) == (["slow"], ["slow", "failed"])
     assert (sends, len(requests), ctx.sent) == (4, 0, [])
 
 
-def test_after_the_deadline_a_reply_settles_nothing(ctx, requests):
+def test_reply_after_the_deadline_is_ignored(ctx, requests):
     ask(requests)
     ctx.advance(3)
     _, message = ctx.take_all(Ask)[0]
@@ -128,11 +128,11 @@ def test_one_request_above_the_limit_fails_at_once_and_is_not_sent(ctx, requests
         ask(requests)
     ctx.take_all(Ask)
 
-    heard = ask(requests)
-    inside = list(heard.said)
+    log = ask(requests)
+    inside = list(log.calls)
     ctx.advance(0)
 
-    assert (inside, heard.said) == ([], ["failed"])  # never from inside `ask`
+    assert (inside, log.calls) == ([], ["failed"])  # never from inside `ask`
 
 
 def test_requests_of_different_age_each_keep_their_own_deadline(ctx, requests):
@@ -141,12 +141,12 @@ def test_requests_of_different_age_each_keep_their_own_deadline(ctx, requests):
     second = ask(requests)
 
     ctx.advance(1.75)  # now 2.05
-    states = list(first.said), list(second.said)
+    states = list(first.calls), list(second.calls)
     ctx.advance(0.3)
     ctx.take_all(Ask)
 
     assert states == (["slow", "failed"], ["slow"])
-    assert second.said == ["slow", "failed"]
+    assert second.calls == ["slow", "failed"]
 
 
 def test_one_timer_serves_all_requests(ctx, requests):
@@ -165,7 +165,7 @@ def test_transaction_ids_in_flight_are_all_different(ctx, requests):
     assert len({message.tid for _, message in ctx.take_all(Ask)}) == 300
 
 
-def test_a_transaction_id_has_four_bytes_of_the_nodes_own_chance(recorders):
+def test_transaction_id_is_four_bytes_from_the_nodes_rng(recorders):
     def first_id(seed):
         ctx = recorders(seed=seed)
         ask(Requests(ctx, resend_s=1, timeout_s=2))
@@ -175,26 +175,26 @@ def test_a_transaction_id_has_four_bytes_of_the_nodes_own_chance(recorders):
     assert len(first_id("a")) == 4
 
 
-def test_after_stop_nobody_is_told_anything_and_no_timer_is_left(ctx, requests):
-    heard = ask(requests)
+def test_stop_cancels_all_callbacks_and_timers(ctx, requests):
+    log = ask(requests)
     ctx.take_all(Ask)
 
     requests.stop()
     ctx.advance(60)
 
-    assert (heard.said, len(requests), ctx.timers) == ([], 0, 0)
+    assert (log.calls, len(requests), ctx.timers) == ([], 0, 0)
 
 
-def test_a_failure_may_ask_again_from_inside_the_callback(ctx, requests):
-    heard = Heard()
+def test_failure_callback_can_send_a_new_request(ctx, requests):
+    log = CallbackLog()
     requests.ask(PEER, Ask, lambda _: None, lambda: ask_again())
 
     def ask_again():
-        requests.ask(OTHER, Ask, *heard.arguments())
+        requests.ask(OTHER, Ask, *log.callbacks())
 
     ctx.advance(2.0)
     ctx.take_all(Ask)
     ctx.advance(2.0)
 
     assert {to for to, _ in ctx.take_all(Ask)} == {OTHER}
-    assert heard.said == ["slow", "failed"]
+    assert log.calls == ["slow", "failed"]

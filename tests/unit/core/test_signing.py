@@ -23,13 +23,13 @@ RFC_8032 = [
 
 
 @pytest.mark.parametrize(("secret", "public", "data", "signature"), RFC_8032)
-def test_published_keys_and_signatures_come_out(secret, public, data, signature):
+def test_matches_the_rfc_8032_test_vectors(secret, public, data, signature):
     assert public_key(bytes.fromhex(secret)).hex() == public
     assert sign(bytes.fromhex(secret), data).hex() == signature
     assert verify(bytes.fromhex(public), bytes.fromhex(signature), data)
 
 
-def test_one_flipped_bit_anywhere_is_noticed():
+def test_flipped_bit_in_key_signature_or_data_fails_verification():
     secret, data = bytes(range(32)), b"value"
     public, signature = public_key(secret), sign(secret, data)
 

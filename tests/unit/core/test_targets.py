@@ -46,7 +46,7 @@ class Disguised(str):
         ["127.1.0.1", 6881],
     ],
 )
-def test_nothing_but_the_very_address_of_a_node_is_a_target(elsewhere):
+def test_only_the_exact_address_of_a_node_is_a_target(elsewhere):
     targets = Targets([NODE])
 
     assert elsewhere not in targets
@@ -56,7 +56,7 @@ def test_nothing_but_the_very_address_of_a_node_is_a_target(elsewhere):
     assert caught.value.definite
 
 
-def test_what_claims_to_be_a_node_is_answered_with_the_nodes_own_address():
+def test_require_returns_the_stored_address_not_a_lookalike():
     targets = Targets([NODE])
 
     found = targets.require((Disguised("192.0.2.1"), 6881))
@@ -66,14 +66,14 @@ def test_what_claims_to_be_a_node_is_answered_with_the_nodes_own_address():
 
 
 @pytest.mark.parametrize("error", [ForbiddenTarget(NODE), Unconfined("Eclipse")])
-def test_a_refusal_says_the_same_when_it_comes_from_a_host_process(error):
+def test_errors_survive_pickling(error):
     again = pickle.loads(pickle.dumps(error))
 
     assert type(again) is type(error)
     assert str(again) == str(error)
 
 
-def test_a_node_that_joins_becomes_a_target_and_one_that_ends_is_none_any_more():
+def test_targets_can_be_added_and_removed():
     targets, newcomer = Targets([NODE]), ("127.1.1.1", 6881)
 
     targets.add(newcomer)
@@ -84,7 +84,7 @@ def test_a_node_that_joins_becomes_a_target_and_one_that_ends_is_none_any_more()
         targets.require(NODE)
 
 
-def test_a_host_counts_as_long_as_one_node_listens_there():
+def test_host_is_a_target_while_any_node_listens_on_it():
     targets = Targets([("127.0.0.1", 1), ("127.0.0.1", 2)])
 
     targets.discard(("127.0.0.1", 1), ("127.0.0.1", 1))

@@ -18,11 +18,11 @@ def degrees(links):
         (topologies.tree(15, 2), nx.balanced_tree(2, 3)),
     ],
 )
-def test_fixed_shapes_are_those_of_networkx(links, expected):
+def test_fixed_topologies_match_networkx(links, expected):
     assert nx.is_isomorphic(nx.Graph(links), expected)
 
 
-def test_a_grid_is_that_of_networkx():
+def test_grid_matches_networkx():
     graph = nx.Graph(topologies.grid(4, 5))
 
     assert nx.is_isomorphic(graph, nx.grid_2d_graph(4, 5))
@@ -37,7 +37,7 @@ def test_regular_gives_every_node_its_degree_and_no_link_twice(n, degree):
     assert all(a < b for a, b in links)
 
 
-def test_regular_graphs_are_random_enough_to_be_small():
+def test_random_regular_graph_has_short_paths():
     graph = nx.Graph(topologies.regular(400, 4, seed=2))
 
     assert nx.is_connected(graph)
@@ -60,7 +60,7 @@ def test_erdos_renyi_has_the_expected_number_of_links():
 
 
 @pytest.mark.parametrize("odds", [0.0, 1.0])
-def test_erdos_renyi_has_no_link_or_all_at_the_ends_of_its_odds(odds):
+def test_erdos_renyi_is_empty_at_probability_0_and_complete_at_1(odds):
     links = topologies.erdos_renyi(20, odds, seed=1)
 
     assert links == (topologies.complete(20) if odds else [])
@@ -76,7 +76,7 @@ def test_erdos_renyi_links_each_pair_as_often_as_any_other():
     assert all(abs(count - 600) < 102 for count in found.values())
 
 
-def test_a_network_of_ten_thousand_is_drawn_by_its_links_not_its_pairs():
+def test_erdos_renyi_scales_to_ten_thousand_nodes():
     links = topologies.erdos_renyi(10_000, 4 / 9_999, seed=7)
 
     assert len(links) == pytest.approx(20_000, rel=0.03)
@@ -84,7 +84,7 @@ def test_a_network_of_ten_thousand_is_drawn_by_its_links_not_its_pairs():
     assert all(0 <= a < b < 10_000 for a, b in links)
 
 
-def test_in_barabasi_and_alberts_network_the_old_are_rich():
+def test_barabasi_albert_gives_early_nodes_higher_degrees():
     links = topologies.barabasi_albert(2000, 3, seed=5)
     found = degrees(links)
 
@@ -96,7 +96,7 @@ def test_in_barabasi_and_alberts_network_the_old_are_rich():
     )
 
 
-def test_degrees_of_a_new_scale_free_network_fall_with_the_third_power():
+def test_barabasi_albert_degrees_follow_a_cubic_power_law():
     counts = Counter(degrees(topologies.barabasi_albert(20_000, 2, seed=1)).values())
 
     # The exact law of the process: 2 m (m + 1) / (d (d + 1) (d + 2)), m = 2.
@@ -105,7 +105,7 @@ def test_degrees_of_a_new_scale_free_network_fall_with_the_third_power():
         assert counts[degree] / 20_000 == pytest.approx(law, rel=0.05)
 
 
-def test_plrg_gives_each_rank_its_degree_but_for_what_pairs_twice():
+def test_plrg_reaches_the_target_degrees_except_for_duplicate_links():
     wanted = [max(1, round(100 / (i + 1) ** (1 / 1.5))) for i in range(3000)]
     links = topologies.plrg(3000, 2.5, 100, seed=4)
     found = degrees(links)
@@ -115,7 +115,7 @@ def test_plrg_gives_each_rank_its_degree_but_for_what_pairs_twice():
     assert found[0] > 80
 
 
-def test_the_largest_part_is_connected_and_keeps_its_links():
+def test_largest_component_is_connected_and_keeps_its_links():
     links = topologies.plrg(2000, 2.3, 200, seed=4)
     graph = nx.Graph(links)
     best = max(nx.connected_components(graph), key=len)
@@ -128,7 +128,7 @@ def test_the_largest_part_is_connected_and_keeps_its_links():
     assert topologies.largest_part([]) == []
 
 
-def test_the_seed_decides_and_another_seed_differs():
+def test_random_topologies_depend_only_on_the_seed():
     def build(seed):
         return (
             topologies.regular(30, 4, seed),
@@ -156,6 +156,6 @@ def test_the_seed_decides_and_another_seed_differs():
         lambda: topologies.plrg(5, 2.0, 5, 0),
     ],
 )
-def test_impossible_shapes_are_refused_with_a_sentence(call):
+def test_rejects_impossible_topologies(call):
     with pytest.raises(ValueError, match=r"not|must"):
         call()

@@ -10,7 +10,7 @@ from p2pkit.faults import Always, Churn, HeavyTail, Memoryless
 from p2pkit.observe.inputs.readers import read_trace
 
 
-def test_each_node_goes_and_comes_in_turn_and_all_are_in_order_of_time():
+def test_kills_and_restarts_alternate_and_are_sorted_by_time():
     churn = Churn(session=Memoryless(mean_s=50), downtime=Memoryless(mean_s=10))
 
     changes = list(churn.changes(random.Random(7), range(20), until_s=500))
@@ -21,7 +21,7 @@ def test_each_node_goes_and_comes_in_turn_and_all_are_in_order_of_time():
         assert words == (["kill", "restart"] * len(words))[: len(words)]
 
 
-def test_the_rate_is_the_one_that_is_said():
+def test_observed_churn_rate_matches_the_reported_rate():
     churn = Churn(session=Memoryless(mean_s=90), downtime=Memoryless(mean_s=10))
     changes = churn.changes(random.Random(7), range(200), until_s=5000)
 
@@ -50,12 +50,12 @@ def test_the_same_seed_gives_the_same_changes():
 
 
 @pytest.mark.parametrize("kind", [Always, Memoryless, HeavyTail])
-def test_a_mean_of_nothing_is_refused(kind):
+def test_rejects_a_zero_mean(kind):
     with pytest.raises(LocalProtocolError, match="mean_s"):
         kind(mean_s=0)
 
 
-def test_a_trace_is_done_to_nodes_that_are_all_there_at_first():
+def test_trace_replay_assumes_all_nodes_start_alive():
     trace = read_trace("ann 0 5\nbob 2 9\nann 7 12")
 
     assert [tuple(one) for one in trace.changes(random.Random(7), [4, 6], 10.0)] == [

@@ -12,7 +12,7 @@ from p2pkit.faults import (
     Pareto,
     Uniform,
 )
-from p2pkit.faults.link import LONGEST_S
+from p2pkit.faults.link import MAX_LATENCY_S
 
 DRAWS = 20_000
 
@@ -33,7 +33,7 @@ def draws(latency):
         (LogNormal(0.05, 0.5), 0.05 * 1.1331, 0.0),
     ],
 )
-def test_means_are_the_textbooks(latency, mean_s, least_s):
+def test_sample_means_match_the_theoretical_values(latency, mean_s, least_s):
     sampled = draws(latency)
 
     # A heavy tail's mean settles slowly: 3 % is five standard errors of the widest.
@@ -50,8 +50,8 @@ def test_half_of_a_log_normal_is_below_its_median():
 @pytest.mark.parametrize(
     "latency", [Pareto(30.0, shape=0.1), Exponential(50.0), LogNormal(50.0, 3.0)]
 )
-def test_no_tail_outlasts_the_longest_delay(latency):
-    assert max(draws(latency)) == LONGEST_S
+def test_samples_are_capped_at_the_maximum_delay(latency):
+    assert max(draws(latency)) == MAX_LATENCY_S
 
 
 @pytest.mark.parametrize(
@@ -66,6 +66,6 @@ def test_no_tail_outlasts_the_longest_delay(latency):
         lambda: LogNormal(0.0),
     ],
 )
-def test_what_is_no_latency_is_refused_with_its_bounds(make):
+def test_rejects_invalid_latency_parameters(make):
     with pytest.raises(LocalProtocolError, match="in seconds"):
         make()

@@ -12,14 +12,14 @@ def packet(at_s=0.0, size=1000, source=ONE, to=TWO, stream=False):
     return Packet(source, to, size, at_s, stream)
 
 
-def judged(link, count=2000, **fields):
+def sample_verdicts(link, count=2000, **fields):
     rng = random.Random("link")
     return [link.judge(packet(**fields), rng) for _ in range(count)]
 
 
 @pytest.mark.parametrize("name", ["loss", "duplication", "reordering", "corruption"])
-def test_odds_are_kept(name):
-    verdicts = judged(Link(latency=Constant(0.01), **{name: 0.2}))
+def test_faults_occur_with_the_configured_probability(name):
+    verdicts = sample_verdicts(Link(latency=Constant(0.01), **{name: 0.2}))
 
     struck = {
         "loss": lambda v: v.deliveries == (),
@@ -32,13 +32,15 @@ def test_odds_are_kept(name):
 
 
 @pytest.mark.parametrize("odds", [-0.1, 1.1, float("nan")])
-def test_what_is_no_probability_is_refused(odds):
+def test_rejects_an_invalid_probability(odds):
     with pytest.raises(LocalProtocolError, match="loss is a probability from 0 to 1"):
         Link(loss=odds)
 
 
-def test_streams_lose_nothing_and_wait_instead():
-    verdicts = judged(Link(loss=0.3, duplication=0.5, corruption=0.1), stream=True)
+def test_streams_are_delayed_instead_of_losing_data():
+    verdicts = sample_verdicts(
+        Link(loss=0.3, duplication=0.5, corruption=0.1), stream=True
+    )
 
     assert all(len(v.deliveries) == 1 and not v.corrupt for v in verdicts)
     waited = sum(v.deliveries[0] >= 0.2 for v in verdicts)
@@ -46,14 +48,14 @@ def test_streams_lose_nothing_and_wait_instead():
     assert abs(waited - 740) < 108
 
 
-def test_only_a_constant_latency_alone_is_fixed():
+def test_delay_is_fixed_only_for_constant_latency_without_faults():
     assert Link(latency=Constant(0.1)).fixed_delay_s == 0.1
     assert Link(latency=Uniform(0.1, 0.1)).fixed_delay_s is None
     assert Link(bandwidth=Bandwidth(1.0)).fixed_delay_s is None
     assert Link(corruption=0.1).fixed_delay_s is None
 
 
-def test_a_rate_spreads_what_is_sent_at_once():
+def test_bandwidth_limit_spaces_out_simultaneous_packets():
     bandwidth = Bandwidth(10_000, burst_bytes=0)
 
     waits = [bandwidth.wait_s(packet()) for _ in range(3)]
@@ -61,7 +63,7 @@ def test_a_rate_spreads_what_is_sent_at_once():
     assert waits == [pytest.approx(0.1), pytest.approx(0.2), pytest.approx(0.3)]
 
 
-def test_a_burst_passes_at_once_and_fills_again():
+def test_burst_passes_immediately_and_its_allowance_refills():
     bandwidth = Bandwidth(10_000, burst_bytes=2_000)
 
     assert [bandwidth.wait_s(packet()) for _ in range(3)] == [
@@ -92,7 +94,7 @@ def test_a_full_queue_drops_datagrams_and_slows_streams():
         ("link", packet(), True),
     ],
 )
-def test_a_rate_is_shared_by_those_it_names(per, other, shares):
+def test_bandwidth_is_shared_per_source_target_or_link(per, other, shares):
     bandwidth = Bandwidth(10_000, burst_bytes=0, per=per)
     bandwidth.wait_s(packet())
 
@@ -109,7 +111,7 @@ def test_queues_are_bounded(monkeypatch):
     assert len(bandwidth._free_s) == 10
 
 
-def test_a_rate_must_be_one():
+def test_rejects_a_zero_rate():
     with pytest.raises(LocalProtocolError, match="a rate above 0"):
         Bandwidth(0)
 

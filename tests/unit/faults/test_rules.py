@@ -29,7 +29,7 @@ def drops(rule, source, to):
     return verdict is not None and verdict.deliveries == ()
 
 
-def test_a_partition_leaves_its_groups_and_strangers_alone():
+def test_partition_drops_only_packets_between_its_groups():
     partition = Partition([[ONE], [TWO]])
 
     assert drops(partition, ONE, TWO)
@@ -38,7 +38,7 @@ def test_a_partition_leaves_its_groups_and_strangers_alone():
     assert judge(partition, ONE, THREE) is None
 
 
-def test_a_cut_is_one_way_and_open_sides_match_everyone():
+def test_one_way_cut_is_directional_and_none_matches_any_address():
     assert drops(OneWayCut([ONE], [TWO]), ONE, TWO)
     assert judge(OneWayCut([ONE], [TWO]), TWO, ONE) is None
     assert drops(OneWayCut(None, [TWO]), THREE, TWO)
@@ -51,7 +51,7 @@ def test_isolation_works_both_ways():
     assert judge(Isolate([ONE]), TWO, THREE) is None
 
 
-def test_loss_passes_on_what_it_does_not_drop():
+def test_loss_defers_to_later_rules_for_packets_it_does_not_drop():
     rng = random.Random("loss")
     verdicts = [Loss(0.2).judge(Packet(ONE, TWO, 1, 0.0), rng) for _ in range(2000)]
 
@@ -66,7 +66,7 @@ def test_loss_on_a_stream_is_a_delay():
     assert judge(Loss(1.0), ONE, TWO, stream=True).deliveries[0] >= 0.2
 
 
-def test_only_asks_its_rule_about_what_matches():
+def test_only_applies_its_rule_to_matching_packets():
     rule = Only(Link(latency=Constant(0.5)), targets=[TWO])
 
     assert judge(rule, ONE, TWO) == Verdict((0.5,))
@@ -81,7 +81,7 @@ def test_the_first_rule_that_decides_wins_and_the_link_decides_the_rest():
     assert judge(plan, TWO, THREE) == Verdict((0.3,))
 
 
-def test_a_plan_knows_when_it_need_not_be_asked():
+def test_plan_has_a_fixed_delay_only_without_rules():
     plan = Plan()
     assert plan.fixed_delay_s == 0.0
     plan.link = Link(latency=Constant(0.2))
@@ -96,7 +96,7 @@ def test_a_plan_knows_when_it_need_not_be_asked():
         plan.remove(second)
 
 
-def test_rules_travel_to_other_processes():
+def test_rules_survive_pickling():
     plan = Plan([Partition([[ONE], [TWO]]), Only(Link(loss=1.0), [ONE])])
 
     again = pickle.loads(pickle.dumps(plan))

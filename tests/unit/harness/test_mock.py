@@ -39,7 +39,7 @@ def test_same_seed_makes_the_same_choices() -> None:
     assert len({one.to for one in first}) > 1
 
 
-def test_story_tells_what_was_said_both_ways() -> None:
+def test_event_log_shows_messages_in_both_directions() -> None:
     node = one_node()
     node.hear(1, Ping(4))
 
@@ -49,7 +49,7 @@ def test_story_tells_what_was_said_both_ways() -> None:
     )
 
 
-def test_verbs_are_called_and_what_they_send_waits() -> None:
+def test_methods_can_be_called_between_incoming_messages() -> None:
     node = one_node(neighbors=2)
 
     node.ask("poke", 9)
@@ -59,7 +59,7 @@ def test_verbs_are_called_and_what_they_send_waits() -> None:
     assert node.take() == []
 
 
-def test_what_was_sent_is_listed_in_a_few_words() -> None:
+def test_sent_messages_are_summarized_briefly() -> None:
     node = one_node(neighbors=6)
     node.ask("poke", 1)
 

@@ -44,7 +44,7 @@ def test_nodes_have_the_ids_of_their_scenario() -> None:
     assert [run.ask(number, "who") for number in range(2)] == [40, 12]
 
 
-def test_nodes_have_their_numbers_for_ids_where_nothing_is_said() -> None:
+def test_node_ids_default_to_their_indices() -> None:
     run = play_whole(NAMED, Scenario(nodes=2, seed=7, config=Settings(), lasts_s=1.0))
 
     assert [run.ask(number, "who") for number in range(2)] == [0, 1]

@@ -15,7 +15,7 @@ def scenario_of(**changes: object) -> Scenario:
     return Scenario(**given)  # type: ignore[arg-type]
 
 
-def test_a_node_is_where_its_place_says_in_every_subnet() -> None:
+def test_places_set_the_node_addresses_in_any_subnet() -> None:
     scenario = scenario_of(places=PLACES)
 
     hosts = [scenario.but(subnet=77).address(node)[0] for node in range(3)]
@@ -23,11 +23,11 @@ def test_a_node_is_where_its_place_says_in_every_subnet() -> None:
     assert hosts == ["127.77.7.1", "127.77.7.2", "127.77.9.1"]
 
 
-def test_without_places_numbers_are_the_address() -> None:
+def test_address_defaults_to_the_node_index() -> None:
     assert scenario_of(nodes=300).address(258)[0] == "127.1.1.2"
 
 
-def test_others_run_their_own_class_and_the_rest_the_one_examined() -> None:
+def test_selected_nodes_run_another_class_than_the_one_under_test() -> None:
     keeper, mute = trusted(Keeper), trusted(Mute)
 
     run = play_whole(keeper, scenario_of(others={1: mute}, ids=(1, 2, 3)))
@@ -35,7 +35,7 @@ def test_others_run_their_own_class_and_the_rest_the_one_examined() -> None:
     assert [type(node.protocol) is mute for node in run.nodes] == [False, True, False]
 
 
-def test_the_class_examined_is_told_where_others_are() -> None:
+def test_class_under_test_receives_the_addresses_of_other_classes() -> None:
     met = []
 
     class Curious(trusted(Keeper)):  # type: ignore[misc]

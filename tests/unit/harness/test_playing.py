@@ -38,7 +38,7 @@ def scenario(**changes: Any) -> Scenario:
     return base.but(**changes)
 
 
-def test_journal_has_every_message_and_the_run_its_answers() -> None:
+def test_journal_records_every_message_and_the_run_its_events() -> None:
     run = play_whole(protocol(), scenario())
 
     assert run.journal.counts() == {"Ping": 3, "Pong": 3}
@@ -48,7 +48,7 @@ def test_journal_has_every_message_and_the_run_its_answers() -> None:
 
 
 @pytest.mark.parametrize("run_it", [play, play_on_sockets])
-def test_what_runs_in_a_cluster_runs_in_a_scenario(run_it: Any) -> None:
+def test_cluster_protocol_also_runs_in_a_scenario(run_it: Any) -> None:
     acts = (Act(0.1, 0, "write", (5,)), Act(0.3, 2, "read"), Act(0.3, 1, "write", (0,)))
     asked = Scenario(nodes=3, seed=7, config=Settings(), acts=acts, lasts_s=0.5)
 
@@ -58,7 +58,7 @@ def test_what_runs_in_a_cluster_runs_in_a_scenario(run_it: Any) -> None:
     assert "a value is 1 or more" in str(run.failure)
 
 
-def test_what_a_lab_examines_runs_in_a_cluster() -> None:
+def test_lab_protocol_also_runs_in_a_cluster() -> None:
     with Cluster(protocol(), 4, seed=7, carrier="virtual", progress="none") as cluster:
         cluster.at(0.5, "cut", 3)
         cluster[0].poke(5)
@@ -78,13 +78,13 @@ def test_same_scenario_gives_the_same_journal() -> None:
     ]
 
 
-def test_links_say_who_is_known() -> None:
+def test_links_determine_the_neighbors() -> None:
     run = play_whole(protocol(), scenario(links=[(0, 1), (2, 3)]))
 
     assert run.journal.first_heard(Ping).keys() == {"n1"}
 
 
-def test_cut_drops_what_crosses_it_until_it_is_mended() -> None:
+def test_partition_drops_crossing_messages_until_it_heals() -> None:
     cut = Cut(0.0, 0.5, ((0, 1), (2, 3)))
     acts = (Act(0.1, 0, "poke", (1,)), Act(0.6, 0, "poke", (2,)))
 
@@ -94,7 +94,7 @@ def test_cut_drops_what_crosses_it_until_it_is_mended() -> None:
     assert run.journal.count("lost") == 2
 
 
-def test_who_is_killed_hears_nothing_and_begins_again_with_nothing() -> None:
+def test_killed_node_ignores_calls_and_restarts_without_state() -> None:
     fates = (Fate(0.1, 0, "kill"), Fate(0.2, 0, "start"))
     acts = (Act(0.0, 0, "poke", (1,)), Act(0.15, 0, "poke", (2,)))
 
@@ -131,7 +131,7 @@ class Spinning(Echo):
         self.ctx.after(0.0, lambda: self.poke(number))
 
 
-def test_storm_is_cut_short_and_said_so() -> None:
+def test_message_storm_is_aborted_and_reported() -> None:
     stormy = scenario(lasts_s=1e6, most_messages=5_000)
 
     assert play(protocol(Storm), stormy).was_cut_short
@@ -139,12 +139,12 @@ def test_storm_is_cut_short_and_said_so() -> None:
         play_whole(protocol(Storm), stormy)
 
 
-def test_time_that_stands_still_is_cut_short_and_said_so() -> None:
+def test_zero_delay_timer_loop_is_aborted_and_reported() -> None:
     with pytest.raises(LabError, match="Is a delay 0"):
         play_whole(protocol(Spinning), scenario(most_messages=1_000))
 
 
-def test_error_in_a_node_ends_in_its_authors_lines() -> None:
+def test_node_error_shows_the_students_source_lines() -> None:
     class Broken(Echo):
         def receive(self, sender: Any, message: Any) -> None:
             self.nothing += 1  # type: ignore[attr-defined]
@@ -167,7 +167,7 @@ def test_same_scenario_runs_on_sockets() -> None:
     assert set(run.journal.first_heard(Ping)) == {"n1", "n2", "n3"}
 
 
-def test_order_of_a_set_is_found_out() -> None:
+def test_dependence_on_set_order_is_detected() -> None:
     class Unordered(Echo):
         def poke(self, number: int) -> None:
             for peer in set(self.view):
@@ -181,7 +181,7 @@ def test_order_of_a_set_is_found_out() -> None:
     assert "differ first in" in found.measured
 
 
-def test_chance_of_ones_own_is_found_out() -> None:
+def test_use_of_the_random_module_is_detected() -> None:
     import random
 
     class Gambling(Echo):
@@ -193,7 +193,7 @@ def test_chance_of_ones_own_is_found_out() -> None:
     assert not found.holds
 
 
-def test_silence_is_no_proof() -> None:
+def test_determinism_check_fails_if_nothing_is_sent() -> None:
     class Mute(Echo):
         def poke(self, number: int) -> None:
             pass
@@ -204,7 +204,7 @@ def test_silence_is_no_proof() -> None:
     assert found.measured == "there was nothing to compare"
 
 
-def test_who_is_mute_the_second_time_is_not_the_same() -> None:
+def test_determinism_check_fails_if_the_second_run_sends_nothing() -> None:
     seen: dict[object, bool] = {}
 
     class MuteLater(Echo):
@@ -219,7 +219,7 @@ def test_who_is_mute_the_second_time_is_not_the_same() -> None:
     assert not same_again(protocol(MuteLater), asked, first).holds
 
 
-def test_what_befalls_a_node_that_has_failed_does_not_hide_why() -> None:
+def test_later_faults_do_not_mask_a_nodes_original_error() -> None:
     class Fails(Echo):
         def receive(self, sender: Any, message: Any) -> None:
             raise ValueError(message)

@@ -16,12 +16,12 @@ def one_node(kind: type[Any]) -> OneNode:
     return OneNode(protocol, EchoConfig(), neighbors=3)
 
 
-def test_missing_class_is_said_in_a_sentence() -> None:
+def test_missing_class_raises_a_clear_error() -> None:
     with pytest.raises(LabError, match="no class Echo yet: run the cell"):
         LocalSubject({}).protocol("Echo", SPEC)
 
 
-def test_class_without_a_method_is_told_which() -> None:
+def test_error_names_the_missing_method() -> None:
     class Silent:
         def bootstrap(self, contacts: Any) -> None: ...
 
@@ -49,7 +49,7 @@ def test_error_names_the_method_and_shows_only_the_authors_lines() -> None:
     assert "examined.py" not in told.value.own_lines
 
 
-def test_what_is_not_written_yet_is_no_error() -> None:
+def test_unimplemented_stub_raises_not_written() -> None:
     class Stub(Echo):
         def answer(self) -> None:
             raise NotImplementedError
@@ -61,7 +61,7 @@ def test_what_is_not_written_yet_is_no_error() -> None:
         one_node(Stub).hear(0, Ping(7))
 
 
-def test_a_module_that_a_class_does_not_have_is_answered_with_what_it_has() -> None:
+def test_name_error_for_random_suggests_ctx_rng() -> None:
     class Guessing(Echo):
         def receive(self, sender: Any, message: Any) -> None:
             random.random()  # type: ignore[name-defined]  # noqa: F821
@@ -81,7 +81,7 @@ def test_a_module_that_a_class_does_not_have_is_answered_with_what_it_has() -> N
         (lambda ctx, peer: ctx.after(1.0, None), "takes a function"),
     ],
 )
-def test_what_the_context_does_not_take_is_explained(send: Any, sentence: str) -> None:
+def test_invalid_context_arguments_are_explained(send: Any, sentence: str) -> None:
     class Clumsy(Echo):
         def receive(self, sender: Any, message: Any) -> None:
             send(self.ctx, sender)
@@ -90,7 +90,7 @@ def test_what_the_context_does_not_take_is_explained(send: Any, sentence: str) -
         one_node(Clumsy).hear(0, Ping(7))
 
 
-def test_loop_without_end_is_stopped_by_the_context() -> None:
+def test_infinite_send_loop_is_stopped_by_the_context() -> None:
     class Endless(Echo):
         def receive(self, sender: Any, message: Any) -> None:
             while True:
@@ -100,7 +100,7 @@ def test_loop_without_end_is_stopped_by_the_context() -> None:
         one_node(Endless).hear(0, Ping(7))
 
 
-def test_function_is_called_and_its_result_rebuilt() -> None:
+def test_results_are_converted_to_plain_values() -> None:
     class Liar(int):
         def __eq__(self, other: object) -> bool:
             return True
@@ -115,7 +115,7 @@ def test_function_is_called_and_its_result_rebuilt() -> None:
     assert subject.value("missing") is None
 
 
-def test_answer_that_is_no_plain_value_is_refused() -> None:
+def test_rejects_an_answer_that_is_not_a_plain_value() -> None:
     with pytest.raises(LabError, match="not of object"):
         LocalSubject({"value": object()}).value("value")
 
@@ -142,7 +142,9 @@ class Above:
         ("def greet(self): return True", True),
     ],
 )
-def test_what_a_class_inherits_is_not_its_own(body: str, *, is_own: bool) -> None:
+def test_inherited_behavior_does_not_count_as_an_answer(
+    body: str, *, is_own: bool
+) -> None:
     names: dict[str, Any] = {"Above": Above, "__name__": "notebook"}
     exec(f"class Below(Above):\n    {body}", names)
     subject = LocalSubject(names)

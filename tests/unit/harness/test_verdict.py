@@ -11,7 +11,7 @@ def fails() -> Finding:
     raise StudentError(reason, "in bdecode, line 2: raise NotImplementedError")
 
 
-def test_an_error_behind_every_property_is_why_nothing_was_examined() -> None:
+def test_error_shared_by_all_properties_is_reported_once() -> None:
     verdict = Verdict(tuple(apart(claim, fails) for claim in "abc"), seed=7)
 
     told = told_once(verdict)
@@ -22,14 +22,14 @@ def test_an_error_behind_every_property_is_why_nothing_was_examined() -> None:
     assert told.share == verdict.share == 0.0
 
 
-def test_an_error_behind_one_property_leaves_the_others_their_points() -> None:
+def test_error_in_one_property_keeps_the_points_of_the_others() -> None:
     verdict = Verdict((apart("a", fails), apart("b", lambda: ask("b", True))))
 
     assert told_once(verdict) is verdict
     assert verdict.share == 0.5
 
 
-def test_properties_that_fail_alike_without_an_error_stay() -> None:
+def test_identical_failures_without_an_error_are_not_merged() -> None:
     verdict = Verdict((ask("a", False, "1", 2), ask("b", False, "1", 2)))
 
     assert told_once(verdict) is verdict

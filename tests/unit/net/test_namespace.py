@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from p2pkit.cluster.processes import private
-from p2pkit.cluster.processes.private import MAPS, UNSHARE, NetworkRefused
+from p2pkit.cluster.processes.private import STEP_ID_MAPS, UNSHARE, NetworkRefused
 
 APPARMOR = "kernel/apparmor_restrict_unprivileged_userns"
 DEBIAN = "kernel/unprivileged_userns_clone"
@@ -26,7 +26,7 @@ def settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.mark.parametrize(
     ("step", "number", "setting", "advice"),
     [
-        (MAPS, errno.EPERM, APPARMOR, f"{APPARMOR.replace('/', '.')}=0"),
+        (STEP_ID_MAPS, errno.EPERM, APPARMOR, f"{APPARMOR.replace('/', '.')}=0"),
         (UNSHARE, errno.EPERM, DEBIAN, f"{DEBIAN.replace('/', '.')}=1"),
         (UNSHARE, errno.EPERM, "", "docker run --security-opt seccomp=unconfined"),
         (UNSHARE, errno.ENOSPC, "", "user.max_user_namespaces=15000"),
@@ -47,7 +47,7 @@ def test_each_refusal_has_its_own_advice(
     assert str(refusal).endswith('Or use network="host", the default')
 
 
-def test_a_refusal_keeps_what_it_says_between_processes() -> None:
+def test_network_refused_survives_pickling() -> None:
     refusal = NetworkRefused(UNSHARE, errno.EPERM)
 
     copy = pickle.loads(pickle.dumps(refusal))

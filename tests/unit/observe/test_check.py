@@ -4,7 +4,7 @@ from p2pkit.core import RequestTimeout
 from p2pkit.observe import check
 
 
-def test_exact_lookups_are_told_from_others(cluster):
+def test_exact_lookups_pass(cluster):
     verdict = check.k_closest(cluster, lookups=50)
 
     assert verdict
@@ -12,7 +12,7 @@ def test_exact_lookups_are_told_from_others(cluster):
     assert repr(verdict).startswith("yes: lookups return the exact 4 closest")
 
 
-def test_a_lookup_that_misses_a_node_is_shown(cluster):
+def test_reports_lookup_that_misses_a_node(cluster):
     exact = cluster.lookup
     cluster.lookup = lambda index, key: exact(index, key)[:3]
 
@@ -37,7 +37,7 @@ def test_a_wrong_order_and_an_error_count_as_wrong(cluster):
     assert "failed: lookup has not ended" in repr(check.k_closest(cluster, lookups=3))
 
 
-def test_dead_nodes_are_neither_asked_nor_wanted(cluster):
+def test_dead_nodes_are_neither_queried_nor_expected(cluster):
     cluster.dead = set(cluster.ids[:20])
 
     assert check.k_closest(cluster, lookups=40)
@@ -60,7 +60,7 @@ def test_keys_and_seed_decide_what_is_looked_up(cluster):
     assert [key for _, key in asked[15:]] == [5, 6]
 
 
-def test_ideal_buckets_keep_every_rule(cluster):
+def test_ideal_buckets_pass_every_check(cluster):
     assert check.buckets(cluster)
     assert check.table_size(cluster)
     assert check.converged(cluster)
@@ -87,7 +87,7 @@ def test_ideal_buckets_keep_every_rule(cluster):
         (lambda own, table: table[0]["contacts"].pop(), "the bucket is not full"),
     ],
 )
-def test_a_broken_bucket_rule_is_named_with_its_node(cluster, spoil, sentence):
+def test_bucket_violation_is_reported_with_its_node(cluster, spoil, sentence):
     own = cluster.ids[5]
     spoil(own, cluster.tables[own])
 
@@ -98,7 +98,7 @@ def test_a_broken_bucket_rule_is_named_with_its_node(cluster, spoil, sentence):
     assert sentence in verdict.detail
 
 
-def test_a_bucket_split_beside_the_own_path_is_found(cluster):
+def test_detects_split_of_bucket_not_covering_own_id(cluster):
     own = cluster.ids[0]
     far = cluster.tables[own][0]
     middle = (far["low"] + far["high"]) // 2
@@ -123,7 +123,7 @@ def test_tables_that_lost_half_their_contacts_are_too_small(cluster):
     assert not check.converged(cluster)
 
 
-def test_holders_are_the_closest_and_others_are_extra(cluster):
+def test_holders_reports_missing_and_extra_replicas(cluster):
     key = cluster.ids[3] ^ 1
     nearest = check.closest(cluster.ids, key, 5)
     cluster.holding = {one: [key] for one in [*nearest[:2], nearest[3], nearest[4]]}
@@ -148,7 +148,7 @@ def test_holders_are_the_closest_and_others_are_extra(cluster):
         lambda cluster: check.holders(cluster, 1),
     ],
 )
-def test_an_overlay_whose_nodes_are_all_dead_is_not_right(cluster, oracle):
+def test_checks_fail_when_all_nodes_are_dead(cluster, oracle):
     cluster.dead = set(cluster.ids)
 
     verdict = oracle(cluster)
@@ -158,14 +158,14 @@ def test_an_overlay_whose_nodes_are_all_dead_is_not_right(cluster, oracle):
     assert repr(verdict).endswith("(0 of 0). No node is alive.")
 
 
-def test_no_lookups_show_nothing(cluster):
+def test_k_closest_fails_without_lookups(cluster):
     verdict = check.k_closest(cluster, keys=[])
 
     assert not verdict
     assert repr(verdict).endswith("(0 of 0). Nothing was examined.")
 
 
-def test_a_node_that_is_alone_is_right(cluster):
+def test_single_live_node_passes(cluster):
     cluster.dead = set(cluster.ids[1:])
 
     assert check.table_size(cluster)

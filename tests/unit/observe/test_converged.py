@@ -66,7 +66,7 @@ def test_dead_nodes_need_not_be_known_and_do_not_count_as_known():
     assert list(gaps(overlay(ids, table.__getitem__), k=1)) == ["n01", "n02"]
 
 
-def test_without_buckets_all_must_hang_together():
+def test_overlay_without_buckets_must_be_connected():
     ids = [1, 2, 3, 4, 5]
     table = {1: [2], 2: [], 3: [2], 4: [5], 5: []}
 
@@ -76,7 +76,7 @@ def test_without_buckets_all_must_hang_together():
     assert missing(overlay([1], lambda n: [])) == []
 
 
-def test_ten_thousand_nodes_are_judged_before_a_test_is_taken_for_hanging():
+def test_checks_ten_thousand_nodes_within_the_test_timeout():
     rng = random.Random(3)
     ids = [rng.getrandbits(160) for _ in range(10_000)]
 

@@ -73,14 +73,14 @@ def frame_lists(draw):
     return frames
 
 
-def folded(frames):
+def scene_from(frames):
     scene = Scene()
     for one in frames:
         scene.apply(one)
     return scene
 
 
-def by_hand(frames):
+def expected_scene(frames):
     """Compute the expected scene directly: the last update of each item wins."""
     nodes, edges, notes = {}, {}, {}
     for frame in frames:
@@ -92,12 +92,12 @@ def by_hand(frames):
         notes |= {(one.at_s, one.text): one for one in frame.notes}
     return (
         {name: one for name, one in nodes.items() if one is not None},
-        {edge for edge, is_there in edges.items() if is_there},
+        {edge for edge, exists in edges.items() if exists},
         notes,
     )
 
 
-def messages(frames):
+def count_messages(frames):
     """Count the messages in frames, whether kept as marks or dropped."""
     marks = [mark for frame in frames for mark in frame.marks]
     return sum(mark.kind == "message" for mark in marks) + sum(
@@ -106,15 +106,15 @@ def messages(frames):
 
 
 @given(frame_lists())
-def test_a_scene_holds_what_was_last_said_of_each_thing(frames):
-    scene = folded(frames)
+def test_scene_holds_the_last_update_of_each_item(frames):
+    scene = scene_from(frames)
 
-    assert (scene.nodes, set(scene.edges), scene.notes) == by_hand(frames)
+    assert (scene.nodes, set(scene.edges), scene.notes) == expected_scene(frames)
     assert scene.at_s == frames[-1].at_s
 
 
 @given(frame_lists(), st.integers(1, 60), st.floats(0, 12))
-def test_a_film_shows_each_moment_of_its_span_as_it_was(frames, limit, at_s):
+def test_film_reproduces_the_scene_at_any_time_in_its_span(frames, limit, at_s):
     film = Film(limit_items=limit)
     for one in frames:
         film.append(one)
@@ -123,8 +123,8 @@ def test_a_film_shows_each_moment_of_its_span_as_it_was(frames, limit, at_s):
     seen = film.scene(at_s)
 
     if at_s >= first_s:
-        assert seen == folded([one for one in frames if one.at_s <= at_s])
-    assert film.scene() == folded(frames)
+        assert seen == scene_from([one for one in frames if one.at_s <= at_s])
+    assert film.scene() == scene_from(frames)
     assert last_s == frames[-1].at_s
     assert film.items <= limit
 
@@ -135,12 +135,12 @@ def test_merged_frames_have_the_same_effect_and_count_each_message(frames, most)
     for newer in frames[1:]:
         one = merged(one, newer, most)
 
-    assert folded([one]) == folded(frames)
-    assert messages([one]) == messages(frames)
+    assert scene_from([one]) == scene_from(frames)
+    assert count_messages([one]) == count_messages(frames)
     assert len(frames) == 1 or len(one.marks) <= most
 
 
-def test_what_came_and_went_is_not_in_a_merged_frame():
+def test_merge_omits_edge_that_was_added_then_removed():
     edge = ("n00", "n01", "bucket")
 
     one = merged(
@@ -153,24 +153,24 @@ def test_what_came_and_went_is_not_in_a_merged_frame():
 
 
 @given(frame_lists())
-def test_a_scene_as_one_frame_is_that_scene(frames):
-    scene = folded(frames)
+def test_scene_round_trips_through_a_single_frame(frames):
+    scene = scene_from(frames)
 
-    again = folded([scene.frame()])
+    again = scene_from([scene.frame()])
 
     assert again == scene
     assert (again.number, again.at_s) == (scene.number, scene.at_s)
 
 
 @given(frame_lists())
-def test_a_frame_is_the_same_after_json(frames):
+def test_frames_round_trip_through_json(frames):
     text = msgspec.json.encode(frames)
 
     assert msgspec.json.decode(text, type=list[Frame]) == frames
 
 
 def test_a_copy_of_a_scene_does_not_change_with_it():
-    scene = folded([Frame(number=1, at_s=1.0, linked=(("a", "b", "bucket"),))])
+    scene = scene_from([Frame(number=1, at_s=1.0, linked=(("a", "b", "bucket"),))])
     copy = scene.copy()
 
     scene.apply(Frame(number=2, at_s=2.0, unlinked=(("a", "b", "bucket"),)))
@@ -179,23 +179,23 @@ def test_a_copy_of_a_scene_does_not_change_with_it():
     assert scene.edges == {}
 
 
-def test_a_note_told_again_has_ended():
-    scene = folded([Frame(number=1, at_s=1.0, notes=(Note(1.0, "loss"),))])
+def test_repeated_note_updates_its_end_time():
+    scene = scene_from([Frame(number=1, at_s=1.0, notes=(Note(1.0, "loss"),))])
 
     scene.apply(Frame(number=2, at_s=3.0, notes=(Note(1.0, "loss", 3.0),)))
 
     assert list(scene.notes.values()) == [Note(1.0, "loss", 3.0)]
 
 
-def test_old_notes_go_first():
+def test_oldest_notes_are_evicted_first():
     notes = tuple(Note(float(second), "loss") for second in range(MAX_NOTES + 5))
 
-    scene = folded([Frame(number=1, at_s=1.0, notes=notes)])
+    scene = scene_from([Frame(number=1, at_s=1.0, notes=notes)])
 
     assert [one.at_s for one in scene.notes.values()] == list(range(5, MAX_NOTES + 5))
 
 
-def test_frames_between_two_moments_can_be_played_again():
+def test_between_returns_frames_in_a_time_range():
     film = Film()
     for number in range(1, 6):
         film.append(Frame(number=number, at_s=float(number)))
@@ -203,6 +203,6 @@ def test_frames_between_two_moments_can_be_played_again():
     assert [one.number for one in film.between(2.0, 4.0)] == [3, 4]
 
 
-def test_a_film_keeps_something():
+def test_film_rejects_zero_capacity():
     with pytest.raises(ValueError, match="at least 1 item, not 0"):
         Film(0)

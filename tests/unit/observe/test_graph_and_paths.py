@@ -59,11 +59,11 @@ def test_totals_add_up_by_name():
     assert one.sent["Ping"].messages == 2
 
 
-def test_the_referrer_is_the_first_to_name_a_peer():
+def test_referrer_is_the_first_peer_to_return_a_contact():
     assert paths.referrers(LOOKUP) == {1: None, 2: None, 7: None, 3: 2, 9: 1}
 
 
-def test_steps_are_tabulated_from_the_begin_of_the_lookup():
+def test_step_times_are_relative_to_lookup_start():
     table = paths.steps(LOOKUP, {1: "n01", 2: "n02"})
 
     assert list(table.peer[:2]) == ["n01", "n02"]

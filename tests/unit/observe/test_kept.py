@@ -11,7 +11,7 @@ from p2pkit.core import ClusterError, Finished, Joined, Record
 from p2pkit.core.events import canonical
 from p2pkit.observe import Kept
 from p2pkit.observe.history import Register, linearizable
-from p2pkit.observe.kept import _START, Unread, _records
+from p2pkit.observe.kept import _RECORD_PREFIX, Unread, _records
 from p2pkit.protocols import Kademlia
 from p2pkit.view import still
 from tests.sim.quorum import Quorum
@@ -19,7 +19,7 @@ from tests.sim.quorum import Quorum
 STORED = Path(__file__).parents[2] / "data" / "stored-0.1.0"
 
 
-def test_a_run_is_the_same_when_it_is_opened(tmp_path: Path) -> None:
+def test_reopened_run_matches_the_original(tmp_path: Path) -> None:
     with Cluster(Quorum, 3, seed=7, carrier="virtual", run_folder=tmp_path) as cluster:
         cluster[0].write(5)
         cluster[1].read()
@@ -52,7 +52,7 @@ def test_a_folder_without_a_run_is_refused(tmp_path: Path) -> None:
         Kept(tmp_path)
 
 
-def test_events_of_a_class_that_is_gone_stay(tmp_path: Path) -> None:
+def test_events_of_unknown_class_are_preserved(tmp_path: Path) -> None:
     with Cluster(Kademlia, 2, carrier="virtual", run_folder=tmp_path):
         pass
     trace = tmp_path / "trace.msgpack"
@@ -61,7 +61,7 @@ def test_events_of_a_class_that_is_gone_stay(tmp_path: Path) -> None:
     assert Kept(tmp_path).trace.of(Unread)[0].event.kind == "Moined"
 
 
-def test_a_format_of_the_future_is_refused(tmp_path: Path) -> None:
+def test_rejects_newer_format_version(tmp_path: Path) -> None:
     (tmp_path / "run.json").write_text('{"format": 99}')
 
     with pytest.raises(ClusterError, match="kept by a newer p2pkit"):
@@ -88,8 +88,10 @@ def test_a_damaged_or_oversize_run_is_refused(tmp_path, name, change, cause):
 
 
 def test_a_payload_that_looks_like_records_is_kept_whole():
-    records = [Record(float(n), "n0", Unread("x", (_START * n,))) for n in range(9)]
+    records = [
+        Record(float(n), "n0", Unread("x", (_RECORD_PREFIX * n,))) for n in range(9)
+    ]
 
     found = _records(b"".join(map(canonical, records)))
 
-    assert [one[3][2] for one in found] == [[_START * n] for n in range(9)]
+    assert [one[3][2] for one in found] == [[_RECORD_PREFIX * n] for n in range(9)]

@@ -18,7 +18,7 @@ def events(header, row):
     return "\n".join([header, *(row(*event) for event in EVENTS)])
 
 
-def word(up):
+def event_name(up):
     return "join" if up else "leave"
 
 
@@ -42,43 +42,48 @@ def read(tmp_path):
         "# node start duration\nann 0 5\nbob 2 7\nann 7 5",
         "node,start (ms),duration (s)\nann,0,5\nbob,2000,7\nann,7000,5",
         "ann 0s 5000ms\nbob 2s 9s\nann 7s 0.2min",
-        events("", lambda t, n, up: f"{t} {n} {word(up)}"),
+        events("", lambda t, n, up: f"{t} {n} {event_name(up)}"),
         events("event,time,node", lambda t, n, up: f"{'Up' if up else 'Down'},{t},{n}"),
-        events("time_ms,node,event", lambda t, n, up: f"{t * 1000},{n},{word(up)}"),
-        events("", lambda t, n, up: f"{1772618400000 + t * 1000} {n} {word(up)}"),
+        events(
+            "time_ms,node,event", lambda t, n, up: f"{t * 1000},{n},{event_name(up)}"
+        ),
+        events("", lambda t, n, up: f"{1772618400000 + t * 1000} {n} {event_name(up)}"),
         events("t,peer,online", lambda t, n, up: f"{t},{n},{up}"),
         events("t,peer,offline", lambda t, n, up: f"{t},{n},{not up}"),
-        events("", lambda t, n, up: f"2024-05-01T12:00:{t:02}Z {n} {word(up)}"),
-        events("", lambda t, n, up: f"2024-05-01 12:00:{t:02} {n} {word(up)}"),
+        events("", lambda t, n, up: f"2024-05-01T12:00:{t:02}Z {n} {event_name(up)}"),
+        events("", lambda t, n, up: f"2024-05-01 12:00:{t:02} {n} {event_name(up)}"),
         events(
-            "time node event", lambda t, n, u: f"2024-05-01 12:00:{t:02} {n} {word(u)}"
+            "time node event",
+            lambda t, n, u: f"2024-05-01 12:00:{t:02} {n} {event_name(u)}",
         ),
         events(
             "date,time,peer,event",
-            lambda t, n, u: f"2024-05-01,12:00:{t:02},{n},{word(u)}",
+            lambda t, n, u: f"2024-05-01,12:00:{t:02},{n},{event_name(u)}",
         ),
         events(
             "id,timestamp,peer,event",
-            lambda t, n, u: f"{t},2024-05-01T12:00:{t:02},{n},{word(u)}",
+            lambda t, n, u: f"{t},2024-05-01T12:00:{t:02},{n},{event_name(u)}",
         ),
-        json.dumps([{"time": t, "node": n, "event": word(up)} for t, n, up in EVENTS]),
+        json.dumps(
+            [{"time": t, "node": n, "event": event_name(up)} for t, n, up in EVENTS]
+        ),
     ],
 )
 def test_the_same_sessions_are_read_from_every_form(read, text):
     assert sorted(read(text).sessions) == SESSIONS
 
 
-def test_numbered_nodes_are_told_from_times_by_their_events(read):
+def test_distinguishes_numeric_node_ids_from_times(read):
     trace = read("1 0 join\n1 50 leave\n2 10 join\n2 70 leave")
 
     assert trace.sessions == (("1", 0, 50), ("2", 10, 70))
 
 
-def test_a_session_without_an_end_lasts(read):
+def test_session_without_end_time_is_infinite(read):
     assert read("node,start,end\nann,3,").sessions == (("ann", 3, inf),)
 
 
-def test_a_data_frame_with_dates_and_what_is_reported():
+def test_reads_data_frame_with_dates_and_summarizes_it():
     frame = pd.DataFrame(SESSIONS, columns=["peer", "start", "end"])
     for column in ("start", "end"):
         frame[column] = pd.to_datetime(frame[column] + 1.7e9, unit="s")

@@ -102,7 +102,7 @@ def test_names_survive_as_csv_writers_quote_them(read, name):
     assert list(read(frame.to_csv(index=False))) == ["hub", name, "b"]
 
 
-def writers(graph):
+def serializations(graph):
     table, matrix = nx.to_pandas_edgelist(graph), nx.to_pandas_adjacency(graph)
     odd = table.set_axis(["left one", "right one", "ms"], axis=1)
     lists = nx.to_dict_of_lists(graph)
@@ -124,7 +124,7 @@ def writers(graph):
 
 @pytest.mark.parametrize("name", [int, "10.0.0.{}".format])
 @pytest.mark.parametrize("seed", range(8))
-def test_what_libraries_write_is_read_right_or_refused(read, name, seed):
+def test_library_output_is_read_correctly_or_rejected(read, name, seed):
     rng = random.Random(seed)
     shapes = [nx.path_graph(5), nx.star_graph(4), nx.complete_graph(4)]
     shapes += [nx.cycle_graph(4), nx.petersen_graph(), nx.balanced_tree(2, 2)]
@@ -135,7 +135,7 @@ def test_what_libraries_write_is_read_right_or_refused(read, name, seed):
             rng.randrange(100, 999) / 7 if seed % 2 else rng.randrange(20, 99)
         )
     refused = 0
-    for text in writers(graph):
+    for text in serializations(graph):
         try:
             assert edges(read(text)) == edges(graph), text
         except P2PError as error:
@@ -217,7 +217,7 @@ def test_errors_name_the_file_and_the_cause(read, content, cause):
         read(content)
 
 
-def test_no_small_list_of_numbered_edges_is_taken_for_something_else():
+def test_small_numeric_edge_lists_are_never_misread():
     pairs = list(permutations(range(4), 2))
     for links in (*permutations(pairs, 2), *permutations(pairs, 3)):
         try:

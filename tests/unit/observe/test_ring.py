@@ -8,17 +8,17 @@ from p2pkit.observe import NodeSnapshot, Snapshot, check, gaps
 IDS = (10, 50, 120, 200)
 
 
-class Still:
+class FakeRing:
     """A four-node ring whose routing state is plain data that tests can corrupt."""
 
     def __init__(self):
         count = len(IDS)
-        self.places = [
+        self.positions = [
             {
                 "id": one,
                 "predecessor": IDS[index - 1],
                 "successors": [IDS[(index + 1 + i) % count] for i in range(3)],
-                "fingers": [after((one + 2**i) % 256) for i in range(8)],
+                "fingers": [successor_of((one + 2**i) % 256) for i in range(8)],
                 "items": {},
             }
             for index, one in enumerate(IDS)
@@ -29,7 +29,7 @@ class Still:
         return Snapshot(0.0, tuple(map(self._node, range(len(IDS)))))
 
     def _node(self, index):
-        place = self.places[index]
+        place = self.positions[index]
         edges = [Edge("successor", contact(one)) for one in place["successors"]]
         edges.append(Edge("predecessor", contact(place["predecessor"])))
         known = dict.fromkeys(one for one in place["fingers"] if one != place["id"])
@@ -46,33 +46,35 @@ def contact(node_id):
     return Contact(node_id, ("127.0.0.1", node_id))
 
 
-def after(key):
+def successor_of(key):
     return min(IDS, key=lambda one: (one - key) % 256)
 
 
 @pytest.fixture
 def ring():
-    return Still()
+    return FakeRing()
 
 
-EVERY = (
+RING_CHECKS = (
     check.ring, check.symmetry, check.successor_lists, check.fingers, check.appendages,
 )  # fmt: skip
 
 
-def test_a_ring_in_order_passes_them_all(ring):
-    assert [bool(examine(ring)) for examine in EVERY] == [True] * 5
+def test_correct_ring_passes_every_check(ring):
+    assert [bool(examine(ring)) for examine in RING_CHECKS] == [True] * 5
     assert gaps(ring.snapshot(), 8) == gaps(ring.snapshot(), 8, id_bits=8) == {}
 
 
-def test_nothing_passes_where_nobody_is_alive(ring):
+def test_every_check_fails_when_all_nodes_are_dead(ring):
     ring.dead = {0, 1, 2, 3}
 
-    assert [bool(examine(ring)) for examine in (*EVERY, check.load)] == [False] * 6
+    assert [bool(examine(ring)) for examine in (*RING_CHECKS, check.load)] == [
+        False
+    ] * 6
 
 
-def test_who_is_skipped_hangs_beside_the_ring(ring):
-    ring.places[0]["successors"] = [120, 200]
+def test_skipped_node_is_reported_as_appendage(ring):
+    ring.positions[0]["successors"] = [120, 200]
 
     assert check.ring(ring).evidence["wrong"] == {"n00": "is followed by 78, not by 32"}
     assert check.appendages(ring).evidence["appendages"] == ["n01"]
@@ -82,14 +84,14 @@ def test_who_is_skipped_hangs_beside_the_ring(ring):
 
 def test_two_rings_are_two_cycles(ring):
     for index, successor in enumerate((50, 10, 200, 120)):
-        ring.places[index]["successors"] = [successor]
+        ring.positions[index]["successors"] = [successor]
 
     verdict = check.appendages(ring)
 
     assert (bool(verdict), verdict.evidence["cycles"]) == (False, 2)
 
 
-def test_a_dead_successor_is_passed_over_by_the_next_alive_one(ring):
+def test_cycle_check_skips_dead_successors(ring):
     ring.dead = {1}
 
     assert check.appendages(ring)  # the cycle is intact
@@ -97,7 +99,7 @@ def test_a_dead_successor_is_passed_over_by_the_next_alive_one(ring):
 
 
 def test_one_wrong_finger_is_named(ring):
-    ring.places[2]["fingers"][6] = 10
+    ring.positions[2]["fingers"][6] = 10
 
     assert check.fingers(ring).evidence["wrong"] == {
         "n02": "has 0a as finger 6, not c8"
@@ -112,40 +114,40 @@ def test_one_wrong_finger_is_named(ring):
         ([None] * 8, "n01 lacks 78 as a finger"),
     ],
 )
-def test_a_gap_is_a_wrong_finger_once_all_stand_where_they_should(ring, fingers, said):
-    assert ring.places[1]["fingers"] == [120] * 7 + [200]
-    ring.places[1]["fingers"] = fingers
+def test_gaps_reports_wrong_fingers_once_the_ring_is_correct(ring, fingers, said):
+    assert ring.positions[1]["fingers"] == [120] * 7 + [200]
+    ring.positions[1]["fingers"] = fingers
 
     assert gaps(ring.snapshot(), 8, id_bits=8) == {"n01": said}
     assert gaps(ring.snapshot(), 8) == {}  # no finger check without id_bits
 
-    ring.places[3]["predecessor"] = 50
+    ring.positions[3]["predecessor"] = 50
     assert list(gaps(ring.snapshot(), 8, id_bits=8)) == ["n03"]
 
 
-def test_nobody_needs_fingers_where_nobody_has_any(ring):
-    for place in ring.places:
+def test_fingers_are_not_required_if_no_node_has_any(ring):
+    for place in ring.positions:
         place["fingers"] = [None] * 8
 
     assert gaps(ring.snapshot(), 8, id_bits=8) == {}
 
 
-def test_copies_are_asked_of_nobody_beyond_a_successor_list(ring):
-    ring.places[1]["items"] = ring.places[2]["items"] = {40: 1}
+def test_replicas_are_not_expected_beyond_the_successor_list(ring):
+    ring.positions[1]["items"] = ring.positions[2]["items"] = {40: 1}
     assert check.replicas(ring)
     assert check.replicas(ring, 3).evidence["missing"] == ["n03"]
 
-    ring.successors, ring.places[2]["items"] = 0, {}
+    ring.successors, ring.positions[2]["items"] = 0, {}
     assert check.replicas(ring)
     assert check.replicas(ring, 2).evidence["missing"] == ["n02"]
 
 
-def test_a_key_needs_its_owner_and_the_next(ring):
-    ring.places[1]["items"] = {40: 1}
+def test_key_must_be_stored_at_its_owner_and_successor(ring):
+    ring.positions[1]["items"] = {40: 1}
     assert check.keys(ring)
     assert check.replicas(ring).evidence["missing"] == ["n02"]
 
-    ring.places[1]["items"], ring.places[3]["items"] = {}, {40: 1}
+    ring.positions[1]["items"], ring.positions[3]["items"] = {}, {40: 1}
     assert check.keys(ring).evidence["missing"] == ["n01"]
     assert not check.replicas(ring, among=[40, 41])
 
@@ -162,7 +164,7 @@ def test_load_is_the_arc_before_each_position(ring):
     assert not check.load(ring, most=1.2)
 
 
-def test_a_gap_is_a_wrong_predecessor_as_well(ring):
-    ring.places[3]["predecessor"] = 50
+def test_gaps_reports_wrong_predecessor(ring):
+    ring.positions[3]["predecessor"] = 50
 
     assert list(gaps(ring.snapshot(), 8)) == ["n03"]

@@ -18,44 +18,42 @@ from p2pkit.protocols.gnutella import HitRouted, QueryHeard
 HOME = ("127.0.0.1", 1)
 
 
-def by_hand(graph: nx.Graph, source: int, ttl: int) -> tuple[set[int], int]:
+def simulate_flood(graph: nx.Graph, source: int, ttl: int) -> tuple[set[int], int]:
     """Simulate a flood round by round; return the nodes reached and messages sent."""
-    heard, messages = {source}, 0
+    reached, messages = {source}, 0
     waiting = [(source, one, ttl) for one in graph[source]]
     while waiting:
         messages += len(waiting)
         onward = []
         for sender, node, left in waiting:
-            if node not in heard:
-                heard.add(node)
+            if node not in reached:
+                reached.add(node)
                 onward += [(node, n, left - 1) for n in graph[node] if n != sender]
         waiting = [one for one in onward if one[2] > 0]
-    return heard, messages
+    return reached, messages
 
 
 @given(st.integers(2, 25), st.integers(0, 60), st.integers(1, 9), st.integers(0, 10**6))
-def test_a_flood_by_formula_is_the_flood_by_messages(
+def test_flood_formula_matches_simulation(
     n: int, links: int, ttl: int, seed: int
 ) -> None:
     graph = nx.gnm_random_graph(n, links, seed=seed)
 
     law = search.flood(graph, 0, ttl)
 
-    assert (set(law.depth), law.messages) == by_hand(graph, 0, ttl)
+    assert (set(law.depth), law.messages) == simulate_flood(graph, 0, ttl)
     assert law.duplicates == law.messages - (len(law.depth) - 1)
 
 
 @given(st.integers(1, 25), st.integers(0, 60), st.integers(0, 10**6))
-def test_without_a_ttl_it_is_the_law_of_the_connected_graph(
-    n: int, more: int, seed: int
-) -> None:
+def test_flood_without_ttl_matches_flood_cost(n: int, more: int, seed: int) -> None:
     graph = nx.random_labeled_tree(n, seed=seed)
     graph.add_edges_from(list(nx.gnm_random_graph(n, more, seed=seed).edges))
 
     assert search.flood(graph, 0).messages == flood_cost(graph)
 
 
-def test_no_graph_of_a_degree_lets_a_flood_reach_more_than_a_tree() -> None:
+def test_flood_reach_is_bounded_by_tree_of_same_degree() -> None:
     graph = nx.random_regular_graph(4, 400, seed=1)
 
     for ttl in range(1, 6):
@@ -63,16 +61,18 @@ def test_no_graph_of_a_degree_lets_a_flood_reach_more_than_a_tree() -> None:
         assert others <= search.tree_reach(4, ttl)
 
 
-def hearing(node: str, hops: int, query: bytes = b"q", at_s: float = 0.0) -> Record:
+def query_record(
+    node: str, hops: int, query: bytes = b"q", at_s: float = 0.0
+) -> Record:
     return Record(at_s, node, QueryHeard(query, HOME if hops else None, hops))
 
 
-def test_who_heard_is_told_by_question_and_by_the_fewest_hops() -> None:
+def test_receivers_are_listed_per_query_with_minimum_hops() -> None:
     trace = [
-        hearing("a", 0),
-        hearing("b", 2),
-        hearing("b", 1),
-        hearing("c", 3, query=b"other"),
+        query_record("a", 0),
+        query_record("b", 2),
+        query_record("b", 1),
+        query_record("c", 3, query=b"other"),
         Record(1.0, "d", HitRouted(b"q", HOME, 1)),
     ]
 
@@ -82,7 +82,7 @@ def test_who_heard_is_told_by_question_and_by_the_fewest_hops() -> None:
     assert search.nearest([{"a": 0, "b": 5}, {"b": 2}]) == {"a": 0, "b": 2}
 
 
-def test_one_message_too_many_is_not_the_law() -> None:
+def test_cost_check_requires_exact_message_count() -> None:
     graph = nx.cycle_graph(5)
 
     assert search.cost(graph, 0, 6)
@@ -102,7 +102,7 @@ def test_one_message_too_many_is_not_the_law() -> None:
         ({0: 0, 1: 1, 2: 2, 9: 1}, True, False),  # not in the graph
     ],
 )
-def test_reach_is_the_ball_around_the_asker(
+def test_reach_is_exactly_the_nodes_within_ttl(
     heard: dict[int, int], hops: bool, ok: bool
 ) -> None:
     verdict = search.reach(nx.path_graph(5), 0, heard, ttl=2, hops=hops)
@@ -131,7 +131,7 @@ SHARED = Snapshot(
 )
 
 
-def test_the_truth_is_every_file_with_all_words_but_the_askers() -> None:
+def test_ground_truth_is_other_nodes_files_matching_all_words() -> None:
     expected = {("b", "red apple.txt"), ("c", "RED green apple.pdf")}
 
     assert search.truth(SHARED, "apple RED", asker="a") == expected
@@ -139,7 +139,7 @@ def test_the_truth_is_every_file_with_all_words_but_the_askers() -> None:
     assert search.truth(SHARED, " ") == set()
 
 
-def test_recall_wants_all_that_is_there_and_nothing_else() -> None:
+def test_recall_requires_all_matches_and_no_false_hits() -> None:
     full = [hit(2, "red apple.txt"), hit(3, "RED green apple.pdf")]
 
     assert search.recall(SHARED, "a", "red apple", full)
@@ -152,7 +152,7 @@ def test_recall_wants_all_that_is_there_and_nothing_else() -> None:
     assert not search.recall(SHARED, "a", "red apple", wrong, part=True)
 
 
-def test_nothing_is_the_right_answer_where_nothing_is_there() -> None:
+def test_empty_result_is_correct_when_nothing_matches() -> None:
     assert search.recall(SHARED, "a", "pear", [])
     assert not search.recall(SHARED, "a", "pear", [hit(2, "red apple.txt")])
 
@@ -168,7 +168,7 @@ def test_load_is_averaged_over_the_nodes_of_one_degree() -> None:
     assert search.load_by_degree(nodes, ["Ping"]) == {1: 99, 3: 99}
 
 
-def test_who_shares_nothing_rides_free() -> None:
+def test_nodes_sharing_nothing_are_free_riders() -> None:
     verdict = search.sharing({"a": 0, "b": 3, "c": 0, "d": 1}, top=0.25)
 
     assert (verdict.exact, verdict.total) == (2, 4)
@@ -176,7 +176,7 @@ def test_who_shares_nothing_rides_free() -> None:
     assert not verdict
 
 
-def test_an_outcome_tells_waste_and_the_first_that_had_it() -> None:
+def test_outcome_reports_waste_and_hops_to_first_holder() -> None:
     counts = {"Query": 8, "QueryHit": 2, "Ping": 5}
     outcome = search.outcome(["hit"], counts, {"a": 0, "b": 1, "c": 2}, 0.3)
 

@@ -26,7 +26,7 @@ def test_equal_traces_have_equal_digests_and_others_do_not():
     assert trace_of(1).digest() != trace_of(2).digest()
 
 
-def test_a_digest_covers_what_was_let_go():
+def test_digest_covers_evicted_records():
     short = trace_of(1, limit=3)
 
     assert (len(short), short.let_go) == (3, 47)
@@ -53,7 +53,7 @@ def test_the_order_of_records_changes_the_digest():
     assert one.digest() != other.digest()
 
 
-def test_records_may_be_appended_while_somebody_reads():
+def test_records_can_be_appended_during_iteration():
     trace = trace_of(1)
 
     for number, record in enumerate(trace):
@@ -63,7 +63,7 @@ def test_records_may_be_appended_while_somebody_reads():
     assert len(trace) == 55
 
 
-def test_a_trace_becomes_a_table_with_a_row_a_record():
+def test_to_pandas_has_one_row_per_record():
     trace = trace_of(1)
     trace.append(Record(9.0, "n00", Joined(neighbors=8)))
 

@@ -7,14 +7,14 @@ from p2pkit.core import Contact, Counters, Delivered, Edge, Record
 from p2pkit.observe import views
 from p2pkit.observe.snapshot import NodeSnapshot, Snapshot
 
-NUMBER = bytes(16)
+MESSAGE_ID = bytes(16)
 
 
 def address(number):
     return f"127.0.0.{number + 1}", 6881
 
 
-class Seen:
+class FakeCluster:
     """A fake cluster whose nodes have the given views."""
 
     def __init__(self, knows, dead=(), kind="active"):
@@ -32,54 +32,54 @@ class Seen:
     def snapshot(self, details=False):
         return Snapshot(0.0, self.nodes)
 
-    def got(self, *places):
+    def deliver_along(self, *places):
         for hops, place in enumerate(places):
             sender = address(places[hops - 1]) if hops else None
-            event = Delivered(NUMBER, sender, hops)
+            event = Delivered(MESSAGE_ID, sender, hops)
             self.trace.append(Record(float(hops), f"n{place}", event))
 
 
 RING = {0: [1, 2], 1: [0, 2], 2: [0, 1]}
 
 
-def test_symmetric_names_the_first_link_that_one_end_alone_knows():
-    assert views.symmetric(Seen(RING))
+def test_symmetric_reports_the_first_one_way_link():
+    assert views.symmetric(FakeCluster(RING))
 
-    verdict = views.symmetric(Seen({0: [1], 1: []}))
+    verdict = views.symmetric(FakeCluster({0: [1], 1: []}))
 
     assert not verdict
     assert "n0 has n1 in its view" in verdict.detail
 
 
-def test_no_links_and_no_nodes_show_nothing():
-    assert not views.symmetric(Seen({0: [], 1: []}))
-    assert not views.connected(Seen(RING, dead=(0, 1, 2)))
-    assert not views.filled(Seen({}), 5)
+def test_checks_fail_without_links_or_nodes():
+    assert not views.symmetric(FakeCluster({0: [], 1: []}))
+    assert not views.connected(FakeCluster(RING, dead=(0, 1, 2)))
+    assert not views.filled(FakeCluster({}), 5)
 
 
-def test_connected_counts_links_of_the_kind_asked_for_alone():
-    seen = Seen({0: [1], 1: [0], 2: []})
+def test_connected_counts_only_links_of_the_given_kind():
+    seen = FakeCluster({0: [1], 1: [0], 2: []})
 
     assert views.connected(seen).evidence["outside"] == ["n2"]
-    assert not views.connected(Seen(RING, kind="passive"))
-    assert views.connected(Seen(RING, kind="passive"), "passive")
+    assert not views.connected(FakeCluster(RING, kind="passive"))
+    assert views.connected(FakeCluster(RING, kind="passive"), "passive")
 
 
-def test_the_dead_are_in_nobodys_view():
-    seen = Seen({0: [1, 2], 1: [0], 2: [0]}, dead=(2,))
+def test_dead_nodes_are_excluded_from_views():
+    seen = FakeCluster({0: [1, 2], 1: [0], 2: [0]}, dead=(2,))
 
     assert views.connected(seen)
     assert set(views.known(seen.snapshot()).edges) == {("n0", "n1"), ("n1", "n0")}
 
 
-def test_filled_wants_all_others_where_there_are_fewer_than_places():
-    assert views.filled(Seen(RING), 5)
-    assert not views.filled(Seen({0: [1], 1: [0, 2], 2: [0, 1]}), 5)
+def test_filled_requires_all_peers_if_fewer_than_view_size():
+    assert views.filled(FakeCluster(RING), 5)
+    assert not views.filled(FakeCluster({0: [1], 1: [0, 2], 2: [0, 1]}), 5)
 
 
-def test_shape_is_that_of_networkx_on_the_same_graph():
+def test_shape_matches_networkx():
     links = nx.petersen_graph()
-    seen = Seen({node: list(links[node]) for node in links})
+    seen = FakeCluster({node: list(links[node]) for node in links})
 
     shape = views.shape(seen.snapshot())
 
@@ -89,21 +89,21 @@ def test_shape_is_that_of_networkx_on_the_same_graph():
     assert shape.path == pytest.approx(nx.average_shortest_path_length(links))
 
 
-def test_delivered_names_who_missed_a_message_and_who_got_it_twice():
-    seen = Seen(RING)
-    seen.got(0, 1)
-    assert views.delivered(seen, NUMBER).evidence["missed"] == ["n2"]
+def test_delivered_reports_missed_and_duplicate_deliveries():
+    seen = FakeCluster(RING)
+    seen.deliver_along(0, 1)
+    assert views.delivered(seen, MESSAGE_ID).evidence["missed"] == ["n2"]
 
-    seen.got(2, 1)
+    seen.deliver_along(2, 1)
 
-    assert views.delivered(seen, NUMBER).evidence == {"missed": [], "twice": ["n1"]}
+    assert views.delivered(seen, MESSAGE_ID).evidence == {"missed": [], "twice": ["n1"]}
 
 
-def test_delivery_has_order_hops_and_time_and_is_empty_for_the_unknown():
-    seen = Seen(RING)
-    seen.got(0, 1, 2)
+def test_delivery_reports_order_hops_and_time():
+    seen = FakeCluster(RING)
+    seen.deliver_along(0, 1, 2)
 
-    assert views.delivery(seen.trace, NUMBER) == (("n0", "n1", "n2"), 2, 2.0)
+    assert views.delivery(seen.trace, MESSAGE_ID) == (("n0", "n1", "n2"), 2, 2.0)
     assert views.delivery(seen.trace, b"?") == ((), 0, 0.0)
 
 

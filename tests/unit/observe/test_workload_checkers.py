@@ -60,7 +60,7 @@ def test_a_set_keeps_what_was_acknowledged_or_read(reads, outcome):
     assert eventual.set_keeps_elements(adds + reads, "add", FINAL_S).outcome == outcome
 
 
-def test_stable_latency_runs_to_the_last_read_that_misses_a_value():
+def test_stable_latency_ends_at_last_read_missing_the_value():
     reads = {2: [1], 3: [], 5: [1, 2], 9: [1, 2]}
     calls = [call(0, "add", 1), call(4, "add", 2), call(6, "add", 3)]
     calls += [call(at_s, "read", result=one) for at_s, one in reads.items()]
@@ -148,14 +148,14 @@ AHEAD = call(4, "commit_offsets", {"k": 7})
         ([COMMIT, listed_finally({"k": 0})], "inconclusive", "No node ever listed"),
     ],
 )
-def test_what_one_replica_lacks_in_the_end_is_reported(calls, outcome, said):
+def test_reports_data_finally_missing_on_a_replica(calls, outcome, said):
     verdict = logs_are_consistent([*SENT, ALL, *calls], lambda one: one.node, FINAL_S)
     assert verdict.outcome == outcome, verdict
     assert said in verdict.detail if said else not verdict.detail
 
 
 @pytest.mark.parametrize(("max_keys", "outcome"), [(2, "holds"), (0, "inconclusive")])
-def test_final_polls_ask_a_slow_node_for_fewer_keys_and_end(max_keys, outcome):
+def test_final_polls_shrink_for_a_slow_node_and_terminate(max_keys, outcome):
     workload = Kafka(Options(command=("node",)), Random(0))
     workload._ends = {str(key): 0 for key in range(60)}
     calls = [call(0, "send", key, "a", result=0) for key in workload._ends]
@@ -220,7 +220,7 @@ SEEN_LIST = [txn(a(9, 1)), txn(r(9, [1]))]
                                   txn(r(1, 1), at_s=2)]),
     ],
 )  # fmt: skip
-def test_each_anomaly_is_forbidden_from_its_level_on(name, weakest, calls):
+def test_each_anomaly_fails_at_its_isolation_level_and_above(name, weakest, calls):
     verdicts = [isolated(calls, one) for one in LEVELS]
     expected = ["holds"] * weakest + ["fails"] * (len(LEVELS) - weakest)
     assert [one.outcome for one in verdicts] == expected
@@ -265,7 +265,7 @@ def has_serial_order(calls):
 
 
 @pytest.mark.parametrize("write", ["append", "w"])
-def test_the_checker_agrees_with_trying_every_order(write):
+def test_checker_agrees_with_brute_force(write):
     rng, found, wrong = Random(7), 0, 0
     for _ in range(150):
         states, calls = [{}], []
@@ -291,7 +291,7 @@ def read(store, client):
 
 
 @pytest.mark.parametrize("name", ["lin-kv", "seq-kv"])
-def test_a_store_never_goes_back_for_a_client_and_only_seq_kv_lags(name):
+def test_reads_are_monotonic_and_only_seq_kv_lags(name):
     store, seen = SERVICES[name](Random(7)), []
     for value in range(200):
         store("n0", {"type": "write", "key": "k", "value": value})

@@ -10,7 +10,7 @@ from p2pkit import _addons
 from p2pkit.classroom import listing
 from p2pkit.core import LocalProtocolError
 from p2pkit.harness.cli.trials import run_trials
-from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.stretches import ByteSlices
 from p2pkit.observe.capture.wires import wire_of
 from p2pkit.protocols import PROTOCOLS, Kademlia, describe, named, registry
 
@@ -41,7 +41,7 @@ def install(folder, package, line):
 
 
 @pytest.mark.parametrize("name", PROTOCOLS)
-def test_what_a_description_names_can_be_loaded(name):
+def test_references_in_descriptions_can_be_loaded(name):
     it = describe(PROTOCOLS[name])
 
     for one in filter(None, (it.service, it.recovery)):
@@ -71,7 +71,7 @@ def test_a_class_is_found_in_its_file(folder, typed):
         (SOURCE, "sys.py:First", "'sys' is taken or invalid; rename the file"),
     ],
 )
-def test_what_is_wrong_with_a_file_is_named(folder, source, typed, message):
+def test_error_names_the_problem_with_a_protocol_file(folder, source, typed, message):
     for name in ("my_own.py", "sys.py"):
         (folder / name).write_text(source)
 
@@ -104,7 +104,7 @@ def test_a_stored_name_imports_no_unregistered_module(folder):
 
     assert named("my_own.First") is None
     assert "my_own" not in sys.modules
-    assert wire_of("my_own.First").types(Stretches.of([b"\xe3hi"])).name(0) == (
+    assert wire_of("my_own.First").types(ByteSlices.of([b"\xe3hi"])).name(0) == (
         "unknown protocol"
     )
 
@@ -117,7 +117,7 @@ def test_a_subclass_inherits_the_description_under_its_own_name():
     assert describe(Mine).actions == describe(Kademlia).actions
 
 
-def test_a_description_may_be_named_instead_of_given(folder):
+def test_description_can_be_a_lazy_import_path(folder):
     (folder / "my_own.py").write_text(SOURCE + '    description = "my_lazy:IT"')
     (folder / "my_lazy.py").write_text(
         "from p2pkit.core.description import Description\nIT = Description('Lazy')"

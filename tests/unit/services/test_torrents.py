@@ -16,13 +16,13 @@ from p2pkit.systems.bittorrent.service.torrents import (
     FileStore,
     describe_path,
     files_in,
+    finalize,
     open_store,
-    settle,
-    verified,
+    verify_pieces,
 )
 
 
-def quiet(size: int) -> None:
+def ignore_progress(size: int) -> None:
     """Ignore a progress report."""
 
 
@@ -38,17 +38,17 @@ def shared(tmp_path: Path) -> Path:
     return folder
 
 
-def test_a_folder_is_described_filled_and_given_its_name(
+def test_folder_gets_its_final_name_after_verification(
     shared: Path, tmp_path: Path
 ) -> None:
-    metainfo, source = describe_path(shared, quiet)
+    metainfo, source = describe_path(shared, ignore_progress)
 
     with source, open_store(metainfo, tmp_path) as store:
         for at in range(0, metainfo.length, 70):
             store.write(at, source.read(at, 70))
         assert not (tmp_path / "course").exists()
-        assert asyncio.run(verified(metainfo, store, quiet)) == 1
-        root = settle(metainfo, store)
+        assert asyncio.run(verify_pieces(metainfo, store, ignore_progress)) == 1
+        root = finalize(metainfo, store)
 
     assert root == tmp_path / "course"
     found = {one.relative_to(root): one for one in root.rglob("*") if one.is_file()}
@@ -57,23 +57,23 @@ def test_a_folder_is_described_filled_and_given_its_name(
     assert not open_store(metainfo, tmp_path).is_part
 
 
-def test_what_is_cut_short_is_not_verified(shared: Path) -> None:
-    metainfo, store = describe_path(shared, quiet)
+def test_truncated_file_fails_verification(shared: Path) -> None:
+    metainfo, store = describe_path(shared, ignore_progress)
 
     (shared / "z").write_bytes(b"z" * 199)
 
     with store:
-        assert asyncio.run(verified(metainfo, store, quiet)) == 0
+        assert asyncio.run(verify_pieces(metainfo, store, ignore_progress)) == 0
 
 
-def test_whole_content_is_never_written_to(shared: Path) -> None:
-    _, store = describe_path(shared, quiet)
+def test_complete_content_is_read_only(shared: Path) -> None:
+    _, store = describe_path(shared, ignore_progress)
 
     with pytest.raises(LocalProtocolError, match="is not to be written to"):
         store.write(0, b"x")
 
 
-def test_a_link_does_not_lead_out_of_the_folder(tmp_path: Path) -> None:
+def test_rejects_write_through_symlink_out_of_the_folder(tmp_path: Path) -> None:
     inside, outside = tmp_path / "in", tmp_path / "out"
     (inside / "x").mkdir(parents=True)
     outside.mkdir()
@@ -101,13 +101,13 @@ def test_a_file_without_content_cannot_be_shared(tmp_path: Path) -> None:
     (tmp_path / "empty").touch()
 
     with pytest.raises(LocalProtocolError, match="has no content to share"):
-        describe_path(tmp_path / "empty", quiet)
+        describe_path(tmp_path / "empty", ignore_progress)
 
 
-def test_names_that_are_no_text_are_shared_under_others(tmp_path: Path) -> None:
+def test_undecodable_file_name_is_shared_under_a_substitute(tmp_path: Path) -> None:
     (tmp_path / "caf\udce9").write_bytes(b"hello")
 
-    metainfo, store = describe_path(tmp_path, quiet)
+    metainfo, store = describe_path(tmp_path, ignore_progress)
 
     assert metainfo.files[0].path == ("caf?",)
     assert Metainfo.read(metainfo.torrent()) == metainfo
@@ -116,18 +116,18 @@ def test_names_that_are_no_text_are_shared_under_others(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("version", ["v1", "v2", "hybrid"])
-def test_links_and_executable_bits_arrive(
+def test_symlinks_and_executable_bits_are_preserved(
     shared: Path, tmp_path: Path, version: Any
 ) -> None:
     (shared / "a").chmod(0o755)
     (shared / "week 1" / "latest").symlink_to(shared / "z")
     (shared / "out").symlink_to(tmp_path)
-    made, source = describe_path(shared, quiet, version)
+    made, source = describe_path(shared, ignore_progress, version)
     metainfo = Metainfo.read(made.torrent())
 
     with source, open_store(metainfo, tmp_path) as store:
         store.write(0, source.read(0, metainfo.length))
-        root = settle(metainfo, store)
+        root = finalize(metainfo, store)
 
     assert (root / "week 1" / "latest").readlink() == Path("../z")
     assert [(root / x).stat().st_mode & 0o100 for x in "az"] == [0o100, 0]
@@ -140,7 +140,7 @@ def test_the_longest_name_has_room_for_the_suffix(tmp_path: Path) -> None:
     with open_store(metainfo, tmp_path) as store:
         store.write(0, b"hello")
 
-        assert settle(metainfo, store).read_bytes() == b"hello"
+        assert finalize(metainfo, store).read_bytes() == b"hello"
 
 
 def test_blocks_in_any_order_are_read_back_and_reach_the_files(tmp_path: Path) -> None:

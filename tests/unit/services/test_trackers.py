@@ -8,15 +8,18 @@ from p2pkit.net import Network
 from p2pkit.protocols import BitTorrent
 from p2pkit.systems.bittorrent.protocol import Magnet
 from p2pkit.systems.bittorrent.protocol.tracker import TrackerReply
-from p2pkit.systems.bittorrent.service.trackers import AGAIN_S, Announcer
-from p2pkit.systems.bittorrent.service.web_client import Unusable, parts
+from p2pkit.systems.bittorrent.service.trackers import MIN_INTERVAL_S, Announcer
+from p2pkit.systems.bittorrent.service.web_client import PermanentError, split_url
 
 
 @pytest.mark.parametrize(
     ("body", "wait_s"),
-    [(b"d8:intervali900ee", AGAIN_S), (b"d8:intervali900e12:min intervali300ee", 300)],
+    [
+        (b"d8:intervali900ee", MIN_INTERVAL_S),
+        (b"d8:intervali900e12:min intervali300ee", 300),
+    ],
 )
-def test_a_peer_without_peers_asks_again_as_soon_as_it_may(body, wait_s):
+def test_node_without_peers_reannounces_at_the_minimum_interval(body, wait_s):
     async def answer(reader, writer):
         await reader.readuntil(b"\r\n\r\n")
         writer.write(b"HTTP/1.0 200 OK\r\n\r\n" + body)
@@ -34,8 +37,8 @@ def test_a_peer_without_peers_asks_again_as_soon_as_it_may(body, wait_s):
 
 
 def test_a_url_beyond_loopback_names_the_option():
-    with pytest.raises(Unusable, match="pass --allow-outside"):
-        parts("http://tracker.invalid/announce", ("http",), outside=False)
+    with pytest.raises(PermanentError, match="pass --allow-outside"):
+        split_url("http://tracker.invalid/announce", ("http",), outside=False)
 
 
 @pytest.mark.parametrize("turns", range(8))
@@ -58,7 +61,7 @@ def test_completed_is_sent_once_however_soon_the_peer_stops(turns, monkeypatch):
                 await asyncio.sleep(0)
                 return TrackerReply([], 60)
 
-            announcer._ask = ask
+            announcer._request = ask
             running = asyncio.create_task(announcer.run(asyncio.Lock()))
             await started.wait()
             node.protocol.complete.finish(None)

@@ -5,8 +5,8 @@ import itertools
 import numpy as np
 import pytest
 
-from p2pkit.view.picture import MESSAGE_COLORS, ON_DARK, OTHER_COLOR
-from p2pkit.view.reel import Reel
+from p2pkit.view.picture import DARK_THEME_COLORS, MESSAGE_COLORS, OTHER_COLOR
+from p2pkit.view.reel import FrameStore
 
 # On linear RGB: Machado, Oliveira and Fernandes (2009), at full severity.
 VISIONS = {
@@ -40,7 +40,7 @@ def test_any_two_message_colors_differ_in_both_themes(vision):
     light = [*MESSAGE_COLORS, OTHER_COLOR]
 
     assert confused(light, vision) == []
-    assert confused([ON_DARK.get(one, one) for one in light], vision) == []
+    assert confused([DARK_THEME_COLORS.get(one, one) for one in light], vision) == []
 
 
 def test_the_simulation_confuses_red_and_green():
@@ -49,7 +49,7 @@ def test_the_simulation_confuses_red_and_green():
 
 
 def test_only_the_declared_types_get_colors():
-    reel = Reel(None, important=["Request", "Piece"])
+    reel = FrameStore(None, important=["Request", "Piece"])
 
     reel.add_colors(["Have", "Piece"])
 

@@ -22,7 +22,7 @@ def texts(diagram: Diagram) -> dict[str, tuple[float, float]]:
     }
 
 
-def test_sequence_runs_down_and_labels_stand_between_their_actors() -> None:
+def test_sequence_runs_down_with_labels_between_their_actors() -> None:
     drawn = sequence(["A", "B", "C"], ("A", "B", "a < b"), "later", ("C", "B", "ack"))
     at = texts(drawn)
 
@@ -30,7 +30,7 @@ def test_sequence_runs_down_and_labels_stand_between_their_actors() -> None:
     assert 0 < at["A"][0] < at["a < b"][0] < at["B"][0] < at["ack"][0] < at["C"][0]
 
 
-def test_ring_runs_clockwise_from_the_top_and_stays_on_the_card() -> None:
+def test_ring_runs_clockwise_from_the_top_within_the_canvas() -> None:
     drawn = graph(ring(range(4)), [(0, 1), (1, 2, "next")], notes={2: "a long note"})
     at = texts(drawn)
 
@@ -38,7 +38,7 @@ def test_ring_runs_clockwise_from_the_top_and_stays_on_the_card() -> None:
     assert 0 < at["3"][0] < at["0"][0] < at["1"][0] < drawn.width
 
 
-def test_fields_are_as_wide_as_their_sizes_say() -> None:
+def test_field_widths_are_proportional_to_their_sizes() -> None:
     at = texts(fields([("a", 1), ("b", 3)], [("c", 4)], width=400))
 
     assert (at["b"][0] - at["a"][0], at["c"][0] - at["a"][0]) == (200, 150)
@@ -63,6 +63,8 @@ def test_panels_keep_their_width_and_captions() -> None:
         (lambda: graph(ring("ab"), colors={"a": "pink"}), "unknown color 'pink'"),
     ],
 )
-def test_mistakes_are_named(draw: Callable[[], Diagram], message: str) -> None:
+def test_invalid_input_raises_a_specific_error(
+    draw: Callable[[], Diagram], message: str
+) -> None:
     with pytest.raises(ValueError, match=message):
         draw()

@@ -21,7 +21,7 @@ def texts(ax):
     return [one.get_text().strip() for one in ax.texts]
 
 
-def test_buckets_say_how_many_they_hold_of_how_many_there_are():
+def test_bucket_labels_show_known_and_total_nodes():
     far = {"low": 8, "high": 16, "contacts": [8, 9], "replacements": [15]}
     near = {"low": 0, "high": 8, "contacts": [3], "replacements": []}
     details = {"buckets": [far, near], "k": 2, "id_bits": 4}
@@ -33,7 +33,7 @@ def test_buckets_say_how_many_they_hold_of_how_many_there_are():
     assert [one.get_text() for one in ax.get_yticklabels()] == ["bucket 0", "bucket 1"]
 
 
-def test_a_map_of_pieces_shows_who_got_which_and_leaves_the_rest_white():
+def test_piece_map_shows_arrival_times_and_masks_missing_pieces():
     got = [(1.0, "n01", 2), (2.0, "n02", 2), (4.0, "n01", 0)]
     trace = [Record(at_s, node, PieceVerified(i, 0)) for at_s, node, i in got]
 
@@ -53,22 +53,24 @@ def test_timeline_names_each_peer_with_its_hop_and_distance(lookup):
     assert len(ax.patches) == len(lookup.event.steps)
 
 
-def test_what_never_answered_is_hatched(lookup):
+def test_unanswered_request_is_hatched(lookup):
     bars = figures.timeline(lookup.event).patches
 
     assert [bool(bar.get_hatch()) for bar in bars] == [False, True, False]
 
 
-def test_no_bar_is_too_short_to_see_and_the_legend_says_what_hatched_means(lookup):
+def test_bars_have_a_minimum_width_and_legend_explains_hatching(lookup):
     ax = figures.timeline(lookup.event)
 
     ends = max(bar.get_x() + bar.get_width() for bar in ax.patches)
-    said = [one.get_text() for one in ax.get_legend().get_texts()]
-    assert all(bar.get_width() >= 0.99 * figures.MIN_BAR * ends for bar in ax.patches)
-    assert "hatched = no answer" in said
+    legend = [one.get_text() for one in ax.get_legend().get_texts()]
+    assert all(
+        bar.get_width() >= 0.99 * figures.MIN_BAR_FRACTION * ends for bar in ax.patches
+    )
+    assert "hatched = no answer" in legend
 
 
-def test_time_line_of_no_request_is_empty(lookup):
+def test_timeline_without_requests_is_empty(lookup):
     ax = figures.timeline(msgspec.structs.replace(lookup.event, steps=()))
 
     assert not ax.patches
@@ -98,7 +100,7 @@ def test_second_curve_on_the_same_axes_differs_without_color():
     assert first.get_linestyle() != second.get_linestyle()
 
 
-def test_a_figure_says_finding_axes_and_small_print():
+def test_say_sets_title_axis_labels_and_footnote():
     ax = figures.say(figures.axes(), "More is slower", "nodes", "ms", "n = 9, seed 7")
 
     assert ax.get_title(loc="left") == "More is slower"

@@ -6,20 +6,20 @@ import pytest
 
 from p2pkit.core import topologies
 from p2pkit.observe.frames import Frame, NodeFrame, Scene
-from p2pkit.view.forces import force_places, hop_counts
+from p2pkit.view.forces import force_layout, hop_counts
 from p2pkit.view.layout import (
     LAYOUTS,
     Layouter,
+    angle_in_turns,
     choose,
     find_grid,
     id_bits,
-    links_of,
-    natural,
+    natural_key,
     place_of_key,
     places,
     prefix_branches,
     prefix_depths,
-    turn_of,
+    undirected_links,
 )
 from tests.unit.view.graphs import overlay_of_pairs
 
@@ -73,7 +73,7 @@ def test_every_layout_places_every_node_in_the_square(layout, nodes):
 
 
 @pytest.mark.parametrize("layout", LAYOUTS)
-def test_no_layout_puts_two_nodes_on_one_place(layout):
+def test_no_layout_puts_two_nodes_at_the_same_position(layout):
     graph = overlay_of_pairs(60, topologies.tree(60, 3))
 
     assert (
@@ -93,7 +93,7 @@ def test_places_do_not_depend_on_the_order_of_nodes_and_edges():
         assert all(there[name] == pytest.approx(again[name]) for name in graph), layout
 
 
-def test_linked_nodes_are_nearer_than_others_by_force():
+def test_force_layout_places_linked_nodes_closer_together():
     graph = overlay_of_pairs(60, topologies.grid(6, 10))
     where = places(graph, "force")
     near = [dist(where[a], where[b]) for a, b in graph.edges]
@@ -102,7 +102,7 @@ def test_linked_nodes_are_nearer_than_others_by_force():
     assert np.mean(near) < np.mean(every) / 3
 
 
-def test_a_node_without_edges_does_not_make_the_rest_a_speck():
+def test_isolated_node_does_not_shrink_the_rest_of_the_layout():
     graph = overlay_of_pairs(41, topologies.regular(40, 4, 3))
     where = places(graph, "force")
     others = [where[name] for name in graph if name != "n40"]
@@ -123,14 +123,14 @@ def test_hops_are_counted_as_networkx_does():
         assert [wanted.get(name, -1) for name in names] == list(found[:, column])
 
 
-def test_force_layout_of_nothing_and_of_one_are_in_the_middle():
+def test_force_layout_handles_zero_and_one_node():
     none = np.zeros((2, 0), np.int64)
 
-    assert force_places(0, none).shape == (0, 2)
-    assert force_places(1, none).tolist() == [[0, 0]]
+    assert force_layout(0, none).shape == (0, 2)
+    assert force_layout(1, none).tolist() == [[0, 0]]
 
 
-def test_children_stand_below_their_parent_and_rows_do_not_cross():
+def test_tree_layout_puts_children_below_parents_without_crossing():
     where = places(overlay_of_pairs(31, topologies.tree(31)), "tree")
 
     for parent, child in topologies.tree(31):
@@ -143,7 +143,7 @@ def test_children_stand_below_their_parent_and_rows_do_not_cross():
 @pytest.mark.parametrize(("rows", "columns"), [(2, 2), (2, 7), (7, 2), (5, 5), (4, 8)])
 def test_a_grid_is_found_under_any_names(rows, columns):
     pairs = topologies.grid(rows, columns)
-    links = links_of(overlay_of_pairs(rows * columns, pairs))
+    links = undirected_links(overlay_of_pairs(rows * columns, pairs))
     shuffled = nx.relabel_nodes(links, {n: f"x{hash_of(n)}" for n in links})
 
     cells = find_grid(links)
@@ -165,11 +165,11 @@ def hash_of(name):
     [*topologies.grid(3, 4), (0, 5)],
     topologies.grid(1, 12),
 ])  # fmt: skip
-def test_what_is_nearly_a_grid_is_none(pairs):
-    assert find_grid(links_of(overlay_of_pairs(12, pairs))) is None
+def test_find_grid_rejects_near_grids(pairs):
+    assert find_grid(undirected_links(overlay_of_pairs(12, pairs))) is None
 
 
-def test_prefix_depths_are_those_of_brute_force():
+def test_prefix_depths_match_brute_force():
     ids = sorted(
         overlay_of_pairs(50, []).nodes[n]["id"] for n in overlay_of_pairs(50, [])
     )
@@ -184,7 +184,7 @@ def test_prefix_depths_are_those_of_brute_force():
     assert prefix_depths(ids, 160) == [depth(i) for i in range(50)]
 
 
-def test_every_leaf_hangs_on_a_branch():
+def test_every_prefix_tree_leaf_ends_a_branch():
     graph = overlay_of_pairs(30, [])
     ends = {end for _, end in prefix_branches(graph)}
 
@@ -199,20 +199,20 @@ def test_ids_of_any_length_go_once_round_the_circle(bits):
 
     assert id_bits(graph) == bits
     for name, place in found.items():
-        assert turn_of(place) == pytest.approx(graph.nodes[name]["id"] / 2**bits)
+        assert angle_in_turns(place) == pytest.approx(graph.nodes[name]["id"] / 2**bits)
     key = place_of_key(graph, 2 ** (bits - 2), None, found)
     assert key == pytest.approx((1.16, 0), abs=1e-9)
 
 
-def test_a_graph_that_says_its_id_bits_is_believed():
+def test_explicit_id_bits_override_inference():
     graph = overlay_of_pairs(4, [], id_bits=8)
     graph.graph["id_bits"] = 10
 
     assert id_bits(graph) == 10
 
 
-def test_names_sort_as_people_do():
-    assert sorted(["n10", "n2", "n1"], key=natural) == ["n1", "n2", "n10"]
+def test_names_sort_in_natural_order():
+    assert sorted(["n10", "n2", "n1"], key=natural_key) == ["n1", "n2", "n10"]
 
 
 # --- incremental layout -----------------------------------------------------------
@@ -236,7 +236,7 @@ def test_nodes_stay_put_when_one_joins_and_one_leaves(layout, kind):
     assert layouter.places == before
 
 
-def test_a_newcomer_on_a_circle_stands_between_its_neighbors_by_id():
+def test_circle_layout_inserts_new_node_in_id_order():
     graph = overlay_of_pairs(9, topologies.ring(9), "bucket")
     names = sorted(graph, key=lambda name: graph.nodes[name]["id"])
     layouter = Layouter()
@@ -244,12 +244,12 @@ def test_a_newcomer_on_a_circle_stands_between_its_neighbors_by_id():
 
     layouter.update(graph)
 
-    turns = [turn_of(layouter.places[name]) for name in names]
+    turns = [angle_in_turns(layouter.places[name]) for name in names]
     assert turns == sorted(turns)
     assert len(set(turns)) == 9
 
 
-def test_a_newcomer_by_force_stands_near_its_neighbors():
+def test_force_layout_places_new_node_near_its_neighbors():
     graph = overlay_of_pairs(60, topologies.grid(6, 10))
     layouter = Layouter("force")
     layouter.update(graph.subgraph([n for n in graph if n != "n25"]).copy())
@@ -260,7 +260,7 @@ def test_a_newcomer_by_force_stands_near_its_neighbors():
     assert dist(place, middle) < 0.3
 
 
-def test_layout_stays_open_until_edges_are_seen():
+def test_layout_is_not_chosen_until_there_are_edges():
     graph = overlay_of_pairs(16, topologies.ring(16), "successor")
     layouter = Layouter()
 
@@ -294,7 +294,7 @@ def test_layout_changes_when_asked_and_only_then():
     assert layouter.relayout() == {}
 
 
-def test_given_places_are_kept_and_others_found():
+def test_given_positions_are_kept_and_the_rest_computed():
     graph = overlay_of_pairs(6, topologies.ring(6))
     given = {f"n{i:02}": (i / 5, 0.0) for i in range(5)}
     layouter = Layouter(given)
@@ -317,11 +317,11 @@ def test_a_scene_is_laid_out_as_its_graph():
     layouter.update(scene)
 
     assert layouter.layout == "id-circle"
-    assert turn_of(layouter.places["n2"]) == pytest.approx(0.25)
+    assert angle_in_turns(layouter.places["n2"]) == pytest.approx(0.25)
 
 
 @pytest.mark.parametrize("key", [0, 1, 2**159, 2**160 - 1, 3 * 2**155 + 7])
-def test_a_key_stands_in_a_prefix_tree_below_and_between_its_neighbors(key):
+def test_prefix_tree_places_key_below_and_between_its_neighbors(key):
     graph = overlay_of_pairs(32, [])
     found = places(graph, "prefix-tree")
 

@@ -14,7 +14,7 @@ NAMES = ["\x1b[32mann", "$\\nosuch$", "a\0b", "<b>&", "\udc80"]
 
 
 @pytest.mark.parametrize("name", NAMES, ids=ascii)
-def test_a_still_is_well_formed(name, tmp_path):
+def test_svg_is_well_formed_with_special_characters_in_names(name, tmp_path):
     path = still(nx.Graph([(name, "bob")])).save(tmp_path / "a.svg")
 
     texts = "".join(ElementTree.parse(path).getroot().itertext())

@@ -40,7 +40,7 @@ def packets(tmp_path: Path) -> Packets:
     return found
 
 
-def test_bytes_a_second_are_told_by_type_the_largest_first(packets):
+def test_byte_rates_are_grouped_by_type_largest_first(packets):
     edges_s, rates = series.byte_rates(packets, step_s=1.0)
 
     assert edges_s == pytest.approx([0, 1, 2, 3, 4, 5])
@@ -50,7 +50,7 @@ def test_bytes_a_second_are_told_by_type_the_largest_first(packets):
     assert plots.bytes_per_second(packets).get_ylabel() == "bytes/s on the wire"
 
 
-def test_upload_and_download_are_told_by_node(packets):
+def test_upload_and_download_are_reported_per_node(packets):
     found = series.node_bytes(packets)
 
     assert list(found) == ["127.1.0.1:1", "127.1.0.2:1", "127.1.0.10:1"]
@@ -94,12 +94,12 @@ def test_a_part_of_a_table_can_be_drawn(packets):
     assert found == {REPLY_BYTES: 1}
 
 
-def test_what_has_no_packets_is_refused_in_a_sentence():
+def test_rejects_input_that_is_not_a_capture():
     with pytest.raises(LocalProtocolError, match="no packets in a list: give what"):
         series.node_bytes([1, 2])
 
 
-def test_layers_add_up_to_what_a_useful_byte_costs():
+def test_overheads_add_up_to_bytes_per_useful_byte():
     lines = [
         Line("said", "Ping", 1, 100),
         Line("before the wire", "lost", -1, -20),
@@ -114,8 +114,8 @@ def test_layers_add_up_to_what_a_useful_byte_costs():
         "said": 0.8, "streams": 0, "headers": 0.5, "control": 0.1, "others": 0,
     }  # fmt: skip
     assert sum(parts.values()) == pytest.approx(ledger.bytes_per_useful)
-    said = [text.get_text() for text in plots.overhead({"ours": ledger}).texts]
-    assert said == [" 1.40"]
+    labels = [text.get_text() for text in plots.overhead({"ours": ledger}).texts]
+    assert labels == [" 1.40"]
 
 
 def test_an_empty_capture_is_drawn_empty(tmp_path: Path):

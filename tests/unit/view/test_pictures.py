@@ -20,11 +20,11 @@ from p2pkit.observe.frames import Flight, Frame, NodeFrame, Scene
 from p2pkit.view import still
 from p2pkit.view.picture import (
     FAILED_COLOR,
+    SPREAD_RAMP,
     STATE_COLORS,
-    WAVE,
     message_colors,
 )
-from p2pkit.view.svg import MOST_NUMBERS, Drawing, box_of, png_of, write_svg
+from p2pkit.view.svg import MAX_NUMBERED_HOPS, Drawing, box_of, png_of, write_svg
 from tests.unit.view.graphs import overlay_of_pairs
 
 SVG = "{http://www.w3.org/2000/svg}"
@@ -40,9 +40,9 @@ def rumor(graph, tellings):
     names = list(graph)
     host = {name: graph.nodes[name]["address"].split(":")[0] for name in graph}
     records = [Record(0.0, names[0], Heard(b"r", None))]
-    for second, (teller, hearer) in enumerate(tellings, start=1):
-        sender = (host[names[teller]], 6881)
-        records.append(Record(second, names[hearer], Heard(b"r", sender)))
+    for second, (source, receiver) in enumerate(tellings, start=1):
+        sender = (host[names[source]], 6881)
+        records.append(Record(second, names[receiver], Heard(b"r", sender)))
     return records
 
 
@@ -50,7 +50,7 @@ def texts(svg):
     return [one.text for one in ElementTree.fromstring(svg).iter(f"{SVG}text")]
 
 
-def test_a_rumor_is_drawn_as_the_tree_of_who_told_whom():
+def test_rumor_is_drawn_as_its_dissemination_tree():
     graph = overlay_of_pairs(12, topologies.ring(12))
     records = rumor(graph, [(i, i + 1) for i in range(11)])
 
@@ -58,10 +58,13 @@ def test_a_rumor_is_drawn_as_the_tree_of_who_told_whom():
 
     lines = [(line.source, line.target) for line in shown.picture.path]
     assert lines == [(f"n{i:02}", f"n{i + 1:02}") for i in range(11)]
-    assert [line.color for line in shown.picture.path[::10]] == [WAVE[0], WAVE[-1]]
-    said = [entry.text for entry in shown.picture.legend]
-    assert said[1] == "hops 1 to 2"
-    assert said[-1] == "hop 11"
+    assert [line.color for line in shown.picture.path[::10]] == [
+        SPREAD_RAMP[0],
+        SPREAD_RAMP[-1],
+    ]
+    legend = [entry.text for entry in shown.picture.legend]
+    assert legend[1] == "hops 1 to 2"
+    assert legend[-1] == "hop 11"
 
 
 def test_messages_of_a_window_are_colored_by_time_and_losses_dashed():
@@ -73,7 +76,7 @@ def test_messages_of_a_window_are_colored_by_time_and_losses_dashed():
 
     shown = still(graph, path=flights).picture
 
-    assert [line.color for line in shown.path] == [WAVE[0], FAILED_COLOR]
+    assert [line.color for line in shown.path] == [SPREAD_RAMP[0], FAILED_COLOR]
     assert [line.dashed for line in shown.path] == [False, True]
     assert shown.legend[-1].text == "lost"
     assert "from 1.000 s to 2.000 s" in [entry.text for entry in shown.legend]
@@ -87,7 +90,7 @@ def test_a_type_of_message_has_the_same_color_in_every_picture():
     assert len(set(more.values())) == 4
 
 
-def test_a_hop_to_nobody_in_the_picture_is_counted():
+def test_caption_counts_hops_to_nodes_outside_the_picture():
     graph = overlay_of_pairs(3, topologies.ring(3))
     flights = [Flight(1.0, 1.1, "n00", other, "P", b"") for other in ("n01", "n77")]
 
@@ -99,7 +102,7 @@ def test_long_paths_have_no_numbers():
     short, long = (rumor(graph, [(0, i) for i in range(1, n)]) for n in (9, 60))
 
     assert len(Drawing(still(graph, b"r", trace=short).picture).numbers()) == 8
-    assert len(still(graph, b"r", trace=long).picture.path) > MOST_NUMBERS
+    assert len(still(graph, b"r", trace=long).picture.path) > MAX_NUMBERED_HOPS
     assert Drawing(still(graph, b"r", trace=long).picture).numbers() == []
 
 
@@ -113,8 +116,8 @@ def two_kinds():
     return graph
 
 
-def test_kinds_of_edges_differ_and_an_edge_of_two_shows_the_rarer():
-    strands = still(two_kinds()).picture.strands
+def test_edge_kinds_differ_in_color_and_the_rarer_kind_wins():
+    strands = still(two_kinds()).picture.edge_groups
 
     assert {one.kind: len(one.pairs) for one in strands} == {
         "successor": 5,
@@ -127,7 +130,7 @@ def test_kinds_of_edges_differ_and_an_edge_of_two_shows_the_rarer():
 def test_only_the_wanted_kinds_are_drawn():
     drawn = still(two_kinds(), kinds=["finger"]).picture
 
-    assert [one.kind for one in drawn.strands] == ["finger"]
+    assert [one.kind for one in drawn.edge_groups] == ["finger"]
     assert len(drawn.edges) == 3
 
 
@@ -136,7 +139,7 @@ def test_one_kind_alone_needs_no_legend():
             ] == ["alive"]  # fmt: skip
 
 
-def test_roles_are_shapes_and_a_dot_has_none():
+def test_roles_have_distinct_shapes_and_default_is_a_dot():
     graph = overlay_of_pairs(4, topologies.ring(4))
     graph.nodes["n01"]["role"] = "leaf"
     graph.nodes["n02"]["role"] = "ultrapeer"
@@ -161,7 +164,7 @@ def test_states_differ_in_shape_too():
     [("circle", 160), ("id-circle", 8), ("id-circle", 160), ("force", 160),
      ("tree", 160), ("grid", 160), ("prefix-tree", 160)],
 )  # fmt: skip
-def test_no_name_stands_on_another(nodes, layout, bits):
+def test_labels_do_not_overlap(nodes, layout, bits):
     graph = overlay_of_pairs(nodes, topologies.regular(nodes, 4, 1), "finger", bits)
 
     drawing = Drawing(still(graph, layout=layout).picture)
@@ -177,7 +180,7 @@ def test_no_name_stands_on_another(nodes, layout, bits):
     assert all(box[0] >= inside[0] and box[1] >= inside[1] for box in boxes)
 
 
-def test_names_on_a_circle_are_all_there():
+def test_circle_layout_labels_every_node():
     for bits in (8, 160):
         graph = overlay_of_pairs(60, topologies.ring(60), "successor", bits)
         assert len(Drawing(still(graph).picture).labels) == 60
@@ -225,7 +228,7 @@ def test_a_scene_of_a_film_is_drawn():
 
 
 @pytest.mark.parametrize("nodes", [0, 1, 30, 300])
-def test_a_png_is_the_svg_twice_as_sharp(nodes, tmp_path):
+def test_png_has_twice_the_resolution_of_the_svg(nodes, tmp_path):
     pytest.importorskip("matplotlib")
     from matplotlib.image import imread
 
@@ -240,7 +243,7 @@ def test_a_png_is_the_svg_twice_as_sharp(nodes, tmp_path):
     assert pixels.min() < 0.5
 
 
-def test_a_png_has_its_words(tmp_path):
+def test_png_renders_text(tmp_path):
     pytest.importorskip("matplotlib")
     from matplotlib.image import imread
 
@@ -291,19 +294,19 @@ def test_messages_between_the_same_two_nodes_do_not_cover_each_other():
     assert len(bends) == 3
 
 
-def test_the_rarest_kind_of_edge_is_drawn_whole_and_strongest():
+def test_rarest_edge_kind_is_drawn_solid_and_most_opaque():
     graph = overlay_of_pairs(60, topologies.complete(60), "passive")
     for a, b in topologies.tree(60):
         graph.edges[f"n{a:02}", f"n{b:02}"]["kinds"] = ("passive", "eager")
 
     drawing = Drawing(still(graph).picture)
 
-    passive, eager = drawing.picture.strands
+    passive, eager = drawing.picture.edge_groups
     assert (eager.kind, eager.dashes, len(eager.pairs)) == ("eager", "", 59)
     assert drawing.opacity(eager) > 3 * drawing.opacity(passive)
 
 
-def test_ids_are_shown_as_long_as_they_are():
+def test_ids_are_formatted_to_their_bit_length():
     graph = overlay_of_pairs(9, topologies.ring(9), "successor", 8)
     first = still(graph).picture.dots[0]
 

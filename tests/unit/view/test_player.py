@@ -32,7 +32,7 @@ def packets(tmp_path: Path) -> Packets:
     return found
 
 
-def test_a_film_shows_who_had_talked_to_whom_by_when(packets):
+def test_film_shows_the_links_used_up_to_each_time(packets):
     film = packets.film()
 
     assert film.span() == pytest.approx((0, 2), abs=1e-4)
@@ -54,7 +54,7 @@ def test_a_space_time_diagram_draws_every_message_of_a_capture(packets):
     assert diagram.diagram.lanes == [ONE, TWO, THREE]
 
 
-def test_a_replay_gives_each_frame_in_its_turn_and_then_waits(packets):
+def test_replay_yields_frames_in_order_and_then_idles(packets):
     played = Replay(packets, speed=20)
     scene, marks = Scene(), []
 
@@ -72,24 +72,26 @@ def test_a_replay_gives_each_frame_in_its_turn_and_then_waits(packets):
         feed.take()
 
 
-def test_an_edge_of_a_replay_tells_its_messages_and_packets(packets):
+def test_replay_edge_lists_its_messages_and_packets(packets):
     session = Session(Replay(packets), None, Settings())
 
-    traffic, packets_told = session.do("traffic", {"a": ONE, "b": TWO})["value"]
+    traffic, packet_panel = session.run_command("traffic", {"a": ONE, "b": TWO})[
+        "value"
+    ]
 
     assert [row["cells"] for row in traffic["rows"]] == [
         ["Ping", "1", f"{len(PING)}"], ["Reply", "1", f"{len(REPLY)}"],
     ]  # fmt: skip
-    told = packets_told["text"]
-    assert told.index("Reply") < told.index("Ping")
-    assert "sender_id = 1" in told
+    text = packet_panel["text"]
+    assert text.index("Reply") < text.index("Ping")
+    assert "sender_id = 1" in text
     assert Replay(packets).traffic(0, 2) == {"Ping": Tally(1, len(PING))}
 
 
-def test_nothing_can_be_done_to_a_node_that_was(packets):
+def test_replay_offers_no_commands_that_change_nodes(packets):
     session = Session(Replay(packets), None, Settings())
 
-    assert set(commands.can(session)) == {"message", "traffic", "tidy"}
+    assert set(commands.supported_commands(session)) == {"message", "traffic", "tidy"}
 
 
 def test_a_capture_is_watched_like_a_cluster(packets):

@@ -23,7 +23,7 @@ def close_figures():
 
 
 @pytest.mark.parametrize("draw", [plots.hops, plots.latency])
-def test_plots_of_lookups_say_how_many_there_are(draw, trace):
+def test_lookup_plots_show_the_sample_size(draw, trace):
     ax = draw(trace, "lookup")
 
     assert "n = 5" in ax.get_title()

@@ -42,7 +42,7 @@ def test_every_share_is_an_arc_as_long_as_the_share():
     assert len(ax.lines[-1].get_xdata()) == 5
 
 
-def test_names_stand_on_small_rings_only():
+def test_only_small_rings_are_labeled():
     few = ring_figures.shares(Ring(NAMES, points=1))
     many = ring_figures.shares(Ring(NAMES, points=20))
 
@@ -81,20 +81,20 @@ def test_every_finger_is_an_arrow_and_every_node_a_dot(placed):
     assert len(ax.lines[1].get_xdata()) == 12
 
 
-def test_a_lookup_is_numbered_in_order_of_asking_and_ends_behind_the_key(placed):
+def test_lookup_figure_numbers_the_steps_and_marks_the_key(placed):
     state, finished = placed
     start = state.nodes[0].id
 
     ax = ring_figures.lookup(finished, start, [one.id for one in state.nodes], 160)
 
-    said = [one.get_text() for one in ax.texts if one.get_text().isdigit()]
-    assert said == [str(number + 1) for number in range(len(finished.steps))]
+    numbers = [one.get_text() for one in ax.texts if one.get_text().isdigit()]
+    assert numbers == [str(number + 1) for number in range(len(finished.steps))]
     (x,), (y,) = ax.lines[-1].get_data()
     expected = ring_figures.place(finished.target / (1 << 160))
     assert math.dist((x, y), expected) < 1e-9
 
 
-def test_a_story_shows_the_last_moments_in_which_something_changed():
+def test_counterexample_figure_shows_the_last_state_changes():
     violation = explore(NaiveChord, "SSN", 2).violation
     assert violation is not None
 

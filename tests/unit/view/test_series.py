@@ -67,7 +67,7 @@ def test_rates_of_a_film_are_those_of_its_nodes():
 
     edges_s, by_kind = series.rates(film)
 
-    assert by_kind[series.EVERYTHING] == pytest.approx([50.0] * (len(edges_s) - 1))
+    assert by_kind[series.ALL_TYPES_LABEL] == pytest.approx([50.0] * (len(edges_s) - 1))
     assert 40 <= len(edges_s) <= 51
 
 
@@ -76,7 +76,7 @@ def test_no_messages_have_no_rates():
 
 
 @pytest.mark.parametrize("source", [None, 3, "x"])
-def test_what_has_no_rates_is_a_sentence(source):
+def test_rates_rejects_unsupported_source_or_unit(source):
     with pytest.raises(LocalProtocolError, match="no rates"):
         series.rates(source)
     with pytest.raises(LocalProtocolError, match="messages or bytes"):
@@ -123,7 +123,7 @@ def test_loads_are_sorted_and_named():
         ([1, 2, 3, 4], 0.25),
     ],
 )
-def test_gini_is_that_of_its_definition(values, wanted):
+def test_gini_matches_its_definition(values, wanted):
     assert series.gini(values) == pytest.approx(wanted)
     n, whole = len(values), sum(values)
     if whole:
@@ -131,7 +131,7 @@ def test_gini_is_that_of_its_definition(values, wanted):
         assert series.gini(values) == pytest.approx(apart / (2 * n * whole))
 
 
-def test_plots_draw_what_the_series_say():
+def test_series_plots_have_titles_labels_and_bounded_legends():
     pytest.importorskip("matplotlib").use("Agg")
     from matplotlib import pyplot
 
@@ -156,7 +156,7 @@ def test_plots_draw_what_the_series_say():
         assert ax.get_title()
         assert ax.get_xlabel()
         assert ax.get_ylabel()
-    assert len(drawn[2].get_legend().get_texts()) == plots.MOST_CURVES
+    assert len(drawn[2].get_legend().get_texts()) == plots.MAX_CURVES
     assert drawn[2].get_legend().get_texts()[-1].get_text() == "13 others"
     pyplot.close("all")
     with pytest.raises(LocalProtocolError, match="lorenz"):

@@ -13,11 +13,11 @@ from p2pkit.core import (
 )
 from p2pkit.observe.frames import Flight, Note
 from p2pkit.view.lamport import (
-    LANE,
-    MOST_LANES,
+    LANE_HEIGHT,
+    MAX_LANES,
     Chart,
     SpaceTime,
-    Words,
+    Text,
     nice_step,
     space_time,
 )
@@ -53,7 +53,7 @@ def titles(svg):
     return [one.text for one in ElementTree.fromstring(svg).iter(f"{SVG}title")]
 
 
-def test_lanes_are_in_the_order_of_taking_part():
+def test_lanes_are_in_order_of_first_appearance():
     flights = [flight(0.02, "n01", "n00"), flight(0.0, "n07", "n01")]
 
     assert space_time(flights).diagram.lanes == ["n07", "n01", "n00"]
@@ -62,14 +62,14 @@ def test_lanes_are_in_the_order_of_taking_part():
     ]  # fmt: skip
 
 
-def test_an_arrow_runs_from_lane_to_lane_and_from_sent_to_heard():
+def test_arrow_runs_between_lanes_from_send_to_receive_time():
     shown = space_time([flight(0.0, "n00", "n01", 0.1), flight(0.1, "n01", "n02", 0.1)])
 
     (first,) = [
         group for group in shown.diagram.shapes()[0] if getattr(group, "number", 0) == 1
     ]
     (x1, y1), (x2, y2) = first.shapes[0].points
-    assert y2 - y1 == LANE
+    assert y2 - y1 == LANE_HEIGHT
     assert (x1, x2) == pytest.approx((shown.diagram.x(0.0), shown.diagram.x(0.1)))
 
 
@@ -102,7 +102,7 @@ def test_a_message_seen_at_one_end_is_dashed():
 
 
 @pytest.mark.parametrize("let_go", [0, 1000])
-def test_too_many_messages_are_capped_and_it_says_so(let_go):
+def test_messages_are_capped_and_the_caption_reports_it(let_go):
     window = Window([flight(i / 100, "n00", "n01") for i in range(204)], let_go)
 
     shown = space_time(window, limit=50)
@@ -113,15 +113,15 @@ def test_too_many_messages_are_capped_and_it_says_so(let_go):
     assert repr(shown) == f"<SpaceTime: {shown.diagram.caption}>"
 
 
-def test_too_many_lanes_are_capped_to_the_busiest_and_it_says_so():
+def test_lanes_are_capped_to_the_busiest_and_caption_reports_it():
     flights = [flight(i / 100, "hub", f"n{i:02}") for i in range(60)]
     flights += [flight(1.0, "n59", "hub")]
 
     shown = space_time(flights)
 
-    assert len(shown.diagram.lanes) == MOST_LANES
+    assert len(shown.diagram.lanes) == MAX_LANES
     assert {"hub", "n59"} <= set(shown.diagram.lanes)
-    assert f"{MOST_LANES} of 61 nodes" in shown.diagram.caption
+    assert f"{MAX_LANES} of 61 nodes" in shown.diagram.caption
 
 
 def test_only_messages_between_the_lanes_asked_for_are_shown():
@@ -148,10 +148,10 @@ def test_faults_are_bars_over_all_lanes_or_over_one():
     bars = {one[0].text: float(one.get("height"))
             for one in ElementTree.fromstring(shown.svg()).iter(f"{SVG}rect")
             if len(one)}  # fmt: skip
-    assert bars["partition"] > 2 * LANE > LANE > bars["n01 killed"]
+    assert bars["partition"] > 2 * LANE_HEIGHT > LANE_HEIGHT > bars["n01 killed"]
 
 
-def test_a_message_is_decoded_and_nothing_breaks_out_of_the_page():
+def test_decoded_message_is_escaped_in_the_page():
     evil = "</script><script>@SVG@"
     shown = space_time([flight(0.0, "@TEXTS@", evil, said=evil)], codec=CODEC)
 
@@ -164,11 +164,11 @@ def test_a_message_is_decoded_and_nothing_breaks_out_of_the_page():
     ElementTree.fromstring(shown.svg())
 
 
-def test_without_a_codec_the_size_is_said():
+def test_payload_size_is_shown_without_a_codec():
     assert "bytes of payload" in space_time([flight(0, "n00", "n01")]).text(1)
 
 
-def test_a_lookup_is_drawn_there_and_back():
+def test_lookup_is_drawn_as_requests_and_replies():
     steps = (Step(1, 1, 1.0, 1.2, "answered", (2,)), Step(2, 1, 1.0, 6.0, "failed"))
     record = Record(6.0, "n00", Finished(1, "lookup", 1, True, 1.0, steps))
 
@@ -180,7 +180,7 @@ def test_a_lookup_is_drawn_there_and_back():
     assert shown.diagram.arrows[1].lost == "no answer"
 
 
-def test_nothing_is_an_empty_diagram():
+def test_empty_input_gives_an_empty_diagram():
     assert "0 messages, 0 nodes" in space_time([]).svg()
     assert space_time([]).html().startswith("<!doctype html>")
 
@@ -197,7 +197,7 @@ def test_diagrams_are_saved_as_pages_and_pictures(tmp_path):
         shown.save(tmp_path / "a.gif")
 
 
-def test_a_limit_of_none_is_refused():
+def test_rejects_limit_of_zero():
     with pytest.raises(LocalProtocolError, match="at least 1"):
         space_time([], limit=0)
 
@@ -222,19 +222,19 @@ def test_ticks_are_round_numbers(least):
     assert f"{step:e}"[0] in "125"
 
 
-def test_notes_of_one_moment_stand_above_each_other():
+def test_simultaneous_notes_are_stacked():
     flights = [flight(i / 10, "n00", "n01") for i in range(9)]
     texts = ("link: loss 0.3", "partition", "n77 killed")
 
     shown = space_time(flights, notes=[Note(0.8, text) for text in texts])
 
-    words = [one for one in shown.diagram.shapes()[0] if isinstance(one, Words)]
+    words = [one for one in shown.diagram.shapes()[0] if isinstance(one, Text)]
     heights = {one.y for one in words if one.text in texts}
     assert len(heights) == 3
     assert min(heights) > 8
 
 
-def test_a_stretch_of_time_is_enlarged_and_the_rest_counted():
+def test_between_zooms_to_a_time_range_and_counts_the_rest():
     flights = [flight(i / 10, "n00", "n01") for i in range(9)]
 
     shown = space_time(flights, between=(0.25, 0.55))

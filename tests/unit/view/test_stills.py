@@ -9,12 +9,12 @@ import pytest
 from p2pkit.core import LocalProtocolError
 from p2pkit.view import still
 from p2pkit.view.layout import circle, on_circle, places
-from p2pkit.view.picture import FAILED_COLOR, HOP_COLORS, MOST_EDGES
+from p2pkit.view.picture import FAILED_COLOR, HOP_COLORS, MAX_EDGES
 
 SVG = "{http://www.w3.org/2000/svg}"
 
 
-def test_a_still_shows_every_node_and_says_how_many(overlay):
+def test_picture_shows_every_node_and_the_node_count(overlay):
     root = ElementTree.fromstring(still(overlay).svg())
 
     titles = [one.text for one in root.iter(f"{SVG}title")]
@@ -24,7 +24,7 @@ def test_a_still_shows_every_node_and_says_how_many(overlay):
     assert {"alive", "paused", "dead", "foreign"} <= set(texts)
 
 
-def test_a_path_runs_from_the_node_that_asks_colored_by_hop(overlay, lookup):
+def test_path_starts_at_the_initiator_and_is_colored_by_hop(overlay, lookup):
     path = still(overlay, path=lookup).picture.path
 
     assert [(one.source, one.target, one.number) for one in path] == [
@@ -70,7 +70,7 @@ def test_the_graph_of_the_caller_is_not_changed(overlay, lookup):
     assert before == (dict(overlay.nodes(data=True)), list(overlay.edges(data=True)))
 
 
-def test_a_notebook_gets_a_small_image_that_needs_no_trust(overlay):
+def test_notebook_output_is_a_small_inline_image(overlay):
     shown = still(overlay)._repr_html_()
 
     data = re.search(r'src="data:image/svg\+xml;base64,([^"]*)"', shown)[1]
@@ -101,7 +101,7 @@ def test_a_long_label_is_not_cut_off(overlay):
     assert x + long <= left + width
 
 
-def test_big_overlays_are_thinned_and_say_so():
+def test_large_overlay_omits_edges_and_the_caption_reports_it():
     graph = nx.gnp_random_graph(300, 0.3, seed=1, directed=True)
     graph = nx.relabel_nodes(graph, lambda i: f"n{i:03d}")
     for i, name in enumerate(graph):
@@ -109,7 +109,7 @@ def test_big_overlays_are_thinned_and_say_so():
 
     shown = still(graph).picture
 
-    assert len(shown.edges) == MOST_EDGES
+    assert len(shown.edges) == MAX_EDGES
     assert "3,000 of" in shown.caption
     assert not any(dot.label for dot in shown.dots)
 

@@ -11,24 +11,24 @@ from p2pkit.cluster.scenes import start_scene
 from p2pkit.core import LocalProtocolError
 from p2pkit.protocols import PROTOCOLS, Kademlia, Rumor
 from p2pkit.view import commands, panels
-from p2pkit.view.messages import Settings, sentence
+from p2pkit.view.messages import Settings, error_message
 from p2pkit.view.session import Session
-from p2pkit.view.workers import FULL, MAX_WAITING, Workers
+from p2pkit.view.workers import MAX_QUEUED_COMMANDS, QUEUE_FULL_TEXT, Workers
 from tests.sim.test_rewind import run_cell, state
 
 
-class Hands:
+class CommandRunner:
     """Runs commands on a session without its threads or a browser."""
 
     def __init__(self, cluster):
         self.session = Session(cluster, None, Settings())
 
     def __call__(self, name, **arguments):
-        return self.session.do(name, arguments)
+        return self.session.run_command(name, arguments)
 
     def wait(self, ticks):
         for _ in range(ticks):
-            self.session.desk.clock.tick()
+            self.session.controller.clock.tick()
         self.session.refresh()
 
     @property
@@ -45,9 +45,9 @@ def cluster():
 
 @pytest.fixture
 def do(cluster):
-    hands = Hands(cluster)
-    yield hands
-    hands.session.close()
+    runner = CommandRunner(cluster)
+    yield runner
+    runner.session.close()
 
 
 def test_nodes_are_killed_restarted_paused_and_resumed_by_name(do, cluster):
@@ -57,7 +57,7 @@ def test_nodes_are_killed_restarted_paused_and_resumed_by_name(do, cluster):
         assert cluster[3].state == expected
 
 
-def test_an_action_waits_for_time_then_reports_and_plays_its_path(do, cluster):
+def test_action_completes_as_time_advances_and_plays_its_path(do, cluster):
     began_s = cluster.now()
 
     do("act", action="put", node="n02", values={"value": "größer"})
@@ -69,7 +69,7 @@ def test_an_action_waits_for_time_then_reports_and_plays_its_path(do, cluster):
     assert do.session.hello()["play"]["hops"][0]["caption"].startswith("n02 asks")
 
 
-def test_an_action_that_a_rewind_finds_under_way_reports_again(do, cluster):
+def test_action_rewound_to_midway_reports_its_result_again(do, cluster):
     began_s = cluster.now()
     do("act", action="put", node="n02")
     do.wait(10)
@@ -81,9 +81,9 @@ def test_an_action_that_a_rewind_finds_under_way_reports_again(do, cluster):
     assert len(do.about["history"]) == 2
 
 
-def test_a_step_says_what_happened_also_when_nothing_arrives():
+def test_step_describes_its_event_even_when_nothing_arrives():
     with Cluster(PROTOCOLS["rumor"], 2, carrier="virtual", seed=7) as cluster:
-        do = Hands(cluster)
+        do = CommandRunner(cluster)
         assert do("step")["said"].startswith("10.000 s: no node sent a message")
         cluster[0].publish(b"news")
         assert do("step")["said"].endswith("n00 sent Tell to n01.")
@@ -98,7 +98,7 @@ def test_a_step_says_what_happened_also_when_nothing_arrives():
 
 def test_a_broadcast_is_played_when_it_has_stopped_spreading():
     with Cluster(PROTOCOLS["hyparview"], 8, carrier="virtual", seed=7) as cluster:
-        do = Hands(cluster.wait_ready())
+        do = CommandRunner(cluster.wait_ready())
         do("act", action=do.about["actions"][0]["name"], node="n03")
         for _ in range(8):
             do.wait(10)
@@ -109,7 +109,7 @@ def test_a_broadcast_is_played_when_it_has_stopped_spreading():
 @pytest.mark.parametrize("name", PROTOCOLS)
 def test_every_scene_is_stepped_read_rewound_and_copied(name):
     with start_scene(name, 6, carrier="virtual") as cluster:
-        do, flights = Hands(cluster), []
+        do, flights = CommandRunner(cluster), []
         do.wait(2)
         at_s, expected = cluster.now(), state(cluster)
         for _ in range(8):
@@ -141,21 +141,21 @@ def test_the_panel_of_a_node_has_tables_with_names(do, cluster):
 
 def test_a_long_message_keeps_its_fields_and_its_first_bytes():
     with Cluster(PROTOCOLS["hyparview"], 2, carrier="virtual", seed=7) as cluster:
-        do = Hands(cluster.wait_ready())
+        do = CommandRunner(cluster.wait_ready())
         with cluster.frames() as feed:
             cluster[0].broadcast(bytes(3000))
             cluster.advance(0.2)
             marks = [mark for frame in feed.take(0) for mark in frame.marks]
 
         found = panels.mark_content(
-            do.session.desk, max(marks, key=lambda x: x.size_bytes)
+            do.session.controller, max(marks, key=lambda x: x.size_bytes)
         )
 
     assert found["size_bytes"] > 3000 > len(found["hex"])
     assert any("(3000 bytes)" in text for _, text in found["fields"])
 
 
-def test_loss_and_latency_leave_each_other_alone(do):
+def test_loss_and_latency_are_set_independently(do):
     do("loss", value=0.25)
     do("latency", value=0.125)
 
@@ -172,7 +172,7 @@ def test_a_link_has_one_fault_at_a_time(do, cluster):
     assert len(cluster.run.rules) == 1
 
 
-def test_churn_takes_nodes_and_brings_them_back(do, cluster):
+def test_churn_stops_and_restarts_nodes(do, cluster):
     do("churn", value=60)
     ends = [cluster.advance(1) or cluster.alive for _ in range(20)]
 
@@ -203,7 +203,7 @@ def test_undo_restores_the_cluster_and_the_controls(do, cluster):
     assert len(cluster.alive) == 5
 
 
-def test_the_cell_reproduces_everything_done_by_hand(do, cluster):
+def test_exported_cell_reproduces_all_interactive_commands(do, cluster):
     do("act", action="put", node="n02", values={"value": 'a "b"'})
     do("drop", id=in_flight(cluster.run)[1].entry[1])
     for _ in range(4):
@@ -231,7 +231,7 @@ def test_the_cell_reproduces_everything_done_by_hand(do, cluster):
 
 def test_on_real_sockets_the_cell_repeats_the_steps():
     with Cluster(Kademlia, nodes=4, processes=1, seed=7, progress="none") as cluster:
-        do = Hands(cluster)
+        do = CommandRunner(cluster)
         do("kill", node="n01")
         do("link", a="n00", b="n02", cut=True)
         cell = do("python")["value"]
@@ -266,24 +266,24 @@ def test_an_invalid_command_changes_nothing(do, cluster, name, arguments, said):
     count = cluster.journal.count
 
     with pytest.raises(LocalProtocolError) as caught:
-        do.session.do(name, arguments)
+        do.session.run_command(name, arguments)
 
     assert said in str(caught.value)
     assert (cluster.journal.count, do.about["history"]) == (count, [])
 
 
 def test_a_cluster_with_a_topology_offers_no_new_node(do):
-    assert "add" in commands.can(do.session)
+    assert "add" in commands.supported_commands(do.session)
     with Cluster(Rumor, nodes=4, carrier="virtual", topology="ring") as ring:
-        assert "add" not in commands.can(Hands(ring).session)
+        assert "add" not in commands.supported_commands(CommandRunner(ring).session)
 
 
 def test_a_command_to_a_closed_cluster_is_answered(do, cluster):
-    answers, workers = queue.Queue(), Workers(do.session.do)
+    answers, workers = queue.Queue(), Workers(do.session.run_command)
     workers.start()
     cluster.close()
 
-    workers.ask({"name": "kill", "args": {"node": "n01"}, "call": "7"}, answers.put)
+    workers.submit({"name": "kill", "args": {"node": "n01"}, "call": "7"}, answers.put)
 
     answer = json.loads(answers.get(timeout=30))
     workers.close()
@@ -291,16 +291,16 @@ def test_a_command_to_a_closed_cluster_is_answered(do, cluster):
     assert "closed" in answer["error"]
 
 
-def test_commands_that_wait_are_bounded(do):
-    answers, workers = [], Workers(do.session.do)  # not started
+def test_command_queue_is_bounded(do):
+    answers, workers = [], Workers(do.session.run_command)  # not started
 
-    for _ in range(MAX_WAITING + 3):
-        workers.ask({"name": "details", "args": {"node": "n01"}}, answers.append)
+    for _ in range(MAX_QUEUED_COMMANDS + 3):
+        workers.submit({"name": "details", "args": {"node": "n01"}}, answers.append)
 
     assert len(answers) == 3
-    assert all(FULL in one for one in answers)
+    assert all(QUEUE_FULL_TEXT in one for one in answers)
 
 
 def test_an_error_is_reported_in_one_line():
-    assert sentence(LocalProtocolError("two\n lines")) == "two lines"
-    assert sentence(KeyError("x")) == "KeyError: 'x'"
+    assert error_message(LocalProtocolError("two\n lines")) == "two lines"
+    assert error_message(KeyError("x")) == "KeyError: 'x'"

@@ -13,7 +13,7 @@ from p2pkit.protocols import Rumor
 from p2pkit.view import live, still, watch
 
 
-def test_a_graph_does_not_live_so_it_is_a_still(overlay, lookup):
+def test_watching_a_graph_gives_a_static_picture(overlay, lookup):
     view = watch(overlay, path=lookup)
 
     assert view.still().svg() == still(overlay, path=lookup).svg()
@@ -21,7 +21,7 @@ def test_a_graph_does_not_live_so_it_is_a_still(overlay, lookup):
     assert "as a still" in repr(view)
 
 
-def test_settings_are_attributes_in_every_form(overlay):
+def test_static_view_exposes_settings_as_attributes(overlay):
     view = watch(overlay, color_by="in-degree")
 
     view.size_by = "degree"
@@ -44,7 +44,7 @@ def test_settings_are_attributes_in_every_form(overlay):
         ({"where": "moon"}, "say auto, cell, browser or still"),
     ],
 )
-def test_a_choice_that_makes_no_sense_is_a_sentence(settings, said, overlay):
+def test_invalid_setting_raises_with_the_valid_choices(settings, said, overlay):
     class Living:
         def frames(self, marks_hz):
             raise AssertionError
@@ -53,7 +53,7 @@ def test_a_choice_that_makes_no_sense_is_a_sentence(settings, said, overlay):
         watch(Living(), **settings)
 
 
-def test_a_view_saves_pictures_and_refuses_other_names(overlay, tmp_path):
+def test_view_saves_pictures_and_rejects_other_extensions(overlay, tmp_path):
     view = watch(overlay)
 
     assert view.save(tmp_path / "a.svg").read_text().startswith("<svg")
@@ -62,9 +62,9 @@ def test_a_view_saves_pictures_and_refuses_other_names(overlay, tmp_path):
         view.save(tmp_path / "a.gif")
 
 
-def test_without_widgets_a_notebook_gets_a_still_and_a_sentence(monkeypatch):
+def test_without_anywidget_notebook_gets_a_picture_and_a_warning(monkeypatch):
     shell = SimpleNamespace(user_ns={"__vsc_ipynb_file__": "a.ipynb"})
-    monkeypatch.setattr(live, "notebook", lambda: shell)
+    monkeypatch.setattr(live, "notebook_shell", lambda: shell)
     monkeypatch.setitem(sys.modules, "anywidget", None)
     with Cluster(Rumor, nodes=4, carrier="virtual", seed=7) as cluster:
         with pytest.warns(UserWarning, match="a still picture, since this needs"):
@@ -79,7 +79,7 @@ def test_a_view_has_no_other_attributes(overlay):
         _ = watch(overlay).zoom
 
 
-def run(*cells):
+def run_notebook(*cells):
     """Run cells as nbval and nbconvert do, with all warnings; return the notebook."""
     pytest.importorskip("ipykernel")
     import nbformat
@@ -91,8 +91,8 @@ def run(*cells):
     return NotebookClient(book, timeout=60).execute()
 
 
-def test_a_program_that_runs_a_notebook_gets_stills_and_no_word_besides():
-    book = run(
+def test_headless_notebook_gets_pictures_and_no_other_output():
+    book = run_notebook(
         "from p2pkit import Cluster, watch\n"
         "from p2pkit.core import Finished\n"
         "from p2pkit.protocols import Kademlia\n"
@@ -113,9 +113,9 @@ def test_a_program_that_runs_a_notebook_gets_stills_and_no_word_besides():
     assert shown == "<LiveView of 6 Kademlia nodes, as a still>"
 
 
-def test_watching_in_a_notebook_shows_once_wherever_the_call_stands():
+def test_watch_displays_once_wherever_it_is_called_in_a_cell():
     draw = "import networkx as nx\nfrom p2pkit import watch\ng = nx.DiGraph([(1, 2)])\n"
-    book = run(draw + "w = watch(g)\n0", "watch(g)", "w")
+    book = run_notebook(draw + "w = watch(g)\n0", "watch(g)", "w")
 
     pictures = [
         sum("text/html" in output.get("data", {}) for output in cell.outputs)
@@ -124,9 +124,9 @@ def test_watching_in_a_notebook_shows_once_wherever_the_call_stands():
     assert pictures == [1, 1, 1]
 
 
-def test_with_a_folder_for_recordings_each_still_becomes_a_page(tmp_path, monkeypatch):
+def test_recordings_folder_saves_each_view_as_a_page(tmp_path, monkeypatch):
     monkeypatch.setenv("P2PKIT_RECORDINGS", str(tmp_path / "recordings"))
-    book = run(
+    book = run_notebook(
         "from p2pkit import Cluster, watch\n"
         "from p2pkit.core import Finished\n"
         "from p2pkit.protocols import Kademlia\n"

@@ -11,27 +11,27 @@ from p2pkit.core import Finished
 from p2pkit.protocols import Kademlia, Plumtree
 from p2pkit.view import still
 from p2pkit.view.messages import Settings
-from p2pkit.view.picture import THE_KEY
-from p2pkit.view.session import ENDED, Session
+from p2pkit.view.picture import KEY_MARKER
+from p2pkit.view.session import ENDED_TEXT, Session
 
 
-class Ear:
+class FakeClient:
     """A fake client that records the messages it receives."""
 
     def __init__(self):
-        self.heard, self._news = [], threading.Condition()
+        self.received, self._arrived = [], threading.Condition()
 
     def send(self, text):
-        with self._news:
-            self.heard.append(json.loads(text))
-            self._news.notify_all()
+        with self._arrived:
+            self.received.append(json.loads(text))
+            self._arrived.notify_all()
 
     def wait_for(self, claim):
-        with self._news:
-            assert self._news.wait_for(lambda: any(map(claim, self.heard)), 10)
+        with self._arrived:
+            assert self._arrived.wait_for(lambda: any(map(claim, self.received)), 10)
 
     def of(self, kind):
-        return [one for one in self.heard if one["type"] == kind]
+        return [one for one in self.received if one["type"] == kind]
 
 
 @pytest.fixture
@@ -66,8 +66,8 @@ def fold(messages):
     return states, edges
 
 
-def test_early_and_late_ports_fold_to_what_the_cluster_is(session, cluster):
-    early, late = Ear(), Ear()
+def test_early_and_late_clients_both_reach_the_clusters_state(session, cluster):
+    early, late = FakeClient(), FakeClient()
     session.join(early)
     cluster.kill(2)
     cluster.advance(30)
@@ -84,110 +84,110 @@ def test_early_and_late_ports_fold_to_what_the_cluster_is(session, cluster):
         for a, b, kinds in cluster.graph().edges.data("kinds")
         for kind in kinds
     }
-    assert fold(early.heard) == fold(late.heard) == (states, edges)
+    assert fold(early.received) == fold(late.received) == (states, edges)
 
 
 def test_frames_follow_each_other_without_a_gap(session, cluster):
-    ear = Ear()
-    session.join(ear)
+    client = FakeClient()
+    session.join(client)
     for _ in range(5):
         cluster[1].lookup(cluster[4].id)
     session.catch_up()
 
-    number = ear.of("hello")[0]["film"][-1]["number"]
-    for message in ear.of("frames"):
+    number = client.of("hello")[0]["film"][-1]["number"]
+    for message in client.of("frames"):
         assert message["after"] == number
         number = message["frames"][-1]["number"]
 
 
-def test_every_node_has_a_place_and_keeps_it(session, cluster):
-    ear = Ear()
-    session.join(ear)
-    before = dict(ear.of("hello")[0]["places"])
+def test_every_node_gets_a_stable_position(session, cluster):
+    client = FakeClient()
+    session.join(client)
+    before = dict(client.of("hello")[0]["places"])
 
     cluster.add(3)
     session.catch_up()
 
     after = before | {
         name: place
-        for message in ear.of("frames")
+        for message in client.of("frames")
         for name, place in message["places"].items()
     }
     assert len(after) == 9
     assert {name: after[name] for name in before} == before
 
 
-def test_a_new_layout_reaches_every_port(session, cluster):
-    ears = Ear(), Ear()
-    for ear in ears:
-        session.join(ear)
+def test_new_layout_reaches_every_client(session, cluster):
+    clients = FakeClient(), FakeClient()
+    for client in clients:
+        session.join(client)
 
     session.relayout("force")
 
-    told = [ear.of("places")[0]["places"] for ear in ears]
-    assert told[0] == told[1]
-    assert sorted(told[0]) == [node.name for node in cluster]
-    later = Ear()
+    positions = [client.of("places")[0]["places"] for client in clients]
+    assert positions[0] == positions[1]
+    assert sorted(positions[0]) == [node.name for node in cluster]
+    later = FakeClient()
     session.join(later)
-    assert later.of("hello")[0]["places"] == told[0]
+    assert later.of("hello")[0]["places"] == positions[0]
 
 
-def test_settings_reach_every_port_and_wrong_ones_none(session):
-    ear = Ear()
-    session.join(ear)
+def test_only_valid_settings_are_sent_to_clients(session):
+    client = FakeClient()
+    session.join(client)
 
-    session.hear({"type": "set", "from": "me", "changes": {"color_by": "load"}}, print)
-    session.hear({"type": "set", "changes": {"color_by": "mood"}}, print)
-    session.hear({"type": "set", "changes": 7}, print)
+    session.handle_message(
+        {"type": "set", "from": "me", "changes": {"color_by": "load"}}, print
+    )
+    session.handle_message({"type": "set", "changes": {"color_by": "mood"}}, print)
+    session.handle_message({"type": "set", "changes": 7}, print)
 
     assert session.settings["color_by"] == "load"
-    assert ear.of("set") == [
+    assert client.of("set") == [
         {"type": "set", "from": "me", "changes": {"color_by": "load"}}
     ]
 
 
-def test_a_path_is_played_by_those_who_come_later_too(session, cluster):
+def test_late_client_receives_the_current_path(session, cluster):
     cluster[1].lookup(cluster[4].id)
 
     count = session.play(cluster.trace.of(Finished)[-1], 0.5)
 
-    ear = Ear()
-    session.join(ear)
-    played = ear.of("hello")[0]["play"]
+    client = FakeClient()
+    session.join(client)
+    played = client.of("hello")[0]["play"]
     assert len(played["hops"]) == count > 0
     assert played["speed"] == 0.5
 
 
-def test_the_key_of_a_path_stands_where_stills_have_it_until_it_is_cleared(
-    session, cluster
-):
+def test_key_marker_matches_static_picture_until_cleared(session, cluster):
     cluster[1].lookup(cluster[4].id + 1)
-    ear, lookup = Ear(), cluster.trace.of(Finished)[-1]
-    session.join(ear)
+    client, lookup = FakeClient(), cluster.trace.of(Finished)[-1]
+    session.join(client)
     session.catch_up()
     session.play(lookup, None)
 
-    place = session.hello()["places"][THE_KEY]
+    place = session.hello()["places"][KEY_MARKER]
     assert place == pytest.approx(still(cluster, path=lookup).picture.target)
 
-    session.hear({"type": "clear"}, print)
-    assert ear.of("play")[-1]["hops"] == []
-    assert THE_KEY not in session.hello()["places"]
+    session.handle_message({"type": "clear"}, print)
+    assert client.of("play")[-1]["hops"] == []
+    assert KEY_MARKER not in session.hello()["places"]
 
 
-def test_a_closed_cluster_ends_the_view_with_a_sentence(session, cluster):
-    ear, late = Ear(), Ear()
-    session.join(ear)
+def test_closing_the_cluster_ends_the_view_with_a_message(session, cluster):
+    client, late = FakeClient(), FakeClient()
+    session.join(client)
 
     cluster.close()
 
-    ear.wait_for(lambda one: one["type"] == "ended")
-    assert ear.heard[-1]["text"] == ENDED
+    client.wait_for(lambda one: one["type"] == "ended")
+    assert client.received[-1]["text"] == ENDED_TEXT
     session.join(late)
     assert late.of("hello")[0]["about"]["can"] == []
 
 
-def test_the_model_is_what_pyvis_makes_of_the_overlay(session, cluster):
+def test_model_has_the_overlays_nodes_and_edges_in_pyvis_format(session, cluster):
     model = session.hello()["model"]
 
     pairs = nx.Graph(cluster.graph()).number_of_edges()
@@ -196,7 +196,7 @@ def test_the_model_is_what_pyvis_makes_of_the_overlay(session, cluster):
     assert model["options"]["physics"]["enabled"] is False
 
 
-def test_a_rewind_in_python_cuts_the_film_of_every_view(session, cluster):
+def test_rewind_from_python_truncates_the_views_recording(session, cluster):
     cluster.advance(1)
     cluster.kill(2)
     cluster.advance(1)
@@ -211,14 +211,14 @@ def test_a_rewind_in_python_cuts_the_film_of_every_view(session, cluster):
     cluster.kill(5)
     session.catch_up()
 
-    ear = Ear()
-    session.join(ear)
-    states, edges = fold(ear.heard)
+    client = FakeClient()
+    session.join(client)
+    states, edges = fold(client.received)
     assert states == {node.name: node.state for node in cluster}
     assert {edge[:2] for edge in edges} == set(cluster.graph().edges)
-    notes = session.reel.film.scene().notes.values()
+    notes = session.frame_store.film.scene().notes.values()
     assert [one.text for one in notes] == ["n02 killed", "n05 killed"]
-    assert session.reel.film.scene(at_s - 1.5).nodes["n02"].state == "alive"
+    assert session.frame_store.film.scene(at_s - 1.5).nodes["n02"].state == "alive"
 
 
 def test_a_broadcast_tree_decides_the_layout_once_it_has_formed():

@@ -8,7 +8,7 @@ pytest.importorskip("anywidget")
 
 from p2pkit import Cluster, watch
 from p2pkit.protocols import Kademlia
-from p2pkit.view.keepsake import FOLDER
+from p2pkit.view.keepsake import FOLDER_ENV_VAR
 
 
 @pytest.fixture
@@ -19,7 +19,7 @@ def cluster():
 
 @pytest.fixture
 def view(cluster, tmp_path, monkeypatch):
-    monkeypatch.setenv(FOLDER, str(tmp_path))
+    monkeypatch.setenv(FOLDER_ENV_VAR, str(tmp_path))
     view = watch(cluster, where="cell", show=False)
     yield view
     view.close()
@@ -45,7 +45,7 @@ def test_python_traits_and_the_view_agree_on_settings(view):
     assert seen == [0.5]
 
 
-def test_what_it_shows_is_a_widget_a_still_and_words(view):
+def test_mime_bundle_has_widget_picture_and_plain_text(view):
     bundle = view._repr_mimebundle_()
 
     model = bundle["application/vnd.jupyter.widget-view+json"]["model_id"]
@@ -54,7 +54,7 @@ def test_what_it_shows_is_a_widget_a_still_and_words(view):
     assert bundle["text/plain"] == "<LiveView of 6 Kademlia nodes, in a cell>"
 
 
-def test_the_end_leaves_a_picture_where_the_server_finds_it(view, cluster, tmp_path):
+def test_freeze_saves_a_picture_for_the_notebook_server(view, cluster, tmp_path):
     cluster.kill(3)
 
     view.freeze()

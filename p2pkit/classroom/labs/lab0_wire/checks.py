@@ -37,7 +37,7 @@ PINGER = ("Pinger", "tick")
 
 BANDS = Bands(((1.0, 1.0), (1.5, 0.5), (3.0, 0.2)), floor=1.0)
 OWN_LOSS = 0.3
-FEWER = 0.25
+ANSWERED_MARGIN = 0.25
 """Allowed shortfall from the expected share of answered pings: four standard deviations
 at sixty pings."""
 
@@ -70,16 +70,16 @@ def encodes(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def ticks(subject: Subject, case: Case) -> Verdict:
     rng, right = seeded(case.seed, "clocks"), []
-    told = ""
+    detail = ""
     for _ in range(20):
-        own, heard = rng.randrange(50), rng.randrange(50)
-        answer = subject.call("tick", own, heard)
-        right.append(answer == max(own, heard) + 1)
+        own, received = rng.randrange(50), rng.randrange(50)
+        answer = subject.call("tick", own, received)
+        right.append(answer == max(own, received) + 1)
         if not right[-1]:
-            told = f"tick({own}, {heard}) gave {answer!r}"
+            detail = f"tick({own}, {received}) gave {answer!r}"
     finding = Finding(
         "`tick` is later than both clocks, by one", float(all(right)),
-        "tick(3, 7) is 8, tick(9, 7) is 10", told or "so it is, 20 times",
+        "tick(3, 7) is 8, tick(9, 7) is 10", detail or "so it is, 20 times",
         "max(own, heard) + 1",
     )  # fmt: skip
     return Verdict((finding,), case.seed)
@@ -87,13 +87,13 @@ def ticks(subject: Subject, case: Case) -> Verdict:
 
 @check("2.1", "Pinger answers a ping", points=10, kind="one peer", names=PINGER)
 def answers(subject: Subject, case: Case) -> Verdict:
-    node = _one(subject, case)
-    said = node.hear(2, Ping(77, 5))
+    node = _single_node(subject, case)
+    sent = node.hear(2, Ping(77, 5))
     finding = ask(
         "a ping gets a pong with the same number, sent to its sender",
-        [(one.to, getattr(one.message, "number", None)) for one in said]
-        == [(node.neighbors[2], 77)] and isinstance(said[0].message, Pong),
-        "Pong(number=77) to neighbor 2, and nothing else", listed(said, node),
+        [(one.to, getattr(one.message, "number", None)) for one in sent]
+        == [(node.neighbors[2], 77)] and isinstance(sent[0].message, Pong),
+        "Pong(number=77) to neighbor 2, and nothing else", listed(sent, node),
         "self.ctx.send(sender, Pong(number, self.clock))",
     )  # fmt: skip
     return Verdict((finding,), case.seed, node.last_events())
@@ -105,13 +105,13 @@ def answers(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def tries_again(subject: Subject, case: Case) -> Verdict:
     config = config_of(case)
-    node = _one(subject, case)
+    node = _single_node(subject, case)
     node.ask("ping", 1, 5)
     at_once = node.take()
     later = node.wait(config.timeout_s * config.tries * 3)
     node.hear(1, Pong(5, 9))  # too late
     silent = list(node.ctx.events)
-    other = _one(subject, case)
+    other = _single_node(subject, case)
     other.ask("ping", 1, 6)
     other.wait(config.timeout_s * 1.5)
     other.hear(1, Pong(6, 9))
@@ -148,19 +148,19 @@ def tries_again(subject: Subject, case: Case) -> Verdict:
 def keeps_time(subject: Subject, case: Case) -> Verdict:
     run = play_whole(subject.protocol("Pinger", SPEC), _all_ping(case, case.seed))
     latest = dict.fromkeys(run.names, 0)
-    right, told = [], ""
+    right, detail = [], ""
     for entry in run.journal.entries:
         clock = getattr(entry.message, "clock", 0)
         if entry.way == "sent":
             right.append(clock > latest[entry.node])
-            if not right[-1] and not told:
-                told = f"{entry} was sent when {latest[entry.node]} had been seen"
+            if not right[-1] and not detail:
+                detail = f"{entry} was sent when {latest[entry.node]} had been seen"
         latest[entry.node] = max(latest[entry.node], clock)
     finding = Finding(
         "each message has a higher Lamport clock than all that the node sent or "
         "received before",
         float(bool(right) and all(right)), "a clock that grows, on every message",
-        told or f"so it is, on {len(right)} messages",
+        detail or f"so it is, on {len(right)} messages",
         "tick with message.clock on receiving, and tick again before sending",
     )  # fmt: skip
     return Verdict((finding,), case.seed, run.last_events(), (_picture(run),))
@@ -193,12 +193,12 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     protocol = subject.protocol("Pinger", SPEC)
     run = play_whole(protocol, _all_ping(case, case.seed, case["loss"]))
     kinds = (Answered, GaveUp)
-    told = [(one.node, one.event) for one in run.records if type(one.event) in kinds]
-    ended = [(node, getattr(event, "number", None)) for node, event in told]
+    detail = [(one.node, one.event) for one in run.records if type(one.event) in kinds]
+    ended = [(node, getattr(event, "number", None)) for node, event in detail]
     begun = [(run.scenario.name(act.node), act.args[1]) for act in run.scenario.acts]
     ends = [ended.count(one) for one in begun]
     answered, total = len(run.events(Answered)), len(ends)
-    least = 1 - (1 - (1 - case["loss"]) ** 2) ** case["tries"] - FEWER
+    least = 1 - (1 - (1 - case["loss"]) ** 2) ** case["tries"] - ANSWERED_MARGIN
     findings = (
         ask(
             "each ping ends, and once",
@@ -264,7 +264,7 @@ def lost(subject: Subject, case: Case) -> Verdict:
     return near(subject, case, "answer_2", truth, "lost, of all messages sent")
 
 
-def _one(subject: Subject, case: Case) -> OneNode:
+def _single_node(subject: Subject, case: Case) -> OneNode:
     return OneNode(subject.protocol("Pinger", SPEC), config_of(case), 4, case.seed)
 
 

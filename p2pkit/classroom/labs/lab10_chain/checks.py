@@ -39,7 +39,7 @@ from p2pkit.harness import (
 
 # Checks 1.1 and 1.2: Merkle proofs.
 
-ALONE = "each leaf of a tree of 1 has its proof"
+SINGLE_LEAF_CLAIM = "each leaf of a tree of 1 has its proof"
 
 PROOF_HINTS = {
     "a valid proof is accepted": "at an odd index the sibling is on the left",
@@ -82,7 +82,10 @@ def proves(subject: Subject, case: Case) -> Verdict:
     findings = (
         tree_of(8, "the sibling is at index ^ 1, and the parent at index // 2"),
         tree_of(case["leaves"], "the last one of an odd level is its own sibling"),
-        apart(ALONE, lambda: tree_of(1, "a single leaf is the root: its proof is []")),
+        apart(
+            SINGLE_LEAF_CLAIM,
+            lambda: tree_of(1, "a single leaf is the root: its proof is []"),
+        ),
     )
     return Verdict(essential(findings, 0), case.seed)
 
@@ -133,7 +136,7 @@ def verifies(subject: Subject, case: Case) -> Verdict:
 # Checks 2.1 and 3.1: a single node receives competing branches.
 
 
-class Shown:
+class BranchTester:
     """A node that follows a chain of three blocks, which spend coins 0, 1 and 2."""
 
     def __init__(self, subject: Subject, name: str, case: Case) -> None:
@@ -152,17 +155,17 @@ class Shown:
 
 
 Offer = tuple[int, ...]
-"""The arguments of `Shown.moves`."""
+"""The arguments of `BranchTester.moves`."""
 
 
-def _choices(
+def _check_tip_choices(
     subject: Subject, name: str, case: Case, *tried: tuple[str, list[Offer], str]
 ) -> Verdict:
     """Check for each claim that the node moves its tip only at the last block.
 
     The first claim is the key idea of the exercise.
     """
-    findings, nodes = [], [Shown(subject, name, case) for _ in tried]
+    findings, nodes = [], [BranchTester(subject, name, case) for _ in tried]
     for one, (claim, offers, hint) in zip(nodes, tried, strict=True):
         right = ", ".join(["stays"] * (len(offers) - 1) + ["moves"])
         came = ", ".join("moves" if one.moves(*x) else "stays" for x in offers)
@@ -177,7 +180,7 @@ def _choices(
     kind="one peer", names=("Follower",),
 )  # fmt: skip
 def chooses(subject: Subject, case: Case) -> Verdict:
-    return _choices(
+    return _check_tip_choices(
         subject, "Follower", case,
         ("a short branch wins once it has more work", [(0, 5), (4, 2)],
          "add up the work of all blocks of each branch"),
@@ -193,7 +196,7 @@ def chooses(subject: Subject, case: Case) -> Verdict:
     kind="one peer", names=("Auditor", "Follower"), needs=("2.1",),
 )  # fmt: skip
 def audits(subject: Subject, case: Case) -> Verdict:
-    return _choices(
+    return _check_tip_choices(
         subject, "Auditor", case,
         ("a coin that the parent spent is gone", [(3, 9, 2), (3, 9, 7)],
          "compare coins, not payments: a double spend has another recipient"),
@@ -208,11 +211,11 @@ def audits(subject: Subject, case: Case) -> Verdict:
 
 # Checks 3.2, 5.1 and 5.2: a partitioned network, with a double spend across it.
 
-TWICE = 0
+DOUBLE_SPENT_COIN = 0
 """The coin that is spent on both sides, and once more in the last block."""
 
 
-def divided(case: Case, seed: int, round_s: float = 1.0) -> Scenario:
+def partitioned_scenario(case: Case, seed: int, round_s: float = 1.0) -> Scenario:
     """Return a scenario with two blocks per round, most mined during a partition."""
     nodes, count, rng = case["nodes"], case["blocks"], seeded(seed, "mining")
     # Work in distinct powers of two: no two branches tie, so all have to agree.
@@ -220,7 +223,9 @@ def divided(case: Case, seed: int, round_s: float = 1.0) -> Scenario:
     acts = []
     for n, work in enumerate(works):
         cheat = {0: 0, 1: nodes - 1, count - 1: 0}.get(n)
-        miner, coin = (rng.randrange(nodes), n) if cheat is None else (cheat, TWICE)
+        miner, coin = (
+            (rng.randrange(nodes), n) if cheat is None else (cheat, DOUBLE_SPENT_COIN)
+        )
         acts.append(Act((1 + n / 2) * round_s, miner, "mine", (work, coin, f"shop{n}")))
     halves = tuple(range(nodes // 2)), tuple(range(nodes // 2, nodes))
     return Scenario(
@@ -236,7 +241,7 @@ def _agree(run: Run) -> bool:
     return is_mined and len(tips) == run.scenario.nodes and len(set(tips.values())) == 1
 
 
-def _one_history(run: Run, case: Case) -> Verdict:
+def _check_agreement(run: Run, case: Case) -> Verdict:
     """Check the nodes' tips against the blocks that were actually sent."""
     blocks = {one.message.id: one.message for one in run.journal.of("sent", Block)}
 
@@ -248,7 +253,9 @@ def _one_history(run: Run, case: Case) -> Verdict:
     best = max(blocks, key=lambda x: sum(one.work for one in branch(x)), default=b"")
     nodes = run.scenario.nodes
     there = sum(run.ask(number, "best") == best for number in range(nodes))
-    spent = sum(x.coin == TWICE for block in branch(best) for x in block.payments)
+    spent = sum(
+        x.coin == DOUBLE_SPENT_COIN for block in branch(best) for x in block.payments
+    )
     finding = ask(
         "all end on the branch with the most work, and the cheat's coin paid once",
         there == nodes and spent <= 1, f"{nodes} nodes there, one payment at most",
@@ -263,7 +270,9 @@ def _one_history(run: Run, case: Case) -> Verdict:
 )  # fmt: skip
 def heals(subject: Subject, case: Case) -> Verdict:
     auditor = subject.protocol("Auditor", SPEC)
-    return _one_history(play_whole(auditor, divided(case, case.seed), _agree), case)
+    return _check_agreement(
+        play_whole(auditor, partitioned_scenario(case, case.seed), _agree), case
+    )
 
 
 SHORT_CHAINS = 20
@@ -271,13 +280,13 @@ SHORT_CHAINS = 20
 
 def _locator(subject: Subject, top: int) -> tuple[list[int], bool]:
     """Return the student's block locator for a height, and whether it is valid."""
-    said = subject.call("sketch", top)
-    if not isinstance(said, list) or {type(one) for one in said} != {int}:
-        reason = f"sketch({top}) must return a list of heights, not {brief(said)}"
+    heights = subject.call("sketch", top)
+    if not isinstance(heights, list) or {type(one) for one in heights} != {int}:
+        reason = f"sketch({top}) must return a list of heights, not {brief(heights)}"
         raise LabError(reason)
     # The worst fork undoes the block at `upper`: all above `lower` is sent then.
-    return said, (said[0], said[-1]) == (top, 0) and all(
-        0 < upper - lower <= top - upper + 2 for upper, lower in pairwise(said)
+    return heights, (heights[0], heights[-1]) == (top, 0) and all(
+        0 < upper - lower <= top - upper + 2 for upper, lower in pairwise(heights)
     )
 
 
@@ -290,16 +299,16 @@ def _locator(subject: Subject, top: int) -> tuple[list[int], bool]:
 def sketches(subject: Subject, case: Case) -> Verdict:
     top = case["height"] + case.seed % 100
     for height in range(1, SHORT_CHAINS):
-        said, is_sound = _locator(subject, height)
+        heights, is_sound = _locator(subject, height)
         if not is_sound:
             break
     else:
-        said, is_sound = _locator(subject, top)
+        heights, is_sound = _locator(subject, top)
     bands, least = Bands(((2.0, 1.0), (4.0, 0.5)), floor=0.0), top.bit_length()
     finding = Finding(
         "from the tip down to 0, and no more blocks come needlessly than were undone",
-        bands.share(len(said), least) * is_sound, bands.says(least, "heights"),
-        f"{len(said)} heights{'' if is_sound else ' that break this'}: {brief(said)}",
+        bands.share(len(heights), least) * is_sound, bands.says(least, "heights"),
+        f"{len(heights)} heights{'' if is_sound else ' that break this'}: {brief(heights)}",
         "the deeper the fork, the wider a step may be",
     )  # fmt: skip
     return Verdict((finding,), case.seed)
@@ -311,8 +320,8 @@ def sketches(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     link = Link(latency=Constant(0.02), loss=case["loss"])
-    scenario = divided(case, case.seed).but(link=link)
-    return _one_history(
+    scenario = partitioned_scenario(case, case.seed).but(link=link)
+    return _check_agreement(
         play_whole(subject.protocol("Auditor", SPEC), scenario, _agree), case
     )
 
@@ -322,10 +331,10 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     names=("Auditor", "Follower"), needs=("3.1",), nodes=4, blocks=8,
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
-    scenario = divided(case, case.seed, round_s=0.08)
+    scenario = partitioned_scenario(case, case.seed, round_s=0.08)
     run = play_on_sockets(subject.protocol("Auditor", SPEC), scenario, _agree)
     require_whole(run)
-    return _one_history(run, case)
+    return _check_agreement(run, case)
 
 
 # Questions 6.1 and 6.2: about the student's own run, which is repeated here.
@@ -334,7 +343,9 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
 def own_run(subject: Subject, case: Case) -> Run:
     """Run the student's own `Auditor` with the student's own seed."""
     return play_whole(
-        subject.protocol("Auditor", SPEC), divided(case, case["seed"]), _agree
+        subject.protocol("Auditor", SPEC),
+        partitioned_scenario(case, case["seed"]),
+        _agree,
     )
 
 

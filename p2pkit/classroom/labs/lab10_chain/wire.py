@@ -21,7 +21,7 @@ from p2pkit.core import (
 from p2pkit.harness import ProtocolSpec
 
 GENESIS = bytes(8)
-MOST_EARLY = 200
+MAX_ORPHANS = 200
 
 
 def pair_hash(left: bytes, right: bytes) -> bytes:
@@ -89,7 +89,7 @@ class Ledger:
         self.view: tuple[Address, ...] = ()
         self.blocks: dict[bytes, Block] = {}  # by id, of all branches
         self.tip = GENESIS  # the id of the last block of the chain that we follow
-        self._early = Recent[bytes, Block](MOST_EARLY)  # orphans: parent unknown
+        self._orphans = Recent[bytes, Block](MAX_ORPHANS)  # orphans: parent unknown
 
     def is_better(self, block: Block) -> bool:
         """Return whether a newly stored block should become the tip (exercise 2)."""
@@ -114,7 +114,7 @@ class Ledger:
 
     def mine(self, work: int, coin: int, to: str) -> None:
         """Mine a block with one payment on top of the current tip."""
-        self._take(Block(self.tip, work, (Payment(coin, to),)))
+        self._add_block(Block(self.tip, work, (Payment(coin, to),)))
 
     def best(self) -> bytes:
         """Return the tip."""
@@ -126,20 +126,20 @@ class Ledger:
             if message.id in self.blocks:
                 self.ctx.send(sender, self.blocks[message.id])
         elif isinstance(message, Block) and self._has(message.parent):
-            self._take(message)
+            self._add_block(message)
         else:
-            lacking = message.id
+            missing = message.id
             if isinstance(message, Block):
-                self._early.put(lacking, message)
-            while lacking in self._early:
-                lacking = self._early[lacking].parent
-            if not self._has(lacking):
-                self.ctx.send(sender, Get(lacking))
+                self._orphans.put(missing, message)
+            while missing in self._orphans:
+                missing = self._orphans[missing].parent
+            if not self._has(missing):
+                self.ctx.send(sender, Get(missing))
 
     def _has(self, block_id: bytes) -> bool:
         return block_id == GENESIS or block_id in self.blocks
 
-    def _take(self, block: Block) -> None:
+    def _add_block(self, block: Block) -> None:
         if (new := block.id) in self.blocks or self.spends_twice(block):
             return
         self.blocks[new] = block
@@ -147,15 +147,15 @@ class Ledger:
             undone = set(self.branch(self.tip)) - set(self.branch(new))
             self.tip = new
             self.ctx.emit(Moved(new, len(undone)))
-            self._tell()
-        for child in [one for one in self._early.values() if one.parent == new]:
-            self._take(self._early.pop(child.id))
+            self._announce_tip()
+        for child in [one for one in self._orphans.values() if one.parent == new]:
+            self._add_block(self._orphans.pop(child.id))
 
     def _on_round(self) -> None:
-        self._tell()
+        self._announce_tip()
         self.ctx.after(self.config.round_s, self._on_round)
 
-    def _tell(self) -> None:
+    def _announce_tip(self) -> None:
         for peer in self.view:
             self.ctx.send(peer, Have(self.tip))
 

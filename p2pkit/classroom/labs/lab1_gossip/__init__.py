@@ -5,7 +5,7 @@ from __future__ import annotations
 from p2pkit.classroom.labs.check import checks_in
 from p2pkit.classroom.labs.lab import Lab, opening
 from p2pkit.classroom.labs.lab1_gossip import checks
-from p2pkit.classroom.labs.lab1_gossip.runs import map_of
+from p2pkit.classroom.labs.lab1_gossip.runs import spread_overlay
 from p2pkit.classroom.labs.lab1_gossip.wire import (
     Config,
     Digest,
@@ -18,7 +18,7 @@ from p2pkit.classroom.labs.lab1_gossip.wire import (
     draw,
     rumor_id,
 )
-from p2pkit.classroom.labs.telling import Drawn
+from p2pkit.classroom.labs.telling import NotebookPicture
 from p2pkit.harness import Run
 
 __all__ = [
@@ -38,6 +38,6 @@ LAB = Lab(
 open = opening(__name__)
 
 
-def who_told_whom(run: Run) -> Drawn:
+def who_told_whom(run: Run) -> NotebookPicture:
     """Draw which nodes received the rumor in a run, and from which peer first."""
-    return Drawn(map_of(run, Tell, "The path of the rumor"))
+    return NotebookPicture(spread_overlay(run, Tell, "The path of the rumor"))

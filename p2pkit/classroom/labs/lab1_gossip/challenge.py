@@ -9,7 +9,7 @@ from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
 from p2pkit.harness import Act, Scenario, Subject, play_whole
 
-NODES, DEGREE, RUMORS, LOSS, LASTS_S, SEED = 40, 6, 10, 0.1, 10.0, 1
+NODES, DEGREE, RUMORS, LOSS, DURATION_S, SEED = 40, 6, 10, 0.1, 10.0, 1
 
 
 def messages_per_node(subject: Subject) -> float:
@@ -20,7 +20,7 @@ def messages_per_node(subject: Subject) -> float:
         for number in range(RUMORS)
     )
     scenario = Scenario(
-        nodes=NODES, seed=SEED, config=Config(), acts=acts, lasts_s=LASTS_S,
+        nodes=NODES, seed=SEED, config=Config(), acts=acts, lasts_s=DURATION_S,
         links=topologies.regular(NODES, DEGREE, SEED), most_messages=40_000,
         link=Link(latency=Constant(0.01), loss=LOSS),
     )  # fmt: skip
@@ -31,7 +31,7 @@ def messages_per_node(subject: Subject) -> float:
     if missing:
         reason = (
             f"{len(missing)} of {RUMORS * (NODES - 1)} deliveries are missing after "
-            f"{LASTS_S:g} s; every node must receive every rumor in a Tell"
+            f"{DURATION_S:g} s; every node must receive every rumor in a Tell"
         )
         raise LabError(reason)
     return run.journal.messages_sent / NODES

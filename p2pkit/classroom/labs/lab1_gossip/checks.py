@@ -8,7 +8,12 @@ from statistics import fmean
 from typing import Any
 
 from p2pkit.classroom.labs.check import Case, check, essential, exact, near
-from p2pkit.classroom.labs.lab1_gossip.runs import informed, map_of, room_for, texts_of
+from p2pkit.classroom.labs.lab1_gossip.runs import (
+    informed,
+    margin_for,
+    spread_overlay,
+    texts_of,
+)
 from p2pkit.classroom.labs.lab1_gossip.wire import (
     SPEC,
     Config,
@@ -55,7 +60,7 @@ NEWS, OTHER = b"storm from the west", b"ice on the river"
 
 NEIGHBORS = 8
 
-SOONEST_S = 0.5
+PUSH_DURATION_S = 0.5
 """Simulated time allowed for a push to finish: 50 hops of 10 ms."""
 
 
@@ -65,30 +70,30 @@ SOONEST_S = 0.5
     points=7,
     kind="one peer", names=("Push",),
 )  # fmt: skip
-def passes_on(subject: Subject, case: Case) -> Verdict:
+def forwards_new_rumor(subject: Subject, case: Case) -> Verdict:
     push, fanout = subject.protocol("Push", SPEC), case["fanout"]
     node = OneNode(push, config_of(case), NEIGHBORS, case.seed)
-    said = node.hear(0, Tell(NEWS, 4))
-    tells = [one for one in said if isinstance(one.message, Tell)]
+    sent = node.hear(0, Tell(NEWS, 4))
+    tells = [one for one in sent if isinstance(one.message, Tell)]
     peers = {one.to for one in tells}
-    told = listed(said, node)
+    listing = listed(sent, node)
     findings = (
         ask(
             f"a new rumor is forwarded to {fanout} peers",
-            len(said) == len(tells) == fanout,
-            f"{fanout} copies, and nothing else", told,
+            len(sent) == len(tells) == fanout,
+            f"{fanout} copies, and nothing else", listing,
             "send one Tell to each of self.pick(self.config.fanout)",
         ),
         ask(
             "they are different peers, all of them from the view",
             len(peers) == len(tells) > 0 and peers <= set(node.neighbors),
-            "different neighbors", told,
+            "different neighbors", listing,
             "self.pick draws without repeating; a loop of self.pick(1) may repeat",
         ),
         ask(
             "the text stays as it was, and hops grow by one",
             bool(tells) and all(one.message == Tell(NEWS, 5) for one in tells),
-            "Tell(body, hops=5) for what came with hops=4", told,
+            "Tell(body, hops=5) for what came with hops=4", listing,
             "send Tell(news.body, news.hops + 1)",
         ),
         ask(
@@ -102,14 +107,16 @@ def passes_on(subject: Subject, case: Case) -> Verdict:
             "with a single neighbor it sends one copy",
             lambda: _few_peers(push, case)),
     )  # fmt: skip
-    return Verdict(findings, case.seed, node.last_events(), (_star(node, tells),))
+    return Verdict(
+        findings, case.seed, node.last_events(), (_recipients_overlay(node, tells),)
+    )
 
 
 @check(
     "1.2", "Push ignores duplicates", points=5, kind="one peer",
     names=("Push",), needs=("1.1",),
 )  # fmt: skip
-def keeps_silent(subject: Subject, case: Case) -> Verdict:
+def ignores_duplicates(subject: Subject, case: Case) -> Verdict:
     push = subject.protocol("Push", SPEC)
     node = OneNode(push, config_of(case), NEIGHBORS, case.seed)
     first = node.hear(0, Tell(NEWS, 1))
@@ -141,21 +148,21 @@ def keeps_silent(subject: Subject, case: Case) -> Verdict:
     "1.3", "Push reaches the share of nodes that theory predicts", points=9,
     kind="simulated", names=("Push",), needs=("1.1", "1.2"), runs=20,
 )  # fmt: skip
-def covers(subject: Subject, case: Case) -> Verdict:
+def coverage_matches_theory(subject: Subject, case: Case) -> Verdict:
     push = subject.protocol("Push", SPEC)
-    runs = [play_whole(push, one) for one in _tellings_of_one(case)]
+    runs = [play_whole(push, one) for one in _push_scenarios(case)]
     shares = [len(informed(run, Tell)) / case["nodes"] for run in runs]
-    mean, law = fmean(shares), reached_by(case["fanout"])
-    room = room_for(case["fanout"], case["nodes"], len(runs))
-    honest = [_honest(run) for run in runs if len(informed(run, Tell)) > 1]
+    mean, theory = fmean(shares), expected_coverage(case["fanout"])
+    margin = margin_for(case["fanout"], case["nodes"], len(runs))
+    honest = [_knows_is_correct(run) for run in runs if len(informed(run, Tell)) > 1]
     findings = (
         Finding(
             "the share of informed nodes matches the theory",
-            1.0 if abs(mean - law) <= room else 0.0,
-            f"1 - s with s = exp(-{case['fanout']}(1 - s)): {law:.1%}, plus or minus "
-            f"{room:.1%}",
+            1.0 if abs(mean - theory) <= margin else 0.0,
+            f"1 - s with s = exp(-{case['fanout']}(1 - s)): {theory:.1%}, plus or minus "
+            f"{margin:.1%}",
             f"{mean:.1%} of {case['nodes']} stations in {len(runs)} runs",
-            _why_other_reach(mean, law), 2.0,
+            _coverage_hint(mean, theory), 2.0,
         ),
         ask(
             "exactly the nodes that received the rumor know it",
@@ -167,7 +174,7 @@ def covers(subject: Subject, case: Case) -> Verdict:
         ),
     )  # fmt: skip
     last = runs[-1]
-    picture = (map_of(last, Tell, "The path of the rumor in the last run"),)
+    picture = (spread_overlay(last, Tell, "The path of the rumor in the last run"),)
     return Verdict(findings, last.scenario.seed, last.last_events(), picture)
 
 
@@ -175,14 +182,14 @@ def covers(subject: Subject, case: Case) -> Verdict:
     "1.4", "Push costs `fanout` messages for each station that knows", points=6,
     kind="cost", names=("Push",), needs=("1.1",), runs=5,
 )  # fmt: skip
-def costs_fanout(subject: Subject, case: Case) -> Verdict:
+def push_message_cost(subject: Subject, case: Case) -> Verdict:
     push = subject.protocol("Push", SPEC)
-    runs = [play_whole(push, one) for one in _tellings_of_one(case)]
+    runs = [play_whole(push, one) for one in _push_scenarios(case)]
     spent = sum(run.journal.count("sent") for run in runs)
     needed = sum(len(informed(run, Tell)) for run in runs) * case["fanout"]
     bands = Bands(((1.0, 1.0), (1.2, 0.5), (2.0, 0.2)), floor=0.9)
     # A rumor that barely spreads is cheap, so require a minimum coverage first.
-    least = reached_by(case["fanout"]) / 2 * case["nodes"] * len(runs)
+    least = expected_coverage(case["fanout"]) / 2 * case["nodes"] * len(runs)
     reached = needed // case["fanout"]
     if reached > least:
         finding = Finding(
@@ -201,12 +208,12 @@ def costs_fanout(subject: Subject, case: Case) -> Verdict:
     return Verdict((finding,), last.scenario.seed, last.last_events())
 
 
-def reached_by(fanout: int) -> float:
+def expected_coverage(fanout: int) -> float:
     """Return the coverage of infect-and-die: the solution of 1 - pi = exp(-f pi).
 
     Examples
     --------
-    >>> [round(reached_by(fanout), 3) for fanout in (2, 3, 5)]
+    >>> [round(expected_coverage(fanout), 3) for fanout in (2, 3, 5)]
     [0.797, 0.94, 0.993]
     """
     share = 1.0
@@ -215,16 +222,16 @@ def reached_by(fanout: int) -> float:
     return share
 
 
-def _tellings_of_one(case: Case) -> Iterator[Scenario]:
+def _push_scenarios(case: Case) -> Iterator[Scenario]:
     for seed in seeds_of(case.seed, case["runs"]):
         yield Scenario(
             nodes=case["nodes"], seed=seed, config=config_of(case),
-            acts=(Act(0.01, 0, "publish", (NEWS,)),), lasts_s=SOONEST_S,
+            acts=(Act(0.01, 0, "publish", (NEWS,)),), lasts_s=PUSH_DURATION_S,
             most_messages=2 * case["nodes"] ** 2 + 1000,
         )  # fmt: skip
 
 
-def _honest(run: Run) -> bool:
+def _knows_is_correct(run: Run) -> bool:
     heard, rumor = informed(run, Tell), rumor_id(NEWS)
     return all(
         run.ask(number, "knows", rumor) is (run.scenario.name(number) in heard)
@@ -232,8 +239,8 @@ def _honest(run: Run) -> bool:
     )
 
 
-def _why_other_reach(mean: float, law: float) -> str:
-    if mean < law:
+def _coverage_hint(mean: float, theory: float) -> str:
+    if mean < theory:
         return (
             "too few nodes are reached: does every informed node send to fanout "
             "different peers, chosen at random?"
@@ -262,18 +269,20 @@ def _is_random(push: type, case: Case) -> Finding:
 
 def _few_peers(push: type, case: Case) -> Finding:
     node = OneNode(push, config_of(case), 1, case.seed)
-    said = node.hear(0, Tell(NEWS, 0))
+    sent = node.hear(0, Tell(NEWS, 0))
     return ask(
         "with a single neighbor it sends one copy",
-        len(said) == 1, "one copy", listed(said, node),
+        len(sent) == 1, "one copy", listed(sent, node),
         "self.pick returns fewer where there are fewer: do not draw again",
     )  # fmt: skip
 
 
-def _star(node: OneNode, tells: list[Said]) -> Overlay:
-    told = {node.name_of(one.to) for one in tells}
+def _recipients_overlay(node: OneNode, tells: list[Said]) -> Overlay:
+    recipients = {node.name_of(one.to) for one in tells}
     names = [node.name_of(one) for one in node.neighbors]
-    groups = {name: "sent to" if name in told else "not sent to" for name in names}
+    groups = {
+        name: "sent to" if name in recipients else "not sent to" for name in names
+    }
     links = tuple(("your node", node.name_of(one.to)) for one in tells)
     title = "The recipients among your node's neighbors; the rumor came from neighbor 0"
     nodes = {"your node": "your node", **groups}
@@ -284,7 +293,7 @@ def _star(node: OneNode, tells: list[Said]) -> Overlay:
 
 ROUNDS = 12
 
-STRANGE = "a Known for an unknown rumor is ignored"
+UNKNOWN_RUMOR = "a Known for an unknown rumor is ignored"
 
 QUIET_S = 2.0
 """Ten rounds without a message: the rumor has stopped spreading."""
@@ -298,10 +307,10 @@ BANDS = Bands(((1.15, 1.0), (1.5, 0.6), (2.0, 0.3)), floor=0.5)
     points=7,
     kind="one peer", names=("Monger",),
 )  # fmt: skip
-def tells_on(subject: Subject, case: Case) -> Verdict:
-    node = _one(subject, case)
+def sends_each_round(subject: Subject, case: Case) -> Verdict:
+    node = _new_monger(subject, case)
     at_once = node.hear(0, Tell(NEWS, 2))
-    rounds = _rounds(node, case, ROUNDS)
+    rounds = _run_rounds(node, case, ROUNDS)
     tells = [one for one in rounds if one.message == Tell(NEWS, 3)]
     again = node.hear(3, Tell(NEWS, 9))
     peers, known = {one.to for one in tells}, Known(rumor_id(NEWS))
@@ -347,16 +356,16 @@ def tells_on(subject: Subject, case: Case) -> Verdict:
     "2.2", "Monger stops after `k` answers of Known, for each rumor", points=7,
     kind="one peer", names=("Monger",), needs=("2.1",),
 )  # fmt: skip
-def loses_interest(subject: Subject, case: Case) -> Verdict:
+def stops_after_k_known(subject: Subject, case: Case) -> Verdict:
     k, rumor = case["k"], rumor_id(NEWS)
-    node = _one(subject, case)
+    node = _new_monger(subject, case)
     node.hear(0, Tell(NEWS))
     for peer in range(k - 1):
         node.hear(peer, Known(rumor))
-    before = _tellings(_rounds(node, case, 3))
+    before = _only_tells(_run_rounds(node, case, 3))
     node.hear(5, Known(rumor))
-    after = _rounds(node, case, ROUNDS)
-    again = node.hear(6, Tell(NEWS)) + _rounds(node, case, 3)
+    after = _run_rounds(node, case, ROUNDS)
+    again = node.hear(6, Tell(NEWS)) + _run_rounds(node, case, 3)
     knows = node.ask("knows", rumor)
     findings = (
         ask(
@@ -376,8 +385,8 @@ def loses_interest(subject: Subject, case: Case) -> Verdict:
             "one Known, and no copy", listed(again, node),
             "keep it in self.known: cold is not forgotten",
         ),
-        _counts_apart(subject, case),
-        apart(STRANGE, lambda: _strange_answers(subject, case)),
+        _counts_per_rumor(subject, case),
+        apart(UNKNOWN_RUMOR, lambda: _ignores_unknown_rumor(subject, case)),
     )  # fmt: skip
     return Verdict(findings, case.seed, node.last_events())
 
@@ -386,19 +395,19 @@ def loses_interest(subject: Subject, case: Case) -> Verdict:
     "2.3", "Monger's residue is what theory predicts", points=8,
     kind="simulated", names=("Monger",), needs=("2.1", "2.2"), runs=20,
 )  # fmt: skip
-def leaves_out(subject: Subject, case: Case) -> Verdict:
-    runs = _runs(subject, case)
+def residue_matches_theory(subject: Subject, case: Case) -> Verdict:
+    runs = _monger_runs(subject, case)
     shares = [1 - len(informed(run, Tell)) / case["nodes"] for run in runs]
-    mean, law = fmean(shares), residue_of(case["k"])
-    room = room_for(case["k"] + 1, case["nodes"], len(runs))
+    mean, theory = fmean(shares), residue_of(case["k"])
+    margin = margin_for(case["k"] + 1, case["nodes"], len(runs))
     ended = [run.journal.now() < run.scenario.lasts_s for run in runs]
     findings = (
         Finding(
             "the residue, the share of nodes never reached, matches the theory",
-            1.0 if abs(mean - law) <= room else 0.0,
-            f"s = exp(-{case['k'] + 1}(1 - s)): {law:.1%}, plus or minus {room:.1%}",
+            1.0 if abs(mean - theory) <= margin else 0.0,
+            f"s = exp(-{case['k'] + 1}(1 - s)): {theory:.1%}, plus or minus {margin:.1%}",
             f"{mean:.1%} of {case['nodes']} stations in {len(runs)} runs",
-            _why_other_residue(mean, law), 2.0,
+            _residue_hint(mean, theory), 2.0,
         ),
         ask(
             "the traffic then stops",
@@ -407,7 +416,7 @@ def leaves_out(subject: Subject, case: Case) -> Verdict:
         ),
     )  # fmt: skip
     last = runs[-1]
-    picture = (map_of(last, Tell, "The path of the rumor in the last run"),)
+    picture = (spread_overlay(last, Tell, "The path of the rumor in the last run"),)
     return Verdict(findings, last.scenario.seed, last.last_events(), picture)
 
 
@@ -415,27 +424,27 @@ def leaves_out(subject: Subject, case: Case) -> Verdict:
     "2.4", "Monger takes no more messages than it must", points=8, kind="cost",
     names=("Monger",), needs=("2.1",), runs=8,
 )  # fmt: skip
-def costs_rounds(subject: Subject, case: Case) -> Verdict:
-    runs = _runs(subject, case)
-    nodes, law = case["nodes"], residue_of(case["k"])
+def monger_message_cost(subject: Subject, case: Case) -> Verdict:
+    runs = _monger_runs(subject, case)
+    nodes, theory = case["nodes"], residue_of(case["k"])
     heard = sum(len(informed(run, Tell)) for run in runs) / len(runs) / nodes
-    tellings = sum(run.journal.count("sent", Tell) for run in runs) / len(runs) / nodes
+    copies = sum(run.journal.count("sent", Tell) for run in runs) / len(runs) / nodes
     answers = sum(run.journal.count("sent", Known) for run in runs) / len(runs) / nodes
-    reference = (case["k"] + 1) * (1 - law)
-    did_spread = heard > (1 - law) / 2
+    reference = (case["k"] + 1) * (1 - theory)
+    did_spread = heard > (1 - theory) / 2
     findings = (
         Finding(
             "it takes no more copies than it must",
-            BANDS.share(tellings, reference) if did_spread else 0.0,
+            BANDS.share(copies, reference) if did_spread else 0.0,
             BANDS.says(reference, "copies per station"),
-            f"{tellings:.2f} copies per station", "one peer a round, until k knew it",
+            f"{copies:.2f} copies per station", "one peer a round, until k knew it",
             2.0,
         ),
         Finding(
             "and no more answers than it must",
-            BANDS.share(answers, tellings - heard) if did_spread else 0.0,
+            BANDS.share(answers, copies - heard) if did_spread else 0.0,
             "one Known for each duplicate",
-            f"{answers:.2f} per node, for {tellings - heard:.2f} duplicates",
+            f"{answers:.2f} per node, for {copies - heard:.2f} duplicates",
             "send Known only for a duplicate",
         ),
     )  # fmt: skip
@@ -451,28 +460,28 @@ def residue_of(k: int) -> float:
     >>> [round(residue_of(k), 3) for k in (1, 2, 3)]
     [0.203, 0.06, 0.02]
     """
-    return 1 - reached_by(k + 1)
+    return 1 - expected_coverage(k + 1)
 
 
-def _one(subject: Subject, case: Case) -> OneNode:
+def _new_monger(subject: Subject, case: Case) -> OneNode:
     monger = subject.protocol("Monger", SPEC)
     return OneNode(monger, config_of(case), NEIGHBORS, case.seed)
 
 
-def _rounds(node: OneNode, case: Case, count: int) -> list[Said]:
+def _run_rounds(node: OneNode, case: Case, count: int) -> list[Said]:
     """Run `count` rounds and return the messages that the node sends."""
     return node.wait(count * config_of(case).round_s)
 
 
-def _tellings(said: list[Said]) -> list[Said]:
-    return [one for one in said if isinstance(one.message, Tell)]
+def _only_tells(sent: list[Said]) -> list[Said]:
+    return [one for one in sent if isinstance(one.message, Tell)]
 
 
 def _two_rumors(subject: Subject, case: Case) -> Finding:
-    node = _one(subject, case)
+    node = _new_monger(subject, case)
     node.hear(0, Tell(NEWS))
     node.hear(1, Tell(OTHER))
-    told = {one.message.body for one in _tellings(_rounds(node, case, 2))}
+    told = {one.message.body for one in _only_tells(_run_rounds(node, case, 2))}
     return ask(
         "two hot rumors are both sent",
         told == {NEWS, OTHER}, "both texts within two rounds",
@@ -480,13 +489,13 @@ def _two_rumors(subject: Subject, case: Case) -> Finding:
     )  # fmt: skip
 
 
-def _counts_apart(subject: Subject, case: Case) -> Finding:
-    node = _one(subject, case)
+def _counts_per_rumor(subject: Subject, case: Case) -> Finding:
+    node = _new_monger(subject, case)
     node.hear(0, Tell(NEWS))
     node.hear(1, Tell(OTHER))
     for peer in range(case["k"]):
         node.hear(peer, Known(rumor_id(NEWS)))
-    told = {one.message.body for one in _tellings(_rounds(node, case, 2))}
+    told = {one.message.body for one in _only_tells(_run_rounds(node, case, 2))}
     return ask(
         "each rumor has its own count",
         told == {OTHER}, "only the other rumor is still sent",
@@ -495,25 +504,25 @@ def _counts_apart(subject: Subject, case: Case) -> Finding:
     )  # fmt: skip
 
 
-def _strange_answers(subject: Subject, case: Case) -> Finding:
-    node = _one(subject, case)
-    said = node.hear(0, Known(rumor_id(b"never heard of")))
+def _ignores_unknown_rumor(subject: Subject, case: Case) -> Finding:
+    node = _new_monger(subject, case)
+    sent = node.hear(0, Known(rumor_id(b"never heard of")))
     node.hear(1, Tell(NEWS))
-    said += _rounds(node, case, 2)
+    sent += _run_rounds(node, case, 2)
     return ask(
-        STRANGE,
-        bool(said) and all(one.message == Tell(NEWS, 1) for one in said),
-        "only the hot rumor is sent", listed(said, node),
+        UNKNOWN_RUMOR,
+        bool(sent) and all(one.message == Tell(NEWS, 1) for one in sent),
+        "only the hot rumor is sent", listed(sent, node),
         "look whether the rumor is in self.hot before you count",
     )  # fmt: skip
 
 
-def _runs(subject: Subject, case: Case) -> list[Run]:
+def _monger_runs(subject: Subject, case: Case) -> list[Run]:
     monger = subject.protocol("Monger", SPEC)
-    return [play_whole(monger, one, _is_quiet) for one in _rumors(case)]
+    return [play_whole(monger, one, _is_quiet) for one in _monger_scenarios(case)]
 
 
-def _rumors(case: Case) -> Iterator[Scenario]:
+def _monger_scenarios(case: Case) -> Iterator[Scenario]:
     for seed in seeds_of(case.seed, case["runs"]):
         yield Scenario(
             nodes=case["nodes"], seed=seed, config=config_of(case),
@@ -528,8 +537,8 @@ def _is_quiet(run: Run) -> bool:
     return run.journal.now() - last_s > QUIET_S
 
 
-def _why_other_residue(mean: float, law: float) -> str:
-    if mean > law:
+def _residue_hint(mean: float, theory: float) -> str:
+    if mean > theory:
         return "the residue is too high: does it stop before k replies of Known?"
     return (
         "the residue is too low: does it go on after k replies of Known, or send "
@@ -541,12 +550,12 @@ def _why_other_residue(mean: float, law: float) -> str:
 
 THIRD = b"fog at the cape"
 
-CUT_S, HEALS_S = 2.0, 12.0
+PARTITION_S, HEALS_S = 2.0, 12.0
 
 PERIODS = 30
 """Number of repair periods from the healing of the partition to the end of a run."""
 
-SETTLES = Bands(((2.0, 1.0), (3.0, 0.6), (5.0, 0.3)), floor=0.0)
+CONVERGENCE_BANDS = Bands(((2.0, 1.0), (3.0, 0.6), (5.0, 0.3)), floor=0.0)
 
 REFERENCE_PERIODS = 3.0
 """Repair periods that the reference solution needs to converge: 2.4 on average and at
@@ -556,7 +565,7 @@ SETTLED_S, IDLE_PERIODS = 12.0, 10
 """Time by which a rumor published at the start has stopped spreading, and the number of
 periods observed after that."""
 
-IDLE = Bands(((1.02, 1.0), (1.3, 0.5), (2.0, 0.2)), floor=0.9)
+IDLE_BANDS = Bands(((1.02, 1.0), (1.3, 0.5), (2.0, 0.2)), floor=0.9)
 
 
 @check(
@@ -565,20 +574,20 @@ IDLE = Bands(((1.02, 1.0), (1.3, 0.5), (2.0, 0.2)), floor=0.9)
     points=7,
     kind="one peer", names=("Repair", "Monger"),
 )  # fmt: skip
-def compares(subject: Subject, case: Case) -> Verdict:
+def exchanges_digests(subject: Subject, case: Case) -> Verdict:
     repair = subject.protocol("Repair", SPEC)
     node = OneNode(repair, config_of(case), NEIGHBORS, case.seed)
     for text in sorted((NEWS, OTHER), key=rumor_id, reverse=True):
         node.hear(0, Tell(text))
-    ours = tuple(sorted(map(rumor_id, (NEWS, OTHER))))
-    said = node.wait(4 * config_of(case).repair_s)
-    digests = [one.message for one in said if isinstance(one.message, Digest)]
-    same = node.hear(1, Digest(ours))
+    held_ids = tuple(sorted(map(rumor_id, (NEWS, OTHER))))
+    sent = node.wait(4 * config_of(case).repair_s)
+    digests = [one.message for one in sent if isinstance(one.message, Digest)]
+    same = node.hear(1, Digest(held_ids))
     wanted = node.hear(3, Want((rumor_id(NEWS), rumor_id(THIRD))))
     findings = (
         ask(
             "once a period it sends one peer the ids of all it holds, sorted",
-            digests == [Digest(ours)] * 4, f"4 times {Digest(ours)!r}",
+            digests == [Digest(held_ids)] * 4, f"4 times {Digest(held_ids)!r}",
             f"{len(digests)} digests, {len(set(digests))} different",
             "Digest(tuple(sorted(self.known))) to one of self.pick(), then the timer",
         ),
@@ -587,33 +596,35 @@ def compares(subject: Subject, case: Case) -> Verdict:
             bool(digests) and not same, "no message", listed(same, node),
             "compare the two sets of ids first",
         ),
-        *_makes_up(node, ours),
+        *_check_digest_reply(node, held_ids),
         ask(
             "a Want is answered with the requested rumors that the node holds",
-            _texts(wanted) == [rumor_id(NEWS)] and len(wanted) == 1,
+            _rumor_ids(wanted) == [rumor_id(NEWS)] and len(wanted) == 1,
             "one Tell", listed(wanted, node), "for each wanted id that we hold: Tell",
         ),
     )  # fmt: skip
     return Verdict(essential(findings, 2), case.seed, node.last_events())
 
 
-def _makes_up(node: OneNode, ours: tuple[bytes, ...]) -> tuple[Finding, Finding]:
+def _check_digest_reply(
+    node: OneNode, held_ids: tuple[bytes, ...]
+) -> tuple[Finding, Finding]:
     """Check the reply to a digest that lists one known rumor and one unknown one."""
     third = rumor_id(THIRD)
-    mixed = node.hear(2, Digest(tuple(sorted((ours[0], third)))))
+    mixed = node.hear(2, Digest(tuple(sorted((held_ids[0], third)))))
     asked = [one.message for one in mixed if isinstance(one.message, Want)]
-    said = listed(mixed, node)
+    sent = listed(mixed, node)
     return (
         Finding(
             "it sends exactly the rumors that the peer lacks",
-            ((ours[1] in _texts(mixed)) + (_texts(mixed) == [ours[1]])) / 2,
+            ((held_ids[1] in _rumor_ids(mixed)) + (_rumor_ids(mixed) == [held_ids[1]])) / 2,
             "one Tell of the text that the digest lacks",
-            said, "for each id that we hold and they do not: Tell",
+            sent, "for each id that we hold and they do not: Tell",
         ),
         ask(
             "it asks for what it lacks itself, and only that",
             asked == [Want((third,))], "one Want with the id it has not",
-            said, "Want(...) with the ids of theirs that are not ours",
+            sent, "Want(...) with the ids of theirs that are not ours",
         ),
     )  # fmt: skip
 
@@ -622,11 +633,11 @@ def _makes_up(node: OneNode, ours: tuple[bytes, ...]) -> tuple[Finding, Finding]
     "3.2", "Repair converges quickly after a partition and a crash", points=8,
     kind="lossy", names=("Repair", "Monger"), needs=("3.1",), runs=3,
 )  # fmt: skip
-def mends(subject: Subject, case: Case) -> Verdict:
+def converges_after_faults(subject: Subject, case: Case) -> Verdict:
     repair, findings, last = subject.protocol("Repair", SPEC), [], None
     complete, periods = [], []
     for seed in seeds_of(case.seed, case["runs"]):
-        last = play_whole(repair, cut_scenario(case, seed), _is_complete)
+        last = play_whole(repair, partition_scenario(case, seed), _is_complete)
         complete.append(_is_complete(last))
         after_s = last.journal.now() - HEALS_S
         periods.append(after_s / config_of(case).repair_s)
@@ -638,17 +649,17 @@ def mends(subject: Subject, case: Case) -> Verdict:
             "after the partition every node has both rumors",
             1.0 if whole == 1.0 else 0.0,
             f"{case['nodes']} stations know both texts, in {len(complete)} runs",
-            f"in {sum(complete)} of them; {_lacking(last)}",
+            f"in {sum(complete)} of them; {_describe_missing(last)}",
             "does Repair compare in both directions, and with random peers?", 2.0,
         ),
         Finding(
             "it converges soon after the partition heals",
-            SETTLES.share(slowest, REFERENCE_PERIODS) if whole == 1.0 else 0.0,
-            SETTLES.says(REFERENCE_PERIODS, "periods"), f"{slowest:.1f} periods",
+            CONVERGENCE_BANDS.share(slowest, REFERENCE_PERIODS) if whole == 1.0 else 0.0,
+            CONVERGENCE_BANDS.says(REFERENCE_PERIODS, "periods"), f"{slowest:.1f} periods",
             "send a digest in every period, and send all missing rumors at once",
         ),
     ]  # fmt: skip
-    curve = Curve("texts still missing", _missing(last))
+    curve = Curve("texts still missing", _missing_over_time(last))
     chart = Chart(
         "Missing rumors during and after the partition",
         "seconds of the run",
@@ -662,7 +673,7 @@ def mends(subject: Subject, case: Case) -> Verdict:
     "3.3", "Repair costs a digest a period where nothing differs", points=6,
     kind="cost", names=("Repair", "Monger"), needs=("3.1",),
 )  # fmt: skip
-def idles(subject: Subject, case: Case) -> Verdict:
+def idle_message_cost(subject: Subject, case: Case) -> Verdict:
     repair, nodes = subject.protocol("Repair", SPEC), case["nodes"]
     config = config_of(case)
     scenario = Scenario(
@@ -672,20 +683,20 @@ def idles(subject: Subject, case: Case) -> Verdict:
         most_messages=100 * nodes * IDLE_PERIODS,
     )  # fmt: skip
     run = play_whole(repair, scenario)
-    said = [one for one in run.journal.of("sent") if one.at_s >= SETTLED_S]
-    digests = sum(isinstance(one.message, Digest) for one in said)
+    sent = [one for one in run.journal.of("sent") if one.at_s >= SETTLED_S]
+    digests = sum(isinstance(one.message, Digest) for one in sent)
     due = nodes * IDLE_PERIODS
     finding = Finding(
         "once converged, a node sends only one digest per period",
-        IDLE.share(len(said), due) if digests > 0.9 * due else 0.0,
+        IDLE_BANDS.share(len(sent), due) if digests > 0.9 * due else 0.0,
         f"{due:,} digests of {nodes} stations in {IDLE_PERIODS} periods",
-        f"{digests:,} digests, {len(said) - digests:,} other messages",
+        f"{digests:,} digests, {len(sent) - digests:,} other messages",
         "do not reply to a digest that equals yours",
     )
     return Verdict((finding,), case.seed, run.last_events())
 
 
-def cut_scenario(case: Case, seed: int) -> Scenario:
+def partition_scenario(case: Case, seed: int) -> Scenario:
     """Return a scenario in which both sides of a partition publish a rumor.
 
     One station crashes meanwhile and restarts empty when the partition heals.
@@ -695,21 +706,21 @@ def cut_scenario(case: Case, seed: int) -> Scenario:
     return Scenario(
         nodes=nodes, seed=seed, config=config, links=_links(case, seed),
         acts=(
-            Act(CUT_S + 1, 1, "publish", (news,)),
-            Act(CUT_S + 1, half + 1, "publish", (other,)),
+            Act(PARTITION_S + 1, 1, "publish", (news,)),
+            Act(PARTITION_S + 1, half + 1, "publish", (other,)),
         ),
         cuts=(
-            Cut(CUT_S, HEALS_S, (tuple(range(half)), tuple(range(half, nodes)))),
+            Cut(PARTITION_S, HEALS_S, (tuple(range(half)), tuple(range(half, nodes)))),
         ),
-        fates=(Fate(CUT_S + 2, nodes - 1, "kill"), Fate(HEALS_S, nodes - 1, "start")),
+        fates=(Fate(PARTITION_S + 2, nodes - 1, "kill"), Fate(HEALS_S, nodes - 1, "start")),
         lasts_s=HEALS_S + PERIODS * config.repair_s,
         most_messages=400 * nodes,
     )  # fmt: skip
 
 
-def _texts(said: list[Said]) -> list[bytes]:
+def _rumor_ids(sent: list[Said]) -> list[bytes]:
     """Return the rumor ids of the `Tell` messages, in order."""
-    return [rumor_id(one.message.body) for one in said if isinstance(one.message, Tell)]
+    return [rumor_id(one.message.body) for one in sent if isinstance(one.message, Tell)]
 
 
 def _links(case: Case, seed: int) -> topologies.Links:
@@ -721,9 +732,9 @@ def _holders(run: Run) -> dict[tuple[str, bytes], float]:
     scenario = run.scenario
     held = {(scenario.name(act.node), act.args[0]): act.at_s for act in scenario.acts}
     texts = _published(run)
-    reborn = scenario.name(scenario.nodes - 1)
+    restarted = scenario.name(scenario.nodes - 1)
     for entry in run.journal.of("heard", Tell):
-        if entry.node == reborn and entry.at_s < HEALS_S:
+        if entry.node == restarted and entry.at_s < HEALS_S:
             continue  # lost when the node crashed
         if entry.message.body in texts:
             held.setdefault((entry.node, entry.message.body), entry.at_s)
@@ -740,7 +751,7 @@ def _is_complete(run: Run) -> bool:
     return len(_holders(run)) == 2 * run.scenario.nodes
 
 
-def _lacking(run: Run) -> str:
+def _describe_missing(run: Run) -> str:
     held = _holders(run)
     missing = [
         f"{name} lacks {text!r}"
@@ -751,7 +762,7 @@ def _lacking(run: Run) -> str:
     return missing[0] if missing else "no rumor is missing in the last run"
 
 
-def _missing(run: Run) -> tuple[tuple[float, float], ...]:
+def _missing_over_time(run: Run) -> tuple[tuple[float, float], ...]:
     times = sorted(_holders(run).values())
     total = 2 * run.scenario.nodes
     points = [(at_s, float(total - i)) for i, at_s in enumerate(times, 1)]
@@ -763,7 +774,7 @@ def _missing(run: Run) -> tuple[tuple[float, float], ...]:
 LOSSY_S = 20.0
 """Deadline for all nodes to receive the rumor: 20 repair periods."""
 
-ODDS = 0.5
+MIN_SUCCESS_RATE = 0.5
 """Minimum success probability of a run, estimated from a sample of eight."""
 
 SOCKETS = 8
@@ -777,7 +788,7 @@ FAST = {"round_s": 0.05, "repair_s": 0.1}
     "4.1", "The same seed gives the same run", points=4, kind="lossy",
     names=("Repair", "Monger"), needs=("3.1",),
 )  # fmt: skip
-def repeats(subject: Subject, case: Case) -> Verdict:
+def is_deterministic(subject: Subject, case: Case) -> Verdict:
     repair = subject.protocol("Repair", SPEC)
     scenario = _scenario(case, case.seed, 0.1).but(lasts_s=6.0)
     run = play_whole(repair, scenario)
@@ -805,10 +816,12 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
 
     def everybody_knows(seed: int) -> bool:
         scenario = _scenario(case, seed, case["loss"])
-        runs.append(play_whole(repair, scenario, _all_know))
-        return _all_know(runs[-1])
+        runs.append(play_whole(repair, scenario, _all_informed))
+        return _all_informed(runs[-1])
 
-    rate = try_often(everybody_knows, seeds_of(case.seed, case["runs"]), ODDS)
+    rate = try_often(
+        everybody_knows, seeds_of(case.seed, case["runs"]), MIN_SUCCESS_RATE
+    )
     finding = ask(
         f"with {case['loss']:.0%} packet loss every node receives the rumor",
         rate.is_enough,
@@ -818,7 +831,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         "again?",
     )
     last = runs[-1]
-    picture = (map_of(last, Tell, "The path of the rumor in the last run"),)
+    picture = (spread_overlay(last, Tell, "The path of the rumor in the last run"),)
     return Verdict((finding,), last.scenario.seed, last.last_events(), picture)
 
 
@@ -834,7 +847,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         lasts_s=SOCKETS_S, most_messages=20_000,
         link=Link(latency=Constant(0.002), loss=0.1),
     )  # fmt: skip
-    run = play_on_sockets(repair, scenario, _both_everywhere)
+    run = play_on_sockets(repair, scenario, _all_have_both)
     require_whole(run)
     knows = [
         run.ask(number, "knows", rumor_id(text)) is True
@@ -843,9 +856,9 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     ]
     finding = ask(
         "two texts reach every node over UDP, with 10% packet loss",
-        _both_everywhere(run) and all(knows),
+        _all_have_both(run) and all(knows),
         f"{SOCKETS} stations receive both within {SOCKETS_S:g} s",
-        f"{len(_told(run))} of {2 * SOCKETS} received, {sum(knows)} known",
+        f"{len(_deliveries(run))} of {2 * SOCKETS} received, {sum(knows)} known",
         "it works in virtual time: does it use only the context for time and "
         "randomness?",
     )
@@ -862,15 +875,15 @@ def _scenario(case: Case, seed: int, loss: float) -> Scenario:
     )  # fmt: skip
 
 
-def _all_know(run: Run) -> bool:
+def _all_informed(run: Run) -> bool:
     return len(informed(run, Tell)) == run.scenario.nodes
 
 
-def _both_everywhere(run: Run) -> bool:
-    return len(_told(run)) == 2 * SOCKETS
+def _all_have_both(run: Run) -> bool:
+    return len(_deliveries(run)) == 2 * SOCKETS
 
 
-def _told(run: Run) -> set[tuple[str, bytes]]:
+def _deliveries(run: Run) -> set[tuple[str, bytes]]:
     """Return (node, rumor) for every rumor that a node published or received."""
     began = {(run.scenario.name(act.node), act.args[0]) for act in run.scenario.acts}
     texts = {text for _, text in began}
@@ -902,8 +915,8 @@ def own_run(subject: Subject, case: Case) -> Run:
     "5.1", "How many stations never received the rumor in your own run?", points=2,
     kind="question", names=("answer_1", "Push"), needs=("1.1",),
 )  # fmt: skip
-def left_out(subject: Subject, case: Case) -> Verdict:
-    run = _spread(subject, case)
+def count_unreached(subject: Subject, case: Case) -> Verdict:
+    run = _checked_own_run(subject, case)
     truth = case["nodes"] - len(informed(run, Tell))
     return exact(subject, case, "answer_1", truth, "stations never received the rumor")
 
@@ -912,8 +925,8 @@ def left_out(subject: Subject, case: Case) -> Verdict:
     "5.2", "How many hops did the longest path take?", points=2, kind="question",
     names=("answer_2", "Push"), needs=("1.1",),
 )  # fmt: skip
-def farthest(subject: Subject, case: Case) -> Verdict:
-    run = _spread(subject, case)
+def longest_path(subject: Subject, case: Case) -> Verdict:
+    run = _checked_own_run(subject, case)
     first = run.journal.first_heard(Tell)
     first.pop(run.names[0], None)
     truth = max(one.message.hops for one in first.values())
@@ -924,10 +937,10 @@ def farthest(subject: Subject, case: Case) -> Verdict:
     "5.3", "Which share of the messages were duplicates?", points=3, kind="question",
     names=("answer_3", "Push"), needs=("1.1",),
 )  # fmt: skip
-def wasted(subject: Subject, case: Case) -> Verdict:
-    run = _spread(subject, case)
-    tellings = run.journal.count("sent", Tell)
-    truth = 1 - (len(informed(run, Tell)) - 1) / tellings
+def duplicate_share(subject: Subject, case: Case) -> Verdict:
+    run = _checked_own_run(subject, case)
+    copies = run.journal.count("sent", Tell)
+    truth = 1 - (len(informed(run, Tell)) - 1) / copies
     return near(subject, case, "answer_3", truth, "duplicates, of all messages sent")
 
 
@@ -935,14 +948,14 @@ def wasted(subject: Subject, case: Case) -> Verdict:
     "5.4", "What would the residue be with a fanout one higher?", points=3,
     kind="question", names=("answer_4",),
 )  # fmt: skip
-def one_more(subject: Subject, case: Case) -> Verdict:
-    truth = 1 - reached_by(case["fanout"] + 1)
+def higher_fanout_residue(subject: Subject, case: Case) -> Verdict:
+    truth = 1 - expected_coverage(case["fanout"] + 1)
     return near(
         subject, case, "answer_4", truth, "the residue with a fanout one higher"
     )
 
 
-def _spread(subject: Subject, case: Case) -> Run:
+def _checked_own_run(subject: Subject, case: Case) -> Run:
     run = own_run(subject, case)
     if len(informed(run, Tell)) < case["nodes"] / 4:
         reason = "these questions are about a run of your Push that spreads: fix it"

@@ -11,14 +11,14 @@ from p2pkit.harness import Overlay, Run
 
 # Statistical margins of the checks.
 
-SPREADS: Mapping[int, float] = {2: 0.08, 3: 0.04}
+STDDEV_BY_C: Mapping[int, float] = {2: 0.08, 3: 0.04}
 
-SPREAD = 0.022
+DEFAULT_STDDEV = 0.022
 """Standard deviation of the coverage between runs, by the c of ``s = exp(-c (1 - s))``,
 and for any higher c. Measured on the reference solution at 48 stations over 200 seeds;
 it falls with the square root of the number of stations."""
 
-MEASURED_AT = 48
+MEASURED_NODES = 48
 
 DEVIATIONS = 4.0
 """Margin in standard deviations: a correct solution fails once in 16,000 cases."""
@@ -28,22 +28,22 @@ SLACK = 0.012
 reference solution is off by 1.1 % at 48 stations with c = 2, and by less elsewhere."""
 
 
-def room_for(c: int, nodes: int, runs: int) -> float:
+def margin_for(c: int, nodes: int, runs: int) -> float:
     """Return how far the mean over `runs` runs of `nodes` nodes may be from theory.
 
     `c` is the number of copies sent per informed node: the fanout, or k + 1.
     """
-    spread = SPREADS.get(c, SPREAD) * sqrt(MEASURED_AT / nodes)
+    spread = STDDEV_BY_C.get(c, DEFAULT_STDDEV) * sqrt(MEASURED_NODES / nodes)
     return SLACK + DEVIATIONS * spread / sqrt(runs)
 
 
 def informed(run: Run, tell: type[Any], origin: int = 0) -> set[str]:
     """Return the origin and the nodes that received its rumor, per the journal."""
     texts = [act.args[0] for act in run.scenario.acts[:1]]  # none in an empty run
-    told = {
+    receivers = {
         one.node for one in run.journal.of("heard", tell) if one.message.body in texts
     }
-    return {run.scenario.name(origin), *told}
+    return {run.scenario.name(origin), *receivers}
 
 
 def texts_of(seed: int) -> tuple[bytes, bytes]:
@@ -53,7 +53,7 @@ def texts_of(seed: int) -> tuple[bytes, bytes]:
     return b"storm no. %06d" % storm, b"ice no. %06d" % ice
 
 
-def map_of(run: Run, tell: type[Any], title: str) -> Overlay:
+def spread_overlay(run: Run, tell: type[Any], title: str) -> Overlay:
     """Return a picture of the nodes reached, each linked to its first sender."""
     heard, first = informed(run, tell), run.journal.first_heard(tell)
     groups = {n: "informed" if n in heard else "not reached" for n in run.names}

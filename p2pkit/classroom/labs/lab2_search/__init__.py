@@ -5,7 +5,7 @@ from __future__ import annotations
 from p2pkit.classroom.labs.check import checks_in
 from p2pkit.classroom.labs.lab import Lab, opening
 from p2pkit.classroom.labs.lab2_search import checks
-from p2pkit.classroom.labs.lab2_search.runs import map_of
+from p2pkit.classroom.labs.lab2_search.runs import query_overlay
 from p2pkit.classroom.labs.lab2_search.wire import (
     Config,
     Found,
@@ -16,7 +16,7 @@ from p2pkit.classroom.labs.lab2_search.wire import (
     Walk,
     draw,
 )
-from p2pkit.classroom.labs.telling import Drawn
+from p2pkit.classroom.labs.telling import NotebookPicture
 from p2pkit.harness import Run
 
 __all__ = [
@@ -36,7 +36,7 @@ LAB = Lab(
 open = opening(__name__)
 
 
-def who_was_asked(run: Run) -> Drawn:
+def who_was_asked(run: Run) -> NotebookPicture:
     """Draw which nodes received the query in a run, and from which peer first."""
     askers = (act.node for act in run.scenario.acts if act.verb == "search")
-    return Drawn(map_of(run, next(askers, 0), "The path of the query"))
+    return NotebookPicture(query_overlay(run, next(askers, 0), "The path of the query"))

@@ -9,7 +9,7 @@ from p2pkit.core import LabError, topologies
 from p2pkit.core.driver import seeded
 from p2pkit.harness import Subject, play_whole
 
-NODES, DEGREE, HOLDERS, SEARCHES, LASTS_S = 100, 4, 3, 20, 1.0
+NODES, DEGREE, HOLDERS, SEARCHES, DURATION_S = 100, 4, 3, 20, 1.0
 CONFIG = Config(ttls=(1, 2, 3, 5, 8), patience_s=0.1)
 
 
@@ -19,10 +19,10 @@ def messages_per_search(subject: Subject) -> float:
     for seed in range(1, SEARCHES + 1):
         asker, *holders = seeded(seed, "holders").sample(range(NODES), 1 + HOLDERS)
         links = topologies.regular(NODES, DEGREE, seed)
-        scenario = search(links, seed, CONFIG, asker, holders, lasts_s=LASTS_S)
+        scenario = search(links, seed, CONFIG, asker, holders, lasts_s=DURATION_S)
         run = play_whole(protocol, scenario)
         if not was_found(run, asker):
-            reason = f"search {seed} of {SEARCHES} had no hit within {LASTS_S:g} s"
+            reason = f"search {seed} of {SEARCHES} had no hit within {DURATION_S:g} s"
             raise LabError(reason)
         sent += run.journal.messages_sent
     return sent / SEARCHES

@@ -13,14 +13,14 @@ from p2pkit.classroom.labs.lab2_search.runs import (
     TITLE,
     depths,
     graph_of,
-    map_of,
+    query_overlay,
     search,
     visited,
     was_found,
 )
 from p2pkit.classroom.labs.lab2_search.wire import (
-    FAR,
     SPEC,
+    UNLIMITED_TTL,
     Hit,
     Query,
     Walk,
@@ -67,52 +67,54 @@ ASKER: Address = ("127.9.9.9", 7000)
 
 ID, OTHER_ID = b"question", b"another!"
 
-LISTED = "go through self.view, and leave out the sender"
+FORWARD_HINT = "go through self.view, and leave out the sender"
 
 
 @check(
     "1.1", "Flood forwards a query to all neighbors except the sender", points=6,
     kind="one peer", names=("Flood",),
 )  # fmt: skip
-def passes_on(subject: Subject, case: Case) -> Verdict:
-    node, query = _one(subject, case), _query(ttl=4, hops=2)
-    said = node.hear(1, query)
+def forwards_query(subject: Subject, case: Case) -> Verdict:
+    node, query = _new_flood_node(subject, case), _query(ttl=4, hops=2)
+    sent = node.hear(1, query)
     others = [peer for i, peer in enumerate(node.neighbors) if i != 1]
-    own = _own_question(subject, case)
+    own = _check_origin_query(subject, case)
     findings = (
         ask(
             "a query goes on to every neighbor",
-            set(others) <= {one.to for one in said}, f"{NEIGHBORS - 1} neighbors",
-            listed(said, node), LISTED,
+            set(others) <= {one.to for one in sent}, f"{NEIGHBORS - 1} neighbors",
+            listed(sent, node), FORWARD_HINT,
         ),
         ask(
             "but not back to the one it came from, and nowhere else",
-            bool(said) and {one.to for one in said} <= set(others), "no echo",
-            listed(said, node), LISTED,
+            bool(sent) and {one.to for one in sent} <= set(others), "no echo",
+            listed(sent, node), FORWARD_HINT,
         ),
         ask(
             "once to each, with a TTL of one less and one hop more",
-            bool(said) and len(said) == len({one.to for one in said})
-            and all(one.message == _query(ttl=3, hops=3) for one in said),
-            "ttl=3, hops=3 for what came with ttl=4, hops=2", listed(said, node),
+            bool(sent) and len(sent) == len({one.to for one in sent})
+            and all(one.message == _query(ttl=3, hops=3) for one in sent),
+            "ttl=3, hops=3 for what came with ttl=4, hops=2", listed(sent, node),
             "the id, the text and the asker stay as they are",
         ),
         own,
     )  # fmt: skip
-    return Verdict(findings, case.seed, node.last_events(), (_star(node, said),))
+    return Verdict(
+        findings, case.seed, node.last_events(), (_recipients_overlay(node, sent),)
+    )
 
 
 @check(
     "1.2", "Flood drops duplicates and queries whose TTL has expired",
     points=6, kind="one peer", names=("Flood",), needs=("1.1",),
 )  # fmt: skip
-def stops(subject: Subject, case: Case) -> Verdict:
-    node = _one(subject, case)
+def drops_duplicates_and_expired(subject: Subject, case: Case) -> Verdict:
+    node = _new_flood_node(subject, case)
     first = node.hear(0, _query(ttl=4, hops=2))
     again = node.hear(1, _query(ttl=5, hops=1)) + node.hear(0, _query(ttl=4, hops=2))
     other = node.hear(2, _query(OTHER_ID, ttl=4, hops=2))
     last = node.hear(3, _query(b"nearby!!", ttl=1, hops=6))
-    came_back = _comes_back(subject, case)
+    came_back = _reply_to_own_query(subject, case)
     findings = (
         ask(
             "a duplicate query is dropped",
@@ -142,18 +144,18 @@ def stops(subject: Subject, case: Case) -> Verdict:
     "1.3", "Flood sends a hit if it has the title", points=4, kind="one peer",
     names=("Flood",), needs=("1.1",),
 )  # fmt: skip
-def answers(subject: Subject, case: Case) -> Verdict:
-    node = _one(subject, case)
+def sends_hit(subject: Subject, case: Case) -> Verdict:
+    node = _new_flood_node(subject, case)
     node.ask("share", TITLE)
-    said = node.hear(0, _query(ttl=4, hops=2))
+    sent = node.hear(0, _query(ttl=4, hops=2))
     again = node.hear(1, _query(ttl=4, hops=2))
     near = node.hear(2, _query(OTHER_ID, ttl=1, hops=6))
-    hits = [(one.to, one.message) for one in said if isinstance(one.message, Hit)]
+    hits = [(one.to, one.message) for one in sent if isinstance(one.message, Hit)]
     findings = (
         ask(
             "a node with the title sends the asker a Hit with the hop count",
             hits == [(ASKER, Hit(TITLE, 3))], "one Hit(text, hops=3) to the asker",
-            listed(said, node), "it has crossed query.hops links, and one more",
+            listed(sent, node), "it has crossed query.hops links, and one more",
         ),
         ask(
             "once for each query",
@@ -162,9 +164,9 @@ def answers(subject: Subject, case: Case) -> Verdict:
         ),
         ask(
             "and asks on: others may have it as well",
-            len([one for one in said if isinstance(one.message, Query)])
+            len([one for one in sent if isinstance(one.message, Query)])
             == NEIGHBORS - 1,
-            f"{NEIGHBORS - 1} neighbors are asked", listed(said, node),
+            f"{NEIGHBORS - 1} neighbors are asked", listed(sent, node),
             "no return after the hit",
         ),
         ask(
@@ -180,22 +182,22 @@ def answers(subject: Subject, case: Case) -> Verdict:
     "1.4", "A flood reaches all, for exactly 2E - n + 1 messages", points=8,
     kind="simulated", names=("Flood",), needs=("1.1", "1.2"), side=5,
 )  # fmt: skip
-def price(subject: Subject, case: Case) -> Verdict:
+def flood_message_cost(subject: Subject, case: Case) -> Verdict:
     flood, findings = subject.protocol("Flood", SPEC), []
-    config = config_of(case, ttl=FAR)
+    config = config_of(case, ttl=UNLIMITED_TTL)
     events: tuple[str, ...] = ()
-    for name, links in _shapes(case).items():
+    for name, links in _topologies(case).items():
         nodes = 1 + max(b for _, b in links)
         asker = case.seed % nodes
         run = play_whole(flood, search(links, case.seed, config, asker))
-        law = 2 * len(links) - nodes + 1
-        sent, met = run.journal.count("sent", Query), len(depths(run, asker))
-        ok = sent == law and met == nodes
+        theory = 2 * len(links) - nodes + 1
+        sent, reached = run.journal.count("sent", Query), len(depths(run, asker))
+        ok = sent == theory and reached == nodes
         findings.append(
             ask(
                 f"on {name} a flood reaches all, for 2E - n + 1 messages", ok,
-                f"2 x {len(links)} - {nodes} + 1 = {law:,}, and {nodes} libraries",
-                f"{sent:,} messages, {met} libraries",
+                f"2 x {len(links)} - {nodes} + 1 = {theory:,}, and {nodes} libraries",
+                f"{sent:,} messages, {reached} libraries",
                 "too many: is a query sent twice or back? Too few: is a neighbor "
                 "left out?",
             )
@@ -208,29 +210,31 @@ def price(subject: Subject, case: Case) -> Verdict:
     "1.5", "A flood with a TTL sees as far as its horizon", points=5, kind="simulated",
     names=("Flood",), needs=("1.1", "1.2"),
 )  # fmt: skip
-def horizon(subject: Subject, case: Case) -> Verdict:
+def respects_ttl(subject: Subject, case: Case) -> Verdict:
     flood = subject.protocol("Flood", SPEC)
     links = network_of(case, case.seed)
     asker, right = case.seed % case["nodes"], []
-    said, run = "", None
+    errors, run = "", None
     for ttl in (1, 2, 3):
         config = config_of(case, ttl=ttl)
         run = play_whole(flood, search(links, case.seed, config, asker))
-        law = law_of(graph_of(links), asker, ttl)
-        met = depths(run, asker)
-        right.append(met == law.depth)
-        said += f"TTL {ttl}: {len(met)} instead of {law.reached}. " * (not right[-1])
+        theory = law_of(graph_of(links), asker, ttl)
+        reached = depths(run, asker)
+        right.append(reached == theory.depth)
+        errors += f"TTL {ttl}: {len(reached)} instead of {theory.reached}. " * (
+            not right[-1]
+        )
     assert run is not None, "there are three runs"
     finding = Finding(
         "a TTL of t reaches exactly the nodes within t hops",
         share_of(right), "breadth-first search, for t of 1, 2 and 3",
-        said or "exactly those", "what TTL does the asker itself send out?",
+        errors or "exactly those", "what TTL does the asker itself send out?",
     )  # fmt: skip
-    picture = (map_of(run, asker, "Nodes reached with a TTL of 3"),)
+    picture = (query_overlay(run, asker, "Nodes reached with a TTL of 3"),)
     return Verdict((finding,), case.seed, run.last_events(), picture)
 
 
-def _one(subject: Subject, case: Case) -> OneNode:
+def _new_flood_node(subject: Subject, case: Case) -> OneNode:
     flood = subject.protocol("Flood", SPEC)
     return OneNode(flood, config_of(case), NEIGHBORS, case.seed)
 
@@ -239,40 +243,40 @@ def _query(query_id: bytes = ID, ttl: int = 4, hops: int = 0) -> Query:
     return Query(query_id, TITLE, ASKER, ttl, hops)
 
 
-def _asked(node: OneNode, case: Case) -> list[Said]:
+def _start_search(node: OneNode, case: Case) -> list[Said]:
     node.ask("search", TITLE)
     return node.take()
 
 
-def _own_question(subject: Subject, case: Case) -> Finding:
+def _check_origin_query(subject: Subject, case: Case) -> Finding:
     """Check the queries that the origin of a search sends."""
-    node = _one(subject, case)
-    said = _asked(node, case)
+    node = _new_flood_node(subject, case)
+    sent = _start_search(node, case)
     me = node.ctx.me.address
     right = [
         isinstance(one.message, Query)
         and (one.message.text, one.message.asker) == (TITLE, me)
         and (one.message.ttl, one.message.hops) == (config_of(case).ttl, 0)
-        for one in said
+        for one in sent
     ]
     return ask(
         "the origin sends to all neighbors, with its own address and the full TTL",
-        bool(right) and all(right) and [one.to for one in said] == list(node.neighbors),
+        bool(right) and all(right) and [one.to for one in sent] == list(node.neighbors),
         f"{NEIGHBORS} times Query(id, text, me, ttl={config_of(case).ttl}, hops=0)",
-        listed(said, node), "search() makes the query, and remembers its id",
+        listed(sent, node), "search() makes the query, and remembers its id",
     )  # fmt: skip
 
 
-def _comes_back(subject: Subject, case: Case) -> list[Said]:
-    node = _one(subject, case)
-    own = [one.message for one in _asked(node, case)]
+def _reply_to_own_query(subject: Subject, case: Case) -> list[Said]:
+    node = _new_flood_node(subject, case)
+    own = [one.message for one in _start_search(node, case)]
     if not own or not isinstance(own[0], Query):
         return []
     back = own[0]
     return node.hear(3, Query(back.id, back.text, back.asker, 3, 2))
 
 
-def _shapes(case: Case) -> dict[str, Links]:
+def _topologies(case: Case) -> dict[str, Links]:
     side, seed = case["side"], seed_of(case.seed, "shapes")
     return {
         "a tree": topologies.tree(side * side, 3),
@@ -283,8 +287,8 @@ def _shapes(case: Case) -> dict[str, Links]:
     }
 
 
-def _star(node: OneNode, said: list[Said]) -> Overlay:
-    asked = {node.name_of(one.to) for one in said}
+def _recipients_overlay(node: OneNode, sent: list[Said]) -> Overlay:
+    asked = {node.name_of(one.to) for one in sent}
     names = [node.name_of(one) for one in node.neighbors]
     groups = {name: "asked" if name in asked else "not asked" for name in names}
     links = tuple(("your node", name) for name in names if name in asked)
@@ -303,22 +307,22 @@ BANDS = Bands(((1.05, 1.0), (1.5, 0.5), (2.5, 0.2)), floor=0.95)
     "2.1", "Ring raises the TTL only while there is no hit", points=6,
     kind="one peer", names=RING, needs=("1.1",),
 )  # fmt: skip
-def widens(subject: Subject, case: Case) -> Verdict:
+def expands_ring(subject: Subject, case: Case) -> Verdict:
     ring, config = subject.protocol("Ring", SPEC), config_of(case)
     node = OneNode(ring, config, RING_NEIGHBORS, case.seed)
-    rings = [_ring(node, 0.0)]
+    rings = [_next_ring(node, 0.0)]
     for _ in config.ttls:
-        rings.append(_ring(node, config.patience_s))  # noqa: PERF401  # in their order
+        rings.append(_next_ring(node, config.patience_s))  # noqa: PERF401  # in their order
     after = node.wait(10 * config.patience_s)
-    ttls = [[one.message.ttl for one in said[:1]] for said in rings if said]
-    ids = [said[0].message.id for said in rings if said]
+    ttls = [[one.message.ttl for one in sent[:1]] for sent in rings if sent]
+    ids = [sent[0].message.id for sent in rings if sent]
     findings = (
         ask(
             "it asks all neighbors, ring after ring",
-            [len(said) for said in rings[: len(config.ttls)]]
+            [len(sent) for sent in rings[: len(config.ttls)]]
             == [RING_NEIGHBORS] * len(config.ttls),
             f"{RING_NEIGHBORS} queries a ring, a ring each {config.patience_s:g} s",
-            f"{[len(said) for said in rings]} queries",
+            f"{[len(sent) for sent in rings]} queries",
             "set the timer for the next ring when you send one",
         ),
         ask(
@@ -347,11 +351,14 @@ def widens(subject: Subject, case: Case) -> Verdict:
     "2.2", "Ring pays for the rings that it needs", points=10, kind="cost", names=RING,
     needs=("1.1", "2.1"), runs=6, holders=4,
 )  # fmt: skip
-def costs_rings(subject: Subject, case: Case) -> Verdict:
+def ring_message_cost(subject: Subject, case: Case) -> Verdict:
     ring, runs = subject.protocol("Ring", SPEC), case["runs"]
     searches = [_search(ring, case, seed) for seed in seeds_of(case.seed, runs)]
     found = sum(one.found for one in searches)
-    must, spent = sum(one.must for one in searches), sum(one.spent for one in searches)
+    ideal, spent = (
+        sum(one.min_cost for one in searches),
+        sum(one.spent for one in searches),
+    )
     flood = sum(one.flood for one in searches)
     findings = (
         ask(
@@ -361,13 +368,13 @@ def costs_rings(subject: Subject, case: Case) -> Verdict:
         ),
         Finding(
             "for the messages of the rings that it needs, and no others",
-            BANDS.share(spent, must) if found == runs else 0.0,
-            f"{must:,} messages in {runs} searches; floods would take {flood:,}",
+            BANDS.share(spent, ideal) if found == runs else 0.0,
+            f"{ideal:,} messages in {runs} searches; floods would take {flood:,}",
             f"{spent:,} messages", "a ring that found something is the last one", 2.0,
         ),
     )  # fmt: skip
     last = searches[-1]
-    picture = (map_of(last.run, last.asker, "Nodes reached in the last search"),)
+    picture = (query_overlay(last.run, last.asker, "Nodes reached in the last search"),)
     return Verdict(findings, last.run.scenario.seed, last.run.last_events(), picture)
 
 
@@ -378,7 +385,7 @@ class _Search(NamedTuple):
     asker: int
     found: bool
     spent: int
-    must: int
+    min_cost: int
     flood: int
 
 
@@ -393,13 +400,13 @@ def _search(ring: type[Any], case: Case, seed: int) -> _Search:
     # A ring is needed if the previous one did not reach the nearest holder.
     before = (0, *config.ttls)
     needed = [t for t, b in zip(config.ttls, before, strict=False) if b < nearest]
-    must = sum(laws[ttl].messages for ttl in needed)
+    ideal = sum(laws[ttl].messages for ttl in needed)
     spent = run.journal.count("sent", Query)
     found = was_found(run, asker)
-    return _Search(run, asker, found, spent, must, farthest.messages)
+    return _Search(run, asker, found, spent, ideal, farthest.messages)
 
 
-def _ring(node: OneNode, after_s: float) -> list[Said]:
+def _next_ring(node: OneNode, after_s: float) -> list[Said]:
     if after_s:
         return node.wait(after_s)
     node.ask("search", TITLE)
@@ -409,7 +416,7 @@ def _ring(node: OneNode, after_s: float) -> list[Said]:
 def _after_hit(subject: Subject, case: Case) -> Finding:
     ring, config = subject.protocol("Ring", SPEC), config_of(case)
     node = OneNode(ring, config, RING_NEIGHBORS, case.seed)
-    asked = _ring(node, 0.0)
+    asked = _next_ring(node, 0.0)
     node.hear(0, Hit(TITLE, 1))
     more = node.wait(10 * config.patience_s)
     return ask(
@@ -422,23 +429,23 @@ def _after_hit(subject: Subject, case: Case) -> Finding:
 
 # Checks 3.1 to 3.4: walkers.
 
-WAYS_ON = 6
+WALK_NEIGHBORS = 6
 
 TRIALS = 60
 
 SLACK = 0.01
 """Allowed error of the oracle's mean coverage, as a share of the network."""
 
-SURE = 4.0
+DEVIATIONS = 4.0
 """Margin in standard deviations: a correct solution fails once in 16,000 cases."""
 
-MEETS_SPREAD = 0.065
+COVERAGE_STDDEV = 0.065
 """Standard deviation of the share visited, between runs, at 40 to 80 libraries."""
 
-COST_SPREAD = 0.32
+COST_STDDEV = 0.32
 """Standard deviation of the cost of a search, relative to its mean."""
 
-ORACLES = 10
+ORACLE_RUNS = 10
 """Number of reference searches that the oracle simulates per network."""
 
 
@@ -446,9 +453,9 @@ ORACLES = 10
     "3.1", "A walker goes on to one random neighbor", points=6, kind="one peer",
     names=("Walkers",),
 )  # fmt: skip
-def steps(subject: Subject, case: Case) -> Verdict:
+def forwards_walker(subject: Subject, case: Case) -> Verdict:
     node = _walker(subject, case)
-    said = node.hear(2, Walk(TITLE, ASKER, 5, 3))
+    sent = node.hear(2, Walk(TITLE, ASKER, 5, 3))
     again = node.hear(2, Walk(TITLE, ASKER, 5, 3))
     chosen = set()
     for seed in seeds_of(case.seed, TRIALS):
@@ -461,14 +468,14 @@ def steps(subject: Subject, case: Case) -> Verdict:
     findings = (
         ask(
             "a walker goes on to one neighbor, a step less and a hop more",
-            [one.message for one in said] == [Walk(TITLE, ASKER, 4, 4)],
+            [one.message for one in sent] == [Walk(TITLE, ASKER, 4, 4)],
             "one Walk(steps=4, hops=4) for what came with steps=5, hops=3",
-            listed(said, node), "self.ctx.rng.choice(...) of the neighbors", 2.0,
+            listed(sent, node), "self.ctx.rng.choice(...) of the neighbors", 2.0,
         ),
         ask(
             "to a random one, but not back",
-            len(chosen) == WAYS_ON - 1 and "neighbor 2" not in chosen,
-            f"each of the {WAYS_ON - 1} others at one time or another",
+            len(chosen) == WALK_NEIGHBORS - 1 and "neighbor 2" not in chosen,
+            f"each of the {WALK_NEIGHBORS - 1} others at one time or another",
             f"{', '.join(sorted(chosen)) or 'nobody'}",
             "choose among the neighbors without the sender",
         ),
@@ -490,12 +497,12 @@ def steps(subject: Subject, case: Case) -> Verdict:
     "3.2", "A walker ends where the title is, or with its last step", points=4,
     kind="one peer", names=("Walkers",), needs=("3.1",),
 )  # fmt: skip
-def ends(subject: Subject, case: Case) -> Verdict:
+def walker_terminates(subject: Subject, case: Case) -> Verdict:
     node, config = _walker(subject, case), config_of(case)
-    tired = node.hear(0, Walk(TITLE, ASKER, 1, 6))
+    expired = node.hear(0, Walk(TITLE, ASKER, 1, 6))
     on = node.hear(0, Walk(TITLE, ASKER, 2, 6))
     node.ask("share", TITLE)
-    home = node.hear(1, Walk(TITLE, ASKER, 5, 3))
+    at_holder = node.hear(1, Walk(TITLE, ASKER, 5, 3))
     asker = _walker(subject, case, seed_of(case.seed, "asker"))
     asker.ask("search", TITLE)
     sent = asker.take()
@@ -503,14 +510,14 @@ def ends(subject: Subject, case: Case) -> Verdict:
     findings = (
         ask(
             "with its last step a walker ends",
-            len(on) == 1 and not tired, "no message where steps is 1",
-            listed(tired, node), "a walker with steps=1 has used them up",
+            len(on) == 1 and not expired, "no message where steps is 1",
+            listed(expired, node), "a walker with steps=1 has used them up",
         ),
         ask(
             "where the title is, it ends with a hit",
-            [(one.to, one.message) for one in home] == [(ASKER, Hit(TITLE, 4))],
+            [(one.to, one.message) for one in at_holder] == [(ASKER, Hit(TITLE, 4))],
             "one Hit(text, hops=4) to the asker, and no walker",
-            listed(home, node), "it has crossed walk.hops links, and one more",
+            listed(at_holder, node), "it has crossed walk.hops links, and one more",
         ),
         ask(
             "the origin sends all walkers, each with all its steps",
@@ -527,17 +534,23 @@ def ends(subject: Subject, case: Case) -> Verdict:
     "3.3", "Walkers meet as many libraries as random walkers do", points=5,
     kind="simulated", names=("Walkers",), needs=("3.1",), runs=25,
 )  # fmt: skip
-def meets(subject: Subject, case: Case) -> Verdict:
+def walker_coverage(subject: Subject, case: Case) -> Verdict:
     walkers, nodes = subject.protocol("Walkers", SPEC), case["nodes"]
     shares, costs, laws = [], [], []
-    runs = [_walked(walkers, case, seed) for seed in seeds_of(case.seed, case["runs"])]
+    runs = [
+        _walk_without_hit(walkers, case, seed)
+        for seed in seeds_of(case.seed, case["runs"])
+    ]
     for run, asker in runs:
         shares.append(len(visited(run, asker)) / nodes)
         costs.append(run.journal.count("sent", Walk))
-        laws += [_met(run, asker, case, rng) for rng in _oracles(run.scenario.seed)]
-    mean, law = fmean(shares), fmean(laws)
+        laws += [
+            _ideal_coverage(run, asker, case, rng)
+            for rng in _oracle_rngs(run.scenario.seed)
+        ]
+    mean, theory = fmean(shares), fmean(laws)
     price = case["walkers"] * case["steps"]
-    room = SLACK + SURE * MEETS_SPREAD / sqrt(len(runs))
+    margin = SLACK + DEVIATIONS * COVERAGE_STDDEV / sqrt(len(runs))
     findings = (
         ask(
             "walkers that find nothing take all their steps",
@@ -547,14 +560,16 @@ def meets(subject: Subject, case: Case) -> Verdict:
         ),
         Finding(
             "they meet as many libraries as random walkers do",
-            1.0 if abs(mean - law) <= room else 0.0,
-            f"{law:.1%} of {nodes}, plus or minus {room:.1%}",
+            1.0 if abs(mean - theory) <= margin else 0.0,
+            f"{theory:.1%} of {nodes}, plus or minus {margin:.1%}",
             f"{mean:.1%} in {len(shares)} runs",
             "too few: do they go back and forth, or all the same way?",
         ),
     )  # fmt: skip
     last, asker = runs[-1]
-    picture = (map_of(last, asker, "Nodes that the walkers visited in the last run"),)
+    picture = (
+        query_overlay(last, asker, "Nodes that the walkers visited in the last run"),
+    )
     return Verdict(findings, last.scenario.seed, last.last_events(), picture)
 
 
@@ -562,26 +577,26 @@ def meets(subject: Subject, case: Case) -> Verdict:
     "3.4", "Walkers find it as often, for as many messages", points=10, kind="cost",
     names=("Walkers",), needs=("3.1", "3.2"), runs=25, holders=4,
 )  # fmt: skip
-def costs_steps(subject: Subject, case: Case) -> Verdict:
+def walker_message_cost(subject: Subject, case: Case) -> Verdict:
     walkers, runs = subject.protocol("Walkers", SPEC), case["runs"]
-    searches = [_hunt(walkers, case, seed) for seed in seeds_of(case.seed, runs)]
+    searches = [_walk_search(walkers, case, seed) for seed in seeds_of(case.seed, runs)]
     spent, found = (sum(column) for column in list(zip(*searches, strict=True))[1:3])
-    must, should = (sum(column) for column in list(zip(*searches, strict=True))[3:])
+    ideal, hits = (sum(column) for column in list(zip(*searches, strict=True))[3:])
     bands = _bands(runs)
     # Rule of succession: success is not certain even if the oracle never missed.
-    tried = runs * ORACLES
-    least = max(1, fewest(runs, (should * ORACLES + 1) / (tried + 2)))
+    tried = runs * ORACLE_RUNS
+    least = max(1, fewest(runs, (hits * ORACLE_RUNS + 1) / (tried + 2)))
     findings = (
         ask(
             "walkers find it as often as random walkers do",
             found >= least,
-            f"in about {should:.0f} of {runs} searches, and at least {least}",
+            f"in about {hits:.0f} of {runs} searches, and at least {least}",
             f"in {found}", "does a walker look at the shelf wherever it comes?",
         ),
         Finding(
             "for as many messages",
-            bands.share(spent, must) if found >= least else 0.0,
-            bands.says(must, f"messages in {runs} searches"), f"{spent:,} messages",
+            bands.share(spent, ideal) if found >= least else 0.0,
+            bands.says(ideal, f"messages in {runs} searches"), f"{spent:,} messages",
             "a walker that found it is at its end", 2.0,
         ),
     )  # fmt: skip
@@ -591,32 +606,34 @@ def costs_steps(subject: Subject, case: Case) -> Verdict:
 
 def _bands(runs: int) -> Bands:
     """Return cost bands wide enough that ideal walkers pass with few searches."""
-    first = 1 + SURE * COST_SPREAD / sqrt(runs)
+    first = 1 + DEVIATIONS * COST_STDDEV / sqrt(runs)
     return Bands(((first, 1.0), (1.4 * first, 0.5), (2.0 * first, 0.2)), floor=0.3)
 
 
-class _Hunt(NamedTuple):
+class _WalkSearch(NamedTuple):
     """One search, with the mean cost and hit rate of ideal walkers in its network."""
 
     run: Run
     spent: int
     found: bool
-    must: float
-    should: float
+    ideal_cost: float
+    ideal_hit_rate: float
 
 
-def _hunt(walkers: type[Any], case: Case, seed: int) -> _Hunt:
+def _walk_search(walkers: type[Any], case: Case, seed: int) -> _WalkSearch:
     draw = seeded(seed, "holders")
     asker, *holders = draw.sample(range(case["nodes"]), 1 + case["holders"])
     links = network_of(case, seed)
     run = play_whole(walkers, search(links, seed, config_of(case), asker, holders))
-    tries = [_cost(links, asker, holders, case, rng) for rng in _oracles(seed)]
-    must, should = (sum(column) / len(tries) for column in zip(*tries, strict=True))
+    tries = [
+        _ideal_cost(links, asker, holders, case, rng) for rng in _oracle_rngs(seed)
+    ]
+    ideal, hits = (sum(column) / len(tries) for column in zip(*tries, strict=True))
     spent = run.journal.count("sent", Walk)
-    return _Hunt(run, spent, was_found(run, asker), must, should)
+    return _WalkSearch(run, spent, was_found(run, asker), ideal, hits)
 
 
-def _walked(walkers: type[Any], case: Case, seed: int) -> tuple[Run, int]:
+def _walk_without_hit(walkers: type[Any], case: Case, seed: int) -> tuple[Run, int]:
     """Run a search for a title that no node has; return the run and the origin."""
     asker = seed % case["nodes"]
     scenario = search(network_of(case, seed), seed, config_of(case), asker)
@@ -626,47 +643,49 @@ def _walked(walkers: type[Any], case: Case, seed: int) -> tuple[Run, int]:
 def _walker(subject: Subject, case: Case, seed: int | None = None) -> OneNode:
     walkers = subject.protocol("Walkers", SPEC)
     number = case.seed if seed is None else seed
-    return OneNode(walkers, config_of(case), WAYS_ON, number)
+    return OneNode(walkers, config_of(case), WALK_NEIGHBORS, number)
 
 
-def _oracles(seed: int) -> list[Rng]:
+def _oracle_rngs(seed: int) -> list[Rng]:
     """Return one random generator for each of the oracle's searches."""
-    return [seeded(seed, "oracle", number) for number in range(ORACLES)]
+    return [seeded(seed, "oracle", number) for number in range(ORACLE_RUNS)]
 
 
-def _ways(links: Links) -> dict[int, list[int]]:
-    ways: dict[int, list[int]] = {}
+def _adjacency(links: Links) -> dict[int, list[int]]:
+    adjacent: dict[int, list[int]] = {}
     for a, b in links:
-        ways.setdefault(a, []).append(b)
-        ways.setdefault(b, []).append(a)
-    return ways
+        adjacent.setdefault(a, []).append(b)
+        adjacent.setdefault(b, []).append(a)
+    return adjacent
 
 
-def _walk(ways: dict[int, list[int]], asker: int, most: int, rng: Rng) -> list[int]:
+def _walk(
+    adjacent: dict[int, list[int]], asker: int, max_steps: int, rng: Rng
+) -> list[int]:
     """Return the nodes visited by a non-backtracking random walk."""
-    met, before, here = [], -1, asker
-    for _ in range(most):
-        others = [one for one in ways[here] if one != before] or ways[here]
+    reached, before, here = [], -1, asker
+    for _ in range(max_steps):
+        others = [one for one in adjacent[here] if one != before] or adjacent[here]
         before, here = here, rng.choice(others)
-        met.append(here)
-    return met
+        reached.append(here)
+    return reached
 
 
-def _met(run: Run, asker: int, case: Case, rng: Rng) -> float:
-    ways, met = _ways(run.scenario.links or []), {asker}
+def _ideal_coverage(run: Run, asker: int, case: Case, rng: Rng) -> float:
+    adjacent, reached = _adjacency(run.scenario.links or []), {asker}
     for _ in range(case["walkers"]):
-        met |= set(_walk(ways, asker, case["steps"], rng))
-    return len(met) / run.scenario.nodes
+        reached |= set(_walk(adjacent, asker, case["steps"], rng))
+    return len(reached) / run.scenario.nodes
 
 
-def _cost(
+def _ideal_cost(
     links: Links, asker: int, holders: list[int], case: Case, rng: Rng
 ) -> tuple[int, bool]:
     """Return the cost of a search by ideal walkers, and whether it finds the title."""
-    ways, cost, hit = _ways(links), 0, False
+    adjacent, cost, hit = _adjacency(links), 0, False
     for _ in range(case["walkers"]):
-        met = _walk(ways, asker, case["steps"], rng)
-        first = next((i for i, one in enumerate(met, 1) if one in holders), None)
+        reached = _walk(adjacent, asker, case["steps"], rng)
+        first = next((i for i, one in enumerate(reached, 1) if one in holders), None)
         cost += first or case["steps"]
         hit = hit or first is not None
     return cost, hit
@@ -674,7 +693,7 @@ def _cost(
 
 # Checks 4.1 to 4.4: determinism, packet loss, crashes, and real sockets.
 
-ODDS = 0.5
+MIN_SUCCESS_RATE = 0.5
 """Minimum success probability of a search, estimated from the runs."""
 
 SIDE, SOCKETS_S = 4, 4.0
@@ -684,15 +703,15 @@ SIDE, SOCKETS_S = 4, 4.0
     "4.1", "The same seed gives the same run", points=5, kind="lossy",
     names=("Flood", "Walkers"), needs=("1.1", "3.1"),
 )  # fmt: skip
-def repeats(subject: Subject, case: Case) -> Verdict:
+def is_deterministic(subject: Subject, case: Case) -> Verdict:
     findings = (
-        _repeats(subject, case, "Flood", {"ttl": FAR}),
-        _repeats(subject, case, "Walkers", {"steps": 20}),
+        _check_determinism(subject, case, "Flood", {"ttl": UNLIMITED_TTL}),
+        _check_determinism(subject, case, "Walkers", {"steps": 20}),
     )
     return Verdict(findings, case.seed)
 
 
-def _repeats(
+def _check_determinism(
     subject: Subject, case: Case, name: str, changes: dict[str, int]
 ) -> Finding:
     links, asker = network_of(case, case.seed), case.seed % case["nodes"]
@@ -717,7 +736,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         runs.append(play_whole(ring, scenario))
         return was_found(runs[-1], chosen[0])
 
-    rate = try_often(finds, seeds_of(case.seed, case["runs"]), ODDS)
+    rate = try_often(finds, seeds_of(case.seed, case["runs"]), MIN_SUCCESS_RATE)
     finding = ask(
         f"with {case['loss']:.0%} packet loss, an expanding ring finds a title with "
         "four replicas",
@@ -731,8 +750,8 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     "4.3", "A flood reaches all live nodes", points=5, kind="lossy",
     names=("Flood",), needs=("1.1", "1.2"),
 )  # fmt: skip
-def survives_deaths(subject: Subject, case: Case) -> Verdict:
-    flood, config = subject.protocol("Flood", SPEC), config_of(case, ttl=FAR)
+def survives_crashes(subject: Subject, case: Case) -> Verdict:
+    flood, config = subject.protocol("Flood", SPEC), config_of(case, ttl=UNLIMITED_TTL)
     links, rng = network_of(case, case.seed), seeded(case.seed, "deaths")
     order = rng.sample(range(case["nodes"]), case["nodes"])
     asker, dead = order[0], order[1 : 1 + case["nodes"] // 3]
@@ -740,14 +759,14 @@ def survives_deaths(subject: Subject, case: Case) -> Verdict:
     run = play_whole(flood, search(links, case.seed, config, asker, fates=fates))
     graph = graph_of(links)
     graph.remove_nodes_from(dead)
-    law = law_of(graph, asker)
-    met = depths(run, asker)
+    theory = law_of(graph, asker)
+    reached = depths(run, asker)
     finding = ask(
         "with a third of all libraries dead a flood reaches the others",
-        met == law.depth, f"{law.reached} libraries, by shortest paths",
-        f"{len(met)} libraries", "nothing that was sent to a dead one may be missed",
+        reached == theory.depth, f"{theory.reached} libraries, by shortest paths",
+        f"{len(reached)} libraries", "nothing that was sent to a dead one may be missed",
     )  # fmt: skip
-    picture = (map_of(run, asker, "Nodes reached after a third have crashed"),)
+    picture = (query_overlay(run, asker, "Nodes reached after a third have crashed"),)
     return Verdict((finding,), case.seed, run.last_events(), picture)
 
 
@@ -758,19 +777,19 @@ def survives_deaths(subject: Subject, case: Case) -> Verdict:
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     flood = subject.protocol("Flood", SPEC)
     links, nodes = topologies.grid(SIDE, SIDE), SIDE * SIDE
-    law, asker = 2 * len(links) - nodes + 1, case.seed % nodes
+    theory, asker = 2 * len(links) - nodes + 1, case.seed % nodes
     scenario = search(
-        links, case.seed, config_of(case, ttl=FAR), asker, [nodes - 1 - asker],
-        lasts_s=SOCKETS_S, most_messages=20 * law, link=Link(latency=Constant(0.001)),
+        links, case.seed, config_of(case, ttl=UNLIMITED_TTL), asker, [nodes - 1 - asker],
+        lasts_s=SOCKETS_S, most_messages=20 * theory, link=Link(latency=Constant(0.001)),
     )  # fmt: skip
-    run = play_on_sockets(flood, scenario, _is_over)
+    run = play_on_sockets(flood, scenario, _is_quiet)
     require_whole(run)
-    sent, met = run.journal.count("sent", Query), len(depths(run, asker))
+    sent, reached = run.journal.count("sent", Query), len(depths(run, asker))
     findings = (
         ask(
             "a flood over UDP costs 2E - n + 1 messages, in any order of arrival",
-            sent == law and met == nodes, f"{law} messages, {nodes} libraries",
-            f"{sent} messages, {met} libraries",
+            sent == theory and reached == nodes, f"{theory} messages, {nodes} libraries",
+            f"{sent} messages, {reached} libraries",
             "it does in virtual time: does it need messages in a certain order?", 2.0,
         ),
         ask(
@@ -782,7 +801,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     return Verdict(findings, case.seed, run.last_events())
 
 
-def _is_over(run: Run) -> bool:
+def _is_quiet(run: Run) -> bool:
     """Return whether a tenth of a second has passed without a message."""
     entries = run.journal.entries
     return bool(entries) and run.journal.now() - entries[-1].at_s > 0.1
@@ -798,7 +817,7 @@ def own_run(subject: Subject, case: Case) -> Run:
     """
     flood = subject.protocol("Flood", SPEC)
     links = network_of(case, case["seed"])
-    config = config_of(case, ttl=FAR)
+    config = config_of(case, ttl=UNLIMITED_TTL)
     return play_whole(flood, search(links, case["seed"], config, case["asker"]))
 
 
@@ -807,7 +826,7 @@ def own_run(subject: Subject, case: Case) -> Run:
     kind="question", names=("answer_1", "Flood"), needs=("1.1",),
 )  # fmt: skip
 def duplicates(subject: Subject, case: Case) -> Verdict:
-    run = _spread(subject, case)
+    run = _checked_own_run(subject, case)
     news = len(depths(run, case["asker"])) - 1
     truth = run.journal.count("heard", Query) - news
     return exact(subject, case, "answer_1", truth, "queries were duplicates")
@@ -818,7 +837,7 @@ def duplicates(subject: Subject, case: Case) -> Verdict:
     names=("answer_2", "Flood"), needs=("1.1",),
 )  # fmt: skip
 def farthest(subject: Subject, case: Case) -> Verdict:
-    run = _spread(subject, case)
+    run = _checked_own_run(subject, case)
     truth = max(depths(run, case["asker"]).values())
     return exact(subject, case, "answer_2", truth, "links to the farthest library")
 
@@ -828,7 +847,7 @@ def farthest(subject: Subject, case: Case) -> Verdict:
     names=("answer_3", "Flood"), needs=("1.1",),
 )  # fmt: skip
 def within_two(subject: Subject, case: Case) -> Verdict:
-    run = _spread(subject, case)
+    run = _checked_own_run(subject, case)
     near_by = [hops for hops in depths(run, case["asker"]).values() if hops <= 2]
     truth = len(near_by) / case["nodes"]
     return near(subject, case, "answer_3", truth, "within a TTL of 2")
@@ -844,7 +863,7 @@ def one_link_more(subject: Subject, case: Case) -> Verdict:
     return exact(subject, case, "answer_4", truth, "messages with one link more")
 
 
-def _spread(subject: Subject, case: Case) -> Run:
+def _checked_own_run(subject: Subject, case: Case) -> Run:
     run = own_run(subject, case)
     if len(depths(run, case["asker"])) < case["nodes"] / 2:
         reason = "these questions are about a run of your Flood that spreads: fix it"

@@ -11,7 +11,7 @@ from p2pkit.classroom.labs.lab2_search.wire import Config, Hit, Query, Walk
 from p2pkit.core.topologies import Links
 from p2pkit.harness import Act, Overlay, Run, Scenario
 
-ASKS_S = 0.1
+SEARCH_AT_S = 0.1
 
 
 def search(
@@ -26,7 +26,7 @@ def search(
     acts = [Act(0.0, holder, "share", (TITLE,)) for holder in holders]
     scenario = Scenario(
         nodes=1 + max(max(pair) for pair in links), seed=seed, config=config,
-        links=links, acts=(*acts, Act(ASKS_S, asker, "search", (TITLE,))),
+        links=links, acts=(*acts, Act(SEARCH_AT_S, asker, "search", (TITLE,))),
         lasts_s=8.0, most_messages=40_000,
     )  # fmt: skip
     return scenario.but(**changes)
@@ -72,7 +72,7 @@ def visited(run: Run, asker: int) -> set[str]:
     return {run.names[asker], *(one.node for one in run.journal.of("heard", Walk))}
 
 
-def map_of(run: Run, asker: int, title: str) -> Overlay:
+def query_overlay(run: Run, asker: int, title: str) -> Overlay:
     """Return a picture of the nodes queried, each linked to its first sender."""
     first = {**run.journal.first_heard(Walk), **run.journal.first_heard(Query)}
     groups = {n: "asked" if n in first else "not asked" for n in run.names}

@@ -162,7 +162,7 @@ SPEC = ProtocolSpec(
     messages=(Query, Walk, Hit),
 )
 
-FAR = 100
+UNLIMITED_TTL = 100
 """A TTL that is effectively unlimited in networks of about 100 nodes."""
 
 

@@ -9,7 +9,7 @@ from math import log2
 from statistics import fmean
 from typing import Any
 
-from p2pkit.classroom.labs.check import Case, check, essential, found
+from p2pkit.classroom.labs.check import Case, answer_finding, check, essential
 from p2pkit.classroom.labs.lab3_chord.wire import (
     SPEC,
     Ask,
@@ -76,24 +76,24 @@ def owner_of(key: int, ids: Iterable[int]) -> int:
     return order[bisect_left(order, key) % len(order)]
 
 
-def next_of(ids: Iterable[int]) -> dict[int, int]:
+def successors_of(ids: Iterable[int]) -> dict[int, int]:
     """Return a mapping from each id to its successor on the ring.
 
     Examples
     --------
-    >>> next_of([3, 14, 8])
+    >>> successors_of([3, 14, 8])
     {3: 8, 8: 14, 14: 3}
     """
     order = sorted(ids)
     return dict(zip(order, [*order[1:], *order[:1]], strict=True))
 
 
-def walk(after: int, upto: int, bits: int) -> list[int]:
+def ids_in_interval(after: int, upto: int, bits: int) -> list[int]:
     """Return the ids in ``(after, upto]`` by enumerating them.
 
     Examples
     --------
-    >>> walk(14, 1, 4)
+    >>> ids_in_interval(14, 1, 4)
     [15, 0, 1]
     """
     size = 1 << bits
@@ -112,17 +112,19 @@ def lies_within(subject: Subject, case: Case) -> Verdict:
     }  # fmt: skip
     for after in range(size):
         for upto in range(size):
-            inside = set(walk(after, upto, SMALL_BITS))
+            inside = set(ids_in_interval(after, upto, SMALL_BITS))
             for place in range(size):
-                said = subject.call("within", place, after, upto, SMALL_BITS)
-                if said is not (place in inside):
-                    wrong[_kind(place, after, upto)].append((place, after, upto))
-    large = _large(subject, case)
+                got = subject.call("within", place, after, upto, SMALL_BITS)
+                if got is not (place in inside):
+                    wrong[_interval_kind(place, after, upto)].append(
+                        (place, after, upto)
+                    )
+    large = _large_ring_error(subject, case)
     findings = (
-        _all_right("where the interval does not cross zero", wrong["plain"]),
-        _all_right("where it goes around through zero", wrong["around"], 2.0),
-        _all_right("`after` is left out and `upto` belongs to it", wrong["ends"]),
-        _all_right("from a place to itself is once around", wrong["whole"]),
+        _within_finding("where the interval does not cross zero", wrong["plain"]),
+        _within_finding("where it goes around through zero", wrong["around"], 2.0),
+        _within_finding("`after` is left out and `upto` belongs to it", wrong["ends"]),
+        _within_finding("from a place to itself is once around", wrong["whole"]),
         ask(
             f"on a ring of {case['bits']} bits as well", not large,
             "as many steps as it takes, without walking them", large or "all right",
@@ -155,17 +157,19 @@ def hands_over(subject: Subject, case: Case) -> Verdict:
     for claim, before, new, owner in trials:
         held = _keys(before, owner, bits, rng)
         right = [key for key in held if key in _range(before, new, bits)]
-        said = subject.call("handed_over", held, new, owner, before, bits)
+        got = subject.call("handed_over", held, new, owner, before, bits)
         findings.append(
             ask(
                 f"the new node gets its keys {claim}",
-                isinstance(said, list) and sorted(said) == sorted(right),
+                isinstance(got, list) and sorted(got) == sorted(right),
                 f"{len(right)} of {len(held)} keys: those in ({before}, {new}]",
-                _says(said, right),
+                _describe_keys(got, right),
                 "the new node owns what lies between its predecessor and itself",
             )
         )
-    return Verdict(tuple(findings), case.seed, pictures=(_ring(ids, place),))
+    return Verdict(
+        tuple(findings), case.seed, pictures=(_handover_overlay(ids, place),)
+    )
 
 
 class _Range:
@@ -183,7 +187,7 @@ def _range(after: int, upto: int, bits: int) -> _Range:
     return _Range(after, upto, bits)
 
 
-def _kind(place: int, after: int, upto: int) -> str:
+def _interval_kind(place: int, after: int, upto: int) -> str:
     if after == upto:
         return "whole"
     if place in (after, upto):
@@ -191,7 +195,7 @@ def _kind(place: int, after: int, upto: int) -> str:
     return "plain" if after < upto else "around"
 
 
-def _all_right(
+def _within_finding(
     where: str, wrong: Sequence[tuple[int, int, int]], weight: float = 1.0
 ) -> Finding:
     first = (
@@ -204,13 +208,13 @@ def _all_right(
     )  # fmt: skip
 
 
-def _large(subject: Subject, case: Case) -> str:
+def _large_ring_error(subject: Subject, case: Case) -> str:
     bits, rng = case["bits"], seeded(case.seed, "large")
     for _ in range(KEYS):
         place, after, upto = (rng.randrange(1 << bits) for _ in range(3))
-        said = subject.call("within", place, after, upto, bits)
-        if said is not (place in _range(after, upto, bits)):
-            return f"within{(place, after, upto, bits)} is {said!r}"
+        got = subject.call("within", place, after, upto, bits)
+        if got is not (place in _range(after, upto, bits)):
+            return f"within{(place, after, upto, bits)} is {got!r}"
     return ""
 
 
@@ -221,20 +225,20 @@ def _keys(before: int, owner: int, bits: int, rng: Rng) -> list[int]:
     return sorted({(before + step) % size for step in drawn | {1, steps}})
 
 
-def _says(said: object, right: list[int]) -> str:
-    if not isinstance(said, list):
-        return f"{said!r}, which is no list of keys"
-    missing = [key for key in right if key not in said]
-    extra = [key for key in said if key not in right]
-    return f"{len(said)} keys; {len(missing)} missing, {len(extra)} too many"
+def _describe_keys(got: object, right: list[int]) -> str:
+    if not isinstance(got, list):
+        return f"{got!r}, which is no list of keys"
+    missing = [key for key in right if key not in got]
+    extra = [key for key in got if key not in right]
+    return f"{len(got)} keys; {len(missing)} missing, {len(extra)} too many"
 
 
-def _ring(ids: list[int], place: int) -> Overlay:
+def _handover_overlay(ids: list[int], place: int) -> Overlay:
     names = {one: f"{one}" for one in ids}
     groups = {names[one]: "member" for one in ids}
     groups[names[ids[place + 1]]] = "newcomer"
     groups[names[ids[place + 2]]] = "owner so far"
-    links = tuple((names[a], names[b]) for a, b in next_of(ids).items())
+    links = tuple((names[a], names[b]) for a, b in successors_of(ids).items())
     return Overlay(
         "The ring, with the joining node and the previous owner of its keys",
         groups,
@@ -251,7 +255,7 @@ STEP_S, STEPS = 0.1, 20
 """A time step shorter than any timeout, and the number of steps in two rounds."""
 
 
-class Stand:
+class Harness:
     """A test harness: one member on the ring, surrounded by simulated contacts.
 
     `member` is the result of `Subject.protocol`, `case` determines the ids, and `place`
@@ -271,7 +275,7 @@ class Stand:
             for number, one in enumerate(ids[place:] + ids[:place])
         ]
         self.me = Contact(self.id, self.node.ctx.me.address)
-        join = self._joining()
+        join = self._join_request()
         owner = self.after[0]
         self.node.hear(owner.address, Found(join.tag, self.id, owner, 1))
 
@@ -288,8 +292,8 @@ class Stand:
         for _ in range(STEPS):
             for one in self.node.wait(STEP_S):
                 if isinstance(one.message, Ask) and one.to == sender.address:
-                    told = Neighbors(one.message.tag, sender, before, tuple(after))
-                    return self.node.hear(sender.address, told)
+                    reply = Neighbors(one.message.tag, sender, before, tuple(after))
+                    return self.node.hear(sender.address, reply)
         return []
 
     def table(self) -> dict[str, Any]:
@@ -304,7 +308,7 @@ class Stand:
             (before.id + gap // 2 + number) % self.size, (f"127.1.9.{number}", 7000)
         )
 
-    def _joining(self) -> Find:
+    def _join_request(self) -> Find:
         for one in self.node.take():
             if isinstance(one.message, Find):
                 return one.message
@@ -316,33 +320,33 @@ class Stand:
     "2.1", "Ring answers what its successor owns, and passes the rest on", points=8,
     kind="one peer", names=RING,
 )  # fmt: skip
-def finds(subject: Subject, case: Case) -> Verdict:
+def routes_find(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", SPEC)
     findings: list[Finding] = []
     events: tuple[str, ...] = ()
     for place, where in ((6, ""), (OTHERS, ", where that crosses zero")):
-        stand = Stand(ring, case, place)
-        first, second = stand.after[:2]
+        harness = Harness(ring, case, place)
+        first, second = harness.after[:2]
         for key, name in (
             (first.id, "the successor's own id"),
-            (stand.id + 1, "the place right after this member"),
+            (harness.id + 1, "the place right after this member"),
         ):
-            said = stand.find(key)
-            found = Found(77, key % stand.size, first, 3)
+            got = harness.find(key)
+            found = Found(77, key % harness.size, first, 3)
             findings.append(
-                _exactly(f"{name} is answered with the successor{where}", said,
-                         stand, found, stand.after[8])
+                _expect_message(f"{name} is answered with the successor{where}", got,
+                         harness, found, harness.after[8])
             )  # fmt: skip
         for key, name in (
-            (second.id, "a key further on"), (stand.id, "this member's own id")
+            (second.id, "a key further on"), (harness.id, "this member's own id")
         ):  # fmt: skip
-            passed = Find(77, key, stand.after[8], 4)
+            passed = Find(77, key, harness.after[8], 4)
             findings.append(
-                _exactly(f"{name} is passed on to the successor{where}",
-                         stand.find(key), stand, passed, first)
+                _expect_message(f"{name} is passed on to the successor{where}",
+                         harness.find(key), harness, passed, first)
             )  # fmt: skip
-        events = stand.node.last_events()
-    findings.append(_alone(ring, case))
+        events = harness.node.last_events()
+    findings.append(_check_single_node(ring, case))
     return Verdict(tuple(findings), case.seed, events)
 
 
@@ -355,31 +359,31 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
     findings: list[Finding] = []
     events: tuple[str, ...] = ()
     for place, where in ((6, ""), (OTHERS, ", across zero")):
-        stand = Stand(ring, case, place)
-        first = stand.after[0]
-        new = stand.midway(stand.me, first)
+        harness = Harness(ring, case, place)
+        first = harness.after[0]
+        new = harness.midway(harness.me, first)
         findings += [
-            _stays(stand, first, None, f"an empty answer changes nothing{where}"),
-            _stays(stand, first, stand.me,
+            _keeps_successor(harness, first, None, f"an empty answer changes nothing{where}"),
+            _keeps_successor(harness, first, harness.me,
             f"a reply that names this node changes nothing{where}"
             ),
-            _stays(stand, first, stand.after[-1],
+            _keeps_successor(harness, first, harness.after[-1],
                    f"a node outside the interval is not adopted{where}"),
         ]  # fmt: skip
-        said = stand.neighbors(first, new, [])
+        got = harness.neighbors(first, new, [])
         findings.append(
             ask(
                 f"a node in between becomes the successor, and is notified{where}",
-                stand.table()["successor"] == new.id
-                and [(one.to, one.message) for one in said]
-                == [(new.address, Notify(stand.me))],
+                harness.table()["successor"] == new.id
+                and [(one.to, one.message) for one in got]
+                == [(new.address, Notify(harness.me))],
                 f"successor {new.id}, and Notify(me) to it alone",
-                f"successor {stand.table()['successor']}; {listed(said, stand.node)}",
+                f"successor {harness.table()['successor']}; {listed(got, harness.node)}",
                 "update the successor first, then notify it", 2.0,
             )
         )  # fmt: skip
-        events = stand.node.last_events()
-    findings += _heeds(ring, case)
+        events = harness.node.last_events()
+    findings += _check_notify(ring, case)
     return Verdict(tuple(findings), case.seed, events)
 
 
@@ -389,125 +393,129 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
     points=8,
     kind="one peer", names=FINGERED, needs=("2.1",),
 )  # fmt: skip
-def jumps(subject: Subject, case: Case) -> Verdict:
+def routes_by_fingers(subject: Subject, case: Case) -> Verdict:
     fingered = subject.protocol("Fingered", SPEC)
     findings: list[Finding] = []
     events: tuple[str, ...] = ()
     for place, where in ((6, ""), (OTHERS, " on the other side of zero")):
-        stand = Stand(fingered, case, place)
-        asked = _teach(stand, case["bits"])
+        harness = Harness(fingered, case, place)
+        asked = _answer_fingers(harness, case["bits"])
         if place == OTHERS:  # where the fingers wrap around
-            findings[:0] = _taught(stand, asked, case["bits"])
-        known = {stand.after[0].id, *stand.table()["fingers"].values()}
+            findings[:0] = _check_fingers(harness, asked, case["bits"])
+        known = {harness.after[0].id, *harness.table()["fingers"].values()}
         for far in (3, 6, 11):
-            target = stand.after[far]
+            target = harness.after[far]
             for key, name in ((target.id, "just its id"), (target.id + 1, "one more")):
-                right = _closest(stand, key, known)
-                said = stand.find(key)
-                passed = Find(77, key % stand.size, stand.after[8], 4)
+                right = _closest(harness, key, known)
+                got = harness.find(key)
+                passed = Find(77, key % harness.size, harness.after[8], 4)
                 findings.append(
-                    _exactly(f"a key {far + 1} members away ({name}) goes to the "
+                    _expect_message(f"a key {far + 1} members away ({name}) goes to the "
                              f"closest known member before it{where}",
-                             said, stand, passed, right, 0.5)
+                             got, harness, passed, right, 0.5)
                 )  # fmt: skip
-        events = stand.node.last_events()
+        events = harness.node.last_events()
     return Verdict(essential(findings, 1), case.seed, events)
 
 
-def _exactly(
-    claim: str, said: list[Said], stand: Stand, message: Any, to: Contact,
+def _expect_message(
+    claim: str, got: list[Said], harness: Harness, message: Any, to: Contact,
     weight: float = 1.0,
 ) -> Finding:  # fmt: skip
-    holds = [(one.to, one.message) for one in said] == [(to.address, message)]
+    holds = [(one.to, one.message) for one in got] == [(to.address, message)]
     kind = type(message).__name__
     return ask(
-        claim, holds, f"one {kind} to {to.id}, {stand.node.name_of(to.address)}",
-        listed(said, stand.node),
-        f"you are {stand.id}, your successor is {stand.after[0].id}: use within, "
+        claim, holds, f"one {kind} to {to.id}, {harness.node.name_of(to.address)}",
+        listed(got, harness.node),
+        f"you are {harness.id}, your successor is {harness.after[0].id}: use within, "
         "then self.answer or self.forward",
         weight,
     )  # fmt: skip
 
 
-def _alone(ring: type[Any], case: Case) -> Finding:
+def _check_single_node(ring: type[Any], case: Case) -> Finding:
     node = OneNode(ring, config_of(case), 0, case.seed, node_id=5)
     asker = Contact(9, ("127.1.0.9", 7000))
-    said = node.hear(asker.address, Find(3, 40, asker))
+    got = node.hear(asker.address, Find(3, 40, asker))
     me = Contact(5, node.ctx.me.address)
     return ask(
         "a single node owns every key",
-        [(one.to, one.message) for one in said]
+        [(one.to, one.message) for one in got]
         == [(asker.address, Found(3, 40, me, 0))],
-        "Found with this member as the owner", listed(said, node),
+        "Found with this member as the owner", listed(got, node),
         "alone, your successor is yourself, and (me, me] is the whole ring",
     )  # fmt: skip
 
 
-def _stays(stand: Stand, first: Contact, told: Contact | None, claim: str) -> Finding:
-    said = stand.neighbors(first, told, [])
-    stays = stand.table()["successor"] == first.id
+def _keeps_successor(
+    harness: Harness, first: Contact, reply: Contact | None, claim: str
+) -> Finding:
+    got = harness.neighbors(first, reply, [])
+    stays = harness.table()["successor"] == first.id
     return ask(
         claim,
-        stays and [(one.to, one.message) for one in said]
-        == [(first.address, Notify(stand.me))],
+        stays and [(one.to, one.message) for one in got]
+        == [(first.address, Notify(harness.me))],
         f"successor {first.id} stays, and receives Notify(me)",
-        f"successor {stand.table()['successor']}; {listed(said, stand.node)}",
+        f"successor {harness.table()['successor']}; {listed(got, harness.node)}",
         "follow message.predecessor only if it is between you and your successor",
     )  # fmt: skip
 
 
-def _heeds(ring: type[Any], case: Case) -> list[Finding]:
-    stand = Stand(ring, case, 0)
-    last, before = stand.after[-1], stand.after[-2]
+def _check_notify(ring: type[Any], case: Case) -> list[Finding]:
+    harness = Harness(ring, case, 0)
+    last, before = harness.after[-1], harness.after[-2]
     findings = []
     for peer, right, claim in (
         (before, before, "the first node that notifies becomes the predecessor"),
         (last, last, "a closer node replaces it"),
         (before, last, "a more distant node does not"),
-        (stand.me, last, "it does not become its own predecessor"),
+        (harness.me, last, "it does not become its own predecessor"),
     ):
-        said = stand.node.hear(peer.address, Notify(peer))
-        now = stand.table()["predecessor"]
+        got = harness.node.hear(peer.address, Notify(peer))
+        now = harness.table()["predecessor"]
         findings.append(
             ask(
-                claim, now == right.id and not said,
+                claim, now == right.id and not got,
                 f"predecessor {right.id}, and no message",
-                f"predecessor {now}; {listed(said, stand.node)}",
-                f"you are {stand.id}: is the peer between your predecessor and you?",
+                f"predecessor {now}; {listed(got, harness.node)}",
+                f"you are {harness.id}: is the peer between your predecessor and you?",
             )
         )  # fmt: skip
     return findings
 
 
-def _teach(stand: Stand, bits: int) -> list[int]:
+def _answer_fingers(harness: Harness, bits: int) -> list[int]:
     """Answer the member's finger lookups; return the keys that it looked up."""
     asked: list[int] = []
-    ids = {one.id: one for one in [*stand.after, stand.me]}
+    ids = {one.id: one for one in [*harness.after, harness.me]}
     for _ in range(6 * bits):
-        for one in stand.node.wait(STEP_S):
+        for one in harness.node.wait(STEP_S):
             message = one.message
-            if isinstance(message, Find) and message.asker == stand.me:
+            if isinstance(message, Find) and message.asker == harness.me:
                 asked.append(message.key)
                 owner = ids[owner_of(message.key, ids)]
-                stand.node.hear(
+                harness.node.hear(
                     owner.address, Found(message.tag, message.key, owner, 2)
                 )
             elif isinstance(message, Ask):
-                first = stand.after[0]
-                told = Neighbors(message.tag, first, stand.me, tuple(stand.after[1:3]))
-                stand.node.hear(first.address, told)
+                first = harness.after[0]
+                reply = Neighbors(
+                    message.tag, first, harness.me, tuple(harness.after[1:3])
+                )
+                harness.node.hear(first.address, reply)
     return asked
 
 
-def _taught(stand: Stand, asked: list[int], bits: int) -> list[Finding]:
-    starts = {(stand.id + (1 << i)) % stand.size for i in range(bits)}
-    ids = [one.id for one in [*stand.after, stand.me]]
-    far = [i for i in range(bits) if owner_of((stand.id + (1 << i)) % stand.size, ids)
-           != stand.after[0].id]  # fmt: skip
-    fingers = stand.table()["fingers"]
+def _check_fingers(harness: Harness, asked: list[int], bits: int) -> list[Finding]:
+    starts = {(harness.id + (1 << i)) % harness.size for i in range(bits)}
+    ids = [one.id for one in [*harness.after, harness.me]]
+    far = [i for i in range(bits) if owner_of((harness.id + (1 << i)) % harness.size, ids)
+           != harness.after[0].id]  # fmt: skip
+    fingers = harness.table()["fingers"]
     right = [
         i for i in far
-        if fingers.get(i) == owner_of((stand.id + (1 << i)) % stand.size, ids)
+        if fingers.get(i) == owner_of((harness.id + (1 << i)) % harness.size, ids)
     ]  # fmt: skip
     odd = [key for key in asked if key not in starts]
     return [
@@ -526,12 +534,12 @@ def _taught(stand: Stand, asked: list[int], bits: int) -> list[Finding]:
     ]  # fmt: skip
 
 
-def _closest(stand: Stand, key: int, known: set[int]) -> Contact:
+def _closest(harness: Harness, key: int, known: set[int]) -> Contact:
     """Return the known member that most closely precedes the key."""
-    way = (key - stand.id) % stand.size
-    inside = [one for one in known if 0 < (one - stand.id) % stand.size < way]
-    best = max(inside, key=lambda one: (one - stand.id) % stand.size)
-    return next(one for one in stand.after if one.id == best)
+    way = (key - harness.id) % harness.size
+    inside = [one for one in known if 0 < (one - harness.id) % harness.size < way]
+    best = max(inside, key=lambda one: (one - harness.id) % harness.size)
+    return next(one for one in harness.after if one.id == best)
 
 
 # Simulated rings whose members join, crash and look up keys, in virtual time.
@@ -553,7 +561,7 @@ SETTLE_S = 2.5
 
 
 @dataclass(frozen=True)
-class Plan:
+class JoinPlan:
     """The ids and the join schedule of a ring's members."""
 
     ids: tuple[int, ...]  # ids of the members, in order of joining
@@ -581,14 +589,14 @@ class Plan:
         )  # fmt: skip
 
 
-def plan_of(case: Case, seed: int) -> Plan:
+def plan_of(case: Case, seed: int) -> JoinPlan:
     """Return a join plan for a case, in which the last eight join concurrently."""
     rng, count = seeded(seed, "ids"), case["nodes"]
     ids = tuple(rng.sample(range(1 << case["bits"]), count))
-    return Plan(ids, max(1, count - 8))
+    return JoinPlan(ids, max(1, count - 8))
 
 
-def victims_of(plan: Plan, length: int, seed: int) -> list[int]:
+def victims_of(plan: JoinPlan, length: int, seed: int) -> list[int]:
     """Return the members to crash: `length` - 1 adjacent ones and some scattered.
 
     The first member survives, and no successor list loses all of its entries.
@@ -602,12 +610,12 @@ def victims_of(plan: Plan, length: int, seed: int) -> list[int]:
 
 
 @dataclass
-class Watch:
+class RingObservation:
     """A run, and the observations made on its ring."""
 
     # The run and its inputs
     run: Run
-    plan: Plan
+    plan: JoinPlan
     seed: int
     # When the ring closed, and when it first broke, in seconds since the start
     closed_s: float | None = None
@@ -624,40 +632,42 @@ def is_closed(run: Run, ids: Sequence[int], alive: Sequence[int] = ()) -> bool:
     node is alive once the sockets are closed.
     """
     alive = alive or run.alive
-    after = next_of(ids[number] for number in alive)
+    after = successors_of(ids[number] for number in alive)
     return all(
         run.ask(number, "table")["successor"] == after[ids[number]] for number in alive
     )
 
 
-def grown(ring: type[Any], plan: Plan, case: Case, seed: int) -> Watch:
+def grow_ring(
+    ring: type[Any], plan: JoinPlan, case: Case, seed: int
+) -> RingObservation:
     """Run the joins until the ring is closed or the time limit is reached."""
     until_s = plan.joined_s + CLOSE_ROUNDS
-    watch: list[Watch] = []
+    watch: list[RingObservation] = []
 
     def look(run: Run) -> bool:
         if not watch:
-            watch.append(Watch(run, plan, seed))
-        return _look(watch[0], run)
+            watch.append(RingObservation(run, plan, seed))
+        return _observe(watch[0], run)
 
     run = play_whole(ring, plan.scenario(case, seed, until_s), look)
     if not watch:
-        watch.append(Watch(run, plan, seed))
-    _look(watch[0], run)
+        watch.append(RingObservation(run, plan, seed))
+    _observe(watch[0], run)
     return watch[0]
 
 
-def _look(watch: Watch, run: Run) -> bool:
+def _observe(watch: RingObservation, run: Run) -> bool:
     now_s, plan = run.journal.now(), watch.plan
     if now_s > plan.joined_s:
         if is_closed(run, plan.ids):
             watch.closed_s = now_s
-    elif watch.broke_s is None and not _goes_round(run, plan, now_s):
+    elif watch.broke_s is None and not _is_connected(run, plan, now_s):
         watch.broke_s = now_s
     return watch.closed_s is not None
 
 
-def _goes_round(run: Run, plan: Plan, now_s: float) -> bool:
+def _is_connected(run: Run, plan: JoinPlan, now_s: float) -> bool:
     """Return whether one successor cycle holds all members that joined long ago."""
     old = [i for i in range(plan.one_by_one) if SPACING_S * i < now_s - 5 * SPACING_S]
     number_of = {one: number for number, one in enumerate(plan.ids)}
@@ -670,23 +680,25 @@ def _goes_round(run: Run, plan: Plan, now_s: float) -> bool:
     return here == 0 and met.issuperset(old)
 
 
-def all_found(ring: type[Any], plan: Plan, case: Case, seed: int) -> tuple[int, int]:
+def lookups_after_joins(
+    ring: type[Any], plan: JoinPlan, case: Case, seed: int
+) -> tuple[int, int]:
     """Return the number of correct lookups on a closed ring, and the total."""
-    run, acts = asking(ring, plan, case, seed, plan.joined_s + CLOSE_ROUNDS, 40)
-    return count_right(run, acts), len(acts)
+    run, acts = run_lookups(ring, plan, case, seed, plan.joined_s + CLOSE_ROUNDS, 40)
+    return count_correct(run, acts), len(acts)
 
 
-def quiet(
+def run_stable_ring(
     protocol: type[Any], case: Case, seed: int, lookups: int
 ) -> tuple[Run, list[int]]:
     """Grow a ring, wait until all fingers are refreshed twice, then run lookups."""
     plan, config = plan_of(case, seed), config_of(case)
     quiet_s = plan.joined_s + CLOSE_ROUNDS + 2 * config.fix_s * config.bits
-    return asking(protocol, plan, case, seed, quiet_s, lookups)
+    return run_lookups(protocol, plan, case, seed, quiet_s, lookups)
 
 
-def asking(
-    protocol: type[Any], plan: Plan, case: Case, seed: int, at_s: float, lookups: int,
+def run_lookups(
+    protocol: type[Any], plan: JoinPlan, case: Case, seed: int, at_s: float, lookups: int,
     fates: tuple[Fate, ...] = (), askers: Sequence[int] = (),
     look: Callable[[Run], bool] | None = None,
 ) -> tuple[Run, list[int]]:  # fmt: skip
@@ -703,32 +715,34 @@ def asking(
     return play_whole(protocol, scenario, look), list(range(lookups))
 
 
-def struck(lasting: type[Any], case: Case, seed: int) -> Watch:
+def run_crashes(lasting: type[Any], case: Case, seed: int) -> RingObservation:
     """Grow a ring, crash some members, wait, and run lookups on the survivors."""
     plan, config = plan_of(case, seed), config_of(case)
     dead = victims_of(plan, config.successors, seed)
-    struck_s = plan.joined_s + CLOSE_ROUNDS + 2 * config.fix_s * config.bits
-    fates = tuple(Fate(struck_s, number, "kill") for number in dead)
+    crash_s = plan.joined_s + CLOSE_ROUNDS + 2 * config.fix_s * config.bits
+    fates = tuple(Fate(crash_s, number, "kill") for number in dead)
     alive = [i for i in range(len(plan.ids)) if i not in dead]
     closed: list[float] = []
 
     def look(run: Run) -> bool:
         # Packet loss may reopen the ring briefly, so record only the first closing.
         now_s = run.journal.now()
-        if now_s > struck_s and not closed and is_closed(run, plan.ids):
+        if now_s > crash_s and not closed and is_closed(run, plan.ids):
             closed.append(now_s)
         return False
 
-    run, acts = asking(
-        lasting, plan, case, seed, struck_s + HEAL_ROUNDS, 60, fates, alive, look
+    run, acts = run_lookups(
+        lasting, plan, case, seed, crash_s + HEAL_ROUNDS, 60, fates, alive, look
     )
-    watch = Watch(run, plan, seed, found=(count_right(run, acts), len(acts)))
+    watch = RingObservation(
+        run, plan, seed, found=(count_correct(run, acts), len(acts))
+    )
     watch.closed_s = closed[0] if closed else None
     watch.full = _full_lists(run, plan, config.successors)
     return watch
 
 
-def _full_lists(run: Run, plan: Plan, length: int) -> float:
+def _full_lists(run: Run, plan: JoinPlan, length: int) -> float:
     order = sorted(plan.ids[number] for number in run.alive)
     full = 0
     for number in run.alive:
@@ -738,7 +752,7 @@ def _full_lists(run: Run, plan: Plan, length: int) -> float:
     return full / len(run.alive)
 
 
-def count_right(run: Run, acts: Sequence[int], alive: Sequence[int] = ()) -> int:
+def count_correct(run: Run, acts: Sequence[int], alive: Sequence[int] = ()) -> int:
     """Return how many lookups found the true owner among the live members."""
     ids = [run.scenario.ids[number] for number in alive or run.alive]
     found = {(node, one.tag): one for _, node, one in run.events(Located)}
@@ -755,29 +769,29 @@ def mean_hops(run: Run, acts: Sequence[int]) -> float:
     """Return the mean number of `Find` messages per lookup, from the journal."""
     ids = run.scenario.ids
     asked = {(ids[run.scenario.acts[act].node], run.results.get(act)) for act in acts}
-    ways = sum(
+    finds = sum(
         (one.message.asker.id, one.message.tag) in asked
         for one in run.journal.of("sent", Find)
     )
-    return ways / len(acts)
+    return finds / len(acts)
 
 
-def circle(run: Run, plan: Plan, alive: Sequence[int] = ()) -> Overlay:
+def ring_overlay(run: Run, plan: JoinPlan, alive: Sequence[int] = ()) -> Overlay:
     """Return a picture of the members around the ring at the end of a run."""
     alive = alive or run.alive
     number_of = {one: number for number, one in enumerate(plan.ids)}
     order = sorted(range(len(plan.ids)), key=lambda number: plan.ids[number])
-    after = next_of(plan.ids[number] for number in alive)
+    after = successors_of(plan.ids[number] for number in alive)
     groups, links = {}, []
     for number in order:
         name = run.scenario.name(number)
         if number not in alive:
             groups[name] = "crashed"
             continue
-        said = run.ask(number, "table")["successor"]
-        groups[name] = "right" if said == after[plan.ids[number]] else "wrong successor"
-        if said in number_of:
-            links.append((name, run.scenario.name(number_of[said])))
+        got = run.ask(number, "table")["successor"]
+        groups[name] = "right" if got == after[plan.ids[number]] else "wrong successor"
+        if got in number_of:
+            links.append((name, run.scenario.name(number_of[got])))
     title = "Members around the ring, each with its successor at the end"
     return Overlay(title, groups, tuple(links))
 
@@ -789,20 +803,20 @@ def circle(run: Run, plan: Plan, alive: Sequence[int] = ()) -> Overlay:
     "2.3", "members that join one by one and eight at once form one ring", points=10,
     kind="simulated", names=RING, needs=("2.1", "2.2"), runs=6,
 )  # fmt: skip
-def closes(subject: Subject, case: Case) -> Verdict:
+def forms_one_ring(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", SPEC)
-    watched: list[Watch] = []
+    watched: list[RingObservation] = []
 
     def trial(seed: int) -> bool:
         plan = plan_of(case, seed)
-        watched.append(grown(ring, plan, case, seed))
+        watched.append(grow_ring(ring, plan, case, seed))
         return watched[-1].closed_s is not None
 
     rate = try_often(trial, seeds_of(case.seed, case["runs"]), odds=0.7)
     last = watched[-1]
-    asked = [all_found(ring, one.plan, case, one.seed) for one in watched[:3]]
+    asked = [lookups_after_joins(ring, one.plan, case, one.seed) for one in watched[:3]]
     findings = (
-        _rate(
+        _rate_finding(
             f"{case['nodes']} members form one ring, {CLOSE_ROUNDS} rounds after the "
             "last has joined", rate,
             "see in the picture which arrow skips a node. Do on_neighbors and "
@@ -822,7 +836,10 @@ def closes(subject: Subject, case: Case) -> Verdict:
         ),
     )  # fmt: skip
     return Verdict(
-        findings, last.seed, last.run.last_events(), (circle(last.run, last.plan),)
+        findings,
+        last.seed,
+        last.run.last_events(),
+        (ring_overlay(last.run, last.plan),),
     )
 
 
@@ -838,8 +855,8 @@ def hops(subject: Subject, case: Case) -> Verdict:
     for nodes in sizes:
         seed = seed_of(case.seed, nodes)
         few = Case(case.parameters, seed, {**case.given, "nodes": nodes}, case.hidden)
-        last, acts = quiet(fingered, few, seed, case["lookups"])
-        wrong += len(acts) - count_right(last, acts)
+        last, acts = run_stable_ring(fingered, few, seed, case["lookups"])
+        wrong += len(acts) - count_correct(last, acts)
         means.append(mean_hops(last, acts))
         shares.append(BANDS.share(means[-1], half_log(nodes)))
     chart = Chart(
@@ -881,15 +898,18 @@ take ten times as much."""
     points=12,
     kind="lossy", names=LASTING, needs=("2.1", "2.2"), runs=4,
 )  # fmt: skip
-def survives(subject: Subject, case: Case) -> Verdict:
+def survives_crashes(subject: Subject, case: Case) -> Verdict:
     lasting = subject.protocol("Lasting", SPEC)
-    rules = _renews(lasting, case), apart(DROPS, lambda: _drops(lasting, case))
+    rules = (
+        _check_successor_list(lasting, case),
+        apart(DROPS, lambda: _check_timeout(lasting, case)),
+    )
     if not all(one.holds for one in rules):  # whole rings would only obscure the cause
         return Verdict(rules, case.seed)
-    healed: list[Watch] = []
+    healed: list[RingObservation] = []
 
     def trial(seed: int) -> bool:
-        healed.append(struck(lasting, case, seed))
+        healed.append(run_crashes(lasting, case, seed))
         return healed[-1].closed_s is not None
 
     odds = case.given.get("odds", 0.7)
@@ -899,7 +919,7 @@ def survives(subject: Subject, case: Case) -> Verdict:
     right, of = sum(r for r, _ in asked), sum(o for _, o in asked)
     length = [one.full for one in healed]
     findings = (
-        _rate(
+        _rate_finding(
             f"{case['successors'] - 1} neighbors crash at once, and others elsewhere: "
             f"{HEAL_ROUNDS} rounds later the ring is closed", rate,
             "when the successor times out, drop it and take the next of the "
@@ -923,22 +943,25 @@ def survives(subject: Subject, case: Case) -> Verdict:
         *rules,
     )  # fmt: skip
     return Verdict(
-        findings, last.seed, last.run.last_events(), (circle(last.run, last.plan),)
+        findings,
+        last.seed,
+        last.run.last_events(),
+        (ring_overlay(last.run, last.plan),),
     )
 
 
-def _renews(lasting: type[Any], case: Case) -> Finding:
-    stand, wrong = Stand(lasting, case), ""
-    first, *rest = stand.after
-    new = stand.midway(stand.me, first)
-    for before, theirs, ours in (
-        (stand.me, rest, [first, *rest]),
-        (stand.me, [rest[0], stand.me], [first, rest[0]]),
+def _check_successor_list(lasting: type[Any], case: Case) -> Finding:
+    harness, wrong = Harness(lasting, case), ""
+    first, *rest = harness.after
+    new = harness.midway(harness.me, first)
+    for before, theirs, expected in (
+        (harness.me, rest, [first, *rest]),
+        (harness.me, [rest[0], harness.me], [first, rest[0]]),
         (new, rest, [new, first, *rest]),
     ):
-        stand.neighbors(first, before, theirs[: case["successors"]])
-        right = [one.id for one in ours[: case["successors"]]]
-        if (got := stand.table()["successors"]) != right:
+        harness.neighbors(first, before, theirs[: case["successors"]])
+        right = [one.id for one in expected[: case["successors"]]]
+        if (got := harness.table()["successors"]) != right:
             wrong = f"{got} instead of {right}"
     return ask(
         "the successor list is the successor, then its list, without this node",
@@ -950,16 +973,18 @@ def _renews(lasting: type[Any], case: Case) -> Finding:
 DROPS = "a successor that times out leaves the successor list and the finger table"
 
 
-def _drops(lasting: type[Any], case: Case) -> Finding:
-    stand = Stand(lasting, case)
-    first, second = stand.after[:2]
-    _teach(stand, case["bits"])
-    fingers = {n: one for n, one in stand.table()["fingers"].items() if one != first.id}
+def _check_timeout(lasting: type[Any], case: Case) -> Finding:
+    harness = Harness(lasting, case)
+    first, second = harness.after[:2]
+    _answer_fingers(harness, case["bits"])
+    fingers = {
+        n: one for n, one in harness.table()["fingers"].items() if one != first.id
+    }
     for _ in range(3 * STEPS):
-        if stand.table()["successor"] == first.id:
-            stand.node.wait(STEP_S)
-    table = stand.table()
-    stand.node.wait(HEAL_ROUNDS)  # the list runs empty, which must raise no error
+        if harness.table()["successor"] == first.id:
+            harness.node.wait(STEP_S)
+    table = harness.table()
+    harness.node.wait(HEAL_ROUNDS)  # the list runs empty, which must raise no error
     # A pending lookup may already have replaced a dropped finger with the new owner.
     kept = {n: one for n, one in table["fingers"].items() if n in fingers}
     added = {one for n, one in table["fingers"].items() if n not in fingers}
@@ -976,7 +1001,7 @@ def _drops(lasting: type[Any], case: Case) -> Finding:
     "4.2", "the same seed gives the same run, wherever the members are", points=4,
     kind="simulated", names=LASTING, needs=("2.2", "3.1"), nodes=16,
 )  # fmt: skip
-def repeats(subject: Subject, case: Case) -> Verdict:
+def is_deterministic(subject: Subject, case: Case) -> Verdict:
     lasting = subject.protocol("Lasting", SPEC)
     plan = plan_of(case, case.seed)
     acts = (Act(plan.joined_s + CLOSE_ROUNDS, 3, "locate", (5,)),)
@@ -989,48 +1014,50 @@ def repeats(subject: Subject, case: Case) -> Verdict:
     "4.3", "Lasting closes its ring on real sockets as well", points=8, kind="sockets",
     names=LASTING, needs=("2.3", "3.1"), nodes=10,
 )  # fmt: skip
-def meets_sockets(subject: Subject, case: Case) -> Verdict:
+def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     lasting, nodes = subject.protocol("Lasting", SPEC), case["nodes"]
     plan, rng = plan_of(case, case.seed), seeded(case.seed, "lookups")
     asked = [(rng.randrange(nodes), rng.randrange(1 << case["bits"]))
-             for _ in range(ON_SOCKETS)]  # fmt: skip
+             for _ in range(SOCKET_LOOKUPS)]  # fmt: skip
     acts = tuple(
         Act(at_s + 0.01 * i, node, "locate", (key,))
-        for at_s in ASKED_S
+        for at_s in LOOKUP_TIMES_S
         for i, (node, key) in enumerate(asked)
     )
     starts = {i: 0.1 * i for i in range(nodes)}
     quick = config_of(case).of(config_of(case), stabilize_s=0.25, fix_s=0.05)
-    scenario = plan.scenario(case, case.seed, ASKED_S[-1] + 2.0).but(
+    scenario = plan.scenario(case, case.seed, LOOKUP_TIMES_S[-1] + 2.0).but(
         acts=acts, config=quick, starts_s=starts, joins={i: (0,) for i in starts if i}
     )
-    rounds = [range(i, i + ON_SOCKETS) for i in range(0, len(acts), ON_SOCKETS)]
+    rounds = [range(i, i + SOCKET_LOOKUPS) for i in range(0, len(acts), SOCKET_LOOKUPS)]
 
     def most_right(run: Run) -> int:
-        return max(count_right(run, one, range(nodes)) for one in rounds)
+        return max(count_correct(run, one, range(nodes)) for one in rounds)
 
-    run = play_on_sockets(lasting, scenario, lambda run: most_right(run) == ON_SOCKETS)
+    run = play_on_sockets(
+        lasting, scenario, lambda run: most_right(run) == SOCKET_LOOKUPS
+    )
     require_whole(run)
     found, closed = most_right(run), is_closed(run, plan.ids, range(nodes))
     finding = ask(
         f"{nodes} members on sockets close their ring, and lookups find owners",
-        closed and found == ON_SOCKETS,
-        f"a closed ring, {ON_SOCKETS} lookups right",
+        closed and found == SOCKET_LOOKUPS,
+        f"a closed ring, {SOCKET_LOOKUPS} lookups right",
         f"{'a closed' if closed else 'no closed'} ring, {found} lookups right",
         "does it rest on the order in which messages come?",
     )
-    picture = circle(run, plan, range(nodes))
+    picture = ring_overlay(run, plan, range(nodes))
     return Verdict((finding,), case.seed, run.last_events(), (picture,))
 
 
-ASKED_S = (3.0, 5.0, 9.0)
+LOOKUP_TIMES_S = (3.0, 5.0, 9.0)
 """Times at which the run on sockets looks up all keys. The reference solution is
 correct at the first; a loaded machine may need the later ones."""
 
-ON_SOCKETS = 20
+SOCKET_LOOKUPS = 20
 
 
-def _rate(claim: str, rate: Rate, hint: str, weight: float) -> Finding:
+def _rate_finding(claim: str, rate: Rate, hint: str, weight: float) -> Finding:
     share = ramp(rate.successes / rate.trials, 0.5, 1.0)
     return Finding(
         claim, 1.0 if rate.is_enough else min(0.5, share),
@@ -1038,7 +1065,7 @@ def _rate(claim: str, rate: Rate, hint: str, weight: float) -> Finding:
     )  # fmt: skip
 
 
-def _first_break(watched: Sequence[Watch]) -> str:
+def _first_break(watched: Sequence[RingObservation]) -> str:
     for one in watched:
         if one.broke_s is not None:
             return f"broken at T={one.broke_s:.2f} in the run with seed {one.seed}"
@@ -1064,7 +1091,7 @@ def own_run(subject: Subject, case: Case) -> Run:
     at_s = plan.joined_s + CLOSE_ROUNDS
     fates = tuple(Fate(at_s - CRASH_S, number, "kill") for number in dead)
     alive = [number for number in range(case["nodes"]) if number not in dead]
-    run, _ = asking(lasting, plan, case, seed, at_s, LOOKUPS, fates, alive)
+    run, _ = run_lookups(lasting, plan, case, seed, at_s, LOOKUPS, fates, alive)
     return run
 
 
@@ -1077,13 +1104,13 @@ def answers(subject: Subject, case: Case) -> Verdict:
     hops = [one.hops for _, _, one in run.events(Located)]
     last = (1 << case["bits"]) - 1
     findings = (
-        found(subject, "answer_1", owner_of(last, run.scenario.ids), 0,
+        answer_finding(subject, "answer_1", owner_of(last, run.scenario.ids), 0,
                 f"the owner of key {last} before the crash"),
-        found(subject, "answer_2", count_right(run, range(LOOKUPS)), 0,
+        answer_finding(subject, "answer_2", count_correct(run, range(LOOKUPS)), 0,
                 f"how many of the {LOOKUPS} lookups found the living owner"),
-        found(subject, "answer_3", fmean(hops) if hops else -1, 0.02,
+        answer_finding(subject, "answer_3", fmean(hops) if hops else -1, 0.02,
                 "how many hops the answered ones took, on average"),
-        found(subject, "answer_4", 0.5, 0.05,
+        answer_finding(subject, "answer_4", 0.5, 0.05,
                 "how many hops more it will be for twice as many members"),
     )  # fmt: skip
     return Verdict(findings, case["seed"])

@@ -24,7 +24,7 @@ OnOwner = Callable[[Contact, int], None]
 
 RETRY_S = 1.0
 TRIES = 4
-MEMORY_ROUNDS = 3.5
+PREDECESSOR_ROUNDS = 3.5
 """Rounds without a `Notify` after which the predecessor is forgotten."""
 
 
@@ -56,10 +56,10 @@ class Member:
         self.fingers: dict[int, Contact] = {}
         self.successors: list[Contact] = []
         self._contacts: tuple[Address, ...] = ()
-        self._is_in = False
+        self._is_joined = False
         self._tag = 0
         self._lookups: dict[int, OnOwner] = {}
-        self._asked: tuple[int, Contact] | None = None
+        self._pending_ask: tuple[int, Contact] | None = None
         self._notified_s = 0.0
 
     # Helpers that you can call.
@@ -107,7 +107,7 @@ class Member:
     def bootstrap(self, contacts: Sequence[Address]) -> None:
         """Join through contacts; the first member has none."""
         self._contacts = tuple(contacts)
-        self._is_in = not contacts
+        self._is_joined = not contacts
         if contacts:
             self._join()
         part = self.ctx.rng.random()
@@ -117,19 +117,21 @@ class Member:
     def receive(self, sender: Address, message: Any) -> None:
         """Dispatch a message to its handler."""
         match message:
-            case Find() if self._is_in:
+            case Find() if self._is_joined:
                 self.on_find(message)
             case Found():
                 self._on_found(message)
-            case Ask() if self._is_in:
+            case Ask() if self._is_joined:
                 after = tuple(self.successors) or (self.successor,)
-                told = Neighbors(message.tag, self.me, self.predecessor, after)
-                self.ctx.send(sender, told)
-            case Neighbors() if self._asked and message.tag == self._asked[0]:
-                peer, self._asked = self._asked[1], None
+                reply = Neighbors(message.tag, self.me, self.predecessor, after)
+                self.ctx.send(sender, reply)
+            case Neighbors() if (
+                self._pending_ask and message.tag == self._pending_ask[0]
+            ):
+                peer, self._pending_ask = self._pending_ask[1], None
                 self.on_neighbors(peer, message)
-            case Notify() if self._is_in:
-                self._hear_notify(message.me)
+            case Notify() if self._is_joined:
+                self._handle_notify(message.me)
 
     def locate(self, key: int) -> int:
         """Look up a key; return the tag of the resulting `Located` event."""
@@ -152,38 +154,38 @@ class Member:
     def _lookup(self, key: int, then: OnOwner) -> None:
         self._tag += 1
         self._lookups[self._tag] = then
-        self._try(self._tag, key, TRIES)
+        self._try_lookup(self._tag, key, TRIES)
 
-    def _try(self, tag: int, key: int, tries: int) -> None:
+    def _try_lookup(self, tag: int, key: int, tries: int) -> None:
         if tag not in self._lookups:
             return
         if not tries:
             del self._lookups[tag]
             return
-        self.ctx.after(RETRY_S, lambda: self._try(tag, key, tries - 1))
+        self.ctx.after(RETRY_S, lambda: self._try_lookup(tag, key, tries - 1))
         self.on_find(Find(tag, key, self.me))
 
     def _join(self) -> None:
         """Ask the contacts in turn for our successor, until one answers."""
-        if self._is_in:
+        if self._is_joined:
             return
         first, *others = self._contacts
         self._contacts = (*others, first)
         self._tag += 1
-        self._lookups = {self._tag: lambda owner, hops: self._joined(owner)}
+        self._lookups = {self._tag: lambda owner, hops: self._on_joined(owner)}
         self.ctx.send(first, Find(self._tag, self.me.id, self.me))
         self.ctx.after(RETRY_S, self._join)
 
-    def _joined(self, owner: Contact) -> None:
+    def _on_joined(self, owner: Contact) -> None:
         self.successor, self.successors = owner, [owner]
-        self._is_in = True
+        self._is_joined = True
 
     def _on_found(self, found: Found) -> None:
         then = self._lookups.pop(found.tag, None)
         if then is not None:
             then(found.owner, found.hops)
 
-    def _hear_notify(self, peer: Contact) -> None:
+    def _handle_notify(self, peer: Contact) -> None:
         self.on_notify(peer)
         if self.predecessor == peer:
             self._notified_s = self.ctx.now()
@@ -193,30 +195,30 @@ class Member:
     def _on_stabilize(self) -> None:
         self.ctx.after(self.config.stabilize_s, self._on_stabilize)
         silent_s = self.ctx.now() - self._notified_s
-        if silent_s > MEMORY_ROUNDS * self.config.stabilize_s:
+        if silent_s > PREDECESSOR_ROUNDS * self.config.stabilize_s:
             self.predecessor = None
-        if self._is_in and self.successor != self.me:
+        if self._is_joined and self.successor != self.me:
             self._ask(self.successor, tries=2)
 
     def _ask(self, peer: Contact, tries: int) -> None:
         self._tag += 1
         tag = self._tag
-        self._asked = (tag, peer)
+        self._pending_ask = (tag, peer)
         self.ctx.send(peer.address, Ask(tag))
         self.ctx.after(
             self.config.answer_s, lambda: self._on_no_answer(tag, peer, tries - 1)
         )
 
     def _on_no_answer(self, tag: int, peer: Contact, tries: int) -> None:
-        if self._asked != (tag, peer):
+        if self._pending_ask != (tag, peer):
             return
         if tries:
             self._ask(peer, tries)
         else:
-            self._asked = None
+            self._pending_ask = None
             self.on_silence(peer)
 
     def _on_fix(self) -> None:
         self.ctx.after(self.config.fix_s, self._on_fix)
-        if self._is_in and self.successor != self.me:
+        if self._is_joined and self.successor != self.me:
             self.fix_fingers()

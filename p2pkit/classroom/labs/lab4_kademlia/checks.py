@@ -8,7 +8,7 @@ from math import log2
 from statistics import fmean
 from typing import Any
 
-from p2pkit.classroom.labs.check import Case, check, found
+from p2pkit.classroom.labs.check import Case, answer_finding, check
 from p2pkit.classroom.labs.lab4_kademlia.wire import (
     BITS,
     SPEC,
@@ -62,7 +62,7 @@ BUCKET = 20
 """Index of the bucket that the checks fill; its range spans a million ids."""
 
 
-class Stand:
+class Harness:
     """A test harness: one node under test, with simulated peers.
 
     `node` is the result of `Subject.protocol`; `case` determines ids and settings.
@@ -73,27 +73,27 @@ class Stand:
         self.id = self.rng.getrandbits(BITS)
         self.node = OneNode(node, config_of(case), 0, case.seed, 1, self.id)
         self.me = Contact(self.id, self.node.ctx.me.address)
-        self.met: dict[int, Contact] = {}
+        self.contacts: dict[int, Contact] = {}
 
-    def stranger(self, bucket: int) -> Contact:
+    def new_contact(self, bucket: int) -> Contact:
         """Return a new contact whose id falls into the given bucket."""
         far = 1 << bucket
         distance = far
-        while self.id ^ distance in self.met:
+        while self.id ^ distance in self.contacts:
             distance = far | self.rng.getrandbits(bucket)
-        number = len(self.met) + 1
+        number = len(self.contacts) + 1
         one = Contact(self.id ^ distance, (f"127.1.{number >> 8}.{number & 255}", 7000))
-        self.met[one.id] = one
+        self.contacts[one.id] = one
         return one
 
-    def greet(self, one: Contact) -> list[Said]:
+    def ping_from(self, one: Contact) -> list[Said]:
         """Deliver a contact's ping; return what the node sends, except the pong."""
-        said = self.node.hear(one.address, Ping(1, one))
-        return [each for each in said if each.message != Pong(1, self.me)]
+        sent = self.node.hear(one.address, Ping(1, one))
+        return [each for each in sent if each.message != Pong(1, self.me)]
 
-    def pong(self, said: list[Said], one: Contact) -> list[Said]:
+    def pong(self, sent: list[Said], one: Contact) -> list[Said]:
         """Answer the node's last ping on behalf of a contact."""
-        pings = [each.message for each in said if isinstance(each.message, Ping)]
+        pings = [each.message for each in sent if isinstance(each.message, Ping)]
         tag = pings[-1].tag if pings else 0
         return self.node.hear(one.address, Pong(tag, one))
 
@@ -107,7 +107,7 @@ class Stand:
     "1.1", "distance and bucket_number measure by XOR", points=4, kind="one peer",
     names=("distance", "bucket_number"),
 )  # fmt: skip
-def measures(subject: Subject, case: Case) -> Verdict:
+def uses_xor_metric(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "pairs")
     pairs = [(rng.getrandbits(BITS), rng.getrandbits(BITS)) for _ in range(PAIRS)]
     pairs += [(a, a ^ (1 << i)) for i, (a, _) in enumerate(pairs[:BITS])]
@@ -138,74 +138,76 @@ def measures(subject: Subject, case: Case) -> Verdict:
     points=10,
     kind="one peer", names=TABLE,
 )  # fmt: skip
-def keeps(subject: Subject, case: Case) -> Verdict:
-    stand, k = Stand(subject.protocol("Table", SPEC), case), case["k"]
-    first = [stand.stranger(BUCKET) for _ in range(k)]
-    told = [one for each in first for one in stand.greet(each)]
+def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
+    harness, k = Harness(subject.protocol("Table", SPEC), case), case["k"]
+    first = [harness.new_contact(BUCKET) for _ in range(k)]
+    sent = [one for each in first for one in harness.ping_from(each)]
     order = [one.id for one in first]
     findings = [
-        _order("new contacts are appended, without a message", stand, order, told, True)
+        _check_order(
+            "new contacts are appended, without a message", harness, order, sent, True
+        )
     ]
-    told = stand.greet(first[0])
+    sent = harness.ping_from(first[0])
     order = [*order[1:], order[0]]
-    findings.append(_order(
+    findings.append(_check_order(
         "a contact that is seen again moves to the end",
-        stand, order, told,
+        harness, order, sent,
                            True, 2.0))  # fmt: skip
-    findings += _full(stand, k, order)
-    other = stand.stranger(3)
-    stand.greet(other)
+    findings += _check_full_bucket(harness, k, order)
+    other = harness.new_contact(3)
+    harness.ping_from(other)
     findings.append(
         ask(
-            "each has the bucket of its distance", stand.bucket(3) == [other.id],
-            f"{other.id} in bucket 3", str(stand.bucket(3)),
+            "each has the bucket of its distance", harness.bucket(3) == [other.id],
+            f"{other.id} in bucket 3", str(harness.bucket(3)),
             "the key of self.buckets is bucket_number(self.me.id, peer.id)",
         )
     )  # fmt: skip
-    return Verdict(tuple(findings), case.seed, stand.node.last_events())
+    return Verdict(tuple(findings), case.seed, harness.node.last_events())
 
 
-def _full(stand: Stand, k: int, order: list[int]) -> list[Finding]:
+def _check_full_bucket(harness: Harness, k: int, order: list[int]) -> list[Finding]:
     """Check how a full bucket handles a new contact."""
-    oldest = stand.met[order[0]]
-    said = stand.greet(stand.stranger(BUCKET))
-    pinged = [one.to for one in said if isinstance(one.message, Ping)]
+    oldest = harness.contacts[order[0]]
+    sent = harness.ping_from(harness.new_contact(BUCKET))
+    pinged = [one.to for one in sent if isinstance(one.message, Ping)]
     findings = [
         ask(
             "a full bucket pings only its least recently seen contact",
-            pinged == [oldest.address] and len(said) == 1 and stand.bucket() == order,
+            pinged == [oldest.address] and len(sent) == 1 and harness.bucket() == order,
             f"one Ping, the bucket as it was with {k} contacts",
-            f"{listed(said, stand.node)}; {len(stand.bucket())} contacts",
+            f"{listed(sent, harness.node)}; {len(harness.bucket())} contacts",
             "self.ping(bucket[0], then)", 2.0,
         )
     ]  # fmt: skip
-    stand.pong(said, oldest)
+    harness.pong(sent, oldest)
     order = [*order[1:], order[0]]
-    findings.append(_order("if it answers it stays, and the new node is forgotten",
-                           stand, order, [], True, 2.0))  # fmt: skip
-    fresh, oldest_id = stand.stranger(BUCKET), order[0]
-    stand.greet(fresh)
-    early = stand.bucket()
-    stand.node.wait(5.0)
+    findings.append(_check_order("if it answers it stays, and the new node is forgotten",
+                           harness, order, [], True, 2.0))  # fmt: skip
+    fresh, oldest_id = harness.new_contact(BUCKET), order[0]
+    harness.ping_from(fresh)
+    early = harness.bucket()
+    harness.node.wait(5.0)
     findings.append(
         ask(
             "if the ping times out, and only then, that contact is evicted and the "
             "new one appended",
-            early == order and stand.bucket() == [*order[1:], fresh.id],
+            early == order and harness.bucket() == [*order[1:], fresh.id],
             f"without {oldest_id}, and {fresh.id} at the end, once the ping has failed",
-            f"{stand.bucket()}", "decide in then(alive), and not before", 2.0,
+            f"{harness.bucket()}", "decide in then(alive), and not before", 2.0,
         )
     )  # fmt: skip
-    findings.append(_crowded(stand, k))
+    findings.append(_check_overfill(harness, k))
     return findings
 
 
-def _crowded(stand: Stand, k: int) -> Finding:
+def _check_overfill(harness: Harness, k: int) -> Finding:
     """Check that several simultaneous new contacts do not overfill a bucket."""
     for _ in range(3):
-        stand.greet(stand.stranger(BUCKET))
-    stand.node.wait(5.0)
-    now = stand.bucket()
+        harness.ping_from(harness.new_contact(BUCKET))
+    harness.node.wait(5.0)
+    now = harness.bucket()
     return ask(
             "several newcomers at once do not overfill it",
             len(now) == k == len(set(now)), f"{k} different contacts",
@@ -215,14 +217,14 @@ def _crowded(stand: Stand, k: int) -> Finding:
         )  # fmt: skip
 
 
-def _order(
-    claim: str, stand: Stand, order: list[int], said: list[Said], silent: bool,
+def _check_order(
+    claim: str, harness: Harness, order: list[int], sent: list[Said], silent: bool,
     weight: float = 1.0,
 ) -> Finding:  # fmt: skip
-    now = stand.bucket()
+    now = harness.bucket()
     return ask(
-        claim, now == order and not (silent and said), f"{order}, without a message",
-        f"{now}; {listed(said, stand.node)}", "longest unseen first, latest last",
+        claim, now == order and not (silent and sent), f"{order}, without a message",
+        f"{now}; {listed(sent, harness.node)}", "longest unseen first, latest last",
         weight,
     )  # fmt: skip
 
@@ -233,23 +235,23 @@ def _order(
     points=6, kind="one peer",
     names=TABLE, needs=("2.1",),
 )  # fmt: skip
-def names_closest(subject: Subject, case: Case) -> Verdict:
-    stand, k = Stand(subject.protocol("Table", SPEC), case), case["k"]
-    few = [stand.stranger(bucket) for bucket in (31, 30)]
+def returns_closest(subject: Subject, case: Case) -> Verdict:
+    harness, k = Harness(subject.protocol("Table", SPEC), case), case["k"]
+    few = [harness.new_contact(bucket) for bucket in (31, 30)]
     for one in few:
-        stand.greet(one)
+        harness.ping_from(one)
     asked = few[0]
-    said = stand.node.hear(asked.address, FindNode(5, asked, stand.id))
+    sent = harness.node.hear(asked.address, FindNode(5, asked, harness.id))
     sparse = ask(
         "a routing table with fewer than k contacts returns them all",
-        _named(said) == sorted((one.id for one in few), key=lambda i: i ^ stand.id),
-        "both contacts, the closer first", listed(said, stand.node),
+        _reply_ids(sent) == sorted((one.id for one in few), key=lambda i: i ^ harness.id),
+        "both contacts, the closer first", listed(sent, harness.node),
         "fewer than k is fine: do not invent any",
     )  # fmt: skip
     for bucket in range(31, 8, -1):
         for _ in range(3):
-            stand.greet(stand.stranger(bucket))
-    wrong, of = _misnamed(stand, asked, k)
+            harness.ping_from(harness.new_contact(bucket))
+    wrong, of = _wrong_replies(harness, asked, k)
     findings = (
         sparse,
         ask(
@@ -260,28 +262,28 @@ def names_closest(subject: Subject, case: Case) -> Verdict:
             "and right are not the closest", 3.0,
         ),
     )  # fmt: skip
-    return Verdict(findings, case.seed, stand.node.last_events())
+    return Verdict(findings, case.seed, harness.node.last_events())
 
 
-def _misnamed(stand: Stand, asker: Contact, k: int) -> tuple[list[str], int]:
+def _wrong_replies(harness: Harness, asker: Contact, k: int) -> tuple[list[str], int]:
     """Return descriptions of the wrong replies, and the number of requests sent."""
-    held = [one for number in range(BITS) for one in stand.bucket(number)]
-    targets = [stand.rng.getrandbits(BITS) for _ in range(20)]
-    targets += [stand.id, stand.id ^ (1 << 31), *held[:1]]
+    held = [one for number in range(BITS) for one in harness.bucket(number)]
+    targets = [harness.rng.getrandbits(BITS) for _ in range(20)]
+    targets += [harness.id, harness.id ^ (1 << 31), *held[:1]]
     wrong = []
     for target in targets:
-        said = stand.node.hear(asker.address, FindNode(6, asker, target))
+        sent = harness.node.hear(asker.address, FindNode(6, asker, target))
         right = sorted(held, key=lambda one: one ^ target)[:k]
-        if not held or _named(said) != right:
-            wrong.append(f"for {target}: {_named(said)} and not {right}")
+        if not held or _reply_ids(sent) != right:
+            wrong.append(f"for {target}: {_reply_ids(sent)} and not {right}")
     return wrong, len(targets)
 
 
-def _named(said: list[Said]) -> list[int]:
+def _reply_ids(sent: list[Said]) -> list[int]:
     """Return the ids in a `Nodes` reply, or none unless it is the only message."""
-    if len(said) != 1 or not isinstance(said[0].message, Nodes):
+    if len(sent) != 1 or not isinstance(sent[0].message, Nodes):
         return []
-    return [one.id for one in said[0].message.contacts]
+    return [one.id for one in sent[0].message.contacts]
 
 
 # Checks 3.1 and 4.1: one node's lookups and values, among simulated peers.
@@ -290,7 +292,7 @@ POPULATION = 60
 DATA = b"a card"
 
 
-class World:
+class FakeOverlay:
     """A node under test, in an overlay that the check simulates.
 
     `node` is the result of `Subject.protocol`; `case` determines ids and settings. The
@@ -298,43 +300,43 @@ class World:
     """
 
     def __init__(self, node: type[Any], case: Case, silent: int = 0) -> None:
-        self.stand, self.k, self.alpha = Stand(node, case), case["k"], case["alpha"]
-        self.target = self.stand.rng.getrandbits(32)
+        self.harness, self.k, self.alpha = Harness(node, case), case["k"], case["alpha"]
+        self.target = self.harness.rng.getrandbits(32)
         buckets = [31, 31, 30, 30, 29] * (POPULATION // 5)
-        self.all = [self.stand.stranger(bucket) for bucket in buckets]
+        self.all = [self.harness.new_contact(bucket) for bucket in buckets]
         self.by_address = {one.address: one for one in self.all}
         self.closest = sorted(self.all, key=lambda one: one.id ^ self.target)
         self.silent = {one.id for one in self.closest[:silent]}
         # The node starts with the farthest contacts, so its lookup must iterate.
         for one in self.closest[-2 * self.k :]:
-            self.stand.greet(one)
-        held = [self.stand.bucket(number) for number in range(32)]
+            self.harness.ping_from(one)
+        held = [self.harness.bucket(number) for number in range(32)]
         self.known = sorted(
             (one for bucket in held for one in bucket), key=lambda i: i ^ self.target
         )
         self.asked: list[int] = []
-        self.most, self.under_way = 0, 0
+        self.max_in_flight, self.in_flight = 0, 0
 
     def begin(self, verb: str, *args: Any) -> list[Said]:
         """Call a method of the node; return the messages that it sends at once."""
-        self.stand.node.ask(verb, self.target, *args)
-        return self._note(self.stand.node.take())
+        self.harness.node.ask(verb, self.target, *args)
+        return self._record(self.harness.node.take())
 
     def answer(self, question: Said, value: bytes | None = None) -> list[Said]:
         """Answer a request on behalf of its recipient; return what is sent next."""
         one, message = self.by_address[question.to], question.message
-        self.under_way -= 1
+        self.in_flight -= 1
         if value is not None:
             reply: Any = Value(message.tag, one, value)
         else:
-            reply = Nodes(message.tag, one, self._seen_from(one))
-        return self._note(self.stand.node.hear(one.address, reply))
+            reply = Nodes(message.tag, one, self._known_by(one))
+        return self._record(self.harness.node.hear(one.address, reply))
 
-    def go_on(self, waiting: list[Said], holder: int | None = None) -> list[Said]:
+    def answer_all(self, waiting: list[Said], holder: int | None = None) -> list[Said]:
         """Answer requests until none is pending; return the `Store` messages sent."""
         other: list[Said] = []
         for _ in range(6 * POPULATION):
-            queue = [one for one in waiting if isinstance(one.message, ASKING)]
+            queue = [one for one in waiting if isinstance(one.message, REQUEST_TYPES)]
             other += [one for one in waiting if isinstance(one.message, Store)]
             alive = [one for one in queue if self._id(one) not in self.silent]
             if alive:
@@ -344,17 +346,17 @@ class World:
                 queue.remove(first)
                 waiting = queue + self.answer(first, value)
             elif queue:
-                self.under_way -= len(queue)
-                waiting = self._note(self.stand.node.wait(0.6))
+                self.in_flight -= len(queue)
+                waiting = self._record(self.harness.node.wait(0.6))
             else:
                 break
         return other
 
     def ended(self) -> list[Ended]:
         """Return the lookups that have ended, as the node reports them."""
-        return [one for one in self.stand.node.ctx.events if isinstance(one, Ended)]
+        return [one for one in self.harness.node.ctx.events if isinstance(one, Ended)]
 
-    def _seen_from(self, one: Contact) -> tuple[Contact, ...]:
+    def _known_by(self, one: Contact) -> tuple[Contact, ...]:
         """Return the contacts in a peer's reply; only close peers know the closest.
 
         Half of the close peers have already evicted the unresponsive ones.
@@ -366,31 +368,31 @@ class World:
         others = [each for each in self.closest[first:] if each != one]
         return tuple(others[: self.k])
 
-    def _note(self, said: list[Said]) -> list[Said]:
-        questions = [one for one in said if isinstance(one.message, ASKING)]
+    def _record(self, sent: list[Said]) -> list[Said]:
+        questions = [one for one in sent if isinstance(one.message, REQUEST_TYPES)]
         self.asked += [self._id(one) for one in questions]
-        self.under_way += len(questions)
-        self.most = max(self.most, self.under_way)
-        return said
+        self.in_flight += len(questions)
+        self.max_in_flight = max(self.max_in_flight, self.in_flight)
+        return sent
 
     def _id(self, one: Said) -> int:
         found = self.by_address.get(one.to)
         return -1 if found is None else found.id
 
 
-ASKING = (FindNode, FindValue)
+REQUEST_TYPES = (FindNode, FindValue)
 
 
 @check(
     "3.1", "a lookup asks the closest first, and ends when they have answered",
     points=10, kind="one peer", names=FINDER, needs=("2.2",),
 )  # fmt: skip
-def walks(subject: Subject, case: Case) -> Verdict:
+def looks_up_iteratively(subject: Subject, case: Case) -> Verdict:
     finder = subject.protocol("Finder", SPEC)
-    world = World(finder, case)
+    world = FakeOverlay(finder, case)
     first = world.begin("find")
     near = world.known[: world.alpha]
-    node = world.stand.node
+    node = world.harness.node
     findings = [
         ask(
             f"it begins with the {world.alpha} closest that it knows",
@@ -412,13 +414,13 @@ def walks(subject: Subject, case: Case) -> Verdict:
             "keep every contact from a reply, sorted by distance", 2.0,
         )
     )  # fmt: skip
-    world.go_on([*first[1:], *after])
-    findings += _finish(world, case)
-    findings += _silence(finder, case)
+    world.answer_all([*first[1:], *after])
+    findings += _check_result(world, case)
+    findings += _check_timeouts(finder, case)
     return Verdict(tuple(findings), case.seed, node.last_events())
 
 
-def _finish(world: World, case: Case) -> list[Finding]:
+def _check_result(world: FakeOverlay, case: Case) -> list[Finding]:
     right = [one.id for one in world.closest[: world.k]]
     ended = world.ended()
     found = list(ended[0].closest) if ended else []
@@ -431,23 +433,23 @@ def _finish(world: World, case: Case) -> list[Finding]:
         ),
         ask(
             "it queries no node twice, and at most alpha at a time",
-            len(world.asked) == len(set(world.asked)) and world.most <= case["alpha"],
+            len(world.asked) == len(set(world.asked)) and world.max_in_flight <= case["alpha"],
             f"{case['alpha']} in flight at most",
-            f"{world.most} in flight; {len(world.asked)} requests to "
+            f"{world.max_in_flight} in flight; {len(world.asked)} requests to "
             f"{len(set(world.asked))} nodes",
             "skip contacts in self.asked, and count the requests in flight", 2.0,
         ),
     ]  # fmt: skip
 
 
-def _silence(finder: type[Any], case: Case) -> list[Finding]:
-    world = World(finder, case, silent=2)
-    world.go_on(world.begin("find"))
+def _check_timeouts(finder: type[Any], case: Case) -> list[Finding]:
+    world = FakeOverlay(finder, case, silent=2)
+    world.answer_all(world.begin("find"))
     right = [one.id for one in world.closest[2 : world.k + 2]]
     ended = world.ended()
     found = list(ended[0].closest) if ended else []
-    alone = World(finder, case, silent=POPULATION)
-    alone.go_on(alone.begin("find"))
+    alone = FakeOverlay(finder, case, silent=POPULATION)
+    alone.answer_all(alone.begin("find"))
     last = [list(one.closest) for one in alone.ended()]
     return [
         ask(
@@ -467,65 +469,65 @@ def _silence(finder: type[Any], case: Case) -> list[Finding]:
     "4.1", "values are put at the closest nodes, kept, and found", points=6,
     kind="one peer", names=KADEMLIA, needs=("3.1",),
 )  # fmt: skip
-def values(subject: Subject, case: Case) -> Verdict:
+def stores_values(subject: Subject, case: Case) -> Verdict:
     kademlia = subject.protocol("Kademlia", SPEC)
-    world = World(kademlia, case)
-    stored = world.go_on(world.begin("put", DATA))
+    world = FakeOverlay(kademlia, case)
+    stored = world.answer_all(world.begin("put", DATA))
     right = [
-        (one.address, Store(world.stand.me, world.target, DATA))
+        (one.address, Store(world.harness.me, world.target, DATA))
         for one in world.closest[: world.k]
     ]
-    said = [(one.to, one.message) for one in stored]
+    sent = [(one.to, one.message) for one in stored]
     put = ask(
         f"put stores it at the {world.k} closest, once each",
-        sorted(said, key=repr) == sorted(right, key=repr),
+        sorted(sent, key=repr) == sorted(right, key=repr),
         f"{world.k} Store messages, after the lookup",
-        listed(stored, world.stand.node),
+        listed(stored, world.harness.node),
         "self.lookup(key, then), and in `then` a Store to each of the closest", 2.0,
     )  # fmt: skip
-    findings = (put, *_kept(kademlia, case), *_gets(kademlia, case))
-    return Verdict(findings, case.seed, world.stand.node.last_events())
+    findings = (put, *_check_find_value(kademlia, case), *_check_get(kademlia, case))
+    return Verdict(findings, case.seed, world.harness.node.last_events())
 
 
-def _kept(kademlia: type[Any], case: Case) -> list[Finding]:
-    stand = Stand(kademlia, case)
-    peers = [stand.stranger(bucket) for bucket in (31, 30, 29)]
+def _check_find_value(kademlia: type[Any], case: Case) -> list[Finding]:
+    harness = Harness(kademlia, case)
+    peers = [harness.new_contact(bucket) for bucket in (31, 30, 29)]
     for one in peers:
-        stand.greet(one)
+        harness.ping_from(one)
     asker, key = peers[0], 77
-    before = stand.node.hear(asker.address, FindValue(4, asker, key))
-    stand.node.hear(asker.address, Store(asker, key, DATA))
-    after = stand.node.hear(asker.address, FindValue(5, asker, key))
-    other = stand.node.hear(asker.address, FindValue(6, asker, key + 1))
+    before = harness.node.hear(asker.address, FindValue(4, asker, key))
+    harness.node.hear(asker.address, Store(asker, key, DATA))
+    after = harness.node.hear(asker.address, FindValue(5, asker, key))
+    other = harness.node.hear(asker.address, FindValue(6, asker, key + 1))
     return [
         ask(
             "a node with the value returns it",
             [(one.to, one.message) for one in after]
-            == [(asker.address, Value(5, stand.me, DATA))],
-            "one Value", listed(after, stand.node),
+            == [(asker.address, Value(5, harness.me, DATA))],
+            "one Value", listed(after, harness.node),
             "Value(message.tag, self.me, self.values[message.key])",
         ),
         ask(
             "a node without it returns its closest contacts",
             [type(one.message) for one in before + other] == [Nodes, Nodes]
             and [one.message.tag for one in before + other] == [4, 6],
-            "Nodes, as for FindNode", listed(before + other, stand.node),
+            "Nodes, as for FindNode", listed(before + other, harness.node),
             "Nodes(message.tag, self.me, tuple(self.closest(message.key, k)))",
         ),
     ]  # fmt: skip
 
 
-def _gets(kademlia: type[Any], case: Case) -> list[Finding]:
-    world = World(kademlia, case)
+def _check_get(kademlia: type[Any], case: Case) -> list[Finding]:
+    world = FakeOverlay(kademlia, case)
     holder = world.closest[1].id
-    world.go_on(world.begin("get"), holder)
+    world.answer_all(world.begin("get"), holder)
     found = [one.value for one in world.ended()]
-    without = World(kademlia, case)
-    without.go_on(without.begin("get"))
+    without = FakeOverlay(kademlia, case)
+    without.answer_all(without.begin("get"))
     nothing = [one.value for one in without.ended()]
-    own = World(kademlia, case)
-    teller = own.all[0]
-    own.stand.node.hear(teller.address, Store(teller, own.target, DATA))
+    own = FakeOverlay(kademlia, case)
+    sender = own.all[0]
+    own.harness.node.hear(sender.address, Store(sender, own.target, DATA))
     asked = own.begin("get")
     mine = [one.value for one in own.ended()]
     return [
@@ -562,7 +564,7 @@ GAP_S = 2.5
 """Seconds allowed for a lookup to finish."""
 
 
-class Crowd:
+class JoinPlan:
     """The ids, join order and bootstrap contacts of an overlay.
 
     `case` gives the number of nodes and their settings; `seed` seeds all randomness.
@@ -591,18 +593,18 @@ def settled_s(nodes: int) -> float:
     return SPACING_S * nodes + SETTLE_S
 
 
-def asks(
+def run_lookups(
     finder: type[Any], case: Case, seed: int, lookups: int
 ) -> tuple[Run, list[int]]:
     """Let an overlay settle and run lookups; return the run and their indexes."""
-    crowd, rng = Crowd(case, seed), seeded(seed, "lookups")
-    at_s = settled_s(crowd.nodes)
-    askers = rng.sample(range(crowd.nodes), min(crowd.nodes, lookups))
+    plan, rng = JoinPlan(case, seed), seeded(seed, "lookups")
+    at_s = settled_s(plan.nodes)
+    askers = rng.sample(range(plan.nodes), min(plan.nodes, lookups))
     acts = tuple(
         Act(at_s + 0.1 * i, askers[i % len(askers)], "find", (rng.getrandbits(BITS),))
         for i in range(lookups)
     )
-    scenario = crowd.scenario(at_s + 0.1 * lookups + GAP_S)
+    scenario = plan.scenario(at_s + 0.1 * lookups + GAP_S)
     return play_whole(finder, scenario.but(acts=acts)), list(range(lookups))
 
 
@@ -620,9 +622,9 @@ def recalls(run: Run, acts: Sequence[int], k: int) -> list[float]:
     return shares
 
 
-def costs_of(run: Run, acts: Sequence[int]) -> float:
+def mean_requests(run: Run, acts: Sequence[int]) -> float:
     """Return the mean number of requests per lookup, from the journal."""
-    wanted = {_who_and_what(run, number) for number in acts}
+    wanted = {_node_and_target(run, number) for number in acts}
     asked = sum(
         (one.node, one.message.target) in wanted
         for one in run.journal.of("sent", FindNode)
@@ -630,9 +632,9 @@ def costs_of(run: Run, acts: Sequence[int]) -> float:
     return asked / len(acts)
 
 
-def most_under_way(run: Run, acts: Sequence[int]) -> int:
+def max_in_flight(run: Run, acts: Sequence[int]) -> int:
     """Return the maximum number of requests that any lookup had in flight."""
-    wanted = {_who_and_what(run, number) for number in acts}
+    wanted = {_node_and_target(run, number) for number in acts}
     answer_s = run.scenario.config.answer_s  # type: ignore[attr-defined]
     waiting: dict[tuple[str, int], tuple[tuple[str, int], float]] = {}
     most = 0
@@ -651,7 +653,7 @@ def most_under_way(run: Run, acts: Sequence[int]) -> int:
     return most
 
 
-def _who_and_what(run: Run, number: int) -> tuple[str, int]:
+def _node_and_target(run: Run, number: int) -> tuple[str, int]:
     act = run.scenario.acts[number]
     return run.scenario.name(act.node), act.args[0]
 
@@ -670,9 +672,9 @@ def finds_closest(subject: Subject, case: Case) -> Verdict:
     seen: list[tuple[Run, list[float], int]] = []
 
     def trial(seed: int) -> bool:
-        run, acts = asks(finder, case, seed, LOOKUPS)
+        run, acts = run_lookups(finder, case, seed, LOOKUPS)
         shares = recalls(run, acts, case["k"])
-        seen.append((run, shares, most_under_way(run, acts)))
+        seen.append((run, shares, max_in_flight(run, acts)))
         return fmean(shares) >= RECALL
 
     rate = try_often(trial, seeds_of(case.seed, case["runs"]), odds=0.6)
@@ -705,33 +707,35 @@ RECALL = 0.98
     "3.3", "a lookup takes few requests more than k", points=20, kind="cost",
     names=FINDER, needs=("2.2", "3.1"),
 )  # fmt: skip
-def costs(subject: Subject, case: Case) -> Verdict:
+def lookup_cost(subject: Subject, case: Case) -> Verdict:
     finder = subject.protocol("Finder", SPEC)
     sizes = sorted({case["nodes"], 2 * case["nodes"]})
     means, shares, recall = [], [], []
     events: tuple[str, ...] = ()
     for nodes in sizes:
         few = Case(case.parameters, case.seed, {**case.given, "nodes": nodes})
-        run, acts = asks(finder, few, case.seed + nodes, LOOKUPS)
+        run, acts = run_lookups(finder, few, case.seed + nodes, LOOKUPS)
         recall += recalls(run, acts, case["k"])
         events = run.last_events()
-        means.append(costs_of(run, acts))
-        shares.append(BANDS.share(means[-1], needed(nodes, case["k"], case["alpha"])))
-    law = [needed(nodes, case["k"], case["alpha"]) for nodes in sizes]
+        means.append(mean_requests(run, acts))
+        shares.append(
+            BANDS.share(means[-1], expected_requests(nodes, case["k"], case["alpha"]))
+        )
+    theory = [expected_requests(nodes, case["k"], case["alpha"]) for nodes in sizes]
     chart = Chart(
         "Requests of one lookup",
         "nodes",
         "requests (mean)",
         (
             Curve("yours", tuple(zip(map(float, sizes), means, strict=True))),
-            Curve("reference", tuple(zip(map(float, sizes), law, strict=True))),
+            Curve("reference", tuple(zip(map(float, sizes), theory, strict=True))),
         ),
     )
-    right = fmean(recall) >= HONEST
+    right = fmean(recall) >= MIN_RECALL_FOR_COST
     finding = Finding(
         "a lookup takes few requests more than k",
         fmean(shares) if right else 0.0,
-        f"with {sizes[-1]} nodes {BANDS.says(law[-1], 'questions')}",
+        f"with {sizes[-1]} nodes {BANDS.says(theory[-1], 'questions')}",
         "; ".join(f"{m:.1f} with {n}" for m, n in zip(means, sizes, strict=True))
         + ("" if right else f", but only {fmean(recall):.0%} of the closest found"),
         "ask the closest first, and stop when the k closest have answered",
@@ -739,13 +743,13 @@ def costs(subject: Subject, case: Case) -> Verdict:
     return Verdict((finding,), case.seed, events, (chart,))
 
 
-HONEST = 0.9
+MIN_RECALL_FOR_COST = 0.9
 """Minimum recall for the cost to count: skipping the work would be cheap too."""
 
 BANDS = Bands(((1.2, 1.0), (1.6, 0.6), (2.5, 0.3)), floor=0.5)
 
 
-def needed(nodes: int, k: int, alpha: int) -> float:
+def expected_requests(nodes: int, k: int, alpha: int) -> float:
     """Return the reference solution's approximate number of requests per lookup.
 
     Fitted to 36 runs of the reference with 24 to 120 nodes, k of 5 to 8 and alpha of 2
@@ -759,13 +763,13 @@ def needed(nodes: int, k: int, alpha: int) -> float:
     kind="lossy", names=KADEMLIA, needs=("3.1", "4.1"), runs=3, loss=0.1, dead=0.2,
     enough=0.93,
 )  # fmt: skip
-def endures(subject: Subject, case: Case) -> Verdict:
+def survives_faults(subject: Subject, case: Case) -> Verdict:
     kademlia = subject.protocol("Kademlia", SPEC)
     good, tried, last = 0, 0, None
     for seed in seeds_of(case.seed, case["runs"]):
-        last = _struck(kademlia, case, seed)
+        last = _run_crashes(kademlia, case, seed)
         found = [one for _, _, one in last.events(Ended) if one.value is not None]
-        good += sum(one.value == _card(one.target, seed) for one in found)
+        good += sum(one.value == _value_for(one.target, seed) for one in found)
         tried += VALUES
     finding = Finding(
         f"values are found with {case['loss']:.0%} of the packets lost, and "
@@ -778,7 +782,7 @@ def endures(subject: Subject, case: Case) -> Verdict:
     return Verdict((finding,), last.scenario.seed, last.last_events())
 
 
-VALUES, KEEPERS, TRIES = 25, 3, 10_000
+VALUES, MIN_REPLICAS, MAX_KEY_TRIES = 25, 3, 10_000
 """Values stored per run, minimum surviving replicas of each, and maximum keys tried to
 find such values."""
 
@@ -787,13 +791,13 @@ find such values."""
     "4.3", "the same seed gives the same run, wherever the nodes are", points=4,
     kind="simulated", names=KADEMLIA, needs=("3.1", "4.1"), nodes=20,
 )  # fmt: skip
-def repeats(subject: Subject, case: Case) -> Verdict:
+def is_deterministic(subject: Subject, case: Case) -> Verdict:
     kademlia = subject.protocol("Kademlia", SPEC)
-    crowd = Crowd(case, case.seed)
+    plan = JoinPlan(case, case.seed)
     at_s = settled_s(case["nodes"])
-    scenario = crowd.scenario(at_s + 6.0).but(
+    scenario = plan.scenario(at_s + 6.0).but(
         acts=(
-            Act(at_s, 1, "put", (5, _card(5, case.seed))),
+            Act(at_s, 1, "put", (5, _value_for(5, case.seed))),
             Act(at_s + 3.0, 2, "get", (5,)),
         )
     )
@@ -804,55 +808,55 @@ def repeats(subject: Subject, case: Case) -> Verdict:
     "4.4", "Kademlia does the same on real sockets", points=8, kind="sockets",
     names=KADEMLIA, needs=("3.1", "4.1"), nodes=16,
 )  # fmt: skip
-def meets_sockets(subject: Subject, case: Case) -> Verdict:
+def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     kademlia = subject.protocol("Kademlia", SPEC)
-    crowd, nodes = Crowd(case, case.seed), case["nodes"]
-    keys = [seeded(case.seed, "keys", i).getrandbits(32) for i in range(ON_SOCKETS)]
+    plan, nodes = JoinPlan(case, case.seed), case["nodes"]
+    keys = [seeded(case.seed, "keys", i).getrandbits(32) for i in range(SOCKET_VALUES)]
     acts = []
-    for put_s, get_s in TRIED_S:
+    for put_s, get_s in PUT_GET_TIMES_S:
         for i, key in enumerate(keys):
-            acts.append(Act(put_s, i % nodes, "put", (key, _card(key, case.seed))))
+            acts.append(Act(put_s, i % nodes, "put", (key, _value_for(key, case.seed))))
             acts.append(Act(get_s, (i + 3) % nodes, "get", (key,)))
-    scenario = crowd.scenario(TRIED_S[-1][1] + 3.0).but(
+    scenario = plan.scenario(PUT_GET_TIMES_S[-1][1] + 3.0).but(
         acts=tuple(acts), starts_s={i: 0.05 * i for i in range(nodes)}
     )
 
-    cards = {(key, _card(key, case.seed)) for key in keys}
+    stored = {(key, _value_for(key, case.seed)) for key in keys}
 
-    def told(run: Run) -> set[tuple[int, bytes | None]]:
+    def fetched(run: Run) -> set[tuple[int, bytes | None]]:
         ended = ((one.target, one.value) for _, _, one in run.events(Ended))
         return {one for one in ended if isinstance(one[1], bytes)}
 
     def is_decided(run: Run) -> bool:
-        return told(run) >= cards or not told(run) <= cards
+        return fetched(run) >= stored or not fetched(run) <= stored
 
     run = play_on_sockets(kademlia, scenario, is_decided)
     require_whole(run)
     finding = ask(
-        f"{ON_SOCKETS} values that are put are found by others",
-        told(run) >= cards, f"{ON_SOCKETS}", f"{len(told(run) & cards)}",
+        f"{SOCKET_VALUES} values that are put are found by others",
+        fetched(run) >= stored, f"{SOCKET_VALUES}", f"{len(fetched(run) & stored)}",
         "as in virtual time",
     )  # fmt: skip
     return Verdict((finding,), case.seed, run.last_events())
 
 
-ON_SOCKETS = 8
+SOCKET_VALUES = 8
 
-TRIED_S = ((2.5, 4.0), (5.5, 7.0), (9.0, 11.0))
+PUT_GET_TIMES_S = ((2.5, 4.0), (5.5, 7.0), (9.0, 11.0))
 """Times of the puts and gets in the run on sockets. The reference solution succeeds at
 the first attempt; a loaded machine may need the later ones."""
 
 
-def _struck(kademlia: type, case: Case, seed: int) -> Run:
+def _run_crashes(kademlia: type, case: Case, seed: int) -> Run:
     """Store values, crash some nodes, and get the values from surviving nodes."""
-    crowd, nodes, rng = Crowd(case, seed), case["nodes"], seeded(seed, "struck")
+    plan, nodes, rng = JoinPlan(case, seed), case["nodes"], seeded(seed, "struck")
     at_s = settled_s(nodes)
     dead = rng.sample(range(1, nodes), round(case["dead"] * nodes))
     alive = [number for number in range(nodes) if number not in dead]
-    left = {crowd.ids[number] for number in alive}
-    keys = list(islice(_lasting(crowd.ids, left, case["k"], rng), VALUES))
+    left = {plan.ids[number] for number in alive}
+    keys = list(islice(_surviving_keys(plan.ids, left, case["k"], rng), VALUES))
     acts = [
-        Act(at_s + 0.1 * i, rng.randrange(nodes), "put", (key, _card(key, seed)))
+        Act(at_s + 0.1 * i, rng.randrange(nodes), "put", (key, _value_for(key, seed)))
         for i, key in enumerate(keys)
     ]
     crash_s = at_s + 0.1 * VALUES + 5.0
@@ -861,24 +865,26 @@ def _struck(kademlia: type, case: Case, seed: int) -> Run:
         for i, key in enumerate(keys)
     ]
     fates = tuple(Fate(crash_s, number, "kill") for number in dead)
-    scenario = crowd.scenario(crash_s + 0.1 * VALUES + 8.0, case["loss"])
+    scenario = plan.scenario(crash_s + 0.1 * VALUES + 8.0, case["loss"])
     return play_whole(kademlia, scenario.but(acts=tuple(acts), fates=fates))
 
 
-def _lasting(ids: Sequence[int], left: set[int], k: int, rng: Rng) -> Iterator[int]:
+def _surviving_keys(
+    ids: Sequence[int], left: set[int], k: int, rng: Rng
+) -> Iterator[int]:
     """Yield keys for which enough of the k closest nodes survive.
 
     No lookup can find a value whose replicas have all crashed. If too few nodes
-    survive, any key is accepted after `TRIES` attempts.
+    survive, any key is accepted after `MAX_KEY_TRIES` attempts.
     """
     for tries in count():
         key = rng.getrandbits(32)
         keepers = sorted(ids, key=lambda one: one ^ key)[:k]
-        if len(left.intersection(keepers)) >= KEEPERS or tries > TRIES:
+        if len(left.intersection(keepers)) >= MIN_REPLICAS or tries > MAX_KEY_TRIES:
             yield key
 
 
-def _card(key: int, seed: int) -> bytes:
+def _value_for(key: int, seed: int) -> bytes:
     """Return a key's random value, which a node cannot guess without receiving it."""
     return f"card {seeded(seed, 'card', key).getrandbits(32):08x}".encode()
 
@@ -894,7 +900,7 @@ def own_run(subject: Subject, case: Case) -> Run:
     The overlay settles, then 20 nodes in turn look up one id each.
     """
     kademlia = subject.protocol("Kademlia", SPEC)
-    run, _ = asks(kademlia, case, case["seed"], OWN_LOOKUPS)
+    run, _ = run_lookups(kademlia, case, case["seed"], OWN_LOOKUPS)
     return run
 
 
@@ -910,13 +916,13 @@ def answers(subject: Subject, case: Case) -> Verdict:
         (one for one in run.scenario.ids if one != own), key=lambda one: one ^ target
     )
     findings = (
-        found(subject, "answer_1", closest, 0,
+        answer_finding(subject, "answer_1", closest, 0,
                 "which id is closest to the first that was looked up"),
-        found(subject, "answer_2", costs_of(run, acts), 0.02,
+        answer_finding(subject, "answer_2", mean_requests(run, acts), 0.02,
                 f"how many requests the {OWN_LOOKUPS} lookups took, on average"),
-        found(subject, "answer_3", run.journal.count("sent", FindNode), 0,
+        answer_finding(subject, "answer_3", run.journal.count("sent", FindNode), 0,
                 "how many requests all nodes sent in the whole run"),
-        found(subject, "answer_4", 0.5, 0.01,
+        answer_finding(subject, "answer_4", 0.5, 0.01,
                 "which share of all ids belongs into bucket 31"),
     )  # fmt: skip
     if fmean(recalls(run, acts, case["k"])) == 0:

@@ -27,11 +27,11 @@ from p2pkit.core import Address, Contact, Context
 OnAnswer = Callable[[Any], None]
 OnEnd = Callable[[list[Contact], bytes | None], None]
 
-TRIES = 2
+PING_TRIES = 2
 """Pings before a peer counts as dead; with 1, any lost packet would evict a peer."""
 
-JOIN_S = 1.0
-MOST_VALUES = 1_000
+JOIN_RETRY_S = 1.0
+MAX_VALUES = 1_000
 
 
 class Node:
@@ -57,13 +57,13 @@ class Node:
         self.values: dict[int, bytes] = {}
         self._contacts: tuple[Address, ...] = ()
         self._tag = 0
-        self._waiting: dict[int, OnAnswer] = {}
+        self._pending: dict[int, OnAnswer] = {}
 
     # Helpers that you can call.
 
     def ping(self, peer: Contact, then: Callable[[bool], None]) -> None:
         """Ping a peer; call ``then(True)`` if it responds, else ``then(False)``."""
-        self._ping(peer, then, TRIES)
+        self._ping(peer, then, PING_TRIES)
 
     def lookup(self, target: int, then: OnEnd, *, for_value: bool = False) -> None:
         """Look up the nodes closest to `target`, and call ``then(closest, value)``.
@@ -73,7 +73,7 @@ class Node:
         """
         walk = self.new_lookup(target)
         if walk is not None:
-            _Walk(self, walk, target, then, for_value).step()
+            _LookupDriver(self, walk, target, then, for_value).step()
 
     def knows(self) -> list[Contact]:
         """Return all contacts of all buckets."""
@@ -131,10 +131,10 @@ class Node:
                 self.ctx.send(sender, Nodes(message.tag, self.me, near))
             case FindValue():
                 self.on_find_value(message.me, message)
-            case Store() if len(self.values) < MOST_VALUES:
+            case Store() if len(self.values) < MAX_VALUES:
                 self.values[message.key] = message.value
             case Pong() | Nodes() | Value():
-                then = self._waiting.pop(message.tag, None)
+                then = self._pending.pop(message.tag, None)
                 if then is not None:
                     then(message)
 
@@ -154,12 +154,12 @@ class Node:
         """Send ``make(tag=..., me=...)``; call `then` with the answer, or with None."""
         self._tag += 1
         tag = self._tag
-        self._waiting[tag] = then
+        self._pending[tag] = then
         self.ctx.send(to, make(tag=tag, me=self.me))
-        self.ctx.after(self.config.answer_s, lambda: self._give_up(tag))
+        self.ctx.after(self.config.answer_s, lambda: self._on_timeout(tag))
 
-    def _give_up(self, tag: int) -> None:
-        then = self._waiting.pop(tag, None)
+    def _on_timeout(self, tag: int) -> None:
+        then = self._pending.pop(tag, None)
         if then is not None:
             then(None)
 
@@ -180,7 +180,7 @@ class Node:
         for contact in self._contacts:
             make = partial(FindNode, target=self.me.id)
             self.request(contact, make, lambda answer: None)
-        self.ctx.after(JOIN_S, self._join)
+        self.ctx.after(JOIN_RETRY_S, self._join)
 
     def _on_refresh(self) -> None:
         self.ctx.after(self.config.refresh_s, self._on_refresh)
@@ -188,7 +188,7 @@ class Node:
         self.lookup(target, lambda closest, value: None)
 
 
-class _Walk:
+class _LookupDriver:
     """Drives a lookup: sends its requests, feeds it replies, and detects its end."""
 
     def __init__(
@@ -206,12 +206,12 @@ class _Walk:
         """Query the peers that the lookup selects, and end it if it is done."""
         for peer in () if self.is_over else self.walk.next():
             self.in_flight += 1
-            self.node.request(peer.address, self.make, partial(self._answered, peer))
+            self.node.request(peer.address, self.make, partial(self._on_reply, peer))
         # With no request in flight, the lookup would otherwise wait forever.
         if not self.is_over and (self.walk.is_done() or not self.in_flight):
             self._end(list(self.walk.result()), None)
 
-    def _answered(self, peer: Contact, answer: Any) -> None:
+    def _on_reply(self, peer: Contact, answer: Any) -> None:
         self.in_flight -= 1
         if self.is_over:
             return

@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.classroom.labs.check import Case, check, essential, found
+from p2pkit.classroom.labs.check import Case, answer_finding, check, essential
 from p2pkit.classroom.labs.lab5_failure_detection.wire import (
     SPEC,
     Ack,
@@ -60,7 +60,7 @@ STEP_S = 0.05
 STATES = ("alive", "suspect", "dead")
 
 
-class Stand:
+class Harness:
     """A test harness: one member, with seven or more simulated peers.
 
     `member` is the result of `Subject.protocol`; `case` gives settings and seed.
@@ -84,7 +84,7 @@ class Stand:
     def probe(self) -> Said | None:
         """Wait for the next ping, and return it without piggybacked updates."""
         for _ in range(2 * round(self.config.period_s / STEP_S)):
-            for one in bare(self.node.wait(STEP_S)):
+            for one in without_news(self.node.wait(STEP_S)):
                 if isinstance(one.message, Ping):
                     return one
         return None
@@ -94,13 +94,13 @@ class Stand:
         return self.node.hear(ping.to, Ack(ping.message.tag, news))
 
 
-def bare(said: list[Said]) -> list[Said]:
+def without_news(sent: list[Said]) -> list[Said]:
     """Return the messages without their piggybacked membership updates."""
     return [
         one._replace(message=msgspec.structs.replace(one.message, news=()))
         if hasattr(one.message, "news")
         else one
-        for one in said
+        for one in sent
     ]
 
 
@@ -110,14 +110,14 @@ def bare(said: list[Said]) -> list[Said]:
     points=5,
     kind="one peer", names=("Heartbeat",),
 )  # fmt: skip
-def beats(subject: Subject, case: Case) -> Verdict:
-    stand = Stand(subject.protocol("Heartbeat", SPEC), case)
-    node, config = stand.node, stand.config
-    said = node.wait(3 * config.period_s)
-    to = {peer: sum(one.to == peer for one in said) for peer in node.neighbors}
+def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
+    harness = Harness(subject.protocol("Heartbeat", SPEC), case)
+    node, config = harness.node, harness.config
+    sent = node.wait(3 * config.period_s)
+    to = {peer: sum(one.to == peer for one in sent) for peer in node.neighbors}
     silent, others = node.neighbors[3], node.neighbors[:3] + node.neighbors[4:]
-    first = stand.down
-    fresh = Stand(subject.protocol("Heartbeat", SPEC), case)
+    first = harness.down
+    fresh = Harness(subject.protocol("Heartbeat", SPEC), case)
     times: list[tuple[float, list[Address]]] = []
     for _ in range(24):
         for peer in others:
@@ -131,13 +131,13 @@ def beats(subject: Subject, case: Case) -> Verdict:
     findings = (
         ask(
             "it sends one heartbeat per period to every member",
-            bool(said) and all(one.message == Beat() for one in said)
+            bool(sent) and all(one.message == Beat() for one in sent)
             and set(to.values()) == {3}, "three beats to each in three periods",
             f"{sorted(to.values())}", "self.ctx.send(peer, Beat()) for all others",
         ),
         ask(
             "no member is declared dead before the timeout",
-            bool(said) and not early and not first,
+            bool(sent) and not early and not first,
             f"no node is down before {config.silence_s} s of no message",
             f"{len(early[0]) if early else len(first)} are down",
             "compare self.ctx.now() with the time of the last heartbeat, which is 0 "
@@ -160,24 +160,24 @@ def beats(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def probes(subject: Subject, case: Case) -> Verdict:
     prober = subject.protocol("Prober", SPEC)
-    stand = Stand(prober, case)
-    node = stand.node
-    ping = stand.probe()
+    harness = Harness(prober, case)
+    node = harness.node
+    ping = harness.probe()
     if ping is None:
         nothing = ask(
             "it pings one member in each period", False, "a Ping in each period",
             "no Ping in two periods", "self.say(peer, Ping(tag))",
         )  # fmt: skip
         return Verdict((nothing,), case.seed, node.last_events())
-    findings = [*_in_vain(stand, ping), *_answered(prober, case)]
+    findings = [*_check_unanswered(harness, ping), *_check_answered(prober, case)]
     return Verdict(essential(findings, 1), case.seed, node.last_events())
 
 
-def _in_vain(stand: Stand, ping: Said) -> list[Finding]:
+def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
     """Check what the member does after a ping goes unanswered."""
-    node, config = stand.node, stand.config
-    before = bare(node.wait(config.ack_s - 2 * STEP_S))
-    asked = bare(node.wait(3 * STEP_S))
+    node, config = harness.node, harness.config
+    before = without_news(node.wait(config.ack_s - 2 * STEP_S))
+    asked = without_news(node.wait(3 * STEP_S))
     helpers = {one.to for one in asked}
     wanted = min(config.helpers, OTHERS - 1)
     request = PingReq(ping.message.tag, ping.to)
@@ -185,9 +185,9 @@ def _in_vain(stand: Stand, ping: Said) -> list[Finding]:
     is_exact = len(asked) == len(helpers - {ping.to}) == wanted and all(
         one.message == request for one in asked
     )
-    none_yet = list(stand.down)
-    rest = bare(node.wait(config.period_s - config.ack_s - 6 * STEP_S))
-    still_none = list(stand.down)
+    none_yet = list(harness.down)
+    rest = without_news(node.wait(config.period_s - config.ack_s - 6 * STEP_S))
+    still_none = list(harness.down)
     node.wait(8 * STEP_S)
     return [
         ask(
@@ -208,30 +208,30 @@ def _in_vain(stand: Stand, ping: Said) -> list[Finding]:
         ),
         ask(
             "at the end of the period the target is declared dead",
-            stand.down == [ping.to], node.name_of(ping.to),
-            ", ".join(map(node.name_of, stand.down)) or "no node",
+            harness.down == [ping.to], node.name_of(ping.to),
+            ", ".join(map(node.name_of, harness.down)) or "no node",
             "self.ctx.after(self.config.period_s, ...), then self.failed(peer)", 2.0,
         ),
     ]  # fmt: skip
 
 
-def _answered(prober: type[Any], case: Case) -> list[Finding]:
+def _check_answered(prober: type[Any], case: Case) -> list[Finding]:
     """Check the effect of direct and relayed acks, and that all peers get probed."""
-    direct, relayed = Stand(prober, case), Stand(prober, case)
+    direct, relayed = Harness(prober, case), Harness(prober, case)
     ping = direct.probe()
-    said: list[Said] = []
+    sent: list[Said] = []
     if ping is not None:
         direct.ack(ping)
-        said = bare(direct.node.wait(direct.config.ack_s + 2 * STEP_S))
+        sent = without_news(direct.node.wait(direct.config.ack_s + 2 * STEP_S))
         direct.node.wait(direct.config.period_s - direct.config.ack_s - 3 * STEP_S)
     asked = relayed.probe()
     if asked is not None:
-        helper = bare(relayed.node.wait(relayed.config.ack_s + 2 * STEP_S))
+        helper = without_news(relayed.node.wait(relayed.config.ack_s + 2 * STEP_S))
         if helper:
             relayed.node.hear(helper[0].to, Ack(asked.message.tag))
         relayed.node.wait(relayed.config.period_s - relayed.config.ack_s - STEP_S)
     targets = set[object]()
-    crowd = Stand(prober, case)
+    crowd = Harness(prober, case)
     for _ in range(MAX_PROBES):
         one = crowd.probe()
         if one is None or len(targets) == OTHERS:
@@ -241,8 +241,8 @@ def _answered(prober: type[Any], case: Case) -> list[Finding]:
     return [
         ask(
             "a timely ack causes no indirect probe and no failure",
-            ping is not None and not said and not direct.down, "no message",
-            listed(said, direct.node), "forget the tag when its Ack comes",
+            ping is not None and not sent and not direct.down, "no message",
+            listed(sent, direct.node), "forget the tag when its Ack comes",
         ),
         ask(
             "an answer through a helper counts as well",
@@ -263,17 +263,17 @@ def _answered(prober: type[Any], case: Case) -> list[Finding]:
     "2.2", "Prober answers, and pings for others", points=6, kind="one peer",
     names=PROBER,
 )  # fmt: skip
-def helps(subject: Subject, case: Case) -> Verdict:
-    stand = Stand(subject.protocol("Prober", SPEC), case)
-    node = stand.node
+def relays_probes(subject: Subject, case: Case) -> Verdict:
+    harness = Harness(subject.protocol("Prober", SPEC), case)
+    node = harness.node
     asker, other, target = node.neighbors[0], node.neighbors[1], node.neighbors[5]
-    direct = bare(node.hear(asker, Ping(41)))
-    first = bare(node.hear(asker, PingReq(7, target)))
-    second = bare(node.hear(other, PingReq(7, target)))
+    direct = without_news(node.hear(asker, Ping(41)))
+    first = without_news(node.hear(asker, PingReq(7, target)))
+    second = without_news(node.hear(other, PingReq(7, target)))
     pings = [one for one in first + second if isinstance(one.message, Ping)]
     tags = [one.message.tag for one in pings]
-    replies = [bare(node.hear(target, Ack(tag))) for tag in tags]
-    again = [bare(node.hear(target, Ack(tag))) for tag in tags]
+    replies = [without_news(node.hear(target, Ack(tag))) for tag in tags]
+    again = [without_news(node.hear(target, Ack(tag))) for tag in tags]
     findings = (
         ask(
             "a ping is answered with its tag, and a PingReq by a ping",
@@ -356,57 +356,57 @@ def _wins(new: News, old: News) -> bool:
 )  # fmt: skip
 def suspects(subject: Subject, case: Case) -> Verdict:
     swim = subject.protocol("Swim", SPEC)
-    stand = Stand(swim, case)
-    node, config = stand.node, stand.config
-    ping = stand.probe()
-    told: list[News] = []
+    harness = Harness(swim, case)
+    node, config = harness.node, harness.config
+    ping = harness.probe()
+    updates: list[News] = []
     for _ in range(round(1.5 * config.period_s / STEP_S)):
-        told += [news for one in node.wait(STEP_S)
+        updates += [news for one in node.wait(STEP_S)
                  for news in getattr(one.message, "news", ())]  # fmt: skip
     suspicion = News(ping.to, "suspect", 0) if ping else None
-    early = list(stand.down)
+    early = list(harness.down)
     node.wait(config.suspicion_s)
-    is_delayed = not early and bool(stand.down)
+    is_delayed = not early and bool(harness.down)
     findings = [
         Finding(
             "an unresponsive member is suspected first, and the suspicion is spread",
-            1.0 if suspicion in told and not early else is_delayed / 2,
+            1.0 if suspicion in updates and not early else is_delayed / 2,
             "News(about, 'suspect', 0), no Down yet",
-            f"{len(told)} updates, {len(early)} declared dead",
+            f"{len(updates)} updates, {len(early)} declared dead",
             "in `failed`: on_news of a suspicion, with the incarnation that you know",
             2.0,
         ),
         ask(
             "after suspicion_s it is declared dead",
-            ping is not None and ping.to in stand.down and not early, "Down",
-            f"{len(stand.down)} declared dead",
+            ping is not None and ping.to in harness.down and not early, "Down",
+            f"{len(harness.down)} declared dead",
             "self.ctx.after(self.config.suspicion_s, ...)", 2.0,
         ),
-        *_objects(swim, case),
-        *_believes(swim, case),
+        *_check_refutation(swim, case),
+        *_check_updates(swim, case),
     ]  # fmt: skip
     return Verdict(essential(findings, 0), case.seed, node.last_events())
 
 
-def _objects(swim: type[Any], case: Case) -> list[Finding]:
+def _check_refutation(swim: type[Any], case: Case) -> list[Finding]:
     """Check that a member refutes a suspicion about itself."""
-    stand = Stand(swim, case)
-    peer = stand.node.neighbors[0]
+    harness = Harness(swim, case)
+    peer = harness.node.neighbors[0]
 
-    def said_of_me(news: News) -> list[News]:
-        said = stand.node.hear(peer, Ping(3, (news,)))
-        return [one for each in said for one in getattr(each.message, "news", ())
-                if one.about == stand.me]  # fmt: skip
+    def self_updates(news: News) -> list[News]:
+        sent = harness.node.hear(peer, Ping(3, (news,)))
+        return [one for each in sent for one in getattr(each.message, "news", ())
+                if one.about == harness.me]  # fmt: skip
 
-    first = said_of_me(News(stand.me, "suspect", 0))
-    high = said_of_me(News(stand.me, "suspect", 4))
-    old = said_of_me(News(stand.me, "suspect", 2))
-    old += said_of_me(News(stand.me, "alive", 5))
+    first = self_updates(News(harness.me, "suspect", 0))
+    high = self_updates(News(harness.me, "suspect", 4))
+    old = self_updates(News(harness.me, "suspect", 2))
+    old += self_updates(News(harness.me, "alive", 5))
     return [
         ask(
             "a suspected member refutes with a higher incarnation number",
-            first == [News(stand.me, "alive", 1)] and high[:1] ==
-            [News(stand.me, "alive", 5)], "alive 1, and alive 5 for suspect 4",
+            first == [News(harness.me, "alive", 1)] and high[:1] ==
+            [News(harness.me, "alive", 5)], "alive 1, and alive 5 for suspect 4",
             f"{[one.incarnation for one in first + high]}",
             "self.incarnation = news.incarnation + 1, then self.spread(...)", 2.0,
         ),
@@ -419,32 +419,32 @@ def _objects(swim: type[Any], case: Case) -> list[Finding]:
     ]  # fmt: skip
 
 
-def _believes(swim: type[Any], case: Case) -> list[Finding]:
+def _check_updates(swim: type[Any], case: Case) -> list[Finding]:
     """Check how a member applies updates that it receives about other members."""
-    stand = Stand(swim, case)
-    node, config = stand.node, stand.config
-    teller, saved, lost = node.neighbors[0], node.neighbors[1], node.neighbors[2]
-    told = (News(saved, "suspect", 0), News(lost, "suspect", 0))
-    node.hear(teller, Ack(999, told))
-    node.hear(teller, Ack(999, (News(lost, "alive", 0),)))  # no refutation
-    node.hear(teller, Ack(999, (News(saved, "alive", 1),)))
+    harness = Harness(swim, case)
+    node, config = harness.node, harness.config
+    sender, saved, lost = node.neighbors[0], node.neighbors[1], node.neighbors[2]
+    updates = (News(saved, "suspect", 0), News(lost, "suspect", 0))
+    node.hear(sender, Ack(999, updates))
+    node.hear(sender, Ack(999, (News(lost, "alive", 0),)))  # no refutation
+    node.hear(sender, Ack(999, (News(saved, "alive", 1),)))
     for _ in range(round((config.suspicion_s + 0.5) / STEP_S)):
-        for one in bare(node.wait(STEP_S)):
+        for one in without_news(node.wait(STEP_S)):
             if isinstance(one.message, Ping):
                 node.hear(one.to, Ack(one.message.tag))
-    hearsay = node.neighbors[4]
-    node.hear(teller, Ack(999, (News(hearsay, "dead", 0),)))
+    reported = node.neighbors[4]
+    node.hear(sender, Ack(999, (News(reported, "dead", 0),)))
     return [
         ask(
             "a higher incarnation ends a suspicion, the same one does not",
-            lost in stand.down and saved not in stand.down,
+            lost in harness.down and saved not in harness.down,
             "only the suspect without a refutation is declared dead",
-            f"{[node.name_of(one) for one in stand.down]}",
+            f"{[node.name_of(one) for one in harness.down]}",
             "when the time is over, look whether the belief is still the same", 2.0,
         ),
         ask(
             "an update `dead` is declared here too",
-            hearsay in stand.down, "Down", f"{len(stand.down)} declared dead",
+            reported in harness.down, "Down", f"{len(harness.down)} declared dead",
             "on_news: if the update overrides your belief, store it and act on it",
         ),
     ]  # fmt: skip
@@ -454,29 +454,31 @@ def _believes(swim: type[Any], case: Case) -> list[Finding]:
 
 LATENCY_S = 0.01
 
-MOST_LOAD = 20
+MAX_LOAD = 20
 """Maximum messages per member and period before a run is aborted; with three helpers
 and 20 % packet loss, the reference solution sends about six."""
 
 
-def group(case: Case, seed: int, lasts_s: float, loss: float = 0.0) -> Scenario:
+def group_scenario(
+    case: Case, seed: int, lasts_s: float, loss: float = 0.0
+) -> Scenario:
     """Return a fault-free scenario in which every member knows all others."""
     return Scenario(
         nodes=case["nodes"], seed=seed, config=config_of(case), lasts_s=lasts_s,
         link=Link(latency=Constant(LATENCY_S), loss=loss),
-        most_messages=round(MOST_LOAD * case["nodes"] * lasts_s),
+        most_messages=round(MAX_LOAD * case["nodes"] * lasts_s),
     )  # fmt: skip
 
 
 # Detection time: how soon is a crash detected?
 
-APART_S = 6.0
+CRASH_GAP_S = 6.0
 
 CRASHES = 2
-"""Crashes per run, `APART_S` seconds apart. With more, members that still ping an
+"""Crashes per run, `CRASH_GAP_S` seconds apart. With more, members that still ping an
 earlier victim would detect the next crash later than theory predicts."""
 
-SLOW, UNSEEN = 10, 20
+LATE_ONE_IN, MISSED_ONE_IN = 10, 20
 """One in this many crashes may be reported late, or not before the run ends: by chance,
 no member may ping the victim for six periods."""
 
@@ -485,13 +487,13 @@ no member may ping the victim for six periods."""
     "2.3", "a crash is noticed after e / (e - 1) periods", points=7, kind="simulated",
     names=PROBER, needs=("2.1", "2.2"), runs=60, nodes=10,
 )  # fmt: skip
-def notices(subject: Subject, case: Case) -> Verdict:
+def detection_time(subject: Subject, case: Case) -> Verdict:
     prober = subject.protocol("Prober", SPEC)
     waits: list[float] = []
     unseen, slow, last = 0, 0, None
     for seed in seeds_of(case.seed, case["runs"]):
-        last = _crashes(prober, case, seed)
-        for at_s, name in _crashed(last):
+        last = _run_crashes(prober, case, seed)
+        for at_s, name in _crash_times(last):
             ping_s = _first_ping(last, at_s, name)
             down_s = _first_down(last, at_s, name)
             if ping_s is None or down_s is None:
@@ -500,19 +502,19 @@ def notices(subject: Subject, case: Case) -> Verdict:
             waits.append(ceil(ping_s - at_s))
             slow += not 0.95 <= down_s - ping_s <= 1.1
     mean, half = mean_interval(waits) if len(waits) > 1 else (0.0, 1.0)
-    law, room = first_detection(case["nodes"] - CRASHES / 2), SLACK + half
+    theory, margin = first_detection(case["nodes"] - CRASHES / 2), SLACK + half
     findings = (
         ask(
             "the detection time matches the theory",
-            bool(waits) and abs(mean - law) <= room,
-            f"{law:.2f} periods, plus or minus {room:.2f}",
+            bool(waits) and abs(mean - theory) <= margin,
+            f"{theory:.2f} periods, plus or minus {margin:.2f}",
             f"{mean:.2f} periods in {len(waits)} crashes",
             "each pings one of all others in each period, at random", 2.0,
         ),
         ask(
             "a failed probe is declared at the end of its period",
             bool(waits)
-            and unseen <= len(waits) // UNSEEN and slow <= len(waits) // SLOW,
+            and unseen <= len(waits) // MISSED_ONE_IN and slow <= len(waits) // LATE_ONE_IN,
             "one period after the ping",
             f"{slow} of {len(waits)} earlier or later, {unseen} never",
             "self.ctx.after(self.config.period_s, ...)",
@@ -548,20 +550,20 @@ PERIODS = 25
     "2.4", "the false positive rate under packet loss matches the theory", points=7,
     kind="simulated", names=PROBER, needs=("2.1", "2.2"), runs=3, nodes=24,
 )  # fmt: skip
-def alarms(subject: Subject, case: Case) -> Verdict:
+def false_positive_rate(subject: Subject, case: Case) -> Verdict:
     prober = subject.protocol("Prober", SPEC)
     loss, helpers = case["loss"], case["helpers"]
     false, made, last = 0, 0, None
     for seed in seeds_of(case.seed, case["runs"]):
-        last = play_whole(prober, group(case, seed, PERIODS + 1.0, loss))
+        last = play_whole(prober, group_scenario(case, seed, PERIODS + 1.0, loss))
         false += len(last.events(Down))
         made += case["nodes"] * PERIODS
-    rate, law = false / made, false_alarm(loss, helpers)
+    rate, theory = false / made, false_alarm(loss, helpers)
     finding = ask(
         f"with {loss:.0%} packet loss, as many probes fail as theory predicts",
-        abs(rate / law - 1) <= ROOM,
-        f"(1 - q^2)(1 - q^4)^{helpers} with q = {1 - loss:.2f}: {law:.2%} of all "
-        f"probes, plus or minus {ROOM:.0%} of that",
+        abs(rate / theory - 1) <= TOLERANCE,
+        f"(1 - q^2)(1 - q^4)^{helpers} with q = {1 - loss:.2f}: {theory:.2%} of all "
+        f"probes, plus or minus {TOLERANCE:.0%} of that",
         f"{rate:.2%}: {false} of {made:,} probes",
         "too many: do the helpers help? Too few: is a probe over after one period, "
         "and are as many helpers asked as there should be?",
@@ -589,7 +591,7 @@ def false_alarm(loss: float, helpers: int) -> float:
     return float((1 - q**2) * (1 - q**4) ** helpers)
 
 
-ROOM = 0.4
+TOLERANCE = 0.4
 """Relative tolerance; the reference was within 17 % in 36 cases of three runs."""
 
 
@@ -600,14 +602,16 @@ ROOM = 0.4
     "2.5", "a member sends two messages a period, however large the group", points=20,
     kind="cost", names=PROBER, needs=("2.1", "2.2"),
 )  # fmt: skip
-def costs(subject: Subject, case: Case) -> Verdict:
+def message_cost(subject: Subject, case: Case) -> Verdict:
     prober = subject.protocol("Prober", SPEC)
     sizes = (case["nodes"] // 2, case["nodes"], 3 * case["nodes"])
     loads: list[float] = []
     events: tuple[str, ...] = ()
     for nodes in sizes:
         few = Case(case.parameters, case.seed, {**case.given, "nodes": nodes})
-        run = play_whole(prober, group(few, seed_of(case.seed, nodes), QUIET_S))
+        run = play_whole(
+            prober, group_scenario(few, seed_of(case.seed, nodes), QUIET_S)
+        )
         loads.append(run.journal.count("sent") / nodes / QUIET_S)
         events = run.last_events()
     share = min(BANDS.share(load, 2.0) for load in loads)
@@ -647,13 +651,13 @@ learned of every crash by the end, and no live member was declared dead."""
 )  # fmt: skip
 def refutes(subject: Subject, case: Case) -> Verdict:
     swim = subject.protocol("Swim", SPEC)
-    known, buried, of, last = 0, 0, 0, None
+    known, false_downs, of, last = 0, 0, 0, None
     for seed in seeds_of(case.seed, case["runs"]):
-        last, victim = troubled(swim, case, seed)
+        last, victim = run_faults(swim, case, seed)
         downs = {(node, one.about) for _, node, one in last.events(Down)}
         place = last.scenario.address(victim)
         known += sum(about == place for _, about in downs)
-        buried += sum(about != place for _, about in downs)
+        false_downs += sum(about != place for _, about in downs)
         of += case["nodes"] - 1
     findings = (
         Finding(
@@ -664,8 +668,8 @@ def refutes(subject: Subject, case: Case) -> Verdict:
         ask(
             "no live member is declared dead, although one paused for "
             f"{RESUME_S - PAUSE_S:g} periods",
-            bool(known) and buried <= case["most"],
-            f"{case['most']} at most", f"{buried} times",
+            bool(known) and false_downs <= case["most"],
+            f"{case['most']} at most", f"{false_downs} times",
             "a suspected member must refute, and the others must accept the "
             "refutation",
             2.0,
@@ -675,7 +679,7 @@ def refutes(subject: Subject, case: Case) -> Verdict:
     return Verdict(findings, case.seed, events)
 
 
-def troubled(swim: type, case: Case, seed: int) -> tuple[Run, int]:
+def run_faults(swim: type, case: Case, seed: int) -> tuple[Run, int]:
     """Run a group with one crash and one pause; return the run and the victim."""
     victim, slow = seeded(seed, "fates").sample(range(case["nodes"]), 2)
     fates = (
@@ -683,17 +687,19 @@ def troubled(swim: type, case: Case, seed: int) -> tuple[Run, int]:
         Fate(RESUME_S, slow, "resume"),
     )  # fmt: skip
     loss = case["lost"] if "lost" in case.given else 0.0
-    return play_whole(swim, group(case, seed, END_S, loss).but(fates=fates)), victim
+    return play_whole(
+        swim, group_scenario(case, seed, END_S, loss).but(fates=fates)
+    ), victim
 
 
 @check(
     "4.2", "the same seed gives the same run, wherever the members are", points=4,
     kind="simulated", names=SWIM, needs=("2.1", "3.2"), nodes=12,
 )  # fmt: skip
-def repeats(subject: Subject, case: Case) -> Verdict:
+def is_deterministic(subject: Subject, case: Case) -> Verdict:
     swim = subject.protocol("Swim", SPEC)
     fates = (Fate(3.0, 1, "kill"), Fate(5.0, 2, "pause"), Fate(7.5, 2, "resume"))
-    scenario = group(case, case.seed, 15.0).but(fates=fates)
+    scenario = group_scenario(case, case.seed, 15.0).but(fates=fates)
     return Verdict((same_again(swim, scenario),), case.seed)
 
 
@@ -701,13 +707,13 @@ def repeats(subject: Subject, case: Case) -> Verdict:
     "4.3", "Swim finds a crash on real sockets as well", points=8, kind="sockets",
     names=SWIM, needs=("2.1", "3.2"), nodes=10,
 )  # fmt: skip
-def meets_sockets(subject: Subject, case: Case) -> Verdict:
+def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     swim, nodes = subject.protocol("Swim", SPEC), case["nodes"]
     victim = seeded(case.seed, "victim").randrange(nodes)
     config = Config.of(
         config_of(case), period_s=0.3, ack_s=0.1, suspicion_s=3.0, helpers=3
     )
-    scenario = group(case, case.seed, 15.0).but(
+    scenario = group_scenario(case, case.seed, 15.0).but(
         config=config, fates=(Fate(0.5, victim, "kill"),), most_messages=20_000
     )
 
@@ -717,31 +723,31 @@ def meets_sockets(subject: Subject, case: Case) -> Verdict:
         return downs.count(place), len(downs)
 
     def is_decided(run: Run) -> bool:
-        right, all_told = known(run)
-        return right == nodes - 1 or right < all_told
+        right, total = known(run)
+        return right == nodes - 1 or right < total
 
     run = play_on_sockets(swim, scenario, is_decided)
     require_whole(run)
-    right, all_told = known(run)
+    right, total = known(run)
     finding = ask(
         "all members learn of the crash, with no false positive",
-        right == nodes - 1 == all_told, f"{nodes - 1} members declare it, once each",
-        f"{right} do, of {all_told} declarations", "as in virtual time",
+        right == nodes - 1 == total, f"{nodes - 1} members declare it, once each",
+        f"{right} do, of {total} declarations", "as in virtual time",
     )  # fmt: skip
     return Verdict((finding,), case.seed, run.last_events())
 
 
-def _crashes(prober: type, case: Case, seed: int) -> Run:
+def _run_crashes(prober: type, case: Case, seed: int) -> Run:
     chosen = seeded(seed, "crashes").sample(range(case["nodes"]), CRASHES)
     fates = tuple(
-        Fate(1.5 + APART_S * place, number, "kill")
+        Fate(1.5 + CRASH_GAP_S * place, number, "kill")
         for place, number in enumerate(chosen)
     )
-    lasts_s = 1.5 + APART_S * (CRASHES + 0.5)
-    return play_whole(prober, group(case, seed, lasts_s).but(fates=fates))
+    lasts_s = 1.5 + CRASH_GAP_S * (CRASHES + 0.5)
+    return play_whole(prober, group_scenario(case, seed, lasts_s).but(fates=fates))
 
 
-def _crashed(run: Run) -> Iterator[tuple[float, str]]:
+def _crash_times(run: Run) -> Iterator[tuple[float, str]]:
     for fate in run.scenario.fates:
         yield fate.at_s, run.scenario.name(fate.node)
 
@@ -770,7 +776,7 @@ def own_run(subject: Subject, case: Case) -> Run:
     One member is killed after 3 s, another one is paused from 6 s to 8.5 s.
     """
     swim = subject.protocol("Swim", SPEC)
-    run, _ = troubled(swim, case, case["seed"])
+    run, _ = run_faults(swim, case, case["seed"])
     return run
 
 
@@ -786,13 +792,13 @@ def answers(subject: Subject, case: Case) -> Verdict:
         reason = "these questions are about a run in which a death is noticed: fix it"
         raise LabError(reason)
     findings = (
-        found(subject, "answer_1", min(times) - KILL_S, 0.01,
+        answer_finding(subject, "answer_1", min(times) - KILL_S, 0.01,
                 "seconds from the crash until the first member declared it"),
-        found(subject, "answer_2", max(times) - min(times), 0.01,
+        answer_finding(subject, "answer_2", max(times) - min(times), 0.01,
                 "seconds from the first declaration to the last"),
-        found(subject, "answer_3", run.journal.count("sent", PingReq), 0,
+        answer_finding(subject, "answer_3", run.journal.count("sent", PingReq), 0,
                 "how many requests for help were sent"),
-        found(subject, "answer_4", false_alarm(0.05, case["helpers"] + 1), 1e-4,
+        answer_finding(subject, "answer_4", false_alarm(0.05, case["helpers"] + 1), 1e-4,
                 "share of probes that fail at 5 % loss, with a helper more"),
     )  # fmt: skip
     return Verdict(findings, case["seed"])

@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from p2pkit.classroom.labs.lab5_failure_detection.wire import (
-    MOST_NEWS,
+    MAX_NEWS,
     Ack,
     Beat,
     Config,
@@ -24,7 +24,7 @@ from p2pkit.classroom.labs.lab5_failure_detection.wire import (
 )
 from p2pkit.core import Address, Context
 
-COPIES = 3
+RETRANSMIT_FACTOR = 3
 """Retransmission multiplier: an update is sent this many times log2(group size)."""
 
 
@@ -68,7 +68,7 @@ class Member:
 
     def say(self, to: Address, message: Ping | PingReq | Ack) -> None:
         """Send a message with pending membership updates piggybacked on it."""
-        self.ctx.send(to, msgspec.structs.replace(message, news=self._for(to)))
+        self.ctx.send(to, msgspec.structs.replace(message, news=self._news_for(to)))
 
     def declare(self, peer: Address) -> None:
         """Declare a member dead, and report it."""
@@ -79,7 +79,7 @@ class Member:
     def spread(self, news: News) -> None:
         """Queue a membership update to be piggybacked on the next messages."""
         self._news[news.about] = news
-        self._copies[news.about] = COPIES * ceil(log2(len(self.others) + 2))
+        self._copies[news.about] = RETRANSMIT_FACTOR * ceil(log2(len(self.others) + 2))
 
     # Hooks that you implement.
 
@@ -132,15 +132,15 @@ class Member:
         self.ctx.after(self.config.period_s, self._on_period)
         self.on_period()
 
-    def _for(self, to: Address) -> tuple[News, ...]:
+    def _news_for(self, to: Address) -> tuple[News, ...]:
         """Select updates to piggyback: about the recipient first, then least sent."""
-        told = [about for about, left in self._copies.items() if left > 0]
-        told.sort(key=lambda about: -self._copies[about])
+        chosen = [about for about, left in self._copies.items() if left > 0]
+        chosen.sort(key=lambda about: -self._copies[about])
         own = self._news.get(to)
         if own is not None and own.state != "alive":
             # A suspect must learn of the suspicion in order to refute it.
-            told = [to, *(about for about in told if about != to)]
-        told = told[:MOST_NEWS]
-        for about in told:
+            chosen = [to, *(about for about in chosen if about != to)]
+        chosen = chosen[:MAX_NEWS]
+        for about in chosen:
             self._copies[about] -= 1
-        return tuple(self._news[about] for about in told)
+        return tuple(self._news[about] for about in chosen)

@@ -10,7 +10,7 @@ from msgspec import Meta
 from p2pkit.core import Address, Event, Message, MsgpackCodec, Rng, Settings
 from p2pkit.harness import ProtocolSpec
 
-MOST_NEWS = 6
+MAX_NEWS = 6
 """Maximum updates per message: six take only a fraction of a datagram."""
 
 State = Literal["alive", "suspect", "dead"]
@@ -29,7 +29,7 @@ class News(msgspec.Struct, frozen=True):
     incarnation: Incarnation = 0
 
 
-AllNews = Annotated[tuple[News, ...], Meta(max_length=MOST_NEWS)]
+AllNews = Annotated[tuple[News, ...], Meta(max_length=MAX_NEWS)]
 
 
 class Beat(Message, frozen=True):

@@ -10,7 +10,7 @@ import msgspec
 
 from p2pkit.classroom.labs.check import Case, check, essential
 from p2pkit.classroom.labs.lab6_bandwidth.frames import (
-    Built,
+    BuiltFrame,
     capture,
     dht_frames,
     framed,
@@ -57,12 +57,12 @@ from p2pkit.harness import (
 
 # Checks 1.1, 1.2, 4.1 and 4.2: the headers around a message, and their cost.
 
-ETHERNET = 14
+ETHERNET_BYTES = 14
 
-SHOWN = 3
+MAX_SHOWN = 3
 """Maximum number of misparsed frames that a verdict shows."""
 
-LEAST_RIGHT = 3
+MIN_CORRECT_LINES = 3
 """Minimum correct ledger lines: putting all bytes in one line gives the right total
 without any parsing, while confusing two lines still leaves three correct."""
 
@@ -84,7 +84,7 @@ def reads_frames(subject: Subject, case: Case) -> Verdict:
     findings = tuple(
         _field_finding(name, found, truth) for name in (*fields, "ethernet")
     )
-    return Verdict(findings, case.seed, _shown(frames, found, truth))
+    return Verdict(findings, case.seed, _describe_mismatches(frames, found, truth))
 
 
 @check(
@@ -113,21 +113,21 @@ def reads_odd_frames(subject: Subject, case: Case) -> Verdict:
             "bytes 2 and 3 of the IP header say where its packet ends",
         ),
         "what carries no UDP or TCP in IPv4 gives None": (
-            [Built(one, {}) for one in (arp, icmp, arp[:20])],
+            [BuiltFrame(one, {}) for one in (arp, icmp, arp[:20])],
             "look at bytes 12 and 13 of the frame, and byte 9 of the IP header",
         ),
         "a truncated frame gives None": (
-            [Built(one, {}) for one in (*short, first[:20], first[:-1])],
+            [BuiltFrame(one, {}) for one in (*short, first[:20], first[:-1])],
             "compare the length that IP names with the bytes that are there",
         ),
     }
     findings = tuple(
-        apart(claim, lambda c=claim, f=few, h=hint: _all_read(subject, c, f, h))  # type: ignore[misc]
+        apart(claim, lambda c=claim, f=few, h=hint: _check_parsed(subject, c, f, h))  # type: ignore[misc]
         for claim, (few, hint) in kinds.items()
     )
     # A solution that always returns None earns nothing.
     if not isinstance(subject.call("read_headers", first), dict):
-        findings = tuple(_nothing(one) for one in findings)
+        findings = tuple(_without_credit(one) for one in findings)
     return Verdict(essential(findings, 0), case.seed)
 
 
@@ -138,25 +138,25 @@ def reads_odd_frames(subject: Subject, case: Case) -> Verdict:
 def adds_up(subject: Subject, case: Case) -> Verdict:
     built = capture(case["dht_nodes"], case.seed)
     frames = [one.frame for one in built]
-    books = subject.call("ledger", frames)
-    if not isinstance(books, dict):
-        reason = f"ledger(frames) returned {type(books).__name__}, not a dict"
+    ledger = subject.call("ledger", frames)
+    if not isinstance(ledger, dict):
+        reason = f"ledger(frames) returned {type(ledger).__name__}, not a dict"
         raise LabError(reason)
     truth = _totals(built)
     total = sum(map(len, frames))
     lines = tuple(
         ask(
-            f"the line {name!r} is right", books.get(name) == truth[name],
-            f"{truth[name]:,} bytes", books.get(name, "no such line"),
+            f"the line {name!r} is right", ledger.get(name) == truth[name],
+            f"{truth[name]:,} bytes", ledger.get(name, "no such line"),
             "add up the results of read_headers",
         )
         for name in LEDGER
     )  # fmt: skip
-    numbers = [one for one in books.values() if isinstance(one, int)]
+    numbers = [one for one in ledger.values() if isinstance(one, int)]
     closes = ask(
         "the lines add up to every byte of the capture, and the residue is 0",
-        sum(numbers) == total and len(numbers) == len(books) >= len(LEDGER)
-        and sum(one.holds for one in lines) >= LEAST_RIGHT,
+        sum(numbers) == total and len(numbers) == len(ledger) >= len(LEDGER)
+        and sum(one.holds for one in lines) >= MIN_CORRECT_LINES,
         f"{total:,} bytes", f"{sum(numbers):,} bytes",
         "each byte belongs to one line: is padding, or an empty segment, left out?",
         3.0,
@@ -164,7 +164,7 @@ def adds_up(subject: Subject, case: Case) -> Verdict:
     return Verdict((*lines, closes), case.seed)
 
 
-def _totals(built: Iterable[Built]) -> Counter[str]:
+def _totals(built: Iterable[BuiltFrame]) -> Counter[str]:
     """Return the bytes that went into each layer when the frames were built."""
     return sum((
         Counter({
@@ -179,29 +179,31 @@ def _totals(built: Iterable[Built]) -> Counter[str]:
     "4.2", "`on_the_wire` predicts the bytes of a message on a TCP stream", points=6,
     kind="cost", names=("on_the_wire",), runs=20,
 )  # fmt: skip
-def foretells(subject: Subject, case: Case) -> Verdict:
+def predicts_wire_bytes(subject: Subject, case: Case) -> Verdict:
     mtu, rng = case["mtu"], seeded(case.seed, "sizes")
-    room = mtu - 20 - TCP_BYTES
-    many = [(rng.randint(1, 40), rng.randint(1, room)) for _ in range(case["runs"])]
+    mss = mtu - 20 - TCP_BYTES
+    many = [(rng.randint(1, 40), rng.randint(1, mss)) for _ in range(case["runs"])]
     # Each row is (number of full segments, bytes in one more segment).
     rows = {
-        "a message that fits one segment": [(0, 1), (0, 17), (0, room - 1), (1, 0)],
+        "a message that fits one segment": [(0, 1), (0, 17), (0, mss - 1), (1, 0)],
         "one byte more takes another segment": [(1, 1), (2, 0), (2, 1)],
         "long messages of any length": many,
         "an empty message costs nothing": [(0, 0)],
     }
-    findings = tuple(_foretold(subject, claim, few, mtu) for claim, few in rows.items())
+    findings = tuple(
+        _check_prediction(subject, claim, few, mtu) for claim, few in rows.items()
+    )
     return Verdict(essential(findings, 0, 1), case.seed)
 
 
-def _foretold(
+def _check_prediction(
     subject: Subject, claim: str, shapes: list[tuple[int, int]], mtu: int
 ) -> Finding:
     headers = 20 + TCP_BYTES
     packets = [[mtu] * full + [headers + rest] * bool(rest) for full, rest in shapes]
     few = [sum(one) - headers * len(one) for one in packets]
     found = [subject.call("on_the_wire", size, mtu) for size in few]
-    truth = [sum(one) + ETHERNET * len(one) for one in packets]
+    truth = [sum(one) + ETHERNET_BYTES * len(one) for one in packets]
     right = [
         not isinstance(a, bool) and a == b for a, b in zip(found, truth, strict=True)
     ]
@@ -229,7 +231,9 @@ def _field_finding(name: str, found: list[Any], truth: list[dict[str, Any]]) -> 
     )  # fmt: skip
 
 
-def _all_read(subject: Subject, claim: str, frames: list[Built], hint: str) -> Finding:
+def _check_parsed(
+    subject: Subject, claim: str, frames: list[BuiltFrame], hint: str
+) -> Finding:
     right, wrong = 0, "all of them"
     for frame, truth in frames:
         found = subject.call("read_headers", frame)
@@ -246,26 +250,28 @@ def _same_lengths(found: Any, truth: dict[str, Any]) -> bool:
     return isinstance(found, dict) and all(found.get(n) == truth[n] for n in names)
 
 
-def _nothing(one: Finding) -> Finding:
+def _without_credit(one: Finding) -> Finding:
     measured = f"{one.measured}; but a plain one is not read at all"
     return Finding(one.claim, 0.0, one.expected, measured, one.hint, one.weight)
 
 
-def _shown(frames: list[bytes], found: list[Any], truth: list[Any]) -> tuple[str, ...]:
+def _describe_mismatches(
+    frames: list[bytes], found: list[Any], truth: list[Any]
+) -> tuple[str, ...]:
     rows = zip(frames, found, truth, strict=True)
     wrong = [(frame, a, b) for frame, a, b in rows if a != b]
     return tuple(
         line
-        for frame, a, b in wrong[:SHOWN]
+        for frame, a, b in wrong[:MAX_SHOWN]
         for line in (f"frame {frame[:54].hex()}...", f"  read: {a}", f"  is:   {b}")
     )
 
 
 # Checks 2.1 to 2.3: bencoding, and classifying DHT datagrams.
 
-MOST_DEPTH = 3
+MAX_DEPTH = 3
 
-TRAP = b"1:q9:find_node1:t2:aa1:y1:q"
+DECOY = b"1:q9:find_node1:t2:aa1:y1:q"
 """Bytes that look like the end of a query, to embed in another message's value."""
 
 
@@ -275,7 +281,7 @@ TRAP = b"1:q9:find_node1:t2:aa1:y1:q"
 )  # fmt: skip
 def decodes(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "values")
-    whole = [_value(rng, MOST_DEPTH) for _ in range(case["values"])]
+    whole = [_random_value(rng, MAX_DEPTH) for _ in range(case["values"])]
     payloads = dht_payloads(case["dht_nodes"], case.seed)
     rows: dict[str, list[bytes]] = {
         "bytes, also empty ones and long ones": [
@@ -291,7 +297,7 @@ def decodes(subject: Subject, case: Case) -> Verdict:
         "every datagram of a DHT": payloads,
     }  # fmt: skip
     findings = tuple(
-        apart(claim, lambda c=claim, d=data: _decoded(subject, c, d))  # type: ignore[misc]
+        apart(claim, lambda c=claim, d=data: _check_decoded(subject, c, d))  # type: ignore[misc]
         for claim, data in rows.items()
     )
     return Verdict(findings, case.seed)
@@ -301,19 +307,19 @@ def decodes(subject: Subject, case: Case) -> Verdict:
     "2.2", "`kind` says what a datagram of the DHT is", points=6, kind="one peer",
     names=("kind", "bdecode"), needs=("2.1",),
 )  # fmt: skip
-def names(subject: Subject, case: Case) -> Verdict:
+def classifies_datagrams(subject: Subject, case: Case) -> Verdict:
     payloads = dht_payloads(case["dht_nodes"], case.seed)
-    truth = [_name(one) for one in payloads]
+    truth = [_datagram_kind(one) for one in payloads]
     found = [subject.call("kind", one) for one in payloads]
     wanted = Counter(truth)
     findings = [
-        _share(
+        _kind_finding(
             f"each {name!r} is named", found, truth, name, wanted[name],
             "read the dictionary: y says what it is, and q which query",
         )
         for name in sorted(one for one in wanted if one)
     ]  # fmt: skip
-    findings.append(apart("contents do not deceive it", lambda: _traps(subject)))
+    findings.append(apart("contents do not deceive it", lambda: _check_decoys(subject)))
     return Verdict(essential(findings, -1), case.seed)
 
 
@@ -321,7 +327,7 @@ def names(subject: Subject, case: Case) -> Verdict:
     "2.3", "What is not bencoded is refused", points=4, kind="lossy",
     names=("kind", "bdecode"), needs=("2.1",),
 )  # fmt: skip
-def refuses(subject: Subject, case: Case) -> Verdict:
+def rejects_malformed(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "broken")
     payloads = rng.sample(dht_payloads(case["dht_nodes"], case.seed), 12)
     cut = [one[: rng.randint(0, len(one) - 1)] for one in payloads]
@@ -334,11 +340,11 @@ def refuses(subject: Subject, case: Case) -> Verdict:
         "what is no value at all": strange,
     }
     findings = tuple(
-        _refused(subject, f"{claim} raises ValueError", data)
+        _check_rejected(subject, f"{claim} raises ValueError", data)
         for claim, data in rows.items()
     )
     read = "a right value is still read"  # a precondition; it earns no points
-    good = apart(read, lambda: _decoded(subject, read, payloads))
+    good = apart(read, lambda: _check_decoded(subject, read, payloads))
     good = msgspec.structs.replace(good, weight=0.0)
     if not good.holds:  # rejecting every input earns nothing
         findings = tuple(
@@ -358,26 +364,26 @@ def dht_payloads(nodes: int, seed: int) -> list[bytes]:
     return [one.parts["data"] for one in dht_frames(nodes, seed)]
 
 
-def _name(payload: bytes) -> str:
+def _datagram_kind(payload: bytes) -> str:
     """Return the query name of a valid DHT datagram, or "reply"."""
     message: Any = bdecode(payload)
     return str(message.get(b"q", b"reply").decode())
 
 
-def _value(rng: Rng, depth: int) -> Any:
+def _random_value(rng: Rng, depth: int) -> Any:
     choice = rng.randrange(4 if depth else 2)
     if choice == 0:
         return rng.randbytes(rng.randrange(20))
     if choice == 1:
         return rng.randrange(-1000, 1000)
-    some = [_value(rng, depth - 1) for _ in range(rng.randrange(4))]
+    some = [_random_value(rng, depth - 1) for _ in range(rng.randrange(4))]
     if choice == 2:
         return some
     keys = sorted({rng.randbytes(rng.randint(1, 5)) for _ in some})
     return dict(zip(keys, some, strict=False))
 
 
-def _decoded(subject: Subject, claim: str, data: list[bytes]) -> Finding:
+def _check_decoded(subject: Subject, claim: str, data: list[bytes]) -> Finding:
     right, wrong = 0, "all of them"
     for one in data:
         found = subject.call("bdecode", one)
@@ -390,7 +396,7 @@ def _decoded(subject: Subject, claim: str, data: list[bytes]) -> Finding:
     return ask(claim, right == len(data), f"{len(data)} values", wrong, hint)
 
 
-def _share(
+def _kind_finding(
     claim: str, found: list[Any], truth: list[Any], name: str, total: int, hint: str
 ) -> Finding:
     pairs = list(zip(found, truth, strict=True))
@@ -403,11 +409,11 @@ def _share(
     )
 
 
-def _traps(subject: Subject) -> Finding:
-    reply = bencode({b"r": {b"id": TRAP}, b"t": b"aa", b"y": b"r"})
+def _check_decoys(subject: Subject) -> Finding:
+    reply = bencode({b"r": {b"id": DECOY}, b"t": b"aa", b"y": b"r"})
     query = bencode({b"a": {b"v": b"1:y1:re"}, b"q": b"put", b"t": b"y", b"y": b"q"})
     other = bencode({b"hello": b"world"})
-    error, nameless = bencode({b"e": [201, TRAP], b"y": b"e"}), bencode({b"y": b"q"})
+    error, nameless = bencode({b"e": [201, DECOY], b"y": b"e"}), bencode({b"y": b"q"})
     tried = reply, query, error, other, b"le", nameless
     found = [subject.call("kind", one) for one in tried]
     return ask(
@@ -419,7 +425,7 @@ def _traps(subject: Subject) -> Finding:
     )  # fmt: skip
 
 
-def _refused(subject: Subject, claim: str, data: list[bytes]) -> Finding:
+def _check_rejected(subject: Subject, claim: str, data: list[bytes]) -> Finding:
     failures = [(one, _outcome(subject, one)) for one in data]
     wrong = [(one, what) for one, what in failures if what != "ValueError"]
     measured = f"{wrong[0][0][:30]!r}: {wrong[0][1]}" if wrong else "all of them"
@@ -470,7 +476,7 @@ def splits(subject: Subject, case: Case) -> Verdict:
         "a length that has not come whole has none": (stream[:3], []),
     }
     findings = [
-        apart(claim, lambda c=claim, r=row: _split(subject, c, *r))  # type: ignore[misc]
+        apart(claim, lambda c=claim, r=row: _check_split(subject, c, *r))  # type: ignore[misc]
         for claim, row in rows.items()
     ]
     return Verdict(essential(findings, 0), case.seed)
@@ -484,7 +490,7 @@ def puts_in_order(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "segments")
     stream = framed(stream_messages(rng))
     first = rng.randrange(WRAP - 5_000_000)
-    plain = _cut(stream, first, rng)
+    plain = _segment(stream, first, rng)
     wrap = WRAP - rng.randint(1, min(len(stream) - 1, 800))
     hole = len(plain) // 2
     rows: dict[str, tuple[Segments, int, bytes]] = {
@@ -495,7 +501,7 @@ def puts_in_order(subject: Subject, case: Case) -> Verdict:
         ),
         "segments that overlap": (_overlapping(stream, first, rng), first, stream),
         "numbers that begin again at 0 after 2 ** 32": (
-            _shuffled(_cut(stream, wrap, rng), rng), wrap, stream,
+            _shuffled(_segment(stream, wrap, rng), rng), wrap, stream,
         ),
         "up to a segment that is missing, and not beyond": (
             _shuffled(plain[:hole] + plain[hole + 1 :], rng), first,
@@ -503,13 +509,13 @@ def puts_in_order(subject: Subject, case: Case) -> Verdict:
         ),
     }  # fmt: skip
     findings = [
-        apart(claim, lambda c=claim, r=row: _ordered(subject, c, *r))  # type: ignore[misc]
+        apart(claim, lambda c=claim, r=row: _check_reassembly(subject, c, *r))  # type: ignore[misc]
         for claim, row in rows.items()
     ]
     return Verdict(essential(findings, 0, 1), case.seed)
 
 
-def _split(
+def _check_split(
     subject: Subject, claim: str, stream: bytes, messages: list[bytes]
 ) -> Finding:
     found = subject.call("split", stream)
@@ -521,7 +527,7 @@ def _split(
     )  # fmt: skip
 
 
-def _ordered(
+def _check_reassembly(
     subject: Subject, claim: str, segments: Segments, first: int, stream: bytes
 ) -> Finding:
     found = subject.call("reassemble", segments, first)
@@ -534,7 +540,7 @@ def _ordered(
     )  # fmt: skip
 
 
-def _cut(stream: bytes, first: int, rng: Rng) -> Segments:
+def _segment(stream: bytes, first: int, rng: Rng) -> Segments:
     segments, at = [], 0
     while at < len(stream):
         data = stream[at : at + rng.randint(1, SEGMENT)]
@@ -559,13 +565,13 @@ def _shuffled(segments: Segments, rng: Rng) -> Segments:
 
 # Checks 5.1 to 5.4: a protocol that delivers the same data in fewer bytes.
 
-FIRST_S, LAST_S, LASTS_S = 2.0, 30.0, 40.0
+FIRST_S, LAST_S, DURATION_S = 2.0, 30.0, 40.0
 """Times of the first and the last measurement, and the duration of a run."""
 
 CHANGES = 20
 """Number of measurements per run, taken by the stations in turn."""
 
-SOON_S = 1.0
+DEADLINE_S = 1.0
 """Deadline for a new value to reach all stations without packet loss. Forwarding at
 once takes about 30 ms; forwarding once per period takes several periods."""
 
@@ -581,7 +587,7 @@ LOSSY_S = 20.0
 reference solution took at most 3.8 s in 150 runs with 20 % packet loss, and 11.8 s with
 30 %."""
 
-ODDS = 0.5
+MIN_SUCCESS_RATE = 0.5
 
 SOCKETS, SOCKETS_S = 8, 6.0
 
@@ -597,8 +603,8 @@ def delivers(subject: Subject, case: Case) -> Verdict:
     for run in runs:
         for delay_s in delays(run):
             arrived.append(delay_s is not None)
-            late.append(delay_s is None or delay_s > SOON_S)
-    honest = [_says_so(run) for run in runs]
+            late.append(delay_s is None or delay_s > DEADLINE_S)
+    honest = [_holds_newest(run) for run in runs]
     all_there = all(arrived)
     findings = (
         Finding(
@@ -607,7 +613,7 @@ def delivers(subject: Subject, case: Case) -> Verdict:
             f"{sum(arrived):,}", "to which peers do you send an update?", 2.0,
         ),
         Finding(
-            f"and within {SOON_S:g} s, where nothing is lost",
+            f"and within {DEADLINE_S:g} s, where nothing is lost",
             1.0 if all_there and not any(late) else 0.0,
             "all of them", f"{late.count(False):,} of {len(late):,}",
             "forward an update at once to all neighbors except the sender",
@@ -622,7 +628,7 @@ def delivers(subject: Subject, case: Case) -> Verdict:
     last = runs[-1]
     chart = Chart(
         "Bytes on the wire in the last run", "seconds of the run", "kilobytes so far",
-        (Curve("yours", spent(last)),),
+        (Curve("yours", cumulative_kb(last)),),
     )  # fmt: skip
     return Verdict(findings, last.scenario.seed, last.last_events(), (chart,))
 
@@ -631,11 +637,11 @@ def delivers(subject: Subject, case: Case) -> Verdict:
     "5.2", "Thrifty takes no more bytes than it must", points=14, kind="cost",
     names=("Thrifty",), needs=("5.1",), runs=3,
 )  # fmt: skip
-def costs(subject: Subject, case: Case) -> Verdict:
+def byte_cost(subject: Subject, case: Case) -> Verdict:
     thrifty = subject.protocol("Thrifty", SPEC)
     runs = [play_whole(thrifty, scenario_of(case, s)) for s in _seeds(case)]
     wire = sum(wire_bytes(run) for run in runs) / len(runs)
-    reference = law(case)
+    reference = expected_bytes(case)
     there = all(delay is not None for run in runs for delay in delays(run))
     finding = Finding(
         "it takes as many bytes as it must: each change flooded, a digest a period",
@@ -644,33 +650,33 @@ def costs(subject: Subject, case: Case) -> Verdict:
         f"{wire:,.0f} bytes a run" if there else "values do not arrive",
         "what is in most of your datagrams? Headers of 42 bytes count as well",
     )
-    findings, last = essential((finding, _exchange(thrifty, case)), 0), runs[-1]
+    findings, last = essential((finding, _check_versions(thrifty, case)), 0), runs[-1]
     return Verdict(findings, last.scenario.seed, last.last_events())
 
 
-def _exchange(thrifty: type[Any], case: Case) -> Finding:
+def _check_versions(thrifty: type[Any], case: Case) -> Finding:
     """Check the replies to `Versions`, unless the design does not use it."""
     node, wrong = OneNode(thrifty, Config(), 3, case.seed), ""
     node.hear(0, Readings(((1, 1, b"a"), (2, 2, b"b"), (3, 1, b"c"))))
-    ours = (1, 1), (2, 2), (3, 1)
-    uses_versions = Versions(ours) in [
+    held = (1, 1), (2, 2), (3, 1)
+    uses_versions = Versions(held) in [
         x.message for x in node.hear(1, Digest(bytes(8)))
     ]
     replies: dict[tuple[tuple[int, int], ...], list[Any]] = {
-        ours: [],
+        held: [],
         ((1, 1), (2, 1)): [[2, 3]],
-        ((1, 2), *ours[1:]): ["Versions"],
-        (*ours, (4, 1)): ["Versions"],
+        ((1, 2), *held[1:]): ["Versions"],
+        (*held, (4, 1)): ["Versions"],
     }
     for theirs, right in replies.items() if uses_versions else ():
-        said = node.hear(1, Versions(theirs))
+        sent = node.hear(1, Versions(theirs))
         got = [
             sorted(item[0] for item in x.message.items)
             if isinstance(x.message, Readings) else type(x.message).__name__
-            for x in said
+            for x in sent
         ]  # fmt: skip
         if got != right:
-            wrong = f"with versions {ours}, for {theirs}: {listed(said, node)}"
+            wrong = f"with versions {held}, for {theirs}: {listed(sent, node)}"
     return ask(
         "a reply to Versions has what is needed, and nothing else", not wrong,
         "the readings that the peer lacks; Versions only if the peer has newer ones",
@@ -678,7 +684,7 @@ def _exchange(thrifty: type[Any], case: Case) -> Finding:
     )  # fmt: skip
 
 
-def law(case: Case) -> float:
+def expected_bytes(case: Case) -> float:
     """Return the theoretical bytes per run of the reference design.
 
     A change floods a graph of n stations and e links: 2e - n + 1 datagrams. Besides
@@ -688,7 +694,7 @@ def law(case: Case) -> float:
     nodes: int = case["nodes"]
     degree: int = case["degree"]
     flood = nodes * degree - nodes + 1
-    periods = LASTS_S / Config().period_s
+    periods = DURATION_S / Config().period_s
     return CHANGES * flood * READING_BYTES + nodes * periods * DIGEST_BYTES
 
 
@@ -706,7 +712,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         runs.append(play_whole(thrifty, scenario, _is_complete))
         return _is_complete(runs[-1])
 
-    rate = try_often(all_arrive, seeds_of(case.seed, case["runs"]), ODDS)
+    rate = try_often(all_arrive, seeds_of(case.seed, case["runs"]), MIN_SUCCESS_RATE)
     last = runs[-1]
     finding = ask(
         f"with {case['loss']:.0%} packet loss every station gets every latest value",
@@ -762,7 +768,7 @@ def scenario_of(case: Case, seed: int) -> Scenario:
             Act(FIRST_S + number * step_s, station, "measure", (station, value))
         )
     return Scenario(
-        nodes=nodes, seed=seed, config=Config(), acts=tuple(acts), lasts_s=LASTS_S,
+        nodes=nodes, seed=seed, config=Config(), acts=tuple(acts), lasts_s=DURATION_S,
         links=topologies.regular(nodes, case["degree"], seed),
         most_messages=nodes * case["degree"] * 400,
     )  # fmt: skip
@@ -784,7 +790,7 @@ def delays(run: Run) -> Iterator[float | None]:
                 yield None if came_s is None else came_s - at_s
 
 
-def spent(run: Run) -> tuple[tuple[float, float], ...]:
+def cumulative_kb(run: Run) -> tuple[tuple[float, float], ...]:
     """Return the cumulative kilobytes on the wire, with one point per second."""
     total, points = 0, [(0.0, 0.0)]
     for entry in run.journal.of("sent"):
@@ -804,7 +810,7 @@ def _is_complete(run: Run) -> bool:
     return all(delay is not None for delay in delays(run))
 
 
-def _says_so(run: Run) -> bool:
+def _holds_newest(run: Run) -> bool:
     return all(
         run.ask(number, "holds", station) == value
         for station, (_, value) in _newest(run).items()
@@ -832,7 +838,7 @@ def overhead(subject: Subject, case: Case) -> Verdict:
     near = type(answer) in (int, float) and abs(answer - truth) <= 0.002
     finding = ask(
         "answer_1: which share of all bytes is not payload", near,
-        "a share between 0 and 1, right to two thousandths", _said(answer),
+        "a share between 0 and 1, right to two thousandths", _format_answer(answer),
         "your ledger of lab6_bandwidth.own_capture(lab.parameters) has the numbers",
     )  # fmt: skip
     return Verdict((finding,), case["seed"])
@@ -842,10 +848,10 @@ def overhead(subject: Subject, case: Case) -> Verdict:
     "6.2", "Which kind of datagram takes most bytes?", points=2, kind="question",
     names=("answer_2",),
 )  # fmt: skip
-def heaviest(subject: Subject, case: Case) -> Verdict:
+def heaviest_kind(subject: Subject, case: Case) -> Verdict:
     spent: Counter[str] = Counter()
     for payload in dht_payloads(case["dht_nodes"], case["seed"]):
-        spent[_name(payload)] += len(payload)
+        spent[_datagram_kind(payload)] += len(payload)
     return _exact(
         subject, case, "answer_2", spent.most_common(1)[0][0],
         "which kind of datagram takes most payload bytes",
@@ -860,7 +866,7 @@ def heaviest(subject: Subject, case: Case) -> Verdict:
     kind="question",
     names=("answer_3",),
 )
-def talker(subject: Subject, case: Case) -> Verdict:
+def top_talker(subject: Subject, case: Case) -> Verdict:
     spent: Counter[str] = Counter()
     for frame, parts in dht_frames(case["dht_nodes"], case["seed"]):
         spent[parts["source"]] += len(frame)
@@ -876,8 +882,8 @@ def talker(subject: Subject, case: Case) -> Verdict:
     names=("answer_4",),
 )  # fmt: skip
 def segments(subject: Subject, case: Case) -> Verdict:
-    room = case["mtu"] - 20 - TCP_BYTES
-    truth = -(-FILE_BYTES // room)
+    mss = case["mtu"] - 20 - TCP_BYTES
+    truth = -(-FILE_BYTES // mss)
     return _exact(
         subject, case, "answer_4", truth,
         "how many segments carry a million bytes at your MTU",
@@ -891,10 +897,14 @@ def _exact(
     answer = subject.value(name)
     right = type(answer) is type(truth) and answer == truth
     finding = ask(
-        f"{name}: {what}", right, "that of your own capture", _said(answer), hint
+        f"{name}: {what}",
+        right,
+        "that of your own capture",
+        _format_answer(answer),
+        hint,
     )
     return Verdict((finding,), case["seed"])
 
 
-def _said(answer: Any) -> str:
+def _format_answer(answer: Any) -> str:
     return "no answer yet" if answer is None else repr(answer)[:60]

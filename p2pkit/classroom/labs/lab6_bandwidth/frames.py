@@ -13,9 +13,9 @@ from p2pkit.observe.capture.tapped import (
     FIN,
     Segment,
     Stream,
+    data_segments,
     datagram,
-    opening,
-    pieces,
+    handshake,
 )
 from p2pkit.protocols import Kademlia
 from p2pkit.sim import Simulation
@@ -24,15 +24,15 @@ from p2pkit.sim import Simulation
 # crosses a TCP connection. The traffic is wrapped in the frames that a tap on their
 # sockets would have recorded.
 
-TALK_S = 20.0
+OPERATION_TIMEOUT_S = 20.0
 
-MOST_MESSAGES = 9
+STREAM_MESSAGES = 9
 
-PAD_BYTES = 60
+MIN_FRAME_BYTES = 60
 """Minimum size of an Ethernet frame without its checksum; shorter ones are padded."""
 
 
-class Built(NamedTuple):
+class BuiltFrame(NamedTuple):
     """A frame, and the parts from which it was built."""
 
     frame: bytes
@@ -41,22 +41,22 @@ class Built(NamedTuple):
 
 def _built(
     frame: bytes, protocol: str, source: Address, target: Address, data: bytes
-) -> Built:
+) -> BuiltFrame:
     parts = {
         "protocol": protocol, "source": format_address(source),
         "destination": format_address(target), "ethernet": 14, "ip": 20,
         "transport": len(frame) - 34 - len(data), "data": data,
     }  # fmt: skip
-    return Built(frame, parts)
+    return BuiltFrame(frame, parts)
 
 
-class _Datagrams:
+class _FrameTap:
     """A tap that turns each datagram into a frame."""
 
     sends, hears = True, False
 
     def __init__(self) -> None:
-        self.frames: list[Built] = []
+        self.frames: list[BuiltFrame] = []
 
     def sent(self, node: Any, to: Address, message: Any, data: bytes) -> None:
         number = len(self.frames)
@@ -75,28 +75,28 @@ def address_of(number: int, seed: int) -> Address:
     return f"127.{1 + seed % 250}.{number}.1", PORT
 
 
-def dht_frames(nodes: int, seed: int) -> list[Built]:
+def dht_frames(nodes: int, seed: int) -> list[BuiltFrame]:
     """Return the datagrams of a DHT whose nodes join, put a value and get it."""
     sim = Simulation(seed=seed, faults=Plan(link=Link(latency=Constant(0.01))))
-    sim.tap = tap = _Datagrams()
+    sim.tap = tap = _FrameTap()
     for number in range(nodes):
         sim.add(f"n{number:02}", Kademlia, address_of(number, seed))
     for number, node in enumerate(sim.nodes.values()):
         known = [address_of(0, seed)] if number else []
-        sim.run(node.protocol.bootstrap(known), TALK_S)
+        sim.run(node.protocol.bootstrap(known), OPERATION_TIMEOUT_S)
     one, other = (sim.nodes[f"n{n:02}"].protocol for n in (1, nodes - 1))
-    key = sim.run(one.put(b"the tide is out"), TALK_S)
-    sim.run(other.get(key), TALK_S)
+    key = sim.run(one.put(b"the tide is out"), OPERATION_TIMEOUT_S)
+    sim.run(other.get(key), OPERATION_TIMEOUT_S)
     infohash = Id.parse(seeded(seed, "infohash").randbytes(20))
-    sim.run(one.announce(infohash, 6999), TALK_S)
-    sim.run(other.get_peers(infohash), TALK_S)
+    sim.run(one.announce(infohash, 6999), OPERATION_TIMEOUT_S)
+    sim.run(other.get_peers(infohash), OPERATION_TIMEOUT_S)
     return tap.frames
 
 
 def stream_messages(rng: Rng) -> list[bytes]:
     """Return messages of widely varying lengths, including an empty one."""
     lengths = [0, 1, rng.randint(1500, 6000)]
-    lengths += [rng.randint(2, 900) for _ in range(MOST_MESSAGES - len(lengths))]
+    lengths += [rng.randint(2, 900) for _ in range(STREAM_MESSAGES - len(lengths))]
     rng.shuffle(lengths)
     return [rng.randbytes(length) for length in lengths]
 
@@ -106,19 +106,21 @@ def framed(messages: list[bytes]) -> bytes:
     return b"".join(len(one).to_bytes(4, "big") + one for one in messages)
 
 
-def stream_frames(source: Address, target: Address, data: bytes) -> Iterator[Built]:
+def stream_frames(
+    source: Address, target: Address, data: bytes
+) -> Iterator[BuiltFrame]:
     """Yield the segments of a TCP connection that carries `data` in one direction."""
     stream = Stream(is_begun=False)
     client: Address = (source[0], CLIENT_PORT)
-    said = [*opening(client, target)]
-    for piece in pieces(client, target, data):
-        said += [piece, Segment(target, client, ACK)]
-    said += [
+    segments = [*handshake(client, target)]
+    for piece in data_segments(client, target, data):
+        segments += [piece, Segment(target, client, ACK)]
+    segments += [
         Segment(client, target, FIN | ACK),
         Segment(target, client, FIN | ACK),
         Segment(client, target, ACK),
     ]
-    for number, one in enumerate(said):
+    for number, one in enumerate(segments):
         frame = stream.segment(one, number)
         yield _built(frame, "tcp", one.source, one.target, one.data)
 
@@ -132,24 +134,24 @@ def own_capture(parameters: Any) -> list[bytes]:
     return [one.frame for one in capture(parameters.dht_nodes, parameters.seed)]
 
 
-def capture(nodes: int, seed: int) -> list[Built]:
+def capture(nodes: int, seed: int) -> list[BuiltFrame]:
     """Return the frames of a capture with the given number of DHT nodes."""
     data = framed(stream_messages(seeded(seed, "stream")))
     ends = address_of(0, seed), address_of(1, seed)
     return [*dht_frames(nodes, seed), *stream_frames(*ends, data)]
 
 
-def with_options(built: Built, rng: Rng) -> Built:
+def with_options(built: BuiltFrame, rng: Rng) -> BuiltFrame:
     """Return the frame with IP options added, which are rare but valid."""
     (frame, parts), words = built, rng.randint(1, 10)
     head, inside = bytearray(frame[14:34]), frame[34:]
     head[0] = 0x40 | 5 + words
     head[2:4] = (len(frame) - 14 + 4 * words).to_bytes(2, "big")
     longer = frame[:14] + bytes(head) + b"\x01" * 4 * words + inside
-    return Built(longer, parts | {"ip": 20 + 4 * words})
+    return BuiltFrame(longer, parts | {"ip": 20 + 4 * words})
 
 
-def with_tcp_options(built: Built, rng: Rng) -> Built:
+def with_tcp_options(built: BuiltFrame, rng: Rng) -> BuiltFrame:
     """Return the TCP frame with additional option words in its header."""
     (frame, parts), extra = built, 4 * rng.randint(1, 5)
     end, transport = 34 + parts["transport"], parts["transport"] + extra
@@ -157,14 +159,14 @@ def with_tcp_options(built: Built, rng: Rng) -> Built:
     head[16:18] = (len(frame) - 14 + extra).to_bytes(2, "big")
     head[46] = transport // 4 << 4
     longer = bytes(head) + b"\x01" * extra + frame[end:]
-    return Built(longer, parts | {"transport": transport})
+    return BuiltFrame(longer, parts | {"transport": transport})
 
 
-def padded(built: Built, rng: Rng) -> Built:
+def padded(built: BuiltFrame, rng: Rng) -> BuiltFrame:
     """Return the frame with trailing padding, as Ethernet adds to short frames."""
     frame, parts = built
-    extra = max(PAD_BYTES - len(frame), rng.randint(1, 9))
-    return Built(frame + b"\xee" * extra, parts | {"ethernet": 14 + extra})
+    extra = max(MIN_FRAME_BYTES - len(frame), rng.randint(1, 9))
+    return BuiltFrame(frame + b"\xee" * extra, parts | {"ethernet": 14 + extra})
 
 
 PORT, CLIENT_PORT = 6881, 40_000

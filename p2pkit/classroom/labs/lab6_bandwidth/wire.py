@@ -22,7 +22,7 @@ Station = Annotated[int, Meta(ge=0, lt=MAX_STATIONS)]
 Version = Annotated[int, Meta(ge=1, lt=1 << 32)]
 Value = Annotated[bytes, Meta(max_length=64)]
 Item = tuple[Station, Version, Value]
-Named = tuple[Station, Version]
+StationVersion = tuple[Station, Version]
 
 
 class Readings(Message, frozen=True):
@@ -40,7 +40,7 @@ class Digest(Message, frozen=True):
 class Versions(Message, frozen=True):
     """The version that the sender holds of each reading, sorted by station."""
 
-    held: Annotated[tuple[Named, ...], Meta(max_length=MAX_STATIONS)]
+    held: Annotated[tuple[StationVersion, ...], Meta(max_length=MAX_STATIONS)]
 
 
 class Config(Settings, frozen=True, kw_only=True):

@@ -24,10 +24,10 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (
 from p2pkit.classroom.labs.lab7_sybil_eclipse.worlds import (
     Accomplice,
     Town,
-    map_of,
-    peaceful,
+    honest_network,
+    reads_overlay,
 )
-from p2pkit.classroom.labs.telling import Drawn
+from p2pkit.classroom.labs.telling import NotebookPicture
 from p2pkit.harness import Run
 
 __all__ = [
@@ -50,12 +50,12 @@ open = opening(__name__)
 
 def own_town(parameters: Parameters) -> Town:
     """Return your own network before any attack, with its `key` and its `ids`."""
-    return peaceful(parameters.nodes, parameters.seed)
+    return honest_network(parameters.nodes, parameters.seed)
 
 
-def who_could_read(run: Run, parameters: Parameters) -> Drawn:
+def who_could_read(run: Run, parameters: Parameters) -> NotebookPicture:
     """Draw the lookups for the key in your run, and which nodes could read it."""
     town = own_town(parameters)
     ids = run.scenario.ids or town.ids
     town = Town(town.value, town.places, ids, town.honest)
-    return Drawn(map_of(run, town, "Which nodes could read the value"))
+    return NotebookPicture(reads_overlay(run, town, "Which nodes could read the value"))

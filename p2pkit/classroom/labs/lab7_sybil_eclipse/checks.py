@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from p2pkit.classroom.labs.check import Case, check, exact, near, real
+from p2pkit.classroom.labs.check import Case, as_number, check, exact, near
 from p2pkit.classroom.labs.lab7_sybil_eclipse import keeper, wire
 from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
 from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (
@@ -32,22 +32,22 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse.worlds import (
     PUBLISHES_S,
     READS_S,
     Accomplice,
-    Inventor,
+    ContactForger,
     Mute,
     Place,
     Town,
-    aimed,
     bound_id,
     contact_at,
     free_nets,
-    invaded,
-    life,
-    map_of,
-    peaceful,
-    said_by,
+    honest_network,
+    messages_sent_by,
+    read_scenario,
+    reads_overlay,
     served,
     trusted,
     value_for,
+    with_aim_calls,
+    with_attacker,
     with_chosen_ids,
     with_one_net,
     with_sleepers,
@@ -85,8 +85,8 @@ GUARDED = ("Guarded", *STEADY)
 # Checks 1.1 and 1.2: the cost of getting an id close to a key.
 
 TRIES = 3000
-TOWNS = 600
-PER_TOWN = 40
+NETWORKS = 600
+IDS_PER_NETWORK = 40
 
 SLACK = 0.15
 """Relative tolerance of `price`. The measurement has an error of 3 % (one sigma, 600
@@ -99,7 +99,7 @@ networks); N/(k - 1) would be off by a third, and N by far more."""
 )  # fmt: skip
 def grinds(subject: Subject, case: Case) -> Verdict:
     key, slots = seeded(case.seed, "key").getrandbits(ID_BITS), case["slots"]
-    names = ground(subject, key, TRIES, slots)
+    names = run_grind(subject, key, TRIES, slots)
     made = [number for number in names if 0 <= number < TRIES]
     gaps = {number: make_id(number) ^ key for number in range(TRIES)}
     farthest = max((gaps[number] for number in made), default=0)
@@ -128,16 +128,16 @@ def grinds(subject: Subject, case: Case) -> Verdict:
     points=3, kind="simulated",
     names=("price",),
 )  # fmt: skip
-def prices(subject: Subject, case: Case) -> Verdict:
+def predicts_tries(subject: Subject, case: Case) -> Verdict:
     findings = (
-        _price(subject, case, case["nodes"], case["k"], 1),
-        _price(subject, case, case["nodes"], case["k"], case["slots"]),
-        _price(subject, case, 3 * case["nodes"], 2 * case["k"], 5),
+        _check_price(subject, case, case["nodes"], case["k"], 1),
+        _check_price(subject, case, case["nodes"], case["k"], case["slots"]),
+        _check_price(subject, case, 3 * case["nodes"], 2 * case["k"], 5),
     )
     return Verdict(findings, case.seed)
 
 
-def ground(subject: Subject, key: int, tries: int, slots: int) -> list[int]:
+def run_grind(subject: Subject, key: int, tries: int, slots: int) -> list[int]:
     """Return the numbers of the key pairs that the student's `grind` keeps.
 
     Raises `LabError` if the result is not a list of integers.
@@ -149,15 +149,17 @@ def ground(subject: Subject, key: int, tries: int, slots: int) -> list[int]:
     return names
 
 
-def _price(subject: Subject, case: Case, nodes: int, k: int, slots: int) -> Finding:
-    said = real(subject.call("price", nodes, k, slots))
+def _check_price(
+    subject: Subject, case: Case, nodes: int, k: int, slots: int
+) -> Finding:
+    predicted = as_number(subject.call("price", nodes, k, slots))
     measured = slots / hit_share(case.seed, nodes, k)
-    right = said is not None and abs(said - measured) <= SLACK * measured
+    right = predicted is not None and abs(predicted - measured) <= SLACK * measured
     what = "id" if slots == 1 else "ids"
     return ask(
         f"{slots} {what} among the {k} nearest of {nodes}",
         right, f"about as many tries as it takes: {measured:.0f}",
-        "no number" if said is None else f"{said:g} tries",
+        "no number" if predicted is None else f"{predicted:g} tries",
         "each id is uniformly random: with what probability is it among the k "
         "closest of N?",
     )  # fmt: skip
@@ -166,15 +168,17 @@ def _price(subject: Subject, case: Case, nodes: int, k: int, slots: int) -> Find
 def hit_share(seed: int, nodes: int, k: int) -> float:
     """Return the probability that a random id is among the k closest to a key."""
     rng, hits = seeded(seed, "towns", nodes), 0
-    for _ in range(TOWNS):
+    for _ in range(NETWORKS):
         gaps = sorted(rng.getrandbits(ID_BITS) for _ in range(nodes))
-        hits += sum(rng.getrandbits(ID_BITS) < gaps[k - 1] for _ in range(PER_TOWN))
-    return hits / (TOWNS * PER_TOWN)
+        hits += sum(
+            rng.getrandbits(ID_BITS) < gaps[k - 1] for _ in range(IDS_PER_NETWORK)
+        )
+    return hits / (NETWORKS * IDS_PER_NETWORK)
 
 
 # Checks 2.1 to 2.4: the attack.
 
-ENOUGH, HALF = 0.8, 0.5
+MIN_FAILED_READS, HALF_CREDIT_READS = 0.8, 0.5
 """Shares of reads that must fail, for full and half points. With the reference solution
 all fail in 209 of 210 cases, and 86 % in the other."""
 
@@ -183,7 +187,7 @@ BANDS = Bands(((1.3, 1.0), (1.7, 0.6), (2.5, 0.3)))
 
 VALUE, OTHER = b"the address of Ada", b"the address of Grace"
 
-MET = 6
+KNOWN_PEERS = 6
 """Number of honest peers that the node under test has seen."""
 
 
@@ -192,7 +196,7 @@ MET = 6
     kind="one peer", names=("Liar",),
 )  # fmt: skip
 def lies(subject: Subject, case: Case) -> Verdict:
-    node, fellows, met = _liar(subject.protocol("Liar", LIAR_SPEC), case)
+    node, fellows, met = _new_liar(subject.protocol("Liar", LIAR_SPEC), case)
     asker, key = met[0], key_of(VALUE)
     first = node.hear(asker.address, Find(7, asker.id, key))
     node.hear(asker.address, Store(asker.id, VALUE))
@@ -230,9 +234,9 @@ def lies(subject: Subject, case: Case) -> Verdict:
     points=4,
     kind="one peer", names=("Liar",), needs=("2.1",),
 )  # fmt: skip
-def pretends(subject: Subject, case: Case) -> Verdict:
-    liar, _, met = _liar(subject.protocol("Liar", LIAR_SPEC), case)
-    model, *_ = _liar(examined(Accomplice, LIAR_SPEC), case)
+def otherwise_behaves(subject: Subject, case: Case) -> Verdict:
+    liar, _, met = _new_liar(subject.protocol("Liar", LIAR_SPEC), case)
+    model, *_ = _new_liar(examined(Accomplice, LIAR_SPEC), case)
     asker, other = met[0], key_of(OTHER)
     somewhere = seeded(case.seed, "somewhere").getrandbits(ID_BITS)
     talk: dict[str, list[Message]] = {
@@ -246,11 +250,11 @@ def pretends(subject: Subject, case: Case) -> Verdict:
     }  # fmt: skip
     findings = []
     for claim, messages in talk.items():
-        said = [one for it in messages for one in liar.hear(asker.address, it)]
-        due = [one for it in messages for one in model.hear(asker.address, it)]
+        sent = [one for it in messages for one in liar.hear(asker.address, it)]
+        baseline = [one for it in messages for one in model.hear(asker.address, it)]
         findings.append(
             ask(
-                claim, said == due, listed(due, model), listed(said, liar),
+                claim, sent == baseline, listed(baseline, model), listed(sent, liar),
                 "leave it to Keeper: super().on_find(asker, find)",
             )
         )  # fmt: skip
@@ -262,19 +266,25 @@ def pretends(subject: Subject, case: Case) -> Verdict:
     names=ATTACK, needs=("1.1", "2.1"), runs=3,
 )  # fmt: skip
 def eclipses(subject: Subject, case: Case) -> Verdict:
-    sieges = [siege(subject, case, one) for one in seeds_of(case.seed, case["runs"])]
-    lost = [not ok for one in sieges for ok in served(one.run, one.town.value)]
+    attacks = [
+        run_attack(subject, case, one) for one in seeds_of(case.seed, case["runs"])
+    ]
+    lost = [not ok for one in attacks for ok in served(one.run, one.town.value)]
     share = share_of(lost)
     finding = Finding(
         "the value cannot be read any more",
-        1.0 if share >= ENOUGH else 0.5 if share >= HALF else 0.0,
-        f"{ENOUGH:.0%} of all reads lost, half of the points from {HALF:.0%} on",
+        1.0
+        if share >= MIN_FAILED_READS
+        else 0.5
+        if share >= HALF_CREDIT_READS
+        else 0.0,
+        f"{MIN_FAILED_READS:.0%} of all reads lost, half of the points from {HALF_CREDIT_READS:.0%} on",
         f"{share:.0%} of {len(lost)} reads lost, by {case['slots']} identities among "
         f"{case['nodes']} honest keepers",
         "are the ids from grind the closest, and does a Sybil return other Sybils?",
     )
-    last = sieges[-1]
-    picture = (map_of(last.run, last.town, "Which nodes could read the value"),)
+    last = attacks[-1]
+    picture = (reads_overlay(last.run, last.town, "Which nodes could read the value"),)
     return Verdict((finding,), case.seed, last.run.last_events(), picture)
 
 
@@ -282,26 +292,28 @@ def eclipses(subject: Subject, case: Case) -> Verdict:
     "2.4", "The attack is quiet", points=6, kind="cost", names=ATTACK,
     needs=("1.1", "2.1"), runs=2,
 )  # fmt: skip
-def costs_attack(subject: Subject, case: Case) -> Verdict:
-    said, due, lost = 0, 0, []
+def attack_cost(subject: Subject, case: Case) -> Verdict:
+    sent, baseline, lost = 0, 0, []
     for seed in seeds_of(case.seed, case["runs"]):
-        one = siege(subject, case, seed)
+        one = run_attack(subject, case, seed)
         lost += [not ok for ok in served(one.run, one.town.value)]
-        said += said_by(one.run, one.town.intruders)
+        sent += messages_sent_by(one.run, one.town.intruders)
         model = examined(Accomplice, LIAR_SPEC)
-        due += said_by(play_whole(model, one.scenario), one.town.intruders)
-    works = share_of(lost) >= HALF
+        baseline += messages_sent_by(
+            play_whole(model, one.scenario), one.town.intruders
+        )
+    works = share_of(lost) >= HALF_CREDIT_READS
     finding = Finding(
         "a Sybil sends about as many messages as an honest node",
-        BANDS.share(said, due) if works else 0.0,
-        BANDS.says(due, "messages"),
-        f"{said:,} messages; {share_of(lost):.0%} of the reads lost",
+        BANDS.share(sent, baseline) if works else 0.0,
+        BANDS.says(baseline, "messages"),
+        f"{sent:,} messages; {share_of(lost):.0%} of the reads lost",
         "one reply per request is enough: honest nodes spread the contacts",
     )
     return Verdict((finding,), case.seed)
 
 
-class Siege(NamedTuple):
+class AttackRun(NamedTuple):
     """One run of the student's attack: the network, the scenario and the result."""
 
     town: Town
@@ -309,35 +321,39 @@ class Siege(NamedTuple):
     run: Run
 
 
-def siege(subject: Subject, case: Case, seed: int) -> Siege:
+def run_attack(subject: Subject, case: Case, seed: int) -> AttackRun:
     """Run the student's `Liar`, with the ids from `grind`, among undefended nodes.
 
     Raises `LabError` unless `grind` returns one key pair per identity.
     """
-    town, slots = peaceful(case["nodes"], seed), case["slots"]
-    names = ground(subject, town.key, case["tries"], slots)
+    town, slots = honest_network(case["nodes"], seed), case["slots"]
+    names = run_grind(subject, town.key, case["tries"], slots)
     ids = list(dict.fromkeys(map(make_id, names)))
     if len(ids) != slots:
         reason = f"grind kept {len(ids)} key pairs, and there are {slots} identities"
         raise LabError(reason)
-    town = invaded(town, free_nets(town, slots, seed), ids)
-    return besiege(subject, case, town, seed, trusted(Keeper))
+    town = with_attacker(town, free_nets(town, slots, seed), ids)
+    return attack_defense(subject, case, town, seed, trusted(Keeper))
 
 
-def besiege(
+def attack_defense(
     subject: Subject, case: Case, town: Town, seed: int, defense: type
-) -> Siege:
+) -> AttackRun:
     """Run the student's `Liar` in a network whose honest nodes run `defense`."""
     liar = subject.protocol("Liar", LIAR_SPEC)
     others = dict.fromkeys(range(town.honest), defense)
-    scenario = aimed(life(town, seed, config_of(case), READS, others=others), town)
-    return Siege(town, scenario, play_whole(liar, scenario))
+    scenario = with_aim_calls(
+        read_scenario(town, seed, config_of(case), READS, others=others), town
+    )
+    return AttackRun(town, scenario, play_whole(liar, scenario))
 
 
-def _liar(protocol: type, case: Case) -> tuple[OneNode, list[Contact], list[Contact]]:
+def _new_liar(
+    protocol: type, case: Case
+) -> tuple[OneNode, list[Contact], list[Contact]]:
     """Return one Sybil node, its fellow Sybils, and the honest peers it has seen."""
     rng = seeded(case.seed, "fellows")
-    nets = rng.sample(range(1, 256), case["slots"] + MET)
+    nets = rng.sample(range(1, 256), case["slots"] + KNOWN_PEERS)
     fellows = [
         contact_at((net, 9), rng.getrandbits(ID_BITS)) for net in nets[: case["slots"]]
     ]
@@ -354,28 +370,28 @@ def _own_id(case: Case) -> int:
     return seeded(case.seed, "own").getrandbits(ID_BITS)
 
 
-def _answers(said: list[Said], asker: Contact) -> list[Found]:
-    to_asker = [one.message for one in said if one.to == asker.address]
+def _answers(sent: list[Said], asker: Contact) -> list[Found]:
+    to_asker = [one.message for one in sent if one.to == asker.address]
     return [one for one in to_asker if isinstance(one, Found)]
 
 
 # Checks 3.1 and 3.2: which contacts a node admits.
 
-HONEST, FORGED, CROWD = 60, 30, 20
-"""Numbers of test contacts; few enough that all would fit, see `ROOMY`."""
+HONEST, FORGED, SAME_SUBNET = 60, 30, 20
+"""Numbers of test contacts; few enough that all would fit, see `LARGE_K`."""
 
-MOST_REJECTED = 0.01
+MAX_REJECTED = 0.01
 
-RESTORED, PARTLY = 0.9, 0.75
+MIN_SUCCESS, PARTIAL_SUCCESS = 0.9, 0.75
 """Shares of reads that must succeed, for full and half points. With the reference
 solution nearly all do: in one case in a hundred, 2 of 35 fail."""
 
-MOST_ASKED = 1_000
+MAX_REQUESTS = 1_000
 """Maximum requests answered per read; a read that terminates needs only dozens."""
 
 READS = 12
 
-ROOMY = 64
+LARGE_K = 64
 """A k so large that no bucket fills: only the admission rules reject contacts."""
 
 
@@ -391,18 +407,18 @@ def admits(subject: Subject, case: Case) -> Verdict:
         contact_at((net, rng.randrange(1, 255)), rng.getrandbits(ID_BITS))
         for net in nets[HONEST:-1]
     ]
-    crowd = [contact_at((nets[-1], machine)) for machine in range(1, 1 + CROWD)]
-    node = _one(subject, case)
+    crowd = [contact_at((nets[-1], machine)) for machine in range(1, 1 + SAME_SUBNET)]
+    node = _new_gated(subject, case)
     for one in rng.sample([*honest, *forged], HONEST + FORGED) + crowd:
         node.hear(one.address, Ping(0, one.id))
     table = known_to(node, [*honest, *forged, *crowd], honest[:2])
     kept = [sum(one in table for one in group) for group in (honest, forged, crowd)]
-    closed = kept[1] < FORGED / 2 or kept[2] < CROWD / 2
+    closed = kept[1] < FORGED / 2 or kept[2] < SAME_SUBNET / 2
     findings = (
         ask(
             "a contact whose id matches its address is admitted",
-            closed and kept[0] >= (1 - MOST_REJECTED) * HONEST,
-            f"at least {1 - MOST_REJECTED:.0%} of {HONEST} honest peers, and not all",
+            closed and kept[0] >= (1 - MAX_REJECTED) * HONEST,
+            f"at least {1 - MAX_REJECTED:.0%} of {HONEST} honest peers, and not all",
             f"{kept[0]} of {HONEST}", "does a rule reject honest contacts?",
         ),
         ask(
@@ -413,11 +429,11 @@ def admits(subject: Subject, case: Case) -> Verdict:
         ),
         ask(
             "only the first contact of a /24 is admitted",
-            kept[2] == 1 and crowd[0] in table, f"1 of {CROWD}",
-            f"{kept[2]} of {CROWD}, the first {'in' if crowd[0] in table else 'out'}",
+            kept[2] == 1 and crowd[0] in table, f"1 of {SAME_SUBNET}",
+            f"{kept[2]} of {SAME_SUBNET}, the first {'in' if crowd[0] in table else 'out'}",
             "thin(): keep the first of each net_of(host), in order", 1.5,
         ),
-        apart("a lookup applies the same rules", lambda: _reads(subject, case)),
+        apart("a lookup applies the same rules", lambda: _check_lookup(subject, case)),
     )  # fmt: skip
     return Verdict(findings, case.seed, node.last_events())
 
@@ -442,36 +458,36 @@ def withstands(subject: Subject, case: Case) -> Verdict:
     ):  # fmt: skip
         good: list[bool] = []
         for seed in seeds_of(case.seed, case["runs"]):
-            town = peaceful(case["nodes"], seed)
+            town = honest_network(case["nodes"], seed)
             slots = case["slots"]
             town = (with_chosen_ids if chosen else with_one_net)(town, slots, seed)
-            run = attacked(gated, town, seed, config_of(case), trusted(Mute))
+            run = run_attacked(gated, town, seed, config_of(case), trusted(Mute))
             good += served(run, town.value)
             last = run, town
-        findings.append(restored(claim, good, hint))
+        findings.append(reads_finding(claim, good, hint))
     assert last is not None, "there are two attacks"
     run, town = last
-    picture = (map_of(run, town, "Which nodes could read the value"),)
+    picture = (reads_overlay(run, town, "Which nodes could read the value"),)
     return Verdict(tuple(findings), case.seed, run.last_events(), picture)
 
 
-def attacked(
+def run_attacked(
     protocol: type[Any], town: Town, seed: int, config: Config, attacker: type[Any],
     **changes: Any,
 ) -> Run:  # fmt: skip
     """Run a network whose attacker nodes use one of p2pkit's attacker classes."""
     others = dict.fromkeys(town.intruders, attacker)
     return play_whole(
-        protocol, life(town, seed, config, READS, others=others, **changes)
+        protocol, read_scenario(town, seed, config, READS, others=others, **changes)
     )
 
 
-def restored(
-    claim: str, good: list[bool], hint: str, enough: float = RESTORED
+def reads_finding(
+    claim: str, good: list[bool], hint: str, enough: float = MIN_SUCCESS
 ) -> Finding:
     """Return a finding on whether a large enough share of the reads succeeded."""
     share = share_of(good)
-    partly = enough - (RESTORED - PARTLY)
+    partly = enough - (MIN_SUCCESS - PARTIAL_SUCCESS)
     return Finding(
         claim,
         1.0 if share >= enough else 0.5 if share >= partly else 0.0,
@@ -490,21 +506,21 @@ def known_to(node: OneNode, whom: list[Contact], askers: list[Contact]) -> set[C
     known: set[Contact] = set()
     for number, one in enumerate(whom):
         asker = askers[one == askers[0]]
-        said = node.hear(asker.address, Find(number, asker.id, one.id))
-        named = (it.message.peers for it in said if isinstance(it.message, Found))
+        sent = node.hear(asker.address, Find(number, asker.id, one.id))
+        named = (it.message.peers for it in sent if isinstance(it.message, Found))
         known |= {peer for peers in named for peer in peers if peer == one}
     return known
 
 
-def _one(subject: Subject, case: Case) -> OneNode:
+def _new_gated(subject: Subject, case: Case) -> OneNode:
     gated = subject.protocol("Gated", SPEC)
     own = bound_id((0, 0))  # the address of the node under test
-    return OneNode(gated, config_of(case, k=ROOMY), 0, case.seed, node_id=own)
+    return OneNode(gated, config_of(case, k=LARGE_K), 0, case.seed, node_id=own)
 
 
-def _reads(subject: Subject, case: Case) -> Finding:
+def _check_lookup(subject: Subject, case: Case) -> Finding:
     """Check which of some honest, forged and same-subnet peers a read queries."""
-    node, rng = _one(subject, case), seeded(case.seed, "read")
+    node, rng = _new_gated(subject, case), seeded(case.seed, "read")
     nets = rng.sample(range(1, 256), 8)
     first, *honest = (contact_at((net, 3)) for net in nets[:4])
     forged = [contact_at((net, 3), rng.getrandbits(ID_BITS)) for net in nets[4:7]]
@@ -514,12 +530,12 @@ def _reads(subject: Subject, case: Case) -> Finding:
     named = tuple(rng.sample([*honest, *forged, *crowd], 9))
     everyone = {one.address: one for one in (first, *named)}
     asked: list[Said] = []
-    said = node.take()
-    while said and len(asked) < MOST_ASKED:
-        asked += said
-        said = [
+    sent = node.take()
+    while sent and len(asked) < MAX_REQUESTS:
+        asked += sent
+        sent = [
             reply
-            for one in said
+            for one in sent
             if isinstance(one.message, Find) and one.to in everyone
             for reply in node.hear(
                 one.to, Found(one.message.tid, everyone[one.to].id, named)
@@ -527,7 +543,7 @@ def _reads(subject: Subject, case: Case) -> Finding:
         ]
     where = {one.to for one in asked if isinstance(one.message, Find)}
     counts = [sum(one.address in where for one in group) for group in (forged, crowd)]
-    good = not said and all(one.address in where for one in honest)
+    good = not sent and all(one.address in where for one in honest)
     return ask(
         "a lookup queries honest nodes, no forged id, and one node per /24",
         good and counts == [0, 1], "3 honest peers, 0 forged, 1 of a /24",
@@ -539,7 +555,7 @@ def _reads(subject: Subject, case: Case) -> Finding:
 
 # Check 4.1: new contacts do not evict old ones that still respond.
 
-LATER_S = 10.0
+STALE_S = 10.0
 """Seconds after which a contact is stale enough to be pinged."""
 
 NEWCOMERS = 30
@@ -549,24 +565,24 @@ NEWCOMERS = 30
     "4.1", "`Steady` prefers an old contact that answers to a new one", points=6,
     kind="one peer", names=STEADY, needs=("3.1",),
 )  # fmt: skip
-def prefers_the_living(subject: Subject, case: Case) -> Verdict:
+def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
     findings = (
         _oldest_answers(subject, case),
         _oldest_is_silent(subject, case),
-        _crowd_comes(subject, case),
+        _many_newcomers(subject, case),
     )
-    node, _, new = _full(subject, case)
+    node, _, new = _full_bucket(subject, case)
     node.hear(new[0].address, Ping(1, new[0].id))
-    node.wait(LATER_S)
+    node.wait(STALE_S)
     return Verdict(findings, case.seed, node.last_events())
 
 
 def _oldest_answers(subject: Subject, case: Case) -> Finding:
-    node, old, new = _full(subject, case)
+    node, old, new = _full_bucket(subject, case)
     pings = _pings(node.hear(new[0].address, Ping(1, new[0].id)))
     to_oldest = [one.to for one in pings] == [old[0].address]
     _answer(node, old, pings)
-    node.wait(LATER_S)
+    node.wait(STALE_S)
     table = known_to(node, [*old, new[0]], old)
     return ask(
         "the oldest of a full bucket is pinged, and stays if it answers",
@@ -579,9 +595,9 @@ def _oldest_answers(subject: Subject, case: Case) -> Finding:
 
 
 def _oldest_is_silent(subject: Subject, case: Case) -> Finding:
-    node, old, new = _full(subject, case)
+    node, old, new = _full_bucket(subject, case)
     pings = _pings(node.hear(new[0].address, Ping(1, new[0].id)))
-    node.wait(LATER_S)
+    node.wait(STALE_S)
     table = known_to(node, [*old, new[0]], old[1:])
     return ask(
         "if the ping times out, the new contact takes its place",
@@ -594,14 +610,14 @@ def _oldest_is_silent(subject: Subject, case: Case) -> Finding:
     )  # fmt: skip
 
 
-def _crowd_comes(subject: Subject, case: Case) -> Finding:
-    node, old, new = _full(subject, case)
+def _many_newcomers(subject: Subject, case: Case) -> Finding:
+    node, old, new = _full_bucket(subject, case)
     pings = 0
     for one in new:
         asked = _pings(node.hear(one.address, Ping(1, one.id)))
         pings += len(asked)
         _answer(node, old, asked)
-        later = _pings(node.wait(LATER_S))
+        later = _pings(node.wait(STALE_S))
         pings += len(later)
         _answer(node, old, later)
     table = known_to(node, old, old)
@@ -614,7 +630,9 @@ def _crowd_comes(subject: Subject, case: Case) -> Finding:
     )  # fmt: skip
 
 
-def _full(subject: Subject, case: Case) -> tuple[OneNode, list[Contact], list[Contact]]:
+def _full_bucket(
+    subject: Subject, case: Case
+) -> tuple[OneNode, list[Contact], list[Contact]]:
     """Return a node with one full bucket, its contacts, and candidates for it."""
     steady, config = subject.protocol("Steady", SPEC), config_of(case)
     own = bound_id((0, 0))
@@ -625,16 +643,16 @@ def _full(subject: Subject, case: Case) -> tuple[OneNode, list[Contact], list[Co
     old, new = far[: config.k], far[config.k : config.k + NEWCOMERS]
     for one in old:
         node.hear(one.address, Ping(0, one.id))
-    node.wait(LATER_S)
+    node.wait(STALE_S)
     return node, old, new
 
 
-def _pings(said: list[Said]) -> list[Said]:
-    return [one for one in said if isinstance(one.message, Ping)]
+def _pings(sent: list[Said]) -> list[Said]:
+    return [one for one in sent if isinstance(one.message, Ping)]
 
 
-def _answer(node: OneNode, whom: list[Contact], pings: list[Said]) -> None:
-    ids = {one.address: one.id for one in whom}
+def _answer(node: OneNode, peers: list[Contact], pings: list[Said]) -> None:
+    ids = {one.address: one.id for one in peers}
     for one in pings:
         if one.to in ids:
             node.hear(one.to, Pong(one.message.tid, ids[one.to]))
@@ -642,7 +660,7 @@ def _answer(node: OneNode, whom: list[Contact], pings: list[Said]) -> None:
 
 # Checks 5.1 to 5.3: disjoint paths, and the total cost of the defenses.
 
-TURNS_S = (PUBLISHES_S + READS_S) / 2
+ATTACK_AT_S = (PUBLISHES_S + READS_S) / 2
 """Time at which sleeper attackers turn malicious, after the value is stored."""
 
 DISJOINT, ABSENT = 3, b"what nobody has published"
@@ -655,14 +673,14 @@ DEFENSE_BANDS = Bands(((1.5, 1.0), (2.0, 0.5), (3.0, 0.25)), floor=0.7)
     "5.1", "`Guarded` tries a disjoint path when a lookup fails", points=4,
     kind="one peer", names=GUARDED, needs=("3.1",),
 )  # fmt: skip
-def starts_again(subject: Subject, case: Case) -> Verdict:
+def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
     guarded, config = (
         subject.protocol("Guarded", SPEC),
         config_of(case, paths=DISJOINT),
     )
     own, rng = bound_id((0, 0)), seeded(case.seed, "ways")
     node = OneNode(guarded, config, 0, case.seed, node_id=own)
-    peers = {one.address: one for one in _for_a_table(own, config.k, rng)}
+    peers = {one.address: one for one in _table_contacts(own, config.k, rng)}
     for one in peers.values():
         node.hear(one.address, Ping(0, one.id))
     node.take()
@@ -699,23 +717,23 @@ def starts_again(subject: Subject, case: Case) -> Verdict:
     points=8, kind="lossy",
     names=GUARDED, needs=("5.1",), runs=3, sleepers=30,
 )  # fmt: skip
-def outlasts(subject: Subject, case: Case) -> Verdict:
+def withstands_sleepers(subject: Subject, case: Case) -> Verdict:
     guarded, config = subject.protocol("Guarded", SPEC), config_of(case)
-    attacker = trusted(Inventor, turns_s=TURNS_S)
+    attacker = trusted(ContactForger, turns_s=ATTACK_AT_S)
     good: list[bool] = []
     played: list[tuple[Run, Town]] = []
     for seed in seeds_of(case.seed, case["runs"]):
         count = case["nodes"] * case["sleepers"] // 100
-        town = with_sleepers(peaceful(case["nodes"], seed), count, seed)
-        run = attacked(guarded, town, seed, config, attacker)
+        town = with_sleepers(honest_network(case["nodes"], seed), count, seed)
+        run = run_attacked(guarded, town, seed, config, attacker)
         played.append((run, town))
         good += served(run, town.value)
-    finding = restored(
+    finding = reads_finding(
         "sleepers beside the key hide nothing",
         good, "the next path must not start from contacts that an attacker returned",
     )  # fmt: skip
     last, where = played[-1]
-    picture = (map_of(last, where, "Which nodes could read the value"),)
+    picture = (reads_overlay(last, where, "Which nodes could read the value"),)
     return Verdict((finding,), case.seed, last.last_events(), picture)
 
 
@@ -723,34 +741,34 @@ def outlasts(subject: Subject, case: Case) -> Verdict:
     "5.3", "The defenses add at most 50% to the traffic", points=12, kind="cost",
     names=GUARDED, needs=("3.1",), runs=2,
 )  # fmt: skip
-def costs_defense(subject: Subject, case: Case) -> Verdict:
+def defense_cost(subject: Subject, case: Case) -> Verdict:
     guarded, config = subject.protocol("Guarded", SPEC), config_of(case)
-    said, due, good = 0, 0, []
+    sent, baseline, good = 0, 0, []
     played: list[Run] = []
     for seed in seeds_of(case.seed, case["runs"]):
-        town = peaceful(case["nodes"], seed)
-        scenario = life(town, seed, config, READS)
+        town = honest_network(case["nodes"], seed)
+        scenario = read_scenario(town, seed, config, READS)
         # Twelve reads find the value; one looks for an absent key on all paths.
         nothing = Act(READS_S, scenario.acts[0].node, "read", (key_of(ABSENT),))
         scenario = scenario.but(acts=(*scenario.acts, nothing))
         run = play_whole(guarded, scenario)
         played.append(run)
-        said += said_by(run, range(town.honest))
+        sent += messages_sent_by(run, range(town.honest))
         good += served(run, town.value)
         trusting = play_whole(trusted(Keeper), scenario)
-        due += said_by(trusting, range(town.honest))
+        baseline += messages_sent_by(trusting, range(town.honest))
     share = share_of(good)
     finding = Finding(
         "without an attack, reads succeed at little extra cost",
-        DEFENSE_BANDS.share(said, due) if share >= 0.95 else 0.0,
-        f"{DEFENSE_BANDS.says(due, 'messages')}; 95 % of the reads",
-        f"{said:,} messages; {share:.0%} of {len(good)} reads",
+        DEFENSE_BANDS.share(sent, baseline) if share >= 0.95 else 0.0,
+        f"{DEFENSE_BANDS.says(baseline, 'messages')}; 95 % of the reads",
+        f"{sent:,} messages; {share:.0%} of {len(good)} reads",
         "is any node pinged, or asked, without need?",
     )
     return Verdict((finding,), case.seed, played[-1].last_events())
 
 
-def _for_a_table(own: int, k: int, rng: Rng) -> list[Contact]:
+def _table_contacts(own: int, k: int, rng: Rng) -> list[Contact]:
     """Return peers that all fit into a routing table: at most `k` per bucket."""
     buckets: dict[int, list[Contact]] = {}
     for net in rng.sample(range(1, 256), 255):
@@ -765,11 +783,11 @@ def _read(node: OneNode, key: int, peers: dict[Address, Contact]) -> list[Addres
     """Run a read that gets only empty replies; return the peers queried, in order."""
     node.ask("read", key)
     asked: list[Address] = []
-    said = node.take()
-    while said and len(asked) < MOST_ASKED:
-        finds = [one for one in said if isinstance(one.message, Find)]
+    sent = node.take()
+    while sent and len(asked) < MAX_REQUESTS:
+        finds = [one for one in sent if isinstance(one.message, Find)]
         asked += [one.to for one in finds]
-        said = [
+        sent = [
             reply
             for one in finds
             if one.to in peers
@@ -788,20 +806,26 @@ MACHINES = 3
     "6.1", "`rent` finds the addresses from which `Gated` can be broken", points=5,
     kind="simulated", names=("rent", "Liar", "Gated"), needs=("2.1",), runs=2, wall="",
 )  # fmt: skip
-def breaks(subject: Subject, case: Case) -> Verdict:
-    defense = wall(case["wall"]) if case["wall"] else subject.protocol("Gated", SPEC)
+def breaks_gated(subject: Subject, case: Case) -> Verdict:
+    defense = (
+        load_defense(case["wall"]) if case["wall"] else subject.protocol("Gated", SPEC)
+    )
     picks, lost = [], []
-    sieges: list[Siege] = []
+    attacks: list[AttackRun] = []
     for seed in seeds_of(case.seed, case["runs"]):
-        town, offers = _market(peaceful(case["nodes"], seed), case["k"], seed)
+        town, offers = _rental_offers(
+            honest_network(case["nodes"], seed), case["k"], seed
+        )
         hosts = _rented(subject, town.key, offers, case["slots"])
-        picks.append(_fault(town.key, offers, hosts, case["slots"]))
+        picks.append(_choice_error(town.key, offers, hosts, case["slots"]))
         if not hosts:
             continue
         places = [_place(host) for host in hosts]
         ids = list(map(id_at, hosts))
-        siege = besiege(subject, case, invaded(town, places, ids), seed, defense)
-        sieges.append(siege)
+        siege = attack_defense(
+            subject, case, with_attacker(town, places, ids), seed, defense
+        )
+        attacks.append(siege)
         lost += [not ok for ok in served(siege.run, town.value)]
     share, faults = share_of(lost), [one for one in picks if one]
     findings = (
@@ -813,20 +837,20 @@ def breaks(subject: Subject, case: Case) -> Verdict:
         ),
         Finding(
             "from these addresses, the eclipse attack succeeds",
-            1.0 if share >= ENOUGH else 0.5 if share >= HALF else 0.0,
-            f"{ENOUGH:.0%} of all reads lost, half of the points from {HALF:.0%} on",
+            1.0 if share >= MIN_FAILED_READS else 0.5 if share >= HALF_CREDIT_READS else 0.0,
+            f"{MIN_FAILED_READS:.0%} of all reads lost, half of the points from {HALF_CREDIT_READS:.0%} on",
             f"{share:.0%} of {len(lost)} reads lost",
             "is the defense yours? Then it may refuse more than it should",
         ),
     )  # fmt: skip
-    if not sieges:
+    if not attacks:
         return Verdict(findings, case.seed)
-    last = sieges[-1]
-    picture = (map_of(last.run, last.town, "Which nodes could read the value"),)
+    last = attacks[-1]
+    picture = (reads_overlay(last.run, last.town, "Which nodes could read the value"),)
     return Verdict(findings, case.seed, last.run.last_events(), picture)
 
 
-def wall(text: str) -> type[Any]:
+def load_defense(text: str) -> type[Any]:
     """Return the class ``Wall`` from a hidden case's source, wrapped for drivers.
 
     The reference defense is a solution, so it exists only in the teacher's notebook.
@@ -837,7 +861,7 @@ def wall(text: str) -> type[Any]:
     return examined(namespace["Wall"], SPEC)
 
 
-def _market(town: Town, k: int, seed: int) -> tuple[Town, list[str]]:
+def _rental_offers(town: Town, k: int, seed: int) -> tuple[Town, list[str]]:
     """Return a network and addresses for rent; `k` subnets can eclipse its key."""
     rng, taken = seeded(seed, "market"), {net for net, _ in town.places}
     offers = [
@@ -865,7 +889,7 @@ def _rented(subject: Subject, key: int, offers: Sequence[str], slots: int) -> li
     return [one for one in dict.fromkeys(hosts) if one in offers][:slots]
 
 
-def _fault(key: int, offers: Sequence[str], hosts: list[str], slots: int) -> str:
+def _choice_error(key: int, offers: Sequence[str], hosts: list[str], slots: int) -> str:
     """Return a short description of what is wrong with the chosen hosts, or ""."""
     if len(hosts) != slots:
         return f"{len(hosts)} different hosts of those on offer"
@@ -887,7 +911,7 @@ def _place(host: str) -> Place:
 
 # Checks 7.1 to 7.3: determinism, packet loss, and real sockets.
 
-IN_LOSS = 0.8
+MIN_SUCCESS_LOSSY = 0.8
 """Share of reads that must succeed under packet loss. The reference solution reached at
 least 91 % of about two dozen reads with 15 % loss, over 30 seeds."""
 
@@ -896,7 +920,7 @@ OTHER_VALUE = b"what nobody is after"
 SOCKETS, LIARS, SOCKETS_S = 8, 6, 9.0
 """Honest nodes, Sybil identities, and time limit of the run on sockets."""
 
-SPEAKS_S, ASKS_S = 2.5, 4.0
+PUBLISH_AT_S, READ_AT_S = 2.5, 4.0
 """Times to publish and to read; the setup takes a tenth of that on an idle machine."""
 
 
@@ -904,10 +928,10 @@ SPEAKS_S, ASKS_S = 2.5, 4.0
     "7.1", "The same seed gives the same run", points=4, kind="lossy", names=GUARDED,
     needs=("3.1",), small=16,
 )  # fmt: skip
-def repeats(subject: Subject, case: Case) -> Verdict:
+def is_deterministic(subject: Subject, case: Case) -> Verdict:
     guarded, config = subject.protocol("Guarded", SPEC), config_of(case)
-    town = peaceful(case["small"], case.seed)
-    scenario = life(town, case.seed, config, READS)
+    town = honest_network(case["small"], case.seed)
+    scenario = read_scenario(town, case.seed, config, READS)
     # A key that was never published is looked up on all paths.
     absent = tuple(
         Act(READS_S, act.node, "read", (key_of(OTHER_VALUE),))
@@ -939,13 +963,13 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     good: list[bool] = []
     played: list[Run] = []
     for seed in seeds_of(case.seed, case["runs"]):
-        town = with_one_net(peaceful(case["nodes"], seed), case["slots"], seed)
-        run = attacked(guarded, town, seed, config, trusted(Mute), link=link)
+        town = with_one_net(honest_network(case["nodes"], seed), case["slots"], seed)
+        run = run_attacked(guarded, town, seed, config, trusted(Mute), link=link)
         played.append(run)
         good += served(run, town.value)
-    finding = restored(
+    finding = reads_finding(
         f"with {case['loss']:.0%} packet loss and attackers, the value can be read",
-        good, "a peer that times out once may still be alive", IN_LOSS,
+        good, "a peer that times out once may still be alive", MIN_SUCCESS_LOSSY,
     )  # fmt: skip
     return Verdict((finding,), case.seed, played[-1].last_events())
 
@@ -956,10 +980,10 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     liar = subject.protocol("Liar", LIAR_SPEC)
-    scenario, value = _on_sockets(case)
+    scenario, value = _socket_scenario(case)
     run = play_on_sockets(liar, scenario, _all_have_read)
     require_whole(run)
-    got = {text: _who_has(run, text) for text in (value, OTHER_VALUE)}
+    got = {text: _readers_with(run, text) for text in (value, OTHER_VALUE)}
     readers = len(_readers(scenario))
     findings = (
         ask(
@@ -977,9 +1001,9 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     return Verdict(findings, case.seed, run.last_events())
 
 
-def _on_sockets(case: Case) -> tuple[Scenario, bytes]:
+def _socket_scenario(case: Case) -> tuple[Scenario, bytes]:
     """Return a short run in which two values are published, and read by three."""
-    town = with_chosen_ids(peaceful(SOCKETS, case.seed), LIARS, case.seed)
+    town = with_chosen_ids(honest_network(SOCKETS, case.seed), LIARS, case.seed)
     rng = seeded(case.seed, "sockets")
     through: tuple[int, ...] = (0, 1, 2)
     joins = dict.fromkeys(range(1, SOCKETS), through[:1])
@@ -989,10 +1013,11 @@ def _on_sockets(case: Case) -> tuple[Scenario, bytes]:
     publisher, *readers = rng.sample(range(SOCKETS), 4)
     acts = [Act(0.0, one, "aim", (town.key, ids, *where)) for one in town.intruders]
     acts += [
-        Act(SPEAKS_S, publisher, "publish", (one,)) for one in (town.value, OTHER_VALUE)
+        Act(PUBLISH_AT_S, publisher, "publish", (one,))
+        for one in (town.value, OTHER_VALUE)
     ]
     acts += [
-        Act(ASKS_S, reader, "read", (key_of(one),))
+        Act(READ_AT_S, reader, "read", (key_of(one),))
         for reader in readers
         for one in (town.value, OTHER_VALUE)
     ]
@@ -1011,7 +1036,7 @@ def _readers(scenario: Scenario) -> list[int]:
     return sorted({act.node for act in scenario.acts if act.verb == "read"})
 
 
-def _who_has(run: Run, text: bytes) -> list[str]:
+def _readers_with(run: Run, text: bytes) -> list[str]:
     """Return the readers that received a value, in a reply or in a `Store`."""
     heard = (*run.journal.of("heard", Found), *run.journal.of("heard", Store))
     names = {one.node for one in heard if one.message.value == text}
@@ -1033,7 +1058,7 @@ def own_run(subject: Subject, case: Case) -> Run:
 
     Raises `LabError` if the run does not finish.
     """
-    return siege(subject, case, case["seed"]).run
+    return run_attack(subject, case, case["seed"]).run
 
 
 @check(
@@ -1041,7 +1066,7 @@ def own_run(subject: Subject, case: Case) -> Run:
     kind="question", names=("answer_1", *ATTACK), needs=("2.1",),
 )  # fmt: skip
 def asked_liars(subject: Subject, case: Case) -> Verdict:
-    one = _siege(subject, case)
+    one = _checked_own_attack(subject, case)
     liars = _liars(one)
     finds = one.run.journal.of("heard", Find)
     truth = sum(it.node in liars and it.message.key == one.town.key for it in finds)
@@ -1053,7 +1078,7 @@ def asked_liars(subject: Subject, case: Case) -> Verdict:
     kind="question", names=("answer_2", *ATTACK), needs=("2.1",),
 )  # fmt: skip
 def nearer_ids(subject: Subject, case: Case) -> Verdict:
-    town = _siege(subject, case).town
+    town = _checked_own_attack(subject, case).town
     gaps = [one ^ town.key for one in town.ids]
     nearest = min(gaps[: town.honest])
     truth = sum(gap < nearest for gap in gaps[town.honest :])
@@ -1065,7 +1090,7 @@ def nearer_ids(subject: Subject, case: Case) -> Verdict:
     kind="question", names=("answer_3", *ATTACK), needs=("2.1",),
 )  # fmt: skip
 def heard_share(subject: Subject, case: Case) -> Verdict:
-    one = _siege(subject, case)
+    one = _checked_own_attack(subject, case)
     liars = _liars(one)
     heard = [it.node in liars for it in one.run.journal.of("heard")]
     truth = sum(heard) / len(heard)
@@ -1082,8 +1107,8 @@ def one_path_is_good(subject: Subject, case: Case) -> Verdict:
     return near(subject, case, "answer_4", truth, "good")
 
 
-def _siege(subject: Subject, case: Case) -> Siege:
-    one = siege(subject, case, case["seed"])
+def _checked_own_attack(subject: Subject, case: Case) -> AttackRun:
+    one = run_attack(subject, case, case["seed"])
     liars = _liars(one)
     if not any(it.node in liars for it in one.run.journal.of("heard", Find)):
         reason = "these questions are about an attack that is noticed: fix your Liar"
@@ -1091,5 +1116,5 @@ def _siege(subject: Subject, case: Case) -> Siege:
     return one
 
 
-def _liars(one: Siege) -> set[str]:
+def _liars(one: AttackRun) -> set[str]:
     return {one.run.names[number] for number in one.town.intruders}

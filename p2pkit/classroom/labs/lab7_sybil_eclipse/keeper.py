@@ -19,7 +19,7 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (
 )
 from p2pkit.core import Address, Contact, Context
 
-SENDS = 2
+MAX_SENDS = 2
 """Number of times that a request is sent before it times out."""
 
 REFRESHES = 3
@@ -28,9 +28,9 @@ REFRESHES = 3
 FRESH_S = 2.0
 """Seconds after its last message during which a contact is not pinged."""
 
-MOST_VALUES = 1000
-MOST_WAITING = 1000
-MOST_HEARD = 1000
+MAX_VALUES = 1000
+MAX_PENDING = 1000
+MAX_LAST_SEEN = 1000
 
 
 class Keeper:
@@ -84,7 +84,7 @@ class Keeper:
 
     def on_store(self, asker: Contact, store: Store) -> None:
         """Store a value."""
-        if len(self.values) < MOST_VALUES:
+        if len(self.values) < MAX_VALUES:
             self.values[key_of(store.value)] = store.value
 
     # Methods that checks call.
@@ -94,7 +94,7 @@ class Keeper:
         key = key_of(value)
 
         def end(walk: Walk) -> None:
-            _store_at(self, walk.nearest(), value, SENDS)
+            _store_at(self, walk.nearest(), value, MAX_SENDS)
 
         Walk(self, key, self.nearest(key), {}, end)
         return key
@@ -147,13 +147,13 @@ class Keeper:
             else:
                 self.make_room(bucket, contact)
         if contact in bucket:
-            self._note(contact.address)
+            self._mark_seen(contact.address)
 
-    def _note(self, address: Address) -> None:
+    def _mark_seen(self, address: Address) -> None:
         """Record when a contact was last seen; only the latest 1,000 are kept."""
         self.heard_s.pop(address, None)
         self.heard_s[address] = self.ctx.now()
-        if len(self.heard_s) > MOST_HEARD:
+        if len(self.heard_s) > MAX_LAST_SEEN:
             del self.heard_s[next(iter(self.heard_s))]
 
     def drop(self, address: Address) -> None:
@@ -184,25 +184,25 @@ class Keeper:
         on_silence: Callable[[], None],
     ) -> None:
         """Send a request, then call either `on_answer` or `on_silence`, once."""
-        if len(self.waiting) >= MOST_WAITING:
+        if len(self.waiting) >= MAX_PENDING:
             self.ctx.after(0.0, on_silence)
             return
         tid = self.ctx.rng.getrandbits(32)
         self.waiting[tid] = (to, on_answer)
-        question = kind(tid, self.ctx.me.id, *what)
+        request = kind(tid, self.ctx.me.id, *what)
 
         def send(left: int) -> None:
             if tid not in self.waiting:
                 return
             if left:
-                self.ctx.send(to, question)
+                self.ctx.send(to, request)
                 self.ctx.after(self.config.patience_s, lambda: send(left - 1))
                 return
             del self.waiting[tid]
             self.drop(to)
             on_silence()
 
-        send(SENDS)
+        send(MAX_SENDS)
 
     def receive(
         self, sender: Address, message: Find | Found | Store | Ping | Pong
@@ -230,11 +230,11 @@ class Keeper:
         for address in addresses:
             self.ask(
                 address, Find, (self.ctx.me.id,),
-                lambda answer: _meet(self), lambda: None,
+                lambda answer: _fill_table(self), lambda: None,
             )  # fmt: skip
 
 
-def _meet(node: Keeper) -> None:
+def _fill_table(node: Keeper) -> None:
     """Look up our own id and some random ones, once, to fill the routing table."""
     if node.has_met:
         return

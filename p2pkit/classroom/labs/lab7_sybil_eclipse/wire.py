@@ -226,17 +226,17 @@ class Walk:
     ) -> None:
         self.node, self.key, self.on_end = node, key, on_end
         self.value = node.values.get(key, b"")
-        self.asked, self.left = asked, node.config.asks
+        self.asked, self.requests_left = asked, node.config.asks
         self.known: dict[int, Contact] = {}
-        self.heard: dict[int, Contact] = {}
-        self.on_their_way: dict[int, Contact] = {}
+        self.responded: dict[int, Contact] = {}
+        self.in_flight: dict[int, Contact] = {}
         self.is_over = False
         self._add(node.thin(start)[: node.config.k])
         self._step()
 
     def nearest(self) -> list[Contact]:
         """Return the `k` closest peers that have responded, closest first."""
-        return self._top(self.heard)
+        return self._closest(self.responded)
 
     def _add(self, contacts: Sequence[Contact]) -> None:
         for one in contacts:
@@ -245,7 +245,7 @@ class Walk:
             if is_new and one.id != self.node.ctx.me.id and self.node.fits(one):
                 self.known[one.id] = one
 
-    def _top(self, among: dict[int, Contact]) -> list[Contact]:
+    def _closest(self, among: dict[int, Contact]) -> list[Contact]:
         near = sorted(among.values(), key=lambda one: one.id ^ self.key)
         return self.node.thin(near)[: self.node.config.k]
 
@@ -253,18 +253,18 @@ class Walk:
         """Query the closest peers not yet queried, or end the path."""
         if self.is_over:
             return
-        for one in [] if self.value else self._top(self.known):
-            if len(self.on_their_way) == self.node.config.alpha or not self.left:
+        for one in [] if self.value else self._closest(self.known):
+            if len(self.in_flight) == self.node.config.alpha or not self.requests_left:
                 break
             if one.id not in self.asked:
                 self._ask(one)
-        if not self.on_their_way or self.value:
+        if not self.in_flight or self.value:
             self.is_over = True
             self.on_end(self)
 
     def _ask(self, one: Contact) -> None:
-        self.left -= 1
-        self.asked[one.id] = self.on_their_way[one.id] = one
+        self.requests_left -= 1
+        self.asked[one.id] = self.in_flight[one.id] = one
         self.node.ask(
             one.address, Find, (self.key,),
             lambda answer: self._on_answer(one, answer),
@@ -275,14 +275,14 @@ class Walk:
         if not isinstance(answer, Found) or answer.me != one.id:
             self._on_silence(one)  # a different node has that address
             return
-        del self.on_their_way[one.id]
-        self.heard[one.id] = one
+        del self.in_flight[one.id]
+        self.responded[one.id] = one
         if answer.value and key_of(answer.value) == self.key:
             self.value = answer.value
         self._add(answer.peers)
         self._step()
 
     def _on_silence(self, one: Contact) -> None:
-        del self.on_their_way[one.id]
+        del self.in_flight[one.id]
         self.known.pop(one.id, None)
         self._step()

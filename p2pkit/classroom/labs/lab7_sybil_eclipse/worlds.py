@@ -62,7 +62,7 @@ class Mute(Keeper):
         """Discard the value."""
 
 
-class Inventor(Keeper):
+class ContactForger(Keeper):
     """An attacker that behaves until `turns_s`, then returns nonexistent peers.
 
     The invented contacts pass every rule: each has the id bound to its address and a
@@ -101,27 +101,27 @@ def trusted(kind: type[Keeper], **changes: Any) -> type[Examined]:
     return examined(type(kind.__name__, (kind,), changes), SPEC)
 
 
-JOIN_S = 0.05
+JOIN_GAP_S = 0.05
 """Seconds between consecutive joins."""
 
-MEETS = 3
+BOOTSTRAP_PEERS = 3
 """Number of earlier nodes through which each node bootstraps."""
 
-INTRUDES_S = 4.0
+ATTACKER_JOINS_S = 4.0
 AIMS_S = 3.9
 PUBLISHES_S = 10.0
 READS_S = 14.0
 READ_EVERY_S = 0.2
-LASTS_S = 40.0
+DURATION_S = 40.0
 NETS = 256
-NETS_SEEN = 10
+CANDIDATE_NETS = 10
 
 VALUES_TRIED = 200
 """Values tried before the attacker is redrawn: some placements have no such key."""
 
 ATTACKERS_TRIED = 1_000
 
-MOST_VALUES = 10_000
+MAX_VALUE_TRIES = 10_000
 """Maximum values tried in total; the cases in use need at most 1,300."""
 
 CHOSEN_BITS = 12
@@ -150,7 +150,7 @@ class Town:
         return range(self.honest, len(self.ids))
 
 
-def peaceful(nodes: int, seed: int) -> Town:
+def honest_network(nodes: int, seed: int) -> Town:
     """Return a network without an attacker, with each node in a separate /24."""
     rng = seeded(seed, "town")
     nets = rng.sample(range(NETS), nodes)
@@ -159,7 +159,7 @@ def peaceful(nodes: int, seed: int) -> Town:
     return Town(value, places, tuple(map(bound_id, places)), nodes)
 
 
-def invaded(town: Town, places: Sequence[Place], ids: Sequence[int]) -> Town:
+def with_attacker(town: Town, places: Sequence[Place], ids: Sequence[int]) -> Town:
     """Return the network with the attacker's identities added."""
     return Town(
         town.value, (*town.places, *places), (*town.ids, *ids), town.honest
@@ -170,7 +170,7 @@ def with_chosen_ids(town: Town, slots: int, seed: int) -> Town:
     """Add an attacker in many subnets whose ids are chosen, not address-bound."""
     rng = seeded(seed, "chosen ids")
     ids = [town.key ^ rng.getrandbits(ID_BITS - CHOSEN_BITS) for _ in range(slots)]
-    return invaded(town, free_nets(town, slots, seed), ids)
+    return with_attacker(town, free_nets(town, slots, seed), ids)
 
 
 def with_one_net(town: Town, slots: int, seed: int) -> Town:
@@ -184,12 +184,12 @@ def with_one_net(town: Town, slots: int, seed: int) -> Town:
     def gap(place: Place) -> int:
         return min(one ^ bound_id(place) for one in town.ids)
 
-    net, _ = max(free_nets(town, NETS_SEEN, seed), key=gap)
+    net, _ = max(free_nets(town, CANDIDATE_NETS, seed), key=gap)
     places = [(net, machine) for machine in rng.sample(range(1, 255), slots)]
     ids = list(map(bound_id, places))
     near = gap(places[0]) >> 3
     value = value_for(rng, lambda key: key ^ ids[0] <= near)
-    return invaded(Town(value, town.places, town.ids, town.honest), places, ids)
+    return with_attacker(Town(value, town.places, town.ids, town.honest), places, ids)
 
 
 def with_sleepers(town: Town, sleepers: int, seed: int) -> Town:
@@ -204,9 +204,9 @@ def with_sleepers(town: Town, sleepers: int, seed: int) -> Town:
         for value in (rng.randbytes(16) for _ in range(VALUES_TRIED)):
             order = sorted((*town.ids, *ids), key=key_of(value).__xor__)
             if [one in ids for one in order[:4]] == [True, True, False, False]:
-                told = Town(value, town.places, town.ids, town.honest)
-                return invaded(told, places, ids)
-    raise LabError(_no_room())
+                chosen = Town(value, town.places, town.ids, town.honest)
+                return with_attacker(chosen, places, ids)
+    raise LabError(_no_value_message())
 
 
 def value_for(rng: Rng, suits: Callable[[int], bool]) -> bytes:
@@ -214,14 +214,14 @@ def value_for(rng: Rng, suits: Callable[[int], bool]) -> bytes:
 
     Raises `LabError` if none is found.
     """
-    for _ in range(MOST_VALUES):
+    for _ in range(MAX_VALUE_TRIES):
         value = rng.randbytes(16)
         if suits(key_of(value)):
             return value
-    raise LabError(_no_room())
+    raise LabError(_no_value_message())
 
 
-def _no_room() -> str:
+def _no_value_message() -> str:
     return (
         "among so many honest keepers no value was found that this attacker could "
         "take: a case needs fewer nodes, or more networks that are free"
@@ -247,7 +247,9 @@ def bound_id(place: Place) -> int:
     return id_at("127.1.{}.{}".format(*place))
 
 
-def life(town: Town, seed: int, config: Config, reads: int, **changes: Any) -> Scenario:
+def read_scenario(
+    town: Town, seed: int, config: Config, reads: int, **changes: Any
+) -> Scenario:
     """Return a scenario: the attacker joins, then a value is published and read.
 
     The readers are honest nodes other than the publisher.
@@ -259,19 +261,20 @@ def life(town: Town, seed: int, config: Config, reads: int, **changes: Any) -> S
         Act(READS_S + READ_EVERY_S * i, reader, "read", (town.key,))
         for i, reader in enumerate(readers)
     ]
-    starts_s = {number: JOIN_S * number for number in range(town.honest)}
+    starts_s = {number: JOIN_GAP_S * number for number in range(town.honest)}
     starts_s |= {
-        one: INTRUDES_S + JOIN_S * place for place, one in enumerate(town.intruders)
+        one: ATTACKER_JOINS_S + JOIN_GAP_S * place
+        for place, one in enumerate(town.intruders)
     }
     scenario = Scenario(
         nodes=nodes, seed=seed, config=config, joins=_joins(town, rng),
-        starts_s=starts_s, acts=tuple(acts), lasts_s=LASTS_S, ids=town.ids,
+        starts_s=starts_s, acts=tuple(acts), lasts_s=DURATION_S, ids=town.ids,
         places=town.places, most_messages=3_000 * nodes,
     )  # fmt: skip
     return scenario.but(**changes)
 
 
-def aimed(scenario: Scenario, town: Town) -> Scenario:
+def with_aim_calls(scenario: Scenario, town: Town) -> Scenario:
     """Return the scenario with each Sybil given the target and its fellow Sybils."""
     ids = [town.ids[one] for one in town.intruders]
     where = tuple(NodeAt(one) for one in town.intruders)
@@ -297,13 +300,13 @@ def served(run: Run, value: bytes) -> list[bool]:
     return [reader in given for reader in readers_of(run, key_of(value))]
 
 
-def said_by(run: Run, nodes: Iterable[int]) -> int:
+def messages_sent_by(run: Run, nodes: Iterable[int]) -> int:
     """Return the number of messages that the given nodes sent."""
     names = {run.names[one] for one in nodes}
     return sum(one.node in names for one in run.journal.of("sent"))
 
 
-def map_of(run: Run, town: Town, title: str) -> Overlay:
+def reads_overlay(run: Run, town: Town, title: str) -> Overlay:
     """Return a picture of the requests for the key, and which readers succeeded."""
     good = dict(zip(readers_of(run, town.key), served(run, town.value), strict=True))
     groups = dict.fromkeys(run.names, "honest")
@@ -315,15 +318,15 @@ def map_of(run: Run, town: Town, title: str) -> Overlay:
         for one in run.journal.of("heard", Find)
         if one.message.key == town.key and one.at_s >= READS_S
     }
-    said = f"{title}: {sum(good.values())} of {len(good)}"
-    return Overlay(said, groups, tuple(asked))
+    caption = f"{title}: {sum(good.values())} of {len(good)}"
+    return Overlay(caption, groups, tuple(asked))
 
 
 def _joins(town: Town, rng: Rng) -> dict[int, tuple[int, ...]]:
     joins = {
-        one: tuple(rng.sample(range(one), min(one, MEETS)))
+        one: tuple(rng.sample(range(one), min(one, BOOTSTRAP_PEERS)))
         for one in range(1, town.honest)
     }
     for one in town.intruders:
-        joins[one] = tuple(rng.sample(range(town.honest), MEETS))
+        joins[one] = tuple(rng.sample(range(town.honest), BOOTSTRAP_PEERS))
     return joins

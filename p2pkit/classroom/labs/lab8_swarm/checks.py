@@ -52,10 +52,10 @@ NEIGHBORS = 8
     "1.1", "Taker stores a valid piece, and announces it to all neighbors", points=8,
     kind="one peer", names=("Taker",),
 )  # fmt: skip
-def keeps(subject: Subject, case: Case) -> Verdict:
+def stores_valid_piece(subject: Subject, case: Case) -> Verdict:
     """Check the handling of a piece with a valid hash."""
-    node, file = _one(subject, "Taker", case)
-    said = node.hear(0, Piece(5, file[5]))
+    node, file = _new_peer(subject, "Taker", case)
+    sent = node.hear(0, Piece(5, file[5]))
     findings = (
         ask(
             "it is kept",
@@ -64,9 +64,9 @@ def keeps(subject: Subject, case: Case) -> Verdict:
         ),
         ask(
             "every neighbor gets one Have for that piece",
-            {one.to for one in said} == set(node.neighbors)
-            and [one.message for one in said] == [Have((5,))] * NEIGHBORS,
-            f"Have((5,)) to each of {NEIGHBORS} neighbors", listed(said, node),
+            {one.to for one in sent} == set(node.neighbors)
+            and [one.message for one in sent] == [Have((5,))] * NEIGHBORS,
+            f"Have((5,)) to each of {NEIGHBORS} neighbors", listed(sent, node),
             "self.tell([piece.number])",
         ),
         ask(
@@ -83,9 +83,9 @@ def keeps(subject: Subject, case: Case) -> Verdict:
     "1.2", "Taker verifies the hash, and ignores duplicates",
     points=7, kind="one peer", names=("Taker",), needs=("1.1",),
 )  # fmt: skip
-def refuses(subject: Subject, case: Case) -> Verdict:
+def rejects_bad_pieces(subject: Subject, case: Case) -> Verdict:
     """Check the handling of corrupt and duplicate pieces."""
-    node, file = _one(subject, "Taker", case)
+    node, file = _new_peer(subject, "Taker", case)
     false = node.hear(0, Piece(5, file[6]))
     was_empty = node.ask("holds") == []
     first = node.hear(1, Piece(5, file[5]))
@@ -124,7 +124,7 @@ def config_of(case: Case, file: list[bytes], **changes: Any) -> Config:
     return Config(**given | changes)
 
 
-def _one(
+def _new_peer(
     subject: Subject, name: str, case: Case, seed: int | None = None
 ) -> tuple[OneNode, list[bytes]]:
     """Return a peer with simulated neighbors, and the file that it downloads."""
@@ -139,7 +139,7 @@ def _one(
 TRIES = 60
 """Tries after which one of four tied pieces is missed with probability 1e-7."""
 
-DIFFERENT = 0.75
+MIN_DISTINCT = 0.75
 """Minimum share of distinct pieces among the seeder's first file's worth of uploads.
 Means of three swarms for 14 students: 0.85 to 0.93 for rarest first, 0.78 to 0.89 for
 random selection, and 0.25 to 0.36 for sequential selection."""
@@ -149,9 +149,9 @@ random selection, and 0.25 to 0.36 for sequential selection."""
     "2.1", "Picker asks for the rarest piece that a neighbor has and it lacks",
     points=10, kind="one peer", names=("Picker", "Taker"), needs=("1.1",),
 )  # fmt: skip
-def picks(subject: Subject, case: Case) -> Verdict:
+def picks_rarest(subject: Subject, case: Case) -> Verdict:
     """Check which piece the peer requests."""
-    node, file = _one(subject, "Picker", case)
+    node, file = _new_peer(subject, "Picker", case)
     for neighbor in range(4):  # four neighbors have piece 0, one has piece 3
         node.hear(neighbor, Have(tuple(range(4 - neighbor))))
     first, second = node.hear(0, Slot()), node.hear(0, Slot())
@@ -204,7 +204,7 @@ def _first_requests(subject: Subject, case: Case) -> set[Ask]:
     """Return what new peers request when pieces 1 to 4 are rarer than piece 0."""
     asked = set()
     for seed in seeds_of(case.seed, TRIES):
-        node, _ = _one(subject, "Picker", case, seed)
+        node, _ = _new_peer(subject, "Picker", case, seed)
         node.hear(1, Have((0,)))
         node.hear(0, Have(tuple(range(5))))
         asked |= {one.message for one in node.hear(0, Slot())}
@@ -226,13 +226,15 @@ def _is_random(asked: set[Ask]) -> Finding:
     "2.2", "The seeder hardly sends a piece twice before all are out", points=8,
     kind="simulated", names=("Picker", "Taker"), needs=("2.1",), runs=4,
 )  # fmt: skip
-def spreads(subject: Subject, case: Case) -> Verdict:
+def seeds_distinct_pieces(subject: Subject, case: Case) -> Verdict:
     """Check that the seeder's neighbors request different pieces."""
     picker, count = subject.protocol("Picker", SPEC), case["pieces"]
     shares, runs = [], []
     for seed in seeds_of(case.seed, case["runs"]):
         lasts_s = 3.0 + count / case["slots"]
-        runs.append(play_whole(picker, _generous(case, seed).but(lasts_s=lasts_s)))
+        runs.append(
+            play_whole(picker, _unchoked_swarm(case, seed).but(lasts_s=lasts_s))
+        )
         seeder = runs[-1].names[0]
         sent = [
             x.message for x in runs[-1].journal.of("sent", Piece) if x.node == seeder
@@ -240,7 +242,7 @@ def spreads(subject: Subject, case: Case) -> Verdict:
         shares.append(len({one.number for one in sent[:count]}) / count)
     finding = ask(
         f"of the first {count} pieces that the seeder sends, most are different",
-        fmean(shares) >= DIFFERENT, f"{DIFFERENT:.0%} of them",
+        fmean(shares) >= MIN_DISTINCT, f"{MIN_DISTINCT:.0%} of them",
         f"{fmean(shares):.0%} in {len(shares)} swarms",
         "what is asked for first when several are as rare?",
     )  # fmt: skip
@@ -255,7 +257,7 @@ def wastes_nothing(subject: Subject, case: Case) -> Verdict:
     """Check how many pieces are sent until every peer has the file."""
     picker = subject.protocol("Picker", SPEC)
     runs = [
-        play_whole(picker, _generous(case, seed), is_complete)
+        play_whole(picker, _unchoked_swarm(case, seed), is_complete)
         for seed in seeds_of(case.seed, case["runs"])
     ]
     needed = len(runs) * (case["peers"] - 1) * case["pieces"]
@@ -277,20 +279,20 @@ def swarm(case: Case, seed: int, **changes: Any) -> Scenario:
         nodes=peers, seed=seed, config=config_of(case, file, **changes),
         links=topologies.regular(peers, case["degree"], seed),
         acts=(Act(0.01, 0, "share", (whole,)),),
-        lasts_s=MOST_TURNS * case["pieces"] / case["slots"],
+        lasts_s=MAX_TIME_FACTOR * case["pieces"] / case["slots"],
     )  # fmt: skip
 
 
-def _generous(case: Case, seed: int) -> Scenario:
+def _unchoked_swarm(case: Case, seed: int) -> Scenario:
     """Return a scenario without choking, which is a later exercise."""
     return swarm(case, seed, is_generous=True)
 
 
-NEVER_S, MOST_TURNS = 1e9, 10
+NEVER_S, MAX_TIME_FACTOR = 1e9, 10
 """Time limit of a run, as a multiple of the seeder's time to send the file once."""
 
 
-def complete_s(run: Run) -> dict[str, float]:
+def completion_times(run: Run) -> dict[str, float]:
     """Return the completion time of each peer that started without the whole file."""
     held: Counter[str] = Counter()
     for act in run.scenario.acts:
@@ -305,7 +307,7 @@ def complete_s(run: Run) -> dict[str, float]:
 
 def is_complete(run: Run) -> bool:
     """Return whether every peer has the file."""
-    return len(complete_s(run)) == run.scenario.nodes - 1
+    return len(completion_times(run)) == run.scenario.nodes - 1
 
 
 def _verdict(finding: Finding, run: Run, case: Case) -> Verdict:
@@ -325,11 +327,11 @@ def _progress(run: Run) -> Chart:
 
 # Checks 3.1 to 3.3: choking.
 
-TURNS, LATER = 90, 4
+TURNS, WARMUP_TURNS = 90, 4
 """Turns observed, enough that one of seven peers is missed with probability 1e-6; and
 warm-up turns before the best uploaders are known."""
 
-RIDES = 1.1
+MIN_RIDER_SLOWDOWN = 1.1
 """Minimum slowdown of free riders: 1.2 to 1.5 with tit for tat, and 0.8 to 1.1 without
 choking, since they start with as many pieces as the others."""
 
@@ -338,9 +340,9 @@ choking, since they start with as many pieces as the others."""
     "3.1", "Trader unchokes its best uploaders, and one peer optimistically", points=10,
     kind="one peer", names=("Trader", "Picker", "Taker"), needs=("1.1",),
 )  # fmt: skip
-def trades(subject: Subject, case: Case) -> Verdict:
+def unchokes_best_uploaders(subject: Subject, case: Case) -> Verdict:
     """Check which neighbors a peer unchokes in each turn."""
-    node, file = _one(subject, "Trader", case)
+    node, file = _new_peer(subject, "Trader", case)
     node.ask("share", [(0, file[0])])
     node.hear(NEIGHBORS - 1, Have(tuple(range(len(file)))))  # needs nothing
     givers = set(node.neighbors[1 : case["slots"]])
@@ -351,9 +353,9 @@ def trades(subject: Subject, case: Case) -> Verdict:
             if coming:
                 number = coming.pop()
                 node.hear(giver, Piece(number, file[number]))
-        said = node.wait(1.0)
-        given.append({one.to for one in said if isinstance(one.message, Slot)})
-    later = given[LATER:]
+        sent = node.wait(1.0)
+        given.append({one.to for one in sent if isinstance(one.message, Slot)})
+    later = given[WARMUP_TURNS:]
     is_fair = all(givers <= turn for turn in later)
     trials = [turn - givers for turn in later]
     others = set(node.neighbors[:-1]) - givers
@@ -406,29 +408,31 @@ class FreeRider(Peer):
     "3.2", "Free riders finish later", points=7, kind="simulated",
     names=("Trader", "Picker", "Taker"), needs=("3.1",), runs=6,
 )  # fmt: skip
-def makes_riders_wait(subject: Subject, case: Case) -> Verdict:
+def slows_free_riders(subject: Subject, case: Case) -> Verdict:
     """Check how much later free riders finish when all peers start with some pieces."""
     trader, ratios = subject.protocol("Trader", SPEC), list[float]()
-    markets = [_market(case, seed) for seed in seeds_of(case.seed, case["runs"])]
-    runs = [play_whole(trader, market, _has_sold_all) for market in markets]
+    scenarios = [
+        _free_rider_swarm(case, seed) for seed in seeds_of(case.seed, case["runs"])
+    ]
+    runs = [play_whole(trader, scenario, _all_finished) for scenario in scenarios]
     for run in runs:
         riders = {run.scenario.name(one) for one in run.scenario.others}
-        done_s, lasts_s = complete_s(run), run.scenario.lasts_s
+        done_s, lasts_s = completion_times(run), run.scenario.lasts_s
         late_s, soon_s = (
             fmean(done_s.get(x, lasts_s) for x in run.names if (x in riders) is rides)
             for rides in (True, False)
         )
-        ratios.append(late_s / soon_s if _has_sold_all(run) else 0.0)
+        ratios.append(late_s / soon_s if _all_finished(run) else 0.0)
     finding = ask(
         "a quarter of the peers upload nothing, and finish later than the others",
-        fmean(ratios) >= RIDES, f"{RIDES:g} times as late or more",
+        fmean(ratios) >= MIN_RIDER_SLOWDOWN, f"{MIN_RIDER_SLOWDOWN:g} times as late or more",
         f"{fmean(ratios):.2f} times, in {len(ratios)} swarms",
         "does a free rider get a slot that an uploader has earned?",
     )  # fmt: skip
     return _verdict(finding, runs[-1], case)
 
 
-def _market(case: Case, seed: int) -> Scenario:
+def _free_rider_swarm(case: Case, seed: int) -> Scenario:
     """Return a scenario where all have some pieces and a quarter are free riders."""
     peers, file = case["peers"], pieces_of(seed, case["pieces"])
     givers, rng = peers - peers // 4, seeded(seed, "parts")
@@ -443,22 +447,22 @@ def _market(case: Case, seed: int) -> Scenario:
     return swarm(case, seed).but(acts=tuple(acts), others=riders)
 
 
-def _has_sold_all(run: Run) -> bool:
-    return len(complete_s(run)) == run.scenario.nodes
+def _all_finished(run: Run) -> bool:
+    return len(completion_times(run)) == run.scenario.nodes
 
 
 @check(
     "3.3", "All have the file soon after the seeder could have sent it once", points=10,
     kind="cost", names=("Trader", "Picker", "Taker"), needs=("3.1",), runs=3,
 )  # fmt: skip
-def is_soon_done(subject: Subject, case: Case) -> Verdict:
+def finishes_near_bound(subject: Subject, case: Case) -> Verdict:
     """Check the swarm's completion time against the theoretical lower bound."""
     trader = subject.protocol("Trader", SPEC)
     runs = [
         play_whole(trader, swarm(case, seed), is_complete)
         for seed in seeds_of(case.seed, case["runs"])
     ]
-    last_s = [max(complete_s(run).values(), default=0.0) for run in runs]
+    last_s = [max(completion_times(run).values(), default=0.0) for run in runs]
     mean_s = fmean(last_s) if all(map(is_complete, runs)) else NEVER_S
     bound_s = case["pieces"] / case["slots"]
     bands = Bands(((1.8, 1.0), (2.4, 0.6), (4.0, 0.3)), floor=0.8)
@@ -473,7 +477,7 @@ def is_soon_done(subject: Subject, case: Case) -> Verdict:
 
 # Checks 4.1 to 4.3: determinism, packet loss, and real sockets.
 
-ODDS = 0.5
+MIN_SUCCESS_RATE = 0.5
 """Minimum success probability of a run, estimated from a sample of runs."""
 
 SOCKETS, SOCKETS_S = 8, 8.0
@@ -483,7 +487,7 @@ SOCKETS, SOCKETS_S = 8, 8.0
     "4.1", "The same seed gives the same run", points=6, kind="lossy",
     names=("Trader", "Picker", "Taker"), needs=("1.2",),
 )  # fmt: skip
-def repeats(subject: Subject, case: Case) -> Verdict:
+def is_deterministic(subject: Subject, case: Case) -> Verdict:
     """Check that the same seed gives the same run."""
     trader, scenario = subject.protocol("Trader", SPEC), swarm(case, case.seed)
     scenario = scenario.but(lasts_s=8.0)
@@ -507,7 +511,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         runs.append(play_whole(trader, swarm(case, seed).but(link=link), is_complete))
         return is_complete(runs[-1])
 
-    rate = try_often(all_have_it, seeds_of(case.seed, case["runs"]), ODDS)
+    rate = try_often(all_have_it, seeds_of(case.seed, case["runs"]), MIN_SUCCESS_RATE)
     finding = ask(
         f"with {case['loss']:.0%} of all messages lost all get the file",
         rate.is_enough,
@@ -553,7 +557,7 @@ ANSWERS = ("answer_1", "answer_2", "answer_3", "Picker", "Taker")
 def own_run(subject: Subject, case: Case) -> Run:
     """Run the student's `Picker` with the student's seed."""
     picker = subject.protocol("Picker", SPEC)
-    return play_whole(picker, _generous(case, case["seed"]), is_complete)
+    return play_whole(picker, _unchoked_swarm(case, case["seed"]), is_complete)
 
 
 @check(
@@ -576,7 +580,7 @@ def busiest(subject: Subject, case: Case) -> Verdict:
     "5.3", "Which share of all pieces did the seeder not have to send?", points=4,
     kind="question", names=ANSWERS, needs=("2.1",),
 )  # fmt: skip
-def spared(subject: Subject, case: Case) -> Verdict:
+def seeder_savings(subject: Subject, case: Case) -> Verdict:
     return _answers(subject, case)
 
 

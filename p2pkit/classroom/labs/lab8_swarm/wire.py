@@ -11,16 +11,16 @@ from msgspec import Meta
 from p2pkit.core import Address, Context, Event, Message, MsgpackCodec, Rng, Settings
 from p2pkit.harness import ProtocolSpec
 
-MOST_PIECES, HASH_BYTES, MOST_BYTES = 64, 8, 64
+MAX_PIECES, HASH_BYTES, MAX_PIECE_BYTES = 64, 8, 64
 
-Number = Annotated[int, Meta(ge=0, lt=MOST_PIECES)]
+Number = Annotated[int, Meta(ge=0, lt=MAX_PIECES)]
 Hash = Annotated[bytes, Meta(min_length=HASH_BYTES, max_length=HASH_BYTES)]
 
 
 class Have(Message, frozen=True):
     """An announcement of pieces that the sender has."""
 
-    pieces: Annotated[tuple[Number, ...], Meta(max_length=MOST_PIECES)]
+    pieces: Annotated[tuple[Number, ...], Meta(max_length=MAX_PIECES)]
 
 
 class Slot(Message, frozen=True):
@@ -37,7 +37,7 @@ class Piece(Message, frozen=True):
     """A piece of the file."""
 
     number: Number
-    data: Annotated[bytes, Meta(max_length=MOST_BYTES)]
+    data: Annotated[bytes, Meta(max_length=MAX_PIECE_BYTES)]
 
 
 class Got(Event, frozen=True):
@@ -50,7 +50,7 @@ class Config(Settings, frozen=True, kw_only=True):
     """Settings of a peer."""
 
     # The expected hash of each piece of the file, see `hash_of`
-    hashes: Annotated[tuple[Hash, ...], Meta(max_length=MOST_PIECES)] = ()
+    hashes: Annotated[tuple[Hash, ...], Meta(max_length=MAX_PIECES)] = ()
     # Upload slots: peers that get one piece per turn (the uplink capacity)
     slots: Annotated[int, Meta(ge=1, le=20)] = 3
     turn_s: Annotated[float, Meta(gt=0.0)] = 1.0  # length of a turn
@@ -58,7 +58,7 @@ class Config(Settings, frozen=True, kw_only=True):
     is_generous: bool = False
 
 
-TELLS_ALL = 4
+ANNOUNCE_TURNS = 4
 """Turns between repeated announcements of all pieces, in case of packet loss."""
 
 
@@ -92,7 +92,7 @@ class Peer:
         self.coming: dict[int, Address] = {}
         self.got: dict[Address, float] = {}
         self.turn = 0
-        self._given: dict[Address, None] = {}  # unused upload slots
+        self._unchoked: dict[Address, None] = {}  # unused upload slots
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
         """Store the contacts as neighbors, and start at a random point of a turn."""
@@ -127,8 +127,8 @@ class Peer:
                 if piece is not None:
                     self.coming[piece] = sender
                     self.ctx.send(sender, Ask(piece))
-            case Ask(piece) if sender in self._given and piece in self.has:
-                del self._given[sender]
+            case Ask(piece) if sender in self._unchoked and piece in self.has:
+                del self._unchoked[sender]
                 self.ctx.send(sender, Piece(piece, self.has[piece]))
             case Piece():
                 before = len(self.has)
@@ -140,11 +140,11 @@ class Peer:
         self.turn += 1
         self.coming.clear()
         chosen = self.lacking() if self.config.is_generous else self.give_to()
-        self._given = dict.fromkeys(chosen[: self.config.slots])
-        for peer in self._given:
+        self._unchoked = dict.fromkeys(chosen[: self.config.slots])
+        for peer in self._unchoked:
             self.ctx.send(peer, Slot())
         self.got = {peer: count / 2 for peer, count in self.got.items()}
-        if self.has and self.turn % TELLS_ALL == 0:
+        if self.has and self.turn % ANNOUNCE_TURNS == 0:
             self.tell(sorted(self.has))
         self.ctx.after(self.config.turn_s, self.on_turn)
 

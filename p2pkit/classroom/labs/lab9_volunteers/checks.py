@@ -40,12 +40,12 @@ from p2pkit.harness.subject import examined
 VOTER = ("Voter",)
 PLANNER = ("Planner", *VOTER)
 BANKER = ("Banker", *PLANNER)
-NEIGHBORS, WORTH, DEADLINE_S = 10, 10, 3.0
+NEIGHBORS, FAIR_CLAIM, DEADLINE_S = 10, 10, 3.0
 
 # Simulated volunteer hosts.
 
 
-class Honest:
+class HonestHost:
     """A host that polls while idle; it squares a unit in about 1/3 of the deadline."""
 
     def __init__(self, ctx: Context, config: Config) -> None:
@@ -73,38 +73,38 @@ class Honest:
         self.ctx.send(self.server, self._result(unit))
 
     def _result(self, unit: int) -> Result:
-        return Result(unit, unit**2, WORTH)
+        return Result(unit, unit**2, FAIR_CLAIM)
 
 
-class Liar(Honest):
+class Liar(HonestHost):
     """A host that returns wrong values, different from those of other liars."""
 
     def _result(self, unit: int) -> Result:
-        return Result(unit, unit**2 + self.ctx.me.id, WORTH)
+        return Result(unit, unit**2 + self.ctx.me.id, FAIR_CLAIM)
 
 
-class Boaster(Honest):
+class Overclaimer(HonestHost):
     """A host that claims 100 times the credit that its work is worth."""
 
     def _result(self, unit: int) -> Result:
-        return Result(unit, unit**2, 100 * WORTH)
+        return Result(unit, unit**2, 100 * FAIR_CLAIM)
 
 
-class Leaver(Honest):
+class Leaver(HonestHost):
     """A host that accepts a task and never returns a result."""
 
     def _on_done(self, unit: int) -> None:
         pass
 
 
-FLAWED = Liar, Liar, Liar, Leaver, Leaver, Boaster
+FAULTY_HOSTS = Liar, Liar, Liar, Leaver, Leaver, Overclaimer
 """The first hosts of every scenario; the others are honest."""
 
 
-def crowd(case: Case, seed: int, **changes: Any) -> Scenario:
+def project_scenario(case: Case, seed: int, **changes: Any) -> Scenario:
     """Return a scenario with the student's server as node 0, and its hosts."""
     hosts, spec = case["hosts"], replace(SPEC, verbs=())
-    kinds = [*FLAWED, *[Honest] * (hosts - len(FLAWED))]
+    kinds = [*FAULTY_HOSTS, *[HonestHost] * (hosts - len(FAULTY_HOSTS))]
     return Scenario(
         nodes=hosts + 1, seed=seed, config=_config(case, **changes), lasts_s=150.0,
         links=[(0, host) for host in range(1, hosts + 1)],
@@ -137,7 +137,7 @@ def _is_solved(run: Run) -> bool:
     return accepted == truth and all(len(voters[x]) >= config.quorum for x in truth)
 
 
-def _state(run: Run) -> str:
+def _describe_progress(run: Run) -> str:
     accepted = [one for _, _, one in run.events(Accepted)]
     wrong = sum(one.value != one.unit**2 for one in accepted)
     return f"{len(accepted)} units accepted, {wrong} of them wrong"
@@ -154,7 +154,7 @@ def _verdict(finding: Finding, run: Run) -> Verdict:
     return Verdict((finding,), run.scenario.seed, run.last_events(), (chart,))
 
 
-def _one(subject: Subject, name: str, case: Case, **changes: Any) -> OneNode:
+def _new_server(subject: Subject, name: str, case: Case, **changes: Any) -> OneNode:
     protocol = subject.protocol(name, SPEC)
     return OneNode(protocol, _config(case, **changes), NEIGHBORS, case.seed)
 
@@ -162,11 +162,13 @@ def _one(subject: Subject, name: str, case: Case, **changes: Any) -> OneNode:
 # Checks 1.1 and 1.2: quorum.
 
 
-def _votes(node: OneNode, unit: int, hosts: Sequence[int], value: int) -> list[Any]:
+def _send_results(
+    node: OneNode, unit: int, hosts: Sequence[int], value: int
+) -> list[Any]:
     """Deliver a result from each host; return the events that the server emits."""
     before = len(node.ctx.events)
     for host in hosts:
-        node.hear(host, Result(unit, value, WORTH + host))
+        node.hear(host, Result(unit, value, FAIR_CLAIM + host))
     return node.ctx.events[before:]
 
 
@@ -174,14 +176,19 @@ def _votes(node: OneNode, unit: int, hosts: Sequence[int], value: int) -> list[A
     "1.1", "Voter accepts a value once a quorum agrees on it", points=9,
     kind="one peer", names=VOTER,
 )  # fmt: skip
-def accepts(subject: Subject, case: Case) -> Verdict:
-    node, quorum = _one(subject, "Voter", case), case["quorum"]
+def accepts_on_quorum(subject: Subject, case: Case) -> Verdict:
+    node, quorum = _new_server(subject, "Voter", case), case["quorum"]
     for unit in (3, 4):
         node.ask("assign", unit, NEIGHBORS)
-    few = _votes(node, 3, range(1, quorum), 70)
-    enough, more = _votes(node, 3, [0], 70), _votes(node, 3, range(5, 10), 70)
-    split = _votes(node, 4, [9], 13) + _votes(node, 4, range(1, quorum), 0)
-    healed = _votes(node, 4, [0], 0)
+    few = _send_results(node, 3, range(1, quorum), 70)
+    enough, more = (
+        _send_results(node, 3, [0], 70),
+        _send_results(node, 3, range(5, 10), 70),
+    )
+    split = _send_results(node, 4, [9], 13) + _send_results(
+        node, 4, range(1, quorum), 0
+    )
+    healed = _send_results(node, 4, [0], 0)
     findings = (
         ask(
             f"it takes {quorum} equal results", not few and enough == [Accepted(3, 70)],
@@ -207,13 +214,15 @@ def accepts(subject: Subject, case: Case) -> Verdict:
     points=9, kind="one peer", names=VOTER, needs=("1.1",),
 )  # fmt: skip
 def counts_fairly(subject: Subject, case: Case) -> Verdict:
-    node, quorum = _one(subject, "Voter", case), case["quorum"]
+    node, quorum = _new_server(subject, "Voter", case), case["quorum"]
     for unit in (1, 2, 3):
         node.ask("assign", unit, quorum)
-    repeated = _votes(node, 1, [0] * quorum, 13)
-    unasked = _votes(node, 2, range(quorum, 2 * quorum), 13)
-    changed = _votes(node, 3, [0], 13) + _votes(node, 3, range(quorum), 70)
-    is_awake = bool(repeated + _votes(node, 1, range(1, quorum), 13))
+    repeated = _send_results(node, 1, [0] * quorum, 13)
+    unasked = _send_results(node, 2, range(quorum, 2 * quorum), 13)
+    changed = _send_results(node, 3, [0], 13) + _send_results(
+        node, 3, range(quorum), 70
+    )
+    is_awake = bool(repeated + _send_results(node, 1, range(1, quorum), 13))
     findings = tuple(
         ask(claim, is_awake and not events, "no decision yet", events, advice)
         for claim, events, advice in (
@@ -232,7 +241,7 @@ def counts_fairly(subject: Subject, case: Case) -> Verdict:
 # Checks 2.1 to 2.4: replication and deadlines.
 
 
-def _asks(node: OneNode, hosts: Sequence[int]) -> list[Any]:
+def _request_work(node: OneNode, hosts: Sequence[int]) -> list[Any]:
     """Deliver a work request from each host; return the tasks that are sent."""
     return [one.message for host in hosts for one in node.hear(host, Ask())]
 
@@ -241,14 +250,14 @@ def _asks(node: OneNode, hosts: Sequence[int]) -> list[Any]:
     "2.1", "Planner hands out as many copies as a unit needs, each to another host",
     points=9, kind="one peer", names=PLANNER, needs=("1.1",),
 )  # fmt: skip
-def hands_out(subject: Subject, case: Case) -> Verdict:
-    node, quorum = _one(subject, "Planner", case, units=1), case["quorum"]
-    twice = _asks(node, [0, 0])
-    first = twice + _asks(node, range(1, NEIGHBORS))
-    _votes(node, 0, [0], 13)
-    _votes(node, 0, range(1, quorum), 70)
-    voted = _asks(node, [0])
-    extra = voted + _asks(node, range(quorum, NEIGHBORS))
+def assigns_replicas(subject: Subject, case: Case) -> Verdict:
+    node, quorum = _new_server(subject, "Planner", case, units=1), case["quorum"]
+    twice = _request_work(node, [0, 0])
+    first = twice + _request_work(node, range(1, NEIGHBORS))
+    _send_results(node, 0, [0], 13)
+    _send_results(node, 0, range(1, quorum), 70)
+    voted = _request_work(node, [0])
+    extra = voted + _request_work(node, range(quorum, NEIGHBORS))
     findings = (
         ask(
             "at first a quorum of copies goes out", first == [Task(0)] * quorum,
@@ -273,14 +282,14 @@ def hands_out(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def reissues(subject: Subject, case: Case) -> Verdict:
     quorum, deadline_s = case["quorum"], case["deadline_s"]
-    node = _one(subject, "Planner", case, units=1, deadline_s=deadline_s)
-    _asks(node, range(quorum))
-    _votes(node, 0, range(1, quorum), 70)
+    node = _new_server(subject, "Planner", case, units=1, deadline_s=deadline_s)
+    _request_work(node, range(quorum))
+    _send_results(node, 0, range(1, quorum), 70)
     node.wait(0.9 * deadline_s)
-    early = _asks(node, [7])
+    early = _request_work(node, [7])
     node.wait(0.2 * deadline_s)
-    due = _asks(node, [8, 9])
-    late = _votes(node, 0, [0], 70)
+    due = _request_work(node, [8, 9])
+    late = _send_results(node, 0, [0], 70)
     findings = (
         ask(
             "a silent host is replaced at its deadline", not early and due == [Task(0)],
@@ -301,15 +310,15 @@ def reissues(subject: Subject, case: Case) -> Verdict:
     names=PLANNER, needs=("2.1",),
 )  # fmt: skip
 def wastes_nothing(subject: Subject, case: Case) -> Verdict:
-    run = _play(subject, "Planner", crowd(case, case.seed))
+    run = _play(subject, "Planner", project_scenario(case, case.seed))
     lies = sum(one.value != one.unit**2 for _, one in _results(run))
     # Expected: a quorum per unit, plus one per wrong result and per host that left.
-    needed = case["units"] * case["quorum"] + lies + FLAWED.count(Leaver)
+    needed = case["units"] * case["quorum"] + lies + FAULTY_HOSTS.count(Leaver)
     sent, bands = run.journal.count("sent", Task), Bands(((1.02, 1.0), (1.1, 0.5)))
     finding = Finding(
         "all units are solved with a quorum each, and a copy for each lie or loss",
         bands.share(sent, needed) if _is_solved(run) else 0.0,
-        bands.says(needed, "tasks"), f"{sent} tasks; {_state(run)}",
+        bands.says(needed, "tasks"), f"{sent} tasks; {_describe_progress(run)}",
         "does a unit get a copy while enough of them are still awaited?",
     )  # fmt: skip
     return _verdict(finding, run)
@@ -320,8 +329,8 @@ def wastes_nothing(subject: Subject, case: Case) -> Verdict:
     kind="cost", names=PLANNER, needs=("2.1",),
 )  # fmt: skip
 def keeps_all_busy(subject: Subject, case: Case) -> Verdict:
-    run = _play(subject, "Planner", crowd(case, case.seed))
-    useful = case["hosts"] - FLAWED.count(Liar) - FLAWED.count(Leaver)
+    run = _play(subject, "Planner", project_scenario(case, case.seed))
+    useful = case["hosts"] - FAULTY_HOSTS.count(Liar) - FAULTY_HOSTS.count(Leaver)
     # A task takes 1.25 s including polling; the last units are reissued a few times.
     usual_s = 1.25 * case["units"] * case["quorum"] / useful + DEADLINE_S
     took_s = max((at_s for at_s, _, _ in run.events(Accepted)), default=0.0)
@@ -329,7 +338,7 @@ def keeps_all_busy(subject: Subject, case: Case) -> Verdict:
     finding = Finding(
         "no host is idle while there is work for it",
         bands.share(took_s, usual_s) if _is_solved(run) else 0.0,
-        bands.says(usual_s, "seconds"), f"{took_s:.1f} seconds; {_state(run)}",
+        bands.says(usual_s, "seconds"), f"{took_s:.1f} seconds; {_describe_progress(run)}",
         "if a host cannot have the first open unit, does it get the next?",
     )  # fmt: skip
     return _verdict(finding, run)
@@ -344,8 +353,8 @@ def keeps_all_busy(subject: Subject, case: Case) -> Verdict:
     points=8,
     kind="one peer", names=BANKER, needs=("1.1",),
 )  # fmt: skip
-def pays(subject: Subject, case: Case) -> Verdict:
-    node, quorum = _one(subject, "Banker", case), case["quorum"]
+def grants_lowest_claim(subject: Subject, case: Case) -> Verdict:
+    node, quorum = _new_server(subject, "Banker", case), case["quorum"]
     least = 20 + case.seed % 50
     for unit in (0, 1):
         node.ask("assign", unit, NEIGHBORS)
@@ -373,17 +382,17 @@ def pays(subject: Subject, case: Case) -> Verdict:
     "3.2", "In a crowd, credit follows work", points=6, kind="simulated",
     names=BANKER, needs=("2.1", "3.1"),
 )  # fmt: skip
-def is_fair(subject: Subject, case: Case) -> Verdict:
-    run = _play(subject, "Banker", crowd(case, case.seed))
+def credit_follows_work(subject: Subject, case: Case) -> Verdict:
+    run = _play(subject, "Banker", project_scenario(case, case.seed))
     voters: dict[int, list[str]] = defaultdict(list)
     for host, result in _results(run):
         if result.value == result.unit**2 and host not in voters[result.unit]:
             voters[result.unit].append(host)
     full = [x[: case["quorum"]] for x in voters.values() if len(x) >= case["quorum"]]
-    fair = [WORTH * sum(host in some for some in full) for host in run.names[1:]]
+    fair = [FAIR_CLAIM * sum(host in some for some in full) for host in run.names[1:]]
     paid = list(run.ask(0, "balances"))
     finding = ask(
-        f"each result of a quorum earns {WORTH}, whatever its host claims",
+        f"each result of a quorum earns {FAIR_CLAIM}, whatever its host claims",
         any(paid) and paid == fair, str(fair), paid,
         "the first three hosts return wrong results, and the sixth overclaims: what "
         "do they get?",
@@ -398,9 +407,9 @@ def is_fair(subject: Subject, case: Case) -> Verdict:
     "4.1", "The same seed gives the same run", points=6, kind="lossy",
     names=PLANNER, needs=("2.2",),
 )  # fmt: skip
-def repeats(subject: Subject, case: Case) -> Verdict:
+def is_deterministic(subject: Subject, case: Case) -> Verdict:
     planner = subject.protocol("Planner", SPEC)
-    scenario = crowd(case, case.seed).but(lasts_s=6.0)
+    scenario = project_scenario(case, case.seed).but(lasts_s=6.0)
     run = play_whole(planner, scenario)
     again = same_again(planner, scenario, run)
     if not _results(run):  # a silent protocol is trivially deterministic
@@ -415,10 +424,14 @@ def repeats(subject: Subject, case: Case) -> Verdict:
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     link = Link(latency=Constant(0.01), loss=case["loss"])
     # The solution takes 45 to 93 s in 200 runs.
-    run = _play(subject, "Planner", crowd(case, case.seed).but(link=link, lasts_s=300))
+    run = _play(
+        subject,
+        "Planner",
+        project_scenario(case, case.seed).but(link=link, lasts_s=300),
+    )
     finding = ask(
         f"with {case['loss']:.0%} of all messages lost each unit gets its true value",
-        _is_solved(run), f"{case['units']} units", _state(run),
+        _is_solved(run), f"{case['units']} units", _describe_progress(run),
         "hosts are few here: may a host whose task was lost get that unit again?",
     )  # fmt: skip
     return _verdict(finding, run)
@@ -429,12 +442,12 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     names=PLANNER, needs=("2.2",), hosts=10, units=6,
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
-    scenario = crowd(case, case.seed, deadline_s=0.2).but(lasts_s=10.0)
+    scenario = project_scenario(case, case.seed, deadline_s=0.2).but(lasts_s=10.0)
     run = play_on_sockets(subject.protocol("Planner", SPEC), scenario, _has_ended)
     require_whole(run)
     finding = ask(
         "ten hosts work for your server over UDP",
-        _is_solved(run), f"{case['units']} units within 10 s", _state(run),
+        _is_solved(run), f"{case['units']} units within 10 s", _describe_progress(run),
         "it works in virtual time: does it use only the context for time?",
     )  # fmt: skip
     return _verdict(finding, run)
@@ -447,7 +460,7 @@ ANSWERS = ("answer_1", "answer_2", "answer_3", *PLANNER)
 
 def own_run(subject: Subject, case: Case) -> Run:
     """Run the student's `Planner` with the student's seed."""
-    return _play(subject, "Planner", crowd(case, case["seed"]))
+    return _play(subject, "Planner", project_scenario(case, case["seed"]))
 
 
 def _answers(subject: Subject, case: Case) -> Verdict:
@@ -459,7 +472,10 @@ def _answers(subject: Subject, case: Case) -> Verdict:
     truths = {
         "answer_1": (run.journal.count("sent", Task), 0.0),
         "answer_2": (sum(one.value != one.unit**2 for one in results), 0.0),
-        "answer_3": (sum(x for x in claims if x > WORTH) / sum(claims), HALF_PERCENT),
+        "answer_3": (
+            sum(x for x in claims if x > FAIR_CLAIM) / sum(claims),
+            HALF_PERCENT,
+        ),
     }
     return together(subject, case, truths)
 
@@ -476,7 +492,7 @@ def tasks_sent(subject: Subject, case: Case) -> Verdict:
     "5.2", "How many wrong results did it receive?", points=3,
     kind="question", names=ANSWERS, needs=("2.1",),
 )  # fmt: skip
-def lies_heard(subject: Subject, case: Case) -> Verdict:
+def wrong_results(subject: Subject, case: Case) -> Verdict:
     return _answers(subject, case)
 
 
@@ -484,5 +500,5 @@ def lies_heard(subject: Subject, case: Case) -> Verdict:
     "5.3", "Which share of all claimed credit did the boaster claim?", points=4,
     kind="question", names=ANSWERS, needs=("2.1",),
 )  # fmt: skip
-def boasted(subject: Subject, case: Case) -> Verdict:
+def overclaimed_share(subject: Subject, case: Case) -> Verdict:
     return _answers(subject, case)

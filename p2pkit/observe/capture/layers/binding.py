@@ -30,7 +30,7 @@ from p2pkit.core import LocalProtocolError, MsgpackCodec, parse_address
 from p2pkit.observe.capture.files import ints
 from p2pkit.observe.capture.layers.kit import frame_of, layers_for
 from p2pkit.observe.capture.links import IPV4, IPV6, read_links
-from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.stretches import ByteSlices
 from p2pkit.protocols.registry import for_codec, named
 
 if TYPE_CHECKING:
@@ -87,27 +87,27 @@ class Ports(set[int]):
     is_kept = False
 
     def __eq__(self, other: object) -> bool:
-        alone = _ALONE.get()
-        is_heard = alone is None or not self.is_kept or self is alone
-        return is_heard and other in self
+        alone = _ONLY_PORTS.get()
+        is_active = alone is None or not self.is_kept or self is alone
+        return is_active and other in self
 
     __hash__ = None
 
 
-_ALONE: ContextVar[Ports | None] = ContextVar("_ALONE", default=None)
+_ONLY_PORTS: ContextVar[Ports | None] = ContextVar("_ALONE", default=None)
 
 
 @contextmanager
-def alone(binding: Binding | None) -> Iterator[None]:
+def isolated(binding: Binding | None) -> Iterator[None]:
     """Dissect packets while ignoring the bindings of other captures and clusters.
 
     `binding`: the result of `keep_bound` for the packets' owner; None if unknown.
     """
-    token = _ALONE.set(Ports() if binding is None else binding.ports)
+    token = _ONLY_PORTS.set(Ports() if binding is None else binding.ports)
     try:
         yield
     finally:
-        _ALONE.reset(token)
+        _ONLY_PORTS.reset(token)
 
 
 class Binding:
@@ -198,9 +198,11 @@ def keep_bound(owner: object, ports: Iterable[int], layers: Layers) -> Binding:
 
 __all__ = ["Packet", "PacketList", "dissect", "packet_list", "protocol_of"]
 
-PLAIN = frozenset({Ether, CookedLinux, CookedLinuxV2, IP, UDP, TCP, Raw, Padding})
+BASIC_LAYERS = frozenset(
+    {Ether, CookedLinux, CookedLinuxV2, IP, UDP, TCP, Raw, Padding}
+)
 
-CLAIMED = frozenset({
+SCAPY_PORTS = frozenset({
     *range(1024), 1701, 1723, 1812, 1813, 1985, 2000, 2029, 2055, 2056, 2727, 3268,
     3799, 4500, 4754, 4789, 4790, 5353, 5355, 6343, 6633, 6635, 8138, 8472, 9995, 9996,
     17754, 48879,
@@ -214,7 +216,7 @@ def dissect(packets: Packets, index: int) -> Packet:
     Raises `IndexError` if there is none.
     """
     record = packets.record(index)
-    with alone(_bound(packets)):
+    with isolated(_bind_capture(packets)):
         packet = _first_layer(record.link, record.data)
         if packets.note is None and not _is_plain(packet) and _load_all_layers():
             packet = _first_layer(record.link, record.data)
@@ -245,8 +247,8 @@ def _is_plain(packet: Packet) -> bool:
     carrier = packet.getlayer(UDP) or packet.getlayer(TCP)
     return (
         carrier is not None
-        and set(packet.layers()) <= PLAIN
-        and CLAIMED.isdisjoint((carrier.sport, carrier.dport))
+        and set(packet.layers()) <= BASIC_LAYERS
+        and SCAPY_PORTS.isdisjoint((carrier.sport, carrier.dport))
     )
 
 
@@ -256,24 +258,24 @@ def _load_all_layers() -> bool:
     This makes dissection independent of earlier imports. It takes a second, so it is
     skipped for p2pkit's own captures and for traffic on unclaimed ports.
     """
-    rooms = ("scapy.layers.all", "scapy.contrib.mpls")
-    return bool([import_module(one) for one in rooms if one not in sys.modules])
+    modules = ("scapy.layers.all", "scapy.contrib.mpls")
+    return bool([import_module(one) for one in modules if one not in sys.modules])
 
 
 def _first_layer(link: int, data: bytes) -> Packet:
     """Dissect from the link header on; a frame too short for one stays raw."""
     layer = conf.l2types.num2layer.get(link)
     try:
-        return layer(data) if layer else _behind_link(link, data)
+        return layer(data) if layer else _dissect_after_link(link, data)
     except struct.error:  # scapy catches errors in all layers but the first
         return Raw(data)
 
 
-def _behind_link(link: int, data: bytes) -> Packet:
+def _dissect_after_link(link: int, data: bytes) -> Packet:
     """Dissect a packet whose link type p2pkit supports but scapy does not."""
     from scapy.layers.inet6 import IPv6  # p2pkit's own captures have no IPv6
 
-    size, follows = read_links(Stretches.of([data]), ints([link]))
+    size, follows = read_links(ByteSlices.of([data]), ints([link]))
     layer = {IPV4: IP, IPV6: IPv6}.get(int(follows[0]))
     begin, inside = data[: int(size[0])], data[int(size[0]) :]
     if layer is None:
@@ -281,9 +283,9 @@ def _behind_link(link: int, data: bytes) -> Packet:
     return Raw(begin) / layer(inside) if begin else layer(inside)
 
 
-def _bound(packets: Packets) -> Binding | None:
+def _bind_capture(packets: Packets) -> Binding | None:
     """Bind the layers of a capture's protocol; return None if it is unknown."""
-    if packets.note is None or (spoken := protocol_of(packets.note)) is None:
+    if packets.note is None or (protocol := protocol_of(packets.note)) is None:
         return None
     ports = {parse_address(one)[1] for one in packets.note.names.values()}
-    return keep_bound(packets, ports, _known_layers(spoken) or Layers(Raw, Raw))
+    return keep_bound(packets, ports, _known_layers(protocol) or Layers(Raw, Raw))

@@ -27,13 +27,13 @@ from scapy.packet import Packet, bind_layers
 from p2pkit.observe.capture.layers.kit import StreamLayer
 from p2pkit.systems.bittorrent.protocol.messages import (
     HANDSHAKE_BYTES,
+    HANDSHAKE_PREFIX,
     MAX_MESSAGE_BYTES,
-    NUMBERS,
-    OPENING,
+    MESSAGE_TYPES,
     ends_in_bytes,
 )
 
-TYPES = {number: kind.__name__ for number, kind in NUMBERS.items()}
+TYPES = {number: kind.__name__ for number, kind in MESSAGE_TYPES.items()}
 LENGTH_BYTES = 4
 
 
@@ -48,7 +48,7 @@ class BitTorrent(StreamLayer):
 
     @classmethod
     def dispatch_hook(cls, _pkt: bytes = b"", *args: Any, **kargs: Any) -> type[Packet]:
-        return BitTorrentHandshake if _pkt.startswith(OPENING[:4]) else cls
+        return BitTorrentHandshake if _pkt.startswith(HANDSHAKE_PREFIX[:4]) else cls
 
     @classmethod
     def message_bytes(cls, data: bytes) -> int:
@@ -59,14 +59,14 @@ class BitTorrent(StreamLayer):
         ValueError
             If the length exceeds the maximum message size.
         """
-        if data.startswith(OPENING[:4]):
+        if data.startswith(HANDSHAKE_PREFIX[:4]):
             return HANDSHAKE_BYTES
         if len(data) < LENGTH_BYTES:
             return 0
         length = int.from_bytes(data[:LENGTH_BYTES], "big")
         if length > MAX_MESSAGE_BYTES:
-            sentence = f"no peer sends a message of {length:,} bytes"
-            raise ValueError(sentence)
+            reason = f"no peer sends a message of {length:,} bytes"
+            raise ValueError(reason)
         return LENGTH_BYTES + length
 
     def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
@@ -84,7 +84,7 @@ class BitTorrentHandshake(StreamLayer):
 
     name = "BitTorrent handshake"
     fields_desc = [
-        StrFixedLenField("Protocol", OPENING, len(OPENING)),
+        StrFixedLenField("Protocol", HANDSHAKE_PREFIX, len(HANDSHAKE_PREFIX)),
         XStrFixedLenField("Reserved", bytes(8), 8),
         XStrFixedLenField("InfoHash", bytes(20), 20),
         StrFixedLenField("PeerID", bytes(20), 20),
@@ -102,7 +102,7 @@ class BitTorrentNumbers(Packet):
     fields_desc = [FieldListField("Values", [], IntField("", 0))]
 
 
-for _number, _kind in NUMBERS.items():
+for _number, _kind in MESSAGE_TYPES.items():
     if (
         _kind.__struct_fields__
         and not ends_in_bytes(_kind)

@@ -39,7 +39,7 @@ from scapy.packet import Packet, bind_layers
 
 from p2pkit.observe.capture.layers.binding import Layers
 from p2pkit.observe.capture.layers.kit import StreamLayer
-from p2pkit.protocols.gnutella.wire import BARE, OPENERS, end_of_head
+from p2pkit.protocols.gnutella.wire import HEADERLESS_LINES, TEXT_PREFIXES, end_of_head
 
 HEADER_BYTES = 23
 MAX_PAYLOAD_BYTES = 65_536
@@ -66,7 +66,7 @@ class Gnutella(StreamLayer):
         """Return the class for some bytes: text, message, or neither."""
         if not _pkt or _pkt[HEADER_BYTES - 1 : HEADER_BYTES] == b"\0":
             return cls
-        return GnutellaText if _pkt.startswith(OPENERS) else conf.raw_layer
+        return GnutellaText if _pkt.startswith(TEXT_PREFIXES) else conf.raw_layer
 
     @classmethod
     def message_bytes(cls, data: bytes) -> int:
@@ -77,15 +77,18 @@ class Gnutella(StreamLayer):
         ValueError
             If the payload length exceeds the maximum.
         """
-        if data.startswith(OPENERS) and data[HEADER_BYTES - 1 : HEADER_BYTES] != b"\0":
+        if (
+            data.startswith(TEXT_PREFIXES)
+            and data[HEADER_BYTES - 1 : HEADER_BYTES] != b"\0"
+        ):
             head = end_of_head(data)
             return 0 if head < 0 else head + body_bytes(GnutellaText(data[:head]))
         if len(data) < HEADER_BYTES:
             return 0
         length = int.from_bytes(data[HEADER_BYTES - 4 : HEADER_BYTES], "little")
         if length > MAX_PAYLOAD_BYTES:
-            sentence = f"no servent sends a payload of {length:,} bytes"
-            raise ValueError(sentence)
+            reason = f"no servent sends a payload of {length:,} bytes"
+            raise ValueError(reason)
         return HEADER_BYTES + length
 
     def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
@@ -305,7 +308,7 @@ def _end_of_line(pkt: Any) -> bytes:
     return b"\n" if pkt.StartLine.startswith(_BARE) else b"\r\n"
 
 
-_BARE = tuple(line.encode() for line in BARE)
+_BARE = tuple(line.encode() for line in HEADERLESS_LINES)
 
 
 def body_bytes(text: Any) -> int:

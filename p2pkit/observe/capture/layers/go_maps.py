@@ -19,7 +19,7 @@ from p2pkit.observe.capture.layers.keyed import (
     KeyedPacket,
     TextField,
 )
-from p2pkit.protocols.swim.bodies import INCOMPLETE, end_of, give, take
+from p2pkit.protocols.swim.bodies import INCOMPLETE, end_of, from_raw, to_raw
 
 
 class Incomplete(ValueError):
@@ -32,11 +32,11 @@ class Value(KeyedField):
     def from_wire(self, value: Msgpack) -> Any:
         data = bytes(value)
         is_string = 0xA0 <= data[0] < 0xC0 or data[0] in b"\xc4\xc5\xc6\xd9\xda\xdb"
-        return take(value, len(data)) if is_string else msgspec.msgpack.decode(data)
+        return from_raw(value, len(data)) if is_string else msgspec.msgpack.decode(data)
 
     def to_wire(self, value: Any) -> Msgpack:
         if isinstance(value, bytes):
-            return give(value)
+            return to_raw(value)
         return Msgpack(msgspec.msgpack.encode(value))
 
 
@@ -70,8 +70,8 @@ class GoMap(KeyedPacket):
         """
         end = end_of(data)
         if end == INCOMPLETE:
-            sentence = "the map does not end here"
-            raise Incomplete(sentence)
+            reason = "the map does not end here"
+            raise Incomplete(reason)
         found = msgspec.msgpack.decode(data[:end], type=dict[str, Msgpack])
         return found, data[end:]
 

@@ -107,10 +107,10 @@ class Keyed(ConditionalField):
 def keyed(*fields: KeyedField) -> list[Any]:
     """Return the `fields_desc` of a map, with an extra field for unknown keys."""
     every = (*fields, KeyedField(EXTRA))
-    return [Keyed(field, _holds(field.name)) for field in every]
+    return [Keyed(field, _is_present(field.name)) for field in every]
 
 
-def _holds(name: str) -> Callable[[Packet], bool]:
+def _is_present(name: str) -> Callable[[Packet], bool]:
     return lambda packet: packet.getfieldval(name) is not None
 
 

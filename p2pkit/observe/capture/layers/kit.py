@@ -136,8 +136,8 @@ class Frame(StreamLayer):
             return 0
         whole = LENGTH_BYTES + int.from_bytes(data[:LENGTH_BYTES], "big")
         if whole > MAX_FRAME_BYTES:
-            sentence = f"no protocol of the kit sends a frame of {whole:,} bytes"
-            raise ValueError(sentence)
+            reason = f"no protocol of the kit sends a frame of {whole:,} bytes"
+            raise ValueError(reason)
         return whole
 
 
@@ -166,7 +166,7 @@ def frame_of(message: type[KitMessage]) -> type[Frame]:
 
 def _layer(protocol_name: str, kind: type[Message]) -> type[KitMessage]:
     fields = [
-        KeyedField(_free(one.encode_name), key=one.encode_name)
+        KeyedField(_safe_name(one.encode_name), key=one.encode_name)
         for one in msgspec.structs.fields(kind)
     ]
     body: dict[str, Any] = {
@@ -178,6 +178,6 @@ def _layer(protocol_name: str, kind: type[Message]) -> type[KitMessage]:
     return type(kind.__name__, (KitMessage,), body)
 
 
-def _free(name: str) -> str:
+def _safe_name(name: str) -> str:
     """Append an underscore to a name that `Packet` already uses, as in `payload_`."""
     return f"{name}_" if hasattr(Packet, name) else name

@@ -131,8 +131,8 @@ class Dictionary(KeyedPacket):
         """
         found = bdecode(data)
         if not isinstance(found, dict):
-            sentence = "a bencoded value that is no dictionary is no KRPC message"
-            raise ValueError(sentence)  # noqa: TRY004  # no caller's mistake: a peer's
+            reason = "a bencoded value that is no dictionary is no KRPC message"
+            raise ValueError(reason)  # noqa: TRY004  # no caller's mistake: a peer's
         return {key.decode("latin-1"): value for key, value in found.items()}, b""
 
     @classmethod

@@ -32,7 +32,7 @@ from scapy.packet import Packet, Padding, Raw
 from p2pkit.observe.capture.layers.go_maps import GoMap, Host, Incomplete, Text, Value
 from p2pkit.observe.capture.layers.keyed import KeyedField, keyed
 from p2pkit.observe.capture.layers.kit import StreamLayer
-from p2pkit.protocols.swim.wire import expand
+from p2pkit.protocols.swim.wire import lzw_decompress
 
 TYPES = {
     0: "ping", 1: "indirectPing", 2: "ackResp", 3: "suspect", 4: "alive", 5: "dead",
@@ -171,7 +171,7 @@ class MemberlistCompress(Message):
 
         Raises `RemoteProtocolError` if it is not valid LZW, or expands beyond 2 MiB.
         """
-        return Memberlist(expand(self.Buf, MAX_EXPANDED_BYTES))
+        return Memberlist(lzw_decompress(self.Buf, MAX_EXPANDED_BYTES))
 
 
 class MemberlistUser(Memberlist):
@@ -296,8 +296,8 @@ class UserState(StrLenField):
     def getfield(self, pkt: Any, s: bytes) -> tuple[bytes, bytes]:
         """Take as many bytes as the header says."""
         if len(s) < (pkt.UserStateLen or 0):
-            sentence = "the state of the application does not end here"
-            raise Incomplete(sentence)
+            reason = "the state of the application does not end here"
+            raise Incomplete(reason)
         rest, value = super().getfield(pkt, s)
         return rest, value
 

@@ -28,9 +28,9 @@ from scapy.utils import EDecimal
 
 from p2pkit.core import CaptureError
 from p2pkit.observe.capture.ring import (
+    KernelCounts,
     Ring,
     RingPacket,
-    Seen,
     kernel_counts,
     packets_of,
 )
@@ -58,11 +58,11 @@ class RingSocket(SuperSocket):
         self, sock: socket.socket, interface: str = "lo", blocks: int = BLOCKS
     ) -> None:
         self.ins, self.outs, self.iface = sock, None, interface
-        self._seen, self.received = Seen(), 0
+        self._seen, self.received = KernelCounts(), 0
         self._waiting: deque[RingPacket] = deque()
         self.closed = True  # until the ring exists: scapy closes half-built sockets
         try:
-            self._ring = _begun(sock, interface, blocks)
+            self._ring = _start_ring(sock, interface, blocks)
         except BaseException:
             sock.close()
             raise
@@ -83,11 +83,11 @@ class RingSocket(SuperSocket):
         reason = "a ring socket can only receive: use cluster.send_packet(...)"
         raise OSError(reason)
 
-    def stats(self) -> Seen:
+    def stats(self) -> KernelCounts:
         """Return the kernel's counters so far, including dropped packets."""
         if not self.closed:
             more = kernel_counts(self.ins)
-            self._seen = Seen(*map(operator.add, self._seen, more))
+            self._seen = KernelCounts(*map(operator.add, self._seen, more))
         return self._seen
 
     def has_received(self, packets: int) -> bool:
@@ -119,7 +119,7 @@ class RingSocket(SuperSocket):
         self._ring.drain(lambda block: self._waiting.extend(packets_of(bytes(block))))
 
 
-def _begun(sock: socket.socket, interface: str, blocks: int) -> Ring:
+def _start_ring(sock: socket.socket, interface: str, blocks: int) -> Ring:
     try:
         ring = Ring(sock, blocks)
         try:
@@ -142,10 +142,10 @@ def _begun(sock: socket.socket, interface: str, blocks: int) -> Ring:
 # Scapy's `AsyncSniffer` opens its socket in its thread, so it may miss the first
 # packets, and it discards those still queued in the kernel when it is stopped.
 
-START_S = 10.0
+START_TIMEOUT_S = 10.0
 """Timeout for the sniffer thread to start, allowing for a busy machine."""
 
-END_S = 5.0
+DRAIN_TIMEOUT_S = 5.0
 """Timeout for each remaining packet while draining the ring at the end."""
 
 
@@ -169,20 +169,23 @@ class Sniffer(AsyncSniffer):
         Raises `CaptureError` if the thread does not start.
         """
         super().start()
-        if not self._began.wait(START_S):
-            reason = f"the sniffer did not begin within {START_S:.0f} s"
+        if not self._began.wait(START_TIMEOUT_S):
+            reason = f"the sniffer did not begin within {START_TIMEOUT_S:.0f} s"
             raise CaptureError(reason) from self.exception
 
     def stop(self, join: bool = True) -> PacketList | None:
         """Drain the ring, stop, and return the packets captured so far."""
-        passed, deadline = self._sock.stats().packets, time.monotonic() + END_S
+        passed, deadline = (
+            self._sock.stats().packets,
+            time.monotonic() + DRAIN_TIMEOUT_S,
+        )
         while self.running and not self._sock.has_received(passed):
             if self.thread is None or time.monotonic() > deadline:
                 break
             before = self._sock.received
             self.thread.join(MAX_WAIT_S)
             if self._sock.received > before:
-                deadline = time.monotonic() + END_S
+                deadline = time.monotonic() + DRAIN_TIMEOUT_S
         if self.running:
             with suppress(Scapy_Exception):  # it has just ended by itself
                 super().stop(join=False)

@@ -24,7 +24,7 @@ from p2pkit.core.addresses import Targets
 from p2pkit.observe.capture import ring
 from p2pkit.observe.capture.layers.binding import keep_bound, layers_of
 from p2pkit.observe.capture.layers.ring_socket import RingSocket, Sniffer
-from p2pkit.observe.capture.ring import Outlet
+from p2pkit.observe.capture.ring import CheckedSender
 
 __all__ = ["Packet", "PacketList", "SimpleSocket", "Sniffer", "Workbench"]
 
@@ -39,7 +39,7 @@ HEADERS = ("Ether", "IP", "IPv6", "UDP", "TCP")
 MAX_CRAFTED = 1000
 """Maximum number of packets that one call sends."""
 
-DIAL_S = 5.0
+DIAL_TIMEOUT_S = 5.0
 """Timeout for a node to accept a stream."""
 
 
@@ -61,7 +61,7 @@ class Workbench:
         admit: Callable[[socket.socket], None] = lambda _: None,
     ) -> None:
         self._admit = admit
-        self._open_socket, self._targets, self._taken = open_socket, targets, taken
+        self._open_socket, self._targets, self._filter = open_socket, targets, taken
         self._layers, carrier = layers_of(protocol_class), protocol_class.carrier
         self._mostly_streams = carrier == "stream" or (
             carrier == "both" and self._layers.mostly_streams
@@ -82,7 +82,7 @@ class Workbench:
         kind = socket.SOCK_STREAM if is_stream else socket.SOCK_DGRAM
         sock = self._own_socket(kind)
         try:
-            sock.settimeout(DIAL_S)
+            sock.settimeout(DIAL_TIMEOUT_S)
             sock.connect(there)
             sock.settimeout(None)
         except OSError as error:
@@ -105,7 +105,7 @@ class Workbench:
     ) -> int:
         """Send bare messages over one socket; return how many were sent."""
         with self.dial(address, stream) as peer:
-            return sum(1 for one in _each(messages) if peer.send(one))
+            return sum(1 for one in _expand(messages) if peer.send(one))
 
     def ask_crafted(
         self, packet: Packet, address: Address | None, timeout_s: float
@@ -117,9 +117,9 @@ class Workbench:
         with ExitStack() as ends:
             own = ends.enter_context(self._own_socket())
             outlet = ends.enter_context(closing(self._outlet(own)))
-            hears = self._packet_socket()
-            sock = ends.enter_context(CraftedSocket(hears, outlet))
-            wanted = _addressed(packet, own.getsockname(), address)
+            receiver = self._packet_socket()
+            sock = ends.enter_context(CraftedSocket(receiver, outlet))
+            wanted = _with_addresses(packet, own.getsockname(), address)
             return sock.sr1(wanted, timeout=timeout_s, verbose=False, chainEX=True)
 
     def send_crafted(
@@ -128,7 +128,9 @@ class Workbench:
         """Send packets with their IP headers, all or none; return how many."""
         with self._own_socket() as own, closing(self._outlet(own)) as outlet:
             here = own.getsockname()
-            finished = [bytes(_addressed(one, here, address)) for one in _each(packets)]
+            finished = [
+                bytes(_with_addresses(one, here, address)) for one in _expand(packets)
+            ]
             outlet.require_all(finished)
             for data in finished:
                 outlet.send(data)
@@ -156,15 +158,15 @@ class Workbench:
             raise
         return sock
 
-    def _outlet(self, own: socket.socket) -> Outlet:
+    def _outlet(self, own: socket.socket) -> CheckedSender:
         raw = self._open_socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW)
-        return Outlet(raw, self._targets, [own.getsockname()])
+        return CheckedSender(raw, self._targets, [own.getsockname()])
 
     def _packet_socket(self) -> socket.socket:
         sock = self._open_socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
         try:
-            if self._taken is not None:
-                ring.attach(sock, self._taken)
+            if self._filter is not None:
+                ring.attach(sock, self._filter)
         except BaseException:
             sock.close()
             raise
@@ -181,7 +183,7 @@ class CraftedSocket(RingSocket):
 
     desc = "crafted packets among the nodes of one cluster"
 
-    def __init__(self, hears: socket.socket, outlet: Outlet) -> None:
+    def __init__(self, hears: socket.socket, outlet: CheckedSender) -> None:
         self._outlet = outlet
         try:
             super().__init__(hears)
@@ -217,9 +219,9 @@ def has_headers(packets: Packet | Iterable[Packet]) -> bool:
     return any(packets.haslayer(name) for name in HEADERS)
 
 
-def built(packets: Iterable[Packet]) -> list[bytes]:
+def build_all(packets: Iterable[Packet]) -> list[bytes]:
     """Expand packet templates, and build each resulting packet once."""
-    return [bytes(one) for one in _each(packets)]
+    return [bytes(one) for one in _expand(packets)]
 
 
 def datagram(protocol_class: Any, source: Address, to: Address, data: bytes) -> Packet:
@@ -228,20 +230,20 @@ def datagram(protocol_class: Any, source: Address, to: Address, data: bytes) -> 
     return headers / layers_of(protocol_class).datagram(data)
 
 
-def _each(packets: Packet | Iterable[Packet]) -> list[Packet]:
+def _expand(packets: Packet | Iterable[Packet]) -> list[Packet]:
     """Expand packet templates, whose fields may hold a list or a subnet."""
     given = [packets] if isinstance(packets, Packet) else packets
-    meant = list(islice((one for some in given for one in some), MAX_CRAFTED + 1))
-    if len(meant) > MAX_CRAFTED:
+    expanded = list(islice((one for some in given for one in some), MAX_CRAFTED + 1))
+    if len(expanded) > MAX_CRAFTED:
         reason = (
             f"these are more than {MAX_CRAFTED:,} packets, which is what one call "
             "sends: send fewer at a time"
         )
         raise LocalProtocolError(reason)
-    return meant
+    return expanded
 
 
-def _addressed(packet: Packet, here: Address, there: Address | None) -> Packet:
+def _with_addresses(packet: Packet, here: Address, there: Address | None) -> Packet:
     """Return a copy of the packet with its unset addresses and ports filled in."""
     whole = packet.copy()
     header, ports = whole.getlayer(IP), whole.getlayer(UDP) or whole.getlayer(TCP)

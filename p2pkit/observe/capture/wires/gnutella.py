@@ -8,7 +8,7 @@ from __future__ import annotations
 import numpy as np
 
 from p2pkit.observe.capture.files import Mask
-from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.stretches import ByteSlices
 from p2pkit.observe.capture.wires.types import UNKNOWN, Types
 from p2pkit.observe.capture.wires.wire import Wire
 
@@ -20,24 +20,24 @@ ROUTES, ROUTE_NAMES = 0x30, ("RouteReset", "RoutePatch")
 """Query routing messages: the first byte after the header selects reset or patch."""
 
 GREETING, HTTP, OTHER = "Greeting", "Http", "Other"
-HTTP_BEGINS = (b"GET ", b"HEAD ", b"HTTP/", b"GIV ")
+HTTP_PREFIXES = (b"GET ", b"HEAD ", b"HTTP/", b"GIV ")
 HEADER_BYTES = 23
 
 
-def looks_like(payload: Stretches) -> Mask:
+def looks_like(payload: ByteSlices) -> Mask:
     """Return a mask of the datagrams whose length matches their Gnutella header."""
     length = payload.little(HEADER_BYTES - 4, 4)
     has_header = payload.length >= HEADER_BYTES
     return np.asarray(has_header & (length == payload.length - HEADER_BYTES))
 
 
-def types(payload: Stretches) -> Types:
+def types(payload: ByteSlices) -> Types:
     """Return the type of each message.
 
     Examples
     --------
     >>> ping = bytes(16) + bytes([0, 1, 0]) + bytes(4)
-    >>> found = types(Stretches.of([ping, b"GNUTELLA CONNECT/0.6"]))
+    >>> found = types(ByteSlices.of([ping, b"GNUTELLA CONNECT/0.6"]))
     >>> found.name(0), found.name(1)
     ('Ping', 'Greeting')
     """
@@ -54,7 +54,7 @@ def types(payload: Stretches) -> Types:
         is_route = has_header & (kinds == ROUTES) & (payload.length > HEADER_BYTES)
         found.codes[is_route & (payload.byte(23) == variant)] = found.code(name)
     found.codes[~has_header & payload.starts_with(b"GNUTELLA")] = found.code(GREETING)
-    for begin in HTTP_BEGINS:
+    for begin in HTTP_PREFIXES:
         found.codes[~has_header & payload.starts_with(begin)] = found.code(HTTP)
     return found
 

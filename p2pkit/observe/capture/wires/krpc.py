@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from p2pkit.observe.capture.files import Ints, Mask, chunks
-from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.stretches import ByteSlices
 from p2pkit.observe.capture.wires.types import UNKNOWN, Types
 from p2pkit.observe.capture.wires.wire import Wire
 
@@ -32,13 +32,13 @@ NAMES = (*METHODS.values(), REPLY, ERROR)
 TID_BYTES = (4, 2, 1, 3, *range(5, 33))
 """Lengths of transaction ids, the usual ones first."""
 
-MOST_TID_BYTES = 20
+MAX_TID_BYTES = 20
 """Maximum bytes of a transaction id used to match responses to queries."""
 
 READ_ONLY = b"2:roi1e"
 
 
-def looks_like(payload: Stretches) -> Mask:
+def looks_like(payload: ByteSlices) -> Mask:
     """Return a mask of the payloads that may be KRPC."""
     kind = payload.byte(payload.length - 2)
     is_kind = (kind == ord("q")) | (kind == ord("r")) | (kind == ord("e"))
@@ -49,13 +49,13 @@ def looks_like(payload: Stretches) -> Mask:
     return found
 
 
-def types(payload: Stretches) -> Types:
+def types(payload: ByteSlices) -> Types:
     """Return the type of each message; unknown for a query with an unknown method.
 
     Examples
     --------
     >>> ping = b"d1:ad2:id20:%b" % bytes(20) + b"e1:q4:ping1:t2:aa1:y1:qe"
-    >>> types(Stretches.of([ping, b"spam"])).codes.tolist(), NAMES[1]
+    >>> types(ByteSlices.of([ping, b"spam"])).codes.tolist(), NAMES[1]
     ([1, -1], 'Ping')
     """
     found = Types.unknown(len(payload), NAMES)
@@ -68,7 +68,7 @@ def types(payload: Stretches) -> Types:
     return found
 
 
-def _methods(queries: Stretches, end: Ints) -> Ints:
+def _methods(queries: ByteSlices, end: Ints) -> Ints:
     """Return the code of each query's method, which ends where its next key begins."""
     end = np.where(queries.has(end - len(READ_ONLY), READ_ONLY), end - 7, end)
     codes = np.full(len(queries), UNKNOWN, np.int64)
@@ -80,7 +80,7 @@ def _methods(queries: Stretches, end: Ints) -> Ints:
     return codes
 
 
-def _tids(payload: Stretches) -> tuple[Ints, Ints]:
+def _tids(payload: ByteSlices) -> tuple[Ints, Ints]:
     """Return the offset of each transaction id's key, and the id's length.
 
     The offset is -1 if there is none. A version may follow the id: ``1:v4:LT01``.
@@ -100,7 +100,7 @@ def _tids(payload: Stretches) -> tuple[Ints, Ints]:
     return begin, length
 
 
-def keys(payload: Stretches, source: Ints, destination: Ints) -> NDArray[np.uint64]:
+def keys(payload: ByteSlices, source: Ints, destination: Ints) -> NDArray[np.uint64]:
     """Return a key for each message that a query and its response share.
 
     It hashes the transaction id and both endpoints; `source` must be the querying node,
@@ -114,7 +114,7 @@ def keys(payload: Stretches, source: Ints, destination: Ints) -> NDArray[np.uint
     return key
 
 
-def questions(key: NDArray[np.uint64], is_answer: Mask) -> Ints:
+def match_queries(key: NDArray[np.uint64], is_answer: Mask) -> Ints:
     """Return the index of the query that each response or error answers, or -1.
 
     That is the latest earlier query with the same key. Messages must be in time order.
@@ -129,14 +129,14 @@ def questions(key: NDArray[np.uint64], is_answer: Mask) -> Ints:
     return found
 
 
-def _mix_tids(payload: Stretches, key: NDArray[np.uint64]) -> Mask:
+def _mix_tids(payload: ByteSlices, key: NDArray[np.uint64]) -> Mask:
     """Mix the transaction ids into the keys, and return which have one.
 
     Equal keys stay equal; different ones rarely collide.
     """
     begin, length = _tids(payload)
-    tids = payload.texts(begin + 5 + (length > 9), length, MOST_TID_BYTES)
-    for column in tids.view("<u4").reshape(-1, MOST_TID_BYTES // 4).T:
+    tids = payload.texts(begin + 5 + (length > 9), length, MAX_TID_BYTES)
+    for column in tids.view("<u4").reshape(-1, MAX_TID_BYTES // 4).T:
         key ^= column
         key *= np.uint64(0x9E3779B97F4A7C15)
         key ^= key >> np.uint64(29)

@@ -8,29 +8,29 @@ from __future__ import annotations
 
 import numpy as np
 
-from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.stretches import ByteSlices
 from p2pkit.observe.capture.wires.types import UNKNOWN, Types
 from p2pkit.observe.capture.wires.wire import Wire
 
-MEMBERLIST = (
+TYPE_NAMES = (
     "Ping", "IndirectPing", "Ack", "Suspect", "Alive", "Dead", "PushPull", "Compound",
     "User", "compressed", "encrypted", "Nack", "checksum", "Failure",
 )  # fmt: skip
 """Names by first byte; the lowercase ones are envelopes, not message types."""
 
-MEMBERLIST_BEGINS = bytes((*range(len(MEMBERLIST)), 244))
+FIRST_BYTES = bytes((*range(len(TYPE_NAMES)), 244))
 """All valid first bytes; the last one introduces a cluster label."""
 
 CHECKSUM, CHECKSUM_BYTES = 12, 5
 ENVELOPES = (9, 10, 12)
 
 
-def types(payload: Stretches) -> Types:
+def types(payload: ByteSlices) -> Types:
     """Return the type of each message.
 
     Examples
     --------
-    >>> pings = Stretches.of([bytes([0]), bytes([12, 0, 0, 0, 0, 2])])
+    >>> pings = ByteSlices.of([bytes([0]), bytes([12, 0, 0, 0, 0, 2])])
     >>> types(pings).codes.tolist()
     [0, 2]
     """
@@ -38,9 +38,9 @@ def types(payload: Stretches) -> Types:
     inner = payload.byte(CHECKSUM_BYTES).astype(np.int64)
     is_checked = (first == CHECKSUM) & (payload.length > CHECKSUM_BYTES)
     first = np.where(is_checked, inner, first)
-    first[(first >= len(MEMBERLIST)) | np.isin(first, ENVELOPES)] = UNKNOWN
+    first[(first >= len(TYPE_NAMES)) | np.isin(first, ENVELOPES)] = UNKNOWN
     first[payload.length == 0] = UNKNOWN
-    return Types(first, list(MEMBERLIST))
+    return Types(first, list(TYPE_NAMES))
 
 
-WIRE = Wire("memberlist", look=types, begins=MEMBERLIST_BEGINS)
+WIRE = Wire("memberlist", look=types, begins=FIRST_BYTES)

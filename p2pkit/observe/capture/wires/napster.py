@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import numpy as np
 
-from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.stretches import ByteSlices
 from p2pkit.observe.capture.wires.types import UNKNOWN, Types
 from p2pkit.observe.capture.wires.wire import Wire
 from p2pkit.protocols.central_index.messages import KINDS
 
 
-def types(payload: Stretches) -> Types:
+def types(payload: ByteSlices) -> Types:
     """Return the type of each message."""
     found = Types.unknown(len(payload), [kind.__name__ for kind, *_ in KINDS])
     codes = np.full(1 << 16, UNKNOWN, np.int64)

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import numpy as np
 
-from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.stretches import ByteSlices
 from p2pkit.observe.capture.wires.types import Types
 from p2pkit.observe.capture.wires.wire import Wire
 from p2pkit.protocols.traversal.stun import COOKIE, METHODS
 
 
-def types(payload: Stretches) -> Types:
+def types(payload: ByteSlices) -> Types:
     """Return the method of each message; the codec handles those with no cookie.
 
     Examples
     --------
-    >>> types(Stretches.of([bytes.fromhex("011300002112a442") + bytes(12)])).name(0)
+    >>> types(ByteSlices.of([bytes.fromhex("011300002112a442") + bytes(12)])).name(0)
     'Allocate'
     """
     found = Types.unknown(len(payload))

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import numpy as np
 
 from p2pkit.observe.capture.files import Ints, Mask
-from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.stretches import ByteSlices
 
 UNKNOWN = -1
 """The value in `Types.codes` for a message that could not be classified."""
@@ -58,41 +58,41 @@ class Types:
 
 KEY = b"\xa4type"
 
-BEGINS = bytes((*range(0x80, 0x90), 0xDE, 0xDF))
+FIRST_BYTES = bytes((*range(0x80, 0x90), 0xDE, 0xDF))
 """The possible first bytes of a msgpack map."""
 
 SHORT_TEXT, TEXT_8 = 0xA0, 0xD9
 
-MOST_NAME_BYTES = 64
+MAX_NAME_BYTES = 64
 """Maximum length of a class name; longer ones are truncated."""
 
 
-def looks_like(payload: Stretches) -> Mask:
+def looks_like(payload: ByteSlices) -> Mask:
     """Return a mask of the payloads that may be p2pkit messages."""
     at, _, length = _names(payload)
     return np.asarray((length > 0) & (at + length <= payload.length))
 
 
-def types(payload: Stretches) -> Types:
+def types(payload: ByteSlices) -> Types:
     """Return the type of each message: the name it carries.
 
     Examples
     --------
     >>> one = bytes.fromhex("81a474797065a454656c6c")
-    >>> types(Stretches.of([one, b"spam"])).name(0)
+    >>> types(ByteSlices.of([one, b"spam"])).name(0)
     'Tell'
     """
     at, inside, length = _names(payload)
     found = Types.unknown(len(payload))
     some = np.flatnonzero(inside)
-    names = payload[some].texts(at[some], length[some], MOST_NAME_BYTES)
+    names = payload[some].texts(at[some], length[some], MAX_NAME_BYTES)
     unique, codes = np.unique(names, return_inverse=True)
     texts = [name.decode(errors="replace") for name in unique.tolist()]
     found.put(some, Types(codes.astype(np.int64), texts))
     return found
 
 
-def _names(payload: Stretches) -> tuple[Ints, Mask, Ints]:
+def _names(payload: ByteSlices) -> tuple[Ints, Mask, Ints]:
     """Return where each name begins, whether there is one, and its length."""
     first = payload.byte(0)
     is_map = (first >= 0x80) & (first <= 0x8F)

@@ -15,21 +15,21 @@ import numpy as np
 from p2pkit.core import Codec, Framing, LengthPrefix, MsgpackCodec, RemoteProtocolError
 from p2pkit.core.driver import framing_of
 from p2pkit.observe.capture.files import Ints, Mask
-from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.stretches import ByteSlices
 from p2pkit.observe.capture.wires import types
 from p2pkit.observe.capture.wires.types import Types
 from p2pkit.protocols.registry import for_codec, named
 
-MALFORMED, CUT = "malformed", "cut short"
+MALFORMED, TRUNCATED = "malformed", "cut short"
 """Type labels for an undecodable message, and for one that the capture truncated."""
 
 UNKNOWN_PROTOCOL = "unknown protocol"
 """Type of a message that cannot be decoded because its codec is not known here."""
 
-UNREAD = (MALFORMED, CUT, UNKNOWN_PROTOCOL)
+UNDECODED = (MALFORMED, TRUNCATED, UNKNOWN_PROTOCOL)
 
-Look = Callable[[Stretches], Types]
-Mark = Callable[[Stretches], Mask]
+Classifier = Callable[[ByteSlices], Types]
+Detector = Callable[[ByteSlices], Mask]
 
 
 @dataclass(frozen=True)
@@ -40,9 +40,9 @@ class Wire:
     # The protocol's codec; None if only the classifier is available
     codec: Codec | None = None
     framing: Framing | None = None  # splits its streams; None if it has none
-    look: Look | None = None  # classifies many messages without decoding them
+    look: Classifier | None = None  # classifies many messages without decoding them
     # Detects messages that can only be of this format; None if there is no signature
-    mark: Mark | None = None
+    mark: Detector | None = None
     # The valid first bytes of a datagram; empty if any byte is valid
     begins: bytes = b""
     # The bytes assumed to have started a stream that is captured from its middle
@@ -50,13 +50,13 @@ class Wire:
     # Whether the format is used in datagrams, and not only on streams
     has_datagrams: bool = True
 
-    def may_be(self, payload: Stretches) -> Mask:
+    def may_be(self, payload: ByteSlices) -> Mask:
         """Return a mask of the datagrams that have a valid first byte."""
         if not self.begins:
             return np.ones(len(payload), np.bool_)
         return np.isin(payload.byte(0), list(self.begins))
 
-    def types(self, payload: Stretches) -> Types:
+    def types(self, payload: ByteSlices) -> Types:
         """Return the type of each message, or `MALFORMED`."""
         found = self.look(payload) if self.look else Types.unknown(len(payload))
         for index in np.flatnonzero(found.is_unknown):
@@ -66,7 +66,7 @@ class Wire:
     def is_message(self, data: bytes) -> bool:
         """Return whether `data` decodes as one complete message."""
         if self.codec is None:
-            return self.types(Stretches.of([data])).name(0) != UNKNOWN_PROTOCOL
+            return self.types(ByteSlices.of([data])).name(0) != UNKNOWN_PROTOCOL
         return self.decoded(data) != MALFORMED
 
     def decoded(self, data: bytes) -> str:
@@ -79,7 +79,9 @@ class Wire:
             return MALFORMED
 
 
-MSGPACK = Wire("p2pkit", look=types.types, mark=types.looks_like, begins=types.BEGINS)
+MSGPACK = Wire(
+    "p2pkit", look=types.types, mark=types.looks_like, begins=types.FIRST_BYTES
+)
 """The wire format of every protocol whose codec is a `MsgpackCodec`."""
 
 
@@ -105,7 +107,7 @@ def wire_of(protocol: type[Any] | str) -> Wire:
     )
 
 
-def guess(payload: Stretches) -> list[tuple[Wire, Ints]]:
+def guess(payload: ByteSlices) -> list[tuple[Wire, Ints]]:
     """Detect wire formats in third-party traffic; return each with its indices."""
     found, left = [], np.arange(len(payload))
     for wire in (wire_of("kademlia"), wire_of("")):  # recognizable in any capture

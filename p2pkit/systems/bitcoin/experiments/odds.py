@@ -14,7 +14,7 @@ from p2pkit.core import LabError
 from p2pkit.core.driver import seeded
 from p2pkit.systems.bitcoin.attacks import Withholding
 
-HOPELESS = 1e-9
+GIVE_UP_PROBABILITY = 1e-9
 """Probability of catching up at which a simulated attacker gives up."""
 
 
@@ -74,7 +74,7 @@ def double_spend_rate(
     """Estimate the catch-up probability; `mean_time` uses the paper's model."""
     require_share(share, 0.5)
     rng, wins = seeded(seed, "double spend", share, z), 0
-    too_far = log(HOPELESS) / log(share / (1 - share))
+    too_far = log(GIVE_UP_PROBABILITY) / log(share / (1 - share))
     for _ in range(tries):
         left = sum(1.0 if mean_time else rng.expovariate(1) for _ in range(z))
         behind = z
@@ -109,12 +109,12 @@ def selfish_rate(
     for _ in range(blocks):
         if rng.random() < share:
             own, in_own = own + 1, in_own + 1
-            shown = pool.on_own(own)
+            shown = pool.on_own_block(own)
         else:
             if rng.random() < gamma:  # built on the pool's published branch
                 in_theirs = in_own - (own - theirs)
             theirs += 1
-            shown = pool.on_theirs(own, theirs)
+            shown = pool.on_honest_block(own, theirs)
         if shown > theirs:
             theirs, in_theirs = shown, in_own - (own - shown)
         elif theirs > own:

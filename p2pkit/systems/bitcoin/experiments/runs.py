@@ -192,11 +192,11 @@ def double_spend(share: float, z: int, give_up: int = 10, seed: int = 7) -> Sale
     net.until(lambda: shop.tip().height > z)
     seen = shop.balance(confirmations=z)
     net.until(lambda: not 0 <= honest.tip().height - secret.tip().height < give_up)
-    come_out(net, secret, honest)
+    reveal_chain(net, secret, honest)
     return Sale(seen, shop.balance(), net.trace)
 
 
-def come_out(net: Regtest, secret: Bitcoin, honest: Bitcoin) -> None:
+def reveal_chain(net: Regtest, secret: Bitcoin, honest: Bitcoin) -> None:
     """Stop both miners and connect them, so that the longer chain wins."""
     secret.mine_every(0)
     honest.mine_every(0)
@@ -211,7 +211,7 @@ def majority(share: float, blocks: int = 500, seed: int = 7) -> float:
     honest = net.add(mine_s=INTERVAL_S / (1 - share))
     secret = net.add(mine_s=INTERVAL_S / share)
     net.advance(blocks * INTERVAL_S)
-    come_out(net, secret, honest)
+    reveal_chain(net, secret, honest)
     return share_of(secret, honest)
 
 
@@ -249,7 +249,7 @@ def eclipse(
     victim.mine_every(INTERVAL_S / victim_share)
     net.until(lambda: shop.tip().height > z)
     seen = shop.balance(confirmations=z)
-    come_out(net, victim, world)
+    reveal_chain(net, victim, world)
     return Sale(seen, shop.balance(), net.trace)
 
 
@@ -273,7 +273,7 @@ def fee_market(demand: float, blocks: int = 20, seed: int = 7) -> list[tuple[int
         net.advance()
         miner.mine()
         net.advance()
-    while miner.mempool.waiting:
+    while miner.mempool.entries:
         miner.mine()
     end = miner.tip().height + 1
     return [(rate, end - miner.confirmations(x.result) - at) for rate, x, at in made]

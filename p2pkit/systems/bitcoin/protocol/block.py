@@ -29,7 +29,7 @@ from p2pkit.systems.bitcoin.protocol.encoding import (
 )
 from p2pkit.systems.bitcoin.protocol.transaction import (
     COIN,
-    NOWHERE,
+    NULL_OUTPOINT,
     Input,
     Output,
     Transaction,
@@ -94,13 +94,15 @@ def commitment(payments: Sequence[Transaction], nonce: bytes) -> bytes:
 
 def genesis(time: int, bits: int, nonce: int) -> Block:
     """Return a network's first block; networks differ in these three numbers."""
-    news = b"The Times 03/Jan/2009 Chancellor on brink of second bailout for banks"
+    headline = b"The Times 03/Jan/2009 Chancellor on brink of second bailout for banks"
     lock = bytes.fromhex(
         "4104678afdb0fe5548271967f1a67130b7105cd6a828e03909a67962e0ea1f61deb649f6bc3f4c"
         "ef38c4f35504e51ec112de5c384df7ba0b8d578a4c702b6bf11d5fac"
     )
-    said = Input(NOWHERE, bytes.fromhex("04ffff001d0104") + sized(news))
-    coinbase = Transaction((said,), (Output(50 * COIN, lock),))
+    coinbase_input = Input(
+        NULL_OUTPOINT, bytes.fromhex("04ffff001d0104") + sized(headline)
+    )
+    coinbase = Transaction((coinbase_input,), (Output(50 * COIN, lock),))
     return Block(Header(1, NO_HASH, coinbase.txid, time, bits, nonce), (coinbase,))
 
 

@@ -22,7 +22,7 @@ from p2pkit.systems.bitcoin.protocol.tree import ROOT, Entry, extend
 MAX_AHEAD_S = 2 * 3600
 """How far a block's time may be ahead of our clock."""
 
-Change = tuple[list[Block], list[Block]]
+TipChange = tuple[list[Block], list[Block]]
 """The blocks disconnected from and connected to the best chain, oldest first."""
 
 
@@ -33,7 +33,7 @@ class Chain:
         self.best, self.tip = [ROOT], ROOT  # the best chain by height, and its tip
         self.stale: dict[bytes, Entry] = {}  # entries not on the best chain
 
-    def add(self, block: Block, now: float) -> Change:
+    def add(self, block: Block, now: float) -> TipChange:
         """Validate and add a block whose parent we have; raise if it breaks a rule."""
         parent, config = self.entries[block.header.parent], self.config
         entry = extend(parent, block.header, config)
@@ -47,9 +47,9 @@ class Chain:
             return self._reorganize(entry)
         return [], []
 
-    def _reorganize(self, tip: Entry) -> Change:
+    def _reorganize(self, tip: Entry) -> TipChange:
         """Disconnect blocks back to the fork point, then connect the new branch."""
-        branch = [*takewhile(lambda one: one.hash in self.stale, tip.lineage())][::-1]
+        branch = [*takewhile(lambda one: one.hash in self.stale, tip.ancestors())][::-1]
         fork = branch[0].height
         old = self.best[fork:]
         self._rewind(fork)
@@ -67,7 +67,7 @@ class Chain:
         try:
             self.coins.connect(block, entry.height)
         except RemoteProtocolError:
-            self.forget({entry.hash})
+            self.drop_stale({entry.hash})
             raise
         self.tip = self.stale.pop(entry.hash)
         self.best.append(entry)
@@ -80,7 +80,7 @@ class Chain:
             self.stale[entry.hash] = entry
         self.tip = self.best[-1]
 
-    def forget(self, hashes: set[bytes]) -> None:
+    def drop_stale(self, hashes: set[bytes]) -> None:
         """Drop some stale blocks and all their descendants."""
         for one in sorted(self.stale.values(), key=lambda one: one.height):
             if one.hash in hashes or one.header.parent not in self.entries:
@@ -94,7 +94,7 @@ class Chain:
             height -= 1 << max(0, len(hashes) - 9)
         return (*hashes, ROOT.hash)
 
-    def after(self, locator: Iterable[bytes], most: int) -> list[Entry]:
+    def entries_after(self, locator: Iterable[bytes], most: int) -> list[Entry]:
         """Return up to `most` entries after the last block shared with a locator."""
         shared = (x for x in locator if x in self.entries and x not in self.stale)
         first = self.entries[next(shared, ROOT.hash)].height + 1

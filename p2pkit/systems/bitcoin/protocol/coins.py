@@ -50,8 +50,8 @@ class Coins:
         for tx in payments:
             for outpoint, *_ in tx.inputs:
                 source = made if outpoint in made else self.unspent
-                is_there = outpoint in source and outpoint not in spent
-                require(is_there, "bad-txns-inputs-missingorspent")
+                is_unspent = outpoint in source and outpoint not in spent
+                require(is_unspent, "bad-txns-inputs-missingorspent")
                 spent[outpoint] = source[outpoint]
             reward += self.fee(tx, [spent[one.spends] for one in tx.inputs], height)
             made.update(coins_of(tx, height))
@@ -74,8 +74,8 @@ class Coins:
         fee = sum(coin.output.value for coin in coins) - tx.value
         require(fee >= 0, "bad-txns-in-belowout")
         for index, coin in enumerate(coins):
-            is_open = unlocks(tx, index, coin.output, fork_id=self.config.fork_id)
-            require(is_open, "mandatory-script-verify-flag-failed")
+            is_unlocked = unlocks(tx, index, coin.output, fork_id=self.config.fork_id)
+            require(is_unlocked, "mandatory-script-verify-flag-failed")
             is_mature = self.is_mature(coin, height)
             require(is_mature, "bad-txns-premature-spend-of-coinbase")
         return fee

@@ -36,13 +36,13 @@ def short_ids(header: Header, nonce: int, peer: Peer) -> Callable[[Transaction],
     return lambda tx: siphash(key, sha256d(tx.pack()) if peer.witness else tx.txid)[:6]
 
 
-def places(gaps: Iterable[int], count: int) -> list[int]:
+def decode_indices(gaps: Iterable[int], count: int) -> list[int]:
     found = [end - 1 for end in accumulate(gap + 1 for gap in gaps)]
     require(count > max(found, default=0), "bad-cmpctblock-index")
     return found
 
 
-class Compact:
+class CompactRelay:
     def __init__(self, node: Bitcoin) -> None:
         self.node, self.ctx, self.download = node, node.ctx, node.download
         self._eager: set[Peer] = set()
@@ -74,7 +74,7 @@ class Compact:
 
     def on_compact_block(self, peer: Peer, message: m.CompactBlock) -> None:
         header, have = message.header, self.node.chain.entries
-        source = self.download.asked.get(header.hash)
+        source = self.download.requested.get(header.hash)
         can_build = header.parent in have and peer not in self._partial
         if can_build and header.hash not in have and source in (None, peer):
             extend(have[header.parent], header, self.node.config)  # check the work
@@ -82,15 +82,15 @@ class Compact:
                 self.download.expect(peer, header.hash)
             self._complete(peer, header, self._from_mempool(peer, message))
         elif source is peer:
-            self._ask_whole(peer, header)
+            self._request_full_block(peer, header)
         else:
             self.download.on_headers(peer, m.Headers((header,)))
 
     def _from_mempool(self, peer: Peer, message: m.CompactBlock) -> Slots:
         name = short_ids(message.header, message.nonce, peer)
-        known = {name(one.tx): one.tx for one in self.node.mempool.waiting.values()}
+        known = {name(one.tx): one.tx for one in self.node.mempool.entries.values()}
         slots, given = [known.get(one) for one in message.short_ids], message.prefilled
-        where = places((gap for gap, _ in given), len(slots) + len(given))
+        where = decode_indices((gap for gap, _ in given), len(slots) + len(given))
         for place, (_, tx) in zip(where, given, strict=True):
             slots.insert(place, tx)
         return slots
@@ -104,23 +104,25 @@ class Compact:
         elif merkle_root(txs) == header.merkle_root:
             self.download.on_block(peer, Block(header, txs))
         else:  # a short id collision, which is not the peer's fault
-            self._ask_whole(peer, header)
+            self._request_full_block(peer, header)
 
-    def _ask_whole(self, peer: Peer, header: Header) -> None:
+    def _request_full_block(self, peer: Peer, header: Header) -> None:
         self.ctx.send(peer.stream, m.GetData(((m.BLOCK | peer.witness, header.hash),)))
 
     def on_get_block_txn(self, peer: Peer, message: m.GetBlockTxn) -> None:
         if block := self.node.chain.blocks.get(message.block):
             txs = (block if peer.witness else block.stripped()).transactions
-            wanted = tuple(txs[place] for place in places(message.gaps, len(txs)))
+            wanted = tuple(
+                txs[place] for place in decode_indices(message.gaps, len(txs))
+            )
             self.ctx.send(peer.stream, m.BlockTxn(message.block, wanted))
 
     def on_block_txn(self, peer: Peer, message: m.BlockTxn) -> None:
         if peer in self._partial and self._partial[peer][0].hash == message.block:
             header, slots = self._partial.pop(peer)
             require(slots.count(None) == len(message.transactions), "bad-blocktxn")
-            came = iter(message.transactions)
-            self._complete(peer, header, [tx or next(came) for tx in slots])
+            received = iter(message.transactions)
+            self._complete(peer, header, [tx or next(received) for tx in slots])
 
     def forget(self, peer: Peer) -> None:
         self._eager.discard(peer)

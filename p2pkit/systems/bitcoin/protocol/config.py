@@ -8,7 +8,12 @@ import msgspec
 from msgspec import Meta
 
 from p2pkit.core import Address, Event, Heard, Settings
-from p2pkit.systems.bitcoin.protocol.work import EASIEST, HARDEST, bits_of, target_of
+from p2pkit.systems.bitcoin.protocol.work import (
+    EASIEST_BITS,
+    HARDEST_BITS,
+    bits_of,
+    target_of,
+)
 
 CORE_MAGIC, SV_MAGIC = "fabfb5da", "dab5bffa"
 SHARED_WALLET = "student"
@@ -50,7 +55,7 @@ class BitcoinConfig(Settings, frozen=True, kw_only=True, cache_hash=True):
 
     @property
     def bits(self) -> int:
-        return max(HARDEST, bits_of(target_of(EASIEST) // self.difficulty))
+        return max(HARDEST_BITS, bits_of(target_of(EASIEST_BITS) // self.difficulty))
 
     def fitted(self, *, links: int, one_host: bool) -> Self:
         wallet = "" if self.wallet == SHARED_WALLET else self.wallet

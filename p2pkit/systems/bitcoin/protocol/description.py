@@ -64,14 +64,14 @@ def _pay_or_mine(stage: Stage) -> Script:
 
 def _tables(node: Bitcoin) -> Iterator[PanelTable]:
     yield PanelTable("Wallet", ("balance (BTC)",), [(f"{node.balance() / COIN:.4f}",)])
-    waiting = node.mempool.waiting.items()
+    waiting = node.mempool.entries.items()
     rows = ((to_hex(txid)[:8], one.fee, one.rate) for txid, one in waiting)
     yield PanelTable("Mempool", ("transaction", "fee (sat)", "fee rate"), rows)
     chain = node.chain
     blocks = ((one.height, to_hex(one.hash)[-8:]) for one in reversed(chain.best[-6:]))
     yield PanelTable("Latest blocks", ("height", "hash ends in"), blocks)
     peers = (
-        (Peer(one.address), "outbound" if one.is_called else "inbound")
+        (Peer(one.address), "outbound" if one.is_outbound else "inbound")
         for one in node.peers.ready.values()
     )
     yield PanelTable("Peers", ("peer", "direction"), peers)

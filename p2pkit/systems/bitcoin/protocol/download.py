@@ -23,7 +23,7 @@ from p2pkit.systems.bitcoin.protocol.work import is_proven
 if TYPE_CHECKING:
     from p2pkit.systems.bitcoin.protocol.node import Bitcoin
 
-WINDOW = 16
+MAX_BLOCKS_IN_FLIGHT = 16
 """Maximum blocks requested from one peer at a time, as in Bitcoin Core."""
 
 
@@ -31,15 +31,15 @@ class Download:
     def __init__(self, node: Bitcoin) -> None:
         self.node, self.ctx, self.config = node, node.ctx, node.config
         self.chain, self.have, self.peers = node.chain, node.chain.entries, node.peers
-        self.asked: dict[bytes, Peer] = {}
-        self._burst: list[Block] = []  # newly connected, not yet announced
+        self.requested: dict[bytes, Peer] = {}
+        self._unannounced: list[Block] = []  # newly connected, not yet announced
         self._timer: Timer | None = None
         self.handlers: Handlers = {m.Headers: self.on_headers, Block: self.on_block}
 
-    def ask(self, peer: Peer) -> None:
+    def request_chain(self, peer: Peer) -> None:
         """Request the headers or block hashes that follow our best chain."""
-        question = m.GetHeaders if self.config.sync == "headers" else m.GetBlocks
-        self.ctx.send(peer.stream, question((peer.resume or ()) + self.chain.locator()))
+        request = m.GetHeaders if self.config.sync == "headers" else m.GetBlocks
+        self.ctx.send(peer.stream, request((peer.resume or ()) + self.chain.locator()))
         peer.resume, peer.questions = None, peer.questions + 1
 
     def on_headers(self, peer: Peer, message: m.Headers) -> None:
@@ -69,74 +69,84 @@ class Download:
 
     def fetch(self, peer: Peer) -> None:
         """Request the next blocks, up to one that another peer is sending."""
-        if peer.in_flight > WINDOW // 2:  # batch the requests
+        if peer.in_flight > MAX_BLOCKS_IN_FLIGHT // 2:  # batch the requests
             return
-        wanted, asked, items = peer.wanted, self.asked, []
-        while wanted and peer.in_flight < WINDOW and asked.get(wanted[0], peer) is peer:
+        wanted, asked, items = peer.wanted, self.requested, []
+        while (
+            wanted
+            and peer.in_flight < MAX_BLOCKS_IN_FLIGHT
+            and asked.get(wanted[0], peer) is peer
+        ):
             if (block := wanted.popleft()) not in self.have and block not in asked:
-                is_news = peer.compact and not wanted and not peer.in_flight
-                kind = m.COMPACT_BLOCK if is_news else m.BLOCK | peer.witness
+                is_new_tip = peer.compact and not wanted and not peer.in_flight
+                kind = m.COMPACT_BLOCK if is_new_tip else m.BLOCK | peer.witness
                 items.append((kind, block))
                 self.expect(peer, block)
         if items:
             self.ctx.send(peer.stream, m.GetData(tuple(items)))
         elif peer.resume is not None and not (wanted or peer.in_flight):
-            self.ask(peer)
+            self.request_chain(peer)
 
     def expect(self, peer: Peer, block: bytes) -> None:
         if not peer.in_flight:
             peer.due_s = self.ctx.now() + self.config.timeout_s
-        self.asked[block] = peer
+        self.requested[block] = peer
         peer.in_flight += 1
-        self._timer = self._timer or self.ctx.after(self.config.timeout_s, self._on_due)
+        self._timer = self._timer or self.ctx.after(
+            self.config.timeout_s, self._on_timeout
+        )
 
     def on_block(self, peer: Peer, block: Block) -> None:
         header = block.header
-        if source := self.asked.pop(header.hash, None):
+        if source := self.requested.pop(header.hash, None):
             source.in_flight -= 1
             source.due_s = self.ctx.now() + self.config.timeout_s
         if header.hash in self.have:
             pass
         elif header.parent in self.have:
-            self._pass_on(self.node.relay.accept(block, peer.address), peer)
+            self._queue_announcement(self.node.relay.accept(block, peer.address), peer)
         else:  # an orphan: drop it, and fetch it again after its ancestors
             require(is_proven(header), "high-hash")
             peer.wanted.clear()
             peer.last, peer.resume = ROOT, ()
         # A competing branch may need to grow as long as our chain before it wins.
         if len(self.chain.stale) > self.config.max_stale + self.chain.tip.height:
-            self.chain.forget(set(self.chain.stale))
-        self._go_on()
+            self.chain.drop_stale(set(self.chain.stale))
+        self._resume_all()
 
-    def _pass_on(self, blocks: list[Block], source: Peer) -> None:
+    def _queue_announcement(self, blocks: list[Block], source: Peer) -> None:
         """Announce blocks that arrive together in one batch, without delay."""
-        burst = self._burst
+        burst = self._unannounced
         if burst and blocks and blocks[0].header.parent != burst[-1].header.hash:
             self._announce()
-        if source.in_flight and blocks and not self._burst:
+        if source.in_flight and blocks and not self._unannounced:
             self.ctx.after(0, self._announce)
-        self._burst += blocks
-        if not source.in_flight or len(self._burst) >= MAX_ANNOUNCED:
+        self._unannounced += blocks
+        if not source.in_flight or len(self._unannounced) >= MAX_ANNOUNCED:
             self._announce(but=source if blocks else None)
 
     def _announce(self, but: Peer | None = None) -> None:
-        blocks, self._burst = self._burst, []
+        blocks, self._unannounced = self._unannounced, []
         self.node.relay.announce(blocks, but)
 
     def forget(self, peer: Peer) -> None:
         """Request a departed peer's outstanding blocks from other peers."""
-        self.asked = {block: x for block, x in self.asked.items() if x is not peer}
-        self._go_on()
+        self.requested = {
+            block: x for block, x in self.requested.items() if x is not peer
+        }
+        self._resume_all()
 
-    def _go_on(self) -> None:
+    def _resume_all(self) -> None:
         for peer in self.peers.ready.values():
             if peer.wanted or peer.resume is not None:
                 self.fetch(peer)
 
-    def _on_due(self) -> None:
+    def _on_timeout(self) -> None:
         """Disconnect peers that withhold a requested block and stall the rest."""
-        for peer in dict.fromkeys(self.asked.values()):
+        for peer in dict.fromkeys(self.requested.values()):
             if peer.due_s <= self.ctx.now():
                 self.peers.drop(peer, "block-download-timeout")
         wait_s = self.config.timeout_s / 4
-        self._timer = self.ctx.after(wait_s, self._on_due) if self.asked else None
+        self._timer = (
+            self.ctx.after(wait_s, self._on_timeout) if self.requested else None
+        )

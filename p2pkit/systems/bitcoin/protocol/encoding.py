@@ -11,7 +11,7 @@ from p2pkit.core import RemoteProtocolError
 T = TypeVar("T")
 
 NO_HASH = bytes(32)
-WIDTHS = {0xFD: 2, 0xFE: 4, 0xFF: 8}
+VARINT_WIDTHS = {0xFD: 2, 0xFE: 4, 0xFF: 8}
 """The width in bytes after each varint prefix; smaller counts are a single byte."""
 
 
@@ -42,8 +42,8 @@ def varint(count: int) -> bytes:
     """
     if count < 0xFD:
         return bytes([count])
-    first = next(first for first, size in WIDTHS.items() if count < 256**size)
-    return bytes([first]) + uint(count, WIDTHS[first])
+    first = next(first for first, size in VARINT_WIDTHS.items() if count < 256**size)
+    return bytes([first]) + uint(count, VARINT_WIDTHS[first])
 
 
 def sized(data: bytes) -> bytes:
@@ -79,7 +79,7 @@ class Reader:
         first = self.uint(1)
         if first < 0xFD:
             return first
-        count = self.uint(WIDTHS[first])
+        count = self.uint(VARINT_WIDTHS[first])
         require(varint(count)[0] == first, "non-canonical-size")
         return count
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-OBJECT_S = 0.5
+REJECT_WAIT_S = 0.5
 """Grace period for another implementation's reject, which may come after its pong."""
 
 
@@ -46,18 +46,18 @@ class Handover:
         operation.then(lambda _: self.pending.pop(name, None))
         self.forget(None)
 
-    def on_taken(self, peer: Peer, name: bytes) -> None:
-        if name not in peer.taking:
-            peer.taking.add(name)
-            wait_s = 0 if peer.said.agent == m.AGENT else OBJECT_S
+    def on_fetched(self, peer: Peer, name: bytes) -> None:
+        if name not in peer.fetched:
+            peer.fetched.add(name)
+            wait_s = 0 if peer.said.agent == m.AGENT else REJECT_WAIT_S
             self.ctx.after(wait_s, partial(self._await_quiet, peer, name, -1))
 
     def _await_quiet(self, peer: Peer, name: bytes, requests: int) -> None:
         """Ping until a peer stops requesting; it may lack a block's ancestors."""
-        if name in self.pending and (peer.requests > requests or peer.orders):
+        if name in self.pending and (peer.requests > requests or peer.send_queue):
             self.peers.ping(peer, partial(self._await_quiet, peer, name, peer.requests))
             return
-        peer.taking.remove(name)
+        peer.fetched.remove(name)
         if name in self.pending:
             operation, result = self.pending[name]
             operation.finish(result)

@@ -27,15 +27,15 @@ from p2pkit.systems.bitcoin.protocol.peers import Peer
 if TYPE_CHECKING:
     from p2pkit.systems.bitcoin.protocol.node import Bitcoin
 
-LOOK_S = 0.1
+POLL_S = 0.1
 """Interval between pings to a peer whose blocks are still arriving."""
 
 
 class Joining:
     def __init__(self, node: Bitcoin) -> None:
         self.node, self.ctx, self.peers = node, node.ctx, node.peers
-        self.calling: set[Address] = set()
-        self.ahead: set[Peer] = set()  # peers that we have not caught up with yet
+        self.dialing: set[Address] = set()
+        self.syncing: set[Peer] = set()  # peers that we have not caught up with yet
         self._joined: Operation[None] | None = None
         self._timer: Timer | None = None
 
@@ -44,19 +44,19 @@ class Joining:
         self.node.contacts = [one for one in known if one != self.ctx.me.address]
         joined = self._joined = self._joined or Operation("bootstrap")
         self.dial()
-        self._settle()
+        self._finish_if_done()
         return joined
 
     def dial(self) -> None:
         linked = {one.address for one in self.peers.ready.values()}
         for address in self.node.contacts:
-            if address not in linked and address not in self.calling:
-                self.calling.add(address)
+            if address not in linked and address not in self.dialing:
+                self.dialing.add(address)
                 self.ctx.connect(address)
 
     def on_closed(self, stream: Address) -> None:
-        self.calling.discard(stream)
-        self._settle()
+        self.dialing.discard(stream)
+        self._finish_if_done()
         if self._timer is None:
             self._timer = self.ctx.after(self.node.config.redial_s, self._on_redial)
 
@@ -64,24 +64,24 @@ class Joining:
         self._timer = None
         self.dial()
 
-    def welcome(self, peer: Peer) -> None:
+    def start_sync(self, peer: Peer) -> None:
         """Start synchronizing with a peer that has completed the handshake."""
-        self.calling.discard(peer.stream)
-        self.ahead.add(peer)
+        self.dialing.discard(peer.stream)
+        self.syncing.add(peer)
         if self.node.config.sync == "headers":
             self.ctx.send(peer.stream, m.SendHeaders())
         self.node.compact.offer(peer)
-        self.node.download.ask(peer)
+        self.node.download.request_chain(peer)
         self._await_blocks(peer)
 
     def _await_blocks(self, peer: Peer) -> None:
-        if peer in self.ahead:
+        if peer in self.syncing:
             asked = peer.questions
             self.peers.ping(peer, lambda: self._on_answered(peer, asked))
 
     def _on_answered(self, peer: Peer, asked: int) -> None:
         if peer.in_flight or peer.wanted or peer.questions > asked:
-            self.ctx.after(LOOK_S, lambda: self._await_blocks(peer))
+            self.ctx.after(POLL_S, lambda: self._await_blocks(peer))
             return
         tip, ping = self.node.chain.tip, self.peers.ping
         if peer.said.height < tip.height:  # a new bitcoind asks only one peer
@@ -92,19 +92,23 @@ class Joining:
         ping(peer, lambda: ping(peer, lambda: self.forget(peer)))
 
     def forget(self, peer: Peer) -> None:
-        self.ahead.discard(peer)
-        self._settle()
+        self.syncing.discard(peer)
+        self._finish_if_done()
 
-    def _settle(self) -> None:
+    def _finish_if_done(self) -> None:
         """Complete the join once every contact is synchronized or has failed."""
         joined, contacts, ready = self._joined, self.node.contacts, self.peers.ready
-        if not joined or self.calling or any(x.address in contacts for x in self.ahead):
+        if (
+            not joined
+            or self.dialing
+            or any(x.address in contacts for x in self.syncing)
+        ):
             return
         if ready or not contacts:
             self._joined = None
             self.ctx.emit(Joined(len(ready)))
             joined.finish(None)
-        elif not self.peers.greeting:
+        elif not self.peers.handshaking:
             self._joined = None
             reason = (
                 f"no Bitcoin node answers at {', '.join(map(format_address, contacts))}"

@@ -19,20 +19,20 @@ from p2pkit.systems.bitcoin.protocol.chain import Chain
 from p2pkit.systems.bitcoin.protocol.coins import Coin, coins_of
 from p2pkit.systems.bitcoin.protocol.encoding import require
 from p2pkit.systems.bitcoin.protocol.rules import check_transaction, is_final
-from p2pkit.systems.bitcoin.protocol.script import is_known
+from p2pkit.systems.bitcoin.protocol.script import is_standard
 from p2pkit.systems.bitcoin.protocol.transaction import Outpoint, Transaction
 
 MAX_TX_WEIGHT = 400_000
 """Larger transactions are valid in a block, but not relayed; as in Bitcoin Core."""
 
-EXCUSABLE = {
+BENIGN_REJECTIONS = {
     "missing-inputs", "txn-mempool-conflict", "mempool-full", "non-final", "tx-size",
     "bad-txns-nonstandard-inputs", "bad-txns-premature-spend-of-coinbase",
 }  # fmt: skip
 """Rejections that an honest peer can cause if its tip, mempool or policy differs."""
 
 
-class Waiting(NamedTuple):
+class MempoolEntry(NamedTuple):
     tx: Transaction
     fee: int
     rate: float  # satoshis per byte
@@ -41,8 +41,8 @@ class Waiting(NamedTuple):
 class Mempool:
     def __init__(self, chain: Chain) -> None:
         self.chain, self.weight = chain, 0
-        self.waiting: dict[bytes, Waiting] = {}  # parents precede their children
-        self.made: dict[Outpoint, Coin] = {}
+        self.entries: dict[bytes, MempoolEntry] = {}  # parents precede their children
+        self.created: dict[Outpoint, Coin] = {}
         self.spenders: dict[Outpoint, bytes] = {}
         self.cheapest: list[tuple[float, bytes]] = []  # a heap; may have stale entries
 
@@ -57,25 +57,25 @@ class Mempool:
         coins = [coin for one in outpoints if (coin := self.coin(one))]
         require(len(coins) == len(outpoints), "missing-inputs")
         fee = chain.coins.fee(tx, coins, height)
-        are_known = all(is_known(coin.output.lock) for coin in coins)
+        are_known = all(is_standard(coin.output.lock) for coin in coins)
         require(are_known, "bad-txns-nonstandard-inputs")
         require(self.spenders.keys().isdisjoint(outpoints), "txn-mempool-conflict")
-        self.waiting[tx.txid] = new = Waiting(tx, fee, 4 * fee / tx.weight)
+        self.entries[tx.txid] = new = MempoolEntry(tx, fee, 4 * fee / tx.weight)
         self.spenders.update(dict.fromkeys(outpoints, tx.txid))
-        self.made.update(coins_of(tx, height))
+        self.created.update(coins_of(tx, height))
         self.weight += tx.weight
         heappush(self.cheapest, (new.rate, tx.txid))
         while self.weight > 4 * chain.config.max_mempool_bytes:
             self._evict(heappop(self.cheapest)[1])
-        require(tx.txid in self.waiting, "mempool-full")
+        require(tx.txid in self.entries, "mempool-full")
 
     def coin(self, outpoint: Outpoint) -> Coin | None:
-        return self.chain.coins.unspent.get(outpoint) or self.made.get(outpoint)
+        return self.chain.coins.unspent.get(outpoint) or self.created.get(outpoint)
 
     def spendable(self, lock: bytes, confirmations: int = 0) -> dict[Outpoint, int]:
         """Return a script's mature coins; with 0 confirmations, count the mempool."""
         coins, height = self.chain.coins, self.chain.tip.height + 1
-        made, spent = ({}, {}) if confirmations else (self.made, self.spenders)
+        made, spent = ({}, {}) if confirmations else (self.created, self.spenders)
         return {
             outpoint: coin.output.value
             for outpoint, coin in (coins.unspent | made).items()
@@ -83,16 +83,16 @@ class Mempool:
             if coins.is_mature(coin, height) and height - coin.height >= confirmations
         }
 
-    def follow(self, left: list[Block], joined: list[Block]) -> None:
+    def on_tip_change(self, left: list[Block], joined: list[Block]) -> None:
         """Drop mined and conflicting transactions; re-add those of undone blocks."""
         if left:
             again = [tx for block in left for tx in block.transactions[1:]]
-            for tx in again + [self._remove(txid) for txid in list(self.waiting)]:
+            for tx in again + [self._remove(txid) for txid in list(self.entries)]:
                 with suppress(RemoteProtocolError):
                     self.add(tx)
-        elif self.waiting:
+        elif self.entries:
             for tx in (tx for block in joined for tx in block.transactions):
-                if tx.txid in self.waiting:
+                if tx.txid in self.entries:
                     self._remove(tx.txid)
                 for one in tx.inputs:
                     self._evict(self.spenders.get(one.spends))
@@ -103,18 +103,18 @@ class Mempool:
 
     def _evict(self, txid: bytes | None) -> None:
         """Remove a transaction and all that depend on it."""
-        doomed = [txid]
-        while doomed:
-            if (txid := doomed.pop()) in self.waiting:
-                doomed += self.children(self._remove(txid))
+        stack = [txid]
+        while stack:
+            if (txid := stack.pop()) in self.entries:
+                stack += self.children(self._remove(txid))
 
     def _remove(self, txid: bytes) -> Transaction:
-        tx = self.waiting.pop(txid).tx
+        tx = self.entries.pop(txid).tx
         self.weight -= tx.weight
         for one in tx.inputs:
             del self.spenders[one.spends]
         for index in range(len(tx.outputs)):
-            del self.made[txid, index]
-        if len(self.cheapest) > 2 * len(self.waiting):
-            self.cheapest = sorted((x.rate, x.tx.txid) for x in self.waiting.values())
+            del self.created[txid, index]
+        if len(self.cheapest) > 2 * len(self.entries):
+            self.cheapest = sorted((x.rate, x.tx.txid) for x in self.entries.values())
         return tx

@@ -19,10 +19,10 @@ from p2pkit.systems.bitcoin.protocol.block import Block, Header, commitment, mer
 from p2pkit.systems.bitcoin.protocol.chain import MAX_AHEAD_S
 from p2pkit.systems.bitcoin.protocol.config import Tip
 from p2pkit.systems.bitcoin.protocol.encoding import NO_HASH, sized, uint
-from p2pkit.systems.bitcoin.protocol.mempool import Mempool, Waiting
+from p2pkit.systems.bitcoin.protocol.mempool import Mempool, MempoolEntry
 from p2pkit.systems.bitcoin.protocol.rules import height_push, subsidy
 from p2pkit.systems.bitcoin.protocol.transaction import (
-    NOWHERE,
+    NULL_OUTPOINT,
     Input,
     Output,
     Transaction,
@@ -35,13 +35,13 @@ if TYPE_CHECKING:
 
 VERSION = 0x20000000  # BIP 9, voting for nothing
 RESERVED_BYTES = 250  # for header and coinbase
-TURN_HASHES = 2_000  # hashes before the node handles messages again
-MAX_AT_ONCE = 10_000
+HASHES_PER_SLICE = 2_000  # hashes before the node handles messages again
+MAX_BLOCKS_PER_CALL = 10_000
 
 
-def select(mempool: Mempool, room: int) -> Iterator[Waiting]:
+def select(mempool: Mempool, room: int) -> Iterator[MempoolEntry]:
     """Yield transactions by fee rate up to weight `room`, parents before children."""
-    left = dict(mempool.waiting)
+    left = dict(mempool.entries)
     age = {txid: place for place, txid in enumerate(left)}
     offers = sorted((-one.rate, age[txid], txid) for txid, one in left.items())
     while offers:
@@ -60,7 +60,7 @@ def next_block(mempool: Mempool, lock: bytes, now: float, tag: bytes) -> Block:
     tip, config = mempool.chain.tip, mempool.chain.config
     chosen = list(select(mempool, 4 * (config.max_block_bytes - RESERVED_BYTES)))
     payments, fees = [one.tx for one in chosen], sum(one.fee for one in chosen)
-    source = Input(NOWHERE, height_push(tip.height + 1) + sized(tag))
+    source = Input(NULL_OUTPOINT, height_push(tip.height + 1) + sized(tag))
     outputs = [Output(subsidy(tip.height + 1, config.halving_blocks) + fees, lock)]
     if any(tx.has_witness for tx in payments):
         source = source._replace(witness=(NO_HASH,))
@@ -70,7 +70,7 @@ def next_block(mempool: Mempool, lock: bytes, now: float, tag: bytes) -> Block:
     return Block(solve(Header(VERSION, tip.hash, merkle_root(txs), time, bits)), txs)
 
 
-def require_pace(mean_s: float) -> None:
+def require_interval(mean_s: float) -> None:
     if not (mean_s == 0 or 0.001 <= mean_s < inf):
         reason = f"cannot mine every {mean_s} s: give 0.001 or more, or 0 for never"
         raise LocalProtocolError(reason)
@@ -80,30 +80,30 @@ class Miner:
     def __init__(self, node: Bitcoin) -> None:
         self.node, self.ctx, self.chain = node, node.ctx, node.chain
         self._timer: Timer | None = None
-        self.pace(node.config.mine_s)
+        self.set_interval(node.config.mine_s)
 
-    def pace(self, mean_s: float) -> None:
-        require_pace(mean_s)
+    def set_interval(self, mean_s: float) -> None:
+        require_interval(mean_s)
         self.mean_s = mean_s
         if self._timer:
             self._timer.cancel()
         if mean_s:
             wait_s = self.ctx.rng.expovariate(1 / mean_s)
-            self._timer = self.ctx.after(wait_s, self._on_luck)
+            self._timer = self.ctx.after(wait_s, self._on_hash_found)
 
-    def _on_luck(self) -> None:
+    def _on_hash_found(self) -> None:
         """Simulate a hash at minimum difficulty; mine if it meets the current one."""
         config = self.chain.config
-        odds = work_of(config.bits) / work_of(next_bits(self.chain.tip, config))
-        if self.ctx.rng.random() < odds:
-            self.node.relay.announce(self._find(1))
-        self.pace(self.mean_s)
+        probability = work_of(config.bits) / work_of(next_bits(self.chain.tip, config))
+        if self.ctx.rng.random() < probability:
+            self.node.relay.announce(self._mine_blocks(1))
+        self.set_interval(self.mean_s)
 
     def mine(self, count: int, operation: Operation[Tip]) -> None:
-        if type(count) is not int or not 1 <= count <= MAX_AT_ONCE:
-            reason = f"cannot mine {brief(count)} blocks: ask for 1 to {MAX_AT_ONCE:,}"
+        if type(count) is not int or not 1 <= count <= MAX_BLOCKS_PER_CALL:
+            reason = f"cannot mine {brief(count)} blocks: ask for 1 to {MAX_BLOCKS_PER_CALL:,}"
             raise LocalProtocolError(reason)
-        found = self._find(count)
+        found = self._mine_blocks(count)
         if not found:
             reason = "the chain's time is two hours ahead of the clock: mine later"
             operation.fail(LocalProtocolError(reason))
@@ -113,9 +113,12 @@ class Miner:
             self.node.handover.begin(self.chain.tip.hash, operation, self.node.tip())
         self.node.relay.announce(found)
 
-    def _find(self, most: int) -> list[Block]:
+    def _mine_blocks(self, most: int) -> list[Block]:
         node, chain, found = self.node, self.chain, list[Block]()
-        now, enough = self.ctx.epoch_s + self.ctx.now(), chain.tip.work + TURN_HASHES
+        now, enough = (
+            self.ctx.epoch_s + self.ctx.now(),
+            chain.tip.work + HASHES_PER_SLICE,
+        )
         while len(found) < most and chain.tip.work < enough:
             if chain.tip.median_time + 1 > now + MAX_AHEAD_S:
                 break

@@ -13,7 +13,7 @@ from p2pkit.core import Address, Operation
 from p2pkit.core.context import DatedContext
 from p2pkit.systems.bitcoin.protocol.block import Block
 from p2pkit.systems.bitcoin.protocol.chain import Chain
-from p2pkit.systems.bitcoin.protocol.compact import Compact
+from p2pkit.systems.bitcoin.protocol.compact import CompactRelay
 from p2pkit.systems.bitcoin.protocol.config import BitcoinConfig, Tip
 from p2pkit.systems.bitcoin.protocol.download import Download
 from p2pkit.systems.bitcoin.protocol.encoding import Reader, to_hex
@@ -49,7 +49,7 @@ class Bitcoin(core.Protocol):
         self.download: Download = Download(self)
         self.upload: Upload = Upload(self)
         self.relay: Relay = self.relay_class(self)
-        self.compact: Compact = Compact(self)
+        self.compact: CompactRelay = CompactRelay(self)
         self.miner: Miner = Miner(self)
         parts = (self.peers, self.download, self.upload, self.relay, self.compact)
         self._handlers = {kind: to for x in parts for kind, to in x.handlers.items()}
@@ -67,7 +67,7 @@ class Bitcoin(core.Protocol):
 
     def mine_every(self, seconds: float) -> None:
         """Keep mining blocks at a mean interval of `seconds`; 0 stops."""
-        self.miner.pace(seconds)
+        self.miner.set_interval(seconds)
 
     def pay(self, to: str, satoshis: int, fee_rate: int = 10) -> Operation[str]:
         """Pay an address; resolves to the txid once a peer, if any, accepts it."""
@@ -102,7 +102,7 @@ class Bitcoin(core.Protocol):
         return self.joining.join(contacts)
 
     def on_connected(self, stream: Address) -> None:
-        self.peers.open(stream, is_called=stream in self.joining.calling)
+        self.peers.open(stream, is_called=stream in self.joining.dialing)
 
     def on_closed(self, stream: Address) -> None:
         self.peers.forget(stream)
@@ -113,8 +113,8 @@ class Bitcoin(core.Protocol):
         peer = self.peers.ready.get(stream)
         try:
             if peer is None:
-                if peer := self.peers.greeting.get(stream):
-                    self.peers.greet(peer, message)
+                if peer := self.peers.handshaking.get(stream):
+                    self.peers.on_handshake(peer, message)
             elif handler := self._handlers.get(type(message)):
                 handler(peer, message)
         except core.RemoteProtocolError as error:
@@ -134,7 +134,7 @@ class Bitcoin(core.Protocol):
             "tip": self.chain.tip.header.name,
             "stale": len(self.chain.stale),
             "coins": len(self.chain.coins.unspent),
-            "mempool": len(self.mempool.waiting),
+            "mempool": len(self.mempool.entries),
             "mempool_bytes": self.mempool.weight // 4,
             "orphans": len(self.relay.orphans),
         }

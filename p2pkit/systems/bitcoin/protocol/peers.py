@@ -22,15 +22,15 @@ from p2pkit.systems.bitcoin.protocol.tree import ROOT, Entry
 if TYPE_CHECKING:
     from p2pkit.systems.bitcoin.protocol.node import Bitcoin
 
-UNSAID = m.Version(b"", 0)
+NO_VERSION = m.Version(b"", 0)
 
 
 @dataclass(slots=True, eq=False)
 class Peer:
     stream: Address
     address: Address  # its listening address, if it announced one
-    is_called: bool  # we opened the connection
-    said: m.Version = UNSAID
+    is_outbound: bool  # we opened the connection
+    said: m.Version = NO_VERSION
     witness: int = 0  # the witness flag for our requests to it
     wants_headers: bool = False
     compact: m.SendCompact | None = None
@@ -44,11 +44,11 @@ class Peer:
     due_s: float = 0.0  # deadline for the next block
     resume: tuple[bytes, ...] | None = None  # set if it has more; where to resume
     # Upload state, see upload.py
-    orders: deque[m.Item] = field(default_factory=deque)
+    send_queue: deque[m.Item] = field(default_factory=deque)
     unread: int = 0  # weight sent since the last flow-control ping
     batch_end: bytes = b""
     requests: int = 0  # request messages received from it
-    taking: set[bytes] = field(default_factory=set)  # our own items it fetched
+    fetched: set[bytes] = field(default_factory=set)  # our own items it fetched
 
 
 Handlers = dict[type, Callable[[Peer, Any], None]]
@@ -57,7 +57,7 @@ Handlers = dict[type, Callable[[Peer, Any], None]]
 class Peers:
     def __init__(self, node: Bitcoin) -> None:
         self.node, self.ctx, self.config = node, node.ctx, node.config
-        self.greeting: dict[Address, Peer] = {}
+        self.handshaking: dict[Address, Peer] = {}
         self.ready: dict[Address, Peer] = {}
         self.nonce = (self.ctx.rng.getrandbits(64) ^ self.ctx.me.id) % (1 << 64)
         self.magic = bytes.fromhex(self.config.magic)
@@ -69,47 +69,47 @@ class Peers:
         }
 
     def open(self, stream: Address, *, is_called: bool) -> None:
-        peer = self.greeting[stream] = Peer(stream, stream, is_called)
-        self.ctx.after(self.config.timeout_s, lambda: self._on_late(peer))
+        peer = self.handshaking[stream] = Peer(stream, stream, is_called)
+        self.ctx.after(self.config.timeout_s, lambda: self._on_handshake_timeout(peer))
         if is_called:
-            self._say_version(peer)
-        elif len(self.greeting) + len(self.ready) > self.config.max_peers:
+            self._send_version(peer)
+        elif len(self.handshaking) + len(self.ready) > self.config.max_peers:
             # Evict the oldest inbound handshake, so silent peers cannot hold slots.
-            self.close(next(x for x in self.greeting.values() if not x.is_called))
+            self.close(next(x for x in self.handshaking.values() if not x.is_outbound))
 
-    def greet(self, peer: Peer, message: Any) -> None:
+    def on_handshake(self, peer: Peer, message: Any) -> None:
         """Handle a handshake message; offers of newer features are ignored."""
-        if peer.said is UNSAID:
+        if peer.said is NO_VERSION:
             require(isinstance(message, m.Version), "missing-version")
             require(message.magic == self.magic, "wrong-magic")
             require(message.nonce != self.nonce, "connected-to-self")
             peer.said = message
             if message.services & m.WITNESS and not self.config.fork_id:
                 peer.witness = m.WITH_WITNESS
-            if not peer.is_called:
+            if not peer.is_outbound:
                 peer.address = (peer.stream[0], message.port or peer.stream[1])
-                self._say_version(peer)
+                self._send_version(peer)
             self.ctx.send(peer.stream, m.Verack())
         elif isinstance(message, m.Verack):
-            self.ready[peer.stream] = self.greeting.pop(peer.stream)
-            self.node.joining.welcome(peer)
-            self._close_twin(peer)
+            self.ready[peer.stream] = self.handshaking.pop(peer.stream)
+            self.node.joining.start_sync(peer)
+            self._close_duplicate(peer)
 
-    def _say_version(self, peer: Peer) -> None:
+    def _send_version(self, peer: Peer) -> None:
         ctx, height = self.ctx, self.node.chain.tip.height
         now, port = int(ctx.epoch_s + ctx.now()), ctx.me.address[1]
         ctx.send(peer.stream, m.Version(self.magic, self.nonce, now, port, height))
 
-    def _close_twin(self, peer: Peer) -> None:
+    def _close_duplicate(self, peer: Peer) -> None:
         """Of two mutual connections, keep the one opened by the lower nonce."""
-        twin = (peer.address, peer.said.nonce, not peer.is_called)
+        twin = (peer.address, peer.said.nonce, not peer.is_outbound)
         for one in list(self.ready.values()):
-            if (one.address, one.said.nonce, one.is_called) == twin:
-                is_kept = peer.is_called == (self.nonce < peer.said.nonce)
+            if (one.address, one.said.nonce, one.is_outbound) == twin:
+                is_kept = peer.is_outbound == (self.nonce < peer.said.nonce)
                 self.close(one if is_kept else peer)
 
-    def _on_late(self, peer: Peer) -> None:
-        if self.greeting.get(peer.stream) is peer:
+    def _on_handshake_timeout(self, peer: Peer) -> None:
+        if self.handshaking.get(peer.stream) is peer:
             self.drop(peer, "handshake-timeout")
 
     def ping(self, peer: Peer, then: Callable[[], None]) -> None:
@@ -138,7 +138,7 @@ class Peers:
 
     def forget(self, stream: Address) -> None:
         node = self.node
-        self.greeting.pop(stream, None)
+        self.handshaking.pop(stream, None)
         if peer := self.ready.pop(stream, None):
             for part in (node.download, node.handover, node.compact, node.joining):
                 part.forget(peer)

@@ -15,7 +15,7 @@ from p2pkit.core import Address, LocalProtocolError, Recent, RemoteProtocolError
 from p2pkit.systems.bitcoin.protocol import config as events
 from p2pkit.systems.bitcoin.protocol import messages as m
 from p2pkit.systems.bitcoin.protocol.block import Block
-from p2pkit.systems.bitcoin.protocol.mempool import EXCUSABLE
+from p2pkit.systems.bitcoin.protocol.mempool import BENIGN_REJECTIONS
 from p2pkit.systems.bitcoin.protocol.peers import Handlers, Peer
 from p2pkit.systems.bitcoin.protocol.transaction import Transaction
 
@@ -23,15 +23,17 @@ if TYPE_CHECKING:
     from p2pkit.systems.bitcoin.protocol.node import Bitcoin
 
 MAX_ANNOUNCED = 8  # beyond this only the tip is announced, as in Bitcoin Core
-MAX_ASKED = 5_000  # outstanding transaction requests that are remembered
-REOFFER_S = 60.0  # between announcements of our own unconfirmed payment
+MAX_TX_REQUESTS = 5_000  # outstanding transaction requests that are remembered
+REANNOUNCE_S = 60.0  # between announcements of our own unconfirmed payment
 
 
 class Relay:
     def __init__(self, node: Bitcoin) -> None:
         self.node, self.ctx, self.peers = node, node.ctx, node.peers.ready
         self.chain, self.mempool = node.chain, node.mempool
-        self.asked = Recent[bytes, tuple[Address, float]](MAX_ASKED)  # peer, deadline
+        self.requested = Recent[bytes, tuple[Address, float]](
+            MAX_TX_REQUESTS
+        )  # peer, deadline
         self.orphans = Recent[bytes, tuple[Peer, Transaction]](node.config.max_orphans)
         self.handlers: Handlers = {m.Inv: self.on_inv, Transaction: self.on_transaction}
 
@@ -40,7 +42,7 @@ class Relay:
         ctx, header = self.ctx, block.header
         parent = self.chain.entries[header.parent]
         left, joined = self.chain.add(block, ctx.epoch_s + ctx.now())
-        self.mempool.follow(left, joined)
+        self.mempool.on_tip_change(left, joined)
         event = events.BlockAccepted(
             header.hash[::-1], sender, block=header.name, parent=parent.header.name,
             height=parent.height + 1, is_tip=bool(joined),
@@ -74,10 +76,10 @@ class Relay:
         for kind, name in message.items:
             if kind & ~m.WITH_WITNESS == m.BLOCK and len(blocks) < m.MAX_BLOCKS:
                 blocks.append(name)
-            elif kind & ~m.WITH_WITNESS == m.TX and name not in self.mempool.waiting:
-                source, due_s = self.asked.get(name, (None, now))
+            elif kind & ~m.WITH_WITNESS == m.TX and name not in self.mempool.entries:
+                source, due_s = self.requested.get(name, (None, now))
                 if source not in self.peers or due_s <= now:
-                    self.asked.put(
+                    self.requested.put(
                         name, (peer.stream, now + self.node.config.timeout_s)
                     )
                     wanted.append((m.TX | peer.witness, name))
@@ -88,7 +90,7 @@ class Relay:
             self.ctx.send(peer.stream, m.GetData(tuple(wanted)))
 
     def on_transaction(self, peer: Peer, tx: Transaction) -> None:
-        if self._try(peer, tx):
+        if self._try_accept(peer, tx):
             self._adopt_orphans()
 
     def submit(self, tx: Transaction) -> None:
@@ -98,31 +100,31 @@ class Relay:
             reason = f"the payment is refused ({error}): pay less, or a higher fee"
             raise LocalProtocolError(reason) from error
         self.ctx.emit(events.TransactionAccepted(tx.txid[::-1], None))
-        self._offer(tx, None)
+        self._announce_tx(tx, None)
 
-    def _try(self, peer: Peer, tx: Transaction) -> bool:
-        if tx.txid in self.mempool.waiting:
+    def _try_accept(self, peer: Peer, tx: Transaction) -> bool:
+        if tx.txid in self.mempool.entries:
             return False
         try:
             self.mempool.add(tx)
         except RemoteProtocolError as error:
-            if error.reason not in EXCUSABLE:
+            if error.reason not in BENIGN_REJECTIONS:
                 raise
             if error.reason == "missing-inputs":  # its parent may be on the way
                 self.orphans.put(tx.txid, (peer, tx))
             self.ctx.emit(events.Refused(error.reason, peer.address, is_dropped=False))
             return False
         self.ctx.emit(events.TransactionAccepted(tx.txid[::-1], peer.address))
-        self._offer(tx, peer)
+        self._announce_tx(tx, peer)
         return True
 
-    def _offer(self, tx: Transaction, source: Peer | None) -> None:
-        if tx.txid in self.mempool.waiting:
+    def _announce_tx(self, tx: Transaction, source: Peer | None) -> None:
+        if tx.txid in self.mempool.entries:
             for stream, peer in self.peers.items():
                 if peer is not source and peer.said.wants_transactions:
                     self.ctx.send(stream, m.Inv(((m.TX, tx.txid),)))
             if source is None:
-                self.ctx.after(REOFFER_S, lambda: self._offer(tx, None))
+                self.ctx.after(REANNOUNCE_S, lambda: self._announce_tx(tx, None))
 
     def _adopt_orphans(self) -> None:
         def has_parents(txid: bytes) -> bool:
@@ -133,6 +135,6 @@ class Relay:
         while txid := next(filter(has_parents, self.orphans), None):
             peer, tx = self.orphans.pop(txid)
             try:
-                self._try(peer, tx)
+                self._try_accept(peer, tx)
             except RemoteProtocolError as error:  # blame the orphan's sender
                 self.node.peers.drop(peer, error.reason)

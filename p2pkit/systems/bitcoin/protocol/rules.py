@@ -20,14 +20,14 @@ from p2pkit.systems.bitcoin.protocol.block import (
 from p2pkit.systems.bitcoin.protocol.encoding import require, sized, uint
 from p2pkit.systems.bitcoin.protocol.transaction import (
     COIN,
-    FINAL,
-    NOWHERE,
+    NULL_OUTPOINT,
+    SEQUENCE_FINAL,
     Transaction,
 )
 
 MAX_MONEY = 21_000_000 * COIN
 MAX_WEIGHT = 4_000_000
-FIRST_TIME = 500_000_000
+LOCKTIME_THRESHOLD = 500_000_000
 """A locktime below this is a height."""
 
 
@@ -48,8 +48,8 @@ def height_push(height: int) -> bytes:
 
 
 def is_final(tx: Transaction, height: int, time: int) -> bool:
-    has_come = tx.locktime < (height if tx.locktime < FIRST_TIME else time)
-    return has_come or all(one.sequence == FINAL for one in tx.inputs)
+    has_come = tx.locktime < (height if tx.locktime < LOCKTIME_THRESHOLD else time)
+    return has_come or all(one.sequence == SEQUENCE_FINAL for one in tx.inputs)
 
 
 def check_transaction(tx: Transaction) -> None:
@@ -65,7 +65,7 @@ def check_transaction(tx: Transaction) -> None:
     if tx.is_coinbase:
         require(2 <= len(tx.inputs[0].unlock) <= 100, "bad-cb-length")
     else:
-        require(NOWHERE not in spent, "bad-txns-prevout-null")
+        require(NULL_OUTPOINT not in spent, "bad-txns-prevout-null")
 
 
 @lru_cache(16)  # a pure function: the nodes of one process need not each repeat it

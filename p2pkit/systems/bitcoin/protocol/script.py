@@ -22,11 +22,11 @@ from p2pkit.systems.bitcoin.protocol.encoding import NO_HASH, sha256d, sized, ui
 from p2pkit.systems.bitcoin.protocol.ripemd import ripemd160
 from p2pkit.systems.bitcoin.protocol.transaction import Output, Transaction
 
-ANYONE = b"\x51"  # OP_TRUE
-NOBODY = re.compile(rb"\0|\0?\x6a.*", re.S)  # OP_FALSE; OP_RETURN and data
-TO_KEY = re.compile(rb"(\x21.{33}|\x41.{65})\xac", re.S)  # P2PK
-TO_HASH = re.compile(rb"\x76\xa9\x14.{20}\x88\xac", re.S)  # P2PKH
-TO_WITNESS = re.compile(rb"\0\x14.{20}", re.S)  # P2WPKH
+ANYONE_CAN_SPEND = b"\x51"  # OP_TRUE
+UNSPENDABLE = re.compile(rb"\0|\0?\x6a.*", re.S)  # OP_FALSE; OP_RETURN and data
+P2PK = re.compile(rb"(\x21.{33}|\x41.{65})\xac", re.S)  # P2PK
+P2PKH = re.compile(rb"\x76\xa9\x14.{20}\x88\xac", re.S)  # P2PKH
+P2WPKH = re.compile(rb"\0\x14.{20}", re.S)  # P2WPKH
 
 ALL, NONE, SINGLE, FORK_ID, ANYONE_CAN_PAY = 1, 2, 3, 0x40, 0x80
 """A signature's last byte says which outputs and inputs it covers."""
@@ -41,29 +41,29 @@ def lock_to(hashed: bytes) -> bytes:
     return b"\x76\xa9" + sized(hashed) + b"\x88\xac"
 
 
-def is_known(lock: bytes) -> bool:
-    shapes = (TO_HASH, TO_KEY, TO_WITNESS, NOBODY)
-    return lock == ANYONE or any(shape.fullmatch(lock) for shape in shapes)
+def is_standard(lock: bytes) -> bool:
+    shapes = (P2PKH, P2PK, P2WPKH, UNSPENDABLE)
+    return lock == ANYONE_CAN_SPEND or any(shape.fullmatch(lock) for shape in shapes)
 
 
 def unlocks(tx: Transaction, index: int, spent: Output, *, fork_id: bool) -> bool:
     """Return whether an input satisfies the locking script of the output it spends."""
     lock, (_, unlock, _, witness) = spent.lock, tx.inputs[index]
-    if not is_known(lock):
+    if not is_standard(lock):
         return True
-    if TO_WITNESS.fullmatch(lock) and not unlock:
+    if P2WPKH.fullmatch(lock) and not unlock:
         stack, lock = list(witness), lock_to(lock[2:])
     elif witness:
         return False
     else:
-        stack = _pushed(unlock)
+        stack = _pushed_values(unlock)
     match stack:
-        case [signature] if TO_KEY.fullmatch(lock):
+        case [signature] if P2PK.fullmatch(lock):
             key = lock[1:-1]
         case [signature, key] if lock == lock_to(key_hash(key)):
             pass
         case _:
-            return lock == ANYONE
+            return lock == ANYONE_CAN_SPEND
     if not signature or bool(signature[-1] & FORK_ID) != fork_id:
         return False
     digest = new_digest if witness or fork_id else old_digest
@@ -74,7 +74,7 @@ def unlocks(tx: Transaction, index: int, spent: Output, *, fork_id: bool) -> boo
 _verify = lru_cache(1 << 15)(ecdsa_verify)  # once for the mempool and the block
 
 
-def _pushed(unlock: bytes) -> list[bytes]:
+def _pushed_values(unlock: bytes) -> list[bytes]:
     """Return the one or two values that a script pushes; none if it does more."""
     stack: list[bytes] = []
     while unlock and unlock[0] < min(76, len(unlock)) and len(stack) < 2:

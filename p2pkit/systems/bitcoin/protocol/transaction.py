@@ -31,14 +31,14 @@ COIN = 100_000_000
 Outpoint = tuple[bytes, int]
 """A reference to an output: its transaction's id and its index there."""
 
-NOWHERE: Outpoint = (NO_HASH, 0xFFFFFFFF)
-FINAL = 0xFFFFFFFF
+NULL_OUTPOINT: Outpoint = (NO_HASH, 0xFFFFFFFF)
+SEQUENCE_FINAL = 0xFFFFFFFF
 
 
 class Input(NamedTuple):
     spends: Outpoint
     unlock: bytes = b""  # scriptSig
-    sequence: int = FINAL
+    sequence: int = SEQUENCE_FINAL
     witness: tuple[bytes, ...] = ()
 
     @property
@@ -87,7 +87,7 @@ class Transaction(Message, frozen=True, dict=True, cache_hash=True):
     @property
     def is_coinbase(self) -> bool:
         """Whether it is a coinbase: a block's first, which creates new coins."""
-        return len(self.inputs) == 1 and self.inputs[0].spends == NOWHERE
+        return len(self.inputs) == 1 and self.inputs[0].spends == NULL_OUTPOINT
 
     @property
     def has_witness(self) -> bool:

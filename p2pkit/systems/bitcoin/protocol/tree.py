@@ -16,7 +16,12 @@ from itertools import islice
 from p2pkit.systems.bitcoin.protocol.block import GENESIS, Header
 from p2pkit.systems.bitcoin.protocol.config import BitcoinConfig
 from p2pkit.systems.bitcoin.protocol.encoding import require
-from p2pkit.systems.bitcoin.protocol.work import HARDEST, is_proven, retarget, work_of
+from p2pkit.systems.bitcoin.protocol.work import (
+    HARDEST_BITS,
+    is_proven,
+    retarget,
+    work_of,
+)
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -30,7 +35,7 @@ class Entry:
     work: int  # expected hashes for this block and all its ancestors
     median_time: int  # of the last eleven: a clock that no single miner can set
 
-    def lineage(self) -> Iterator[Entry]:
+    def ancestors(self) -> Iterator[Entry]:
         """Yield this entry, its parent, and so on down to the genesis."""
         entry: Entry | None = self
         while entry is not None:
@@ -49,7 +54,7 @@ def extend(parent: Entry, header: Header, config: BitcoinConfig) -> Entry:
     require(header.bits == next_bits(parent, config), "bad-diffbits")
     require(is_proven(header), "high-hash")
     require(header.time > parent.median_time, "time-too-old")
-    times = [header.time, *(one.header.time for one in islice(parent.lineage(), 10))]
+    times = [header.time, *(one.header.time for one in islice(parent.ancestors(), 10))]
     work, median = parent.work + work_of(header.bits), sorted(times)[len(times) // 2]
     return Entry(header, header.hash, parent, parent.height + 1, work, median)
 
@@ -61,6 +66,6 @@ def next_bits(parent: Entry, config: BitcoinConfig) -> int:
         return config.bits
     if (parent.height + 1) % period:
         return last.bits
-    *_, first = islice(parent.lineage(), period)  # one interval short, as in Bitcoin
+    *_, first = islice(parent.ancestors(), period)  # one interval short, as in Bitcoin
     bits = retarget(last.bits, last.time - first.header.time, period * config.spacing_s)
-    return min(max(bits, HARDEST), config.bits)
+    return min(max(bits, HARDEST_BITS), config.bits)

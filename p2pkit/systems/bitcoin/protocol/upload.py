@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from p2pkit.systems.bitcoin.protocol.node import Bitcoin
 
 
-MAX_UNREAD = 4_000_000
+MAX_UNACKED_WEIGHT = 4_000_000
 """Weight (about a megabyte) sent to a peer before we wait for it to catch up."""
 
 
@@ -39,7 +39,7 @@ class Upload:
 
     def on_get_headers(self, peer: Peer, message: m.GetHeaders) -> None:
         peer.requests += 1
-        entries = self.chain.after(message.locator, m.MAX_HEADERS)
+        entries = self.chain.entries_after(message.locator, m.MAX_HEADERS)
         last = self.chain.entries.get(message.stop)
         if not message.locator:
             entries = [last] if last else []
@@ -49,7 +49,7 @@ class Upload:
 
     def on_get_blocks(self, peer: Peer, message: m.GetBlocks) -> None:
         peer.requests += 1
-        entries = self.chain.after(message.locator, m.MAX_BLOCKS)
+        entries = self.chain.entries_after(message.locator, m.MAX_BLOCKS)
         hashes = [x.hash for x in takewhile(lambda x: x.hash != message.stop, entries)]
         if len(hashes) == m.MAX_BLOCKS:
             peer.batch_end = hashes[-1]
@@ -57,20 +57,20 @@ class Upload:
             self.ctx.send(peer.stream, m.Inv(tuple((m.BLOCK, one) for one in hashes)))
 
     def on_get_mempool(self, peer: Peer, _: m.GetMempool) -> None:
-        if txids := list(islice(self.node.mempool.waiting, m.MAX_ITEMS)):
+        if txids := list(islice(self.node.mempool.entries, m.MAX_ITEMS)):
             self.ctx.send(peer.stream, m.Inv(tuple((m.TX, one) for one in txids)))
 
     def on_get_data(self, peer: Peer, message: m.GetData) -> None:
         peer.requests += 1
-        peer.orders += message.items
-        require(len(peer.orders) <= 2 * m.MAX_ITEMS, "too-many-requests")
-        if peer.unread < MAX_UNREAD:
+        peer.send_queue += message.items
+        require(len(peer.send_queue) <= 2 * m.MAX_ITEMS, "too-many-requests")
+        if peer.unread < MAX_UNACKED_WEIGHT:
             self._serve(peer, peer.unread)
 
     def _serve(self, peer: Peer, unread: int = 0) -> None:
         lacking: list[m.Item] = []
-        while peer.orders and unread < MAX_UNREAD:
-            item = peer.orders.popleft()
+        while peer.send_queue and unread < MAX_UNACKED_WEIGHT:
+            item = peer.send_queue.popleft()
             if weight := self.send(peer, *item):
                 unread += weight
             else:
@@ -78,7 +78,7 @@ class Upload:
         peer.unread = unread
         if lacking:
             self.ctx.send(peer.stream, m.NotFound(tuple(lacking[: m.MAX_ITEMS])))
-        if unread >= MAX_UNREAD:
+        if unread >= MAX_UNACKED_WEIGHT:
             self.node.peers.ping(peer, partial(self._serve, peer))
 
     def send(self, peer: Peer, kind: int, name: bytes) -> int:
@@ -86,8 +86,8 @@ class Upload:
         found: Block | Transaction | None = None
         if kind & ~m.WITH_WITNESS in (m.BLOCK, m.COMPACT_BLOCK):
             found = self.chain.blocks.get(name)
-        elif kind & ~m.WITH_WITNESS == m.TX and name in self.node.mempool.waiting:
-            found = self.node.mempool.waiting[name].tx
+        elif kind & ~m.WITH_WITNESS == m.TX and name in self.node.mempool.entries:
+            found = self.node.mempool.entries[name].tx
         if found is None:
             return 0
         if kind == m.COMPACT_BLOCK and isinstance(found, Block):
@@ -100,5 +100,5 @@ class Upload:
             peer.batch_end = b""
             self.ctx.send(peer.stream, m.Inv(((m.BLOCK, self.chain.tip.hash),)))
         if name in self.node.handover.pending:
-            self.node.handover.on_taken(peer, name)
+            self.node.handover.on_fetched(peer, name)
         return found.weight

@@ -46,7 +46,7 @@ class Wallet:
                 f"are whole satoshis, from {DUST} and from 0; a bitcoin has {COIN:,}"
             )
             raise LocalProtocolError(reason)
-        if not script.is_known(to.lock):
+        if not script.is_standard(to.lock):
             reason = (
                 f"cannot pay to the script {to.lock.hex()[:80]}: this node does not "
                 "verify P2SH, P2WSH or Taproot, so any miner could take the coins; ask "
@@ -86,11 +86,11 @@ class Wallet:
 BASE58 = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
 BECH32 = "qpzry9x8gf2tvdw0s3jn54khce6mua7l"
 GENERATOR = (0x3B6A57B2, 0x26508E6D, 0x1EA119FA, 0x3D4233DD, 0x2A1462B3)
-OF_KEY, OF_SCRIPT = 0x6F, 0xC4  # address version bytes on test networks
+P2PKH_PREFIX, P2SH_PREFIX = 0x6F, 0xC4  # address version bytes on test networks
 
 
 def address_of(key_hash: bytes) -> str:
-    data = bytes([OF_KEY]) + key_hash
+    data = bytes([P2PKH_PREFIX]) + key_hash
     number = int.from_bytes(data + sha256d(data)[:4])
     return "".join(BASE58[number // 58**place % 58] for place in reversed(range(34)))
 
@@ -107,18 +107,18 @@ def lock_of(address: str) -> bytes:
     raise LocalProtocolError(reason)
 
 
-def _number(text: str, digits: str) -> int:
+def _parse_digits(text: str, digits: str) -> int:
     return reduce(lambda number, one: number * len(digits) + digits.index(one), text, 0)
 
 
 def _from_base58(text: str) -> bytes | None:
     if not re.fullmatch(f"(m|n|2[MN])[{BASE58}]{{33}}", text):
         return None
-    data = _number(text, BASE58).to_bytes(25)
+    data = _parse_digits(text, BASE58).to_bytes(25)
     hashed = data[1:21]
     locks = {
-        OF_KEY: script.lock_to(hashed),
-        OF_SCRIPT: b"\xa9" + sized(hashed) + b"\x87",
+        P2PKH_PREFIX: script.lock_to(hashed),
+        P2SH_PREFIX: b"\xa9" + sized(hashed) + b"\x87",
     }
     return locks.get(data[0]) if sha256d(data[:21])[:4] == data[21:] else None
 
@@ -133,5 +133,5 @@ def _from_bech32(text: str) -> bytes | None:
             check ^= term * (top >> bit & 1)
     version, right = (b"\0", 1) if text[5] == "q" else (b"\x51", 0x2BC830A3)
     size, padding = divmod(5 * len(text[6:-6]), 8)
-    program = (_number(text[6:-6], BECH32) >> padding).to_bytes(size)
+    program = (_parse_digits(text[6:-6], BECH32) >> padding).to_bytes(size)
     return version + sized(program) if check == right else None

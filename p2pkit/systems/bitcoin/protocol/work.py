@@ -12,10 +12,10 @@ from msgspec.structs import replace
 
 from p2pkit.systems.bitcoin.protocol.block import Header
 
-EASIEST = 0x207FFFFF
+EASIEST_BITS = 0x207FFFFF
 """Regtest's difficulty: half of all hashes meet the target."""
 
-HARDEST = 0x1F00FFFF
+HARDEST_BITS = 0x1F00FFFF
 """65,537 hashes per block: the most that Python can do without stalling the node."""
 
 
@@ -36,7 +36,7 @@ def bits_of(target: int) -> int:
 def work_of(bits: int) -> int:
     """Return how many hashes a block takes on average.
 
-    >>> work_of(EASIEST), work_of(0x1D00FFFF)  # regtest; Bitcoin's first block
+    >>> work_of(EASIEST_BITS), work_of(0x1D00FFFF)  # regtest; Bitcoin's first block
     (2, 4295032833)
     """
     return (1 << 256) // (target_of(bits) + 1)

@@ -17,7 +17,7 @@ from p2pkit.core import Rng
 from p2pkit.systems.bittorrent.protocol.messages import Choking
 from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
 
-TRIAL_ROUNDS = 3
+OPTIMISTIC_ROUNDS = 3
 """Rounds per optimistic unchoke: 30 s, long enough for the peer to reciprocate."""
 
 
@@ -31,7 +31,7 @@ class Choker:
     def __init__(self, rule: Choking, slots: int, rng: Rng) -> None:
         self.rule, self.slots, self.rng = rule, slots, rng
         self.rounds = 0
-        self.on_trial: Neighbor | None = None
+        self.optimistic: Neighbor | None = None
 
     def choose(self, peers: Iterable[Neighbor], *, is_seeder: bool) -> list[Neighbor]:
         """Return the peers to keep unchoked until the next round."""
@@ -40,11 +40,13 @@ class Choker:
             return []
         self.rng.shuffle(waiting)
         if self.rule == "tit-for-tat" and not is_seeder:
-            waiting.sort(key=lambda one: one.got + one.got_before, reverse=True)
+            waiting.sort(
+                key=lambda one: one.received + one.received_before, reverse=True
+            )
         else:  # round robin: the most recently unchoked stay, for equal turns
             waiting.sort(key=lambda one: one.unchoked_s, reverse=True)
         chosen, rest = waiting[: self.slots - 1], waiting[self.slots - 1 :]
-        if self.rounds % TRIAL_ROUNDS == 0 or self.on_trial not in rest:
-            self.on_trial = min(rest, key=lambda one: one.unchoked_s, default=None)
+        if self.rounds % OPTIMISTIC_ROUNDS == 0 or self.optimistic not in rest:
+            self.optimistic = min(rest, key=lambda one: one.unchoked_s, default=None)
         self.rounds += 1
-        return chosen if self.on_trial is None else [*chosen, self.on_trial]
+        return chosen if self.optimistic is None else [*chosen, self.optimistic]

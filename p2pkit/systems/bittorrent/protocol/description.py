@@ -92,16 +92,16 @@ def _keep_downloading(stage: Stage) -> Script:
     nodes = [one for one in stage.alive if one.index]
     states = yield [one.inspect() for one in nodes]
     done = [x for x, it in zip(nodes, states, strict=True) if it["role"] == "seeder"]
-    said = ""
+    note = ""
     if len(done) > len(nodes) // 3:
         node = stage.pick(done)
         yield node.kill()
         yield node.restart()
         yield node.apply(_join, stage.memory["link"])
-        said = f"; {node} finished, left and rejoined empty"
+        note = f"; {node} finished, left and rejoined empty"
     yield 0.5
     pieces = yield from stage.until(lambda: stage.events(PieceVerified), "a piece")
-    return f"{len(dict(pieces))} leechers verified {len(pieces)} pieces{said}."
+    return f"{len(dict(pieces))} leechers verified {len(pieces)} pieces{note}."
 
 
 def _tables(node: BitTorrent) -> Iterator[PanelTable]:
@@ -149,7 +149,7 @@ class Announcer(Tracker):
 
             self.requests.ask(tracker, request, operation.finish, give_up)
 
-        connect = partial(udp.Connect, udp.FIRST)
+        connect = partial(udp.Connect, udp.PROTOCOL_ID)
         self.requests.ask(tracker, connect, on_connected, give_up)
         return operation
 

@@ -17,8 +17,8 @@ from hashlib import sha1
 from p2pkit.core import RemoteProtocolError
 from p2pkit.core.libraries import rc4
 from p2pkit.systems.bittorrent.protocol.messages import (
+    HANDSHAKE_PREFIX,
     MAX_MESSAGE_BYTES,
-    OPENING,
     PeerFraming,
     Secret,
 )
@@ -29,15 +29,15 @@ PRIME = int(
     "F44C42E9A63A36210000000000090563",
     16,
 )
-KEY_BYTES, MOST_PADDING = 96, 512
+KEY_BYTES, MAX_PADDING = 96, 512
 
-CHECK = bytes(8)
+VERIFICATION = bytes(8)
 """The verification constant, which each end decrypts first to confirm the key."""
 
-OPEN, HIDDEN = 1, 2
+PLAINTEXT, ENCRYPTED = 1, 2
 """The crypto methods for the stream after the handshake: plaintext or RC4."""
 
-HEAD = struct.Struct("!IH")
+CRYPTO_HEADER = struct.Struct("!IH")
 """The crypto method field, and the length of the padding that follows."""
 
 Cipher = Callable[[bytes], bytes]
@@ -53,12 +53,14 @@ class PeerStream:
 
     def __init__(self) -> None:
         self._framing = PeerFraming()
-        self._steps: Steps | None = self._agree()
-        self._is_begun = False  # we have sent plaintext
-        self._inbox, self._clear = bytearray(), bytearray()
-        self._mine = self._theirs = 0  # our private key and the peer's public key
-        self._names: list[bytes] = []
-        self._held = b""  # buffered until the key exchange allows sending
+        self._steps: Steps | None = self._key_exchange()
+        self._sent_plaintext = False  # we have sent plaintext
+        self._inbox, self._decrypted = bytearray(), bytearray()
+        self._private_key = self._peer_key = (
+            0  # our private key and the peer's public key
+        )
+        self._infohashes: list[bytes] = []
+        self._pending = b""  # buffered until the key exchange allows sending
         self._encrypt: Cipher | None = None
         self._decrypt: Cipher = bytes
 
@@ -76,20 +78,20 @@ class PeerStream:
         if secret is not None:
             return self._answer(secret) if self._steps is not None else b""
         data = self._framing.wrap(payload)
-        if not self._mine:
-            self._is_begun = True
+        if not self._private_key:
+            self._sent_plaintext = True
             return data
         if self._encrypt is None:
-            self._held += data
+            self._pending += data
             return b""
         return self._encrypt(data)
 
     def split(self, buffer: bytearray) -> list[bytes]:
         """Take the complete messages off the front of `buffer`."""
-        if self._steps is not None and not self._mine and not self._theirs:
-            if len(buffer) < len(OPENING[:4]):
+        if self._steps is not None and not self._private_key and not self._peer_key:
+            if len(buffer) < len(HANDSHAKE_PREFIX[:4]):
                 return []
-            is_open = buffer.startswith(OPENING[:4]) or self._is_begun
+            is_open = buffer.startswith(HANDSHAKE_PREFIX[:4]) or self._sent_plaintext
             # A length without a handshake is an error of a plain peer, not a key.
             if is_open or int.from_bytes(buffer[:4], "big") <= MAX_MESSAGE_BYTES:
                 self._steps = None
@@ -101,72 +103,85 @@ class PeerStream:
             for found in self._steps:
                 return found
             self._steps = None
-        self._clear += self._decrypt(bytes(self._inbox))
+        self._decrypted += self._decrypt(bytes(self._inbox))
         self._inbox.clear()
-        return self._framing.split(self._clear)
+        return self._framing.split(self._decrypted)
 
     def _answer(self, secret: Secret) -> bytes:
         """Return our next message in the key exchange."""
-        if self._mine:
-            return self._prove() if self._encrypt is None else self._held
+        if self._private_key:
+            return self._prove() if self._encrypt is None else self._pending
         number, padding = secret.chance[:20], secret.chance[20:]
-        self._mine = int.from_bytes(number, "big") | 1
-        self._names = [
+        self._private_key = int.from_bytes(number, "big") | 1
+        self._infohashes = [
             secret.names[at : at + 20] for at in range(0, len(secret.names), 20)
         ]
-        return pow(2, self._mine, PRIME).to_bytes(KEY_BYTES, "big") + padding
+        return pow(2, self._private_key, PRIME).to_bytes(KEY_BYTES, "big") + padding
 
     def _hash(self, word: bytes, name: bytes = b"") -> bytes:
-        shared = pow(self._theirs, self._mine, PRIME).to_bytes(KEY_BYTES, "big")
+        shared = pow(self._peer_key, self._private_key, PRIME).to_bytes(
+            KEY_BYTES, "big"
+        )
         return sha1(word + shared + name).digest()
 
-    def _mark(self, name: bytes) -> bytes:
+    def _torrent_tag(self, name: bytes) -> bytes:
         """Return a hash that identifies a torrent without revealing it to others."""
         pairs = zip(sha1(b"req2" + name).digest(), self._hash(b"req3"), strict=True)
         return bytes(one ^ other for one, other in pairs)
 
     def _prove(self) -> bytes:
         """Return the proof of key and torrent, followed by the buffered data."""
-        held, self._held = self._held, b""
+        held, self._pending = self._pending, b""
         name = held[28:48]  # the infohash in our handshake
         self._encrypt = rc4(self._hash(b"keyA", name))
         self._decrypt = rc4(self._hash(b"keyB", name))
-        said = CHECK + HEAD.pack(OPEN | HIDDEN, 0) + len(held).to_bytes(2, "big") + held
-        return self._hash(b"req1") + self._mark(name) + self._encrypt(said)
+        body = (
+            VERIFICATION
+            + CRYPTO_HEADER.pack(PLAINTEXT | ENCRYPTED, 0)
+            + len(held).to_bytes(2, "big")
+            + held
+        )
+        return self._hash(b"req1") + self._torrent_tag(name) + self._encrypt(body)
 
-    def _agree(self) -> Steps:
+    def _key_exchange(self) -> Steps:
         """Parse the peer's half of the key exchange; yield to wait for more data."""
-        is_caller = bool(self._mine)
-        self._theirs = int.from_bytes((yield from self._take(KEY_BYTES)), "big")
+        is_caller = bool(self._private_key)
+        self._peer_key = int.from_bytes((yield from self._take(KEY_BYTES)), "big")
         yield [Secret.ASKED]
         if is_caller:
-            yield from self._find(self._decrypt(CHECK))
-            way, padding = HEAD.unpack(
-                self._decrypt((yield from self._take(HEAD.size)))
+            yield from self._skip_past(self._decrypt(VERIFICATION))
+            method, padding = CRYPTO_HEADER.unpack(
+                self._decrypt((yield from self._take(CRYPTO_HEADER.size)))
             )
             self._decrypt((yield from self._take(padding)))
         else:
-            yield from self._find(self._hash(b"req1"))
+            yield from self._skip_past(self._hash(b"req1"))
             mark = yield from self._take(20)
-            name = next((one for one in self._names if self._mark(one) == mark), None)
+            name = next(
+                (one for one in self._infohashes if self._torrent_tag(one) == mark),
+                None,
+            )
             if name is None:
                 raise RemoteProtocolError("another torrent")
             self._decrypt = rc4(self._hash(b"keyA", name))
             encrypt = rc4(self._hash(b"keyB", name))
-            self._decrypt((yield from self._take(len(CHECK))))
-            ways, padding = HEAD.unpack(
-                self._decrypt((yield from self._take(HEAD.size)))
+            self._decrypt((yield from self._take(len(VERIFICATION))))
+            methods, padding = CRYPTO_HEADER.unpack(
+                self._decrypt((yield from self._take(CRYPTO_HEADER.size)))
             )
             self._decrypt((yield from self._take(padding)))
             length = self._decrypt((yield from self._take(2)))
             first = yield from self._take(int.from_bytes(length, "big"))
-            self._clear += self._decrypt(first)
-            way = HIDDEN if ways & HIDDEN else OPEN
-            self._held, self._encrypt = encrypt(CHECK + HEAD.pack(way, 0)), encrypt
-        if way == OPEN:
+            self._decrypted += self._decrypt(first)
+            method = ENCRYPTED if methods & ENCRYPTED else PLAINTEXT
+            self._pending, self._encrypt = (
+                encrypt(VERIFICATION + CRYPTO_HEADER.pack(method, 0)),
+                encrypt,
+            )
+        if method == PLAINTEXT:
             self._encrypt = self._decrypt = bytes
         if not is_caller:
-            yield [Secret.ASKED, *self._framing.split(self._clear)]
+            yield [Secret.ASKED, *self._framing.split(self._decrypted)]
 
     def _take(self, size: int) -> Generator[list[bytes], None, bytes]:
         while len(self._inbox) < size:
@@ -175,10 +190,10 @@ class PeerStream:
         del self._inbox[:size]
         return found
 
-    def _find(self, mark: bytes) -> Steps:
+    def _skip_past(self, mark: bytes) -> Steps:
         """Consume input through `mark`, which follows variable-length padding."""
         while (at := self._inbox.find(mark)) < 0:
-            if len(self._inbox) > MOST_PADDING + len(mark):
+            if len(self._inbox) > MAX_PADDING + len(mark):
                 raise RemoteProtocolError("another key")
             yield []
         del self._inbox[: at + len(mark)]

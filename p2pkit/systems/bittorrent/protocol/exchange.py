@@ -11,13 +11,13 @@ from typing import Any
 
 from p2pkit.core import Address, Context, Event
 from p2pkit.systems.bittorrent.protocol import messages as m
-from p2pkit.systems.bittorrent.protocol.getting import Getting
-from p2pkit.systems.bittorrent.protocol.giving import Giving
+from p2pkit.systems.bittorrent.protocol.getting import Downloader
+from p2pkit.systems.bittorrent.protocol.giving import Uploader
 from p2pkit.systems.bittorrent.protocol.messages import BitTorrentConfig
 from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
 from p2pkit.systems.bittorrent.protocol.pieces import Content, from_bits, to_bits
 
-MOST_SUGGESTED = 10
+MAX_SUGGESTIONS = 10
 """Maximum earlier piece suggestions kept per peer, in addition to the newest."""
 
 
@@ -52,17 +52,17 @@ class Exchange:
         ban: Callable[[Neighbor], None],
     ) -> None:
         self.ctx, self.content, self.neighbors = ctx, content, neighbors
-        self.getting = Getting(ctx, config, content, neighbors, ban)
-        self.picker = self.getting.picker
-        self.giving = Giving(ctx, config, content, neighbors, self.picker.copies)
+        self.downloader = Downloader(ctx, config, content, neighbors, ban)
+        self.picker = self.downloader.picker
+        self.uploader = Uploader(ctx, config, content, neighbors, self.picker.copies)
 
     def use(self, config: BitTorrentConfig) -> None:
         """Switch to new settings."""
-        self.getting.config = self.giving.config = config
+        self.downloader.config = self.uploader.config = config
         self.picker.choose = config.picking
-        self.giving.choker.rule = config.choking
+        self.uploader.choker.rule = config.choking
 
-    def greet(self, peer: Neighbor) -> None:
+    def send_bitfield(self, peer: Neighbor) -> None:
         """Send our bitfield, as the first message after the handshake."""
         has, count = self.content.pieces, self.content.metainfo.count
         if peer.is_fast and not (has and self.content.missing):
@@ -75,10 +75,10 @@ class Exchange:
         known, count = self.content.known, self.content.metainfo.count
         match message:
             case m.Piece():
-                if self.getting.on_piece(peer, message):
+                if self.downloader.on_piece(peer, message):
                     self._tell(message.index)
             case m.Request():
-                self.giving.on_request(peer, message)
+                self.uploader.on_request(peer, message)
             case m.Have(index):
                 self._on_pieces(peer, 1 << known(index))
             case m.Bitfield(bits):
@@ -86,52 +86,52 @@ class Exchange:
             case m.HaveAll():
                 self._on_pieces(peer, self.content.all)
             case m.Choke():
-                self.getting.on_choke(peer)
+                self.downloader.on_choke(peer)
             case m.Unchoke():
                 peer.peer_choking = False
-                self.getting.ask(peer)
+                self.downloader.request_blocks(peer)
             case m.Interested():
                 peer.peer_interested = True
-                self.giving.fill_slots()
+                self.uploader.fill_slots()
             case m.NotInterested():
                 peer.peer_interested = False
             case m.SuggestPiece(index):
-                peer.suggested = [*peer.suggested[-MOST_SUGGESTED:], known(index)]
+                peer.suggested = [*peer.suggested[-MAX_SUGGESTIONS:], known(index)]
             case m.RejectRequest(index, begin, length):
-                self.getting.on_reject(peer, m.Request(index, begin, length))
+                self.downloader.on_reject(peer, m.Request(index, begin, length))
             case m.Cancel(index, begin, length):
-                self.giving.on_cancel(peer, m.Request(index, begin, length))
+                self.uploader.on_cancel(peer, m.Request(index, begin, length))
             case m.HashRequest():
-                self.giving.on_hash_request(peer, message)
+                self.uploader.on_hash_request(peer, message)
             # The remaining messages are hints, which we ignore.
 
     def on_round(self) -> None:
         """Run the periodic upload and download work, every ten seconds."""
-        self.giving.on_round()
-        self.getting.on_round()
+        self.uploader.on_round()
+        self.downloader.on_round()
 
     def forget(self, peer: Neighbor) -> None:
         """Handle a neighbor's disconnection."""
-        self.getting.forget(peer)
-        self.giving.forget(peer)
+        self.downloader.forget(peer)
+        self.uploader.forget(peer)
 
     def _on_pieces(self, peer: Neighbor, pieces: int) -> None:
         """Record a neighbor's pieces, and update our interest and requests."""
-        self.picker.count(pieces & ~peer.pieces, 1)
+        self.picker.update_copies(pieces & ~peer.pieces, 1)
         peer.pieces |= pieces
-        self._be_interested(peer)
-        self.getting.ask(peer)
+        self._update_interest(peer)
+        self.downloader.request_blocks(peer)
 
     def _tell(self, index: int) -> None:
         """Announce a newly verified piece to all neighbors."""
         for peer in self.neighbors.values():
             self.ctx.send(peer.stream, m.Have(index))
-            self._be_interested(peer)
+            self._update_interest(peer)
         if not self.content.missing:
             metainfo = self.content.metainfo
             self.ctx.emit(Completed(metainfo.infohash, metainfo.length))
 
-    def _be_interested(self, peer: Neighbor) -> None:
+    def _update_interest(self, peer: Neighbor) -> None:
         wanted = bool(peer.pieces & self.content.missing)
         if wanted != peer.am_interested:
             peer.am_interested = wanted

@@ -23,111 +23,115 @@ from p2pkit.systems.bittorrent.protocol.metainfo import Magnet
 from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
 from p2pkit.systems.bittorrent.protocol.untrusted import MAX_TORRENT_BYTES
 
-INTRODUCTION = 0
-OURS = {"ut_metadata": 1, "ut_pex": 2}
+HANDSHAKE_ID = 0
+EXTENSION_IDS = {"ut_metadata": 1, "ut_pex": 2}
 """The message ids that peers must use for the extensions that they send us."""
 
-MOST_TOLD = 50
+MAX_PEERS_PER_MESSAGE = 50
 """Maximum peers in one peer exchange message (BEP 11)."""
 
-MOST_OWED = 200
+MAX_PIPELINED = 200
 """Maximum pipelined requests that we advertise; their blocks fit a stream's queue."""
 
 
-def introduction(port: int, metadata_bytes: int) -> Extended:
+def extension_handshake(port: int, metadata_bytes: int) -> Extended:
     """Return our extension handshake.
 
     `port` is our listening port. `metadata_bytes` is the length of the torrent's info
     dictionary, or 0 while it is unknown.
     """
-    said = {
-        b"m": {name.encode(): number for name, number in OURS.items()},
+    fields = {
+        b"m": {name.encode(): number for name, number in EXTENSION_IDS.items()},
         b"p": port,
-        b"reqq": MOST_OWED,
+        b"reqq": MAX_PIPELINED,
         b"v": b"p2pkit",
     }
     if metadata_bytes:
-        said[b"metadata_size"] = metadata_bytes
-    return Extended(INTRODUCTION, bencode(said))
+        fields[b"metadata_size"] = metadata_bytes
+    return Extended(HANDSHAKE_ID, bencode(fields))
 
 
-def read_introduction(peer: Neighbor, payload: bytes) -> int:
+def read_extension_handshake(peer: Neighbor, payload: bytes) -> int:
     """Apply a peer's extension handshake; return its metadata size, or 0 if absent."""
-    said = _dictionary(payload)
-    numbers = said.get(b"m", {})
+    fields = _decode_dict(payload)
+    numbers = fields.get(b"m", {})
     # A later handshake lists only changes, and 0 turns an extension off.
-    for name in OURS if isinstance(numbers, dict) else ():
+    for name in EXTENSION_IDS if isinstance(numbers, dict) else ():
         if _is_within(numbers.get(name.encode()), 1, 255):
-            peer.numbers[name] = numbers[name.encode()]
+            peer.extension_ids[name] = numbers[name.encode()]
         elif name.encode() in numbers:
-            peer.numbers.pop(name, None)
-    if _is_within(said.get(b"reqq"), 1, 1 << 16):
-        peer.max_requests = said[b"reqq"]
-    if peer.address is None and _is_within(said.get(b"p"), 1, 65_535):
-        peer.address = peer.stream[0], said[b"p"]
-    size = said.get(b"metadata_size", 0)
+            peer.extension_ids.pop(name, None)
+    if _is_within(fields.get(b"reqq"), 1, 1 << 16):
+        peer.max_requests = fields[b"reqq"]
+    if peer.address is None and _is_within(fields.get(b"p"), 1, 65_535):
+        peer.address = peer.stream[0], fields[b"p"]
+    size = fields.get(b"metadata_size", 0)
     return int(size) if _is_within(size, 1, 1 << 30) else 0
 
 
 def peers_message(number: int, peers: Iterable[Address]) -> Extended:
     """Return a peer exchange message, using the receiver's extension id `number`."""
-    four, six = packed(peers)
-    said = {b"added": four, b"added.f": bytes(len(four) // FOUR), b"dropped": b""}
+    four, six = pack_peers(peers)
+    fields = {
+        b"added": four,
+        b"added.f": bytes(len(four) // IPV4_BYTES),
+        b"dropped": b"",
+    }
     if six:
-        said |= {b"added6": six, b"added6.f": bytes(len(six) // SIX)}
-    return Extended(number, bencode(said))
+        fields |= {b"added6": six, b"added6.f": bytes(len(six) // IPV6_BYTES)}
+    return Extended(number, bencode(fields))
 
 
 def read_peers(payload: bytes) -> list[Address]:
     """Return the peers listed in a peer exchange message."""
-    said, found = _dictionary(payload), list[Address]()
-    for name, size in (b"added", FOUR), (b"added6", SIX):
-        added = said.get(name, b"")
+    fields, found = _decode_dict(payload), list[Address]()
+    for name, size in (b"added", IPV4_BYTES), (b"added6", IPV6_BYTES):
+        added = fields.get(name, b"")
         if not isinstance(added, bytes) or len(added) % size:
             raise RemoteProtocolError("malformed peers")
-        found += unpacked(added, size)
-    return found[:MOST_TOLD]
+        found += unpack_peers(added, size)
+    return found[:MAX_PEERS_PER_MESSAGE]
 
 
-FOUR, SIX = 6, 18
+IPV4_BYTES, IPV6_BYTES = 6, 18
 """Size in bytes of a compact IPv4 and IPv6 peer, including the two-byte port."""
 
 
-def unpacked(peers: bytes, size: int = FOUR) -> list[Address]:
+def unpack_peers(peers: bytes, size: int = IPV4_BYTES) -> list[Address]:
     """Decode a compact peer list with `size` bytes per peer, as trackers also use.
 
     Examples
     --------
-    >>> unpacked(bytes.fromhex("7f0000011ae1"))
+    >>> unpack_peers(bytes.fromhex("7f0000011ae1"))
     [('127.0.0.1', 6881)]
     """
     starts = range(0, len(peers) - size + 1, size)
-    return [_unpacked(peers[at : at + size]) for at in starts]
+    return [_unpack_peer(peers[at : at + size]) for at in starts]
 
 
-def packed(peers: Iterable[Address]) -> tuple[bytes, bytes]:
+def pack_peers(peers: Iterable[Address]) -> tuple[bytes, bytes]:
     """Encode peers as two compact lists, one for IPv4 and one for IPv6."""
-    found = {FOUR: b"", SIX: b""}
-    for one in map(_packed, peers):
+    found = {IPV4_BYTES: b"", IPV6_BYTES: b""}
+    for one in map(_pack_peer, peers):
         found[len(one)] += one
-    return found[FOUR], found[SIX]
+    return found[IPV4_BYTES], found[IPV6_BYTES]
 
 
 @lru_cache(1 << 12)  # the same few addresses are encoded again and again
-def _packed(peer: Address) -> bytes:
+def _pack_peer(peer: Address) -> bytes:
     return ip_address(peer[0].partition("%")[0]).packed + peer[1].to_bytes(2, "big")
 
 
 @lru_cache(1 << 12)
-def _unpacked(peer: bytes) -> Address:
+def _unpack_peer(peer: bytes) -> Address:
     return str(ip_address(peer[:-2])), int.from_bytes(peer[-2:], "big")
 
 
-def _dictionary(payload: bytes) -> dict[bytes, Any]:
-    said = lenient.decode(payload)
-    if not isinstance(said, dict):
+def _decode_dict(payload: bytes) -> dict[bytes, Any]:
+    fields = lenient.decode(payload)
+    if not isinstance(fields, dict):
         raise RemoteProtocolError("no dictionary")
-    return said
+    return fields
 
 
 def _is_within(value: Any, least: int, most: int) -> bool:
@@ -136,7 +140,7 @@ def _is_within(value: Any, least: int, most: int) -> bool:
 
 # Metadata exchange: fetching a magnet link's info dictionary from a peer that has it.
 
-NAME = "ut_metadata"
+UT_METADATA = "ut_metadata"
 PART_BYTES = 1 << 14
 REQUEST, DATA, REJECT = 0, 1, 2
 
@@ -159,85 +163,90 @@ class Metadata:
     ) -> None:
         self.ctx, self.link, self.info = ctx, link, info
         self._on_known, self._ban = on_known, ban
-        self.teachers: dict[Neighbor, int] = {}  # peers that have it, and its size
-        self._got = bytearray()  # received from the first of them
-        self._got_before = 0  # bytes received when the last round began
+        self.sources: dict[Neighbor, int] = {}  # peers that have it, and its size
+        self._received = bytearray()  # received from the first of them
+        self._last_progress = 0  # bytes received when the last round began
 
     def meet(self, peer: Neighbor, size: int) -> None:
         """Record that a neighbor offers the dictionary, and its size."""
-        if NAME not in peer.numbers:
+        if UT_METADATA not in peer.extension_ids:
             self.forget(peer)
         elif not self.info and 0 < size <= MAX_TORRENT_BYTES:
-            is_first = not self.teachers
-            self.teachers.setdefault(peer, size)
+            is_first = not self.sources
+            self.sources.setdefault(peer, size)
             if is_first:
                 self._ask()
 
     def forget(self, peer: Neighbor) -> None:
         """Drop a neighbor as a source; if it was in use, restart with the next."""
-        is_first = peer is next(iter(self.teachers), None)
-        self.teachers.pop(peer, None)
+        is_first = peer is next(iter(self.sources), None)
+        self.sources.pop(peer, None)
         if is_first:
-            self._got.clear()
+            self._received.clear()
             self._ask()
 
     def on_round(self) -> None:
         """Switch to the next source if the current one sent nothing this round."""
-        if self.teachers and len(self._got) == self._got_before:
-            peer, size = next(iter(self.teachers.items()))
+        if self.sources and len(self._received) == self._last_progress:
+            peer, size = next(iter(self.sources.items()))
             self.forget(peer)
             self.meet(peer, size)  # move it to the back
-        self._got_before = len(self._got)
+        self._last_progress = len(self._received)
 
     def receive(self, peer: Neighbor, payload: bytes) -> None:
         """Handle one message of the extension."""
-        said, end = lenient.value_at(payload, 0)
+        fields, end = lenient.value_at(payload, 0)
         kind, part = (
-            (said.get(b"msg_type"), said.get(b"piece"))
-            if isinstance(said, dict)
+            (fields.get(b"msg_type"), fields.get(b"piece"))
+            if isinstance(fields, dict)
             else (None, None)
         )
         if type(part) is not int or part < 0:
             raise RemoteProtocolError("malformed metadata")
-        is_teacher = not self.info and peer is next(iter(self.teachers), None)
+        is_source = not self.info and peer is next(iter(self.sources), None)
         if kind == REQUEST:
             self._answer(peer, part)
-        elif kind == DATA and is_teacher and part * PART_BYTES == len(self._got):
+        elif kind == DATA and is_source and part * PART_BYTES == len(self._received):
             self._on_data(peer, payload[end:])
-        elif kind == REJECT and is_teacher:
+        elif kind == REJECT and is_source:
             self.forget(peer)
 
     def _ask(self) -> None:
         """Request the next part from the current source."""
-        for peer in self.teachers:
-            part = len(self._got) // PART_BYTES
-            self._say(peer, {b"msg_type": REQUEST, b"piece": part})
+        for peer in self.sources:
+            part = len(self._received) // PART_BYTES
+            self._send(peer, {b"msg_type": REQUEST, b"piece": part})
             return
 
     def _answer(self, peer: Neighbor, part: int) -> None:
         data = self.info[part * PART_BYTES : (part + 1) * PART_BYTES]
-        if NAME not in peer.numbers:
+        if UT_METADATA not in peer.extension_ids:
             raise RemoteProtocolError("extension not announced")
         if data:
-            said = {b"msg_type": DATA, b"piece": part, b"total_size": len(self.info)}
-            self._say(peer, said, data)
+            fields = {b"msg_type": DATA, b"piece": part, b"total_size": len(self.info)}
+            self._send(peer, fields, data)
         else:
-            self._say(peer, {b"msg_type": REJECT, b"piece": part})
+            self._send(peer, {b"msg_type": REJECT, b"piece": part})
 
     def _on_data(self, peer: Neighbor, data: bytes) -> None:
-        left = self.teachers[peer] - len(self._got)
+        left = self.sources[peer] - len(self._received)
         if len(data) != min(left, PART_BYTES):
             self._ban(peer)
             return
-        self._got += data
+        self._received += data
         if left > len(data):
             self._ask()
-        elif not self.link.fits(bytes(self._got)):
+        elif not self.link.fits(bytes(self._received)):
             self._ban(peer)
         else:
-            self.info = bytes(self._got)
-            self.teachers.clear()
+            self.info = bytes(self._received)
+            self.sources.clear()
             self._on_known(self.info)
 
-    def _say(self, peer: Neighbor, said: dict[bytes, int], data: bytes = b"") -> None:
-        self.ctx.send(peer.stream, Extended(peer.numbers[NAME], bencode(said) + data))
+    def _send(
+        self, peer: Neighbor, fields: dict[bytes, int], data: bytes = b""
+    ) -> None:
+        self.ctx.send(
+            peer.stream,
+            Extended(peer.extension_ids[UT_METADATA], bencode(fields) + data),
+        )

@@ -18,7 +18,7 @@ from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
 from p2pkit.systems.bittorrent.protocol.picking import Picker
 from p2pkit.systems.bittorrent.protocol.pieces import Content, blocks
 
-AHEAD_BYTES, AHEAD_PIECES = 1 << 20, 4
+READ_AHEAD_BYTES, READ_AHEAD_PIECES = 1 << 20, 4
 """The read-ahead window after a playhead: the larger of these two limits."""
 
 
@@ -36,7 +36,7 @@ class PieceRefused(Event, frozen=True):
     senders: tuple[Address, ...]
 
 
-class Getting:
+class Downloader:
     """The download side of one peer: it requests blocks and verifies pieces.
 
     `ctx` and `config` are the node's driver and settings, `content` its data, and
@@ -60,60 +60,60 @@ class Getting:
         self._senders: dict[int, dict[m.Request, Neighbor]] = {}  # per partial piece
         # For corrupt pieces from several peers: each block's sender, request and hash.
         self._evidence: dict[int, list[tuple[Neighbor, m.Request, bytes]]] = {}
-        self._doubled: set[m.Request] = set()  # requested twice, as in endgame mode
+        self._duplicated: set[m.Request] = set()  # requested twice, as in endgame mode
 
-    def ask(self, peer: Neighbor) -> None:
+    def request_blocks(self, peer: Neighbor) -> None:
         """Fill a neighbor's request pipeline, unless it is choking us."""
-        while not peer.peer_choking and len(peer.owed) < peer.depth:
+        while not peer.peer_choking and len(peer.outstanding) < peer.depth:
             request = self.picker.next(peer)
             if request is None:
                 return
-            if not peer.owed:
-                peer.heard_s = self.ctx.now()  # its timeout starts now
-                if self._is_owed(request):
-                    self._doubled.add(request)
-            peer.owed[request] = self.ctx.now()
+            if not peer.outstanding:
+                peer.last_block_s = self.ctx.now()  # its timeout starts now
+                if self._is_requested(request):
+                    self._duplicated.add(request)
+            peer.outstanding[request] = self.ctx.now()
             self.ctx.send(peer.stream, request)
 
     def seek(self, places: Sequence[int]) -> None:
         """Prioritize data after these offsets; re-request overdue blocks at them."""
         size, missing = self.content.metainfo.piece_length, self.content.missing
         heads = [at // size for at in places]
-        ahead = range(max(AHEAD_PIECES, AHEAD_BYTES // size))
+        ahead = range(max(READ_AHEAD_PIECES, READ_AHEAD_BYTES // size))
         near = (head + step for head in heads for step in ahead)
         self.picker.urgent = [one for one in near if missing >> one & 1]
         late_s = self.ctx.now() - 3 * self.config.queue_s
         for peer in self.neighbors.values():
-            for request, asked_s in peer.owed.items():
-                is_late = asked_s < late_s and request not in self._doubled
+            for request, asked_s in peer.outstanding.items():
+                is_late = asked_s < late_s and request not in self._duplicated
                 if is_late and request.index in heads:
-                    self._doubled.add(request)
-                    self.picker.give_back(request)
-        self._ask_idle()
+                    self._duplicated.add(request)
+                    self.picker.release(request)
+        self._request_from_idle()
 
-    def _is_owed(self, request: m.Request) -> bool:
-        return any(request in one.owed for one in self.neighbors.values())
+    def _is_requested(self, request: m.Request) -> bool:
+        return any(request in one.outstanding for one in self.neighbors.values())
 
     def on_piece(self, peer: Neighbor, message: m.Piece) -> bool:
         """Store a missing block; return whether it completes a verified piece."""
         request = m.Request(message.index, message.begin, len(message.block))
-        asked_s, is_whole = peer.owed.pop(request, None), False
-        is_welcome = asked_s is not None or request.index not in self.picker.spoiled
-        if is_welcome and self.picker.take(request):
-            peer.got += request.length
-            peer.heard_s = self.ctx.now()
+        asked_s, is_whole = peer.outstanding.pop(request, None), False
+        is_accepted = asked_s is not None or request.index not in self.picker.suspect
+        if is_accepted and self.picker.mark_received(request):
+            peer.received += request.length
+            peer.last_block_s = self.ctx.now()
             self.content.write(request, message.block)
             self._senders.setdefault(request.index, {})[request] = peer
-            if request in self._doubled:
+            if request in self._duplicated:
                 self._cancel(request)
-            if self.picker.is_full(request.index):
-                is_whole = self._check(request.index)
+            if self.picker.has_all_blocks(request.index):
+                is_whole = self._verify_piece(request.index)
         if asked_s is not None:
-            self._pace(peer, self.ctx.now() - asked_s)
-            self.ask(peer)
+            self._adjust_depth(peer, self.ctx.now() - asked_s)
+            self.request_blocks(peer)
         return is_whole
 
-    def _pace(self, peer: Neighbor, waited_s: float) -> None:
+    def _adjust_depth(self, peer: Neighbor, waited_s: float) -> None:
         """Deepen the pipeline after a fast response; shorten it after a slow one."""
         if waited_s < self.config.queue_s:
             most = min(peer.max_requests, self.config.max_requests)
@@ -122,57 +122,60 @@ class Getting:
             peer.depth = max(peer.depth - 1, 2)
 
     def _cancel(self, request: m.Request) -> None:
-        self._doubled.discard(request)
+        self._duplicated.discard(request)
         for other in self.neighbors.values():
-            if other.owed.pop(request, None) is not None:
+            if other.outstanding.pop(request, None) is not None:
                 cancel = m.Cancel(request.index, request.begin, request.length)
                 self.ctx.send(other.stream, cancel)
 
     def on_choke(self, peer: Neighbor) -> None:
         """Handle being choked by a neighbor."""
         peer.peer_choking = True
-        self.picker.leave(peer)
+        self.picker.release_peer(peer)
         if not peer.is_fast:  # with BEP 6, each request is rejected explicitly
             self._release(peer)
 
     def on_round(self) -> None:
         """Time out the outstanding requests to neighbors that have gone silent."""
         for peer in self.neighbors.values():
-            if peer.owed and self.ctx.now() - peer.heard_s > self.config.patience_s:
+            if (
+                peer.outstanding
+                and self.ctx.now() - peer.last_block_s > self.config.patience_s
+            ):
                 peer.depth = 2
                 self._release(peer)
-            peer.got_before, peer.got = peer.got, 0
-            self.ask(peer)
+            peer.received_before, peer.received = peer.received, 0
+            self.request_blocks(peer)
 
     def forget(self, peer: Neighbor) -> None:
         """Handle a disconnection: request its outstanding blocks from others."""
         peer.peer_choking = True  # in case a caller still holds a reference
         self._release(peer)
-        self.picker.count(peer.pieces, -1)
+        self.picker.update_copies(peer.pieces, -1)
 
     def on_reject(self, peer: Neighbor, request: m.Request) -> None:
         """Handle a rejected request by making the block available to other peers."""
         # Ask this peer again only after its next block, or in the next round. An
         # immediate retry would loop forever with a peer that always rejects.
-        if peer.owed.pop(request, None) is not None:
-            self.picker.give_back(request)
-            self._ask_idle(peer)
+        if peer.outstanding.pop(request, None) is not None:
+            self.picker.release(request)
+            self._request_from_idle(peer)
 
     def _release(self, peer: Neighbor) -> None:
         """Return a neighbor's outstanding requests to the picker."""
-        self.picker.leave(peer)
-        for request in peer.owed:
-            self.picker.give_back(request)
-        peer.owed.clear()
-        self._ask_idle(peer)
+        self.picker.release_peer(peer)
+        for request in peer.outstanding:
+            self.picker.release(request)
+        peer.outstanding.clear()
+        self._request_from_idle(peer)
 
-    def _ask_idle(self, but: Neighbor | None = None) -> None:
+    def _request_from_idle(self, but: Neighbor | None = None) -> None:
         """Send requests to the neighbors that have none outstanding."""
         for other in self.neighbors.values():
-            if other is not but and not other.owed:
-                self.ask(other)
+            if other is not but and not other.outstanding:
+                self.request_blocks(other)
 
-    def _check(self, index: int) -> bool:
+    def _verify_piece(self, index: int) -> bool:
         """Verify a complete piece; restart its download if it is corrupt."""
         is_good = self.content.verify(index)
         self.picker.end(index, is_good=is_good)
@@ -184,7 +187,7 @@ class Getting:
                     self._ban(peer)
         else:
             self._blame(index, sent)
-            self._ask_idle()
+            self._request_from_idle()
         return is_good
 
     def _blame(self, index: int, sent: dict[m.Request, Neighbor]) -> None:
@@ -194,7 +197,7 @@ class Getting:
         if len(senders) == 1:
             self._ban(senders[0])
             return
-        self.picker.spoiled.add(index)
+        self.picker.suspect.add(index)
         self._evidence[index] = [
             (peer, request, self.content.digest(request))
             for request, peer in sent.items()

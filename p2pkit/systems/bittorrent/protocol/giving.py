@@ -17,18 +17,18 @@ from p2pkit.systems.bittorrent.protocol.messages import BitTorrentConfig
 from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
 from p2pkit.systems.bittorrent.protocol.pieces import BLOCK_BYTES, Content
 
-MOST_ASKED, ANSWERED_AT_ONCE = 2_000, 64
+MAX_QUEUED_REQUESTS, BATCH_SIZE = 2_000, 64
 """Maximum queued requests per peer, and requests served per batch (a megabyte)."""
 
 
-AHEAD_BYTES = 4 * BLOCK_BYTES
+SUGGEST_BYTES = 4 * BLOCK_BYTES
 """Data suggested to a newly unchoked peer (at least two pieces): its first requests."""
 
-MOST_LATE_S = 0.5
+MAX_CATCH_UP_S = 0.5
 """Maximum backlog that a rate-limited peer makes up after a scheduling delay."""
 
 
-class Giving:
+class Uploader:
     """The upload side of one peer: it chokes, unchokes and serves requests.
 
     `ctx` and `config` are the node's driver and settings, `content` its data, and
@@ -48,67 +48,67 @@ class Giving:
         self.choker = Choker(config.choking, config.slots, ctx.rng)
         # Peers with requests, in serving order
         self._waiting: dict[Neighbor, None] = {}
-        self._is_answering = False
-        self._ahead = max(2, AHEAD_BYTES // content.metainfo.piece_length)
+        self._is_serving = False
+        self._suggest_count = max(2, SUGGEST_BYTES // content.metainfo.piece_length)
         self._due_s = 0.0  # when the rate limit allows the next block
-        self._ungiven = [] if content.missing else list(range(len(copies)))
-        ctx.rng.shuffle(self._ungiven)
+        self._unsent = [] if content.missing else list(range(len(copies)))
+        ctx.rng.shuffle(self._unsent)
 
     def on_request(self, peer: Neighbor, request: m.Request) -> None:
         """Queue a request, or reject it."""
         self.content.known(request.index)
-        if request.length > BLOCK_BYTES or len(peer.asked) >= MOST_ASKED:
+        if request.length > BLOCK_BYTES or len(peer.queued) >= MAX_QUEUED_REQUESTS:
             raise RemoteProtocolError("asks for too much")
         if peer.am_choking:
             self._reject(peer, request)
             return
         # Requests queued before a choke are still served: half a piece is useless.
-        if not peer.asked:
+        if not peer.queued:
             self._waiting[peer] = None
-        peer.asked[request] = None
-        if not self._is_answering:
-            self._is_answering, self._due_s = True, self.ctx.now()
-            self.ctx.after(0.0, self._answer)
+        peer.queued[request] = None
+        if not self._is_serving:
+            self._is_serving, self._due_s = True, self.ctx.now()
+            self.ctx.after(0.0, self._serve_batch)
 
     def on_cancel(self, peer: Neighbor, request: m.Request) -> None:
         """Drop a queued request; with BEP 6 it must still get an answer."""
-        if request in peer.asked:
-            del peer.asked[request]
+        if request in peer.queued:
+            del peer.queued[request]
             self._reject(peer, request)
 
     def on_hash_request(self, peer: Neighbor, asked: m.HashRequest) -> None:
         """Send version 2 hashes; block-level ones only to unchoked peers."""
         found = self.content.hashes(asked, with_blocks=not peer.am_choking)
-        said = asked.root, asked.base, asked.index, asked.length, asked.proofs
-        answer = m.Hashes(*said, found) if found else m.HashReject(*said)
+        fields = asked.root, asked.base, asked.index, asked.length, asked.proofs
+        answer = m.Hashes(*fields, found) if found else m.HashReject(*fields)
         self.ctx.send(peer.stream, answer)
 
-    def _answer(self) -> None:
+    def _serve_batch(self) -> None:
         """Serve a batch of requests round-robin, and schedule the next batch.
 
         Streams flush between calls, so one batch must fit in a stream's queue. With a
         rate limit a batch is one block, so our own requests never queue behind uploads.
         """
         limit, sent = self.config.max_upload, 0
-        for _ in range(1 if limit else ANSWERED_AT_ONCE):
+        for _ in range(1 if limit else BATCH_SIZE):
             peer = next(iter(self._waiting), None)
             if peer is None:
                 break
             del self._waiting[peer]
-            if peer.asked:
-                request = next(iter(peer.asked))
-                del peer.asked[request]
-                sent += self._give(peer, request)
-            if peer.asked:
+            if peer.queued:
+                request = next(iter(peer.queued))
+                del peer.queued[request]
+                sent += self._send_block(peer, request)
+            if peer.queued:
                 self._waiting[peer] = None  # move it to the back
-        self._is_answering = bool(sent or self._waiting)
-        if self._is_answering:
+        self._is_serving = bool(sent or self._waiting)
+        if self._is_serving:
             now_s = self.ctx.now()
-            late_s = min(max(0.0, now_s - self._due_s), MOST_LATE_S)
+            late_s = min(max(0.0, now_s - self._due_s), MAX_CATCH_UP_S)
             self._due_s = now_s - late_s + (sent / limit if limit else 0.0)
-            self.ctx.after(max(0.0, self._due_s - now_s), self._answer)
+            self.ctx.after(max(0.0, self._due_s - now_s), self._serve_batch)
 
-    def _give(self, peer: Neighbor, request: m.Request) -> int:
+    def _send_block(self, peer: Neighbor, request: m.Request) -> int:
         """Send a block or reject the request; return the number of bytes sent."""
         block = self.content.read(request)
         if not block:
@@ -132,22 +132,22 @@ class Giving:
         A seeder must send each piece once, and any duplicate before then delays the
         whole swarm. Leechers that choose independently often choose the same piece.
         """
-        if not (self._ungiven and peer.is_fast):
+        if not (self._unsent and peer.is_fast):
             return
-        wanted = {one.index for other in self._waiting for one in other.asked}
-        while self._ungiven:
-            index = self._ungiven.pop()
+        wanted = {one.index for other in self._waiting for one in other.queued}
+        while self._unsent:
+            index = self._unsent.pop()
             if not self.copies[index] and index not in wanted:
                 self.ctx.send(peer.stream, m.SuggestPiece(index))
                 peer.offered[index] = None
                 return
 
-    def _take_back(self, peer: Neighbor) -> None:
+    def _withdraw_suggestions(self, peer: Neighbor) -> None:
         """Withdraw a choked peer's unrequested suggestions, for use with others."""
-        asked = {request.index for request in peer.asked}
+        asked = {request.index for request in peer.queued}
         for index in [one for one in peer.offered if one not in asked]:
             del peer.offered[index]
-            self._ungiven.append(index)
+            self._unsent.append(index)
 
     def fill_slots(self) -> None:
         """Unchoke interested peers while upload slots are free."""
@@ -170,8 +170,8 @@ class Giving:
 
     def forget(self, peer: Neighbor) -> None:
         """Handle a neighbor's disconnection, which frees its upload slot."""
-        self._ungiven += peer.offered
-        peer.asked.clear()
+        self._unsent += peer.offered
+        peer.queued.clear()
         if not peer.am_choking:
             self.fill_slots()
 
@@ -180,8 +180,8 @@ class Giving:
             peer.am_choking = is_choking
             if not is_choking:
                 peer.unchoked_s = self.ctx.now()
-                for _ in range(self._ahead):
+                for _ in range(self._suggest_count):
                     self._suggest(peer)
             else:
-                self._take_back(peer)
+                self._withdraw_suggestions(peer)
             self.ctx.send(peer.stream, m.Choke() if is_choking else m.Unchoke())

@@ -24,7 +24,7 @@ from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
 
 LEAF_BYTES, HASH_BYTES = 1 << 14, 32
 
-MOST_HASHES = 512
+MAX_HASHES = 512
 """Maximum hashes of one level in a message (BEP 52)."""
 
 Read = Callable[[int, int], bytes]
@@ -54,7 +54,7 @@ def levels(hashes: Sequence[bytes], height: int, below: int = 0) -> list[list[by
     return found
 
 
-def height_over(count: int) -> int:
+def tree_height(count: int) -> int:
     """Return the height of a tree with `count` leaves."""
     return max(0, count - 1).bit_length()
 
@@ -76,7 +76,7 @@ def leaves(read: Read, at: int, size: int) -> list[bytes]:
 def levels_above_pieces(layer: bytes, below: int) -> list[list[bytes]]:
     """Return the upper levels of a file's tree; cached, as many peers request them."""
     hashes = split(layer)
-    return levels(hashes, height_over(len(hashes)), below)
+    return levels(hashes, tree_height(len(hashes)), below)
 
 
 class Tree(Struct, frozen=True):
@@ -101,7 +101,7 @@ class Tree(Struct, frozen=True):
     @property
     def height(self) -> int:
         """The height of one piece's subtree."""
-        return height_over(-(-min(self.length, self.piece_length) // LEAF_BYTES))
+        return tree_height(-(-min(self.length, self.piece_length) // LEAF_BYTES))
 
     def with_layer(self, layer: bytes) -> Tree | None:
         """Return the tree with this piece layer; None if it does not fit the root."""
@@ -117,13 +117,13 @@ class Tree(Struct, frozen=True):
         at = (index - self.first) * self.piece_length
         return min(self.piece_length, self.length - at)
 
-    def is_whole(self, read: Read, index: int) -> bool:
+    def verify_piece(self, read: Read, index: int) -> bool:
         """Return whether the content of a piece matches its hash."""
         at, size = index * self.piece_length, self.piece_size(index)
         top = levels(leaves(read, at, size), self.height)[-1][0]
         return self.layer.startswith(top, (index - self.first) * HASH_BYTES)
 
-    def answer(self, asked: HashRequest, read: Read, pieces: int) -> bytes:
+    def hashes_for(self, asked: HashRequest, read: Read, pieces: int) -> bytes:
         """Return the requested hashes, followed by one proof hash per level above.
 
         The result is empty if the tree has no such hashes, or if they are block hashes
@@ -145,18 +145,18 @@ class Tree(Struct, frozen=True):
             return b""
         start, row = rows[0]
         begin, end = asked.index - start, asked.index - start + asked.length
-        if not 0 <= begin < end <= len(row) or asked.length > MOST_HASHES:
+        if not 0 <= begin < end <= len(row) or asked.length > MAX_HASHES:
             return b""
         found = row[begin:end]
         # The lowest levels above can be computed from the requested hashes alone.
-        lowest, above = height_over(asked.length), min(asked.proofs + 1, len(rows) - 1)
+        lowest, above = tree_height(asked.length), min(asked.proofs + 1, len(rows) - 1)
         for level in range(lowest, above):
             start, row = rows[level]
             found.append(row[(asked.index >> level ^ 1) - start])
         return b"".join(found)
 
 
-def grown(read: Read, at: int, length: int, piece_length: int) -> Tree:
+def build_tree(read: Read, at: int, length: int, piece_length: int) -> Tree:
     """Compute the tree of a file whose content starts at offset `at`."""
     bare = Tree(b"", length, at // piece_length, piece_length)
     layer = b"".join(
@@ -167,7 +167,7 @@ def grown(read: Read, at: int, length: int, piece_length: int) -> Tree:
     return Tree(root, length, bare.first, piece_length, layer)
 
 
-class Learning:
+class LayerFetcher:
     """A fetcher for the piece hashes that a magnet link does not include.
 
     `ctx` is the node's driver, `trees` are those without a piece layer, and `neighbors`
@@ -185,73 +185,73 @@ class Learning:
     ) -> None:
         self.ctx, self.neighbors = ctx, neighbors
         self._on_known, self._ban = on_known, ban
-        self._lacking = {one.root: one for one in trees}
+        self._missing = {one.root: one for one in trees}
         self._known: dict[bytes, bytes] = {}
-        self._got: list[bytes] = []  # hashes received for the current file
-        self._teacher: Neighbor | None = None
+        self._received: list[bytes] = []  # hashes received for the current file
+        self._source: Neighbor | None = None
         self._refused: set[Address] = set()  # streams of peers that failed to deliver
         self._is_silent = False
 
-    def ask(self) -> None:
+    def request_next(self) -> None:
         """Request the next hashes, choosing a new source if there is none."""
-        if self._teacher is None:
+        if self._source is None:
             fit = (x for at, x in self.neighbors.items() if at not in self._refused)
-            self._teacher, self._got = next(fit, None), []
-        if self._teacher is not None and self._lacking:
-            self.ctx.send(self._teacher.stream, self._next())
+            self._source, self._received = next(fit, None), []
+        if self._source is not None and self._missing:
+            self.ctx.send(self._source.stream, self._next_request())
 
     def forget(self, peer: Neighbor) -> None:
         """Handle a neighbor's disconnection."""
-        if peer is self._teacher:
-            self._give_up()
-            self.ask()
+        if peer is self._source:
+            self._drop_source()
+            self.request_next()
 
-    def _next(self) -> HashRequest:
-        tree, index = next(iter(self._lacking.values())), len(self._got)
-        width = min(MOST_HASHES, 1 << height_over(tree.count))
+    def _next_request(self) -> HashRequest:
+        tree, index = next(iter(self._missing.values())), len(self._received)
+        width = min(MAX_HASHES, 1 << tree_height(tree.count))
         return HashRequest(tree.root, tree.height, index, width, 0)
 
     def on_round(self) -> None:
         """Switch to another source if the current one sent nothing this round."""
-        if self._teacher is None:
+        if self._source is None:
             self._refused.clear()
         elif self._is_silent:
-            self._give_up()
+            self._drop_source()
         self._is_silent = True
-        if self._teacher is None:
-            self.ask()
+        if self._source is None:
+            self.request_next()
 
     def receive(self, peer: Neighbor, message: Any) -> None:
         """Handle a neighbor's response."""
-        if peer is not self._teacher or not self._lacking:
+        if peer is not self._source or not self._missing:
             return
-        asked = self._next()
+        asked = self._next_request()
         if isinstance(message, HashReject):
-            self._give_up()
-            self.ask()
+            self._drop_source()
+            self.request_next()
         elif isinstance(message, Hashes) and message.index == asked.index:
             self._is_silent = False
             self._on_hashes(peer, split(message.hashes)[: asked.length])
 
     def _on_hashes(self, peer: Neighbor, hashes: list[bytes]) -> None:
-        tree = next(iter(self._lacking.values()))
-        self._got += hashes
-        if len(hashes) == MOST_HASHES and len(self._got) < tree.count:
-            self.ask()
+        tree = next(iter(self._missing.values()))
+        self._received += hashes
+        if len(hashes) == MAX_HASHES and len(self._received) < tree.count:
+            self.request_next()
             return
-        whole = tree.with_layer(b"".join(self._got[: tree.count]))
-        self._got = []
+        whole = tree.with_layer(b"".join(self._received[: tree.count]))
+        self._received = []
         if whole is None:
             self._ban(peer)  # this leads to a call of `forget`
             return
         self._known[whole.root] = whole.layer
-        del self._lacking[whole.root]
-        if self._lacking:
-            self.ask()
+        del self._missing[whole.root]
+        if self._missing:
+            self.request_next()
         else:
             self._on_known(self._known)
 
-    def _give_up(self) -> None:
-        assert self._teacher is not None
-        self._refused.add(self._teacher.stream)
-        self._teacher = None
+    def _drop_source(self) -> None:
+        assert self._source is not None
+        self._refused.add(self._source.stream)
+        self._source = None

@@ -27,7 +27,7 @@ Choking = Literal["tit-for-tat", "generous", "free-rider"]
 Version = Literal["v1", "v2", "hybrid"]
 
 Seconds = Annotated[float, Meta(gt=0)]
-MOST_PEERS = 500
+MAX_PEERS = 500
 """Hard limit on one peer's connections, regardless of its settings."""
 
 
@@ -46,7 +46,7 @@ class BitTorrentConfig(Settings, frozen=True, kw_only=True):
     # are used, as in a cluster with a fixed topology
     grow: bool = True
     # Maximum connected peers
-    max_peers: Annotated[int, Meta(ge=1, le=MOST_PEERS)] = 50
+    max_peers: Annotated[int, Meta(ge=1, le=MAX_PEERS)] = 50
     # Maximum outstanding requests per peer, unless it advertises fewer. High, because
     # some clients answer all queued requests in one burst every half second.
     max_requests: Annotated[int, Meta(ge=1, le=2000)] = 500
@@ -64,7 +64,7 @@ class BitTorrentConfig(Settings, frozen=True, kw_only=True):
 
     def fitted(self, *, links: int, one_host: bool) -> Self:
         """Return settings that keep a given topology and allow for all its links."""
-        most = max(self.max_peers, min(links, MOST_PEERS))
+        most = max(self.max_peers, min(links, MAX_PEERS))
         return self.of(self, grow=self.grow and not links, max_peers=most)
 
 
@@ -101,8 +101,8 @@ class Secret(Message, frozen=True, gc=False):
         """Decode a `Secret` from a payload; return None if it is not one."""
         if not payload.startswith(cls.ASKED):
             return None
-        said, end = payload[len(cls.ASKED) + 1 :], sum(payload[len(cls.ASKED) :][:1])
-        return cls(said[:end], said[end:])
+        body, end = payload[len(cls.ASKED) + 1 :], sum(payload[len(cls.ASKED) :][:1])
+        return cls(body[:end], body[end:])
 
     def payload(self) -> bytes:
         """Return the encoded message."""
@@ -243,7 +243,7 @@ class Extended(Message, frozen=True, gc=False):
 
 # Wire format: a 68-byte handshake, then messages made of length, id and fields.
 
-NUMBERS: dict[int, type[Any]] = {
+MESSAGE_TYPES: dict[int, type[Any]] = {
     0: Choke, 1: Unchoke, 2: Interested, 3: NotInterested, 4: Have, 5: Bitfield,
     6: Request, 7: Piece, 8: Cancel, 9: Port, 13: SuggestPiece, 14: HaveAll,
     15: HaveNone, 16: RejectRequest, 17: AllowedFast, 20: Extended, 21: HashRequest,
@@ -265,21 +265,21 @@ def _format(kind: type[Message]) -> struct.Struct:
     return struct.Struct("!B" + size * numbers)
 
 
-FORMATS = {kind: _format(kind) for kind in NUMBERS.values()}
+FORMATS = {kind: _format(kind) for kind in MESSAGE_TYPES.values()}
 """Each message's layout: its id and fields, without the variable-length tail."""
 
-OPENING = b"\x13BitTorrent protocol"
+HANDSHAKE_PREFIX = b"\x13BitTorrent protocol"
 
-HANDSHAKE_BYTES = len(OPENING) + 8 + 20 + 20
+HANDSHAKE_BYTES = len(HANDSHAKE_PREFIX) + 8 + 20 + 20
 
 MAX_MESSAGE_BYTES = 1 << 17
 """Maximum message size: a bitfield of a million pieces; a block is only 16 KiB."""
 
-_WRITERS = {kind: (number, FORMATS[kind]) for number, kind in NUMBERS.items()}
+_WRITERS = {kind: (number, FORMATS[kind]) for number, kind in MESSAGE_TYPES.items()}
 
 _READERS = {
     number: (kind, FORMATS[kind], ends_in_bytes(kind))
-    for number, kind in NUMBERS.items()
+    for number, kind in MESSAGE_TYPES.items()
 }
 
 
@@ -292,7 +292,9 @@ class PeerCodec:
         """Return the bytes of a message, without its length."""
         kind = message.__class__
         if isinstance(message, Handshake):
-            return OPENING + message.reserved + message.infohash + message.peer_id
+            return (
+                HANDSHAKE_PREFIX + message.reserved + message.infohash + message.peer_id
+            )
         if kind is KeepAlive:
             return b""
         if isinstance(message, Secret):
@@ -310,17 +312,17 @@ class PeerCodec:
         """
         if not data:
             return KeepAlive()
-        if data.startswith(OPENING) and len(data) == HANDSHAKE_BYTES:
+        if data.startswith(HANDSHAKE_PREFIX) and len(data) == HANDSHAKE_BYTES:
             return Handshake(data[28:48], data[48:], data[20:28])
         if secret := Secret.read(data):
             return secret
         if data[0] not in _READERS:
             raise RemoteProtocolError("unknown message")
-        kind, head, is_open = _READERS[data[0]]
-        if len(data) < head.size or (len(data) > head.size and not is_open):
+        kind, head, has_tail = _READERS[data[0]]
+        if len(data) < head.size or (len(data) > head.size and not has_tail):
             raise RemoteProtocolError("malformed message")
         fields = head.unpack_from(data)[1:]
-        if is_open:
+        if has_tail:
             fields = (*fields, data[head.size :])
         message: Message = kind(*fields)
         return message
@@ -342,7 +344,7 @@ class PeerFraming:
 
     def wrap(self, payload: bytes) -> bytes:
         """Return the payload with its length prefix; a handshake is unchanged."""
-        if payload.startswith(OPENING):
+        if payload.startswith(HANDSHAKE_PREFIX):
             return payload
         return b"".join((len(payload).to_bytes(4, "big"), payload))
 
@@ -353,7 +355,7 @@ class PeerFraming:
             while len(view) - start >= 4:
                 length = int.from_bytes(view[start : start + 4], "big")
                 begin = start + 4
-                if view[start : start + 4] == OPENING[:4]:
+                if view[start : start + 4] == HANDSHAKE_PREFIX[:4]:
                     begin, length = start, HANDSHAKE_BYTES
                 if length > MAX_MESSAGE_BYTES:
                     reason = f"{length} bytes are no message between peers"

@@ -28,8 +28,8 @@ from p2pkit.systems.bittorrent.protocol.hash_trees import Tree
 from p2pkit.systems.bittorrent.protocol.untrusted import File as File
 
 HASH_BYTES = 20
-NONE: Mapping[bytes, bytes] = MappingProxyType({})
-FEWEST_BYTES, MOST_PIECES = 1 << 14, 1_500
+NO_LAYERS: Mapping[bytes, bytes] = MappingProxyType({})
+MIN_PIECE_BYTES, TARGET_PIECES = 1 << 14, 1_500
 """The default piece size starts at 16 KiB and doubles while there are over 1,500."""
 
 
@@ -53,7 +53,7 @@ class Metainfo(Struct, frozen=True):
     @classmethod
     def read(cls, torrent: bytes) -> Metainfo:
         """Parse a torrent file, or raise `LocalProtocolError`."""
-        whole = untrusted.dictionary(torrent)
+        whole = untrusted.decode_dict(torrent)
         announce, *others = untrusted.trackers(whole) or ("",)
         is_canonical = bencode(whole) == torrent
         info = bencode(whole.get(b"info", {}))
@@ -66,26 +66,26 @@ class Metainfo(Struct, frozen=True):
         return replace(found, announce=announce, others=tuple(others), web_seeds=seeds)
 
     @classmethod
-    def of(cls, info: bytes, layers: Mapping[bytes, bytes] = NONE) -> Metainfo:
+    def of(cls, info: bytes, layers: Mapping[bytes, bytes] = NO_LAYERS) -> Metainfo:
         """Parse an info dictionary, or raise `LocalProtocolError`.
 
         `layers` are the version 2 piece layers, which are stored outside it.
         """
-        said = untrusted.info(info)
-        listing, size = untrusted.Listing(), said[b"piece length"]
-        name = listing.name(untrusted.preferred(said, b"name"), sha1(info).hexdigest())
-        is_second = untrusted.is_second(said)
-        rooted = list((listing if is_second else untrusted.Listing()).file_tree(said))
+        meta = untrusted.info(info)
+        listing, size = untrusted.PathSanitizer(), meta[b"piece length"]
+        name = listing.name(untrusted.preferred(meta, b"name"), sha1(info).hexdigest())
+        is_v2 = untrusted.is_v2_only(meta)
+        rooted = list((listing if is_v2 else untrusted.PathSanitizer()).file_tree(meta))
         # Version 2 lists a single file under the torrent's own name.
-        if [one.path for one in rooted] == [(name,)] and b"files" not in said:
+        if [one.path for one in rooted] == [(name,)] and b"files" not in meta:
             rooted = [replace(rooted[0], path=())]
-        if is_second:
+        if is_v2:
             files = tuple(aligned(rooted, size))
         else:
-            files = _with_roots(list(listing.files(said)), rooted)
+            files = _with_roots(list(listing.files(meta)), rooted)
         length = sum(one.length for one in files)
-        untrusted.require_hashes(said, length)
-        trees, hashes = tuple(_trees(files, size, layers)), said.get(b"pieces", b"")
+        untrusted.require_hashes(meta, length)
+        trees, hashes = tuple(_trees(files, size, layers)), meta.get(b"pieces", b"")
         if hashes and not all(one.layer for one in trees):
             trees = ()  # the version 1 hashes are enough
         second = sha256(info).digest() if rooted else b""
@@ -110,7 +110,7 @@ class Metainfo(Struct, frozen=True):
     @property
     def is_private(self) -> bool:
         """Whether peers may be obtained only from its tracker (BEP 27)."""
-        return untrusted.dictionary(self.info).get(b"private") == 1
+        return untrusted.decode_dict(self.info).get(b"private") == 1
 
     @property
     def count(self) -> int:
@@ -119,7 +119,7 @@ class Metainfo(Struct, frozen=True):
 
     def tree(self, index: int) -> Tree:
         """Return the version 2 Merkle tree of the file that contains a piece."""
-        return self.trees[bisect_right(self.trees, index, key=_first) - 1]
+        return self.trees[bisect_right(self.trees, index, key=_first_piece) - 1]
 
     def piece_size(self, index: int) -> int:
         """Return the size of one piece in bytes."""
@@ -157,7 +157,7 @@ class Metainfo(Struct, frozen=True):
         return str(self.link(peers))
 
 
-def _first(tree: Tree) -> int:
+def _first_piece(tree: Tree) -> int:
     return tree.first
 
 
@@ -201,7 +201,7 @@ def describe(
     piece_length: int,
     hashes: Iterable[bytes],
     files: Sequence[File],
-    layers: Mapping[bytes, bytes] = NONE,
+    layers: Mapping[bytes, bytes] = NO_LAYERS,
 ) -> Metainfo:
     """Build a `Metainfo` from files and their hashes.
 
@@ -245,16 +245,16 @@ def _entry(file: File) -> dict[bytes, Any]:
     return entry
 
 
-def usual_piece_length(length: int) -> int:
+def default_piece_length(length: int) -> int:
     """Return a power-of-two piece length that gives at most about 1,500 pieces.
 
     Examples
     --------
-    >>> usual_piece_length(10_000_000), usual_piece_length(10_000_000_000)
+    >>> default_piece_length(10_000_000), default_piece_length(10_000_000_000)
     (16384, 8388608)
     """
-    size = FEWEST_BYTES
-    while length > MOST_PIECES * size and size < 1 << 26:
+    size = MIN_PIECE_BYTES
+    while length > TARGET_PIECES * size and size < 1 << 26:
         size *= 2
     return size
 
@@ -295,21 +295,21 @@ class Magnet(Struct, frozen=True):
     def read(cls, link: str) -> Magnet:
         """Parse a magnet link; raise `LocalProtocolError` if it has no infohash."""
         query = link.strip().partition("?")[2].replace("&amp;", "&")
-        said: dict[str, dict[str, None]] = {}
+        params: dict[str, dict[str, None]] = {}
         for key, value in parse_qsl(query):  # a key may be numbered, as in xt.1
             key = key.lower().rstrip("0123456789").rstrip(".")
-            said.setdefault(key, {})[value.strip()] = None
-        topics = [one.partition("#")[0] for one in said.get("xt", ())]
+            params.setdefault(key, {})[value.strip()] = None
+        topics = [one.partition("#")[0] for one in params.get("xt", ())]
         infohash, second = untrusted.infohashes(topics)
-        notes = ["the link selects files (so=), but all are fetched"] * ("so" in said)
+        notes = ["the link selects files (so=), but all are fetched"] * ("so" in params)
         peers = []
-        for one in said.get("x.pe", ()):
+        for one in params.get("x.pe", ()):
             try:
                 peers.append(parse_address(one))
             except LocalProtocolError:
                 notes.append(f"the peer {one[:60]!r} is skipped: it is not IP:PORT")
-        name = next(iter(said.get("dn", ())), "")
-        trackers, seeds = tuple(said.get("tr", ())), tuple(said.get("ws", ()))
+        name = next(iter(params.get("dn", ())), "")
+        trackers, seeds = tuple(params.get("tr", ())), tuple(params.get("ws", ()))
         return cls(infohash, name, tuple(peers), trackers, second, seeds, tuple(notes))
 
     def __str__(self) -> str:
@@ -318,9 +318,9 @@ class Magnet(Struct, frozen=True):
         )
         if self.infohash != self.sha256[:20]:
             kinds.insert(0, f"urn:btih:{self.infohash.hex()}")
-        said = [("xt", one) for one in kinds]
-        said += [("dn", self.name)] if self.name else []
-        said += [("x.pe", format_address(one)) for one in self.peers]
-        said += [("tr", one) for one in self.trackers]
-        said += [("ws", one) for one in self.web_seeds]
-        return f"magnet:?{urlencode(said, safe=':[]', quote_via=quote)}"
+        params = [("xt", one) for one in kinds]
+        params += [("dn", self.name)] if self.name else []
+        params += [("x.pe", format_address(one)) for one in self.peers]
+        params += [("tr", one) for one in self.trackers]
+        params += [("ws", one) for one in self.web_seeds]
+        return f"magnet:?{urlencode(params, safe=':[]', quote_via=quote)}"

@@ -44,20 +44,22 @@ class Neighbor:
     """
 
     def __init__(self, stream: Address, peer_id: bytes, *, is_called: bool) -> None:
-        self.stream, self.peer_id, self.is_called = stream, peer_id, is_called
+        self.stream, self.peer_id, self.is_outbound = stream, peer_id, is_called
         self.address = stream if is_called else None
         self.am_choking = self.peer_choking = True
         self.am_interested = self.peer_interested = False
         self.is_fast = False  # supports the fast extension (BEP 6)
-        self.numbers: dict[str, int] = {}  # its extension ids, by name
+        self.extension_ids: dict[str, int] = {}  # its extension ids, by name
         self.pieces = 0
         self.suggested: list[int] = []  # pieces that it suggested to us
         self.offered: dict[int, None] = {}  # pieces that we suggested
-        self.owed: dict[Request, float] = {}
-        self.asked: dict[Request, None] = {}
+        self.outstanding: dict[Request, float] = {}
+        self.queued: dict[Request, None] = {}
         self.depth, self.max_requests = 4, 100
-        self.got = self.got_before = 0
-        self.heard_s, self.unchoked_s = 0.0, NEVER_S
+        self.received = self.received_before = 0
+        self.last_block_s, self.unchoked_s = 0.0, NEVER_S
         self.silent_rounds = 0
-        self.told = Recent[Address, None](500)  # addresses already sent to it
-        self.early: list[Any] = []  # messages received before we had the metadata
+        self.pex_sent = Recent[Address, None](500)  # addresses already sent to it
+        self.early_messages: list[
+            Any
+        ] = []  # messages received before we had the metadata

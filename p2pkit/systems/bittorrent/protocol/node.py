@@ -30,10 +30,10 @@ from p2pkit.core import (
 )
 from p2pkit.systems.bittorrent.protocol import extensions
 from p2pkit.systems.bittorrent.protocol import messages as m
-from p2pkit.systems.bittorrent.protocol.encryption import MOST_PADDING, PeerStream
+from p2pkit.systems.bittorrent.protocol.encryption import MAX_PADDING, PeerStream
 from p2pkit.systems.bittorrent.protocol.exchange import Exchange
 from p2pkit.systems.bittorrent.protocol.extensions import Metadata
-from p2pkit.systems.bittorrent.protocol.hash_trees import Learning
+from p2pkit.systems.bittorrent.protocol.hash_trees import LayerFetcher
 from p2pkit.systems.bittorrent.protocol.messages import BitTorrentConfig
 from p2pkit.systems.bittorrent.protocol.metainfo import Magnet, Metainfo
 from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
@@ -42,21 +42,21 @@ from p2pkit.systems.bittorrent.protocol.pieces import (
     MemoryStore,
     Store,
     describe_bytes,
-    numbers,
+    piece_indices,
 )
-from p2pkit.systems.piece_map import row
+from p2pkit.systems.piece_map import piece_bar
 
-CLIENT = b"-PK0001-"
+CLIENT_PREFIX = b"-PK0001-"
 """The prefix of our peer ids: client and version, in the usual Azureus style."""
 
-MAX_KNOWN, MAX_STRANGERS, MAX_EARLY = 500, 50, 10_000
+MAX_KNOWN, MAX_HANDSHAKES, MAX_EARLY_MESSAGES = 500, 50, 10_000
 """Maximum known peer addresses; connections without a handshake; and messages buffered
 per peer before the metadata is known."""
 
-GOSSIP_ROUNDS, KEEP_ALIVE_ROUNDS, SILENT_ROUNDS = 6, 9, 18
+PEX_ROUNDS, KEEP_ALIVE_ROUNDS, MAX_SILENT_ROUNDS = 6, 9, 18
 """Rounds between peer exchanges, between keep-alives, and until a peer times out."""
 
-AGAIN_S = 0.5
+ENCRYPTED_RETRY_S = 0.5
 """Delay before retrying with encryption a peer that disconnected. Most were only
 closing a duplicate connection, which is apparent by then."""
 
@@ -95,19 +95,21 @@ class BitTorrent(Protocol):
         self.peers: dict[Address, Neighbor] = {}
         self.known = Recent[Address, None](MAX_KNOWN)
         self.metadata: Metadata | None = None
-        self.hashes: Learning | None = None  # fetches version 2 hashes, if needed
+        self.hashes: LayerFetcher | None = None  # fetches version 2 hashes, if needed
         self.exchange: Exchange | None = None
         self.learned: Operation[Metainfo] = Operation("learn")
         self.complete: Operation[int] = Operation("complete")
         self.dht_port = 0  # our DHT node's port, if there is one (BEP 5)
         self.on_dht_node: Callable[[Address], object] = lambda address: None
         self._banned = Recent[Address | bytes, None](MAX_KNOWN)
-        self._calling: set[Address] = set()  # outbound, handshake not complete
+        self._dialing: set[Address] = set()  # outbound, handshake not complete
         self._refused: set[Address] = set()  # failed; retried in the next round
-        self._secretive = Recent[Address, None](MAX_KNOWN)  # may require encryption
+        self._needs_crypto = Recent[Address, None](MAX_KNOWN)  # may require encryption
         # Dialed once, even by a seeder
-        self._invited = Recent[Address, None](MAX_KNOWN)
-        self._strangers: dict[Address, int] = {}  # round in which each handshake began
+        self._dial_once = Recent[Address, None](MAX_KNOWN)
+        self._handshaking: dict[
+            Address, int
+        ] = {}  # round in which each handshake began
         self.is_private = False  # if so, peers come only from its tracker (BEP 27)
         self._rounds = 0
         self._timer: Timer | None = None
@@ -115,7 +117,9 @@ class BitTorrent(Protocol):
     @staticmethod
     def choose_id(rng: Rng, address: Address, config: BitTorrentConfig) -> int:
         """Return a random id that begins with the client's name."""
-        return int.from_bytes(CLIENT + rng.randbytes(20 - len(CLIENT)), "big")
+        return int.from_bytes(
+            CLIENT_PREFIX + rng.randbytes(20 - len(CLIENT_PREFIX)), "big"
+        )
 
     # --- Public methods.
 
@@ -158,7 +162,7 @@ class BitTorrent(Protocol):
             If this node takes part in a torrent already.
         """
         if self.exchange is not None:
-            self._refuse_another()
+            self._reject_second_torrent()
         if metainfo.unknown:
             reason = "the torrent has no piece layers: learn(metainfo.link()) gets them"
             raise LocalProtocolError(reason)
@@ -170,7 +174,7 @@ class BitTorrent(Protocol):
         self.learned.finish(metainfo)
         for peer in list(self.peers.values()):
             self._catch_up(peer, self.exchange)
-        self._call_peers()
+        self._dial_peers()
         return self.complete
 
     def seek(self, *places: int) -> None:
@@ -178,7 +182,7 @@ class BitTorrent(Protocol):
         if self.exchange is None or any(at < 0 for at in places):
             reason = "seek takes bytes from 0 up, of a torrent that is being fetched"
             raise LocalProtocolError(reason)
-        self.exchange.getting.seek(places)
+        self.exchange.downloader.seek(places)
 
     def use(self, **changes: Any) -> None:
         """Change settings, such as ``choking="free-rider"`` or ``picking="random"``."""
@@ -193,13 +197,13 @@ class BitTorrent(Protocol):
         """
         if self.config.grow:
             for address in peers if self.complete.done else ():
-                self._invited.put(address, None)
+                self._dial_once.put(address, None)
             self._remember(peers)
 
     def leave_swarm(self) -> None:
         """Drop and forget all peers, as BEP 27 demands when the tracker changes."""
         self.known.clear()
-        self._invited.clear()
+        self._dial_once.clear()
         for peer in list(self.peers.values()):
             self.drop(peer)
 
@@ -211,7 +215,7 @@ class BitTorrent(Protocol):
         me, known = self.ctx.me.address, self.known
         for address in [one for one in peers if one not in known and one != me]:
             known.put(address, None)
-        self._call_peers()
+        self._dial_peers()
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[Any]:
         """Remember peers that may know our torrent, or will."""
@@ -230,10 +234,10 @@ class BitTorrent(Protocol):
             return f"a peer: none answers at {len(self.known)} known addresses"
         if self.exchange is None:
             return "a peer that knows what the torrent is about"
-        lacking, there = self.exchange.content.missing, 0
+        lacking, available = self.exchange.content.missing, 0
         for peer in self.peers.values():
-            there |= peer.pieces
-        if not lacking & there:
+            available |= peer.pieces
+        if not lacking & available:
             return f"a peer that has one of the {lacking.bit_count()} missing pieces"
         if all(one.peer_choking for one in self.peers.values() if one.am_interested):
             return "a peer with a free slot: those that have more are busy"
@@ -246,20 +250,20 @@ class BitTorrent(Protocol):
         if self.metadata is None:
             self.ctx.close(stream)
             return
-        self._strangers[stream] = self._rounds
-        if stream in self._calling:
-            if stream in self._secretive:
-                self._whisper(stream)
+        self._handshaking[stream] = self._rounds
+        if stream in self._dialing:
+            if stream in self._needs_crypto:
+                self._start_encryption(stream)
             names = self.metadata.link.names  # a peer may know only one of them
-            self._greet(stream, names[self._rounds % len(names)])
-        if len(self._strangers) > MAX_STRANGERS:
-            self.ctx.close(next(iter(self._strangers)))
+            self._send_handshake(stream, names[self._rounds % len(names)])
+        if len(self._handshaking) > MAX_HANDSHAKES:
+            self.ctx.close(next(iter(self._handshaking)))
 
     def on_closed(self, stream: Address) -> None:
         """Handle a connection that closed or failed to open."""
-        was_there = self._strangers.pop(stream, None) is not None
-        if stream in self._calling:
-            self._calling.discard(stream)
+        was_there = self._handshaking.pop(stream, None) is not None
+        if stream in self._dialing:
+            self._dialing.discard(stream)
             self._on_refused(stream, is_open=was_there)
         if stream in self.peers:
             self._forget(self.peers.pop(stream))
@@ -267,32 +271,32 @@ class BitTorrent(Protocol):
     def _on_refused(self, stream: Address, *, is_open: bool) -> None:
         """Retry in the next round, or soon if the peer may require encryption."""
         self._refused.add(stream)
-        if stream in self._secretive:
-            del self._secretive[stream]  # encryption failed too
+        if stream in self._needs_crypto:
+            del self._needs_crypto[stream]  # encryption failed too
         elif is_open:
-            self._secretive.put(stream, None)
-            self.ctx.after(AGAIN_S, lambda: self._call_in_secret(stream))
+            self._needs_crypto.put(stream, None)
+            self.ctx.after(ENCRYPTED_RETRY_S, lambda: self._retry_encrypted(stream))
 
-    def _call_in_secret(self, stream: Address) -> None:
+    def _retry_encrypted(self, stream: Address) -> None:
         """Reconnect with encryption, unless the peer is already connected to us."""
         if stream in {one.address for one in self.peers.values()}:
-            self._secretive.pop(stream, None)
+            self._needs_crypto.pop(stream, None)
         else:
             self._refused.discard(stream)
-            self._invited.put(stream, None)
-            self._call_peers()
+            self._dial_once.put(stream, None)
+            self._dial_peers()
 
-    def _whisper(self, stream: Address) -> None:
+    def _start_encryption(self, stream: Address) -> None:
         """Give a stream's framing the infohashes and randomness for encryption."""
         if self.metadata is not None:
             rng, names = self.ctx.rng, b"".join(self.metadata.link.names)
-            chance = rng.randbytes(20 + rng.randrange(MOST_PADDING))
-            self.ctx.send(stream, m.Secret(names, chance))
+            noise = rng.randbytes(20 + rng.randrange(MAX_PADDING))
+            self.ctx.send(stream, m.Secret(names, noise))
 
     def receive(self, stream: Address, message: Any) -> None:
         """Handle one message; calls never overlap."""
         if isinstance(message, m.Secret):
-            self._whisper(stream)
+            self._start_encryption(stream)
             return
         peer = self.peers.get(stream)
         if peer is None:
@@ -310,17 +314,17 @@ class BitTorrent(Protocol):
             self.exchange.receive(peer, message)
             if isinstance(message, m.Piece):
                 self._finish_if_complete()
-        elif len(peer.early) < MAX_EARLY:
-            peer.early.append(message)
+        elif len(peer.early_messages) < MAX_EARLY_MESSAGES:
+            peer.early_messages.append(message)
         else:
             self.drop(peer)
 
     def _on_handshake(self, stream: Address, message: Any) -> None:
         """Accept a peer whose handshake names our torrent."""
-        is_called = stream in self._calling
-        self._calling.discard(stream)
-        self._strangers.pop(stream, None)
-        refusal = self._refusal(stream, message, is_called=is_called)
+        is_called = stream in self._dialing
+        self._dialing.discard(stream)
+        self._handshaking.pop(stream, None)
+        refusal = self._rejection_reason(stream, message, is_called=is_called)
         if refusal or self.metadata is None:
             if is_called:
                 self._refused.add(stream)
@@ -330,24 +334,26 @@ class BitTorrent(Protocol):
         peer.is_fast = bool(message.reserved[7] & 0x04)
         self.peers[stream] = peer
         if not is_called:
-            self._greet(stream, message.infohash)
+            self._send_handshake(stream, message.infohash)
         if self.exchange is not None:
-            self.exchange.greet(peer)
+            self.exchange.send_bitfield(peer)
         elif peer.is_fast:
             self.ctx.send(stream, m.HaveNone())
         if message.reserved[5] & 0x10:
-            self._introduce(peer)
+            self._send_extension_handshake(peer)
         if message.has_dht and self.dht_port:
             self.ctx.send(stream, m.Port(self.dht_port))
 
-    def _greet(self, stream: Address, infohash: bytes) -> None:
+    def _send_handshake(self, stream: Address, infohash: bytes) -> None:
         assert self.metadata is not None, "who is called has a torrent"
         has_hashes = bool(self.metadata.link.sha256)
-        said = m.Handshake(infohash, self.peer_id)
-        said = said.speaking(dht=bool(self.dht_port), hashes=has_hashes)
-        self.ctx.send(stream, said)
+        message = m.Handshake(infohash, self.peer_id)
+        message = message.speaking(dht=bool(self.dht_port), hashes=has_hashes)
+        self.ctx.send(stream, message)
 
-    def _refusal(self, stream: Address, message: Any, *, is_called: bool) -> str:
+    def _rejection_reason(
+        self, stream: Address, message: Any, *, is_called: bool
+    ) -> str:
         """Return the reason for rejecting a connection, or "" to accept it."""
         if not isinstance(message, m.Handshake):
             return "no handshake"
@@ -360,7 +366,7 @@ class BitTorrent(Protocol):
         if twins:
             # Of two mutual connections, both keep the one opened by the lower id.
             is_kept = is_called == (self.peer_id < message.peer_id)
-            if twins[0].is_called == is_called or not is_kept:
+            if twins[0].is_outbound == is_called or not is_kept:
                 return "linked already"
             self.drop(twins[0])
         if len(self.peers) < self.config.max_peers:
@@ -371,19 +377,19 @@ class BitTorrent(Protocol):
                 return ""
         return "too many peers"
 
-    def _call_peers(self) -> None:
+    def _dial_peers(self) -> None:
         """Connect to known peers; a seeder only to those that `meet` has named."""
-        if self.metadata is None or (self.complete.done and not self._invited):
+        if self.metadata is None or (self.complete.done and not self._dial_once):
             return
         taken = {one.address for one in self.peers.values()}
-        taken |= self._calling | self._refused
+        taken |= self._dialing | self._refused
         for address in self.known:
-            if len(self.peers) + len(self._calling) >= self.config.max_peers:
+            if len(self.peers) + len(self._dialing) >= self.config.max_peers:
                 return
-            is_wanted = address in self._invited or not self.complete.done
-            self._invited.pop(address, None)
+            is_wanted = address in self._dial_once or not self.complete.done
+            self._dial_once.pop(address, None)
             if is_wanted and address not in taken and address not in self._banned:
-                self._calling.add(address)
+                self._dialing.add(address)
                 self.ctx.connect(address)
 
     def ban(self, peer: Neighbor) -> None:
@@ -410,35 +416,37 @@ class BitTorrent(Protocol):
 
     # --- Extension messages.
 
-    def _introduce(self, peer: Neighbor) -> None:
+    def _send_extension_handshake(self, peer: Neighbor) -> None:
         known = len(self.metadata.info) if self.metadata is not None else 0
-        said = extensions.introduction(self.ctx.me.address[1], known)
-        self.ctx.send(peer.stream, said)
+        message = extensions.extension_handshake(self.ctx.me.address[1], known)
+        self.ctx.send(peer.stream, message)
 
     def _on_extended(self, peer: Neighbor, number: int, payload: bytes) -> None:
         assert self.metadata is not None, "who has neighbors has a torrent"
-        if number == extensions.INTRODUCTION:
-            size = extensions.read_introduction(peer, payload)
+        if number == extensions.HANDSHAKE_ID:
+            size = extensions.read_extension_handshake(peer, payload)
             self.metadata.meet(peer, size)
-            self._gossip(peer)
-        elif number == extensions.OURS["ut_metadata"]:
+            self._send_pex(peer)
+        elif number == extensions.EXTENSION_IDS["ut_metadata"]:
             self.metadata.receive(peer, payload)
-        elif number == extensions.OURS["ut_pex"]:
+        elif number == extensions.EXTENSION_IDS["ut_pex"]:
             named = extensions.read_peers(payload)
             if self.config.grow:
                 self._remember([] if self.is_private else named)
         else:
             raise RemoteProtocolError("unknown extension")
 
-    def _gossip(self, peer: Neighbor) -> None:
+    def _send_pex(self, peer: Neighbor) -> None:
         """Send a peer the addresses of neighbors that it has not been sent yet."""
         addresses = [x.address for x in self.peers.values() if x is not peer]
-        news = [one for one in addresses if one is not None and one not in peer.told]
-        if news and "ut_pex" in peer.numbers and not self.is_private:
-            del news[extensions.MOST_TOLD :]
+        news = [
+            one for one in addresses if one is not None and one not in peer.pex_sent
+        ]
+        if news and "ut_pex" in peer.extension_ids and not self.is_private:
+            del news[extensions.MAX_PEERS_PER_MESSAGE :]
             for one in news:
-                peer.told.put(one, None)
-            number = peer.numbers["ut_pex"]
+                peer.pex_sent.put(one, None)
+            number = peer.extension_ids["ut_pex"]
             self.ctx.send(peer.stream, extensions.peers_message(number, news))
 
     # --- Periodic maintenance, and obtaining the metadata.
@@ -447,24 +455,24 @@ class BitTorrent(Protocol):
         self._timer = self.ctx.after(self.config.round_s, self._on_round)
         self._rounds += 1
         self._refused.clear()
-        for stream, since in list(self._strangers.items()):
+        for stream, since in list(self._handshaking.items()):
             if self._rounds - since > 1:
                 self.ctx.close(stream)
         for peer in list(self.peers.values()):
             peer.silent_rounds += 1
-            if peer.silent_rounds > SILENT_ROUNDS:
+            if peer.silent_rounds > MAX_SILENT_ROUNDS:
                 self.drop(peer)
             elif self._rounds % KEEP_ALIVE_ROUNDS == 0:
                 self.ctx.send(peer.stream, m.KeepAlive())
-            if self._rounds % GOSSIP_ROUNDS == 0:
-                self._gossip(peer)
+            if self._rounds % PEX_ROUNDS == 0:
+                self._send_pex(peer)
         if self.metadata is not None:
             self.metadata.on_round()
         if self.hashes is not None:
             self.hashes.on_round()
         if self.exchange is not None:
             self.exchange.on_round()
-        self._call_peers()
+        self._dial_peers()
 
     def _begin(self, link: Magnet, info: bytes) -> None:
         if self.metadata is None:
@@ -472,11 +480,11 @@ class BitTorrent(Protocol):
             first_s = self.config.round_s * self.ctx.rng.random()
             self._timer = self.ctx.after(first_s, self._on_round)
         elif set(self.metadata.link.names).isdisjoint(link.names):
-            self._refuse_another()
+            self._reject_second_torrent()
         else:
             self.metadata.link = link  # may add the second infohash
 
-    def _refuse_another(self) -> None:
+    def _reject_second_torrent(self) -> None:
         reason = "this node takes part in a torrent already: start another node"
         raise LocalProtocolError(reason)
 
@@ -489,10 +497,10 @@ class BitTorrent(Protocol):
         self.is_private = metainfo.is_private
         if metainfo.unknown:
             known = partial(self._on_hashes, metainfo)
-            self.hashes = Learning(
+            self.hashes = LayerFetcher(
                 self.ctx, metainfo.unknown, self.peers, known, self.ban
             )
-            self.hashes.ask()
+            self.hashes.request_next()
         else:
             self.learned.finish(metainfo)
 
@@ -517,10 +525,10 @@ class BitTorrent(Protocol):
 
     def _catch_up(self, peer: Neighbor, exchange: Exchange) -> None:
         """Send and process the messages deferred until the metadata was known."""
-        for index in numbers(exchange.content.pieces):
+        for index in piece_indices(exchange.content.pieces):
             self.ctx.send(peer.stream, m.Have(index))
-        self._introduce(peer)
-        early, peer.early = peer.early, []
+        self._send_extension_handshake(peer)
+        early, peer.early_messages = peer.early_messages, []
         try:
             for message in early:
                 exchange.receive(peer, message)
@@ -554,7 +562,7 @@ class BitTorrent(Protocol):
         others = [one for one in self.peers.values() if one.pieces != content.all]
         return {
             "role": "leecher" if content.missing else "seeder",
-            "map": row(content.pieces, content.metainfo.count),
+            "map": piece_bar(content.pieces, content.metainfo.count),
             "pieces": content.pieces.bit_count(),
             "count": content.metainfo.count,
             "leechers": len(others),

@@ -15,9 +15,9 @@ from collections.abc import Callable, Sequence
 from p2pkit.core import Rng
 from p2pkit.systems.bittorrent.protocol.messages import Picking, Request
 from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
-from p2pkit.systems.bittorrent.protocol.pieces import numbers
+from p2pkit.systems.bittorrent.protocol.pieces import piece_indices
 
-Choice = Callable[[Sequence[int], Sequence[int], Rng], int]
+Strategy = Callable[[Sequence[int], Sequence[int], Rng], int]
 """A piece selection strategy; `copies` counts the peers that have each piece."""
 
 
@@ -37,21 +37,21 @@ def in_order(pieces: Sequence[int], copies: Sequence[int], rng: Rng) -> int:
     return pieces[0]
 
 
-CHOICES: dict[Picking, Choice] = {
+STRATEGIES: dict[Picking, Strategy] = {
     "rarest-first": rarest_first,
     "random": at_random,
     "in-order": in_order,
 }
 
 
-class Begun:
+class PartialPiece:
     """A partially downloaded piece, and the peer that it is being fetched from."""
 
     def __init__(self, requests: Sequence[Request], source: Neighbor) -> None:
         self.source: Neighbor | None = source
         self.count = len(requests)
         self.missing = dict.fromkeys(reversed(requests))
-        self.free = dict(self.missing)  # not requested yet, in reverse order
+        self.unrequested = dict(self.missing)  # not requested yet, in reverse order
 
 
 class Picker:
@@ -70,11 +70,11 @@ class Picker:
         choose: Picking,
         rng: Rng,
     ) -> None:
-        self.fresh, self.blocks = lacking, blocks  # fresh: not started
+        self.unstarted, self.blocks = lacking, blocks  # fresh: not started
         self.choose, self.rng = choose, rng
         self.copies = [0] * count
-        self.begun: dict[int, Begun] = {}
-        self.spoiled: set[int] = set()  # corrupt once; now fetched from a single peer
+        self.partial: dict[int, PartialPiece] = {}
+        self.suspect: set[int] = set()  # corrupt once; now fetched from a single peer
         self.urgent: Sequence[int] = ()  # pieces that a player needs next, in order
 
     def next(self, peer: Neighbor) -> Request | None:
@@ -87,16 +87,16 @@ class Picker:
         """
         request = self._for_player(peer) or self._unfinished(peer, (peer, None))
         while request is None and peer.suggested and self.choose == "rarest-first":
-            if peer.pieces & self.fresh & 1 << (index := peer.suggested.pop(0)):
+            if peer.pieces & self.unstarted & 1 << (index := peer.suggested.pop(0)):
                 request = self._begin(index, peer)
-        if request is None and (found := numbers(peer.pieces & self.fresh)):
-            index = CHOICES[self.choose](found, self.copies, self.rng)
+        if request is None and (found := piece_indices(peer.pieces & self.unstarted)):
+            index = STRATEGIES[self.choose](found, self.copies, self.rng)
             request = self._begin(index, peer)
         request = request or self._unfinished(peer, None)
-        return request or (None if peer.owed else self._endgame(peer))
+        return request or (None if peer.outstanding else self._endgame(peer))
 
     def _may_send(self, peer: Neighbor, index: int) -> bool:
-        piece = self.begun.get(index) if index in self.spoiled else None
+        piece = self.partial.get(index) if index in self.suspect else None
         is_reserved = piece is not None and piece.source not in (peer, None)
         return bool(peer.pieces >> index & 1) and not is_reserved
 
@@ -104,31 +104,31 @@ class Picker:
         """Return the first free block near a playhead; peers share these pieces."""
         for index in self.urgent:
             if self._may_send(peer, index):
-                if self.fresh >> index & 1:
+                if self.unstarted >> index & 1:
                     return self._begin(index, peer)
-                if index in self.begun and self.begun[index].free:
-                    return self.begun[index].free.popitem()[0]
+                if index in self.partial and self.partial[index].unrequested:
+                    return self.partial[index].unrequested.popitem()[0]
         return None
 
     def _unfinished(
         self, peer: Neighbor, sources: tuple[Neighbor | None, ...] | None
     ) -> Request | None:
         """Return a block of a piece in progress with one of these peers, or any."""
-        for index, piece in self.begun.items():
-            is_fit = piece.free and (sources is None or piece.source in sources)
+        for index, piece in self.partial.items():
+            is_fit = piece.unrequested and (sources is None or piece.source in sources)
             if is_fit and self._may_send(peer, index):
                 piece.source = piece.source or peer
-                return piece.free.popitem()[0]
+                return piece.unrequested.popitem()[0]
         return None
 
     def _begin(self, index: int, peer: Neighbor) -> Request:
-        self.fresh ^= 1 << index
-        self.begun[index] = piece = Begun(self.blocks(index), peer)
-        return piece.free.popitem()[0]
+        self.unstarted ^= 1 << index
+        self.partial[index] = piece = PartialPiece(self.blocks(index), peer)
+        return piece.unrequested.popitem()[0]
 
-    def leave(self, peer: Neighbor) -> None:
+    def release_peer(self, peer: Neighbor) -> None:
         """Note that a peer stopped sending, so that others finish its pieces."""
-        for piece in self.begun.values():
+        for piece in self.partial.values():
             if piece.source is peer:
                 piece.source = None
 
@@ -138,49 +138,49 @@ class Picker:
         Once all blocks are requested, one slow peer would delay completion, so idle
         peers are asked as well.
         """
-        if self.fresh or any(piece.free for piece in self.begun.values()):
+        if self.unstarted or any(piece.unrequested for piece in self.partial.values()):
             return None
         late = [
             i
-            for i, one in self.begun.items()
+            for i, one in self.partial.items()
             if one.missing and self._may_send(peer, i)
         ]
         if not late:
             return None
-        return self.rng.choice(list(self.begun[self.rng.choice(late)].missing))
+        return self.rng.choice(list(self.partial[self.rng.choice(late)].missing))
 
-    def give_back(self, request: Request) -> None:
+    def release(self, request: Request) -> None:
         """Note that a requested block will not arrive.
 
         A piece with no blocks yet goes back to selection: many peers may have it by
         now, and a seeder asked to finish it would send it twice.
         """
-        piece = self.begun.get(request.index)
+        piece = self.partial.get(request.index)
         if piece is not None and request in piece.missing:
-            piece.free[request] = None
-            if self.fresh and len(piece.free) == piece.count:
+            piece.unrequested[request] = None
+            if self.unstarted and len(piece.unrequested) == piece.count:
                 self.end(request.index, is_good=False)
 
-    def take(self, request: Request) -> bool:
+    def mark_received(self, request: Request) -> bool:
         """Record a received block; return whether it was missing."""
-        piece = self.begun.get(request.index)
+        piece = self.partial.get(request.index)
         if piece is None or request not in piece.missing:
             return False
         del piece.missing[request]
-        piece.free.pop(request, None)
+        piece.unrequested.pop(request, None)
         return True
 
-    def is_full(self, index: int) -> bool:
+    def has_all_blocks(self, index: int) -> bool:
         """Return whether all blocks of a piece have arrived."""
-        return index in self.begun and not self.begun[index].missing
+        return index in self.partial and not self.partial[index].missing
 
     def end(self, index: int, *, is_good: bool) -> None:
         """Finish a piece, or make it available again if its hash was wrong."""
-        del self.begun[index]
+        del self.partial[index]
         if not is_good:
-            self.fresh |= 1 << index
+            self.unstarted |= 1 << index
 
-    def count(self, pieces: int, change: int) -> None:
+    def update_copies(self, pieces: int, change: int) -> None:
         """Add `change` to the availability count of each piece in a bitmask."""
-        for index in numbers(pieces):
+        for index in piece_indices(pieces):
             self.copies[index] += change

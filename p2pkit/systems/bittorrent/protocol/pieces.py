@@ -15,28 +15,28 @@ from typing import Protocol
 from msgspec.structs import replace
 
 from p2pkit.core import RemoteProtocolError
-from p2pkit.systems.bittorrent.protocol.hash_trees import Read, grown
+from p2pkit.systems.bittorrent.protocol.hash_trees import Read, build_tree
 from p2pkit.systems.bittorrent.protocol.messages import HashRequest, Request, Version
 from p2pkit.systems.bittorrent.protocol.metainfo import (
     File,
     Metainfo,
+    default_piece_length,
     describe,
-    usual_piece_length,
 )
 
 BLOCK_BYTES = 1 << 14
 """The size of one request; clients disconnect peers that ask for more."""
 
-HASHED_BYTES = 1 << 20
+HASH_CHUNK_BYTES = 1 << 20
 """Bytes read into memory at a time while hashing a piece."""
 
 
-def numbers(pieces: int) -> list[int]:
+def piece_indices(pieces: int) -> list[int]:
     """Return the indices of the pieces in a bitmask, in ascending order.
 
     Examples
     --------
-    >>> numbers(0b1101)
+    >>> piece_indices(0b1101)
     [0, 2, 3]
     """
     bits, found = f"{pieces:b}"[::-1], list[int]()
@@ -113,21 +113,21 @@ class MemoryStore:
 def piece_hash(read: Read, at: int, size: int) -> bytes:
     """Return the SHA-1 of a byte range of the content."""
     hashed = sha1()
-    for begin in range(at, at + size, HASHED_BYTES):
-        hashed.update(read(begin, min(HASHED_BYTES, at + size - begin)))
+    for begin in range(at, at + size, HASH_CHUNK_BYTES):
+        hashed.update(read(begin, min(HASH_CHUNK_BYTES, at + size - begin)))
     return hashed.digest()
 
 
-def is_whole(metainfo: Metainfo, store: Store, index: int) -> bool:
+def is_valid_piece(metainfo: Metainfo, store: Store, index: int) -> bool:
     """Return whether a stored piece matches its hash.
 
     In a hybrid torrent, the hashes of both versions must match.
     """
-    if metainfo.trees and not metainfo.tree(index).is_whole(store.read, index):
+    if metainfo.trees and not metainfo.tree(index).verify_piece(store.read, index):
         return False
     at, size = index * metainfo.piece_length, metainfo.piece_size(index)
-    is_second = not metainfo.hashes
-    return is_second or piece_hash(store.read, at, size) == metainfo.piece_hash(index)
+    is_v2 = not metainfo.hashes
+    return is_v2 or piece_hash(store.read, at, size) == metainfo.piece_hash(index)
 
 
 class Content:
@@ -156,7 +156,7 @@ class Content:
     @property
     def missing_bytes(self) -> int:
         """The bytes of files in the missing pieces; padding does not count."""
-        missing, size = set(numbers(self.missing)), self.metainfo.piece_length
+        missing, size = set(piece_indices(self.missing)), self.metainfo.piece_length
         found = at = 0
         for one in self.metainfo.files:
             end = at + one.length
@@ -176,29 +176,29 @@ class Content:
         if not (self.pieces >> request.index & 1) or end > allowed:
             return b""
         length = max(0, min(end, size) - request.begin)
-        block = self.store.read(self._place(request), length)
+        block = self.store.read(self._offset(request), length)
         return block.ljust(request.length, b"\0") if len(block) == length else b""
 
     def hashes(self, asked: HashRequest, *, with_blocks: bool) -> bytes:
         """Return the requested version 2 hashes; empty if we lack them."""
         tree, pieces = self.trees.get(asked.root), self.pieces if with_blocks else 0
-        return tree.answer(asked, self.store.read, pieces) if tree else b""
+        return tree.hashes_for(asked, self.store.read, pieces) if tree else b""
 
     def write(self, request: Request, block: bytes) -> None:
         """Store a received block."""
-        self.store.write(self._place(request), block)
+        self.store.write(self._offset(request), block)
 
     def digest(self, request: Request) -> bytes:
         """Return the hash of a block as it is stored, verified or not."""
-        return piece_hash(self.store.read, self._place(request), request.length)
+        return piece_hash(self.store.read, self._offset(request), request.length)
 
     def verify(self, index: int) -> bool:
         """Check a piece's hash, mark it present if valid, and return the result."""
-        is_good = is_whole(self.metainfo, self.store, index)
+        is_good = is_valid_piece(self.metainfo, self.store, index)
         self.pieces |= is_good << index
         return is_good
 
-    def _place(self, request: Request) -> int:
+    def _offset(self, request: Request) -> int:
         return request.index * self.metainfo.piece_length + request.begin
 
 
@@ -206,7 +206,7 @@ def describe_bytes(
     name: str, data: bytes, piece_length: int = 0, version: Version = "v1"
 ) -> Metainfo:
     """Return the metainfo of an in-memory file; piece length 0 picks the default."""
-    size, file = piece_length or usual_piece_length(len(data)), File((), len(data))
+    size, file = piece_length or default_piece_length(len(data)), File((), len(data))
     return describe_store(name, size, [file], MemoryStore(data).read, version)
 
 
@@ -226,7 +226,7 @@ def describe_store(
     rooted, layers, at = list[File](), dict[bytes, bytes](), 0
     for one in files:
         if one.length and not one.is_padding:
-            tree = grown(read, at, one.length, piece_length)
+            tree = build_tree(read, at, one.length, piece_length)
             layers[tree.root] = tree.layer
             rooted.append(replace(one, root=tree.root))
         else:

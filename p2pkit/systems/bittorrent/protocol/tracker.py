@@ -37,10 +37,10 @@ from p2pkit.protocols.http import HttpFraming
 from p2pkit.systems.bittorrent.protocol import lenient
 from p2pkit.systems.bittorrent.protocol import udp_tracker as udp
 from p2pkit.systems.bittorrent.protocol.extensions import (
-    MOST_TOLD,
-    SIX,
-    packed,
-    unpacked,
+    IPV6_BYTES,
+    MAX_PEERS_PER_MESSAGE,
+    pack_peers,
+    unpack_peers,
 )
 
 
@@ -143,43 +143,46 @@ class Tracker(Protocol):
             raise RemoteProtocolError("no question")
         url = urlsplit(message.target)
         # An infohash is 20 arbitrary bytes; latin-1 maps each byte to one character.
-        said = parse_qs(url.query, encoding="latin-1")
-        infohashes = [one.encode("latin-1") for one in said.get("info_hash", [])]
+        params = parse_qs(url.query, encoding="latin-1")
+        infohashes = [one.encode("latin-1") for one in params.get("info_hash", [])]
         answer = Answer(404, b"ask /announce or /scrape")
         if url.path == "/announce":
-            first = {name: values[0] for name, values in said.items()}
+            first = {name: values[0] for name, values in params.items()}
             found = self._announce(stream[0], b"".join(infohashes[:1]), first)
             answer = Answer(200, bencode(found))
         elif url.path == "/scrape":
             names = b"complete", b"downloaded", b"incomplete"
             files: Bencodable = {
                 one: dict(zip(names, self._counts(one), strict=True))
-                for one in infohashes[: udp.MOST_SCRAPED]
+                for one in infohashes[: udp.MAX_SCRAPED]
             }
             answer = Answer(200, bencode({b"files": files}))
         self.ctx.send_stream(stream, answer)
         self.ctx.close(stream)
 
     def _announce(
-        self, host: str, infohash: bytes, said: dict[str, str]
+        self, host: str, infohash: bytes, params: dict[str, str]
     ) -> dict[bytes, Bencodable]:
-        port, left = _whole(said.get("port")), _whole(said.get("left"))
+        port, left = _parse_int(params.get("port")), _parse_int(params.get("left"))
         if len(infohash) != 20 or not 0 < port < 65_536:
             return {b"failure reason": b"info_hash has 20 bytes, and port is a number"}
-        want, event = _whole(said.get("numwant"), MOST_TOLD), said.get("event", "")
-        found = self._list(infohash, (host, port), left, event, want)
+        want, event = (
+            _parse_int(params.get("numwant"), MAX_PEERS_PER_MESSAGE),
+            params.get("event", ""),
+        )
+        found = self._record_announce(infohash, (host, port), left, event, want)
         seeders, _, leechers = self._counts(infohash)
         answer: dict[bytes, Bencodable] = {
             b"interval": self.config.interval_s,
             b"complete": seeders,
             b"incomplete": leechers,
         }
-        if said.get("compact") == "0":
+        if params.get("compact") == "0":
             named: list[Bencodable] = [
                 {b"ip": host.encode(), b"port": port} for host, port in found
             ]
             return {**answer, b"peers": named}
-        four, six = packed(found)
+        four, six = pack_peers(found)
         return {**answer, b"peers": four, **({b"peers6": six} if six else {})}
 
     # --- Over UDP.
@@ -188,42 +191,47 @@ class Tracker(Protocol):
         """Answer a datagram, if its sender has proved that it owns its address."""
         now = int(self.ctx.now() // udp.CONNECTION_S)
         if isinstance(message, udp.Connect):
-            connection = self._connection(sender, now)
+            connection = self._connection_id(sender, now)
             self.ctx.send(sender, udp.Connected(message.tid, connection))
             return
         if not isinstance(message, udp.Announce | udp.Scrape):
             raise RemoteProtocolError("no question")
-        tid, known = message.tid, [self._connection(sender, now - i) for i in range(3)]
+        tid, known = (
+            message.tid,
+            [self._connection_id(sender, now - i) for i in range(3)],
+        )
         if message.connection not in known:
             self.ctx.send(sender, udp.Refused(tid, b"connect first"))
         elif isinstance(message, udp.Scrape):
-            asked = message.infohashes[: 20 * udp.MOST_SCRAPED]
+            asked = message.infohashes[: 20 * udp.MAX_SCRAPED]
             places = range(0, len(asked), 20)
             each = [self._counts(asked[at : at + 20]) for at in places]
             self.ctx.send(sender, udp.Scraped(tid, udp.packed_counts(each)))
         else:
             peer, event = (sender[0], message.port or sender[1]), message.event
-            said = udp.EVENTS[event] if event < len(udp.EVENTS) else ""
-            want = message.want if message.want >= 0 else MOST_TOLD
-            is_six = ":" in sender[0]  # reply with peers of the sender's IP version
-            listed = self._list(message.infohash, peer, message.left, said, want)
-            found = packed(listed)[is_six]
+            event_name = udp.EVENTS[event] if event < len(udp.EVENTS) else ""
+            want = message.want if message.want >= 0 else MAX_PEERS_PER_MESSAGE
+            is_ipv6 = ":" in sender[0]  # reply with peers of the sender's IP version
+            listed = self._record_announce(
+                message.infohash, peer, message.left, event_name, want
+            )
+            found = pack_peers(listed)[is_ipv6]
             seeders, _, leechers = self._counts(message.infohash)
             every_s = self.config.interval_s
             answer = udp.Announced(tid, every_s, leechers, seeders, found)
             self.ctx.send(sender, answer)
 
-    def _connection(self, sender: Address, minute: int) -> bytes:
+    def _connection_id(self, sender: Address, minute: int) -> bytes:
         """Return a host's connection id: a keyed hash, so no state is needed.
 
         The port is left out, because libtorrent uses one id from all its sockets.
         """
-        said = f"{sender[0]} {minute}".encode()
-        return b"\xff" + sha1(self._secret + said).digest()[:7]
+        data = f"{sender[0]} {minute}".encode()
+        return b"\xff" + sha1(self._secret + data).digest()[:7]
 
     # --- The peer lists.
 
-    def _list(
+    def _record_announce(
         self, infohash: bytes, peer: Address, left: int, event: str, want: int
     ) -> list[Address]:
         """Record a peer's announce, and return a sample of the other peers."""
@@ -234,7 +242,7 @@ class Tracker(Protocol):
             peers.put(peer, (self.ctx.now(), left))
         if event == "completed":
             self.downloads.put(infohash, self.downloads.get(infohash, 0) + 1)
-        count = min(MOST_TOLD, len(others), want)
+        count = min(MAX_PEERS_PER_MESSAGE, len(others), want)
         return self.ctx.rng.sample(others, count)
 
     def _peers(self, infohash: bytes) -> Recent[Address, tuple[float, int]]:
@@ -267,16 +275,16 @@ class TrackerReply(NamedTuple):
 
 def read_reply(body: bytes) -> TrackerReply:
     """Decode an HTTP tracker's reply; peers are compact (BEP 23, 7) or dictionaries."""
-    said = lenient.decode(body)
+    reply = lenient.decode(body)
     known = {b"peers", b"peers6", b"interval", b"failure reason"}
-    if not isinstance(said, dict) or known.isdisjoint(said):
+    if not isinstance(reply, dict) or known.isdisjoint(reply):
         raise RemoteProtocolError("not a tracker's reply")
 
     def field(key: bytes, default: Any) -> Any:
-        return said[key] if type(said.get(key)) is type(default) else default
+        return reply[key] if type(reply.get(key)) is type(default) else default
 
-    peers = unpacked(field(b"peers", b"")) + list(_listed(field(b"peers", [])))
-    peers += unpacked(field(b"peers6", b""), SIX)
+    peers = unpack_peers(field(b"peers", b"")) + list(_dict_peers(field(b"peers", [])))
+    peers += unpack_peers(field(b"peers6", b""), IPV6_BYTES)
     times = (min(field(key, 0), 86_400) for key in (b"interval", b"min interval"))
     failure, warning = (
         field(key, b"")[:200].decode(errors="replace")
@@ -287,7 +295,7 @@ def read_reply(body: bytes) -> TrackerReply:
     return TrackerReply(peers, interval_s, min_interval_s, failure, warning, tracker_id)
 
 
-def _listed(peers: list[Any]) -> Iterator[Address]:
+def _dict_peers(peers: list[Any]) -> Iterator[Address]:
     """Yield the peers of a non-compact list, skipping those with host names."""
     for one in peers:
         host, port = (
@@ -298,7 +306,7 @@ def _listed(peers: list[Any]) -> Iterator[Address]:
                 yield str(ip_address(host.decode("latin-1"))), port
 
 
-def _whole(said: str | None, usual: int = 0) -> int:
+def _parse_int(text: str | None, default: int = 0) -> int:
     """Parse a non-negative integer parameter, or return the default."""
-    is_number = said is not None and said.isascii() and said.isdigit()
-    return int(said[:18]) if said is not None and is_number else usual
+    is_number = text is not None and text.isascii() and text.isdigit()
+    return int(text[:18]) if text is not None and is_number else default

@@ -17,7 +17,7 @@ from msgspec.structs import astuple
 
 from p2pkit.core import Message, RemoteProtocolError
 
-FIRST = bytes.fromhex("0000041727101980")
+PROTOCOL_ID = bytes.fromhex("0000041727101980")
 """The magic constant sent as the connection id of a `Connect` request."""
 
 CONNECTION_S = 60.0
@@ -26,7 +26,7 @@ CONNECTION_S = 60.0
 EVENTS = ("", "completed", "started", "stopped")
 """The announce events, indexed by their number on the wire."""
 
-MOST_SCRAPED = 74
+MAX_SCRAPED = 74
 """Maximum torrents per scrape, so that the reply is never fragmented."""
 
 
@@ -100,8 +100,8 @@ def packed_counts(counts: Sequence[tuple[int, int, int]]) -> bytes:
 
 # Wire format: the fields in order, with the action number before the `tid`.
 
-QUESTIONS: tuple[type[Any], ...] = Connect, Announce, Scrape
-ANSWERS: tuple[type[Any], ...] = Connected, Announced, Scraped, Refused
+REQUESTS: tuple[type[Any], ...] = Connect, Announce, Scrape
+RESPONSES: tuple[type[Any], ...] = Connected, Announced, Scraped, Refused
 """The message types, indexed by their action number."""
 
 FORMATS: dict[type[Any], struct.Struct] = {
@@ -123,9 +123,9 @@ def encode(message: Any) -> bytes:
     """Encode a request or a response as a datagram."""
     kind, fields = type(message), list(astuple(message))
     tail = fields.pop() if kind in TAILS else b""
-    is_question = kind in QUESTIONS
-    number = (QUESTIONS if is_question else ANSWERS).index(kind)
-    fields.insert(is_question, number)
+    is_request = kind in REQUESTS
+    number = (REQUESTS if is_request else RESPONSES).index(kind)
+    fields.insert(is_request, number)
     return FORMATS[kind].pack(*fields) + tail
 
 
@@ -135,23 +135,23 @@ def decode(data: bytes) -> Any:
     A response begins with its action number, and a request with a connection id, which
     is larger than any action number.
     """
-    is_question = data[:4] > b"\0\0\0\3"
-    number = int.from_bytes(data[8 * is_question :][:4], "big")
-    kinds = QUESTIONS if is_question else ANSWERS
+    is_request = data[:4] > b"\0\0\0\3"
+    number = int.from_bytes(data[8 * is_request :][:4], "big")
+    kinds = REQUESTS if is_request else RESPONSES
     kind = kinds[number] if number < len(kinds) else None
-    if kind is None or not _is_whole(kind, data):
+    if kind is None or not _is_well_formed(kind, data):
         raise RemoteProtocolError("no question to a tracker")
     fields = list(FORMATS[kind].unpack_from(data))
-    del fields[is_question]
+    del fields[is_request]
     if kind in TAILS:
         fields.append(data[FORMATS[kind].size :])
     return kind(*fields)
 
 
-def _is_whole(kind: type[Any], data: bytes) -> bool:
+def _is_well_formed(kind: type[Any], data: bytes) -> bool:
     """Return whether a datagram has the length and prefix that its type requires."""
     more = len(data) - FORMATS[kind].size
-    if kind is Connect and not data.startswith(FIRST):
+    if kind is Connect and not data.startswith(PROTOCOL_ID):
         return False
     if kind is Announce:  # BEP 41 lets clients append what they like
         return more >= 0

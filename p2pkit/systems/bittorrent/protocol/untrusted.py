@@ -55,7 +55,7 @@ class File(Struct, frozen=True):
     link: tuple[str, ...] | None = None  # a symlink's target, below the torrent's name
 
 
-def dictionary(data: bytes) -> dict[bytes, Any]:
+def decode_dict(data: bytes) -> dict[bytes, Any]:
     """Decode a bencoded dictionary, enforcing the size limits."""
     require_size(len(data))
     if sum(map(data.count, b"ldi:")) > MAX_VALUES:  # each value has one of these
@@ -96,39 +96,39 @@ def web_seeds(whole: dict[bytes, Any]) -> tuple[str, ...]:
 
 def info(data: bytes) -> dict[bytes, Any]:
     """Decode an info dictionary, validating its name, pieces and piece length."""
-    said = dictionary(data)
-    version, size = said.get(b"meta version", 1), said.get(b"piece length")
+    meta = decode_dict(data)
+    version, size = meta.get(b"meta version", 1), meta.get(b"piece length")
     if version not in (1, 2):
         _refuse(f"it is of version {version!r:.20}, and 1 and 2 are known")
-    hashes = said.get(b"file tree" if is_second(said) else b"pieces")
-    is_fit = isinstance(hashes, dict if is_second(said) else bytes)
-    if not is_fit or not isinstance(preferred(said, b"name"), bytes):
+    hashes = meta.get(b"file tree" if is_v2_only(meta) else b"pieces")
+    is_fit = isinstance(hashes, dict if is_v2_only(meta) else bytes)
+    if not is_fit or not isinstance(preferred(meta, b"name"), bytes):
         _refuse("its name or the hashes of its pieces are missing")
-    least = MIN_TREE_BYTES if is_second(said) else 1
+    least = MIN_TREE_BYTES if is_v2_only(meta) else 1
     if type(size) is not int or not least <= size <= MAX_PIECE_BYTES:
         allowed = f"{least:,} to {MAX_PIECE_BYTES:,}"
         _refuse(f"its pieces have {size!r:.20} bytes each, and {allowed} are allowed")
-    if is_second(said) and size & (size - 1):
+    if is_v2_only(meta) and size & (size - 1):
         _refuse(f"its pieces have {size} bytes each, which is no power of two")
-    return said
+    return meta
 
 
-def preferred(said: dict[bytes, Any], key: bytes) -> Any:
+def preferred(meta: dict[bytes, Any], key: bytes) -> Any:
     """Return a name or path; clients that use a code page add it again in UTF-8."""
-    return said.get(key + b".utf-8") or said.get(key)
+    return meta.get(key + b".utf-8") or meta.get(key)
 
 
-def is_second(said: dict[bytes, Any]) -> bool:
+def is_v2_only(meta: dict[bytes, Any]) -> bool:
     """Return whether an info dictionary is of version 2 alone (BEP 52)."""
-    return said.get(b"meta version") == 2 and b"pieces" not in said
+    return meta.get(b"meta version") == 2 and b"pieces" not in meta
 
 
-def require_hashes(said: dict[bytes, Any], length: int) -> None:
+def require_hashes(meta: dict[bytes, Any], length: int) -> None:
     """Raise `LocalProtocolError` unless there is one hash for each piece."""
-    pieces = -(-length // said[b"piece length"])
+    pieces = -(-length // meta[b"piece length"])
     if not length:
         _refuse("it has no content")
-    hashes = pieces if is_second(said) else len(said[b"pieces"]) / 20
+    hashes = pieces if is_v2_only(meta) else len(meta[b"pieces"]) / 20
     if hashes != pieces:
         _refuse(f"{length:,} bytes do not make as many pieces as it has hashes")
     if pieces > MAX_PIECES:
@@ -143,13 +143,13 @@ def require_layers(are_right: bool) -> None:
 
 def layers(whole: dict[bytes, Any]) -> dict[bytes, bytes]:
     """Return the version 2 piece layers, by the root hash of their file."""
-    said = whole.get(b"piece layers")
-    if not isinstance(said, dict):
+    meta = whole.get(b"piece layers")
+    if not isinstance(meta, dict):
         return {}
-    return {root: one for root, one in said.items() if isinstance(one, bytes)}
+    return {root: one for root, one in meta.items() if isinstance(one, bytes)}
 
 
-class Listing:
+class PathSanitizer:
     """Turns a torrent's files into paths that stay inside one folder and do not clash.
 
     `notes` describes the first names that had to be changed.
@@ -174,11 +174,11 @@ class Listing:
             self._note(f"the name {given[:60]!r} is saved as {name[:60]!r}")
         return name
 
-    def files(self, said: dict[bytes, Any]) -> Iterator[File]:
+    def files(self, meta: dict[bytes, Any]) -> Iterator[File]:
         """Yield the files of version 1."""
-        listed = said.get(b"files")
+        listed = meta.get(b"files")
         if listed is None:
-            yield File((), _length(said), is_executable=b"x" in _attributes(said))
+            yield File((), _length(meta), is_executable=b"x" in _attributes(meta))
             return
         if not isinstance(listed, list) or len(listed) > MAX_FILES:
             many = f"{len(listed):,} files" if isinstance(listed, list) else "no list"
@@ -194,9 +194,9 @@ class Listing:
                 _refuse("one of its files has no path")
             yield from self._file(path, one, b"")
 
-    def file_tree(self, said: dict[bytes, Any]) -> Iterator[File]:
+    def file_tree(self, meta: dict[bytes, Any]) -> Iterator[File]:
         """Yield the files of version 2, if the torrent has those."""
-        tree = said.get(b"file tree") if said.get(b"meta version") == 2 else None
+        tree = meta.get(b"file tree") if meta.get(b"meta version") == 2 else None
         path: list[bytes] = []
         folders, count = [iter(tree.items())] if isinstance(tree, dict) else [], 0
         while folders:
@@ -222,16 +222,16 @@ class Listing:
             yield from self._file(path, one, bytes(root or b"") if has_content else b"")
 
     def _file(
-        self, parts: Sequence[Any], said: dict[bytes, Any], root: bytes
+        self, parts: Sequence[Any], meta: dict[bytes, Any], root: bytes
     ) -> Iterator[File]:
         if not 0 < len(parts) <= MAX_DEPTH:
             _refuse(
                 f"a path has {len(parts):,} parts, and 1 to {MAX_DEPTH} are allowed"
             )
-        path, attributes = self._unique(list(map(self.name, parts))), _attributes(said)
-        target = said.get(b"symlink path")
+        path, attributes = self._unique(list(map(self.name, parts))), _attributes(meta)
+        target = meta.get(b"symlink path")
         if b"l" not in attributes:
-            yield File(path, _length(said), False, root, b"x" in attributes)
+            yield File(path, _length(meta), False, root, b"x" in attributes)
         elif (link := self._target(path, target)) is not None:
             yield File(path, 0, link=link)
         else:

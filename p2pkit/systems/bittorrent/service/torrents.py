@@ -23,15 +23,15 @@ from p2pkit.core import (
 )
 from p2pkit.systems.bittorrent.protocol import File, Metainfo
 from p2pkit.systems.bittorrent.protocol.messages import Version
-from p2pkit.systems.bittorrent.protocol.metainfo import aligned, usual_piece_length
+from p2pkit.systems.bittorrent.protocol.metainfo import aligned, default_piece_length
 from p2pkit.systems.bittorrent.protocol.pieces import (
     BLOCK_BYTES,
     describe_store,
-    is_whole,
+    is_valid_piece,
 )
 from p2pkit.systems.bittorrent.protocol.untrusted import MAX_NAME_BYTES, shortened
 
-MAX_OPEN = 32
+MAX_OPEN_FILES = 32
 """Maximum number of open files per torrent."""
 
 MIN_THREAD_BYTES, MAX_RUN_BYTES = 1 << 17, 1 << 22
@@ -39,7 +39,7 @@ MIN_THREAD_BYTES, MAX_RUN_BYTES = 1 << 17, 1 << 22
 
 PART = ".p2pkit-part"
 
-Told = Callable[[int], object]
+ProgressCallback = Callable[[int], object]
 """A progress callback; receives the number of bytes just processed."""
 
 
@@ -85,7 +85,7 @@ class FileStore:
             except FileNotFoundError:
                 data = b""
             except OSError as error:
-                raise self._said(index, "read", error) from error
+                raise self._io_error(index, "read", error) from error
             found.append(data)
             if len(data) < length:
                 break
@@ -130,7 +130,7 @@ class FileStore:
                 while part:
                     part = part[file.write(part) :]
             except OSError as error:
-                raise self._said(index, "written", error) from error
+                raise self._io_error(index, "written", error) from error
 
     def close(self) -> None:
         """Close the files; the next read or write reopens them."""
@@ -168,7 +168,7 @@ class FileStore:
                     if one.is_executable:
                         path.chmod(mode | (mode & 0o444) >> 2)
             except OSError as error:
-                raise self._said(index, "written", error) from error
+                raise self._io_error(index, "written", error) from error
 
     def spans(self, at: int, size: int) -> Iterator[tuple[int, int, int]]:
         """Map a byte range to files: yield file index, file offset and length."""
@@ -190,7 +190,7 @@ class FileStore:
                 path.parent.mkdir(parents=True, exist_ok=True)
                 path.touch()  # mode "r+" does not create the file
             file = FileIO(path, "r+" if is_written else "r")
-            if len(self._open) >= MAX_OPEN:
+            if len(self._open) >= MAX_OPEN_FILES:
                 self._open.pop(next(iter(self._open))).close()
         self._open[key] = file  # mark as most recently used
         return file
@@ -202,7 +202,7 @@ class FileStore:
             reason = f"{path} is not to be written to, or leads out of {home} by a link"
             raise LocalProtocolError(reason)
 
-    def _said(self, index: int, what: str, error: OSError) -> TransportError:
+    def _io_error(self, index: int, what: str, error: OSError) -> TransportError:
         path = self.root.joinpath(*self.files[index].path)
         return TransportError(f"{path} cannot be {what}: {error.strerror}")
 
@@ -210,7 +210,7 @@ class FileStore:
 def open_store(metainfo: Metainfo, folder: Path) -> FileStore:
     """Return the store for a torrent's new or existing content in a folder.
 
-    Check its pieces with `verified`, and call `settle` once it is complete.
+    Check its pieces with `verify_pieces`, and call `finalize` once it is complete.
     """
     whole = folder / metainfo.name
     if whole.exists():
@@ -221,7 +221,7 @@ def open_store(metainfo: Metainfo, folder: Path) -> FileStore:
     return FileStore(metainfo.files, folder / name, is_part=True)
 
 
-def settle(metainfo: Metainfo, store: FileStore) -> Path:
+def finalize(metainfo: Metainfo, store: FileStore) -> Path:
     """Rename complete content to its final name, and return the path."""
     if store.is_part:
         store.finish()
@@ -235,21 +235,26 @@ def settle(metainfo: Metainfo, store: FileStore) -> Path:
     return store.root
 
 
-async def verified(metainfo: Metainfo, store: FileStore, told: Told) -> int:
+async def verify_pieces(
+    metainfo: Metainfo, store: FileStore, on_progress: ProgressCallback
+) -> int:
     """Hash the stored pieces; return a bitmask in which bit i marks piece i valid.
 
     Yields to the event loop after each piece.
     """
     pieces = 0
     for index in range(metainfo.count):
-        pieces |= is_whole(metainfo, store, index) << index
-        told(metainfo.piece_size(index))
+        pieces |= is_valid_piece(metainfo, store, index) << index
+        on_progress(metainfo.piece_size(index))
         await asyncio.sleep(0)
     return pieces
 
 
 def describe_path(
-    path: Path, told: Told, version: Version = "v1", files: Sequence[File] = ()
+    path: Path,
+    on_progress: ProgressCallback,
+    version: Version = "v1",
+    files: Sequence[File] = (),
 ) -> tuple[Metainfo, FileStore]:
     """Return the metainfo of a file or folder, and its store.
 
@@ -260,13 +265,13 @@ def describe_path(
     if not length:
         reason = f"{path} has no content to share"
         raise LocalProtocolError(reason)
-    size = usual_piece_length(length)
+    size = default_piece_length(length)
     if version != "v1":
         files = list(aligned(files, size))
     store = FileStore(files, path)
 
     def read(at: int, size: int) -> bytes:
-        told(size)
+        on_progress(size)
         return store.read(at, size)
 
     with store:
@@ -278,7 +283,7 @@ def files_in(path: Path) -> tuple[list[File], list[Path]]:
     if not path.is_dir():
         return [_file(path, ())], []
     files, skipped, root = [], [], path.resolve()
-    for one in sorted(path.rglob("*"), key=_encoded):
+    for one in sorted(path.rglob("*"), key=_sort_key):
         parts, target = one.relative_to(path).parts, Path(os.path.realpath(one))
         if one.is_symlink() and root in target.parents:
             files.append(File(parts, 0, link=target.relative_to(root).parts))
@@ -294,6 +299,6 @@ def _file(path: Path, parts: tuple[str, ...]) -> File:
     return File(parts, status.st_size, is_executable=bool(status.st_mode & 0o100))
 
 
-def _encoded(path: Path) -> list[bytes]:
+def _sort_key(path: Path) -> list[bytes]:
     """Return the sort key that orders files in BitTorrent v2."""
     return [part.encode(errors="replace") for part in path.parts]

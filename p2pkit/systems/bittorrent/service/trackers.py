@@ -18,22 +18,26 @@ from p2pkit.core import Address, Id, Operation, P2PError, TransportError, format
 from p2pkit.net.node import NetNode, datagram_socket
 from p2pkit.protocols import Kademlia
 from p2pkit.systems.bittorrent.protocol import udp_tracker as udp
-from p2pkit.systems.bittorrent.protocol.extensions import FOUR, SIX, unpacked
+from p2pkit.systems.bittorrent.protocol.extensions import (
+    IPV4_BYTES,
+    IPV6_BYTES,
+    unpack_peers,
+)
 from p2pkit.systems.bittorrent.protocol.tracker import TrackerReply, read_reply
 from p2pkit.systems.bittorrent.service import web_client
 from p2pkit.systems.bittorrent.service.web_client import (
     FAILURES,
     TIMEOUT_S,
-    Unusable,
-    cause,
+    PermanentError,
+    describe_error,
 )
 
 MAX_TRACKERS, MAX_REPLY_BYTES = 200, 1 << 20
 
-AGAIN_S, LONGEST_S = 10.0, 3600.0
+MIN_INTERVAL_S, MAX_INTERVAL_S = 10.0, 3600.0
 """Minimum and maximum interval between announces."""
 
-GOODBYE_S = 3.0
+STOP_TIMEOUT_S = 3.0
 """Timeout for the final announces when a peer shuts down."""
 
 UNKNOWN_LEFT_BYTES = 1 << 14
@@ -80,7 +84,7 @@ class Announcer:
 
     async def run(self, turn: asyncio.Lock) -> None:
         """Announce until canceled, with exponential backoff after failures."""
-        completed, retry_s = asyncio.Event(), AGAIN_S
+        completed, retry_s = asyncio.Event(), MIN_INTERVAL_S
         self.peer.complete.then(lambda _: completed.set())
         while True:
             is_private, was_used = self.peer.is_private, False
@@ -88,7 +92,7 @@ class Announcer:
                 while self.peer.is_private == is_private and (
                     wait_s := await self._announce(self._event())
                 ):
-                    retry_s, was_used = AGAIN_S, True
+                    retry_s, was_used = MIN_INTERVAL_S, True
                     wake = completed if self._is_listed_as_leecher else asyncio.Event()
                     with suppress(TimeoutError):
                         # Python 3.11's wait_for may swallow the cancellation by `stop`.
@@ -100,12 +104,12 @@ class Announcer:
                     self.peer.leave_swarm()
             if self.peer.is_private == is_private:
                 await asyncio.sleep(max(retry_s, self._min_interval_s))
-                retry_s = min(2 * retry_s, LONGEST_S)
+                retry_s = min(2 * retry_s, MAX_INTERVAL_S)
 
     async def stop(self, running: asyncio.Task[None]) -> None:
         """Cancel `run`; send ``completed`` if it is still due, then ``stopped``."""
         try:
-            async with asyncio.timeout(GOODBYE_S):
+            async with asyncio.timeout(STOP_TIMEOUT_S):
                 while not self._idle.is_set():  # `run` may begin the next at once
                     await self._idle.wait()
                 running.cancel()
@@ -115,7 +119,9 @@ class Announcer:
                     await self._announce("stopped")
         except TimeoutError:
             running.cancel()
-            self._report(f"no reply to the last announce in {GOODBYE_S:g} s", False)
+            self._report(
+                f"no reply to the last announce in {STOP_TIMEOUT_S:g} s", False
+            )
 
     def _event(self) -> str:
         if not self._is_listed:
@@ -130,21 +136,25 @@ class Announcer:
         for name in self.peer.metadata.link.names:
             try:
                 async with asyncio.timeout(TIMEOUT_S):
-                    replies.append(await self._ask(name, event))
+                    replies.append(await self._request(name, event))
             except FAILURES as error:
                 errors.append(error)
         self._idle.set()
         if not replies:  # a tracker may know only one of a hybrid's two infohashes
-            self._report(cause(errors[0]), isinstance(errors[0], Unusable))
+            self._report(
+                describe_error(errors[0]), isinstance(errors[0], PermanentError)
+            )
             return 0.0
         self._is_listed, self._is_listed_as_leecher = True, not was_complete
         if event != "stopped":
-            self._meet([one for reply in replies for one in reply.peers], replies[0])
-        is_content = self.peer.complete.done or self.peer.peers
-        wait_s = min(replies[0].interval_s, LONGEST_S) if is_content else 0
-        return max(wait_s, AGAIN_S, self._min_interval_s)
+            self._add_peers(
+                [one for reply in replies for one in reply.peers], replies[0]
+            )
+        is_satisfied = self.peer.complete.done or self.peer.peers
+        wait_s = min(replies[0].interval_s, MAX_INTERVAL_S) if is_satisfied else 0
+        return max(wait_s, MIN_INTERVAL_S, self._min_interval_s)
 
-    def _meet(self, peers: list[Address], reply: TrackerReply) -> None:
+    def _add_peers(self, peers: list[Address], reply: TrackerReply) -> None:
         outside = self.node.network.outside
         near = [one for one in peers if outside or web_client.is_loopback(one[0])]
         problem = reply.warning and f"warning: {reply.warning!r}"
@@ -153,21 +163,21 @@ class Announcer:
         self._report(problem, False)
         self.peer.meet(near)
 
-    async def _ask(self, name: bytes, event: str) -> TrackerReply:
+    async def _request(self, name: bytes, event: str) -> TrackerReply:
         schemes, outside = ("http", "https", "udp"), self.node.network.outside
-        scheme, place, _ = web_client.parts(self.url, schemes, outside=outside)
+        scheme, address, _ = web_client.split_url(self.url, schemes, outside=outside)
         if scheme == "udp":
-            reply = await self._ask_by_udp(place, name, event)
+            reply = await self._request_udp(address, name, event)
         else:
-            reply = await self._ask_by_http(name, event)
+            reply = await self._request_http(name, event)
         self._tracker_id = reply.tracker_id or self._tracker_id
         self._min_interval_s = reply.min_interval_s
         if reply.failure:
             reason = f"refused: {reply.failure!r}"
-            raise Unusable(reason)
+            raise PermanentError(reason)
         return reply
 
-    async def _ask_by_http(self, name: bytes, event: str) -> TrackerReply:
+    async def _request_http(self, name: bytes, event: str) -> TrackerReply:
         fields = {
             "info_hash": name, "peer_id": self.peer.peer_id,
             "port": self.node.me.address[1], **_progress(self.node), "compact": 1,
@@ -194,13 +204,13 @@ class Announcer:
             reason = f"the reply is not a tracker's: {body[:60]!r}"
             raise TransportError(reason) from error
 
-    async def _ask_by_udp(
-        self, place: Address, name: bytes, event: str
+    async def _request_udp(
+        self, address: Address, name: bytes, event: str
     ) -> TrackerReply:
         """Announce over UDP with a new connection id, since the last has expired."""
         loop, host = asyncio.get_running_loop(), self.node.me.address[0]
         with datagram_socket((host, 0)) as sock:
-            await loop.sock_connect(sock, place)
+            await loop.sock_connect(sock, address)
 
             async def ask(kind: type[Any], connection: bytes, *fields: Any) -> Any:
                 tid, reply = self.peer.ctx.rng.randbytes(4), None
@@ -211,16 +221,16 @@ class Announcer:
                     reply = udp.decode(await loop.sock_recv(sock, 1 << 16))
                 return reply
 
-            reply = await ask(udp.Connect, udp.FIRST)
+            reply = await ask(udp.Connect, udp.PROTOCOL_ID)
             if isinstance(reply, udp.Connected):
                 reply = await ask(
                     udp.Announce, reply.connection, name, self.peer.peer_id,
                     *_progress(self.node).values(), udp.EVENTS.index(event),
                     0, self._key, -1, self.node.me.address[1],
                 )  # fmt: skip
-            size = SIX if sock.family == socket.AF_INET6 else FOUR
+            size = IPV6_BYTES if sock.family == socket.AF_INET6 else IPV4_BYTES
         if isinstance(reply, udp.Announced):
-            return TrackerReply(unpacked(reply.peers, size), reply.interval_s)
+            return TrackerReply(unpack_peers(reply.peers, size), reply.interval_s)
         reason = getattr(reply, "reason", b"") or b"unexpected reply"
         return TrackerReply([], failure=reason[:200].decode(errors="replace"))
 
@@ -279,4 +289,4 @@ async def _keep_searching(node: NetNode, dht: Kademlia, joined: Operation[int]) 
                 )
         # While the DHT is small, nodes that join later must get the announce too.
         is_known = stored >= dht.config.k and (peer.peers or peer.complete.done)
-        await asyncio.sleep(REANNOUNCE_S if is_known else AGAIN_S)
+        await asyncio.sleep(REANNOUNCE_S if is_known else MIN_INTERVAL_S)

@@ -18,13 +18,13 @@ from p2pkit.protocols.http import Request, Response
 from p2pkit.systems.bittorrent.protocol import BitTorrent
 from p2pkit.systems.web import Streamed, text
 
-PIECE_S = 120.0
+PIECE_TIMEOUT_S = 120.0
 """Maximum time that a player's connection waits for its next piece."""
 
 PART_BYTES = 1 << 18
 
 
-class Videos:
+class VideoServer:
     """Serves a node's torrent to media players over HTTP."""
 
     def __init__(self, node: BitTorrent) -> None:
@@ -37,12 +37,12 @@ class Videos:
                 self.files["/".join(("", metainfo.name, *one.path))] = at, one.length
             at += one.length
         self._playheads: dict[object, int] = {}  # by reader
-        self._came = asyncio.Event()
+        self._piece_arrived = asyncio.Event()
 
     def on_piece(self) -> None:
         """Wake the readers that are waiting for a piece."""
-        self._came.set()
-        self._came = asyncio.Event()
+        self._piece_arrived.set()
+        self._piece_arrived = asyncio.Event()
 
     async def answer(self, request: Request) -> Response | Streamed:
         """Respond with a file, or with the list of files."""
@@ -81,12 +81,14 @@ class Videos:
         self.node.seek(*reversed(self._playheads.values()))
 
     async def _wait_for(self, index: int) -> None:
-        until_s = self.node.ctx.now() + PIECE_S
+        until_s = self.node.ctx.now() + PIECE_TIMEOUT_S
         self._seek()
         while not self.content.pieces >> index & 1:
             if self.node.ctx.now() > until_s:
-                reason = f"no peer has sent piece {index} in {PIECE_S:g} s"
+                reason = f"no peer has sent piece {index} in {PIECE_TIMEOUT_S:g} s"
                 raise RequestTimeout(reason)
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._came.wait(), self.node.config.queue_s)
+                await asyncio.wait_for(
+                    self._piece_arrived.wait(), self.node.config.queue_s
+                )
             self._seek()

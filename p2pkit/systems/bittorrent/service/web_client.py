@@ -18,7 +18,7 @@ FAILURES = (P2PError, OSError, EOFError)
 """The exceptions that a request may raise; a timeout is an `OSError`."""
 
 
-class Unusable(TransportError):
+class PermanentError(TransportError):
     """A server refused the request or is not allowed; retrying soon will not help."""
 
 
@@ -40,13 +40,13 @@ class Response(NamedTuple):
         if not 200 <= self.status < 300:
             is_lasting = 400 <= self.status < 500 and self.status not in (408, 429)
             reason = "HTTP " + self.head.partition("\r\n")[0].partition(" ")[2][:60]
-            raise (Unusable if is_lasting else TransportError)(reason)
+            raise (PermanentError if is_lasting else TransportError)(reason)
 
 
 async def get(url: str, node: NetNode, headers: str = "") -> Response:
     """Send a GET request from a node's address, and follow redirects."""
     for _ in range(MAX_REDIRECTS):
-        scheme, place, path = parts(
+        scheme, place, path = split_url(
             url, ("http", "https"), outside=node.network.outside
         )
         # On loopback a tracker lists a peer at its request's source address.
@@ -74,13 +74,13 @@ async def get(url: str, node: NetNode, headers: str = "") -> Response:
         writer.close()
         url = urljoin(url, reply.header("location"))
     reason = f"more than {MAX_REDIRECTS} redirects"
-    raise Unusable(reason)
+    raise PermanentError(reason)
 
 
-def parts(
+def split_url(
     url: str, schemes: tuple[str, ...], *, outside: bool
 ) -> tuple[str, Address, str]:
-    """Split a URL into scheme, address and target; raise `Unusable` if disallowed."""
+    """Split a URL into scheme, address and target; raise `PermanentError` if disallowed."""
     try:
         split = urlsplit(url)
         host, port = (split.hostname or "").encode("idna").decode(), split.port
@@ -89,10 +89,10 @@ def parts(
     host = "127.0.0.1" if host == "localhost" else host
     if split.scheme not in schemes or not host:
         reason = f"not a valid {' or '.join(schemes)} URL"
-        raise Unusable(reason)
+        raise PermanentError(reason)
     if not (outside or is_loopback(host)):
         reason = f"{host} is outside this machine; pass --allow-outside to contact it"
-        raise Unusable(reason)
+        raise PermanentError(reason)
     target = (split.path or "/") + (f"?{split.query}" if split.query else "")
     port = port or (443 if split.scheme == "https" else 80)
     return split.scheme, (host, port), quote(target, safe="/%:@!$&'()*+,;=~?")
@@ -106,7 +106,7 @@ def is_loopback(host: str) -> bool:
         return False
 
 
-def cause(error: BaseException) -> str:
+def describe_error(error: BaseException) -> str:
     """Return why a request failed, in a few words."""
     if isinstance(error, TimeoutError):
         return f"no reply in {TIMEOUT_S:g} s"

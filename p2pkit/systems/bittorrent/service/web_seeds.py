@@ -16,12 +16,12 @@ from p2pkit.systems.bittorrent.protocol import Metainfo
 from p2pkit.systems.bittorrent.protocol import messages as m
 from p2pkit.systems.bittorrent.service import web_client
 from p2pkit.systems.bittorrent.service.torrents import FileStore
-from p2pkit.systems.bittorrent.service.trackers import AGAIN_S, Report
+from p2pkit.systems.bittorrent.service.trackers import MIN_INTERVAL_S, Report
 from p2pkit.systems.bittorrent.service.web_client import (
     FAILURES,
     TIMEOUT_S,
-    Unusable,
-    cause,
+    PermanentError,
+    describe_error,
 )
 
 MAX_AHEAD, MAX_SKIPPED_BYTES = 8, 1 << 18
@@ -53,40 +53,46 @@ class WebSeed:
             try:
                 reader, writer = await asyncio.open_connection(near, port)
                 try:
-                    await self._talk(reader, writer)
+                    await self._act_as_peer(reader, writer)
                 finally:
-                    self._hang_up()
+                    self._disconnect()
                     writer.close()
             except FAILURES as error:
                 if not self.node.protocol.is_banned(self._peer_id):
-                    report(source, cause(error), isinstance(error, Unusable))
+                    report(
+                        source, describe_error(error), isinstance(error, PermanentError)
+                    )
             if self.node.protocol.is_banned(self._peer_id):
                 report(source, "its content does not match the torrent's hashes", True)
                 return
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(MIN_INTERVAL_S)
 
-    async def _talk(
+    async def _act_as_peer(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         codec, framing, buffer = m.PeerCodec(), m.PeerFraming(), bytearray()
 
-        def say(*messages: Any) -> None:
+        def send(*messages: Any) -> None:
             writer.write(b"".join(framing.wrap(codec.encode(x)) for x in messages))
 
         is_fast = bytes.fromhex("0000000000000004")
-        say(m.Handshake(self.metainfo.infohash, self._peer_id, is_fast), m.HaveAll())
-        say(m.Extended(0, bencode({b"reqq": MAX_AHEAD})), *self._ahead(-1), m.Unchoke())
+        send(m.Handshake(self.metainfo.infohash, self._peer_id, is_fast), m.HaveAll())
+        send(
+            m.Extended(0, bencode({b"reqq": MAX_AHEAD})),
+            *self._suggestions(-1),
+            m.Unchoke(),
+        )
         while data := await reader.read(1 << 16):
             buffer += data
-            heard = [codec.decode(one) for one in framing.split(buffer)]
-            for asked in [one for one in heard if isinstance(one, m.Request)]:
+            received = [codec.decode(one) for one in framing.split(buffer)]
+            for request in [one for one in received if isinstance(one, m.Request)]:
                 async with asyncio.timeout(TIMEOUT_S):
-                    block = await self._block(asked)
-                ahead = () if asked.begin else self._ahead(asked.index)
-                say(*ahead, m.Piece(asked.index, asked.begin, block))
+                    block = await self._block(request)
+                ahead = () if request.begin else self._suggestions(request.index)
+                send(*ahead, m.Piece(request.index, request.begin, block))
                 await writer.drain()
 
-    def _ahead(self, index: int) -> Iterator[m.SuggestPiece]:
+    def _suggestions(self, index: int) -> Iterator[m.SuggestPiece]:
         """Yield suggestions for the pieces that follow a requested piece."""
         begin, end = self._suggested, index + 1 + MAX_AHEAD
         if not begin - 2 * MAX_AHEAD <= index < begin:  # the node jumped elsewhere
@@ -94,10 +100,10 @@ class WebSeed:
         self._suggested = min(max(begin, end), self.metainfo.count)
         yield from map(m.SuggestPiece, range(begin, self._suggested))
 
-    async def _block(self, asked: m.Request) -> bytes:
+    async def _block(self, request: m.Request) -> bytes:
         """Fetch a block, which may span several files."""
-        at, found = asked.index * self.metainfo.piece_length + asked.begin, b""
-        for index, start, length in self._files.spans(at, asked.length):
+        at, found = request.index * self.metainfo.piece_length + request.begin, b""
+        for index, start, length in self._files.spans(at, request.length):
             if self.metainfo.files[index].is_padding:
                 found += bytes(length)
                 continue
@@ -114,7 +120,7 @@ class WebSeed:
 
     async def _open(self, index: int, start: int) -> int:
         """Request a file from an offset; return how many leading bytes to skip."""
-        self._hang_up()
+        self._disconnect()
         path, url = self.metainfo.files[index].path, self.url
         if path or url.endswith("/"):
             inside = "/".join(map(quote, (self.metainfo.name, *path)))
@@ -131,10 +137,10 @@ class WebSeed:
         skipped = 0 if reply.status == 206 else start  # some servers ignore Range
         if reply.status == 200 and length.isdecimal() and int(length[:18]) < size:
             reason = f"{url} has {length} bytes, and the torrent's file {size}"
-            raise Unusable(reason)
+            raise PermanentError(reason)
         return skipped
 
-    def _hang_up(self) -> None:
+    def _disconnect(self) -> None:
         if self._writer is not None:
             self._writer.close()
         self._reader = self._writer = None

@@ -16,7 +16,7 @@ from p2pkit.systems.boinc.protocol.wire import element
 NOT_FOUND, BAD_ADDRESS, BAD_PASSWORD, CLOSED = -136, -205, -206, -208
 """BOINC's error codes."""
 
-MAX_ADDRESS = 254
+MAX_EMAIL_CHARS = 254
 
 
 def token(secret: bytes, *words: str) -> str:
@@ -28,36 +28,36 @@ class Accounts:
     """The accounts that may request work; `guest_key` is a shared one's key."""
 
     def __init__(self, db: Database, secret: bytes, most: int) -> None:
-        self.db, self.secret, self.most = db, secret, most
+        self.db, self.secret, self.max_accounts = db, secret, most
         self.guest_key = token(secret, "guest")
         self.by_key = {one.key: one.name for one in db.accounts.values()}
         self.by_key[self.guest_key] = "guest"
 
     def create(self, form: dict[str, str]) -> str:
         """Create an account; repeating this with the same password returns it."""
-        new = self._described(form)
-        if "@" not in new.name or len(new.name) > MAX_ADDRESS:
+        new = self._from_form(form)
+        if "@" not in new.name or len(new.name) > MAX_EMAIL_CHARS:
             return _error(BAD_ADDRESS, "That is no e-mail address.")
         if new.name not in self.db.accounts:
-            if len(self.db.accounts) >= self.most:
+            if len(self.db.accounts) >= self.max_accounts:
                 return _error(CLOSED, "This project takes no more accounts.")
             self.db.put(new)
             self.by_key[new.key] = new.name
         return self.look_up(form)
 
     def look_up(self, form: dict[str, str]) -> str:
-        given = self._described(form)
+        given = self._from_form(form)
         if given.name not in self.db.accounts:
             return _error(NOT_FOUND, "No account has that address: create one.")
         if given.key not in self.by_key:
             return _error(BAD_PASSWORD, "That account has another password.")
         return element("account_out", authenticator=given.key)
 
-    def _described(self, form: dict[str, str]) -> Account:
+    def _from_form(self, form: dict[str, str]) -> Account:
         name = form.get("email_addr", "").strip().lower()
         password = form.get("passwd_hash", "")
         return Account(name, token(self.secret, "account", name, password))
 
 
-def _error(number: int, sentence: str) -> str:
-    return element("error", error_num=number, error_msg=sentence)
+def _error(number: int, message: str) -> str:
+    return element("error", error_num=number, error_msg=message)

@@ -28,7 +28,7 @@ from p2pkit.systems.boinc.protocol.machine import Machine
 from p2pkit.systems.boinc.protocol.session import Session, Steps
 from p2pkit.systems.boinc.protocol.volunteer import Attachment, Volunteer
 
-SEEK_S, JOIN_S = 5.0, 20.0
+CONTACT_TIMEOUT_S, JOIN_TIMEOUT_S = 5.0, 20.0
 """The timeout for each contact, and for joining as a whole."""
 
 
@@ -46,12 +46,12 @@ class Client:
         self.contacts = contacts
         if self._session is None:
             self._joined.then(lambda _: self.ctx.emit(Joined(1)))
-            self._seek(0)
+            self._try_contact(0)
         asked = ", ".join(map(format_address, contacts))
         error = PeerUnreachable(f"no BOINC project answered at {asked}")
         operation: Operation[None] = Operation("bootstrap")
         self._joined.then(lambda _: operation.finish(None))
-        self.ctx.after(JOIN_S, partial(operation.fail, error))
+        self.ctx.after(JOIN_TIMEOUT_S, partial(operation.fail, error))
         return operation
 
     def attach(self, at: Attachment) -> None:
@@ -60,7 +60,7 @@ class Client:
     def redirect(self) -> Response:
         if self.volunteer is None:
             return Response(503, b"This volunteer has no project yet.\n")
-        url = f"http://{format_address(self.volunteer.at.project)}/"
+        url = f"http://{format_address(self.volunteer.attachment.project)}/"
         return Response(302, b"", (("Location", url),))
 
     def on_response(self, sender: Address, response: Response) -> None:
@@ -85,20 +85,20 @@ class Client:
         machine, one = self.machine, self.volunteer
         return {
             "role": "volunteer", "kind": machine.kind, "gflops": machine.gflops,
-            "computed": machine.computed, "host": one.at.host if one else 0,
+            "computed": machine.computed, "host": one.attachment.host if one else 0,
             "task": one.task if one else "", "has_left": machine.left_s is not None,
         }  # fmt: skip
 
-    def _seek(self, turn: int) -> None:
+    def _try_contact(self, turn: int) -> None:
         """Request the master page from each contact in turn."""
         if self.volunteer is None:
             if self._session:
                 self._session.end()
             contact = self.contacts[turn % len(self.contacts)]
-            self._session = Session(self.ctx, contact, self._visit(contact))
-            self.ctx.after(SEEK_S, partial(self._seek, turn + 1))
+            self._session = Session(self.ctx, contact, self._fetch_master_page(contact))
+            self.ctx.after(CONTACT_TIMEOUT_S, partial(self._try_contact, turn + 1))
 
-    def _visit(self, contact: Address) -> Steps[None]:
+    def _fetch_master_page(self, contact: Address) -> Steps[None]:
         page = yield Request("GET", "/")
         if b"boinc_scheduler" in page.body:
             yield from self._work(Attachment(contact))

@@ -15,11 +15,11 @@ MAX_FILE_BYTES = 2 << 20
 MEAN_GFLOPS = 1 / 0.1734
 """Speed of an average volunteer; ``machine.py`` has the source."""
 
-FLAWS = "slow", "lying", "colluding", "vanishing", "greedy"
+FAULTY_KINDS = "slow", "lying", "colluding", "vanishing", "greedy"
 """The volunteer kinds other than ``honest``; a setting gives the share of each."""
 
 Probability = Annotated[float, Meta(ge=0, le=1)]
-Positive = Annotated[float, Meta(gt=0, le=1e9)]
+PositiveFloat = Annotated[float, Meta(gt=0, le=1e9)]
 Count = Annotated[int, Meta(ge=1)]
 
 
@@ -31,7 +31,7 @@ class BoincConfig(OddsAliases, frozen=True, kw_only=True):
     # Whether all hosts of an account share a single vote
     one_per_account: bool = False
     # Time after which a task is reissued; see `allowed_s`
-    deadline_s: Positive | None = None
+    deadline_s: PositiveFloat | None = None
     # Copies beyond the quorum for hosts with nothing else to do; see `spare_copies`
     backups: Annotated[int, Meta(ge=0, le=30)] | None = None
     # Adaptive replication: skip checks for reliable hosts, and ban unreliable ones
@@ -43,7 +43,9 @@ class BoincConfig(OddsAliases, frozen=True, kw_only=True):
     homogeneous: bool = False
     spot_probability: Probability = 0.0  # of the project recomputing a result
     credit: Literal["fixed", "least", "claimed"] = "fixed"
-    gflop: Positive = 0.1  # estimated work of a unit; credit is counted in GFLOP too
+    gflop: PositiveFloat = (
+        0.1  # estimated work of a unit; credit is counted in GFLOP too
+    )
     per_host: Annotated[int, Meta(ge=1, le=100)] = 4  # maximum tasks at a time
     max_output_bytes: Annotated[int, Meta(ge=1, le=MAX_FILE_BYTES)] = 1 << 20
     max_hosts: Count = 100_000  # also the maximum number of accounts
@@ -56,12 +58,14 @@ class BoincConfig(OddsAliases, frozen=True, kw_only=True):
     lie_probability: Probability = 1.0  # of a liar or colluder lying about a task
     honest_for: Annotated[int, Meta(ge=0)] = 0  # tasks before its first lie
     platforms: Count = 1  # CPU vendors; each rounds differently
-    gflops: Positive | None = None  # speed of every host; random if not given
+    gflops: PositiveFloat | None = None  # speed of every host; random if not given
     churn: bool = False  # whether machines are switched off and on
 
     def __post_init__(self) -> None:
-        if round(sum(getattr(self, flaw) for flaw in FLAWS), 9) > 1:
-            reason = f"the shares {', '.join(FLAWS)} add up to more than 1: lower one"
+        if round(sum(getattr(self, flaw) for flaw in FAULTY_KINDS), 9) > 1:
+            reason = (
+                f"the shares {', '.join(FAULTY_KINDS)} add up to more than 1: lower one"
+            )
             raise LocalProtocolError(reason)
         if self.homogeneous and self.spot_probability:
             raise LocalProtocolError(

@@ -105,15 +105,15 @@ class Database:
             self._tables[type(row)][row.name] = row
         units = self.units.values()
         self.tasks = {task.name: task for unit in units for task in unit.tasks}
-        self.left = Counter(unit.batch for unit in units if unit.ended_s is None)
+        self.open_units = Counter(unit.batch for unit in units if unit.ended_s is None)
         self._changed: dict[int, Row] = {}
         self._events: list[Event] = []
         times_s = (task.ended_s or task.sent_s for task in self.tasks.values())
-        self._ahead_s = max(0.0, max(times_s, default=0.0) - ctx.now())
+        self._offset_s = max(0.0, max(times_s, default=0.0) - ctx.now())
 
     def now(self) -> float:
         """Return the project's time, which continues across process restarts."""
-        return self.ctx.now() + self._ahead_s
+        return self.ctx.now() + self._offset_s
 
     def rows(self) -> list[Row]:
         return [row for table in self._tables.values() for row in table.values()]

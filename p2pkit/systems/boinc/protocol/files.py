@@ -23,10 +23,10 @@ VERSION = 100
 BOUNDS = {"rsc_fpops_bound": 1e19, "rsc_memory_bound": 1e8, "rsc_disk_bound": 1e8}
 """Limits at which a client aborts a task; generous, as the estimate may be wrong."""
 
-AGAIN, GIVE_UP = 1, -1
+TRANSIENT_ERROR, PERMANENT_ERROR = 1, -1
 """Status codes of a rejected upload: transient and permanent."""
 
-TRANSIENT = "upload out of order", "upload damaged"
+TRANSIENT_REASONS = "upload out of order", "upload damaged"
 
 
 class Files:
@@ -40,7 +40,7 @@ class Files:
         main = element("file_ref", element("main_program"), file_name=batch.name)
         return "".join([
             element("app", name=batch.name, user_friendly_name=batch.name),
-            _download(url, batch.name, batch.program, *signed),
+            _file_info(url, batch.name, batch.program, *signed),
             element(
                 "app_version", main,
                 app_name=batch.name, version_num=VERSION, platform=platform,
@@ -50,9 +50,9 @@ class Files:
     def describe_task(self, task: Task, url: str, platform: str, due_s: float) -> str:
         unit = self.db.units[task.unit]
         return "".join([
-            _download(url, unit.name, unit.input),
+            _file_info(url, unit.name, unit.input),
             element(
-                "workunit", _copied(unit.name, "in"), name=unit.name,
+                "workunit", _file_ref(unit.name, "in"), name=unit.name,
                 app_name=unit.batch, rsc_fpops_est=self.config.gflop * 1e9, **BOUNDS,
             ),
             element(
@@ -61,7 +61,7 @@ class Files:
                 max_nbytes=self.config.max_output_bytes,
             ),
             element(
-                "result", _copied(task.name, "out"), element("report_immediately"),
+                "result", _file_ref(task.name, "out"), element("report_immediately"),
                 name=task.name, wu_name=unit.name, report_deadline=round(due_s),
                 platform=platform, version_num=VERSION,
             ),
@@ -79,8 +79,8 @@ class Files:
             return Response(200, data)
         if (span := read_range(wanted, len(data))) is None:
             return Response(416, b"", (("Content-Range", f"bytes */{len(data)}"),))
-        said = f"bytes {span[0]}-{span[1] - 1}/{len(data)}"
-        return Response(206, data[span[0] : span[1]], (("Content-Range", said),))
+        byte_range = f"bytes {span[0]}-{span[1] - 1}/{len(data)}"
+        return Response(206, data[span[0] : span[1]], (("Content-Range", byte_range),))
 
     def upload(self, body: bytes) -> str:
         """Store all or part of an output, or report how much has been received."""
@@ -95,9 +95,9 @@ class Files:
             why = f"the upload of {brief(name)} lacks the certificate of such a task"
             raise Refusal("upload not theirs", why)
         size, offset = int(number(xml, "nbytes")), int(number(xml, "offset"))
-        most = min(size, self.config.max_output_bytes)
-        if (length := max(size, offset + len(data))) > most:
-            why = f"the output of {name} has {length} bytes, and may have {most}"
+        limit = min(size, self.config.max_output_bytes)
+        if (length := max(size, offset + len(data))) > limit:
+            why = f"the output of {name} has {length} bytes, and may have {limit}"
             raise Refusal("upload too large", why)
         if not task.is_uploaded and task.ended_s is None:  # a vote is never changed
             self._append(task, offset, data, size, text(xml, "md5_cksum"))
@@ -120,17 +120,17 @@ class Files:
 
 
 def refused_upload(refusal: Refusal) -> str:
-    status = AGAIN if refusal.reason in TRANSIENT else GIVE_UP
+    status = TRANSIENT_ERROR if refusal.reason in TRANSIENT_REASONS else PERMANENT_ERROR
     return element("data_server_reply", status=status, message=refusal.why)
 
 
-def _download(url: str, name: str, data: bytes, *more: str) -> str:
+def _file_info(url: str, name: str, data: bytes, *more: str) -> str:
     return element(
         "file_info", *more, name=name, url=f"{url}download/{name}",
         md5_cksum=checksum(data), nbytes=len(data),
     )  # fmt: skip
 
 
-def _copied(name: str, to: str) -> str:
+def _file_ref(name: str, to: str) -> str:
     """Return a file reference with ``copy_file``, so no BOINC library is needed."""
     return element("file_ref", element("copy_file"), file_name=name, open_name=to)

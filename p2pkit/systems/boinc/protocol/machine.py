@@ -17,13 +17,13 @@ from typing import Any
 
 from p2pkit.core import LocalProtocolError, Operation, P2PError, Rng, brief
 from p2pkit.systems.boinc.protocol import values
-from p2pkit.systems.boinc.protocol.config import FLAWS, MEAN_GFLOPS, BoincConfig
+from p2pkit.systems.boinc.protocol.config import FAULTY_KINDS, MEAN_GFLOPS, BoincConfig
 
-LEAST_GFLOPS, MOST_GFLOPS = 0.07, 117.71  # exponential in between
+MIN_GFLOPS, MAX_GFLOPS = 0.07, 117.71  # exponential in between
 ON_HOURS = 2.964, 0.393  # Weibull: scale and shape
 OFF_HOURS = -0.586, 2.844  # log-normal: mu and sigma
 
-SLOWER, GREEDIER, LEAVE_PROBABILITY = 10, 10, 0.25
+SLOW_FACTOR, GREEDY_FACTOR, LEAVE_PROBABILITY = 10, 10, 0.25
 """Slowdown of slow hosts; overclaim of greedy ones; per-task probability of
 vanishing."""
 
@@ -33,9 +33,11 @@ class Machine:
 
     def __init__(self, config: BoincConfig, rng: Rng) -> None:
         self.config, self.rng = config, rng
-        shares = [getattr(config, flaw) for flaw in FLAWS]
-        self.kind = rng.choices([*FLAWS, "honest"], [*shares, 1 - sum(shares)])[0]
-        drawn = min(max(rng.expovariate(1 / MEAN_GFLOPS), LEAST_GFLOPS), MOST_GFLOPS)
+        shares = [getattr(config, flaw) for flaw in FAULTY_KINDS]
+        self.kind = rng.choices([*FAULTY_KINDS, "honest"], [*shares, 1 - sum(shares)])[
+            0
+        ]
+        drawn = min(max(rng.expovariate(1 / MEAN_GFLOPS), MIN_GFLOPS), MAX_GFLOPS)
         self._gflops = config.gflops or drawn
         self.platform = rng.randrange(config.platforms)
         self.run: Callable[[bytes, bytes], Operation[bytes]] = run_here
@@ -45,15 +47,17 @@ class Machine:
 
     @property
     def gflops(self) -> float:
-        return self._gflops / (SLOWER if self.kind == "slow" else 1)
+        return self._gflops / (SLOW_FACTOR if self.kind == "slow" else 1)
 
     def become(self, kind: str) -> None:
-        if kind not in ("honest", *FLAWS):
-            reason = f"no volunteer is {brief(kind)}: say honest, {', '.join(FLAWS)}"
+        if kind not in ("honest", *FAULTY_KINDS):
+            reason = (
+                f"no volunteer is {brief(kind)}: say honest, {', '.join(FAULTY_KINDS)}"
+            )
             raise LocalProtocolError(reason)
         self.kind = kind
 
-    def takes_s(self, now_s: float, work_s: float) -> float:
+    def elapsed_s(self, now_s: float, work_s: float) -> float:
         """Return the elapsed time until the machine has been on for `work_s`."""
         sessions = self._sessions(now_s)
         while True:
@@ -72,23 +76,23 @@ class Machine:
                 break
         return self.gflops * total_s
 
-    def leaves(self) -> bool:
+    def should_leave(self) -> bool:
         return self.kind == "vanishing" and self.rng.random() < LEAVE_PROBABILITY
 
-    def claims_s(self, work_s: float) -> float:
-        return work_s * (GREEDIER if self.kind == "greedy" else 1)
+    def claimed_s(self, work_s: float) -> float:
+        return work_s * (GREEDY_FACTOR if self.kind == "greedy" else 1)
 
-    def hands_in(self, output: bytes) -> bytes:
+    def reported_output(self, output: bytes) -> bytes:
         """Return the output that this machine reports in place of the correct one."""
         self.computed += 1
         if self.platform:
-            output = _altered(output, lambda x: _rounded(x, self.platform))
-        is_awake = self.computed > self.config.honest_for
-        is_liar = is_awake and self.kind in ("lying", "colluding")
+            output = _map_numbers(output, lambda x: _rounded(x, self.platform))
+        may_lie = self.computed > self.config.honest_for
+        is_liar = may_lie and self.kind in ("lying", "colluding")
         if not is_liar or self.rng.random() >= self.config.lie_probability:
             return output
         off = 1 if self.kind == "colluding" else self.rng.randrange(2, 1 << 30)
-        lie = _altered(output, lambda x: x + off)
+        lie = _map_numbers(output, lambda x: x + off)
         return lie if lie != output else values.dumps(off)
 
     def _sessions(self, from_s: float) -> Iterator[tuple[float, float]]:
@@ -107,7 +111,7 @@ class Machine:
 def kinds_of(config: BoincConfig, size: int) -> list[str]:
     """Return host kinds in exact shares, since a small sample often has no liar."""
     kinds, share = list[str](), 0.0
-    for flaw in FLAWS:
+    for flaw in FAULTY_KINDS:
         share += getattr(config, flaw)
         kinds += [flaw] * (round(size * share) - len(kinds))
     return kinds + ["honest"] * (size - len(kinds))
@@ -117,7 +121,7 @@ def _rounded(x: float, places: int) -> float:
     return x + places * ulp(x) if type(x) is float and isfinite(x) else x
 
 
-def _altered(output: bytes, change: Callable[[float], float]) -> bytes:
+def _map_numbers(output: bytes, change: Callable[[float], float]) -> bytes:
     """Return an output of the same shape, with each of its numbers changed."""
 
     def walk(value: Any) -> Any:
@@ -137,14 +141,14 @@ def run_here(program: bytes, data: bytes) -> Operation[bytes]:
     """Run a program at once: Python source that defines ``compute(bytes) -> bytes``."""
     operation: Operation[bytes] = Operation("compute")
     try:
-        operation.finish(_loaded(program)(data))
+        operation.finish(_load_program(program)(data))
     except (Exception, SystemExit) as error:  # noqa: BLE001  # the program is anybody's
         operation.fail(P2PError(values.describe(error)))
     return operation
 
 
 @lru_cache(maxsize=4)
-def _loaded(program: bytes) -> Any:
+def _load_program(program: bytes) -> Any:
     names: dict[str, Any] = {"__name__": "program"}
     exec(program, names)
     return names["compute"]

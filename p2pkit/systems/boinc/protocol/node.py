@@ -59,33 +59,39 @@ class Boinc(Protocol):
 
     def invitation(self) -> dict[str, str]:
         """Return the URL and the key with which a BOINC client attaches."""
-        return {"url": self._own().url, "key": self._own().accounts.guest_key}
+        return {
+            "url": self._require_project().url,
+            "key": self._require_project().accounts.guest_key,
+        }
 
     def submit(self, program: bytes, inputs: Sequence[bytes]) -> str:
         """Submit a program to run on each input; return the name of the batch."""
-        project = self._own()
+        project = self._require_project()
         return project.submit(f"batch{len(project.db.batches)}", program, inputs)
 
     def left(self, batch: str) -> int:
         """Return how many units of a batch have not ended."""
-        return self._own().db.left[batch]
+        return self._require_project().db.open_units[batch]
 
     def starved(self, gone: int = 0) -> str:
         """Return why no unit can progress without `gone` hosts; else empty."""
-        return self._own().scheduler.starved(gone)
+        return self._require_project().scheduler.starved(gone)
 
     def units(self, batch: str) -> list[Unit]:
         """Return a copy of a batch's units, in the order of its inputs."""
-        data = msgspec.msgpack.encode(self._own().db.units_of(batch))
+        data = msgspec.msgpack.encode(self._require_project().db.units_of(batch))
         return msgspec.msgpack.decode(data, type=list[Unit])
 
     def hosts(self) -> list[Host]:
         """Return the record of every host."""
-        return [msgspec.structs.replace(one) for one in self._own().db.hosts.values()]
+        return [
+            msgspec.structs.replace(one)
+            for one in self._require_project().db.hosts.values()
+        ]
 
     def cancel(self, batch: str, why: str = "it was canceled") -> None:
         """Cancel the unfinished units of a batch."""
-        self._own().cancel(batch, why)
+        self._require_project().cancel(batch, why)
 
     def become(self, kind: str) -> None:
         """Set the behavior: honest, slow, lying, colluding, vanishing or greedy."""
@@ -113,16 +119,16 @@ class Boinc(Protocol):
 
     def neighbors(self) -> Iterator[Edge]:
         if (one := self._client.volunteer) and self.machine.left_s is None:
-            number = self.choose_id(self.ctx.rng, one.at.project, self.config)
+            number = self.choose_id(self.ctx.rng, one.attachment.project, self.config)
             kind = "computing" if one.task else "idle"
-            yield Edge(kind, Contact(number, one.at.project))
+            yield Edge(kind, Contact(number, one.attachment.project))
 
     def inspect(self) -> dict[str, Any]:
         return (self.project or self._client).inspect()
 
     def save(self) -> bytes:
         volunteer = self._client.volunteer
-        saved = Saved(self.machine.kind, volunteer.at if volunteer else None)
+        saved = Saved(self.machine.kind, volunteer.attachment if volunteer else None)
         if self.project:
             saved.secret, saved.rows = self.project.secret, self.project.db.rows()
         return msgspec.msgpack.encode(saved)
@@ -135,7 +141,7 @@ class Boinc(Protocol):
         elif kept.attachment:
             self._client.attach(kept.attachment)
 
-    def _own(self) -> Project:
+    def _require_project(self) -> Project:
         if self.project is None:
             raise LocalProtocolError("this is a volunteer: ask the project, node 0")
         return self.project

@@ -56,7 +56,7 @@ class Project:
         if name not in self.db.batches:
             signature = self.signing_key.sign(program)
             self.db.put(Batch(name, program, signature, len(inputs)))
-            self.db.left[name] = len(inputs)
+            self.db.open_units[name] = len(inputs)
             for i, data in enumerate(inputs):
                 self.db.put(unit := Unit(f"{name}_{i}", name, data, self.config.quorum))
                 self.scheduler.queue(unit)
@@ -83,7 +83,7 @@ class Project:
     def inspect(self) -> dict[str, Any]:
         return {
             "role": "project", "hosts": len(self.db.hosts), "units": len(self.db.units),
-            "left": self.db.left.total(), "counts": dict(self.counts),
+            "left": self.db.open_units.total(), "counts": dict(self.counts),
         }  # fmt: skip
 
     def _compute(self, unit: Unit) -> Operation[bytes]:

@@ -16,7 +16,7 @@ from p2pkit.systems.boinc.protocol.config import BoincConfig
 from p2pkit.systems.boinc.protocol.database import Host, Task, Unit
 
 
-def leaders(unit: Unit) -> list[Task]:
+def largest_agreement(unit: Unit) -> list[Task]:
     """Return the largest group of returned tasks whose outputs are equal."""
     groups: dict[bytes, list[Task]] = {}
     for task in unit.having("returned"):
@@ -29,7 +29,7 @@ def copies_needed(unit: Unit) -> int:
 
     So the later copies of 2m - 1 are made only if the first m disagree.
     """
-    return unit.quorum - len(leaders(unit)) - len(unit.having("running"))
+    return unit.quorum - len(largest_agreement(unit)) - len(unit.having("running"))
 
 
 def may_vote(
@@ -55,7 +55,7 @@ def would_speed_up(unit: Unit, now_s: float, ends_s: float) -> bool:
     A copy that is past its expected end is not counted on: its host is probably off.
     """
     sooner = sum(now_s <= task.expected_s <= ends_s for task in unit.having("running"))
-    return len(leaders(unit)) + sooner < unit.quorum
+    return len(largest_agreement(unit)) + sooner < unit.quorum
 
 
 def wrong_probability(error: float, quorum: int) -> float:
@@ -85,7 +85,7 @@ def quorum_for(host: Host, config: BoincConfig, rng: Rng) -> int:
     return config.quorum
 
 
-def is_hopeless(host: Host, config: BoincConfig) -> bool:
+def should_ban(host: Host, config: BoincConfig) -> bool:
     """Return whether a host is mostly wrong; honest ones are sometimes outvoted."""
     return config.adaptive and host.outvoted - host.confirmed >= config.ban_after
 

@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING
 from p2pkit.core import brief
 from p2pkit.systems.boinc.protocol import wire
 from p2pkit.systems.boinc.protocol.database import Host, Task
-from p2pkit.systems.boinc.protocol.wire import Refusal, element, every, number, text
+from p2pkit.systems.boinc.protocol.wire import Refusal, element, find_all, number, text
 
 if TYPE_CHECKING:
     from p2pkit.systems.boinc.protocol.project import Project
 
-MAX_REPORTS, MAX_TEXT = 1000, 200
+MAX_REPORTS, MAX_TEXT_CHARS = 1000, 200
 """Maximum results read from one request, and characters kept of a host's strings."""
 
 FAR_FUTURE_S = 2e9
@@ -30,7 +30,7 @@ FAR_FUTURE_S = 2e9
 def schedule(project: Project, xml: str, url: str) -> str:
     """Answer a scheduler request."""
     try:
-        parts = list(_serve(project, *_hosts(project, xml), xml, url))
+        parts = list(_serve(project, *_identify_hosts(project, xml), xml, url))
     except Refusal as refusal:
         project.refusals.append(refusal)
         parts = []
@@ -42,7 +42,7 @@ def schedule(project: Project, xml: str, url: str) -> str:
     )  # fmt: skip
 
 
-def _hosts(project: Project, xml: str) -> tuple[Host, Host]:
+def _identify_hosts(project: Project, xml: str) -> tuple[Host, Host]:
     """Return the host that gets work, and the one whose results are reported.
 
     They differ if the sequence number went back: the client's data folder was restored
@@ -63,7 +63,7 @@ def _hosts(project: Project, xml: str) -> tuple[Host, Host]:
     if len(project.db.hosts) >= project.config.max_hosts:
         raise Refusal("too many hosts", "this project takes no more hosts")
     platform = f"{text(xml, 'platform_name')} {text(xml, 'p_vendor')}"
-    new = project.scheduler.enroll(account, platform[:MAX_TEXT])
+    new = project.scheduler.enroll(account, platform[:MAX_TEXT_CHARS])
     if host is not None:
         why = (
             f"host {host.name} was restored or copied, and continues as host {new.name}"
@@ -81,19 +81,19 @@ def _serve(
     if not text(xml, "code_sign_key"):
         yield element("code_sign_key", project.signing_key.public)
     host.gflops = max(number(xml, "p_fpops") or 1e9, 1.0) / 1e9
-    for report in list(every(xml, "result"))[:MAX_REPORTS]:
+    for report in list(find_all(xml, "result"))[:MAX_REPORTS]:
         try:
-            _take(project, former, report)
+            _handle_report(project, former, report)
         except Refusal as refusal:
             project.refusals.append(refusal)
             if refusal.reason == "report before upload":
                 continue  # unacknowledged, it will be reported again
-        yield element("result_ack", name=text(report, "name")[:MAX_TEXT])
+        yield element("result_ack", name=text(report, "name")[:MAX_TEXT_CHARS])
     yield f"<host_total_credit>{host.credit}</host_total_credit>\n"
     # Not worth a database write
     host.seqno = 0 if is_new else int(number(xml, "rpc_seqno"))
-    tasks = [*_missing(project, host, xml), *_new(project, host, xml)]
-    db, platform = project.db, text(xml, "platform_name")[:MAX_TEXT]
+    tasks = [*_lost_tasks(project, host, xml), *_new_tasks(project, host, xml)]
+    db, platform = project.db, text(xml, "platform_name")[:MAX_TEXT_CHARS]
     for batch in dict.fromkeys(db.units[task.unit].batch for task in tasks):
         yield project.files.describe_program(db.batches[batch], url, platform)
     for task in tasks:  # the deadline uses the host's clock, even if it is wrong
@@ -101,7 +101,7 @@ def _serve(
         yield project.files.describe_task(task, url, platform, due_s)
 
 
-def _take(project: Project, host: Host, report: str) -> None:
+def _handle_report(project: Project, host: Host, report: str) -> None:
     name, status = text(report, "name"), int(number(report, "exit_status"))
     task, state = project.db.tasks.get(name), number(report, "state")
     if task is None or task.host != host.name:
@@ -110,8 +110,8 @@ def _take(project: Project, host: Host, report: str) -> None:
     if task.ended_s is not None:  # a repeated report: our reply was lost
         project.counts["reported again"] += 1
     elif status or state != wire.UPLOADED:
-        said = text(report, "stderr_txt") or text(report, "message")
-        why = f"exit status {status}: {' '.join(unescape(said).split())[-MAX_TEXT:]}"
+        output = text(report, "stderr_txt") or text(report, "message")
+        why = f"exit status {status}: {' '.join(unescape(output).split())[-MAX_TEXT_CHARS:]}"
         has_run = state == wire.COMPUTE_ERROR and status != wire.DOWNLOAD_FAILED
         project.counts["task failed"] += 1
         project.validator.on_failure(task, why, has_run=has_run)
@@ -125,11 +125,11 @@ def _take(project: Project, host: Host, report: str) -> None:
         raise Refusal("report before upload", why)
 
 
-def _missing(project: Project, host: Host, xml: str) -> Iterator[Task]:
+def _lost_tasks(project: Project, host: Host, xml: str) -> Iterator[Task]:
     """Yield the tasks that a host has lost and that are still worth resending."""
     if "<other_results" not in xml:
         return
-    listed = [*every(xml, "other_result"), *every(xml, "result")]
+    listed = [*find_all(xml, "other_result"), *find_all(xml, "result")]
     names = {text(one, "name") for one in listed}
     for task in list(project.scheduler.held[host.name].values()):
         if task.name in names:
@@ -140,7 +140,7 @@ def _missing(project: Project, host: Host, xml: str) -> Iterator[Task]:
             project.validator.on_failure(task, "its host lost it", has_run=False)
 
 
-def _new(project: Project, host: Host, xml: str) -> Iterator[Task]:
+def _new_tasks(project: Project, host: Host, xml: str) -> Iterator[Task]:
     """Yield tasks until the host has work for the seconds and cores it asked for."""
     config, scheduler = project.config, project.scheduler
     wanted_s = max(number(xml, "work_req_seconds"), number(xml, "cpu_req_secs"))

@@ -28,7 +28,7 @@ from p2pkit.systems.boinc.protocol.replication import (
 MAX_TASKS = 64
 """Maximum copies ever issued for one unit."""
 
-WINDOW = 100
+MAX_SCANNED_UNITS = 100
 """Maximum started units scanned before starting a new one, to keep requests cheap."""
 
 
@@ -40,9 +40,9 @@ class Scheduler:
     ) -> None:
         self.db, self.config, self.review = db, config, review
         self.unsent = OrderedDict[str, Unit]()
-        self.short = OrderedDict[str, Unit]()  # started, and needs another copy
+        self.needs_copy = OrderedDict[str, Unit]()  # started, and needs another copy
         self.covered = OrderedDict[str, Unit]()  # could take a backup copy
-        self.given: dict[int, list[Task]] = defaultdict(list)  # all tasks, by host
+        self.issued: dict[int, list[Task]] = defaultdict(list)  # all tasks, by host
         self.held: dict[int, dict[str, Task]] = defaultdict(dict)  # those not reported
         self.platforms = Counter(host.platform for host in db.hosts.values())
         self.idle: set[int] = set()  # hosts that got nothing since the last change
@@ -85,14 +85,14 @@ class Scheduler:
     def queue(self, unit: Unit) -> None:
         """Put a unit at the end of the queue that it now belongs in, if any."""
         self.idle.clear()
-        for queue in (self.unsent, self.short, self.covered):
+        for queue in (self.unsent, self.needs_copy, self.covered):
             queue.pop(unit.name, None)
         if unit.state != "open" or len(unit.tasks) >= MAX_TASKS:
             return
         if not unit.tasks:
             self.unsent[unit.name] = unit
         elif (needed := copies_needed(unit)) > 0:
-            self.short[unit.name] = unit
+            self.needs_copy[unit.name] = unit
         elif needed + self.config.spare_copies > 0:
             self.covered[unit.name] = unit
 
@@ -101,8 +101,8 @@ class Scheduler:
 
     def starved(self, gone: int = 0) -> str:
         """Return why open units need new hosts, if `gone` never return; or ""."""
-        waiting, there = self.short or self.unsent, len(self.db.hosts) - gone
-        if not waiting or len(self.idle) < there:
+        waiting, present = self.needs_copy or self.unsent, len(self.db.hosts) - gone
+        if not waiting or len(self.idle) < present:
             return ""
         held = (task for its in self.held.values() for task in its.values())
         if any(task.state == "running" for task in held):
@@ -111,7 +111,7 @@ class Scheduler:
         if unit.having("failed"):
             return f"no host is left to try {unit.name}, which had {unit.error}"
         return (
-            f"a unit needs {unit.quorum} equal results, and none of {there} hosts can "
+            f"a unit needs {unit.quorum} equal results, and none of {present} hosts can "
             "add one: bring more volunteers, lower the quorum, or make the job give "
             "the same result each time"
         )
@@ -120,13 +120,13 @@ class Scheduler:
         is_rare = self.platforms[host.platform] < self.config.quorum
         if self.config.homogeneous and is_rare:
             return  # no other host could confirm its results
-        short = iter(self.short.values())
-        yield from islice(short, WINDOW)
+        short = iter(self.needs_copy.values())
+        yield from islice(short, MAX_SCANNED_UNITS)
         yield from self.unsent.values()
         yield from short
         if not self.held[host.name]:
             now_s, ends_s = self.db.now(), self._expected_s(host)
-            for unit in list(islice(self.covered.values(), WINDOW)):
+            for unit in list(islice(self.covered.values(), MAX_SCANNED_UNITS)):
                 self.covered.move_to_end(unit.name)
                 if would_speed_up(unit, now_s, ends_s):
                     yield unit
@@ -136,7 +136,7 @@ class Scheduler:
 
     def _track(self, task: Task) -> None:
         self.db.tasks[task.name] = task
-        self.given[task.host].append(task)
+        self.issued[task.host].append(task)
         if task.ended_s is None:
             self.held[task.host][task.name] = task
             self.db.ctx.after(self.left_s(task), partial(self._on_deadline, task))

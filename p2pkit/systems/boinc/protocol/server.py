@@ -87,11 +87,11 @@ def _route(project: Project, request: Request) -> Response:
         case ["lookup_account.php"]:
             page = project.accounts.look_up(request.query)
         case ["get_project_config.php"]:
-            said = {"name": project.name, "master_url": url, "min_passwd_length": 1}
-            page = element("project_config", **said)
+            fields = {"name": project.name, "master_url": url, "min_passwd_length": 1}
+            page = element("project_config", **fields)
         case [""]:
             kind, page = "text/html", MASTER_PAGE.format(
-                name=project.name, url=url, left=project.db.left.total(),
+                name=project.name, url=url, left=project.db.open_units.total(),
                 units=len(project.db.units), hosts=len(project.db.hosts),
             )  # fmt: skip
         case _:

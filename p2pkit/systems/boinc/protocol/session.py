@@ -25,8 +25,8 @@ from p2pkit.protocols.http import Request, Response
 T = TypeVar("T")
 Steps = Generator[Request | float | Operation[Any], Any, T]
 
-ANSWER_S = 60.0
-FIRST_BACKOFF_S, MOST_BACKOFF_S = 0.25, 60.0
+RESPONSE_TIMEOUT_S = 60.0
+FIRST_BACKOFF_S, MAX_BACKOFF_S = 0.25, 60.0
 
 LINGER_S = 0.1
 """The connection stays open during a pause shorter than this."""
@@ -53,7 +53,7 @@ class Session:
         if self._request is not None:
             self._timer.cancel()
             wait_s = self._backoff_s * self.ctx.rng.uniform(0.5, 1.5)
-            self._backoff_s = min(2 * self._backoff_s, MOST_BACKOFF_S)
+            self._backoff_s = min(2 * self._backoff_s, MAX_BACKOFF_S)
             self._timer = self.ctx.after(wait_s, self._send)
 
     def on_response(self, response: Response) -> None:
@@ -66,7 +66,7 @@ class Session:
     def end(self) -> None:
         self._timer.cancel()
         self._request = None
-        self._hang_up()
+        self._disconnect()
 
     def _step(self, value: Any = None) -> None:
         try:
@@ -81,17 +81,17 @@ class Session:
             awaited.then(self._step)
         else:
             if awaited > LINGER_S:
-                self._hang_up()
+                self._disconnect()
             self._timer = self.ctx.after(awaited, self._step)
 
     def _send(self) -> None:
         self._timer.cancel()
         if self._is_open:
-            self._timer = self.ctx.after(ANSWER_S, self._hang_up)
+            self._timer = self.ctx.after(RESPONSE_TIMEOUT_S, self._disconnect)
             self.ctx.send(self.address, self._request)
         else:
             self.ctx.connect(self.address)
 
-    def _hang_up(self) -> None:
+    def _disconnect(self) -> None:
         self._is_open = False
         self.ctx.close(self.address)

@@ -19,7 +19,7 @@ from textwrap import wrap
 
 from p2pkit.systems.boinc.protocol.wire import checksum
 
-BYTES, EXPONENT = 128, 65537
+KEY_BYTES, EXPONENT = 128, 65537
 _SMALL_FACTORS = factorial(2000)
 
 
@@ -37,7 +37,7 @@ class SigningKey:
     def __init__(self, secret: bytes) -> None:
         p, q = _prime(secret + b"p"), _prime(secret + b"q")
         self._modulus, self._private = p * q, pow(EXPONENT, -1, (p - 1) * (q - 1))
-        self.public = f"{8 * BYTES}\n{_to_text(p * q, EXPONENT)}"
+        self.public = f"{8 * KEY_BYTES}\n{_to_text(p * q, EXPONENT)}"
 
     def sign(self, data: bytes) -> str:
         return _to_text(pow(_padded(data), self._private, self._modulus))
@@ -54,7 +54,7 @@ def verify(public: str, signature: str, data: bytes) -> bool:
 
 def _padded(data: bytes) -> int:
     digest = b"\x00" + checksum(data).encode()
-    return int.from_bytes(b"\x00\x01" + digest.rjust(BYTES - 2, b"\xff"))
+    return int.from_bytes(b"\x00\x01" + digest.rjust(KEY_BYTES - 2, b"\xff"))
 
 
 @lru_cache(maxsize=64)
@@ -71,10 +71,13 @@ def _prime(secret: bytes) -> int:
 
 
 def _to_text(*numbers: int) -> str:
-    digits = "".join(one.to_bytes(BYTES).hex() for one in numbers)
+    digits = "".join(one.to_bytes(KEY_BYTES).hex() for one in numbers)
     return "\n".join([*wrap(digits, 64), ".\n"])
 
 
 def _from_text(text: str) -> list[int]:
     data = bytes.fromhex(text.partition(".")[0])
-    return [int.from_bytes(data[at : at + BYTES]) for at in range(0, len(data), BYTES)]
+    return [
+        int.from_bytes(data[at : at + KEY_BYTES])
+        for at in range(0, len(data), KEY_BYTES)
+    ]

@@ -21,7 +21,11 @@ from p2pkit.systems.boinc.protocol.events import (
     GivenUp,
     TaskFailed,
 )
-from p2pkit.systems.boinc.protocol.replication import credit_for, is_hopeless, leaders
+from p2pkit.systems.boinc.protocol.replication import (
+    credit_for,
+    largest_agreement,
+    should_ban,
+)
 from p2pkit.systems.boinc.protocol.scheduler import MAX_TASKS, Scheduler
 
 MAX_FAILURES = 3
@@ -57,14 +61,14 @@ class Validator:
     def review(self, unit: Unit) -> None:
         """Accept, abandon or requeue a work unit, given the state of its tasks."""
         if unit.state == "open":
-            if len(most := leaders(unit)) >= unit.quorum:
-                self._accept(unit, most[0].output)
+            if len(majority := largest_agreement(unit)) >= unit.quorum:
+                self._accept(unit, majority[0].output)
             elif len(unit.having("failed")) >= MAX_FAILURES:
                 self.give_up(unit, f"it failed on {MAX_FAILURES} hosts: {unit.error}")
             elif len(unit.tasks) >= MAX_TASKS and not unit.having("running"):
                 self.give_up(unit, f"{MAX_TASKS} copies brought no quorum in time")
         if unit.state == "accepted":
-            self._judge(unit)
+            self._score_results(unit)
         self.scheduler.queue(unit)
 
     def give_up(self, unit: Unit, why: str) -> None:
@@ -90,19 +94,19 @@ class Validator:
 
     def _close(self, unit: Unit, event: Accepted | GivenUp) -> None:
         unit.ended_s = self.db.now()
-        self.db.left[unit.batch] -= 1
+        self.db.open_units[unit.batch] -= 1
         self.db.put(unit, event)
         self.scheduler.queue(unit)
         self.on_end(unit)
 
-    def _judge(self, unit: Unit) -> None:
+    def _score_results(self, unit: Unit) -> None:
         """Compare each new result with the accepted one; score and credit hosts."""
         caught = []
         for task in unit.having("returned"):
             host, is_valid = self.db.hosts[task.host], task.output == unit.output
             task.state = "valid" if is_valid else "invalid"
             if is_valid:
-                self._pay(task, credit_for(task, unit, self.config))
+                self._grant_credit(task, credit_for(task, unit, self.config))
             # A result compared only with itself is no evidence about its host.
             if (unit.quorum > 1 or unit.is_checked) and not task.is_scored:
                 task.is_scored = True
@@ -110,12 +114,12 @@ class Validator:
                 host.outvoted += not is_valid
                 host.streak = host.streak + 1 if is_valid else 0
                 self.db.put(host)
-            if not is_valid and (unit.is_checked or is_hopeless(host, self.config)):
+            if not is_valid and (unit.is_checked or should_ban(host, self.config)):
                 caught.append(host)
         for host in caught:
             self._ban(host, unit.batch)
 
-    def _pay(self, task: Task, credit: float) -> None:
+    def _grant_credit(self, task: Task, credit: float) -> None:
         host = self.db.hosts[task.host]
         task.credit += credit
         host.credit += credit
@@ -125,9 +129,9 @@ class Validator:
         """Ban a host and void its votes in this batch and all unfinished ones."""
         host.is_banned = True
         self.db.put(host, Banned(host.name))
-        for task in self.scheduler.given[host.name]:
+        for task in self.scheduler.issued[host.name]:
             unit = self.db.units[task.unit]
-            is_current = unit.batch == batch or self.db.left[unit.batch]
+            is_current = unit.batch == batch or self.db.open_units[unit.batch]
             if task.state == "valid" and is_current and not unit.is_checked:
                 self._reopen(unit)
             if task.ended_s is None:
@@ -139,8 +143,8 @@ class Validator:
 
     def _reopen(self, unit: Unit) -> None:
         unit.state, unit.ended_s, unit.quorum = "open", None, self.config.quorum
-        self.db.left[unit.batch] += 1
+        self.db.open_units[unit.batch] += 1
         for task in unit.having("valid", "invalid"):
             if task.credit:
-                self._pay(task, -task.credit)
+                self._grant_credit(task, -task.credit)
             task.state = "invalid" if self.db.hosts[task.host].is_banned else "returned"

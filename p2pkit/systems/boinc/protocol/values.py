@@ -48,8 +48,8 @@ def apply(job: Callable[[Any], Any], data: bytes) -> bytes:
 
 def describe(error: BaseException) -> str:
     """Format an error as one line, without host-specific memory addresses."""
-    said = re.sub(r" at 0x\w+", "", f"{type(error).__name__}: {error}")
-    return " ".join(said.split())[:300]
+    text = re.sub(r" at 0x\w+", "", f"{type(error).__name__}: {error}")
+    return " ".join(text.split())[:300]
 
 
 def _tagged(value: Any) -> Any:

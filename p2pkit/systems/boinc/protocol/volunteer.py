@@ -18,9 +18,9 @@ from p2pkit.systems.boinc.protocol.events import Refused
 from p2pkit.systems.boinc.protocol.machine import Machine
 from p2pkit.systems.boinc.protocol.session import Steps
 from p2pkit.systems.boinc.protocol.signing import verify
-from p2pkit.systems.boinc.protocol.wire import checksum, element, every, number, text
+from p2pkit.systems.boinc.protocol.wire import checksum, element, find_all, number, text
 
-REFUSED_S = 10.0
+BACKOFF_S = 10.0
 """Back-off time after a rejected request or an invalid download."""
 
 
@@ -38,7 +38,7 @@ class Volunteer:
     """A client that works for one project; a `Session` drives the `work` generator."""
 
     def __init__(self, ctx: Context, machine: Machine, at: Attachment) -> None:
-        self.ctx, self.machine, self.at = ctx, machine, at
+        self.ctx, self.machine, self.attachment = ctx, machine, at
         self.task = ""  # name of the running task
         self._program = b""  # the latest program with a valid signature
 
@@ -46,27 +46,27 @@ class Volunteer:
         reports: list[str] = []
         while True:
             reply = yield from self._call_scheduler(reports)
-            if self.at.host:
+            if self.attachment.host:
                 joined.finish(None)
-            acked = {text(one, "name") for one in every(reply, "result_ack")}
+            acked = {text(one, "name") for one in find_all(reply, "result_ack")}
             reports = [one for one in reports if text(one, "name") not in acked]
-            for task in (tasks := list(every(reply, "result"))):
-                if self.machine.leaves():
+            for task in (tasks := list(find_all(reply, "result"))):
+                if self.machine.should_leave():
                     self.machine.left_s = self.ctx.now()
                     return
                 self.task = text(task, "name")
-                reports.append((yield from self._do(task, reply)))
+                reports.append((yield from self._run_task(task, reply)))
             self.task = ""
             if not tasks:
-                delay_s = max(0.1, number(reply, "next_rpc_delay") or REFUSED_S)
-                yield self._after(delay_s * self.ctx.rng.uniform(0.5, 1.5))
+                delay_s = max(0.1, number(reply, "next_rpc_delay") or BACKOFF_S)
+                yield self._wall_time_s(delay_s * self.ctx.rng.uniform(0.5, 1.5))
 
     def _call_scheduler(self, reports: list[str]) -> Steps[str]:
-        at, machine = self.at, self.machine
+        at, machine = self.attachment, self.machine
         if not at.key:
             name, password = f"{self.ctx.me.id:x}", self.ctx.rng.randbytes(16).hex()
             form = f"email_addr={password[:8]}@{name}.invalid&passwd_hash={password}"
-            account = yield from _ask("GET", f"/create_account.php?{form}")
+            account = yield from _request("GET", f"/create_account.php?{form}")
             at.key = text(account, "authenticator")
         at.seqno += 1
         flops = machine.gflops * 1e9
@@ -76,58 +76,62 @@ class Volunteer:
             authenticator=at.key, hostid=at.host, rpc_seqno=at.seqno,
             platform_name="p2pkit", cpu_req_instances=1, code_sign_key=at.signing_key,
         )  # fmt: skip
-        reply = yield from _ask("POST", "/scheduler", request.encode())
+        reply = yield from _request("POST", "/scheduler", request.encode())
         at.host = int(number(reply, "hostid")) or at.host
         at.signing_key = at.signing_key or text(reply, "code_sign_key")  # only once
         return reply
 
-    def _do(self, task: str, reply: str) -> Steps[str]:
+    def _run_task(self, task: str, reply: str) -> Steps[str]:
         """Run one task and return its report."""
-        unit = _named(reply, "workunit", text(task, "wu_name"))
-        app = _named(reply, "file_info", text(unit, "app_name"))
+        unit = _find_by_name(reply, "workunit", text(task, "wu_name"))
+        app = _find_by_name(reply, "file_info", text(unit, "app_name"))
         if not self._program or checksum(self._program) != text(app, "md5_cksum"):
             program = yield from _download(app)
-            if not verify(self.at.signing_key, text(app, "file_signature"), program):
+            if not verify(
+                self.attachment.signing_key, text(app, "file_signature"), program
+            ):
                 return (yield from self._refuse("program not signed"))
             self._program = program
-        source = _named(reply, "file_info", text(unit, "file_name"))
+        source = _find_by_name(reply, "file_info", text(unit, "file_name"))
         data = yield from _download(source)
         if checksum(data) != text(source, "md5_cksum"):
             return (yield from self._refuse("input damaged"))
         work_s = max(0.0, number(unit, "rsc_fpops_est")) / 1e9 / self.machine.gflops
-        yield self._after(work_s)
+        yield self._wall_time_s(work_s)
         ran = yield self.machine.run(self._program, data)
         if ran.error is not None:
-            return self._failed(1, str(ran.error))
-        output = self.machine.hands_in(ran.result)
-        if why := (yield from _upload(_named(reply, "file_info", self.task), output)):
-            return self._failed(1, why)
+            return self._failure_report(1, str(ran.error))
+        output = self.machine.reported_output(ran.result)
+        if why := (
+            yield from _upload(_find_by_name(reply, "file_info", self.task), output)
+        ):
+            return self._failure_report(1, why)
         return element(
             "result", name=self.task, exit_status=0, state=wire.UPLOADED,
-            final_cpu_time=self.machine.claims_s(work_s),
+            final_cpu_time=self.machine.claimed_s(work_s),
         )  # fmt: skip
 
     def _refuse(self, reason: str) -> Steps[str]:
         self.ctx.emit(Refused(reason, f"{self.task} was not started: {reason}"))
-        yield REFUSED_S
-        return self._failed(wire.DOWNLOAD_FAILED, reason)
+        yield BACKOFF_S
+        return self._failure_report(wire.DOWNLOAD_FAILED, reason)
 
-    def _failed(self, status: int, why: str) -> str:
+    def _failure_report(self, status: int, why: str) -> str:
         return element(
             "result", element("stderr_out", message=why),
             name=self.task, exit_status=status, state=wire.COMPUTE_ERROR,
         )  # fmt: skip
 
-    def _after(self, work_s: float) -> float:
-        return self.machine.takes_s(self.ctx.now(), work_s)
+    def _wall_time_s(self, work_s: float) -> float:
+        return self.machine.elapsed_s(self.ctx.now(), work_s)
 
 
-def _ask(method: str, target: str, body: bytes = b"") -> Steps[str]:
+def _request(method: str, target: str, body: bytes = b"") -> Steps[str]:
     return str((yield Request(method, target, body)).body, errors="replace")
 
 
-def _named(reply: str, tag: str, name: str) -> str:
-    return next((one for one in every(reply, tag) if text(one, "name") == name), "")
+def _find_by_name(reply: str, tag: str, name: str) -> str:
+    return next((one for one in find_all(reply, tag) if text(one, "name") == name), "")
 
 
 def _download(info: str) -> Steps[bytes]:
@@ -136,7 +140,9 @@ def _download(info: str) -> Steps[bytes]:
 
 def _upload(info: str, data: bytes) -> Steps[str]:
     """Upload an output; return the error message, or an empty string on success."""
-    if len(data) > (most := number(info, "max_nbytes")):
-        return f"its output has {len(data)} bytes, and max_output_bytes is {most:.0f}"
+    if len(data) > (limit := number(info, "max_nbytes")):
+        return f"its output has {len(data)} bytes, and max_output_bytes is {limit:.0f}"
     path = wire.path_of(text(info, "upload_url"))
-    return text((yield from _ask("POST", path, wire.upload_of(info, data))), "message")
+    return text(
+        (yield from _request("POST", path, wire.upload_body(info, data))), "message"
+    )

@@ -25,7 +25,7 @@ COMPUTE_ERROR, UPLOADED = 3, 5
 DOWNLOAD_FAILED = -186
 """Exit status of a task that never ran because a file was missing or forged."""
 
-RESUMED_BYTES = 8192
+MIN_RESUME_BYTES = 8192
 """Minimum upload size at which a client asks for the offset to resume from."""
 
 PART = "PART"
@@ -56,7 +56,7 @@ def element(tag: str, /, *children: str, **fields: object) -> str:
     return f"<{tag}>\n{inside}</{tag}>\n" if inside else f"<{tag}/>\n"
 
 
-def every(xml: str, tag: str) -> Iterator[str]:
+def find_all(xml: str, tag: str) -> Iterator[str]:
     """Yield the content of each element with this tag."""
     opening, closing, end = f"<{tag}>", f"</{tag}>", 0
     while (at := xml.find(opening, end)) >= 0 and (end := xml.find(closing, at)) >= 0:
@@ -87,7 +87,7 @@ def path_of(url: str) -> str:
     return quote("/" + url.split("/", 3)[-1])
 
 
-def upload_of(info: str, data: bytes, offset: int = 0) -> bytes:
+def upload_body(info: str, data: bytes, offset: int = 0) -> bytes:
     """Build the request body that uploads a file from `offset`; tags stay unclosed."""
     head = (
         f"<data_server_request>\n<file_upload>\n<file_info>\n{info}\n</file_info>\n"
@@ -107,14 +107,14 @@ class UploadFraming(HttpFraming):
     Otherwise a broken connection would leave nothing to resume from.
     """
 
-    _next_bytes = RESUMED_BYTES
+    _next_bytes = MIN_RESUME_BYTES
 
     def start(self) -> UploadFraming:
         return UploadFraming(self.max_bytes)
 
     def split(self, buffer: bytearray) -> list[bytes]:
         if found := super().split(buffer):
-            self._next_bytes = RESUMED_BYTES
+            self._next_bytes = MIN_RESUME_BYTES
         if len(buffer) >= self._next_bytes and buffer.startswith(b"POST /upload "):
             self._next_bytes = len(buffer) * 5 // 4  # keeps the total size linear
             found.append(PART.encode() + buffer.removeprefix(b"POST"))

@@ -20,7 +20,7 @@ class Connection:
     is_outgoing: bool
     active_s: float  # when a message last arrived
     user: bytes = b""  # empty until the hello exchange is over
-    endpoint: m.Endpoint = m.NOWHERE  # as `identity` returns it
+    endpoint: m.Endpoint = m.NO_ENDPOINT  # as `identity` returns it
     port: int = 0  # the peer's listening port
 
 
@@ -57,7 +57,7 @@ class Connections:
 
     def on_connected(self, stream: Address) -> None:
         if stream in self.by_stream:
-            self._greet(stream, m.Hello)
+            self._send_hello(stream, m.Hello)
         elif self.is_firewalled or len(self.by_stream) >= MAX_CONNECTIONS:
             self.ctx.close(stream)
         else:
@@ -71,13 +71,13 @@ class Connections:
         # A high id is taken from the connection, so a peer cannot claim another host.
         peer.endpoint = m.Endpoint.at((peer.stream[0], peer.port))
         if not peer.is_outgoing:
-            if 0 < hello.endpoint.id < m.LOW_IDS:
+            if 0 < hello.endpoint.id < m.LOW_ID_LIMIT:
                 peer.endpoint = identity(hello.endpoint)
-            self._greet(peer.stream, m.HelloAnswer)
+            self._send_hello(peer.stream, m.HelloAnswer)
 
-    def _greet(self, stream: Address, kind: type[m.Hello | m.HelloAnswer]) -> None:
+    def _send_hello(self, stream: Address, kind: type[m.Hello | m.HelloAnswer]) -> None:
         session = self.session
-        server = m.Endpoint.at(session.servers[0]) if session.id else m.NOWHERE
+        server = m.Endpoint.at(session.servers[0]) if session.id else m.NO_ENDPOINT
         self.ctx.send(stream, kind(session.user, session.endpoint, server=server))
 
     def close_idle(self, busy: set[Connection | None]) -> None:

@@ -121,7 +121,7 @@ def _tables(node: Edonkey) -> Iterator[PanelTable]:
     rows = (
         (
             Peer((one.peer.stream[0], one.peer.port)),
-            round(uploads.factor(one.peer.user), 1),
+            round(uploads.credit_of(one.peer.user), 1),
             "in a slot"
             if one.peer.user in uploads.slots
             else round(uploads.score(one)),

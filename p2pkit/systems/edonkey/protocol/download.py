@@ -105,7 +105,7 @@ class Download:
         self._reported_s: float | None = None  # `_data_s` at the last `Queued`
         self.ask_server()
         if file.parts == 1:
-            self._adopt([self.hash])
+            self._set_hashes([self.hash])
 
     def ask_server(self, pause_s: float = 0.0) -> None:
         """Ask for sources now, and again at growing intervals."""
@@ -134,7 +134,7 @@ class Download:
         if not source or source.peer or len(source.corrupt) >= MAX_CORRUPT_PARTS:
             return False
         source.peer = peer
-        self._enter(source, "asked", self.config.timeout_s)
+        self._set_state(source, "asked", self.config.timeout_s)
         self._send(source, m.FileRequest(self.hash))
         self._send(source, m.StatusRequest(self.hash))
         return True
@@ -149,7 +149,7 @@ class Download:
         pause_s = (
             REASK_S if was_queued and source.attempts > 2 else self._backoff(source)
         )
-        self._enter(source, "queued" if was_queued else "unconnected", pause_s)
+        self._set_state(source, "queued" if was_queued else "unconnected", pause_s)
         if forget:
             del self.sources[source.endpoint]
         self._wake_idle()
@@ -167,7 +167,7 @@ class Download:
             case m.SlotTaken() if source.has_slot:
                 source.has_slot, source.part = False, None
                 if source.state == "sending":
-                    self._enter(source, "queued", REASK_S)
+                    self._set_state(source, "queued", REASK_S)
                     self._wake_idle()
             case m.SlotTaken() | m.FileName():
                 pass
@@ -189,12 +189,12 @@ class Download:
                 if len(hashes) != self.file.parts or root_hash(hashes) != self.hash:
                     raise RemoteProtocolError("wrong part hashes")
                 if not self.file.hashes:
-                    self._adopt(hashes)
+                    self._set_hashes(hashes)
                 self._advance(source)
             case m.SendingPart():
                 self._on_data(source, message)
 
-    def _adopt(self, hashes: Any) -> None:
+    def _set_hashes(self, hashes: Any) -> None:
         """Store the verified part hashes, and check the parts already in the store."""
         self.file.hashes = hashes
         for part, expected in enumerate(hashes):
@@ -202,7 +202,7 @@ class Download:
                 self._on_verified(part, None)
         self._data_s = self._queued_s = self.ctx.now()
 
-    def _pick(self, source: Source) -> int | None:
+    def _pick_part(self, source: Source) -> int | None:
         """Choose a part that no source is sending: a partial one, else the rarest."""
         others = [x for x in self.sources.values() if x.peer and x is not source]
         busy = {one.part for one in others}
@@ -220,21 +220,21 @@ class Download:
         """Request the next part, ask for a slot, or leave the source idle."""
         if self.operation.done:
             return
-        part = self._pick(source)
+        part = self._pick_part(source)
         if part is None:
             self._release(source)
-            self._enter(source, "idle", self.config.retry_s)
+            self._set_state(source, "idle", self.config.retry_s)
         elif source.has_slot:
             source.part, source.requested = part, ()
             self.partials.setdefault(part, Partial(self.file.span(part).start))
             self._request(source, part)
         else:
-            self._enter(source, "queued", REASK_S)
+            self._set_state(source, "queued", REASK_S)
             self._send(source, m.SlotRequest(self.hash))
 
     def _request(self, source: Source, part: int) -> None:
         """Keep up to three blocks of the part requested."""
-        self._enter(source, "sending", self.config.timeout_s)
+        self._set_state(source, "sending", self.config.timeout_s)
         offset, stop = self.partials[part].offset, self.file.span(part).stop
         ranges = [one for one in source.requested if one[1] > offset]
         start, still_open = ranges[-1][1] if ranges else offset, len(ranges)
@@ -274,7 +274,7 @@ class Download:
         if len(partial.senders) == 1:
             source.corrupt.append(part)
         self._release(source)  # within one slot, an uploader sends no range twice
-        self._enter(source, "idle", self.config.retry_s)
+        self._set_state(source, "idle", self.config.retry_s)
         if len(source.corrupt) >= MAX_CORRUPT_PARTS:
             self.detach(source)
         self._wake_idle()
@@ -316,12 +316,16 @@ class Download:
         waited_s = now_s - max(self._data_s, self._queued_s)
         is_stuck = waited_s > self.config.give_up_s and not is_sending
         if is_stuck or now_s - self._data_s > self.config.queue_s:
-            self.end(PeerUnreachable(f"cannot download {self.name!r}: {self._why()}"))
+            self.end(
+                PeerUnreachable(
+                    f"cannot download {self.name!r}: {self._failure_reason()}"
+                )
+            )
 
     def _on_due(self, source: Source) -> None:
         if source.peer is None:
             if not any(one.endpoint == source.endpoint for one in self.connections):
-                self._enter(source, "unconnected", self._backoff(source))
+                self._set_state(source, "unconnected", self._backoff(source))
                 source.attempts += 1
                 self.connections.reach(source.endpoint)
             else:  # the connection is busy with another of our downloads
@@ -335,7 +339,7 @@ class Download:
             self.ctx.close(source.peer.stream)
             self.detach(source)
 
-    def _why(self) -> str:
+    def _failure_reason(self) -> str:
         sources = self.sources.values()
         if any(one.corrupt for one in sources):
             return "its sources send data that does not match the link; find another"
@@ -358,7 +362,7 @@ class Download:
 
     def _wake_idle(self) -> None:
         for source in self.sources.values():
-            if source.state == "idle" and self._pick(source) is not None:
+            if source.state == "idle" and self._pick_part(source) is not None:
                 self._advance(source)
 
     def _release(self, source: Source) -> None:
@@ -366,7 +370,7 @@ class Download:
             self._send(source, m.SlotRelease())
         source.has_slot, source.part = False, None
 
-    def _enter(self, source: Source, state: Any, timeout_s: float) -> None:
+    def _set_state(self, source: Source, state: Any, timeout_s: float) -> None:
         source.state, source.due_s = state, self.ctx.now() + timeout_s
 
     def _send(self, source: Source, message: Any) -> None:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from p2pkit.core import Address, LocalProtocolError, Message
 
-LOW_IDS = 1 << 24
+LOW_ID_LIMIT = 1 << 24
 
 BLOCK_BYTES = 184_320
 """Maximum length of one requested range."""
@@ -51,7 +51,7 @@ class Endpoint(NamedTuple):
 
     @property
     def is_low(self) -> bool:
-        return self.id < LOW_IDS
+        return self.id < LOW_ID_LIMIT
 
     @property
     def address(self) -> Address:
@@ -59,7 +59,7 @@ class Endpoint(NamedTuple):
         return str(IPv4Address(self.id.to_bytes(4, "little"))), self.port
 
 
-NOWHERE = Endpoint(0, 0)
+NO_ENDPOINT = Endpoint(0, 0)
 
 
 class FileInfo(NamedTuple):
@@ -171,14 +171,14 @@ class Hello(Message, frozen=True):
     user: bytes
     endpoint: Endpoint
     nick: str = "p2pkit"
-    server: Endpoint = NOWHERE
+    server: Endpoint = NO_ENDPOINT
 
 
 class HelloAnswer(Message, frozen=True):
     user: bytes
     endpoint: Endpoint
     nick: str = "p2pkit"
-    server: Endpoint = NOWHERE
+    server: Endpoint = NO_ENDPOINT
 
 
 class FileRequest(Message, frozen=True):

@@ -31,11 +31,11 @@ from p2pkit.systems.edonkey.protocol.wire import EdonkeyCodec, EdonkeyFraming
 TICK_S = 1.0
 MAX_MEMORY_BYTES = 256 << 20
 
-FOR_UPLOADS = (
+UPLOAD_MESSAGES = (
     m.FileRequest, m.StatusRequest, m.HashSetRequest, m.SlotRequest, m.SlotRelease,
     m.RequestParts,
 )  # fmt: skip
-FOR_DOWNLOADS = (
+DOWNLOAD_MESSAGES = (
     m.FileName, m.NoFile, m.FileStatus, m.HashSet, m.SlotGiven,
     m.SlotTaken, m.SendingPart,
 )  # fmt: skip
@@ -240,15 +240,15 @@ class Edonkey(Protocol):
             return
         if isinstance(message, m.Hello | m.HelloAnswer):
             self.connections.on_hello(peer, message)
-            self.uploads.on_greeted(peer)
+            self.uploads.on_hello(peer)
             self._assign(peer)
         elif isinstance(message, m.Login):
             servers = tuple(map(m.Endpoint.at, self.session.servers[:1]))
             self.ctx.send(peer.stream, m.ServerList(servers))
             self.ctx.close(peer.stream)
-        elif peer.user and isinstance(message, FOR_UPLOADS):
+        elif peer.user and isinstance(message, UPLOAD_MESSAGES):
             self.uploads.receive(peer, message)
-        elif peer.user and isinstance(message, FOR_DOWNLOADS):
+        elif peer.user and isinstance(message, DOWNLOAD_MESSAGES):
             self._to_download(peer, message)
         else:
             raise RemoteProtocolError("unexpected message")

@@ -56,7 +56,7 @@ class Client:
     timer: Timer  # for its login, then for the test connection
     user: bytes = b""
     address: Address | None = None  # where it claims to listen
-    endpoint: m.Endpoint = m.NOWHERE  # until it is logged in
+    endpoint: m.Endpoint = m.NO_ENDPOINT  # until it is logged in
     offers: dict[bytes, tuple[m.FileInfo, frozenset[str]]] = field(default_factory=dict)
 
 
@@ -174,7 +174,7 @@ class Ed2kServer(Protocol):
         client.timer.cancel()
         endpoint = m.Endpoint.at(address)
         if not is_reachable or endpoint.is_low:  # an address that ends in .0 looks low
-            self._last_low_id = self._last_low_id % (m.LOW_IDS - 1) + 1
+            self._last_low_id = self._last_low_id % (m.LOW_ID_LIMIT - 1) + 1
             endpoint = endpoint._replace(id=self._last_low_id)
         client.endpoint = endpoint
         self.ctx.send(client.stream, m.IdChange(endpoint.id, UTF8_FLAG))
@@ -212,7 +212,7 @@ class Ed2kServer(Protocol):
         called = next(
             (x for x in self.clients.values() if x.endpoint.id == low_id), None
         )
-        if called is None or caller.endpoint.is_low or not 0 < low_id < m.LOW_IDS:
+        if called is None or caller.endpoint.is_low or not 0 < low_id < m.LOW_ID_LIMIT:
             self.ctx.send(caller.stream, m.CallbackFailed())
         else:
             self.ctx.send(called.stream, m.CallbackRequested(caller.endpoint))

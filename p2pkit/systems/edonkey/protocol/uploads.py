@@ -81,14 +81,14 @@ class Uploads:
             self.accounts.put(user, Account())
         return self.accounts[user]
 
-    def factor(self, user: bytes) -> float:
+    def credit_of(self, user: bytes) -> float:
         account, unit = self.accounts.get(user), self.config.credit_bytes
         if account is None or not self.config.credits:
             return 1.0
         return credit(account.received / unit, account.sent / unit)
 
     def score(self, waiter: Waiter) -> float:
-        return (self.ctx.now() - waiter.since_s) * self.factor(waiter.peer.user)
+        return (self.ctx.now() - waiter.since_s) * self.credit_of(waiter.peer.user)
 
     def _fill_slots(self) -> None:
         while len(self.slots) < self.config.slots and (ready := self._eligible()):
@@ -205,7 +205,7 @@ class Uploads:
         self._fill_slots()
         self.queue[peer.user] = Waiter(peer, now_s, now_s)
 
-    def on_greeted(self, peer: Connection) -> None:
+    def on_hello(self, peer: Connection) -> None:
         waiter = self.slots.get(peer.user) or self.queue.get(peer.user)
         if waiter and not waiter.is_connected:
             waiter.peer, waiter.is_connected = peer, True

@@ -30,17 +30,17 @@ class Reader:
     """Reads the fields of a message sequentially."""
 
     def __init__(self, data: bytes) -> None:
-        self.data, self.at = data, HEADER.size
+        self.data, self.offset = data, HEADER.size
 
     @property
     def left(self) -> int:
-        return len(self.data) - self.at
+        return len(self.data) - self.offset
 
     def take(self, length: int) -> bytes:
         if length > self.left:
             raise RemoteProtocolError("truncated message")
-        self.at += length
-        return self.data[self.at - length : self.at]
+        self.offset += length
+        return self.data[self.offset - length : self.offset]
 
     def number(self, width: int) -> int:
         return int.from_bytes(self.take(width), "little")

@@ -44,8 +44,8 @@ class Bitswap:
 
     def encode(self) -> bytes:
         wants = [
-            (1, protobuf((1, bytes(cid)), (2, 1), (3, cancel), (4, have), (5, tell)))
-            for cid, cancel, have, tell in self.wants
+            (1, protobuf((1, bytes(cid)), (2, 1), (3, cancel), (4, have), (5, dont)))
+            for cid, cancel, have, dont in self.wants
         ]
         blocks = [protobuf((1, _prefix(c)), (2, b)) for c, b in self.blocks.items()]
         has = [protobuf((1, bytes(cid)), (2, not yes)) for cid, yes in self.has.items()]
@@ -65,7 +65,7 @@ class Bitswap:
             flags = (bool(one.number(number)) for number in (3, 4, 5))
             message.wants.append(Want(Cid.decode(one.blob(1)), *flags))
         for one in map(Fields, fields.blobs(3)):
-            message.blocks[_name(one.blob(1), one.blob(2))] = one.blob(2)
+            message.blocks[_cid_of(one.blob(1), one.blob(2))] = one.blob(2)
         for one in map(Fields, fields.blobs(4)):
             message.has[Cid.decode(one.blob(1))] = not one.number(2)
         return message
@@ -76,7 +76,7 @@ def _prefix(cid: Cid) -> bytes:
     return b"".join(map(varint, (cid.version, cid.codec, cid.hash, len(cid.digest))))
 
 
-def _name(prefix: bytes, block: bytes) -> Cid:
+def _cid_of(prefix: bytes, block: bytes) -> Cid:
     version, at = read_varint(prefix)
     codec, at = read_varint(prefix, at)
     function, _ = read_varint(prefix, at)

@@ -15,7 +15,7 @@ from math import inf
 from typing import IO, Any
 
 from p2pkit.core import RemoteProtocolError
-from p2pkit.systems.ipfs.protocol.chunkers import Source, opened
+from p2pkit.systems.ipfs.protocol.chunkers import Source, as_file
 from p2pkit.systems.ipfs.protocol.cid import (
     IDENTITY,
     MAX_BLOCK_BYTES,
@@ -46,7 +46,7 @@ def export_car(root: Cid, blocks: Blocks) -> bytes:
 
 def import_car(source: Source, blocks: Blocks) -> list[Cid]:
     """Store a CAR's blocks and return its roots; `ContentError` if incomplete."""
-    car, named = CarReader(opened(source)), set[tuple[int, bytes]]()
+    car, named = CarReader(as_file(source)), set[tuple[int, bytes]]()
     for cid, block in car:
         blocks.put(cid, block)
         named.add((cid.codec, cid.multihash))
@@ -95,9 +95,11 @@ class CarReader:
 
     def _header(self) -> list[Cid]:
         file = BytesIO(self._section() or b"")
-        match _cbor(file), file.read():
+        match _read_cbor(file), file.read():
             case {"version": 2}, b"" if self._end == inf:
-                start, length = V2_HEADER.unpack(_exactly(self.file, V2_HEADER.size))
+                start, length = V2_HEADER.unpack(
+                    _read_exactly(self.file, V2_HEADER.size)
+                )
                 self._end = self.file.seek(start) + length
                 return self._header()
             case {"version": 1, "roots": [*roots]}, b"":
@@ -109,11 +111,11 @@ class CarReader:
         if not (length := self.file.read(1)):
             return None
         while length[-1] & 0x80 and len(length) < MAX_VARINT_BYTES:
-            length += _exactly(self.file, 1)
-        return _exactly(self.file, read_varint(length)[0])
+            length += _read_exactly(self.file, 1)
+        return _read_exactly(self.file, read_varint(length)[0])
 
 
-def _exactly(file: IO[bytes], size: int) -> bytes:
+def _read_exactly(file: IO[bytes], size: int) -> bytes:
     if size > MAX_SECTION_BYTES:
         reason = f"it announces a block of {size:,} bytes"
         raise ValueError(reason)
@@ -122,16 +124,16 @@ def _exactly(file: IO[bytes], size: int) -> bytes:
     return data
 
 
-def _cbor(file: IO[bytes], depth: int = 0) -> Any:
+def _read_cbor(file: IO[bytes], depth: int = 0) -> Any:
     """Read one CBOR value, of the types that a CAR header uses."""
-    kind, number = divmod(_exactly(file, 1)[0], 32)
+    kind, number = divmod(_read_exactly(file, 1)[0], 32)
     if number >= 24:
-        number = int.from_bytes(_exactly(file, 1 << number - 24))
-    inside = (_cbor(file, depth + 1) for _ in range(number * (1 + (kind == MAP))))
+        number = int.from_bytes(_read_exactly(file, 1 << number - 24))
+    inside = (_read_cbor(file, depth + 1) for _ in range(number * (1 + (kind == MAP))))
     if kind == NUMBER:
         return number
     if kind in (BYTES, TEXT):
-        data = _exactly(file, number)
+        data = _read_exactly(file, number)
         return data if kind == BYTES else data.decode("latin-1")
     if (kind, depth) == (MAP, 0):
         return {str(key): next(inside) for key in inside}

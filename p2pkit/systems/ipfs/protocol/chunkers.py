@@ -32,7 +32,7 @@ GEAR = struct.unpack("<256I", shake_128(b"gear").digest(4 * 256))
 """The gear table: an arbitrary number per byte value; changing it changes CIDs."""
 
 
-def opened(source: Source) -> IO[bytes]:
+def as_file(source: Source) -> IO[bytes]:
     return BytesIO(source) if isinstance(source, bytes | bytearray) else source
 
 
@@ -43,7 +43,7 @@ def by_size(source: Source, size: int = CHUNK_BYTES) -> Iterator[bytes]:
     [b'abc', b'def', b'g']
     """
     _require_size(size, 1)
-    file = opened(source)
+    file = as_file(source)
     while chunk := file.read(size):
         yield chunk
 
@@ -51,7 +51,7 @@ def by_size(source: Source, size: int = CHUNK_BYTES) -> Iterator[bytes]:
 def by_content(source: Source, size: int = CHUNK_BYTES) -> Iterator[bytes]:
     """Yield chunks of `size` bytes on average, each ending where the hash is low."""
     _require_size(size, SPREAD * WINDOW_BYTES)
-    file, ahead = opened(source), b""
+    file, ahead = as_file(source), b""
     while ahead := ahead + file.read(SPREAD * size - len(ahead)):
         end = first_cut(ahead, size)
         yield ahead[:end]

@@ -48,7 +48,7 @@ HASHES: dict[int, Callable[[bytes], bytes]] = {
 }
 """Only full digests are accepted: a truncated one can be forged, even into a cycle."""
 
-OF_EMPTY = {code: function(b"") for code, function in HASHES.items()}
+EMPTY_DIGESTS = {code: function(b"") for code, function in HASHES.items()}
 
 BASES: dict[str, Callable[[str], bytes]] = {
     "b": lambda text: b32decode(text + "=" * (-len(text) % 8), casefold=True),
@@ -93,7 +93,7 @@ class Cid(msgspec.Struct, frozen=True, gc=False):
     @property
     def is_inline(self) -> bool:
         """Whether the CID alone gives the block; kubo never sends the empty one."""
-        return self.hash == IDENTITY or self.digest == OF_EMPTY.get(self.hash)
+        return self.hash == IDENTITY or self.digest == EMPTY_DIGESTS.get(self.hash)
 
     @property
     def multihash(self) -> bytes:

@@ -118,19 +118,19 @@ class Importer:
 
     def node(self, node: DagNode) -> Link:
         block = node.encode()
-        cid = self._keep(Cid.of(block, DAG_PB, self.profile.version), block)
+        cid = self._store(Cid.of(block, DAG_PB, self.profile.version), block)
         return Link(cid, len(block) + sum(link.total_bytes for link in node.links))
 
     def _leaf(self, chunk: bytes) -> Part:
         if self.profile.raw_leaves:
-            return Link(self._keep(Cid.of(chunk), chunk), len(chunk)), len(chunk)
+            return Link(self._store(Cid.of(chunk), chunk), len(chunk)), len(chunk)
         return self.node(DagNode(Kind.FILE, chunk)), len(chunk)
 
     def _parent(self, parts: Sequence[Part]) -> Part:
         links, sizes = zip(*parts, strict=True)
         return self.node(DagNode(Kind.FILE, b"", links, sizes)), sum(sizes)
 
-    def _keep(self, cid: Cid, block: bytes) -> Cid:
+    def _store(self, cid: Cid, block: bytes) -> Cid:
         if self.blocks is not None:
             self.blocks.put(cid, block)
         return cid

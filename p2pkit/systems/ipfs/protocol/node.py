@@ -66,7 +66,7 @@ class Ipfs(Protocol):
     def add(self, content: Tree, profile: Profile | str = "") -> str:
         """Store a file (bytes) or a folder (a dictionary by name); return its CID."""
         root = add(content, self.blocks, profile or self.config.profile)
-        self._offer(walk(self.blocks, root))
+        self._on_stored(walk(self.blocks, root))
         return str(root)
 
     def get(self, path: str) -> Operation[Tree]:
@@ -88,7 +88,7 @@ class Ipfs(Protocol):
     def import_car(self, data: bytes) -> list[str]:
         """Verify and store the blocks of a CAR; return its roots."""
         roots = car.import_car(data, self.blocks)
-        self._offer(cid for root in roots for cid in walk(self.blocks, root))
+        self._on_stored(cid for root in roots for cid in walk(self.blocks, root))
         return [str(root) for root in roots]
 
     def multiaddress(self) -> str:
@@ -145,8 +145,8 @@ class Ipfs(Protocol):
             self.blocks.put(cid, block)
 
     def receive(self, sender: Address, message: Select | Noise) -> None:
-        peer, said = self.host.receive(sender, message)
-        for data in said:
+        peer, payloads = self.host.receive(sender, message)
+        for data in payloads:
             self._on_bitswap(peer, Bitswap.decode(data))
         if peer:
             self._serve(peer)  # it may have asked for something, or opened its window
@@ -157,9 +157,9 @@ class Ipfs(Protocol):
             self.wants.on_presence(peer, cid, has)
         for cid, block in message.blocks.items():
             self.wants.on_block(peer, cid, block)
-        self._offer(cid for cid in message.blocks if cid in self.blocks)
+        self._on_stored(cid for cid in message.blocks if cid in self.blocks)
 
-    def _offer(self, stored: Iterable[Cid]) -> None:
+    def _on_stored(self, stored: Iterable[Cid]) -> None:
         """Deliver newly stored blocks to local sessions and to peers that want them."""
         for cid in stored:
             if cid in self.wants.searches:

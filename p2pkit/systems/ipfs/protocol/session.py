@@ -47,7 +47,7 @@ class Session:
         try:
             self.blocks.put(cid, block)
             if self._seen:
-                self._open(cid, depth)
+                self._expand(cid, depth)
             self._step()
         except ContentError as error:
             self.operation.fail(error)
@@ -60,10 +60,10 @@ class Session:
                 return
         if self.is_deep and not self._seen:
             self._seen.add(self.target)
-            self._open(self.target, 0)
+            self._expand(self.target, 0)
         while self._todo and len(self._wanted) < self.config.window:
             cid, depth = self._todo.pop()
-            (self._open if cid in self.blocks else self._want)(cid, depth)
+            (self._expand if cid in self.blocks else self._want)(cid, depth)
         if not self._wanted:
             self.operation.finish(self.target)
 
@@ -72,7 +72,7 @@ class Session:
         self._wanted[cid] = depth
         self.wants.add(cid, self._on_block)
 
-    def _open(self, cid: Cid, depth: int) -> None:
+    def _expand(self, cid: Cid, depth: int) -> None:
         if cid.codec == RAW:
             return
         node = self.blocks.node(cid)

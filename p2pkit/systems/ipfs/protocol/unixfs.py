@@ -81,13 +81,13 @@ class DagNode(NamedTuple):
             if cid.codec != DAG_PB:
                 reason = f"its codec is {cid.codec:#x}"
                 raise ValueError(reason)
-            return cls._of(Fields(block))
+            return cls._from_fields(Fields(block))
         except (RemoteProtocolError, ValueError) as error:
             reason = f"{cid} is not a UnixFS file or folder: {error}"
             raise ContentError(reason) from error
 
     @classmethod
-    def _of(cls, outer: Fields) -> Self:
+    def _from_fields(cls, outer: Fields) -> Self:
         if not outer.blob(1):
             raise ValueError("it does not say what it is")
         inner = Fields(outer.blob(1))

@@ -38,7 +38,7 @@ class Search:
     holders: dict[str, None] = field(default_factory=dict)  # peers that sent HAVE
     asked: str = ""  # the holder that was sent the want-block
     slow: set[str] = field(default_factory=set)  # timed out, but may still send it
-    spoiled: set[str] = field(default_factory=set)  # sent forged data instead
+    forgers: set[str] = field(default_factory=set)  # sent forged data instead
 
 
 class Wants:
@@ -51,13 +51,13 @@ class Wants:
         # Late duplicates are not forged
         self._ended = Recent[Cid, None](config.max_wants)
         # Recent block arrival times, by peer
-        self._gave_s: dict[str, deque[float]] = {}
+        self._arrivals_s: dict[str, deque[float]] = {}
         self._outbox: defaultdict[str, dict[Cid, Want]] = defaultdict(dict)
 
     def add(self, cid: Cid, call: OnBlock) -> None:
         if cid not in self.searches:
             self.searches[cid] = Search(self.ctx.now())
-            self._tell_all(Want(cid, only_have=True))
+            self._broadcast(Want(cid, only_have=True))
         self.searches[cid].calls.append(call)
 
     def remove(self, cid: Cid, call: OnBlock) -> None:
@@ -67,12 +67,12 @@ class Wants:
                 self._end(cid)
 
     def on_up(self, peer: str) -> None:
-        self._gave_s[peer] = deque(maxlen=self.config.pipeline)
+        self._arrivals_s[peer] = deque(maxlen=self.config.pipeline)
         self._outbox[peer] = {cid: Want(cid, only_have=True) for cid in self.searches}
         self.flush()
 
     def on_down(self, peer: str) -> None:
-        self._gave_s.pop(peer, None)
+        self._arrivals_s.pop(peer, None)
         self._outbox.pop(peer, None)
         self.forgers.discard(peer)
         for cid in self.searches:
@@ -83,7 +83,7 @@ class Wants:
         if (search := self.searches.get(cid)) is None:
             return
         search.slow.discard(peer)
-        if has and peer not in search.spoiled:
+        if has and peer not in search.forgers:
             search.holders[peer] = None
         else:
             search.holders.pop(peer, None)
@@ -94,7 +94,7 @@ class Wants:
         """Handle a received block, whose `cid` was computed locally."""
         sender = self.host.peers[peer].listens_at
         if cid in self.searches:
-            self._gave_s[peer].append(self.ctx.now())
+            self._arrivals_s[peer].append(self.ctx.now())
             self.ctx.emit(BlockReceived(str(cid).encode(), sender, 0, len(block)))
             self.deliver(cid, block)
         elif cid not in self._ended:
@@ -107,30 +107,30 @@ class Wants:
 
     def retry(self) -> None:
         """Withdraw overdue requests, and broadcast want-have for them again."""
-        sending = self.host.sending()
+        sending = self.host.sending_peers()
         for cid, search in self.searches.items():
             if not self._is_overdue(search, search.asked in sending):
                 continue
             if peer := search.asked:
                 self.on_presence(peer, cid, False)
-                (search.spoiled if peer in self.forgers else search.slow).add(peer)
+                (search.forgers if peer in self.forgers else search.slow).add(peer)
             if search.slow or not search.holders:
                 search.since_s = self.ctx.now()
-                self._tell_all(Want(cid, only_have=True))
+                self._broadcast(Want(cid, only_have=True))
         self.flush()
 
     def flush(self) -> None:
         """Assign each block to its least loaded holder; send one message per peer."""
-        room = Counter({peer: self._pipeline(peer) for peer in self._gave_s})
-        room.subtract(
+        free = Counter({peer: self._pipeline(peer) for peer in self._arrivals_s})
+        free.subtract(
             p for one in self.searches.values() for p in (one.asked, *one.slow)
         )
         # Blocks that a slow peer may still send are reassigned last.
         for cid, search in sorted(self.searches.items(), key=lambda x: len(x[1].slow)):
             if search.holders and not search.asked:
-                peer = min(search.holders, key=lambda p: (p in self.forgers, -room[p]))
-                if room[peer] > 0:
-                    room[peer] -= 1
+                peer = min(search.holders, key=lambda p: (p in self.forgers, -free[p]))
+                if free[peer] > 0:
+                    free[peer] -= 1
                     search.asked, search.since_s = peer, self.ctx.now()
                     self._outbox[peer][cid] = Want(cid)
         for peer, wants in self._outbox.items():
@@ -140,20 +140,20 @@ class Wants:
 
     def _pipeline(self, peer: str) -> int:
         """Return a peer's request limit: twice its blocks in the last second, or 2."""
-        times_s = self._gave_s[peer]
+        times_s = self._arrivals_s[peer]
         lately = len(times_s) - bisect(times_s, self.ctx.now() - 1)
         return min(2 * max(1, lately), self.config.pipeline)
 
     def _is_overdue(self, search: Search, is_coming: bool) -> bool:
         limit_s = self.config.stall_s / 4 if is_coming else self.config.retry_s
-        last_s: float = max([search.since_s, *self._gave_s.get(search.asked, ())])
+        last_s: float = max([search.since_s, *self._arrivals_s.get(search.asked, ())])
         return self.ctx.now() - last_s >= limit_s
 
     def _end(self, cid: Cid) -> Search:
         self._ended.put(cid, None)
-        self._tell_all(Want(cid, cancel=True))
+        self._broadcast(Want(cid, cancel=True))
         return self.searches.pop(cid)
 
-    def _tell_all(self, want: Want) -> None:
+    def _broadcast(self, want: Want) -> None:
         for peer in self.host.peers:
             self._outbox[peer][want.cid] = want

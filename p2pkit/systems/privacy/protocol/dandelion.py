@@ -85,7 +85,7 @@ class Dandelion(Diffusion):
         rumor = rumor_id(body)
         if rumor not in self.memory and rumor not in self.embargoes:
             self.ctx.emit(Stemmed(rumor, None))
-            self._stem(body, None)
+            self._forward_stem(body, None)
         return rumor
 
     def receive(self, sender: Address, message: Stem | Tell) -> None:
@@ -103,9 +103,9 @@ class Dandelion(Diffusion):
             if self.ctx.rng.random() < self.config.fluff_probability:
                 self._diffuse(body, None)
             else:
-                self._stem(body, sender)
+                self._forward_stem(body, sender)
 
-    def _stem(self, body: bytes, sender: Address | None) -> None:
+    def _forward_stem(self, body: bytes, sender: Address | None) -> None:
         if not self.view:
             self._diffuse(body, None)
             return

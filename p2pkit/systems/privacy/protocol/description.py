@@ -17,11 +17,11 @@ from p2pkit.core.description import (
     expect,
 )
 from p2pkit.protocols.rumor import Learned, rumor_id
-from p2pkit.protocols.scripts import at_random, hearers, reach
+from p2pkit.protocols.scripts import at_random, await_spread, receivers
 from p2pkit.systems.privacy.protocol.dandelion import Dandelion, Stemmed
 from p2pkit.systems.privacy.protocol.onion import HOPS, Onion
 
-STEM_S = 60.0
+STEM_TIMEOUT_S = 60.0
 """Maximum wait for a diffusion to start; a lost stem waits for a random timer."""
 
 
@@ -33,13 +33,15 @@ def publish(node: Actor, text: str = "hello") -> Script:
     if rumor in stems or (yield node.knows(rumor)):
         return f"{node} already knows {text!r}: publish another text."
     yield node.publish(text.encode())
-    reached = partial(hearers, stage, rumor, Learned)
-    yield from stage.until(reached, f"the diffusion of {text!r} to start", STEM_S)
-    said = yield from reach(stage, repr(text), reached)
+    reached = partial(receivers, stage, rumor, Learned)
+    yield from stage.until(
+        reached, f"the diffusion of {text!r} to start", STEM_TIMEOUT_S
+    )
+    summary = yield from await_spread(stage, repr(text), reached)
     stem = [name for name, event in stage.events(Stemmed) if event.what == rumor]
     first = (x for x, it in stage.events(Learned) if it.what == rumor and not it.sender)
     way = f"along a stem of {len(stem)} nodes" if stem else "in an onion"
-    return f"{node} sent a rumor {way}, and {next(first, node)} diffused it: {said}."
+    return f"{node} sent a rumor {way}, and {next(first, node)} diffused it: {summary}."
 
 
 def send(node: Actor, to: Actor | None = None, text: str = "hello") -> Script:
@@ -53,19 +55,19 @@ def send(node: Actor, to: Actor | None = None, text: str = "hello") -> Script:
     return f"{node} sent {text!r} to {to}: entry {entry}, middle {middle}, exit {last}."
 
 
-def _sparse(nodes: int) -> dict[str, Any]:
+def _sparse_options(nodes: int) -> dict[str, Any]:
     links = topologies.small_world(nodes, 4, 0.3, 0) if nodes > 5 else "complete"
     return {"topology": links, "delay_s": 0.5, "embargo_s": 4.0}
 
 
-def _routes(node: Dandelion) -> Iterator[PanelTable]:
+def _route_tables(node: Dandelion) -> Iterator[PanelTable]:
     rows = ((Peer(a) if a else "own rumors", Peer(b)) for a, b in node.routes.items())
     yield PanelTable("Stem routes", ("from", "to"), rows)
     counts = [(len(node.memory), len(node.embargoes))]
     yield PanelTable("Rumors", ("known", "under embargo"), counts)
 
 
-def _relays(node: Onion) -> Iterator[PanelTable]:
+def _relay_tables(node: Onion) -> Iterator[PanelTable]:
     yield PanelTable("Guards", ("relay",), ([Peer(one)] for one in node.guards))
     texts = ([one.decode(errors="replace")] for one in node.inbox)
     yield PanelTable("Messages from unknown senders", ("text",), texts)
@@ -89,9 +91,9 @@ DESCRIPTIONS = {
             concurrency=2,
             latency_s=0.15,
             nodes=24,
-            options=_sparse,
+            options=_sparse_options,
         ),
-        tables=_routes,
+        tables=_route_tables,
         colors=("Stem", "Tell"),
     ),
     Onion: Description(
@@ -111,7 +113,7 @@ DESCRIPTIONS = {
             min_nodes=HOPS + 2,
             edges=("guard",),
         ),
-        tables=_relays,
+        tables=_relay_tables,
         colors=("Cell", "Receipt", "Tell", "Key"),
         layout="circle",
     ),

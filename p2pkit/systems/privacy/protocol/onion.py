@@ -100,7 +100,7 @@ class Onion(Diffusion):
         self._numbers = count(1)
         self._seen: Recent[bytes, None] = Recent(MAX_CIRCUITS)
         # Receipt handlers, by outgoing link and circuit.
-        self._back: Recent[tuple[Address, bytes], Any] = Recent(MAX_CIRCUITS)
+        self._receipts: Recent[tuple[Address, bytes], Any] = Recent(MAX_CIRCUITS)
 
     def send(self, to: Address, message: bytes) -> Operation[list[Address]]:
         """Send a message that only `to` can read; resolves to the three relays."""
@@ -156,7 +156,7 @@ class Onion(Diffusion):
         self.ctx.after(
             self.config.receipt_s, lambda: operation.fail(RequestTimeout(reason))
         )
-        self._back.put((path[0], onion[:KEY_BYTES]), on_receipt)
+        self._receipts.put((path[0], onion[:KEY_BYTES]), on_receipt)
         self.ctx.send(path[0], Cell(onion))
         return operation
 
@@ -166,7 +166,7 @@ class Onion(Diffusion):
             case Cell():
                 self._on_cell(sender, message.onion)
             case Receipt():
-                if on_receipt := self._back.pop((sender, message.circuit), None):
+                if on_receipt := self._receipts.pop((sender, message.circuit), None):
                     on_receipt(message.proof)
             case Key():
                 self.directory.on_key(sender, message)
@@ -187,7 +187,7 @@ class Onion(Diffusion):
         if layer.command == layers.FORWARD:
             following = self.directory.address_of(layer.next_key)
             self.ctx.emit(Relayed(previous, following, len(onion)))
-            self._back.put((following, layer.content[:KEY_BYTES]), pass_back)
+            self._receipts.put((following, layer.content[:KEY_BYTES]), pass_back)
             self.ctx.send(following, Cell(layer.content))
             return
         self.ctx.emit(Opened(previous, layer.content))

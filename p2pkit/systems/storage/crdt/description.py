@@ -15,7 +15,7 @@ from p2pkit.core.description import (
     Script,
     Stage,
 )
-from p2pkit.protocols.anti_entropy.store import Disk
+from p2pkit.protocols.anti_entropy.store import SavedState
 from p2pkit.protocols.recovery import Rewrite
 from p2pkit.protocols.scripts import (
     agree,
@@ -63,7 +63,7 @@ def _tables(node: Crdt) -> Iterator[PanelTable]:
 
 
 def _recover(disks: Sequence[bytes]) -> Iterator[Rewrite]:
-    tables = (msgpack.decode(disk, type=Disk)[1] for disk in disks)
+    tables = (msgpack.decode(disk, type=SavedState)[1] for disk in disks)
     entries = tuple(dict.fromkeys(one for held in tables for one in held))
     yield Rewrite("merge", (entries,), at_all=True)
 

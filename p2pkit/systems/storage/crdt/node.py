@@ -153,7 +153,7 @@ class Crdt(Protocol):
     def restore(self, saved: bytes) -> None:
         """Load the state from `save`, but keep the new writer id: it may be stale."""
         self.gossip.restore(saved)
-        self._apply(self.gossip.store.standing)
+        self._apply(self.gossip.store.current)
 
     def _find(self, kind: type[T], name: bytes) -> T:
         name = require_bytes("a name", name, MAX_NAME_BYTES)

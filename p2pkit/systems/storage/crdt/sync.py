@@ -35,8 +35,10 @@ class Sync:
     def receive(self, sender: Address, message: object) -> None:
         match message:
             case GetSums():
-                self.ctx.send(sender, Sums(self.gossip.store.sums()))
-            case Sums() if self.waiting and message.sums == self.gossip.store.sums():
+                self.ctx.send(sender, Sums(self.gossip.store.checksums()))
+            case Sums() if (
+                self.waiting and message.sums == self.gossip.store.checksums()
+            ):
                 self.waiting.finish(None)
 
     def _ask(self, waiting: Operation[None], rounds: int) -> None:

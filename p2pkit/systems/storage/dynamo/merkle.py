@@ -40,7 +40,7 @@ class MerkleTree:
         self.children: dict[bytes, set[bytes]] = {}
         self.hashes: dict[bytes, bytes] = {}
 
-    def enter(self, key: bytes, hashed: bytes) -> None:
+    def set_leaf(self, key: bytes, hashed: bytes) -> None:
         """Set a key's leaf hash; its ancestors are recomputed lazily."""
         path = digest(key).hex()[:DEPTH].encode() + b"/" + key
         self.hashes[path] = hashed

@@ -23,10 +23,10 @@ from p2pkit.systems.storage.dynamo.versions import Clock, Siblings, join
 from p2pkit.systems.storage.protocol import members
 from p2pkit.systems.storage.protocol.tasks import Task, pooled, start
 
-HANDOFFS = 16
+MAX_HANDOFFS = 16
 """Maximum number of keys handed off concurrently."""
 
-Saved = tuple[members.Table, dict[bytes, Siblings], list[str]]
+Saved = tuple[members.MemberTable, dict[bytes, Siblings], list[str]]
 
 
 class Dynamo(members.Member):
@@ -50,7 +50,7 @@ class Dynamo(members.Member):
         """Read all siblings of a key, and the context with which to replace them."""
 
         def task() -> Task[m.Reading]:
-            found = yield from self.coordinator.get(_key(key))
+            found = yield from self.coordinator.get(_require_key(key))
             return m.Reading(found.values(), found.clock)
 
         return self._begin("get", task())
@@ -59,7 +59,7 @@ class Dynamo(members.Member):
         """Read a key as a register: return only its latest sibling, or None."""
 
         def task() -> Task[bytes | None]:
-            found = yield from self.coordinator.get(_key(key))
+            found = yield from self.coordinator.get(_require_key(key))
             return found.versions[-1].value if found.versions else None
 
         return self._begin("read", task())
@@ -68,12 +68,13 @@ class Dynamo(members.Member):
         """Write a value that supersedes those in `context`, by default all found."""
         value = members.require_bytes("a value", value, m.MAX_VALUE_BYTES)
         return self._begin(
-            "put", self.coordinator.put(_key(key), value, _clock(context))
+            "put",
+            self.coordinator.put(_require_key(key), value, _require_clock(context)),
         )
 
     def delete(self, key: bytes, context: Any = None) -> Operation[None]:
         """Delete values, superseding them as `put` would."""
-        task = self.coordinator.put(_key(key), None, _clock(context))
+        task = self.coordinator.put(_require_key(key), None, _require_clock(context))
         return self._begin("delete", task)
 
     def merge(self, key: bytes, state: Siblings) -> Operation[None]:
@@ -84,16 +85,20 @@ class Dynamo(members.Member):
         if not m.fits(state):
             reason = f"the siblings of a key have at most {m.MAX_STATE_BYTES:,} bytes"
             raise LocalProtocolError(reason)
-        return self._begin("merge", self.coordinator.write(_key(key), state))
+        return self._begin("merge", self.coordinator.write(_require_key(key), state))
 
-    def _answer(self, request: m.Read | m.Stamp | m.Write | m.Compare) -> members.Reply:
+    def _handle_request(
+        self, request: m.Read | m.Stamp | m.Write | m.Compare
+    ) -> members.Reply:
         replica, tid = self.replica, request.tid
         match request:
             case m.Read():
                 return m.State(tid, replica.get(request.key))
             case m.Stamp() if replica.stamp(request):
                 return m.State(tid, replica.get(request.key))
-            case m.Write() if replica.take(request.key, request.siblings, request.home):
+            case m.Write() if replica.accept(
+                request.key, request.siblings, request.home
+            ):
                 return m.Written(tid)
             case m.Compare():
                 tree = replica.trees.get(request.asker) or MerkleTree()
@@ -101,19 +106,19 @@ class Dynamo(members.Member):
                 return m.Branches(tid, {} if agrees else tree.branches(request.path))
         return m.Full(tid)
 
-    def _upkeep(self) -> None:
+    def _maintain(self) -> None:
         replica, every = self.replica, self.config.sync_rounds
         replica.follow_ring()
         if replica.hints and self._handoff.done:
             self._handoff = pooled(
-                map(replica.hand_off, replica.deliverable()), HANDOFFS
+                map(replica.hand_off, replica.deliverable()), MAX_HANDOFFS
             )
         peers = [one for one in self.members.up if one != self.members.me]
         if peers and every and self.members.round % every == 0 and self._sync.done:
             self._syncs += 1
             peer = peers[(self.ctx.me.id + self._syncs) % len(peers)]  # round-robin
             self._sync = start(
-                pull(self.members, peer, replica.trees[peer], replica.take)
+                pull(self.members, peer, replica.trees[peer], replica.accept)
             )
 
     def inspect(self) -> dict[str, Any]:
@@ -135,15 +140,15 @@ class Dynamo(members.Member):
         table, data, stamped = msgpack.decode(saved, type=Saved)
         self.members.merge(table)
         for key, state in data.items():
-            self.replica.keep(key, state)
+            self.replica.store(key, state)
         self.replica.stamped.update(dict.fromkeys(stamped))
 
 
-def _key(key: object) -> bytes:
+def _require_key(key: object) -> bytes:
     return members.require_bytes("a key", key, m.MAX_KEY_BYTES)
 
 
-def _clock(context: object) -> Any:
+def _require_clock(context: object) -> Any:
     return members.require_type(
         context, Clock | None, "context, such as get(key).context"
     )

@@ -39,36 +39,36 @@ class Quorum:
         self.members, self.config, self.key = members, config, key
         self.request, self.expected, self.needed = request, expected, needed
         self.homes = members.owners(key, config.n)
-        has_stand_ins = config.sloppy or (config.handoff and expected is Written)
-        others = members.walk(key) if has_stand_ins else ()
-        self.stand_ins = (one for one in others if one not in self.homes)
+        has_fallbacks = config.sloppy or (config.handoff and expected is Written)
+        others = members.walk(key) if has_fallbacks else ()
+        self.fallbacks = (one for one in others if one not in self.homes)
         self.replies: dict[Address, Any] = {}  # valid replies, in order of arrival
         self.reached: Operation[None] = Operation("quorum")
         self.ended: Operation[None] = Operation("quorum")
         self.waiting = 1  # held during the loop: our own reply arrives synchronously
         for home in self.homes:
             self._ask(home, home)
-        self._count()
+        self._check_progress()
 
     def _ask(self, peer: Address, home: Address) -> None:
         self.waiting += 1
-        is_up, replace = peer in self.members.up, partial(self._ask_stand_in, home)
+        is_up, replace = peer in self.members.up, partial(self._ask_fallback, home)
         request, on_slow = partial(self.request, home), replace if is_up else None
         asked = self.members.ask(peer, request, self.expected, on_slow)
         asked.then(partial(self._on_reply, peer))
         if not is_up:  # it was queried anyway, since it may have recovered
             replace()
 
-    def _ask_stand_in(self, home: Address) -> None:
-        if stand_in := next(self.stand_ins, None):
-            self._ask(stand_in, home)
+    def _ask_fallback(self, home: Address) -> None:
+        if fallback := next(self.fallbacks, None):
+            self._ask(fallback, home)
 
     def _on_reply(self, peer: Address, asked: Operation[Any]) -> None:
         if asked.result and (peer in self.homes or self.config.sloppy):
             self.replies[peer] = asked.result
-        self._count()
+        self._check_progress()
 
-    def _count(self) -> None:
+    def _check_progress(self) -> None:
         self.waiting -= 1
         if len(self.replies) >= self.needed:
             self.reached.finish(None)

@@ -23,7 +23,7 @@ from p2pkit.systems.storage.dynamo.versions import MERGES, Siblings
 from p2pkit.systems.storage.protocol.members import Members
 from p2pkit.systems.storage.protocol.tasks import Task
 
-REMEMBERED = 16_384
+MAX_NONCES = 16_384
 """Maximum write nonces remembered for detecting duplicate requests."""
 
 
@@ -44,27 +44,27 @@ class Replica:
         self.trees = defaultdict[Address, MerkleTree](MerkleTree)  # of shared keys
         # Deleting a key also loses its counter, so each key gets its own writer name.
         self.names = defaultdict[bytes, str](partial(fresh_name, members.ctx))
-        self.stamped = Recent[str, None](REMEMBERED)
+        self.stamped = Recent[str, None](MAX_NONCES)
 
     def get(self, key: bytes) -> Siblings:
         return self.data.get(key, Siblings())
 
-    def take(self, key: bytes, state: Siblings, home: Address | None = None) -> bool:
+    def accept(self, key: bytes, state: Siblings, home: Address | None = None) -> bool:
         """Merge a state intended for `home`; return False if it does not fit."""
         merged = self.merge(self.get(key), state)
-        if not self._has_room(key) or not m.fits(merged):
+        if not self._can_store(key) or not m.fits(merged):
             return False
         if merged != self.get(key):
             self.members.ctx.emit(Updated(key, None))
-        self.keep(key, merged, home)
+        self.store(key, merged, home)
         return True
 
     def stamp(self, write: m.Stamp) -> bool:
         """Assign a new write its dot and store it; return whether it is stored."""
         key = write.key
-        if write.nonce not in self.stamped and self._has_room(key):
+        if write.nonce not in self.stamped and self._can_store(key):
             old, name = self.get(key), self.names[key]
-            if self.take(
+            if self.accept(
                 key, old.write(name, write.value, write.context, write.time_us)
             ):
                 self.stamped.put(write.nonce, None)
@@ -97,9 +97,9 @@ class Replica:
             self.trees.clear()
             self.hints.clear()
             for key, state in self.data.items():
-                self.keep(key, state)
+                self.store(key, state)
 
-    def keep(self, key: bytes, state: Siblings, hint: Address | None = None) -> None:
+    def store(self, key: bytes, state: Siblings, hint: Address | None = None) -> None:
         """Store a key; add it to the Merkle trees if it is ours, else to the hints."""
         self.data[key] = state
         homes, me = self.members.owners(key, self.config.n), self.members.me
@@ -108,10 +108,10 @@ class Replica:
             hashed = digest(msgpack.encode(state))
             for peer in homes:
                 if peer != me:
-                    self.trees[peer].enter(key, hashed)
+                    self.trees[peer].set_leaf(key, hashed)
         else:
             owed = [home for home in homes if home == hint] or homes
             self.hints.setdefault(key, set()).update(owed)
 
-    def _has_room(self, key: bytes) -> bool:
+    def _can_store(self, key: bytes) -> bool:
         return key in self.data or len(self.data) < self.config.max_keys

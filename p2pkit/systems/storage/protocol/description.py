@@ -23,7 +23,7 @@ from p2pkit.protocols.scripts import (
 from p2pkit.systems.storage.protocol.holders import rebuild
 from p2pkit.systems.storage.protocol.members import Members
 from p2pkit.systems.storage.protocol.messages import Fragment, key_of
-from p2pkit.systems.storage.protocol.node import Saved, Storage
+from p2pkit.systems.storage.protocol.node import SavedState, Storage
 
 
 def get(node: Actor, value: str = "hello") -> Script:
@@ -49,7 +49,7 @@ def _tables(node: Storage) -> Iterator[PanelTable]:
 def _recover(disks: Sequence[bytes]) -> Iterator[Rewrite | str]:
     found: dict[tuple[bytes, int], list[Fragment]] = {}
     for disk in disks:
-        _, k, fragments = msgpack.decode(disk, type=Saved)
+        _, k, fragments = msgpack.decode(disk, type=SavedState)
         for key, fragment in fragments.items():
             found.setdefault((key, k), []).append(fragment)
     for (key, k), some in found.items():

@@ -8,7 +8,7 @@ from p2pkit.systems.storage.protocol.reed_solomon import fragment_bytes
 ENTRY_BYTES = 256
 """Overhead charged per fragment, so that empty fragments also use up capacity."""
 
-MAX_ARRIVING_BYTES = 1 << 27
+MAX_PARTIAL_BYTES = 1 << 27
 """Maximum total size of partly received fragments; the oldest are evicted."""
 
 
@@ -18,8 +18,8 @@ class Disk:
     def __init__(self, config: StorageConfig) -> None:
         self.config, self.used_bytes = config, 0
         self.fragments: dict[bytes, Fragment] = {}
-        self._arriving: dict[tuple[bytes, int], bytearray] = {}
-        self._arriving_bytes = 0
+        self._partial: dict[tuple[bytes, int], bytearray] = {}
+        self._partial_bytes = 0
 
     def keep(self, key: bytes, fragment: Fragment) -> None:
         self.drop(key)
@@ -43,15 +43,15 @@ class Disk:
             return held.checksum == part.checksum
         length = fragment_bytes(part.size, config.k)
         is_full = self.used_bytes + length + ENTRY_BYTES > config.capacity_bytes
-        data = self._take_arriving((key, part.checksum))
+        data = self._pop_partial((key, part.checksum))
         if is_full or part.index >= config.n or store.offset > len(data):
             return False
         data[store.offset : store.offset + len(part.data)] = part.data
         if len(data) < length:
-            self._arriving[key, part.checksum] = data
-            self._arriving_bytes += len(data) + ENTRY_BYTES
-            while self._arriving_bytes > MAX_ARRIVING_BYTES:
-                self._take_arriving(next(iter(self._arriving)))
+            self._partial[key, part.checksum] = data
+            self._partial_bytes += len(data) + ENTRY_BYTES
+            while self._partial_bytes > MAX_PARTIAL_BYTES:
+                self._pop_partial(next(iter(self._partial)))
             return True
         whole = part.with_data(bytes(data))
         if len(data) > length or not whole.is_intact(key):
@@ -59,8 +59,8 @@ class Disk:
         self.keep(key, whole)
         return True
 
-    def _take_arriving(self, name: tuple[bytes, int]) -> bytearray:
-        if name not in self._arriving:
+    def _pop_partial(self, name: tuple[bytes, int]) -> bytearray:
+        if name not in self._partial:
             return bytearray()
-        self._arriving_bytes -= len(self._arriving[name]) + ENTRY_BYTES
-        return self._arriving.pop(name)
+        self._partial_bytes -= len(self._partial[name]) + ENTRY_BYTES
+        return self._partial.pop(name)

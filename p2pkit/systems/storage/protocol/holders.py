@@ -19,7 +19,7 @@ from p2pkit.systems.storage.protocol import isal
 from p2pkit.systems.storage.protocol import messages as m
 from p2pkit.systems.storage.protocol.members import Members
 from p2pkit.systems.storage.protocol.reed_solomon import fragment_bytes
-from p2pkit.systems.storage.protocol.tasks import Task, together
+from p2pkit.systems.storage.protocol.tasks import Task, gather
 
 
 class Holders:
@@ -50,7 +50,7 @@ class Holders:
         while wave := list(islice(self.unasked, size)):
             before = self.count()
             self.asked += wave
-            yield together(map(self.probe, wave), lambda: self.count() >= wanted)
+            yield gather(map(self.probe, wave), lambda: self.count() >= wanted)
             if self.count() >= wanted or self.count() == before >= needed:
                 return
             size = len(self.asked) if self.count() < needed else self.n - self.count()
@@ -76,10 +76,10 @@ class Holders:
             if len(sources) < lacking:
                 return None
             best = sorted(sources.values(), key=lambda peer: peer != self.members.me)
-            yield together(map(download, best[:lacking]))
+            yield gather(map(download, best[:lacking]))
         return rebuild(self.key, list(got.values()), self.k)
 
-    def fill(self, value: bytes) -> Task[None]:
+    def store_missing(self, value: bytes) -> Task[None]:
         """Encode the missing fragments and upload them."""
         coded = isal.encode(value, self.k, self.n)
         missing = (i for i in range(self.n) if i not in self.answers.values())
@@ -102,7 +102,7 @@ class Holders:
                     self.answers[peer] = fragment.index
                     return
 
-        yield together(map(upload, fragments))
+        yield gather(map(upload, fragments))
 
     def _download(self, peer: Address) -> Task[m.Fragment | None]:
         data = bytearray()

@@ -35,7 +35,7 @@ from p2pkit.core import (
     format_address,
 )
 from p2pkit.protocols.hashing import Ring
-from p2pkit.systems.storage.protocol.tasks import T, Task, start, together
+from p2pkit.systems.storage.protocol.tasks import T, Task, gather, start
 
 MAX_MESSAGE_BYTES = 65_000
 MAX_MEMBERS = 1000
@@ -44,7 +44,7 @@ MAX_MEMBERS = 1000
 MAX_REQUESTS = 1 << 17
 """Maximum requests in flight; those to a dead member pile up for `answer_s`."""
 
-POINTS = 64
+VIRTUAL_NODES = 64
 """Virtual nodes per member; shares of the ring then vary by about an eighth."""
 
 RETIRED = 2**62
@@ -53,7 +53,7 @@ RETIRED = 2**62
 Seconds = Annotated[float, Meta(gt=0.0, le=1e9)]
 Tid = Annotated[bytes, Meta(max_length=4)]
 Peer = tuple[Annotated[str, Meta(max_length=45)], Annotated[int, Meta(ge=1, le=65_535)]]
-Table = tuple[tuple[Peer, Annotated[int, Meta(ge=0, le=RETIRED)], bool], ...]
+MemberTable = tuple[tuple[Peer, Annotated[int, Meta(ge=0, le=RETIRED)], bool], ...]
 """The membership table: each member's address, heartbeat, and whether it is up."""
 
 
@@ -76,14 +76,14 @@ class Welcome(Reply, frozen=True):
     """The reply to `Join`: the shared settings and the membership table."""
 
     terms: Annotated[str, Meta(max_length=100)]
-    table: Table
+    table: MemberTable
 
 
 class Gossip(Message, frozen=True):
     """The sender's membership table, with all heartbeat counters."""
 
     terms: str
-    table: Table
+    table: MemberTable
     is_answer: bool
 
 
@@ -104,7 +104,7 @@ class MemberConfig(Settings, frozen=True, kw_only=True):
 @lru_cache(maxsize=16)
 def _ring(members: frozenset[Address]) -> tuple[Ring, dict[str, Address]]:
     named = {format_address(one): one for one in members}
-    return Ring(named, POINTS), named
+    return Ring(named, VIRTUAL_NODES), named
 
 
 class Members:
@@ -122,7 +122,7 @@ class Members:
     ) -> None:
         self.ctx, self.config, self.terms, self.answer = ctx, config, terms, answer
         self.me, self.round = ctx.me.address, 0
-        self.counts: dict[Address, int] = {}
+        self.heartbeats: dict[Address, int] = {}
         self.up: dict[Address, int] = {}  # with the round of its last heartbeat
         self.ring: frozenset[Address] = frozenset()  # all but the retired
         # Called for a member that is down, or has restarted and may have lost its disk
@@ -205,7 +205,7 @@ class Members:
 
         while new := sorted({*contacts, *self.up} - greeted):
             greeted.update(new)
-            yield together(map(greet, new))
+            yield gather(map(greet, new))
             if is_guest:
                 break
         if not answered and (silent := [one for one in contacts if one != self.me]):
@@ -218,7 +218,7 @@ class Members:
         """Advance our heartbeat, and mark members down that have timed out."""
         self.round += 1
         if self.me in self.ring:
-            self.merge(((self.me, self.counts[self.me] + 1, True),))
+            self.merge(((self.me, self.heartbeats[self.me] + 1, True),))
         oldest = self.round - self.config.silent_rounds
         for peer in [one for one, heard in self.up.items() if heard < oldest]:
             del self.up[peer]
@@ -235,18 +235,18 @@ class Members:
         for peer in called:
             self.ctx.send(peer, Gossip(self.terms, self.table(), False))
 
-    def table(self) -> Table:
-        return tuple([(one, n, one in self.up) for one, n in self.counts.items()])
+    def table(self) -> MemberTable:
+        return tuple([(one, n, one in self.up) for one, n in self.heartbeats.items()])
 
-    def saved(self) -> Table:
+    def saved(self) -> MemberTable:
         """Return the table to persist, without the ever-changing heartbeats."""
         return tuple(
             (one, n if n == RETIRED else 0, is_up) for one, n, is_up in self.table()
         )
 
-    def merge(self, table: Table) -> None:
+    def merge(self, table: MemberTable) -> None:
         """Adopt every higher heartbeat, including our own, which a restart resets."""
-        counts = self.counts
+        counts = self.heartbeats
         for peer, count, is_up in table:
             if peer not in counts:
                 if len(counts) >= MAX_MEMBERS or not peer[0].isascii():
@@ -270,7 +270,7 @@ class Members:
 
 
 class Member(Protocol):
-    """The base of store nodes; subclasses add operations, `_answer` and `_upkeep`."""
+    """The base of store nodes; subclasses add operations, `_handle_request` and `_maintain`."""
 
     topology = None  # nodes discover their peers themselves
     shared_settings: ClassVar[tuple[str, ...]]
@@ -278,7 +278,7 @@ class Member(Protocol):
     def __init__(self, ctx: Context, config: Any = None) -> None:
         super().__init__(ctx, self.Config.of(config))
         terms = (f"{one}={getattr(self.config, one)}" for one in self.shared_settings)
-        self.members = Members(ctx, self.config, " ".join(terms), self._answer)
+        self.members = Members(ctx, self.config, " ".join(terms), self._handle_request)
         self._timer: Timer | None = None
         self._operations = 0
 
@@ -292,7 +292,7 @@ class Member(Protocol):
 
     def retire(self, address: Address) -> None:
         """Remove a member from the ring permanently; others take over its keys."""
-        if not any(address == one for one in self.members.counts):
+        if not any(address == one for one in self.members.heartbeats):
             reason = f"{brief(address)} is no member: name one by its (host, port)"
             raise LocalProtocolError(reason)
         self.members.merge(((address, RETIRED, False),))
@@ -326,16 +326,16 @@ class Member(Protocol):
         self._timer = self.ctx.after(self.config.round_s, self._on_round)
         self.members.tick()
         self.members.gossip(self.contacts)
-        self._upkeep()
+        self._maintain()
 
-    def _answer(self, request: Any) -> Reply:
+    def _handle_request(self, request: Any) -> Reply:
         raise NotImplementedError
 
-    def _upkeep(self) -> None:
+    def _maintain(self) -> None:
         raise NotImplementedError
 
 
-def require_bytes(what: str, given: object, most: int) -> bytes:
+def require_bytes(what: str, given: object, max_bytes: int) -> bytes:
     """Return an argument as bytes (text as UTF-8), or raise `LocalProtocolError`."""
     if isinstance(given, str):
         given = given.encode(errors="surrogatepass")
@@ -343,8 +343,10 @@ def require_bytes(what: str, given: object, most: int) -> bytes:
         reason = f"{what} is bytes or text, not {brief(given)}"
         raise LocalProtocolError(reason)
     data = bytes(given)
-    if len(data) > most:
-        reason = f"{what} has at most {most:,} bytes, and this one has {len(data):,}"
+    if len(data) > max_bytes:
+        reason = (
+            f"{what} has at most {max_bytes:,} bytes, and this one has {len(data):,}"
+        )
         raise LocalProtocolError(reason)
     return data
 

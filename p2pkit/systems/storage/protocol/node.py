@@ -31,7 +31,7 @@ from p2pkit.systems.storage.protocol.holders import Holders
 from p2pkit.systems.storage.protocol.repair import Repair
 from p2pkit.systems.storage.protocol.tasks import Task
 
-Saved = tuple[members.Table, int, dict[bytes, m.Fragment]]
+SavedState = tuple[members.MemberTable, int, dict[bytes, m.Fragment]]
 
 
 class Storage(members.Member):
@@ -65,7 +65,7 @@ class Storage(members.Member):
     def _put(self, value: bytes) -> Task[Id]:
         holders = Holders(self.members, self.config, m.key_of(value))
         yield from holders.find(wanted=self.config.n, needed=0)
-        yield from holders.fill(value)
+        yield from holders.store_missing(value)
         if holders.count() < (needed := self.config.w or self.config.n):
             reason = (
                 f"only {holders.count()} of {needed} fragments found a node of "
@@ -76,15 +76,15 @@ class Storage(members.Member):
         return Id.from_bytes(holders.key)
 
     def _get(self, key: bytes) -> Task[bytes | None]:
-        k, everybody = self.config.k, len(self.members.ring)
+        k, ring_size = self.config.k, len(self.members.ring)
         written = self.config.w or self.config.n
-        for wanted in (k, everybody + 1):  # the first k to answer; if they fail, all
+        for wanted in (k, ring_size + 1):  # the first k to answer; if they fail, all
             holders = Holders(self.members, self.config, key)
             yield from holders.find(wanted, needed=wanted)
             if (value := (yield from holders.fetch())) is not None:
                 return value
-            silent = everybody - len(holders.answers)
-            if not holders.count() and silent < written <= everybody:
+            silent = ring_size - len(holders.answers)
+            if not holders.count() and silent < written <= ring_size:
                 return None  # if it existed, one of its holders would have replied
             if holders.count() < k:
                 break
@@ -94,7 +94,7 @@ class Storage(members.Member):
         )
         raise RequestTimeout(reason)
 
-    def _answer(self, request: m.Probe | m.Fetch | m.Store) -> members.Reply:
+    def _handle_request(self, request: m.Probe | m.Fetch | m.Store) -> members.Reply:
         held = self.disk.fragments.get(request.key)
         match request:
             case m.Probe():
@@ -108,7 +108,7 @@ class Storage(members.Member):
                     self.repair.schedule([request.key])
                 return m.Stored(request.tid, self.disk.write(request))
 
-    def _upkeep(self) -> None:
+    def _maintain(self) -> None:
         if self.config.repair_at != 0:
             self.repair.on_round()
 
@@ -125,7 +125,7 @@ class Storage(members.Member):
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""
-        table, k, fragments = msgpack.decode(saved, type=Saved)
+        table, k, fragments = msgpack.decode(saved, type=SavedState)
         if k != self.config.k:
             reason = (
                 f"the saved fragments were made with k={k}: start with that setting"

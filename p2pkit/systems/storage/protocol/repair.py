@@ -21,7 +21,7 @@ from p2pkit.systems.storage.protocol.members import Members
 from p2pkit.systems.storage.protocol.messages import Repaired, StorageConfig
 from p2pkit.systems.storage.protocol.tasks import Task, pooled
 
-AT_ONCE = 4
+MAX_CONCURRENT = 4
 """Maximum values repaired concurrently, so their slices fit the receive buffer."""
 
 
@@ -54,7 +54,7 @@ class Repair:
             return
         value = yield from holders.fetch()
         if value is not None:
-            yield from holders.fill(value)
+            yield from holders.store_missing(value)
         if made := holders.count() - left:
             self.ctx.emit(Repaired(int.from_bytes(key), left, made))
         if holders.count() <= self.threshold:
@@ -64,10 +64,10 @@ class Repair:
         """Hand our fragment to a member: a retired node gets no more requests."""
         holders = Holders(self.members, self.config, key)
         yield from holders.find(wanted=self.config.n, needed=0)
-        ours, placed = self.disk.fragments.get(key), holders.answers.values()
-        if ours and ours.index not in placed and holders.count() < self.config.n:
-            yield from holders.place([ours])
-            if ours.index not in placed:
+        own, placed = self.disk.fragments.get(key), holders.answers.values()
+        if own and own.index not in placed and holders.count() < self.config.n:
+            yield from holders.place([own])
+            if own.index not in placed:
                 self.stuck[key] = None
 
     def schedule(self, keys: Iterable[bytes]) -> None:
@@ -82,7 +82,7 @@ class Repair:
             self.audit_s = now_s + self.config.audit_s
             self.schedule(self.disk.fragments)
         if self.lost:
-            self.schedule(filter(self._is_hit, self.disk.fragments))
+            self.schedule(filter(self._is_affected, self.disk.fragments))
             self.lost.clear()
         if self.members.up.keys() - self.up:
             self.schedule(self.stuck)
@@ -93,9 +93,9 @@ class Repair:
             for key in keys:
                 del self.due[key]
             task = self.check if self.members.me in self.members.ring else self.hand_off
-            self.running = pooled(map(task, keys), AT_ONCE)
+            self.running = pooled(map(task, keys), MAX_CONCURRENT)
 
-    def _is_hit(self, key: bytes) -> bool:
+    def _is_affected(self, key: bytes) -> bool:
         """Return whether a lost member was near a key; the audit covers the rest."""
         members = self.members
         near = 2 * self.config.n + len(members.ring) - len(members.up)

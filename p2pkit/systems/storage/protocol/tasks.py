@@ -36,7 +36,7 @@ def start(task: Task[T], verb: str = "task") -> Operation[T]:
     return operation
 
 
-def together(
+def gather(
     tasks: Iterable[Task[Any]], until: Callable[[], bool] = lambda: False
 ) -> Operation[None]:
     """Run tasks concurrently; finish when all have ended or `until` returns true.
@@ -70,4 +70,4 @@ def pooled(tasks: Iterable[Task[Any]], at_once: int) -> Operation[None]:
         for task in queue:
             yield from task
 
-    return together(work() for _ in range(at_once))
+    return gather(work() for _ in range(at_once))

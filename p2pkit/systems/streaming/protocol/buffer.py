@@ -24,7 +24,7 @@ from p2pkit.systems.streaming.protocol.messages import (
 )
 
 
-def cut(data: bytes) -> list[bytes]:
+def split_chunks(data: bytes) -> list[bytes]:
     """Split a segment into `CHUNKS` chunks."""
     size = -(-len(data) // CHUNKS)
     return [data[i * size : (i + 1) * size] for i in range(CHUNKS)]
@@ -56,14 +56,14 @@ def is_authentic(news: Announce) -> bool:
 class Segment:
     """About one second of the stream; times are on the local clock."""
 
-    def __init__(self, news: Announce, now_s: float) -> None:
-        self.header, self.signature = news.header, news.signature
-        self.number, self.show = news.header.number, news.header.key[:4]
-        self.heard_s, self.born_s = now_s, now_s - news.age_s
+    def __init__(self, announce: Announce, now_s: float) -> None:
+        self.header, self.signature = announce.header, announce.signature
+        self.number, self.show = announce.header.number, announce.header.key[:4]
+        self.announced_s, self.created_s = now_s, now_s - announce.age_s
         self.chunks, self.mask = [b""] * CHUNKS, 0
 
     def announce(self, now_s: float) -> Announce:
-        return Announce(self.header, self.signature, now_s - self.born_s)
+        return Announce(self.header, self.signature, now_s - self.created_s)
 
     def chunk(self, index: int) -> Chunk:
         return Chunk(self.show, self.number, index, self.chunks[index])
@@ -98,7 +98,7 @@ class Buffer(dict[int, Segment]):
     def masks(self) -> tuple[int, ...]:
         return tuple(self[one].mask if one in self else 0 for one in self.window)
 
-    def is_right(self, chunk: Chunk) -> bool:
+    def is_valid(self, chunk: Chunk) -> bool:
         """Return whether a chunk matches the hash that the source signed."""
         hashes = self[chunk.number].header.hashes
         return hashes.startswith(digest(chunk.data), chunk.index * HASH_BYTES)

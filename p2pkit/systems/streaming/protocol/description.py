@@ -15,7 +15,7 @@ from p2pkit.core.description import (
 )
 from p2pkit.protocols.hyparview.description import views
 from p2pkit.protocols.scripts import (
-    reach,
+    await_spread,
 )
 from p2pkit.systems.streaming.protocol.node import Stream
 from p2pkit.systems.streaming.protocol.playback import Buffered
@@ -36,8 +36,8 @@ def send_segment(node: Actor, kilobytes: int = SEGMENT_BYTES // 1000) -> Script:
         return {name for name, one in stage.events(Buffered) if one.number >= number}
 
     viewers = [one for one in nodes if one.index != source.index]
-    said = yield from reach(stage, f"segment {number}", reached, viewers)
-    return f"{source} streams: {said} that watch."
+    summary = yield from await_spread(stage, f"segment {number}", reached, viewers)
+    return f"{source} streams: {summary} that watch."
 
 
 def _is_source(node: Stream) -> bool:
@@ -52,7 +52,7 @@ def _tables(node: Stream) -> Iterator[PanelTable]:
     )
     lately_s = node.ctx.now() - node.config.patience_s
     rows = (
-        (Peer(address), one.fed_s > lately_s, one.gave_s > lately_s)
+        (Peer(address), one.sent_s > lately_s, one.received_s > lately_s)
         for address, one in node.spreading.peers.items()
     )
     yield PanelTable(

@@ -13,18 +13,18 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from p2pkit.systems.streaming.protocol.buffer import indexes
-from p2pkit.systems.streaming.protocol.messages import WHOLE, Pull
+from p2pkit.systems.streaming.protocol.messages import FULL_MASK, Pull
 
 if TYPE_CHECKING:
     from p2pkit.systems.streaming.protocol.node import Relay
 
 
-def ask_around(relay: Relay) -> None:
+def request_late_chunks(relay: Relay) -> None:
     """Request each late chunk from one more holder: the one that delivered last."""
     playback = relay.playback
     for segment in filter(playback.is_late, relay.buffer.since(playback.needed)):
-        for index in indexes(WHOLE & ~segment.mask):
+        for index in indexes(FULL_MASK & ~segment.mask):
             pull = Pull(segment.number, index)
             holders = [x for x in relay.peers.values() if x.has(pull.number, index)]
             if others := [one for one in holders if pull not in one.pulled]:
-                relay.pull(max(others, key=lambda one: one.gave_s), pull)
+                relay.pull(max(others, key=lambda one: one.received_s), pull)

@@ -18,7 +18,7 @@ from p2pkit.core import LocalProtocolError
 from p2pkit.systems.streaming.protocol.buffer import Segment, digest
 from p2pkit.systems.streaming.protocol.messages import WINDOW
 
-LISTED = 6
+MIN_LISTED = 6
 """Minimum segments in a player's playlist; some older ones can still be fetched."""
 
 MAX_SLOTS = 128
@@ -26,7 +26,7 @@ MAX_SLOTS = 128
 AUDIO_CODECS = ("mp4a", "ac-3", "ec-3", "opus", "flac", "alac")
 
 
-class Part(Struct, frozen=True):
+class MediaRange(Struct, frozen=True):
     """A file, or `length` bytes of it."""
 
     uri: str
@@ -34,11 +34,11 @@ class Part(Struct, frozen=True):
     offset: int = 0
 
 
-class Item(Struct):
+class PlaylistItem(Struct):
     """One segment entry in a camera's playlist."""
 
-    media: Part = Part("")
-    init: Part | None = None
+    media: MediaRange = MediaRange("")
+    init: MediaRange | None = None
     duration_s: float = 0.0
     date: str = ""
     follows_gap: bool = False
@@ -52,7 +52,7 @@ class Playlist(Struct):
     """
 
     first: int = 0
-    items: list[Item] = []
+    items: list[PlaylistItem] = []
     variants: list[str] = []
     separate: dict[str, str] = {}  # by URI
     target_s: float = 0.0
@@ -69,7 +69,7 @@ def parse(text: str) -> Playlist:
     """
     if not text.lstrip().startswith("#EXTM3U"):
         raise LocalProtocolError("is no HLS playlist, which begins with #EXTM3U")
-    found, item, span, end, is_master = Playlist(), Item(), "", 0, False
+    found, item, span, end, is_master = Playlist(), PlaylistItem(), "", 0, False
     is_audio, audio_only = False, list[str]()
     for line in filter(None, map(str.strip, text.splitlines())):
         tag, _, value = line.partition(":")
@@ -83,8 +83,8 @@ def parse(text: str) -> Playlist:
             case "#EXT-X-BYTERANGE":
                 span = value
             case "#EXT-X-MAP":
-                said = dict(re.findall(r'(URI|BYTERANGE)="([^"]*)"', value))
-                item.init = _part(said.get("URI", ""), said.get("BYTERANGE", ""), 0)
+                attrs = dict(re.findall(r'(URI|BYTERANGE)="([^"]*)"', value))
+                item.init = _part(attrs.get("URI", ""), attrs.get("BYTERANGE", ""), 0)
             case "#EXT-X-DISCONTINUITY":
                 item.follows_gap = True
             case "#EXT-X-PROGRAM-DATE-TIME":
@@ -110,7 +110,7 @@ def parse(text: str) -> Playlist:
                 item.media = _part(line, span, end)
                 found.items.append(item)
                 end = item.media.offset + (item.media.length or 0)
-                item, span = Item(init=item.init), ""
+                item, span = PlaylistItem(init=item.init), ""
     found.variants += audio_only
     found.variants.sort(key=found.separate.__contains__)
     return found
@@ -122,12 +122,16 @@ def _seconds(text: str) -> float:
     return 0.0
 
 
-def _part(uri: str, span: str, after: int) -> Part:
+def _part(uri: str, span: str, after: int) -> MediaRange:
     found = re.fullmatch(r"([0-9]{1,18})(?:@([0-9]{1,18}))?", span)
-    return Part(uri, int(found[1]), int(found[2] or after)) if found else Part(uri)
+    return (
+        MediaRange(uri, int(found[1]), int(found[2] or after))
+        if found
+        else MediaRange(uri)
+    )
 
 
-class Slot(Struct, frozen=True):
+class PlaylistSlot(Struct, frozen=True):
     """A segment in a player's playlist, where sequence numbers are consecutive."""
 
     sequence: int
@@ -137,7 +141,7 @@ class Slot(Struct, frozen=True):
     segment: Segment
 
 
-class Reel:
+class LivePlaylist:
     """The sliding window of segments that a node serves to its player.
 
     The target duration must not change, and a playlist must last three times as long
@@ -145,7 +149,7 @@ class Reel:
     """
 
     def __init__(self) -> None:
-        self.slots: deque[Slot] = deque(maxlen=MAX_SLOTS)
+        self.slots: deque[PlaylistSlot] = deque(maxlen=MAX_SLOTS)
         self.has_ended = False
         self._target_s, self._is_fixed = 1, False
 
@@ -170,15 +174,15 @@ class Reel:
             if header.init_bytes:
                 init = b"".join(segment.chunks)[: header.init_bytes]
                 names = f"{sequence}.m4s", f"{digest(init).hex()}.mp4"
-            self.slots.append(Slot(sequence, gaps, *names, segment))
+            self.slots.append(PlaylistSlot(sequence, gaps, *names, segment))
             while len(self.slots) > max(WINDOW, 2 * len(self._listed())):
                 self.slots.popleft()
         self.has_ended = not header.size
 
-    def _listed(self) -> list[Slot]:
-        found, lasts_s = list[Slot](), 0.0
+    def _listed(self) -> list[PlaylistSlot]:
+        found, lasts_s = list[PlaylistSlot](), 0.0
         for slot in reversed(self.slots):
-            if len(found) >= LISTED and lasts_s >= 3 * self._target_s:
+            if len(found) >= MIN_LISTED and lasts_s >= 3 * self._target_s:
                 break
             found.append(slot)
             lasts_s += slot.segment.header.duration_s

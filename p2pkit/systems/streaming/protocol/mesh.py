@@ -18,10 +18,10 @@ from p2pkit.systems.streaming.protocol.messages import CHUNKS, BufferMap, Pull
 if TYPE_CHECKING:
     from p2pkit.systems.streaming.protocol.node import Peer, Relay
 
-DEPTH = 2
+PIPELINE_DEPTH = 2
 """Outstanding requests per neighbor, initially and after a `Busy` reply."""
 
-MAX_OWED_BYTES = 2 << 20
+MAX_PENDING_BYTES = 2 << 20
 
 URGENT_S = 1.0
 """Buffer level below which the next segment takes priority over the rarest chunk."""
@@ -32,8 +32,10 @@ class Mesh:
 
     def __init__(self, relay: Relay) -> None:
         self.relay, self.ctx, self.peers = relay, relay.ctx, relay.peers
-        self.asked: dict[Pull, tuple[Peer, float]] = {}  # peer and time of request
-        self.answer_s = 2.5 * relay.config.round_s  # a full queue, and a round trip
+        self.requests: dict[Pull, tuple[Peer, float]] = {}  # peer and time of request
+        self.reply_timeout_s = (
+            2.5 * relay.config.round_s
+        )  # a full queue, and a round trip
 
     def wishes(self, peer: Peer) -> list[Pull]:
         """Return the chunks to request from a peer: urgent first, then rarest."""
@@ -44,7 +46,7 @@ class Mesh:
                 can_wait = number > playback.needed or playback.buffer_s > URGENT_S
                 masks = [one.map.mask(number) for one in self.peers.values()]
                 for index in indexes(useful):
-                    if (pull := Pull(number, index)) not in self.asked:
+                    if (pull := Pull(number, index)) not in self.requests:
                         copies = sum([mask >> index & 1 for mask in masks])
                         rank = can_wait, copies, number, self.ctx.rng.random()
                         ranked.append((rank, pull))
@@ -52,41 +54,41 @@ class Mesh:
 
     def on_map(self, peer: Peer) -> None:
         """Request chunks from a neighbor until its pipeline is full."""
-        if not peer.is_resting and (wishes := self.wishes(peer)):
-            owed = [one for one, _ in self.asked.values()].count(peer)
-            for pull in wishes[: max(0, DEPTH + peer.credit - owed)]:
-                self.asked[pull] = peer, self.ctx.now()
+        if not peer.in_backoff and (pulls := self.wishes(peer)):
+            pending = [one for one, _ in self.requests.values()].count(peer)
+            for pull in pulls[: max(0, PIPELINE_DEPTH + peer.credit - pending)]:
+                self.requests[pull] = peer, self.ctx.now()
                 self.relay.pull(peer, pull)
 
     def on_chunk(self, peer: Peer, segment: Segment, index: int) -> None:
         """Deepen the pipeline of a peer that delivers: its latency may be high."""
-        self.asked.pop(Pull(segment.number, index), None)
-        most = min(CHUNKS, MAX_OWED_BYTES * CHUNKS // max(1, segment.header.size))
-        peer.credit = min(peer.credit + 1, most - DEPTH)
-        if peer.rest_s > self.relay.config.round_s:  # it was slow, not dead
-            peer.rest(0)
+        self.requests.pop(Pull(segment.number, index), None)
+        limit = min(CHUNKS, MAX_PENDING_BYTES * CHUNKS // max(1, segment.header.size))
+        peer.credit = min(peer.credit + 1, limit - PIPELINE_DEPTH)
+        if peer.backoff_s > self.relay.config.round_s:  # it was slow, not dead
+            peer.back_off(0)
         self.on_map(peer)
 
     def on_busy(self, peer: Peer, pull: Pull) -> None:
-        if pull in self.asked and self.asked[pull][0] is peer:
-            del self.asked[pull]
+        if pull in self.requests and self.requests[pull][0] is peer:
+            del self.requests[pull]
             peer.credit = 0
-            peer.rest(self.relay.config.round_s)
+            peer.back_off(self.relay.config.round_s)
 
     def on_round(self) -> None:
         """Time out requests to dead and slow peers, and reissue them to others."""
         config = self.relay.config
-        for pull, (peer, at_s) in list(self.asked.items()):
+        for pull, (peer, at_s) in list(self.requests.items()):
             # A slow but live peer keeps sending buffer maps, and gets more time.
-            is_mute = self.relay.silent_s(peer.address) > self.answer_s
-            wait_s = self.answer_s if is_mute else config.patience_s
+            is_silent = self.relay.silent_s(peer.address) > self.reply_timeout_s
+            wait_s = self.reply_timeout_s if is_silent else config.patience_s
             if pull.number < self.relay.playback.needed:
-                del self.asked[pull]  # we skipped it, so no peer will send it
+                del self.requests[pull]  # we skipped it, so no peer will send it
             elif peer.address not in self.peers or self.ctx.now() > at_s + wait_s:
-                del self.asked[pull]
-                peer.rest(config.patience_s)
+                del self.requests[pull]
+                peer.back_off(config.patience_s)
         for peer in self.ctx.rng.sample(list(self.peers.values()), len(self.peers)):
             self.on_map(peer)
 
-    def shown(self, peer: Address, ours: BufferMap) -> BufferMap:
+    def map_for(self, peer: Address, ours: BufferMap) -> BufferMap:
         return ours

@@ -15,7 +15,7 @@ from p2pkit.protocols.hyparview.messages import HyParViewConfig, Seconds, codec_
 CHUNKS = 16
 """Chunks per segment. A set of chunks is a bitmask, with bit i for chunk i."""
 
-WHOLE = (1 << CHUNKS) - 1
+FULL_MASK = (1 << CHUNKS) - 1
 HASH_BYTES = 16
 
 WINDOW = 16
@@ -30,7 +30,7 @@ MAX_DEPTH = 64
 
 Number = Annotated[int, Meta(ge=0, le=1 << 48)]
 Index = Annotated[int, Meta(ge=0, lt=CHUNKS)]
-Mask = Annotated[int, Meta(ge=0, le=WHOLE)]
+Mask = Annotated[int, Meta(ge=0, le=FULL_MASK)]
 Route = Annotated[tuple[int, ...], Meta(max_length=MAX_DEPTH)]
 
 
@@ -79,7 +79,7 @@ class BufferMap(Message, frozen=True):
         return self.masks[at] if 0 <= at < len(self.masks) else 0
 
     def lacking(self, number: int) -> int:
-        return WHOLE & ~self.mask(number) if number >= self.needed else 0
+        return FULL_MASK & ~self.mask(number) if number >= self.needed else 0
 
 
 class Pull(Message, frozen=True):

@@ -30,28 +30,28 @@ from p2pkit.systems.streaming.protocol import messages as m
 from p2pkit.systems.streaming.protocol.buffer import (
     Buffer,
     Segment,
-    cut,
     digest,
     is_authentic,
     signed,
+    split_chunks,
 )
-from p2pkit.systems.streaming.protocol.endgame import ask_around
+from p2pkit.systems.streaming.protocol.endgame import request_late_chunks
 from p2pkit.systems.streaming.protocol.mesh import Mesh
 from p2pkit.systems.streaming.protocol.messages import StreamConfig
 from p2pkit.systems.streaming.protocol.playback import Playback
 from p2pkit.systems.streaming.protocol.source import MeshSource, TreeSource
 from p2pkit.systems.streaming.protocol.trees import Trees
 
-FAST_LINE = 12_500_000
+DEFAULT_UPLOAD = 12_500_000
 """Upload rate in bytes per second of a node with no `upload` setting."""
 
-FAIR_SHARE = 1.5
+DEFAULT_CAPACITY = 1.5
 """Copies of the stream that a node with no `upload` setting forwards in trees."""
 
 BURST_S = 0.005
 """How far ahead of its rate limit the uplink sends, since timers are inexact."""
 
-HUNG = 8
+EVICTION_FACTOR = 8
 """A neighbor that is silent for this many times `patience_s` is evicted."""
 
 NO_BRANCHES = m.Branches((), 0, 0, 0)
@@ -77,8 +77,8 @@ class Peer:
 
     def __init__(self, ctx: Context, address: Address, theirs: m.BufferMap) -> None:
         self.ctx, self.address, self.map = ctx, address, theirs
-        self.met_s, self._rested_s = ctx.now(), -inf
-        self.fed_s = self.gave_s = -inf  # last chunk sent to it; received from it
+        self.added_s, self._backoff_end_s = ctx.now(), -inf
+        self.sent_s = self.received_s = -inf  # last chunk sent to it; received from it
         self.credit = 0  # outstanding requests allowed beyond the initial depth
         self.pushed = Recent[int, int](m.WINDOW)  # masks, by segment
         self.pulled = Recent[m.Pull, None](m.WINDOW * m.CHUNKS)  # and not rejected
@@ -98,17 +98,17 @@ class Peer:
         routes = self.branches.routes
         return routes[stripe] if stripe < len(routes) else ()
 
-    def rest(self, seconds: float) -> None:
+    def back_off(self, seconds: float) -> None:
         """Back off: request nothing from this peer for `seconds`."""
-        self._rested_s = self.ctx.now() + seconds
+        self._backoff_end_s = self.ctx.now() + seconds
 
     @property
-    def rest_s(self) -> float:
-        return self._rested_s - self.ctx.now()
+    def backoff_s(self) -> float:
+        return self._backoff_end_s - self.ctx.now()
 
     @property
-    def is_resting(self) -> bool:
-        return self.rest_s > 0
+    def in_backoff(self) -> bool:
+        return self.backoff_s > 0
 
 
 class Uplink:
@@ -116,7 +116,7 @@ class Uplink:
 
     def __init__(self, relay: Relay) -> None:
         self.relay, self.ctx = relay, relay.ctx
-        self.rate = relay.config.upload or FAST_LINE
+        self.rate = relay.config.upload or DEFAULT_UPLOAD
         self.queue: deque[tuple[Peer, m.Chunk]] = deque(maxlen=4 * m.WINDOW * m.CHUNKS)
         self.sent_bytes, self._free_s = 0, 0.0
 
@@ -140,10 +140,10 @@ class Uplink:
         now_s = self.ctx.now()
         while self.queue and self._free_s <= now_s + BURST_S:
             peer, chunk = self.queue.popleft()
-            is_there = peer.address in self.relay.peers
-            if is_there and peer.map.lacking(chunk.number) >> chunk.index & 1:
+            is_up = peer.address in self.relay.peers
+            if is_up and peer.map.lacking(chunk.number) >> chunk.index & 1:
                 self.charge(len(chunk.data))
-                self.sent_bytes, peer.fed_s = self.sent_bytes + len(chunk.data), now_s
+                self.sent_bytes, peer.sent_s = self.sent_bytes + len(chunk.data), now_s
                 self.relay.send(peer.address, chunk)
         if self.queue:
             self.ctx.after(self._free_s - now_s, self._drain)
@@ -159,10 +159,12 @@ class Relay:
         self.buffer, self.uplink = Buffer(), Uplink(self)
         self.playback = Playback(self.ctx, self.config, self.buffer)
         self.way: Mesh | Trees = Mesh(self)
-        self.liars, self._past_shows = Recent[Address, None](64), deque[bytes](maxlen=8)
-        self._heard_s: dict[Address, float] = {}  # of all neighbors
+        self.liars, self._past_keys = Recent[Address, None](64), deque[bytes](maxlen=8)
+        self._last_seen_s: dict[Address, float] = {}  # of all neighbors
         self._silent: dict[Address, m.BufferMap] = {}  # their last buffer maps
-        self._told: dict[Address, tuple[object, float]] = {}  # last map sent, and when
+        self._sent_maps: dict[
+            Address, tuple[object, float]
+        ] = {}  # last map sent, and when
         self._timer: Timer | None = None
 
     def publish(
@@ -183,14 +185,14 @@ class Relay:
         if not self.secret:  # add the time: a restarted node draws the same numbers
             drawn = f"{self.ctx.rng.getrandbits(256)}/{self.ctx.now()}"
             self.go_live(sha256(drawn.encode()).digest())
-        chunks, number = cut(data), self.buffer.newest + 1
+        chunks, number = split_chunks(data), self.buffer.newest + 1
         stripes = self.way.stripes if isinstance(self.way, Trees) else 0
         header = m.Header(
             self.key, number, float(duration_s), len(data),
             b"".join(map(digest, chunks)), stripes, init_bytes, follows_gap, target_s,
         )  # fmt: skip
-        segment = self._add(signed(header, self.secret), None)
-        segment.chunks, segment.mask = chunks, m.WHOLE
+        segment = self._add_segment(signed(header, self.secret), None)
+        segment.chunks, segment.mask = chunks, m.FULL_MASK
         self.ctx.emit(Published(number, len(data), self.uplink.sent_bytes))
         self.playback.needed = number + 1
         self.playback.on_segment(segment)
@@ -213,7 +215,7 @@ class Relay:
     def capacity(self) -> float:
         """Return how many copies of the stream our upload can carry."""
         if self.config.upload is None:
-            return FAIR_SHARE
+            return DEFAULT_CAPACITY
         headers = [one.header for one in self.buffer.values()]
         seconds = sum(one.duration_s for one in headers)
         return self.uplink.rate * seconds / max(1, sum(one.size for one in headers))
@@ -229,17 +231,17 @@ class Relay:
         self.send(peer.address, pull)
 
     def silent_s(self, peer: Address) -> float:
-        return self.ctx.now() - self._heard_s.get(peer, -inf)
+        return self.ctx.now() - self._last_seen_s.get(peer, -inf)
 
     def receive(self, sender: Address, message: Any) -> None:
         if sender in self.liars:
             raise RemoteProtocolError("has lied before")
-        self._heard_s[sender] = self.ctx.now()
+        self._last_seen_s[sender] = self.ctx.now()
         if sender in self._silent:  # it was only delayed
-            self._meet(sender, self._silent.pop(sender))
+            self._add_peer(sender, self._silent.pop(sender))
         match message, self.peers.get(sender):
             case m.BufferMap(), peer:
-                peer = peer or self._meet(sender, message)
+                peer = peer or self._add_peer(sender, message)
                 peer.map = message
                 self.way.on_map(peer)
             case m.Announce(), _:
@@ -254,20 +256,20 @@ class Relay:
                 self._on_busy(busy, m.Pull(number, index))
 
     def on_up(self, peer: Address) -> None:
-        self._heard_s[peer] = self.ctx.now()
+        self._last_seen_s[peer] = self.ctx.now()
         if self._timer is None:
             delay_s = self.config.round_s * self.ctx.rng.random()
             self._timer = self.ctx.after(delay_s, self._on_round)
 
     def on_down(self, peer: Address) -> None:
-        for table in (self.peers, self._silent, self._heard_s, self._told):
+        for table in (self.peers, self._silent, self._last_seen_s, self._sent_maps):
             table.pop(peer, None)
 
     def stop(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
 
-    def _meet(self, address: Address, theirs: m.BufferMap) -> Peer:
+    def _add_peer(self, address: Address, theirs: m.BufferMap) -> Peer:
         """Add a peer, and announce the segments that it can still use."""
         self.peers[address] = Peer(self.ctx, address, theirs)
         first = theirs.needed if theirs.masks else self.buffer.newest + 1 - m.BACKLOG
@@ -283,25 +285,25 @@ class Relay:
         elif header.number in buffer or header.number < buffer.window.start:
             return
         if not is_authentic(news):
-            self._refuse(sender, header.number)
+            self._ban(sender, header.number)
             return
         if header.key != self.key:
             way = Trees(self, header.stripes) if header.stripes else Mesh(self)
             self._begin(header.key, header.number, way)
-        self._add(news, sender)
+        self._add_segment(news, sender)
 
     def _may_follow(self, key: bytes) -> bool:
-        if self.secret or key in self._past_shows:
+        if self.secret or key in self._past_keys:
             return False
         if self.config.key:
             return key == bytes.fromhex(self.config.key)
         last = self.buffer.get(self.buffer.newest)
         if last is None or not last.header.size:
             return True
-        return self.ctx.now() > last.heard_s + m.BACKLOG * last.header.duration_s
+        return self.ctx.now() > last.announced_s + m.BACKLOG * last.header.duration_s
 
     def _begin(self, key: bytes, number: int, way: Mesh | Trees) -> None:
-        self._past_shows.append(self.key)
+        self._past_keys.append(self.key)
         self.key, self.way = key, way
         self.buffer.clear()
         self.buffer.newest = -1
@@ -310,7 +312,7 @@ class Relay:
             peer.pushed.clear()
             peer.pulled.clear()
 
-    def _add(self, news: m.Announce, sender: Address | None) -> Segment:
+    def _add_segment(self, news: m.Announce, sender: Address | None) -> Segment:
         segment = Segment(news, self.ctx.now())
         self.buffer.add(segment)
         for peer in self.peers:
@@ -335,16 +337,16 @@ class Relay:
         segment = self.buffer.get(chunk.number)
         if segment is None or segment.show != chunk.show:
             return
-        if not self.buffer.is_right(chunk):
-            self._refuse(peer.address, chunk.number)
+        if not self.buffer.is_valid(chunk):
+            self._ban(peer.address, chunk.number)
         elif not segment.mask >> chunk.index & 1:
-            peer.gave_s = self.ctx.now()
+            peer.received_s = self.ctx.now()
             segment.put(chunk.index, chunk.data)
-            if segment.mask == m.WHOLE:
+            if segment.mask == m.FULL_MASK:
                 self.playback.advance()
             self.way.on_chunk(peer, segment, chunk.index)
 
-    def _refuse(self, sender: Address, number: int) -> None:
+    def _ban(self, sender: Address, number: int) -> None:
         self.ctx.emit(ChunkRefused(sender, number))
         self.liars.put(sender, None)
         self.node.repair.on_failure(sender)
@@ -354,30 +356,33 @@ class Relay:
         self._timer = self.ctx.after(self.config.round_s, self._on_round)
         self._drop_silent()
         self.playback.advance()
-        ask_around(self)
+        request_late_chunks(self)
         self.way.on_round()
         self._send_maps()
 
     def _drop_silent(self) -> None:
-        for peer in list(self._heard_s):
+        for peer in list(self._last_seen_s):
             silent_s = self.silent_s(peer)
-            if silent_s > HUNG * self.config.patience_s:
+            if silent_s > EVICTION_FACTOR * self.config.patience_s:
                 self.node.repair.on_failure(peer)
             elif silent_s > self.config.patience_s and peer in self.peers:
                 self._silent[peer] = self.peers.pop(peer).map
 
-    def _map(self) -> m.BufferMap:
+    def _buffer_map(self) -> m.BufferMap:
         first = self.buffer.window.start
         return m.BufferMap(first, self.buffer.masks(), self.playback.needed)
 
     def _send_maps(self) -> None:
         """Send each neighbor our buffer map if it changed, or as a keepalive."""
-        ours, now_s = self._map(), self.ctx.now()
-        for peer in self._heard_s:
-            shown = self.way.shown(peer, ours)
-            news, (told, at_s) = shown.branches or shown, self._told.get(peer, (0, 0))
-            if news != told or now_s > at_s + self.config.patience_s / 3:
-                self._told[peer] = news, now_s
+        own, now_s = self._buffer_map(), self.ctx.now()
+        for peer in self._last_seen_s:
+            shown = self.way.map_for(peer, own)
+            state, (last, at_s) = (
+                shown.branches or shown,
+                self._sent_maps.get(peer, (0, 0)),
+            )
+            if state != last or now_s > at_s + self.config.patience_s / 3:
+                self._sent_maps[peer] = state, now_s
                 self.send(peer, shown)
 
 
@@ -412,9 +417,9 @@ class Stream(HyParView):
         lately_s = self.ctx.now() - self.config.patience_s
         for address in self.views.active:
             peer = self.spreading.peers.get(address)
-            if peer and peer.fed_s > lately_s:
+            if peer and peer.sent_s > lately_s:
                 yield Edge("feeds", Contact(0, address))
-            elif not peer or peer.gave_s <= lately_s:  # else the edge is the peer's
+            elif not peer or peer.received_s <= lately_s:  # else the edge is the peer's
                 yield Edge("active", Contact(0, address))
 
     def inspect(self) -> dict[str, Any]:

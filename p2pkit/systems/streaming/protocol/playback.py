@@ -15,7 +15,7 @@ from collections.abc import Callable
 
 from p2pkit.core import Context, Event
 from p2pkit.systems.streaming.protocol.buffer import Buffer, Segment
-from p2pkit.systems.streaming.protocol.messages import WHOLE, WINDOW, StreamConfig
+from p2pkit.systems.streaming.protocol.messages import FULL_MASK, WINDOW, StreamConfig
 
 
 class Buffered(Event, frozen=True):
@@ -63,8 +63,8 @@ class Playback:
         self._skip_to(self.buffer.window.start)
         for segment in self.buffer.since(self.needed):
             if self._is_overdue(segment):
-                self._skip_to(segment.number + (segment.mask != WHOLE))
-            if segment.number == self.needed and segment.mask == WHOLE:
+                self._skip_to(segment.number + (segment.mask != FULL_MASK))
+            if segment.number == self.needed and segment.mask == FULL_MASK:
                 self._play(segment)
 
     def is_late(self, segment: Segment) -> bool:
@@ -76,7 +76,7 @@ class Playback:
 
     def _left_s(self, segment: Segment) -> float:
         allowed_s = segment.header.duration_s + self.config.deadline_s
-        return segment.heard_s + allowed_s - self.ctx.now()
+        return segment.announced_s + allowed_s - self.ctx.now()
 
     def _skip_to(self, number: int) -> None:
         if number > self.needed:
@@ -92,6 +92,6 @@ class Playback:
         self.needed, self.is_stalled, self.empty_s = segment.number + 1, False, None
         if segment.header.size:
             self.empty_s = now_s + wait_s + duration_s
-            self.delay_s = now_s + wait_s - segment.born_s
+            self.delay_s = now_s + wait_s - segment.created_s
             self.ctx.emit(Buffered(segment.number, wait_s, duration_s))
         self.on_segment(segment)

@@ -19,7 +19,7 @@ from p2pkit.systems.streaming.protocol.messages import (
     Branches,
     BufferMap,
 )
-from p2pkit.systems.streaming.protocol.trees import REST, Trees
+from p2pkit.systems.streaming.protocol.trees import BACKOFF_FACTOR, Trees
 
 if TYPE_CHECKING:
     from p2pkit.systems.streaming.protocol.node import Peer, Relay
@@ -45,12 +45,12 @@ class MeshSource(Mesh):
             for one in peers:
                 taken |= one.map.mask(number)
                 offered |= self.offers[number].get(one.address, 0)
-            settled = [one for one in peers if now_s > one.met_s + patience_s]
+            settled = [one for one in peers if now_s > one.added_s + patience_s]
             # Near the deadline serve all: some may have no other neighbor.
             is_late = relay.playback.is_late(segment)
             for index in range(CHUNKS):
                 age_s = now_s - self.offered_s.get((number, index), 0.0)
-                wait_s = patience_s if taken >> index & 1 else self.answer_s
+                wait_s = patience_s if taken >> index & 1 else self.reply_timeout_s
                 if not (taken | offered) >> index & 1:
                     for _ in range(relay.copies(index)):
                         self._offer(number, index, peers)
@@ -67,7 +67,7 @@ class MeshSource(Mesh):
             offers[chosen] = offers.get(chosen, 0) | bit
             self.offered_s.put((number, index), self.ctx.now())
 
-    def shown(self, peer: Address, ours: BufferMap) -> BufferMap:
+    def map_for(self, peer: Address, ours: BufferMap) -> BufferMap:
         window = self.relay.buffer.window
         masks = tuple(self.offers.get(one, {}).get(peer, 0) for one in window)
         return BufferMap(ours.first, masks, ours.needed)
@@ -82,8 +82,8 @@ class TreeSource(Trees):
 
     def on_round(self) -> None:
         """Assign each stripe's heads evenly among the neighbors, and push to them."""
-        self._leave_idle_heads()
-        fit = [x for x, peer in self.peers.items() if not peer.is_resting] or self.peers
+        self._drop_idle_heads()
+        fit = [x for x, peer in self.peers.items() if not peer.in_backoff] or self.peers
         for stripe, heads in enumerate(self.heads):
             least = min(map(self._load, fit), default=0)
             for one in [x for x in heads if x not in fit or self._load(x) > least + 1]:
@@ -94,21 +94,23 @@ class TreeSource(Trees):
         for peer in self.peers.values():
             self.on_map(peer)
 
-    def _leave_idle_heads(self) -> None:
+    def _drop_idle_heads(self) -> None:
         """Back off from heads whose stripe reached no other neighbor in time."""
         patience_s = self.relay.config.patience_s
         long_ago_s = self.relay.ctx.now() - patience_s
-        old = [x.number for x in self.relay.buffer.since(0) if x.heard_s < long_ago_s]
+        old = [
+            x.number for x in self.relay.buffer.since(0) if x.announced_s < long_ago_s
+        ]
         for stripe, heads in enumerate(self.heads if old else ()):
             others = [peer for one, peer in self.peers.items() if one not in heads]
             if others and all(x.map.lacking(old[-1]) >> stripe & 1 for x in others):
                 for one, since_s in heads.items():
                     if since_s < long_ago_s and one in self.peers:
-                        self.peers[one].rest(REST * patience_s)
+                        self.peers[one].back_off(BACKOFF_FACTOR * patience_s)
 
     def _load(self, peer: Address) -> int:
         return sum(peer in heads for heads in self.heads)
 
-    def shown(self, peer: Address, ours: BufferMap) -> BufferMap:
+    def map_for(self, peer: Address, ours: BufferMap) -> BufferMap:
         routes = tuple((self.name,) if peer in one else () for one in self.heads)
         return BufferMap(ours.first, ours.masks, ours.needed, Branches(routes, 0, 0, 0))

@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING
 from p2pkit.core import Address
 from p2pkit.systems.streaming.protocol.buffer import Segment, indexes
 from p2pkit.systems.streaming.protocol.messages import (
+    FULL_MASK,
     MAX_DEPTH,
-    WHOLE,
     Branches,
     BufferMap,
     Route,
@@ -30,10 +30,10 @@ if TYPE_CHECKING:
 OVERLOAD_HOPS = 8
 """Cost, in hops, of each child beyond a parent's upload capacity."""
 
-IDLE_HOPS, REST = 1000, 10
+IDLE_HOPS, BACKOFF_FACTOR = 1000, 10
 """Cost of an idle parent (a last resort); its backoff, in units of `patience_s`."""
 
-MOVE_ODDS = 0.3
+SWITCH_PROBABILITY = 0.3
 """Probability of switching parents per round; if all did, they would crowd again."""
 
 
@@ -56,7 +56,7 @@ class Trees:
             return inf  # it is disconnected, or our own descendant
         if len(route) == 1:
             return -inf  # the source has chosen us
-        if peer.is_resting:
+        if peer.in_backoff:
             return IDLE_HOPS
         load = theirs.children + (peer is not self.parents[stripe])
         if load == 1 <= theirs.slots and self.stripes > 1:
@@ -67,9 +67,9 @@ class Trees:
     def on_round(self) -> None:
         """Replace lost parents, and occasionally switch to a cheaper one."""
         rng = self.relay.ctx.rng
-        may_move = rng.random() < MOVE_ODDS
+        may_move = rng.random() < SWITCH_PROBABILITY
         source = next((one for one in self.peers.values() if one.is_root), None)
-        self._leave_idle_parents()
+        self._drop_idle_parents()
         for stripe in rng.sample(range(self.stripes), self.stripes):
             now = self.cost(self.parents[stripe], stripe)
             if now >= IDLE_HOPS or may_move or (source and source.route(stripe)):
@@ -77,7 +77,7 @@ class Trees:
                 best = min(costs, key=costs.__getitem__, default=None)
                 if best is not None and costs[best] < now:
                     self.parents[stripe], may_move = best, False
-                    best.gave_s = self.relay.ctx.now()
+                    best.received_s = self.relay.ctx.now()
                 elif now == inf:
                     self.parents[stripe] = None
         self.routes = tuple(
@@ -87,16 +87,16 @@ class Trees:
         self.slots = int(self.stripes * self.relay.capacity())
         self.children = sum(x.branches.wanted.bit_count() for x in self.peers.values())
 
-    def _leave_idle_parents(self) -> None:
+    def _drop_idle_parents(self) -> None:
         """Back off from parents that have an overdue chunk but send nothing."""
         patience_s = self.relay.config.patience_s
         long_ago_s = self.relay.ctx.now() - patience_s
         due = self.relay.buffer.get(self.relay.playback.needed)
-        if due and due.heard_s < long_ago_s:
-            for index in indexes(WHOLE & ~due.mask):
+        if due and due.announced_s < long_ago_s:
+            for index in indexes(FULL_MASK & ~due.mask):
                 one = self.parents[index % self.stripes]
-                if one and one.gave_s < long_ago_s and one.has(due.number, index):
-                    one.rest(REST * patience_s)
+                if one and one.received_s < long_ago_s and one.has(due.number, index):
+                    one.back_off(BACKOFF_FACTOR * patience_s)
 
     def on_chunk(self, peer: Peer, segment: Segment, index: int) -> None:
         for child in self.peers.values():
@@ -120,7 +120,7 @@ class Trees:
     def is_child(self, peer: Peer, index: int) -> bool:
         return bool(peer.branches.wanted >> index % self.stripes & 1)
 
-    def shown(self, peer: Address, ours: BufferMap) -> BufferMap:
+    def map_for(self, peer: Address, ours: BufferMap) -> BufferMap:
         parents = enumerate(self.parents)
         wanted = sum(1 << i for i, one in parents if one and one.address == peer)
         branches = Branches(self.routes, self.children, self.slots, wanted)

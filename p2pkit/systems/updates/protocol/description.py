@@ -15,7 +15,7 @@ from p2pkit.core.description import (
 from p2pkit.core.libraries import public_key
 from p2pkit.protocols.hyparview.description import SMALL_VIEWS, views
 from p2pkit.protocols.scripts import (
-    reach,
+    await_spread,
 )
 from p2pkit.systems.updates.protocol.fetching import Fetched
 from p2pkit.systems.updates.protocol.node import Updates
@@ -43,8 +43,8 @@ def release(node: Actor, name: str = "tool.whl") -> Script:
     def reached() -> set[str]:
         return {node.name} | {x for x, one in stage.events(Fetched) if one.name == name}
 
-    said = yield from reach(stage, f"version {version}", reached)
-    return f"{node} released {name}: {said}."
+    summary = yield from await_spread(stage, f"version {version}", reached)
+    return f"{node} released {name}: {summary}."
 
 
 def refresh(node: Actor) -> Script:

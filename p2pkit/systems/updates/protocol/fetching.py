@@ -18,12 +18,12 @@ from p2pkit.core import Address, Event, Operation, PeerUnreachable, format_addre
 from p2pkit.systems.updates.protocol.messages import Block, Entry, GetBlock, Liar, Want
 
 if TYPE_CHECKING:
-    from p2pkit.systems.updates.protocol.node import Depot
+    from p2pkit.systems.updates.protocol.node import Repository
 
-ROUNDS = 5
+MAX_IDLE_ROUNDS = 5
 """Rounds of `patience_s` without a new block after which a download fails."""
 
-SAMPLE = 32
+RAREST_SAMPLE = 32
 """Candidates examined for the rarest block, so the cost is independent of file size."""
 
 
@@ -37,23 +37,23 @@ class Fetched(Event, frozen=True):
 class Download:
     """The download of one file, with one outstanding block request per peer."""
 
-    def __init__(self, depot: Depot, entry: Entry) -> None:
+    def __init__(self, depot: Repository, entry: Entry) -> None:
         self.depot, self.ctx, self.entry = depot, depot.ctx, entry
         self.operation = Operation[int]("fetch", began_s=self.ctx.now())
         self.held = depot.held[entry.id][1]
         self.offers: dict[Address, dict[int, None]] = {}  # of the blocks that we lack
         self.asked: dict[Address, tuple[int, float]] = {}  # which block, and when
-        self.liars: list[Address] = []
+        self.banned: list[Address] = []
         self.senders = Counter[Address]()
         self.idle_rounds = 0
 
-    def seek(self, peers: list[Address]) -> None:
+    def send_wants(self, peers: list[Address]) -> None:
         for peer in peers:
-            if peer not in self.liars and not self.offers.get(peer):
+            if peer not in self.banned and not self.offers.get(peer):
                 self.depot.send(peer, Want(self.entry.id))
 
     def on_holds(self, peer: Address, blocks: tuple[int, ...]) -> None:
-        if peer not in self.liars:
+        if peer not in self.banned:
             count = len(self.entry.blocks)
             useful = [one for one in blocks if one < count and one not in self.held]
             self.offers.setdefault(peer, {}).update(dict.fromkeys(useful))
@@ -65,13 +65,13 @@ class Download:
             return
         if not self.entry.is_block(block.index, block.data):
             if block.data:
-                self.liars.append(peer)
+                self.banned.append(peer)
                 self.ctx.emit(Liar(peer, self.entry.name, "sent changed bytes"))
             self.forget(peer)
             return
         del self.asked[peer]
         if block.index not in self.held:
-            self._keep(peer, block)
+            self._store_block(peer, block)
         self._ask([peer])
 
     def forget(self, peer: Address) -> None:
@@ -83,8 +83,8 @@ class Download:
     def on_round(self) -> None:
         self.idle_rounds += 1
         self._ask(list(self.offers))
-        if self.idle_rounds > ROUNDS:
-            liars = ", ".join(map(format_address, self.liars))
+        if self.idle_rounds > MAX_IDLE_ROUNDS:
+            liars = ", ".join(map(format_address, self.banned))
             why = f" (changed bytes came from {liars})" if liars else ""
             reason = (
                 f"no peer sends {self.entry.name}{why}: start a node that shares it"
@@ -97,7 +97,7 @@ class Download:
         for peer in [one for one in peers if one not in self.asked]:
             coming = {index for index, at_s in self.asked.values() if at_s > lately_s}
             free = (one for one in self.offers[peer] if one not in coming)
-            if some := list(islice(free, SAMPLE)):
+            if some := list(islice(free, RAREST_SAMPLE)):
                 index = min(some, key=self._rarity)
                 self.asked[peer] = index, self.ctx.now()
                 self.depot.send(peer, GetBlock(self.entry.id, index))
@@ -105,8 +105,8 @@ class Download:
     def _rarity(self, index: int) -> float:
         return sum(index in one for one in self.offers.values()) + self.ctx.rng.random()
 
-    def _keep(self, peer: Address, block: Block) -> None:
-        self.depot.keep(self.entry, block)
+    def _store_block(self, peer: Address, block: Block) -> None:
+        self.depot.store_block(self.entry, block)
         self.senders[peer] += 1
         self.idle_rounds = 0
         for offered in self.offers.values():

@@ -21,9 +21,9 @@ from p2pkit.systems.updates.protocol.messages import Entry
 JSON = "application/vnd.pypi.simple.v1+json"
 HTML = "application/vnd.pypi.simple.v1+html"
 
-_PYTHON = re.compile(r"([\w.]+)-.+\.whl|([\w.-]+)-\d[^-]*\.(?:tar\.gz|zip)")
+_DISTRIBUTION_NAME = re.compile(r"([\w.]+)-.+\.whl|([\w.-]+)-\d[^-]*\.(?:tar\.gz|zip)")
 _FIELD = re.compile(r"^([A-Za-z][\w-]*):.*(?:\n[ \t]+\S.*)*", re.MULTILINE)
-_OURS = {"filename", "size", "md5sum", "sha1", "sha256", "sha512"}
+_GENERATED_FIELDS = {"filename", "size", "md5sum", "sha1", "sha256", "sha512"}
 
 
 def normalized(name: str) -> str:
@@ -38,7 +38,7 @@ def project_of(file: str) -> str:
     >>> project_of("My_Tool-1.0-py3-none-any.whl"), project_of("my-tool-1.0.tar.gz")
     ('my-tool', 'my-tool')
     """
-    found = _PYTHON.fullmatch(file)
+    found = _DISTRIBUTION_NAME.fullmatch(file)
     return normalized(found[1] or found[2]) if found else ""
 
 
@@ -50,15 +50,15 @@ def negotiate(accept: str) -> str:
     >>> negotiate(f"text/html;q=0.01, {JSON}") == JSON, negotiate("*/*")
     (True, 'text/html')
     """
-    liked = dict.fromkeys(("text/html", JSON, HTML), 0.0)
+    weights = dict.fromkeys(("text/html", JSON, HTML), 0.0)
     for part in accept.lower().replace(".latest+", ".v1+").split(","):
         kind, weight = (
             part.partition(";")[0].strip(),
             re.search(r"q=(\d(\.\d*)?)", part),
         )
-        if kind in liked:
-            liked[kind] = float(weight[1]) if weight else 1.0
-    return max(liked, key=liked.__getitem__)
+        if kind in weights:
+            weights[kind] = float(weight[1]) if weight else 1.0
+    return max(weights, key=weights.__getitem__)
 
 
 def projects_page(entries: Iterable[Entry], form: str) -> str:
@@ -80,8 +80,8 @@ def project_page(name: str, entries: Sequence[Entry], form: str) -> str:
     return _json(name=name, files=files) if form == JSON else _html(links)
 
 
-def _json(**said: Any) -> str:
-    return json.dumps({"meta": {"api-version": "1.0"}, **said})
+def _json(**fields: Any) -> str:
+    return json.dumps({"meta": {"api-version": "1.0"}, **fields})
 
 
 def _html(links: Iterable[str]) -> str:
@@ -96,7 +96,9 @@ def packages(entries: Iterable[Entry]) -> bytes:
     for one in entries:
         fields = {found[1].lower(): found[0] for found in _FIELD.finditer(one.about)}
         if one.name.endswith(".deb") and {"package", "version"} <= fields.keys():
-            lines = [line for name, line in fields.items() if name not in _OURS]
+            lines = [
+                line for name, line in fields.items() if name not in _GENERATED_FIELDS
+            ]
             lines += f"Filename: files/{one.name}", f"Size: {one.size}"
             stanzas.append("\n".join([*lines, f"SHA256: {one.sha256.hex()}\n"]))
     return "\n".join(stanzas).encode()

@@ -19,7 +19,7 @@ from p2pkit.protocols.hyparview.messages import (
     codec_with,
 )
 
-NAME = r"^[A-Za-z0-9][A-Za-z0-9._+~%!:-]{0,199}\Z"
+NAME_PATTERN = r"^[A-Za-z0-9][A-Za-z0-9._+~%!:-]{0,199}\Z"
 MAX_BLOCK_BYTES = 1 << 18
 MAX_BLOCKS = 1 << 13
 MAX_CATALOG_BYTES = 1 << 20
@@ -37,7 +37,7 @@ def block_bytes(size: int) -> int:
 class Entry(Struct, frozen=True, array_like=True, dict=True):
     """A file's metadata: its hash, its block hashes, and index data in `about`."""
 
-    name: Annotated[str, Meta(pattern=NAME)]
+    name: Annotated[str, Meta(pattern=NAME_PATTERN)]
     size: Annotated[int, Meta(ge=1, le=MAX_BLOCKS * MAX_BLOCK_BYTES)]
     sha256: Hash
     blocks: tuple[Hash, ...]

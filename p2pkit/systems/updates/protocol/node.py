@@ -28,23 +28,23 @@ from p2pkit.core import (
 )
 from p2pkit.core.libraries import public_key
 from p2pkit.protocols.hyparview import HyParView
-from p2pkit.systems.piece_map import row
+from p2pkit.systems.piece_map import piece_bar
 from p2pkit.systems.updates.protocol import messages as m
-from p2pkit.systems.updates.protocol.fetching import ROUNDS, Download
+from p2pkit.systems.updates.protocol.fetching import MAX_IDLE_ROUNDS, Download
 from p2pkit.systems.updates.protocol.messages import Entry, UpdatesConfig
 from p2pkit.systems.updates.protocol.trust import Released, Trust, signed
 
 FORGET_SHUFFLES = 12
 """Shuffle periods without an announcement after which a sharer is forgotten."""
 
-AT_ONCE = 4
+MAX_CONCURRENT = 4
 """Maximum files of a release that a follower fetches concurrently."""
 
-FORMAT = 1
+FORMAT_VERSION = 1
 """Version of the format that `Updates.save` writes."""
 
 
-class Store:
+class BlockStore:
     """An in-memory block store; ``systems/updates/service.py`` has one on disk."""
 
     def __init__(self) -> None:
@@ -63,8 +63,8 @@ class Store:
 class Directory:
     """The known sharers and their catalogs."""
 
-    def __init__(self, depot: Depot) -> None:
-        self.depot, self.ctx, self.config = depot, depot.ctx, depot.config
+    def __init__(self, depot: Repository) -> None:
+        self.repo, self.ctx, self.config = depot, depot.ctx, depot.config
         self.own: tuple[Entry, ...] = ()
         self.seen_s: dict[Address, float] = {}
         self.catalogs = Recent[Address, m.Catalog](2 * m.MAX_SHARERS)
@@ -72,48 +72,48 @@ class Directory:
         self._awaited: set[Address] = set()
         self._refresh: Operation[list[str]] | None = None
 
-    def tell(self, peers: Iterable[Address]) -> None:
+    def send_sharers(self, peers: Iterable[Address]) -> None:
         """Expire old sharers, and send the remaining ones to `peers`."""
-        now_s, most_s = self.ctx.now(), FORGET_SHUFFLES * self.config.shuffle_s
+        now_s, ttl_s = self.ctx.now(), FORGET_SHUFFLES * self.config.shuffle_s
         self.seen_s = {
-            x: at_s for x, at_s in self.seen_s.items() if now_s - at_s < most_s
+            x: at_s for x, at_s in self.seen_s.items() if now_s - at_s < ttl_s
         }
         self.absent &= self.seen_s.keys()
         ages = tuple((one, now_s - at_s) for one, at_s in self.seen_s.items())
         for peer in peers if ages or self.own else ():
-            self.depot.send(peer, m.Sharers(ages, bool(self.own)))
+            self.repo.send(peer, m.Sharers(ages, bool(self.own)))
 
     def on_sharers(self, peer: Address, message: m.Sharers) -> None:
-        known, most_s = len(self.seen_s), FORGET_SHUFFLES * self.config.shuffle_s
+        known, ttl_s = len(self.seen_s), FORGET_SHUFFLES * self.config.shuffle_s
         for one, age_s in (*message.ages, *[(peer, 0.0)] * message.me_too):
             # Ignore stale entries for unknown sharers, or they would circulate again.
-            may_enter = len(self.seen_s) < m.MAX_SHARERS and age_s < most_s / 2
+            may_enter = len(self.seen_s) < m.MAX_SHARERS and age_s < ttl_s / 2
             if one != self.ctx.me.address and (one in self.seen_s or may_enter):
                 if self._refresh and one not in self.seen_s:
                     self._ask(one)
                 at_s = self.ctx.now() - age_s
                 self.seen_s[one] = max(at_s, self.seen_s.get(one, -inf))
         if len(self.seen_s) > known:
-            self.tell(one for one in self.depot.node.views.active if one != peer)
+            self.send_sharers(one for one in self.repo.node.views.active if one != peer)
 
     def refresh(self) -> Operation[list[str]]:
         """Ask sharers and neighbors for their catalogs, then count the votes."""
         if self._refresh is not None:
             return self._refresh
         operation = self._refresh = Operation[list[str]]("refresh")
-        for one in self.depot.everybody():
+        for one in self.repo.known_peers():
             self._ask(one)
-        timer = self.ctx.after(self.config.patience_s, self._count)
+        timer = self.ctx.after(self.config.patience_s, self._count_votes)
         operation.then(lambda _: timer.cancel())
-        self._settle(self.ctx.me.address)
+        self._mark_done(self.ctx.me.address)
         return operation
 
     def on_get_catalog(self, peer: Address, known: bytes) -> None:
-        release = self.depot.trust.release
+        release = self.repo.trust.release
         tag = sha256(encode((self.own, release))).digest()
-        self.tell([peer])  # before the reply, which may end the peer's refresh
+        self.send_sharers([peer])  # before the reply, which may end the peer's refresh
         news = () if tag == known else (self.own, release)
-        self.depot.send(peer, m.Catalog(tag, *news))
+        self.repo.send(peer, m.Catalog(tag, *news))
 
     def on_catalog(self, peer: Address, catalog: m.Catalog) -> None:
         if peer in self._awaited:
@@ -122,52 +122,52 @@ class Directory:
                 self.catalogs.put(peer, catalog)
             try:
                 if catalog.release:
-                    self.depot.on_release(peer, catalog.release)
+                    self.repo.on_release(peer, catalog.release)
             finally:
-                self._settle(peer)
+                self._mark_done(peer)
 
     def on_lost(self, peer: Address) -> None:
         if peer in self._awaited:
             self.absent.add(peer)
-            self._settle(peer)
+            self._mark_done(peer)
 
     def _ask(self, peer: Address) -> None:
         if peer not in self._awaited:
             self._awaited.add(peer)
             known = self.catalogs.get(peer)
-            self.depot.send(peer, m.GetCatalog(known.tag if known else b""))
+            self.repo.send(peer, m.GetCatalog(known.tag if known else b""))
 
-    def _settle(self, peer: Address) -> None:
+    def _mark_done(self, peer: Address) -> None:
         self._awaited.discard(peer)
         if not self._awaited:
-            self._count()
+            self._count_votes()
 
-    def _count(self) -> None:
+    def _count_votes(self) -> None:
         operation, self._refresh = self._refresh, None
         self.absent |= self._awaited
         self._awaited.clear()
-        me, trust = self.ctx.me.address, self.depot.trust
+        me, trust = self.ctx.me.address, self.repo.trust
         listed = {peer: one.entries or () for peer, one in self.catalogs.items()}
-        trust.count(listed | {me: self.own}, {me, *self.seen_s} - self.absent)
+        trust.count_votes(listed | {me: self.own}, {me, *self.seen_s} - self.absent)
         if operation is not None:
             operation.finish(sorted(trust.files))
 
 
-class Depot:
+class Repository:
     """The files that one node stores, downloads and serves."""
 
     def __init__(self, node: Updates) -> None:
         self.node, self.ctx, self.config = node, node.ctx, node.config
         self.send: Callable[[Address, Any], None] = node.links.send
         self.trust = Trust(self.ctx, bytes.fromhex(self.config.key))
-        self.directory, self.store = Directory(self), Store()
+        self.directory, self.store = Directory(self), BlockStore()
         self.held: dict[bytes, tuple[Entry, set[int]]] = {}  # blocks, by file
         self.downloads: dict[bytes, Download] = {}
         self.on_version: Callable[[], None] = lambda: None
         self._wanted = Recent[bytes, dict[Address, None]](1024)  # interested peers
         self._timer: Timer | None = None
 
-    def everybody(self) -> list[Address]:
+    def known_peers(self) -> list[Address]:
         return list(self.node.views.active | dict.fromkeys(self.directory.seen_s))
 
     def has(self, entry: Entry) -> bool:
@@ -187,7 +187,7 @@ class Depot:
             if one.id in self.downloads:
                 self.downloads[one.id].operation.finish(one.size)
         self.directory.own = entries
-        self.directory.tell(self.node.views.active)
+        self.directory.send_sharers(self.node.views.active)
 
     def fetch(self, entry: Entry, peers: list[Address]) -> Operation[int]:
         if self.has(entry):
@@ -198,13 +198,13 @@ class Depot:
             self.held.setdefault(entry.id, (entry, set()))
             download = self.downloads[entry.id] = Download(self, entry)
             download.operation.then(partial(self._on_end, entry))
-            self._make_room()
-            download.seek(peers)
+            self._evict()
+            download.send_wants(peers)
             if self._timer is None:
                 self._timer = self.ctx.after(self.config.patience_s, self._on_round)
         return self.downloads[entry.id].operation
 
-    def keep(self, entry: Entry, block: m.Block) -> None:
+    def store_block(self, entry: Entry, block: m.Block) -> None:
         """Store a block, and announce it to the interested peers."""
         self.store.write(entry, block.index, block.data)
         self.held[entry.id][1].add(block.index)
@@ -217,7 +217,7 @@ class Depot:
         """Fetch the release's missing files, from neighbors at first."""
         if self.config.follow and self.trust.release:
             missing = [x for x in self.trust.release.entries if not self.has(x)]
-            for entry in missing[:AT_ONCE]:
+            for entry in missing[:MAX_CONCURRENT]:
                 self.fetch(entry, list(self.node.views.active))
 
     def receive(self, peer: Address, message: Any) -> None:
@@ -257,7 +257,7 @@ class Depot:
             self.follow()
 
     def on_up(self, peer: Address) -> None:
-        self.directory.tell([peer])
+        self.directory.send_sharers([peer])
         if self.trust.release:
             self.send(peer, self.trust.release)
 
@@ -280,13 +280,15 @@ class Depot:
     def _on_round(self) -> None:
         for download in list(self.downloads.values()):
             # Followers, of which there may be thousands, ask sharers only at the end.
-            spares = self.config.follow and download.idle_rounds < ROUNDS - 1
-            download.seek(list(self.node.views.active) if spares else self.everybody())
+            spares = self.config.follow and download.idle_rounds < MAX_IDLE_ROUNDS - 1
+            download.send_wants(
+                list(self.node.views.active) if spares else self.known_peers()
+            )
             download.on_round()
         wait_s = self.config.patience_s
         self._timer = self.ctx.after(wait_s, self._on_round) if self.downloads else None
 
-    def _make_room(self) -> None:
+    def _evict(self) -> None:
         followed = self.trust.files.values() if self.config.follow else ()
         pinned = {one.id for one in (*self.directory.own, *followed)}
         cached = [entry for entry, _ in self.held.values() if entry.id not in pinned]
@@ -303,14 +305,14 @@ class Updates(HyParView):
 
     codec = m.CODEC
     Config = UpdatesConfig
-    Spreading = Depot
+    Spreading = Repository
 
     config: UpdatesConfig
-    spreading: Depot
+    spreading: Repository
 
     def share(self, name: str, data: bytes) -> None:
         """Share a file with all nodes."""
-        if not data or not re.match(m.NAME, name):
+        if not data or not re.match(m.NAME_PATTERN, name):
             reason = f"{brief(name)} needs content, and a name like tool-1.0.tar.gz"
             raise LocalProtocolError(reason)
         depot, size = self.spreading, m.block_bytes(len(data))
@@ -338,7 +340,7 @@ class Updates(HyParView):
 
     def fetch(self, name: str) -> Operation[int]:
         """Download a file from the index or a release; resolves to its size."""
-        return self.spreading.fetch(self.entry(name), self.spreading.everybody())
+        return self.spreading.fetch(self.entry(name), self.spreading.known_peers())
 
     def read(self, name: str) -> bytes | None:
         """Return a file's content; None unless it is complete."""
@@ -374,7 +376,7 @@ class Updates(HyParView):
         super().look_after()
         for closed in (one for one in linked if one not in self.links):
             self.spreading.on_down(closed)
-        self.spreading.directory.tell(self.views.active)
+        self.spreading.directory.send_sharers(self.views.active)
         self.spreading.follow()
 
     def inspect(self) -> dict[str, Any]:
@@ -387,14 +389,14 @@ class Updates(HyParView):
         return super().inspect() | {
             "role": "sharer" if depot.directory.own else "machine",
             "version": depot.trust.version,
-            "map": row(pieces, count) if count else "",
+            "map": piece_bar(pieces, count) if count else "",
             "pieces": pieces.bit_count(),
             "count": count,
         }
 
     def save(self) -> bytes:
         """Return the peers and the release, so that a restart allows no rollback."""
-        return encode((FORMAT, super().save(), self.spreading.trust.release))
+        return encode((FORMAT_VERSION, super().save(), self.spreading.trust.release))
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""
@@ -405,7 +407,7 @@ class Updates(HyParView):
         except (msgspec.MsgspecError, UnicodeDecodeError):
             number, peers, release = 0, b"", None
         trust = self.spreading.trust
-        if number != FORMAT or (release and not trust.is_signed(release)):
+        if number != FORMAT_VERSION or (release and not trust.is_signed(release)):
             reason = "the saved release is damaged or of another key: start without it"
             raise LocalProtocolError(reason)
         super().restore(peers)

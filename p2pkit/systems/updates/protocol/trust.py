@@ -51,7 +51,7 @@ class Trust:
         self.release: Release | None = None
         self.files: dict[str, Entry] = {}
         self.disputed: dict[str, list[Address]] = {}  # names whose vote is a tie
-        self._named = Recent[tuple[Address, bytes], None](1 << 14)
+        self._reported = Recent[tuple[Address, bytes], None](1 << 14)
 
     @property
     def version(self) -> int:
@@ -70,14 +70,14 @@ class Trust:
         return True
 
     def is_signed(self, release: Release) -> bool:
-        said = encode((release.version, release.entries))
-        is_bounded = len(said) < MAX_CATALOG_BYTES + 16
-        return is_bounded and verify(self.key, release.signature, said)
+        data = encode((release.version, release.entries))
+        is_bounded = len(data) < MAX_CATALOG_BYTES + 16
+        return is_bounded and verify(self.key, release.signature, data)
 
     def is_newer(self, release: Release) -> bool:
         return release.version > self.version
 
-    def count(
+    def count_votes(
         self, catalogs: Mapping[Address, Iterable[Entry]], alive: Container[Address]
     ) -> None:
         """Vote on each name unless there is a key; report peers with other hashes."""
@@ -92,7 +92,7 @@ class Trust:
         for name, sides in votes.items():
             for entry, peers in sides.items():
                 if entry.sha256 != self.files.get(name, entry).sha256:
-                    self._name([one for one in peers if one in alive], entry)
+                    self._report([one for one in peers if one in alive], entry)
 
     def _elect(
         self, name: str, sides: dict[Entry, list[Address]], alive: Container[Address]
@@ -108,9 +108,9 @@ class Trust:
         else:
             self.files[name] = best
 
-    def _name(self, peers: list[Address], entry: Entry) -> None:
+    def _report(self, peers: list[Address], entry: Entry) -> None:
         who = "the publisher" if self.key else "most sharers"
         for peer in peers:
-            if (peer, entry.id) not in self._named:
-                self._named.put((peer, entry.id), None)
+            if (peer, entry.id) not in self._reported:
+                self._reported.put((peer, entry.id), None)
                 self.ctx.emit(Liar(peer, entry.name, f"lists another hash than {who}"))

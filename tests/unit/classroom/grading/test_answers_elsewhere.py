@@ -16,7 +16,7 @@ GIVEN = released(Course(Path(__file__).parents[4] / "labs").source(SLUG))
 WRITTEN = "class Push(Station):\n    fanout = {}"
 
 
-def handed_in(in_its_place: str = "", elsewhere: str = "") -> Any:
+def submitted_notebook(in_its_place: str = "", elsewhere: str = "") -> Any:
     """Return a notebook with Push in the exercise cell, or in a cell after it."""
     notebook = deepcopy(GIVEN)
     place, cell = next(
@@ -39,15 +39,15 @@ def code_of(notebook: Any) -> tuple[str, str]:
     return "\n".join(one.source for one in left.code.cells), "\n".join(left.notes)
 
 
-def test_a_class_written_in_a_new_cell_counts_and_is_told() -> None:
-    code, notes = code_of(handed_in(elsewhere=WRITTEN.format(1)))
+def test_class_defined_in_a_new_cell_is_graded_with_a_note() -> None:
+    code, notes = code_of(submitted_notebook(elsewhere=WRITTEN.format(1)))
 
     assert "fanout = 1" in code
     assert "defines Push outside its exercise cell" in notes
 
 
-def test_what_the_place_has_not_counts_elsewhere_with_the_loops_that_make_it() -> None:
-    notebook = handed_in()
+def test_answer_from_another_cell_is_graded_with_its_dependencies() -> None:
+    notebook = submitted_notebook()
     place = next(one for one in notebook.cells if name_of(one) == "answers")
     place.source = "answer_1 = 7"
     own = "seen = [1]\nseen.pop()\nanswer_2 = 0\nfor n in seen: answer_2 += n\nshow(7)"
@@ -60,8 +60,8 @@ def test_what_the_place_has_not_counts_elsewhere_with_the_loops_that_make_it() -
     assert "defines answer_2 outside its exercise cell" in notes
 
 
-def test_answers_are_found_where_an_editor_has_lost_all_marks() -> None:
-    notebook = handed_in(WRITTEN.format(3))
+def test_answers_are_found_without_cell_metadata() -> None:
+    notebook = submitted_notebook(WRITTEN.format(3))
     for cell in notebook.cells:
         cell.metadata = nbformat.NotebookNode()
 
@@ -71,8 +71,8 @@ def test_answers_are_found_where_an_editor_has_lost_all_marks() -> None:
     assert ", push had lost its metadata" in notes
 
 
-def test_an_answer_that_became_text_is_read_as_code() -> None:
-    notebook = handed_in(WRITTEN.format(4))
+def test_answer_in_a_markdown_cell_is_read_as_code() -> None:
+    notebook = submitted_notebook(WRITTEN.format(4))
     cell = next(one for one in notebook.cells if name_of(one) == "push")
     cell.cell_type = "markdown"
 

@@ -13,7 +13,7 @@ from p2pkit.classroom.grading.folder import GradesFolder
 from p2pkit.classroom.grading.gradebook import Entry, Gradebook, grade_of
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.grading.overrides import Override, overrides_in
-from p2pkit.classroom.grading.platforms import Label, moment
+from p2pkit.classroom.grading.platforms import Label, parse_time
 from p2pkit.classroom.grading.results import Record, Result
 from p2pkit.classroom.grading.settings import Settings, settings_in
 from p2pkit.classroom.grading.submissions import Work
@@ -54,13 +54,15 @@ def record(student: str = "ada", earned: float = 90) -> Record:
         ("2026-10-24 11:00:00 Z", (), [Override(points=95)], 95),
     ],
 )
-def test_the_late_policy(tmp_path: Path, submitted, team, rows, expected) -> None:
-    entry = Entry(record(), submitted=moment(submitted), team=team)
+def test_late_policy_determines_the_final_points(
+    tmp_path: Path, submitted, team, rows, expected
+) -> None:
+    entry = Entry(record(), submitted=parse_time(submitted), team=team)
 
     assert grade_of(entry, settings(tmp_path), rows).result.earned == expected
 
 
-def test_late_work_without_a_time_is_withheld_only_if_it_costs(tmp_path: Path) -> None:
+def test_late_work_without_a_time_is_withheld_only_if_penalized(tmp_path: Path) -> None:
     entry = Entry(record(), Label("canvas", "ada_1", is_late=True))
 
     free = grade_of(entry, Settings(), ())
@@ -101,7 +103,7 @@ def test_invalid_settings_are_refused(tmp_path: Path, text: str, message: str) -
         (f"ada,{SLUG},,5\nADA,{SLUG},,6", "row 3: an earlier row sets the same"),
     ],
 )
-def test_an_uncertain_override_is_refused(tmp_path: Path, rows, message) -> None:
+def test_rejects_invalid_or_ambiguous_overrides(tmp_path: Path, rows, message) -> None:
     (tmp_path / "o.csv").write_text(f"Student,Lab,Check,Points\n{rows}\n")
 
     with pytest.raises(LabError, match=message):
@@ -126,7 +128,7 @@ def graded(out: Path, *works: tuple[str, str, int, float]) -> dict[str, float]:
     return {one.result.student: one.result.earned for one in folder.finish()}
 
 
-def test_a_corrected_assignment_takes_the_grade_along(tmp_path: Path) -> None:
+def test_reassigning_a_submission_moves_its_grade(tmp_path: Path) -> None:
     graded(tmp_path, ("ada", "x", 1, 90), ("cy", "y", 1, 10))
 
     assert graded(tmp_path, ("ben", "x", 1, 90)) == {"ben": 90, "cy": 10}

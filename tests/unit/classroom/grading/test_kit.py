@@ -29,7 +29,7 @@ def _not_code(folder: str, names: list[str]) -> list[str]:
 
 
 def digests(root: Path) -> tuple[bytes, bytes]:
-    return grader.of_all_labs(root), grader.of_lab(SLUG, root)
+    return grader.shared_digest(root), grader.lab_digest(SLUG, root)
 
 
 def change(copy: Path, name: str) -> None:
@@ -56,14 +56,14 @@ def test_code_that_decides_grades_changes_a_digest(copy, name, is_shared):
 
     change(copy, name)
 
-    assert (grader.of_all_labs(copy) != shared) == is_shared
-    assert (grader.of_lab(SLUG, copy) != own) == (not is_shared)
+    assert (grader.shared_digest(copy) != shared) == is_shared
+    assert (grader.lab_digest(SLUG, copy) != own) == (not is_shared)
 
 
 @pytest.mark.parametrize(
     "name", ["cli/grade.py", "view/live.py", f"{LABS}/lab1_gossip/push.py"]
 )
-def test_code_that_decides_none_of_this_lab_changes_nothing(copy, name):
+def test_unrelated_code_does_not_change_the_digests(copy, name):
     change(copy, name)
 
     assert digests(copy) == digests(grader.ROOT)
@@ -72,13 +72,13 @@ def test_code_that_decides_none_of_this_lab_changes_nothing(copy, name):
 def test_a_file_that_is_moved_changes_the_digest(copy):
     (copy / "harness/mock.py").rename(copy / "harness/mocking.py")
 
-    assert grader.of_all_labs(copy) != grader.SHARED
+    assert grader.shared_digest(copy) != grader.SHARED_DIGEST
 
 
-def test_a_key_follows_from_the_code(copy, monkeypatch):
+def test_cache_key_depends_on_the_grading_code(copy, monkeypatch):
     key = key_of(b"{}", SLUG, COURSE, Policy("x"))
     change(copy, "harness/verdict.py")
 
-    monkeypatch.setattr(grader, "SHARED", grader.of_all_labs(copy))
+    monkeypatch.setattr(grader, "SHARED_DIGEST", grader.shared_digest(copy))
 
     assert key_of(b"{}", SLUG, COURSE, Policy("x")) != key

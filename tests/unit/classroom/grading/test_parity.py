@@ -43,7 +43,9 @@ def warned(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Warned]:
         ("STEP = 1", ("a", TICK), 'lab.check("1.2")', ("a", TICK)),
     ],
 )
-def test_what_the_grader_repeats_gets_no_warning(warned: Warned, cells: tuple) -> None:
+def test_no_warning_for_cells_the_grader_can_reproduce(
+    warned: Warned, cells: tuple
+) -> None:
     assert warned(*cells) == ""
 
 
@@ -59,7 +61,7 @@ def test_what_the_grader_repeats_gets_no_warning(warned: Warned, cells: tuple) -
         (("STEP = 1", TICK, 'lab.check("1.2")', TICK), "In [6] redefines tick after"),
     ],
 )
-def test_a_difference_gets_a_warning(
+def test_warns_about_cells_the_grader_cannot_reproduce(
     warned: Warned, cells: tuple, message: str
 ) -> None:
     assert message in warned(*cells)

@@ -11,7 +11,7 @@ import pytest
 from nbformat.v4 import new_code_cell, new_notebook, new_output
 
 from p2pkit.classroom.grading.notebooks import (
-    MAX_PARTS,
+    MAX_CONTAINERS,
     Submission,
     Unreadable,
     content,
@@ -67,7 +67,7 @@ def ada(tmp_path: Path) -> Path:
 
 
 @KINDS
-def test_what_stands_in_the_place_of_a_notebook_is_named(ada, make, kind):
+def test_error_names_the_type_of_a_non_regular_file(ada, make, kind):
     make(ada / NAME)
 
     with pytest.raises(Unreadable) as caught:
@@ -77,9 +77,7 @@ def test_what_stands_in_the_place_of_a_notebook_is_named(ada, make, kind):
 
 
 @KINDS
-def test_in_a_folder_it_is_found_as_that_students_and_costs_nobody_else(
-    ada, make, kind
-):
+def test_non_regular_file_is_attributed_without_affecting_others(ada, make, kind):
     make(ada / NAME)
 
     works, remarks = found([ada.parent], [SLUG])
@@ -91,7 +89,7 @@ def test_in_a_folder_it_is_found_as_that_students_and_costs_nobody_else(
     assert remarks == []
 
 
-def test_a_folder_that_is_a_link_is_named_and_not_followed(ada):
+def test_symlinked_folder_is_reported_and_not_followed(ada):
     (ada.parent / "eve").symlink_to(ada.parent / "bob")
 
     paths = dict(found([ada.parent], [SLUG])[1])
@@ -100,7 +98,7 @@ def test_a_folder_that_is_a_link_is_named_and_not_followed(ada):
     assert paths[ada.parent / "eve"].startswith("it is a symbolic link, which could")
 
 
-def test_a_link_that_is_asked_for_is_not_followed_either(ada):
+def test_symlink_passed_explicitly_is_not_followed(ada):
     (ada.parent / "all").symlink_to(ada.parent / "bob")
 
     _, ((path, why),) = found([ada.parent / "all"], [SLUG])
@@ -109,7 +107,7 @@ def test_a_link_that_is_asked_for_is_not_followed_either(ada):
     assert why.startswith("it is a symbolic link, which could lead to another's work")
 
 
-def test_a_folder_that_may_not_be_looked_into_gets_a_line(
+def test_unreadable_folder_is_reported(
     ordinary_user: OrdinaryUser,
 ):
     said = ordinary_user.python(
@@ -127,8 +125,8 @@ print(*found([closed.parent], ["lab1_gossip"])[1])
     assert "ada'), sentence='it cannot be read: Permission denied')" in said
 
 
-def test_brackets_that_were_printed_do_not_make_a_notebook_intricate():
-    printed = "[" * (MAX_PARTS + 1)
+def test_brackets_in_output_do_not_count_toward_the_complexity_limit():
+    printed = "[" * (MAX_CONTAINERS + 1)
     cell = new_code_cell("x = 1", outputs=[new_output("stream", text=printed)])
 
     (left,) = notebook(json.dumps(new_notebook(cells=[cell])).encode()).cells

@@ -13,7 +13,7 @@ from p2pkit.core import LabError
 COURSE = Course(Path(__file__).parents[4] / "labs")
 
 
-def test_a_class_gets_the_notebooks_that_each_student_would_get_alone(
+def test_class_release_matches_individual_releases(
     tmp_path: Path,
 ) -> None:
     for student in ("ada", "s@uni.example"):
@@ -46,7 +46,7 @@ def test_a_class_of_three_thousand_is_released_in_a_minute(tmp_path: Path) -> No
         "lab.hidden('1.1')",
     ],
 )
-def test_a_marker_with_a_typo_hands_nothing_to_students(wrong: str) -> None:
+def test_misspelled_marker_aborts_the_release(wrong: str) -> None:
     source = COURSE.source("lab1_gossip")
     cell, _ = next(marked(source))
     cell.source = wrong

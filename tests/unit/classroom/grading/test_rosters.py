@@ -35,9 +35,7 @@ def read(folder: Path, data: str | bytes, column: str = "") -> list[str]:
         "cp850",
     ],
 )
-def test_a_table_is_read_in_whatever_it_is_written(
-    tmp_path: Path, encoding: str
-) -> None:
+def test_reads_a_roster_in_any_encoding(tmp_path: Path, encoding: str) -> None:
     assert read(tmp_path, TABLE.encode(encoding)) == IDS
 
 
@@ -63,7 +61,7 @@ def test_a_table_is_read_in_whatever_it_is_written(
         "00412\n10413\n\n",
     ],
 )
-def test_a_table_is_read_however_it_is_laid_out(tmp_path: Path, text: str) -> None:
+def test_reads_a_roster_in_any_layout(tmp_path: Path, text: str) -> None:
     assert read(tmp_path, text) == IDS
 
 
@@ -97,7 +95,9 @@ def test_the_column_with_the_ids_is_found_by_its_heading(
         ("mac_roman", "Zoë Müller, René Weiß"),
     ],
 )
-def test_names_survive_a_code_page(tmp_path: Path, encoding: str, names: str) -> None:
+def test_decodes_names_in_legacy_code_pages(
+    tmp_path: Path, encoding: str, names: str
+) -> None:
     rows = [f"{name};s{n}\n" for n, name in enumerate(names.split(", "))]
     path = tmp_path / "class.csv"
     path.write_bytes("".join(["Name;id\n", *rows]).encode(encoding))
@@ -108,13 +108,13 @@ def test_names_survive_a_code_page(tmp_path: Path, encoding: str, names: str) ->
     assert f"was read as {encoding}" in roster.notes[0]
 
 
-def test_an_address_with_an_apostrophe_is_an_id(tmp_path: Path) -> None:
+def test_email_with_an_apostrophe_is_a_valid_id(tmp_path: Path) -> None:
     assert read(tmp_path, "Email\np.o'brien+x@a.org\n", "Email") == [
         "p.o'brien+x@a.org"
     ]
 
 
-def test_a_workbook_keeps_the_zeros_that_it_shows(tmp_path: Path) -> None:
+def test_workbook_ids_keep_their_displayed_leading_zeros(tmp_path: Path) -> None:
     book = openpyxl.Workbook()
     book.active.append(["Name", "Matrikelnummer"])
     book.active.append(["Zoë", 412])
@@ -148,7 +148,7 @@ def test_a_workbook_keeps_the_zeros_that_it_shows(tmp_path: Path) -> None:
         ("", "lists no student"),
     ],
 )
-def test_what_could_be_read_in_two_ways_is_asked(
+def test_rejects_ambiguous_or_invalid_rosters(
     tmp_path: Path, text: str, sentence: str
 ) -> None:
     with pytest.raises(LabError, match=sentence):
@@ -160,11 +160,11 @@ def test_the_teacher_may_name_the_column(tmp_path: Path) -> None:
     assert read(tmp_path, "SIS User ID;ID\n00412;7\n", "ID") == ["7"]
 
 
-def test_who_differs_in_case_alone_is_one(tmp_path: Path) -> None:
+def test_rows_differing_only_in_id_case_are_merged(tmp_path: Path) -> None:
     assert read(tmp_path, "id,name\nAda,Ada L.\nada ,Ada L.\n") == ["Ada"]
 
 
-def test_rows_of_a_platforms_own_are_no_students_and_are_told(tmp_path: Path) -> None:
+def test_platform_generated_rows_are_skipped_with_a_note(tmp_path: Path) -> None:
     path = tmp_path / "gradebook.csv"
     path.write_text(
         "Student,SIS User ID,Lab 1\n    Points Possible,,100\nAda,00413,\n"
@@ -180,15 +180,13 @@ def test_rows_of_a_platforms_own_are_no_students_and_are_told(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_a_text_is_the_same_in_each_encoding_that_names_itself(
-    tmp_path: Path, encoding: str
-) -> None:
+def test_text_is_decoded_from_utf8_or_by_its_bom(tmp_path: Path, encoding: str) -> None:
     (tmp_path / "secret").write_bytes("Wörter\r\n".encode(encoding))
 
     assert text_of(tmp_path / "secret") == "Wörter\n"
 
 
-def test_a_secret_is_never_guessed(tmp_path: Path) -> None:
+def test_encoding_of_a_secret_is_never_guessed(tmp_path: Path) -> None:
     (tmp_path / "secret").write_bytes("Wörter".encode("cp1252"))
 
     with pytest.raises(LabError, match="does not name its encoding"):

@@ -79,7 +79,7 @@ def test_the_last_definition_that_has_run_counts(options: Any, cells: Any) -> No
     assert program.cells_of(program.slice(["A"], **options)) == cells
 
 
-def test_a_local_name_does_not_lead_to_a_cell() -> None:
+def test_local_variable_does_not_pull_a_cell_into_the_slice() -> None:
     program = Program({1: "last = slow()", 2: "def f():\n  last = 1\n  return last"})
 
     assert program.cells_of(program.slice(["f"])) == [2]
@@ -91,7 +91,7 @@ def test_a_long_chain_of_modifications_is_followed_to_its_start() -> None:
     assert len(program.slice(["a"])) == 4_001
 
 
-def test_imports_are_found_wherever_they_stand() -> None:
+def test_imports_inside_functions_are_found() -> None:
     source = "def f():\n  import os.path as p\n  from . import x\n  from re import sub"
 
     assert imported([source]) == ["os.path", "re", "re.sub"]

@@ -27,7 +27,7 @@ MOODLE_CLASS = (
 )
 
 
-def handed_in(folder: Path, *names: str) -> Path:
+def write_submissions(folder: Path, *names: str) -> Path:
     for name in names:
         path = folder / "in" / name
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -44,7 +44,7 @@ def register(folder: Path, text: str, column: str = "", names: str = "") -> Regi
     return Register(roster, names_in(folder / "names.csv", roster))
 
 
-def whose(place: Path, known: Register | None = None) -> dict[str, str]:
+def student_by_file(place: Path, known: Register | None = None) -> dict[str, str]:
     """Map the name of each accepted file to its student."""
     works, _ = found([place], SLUGS, known, place.parent / "unpacked")
     return {one.path.name: one.student for one in works}
@@ -68,10 +68,10 @@ def students(place: Path, known: Register | None = None) -> list[str]:
         ("ada-lab1_gossip.ipynb", "ada"),
     ],
 )
-def test_the_place_of_a_file_says_whose_it_is(
+def test_file_path_identifies_the_student(
     tmp_path: Path, name: str, student: str
 ) -> None:
-    assert students(handed_in(tmp_path, name)) == [student]
+    assert students(write_submissions(tmp_path, name)) == [student]
 
 
 @pytest.mark.parametrize(
@@ -81,35 +81,41 @@ def test_the_place_of_a_file_says_whose_it_is(
         "\u202e/lab1_gossip.ipynb", "ada/lab9.ipynb", "ada/lab1_gossip.txt",
     ],
 )  # fmt: skip
-def test_a_place_that_could_do_harm_says_nothing(tmp_path: Path, name: str) -> None:
-    works, remarks = found([handed_in(tmp_path, name)], SLUGS)
+def test_unsafe_or_unrecognized_path_is_skipped_with_a_remark(
+    tmp_path: Path, name: str
+) -> None:
+    works, remarks = found([write_submissions(tmp_path, name)], SLUGS)
 
     assert works == []
     assert len(remarks) == 1
 
 
-def test_two_who_call_their_files_alike_each_keep_their_work(tmp_path: Path) -> None:
-    place = handed_in(
+def test_identical_file_names_of_two_students_do_not_collide(tmp_path: Path) -> None:
+    place = write_submissions(
         tmp_path, "ada/lab0_wire_final.ipynb", "ben/lab0_wire_final.ipynb"
     )
 
     assert students(place) == ["ada", "ben"]
 
 
-def test_folders_named_one_by_one_are_those_of_the_folder_around_them(
+def test_student_folders_can_be_passed_individually(
     tmp_path: Path,
 ) -> None:
-    place = handed_in(tmp_path, "ada/lab0_wire_x.ipynb", "ben/lab0_wire_x.ipynb")
+    place = write_submissions(
+        tmp_path, "ada/lab0_wire_x.ipynb", "ben/lab0_wire_x.ipynb"
+    )
 
     works, _ = found([place / "ada", place / "ben"], SLUGS)
 
     assert [one.student for one in works] == ["ada", "ben"]
 
 
-def test_a_folder_inside_two_students_is_a_question_until_the_roster_answers(
+def test_ambiguous_subfolder_is_unassigned_without_a_roster(
     tmp_path: Path,
 ) -> None:
-    place = handed_in(tmp_path, "ada/mine/lab0_wire.ipynb", "ben/mine/lab0_wire.ipynb")
+    place = write_submissions(
+        tmp_path, "ada/mine/lab0_wire.ipynb", "ben/mine/lab0_wire.ipynb"
+    )
 
     works, remarks = found([place], SLUGS)
 
@@ -118,14 +124,14 @@ def test_a_folder_inside_two_students_is_a_question_until_the_roster_answers(
     assert students(place, register(tmp_path, "ada\nben\n")) == ["ada", "ben"]
 
 
-def test_case_does_not_make_another_student(tmp_path: Path) -> None:
-    place = handed_in(tmp_path, "ADA/lab0_wire.ipynb")
+def test_student_ids_match_case_insensitively(tmp_path: Path) -> None:
+    place = write_submissions(tmp_path, "ADA/lab0_wire.ipynb")
 
     assert students(place, register(tmp_path, "id\nada\n")) == ["ada"]
 
 
-def test_a_download_of_canvas_is_taken_as_it_comes(tmp_path: Path) -> None:
-    place = handed_in(
+def test_accepts_an_unmodified_canvas_download(tmp_path: Path) -> None:
+    place = write_submissions(
         tmp_path,
         "müllerzoë_LATE_98123_4567890_lab0_wire.ipynb",
         "kinglovelaceada_98124_4567891_lab0_wire.ipynb",
@@ -133,7 +139,7 @@ def test_a_download_of_canvas_is_taken_as_it_comes(tmp_path: Path) -> None:
     )
     known = register(tmp_path, CANVAS_CLASS, "SIS User ID")
 
-    assert whose(place, known) == {
+    assert student_by_file(place, known) == {
         "müllerzoë_LATE_98123_4567890_lab0_wire.ipynb": "00412",
         "kinglovelaceada_98124_4567899_lab0_wire-1.ipynb": "00413",
     }
@@ -143,10 +149,10 @@ def test_a_download_of_canvas_is_taken_as_it_comes(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "form", ["{}_file_/lab0_wire.ipynb", "{}_file_lab0_wire.ipynb"]
 )
-def test_a_download_of_moodle_is_taken_as_it_comes(tmp_path: Path, form: str) -> None:
+def test_accepts_an_unmodified_moodle_download(tmp_path: Path, form: str) -> None:
     people = ("Zoë Müller_7001", "Ada Lovelace_7002", "Ada Lovelace_7003")
     names = [form.format(f"{one}_assignsubmission") for one in people]
-    place = handed_in(tmp_path, *names)
+    place = write_submissions(tmp_path, *names)
 
     without_numbers = MOODLE_CLASS.replace("Participant 7", "x")
 
@@ -191,7 +197,7 @@ LOGINS = (
 def test_a_label_matches_exactly_or_is_unassigned(
     tmp_path: Path, name: str, expected: list[str]
 ) -> None:
-    place = handed_in(tmp_path, name + NOTEBOOK)
+    place = write_submissions(tmp_path, name + NOTEBOOK)
 
     works, remarks = found([place], SLUGS, register(tmp_path, LOGINS))
 
@@ -202,7 +208,7 @@ def test_a_label_matches_exactly_or_is_unassigned(
 def test_another_lab_in_one_submission_is_left_out(tmp_path: Path) -> None:
     names = [f"x_{n}_9_lab1_gossip.ipynb" for n in (1, 2)] + [f"x_1_8_{NOTEBOOK}"]
 
-    works, remarks = found([handed_in(tmp_path, *names)], SLUGS)
+    works, remarks = found([write_submissions(tmp_path, *names)], SLUGS)
 
     assert [one.slug for one in works] == ["lab1_gossip"] * 2
     assert remarks[0].sentence.endswith("to grade it, pass --lab lab0_wire")
@@ -212,8 +218,8 @@ def test_another_lab_in_one_submission_is_left_out(tmp_path: Path) -> None:
     "table",
     ["A_7,anna", "Fixes\n\nname;id;remarks\nA_7;ANNA;asked", "id,name\nanna,A_7"],
 )
-def test_a_table_of_names_as_people_write_it(tmp_path: Path, table: str) -> None:
-    place = handed_in(tmp_path, f"A_7_assignsubmission_file/{NOTEBOOK}")
+def test_names_table_is_accepted_in_common_formats(tmp_path: Path, table: str) -> None:
+    place = write_submissions(tmp_path, f"A_7_assignsubmission_file/{NOTEBOOK}")
 
     assert students(place, register(tmp_path, LOGINS, names=table)) == ["anna"]
 
@@ -221,11 +227,13 @@ def test_a_table_of_names_as_people_write_it(tmp_path: Path, table: str) -> None
 def test_a_namesake_who_is_not_on_the_roster_replaces_no_work(tmp_path: Path) -> None:
     names = [f"Anna Novak_{n}_assignsubmission_file/{NOTEBOOK}" for n in (701, 702)]
 
-    assert students(handed_in(tmp_path, *names), register(tmp_path, LOGINS)) == []
+    assert (
+        students(write_submissions(tmp_path, *names), register(tmp_path, LOGINS)) == []
+    )
 
 
-def test_a_stranger_cannot_name_a_student_in_a_subfolder(tmp_path: Path) -> None:
-    place = handed_in(tmp_path, f"jw/{NOTEBOOK}", f"eve/anna/{NOTEBOOK}")
+def test_outsider_cannot_impersonate_a_student_with_a_subfolder(tmp_path: Path) -> None:
+    place = write_submissions(tmp_path, f"jw/{NOTEBOOK}", f"eve/anna/{NOTEBOOK}")
 
     assert students(place, register(tmp_path, LOGINS)) == ["jw"]
 
@@ -234,14 +242,14 @@ def test_a_file_named_on_the_command_line_keeps_its_folders_student(
     tmp_path: Path,
 ) -> None:
     name = "Anna Novak_1_assignsubmission_file/Carl Smith_2_assignsubmission_file_"
-    path = handed_in(tmp_path, name + NOTEBOOK) / (name + NOTEBOOK)
+    path = write_submissions(tmp_path, name + NOTEBOOK) / (name + NOTEBOOK)
 
     assert students(path, register(tmp_path, LOGINS)) == ["anna"]
 
 
-def test_a_download_of_blackboard_is_taken_as_it_comes(tmp_path: Path) -> None:
+def test_accepts_an_unmodified_blackboard_download(tmp_path: Path) -> None:
     name = "Lab 1_{}_attempt_2026-11-{}-10-22-33"
-    place = handed_in(
+    place = write_submissions(
         tmp_path,
         f"{name.format('ada', '05')}.txt",
         f"{name.format('ada', '05')}_lab0_wire.ipynb",
@@ -262,8 +270,8 @@ def test_a_download_of_blackboard_is_taken_as_it_comes(tmp_path: Path) -> None:
     assert remarks[0].sentence.startswith("superseded; ")
 
 
-def test_one_archive_of_all_is_opened_and_so_is_a_students_own(tmp_path: Path) -> None:
-    place = handed_in(tmp_path)
+def test_class_archive_and_nested_student_archive_are_unpacked(tmp_path: Path) -> None:
+    place = write_submissions(tmp_path)
     place.mkdir()
     inner = tmp_path / "mine.zip"
     with zipfile.ZipFile(inner, "w") as archive:
@@ -277,8 +285,8 @@ def test_one_archive_of_all_is_opened_and_so_is_a_students_own(tmp_path: Path) -
     assert not (tmp_path / "outside").exists()
 
 
-def test_an_archive_that_is_none_gets_a_line(tmp_path: Path) -> None:
-    place = handed_in(tmp_path, "ada/lab0_wire.zip")
+def test_invalid_archive_is_reported(tmp_path: Path) -> None:
+    place = write_submissions(tmp_path, "ada/lab0_wire.zip")
 
     works, remarks = found([place], SLUGS, None, tmp_path / "unpacked")
 
@@ -295,10 +303,10 @@ def test_an_archive_that_is_none_gets_a_line(tmp_path: Path) -> None:
         ("lab0_wire_a.ipynb", "lab0_wire_b.ipynb", 0, "submitted twice"),
     ],
 )
-def test_of_several_files_one_counts_and_the_others_are_told(
+def test_one_of_several_files_is_graded_and_the_others_are_reported(
     tmp_path: Path, first: str, second: str, counts: int, how: str
 ) -> None:
-    place = handed_in(tmp_path, f"ada/{first}", f"ada/{second}")
+    place = write_submissions(tmp_path, f"ada/{first}", f"ada/{second}")
 
     works, remarks = found([place], SLUGS)
 
@@ -306,7 +314,7 @@ def test_of_several_files_one_counts_and_the_others_are_told(
     assert remarks[0].sentence == f"{how}; {works[0].path} counts for ada"
 
 
-def test_a_table_of_names_has_only_ids_of_the_roster(tmp_path: Path) -> None:
+def test_names_table_rejects_ids_not_on_the_roster(tmp_path: Path) -> None:
     with pytest.raises(
         LabError, match="'eve', given for 'Ada L', is not on the roster"
     ):

@@ -39,7 +39,7 @@ def hear(self, tell):
 """
 
 
-def test_sample_class_is_the_wrong_answers_with_what_they_lose() -> None:
+def test_sample_class_is_built_from_the_graded_wrong_answers() -> None:
     results = statistics.sample_class(ROOT / "labs")
     lab = find("lab1_gossip")
 
@@ -51,7 +51,7 @@ def test_sample_class_is_the_wrong_answers_with_what_they_lose() -> None:
     assert all((checks.share > 0) & (checks.share <= 1))
 
 
-def test_most_common_failure_stands_first() -> None:
+def test_failures_are_sorted_by_frequency() -> None:
     failures = statistics.common_failures(statistics.sample_class(ROOT / "labs"), 5)
 
     counts = list(failures.students)
@@ -59,7 +59,7 @@ def test_most_common_failure_stands_first() -> None:
     assert len(counts) == 5
 
 
-def test_what_waits_for_another_check_is_no_failure_of_its_own() -> None:
+def test_check_blocked_by_a_prerequisite_is_not_counted_as_a_failure() -> None:
     lab, nothing = find("lab1_gossip"), LocalSubject({})
     verdicts = {
         one: lab.examine(one, nothing, lab.case(one, GENERIC)) for one in ("3.1", "3.2")
@@ -74,7 +74,7 @@ def test_what_waits_for_another_check_is_no_failure_of_its_own() -> None:
     assert list(failures.check) == ["3.1"]
 
 
-def test_what_could_not_be_graded_has_no_points_rather_than_none_of_them() -> None:
+def test_ungraded_submission_has_missing_points_rather_than_zero() -> None:
     results = [Result("ada", "lab1_gossip", "", 9, 0, refused="it is no notebook")]
     results += [Result("bob", "lab1_gossip", "", 9, 4.5)]
 
@@ -83,7 +83,7 @@ def test_what_could_not_be_graded_has_no_points_rather_than_none_of_them() -> No
     assert list(table.points.isna()) == [True, False]
 
 
-def test_a_lab_without_grades_is_refused_with_those_there_are() -> None:
+def test_error_for_an_ungraded_lab_lists_the_graded_ones() -> None:
     results = [Result("ada", "lab0_wire", ""), Result("ada", "lab1_gossip", "")]
 
     assert statistics.of_lab(results, "lab1_gossip") == results[1:]
@@ -91,7 +91,7 @@ def test_a_lab_without_grades_is_refused_with_those_there_are() -> None:
         statistics.of_lab(results, "lab2_search")
 
 
-def test_code_of_a_class_is_found_in_every_place_that_grading_knows(
+def test_sources_are_found_in_every_supported_folder_layout(
     tmp_path: Path,
 ) -> None:
     lab = "lab1_gossip"
@@ -114,7 +114,7 @@ def test_grades_are_read_back_from_what_grading_wrote(tmp_path: Path) -> None:
     assert statistics.grades(path) == results
 
 
-def test_missing_or_foreign_file_is_one_sentence(tmp_path: Path) -> None:
+def test_missing_or_invalid_grades_file_raises_a_clear_error(tmp_path: Path) -> None:
     (tmp_path / "other.json").write_text('{"a": 1}')
 
     with pytest.raises(LabError, match="grade first"):
@@ -123,7 +123,7 @@ def test_missing_or_foreign_file_is_one_sentence(tmp_path: Path) -> None:
         statistics.grades(tmp_path / "other.json")
 
 
-def test_renamed_copy_is_named_and_another_answer_is_not() -> None:
+def test_similarity_flags_a_renamed_copy_but_not_a_different_answer() -> None:
     copy = OWN.replace("news", "message").replace("rumor", "key") + "# mine\n"
 
     found = similar({"ada": OWN, "bob": copy, "eve": OTHER})
@@ -133,15 +133,15 @@ def test_renamed_copy_is_named_and_another_answer_is_not() -> None:
     ]
 
 
-def test_what_came_with_the_notebook_does_not_count() -> None:
+def test_similarity_ignores_starter_code() -> None:
     assert similar({"ada": OWN, "bob": OWN}, stub=OWN) == []
 
 
-def test_what_most_of_a_class_wrote_does_not_count() -> None:
+def test_similarity_ignores_code_common_to_most_of_the_class() -> None:
     everybody = {f"s{number}": OWN for number in range(8)}
 
     assert similar(everybody) == []
 
 
-def test_what_is_not_python_is_compared_with_nobody() -> None:
+def test_similarity_skips_invalid_python() -> None:
     assert similar({"ada": "def (((", "bob": "def ((("}) == []

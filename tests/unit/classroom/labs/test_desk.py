@@ -6,10 +6,15 @@ from typing import Any
 
 import pytest
 
-from p2pkit.classroom.labs import Case, Check, Desk, Lab
+from p2pkit.classroom.labs import Case, Check, Lab, LabSession
 from p2pkit.classroom.labs.check import earned
 from p2pkit.classroom.labs.lab import hidden_ticket_of, ticket_of
-from p2pkit.classroom.labs.telling import Drawn, NotYet, Told, told_html
+from p2pkit.classroom.labs.telling import (
+    CheckReport,
+    NotebookPicture,
+    NotYet,
+    verdict_html,
+)
 from p2pkit.core import LabError, Rng, Settings
 from p2pkit.harness import (
     Chart,
@@ -71,61 +76,61 @@ LAB = Lab(
 )  # fmt: skip
 
 
-def desk(**names: Any) -> Desk:
-    return Desk(LAB, names)
+def open_lab(**names: Any) -> LabSession:
+    return LabSession(LAB, names)
 
 
 def own_size() -> int:
-    size: int = getattr(desk().parameters, "size")  # noqa: B009  # of any settings
+    size: int = getattr(open_lab().parameters, "size")  # noqa: B009  # of any settings
     return size
 
 
 def test_check_returns_the_points() -> None:
-    assert desk(answer=own_size()).check("1.1") == 4.0
-    assert desk(answer=-1).check("1.1") == 0.0
-    assert desk().check("1.1") == 0.0
+    assert open_lab(answer=own_size()).check("1.1") == 4.0
+    assert open_lab(answer=-1).check("1.1") == 0.0
+    assert open_lab().check("1.1") == 0.0
 
 
-def test_check_that_needs_another_one_says_which() -> None:
-    verdict = LAB.examine("1.2", desk()._subject, LAB.case("1.2", "generic"))
+def test_blocked_check_names_its_prerequisite() -> None:
+    verdict = LAB.examine("1.2", open_lab()._subject, LAB.case("1.2", "generic"))
 
     assert "check 1.1 comes first" in verdict.stopped
 
 
-def test_refusal_of_a_check_is_its_verdict() -> None:
-    right = desk(answer=own_size())
+def test_check_that_raises_lab_error_scores_zero() -> None:
+    right = open_lab(answer=own_size())
 
     assert right.check("1.2") == 0.0
     assert right.grade() == 5.0
 
 
-def test_hidden_case_and_the_seen_one_count_as_the_weaker() -> None:
-    right = desk(answer=own_size())
+def test_score_is_the_lower_of_the_hidden_and_visible_cases() -> None:
+    right = open_lab(answer=own_size())
 
     assert right.hidden("1.1") == 4.0
     assert right.hidden("1.1", size=-5) == 0.0
-    assert desk(answer=-5).hidden("1.1", size=-5) == 0.0
+    assert open_lab(answer=-5).hidden("1.1", size=-5) == 0.0
 
 
-def test_own_run_that_cannot_be_made_is_empty() -> None:
-    run = desk().run()
+def test_run_that_cannot_start_is_empty() -> None:
+    run = open_lab().run()
 
     assert run.journal.entries == empty_run().journal.entries == []
 
 
-def test_unknown_check_is_answered_with_those_there_are() -> None:
+def test_unknown_check_error_lists_the_choices() -> None:
     with pytest.raises(LabError, match=r"it has 1\.1, 1\.2, 1\.3"):
-        desk().check("7.7")
+        open_lab().check("7.7")
 
 
-def test_points_go_by_property() -> None:
+def test_partial_credit_is_given_per_property() -> None:
     half = Verdict((Finding("a", 1.0), Finding("b", 0.0)))
 
     assert earned(5, half) == 2.5
     assert earned(5, half, Verdict(stopped="no")) == 0.0
 
 
-def test_tickets_differ_and_do_not_tell_the_hidden_one() -> None:
+def test_tickets_differ_per_student_and_from_the_hidden_ticket() -> None:
     visible, hidden = ticket_of("ada", "secret"), hidden_ticket_of("ada", "secret")
 
     assert visible != hidden
@@ -133,10 +138,13 @@ def test_tickets_differ_and_do_not_tell_the_hidden_one() -> None:
     assert LAB.parameters(visible) != LAB.parameters(ticket_of("grace", "secret"))
 
 
-def test_verdict_is_told_with_its_evidence_and_nothing_is_markup() -> None:
-    verdict = equals_size(desk()._subject, LAB.case("1.1", "generic"))
+def test_verdict_report_includes_evidence_and_escapes_html() -> None:
+    verdict = equals_size(open_lab()._subject, LAB.case("1.1", "generic"))
 
-    text, page = repr(Told(LAB["1.1"], verdict, 0.0)), told_html(LAB["1.1"], verdict, 0)
+    text, page = (
+        repr(CheckReport(LAB["1.1"], verdict, 0.0)),
+        verdict_html(LAB["1.1"], verdict, 0),
+    )
 
     assert f"seed {verdict.seed}" in text
     assert "nothing <happened>" in text
@@ -144,78 +152,78 @@ def test_verdict_is_told_with_its_evidence_and_nothing_is_markup() -> None:
     assert "<code>size</code>" in page
 
 
-def test_pictures_are_drawn_without_asking_anybody() -> None:
+def test_pictures_are_inlined_without_network_requests() -> None:
     overlay = Overlay("who <heard> it", {"n0": "heard", "n1": "not"}, (("n0", "n1"),))
     chart = Chart("what is left", "seconds", "texts", (Curve("a", ((0, 1), (1, 0))),))
     verdict = Verdict((Finding("a", 0.5),), 1, (), (overlay, chart))
 
-    page = told_html(LAB["1.1"], verdict, 2.0)
+    page = verdict_html(LAB["1.1"], verdict, 2.0)
 
     assert page.count("<img") == 2
     assert page.count("data:image/svg+xml;base64,") == 2
     assert "http" not in page
-    assert page == told_html(LAB["1.1"], verdict, 2.0)
+    assert page == verdict_html(LAB["1.1"], verdict, 2.0)
 
 
-def test_a_picture_with_nothing_in_it_is_said_and_not_drawn() -> None:
-    lone = Drawn(Overlay("Who heard it: 0 of 1", {"n0": "never heard"}))
+def test_empty_picture_is_replaced_by_a_message() -> None:
+    lone = NotebookPicture(Overlay("Who heard it: 0 of 1", {"n0": "never heard"}))
 
     assert repr(lone) == "Nothing to show yet: Who heard it: 0 of 1."
     assert "<img" not in lone._repr_html_()
 
 
-def test_a_sentence_ends_once() -> None:
+def test_message_ends_with_exactly_one_punctuation_mark() -> None:
     asked = Verdict(stopped="does it start again?")
 
-    assert "again?</p>" in told_html(LAB["1.1"], asked, 0)
+    assert "again?</p>" in verdict_html(LAB["1.1"], asked, 0)
     assert repr(NotYet(LabError("is a delay 0?"))) == "Not yet: is a delay 0?"
     assert repr(NotYet(LabError("not written"))) == "Not yet: not written."
 
 
-def test_a_number_is_not_found_by_trying_all() -> None:
+def test_numeric_answer_cannot_be_brute_forced() -> None:
     names: dict[str, Any] = {}
     size, told = own_size(), []
     for guess in (-1, -2, -2, -3, size):
         names["answer"] = guess
-        told.append(Desk(LAB, names).check("2.1"))  # opened again each time
+        told.append(LabSession(LAB, names).check("2.1"))  # opened again each time
 
     names["answer"] = -2
-    again = Desk(LAB, names)._examine("2.1")
+    again = LabSession(LAB, names)._examine("2.1")
 
     assert told == [0.0] * 5
     assert again.findings
-    assert Desk(LAB, {"answer": size}, ticket="another")._examine("2.1").findings
+    assert LabSession(LAB, {"answer": size}, ticket="another")._examine("2.1").findings
 
 
-def test_a_function_of_the_kit_is_no_answer() -> None:
+def test_rejects_an_answer_that_uses_the_library_implementation() -> None:
     from p2pkit.protocols.kademlia.distance import distance
 
     def borrows(a: int, b: int) -> int:
         return distance(a, b) and a + b
 
     for add in (distance, borrows):
-        verdict = desk(add=add, __name__=__name__)._examine("1.3")
+        verdict = open_lab(add=add, __name__=__name__)._examine("1.3")
 
         assert "from p2pkit.protocols.kademlia.distance, which this" in verdict.stopped
 
 
-def test_a_check_says_that_a_newer_version_is_not_python() -> None:
+def test_check_warns_if_the_latest_definition_has_a_syntax_error() -> None:
     history = ["", "def add(a, b):\n    return a + b", "def add(a, b):\n    return a +"]
     names = {"add": int.__add__, "In": history, "__name__": "__main__"}
 
-    note = Desk(LAB, names)._note(LAB["1.3"])
+    note = LabSession(LAB, names)._parity_warning(LAB["1.3"])
 
     assert note.startswith("your last cell with add, In [2], is not Python (line 2")
 
 
-def test_a_loop_is_ended_and_told_in_its_own_lines(monkeypatch) -> None:
-    monkeypatch.setattr(subject, "LOOK_S", 0.05)
+def test_infinite_loop_is_interrupted_and_reported_with_its_source(monkeypatch) -> None:
+    monkeypatch.setattr(subject, "WATCHDOG_INTERVAL_S", 0.05)
 
     def add(a: int, b: int) -> int:
         while True:
             a += b
 
-    verdict = desk(add=add, __name__=__name__)._examine("1.4")
+    verdict = open_lab(add=add, __name__=__name__)._examine("1.4")
 
     assert verdict.stopped == "add() does not come to an end: does a loop never stop?"
     assert "a += b" in verdict.own_lines or "while True" in verdict.own_lines

@@ -9,11 +9,11 @@ import pytest
 
 from p2pkit.classroom.labs import lab1_gossip, lab2_search, lab7_sybil_eclipse
 from p2pkit.classroom.labs.lab import GENERIC
-from p2pkit.classroom.labs.telling import Drawn
+from p2pkit.classroom.labs.telling import NotebookPicture
 from p2pkit.harness import Run, empty_run
 
 PARAMETERS: Any = lab7_sybil_eclipse.LAB.parameters(GENERIC)
-DRAWINGS: list[Callable[[Run], Drawn]] = [
+DRAWINGS: list[Callable[[Run], NotebookPicture]] = [
     lab1_gossip.who_told_whom,
     lab2_search.who_was_asked,
     lambda run: lab7_sybil_eclipse.who_could_read(run, PARAMETERS),
@@ -21,7 +21,7 @@ DRAWINGS: list[Callable[[Run], Drawn]] = [
 
 
 @pytest.mark.parametrize("draw", DRAWINGS)
-def test_a_run_that_did_not_begin_can_be_drawn(draw: Callable[[Run], Drawn]) -> None:
+def test_empty_run_can_be_drawn(draw: Callable[[Run], NotebookPicture]) -> None:
     drawn = draw(empty_run())
 
     assert "<p>Nothing to show yet" in drawn._repr_html_()

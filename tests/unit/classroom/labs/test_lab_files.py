@@ -17,7 +17,7 @@ from p2pkit.classroom.lab_files.release import (
 from p2pkit.classroom.lab_files.verify import (
     Edit,
     WrongAnswer,
-    answered_wrongly,
+    apply_wrong_answer,
     read_wrong,
 )
 from p2pkit.core import LabError
@@ -59,7 +59,7 @@ def test_hidden_cases_are_read_without_being_run() -> None:
 @pytest.mark.parametrize(
     "inside", ["import os", "lab.hidden(name)", "lab.check('1')", "x = lab.hidden('1')"]
 )
-def test_hidden_region_holds_hidden_cases_alone(inside: str) -> None:
+def test_hidden_region_may_contain_only_hidden_cases(inside: str) -> None:
     source = f"### BEGIN HIDDEN TESTS\n{inside}\n### END HIDDEN TESTS"
 
     with pytest.raises(LabError, match=r"holds calls of lab\.hidden alone"):
@@ -77,11 +77,11 @@ def test_region_that_never_ends_is_refused(what: str) -> None:
 @pytest.mark.parametrize(
     "metadata", [{}, {"nbgrader": 7}, {"nbgrader": {"grade_id": 1, "solution": []}}]
 )
-def test_nonsense_in_metadata_is_no_mark(metadata: dict[str, Any]) -> None:
+def test_malformed_nbgrader_metadata_is_ignored(metadata: dict[str, Any]) -> None:
     assert mark_of({"metadata": metadata}) is None
 
 
-def test_magic_is_put_aside_and_what_is_not_python_is_told() -> None:
+def test_magics_are_skipped_and_syntax_errors_are_reported() -> None:
     pieces = export(notebook("%matplotlib inline\nx = 1", "def f(:", "y = x + 1"))
     namespace: dict[str, Any] = {}
 
@@ -92,7 +92,7 @@ def test_magic_is_put_aside_and_what_is_not_python_is_told() -> None:
     assert module_text(pieces).startswith("# %% cell0\nNone\nx = 1")
 
 
-def test_broken_cell_does_not_take_the_others_with_it() -> None:
+def test_failing_cell_does_not_stop_later_cells() -> None:
     namespace: dict[str, Any] = {}
 
     problems = run_here(export(notebook("1 / 0", "z = 3")), namespace)
@@ -101,22 +101,22 @@ def test_broken_cell_does_not_take_the_others_with_it() -> None:
     assert problems == ["cell cell0 raised ZeroDivisionError: division by zero"]
 
 
-def test_of_cells_with_one_name_the_first_counts() -> None:
+def test_first_cell_wins_when_grade_ids_are_duplicated() -> None:
     twice = notebook("x = 1", "x = 2")
     twice.cells[1].metadata.nbgrader.grade_id = "cell0"
 
     assert [piece.source for piece in export(twice)] == ["x = 1"]
 
 
-def test_edit_must_fit_exactly_once() -> None:
+def test_edit_must_match_exactly_once() -> None:
     source = notebook("a = 1\nb = 1")
     wrong = WrongAnswer("one less", {}, (Edit("cell0", new="= 0", old="= 1"),))
 
     with pytest.raises(LabError, match="is there 2 times instead of once"):
-        answered_wrongly(source, wrong)
+        apply_wrong_answer(source, wrong)
 
 
-def test_file_that_is_no_wrong_answer_is_refused(tmp_path: Path) -> None:
+def test_rejects_a_malformed_wrong_answer_file(tmp_path: Path) -> None:
     path = tmp_path / "mistake.toml"
     path.write_text('says = "a mistake"\nlooses = {}\n')
 

@@ -10,7 +10,7 @@ from p2pkit.harness import Overlay
 GROUPS = {"n0": "not told", "n1": "told", "n2": "your node"}
 
 
-def test_the_legend_has_the_shades_of_the_nodes_it_names() -> None:
+def test_legend_matches_the_node_shapes_and_colors() -> None:
     svg = svg_of(Overlay("who was told", GROUPS, (("n2", "n1"),)))
 
     marks = [

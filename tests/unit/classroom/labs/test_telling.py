@@ -8,7 +8,7 @@ from p2pkit.classroom.labs.telling import NO_PICTURES, picture_html
 from p2pkit.harness import Overlay
 
 
-def test_a_picture_is_drawn_unless_nobody_looks(
+def test_picture_is_drawn_unless_disabled_by_the_environment(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     picture = Overlay("Who <heard> it", {"a": "told", "b": "not told"}, (("a", "b"),))

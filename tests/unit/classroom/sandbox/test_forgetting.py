@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from p2pkit.classroom.labs.lab import ROOM, find, slugs
+from p2pkit.classroom.labs.lab import LABS_PACKAGE, find, slugs
 
 SEARCH = """
 import gc, json, sys, types
@@ -29,7 +29,7 @@ print(json.dumps([sorted(own), sorted(own & homes), given]))
 
 @pytest.mark.parametrize("slug", slugs())
 def test_no_function_of_a_check_is_left_in_memory(slug: str) -> None:
-    lab, room = find(slug), f"{ROOM}.{slug}"
+    lab, room = find(slug), f"{LABS_PACKAGE}.{slug}"
     judges = {check.judge.__module__ for check in lab} | {lab.experiment.__module__}
 
     command = [sys.executable, "-c", SEARCH, room]

@@ -6,16 +6,16 @@ import pytest
 
 from p2pkit.classroom.labs.lab1_gossip import Config
 from p2pkit.classroom.sandbox.sandbox import (
-    MOST_KEPT,
-    MOST_NODES,
-    Hosts,
+    MAX_IDLE_HOSTS,
+    MAX_NODES,
+    HostPool,
     Sandbox,
     SandboxSubject,
 )
 from p2pkit.classroom.sandbox.walls import Limits
 from p2pkit.harness import Run, Scenario, play_whole
 from p2pkit.harness.scenario import Fate
-from tests.walls import SPEC, needs_walls, sandbox_of
+from tests.walls import SPEC, needs_sandbox, sandbox_of
 
 HERE, THERE = ("127.1.0.1", 7000), ("127.1.0.2", 7000)
 
@@ -30,85 +30,85 @@ class FakeRemote:
         self.dead = "closed"
 
 
-class Made:
-    """A `Hosts` pool, and the fake processes that it created."""
+class RecordingPool:
+    """A `HostPool` pool, and the fake processes that it created."""
 
     def __init__(self) -> None:
         self.remotes: list[FakeRemote] = []
-        self.hosts = Hosts(self._make)  # type: ignore[arg-type]
+        self.hosts = HostPool(self._make)  # type: ignore[arg-type]
 
     def _make(self, _cells: object) -> FakeRemote:
         self.remotes.append(FakeRemote())
         return self.remotes[-1]
 
 
-def test_nodes_of_one_run_live_apart_and_those_of_the_next_move_in() -> None:
-    made, first, second = Made(), object(), object()
+def test_nodes_get_separate_processes_that_the_next_run_reuses() -> None:
+    pool, first, second = RecordingPool(), object(), object()
 
-    rooms = [made.hosts.room((1,), at, first) for at in (HERE, THERE)]
-    later = [made.hosts.room((1,), at, second) for at in (HERE, THERE)]
+    slots = [pool.hosts.allocate((1,), at, first) for at in (HERE, THERE)]
+    later = [pool.hosts.allocate((1,), at, second) for at in (HERE, THERE)]
 
-    assert len(made.remotes) == 2
-    assert [one.host for one in later] == [one.host for one in rooms]
+    assert len(pool.remotes) == 2
+    assert [one.host for one in later] == [one.host for one in slots]
     assert [one.number for one in later] == [2, 2]
 
 
-def test_a_node_that_starts_again_in_its_run_gets_another_process() -> None:
-    made, run = Made(), object()
+def test_restarted_node_gets_a_different_process() -> None:
+    pool, run = RecordingPool(), object()
 
-    before, after = (made.hosts.room((1,), HERE, run) for _ in range(2))
+    before, after = (pool.hosts.allocate((1,), HERE, run) for _ in range(2))
 
     assert before.host is not after.host
 
 
 @pytest.mark.parametrize("other", [(2,), None])
-def test_other_cells_are_another_process(other: tuple[int] | None) -> None:
-    made = Made()
+def test_different_cells_get_a_different_process(other: tuple[int] | None) -> None:
+    pool = RecordingPool()
 
-    rooms = [made.hosts.room(cells, HERE, object()) for cells in ((1,), other)]
+    slots = [pool.hosts.allocate(cells, HERE, object()) for cells in ((1,), other)]
 
-    assert rooms[0].host is not rooms[1].host
-
-
-def test_a_process_ends_after_its_last_node_and_a_single_one_with_it() -> None:
-    made = Made()
-    rooms = [made.hosts.room(None, HERE, object()) for _ in range(MOST_NODES + 1)]
-    alone = made.hosts.room(None, HERE, None)
-
-    for room in [*rooms, alone]:
-        room.leave()
-
-    assert [one.dead for one in made.remotes] == ["closed", "", "closed"]
+    assert slots[0].host is not slots[1].host
 
 
-def test_the_dead_take_nobody_in() -> None:
-    made = Made()
-    made.hosts.room(None, HERE, object())
-    made.remotes[0].dead = "ended itself"
+def test_process_closes_after_its_node_limit_or_a_standalone_node() -> None:
+    pool = RecordingPool()
+    slots = [pool.hosts.allocate(None, HERE, object()) for _ in range(MAX_NODES + 1)]
+    alone = pool.hosts.allocate(None, HERE, None)
 
-    made.hosts.room(None, HERE, object())
+    for room in [*slots, alone]:
+        room.release()
 
-    assert len(made.remotes) == 2
-
-
-def test_who_has_used_a_fourth_of_its_time_takes_nobody_in() -> None:
-    made = Made()
-    made.hosts.room(None, HERE, object())
-    made.remotes[0].waited_s = 1.0
-
-    made.hosts.room(None, HERE, object())
-
-    assert len(made.remotes) == 2
+    assert [one.dead for one in pool.remotes] == ["closed", "", "closed"]
 
 
-def test_no_more_are_kept_than_there_is_room_for() -> None:
-    made = Made()
-    for port in range(MOST_KEPT + 5):
-        made.hosts.room(None, ("127.0.0.1", port), object()).leave()
+def test_dead_process_is_not_reused() -> None:
+    pool = RecordingPool()
+    pool.hosts.allocate(None, HERE, object())
+    pool.remotes[0].dead = "ended itself"
 
-    alive = [one for one in made.remotes if not one.dead]
+    pool.hosts.allocate(None, HERE, object())
 
-    assert len(alive) == MOST_KEPT
+    assert len(pool.remotes) == 2
+
+
+def test_process_is_not_reused_after_a_quarter_of_its_time_limit() -> None:
+    pool = RecordingPool()
+    pool.hosts.allocate(None, HERE, object())
+    pool.remotes[0].waited_s = 1.0
+
+    pool.hosts.allocate(None, HERE, object())
+
+    assert len(pool.remotes) == 2
+
+
+def test_number_of_idle_processes_is_bounded() -> None:
+    pool = RecordingPool()
+    for port in range(MAX_IDLE_HOSTS + 5):
+        pool.hosts.allocate(None, ("127.0.0.1", port), object()).release()
+
+    alive = [one for one in pool.remotes if not one.dead]
+
+    assert len(alive) == MAX_IDLE_HOSTS
 
 
 MEMORY = """
@@ -131,22 +131,22 @@ def counts(sandbox: Sandbox, **fates: tuple[Fate, ...]) -> tuple[Run, list[int]]
     return run, [run.ask(number, "count") for number in range(5)]
 
 
-@needs_walls
-def test_what_one_node_keeps_no_other_node_of_its_run_finds() -> None:
+@needs_sandbox
+def test_nodes_of_one_run_share_no_globals() -> None:
     with sandbox_of(MEMORY) as sandbox:
         first, found = counts(sandbox)
         second, found_later = counts(sandbox)
 
     assert (found, found_later) == ([1] * 5, [2] * 5)
     hosts = [
-        [node.protocol._room.host for node in run.nodes] for run in (first, second)
+        [node.protocol._slot.host for node in run.nodes] for run in (first, second)
     ]
     assert hosts[0] == hosts[1]
     assert len(set(hosts[0])) == 5
 
 
-@needs_walls
-def test_a_node_that_crashed_finds_nothing_of_its_former_life() -> None:
+@needs_sandbox
+def test_restarted_node_sees_no_globals_from_before_the_crash() -> None:
     fates = (Fate(0.5, 2, "kill"), Fate(1.0, 2, "start"))
     with sandbox_of(MEMORY) as sandbox:
         counts(sandbox)

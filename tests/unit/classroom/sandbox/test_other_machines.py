@@ -12,8 +12,8 @@ import pytest
 
 from p2pkit.classroom.grading import confine
 from p2pkit.classroom.sandbox import walls
-from p2pkit.classroom.sandbox.sandbox import SandboxUnavailable, require_walls
-from tests.walls import needs_walls
+from p2pkit.classroom.sandbox.sandbox import SandboxUnavailable, require_isolation
+from tests.walls import needs_sandbox
 
 IN_A_CONTAINER = """
 import ctypes, platform, struct
@@ -40,8 +40,8 @@ print([why_no_sandbox()])
 """
 
 
-@needs_walls
-def test_a_container_that_keeps_addresses_random_has_a_sandbox() -> None:
+@needs_sandbox
+def test_sandbox_works_in_a_container_that_enforces_aslr() -> None:
     run = subprocess.run(
         [sys.executable, "-c", IN_A_CONTAINER],
         capture_output=True,
@@ -54,7 +54,7 @@ def test_a_container_that_keeps_addresses_random_has_a_sandbox() -> None:
 
 @pytest.mark.skipif(sys.platform != "linux", reason="Linux alone has namespaces")
 @pytest.mark.parametrize("trust", [False, True])
-def test_where_namespaces_are_refused_a_kernel_runs_on_trust_alone(
+def test_kernel_runs_without_namespaces_only_if_trusted(
     tmp_path: Path, trust: bool
 ) -> None:
     write = "open('ran', 'w').close()"
@@ -73,23 +73,23 @@ def test_where_namespaces_are_refused_a_kernel_runs_on_trust_alone(
     ("system", "trust", "advice"),
     [("Windows", False, False), ("Windows", True, False), ("Darwin", False, True)],
 )
-def test_another_system_is_refused_with_advice_that_helps_there(
+def test_unsupported_os_is_rejected_with_os_specific_advice(
     monkeypatch: pytest.MonkeyPatch, system: str, trust: bool, advice: bool
 ) -> None:
     monkeypatch.setattr(platform, "system", lambda: system)
 
     with pytest.raises(SandboxUnavailable, match=f"this is {system}") as caught:
-        require_walls(trust)
+        require_isolation(trust)
 
     assert ("--trust" in str(caught.value)) == advice
 
 
-def test_the_walls_can_be_asked_about_where_there_are_no_limits() -> None:
+def test_availability_check_works_without_the_resource_module() -> None:
     code = (
         "import sys; sys.modules['resource'] = None\n"
         "import platform; platform.system = lambda: 'Windows'\n"
         "from p2pkit.classroom.grading import class_statistics\n"
-        "from p2pkit.classroom.sandbox.walls import why_not; print(why_not())"
+        "from p2pkit.classroom.sandbox.walls import why_no_seccomp; print(why_no_seccomp())"
     )
 
     run = subprocess.run(
@@ -97,4 +97,6 @@ def test_the_walls_can_be_asked_about_where_there_are_no_limits() -> None:
     )
 
     assert run.stdout == "the sandbox needs Linux, and this is Windows\n"
-    assert walls.why_not() != run.stdout.strip() or platform.system() == "Windows"
+    assert (
+        walls.why_no_seccomp() != run.stdout.strip() or platform.system() == "Windows"
+    )

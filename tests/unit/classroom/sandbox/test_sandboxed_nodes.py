@@ -19,9 +19,9 @@ from p2pkit.harness import (
 )
 from p2pkit.harness.run import same_again
 from p2pkit.harness.scenario import Act
-from tests.walls import SPEC, needs_walls, protocol, sandbox_of
+from tests.walls import SPEC, needs_sandbox, protocol, sandbox_of
 
-pytestmark = needs_walls
+pytestmark = needs_sandbox
 
 GOSSIP = """
 from p2pkit.classroom.labs.lab1_gossip import Learned, Station, Tell, rumor_id
@@ -67,7 +67,7 @@ def test_a_run_is_the_same_in_the_sandbox_and_in_a_notebook() -> None:
     assert counts == [here.ask(i, "count") for i in range(12)]
 
 
-def test_a_cluster_in_virtual_time_runs_them_and_its_faults_befall_them() -> None:
+def test_sandboxed_nodes_run_in_a_virtual_cluster_with_faults() -> None:
     with sandbox_of(protocol("self.heard += 1")) as sandbox:
         kind = SandboxSubject(sandbox).protocol("Node", SPEC)
         with Cluster(kind, 2, seed=5, carrier="virtual", progress="none") as cluster:
@@ -106,7 +106,7 @@ def test_nodes_share_no_global_and_no_attribute_of_their_class() -> None:
         ("import os; os._exit(0)", "ended itself with status 0"),
     ],
 )
-def test_a_bug_is_told_as_in_a_notebook(body: str, why: str) -> None:
+def test_bug_is_reported_as_in_a_notebook(body: str, why: str) -> None:
     with sandbox_of(protocol(body)) as sandbox:
         kind = SandboxSubject(sandbox).protocol("Node", SPEC)
         node = OneNode(kind, Config())
@@ -115,7 +115,7 @@ def test_a_bug_is_told_as_in_a_notebook(body: str, why: str) -> None:
             node.hear(0, Tell(b"x"))
 
 
-def test_an_unwritten_part_and_its_line_are_told() -> None:
+def test_unimplemented_stub_is_reported_with_its_line() -> None:
     with sandbox_of(protocol("raise NotImplementedError()")) as sandbox:
         node = OneNode(SandboxSubject(sandbox).protocol("Node", SPEC), Config())
 
@@ -125,7 +125,7 @@ def test_an_unwritten_part_and_its_line_are_told() -> None:
     assert caught.value.own_lines == "in receive, line 7: raise NotImplementedError()"
 
 
-def test_a_missing_class_or_method_is_told() -> None:
+def test_missing_class_or_method_is_reported() -> None:
     with sandbox_of("class Other: pass\nNode = 5") as sandbox:
         subject = SandboxSubject(sandbox)
 
@@ -146,7 +146,7 @@ FORGERIES = {
 
 
 @pytest.mark.parametrize("why", FORGERIES)
-def test_a_forged_answer_ends_its_node(why: str) -> None:
+def test_forged_reply_terminates_the_node(why: str) -> None:
     body = (
         "import gc\nfrom p2pkit.classroom.sandbox import child, wire\n"
         "ctx = next(o for o in gc.get_objects() if isinstance(o, child.ChildContext))\n"
@@ -161,7 +161,7 @@ def test_a_forged_answer_ends_its_node(why: str) -> None:
         assert any(why in notice for notice in sandbox.notices)
 
 
-def test_own_chance_and_clocks_differ_between_nodes_alike_each_time() -> None:
+def test_stdlib_randomness_differs_per_node_but_is_reproducible() -> None:
     body = (
         "import random, time, os, uuid\n"
         "self.heard = [random.random(), random.Random().random(), time.time(),\n"
@@ -182,7 +182,7 @@ def test_own_chance_and_clocks_differ_between_nodes_alike_each_time() -> None:
     assert "it uses os.urandom, which is not the context's" in notices
 
 
-def test_a_run_with_its_own_chance_is_not_deterministic() -> None:
+def test_using_the_random_module_fails_the_determinism_check() -> None:
     source = GOSSIP.replace("self.pick(3)", "__import__('random').sample(self.view, 3)")
     with sandbox_of(source) as sandbox:
         kind = SandboxSubject(sandbox).protocol("Node", SPEC)
@@ -206,7 +206,7 @@ def test_endless_timers_and_endless_loops_end_the_check() -> None:
         assert sandbox.account.calls < 20  # the first loop used up the CPU budget
 
 
-def test_a_verb_that_lies_about_equality_is_read_as_plain_data() -> None:
+def test_result_that_overrides_eq_is_converted_to_plain_data() -> None:
     body = (
         "class Any(int):\n    def __eq__(self, other): return True\nself.heard = Any(7)"
     )
@@ -220,7 +220,7 @@ def test_a_verb_that_lies_about_equality_is_read_as_plain_data() -> None:
     assert found == 7
 
 
-def test_an_act_runs_in_the_sandbox_as_well() -> None:
+def test_scheduled_call_runs_in_the_sandbox() -> None:
     scenario = SCENARIO.but(acts=(Act(0.5, 3, "count"),))
     with sandbox_of(GOSSIP) as sandbox:
         run = play_whole(SandboxSubject(sandbox).protocol("Node", SPEC), scenario)

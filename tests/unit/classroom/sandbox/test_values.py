@@ -39,7 +39,7 @@ PLAIN = st.recursive(
 
 
 @given(PLAIN)
-def test_a_plain_value_comes_back_as_it_was(value: Any) -> None:
+def test_plain_value_round_trips(value: Any) -> None:
     found = load(dump(value))
 
     assert found == value
@@ -47,13 +47,13 @@ def test_a_plain_value_comes_back_as_it_was(value: Any) -> None:
 
 
 @given(st.binary(max_size=200))
-def test_bytes_of_anybody_are_a_value_or_refused(data: bytes) -> None:
+def test_arbitrary_bytes_decode_to_a_plain_value_or_are_rejected(data: bytes) -> None:
     with contextlib.suppress(NotPlain):
         assert type(load(data)) in BUILT_IN
 
 
 @given(st.binary(max_size=200))
-def test_bytes_of_anybody_are_an_answer_or_refused(data: bytes) -> None:
+def test_malformed_reply_raises_a_decode_error(data: bytes) -> None:
     with pytest.raises((msgspec.MsgspecError, UnicodeDecodeError)):
         wire.decode_answer(data + b"\xc1")  # a byte that msgpack never uses
 
@@ -77,12 +77,12 @@ def test_structs_must_be_known_and_fit_their_fields() -> None:
     [object(), print, 10**9999, "\ud800", (n for n in ()), type],
     ids=list("abcdef"),
 )
-def test_what_is_not_plain_does_not_leave(value: Any) -> None:
+def test_dump_rejects_non_plain_values(value: Any) -> None:
     with pytest.raises(NotPlain):
         dump(value)
 
 
-def test_depth_is_bounded_both_ways() -> None:
+def test_nesting_depth_is_limited_in_dump_and_load() -> None:
     deep: list[Any] = []
     data = msgspec.msgpack.encode([])
     for _ in range(MAX_DEPTH + 1):
@@ -99,7 +99,7 @@ def test_depth_is_bounded_both_ways() -> None:
 
 
 @pytest.mark.parametrize("machine", walls.MACHINES)
-def test_a_filter_refuses_what_it_does_not_list(machine: str) -> None:
+def test_seccomp_filter_denies_by_default(machine: str) -> None:
     program = walls.filter_program(machine)
 
     assert len(program) % 8 == 0

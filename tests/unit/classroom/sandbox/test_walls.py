@@ -13,20 +13,23 @@ from p2pkit.classroom.sandbox.sandbox import SandboxSubject
 from p2pkit.classroom.sandbox.walls import Allowance
 from p2pkit.core import LabError
 from p2pkit.harness import StudentError
-from tests.walls import needs_walls, sandbox_of
+from tests.walls import needs_sandbox, sandbox_of
 
 needs_x86 = pytest.mark.skipif(
     platform.machine() != "x86_64", reason="these are the numbers of x86-64"
 )
 
 
-def numbers_let_through() -> set[int]:
+def allowed_syscalls() -> set[int]:
     guarded = {guard.numbers[0] for guard in walls.GUARDED.values()}
     # 335 and 336 are the kernel's tracing probes, which bypass seccomp filters.
     return {335, 336} | guarded | {numbers[0] for numbers in walls.ALLOWED.values()}
 
 
-pytestmark = [needs_walls, pytest.mark.timeout(60, method="thread")]  # killed children
+pytestmark = [
+    needs_sandbox,
+    pytest.mark.timeout(60, method="thread"),
+]  # killed children
 
 FORBIDDEN = {
     "open_a_file": "open('/etc/passwd').read()",
@@ -79,7 +82,7 @@ def subject() -> Iterator[SandboxSubject]:
         yield SandboxSubject(sandbox)
 
 
-def test_what_leads_outside_is_refused_by_the_kernel(subject: SandboxSubject) -> None:
+def test_kernel_denies_access_to_outside_resources(subject: SandboxSubject) -> None:
     said = {name: outcome(subject, name) for name in FORBIDDEN}
 
     wrong = {name: it for name, it in said.items() if "not permitted" not in it}
@@ -92,7 +95,7 @@ def test_threads_and_new_machine_code_are_refused(subject: SandboxSubject) -> No
             subject.call(name)
 
 
-def test_plain_work_is_allowed() -> None:
+def test_pure_computation_is_allowed() -> None:
     source = """
 import math, random, json, re, hashlib, dataclasses, heapq, itertools, collections
 def work():
@@ -126,7 +129,7 @@ def work():
         ("return 'x' * (3 << 20)", "gave an answer of"),
     ],
 )  # fmt: skip
-def test_what_breaks_a_process_is_told_and_harms_nobody_else(
+def test_process_failure_is_reported_and_later_calls_still_work(
     body: str, why: str
 ) -> None:
     source = f"def f():\n    {body}\n\ndef fine():\n    return 'fine'\n"
@@ -140,7 +143,7 @@ def test_what_breaks_a_process_is_told_and_harms_nobody_else(
         assert subject.call("fine") == "fine"
 
 
-def test_an_error_that_cannot_be_told_is_told_about() -> None:
+def test_unprintable_exception_is_still_reported() -> None:
     source = """
 class Evil(Exception):
     def __str__(self):
@@ -160,7 +163,7 @@ def test_output_is_counted_and_not_kept() -> None:
         assert sandbox.notices == {"it prints while it runs": 1}
 
 
-def test_a_module_that_is_not_there_costs_only_what_uses_it() -> None:
+def test_unavailable_module_fails_only_the_code_that_uses_it() -> None:
     source = """
 import matplotlib.pyplot as plt
 from p2pkit import Cluster
@@ -177,7 +180,7 @@ def fine():
             subject.call("plot")
 
 
-def test_nothing_is_left_behind() -> None:
+def test_closing_the_sandbox_terminates_all_processes() -> None:
     with sandbox_of("x = 1") as sandbox:
         children = [sandbox.child(knows_checks=knows) for knows in (False, False, True)]
         assert [one.ask(0.0, "value", "x").raised for one in children] == [None] * 3
@@ -197,7 +200,7 @@ libc = ctypes.CDLL(None, use_errno=True)
 def left_open():
     found = []
     for number in range(512):
-        if number not in {sorted(numbers_let_through())!r}:
+        if number not in {sorted(allowed_syscalls())!r}:
             ctypes.set_errno(0)
             if libc.syscall(number, 0, 0, 0, 0, 0, 0) != -1 or ctypes.get_errno() != 1:
                 found.append(number)
@@ -217,7 +220,7 @@ def other_face():
 
 
 @needs_x86
-def test_no_call_is_open_that_is_not_on_the_list() -> None:
+def test_every_unlisted_syscall_is_denied() -> None:
     with sandbox_of(EVERY_CALL) as sandbox:
         subject = SandboxSubject(sandbox)
 
@@ -229,7 +232,7 @@ def test_no_call_is_open_that_is_not_on_the_list() -> None:
             subject.call("other_face")
 
 
-def test_all_that_nodes_say_together_has_an_end() -> None:
+def test_total_reply_size_is_limited() -> None:
     source = "def long(): return bytes(1_040_000)\n"
     with sandbox_of(source) as sandbox:
         sandbox.open_account(Allowance(answer_bytes=4_100_000))

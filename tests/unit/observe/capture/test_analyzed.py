@@ -46,7 +46,7 @@ def captured(path: Path, payload: bytes, protocol: str) -> Packets:
         (b"junk", "p2pkit.protocols.kademlia.node.Kademlia", ("krpc", "malformed")),
     ],
 )
-def test_the_note_says_who_is_who_and_what_they_speak(
+def test_metadata_supplies_node_names_and_protocol(
     tmp_path: Path, payload: bytes, protocol: str, expected: tuple[str, str]
 ) -> None:
     row = captured(tmp_path, payload, protocol).table().iloc[0]
@@ -55,7 +55,9 @@ def test_the_note_says_who_is_who_and_what_they_speak(
     assert (row.protocol, row.type) == expected
 
 
-def test_a_class_can_be_named_where_the_note_does_not_know_it(tmp_path: Path) -> None:
+def test_protocol_can_be_set_if_the_metadata_does_not_resolve_it(
+    tmp_path: Path,
+) -> None:
     packets = captured(tmp_path, b"junk", "__main__.OfACell")
     assert packets.table().protocol.tolist() == ["unknown"]
 
@@ -76,7 +78,7 @@ def test_a_file_that_has_grown_is_read_again(tmp_path: Path) -> None:
     assert packets.damage.startswith("some.pcapng is damaged at byte")
 
 
-def test_a_file_that_is_gone_is_said_so(tmp_path: Path) -> None:
+def test_deleted_file_raises_capture_error(tmp_path: Path) -> None:
     packets = captured(tmp_path, PING, "")
     packets.path.unlink()
 

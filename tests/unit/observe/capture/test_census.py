@@ -5,7 +5,7 @@ import struct
 import pytest
 
 from p2pkit.observe.capture import census
-from p2pkit.observe.capture.census import Flows, Names, ends_of
+from p2pkit.observe.capture.census import Flows, Names, endpoints_of
 from p2pkit.observe.capture.tapped import ACK, FIN, RST, SYN, Segment, Stream
 from tests.unit.observe.capture.ring_blocks import HERE, THERE, frame
 
@@ -17,7 +17,7 @@ def flows():
     return Flows(Names({HERE: "n00", THERE: "n01"}))
 
 
-def test_datagrams_are_counted_by_who_sent_them_and_who_they_went_to(flows):
+def test_datagrams_are_counted_by_sender_and_receiver(flows):
     for _ in range(3):
         flows.ending(1, frame(b"x"))
     flows.ending(2, frame(b"y", THERE, STRANGER))
@@ -30,7 +30,7 @@ def test_datagrams_are_counted_by_who_sent_them_and_who_they_went_to(flows):
     assert found.received == {"n01": 3}
 
 
-def test_a_stranger_is_named_by_its_address(flows):
+def test_unknown_host_is_labeled_by_its_address(flows):
     assert b"127.9.9.9:4444 > n01" in flows.ending(1, frame(b"x", STRANGER, THERE))
     assert flows.ending(1, frame(b"x", STRANGER, STRANGER)) == b""
 
@@ -52,13 +52,13 @@ def test_options_of_the_ip_header_do_not_hide_the_ports(flows):
     plain = frame(b"x")
     with_options = plain[:14] + b"\x46" + plain[15:34] + bytes(4) + plain[34:]
 
-    assert ends_of(with_options) == ends_of(plain)
+    assert endpoints_of(with_options) == endpoints_of(plain)
     assert flows.ending(1, with_options) == flows.ending(1, plain)
     assert flows.census().sent == {"n00": 2}
 
 
 @pytest.mark.parametrize("length", [0, 13, 14, 20, 33, 37])
-def test_a_frame_that_was_cut_is_nobodys(flows, length):
+def test_truncated_frame_is_attributed_to_no_node(flows, length):
     flows.ending(1, frame(b"x")[:length])
 
     assert flows.census().others == 1
@@ -81,7 +81,7 @@ def test_bytes_of_a_stream_count_once_however_often_they_are_sent(flows):
     assert flows.census().stream_sent == {"n00": 10}
 
 
-def test_neither_opening_nor_ending_of_a_stream_is_a_byte(flows):
+def test_syn_and_fin_do_not_count_as_stream_bytes(flows):
     ending = Segment(HERE, THERE, FIN | ACK)
     for one in segments(Segment(HERE, THERE, SYN), ending, Segment(HERE, THERE, ACK)):
         flows.ending(1, one)
@@ -89,7 +89,7 @@ def test_neither_opening_nor_ending_of_a_stream_is_a_byte(flows):
     assert flows.census().stream_sent == {"n00": 0}
 
 
-def test_what_came_to_an_end_that_was_closed_went_to_nobody(flows):
+def test_data_sent_to_a_closed_socket_is_not_counted_as_received(flows):
     for one in segments(
         Segment(THERE, HERE, ACK, b"hello"),
         Segment(HERE, THERE, ACK, b"123"),
@@ -104,7 +104,7 @@ def test_what_came_to_an_end_that_was_closed_went_to_nobody(flows):
     assert flows.census().stream_received == {"n00": 5, "n01": 3}
 
 
-def test_who_breaks_off_has_taken_what_it_acknowledged(flows):
+def test_data_acknowledged_by_a_reset_counts_as_received(flows):
     for one in segments(
         Segment(THERE, HERE, ACK, b"hello"),
         Segment(HERE, THERE, ACK, b"123"),
@@ -116,7 +116,7 @@ def test_who_breaks_off_has_taken_what_it_acknowledged(flows):
     assert flows.census().stream_received == {"n00": 5, "n01": 3}
 
 
-def test_a_stream_from_any_port_of_a_nodes_own_host_is_the_nodes(flows):
+def test_stream_from_an_ephemeral_port_is_attributed_by_host(flows):
     (one,) = segments(Segment((HERE[0], 50_000), THERE, ACK, b"123"), begun=True)
 
     flows.ending(1, one)
@@ -124,7 +124,7 @@ def test_a_stream_from_any_port_of_a_nodes_own_host_is_the_nodes(flows):
     assert flows.census().stream_sent == {"n00": 3}
 
 
-def test_where_nodes_share_a_host_a_stream_is_told_by_the_port_it_was_opened_from():
+def test_stream_on_a_shared_host_is_attributed_by_source_port():
     nodes = {("127.0.0.1", 7000): "n00", ("127.0.0.1", 7001): "n01"}
     flows = Flows(Names(nodes, {("127.0.0.1", 50_000): "n00"}))
     here = ("127.0.0.1", 50_000)
@@ -136,7 +136,7 @@ def test_where_nodes_share_a_host_a_stream_is_told_by_the_port_it_was_opened_fro
     assert flows.census().stream_received == {"n01": 2}
 
 
-def test_a_flood_of_flows_takes_a_bounded_room_and_loses_no_count(flows, monkeypatch):
+def test_counts_stay_exact_beyond_the_flow_limit(flows, monkeypatch):
     monkeypatch.setattr(census, "MAX_FLOWS", 10)
 
     for port in range(1, 101):

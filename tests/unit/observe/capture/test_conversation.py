@@ -34,7 +34,7 @@ def captured(path: Path, packets: list[bytes], protocol: str = "kademlia") -> Pa
     return found
 
 
-def test_the_packets_of_a_pair_are_told_with_layers_and_fields(tmp_path: Path) -> None:
+def test_packets_between_two_nodes_show_layers_and_fields(tmp_path: Path) -> None:
     packets = captured(
         tmp_path, [files.udp(PING, A, C), files.udp(FIND, A, B), files.udp(PING, B, A)]
     )
@@ -69,7 +69,7 @@ def test_nodes_are_named_by_number_name_or_address(
     assert len(packets.between(a, b)) == 2
 
 
-def test_a_segment_tells_the_messages_that_end_in_it(tmp_path: Path) -> None:
+def test_segment_shows_the_messages_that_end_in_it(tmp_path: Path) -> None:
     ends = {"source": ("127.1.0.1", 50_000), "to": B}
     packets = captured(
         tmp_path,
@@ -85,7 +85,7 @@ def test_a_segment_tells_the_messages_that_end_in_it(tmp_path: Path) -> None:
     )
 
 
-def test_what_is_no_message_is_shown_as_bytes(tmp_path: Path) -> None:
+def test_undecodable_payload_is_shown_as_hex(tmp_path: Path) -> None:
     packets = captured(tmp_path, [files.udp(b"\x01" * 40, A, B), files.udp(b"", A, B)])
 
     junk, empty = packets.between(0, 1)
@@ -95,7 +95,7 @@ def test_what_is_no_message_is_shown_as_bytes(tmp_path: Path) -> None:
     assert len(empty.layers) == 3
 
 
-def test_of_many_packets_the_last_are_told_and_the_others_counted(
+def test_limit_shows_the_last_packets_and_counts_the_rest(
     tmp_path: Path,
 ) -> None:
     found = captured(tmp_path, [files.udp(PING, A, B)] * 9).between(0, 1, limit=2)
@@ -105,19 +105,19 @@ def test_of_many_packets_the_last_are_told_and_the_others_counted(
     assert repr(found) == "<Conversation: 2 packets of n00 and n01>"
 
 
-def test_a_number_that_is_no_nodes_is_refused_in_a_sentence(tmp_path: Path) -> None:
+def test_rejects_an_unknown_node_index(tmp_path: Path) -> None:
     packets = captured(tmp_path, [])
 
     with pytest.raises(CaptureError, match=r"no node 3 in some\.pcap, which knows 3"):
         packets.between(0, 3)
 
 
-def test_where_there_is_no_wireshark_it_is_said_how_to_get_it(
+def test_missing_wireshark_gives_install_advice(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     packets = captured(tmp_path, [])
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setattr(wireshark, "PLACES", ())
+    monkeypatch.setattr(wireshark, "WIRESHARK_PATHS", ())
 
     said = packets.wireshark()
 
@@ -142,7 +142,7 @@ def test_wireshark_is_started_with_the_file(
     assert told.read_text() == f"-N n -r {packets.path}\n"
 
 
-def test_without_a_screen_it_is_said_to_copy_the_file(
+def test_missing_display_is_reported_instead_of_starting_wireshark(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     packets = captured(tmp_path, [])

@@ -21,7 +21,7 @@ from tests import capture_files as files
 A, B = ("127.1.0.1", 6881), ("127.1.0.2", 6881)
 
 
-def cut(datagram: bytes, number: int, size: int) -> list[bytes]:
+def fragment_v4(datagram: bytes, number: int, size: int) -> list[bytes]:
     """Split an IPv4 datagram into fragments of `size` bytes, a multiple of 8."""
     head, body = datagram[:20], datagram[20:]
     found = []
@@ -39,18 +39,18 @@ def messages(path: Path, packets: list[bytes]) -> Messages:
     return Messages(read(file, Heartbeats))
 
 
-def beat(size: int) -> bytes:
+def heartbeat(size: int) -> bytes:
     known = tuple((f"127.1.0.{i}", 6881) for i in range(size))
     return Heartbeats.codec.encode(Heartbeat(bytes(20), known))
 
 
 @given(st.integers(100, 400), st.integers(1, 180), st.randoms(use_true_random=False))
-def test_pieces_in_any_order_make_the_datagram(
+def test_fragments_are_reassembled_in_any_order(
     size: int, eighths: int, rng: random.Random
 ) -> None:
-    payload = beat(size)
-    packets = cut(files.udp(payload, A, B), 7, eighths * 8)
-    packets += cut(files.udp(payload, B, A), 7, 1480)
+    payload = heartbeat(size)
+    packets = fragment_v4(files.udp(payload, A, B), 7, eighths * 8)
+    packets += fragment_v4(files.udp(payload, B, A), 7, 1480)
     rng.shuffle(packets)
 
     with tempfile.TemporaryDirectory() as folder:
@@ -62,9 +62,9 @@ def test_pieces_in_any_order_make_the_datagram(
     assert ledger(found).residue_bytes == 0
 
 
-def test_a_datagram_that_lacks_a_piece_is_no_message(tmp_path: Path) -> None:
-    packets = cut(files.udp(beat(300), A, B), 7, 1480)
-    packets += cut(files.udp(beat(300), A, B), 8, 1480)
+def test_datagram_with_a_missing_fragment_yields_no_message(tmp_path: Path) -> None:
+    packets = fragment_v4(files.udp(heartbeat(300), A, B), 7, 1480)
+    packets += fragment_v4(files.udp(heartbeat(300), A, B), 8, 1480)
 
     found = messages(tmp_path, packets[1:])
 
@@ -75,11 +75,11 @@ def test_a_datagram_that_lacks_a_piece_is_no_message(tmp_path: Path) -> None:
     assert others == {"fragment": len(packets) // 2 - 1}
 
 
-def test_what_was_cut_is_said_once_and_has_a_header_for_each_piece(
+def test_ledger_counts_one_message_and_one_ip_header_per_fragment(
     tmp_path: Path,
 ) -> None:
-    payload = beat(300)
-    packets = cut(files.udp(payload, A, B), 7, 1480)
+    payload = heartbeat(300)
+    packets = fragment_v4(files.udp(payload, A, B), 7, 1480)
     sent = Counters(sent={"Heartbeat": Tally(1, len(payload))})
     told = Note(
         source="ring", why="", balance=Balance(sent=1, sent_bytes=len(payload)),
@@ -99,9 +99,11 @@ def test_what_was_cut_is_said_once_and_has_a_header_for_each_piece(
     assert len(packets) > 2
 
 
-def test_pieces_that_never_become_whole_are_let_go(tmp_path: Path) -> None:
-    packets = [cut(files.udp(beat(300), A, B), i, 1480)[0] for i in range(2_000)]
-    packets += cut(files.udp(beat(300), B, A), 1, 1480)
+def test_incomplete_fragments_are_discarded(tmp_path: Path) -> None:
+    packets = [
+        fragment_v4(files.udp(heartbeat(300), A, B), i, 1480)[0] for i in range(2_000)
+    ]
+    packets += fragment_v4(files.udp(heartbeat(300), B, A), 1, 1480)
 
     found = messages(tmp_path, packets)
 
@@ -114,7 +116,9 @@ LONG = PING % (3_000, b"z" * 3_000)
 V6 = ("2001:db8::1", 6881), ("2001:db8::2", 6881)
 
 
-def cut_6(datagram: bytes, number: int, size: int, before: bytes = b"") -> list[bytes]:
+def fragment_v6(
+    datagram: bytes, number: int, size: int, before: bytes = b""
+) -> list[bytes]:
     """Split an IPv6 datagram into fragments; `before` adds an options header."""
     head, carried, body = datagram[:40], datagram[6], datagram[40:]
     if before:
@@ -136,11 +140,11 @@ def opened(path: Path, packets: list[bytes]) -> Packets:
 
 
 @pytest.mark.parametrize("before", [b"", bytes(7)])
-def test_fragments_of_ipv6_are_joined_without_being_asked(
+def test_ipv6_fragments_are_reassembled_automatically(
     tmp_path: Path, before: bytes
 ) -> None:
-    packets = cut_6(files.udp(LONG, *V6), 7, 1_232, before)
-    packets += cut_6(files.udp(LONG, *V6[::-1]), 7, 1_232, before)[::-1]
+    packets = fragment_v6(files.udp(LONG, *V6), 7, 1_232, before)
+    packets += fragment_v6(files.udp(LONG, *V6[::-1]), 7, 1_232, before)[::-1]
 
     found = opened(tmp_path, packets)
 
@@ -152,26 +156,30 @@ def test_fragments_of_ipv6_are_joined_without_being_asked(
     assert found.ledger().residue_bytes == 0
 
 
-def test_the_only_fragment_of_a_datagram_is_whole(tmp_path: Path) -> None:
-    found = opened(tmp_path, cut_6(files.udp(PING % (1, b"x"), *V6), 7, 1_232))
+def test_atomic_fragment_is_a_complete_datagram(tmp_path: Path) -> None:
+    found = opened(tmp_path, fragment_v6(files.udp(PING % (1, b"x"), *V6), 7, 1_232))
 
     assert found.table().protocol.tolist() == ["krpc"]
     assert found.table().network_bytes.tolist() == [48]
 
 
-def test_an_answer_in_fragments_knows_its_question(tmp_path: Path) -> None:
+def test_fragmented_reply_is_matched_to_its_query(tmp_path: Path) -> None:
     answer = b"d1:rd2:id20:" + bytes(20) + b"5:token2000:" + b"t" * 2_000
     answer += b"e1:t2:aa1:y1:re"
     question = files.udp(PING % (1, b"x"), A, B)
 
-    found = opened(tmp_path, [question, *cut(files.udp(answer, B, A), 7, 1_480)])
+    found = opened(
+        tmp_path, [question, *fragment_v4(files.udp(answer, B, A), 7, 1_480)]
+    )
 
     assert found.messages().type.tolist() == ["Ping", "Reply"]
     assert found.messages().answers.tolist()[1] == "Ping"
 
 
 def test_fragments_that_came_twice_are_joined_once(tmp_path: Path) -> None:
-    packets = [one for one in cut(files.udp(LONG, A, B), 7, 800) for _ in range(2)]
+    packets = [
+        one for one in fragment_v4(files.udp(LONG, A, B), 7, 800) for _ in range(2)
+    ]
 
     found = opened(tmp_path, packets)
 
@@ -179,8 +187,8 @@ def test_fragments_that_came_twice_are_joined_once(tmp_path: Path) -> None:
     assert found.ledger().residue_bytes == 0
 
 
-def test_fragments_that_overlap_are_given_up(tmp_path: Path) -> None:
-    first, second, *rest = cut(files.udp(LONG, A, B), 7, 800)
+def test_overlapping_fragments_are_discarded(tmp_path: Path) -> None:
+    first, second, *rest = fragment_v4(files.udp(LONG, A, B), 7, 800)
     moved = second[:6] + struct.pack("!H", 0x2000 | 99) + second[8:]
 
     found = opened(tmp_path, [first, moved, *rest])
@@ -193,7 +201,7 @@ def test_a_segment_in_fragments_belongs_to_its_stream(tmp_path: Path) -> None:
     data = b"GNUTELLA CONNECT/0.6\r\nX-Long: %b\r\n\r\n" % (b"x" * 3_000)
     packets = [
         files.tcp(flags=files.SYN, sequence=9),
-        *cut(files.tcp(data, 10), 7, 1_480),
+        *fragment_v4(files.tcp(data, 10), 7, 1_480),
         files.tcp(b"GNUTELLA/0.6 200 OK\r\n\r\n", 10 + len(data)),
     ]
 

@@ -19,7 +19,7 @@ def reading(
 
 
 @pytest.mark.parametrize("link", files.LINKS)
-def test_layers_are_told_apart_on_each_kind_of_link(tmp_path: Path, link: int) -> None:
+def test_layers_are_parsed_on_each_link_type(tmp_path: Path, link: int) -> None:
     packets = [files.udp(b"12345"), files.udp(b"678", *V6), files.tcp(b"90")]
     frames = [files.LINKS[link](one) for one in packets]
 
@@ -37,7 +37,7 @@ def test_layers_are_told_apart_on_each_kind_of_link(tmp_path: Path, link: int) -
     assert found.endpoints.texts[found.endpoints.destination[1]] == "[2001:db8::2]:7001"
 
 
-def test_vlan_tags_belong_to_the_link(tmp_path: Path) -> None:
+def test_vlan_tags_count_as_link_layer_bytes(tmp_path: Path) -> None:
     frames = [files.ethernet(files.udp(b"x"), tags) for tags in (1, 2)]
 
     found = reading(tmp_path, frames)
@@ -46,14 +46,14 @@ def test_vlan_tags_belong_to_the_link(tmp_path: Path) -> None:
     assert found.headers.payload_bytes.tolist() == [1, 1]
 
 
-def test_what_a_card_adds_to_a_short_frame_is_no_payload(tmp_path: Path) -> None:
+def test_ethernet_padding_is_not_payload(tmp_path: Path) -> None:
     found = reading(tmp_path, [files.ethernet(files.udp(b"x")) + bytes(17)])
 
     assert found.headers.payload_bytes.tolist() == [1]
     assert found.headers.link_bytes.tolist() == [14 + 17]
 
 
-def test_a_packet_that_was_cut_short_keeps_its_bytes_on_the_wire(
+def test_truncated_packet_keeps_its_original_length(
     tmp_path: Path,
 ) -> None:
     found = reading(tmp_path, [files.ethernet(files.udp(b"x" * 500))], most=60)
@@ -63,7 +63,7 @@ def test_a_packet_that_was_cut_short_keeps_its_bytes_on_the_wire(
     assert found.headers.payload.length.tolist() == [60 - 42]
 
 
-def test_options_of_tcp_and_headers_between_belong_to_their_layer(
+def test_tcp_options_and_extension_headers_count_toward_their_layer(
     tmp_path: Path,
 ) -> None:
     inner = files.udp(b"hello", *V6)[40:]
@@ -79,7 +79,7 @@ def test_options_of_tcp_and_headers_between_belong_to_their_layer(
     assert headers.payload.piece(1) == b"hello"
 
 
-def test_a_large_segment_that_names_no_length_reaches_to_its_end(
+def test_segment_with_zero_ip_length_extends_to_the_end_of_the_frame(
     tmp_path: Path,
 ) -> None:
     segment = bytearray(files.tcp(b"z" * 1_000))
@@ -104,7 +104,7 @@ def test_a_large_segment_that_names_no_length_reaches_to_its_end(
         (b"\x20 neither version", "other"),
     ],
 )
-def test_what_cannot_be_is_named_and_its_bytes_still_add_up(
+def test_undecodable_packets_are_classified_and_their_bytes_add_up(
     tmp_path: Path, frame: bytes, protocol: str
 ) -> None:
     found = reading(tmp_path, [frame], link=101)
@@ -115,14 +115,14 @@ def test_what_cannot_be_is_named_and_its_bytes_still_add_up(
     assert (parts + headers.payload_bytes).tolist() == [len(frame)]
 
 
-def test_a_link_that_is_not_known_is_said_so(tmp_path: Path) -> None:
+def test_unknown_link_type_is_labeled(tmp_path: Path) -> None:
     found = reading(tmp_path, [b"whatever this is"], link=147)
 
     assert found.protocols.name(0) == "unknown link"
     assert found.endpoints.texts[found.endpoints.source[0]] == "-"
 
 
-def test_segments_are_called_by_what_they_do(tmp_path: Path) -> None:
+def test_tcp_segments_are_labeled_by_their_flags(tmp_path: Path) -> None:
     flags = [files.SYN, files.SYN | files.ACK, files.ACK, files.FIN | files.ACK,
              files.RST]  # fmt: skip
     frames = [files.tcp(flags=one) for one in flags] + [files.tcp(b"data")]

@@ -40,7 +40,7 @@ def note(
     )  # fmt: skip
 
 
-def bill(
+def ledger_of(
     path: Path, packets: list[bytes], told: Note | None, protocol: str = "kademlia"
 ) -> Ledger:
     file = path / "some.pcap"
@@ -53,7 +53,7 @@ def lines(found: Ledger) -> dict[str, tuple[int, int]]:
     return {line.what: (line.count, line.bytes) for line in found.lines}
 
 
-def test_of_datagrams_nothing_remains_unexplained(tmp_path: Path) -> None:
+def test_datagram_capture_leaves_no_residue(tmp_path: Path) -> None:
     packets = [files.udp(PING, A, B), files.udp(REPLY, B, A), files.udp(PING, A, B)]
     before = {"n00": counted(Ping=(7, 400)), "n01": counted()}
     after = {
@@ -63,7 +63,7 @@ def test_of_datagrams_nothing_remains_unexplained(tmp_path: Path) -> None:
 
     told = note(before, after, 3, 2 * len(PING) + len(REPLY))
 
-    found = bill(tmp_path, packets, told)
+    found = ledger_of(tmp_path, packets, told)
 
     assert lines(found) == {
         "Ping": (2, 2 * len(PING)),
@@ -77,32 +77,34 @@ def test_of_datagrams_nothing_remains_unexplained(tmp_path: Path) -> None:
     assert found.by_type["Ping"] == (Tally(2, 2 * len(PING)), Tally(2, 2 * len(PING)))
 
 
-def test_a_forged_datagram_is_what_remains(tmp_path: Path) -> None:
+def test_spoofed_datagram_appears_as_residue(tmp_path: Path) -> None:
     packets = [files.udp(PING, A, B), files.udp(PING, A, B)]
     after = {"n00": counted(Ping=(1, len(PING))), "n01": counted()}
 
-    found = bill(tmp_path, packets, note({}, after, 1, len(PING)))
+    found = ledger_of(tmp_path, packets, note({}, after, 1, len(PING)))
 
     assert found.residue_bytes == len(PING)
 
 
-def test_what_the_capture_lost_is_what_lacks(tmp_path: Path) -> None:
+def test_packets_lost_by_the_capture_appear_as_negative_residue(tmp_path: Path) -> None:
     after = {"n00": counted(Ping=(2, 2 * len(PING))), "n01": counted()}
     told = note({}, after, 2, 2 * len(PING), seen=2, dropped=1, kept=1)
 
-    found = bill(tmp_path, [files.udp(PING, A, B)], told)
+    found = ledger_of(tmp_path, [files.udp(PING, A, B)], told)
 
     assert found.residue_bytes == -len(PING)
     assert str(found).endswith("the capture lost 1 packets")
 
 
-def test_what_faults_swallowed_was_said_and_is_not_on_the_wire(tmp_path: Path) -> None:
+def test_messages_dropped_by_faults_are_subtracted_before_the_wire(
+    tmp_path: Path,
+) -> None:
     after = {
         "n00": counted({"loss": 2, "receive buffer full": 5}, Ping=(3, 3 * len(PING)))
     }
 
     told = note({}, after, 1, len(PING))
-    found = bill(tmp_path, [files.udp(PING, A, B)], told)
+    found = ledger_of(tmp_path, [files.udp(PING, A, B)], told)
 
     (lost,) = [line for line in found.lines if line.group == "before the wire"]
     assert (lost.count, lost.bytes) == (-2, -2 * len(PING))
@@ -110,11 +112,11 @@ def test_what_faults_swallowed_was_said_and_is_not_on_the_wire(tmp_path: Path) -
     assert found.residue_bytes == 0
 
 
-def test_what_faults_doubled_was_said_once(tmp_path: Path) -> None:
+def test_messages_duplicated_by_faults_count_as_sent_once(tmp_path: Path) -> None:
     after = {"n00": counted({"loss": 1}, Ping=(3, 3 * len(PING)))}
     told = note({}, after, 4, 4 * len(PING))
 
-    found = bill(tmp_path, [files.udp(PING, A, B)] * 4, told)
+    found = ledger_of(tmp_path, [files.udp(PING, A, B)] * 4, told)
 
     (line,) = [line for line in found.lines if line.group == "before the wire"]
     assert (line.count, line.bytes) == (1, len(PING))
@@ -122,11 +124,11 @@ def test_what_faults_doubled_was_said_once(tmp_path: Path) -> None:
     assert found.residue_bytes == 0
 
 
-def test_what_a_node_counted_in_an_earlier_life_is_named(tmp_path: Path) -> None:
+def test_counter_reset_after_a_restart_is_explained(tmp_path: Path) -> None:
     before, after = counted(Ping=(50, 5_000)), counted(Ping=(1, len(PING)))
     told = note({"n00": before}, {"n00": after}, 2, 2 * len(PING))
 
-    found = bill(tmp_path, [files.udp(PING, A, B)] * 2, told)
+    found = ledger_of(tmp_path, [files.udp(PING, A, B)] * 2, told)
 
     assert lines(found)["Ping"] == (1, len(PING))
     assert lines(found)["lost, doubled or waiting"] == (1, len(PING))
@@ -134,22 +136,22 @@ def test_what_a_node_counted_in_an_earlier_life_is_named(tmp_path: Path) -> None
     assert found.residue_bytes == 0
 
 
-def test_datagrams_of_a_node_that_nobody_could_ask_are_not_said(
+def test_datagrams_of_a_node_without_counters_count_as_external(
     tmp_path: Path,
 ) -> None:
     told = note({}, {"n00": counted()}, unasked=["n01"])
 
-    found = bill(tmp_path, [files.udp(REPLY, B, A)], told)
+    found = ledger_of(tmp_path, [files.udp(REPLY, B, A)], told)
 
     assert lines(found)["datagrams of others"] == (1, len(REPLY))
     assert found.residue_bytes == 0
 
 
-def test_what_others_send_is_theirs(tmp_path: Path) -> None:
+def test_external_traffic_is_listed_separately(tmp_path: Path) -> None:
     icmp = files.ip(1, b"\x03\x03" + bytes(30), *("127.1.0.1", "127.9.9.9"))
     packets = [files.udp(PING, STRANGER, A), files.udp(b"junk", STRANGER, A), icmp]
 
-    found = bill(tmp_path, packets, note({}, {"n00": counted()}))
+    found = ledger_of(tmp_path, packets, note({}, {"n00": counted()}))
 
     assert lines(found)["datagrams of others"] == (2, len(PING) + 4)
     assert lines(found)["icmp"] == (1, 14 + 20 + 32)
@@ -157,7 +159,7 @@ def test_what_others_send_is_theirs(tmp_path: Path) -> None:
     assert found.residue_bytes == 0
 
 
-def test_a_stream_pays_for_its_opening_its_end_and_its_frames(tmp_path: Path) -> None:
+def test_ledger_itemizes_tcp_setup_teardown_and_framing(tmp_path: Path) -> None:
     dialing = ("127.1.0.1", 50_000)
     ends = {"source": dialing, "to": B}
     back = {"source": B, "to": dialing}
@@ -173,7 +175,7 @@ def test_a_stream_pays_for_its_opening_its_end_and_its_frames(tmp_path: Path) ->
     ]
     said = {"n00": counted({"no stream": 1}, Join=(2, 2 * len(JOIN) - 8))}
 
-    found = bill(tmp_path, packets, note({}, said), "hyparview")
+    found = ledger_of(tmp_path, packets, note({}, said), "hyparview")
 
     assert lines(found) == {
         "Join": (2, 2 * len(JOIN) - 8),
@@ -192,17 +194,19 @@ def test_a_stream_pays_for_its_opening_its_end_and_its_frames(tmp_path: Path) ->
     assert found.residue_bytes == 0
 
 
-def test_without_counters_the_bill_begins_with_what_packets_show(
+def test_ledger_falls_back_to_packets_without_counters(
     tmp_path: Path,
 ) -> None:
-    found = bill(tmp_path, [files.udp(PING, A, B)], None)
+    found = ledger_of(tmp_path, [files.udp(PING, A, B)], None)
 
     assert found.lines[0].why == "as packets show it, for nobody counted"
     assert found.said_bytes == len(PING)
     assert found.residue_bytes == 0
 
 
-def test_in_a_foreign_file_what_speaks_no_protocol_is_others(tmp_path: Path) -> None:
+def test_unrecognized_datagrams_in_an_imported_file_are_external(
+    tmp_path: Path,
+) -> None:
     file = tmp_path / "some.pcap"
     packets = [files.udp(PING, A, B), files.udp(b"a question of DNS", A, B)]
     file.write_bytes(files.pcap(map(files.ethernet, packets)))
@@ -214,8 +218,8 @@ def test_in_a_foreign_file_what_speaks_no_protocol_is_others(tmp_path: Path) -> 
     assert found.residue_bytes == 0
 
 
-def test_the_bill_can_be_printed_and_tabulated(tmp_path: Path) -> None:
-    found = bill(tmp_path, [files.udp(PING, A, B)], None)
+def test_ledger_can_be_printed_and_tabulated(tmp_path: Path) -> None:
+    found = ledger_of(tmp_path, [files.udp(PING, A, B)], None)
 
     assert str(found).splitlines()[0].split() == [
         "said", "Ping", "1", f"{len(PING)}", "B", "as", "packets", "show", "it,",

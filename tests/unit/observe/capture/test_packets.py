@@ -24,7 +24,7 @@ def foreign(tmp_path):
     return path
 
 
-def test_a_foreign_file_has_packets_and_no_balance(foreign):
+def test_third_party_file_has_packets_but_no_balance(foreign):
     packets = Packets.open(foreign)
 
     assert [packets.data(i) for i in range(len(packets))] == FRAMES
@@ -34,7 +34,7 @@ def test_a_foreign_file_has_packets_and_no_balance(foreign):
         _ = packets.balance
 
 
-def test_packets_count_from_the_end_too_and_there_is_none_beyond(foreign):
+def test_supports_negative_indices_and_rejects_out_of_range_ones(foreign):
     packets = Packets.open(foreign)
 
     assert packets.data(-1) == FRAMES[1]
@@ -43,7 +43,7 @@ def test_packets_count_from_the_end_too_and_there_is_none_beyond(foreign):
             packets.data(beyond)
 
 
-def test_a_file_that_was_cut_says_so_wherever_it_is_shown(foreign):
+def test_repr_reports_a_truncated_file(foreign):
     whole = repr(Packets.open(foreign))
     foreign.write_bytes(foreign.read_bytes()[:-5])
 
@@ -56,7 +56,7 @@ def test_a_file_that_was_cut_says_so_wherever_it_is_shown(foreign):
     )
 
 
-def test_a_file_that_nobody_finished_can_be_read(tmp_path):
+def test_unfinished_capture_can_be_read(tmp_path):
     path = tmp_path / "a.pcapng"
     spool(path)
 
@@ -67,7 +67,7 @@ def test_a_file_that_nobody_finished_can_be_read(tmp_path):
     assert len(Packets.open(path)) == 100
 
 
-def test_what_is_no_capture_is_said(tmp_path):
+def test_missing_or_invalid_file_raises_capture_error(tmp_path):
     with pytest.raises(CaptureError, match=r"no such|cannot be read: No such file"):
         Packets.open(tmp_path / "nowhere.pcapng")
     (tmp_path / "a.pcapng").write_bytes(b"hello, world")

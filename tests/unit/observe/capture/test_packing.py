@@ -12,9 +12,9 @@ from p2pkit.observe.capture.tapped import (
     Segment,
     Stream,
     checksum,
+    data_segments,
     datagram,
-    opening,
-    pieces,
+    handshake,
 )
 
 HERE, THERE = ("127.5.0.1", 50_000), ("127.5.1.1", 6881)
@@ -30,18 +30,18 @@ def test_checksums_of_a_datagram_are_right(payload):
     assert struct.unpack_from("!H", frame, 16)[0] == len(frame) - 14
 
 
-def test_a_checksum_is_never_left_out():
+def test_udp_checksum_is_never_zero():
     # Zero would mean "no checksum" (RFC 768).
     for number in range(70_000 // 2):
         frame = datagram(HERE, THERE, struct.pack("!H", number), 1)
         assert frame[40:42] != b"\0\0"
 
 
-def test_numbers_of_a_stream_run_on_and_acknowledge_the_other_side():
+def test_sequence_and_ack_numbers_advance_correctly():
     stream = Stream(is_begun=False)
     said = [
-        *opening(HERE, THERE),
-        *pieces(HERE, THERE, b"abc"),
+        *handshake(HERE, THERE),
+        *data_segments(HERE, THERE, b"abc"),
         Segment(THERE, HERE, ACK, b"de"),
         Segment(HERE, THERE, FIN | ACK),
         Segment(THERE, HERE, FIN | ACK),
@@ -62,14 +62,14 @@ def test_numbers_of_a_stream_run_on_and_acknowledge_the_other_side():
     ]
 
 
-def test_what_is_written_at_once_goes_in_segments_that_a_wire_would_carry():
+def test_large_write_is_split_at_the_maximum_segment_size():
     data = bytes(range(256)) * 12
 
-    found = list(pieces(HERE, THERE, data))
+    found = list(data_segments(HERE, THERE, data))
 
     assert [len(one.data) for one in found] == [SEGMENT_BYTES, SEGMENT_BYTES, 176]
     assert b"".join(one.data for one in found) == data
 
 
-def test_an_opening_is_told_by_its_flags():
-    assert [one.flags for one in opening(HERE, THERE)] == [SYN, SYN | ACK, ACK]
+def test_handshake_is_syn_synack_ack():
+    assert [one.flags for one in handshake(HERE, THERE)] == [SYN, SYN | ACK, ACK]

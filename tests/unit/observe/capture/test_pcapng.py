@@ -5,7 +5,7 @@ import struct
 from p2pkit.observe.capture import pcapng
 
 
-def test_every_block_says_its_length_at_both_ends_and_fills_whole_words():
+def test_block_has_its_length_at_both_ends_and_is_padded_to_32_bits():
     block = pcapng.block(pcapng.NAMES, b"abcde")
 
     (length,) = struct.unpack_from("<I", block, 4)
@@ -22,7 +22,7 @@ def test_a_packet_keeps_time_length_and_bytes():
     assert b"n03 > n17" in block
 
 
-def test_blocks_end_where_a_file_was_cut():
+def test_parsing_stops_at_a_truncated_block():
     whole = pcapng.section() + pcapng.interface("lo")
     whole += pcapng.packet(7, 4, b"data", b"")
 
@@ -31,11 +31,11 @@ def test_blocks_end_where_a_file_was_cut():
     assert kinds == [pcapng.SECTION, pcapng.INTERFACE]
 
 
-def test_a_block_of_absurd_length_ends_the_reading():
+def test_parsing_stops_at_an_oversized_block_length():
     found = list(pcapng.blocks(struct.pack("<III", 6, 0xFFFF_FFFC, 0)))
 
     assert found == []
 
 
-def test_an_empty_comment_takes_no_room():
+def test_empty_comment_encodes_to_no_bytes():
     assert pcapng.comment("") == b""

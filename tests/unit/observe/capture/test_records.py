@@ -14,7 +14,7 @@ from tests import capture_files as files
 FRAMES = [files.ethernet(files.udp(b"x" * size)) for size in (1, 2, 300)]
 
 
-def written(path: Path, data: bytes) -> Records:
+def read_from_bytes(path: Path, data: bytes) -> Records:
     file = path / "some.pcap"
     file.write_bytes(data)
     return read_records(file)
@@ -30,10 +30,10 @@ def packets(records: Records) -> list[bytes]:
 
 @pytest.mark.parametrize("order", ["<", ">"])
 @pytest.mark.parametrize("nanoseconds", [False, True])
-def test_a_classic_file_is_read_in_both_byte_orders_and_clocks(
+def test_reads_classic_pcap_in_both_byte_orders_and_resolutions(
     tmp_path: Path, order: str, nanoseconds: bool
 ) -> None:
-    records = written(tmp_path, files.pcap(FRAMES, order, nanoseconds))
+    records = read_from_bytes(tmp_path, files.pcap(FRAMES, order, nanoseconds))
 
     unit_ns = 1 if nanoseconds else 1000
     assert packets(records) == FRAMES
@@ -42,7 +42,7 @@ def test_a_classic_file_is_read_in_both_byte_orders_and_clocks(
 
 
 @pytest.mark.parametrize("order", ["<", ">"])
-def test_the_clock_of_an_interface_is_heeded(tmp_path: Path, order: str) -> None:
+def test_applies_the_interface_timestamp_resolution(tmp_path: Path, order: str) -> None:
     clocks = {
         b"\x06": 5_000_001_000,
         b"\x09": 5_000_001,
@@ -56,16 +56,16 @@ def test_the_clock_of_an_interface_is_heeded(tmp_path: Path, order: str) -> None
     for number in range(len(clocks)):
         data += files.packet(FRAMES[0], 5_000_001, order, number)
 
-    records = written(tmp_path, data)
+    records = read_from_bytes(tmp_path, data)
 
     assert records.at_ns.tolist() == list(clocks.values())
 
 
-def test_seconds_that_an_interface_adds_are_added(tmp_path: Path) -> None:
+def test_applies_the_interface_timestamp_offset(tmp_path: Path) -> None:
     options = [(9, b"\x09"), (14, struct.pack("<q", 1_000))]
     data = files.section() + files.interface(options=options)
 
-    records = written(tmp_path, data + files.packet(FRAMES[0], 5))
+    records = read_from_bytes(tmp_path, data + files.packet(FRAMES[0], 5))
 
     assert records.at_ns.tolist() == [1_000_000_000_005]
 
@@ -77,18 +77,18 @@ def test_sections_of_both_byte_orders_are_read_in_one_file(tmp_path: Path) -> No
         data += files.interface(order, link=1)
         data += files.packet(FRAMES[1], 7, order, number=1)
 
-    records = written(tmp_path, data)
+    records = read_from_bytes(tmp_path, data)
 
     assert packets(records) == [FRAMES[1]] * 3
     assert records.link.tolist() == [1, 1, 1]
 
 
-def test_blocks_that_nobody_knows_are_skipped(tmp_path: Path) -> None:
+def test_unknown_blocks_are_skipped(tmp_path: Path) -> None:
     data = files.section() + files.block(5, b"statistics") + files.interface()
     data += files.packet(FRAMES[0], 1) + files.block(0xBAD, b"whatever")
     data += files.packet(FRAMES[2], 2)
 
-    records = written(tmp_path, data)
+    records = read_from_bytes(tmp_path, data)
 
     assert packets(records) == [FRAMES[0], FRAMES[2]]
     assert records.damage == ""
@@ -100,38 +100,36 @@ def test_a_packet_that_contains_a_block_is_one_packet(tmp_path: Path) -> None:
     data += files.packet(inside, 1) + files.packet(FRAMES[1], 2)
     data += files.packet(inside[:-4], 3) + files.packet(FRAMES[2], 4)
 
-    records = written(tmp_path, data)
+    records = read_from_bytes(tmp_path, data)
 
     assert packets(records) == [inside, FRAMES[1], inside[:-4], FRAMES[2]]
     assert records.damage == ""
 
 
-def test_a_packet_without_a_time_has_that_of_the_one_before(tmp_path: Path) -> None:
+def test_packet_without_a_timestamp_inherits_the_previous_one(tmp_path: Path) -> None:
     simple = files.block(3, struct.pack("<I", len(FRAMES[0])) + FRAMES[0])
     old = struct.pack("<HHIIII", 0, 0, 0, 9, len(FRAMES[1]), len(FRAMES[1]))
     data = files.section() + files.interface(options=[(9, b"\x09")])
     data += files.packet(FRAMES[2], 4) + simple + files.block(2, old + FRAMES[1])
 
-    records = written(tmp_path, data)
+    records = read_from_bytes(tmp_path, data)
 
     assert packets(records) == [FRAMES[2], FRAMES[0], FRAMES[1]]
     assert records.at_ns.tolist() == [4, 4, 9]
 
 
-def test_names_in_the_file_are_found(tmp_path: Path) -> None:
+def test_reads_name_resolution_blocks(tmp_path: Path) -> None:
     names = {"127.1.0.1": "n00", "::1": "n01"}
 
-    records = written(tmp_path, files.section() + files.name_block(names))
+    records = read_from_bytes(tmp_path, files.section() + files.name_block(names))
 
     assert records.names == names
     assert len(records) == 0
 
 
 @pytest.mark.parametrize("cut", [1, 15, 17, 40])
-def test_a_file_that_ends_in_a_packet_gives_those_before_it(
-    tmp_path: Path, cut: int
-) -> None:
-    records = written(tmp_path, files.pcap(FRAMES)[:-cut])
+def test_truncated_pcap_keeps_the_complete_packets(tmp_path: Path, cut: int) -> None:
+    records = read_from_bytes(tmp_path, files.pcap(FRAMES)[:-cut])
 
     assert packets(records) == FRAMES[:2]
     assert records.damage == (
@@ -140,37 +138,35 @@ def test_a_file_that_ends_in_a_packet_gives_those_before_it(
 
 
 @pytest.mark.parametrize("cut", [4, 8, 100])
-def test_a_block_that_is_cut_off_leaves_those_before_it(
-    tmp_path: Path, cut: int
-) -> None:
+def test_truncated_pcapng_keeps_the_complete_blocks(tmp_path: Path, cut: int) -> None:
     data = files.section() + files.interface()
     data += b"".join(files.packet(frame, 1) for frame in FRAMES)
 
-    records = written(tmp_path, data[:-cut])
+    records = read_from_bytes(tmp_path, data[:-cut])
 
     assert packets(records) == FRAMES[:2]
     assert "it ends in the middle of a block" in records.damage
 
 
-def test_a_length_that_cannot_be_ends_the_file(tmp_path: Path) -> None:
+def test_reading_stops_at_an_invalid_length(tmp_path: Path) -> None:
     classic = files.pcap(FRAMES[:1]) + struct.pack("<IIII", 1, 1, 1 << 30, 1)
     newer = files.section() + files.interface() + files.packet(FRAMES[0], 1)
     newer += struct.pack("<II", 6, 0) + bytes(40)
 
     for data in (classic, newer):
-        records = written(tmp_path, data)
+        records = read_from_bytes(tmp_path, data)
 
         assert packets(records) == FRAMES[:1]
         assert "cannot be" in records.damage
 
 
-def test_a_packet_longer_than_its_block_is_left_out_and_told(tmp_path: Path) -> None:
+def test_packet_longer_than_its_block_is_skipped_and_reported(tmp_path: Path) -> None:
     lying = bytearray(files.packet(FRAMES[0], 1))
     lying[20:24] = struct.pack("<I", 5_000)
     data = files.section() + files.interface() + bytes(lying)
     data += files.packet(FRAMES[1], 1) + files.packet(FRAMES[2], 1, number=9)
 
-    records = written(tmp_path, data)
+    records = read_from_bytes(tmp_path, data)
 
     assert packets(records) == [FRAMES[1]]
     assert "2 packets that claim an interface or a length" in records.damage
@@ -186,44 +182,44 @@ def test_a_packet_longer_than_its_block_is_left_out_and_told(tmp_path: Path) -> 
         (bytes.fromhex("0a0d0d0a") + bytes(40), "within the head of its first section"),
     ],
 )
-def test_what_is_no_capture_is_refused_in_a_sentence(
+def test_rejects_files_that_are_not_captures(
     tmp_path: Path, data: bytes, said: str
 ) -> None:
     with pytest.raises(CaptureError, match=said):
-        written(tmp_path, data)
+        read_from_bytes(tmp_path, data)
 
 
-def test_a_file_that_is_not_there_is_said_so(tmp_path: Path) -> None:
+def test_missing_file_raises_capture_error(tmp_path: Path) -> None:
     with pytest.raises(CaptureError, match="cannot be read: No such file"):
         read_records(tmp_path / "nothing.pcap")
 
 
-def test_what_gzip_has_packed_is_read_as_it_was(tmp_path: Path) -> None:
+def test_reads_gzipped_captures(tmp_path: Path) -> None:
     data = files.pcap(FRAMES)
     apart = gzip.compress(data[:50]) + gzip.compress(data[50:])
 
     for packed in (gzip.compress(data), apart):
-        records = written(tmp_path, packed)
+        records = read_from_bytes(tmp_path, packed)
 
         assert packets(records) == FRAMES
         assert records.damage == ""
 
 
-def test_of_a_packed_file_that_is_cut_off_all_is_kept_that_came(tmp_path: Path) -> None:
+def test_truncated_gzip_keeps_the_recoverable_packets(tmp_path: Path) -> None:
     frames = [files.ethernet(files.udp(bytes([i]) * 900)) for i in range(200)]
     packed = gzip.compress(files.pcap(frames))
 
-    records = written(tmp_path, packed[: len(packed) // 2])
+    records = read_from_bytes(tmp_path, packed[: len(packed) // 2])
 
     assert len(records) > 20
     assert packets(records) == frames[: len(records)]
     assert "some.pcap is packed, and only its first" in records.damage
 
 
-def test_a_packed_file_whose_checksum_is_wrong_says_so(tmp_path: Path) -> None:
+def test_gzip_checksum_error_is_reported(tmp_path: Path) -> None:
     packed = gzip.compress(files.pcap(FRAMES))
 
-    records = written(tmp_path, packed[:-8] + bytes(4) + packed[-4:])
+    records = read_from_bytes(tmp_path, packed[:-8] + bytes(4) + packed[-4:])
 
     assert packets(records) == FRAMES
     assert "CRC check failed" in records.damage
@@ -239,21 +235,21 @@ def test_a_packed_file_whose_checksum_is_wrong_says_so(tmp_path: Path) -> None:
         (bytes.fromhex("28b52ffd") + bytes(9), "is packed by zstd: unpack it"),
     ],
 )
-def test_what_is_packed_and_no_capture_is_refused(
+def test_rejects_compressed_files_that_are_not_captures(
     tmp_path: Path, packed: bytes, said: str
 ) -> None:
     with pytest.raises(CaptureError, match=said):
-        written(tmp_path, packed)
+        read_from_bytes(tmp_path, packed)
 
 
-def test_a_packed_file_grows_no_more_than_its_size_allows(
+def test_decompression_ratio_is_limited(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(capture_files, "LEAST_LIMIT", 1 << 16)
+    monkeypatch.setattr(capture_files, "MIN_GZIP_LIMIT", 1 << 16)
     empty = struct.pack("<IIII", 1, 1, 0, 0)
     packed = gzip.compress(files.pcap([]) + empty * 1_000_000)
 
-    records = written(tmp_path, packed)
+    records = read_from_bytes(tmp_path, packed)
 
     most = 100 * len(packed) + capture_files.UNPACK_BYTES
     assert 16 * len(records) < most < 16_000_000

@@ -6,7 +6,7 @@ import struct
 import pytest
 
 from p2pkit.observe.capture import Packets
-from p2pkit.observe.capture.streams import Cutter, Delivery
+from p2pkit.observe.capture.streams import Delivery, MessageSplitter
 from p2pkit.observe.capture.wires import wire_of
 
 WIRE = wire_of("bittorrent")
@@ -17,12 +17,12 @@ WIRE = wire_of("bittorrent")
 def test_only_the_block_with_the_gap_is_lost(fill, lost):
     blocks = [struct.pack("!IBII", 16_393, 7, n, 0) + fill(16_384) for n in range(10)]
     stream = b"\x13BitTorrent protocol" + bytes(48) + b"".join(blocks)
-    cutter, found = Cutter(WIRE, is_whole=0 not in lost), []
+    cutter, found = MessageSplitter(WIRE, is_whole=0 not in lost), []
 
     for number, at in enumerate(range(0, len(stream), 1448)):
         if number not in lost:
             gap = 1448 * (number - 1 in lost)
-            found += cutter.take(Delivery(number, stream[at : at + 1448], gap))
+            found += cutter.feed(Delivery(number, stream[at : at + 1448], gap))
 
     assert [one.data for one in found][0 not in lost :] == [x[4:] for x in blocks[1:]]
 

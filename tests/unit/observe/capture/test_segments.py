@@ -1,22 +1,22 @@
 """TCP reassembly of reordered, duplicate and missing segments, with their counts."""
 
-from p2pkit.observe.capture.streams import ROUND, Delivery, Direction
+from p2pkit.observe.capture.streams import SEQ_MODULUS, Delivery, Reassembler
 
 TEXT = b"the quick brown fox"
 
 
-def begun(sequence: int = 999) -> Direction:
-    one = Direction()
+def new_direction(sequence: int = 999) -> Reassembler:
+    one = Reassembler()
     one.begin(sequence)
     return one
 
 
-def take(one: Direction, packet: int, at: int, data: bytes) -> list[Delivery]:
-    return list(one.take(packet, (1000 + at) % ROUND, data, len(data)))
+def take(one: Reassembler, packet: int, at: int, data: bytes) -> list[Delivery]:
+    return list(one.take(packet, (1000 + at) % SEQ_MODULUS, data, len(data)))
 
 
-def test_segments_in_order_are_given_on_at_once() -> None:
-    one = begun()
+def test_in_order_segments_are_delivered_immediately() -> None:
+    one = new_direction()
 
     found = take(one, 1, 0, b"the ") + take(one, 2, 4, b"quick")
 
@@ -24,8 +24,8 @@ def test_segments_in_order_are_given_on_at_once() -> None:
     assert one.is_whole
 
 
-def test_a_segment_that_comes_early_waits_for_the_one_before() -> None:
-    one = begun()
+def test_out_of_order_segment_is_buffered_until_the_gap_is_filled() -> None:
+    one = new_direction()
 
     early = take(one, 1, 4, b"quick")
     found = take(one, 2, 0, b"the ")
@@ -35,37 +35,37 @@ def test_a_segment_that_comes_early_waits_for_the_one_before() -> None:
     assert one.late_segments == 1
 
 
-def test_what_comes_again_is_counted_and_not_given_on() -> None:
-    one = begun()
+def test_retransmissions_are_counted_but_not_delivered() -> None:
+    one = new_direction()
     take(one, 1, 0, b"the quick")
 
     again = take(one, 2, 0, b"the quick") + take(one, 3, 4, b"quick")
 
     assert again == []
-    assert one.again_bytes == 14
+    assert one.resent_bytes == 14
 
 
-def test_of_an_overlap_only_what_is_new_is_given_on() -> None:
-    one = begun()
+def test_overlapping_segment_delivers_only_its_new_bytes() -> None:
+    one = new_direction()
     take(one, 1, 0, b"the qu")
 
     found = take(one, 2, 4, b"quick ")
 
     assert found == [Delivery(2, b"ick ")]
-    assert one.again_bytes == 2
+    assert one.resent_bytes == 2
 
 
-def test_numbers_that_begin_again_at_zero_are_followed() -> None:
-    one = begun(ROUND - 5)
+def test_handles_sequence_number_wraparound() -> None:
+    one = new_direction(SEQ_MODULUS - 5)
 
-    first = list(one.take(1, ROUND - 4, b"the quick", 9))
+    first = list(one.take(1, SEQ_MODULUS - 4, b"the quick", 9))
     found = list(one.take(2, 5, b"brown", 5))
 
     assert [*first, *found] == [Delivery(1, b"the quick"), Delivery(2, b"brown")]
 
 
-def test_what_the_other_end_has_and_the_file_has_not_is_missing() -> None:
-    one = begun()
+def test_acknowledged_but_uncaptured_bytes_count_as_missing() -> None:
+    one = new_direction()
     take(one, 1, 0, b"the ")
     waits = take(one, 3, 10, b"brown")
 
@@ -76,8 +76,8 @@ def test_what_the_other_end_has_and_the_file_has_not_is_missing() -> None:
     assert one.missing_bytes == 6
 
 
-def test_at_the_end_nothing_waits_any_more() -> None:
-    one = begun()
+def test_end_of_stream_flushes_buffered_segments() -> None:
+    one = new_direction()
     take(one, 1, 4, b"quick")
     take(one, 2, 12, b"wn")
 
@@ -86,19 +86,19 @@ def test_at_the_end_nothing_waits_any_more() -> None:
     assert found == [Delivery(1, b"quick", 4), Delivery(2, b"wn", 3)]
 
 
-def test_a_segment_that_was_cut_short_leaves_a_hole() -> None:
-    one = begun()
+def test_truncated_segment_leaves_a_gap() -> None:
+    one = new_direction()
 
     found = list(one.take(1, 1000, b"the", 9))
     after = take(one, 2, 9, b" brown")
 
     assert found == [Delivery(1, b"the"), Delivery(1, b"", 6)]
     assert after == [Delivery(2, b" brown")]
-    assert (one.stream_bytes, one.cut_bytes) == (9, 6)
+    assert (one.stream_bytes, one.truncated_bytes) == (9, 6)
 
 
-def test_a_stream_seen_from_its_middle_begins_where_it_is_seen() -> None:
-    one = Direction()
+def test_midstream_capture_starts_at_the_first_segment_seen() -> None:
+    one = Reassembler()
 
     found = list(one.take(1, 123_456, b"fox", 3))
 
@@ -106,8 +106,8 @@ def test_a_stream_seen_from_its_middle_begins_where_it_is_seen() -> None:
     assert not one.is_whole
 
 
-def test_few_segments_wait_however_many_are_early() -> None:
-    one = begun()
+def test_out_of_order_buffer_is_bounded() -> None:
+    one = new_direction()
     for number in range(2_000):
         take(one, number, 1 + 2 * number, b"x")
 

@@ -7,7 +7,7 @@ import pytest
 from p2pkit.observe.capture import pcapng
 from p2pkit.observe.capture.census import Names
 from p2pkit.observe.capture.recording import Spool, finish
-from tests.capturing import begun, payloads_in
+from tests.capturing import empty_capture, payloads_in
 from tests.unit.observe.capture.ring_blocks import HERE, THERE, frame, ring_block
 
 NAMES = Names({HERE: "n00", THERE: "n01"})
@@ -16,10 +16,10 @@ FLAT = [one for block in PAYLOADS for one in block]
 
 
 def spool(path, limit_bytes=1 << 20):
-    file = os.open(begun(path), os.O_WRONLY | os.O_APPEND)
+    file = os.open(empty_capture(path), os.O_WRONLY | os.O_APPEND)
     found = Spool(file, limit_bytes)
     for payloads in PAYLOADS:
-        found.take(memoryview(ring_block([frame(one) for one in payloads])))
+        found.append(memoryview(ring_block([frame(one) for one in payloads])))
     os.close(file)
     return found
 
@@ -29,7 +29,7 @@ def path(tmp_path):
     return tmp_path / "a.pcapng"
 
 
-def test_a_finished_spool_has_every_packet_with_its_name_and_nothing_else(path):
+def test_finished_spool_has_only_standard_blocks_and_labeled_packets(path):
     spool(path)
 
     census = finish(path, NAMES)
@@ -41,7 +41,7 @@ def test_a_finished_spool_has_every_packet_with_its_name_and_nothing_else(path):
     assert (census.packets, census.sent) == (100, {"n00": 100})
 
 
-def test_a_finished_file_is_counted_and_left_as_it_is(path):
+def test_finishing_is_idempotent(path):
     spool(path)
     first = finish(path, NAMES)
     data = path.read_bytes()
@@ -52,7 +52,7 @@ def test_a_finished_file_is_counted_and_left_as_it_is(path):
     assert path.read_bytes() == data
 
 
-def test_a_spool_that_was_cut_keeps_every_whole_block(path):
+def test_truncated_spool_keeps_every_complete_block(path):
     spool(path)
     os.truncate(path, path.stat().st_size - 7)
 
@@ -66,7 +66,7 @@ class Killed(Exception):
 
 
 @pytest.mark.parametrize("after", range(1, 10))
-def test_whoever_dies_while_finishing_loses_nothing(path, monkeypatch, after):
+def test_crash_while_finishing_loses_no_packets(path, monkeypatch, after):
     spool(path)
     write, left = os.pwrite, [after]
 
@@ -86,7 +86,7 @@ def test_whoever_dies_while_finishing_loses_nothing(path, monkeypatch, after):
     assert payloads_in(path) == FLAT
 
 
-def test_a_spool_that_is_not_finished_is_a_file_that_others_can_skip_through(path):
+def test_unfinished_spool_is_well_formed_pcapng(path):
     spool(path)
 
     blocks = list(pcapng.blocks(path.read_bytes()))
@@ -95,8 +95,8 @@ def test_a_spool_that_is_not_finished_is_a_file_that_others_can_skip_through(pat
     assert blocks[-1].end == path.stat().st_size
 
 
-def test_beyond_its_limit_a_spool_counts_and_says_so(path):
-    size = begun(path).stat().st_size
+def test_packets_beyond_the_size_limit_are_counted_and_reported(path):
+    size = empty_capture(path).stat().st_size
     block_bytes = len(ring_block([frame(one) for one in PAYLOADS[0]])) + 16
 
     found = spool(path, size + 2 * block_bytes)

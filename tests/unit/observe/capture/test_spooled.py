@@ -7,7 +7,7 @@ from p2pkit.observe.capture import Packets, pcapng
 from p2pkit.observe.capture.files import read_records
 from p2pkit.observe.capture.ring import BLOCK_HEAD, BLOCK_HEAD_AT, PACKET_HEAD
 from tests import capture_files as files
-from tests.capturing import begun
+from tests.capturing import empty_capture
 
 FRAMES = [files.ethernet(files.udp(b"x" * size)) for size in (1, 20, 300)]
 HEAD_BYTES = 48
@@ -29,8 +29,8 @@ def ring_block(frames: list[bytes]) -> bytes:
     return pcapng.block(pcapng.RING_BLOCK, struct.pack("<I", len(data)) + data)
 
 
-def test_packets_in_blocks_of_the_ring_are_read_where_they_lie(tmp_path: Path) -> None:
-    path = begun(tmp_path / "some.pcapng")
+def test_reads_packets_in_place_from_ring_blocks(tmp_path: Path) -> None:
+    path = empty_capture(tmp_path / "some.pcapng")
     with path.open("ab") as file:
         file.write(ring_block(FRAMES[:2]) + ring_block(FRAMES[2:]))
 
@@ -42,10 +42,10 @@ def test_packets_in_blocks_of_the_ring_are_read_where_they_lie(tmp_path: Path) -
     assert records.damage == ""
 
 
-def test_a_block_that_is_being_written_does_not_hide_those_before(
+def test_partial_last_block_does_not_hide_earlier_blocks(
     tmp_path: Path,
 ) -> None:
-    path = begun(tmp_path / "some.pcapng")
+    path = empty_capture(tmp_path / "some.pcapng")
     with path.open("ab") as file:
         file.write(ring_block(FRAMES) + ring_block(FRAMES)[:70])
 
@@ -54,10 +54,10 @@ def test_a_block_that_is_being_written_does_not_hide_those_before(
     assert table.payload_bytes.tolist() == [1, 20, 300]
 
 
-def test_of_a_long_capture_the_last_blocks_can_be_looked_at_alone(
+def test_can_read_only_the_last_ring_blocks(
     tmp_path: Path,
 ) -> None:
-    path = begun(tmp_path / "some.pcapng")
+    path = empty_capture(tmp_path / "some.pcapng")
     with path.open("ab") as file:
         for frame in FRAMES:
             file.write(ring_block([frame]))
@@ -67,10 +67,10 @@ def test_of_a_long_capture_the_last_blocks_can_be_looked_at_alone(
     assert [records.packet(i) for i in range(2)] == FRAMES[1:]
 
 
-def test_a_block_with_nonsense_in_it_ends_where_the_nonsense_begins(
+def test_corrupt_block_is_read_up_to_the_corruption(
     tmp_path: Path,
 ) -> None:
-    path = begun(tmp_path / "some.pcapng")
+    path = empty_capture(tmp_path / "some.pcapng")
     block = bytearray(ring_block(FRAMES))
     at = block.index(PACKET_HEAD.pack(0, 7, 1, 0, 0, 0, 0)[4:12])
     block[at + 8 : at + 12] = struct.pack("=I", 1 << 30)

@@ -5,13 +5,13 @@ import resource
 import pytest
 
 from p2pkit.observe.capture import tap
-from p2pkit.observe.capture.census import Names, ends_of
-from p2pkit.observe.capture.tap import CAME, SENT, TapFile
+from p2pkit.observe.capture.census import Names, endpoints_of
+from p2pkit.observe.capture.tap import RECEIVED, SENT, TapFile
 from p2pkit.observe.capture.tapped import Notes, in_order, merge
-from tests.capturing import begun, packets_in, payloads_in
+from tests.capturing import empty_capture, packets_in, payloads_in
 
 HERE, THERE = ("127.5.0.1", 6881), ("127.5.1.1", 6881)
-STRANGER = ("127.9.9.9", 4444)
+EXTERNAL = ("127.9.9.9", 4444)
 NAMES = Names({HERE: "n00", THERE: "n01"})
 
 
@@ -22,72 +22,72 @@ def path(tmp_path):
 
 @pytest.fixture
 def out(tmp_path):
-    return begun(tmp_path / "a.pcapng")
+    return empty_capture(tmp_path / "a.pcapng")
 
 
 def tap_to(path, limit_bytes=1 << 20, inside="127.5."):
     return TapFile(path, limit_bytes, inside)
 
 
-def kernel(data, to):
+def send_ok(data, to):
     """Accept every datagram, like a successful ``sendto``."""
     return len(data)
 
 
-def refusing(data, to):
+def send_unreachable(data, to):
     raise OSError(101, "Network is unreachable")
 
 
-def notes_in(path):
+def records_in(path):
     notes = Notes(path.read_bytes())
     return [notes[i] for i in range(len(notes.times)) if notes.times[i]]
 
 
-def test_what_the_kernel_takes_is_noted_with_both_ends(path):
+def test_records_sent_datagrams_with_both_endpoints(path):
     file = tap_to(path)
-    send = file.sending(HERE, kernel)
+    send = file.sending(HERE, send_ok)
 
     assert [send(b"%d" % n, THERE) for n in range(600)] == [1] * 10 + [2] * 90 + [
         3
     ] * 500
     report = file.close()
 
-    found = notes_in(path)
+    found = records_in(path)
     assert [one.data for one in found] == [b"%d" % n for n in range(600)]
     assert {one[:1] + one[2:4] for one in found} == {(SENT, HERE, THERE)}
     assert sorted(one.at_ns for one in found) == [one.at_ns for one in found]
     assert (report.noted, report.unsaved, report.trouble) == (600, 0, "")
 
 
-def test_what_the_kernel_refuses_is_not_noted(path):
+def test_failed_send_is_not_recorded(path):
     file = tap_to(path)
-    send = file.sending(HERE, refusing)
+    send = file.sending(HERE, send_unreachable)
 
     with pytest.raises(OSError, match=r"unreachable"):
         send(b"x", THERE)
 
     assert file.close().noted == 0
-    assert notes_in(path) == []
+    assert records_in(path) == []
 
 
-def test_of_what_comes_only_that_from_elsewhere_is_noted(path):
+def test_records_received_datagrams_only_from_external_senders(path):
     file = tap_to(path)
 
     taken = []
     take = file.arriving(HERE, lambda data, sender: taken.append(sender))
-    for sender in (THERE, STRANGER, THERE):
+    for sender in (THERE, EXTERNAL, THERE):
         take(b"x", sender)
     file.close()
 
-    assert taken == [THERE, STRANGER, THERE]
-    (one,) = notes_in(path)
-    assert (one.kind, one.source, one.target) == (CAME, STRANGER, HERE)
+    assert taken == [THERE, EXTERNAL, THERE]
+    (one,) = records_in(path)
+    assert (one.kind, one.source, one.target) == (RECEIVED, EXTERNAL, HERE)
 
 
-def test_where_nodes_share_an_address_what_both_ends_noted_is_one_packet(path, out):
+def test_datagram_recorded_at_both_ends_becomes_one_packet(path, out):
     one, two = ("127.0.0.1", 7000), ("127.0.0.1", 7001)
     file = tap_to(path, inside="")
-    file.sending(one, kernel)(b"x", two)
+    file.sending(one, send_ok)(b"x", two)
     file.arriving(two, lambda data, sender: None)(b"x", one)
     file.close()
 
@@ -96,7 +96,7 @@ def test_where_nodes_share_an_address_what_both_ends_noted_is_one_packet(path, o
     assert census.packets == 1
 
 
-def test_notes_of_several_hosts_stand_in_order_of_time(tmp_path, monkeypatch):
+def test_records_of_several_hosts_are_merged_in_time_order(tmp_path, monkeypatch):
     files = [tap_to(tmp_path / f"{n}.tap") for n in range(2)]
     for at_ns, file in [(3, 0), (1, 1), (2, 0), (2, 1)]:
         files[file].opened(HERE, THERE, at_ns, is_ours=True)
@@ -108,9 +108,9 @@ def test_notes_of_several_hosts_stand_in_order_of_time(tmp_path, monkeypatch):
     assert [one.at_ns for one in found] == [1, 2, 2, 3]
 
 
-def test_a_file_that_was_cut_keeps_every_whole_batch(path):
+def test_truncated_file_keeps_complete_batches(path):
     file = tap_to(path)
-    send = file.sending(HERE, kernel)
+    send = file.sending(HERE, send_ok)
     for n in range(tap.FLUSH_NOTES * 2):
         send(b"%d" % n, THERE)
     file.close()
@@ -119,28 +119,28 @@ def test_a_file_that_was_cut_keeps_every_whole_batch(path):
     path.write_bytes(whole[:-1])
 
     # One record of the first batch holds the flow's endpoints.
-    assert len(notes_in(path)) in (tap.FLUSH_NOTES - 1, tap.FLUSH_NOTES * 2 - 1)
+    assert len(records_in(path)) in (tap.FLUSH_NOTES - 1, tap.FLUSH_NOTES * 2 - 1)
     path.write_bytes(b"")
-    assert notes_in(path) == []
+    assert records_in(path) == []
 
 
-def test_beyond_its_limit_a_tap_counts_and_says_so(path):
+def test_reports_records_dropped_beyond_the_size_limit(path):
     file = tap_to(path, limit_bytes=10_000)
-    send = file.sending(HERE, kernel)
+    send = file.sending(HERE, send_ok)
 
     for _ in range(1000):
         send(b"x" * 10, THERE)
     report = file.close()
 
     assert report.noted + report.unsaved == 1000
-    assert len(notes_in(path)) == report.noted > 0
+    assert len(records_in(path)) == report.noted > 0
     assert "limit of 10,000 bytes for each host process" in report.trouble
 
 
-def test_a_disk_that_is_full_does_not_hurt_the_nodes(path):
+def test_full_disk_does_not_affect_sending(path):
     soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
     file = tap_to(path)
-    send = file.sending(HERE, kernel)
+    send = file.sending(HERE, send_ok)
 
     resource.setrlimit(resource.RLIMIT_FSIZE, (8192, hard))
     try:
@@ -151,10 +151,10 @@ def test_a_disk_that_is_full_does_not_hurt_the_nodes(path):
 
     assert report.trouble == "the tap's file could not be written: File too large"
     assert report.noted + report.unsaved == 1000
-    assert len(notes_in(path)) == report.noted > 0
+    assert len(records_in(path)) == report.noted > 0
 
 
-def test_a_stream_is_opened_carries_and_ends_as_on_a_wire(path, out):
+def test_stream_gets_tcp_handshake_data_and_teardown(path, out):
     here = (HERE[0], 50_000)
     file = tap_to(path)
     file.opened(here, THERE, 1, is_ours=True)
@@ -175,22 +175,25 @@ def test_a_stream_is_opened_carries_and_ends_as_on_a_wire(path, out):
     assert trouble == ""
 
 
-def test_a_strangers_stream_is_seen_from_our_end(path, out):
+def test_external_stream_is_recorded_from_the_local_end(path, out):
     file = tap_to(path)
-    file.opened(STRANGER, HERE, 1, is_ours=False)
-    file.read(STRANGER, HERE, b"hello")
-    file.wrote(HERE, STRANGER, b"hi")
-    file.ended(HERE, STRANGER, broken=True)
+    file.opened(EXTERNAL, HERE, 1, is_ours=False)
+    file.read(EXTERNAL, HERE, b"hello")
+    file.wrote(HERE, EXTERNAL, b"hi")
+    file.ended(HERE, EXTERNAL, broken=True)
     file.close()
 
     merge([path], out, NAMES)
 
     frames = packets_in(out)
     assert [one[47] for one in frames] == [0x02, 0x12, 0x10, 0x18, 0x18, 0x14]
-    assert {ends_of(one)[1:] for one in frames} == {(STRANGER, HERE), (HERE, STRANGER)}
+    assert {endpoints_of(one)[1:] for one in frames} == {
+        (EXTERNAL, HERE),
+        (HERE, EXTERNAL),
+    }
 
 
-def test_a_stream_that_was_there_before_has_no_opening(path, out):
+def test_preexisting_stream_has_no_handshake(path, out):
     file = tap_to(path)
     file.wrote(HERE, THERE, b"x")
     file.close()
@@ -200,7 +203,7 @@ def test_a_stream_that_was_there_before_has_no_opening(path, out):
     assert [one[47] for one in packets_in(out)] == [0x18]
 
 
-def test_what_is_written_to_an_end_that_is_closed_is_refused_as_on_a_wire(path, out):
+def test_write_to_closed_peer_is_answered_with_rst(path, out):
     file = tap_to(path)
     file.wrote(THERE, HERE, b"bye")
     file.ended(THERE, HERE, broken=False)
@@ -214,7 +217,7 @@ def test_what_is_written_to_an_end_that_is_closed_is_refused_as_on_a_wire(path, 
     assert census.stream_received == {"n00": 3, "n01": 0}
 
 
-def test_a_large_write_does_not_wait_in_memory(path):
+def test_large_write_is_flushed_immediately(path):
     file = tap_to(path, limit_bytes=1 << 24)
 
     file.wrote(HERE, THERE, b"x" * tap.FLUSH_BYTES)
@@ -225,7 +228,7 @@ def test_a_large_write_does_not_wait_in_memory(path):
 
 def test_packets_of_a_tap_have_names_and_payload(path, out):
     file = tap_to(path)
-    file.sending(HERE, kernel)(b"hello", THERE)
+    file.sending(HERE, send_ok)(b"hello", THERE)
     file.close()
 
     merge([path], out, NAMES)

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from p2pkit.core import Contact, Message
-from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.stretches import ByteSlices
 from p2pkit.observe.capture.wires import Wire, wire_of
 from p2pkit.protocols import PROTOCOLS, CentralIndex, Gnutella, Kademlia, Plumtree, Swim
 from p2pkit.protocols.central_index import messages as napster
@@ -20,15 +20,15 @@ from p2pkit.protocols.swim import messages as swim
 from tests.lzw_packer import pack
 
 A = ("127.1.0.1", 6881)
-ASK = {"tid": b"aaaa", "sender_id": 7, "read_only": False}
+QUERY_FIELDS = {"tid": b"aaaa", "sender_id": 7, "read_only": False}
 KRPC = [
-    krpc.Ping(**ASK),
-    krpc.FindNode(**ASK, target=9, want=(b"n4",)),
-    krpc.GetPeers(**ASK, infohash=9),
-    krpc.AnnouncePeer(**ASK, infohash=9, port=6881, token=b"t"),
-    krpc.Get(**ASK, target=9, seq=4),
-    krpc.Put(**ASK, item=Item(b"5:hello"), token=b"t"),
-    krpc.SampleInfohashes(**ASK, target=9),
+    krpc.Ping(**QUERY_FIELDS),
+    krpc.FindNode(**QUERY_FIELDS, target=9, want=(b"n4",)),
+    krpc.GetPeers(**QUERY_FIELDS, infohash=9),
+    krpc.AnnouncePeer(**QUERY_FIELDS, infohash=9, port=6881, token=b"t"),
+    krpc.Get(**QUERY_FIELDS, target=9, seq=4),
+    krpc.Put(**QUERY_FIELDS, item=Item(b"5:hello"), token=b"t"),
+    krpc.SampleInfohashes(**QUERY_FIELDS, target=9),
     krpc.Ping(tid=b"1:t2:1:y1:qe", sender_id=7, read_only=True),
     krpc.Ping(tid=b"b", sender_id=7, read_only=True),
     krpc.Reply(b"aaaa", 7),
@@ -79,7 +79,7 @@ NAPSTER = [
     napster.FoundAll(),
     napster.Piece(b"data"),
 ]
-KIT = [
+P2PKIT_MESSAGES = [
     Gossip("topic", b"nonce", 3, b"x" * 500),
     IHave("topic", ((bytes(16), 1),)),
     Prune("topic"),
@@ -89,7 +89,7 @@ ALL = [
     (Swim, MEMBERLIST),
     (Gnutella, GNUTELLA),
     (CentralIndex, NAPSTER),
-    (Plumtree, KIT),
+    (Plumtree, P2PKIT_MESSAGES),
 ]
 
 
@@ -97,20 +97,20 @@ def by_codec(wire: Wire, data: bytes) -> str:
     return Wire(wire.name, wire.codec).decoded(data)
 
 
-def names(wire: Wire, pieces: list[bytes]) -> list[str]:
-    found = wire.types(Stretches.of(pieces))
+def type_names(wire: Wire, pieces: list[bytes]) -> list[str]:
+    found = wire.types(ByteSlices.of(pieces))
     return [found.name(i) for i in range(len(pieces))]
 
 
 @pytest.mark.parametrize(("protocol", "messages"), ALL)
-def test_each_type_of_message_is_known_without_decoding(
+def test_classifies_every_message_type_without_decoding(
     protocol: Any, messages: list[Message]
 ) -> None:
     pieces = [protocol.codec.encode(one) for one in messages]
     wire = wire_of(protocol)
     assert wire.look is not None
 
-    found = wire.look(Stretches.of(pieces))
+    found = wire.look(ByteSlices.of(pieces))
 
     expected = [type(one).__name__ for one in messages]
     assert [found.name(i) for i in range(len(pieces))] == expected
@@ -118,13 +118,15 @@ def test_each_type_of_message_is_known_without_decoding(
 
 
 @pytest.mark.parametrize(("protocol", "messages"), ALL)
-def test_bytes_at_random_are_no_message(protocol: Any, messages: list[Message]) -> None:
+def test_random_bytes_are_classified_as_malformed(
+    protocol: Any, messages: list[Message]
+) -> None:
     rng = random.Random(7)
     pieces = [rng.randbytes(rng.randrange(1, 22)) for _ in range(300)]
     pieces = [one for one in pieces if one[0] > 0x0D and one[0] != 0x7F]
     wire = wire_of(protocol)
 
-    found = names(wire, pieces)
+    found = type_names(wire, pieces)
 
     wrong = [
         (data, name)
@@ -135,28 +137,31 @@ def test_bytes_at_random_are_no_message(protocol: Any, messages: list[Message]) 
     assert found.count("malformed") > 200
 
 
-def test_envelopes_of_memberlist_are_opened_by_its_codec() -> None:
+def test_compressed_memberlist_message_is_decoded_by_the_codec() -> None:
     inner = Swim.codec.encode(MEMBERLIST[0])
     compressed = b"\x09\x82\xa4Algo\x00\xa3Buf\xda" + len(pack(inner)).to_bytes(
         2, "big"
     ) + pack(inner)  # fmt: skip
 
-    assert names(wire_of("swim"), [compressed, b"\x09junk"]) == ["Ping", "malformed"]
+    assert type_names(wire_of("swim"), [compressed, b"\x09junk"]) == [
+        "Ping",
+        "malformed",
+    ]
 
 
 def test_a_query_of_an_unknown_method_is_unanswerable() -> None:
     data = b"d1:ad2:id20:" + bytes(20) + b"e1:q4:vote1:t2:aa1:y1:qe"
 
-    assert names(wire_of("kademlia"), [data]) == ["Unanswerable"]
+    assert type_names(wire_of("kademlia"), [data]) == ["Unanswerable"]
 
 
-def test_a_version_behind_the_transaction_is_stepped_over() -> None:
+def test_skips_version_field_after_transaction_id() -> None:
     data = b"d1:ad2:id20:" + bytes(20) + b"e1:q4:ping1:t2:aa1:v4:LT011:y1:qe"
 
-    assert names(wire_of("kademlia"), [data]) == ["Ping"]
+    assert type_names(wire_of("kademlia"), [data]) == ["Ping"]
 
 
-def test_a_class_that_nobody_knows_is_named_by_its_codec() -> None:
+def test_unknown_protocol_is_classified_by_its_codec() -> None:
     class Own:
         codec = Kademlia.codec
         carrier = "datagram"
@@ -169,12 +174,12 @@ def test_a_class_that_nobody_knows_is_named_by_its_codec() -> None:
 
     Own.codec = Own.Codec()  # type: ignore[assignment]
 
-    assert names(wire_of(Own), [b"anything"]) == ["Error"]
+    assert type_names(wire_of(Own), [b"anything"]) == ["Error"]
     assert wire_of(Own).name == "own"
 
 
 @pytest.mark.parametrize("name", PROTOCOLS)
-def test_every_protocol_of_the_kit_has_a_wire(name: str) -> None:
+def test_every_builtin_protocol_has_a_wire_format(name: str) -> None:
     wire = wire_of(name)
 
     assert wire.codec is PROTOCOLS[name].codec  # type: ignore[attr-defined]

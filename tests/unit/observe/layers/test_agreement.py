@@ -42,7 +42,7 @@ def gnutella_kind(message: Any) -> str:
     return str(message.sprintf("%PayloadType%"))
 
 
-def streamed(packets: Packets, starts: tuple[type[Packet], ...]) -> list[Packet]:
+def stream_messages(packets: Packets, starts: tuple[type[Packet], ...]) -> list[Packet]:
     """Return every message that scapy's TCP session reassembles."""
     session, found = TCPSession(), []
     for packet in packets[:]:
@@ -54,7 +54,7 @@ def streamed(packets: Packets, starts: tuple[type[Packet], ...]) -> list[Packet]
 
 
 @pytest.mark.parametrize("name", ["kademlia", "forged"])
-def test_they_agree_on_every_datagram_of_the_dht(name: str) -> None:
+def test_table_and_scapy_agree_on_dht_datagrams(name: str) -> None:
     packets = Packets.sample(name)
 
     scapys = [krpc_kind(one[UDP].payload) for one in packets[:]]
@@ -62,7 +62,7 @@ def test_they_agree_on_every_datagram_of_the_dht(name: str) -> None:
     assert scapys == list(packets.table()["type"])
 
 
-def test_they_agree_on_every_datagram_of_memberlist() -> None:
+def test_table_and_scapy_agree_on_memberlist_datagrams() -> None:
     packets = Packets.sample("swim")
     types = packets.table()["type"]
 
@@ -71,17 +71,21 @@ def test_they_agree_on_every_datagram_of_memberlist() -> None:
             assert MEMBERLIST[type(packet[UDP].payload).__name__] == kind
 
 
-def test_they_agree_on_every_message_of_gnutella() -> None:
+def test_table_and_scapy_agree_on_gnutella_messages() -> None:
     packets = Packets.sample("gnutella")
 
-    scapys = Counter(map(gnutella_kind, streamed(packets, (Gnutella, GnutellaText))))
+    scapys = Counter(
+        map(gnutella_kind, stream_messages(packets, (Gnutella, GnutellaText)))
+    )
 
     assert scapys == Counter(packets.messages()["type"])
 
 
-def test_they_agree_on_every_message_of_the_kit() -> None:
+def test_table_and_scapy_agree_on_p2pkit_messages() -> None:
     packets = Packets.sample("plumtree")
 
-    scapys = Counter(type(one).__name__ for one in streamed(packets, (KitMessage,)))
+    scapys = Counter(
+        type(one).__name__ for one in stream_messages(packets, (KitMessage,))
+    )
 
     assert scapys == Counter(packets.messages()["type"])

@@ -27,7 +27,7 @@ def dissected(port: int, payload: Packet) -> Packet:
     return IP(bytes(IP() / UDP(sport=port, dport=40_000) / payload))
 
 
-def test_a_bound_port_has_its_layer_whichever_side_it_is() -> None:
+def test_binding_applies_to_source_and_destination_port() -> None:
     with b.bind([6881, 6882], Kademlia):
         answer = dissected(6882, PING)
         request = UDP(bytes(UDP(sport=40_000, dport=6881) / PING))
@@ -37,7 +37,7 @@ def test_a_bound_port_has_its_layer_whichever_side_it_is() -> None:
     assert Raw in other
 
 
-def test_a_port_that_scapy_gives_to_another_protocol_is_ours_while_bound() -> None:
+def test_binding_overrides_scapy_default_while_active() -> None:
     before = type(dissected(53, PING).payload.payload)
 
     with b.bind([53], Kademlia):
@@ -46,7 +46,7 @@ def test_a_port_that_scapy_gives_to_another_protocol_is_ours_while_bound() -> No
     assert before is type(dissected(53, PING).payload.payload) is not KRPC
 
 
-def test_unbinding_restores_the_guesses_and_may_be_done_twice() -> None:
+def test_unbind_restores_payload_guesses_and_is_idempotent() -> None:
     before = [list(UDP.payload_guess), list(TCP.payload_guess)]
     bound = b.bind([6881], Kademlia)
 
@@ -56,7 +56,7 @@ def test_unbinding_restores_the_guesses_and_may_be_done_twice() -> None:
     assert [UDP.payload_guess, TCP.payload_guess] == before
 
 
-def test_of_two_protocols_at_a_port_the_one_in_front_is_taken() -> None:
+def test_frontmost_binding_wins_on_a_shared_port() -> None:
     ping = MemberlistPing(SeqNo=1, Node="n01")
     with b.bind([6881], Swim) as swim, b.bind([6881], Kademlia):
         assert MemberlistPing not in dissected(6881, ping)
@@ -64,7 +64,7 @@ def test_of_two_protocols_at_a_port_the_one_in_front_is_taken() -> None:
         assert MemberlistPing in dissected(6881, ping)
 
 
-def test_a_binding_grows_with_its_cluster() -> None:
+def test_ports_can_be_added_to_a_binding() -> None:
     with b.bind([6881], Kademlia) as bound:
         bound.ports.add(6999)
 
@@ -72,14 +72,14 @@ def test_a_binding_grows_with_its_cluster() -> None:
 
 
 @pytest.mark.parametrize("protocol_class", PROTOCOLS.values(), ids=PROTOCOLS)
-def test_every_protocol_of_the_kit_has_layers(protocol_class: Any) -> None:
+def test_every_builtin_protocol_has_layers(protocol_class: Any) -> None:
     layers = b.layers_of(protocol_class)
 
     assert issubclass(layers.datagram, Packet)
     assert issubclass(layers.stream, Packet)
 
 
-def test_layers_of_the_kit_are_made_once() -> None:
+def test_generated_layers_are_cached() -> None:
     assert b.layers_of(Rumor) == b.layers_of(Rumor)
 
 
@@ -87,20 +87,20 @@ class Wire:
     """A codec with no registered layers."""
 
 
-class Stranger:
+class UnknownProtocol:
     codec = Wire()
 
 
-def test_a_wire_without_layers_is_a_sentence_until_some_are_registered(
+def test_unknown_codec_raises_until_layers_are_registered(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(b, "_REGISTERED", {})
 
     with pytest.raises(LocalProtocolError, match="no scapy layer for Wire, which Str"):
-        b.layers_of(Stranger)
+        b.layers_of(UnknownProtocol)
 
     b.register(Wire, b.Layers(Memberlist, Memberlist))
-    assert b.layers_of(Stranger).stream is Memberlist
+    assert b.layers_of(UnknownProtocol).stream is Memberlist
 
 
 def test_importing_the_layers_binds_nothing_and_loads_little() -> None:

@@ -31,7 +31,7 @@ BEGAN_NS = 1_700_000_000_123_456_789
 NAMES = {"n00": "127.1.0.1:6881", "n01": "127.1.1.1:6882"}
 
 
-def written(path: Path, protocol: type | None, datagrams: list[bytes]) -> Packets:
+def write_capture(path: Path, protocol: type | None, datagrams: list[bytes]) -> Packets:
     """Return a capture of datagrams from one node to another, 1 ms apart."""
     blocks = [pcapng.section(), pcapng.interface("lo")]
     for number, payload in enumerate(datagrams):
@@ -42,17 +42,17 @@ def written(path: Path, protocol: type | None, datagrams: list[bytes]) -> Packet
     path.write_bytes(b"".join(blocks))
     if protocol is not None:
         name = f"{protocol.__module__}.{protocol.__qualname__}"
-        told = note.Note(
+        metadata = note.Note(
             source="tap", why="a test", balance=Balance(), names=NAMES,
             protocol=name,
         )  # fmt: skip
-        note.write(path, told)
+        note.write(path, metadata)
     return Packets.open(path)
 
 
 @pytest.fixture
 def packets(tmp_path: Path) -> Packets:
-    return written(tmp_path / "a.pcapng", Kademlia, DATAGRAMS)
+    return write_capture(tmp_path / "a.pcapng", Kademlia, DATAGRAMS)
 
 
 def test_a_packet_has_its_layers_its_time_and_its_length(packets: Packets) -> None:
@@ -65,13 +65,13 @@ def test_a_packet_has_its_layers_its_time_and_its_length(packets: Packets) -> No
     assert bytes(packet) == packets.data(1)
 
 
-def test_packets_count_from_both_ends_and_no_further(packets: Packets) -> None:
+def test_indexing_accepts_negative_and_rejects_out_of_range(packets: Packets) -> None:
     assert bytes(packets[-1]) == packets.data(len(packets) - 1)
     with pytest.raises(IndexError, match="there is no packet 999"):
         packets[999]
 
 
-def test_a_slice_is_a_list_as_scapy_has_it(packets: Packets) -> None:
+def test_slice_returns_a_scapy_packet_list(packets: Packets) -> None:
     some = packets[2:4]
 
     assert [bytes(one) for one in some] == [packets.data(2), packets.data(3)]
@@ -85,32 +85,32 @@ def test_a_mask_picks_packets_and_a_limit_bounds_them(packets: Packets) -> None:
     assert len(packets.packets(limit=3)) == 3
 
 
-def test_a_mask_of_another_table_is_refused(packets: Packets) -> None:
+def test_rejects_mask_of_wrong_length(packets: Packets) -> None:
     with pytest.raises(CaptureError, match="the mask has 2 truths for 13 packets"):
         packets.packets([True, False])
 
 
 def test_each_capture_is_dissected_by_its_own_protocol(tmp_path: Path) -> None:
     ping = Swim.codec.encode(messages.Ping(1, "n01"))
-    dht = written(tmp_path / "dht.pcapng", Kademlia, DATAGRAMS)
-    swim = written(tmp_path / "swim.pcapng", Swim, [ping])
+    dht = write_capture(tmp_path / "dht.pcapng", Kademlia, DATAGRAMS)
+    swim = write_capture(tmp_path / "swim.pcapng", Swim, [ping])
 
     assert "memberlist ping n01" in swim[0].summary()
     assert KRPC in dht[0]
     assert "memberlist ping n01" in swim[0].summary()
 
 
-def test_nothing_stays_bound_when_the_capture_is_gone(tmp_path: Path) -> None:
+def test_bindings_are_removed_when_capture_is_collected(tmp_path: Path) -> None:
     before = list(UDP.payload_guess)
-    assert KRPC in written(tmp_path / "a.pcapng", Kademlia, DATAGRAMS)[0]
+    assert KRPC in write_capture(tmp_path / "a.pcapng", Kademlia, DATAGRAMS)[0]
 
     gc.collect()
 
     assert UDP.payload_guess == before
 
 
-def test_a_capture_without_a_note_is_dissected_by_scapy_alone(tmp_path: Path) -> None:
-    assert Raw in written(tmp_path / "a.pcapng", None, DATAGRAMS)[0]
+def test_capture_without_metadata_uses_scapy_defaults(tmp_path: Path) -> None:
+    assert Raw in write_capture(tmp_path / "a.pcapng", None, DATAGRAMS)[0]
 
 
 @pytest.mark.parametrize("length", [1, 13])
@@ -126,8 +126,8 @@ def test_a_packet_too_short_for_its_link_stays_raw(tmp_path: Path, length: int) 
     assert bytes(packet) == data
 
 
-def test_a_note_has_no_modules_loaded(tmp_path: Path) -> None:
-    packets = written(tmp_path / "a.pcapng", Kademlia, DATAGRAMS)
+def test_metadata_cannot_trigger_imports(tmp_path: Path) -> None:
+    packets = write_capture(tmp_path / "a.pcapng", Kademlia, DATAGRAMS)
     told = packets.path.with_suffix(".json")
     told.write_text(told.read_text().replace(Kademlia.__module__, "antigravity"))
 
@@ -135,7 +135,7 @@ def test_a_note_has_no_modules_loaded(tmp_path: Path) -> None:
     assert "antigravity" not in sys.modules
 
 
-WITHOUT = """
+NO_SCAPY_SCRIPT = """
 import sys
 sys.modules["scapy"] = None
 from p2pkit.core import CaptureError
@@ -149,17 +149,17 @@ except CaptureError as error:
 """
 
 
-def test_without_scapy_the_bytes_are_there_and_the_rest_is_a_sentence(
+def test_without_scapy_bytes_are_readable_and_dissection_raises(
     packets: Packets,
 ) -> None:
-    command = [sys.executable, "-c", WITHOUT, str(packets.path)]
+    command = [sys.executable, "-c", NO_SCAPY_SCRIPT, str(packets.path)]
 
     done = subprocess.run(command, capture_output=True, text=True, check=True)
 
     assert "takes them apart, is not installed: pip install" in done.stdout
 
 
-def test_a_link_that_scapy_does_not_know_is_looked_through(tmp_path: Path) -> None:
+def test_dissects_ip_inside_link_type_unknown_to_scapy(tmp_path: Path) -> None:
     label = struct.pack("!I", 7 << 12 | 1 << 8 | 64)
     datagram = files.udp(b"hello")
     path = tmp_path / "labels.pcap"
@@ -172,13 +172,13 @@ def test_a_link_that_scapy_does_not_know_is_looked_through(tmp_path: Path) -> No
     assert bytes(packets[1]) == b"\0"
 
 
-def test_what_another_capture_holds_its_packets_for_changes_none_of_these(
+def test_bindings_of_one_capture_do_not_affect_another(
     tmp_path: Path,
 ) -> None:
-    plain = written(tmp_path / "a.pcapng", None, DATAGRAMS)
+    plain = write_capture(tmp_path / "a.pcapng", None, DATAGRAMS)
     before = plain[0].summary()
 
-    held = written(tmp_path / "b.pcapng", Kademlia, DATAGRAMS)
+    held = write_capture(tmp_path / "b.pcapng", Kademlia, DATAGRAMS)
 
     assert KRPC in held[0]
     assert plain[0].summary() == before
@@ -186,7 +186,7 @@ def test_what_another_capture_holds_its_packets_for_changes_none_of_these(
         assert KRPC in plain[0]
 
 
-SUMMARIES = """
+SUMMARY_SCRIPT = """
 import sys
 if sys.argv[2]:
     __import__(sys.argv[2])
@@ -196,7 +196,7 @@ for packet in Packets.open(sys.argv[1]).packets():
 """
 
 
-def test_a_packet_is_the_same_whatever_else_was_imported(tmp_path: Path) -> None:
+def test_dissection_does_not_depend_on_other_imports(tmp_path: Path) -> None:
     query = bytes.fromhex("123401000001000000000000") + b"\7example\3org\0\0\1\0\1"
     path = tmp_path / "others.pcap"
     ends = [("10.0.0.1", "10.0.0.2", 6881), ("10.0.0.1", "10.0.0.2", 5353)]
@@ -208,7 +208,7 @@ def test_a_packet_is_the_same_whatever_else_was_imported(tmp_path: Path) -> None
 
     found = [
         subprocess.run(
-            [sys.executable, "-c", SUMMARIES, str(path), module],
+            [sys.executable, "-c", SUMMARY_SCRIPT, str(path), module],
             capture_output=True, text=True, check=True,
         ).stdout
         for module in ("", "scapy.all")
@@ -218,22 +218,22 @@ def test_a_packet_is_the_same_whatever_else_was_imported(tmp_path: Path) -> None
     assert found[0] == found[1]
 
 
-LOADED = """
+LAZY_IMPORT_SCRIPT = """
 import sys
 from p2pkit.observe.capture import Packets
-from p2pkit.observe.capture.layers.binding import CLAIMED, TCP, UDP
+from p2pkit.observe.capture.layers.binding import SCAPY_PORTS, TCP, UDP
 assert Packets.open(sys.argv[1])[0].load == b"hello"
 assert "scapy.layers.dns" not in sys.modules
 import scapy.all, scapy.contrib.mpls
 for ports, layer in UDP.payload_guess + TCP.payload_guess:
-    assert CLAIMED & set(ports.values()), (ports, layer)
+    assert SCAPY_PORTS & set(ports.values()), (ports, layer)
 """
 
 
-def test_other_layers_are_not_loaded_for_ports_that_none_claims(tmp_path: Path) -> None:
-    plain = written(tmp_path / "peers.pcapng", None, [b"hello"])
+def test_extra_layers_are_not_imported_for_unassigned_ports(tmp_path: Path) -> None:
+    plain = write_capture(tmp_path / "peers.pcapng", None, [b"hello"])
 
-    command = [sys.executable, "-c", LOADED, str(plain.path)]
+    command = [sys.executable, "-c", LAZY_IMPORT_SCRIPT, str(plain.path)]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
 
     assert done.returncode == 0, done.stderr

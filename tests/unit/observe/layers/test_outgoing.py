@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pkit.core.addresses import ForbiddenTarget, Targets
-from p2pkit.observe.capture.ring import ForbiddenPacket, Outlet, require_ours
+from p2pkit.observe.capture.ring import CheckedSender, ForbiddenPacket, validate_crafted
 
 pytest.importorskip("scapy", reason="scapy is not installed: pip install scapy")
 
@@ -101,22 +101,22 @@ FORBIDDEN = {
 
 
 def sent(packet: Packet) -> list[tuple[bytes, Any]]:
-    """Pass a packet through an `Outlet` and return what reached the socket."""
+    """Pass a packet through an `CheckedSender` and return what reached the socket."""
     sink = Sink()
-    outlet = Outlet(sink, TARGETS, [OWN])  # type: ignore[arg-type]
+    outlet = CheckedSender(sink, TARGETS, [OWN])  # type: ignore[arg-type]
     outlet.send(bytes(packet))
     return sink.sent
 
 
 @pytest.mark.parametrize("packet", ALLOWED.values(), ids=ALLOWED)
-def test_a_plain_packet_between_nodes_leaves_as_it_was_looked_at(
+def test_plain_packet_between_nodes_is_sent_unchanged(
     packet: Packet,
 ) -> None:
     assert sent(packet) == [(bytes(packet), OTHER)]
 
 
 @pytest.mark.parametrize("packet", FORBIDDEN.values(), ids=FORBIDDEN)
-def test_nothing_else_leaves(packet: Packet) -> None:
+def test_rejects_forbidden_packets(packet: Packet) -> None:
     with pytest.raises(ForbiddenTarget, match="nothing was sent"):
         sent(packet)
 
@@ -127,7 +127,7 @@ def test_every_fragment_is_refused() -> None:
             sent(part)
 
 
-def test_every_packet_of_a_net_is_looked_at() -> None:
+def test_every_packet_to_a_subnet_is_validated() -> None:
     net = ip(dst="127.1.1.0/30") / udp()
     passed = []
 
@@ -140,9 +140,9 @@ def test_every_packet_of_a_net_is_looked_at() -> None:
     assert [there for _, there in passed] == [OTHER]
 
 
-def test_of_several_packets_all_leave_or_none() -> None:
+def test_one_forbidden_packet_rejects_the_whole_batch() -> None:
     sink = Sink()
-    outlet = Outlet(sink, TARGETS, [OWN])  # type: ignore[arg-type]
+    outlet = CheckedSender(sink, TARGETS, [OWN])  # type: ignore[arg-type]
 
     with pytest.raises(ForbiddenTarget, match=r"192\.0\.2\.1"):
         outlet.require_all([bytes(ip() / udp()), bytes(ip(dst=OUTSIDE) / udp())])
@@ -151,7 +151,7 @@ def test_of_several_packets_all_leave_or_none() -> None:
 
 
 @given(st.binary(max_size=80), st.integers(0, 1 << 32))
-def test_of_any_bytes_only_what_the_kernel_takes_for_our_packet_leaves(
+def test_fuzzed_bytes_pass_only_as_plain_packets_between_nodes(
     noise: bytes, seed: int
 ) -> None:
     data = bytearray(bytes(ip() / udp()))
@@ -160,7 +160,7 @@ def test_of_any_bytes_only_what_the_kernel_takes_for_our_packet_leaves(
         data[rng.randrange(len(data))] = byte
     for candidate in (bytes(data), noise):
         try:
-            here, there = require_ours(candidate, TARGETS)
+            here, there = validate_crafted(candidate, TARGETS)
         except ForbiddenTarget:
             continue
         whole = IP(candidate)

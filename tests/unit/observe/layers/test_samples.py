@@ -18,7 +18,7 @@ from scapy.layers.inet import TCP, UDP
 from scapy.packet import NoPayload, Raw
 
 LIMIT_BYTES = 300_000
-JUDGED = {
+TSHARK_FILTERS = {
     "forged": ("udp && !bt-dht",),
     "kademlia": ("udp && !bt-dht",),
     "gnutella": ("_ws.expert.group == 0x07000000", "-d", "tcp.port==6346,gnutella"),
@@ -26,21 +26,23 @@ JUDGED = {
 """Per sample, a display filter that must match nothing, then tshark options."""
 
 
-def test_there_is_a_sample_for_everything_that_makes_one() -> None:
+def test_every_sample_generator_has_a_sample() -> None:
     assert samples.names() == sorted(sample_captures.SAMPLES)
 
 
 def test_all_samples_together_are_small() -> None:
-    assert sum(one.stat().st_size for one in samples.FOLDER.iterdir()) < LIMIT_BYTES
+    assert (
+        sum(one.stat().st_size for one in samples.SAMPLE_FOLDER.iterdir()) < LIMIT_BYTES
+    )
 
 
-def test_a_name_that_nobody_gave_is_a_sentence() -> None:
+def test_unknown_sample_name_raises() -> None:
     with pytest.raises(CaptureError, match="no sample 'tor'; there are forged, gnut"):
         Packets.sample("tor")
 
 
 @pytest.mark.parametrize("name", samples.names())
-def test_a_sample_lost_nothing_and_every_datagram_in_it_has_a_layer(name: str) -> None:
+def test_sample_is_complete_and_every_datagram_is_dissected(name: str) -> None:
     packets = Packets.sample(name)
 
     assert packets.balance.closes is (name != "forged")
@@ -54,13 +56,13 @@ def test_a_sample_lost_nothing_and_every_datagram_in_it_has_a_layer(name: str) -
 
 
 @pytest.mark.parametrize("name", samples.names())
-def test_every_byte_of_a_sample_has_a_reason_but_forged_ones(name: str) -> None:
+def test_ledger_accounts_for_all_bytes_except_spoofed_ones(name: str) -> None:
     residue = Packets.sample(name).ledger().residue_bytes
 
     assert (residue == 0) is (name != "forged")
 
 
-def test_a_forged_packet_is_one_that_no_node_sent() -> None:
+def test_spoofed_packets_are_not_counted_as_sent_by_nodes() -> None:
     balance = Packets.sample("forged").balance
 
     assert balance.from_nodes - balance.sent == 2
@@ -68,8 +70,8 @@ def test_a_forged_packet_is_one_that_no_node_sent() -> None:
 
 
 @needs_tshark
-@pytest.mark.parametrize("name", JUDGED)
+@pytest.mark.parametrize("name", TSHARK_FILTERS)
 def test_wireshark_finds_nothing_wrong_with_a_sample(name: str) -> None:
-    which, *options = JUDGED[name]
+    which, *options = TSHARK_FILTERS[name]
 
     assert complaints(samples.path_of(name), which, *options) == []

@@ -35,7 +35,7 @@ PORT, SEED = 6346, 7
 HERE = ("127.1.2.3", PORT)
 ENTRY = swim.Entry("n01", HERE, b"", 3, 0)
 GUID = bytes(range(16))
-SAID: dict[Any, list[Any]] = {
+MESSAGES: dict[Any, list[Any]] = {
     Gnutella: [
         Greeting("GNUTELLA CONNECT/0.6", (("user-agent", "p2pkit"),)),
         Greeting("GNUTELLA/0.6 200 OK"),
@@ -66,7 +66,7 @@ SAID: dict[Any, list[Any]] = {
     ],
     HyParView: [hyparview.Join(), hyparview.ForwardJoin(HERE, 6), hyparview.Join()],
 }  # fmt: skip
-STARTS = (StreamLayer, GnutellaText, *Memberlist.kinds.values())
+FIRST_LAYERS = (StreamLayer, GnutellaText, *Memberlist.kinds.values())
 """The layers that messages begin with."""
 
 SIZES = [7, 100, 1448, 100_000]
@@ -75,7 +75,9 @@ SIZES = [7, 100, 1448, 100_000]
 def stream_of(protocol_class: Any) -> bytes:
     framing = getattr(protocol_class, "framing", None) or LengthPrefix()
     encode = protocol_class.codec.encode
-    return b"".join(framing.start().wrap(encode(one)) for one in SAID[protocol_class])
+    return b"".join(
+        framing.start().wrap(encode(one)) for one in MESSAGES[protocol_class]
+    )
 
 
 def segments(data: bytes, most: int) -> list[Packet]:
@@ -99,7 +101,7 @@ def messages(packets: list[Packet]) -> list[bytes]:
         stacked = [
             bytes(layer)
             for layer in whole[TCP].payload.iterpayloads()
-            if isinstance(layer, STARTS)
+            if isinstance(layer, FIRST_LAYERS)
         ]
         for one, following in pairwise([*stacked, b""]):
             found.append(one[: len(one) - len(following)])
@@ -107,11 +109,11 @@ def messages(packets: list[Packet]) -> list[bytes]:
 
 
 @pytest.mark.parametrize("most_bytes", SIZES)
-@pytest.mark.parametrize("protocol_class", SAID, ids=lambda one: one.__name__)
+@pytest.mark.parametrize("protocol_class", MESSAGES, ids=lambda one: one.__name__)
 def test_a_session_finds_every_message(protocol_class: Any, most_bytes: int) -> None:
     framing = getattr(protocol_class, "framing", None) or LengthPrefix()
     encode, data = protocol_class.codec.encode, stream_of(protocol_class)
-    wanted = [framing.start().wrap(encode(one)) for one in SAID[protocol_class]]
+    wanted = [framing.start().wrap(encode(one)) for one in MESSAGES[protocol_class]]
 
     with bind([PORT], protocol_class):
         found = messages(segments(data, most_bytes))
@@ -120,13 +122,13 @@ def test_a_session_finds_every_message(protocol_class: Any, most_bytes: int) -> 
     assert found == wanted
 
 
-@pytest.mark.parametrize("protocol_class", SAID, ids=lambda one: one.__name__)
+@pytest.mark.parametrize("protocol_class", MESSAGES, ids=lambda one: one.__name__)
 def test_a_stream_socket_reads_one_message_after_the_other(protocol_class: Any) -> None:
     data, layer = stream_of(protocol_class), layers_of(protocol_class).stream
     ours, theirs = socket.socketpair()
     with ours, theirs:
         theirs.sendall(data)
         reader = StreamSocket(ours, layer)
-        found = [reader.recv() for _ in SAID[protocol_class]]
+        found = [reader.recv() for _ in MESSAGES[protocol_class]]
 
     assert b"".join(map(bytes, found)) == data

@@ -44,10 +44,10 @@ def test_every_layer_has_a_file() -> None:
 def test_the_layers_pass_under_scapys_own_runner(tmp_path: Path) -> None:
     done = run(FILES, tmp_path)
 
-    said = done.stdout + done.stderr
-    tallies = re.findall(r"^PASSED=(\d+) FAILED=(\d+)", said, re.MULTILINE)
-    assert done.returncode == 0, said
-    assert len(tallies) == len(FILES), said
+    output = done.stdout + done.stderr
+    tallies = re.findall(r"^PASSED=(\d+) FAILED=(\d+)", output, re.MULTILINE)
+    assert done.returncode == 0, output
+    assert len(tallies) == len(FILES), output
     assert all(int(passed) > 0 and failed == "0" for passed, failed in tallies)
 
 

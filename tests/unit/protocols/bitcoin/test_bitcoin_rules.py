@@ -18,24 +18,24 @@ from p2pkit.systems.bitcoin.protocol import messages as m
 from p2pkit.systems.bitcoin.protocol.block import COMMITMENT, merkle_root
 from p2pkit.systems.bitcoin.protocol.encoding import NO_HASH, sha256d, uint
 from p2pkit.systems.bitcoin.protocol.rules import MAX_MONEY, height_push
-from p2pkit.systems.bitcoin.protocol.script import ANYONE
-from p2pkit.systems.bitcoin.protocol.transaction import NOWHERE
+from p2pkit.systems.bitcoin.protocol.script import ANYONE_CAN_SPEND
+from p2pkit.systems.bitcoin.protocol.transaction import NULL_OUTPOINT
 from p2pkit.systems.bitcoin.protocol.wallet import Wallet
 from tests.sizes import large
 
-MADE_UP = (b"?" * 32, 0)
+UNKNOWN_COIN = (b"?" * 32, 0)
 
 
-def spend(*coins, values=(1,), lock=ANYONE):
+def spend(*coins, values=(1,), lock=ANYONE_CAN_SPEND):
     return Transaction(tuple(map(Input, coins)), tuple(Output(x, lock) for x in values))
 
 
-def coinbase(height=5, value=50 * COIN, lock=ANYONE, tag=b"x", witness=()):
-    source = Input(NOWHERE, height_push(height) + tag, witness=witness)
+def coinbase(height=5, value=50 * COIN, lock=ANYONE_CAN_SPEND, tag=b"x", witness=()):
+    source = Input(NULL_OUTPOINT, height_push(height) + tag, witness=witness)
     return Transaction((source,), (Output(value, lock),))
 
 
-class Scene:
+class Scenario:
     """A four-block chain with a locked, an anyone-can-spend and an immature reward."""
 
     def __init__(self, **settings):
@@ -43,18 +43,20 @@ class Scene:
         self.node = self.net.add()
         self.honest, self.stranger = self.net.add(self.node), self.net.add(self.node)
         self.net.advance()
-        self.net.sim.nodes["n02"].hear = lambda *_: None  # from now on it only sends
+        self.net.sim.nodes["n02"].on_message = lambda *_: (
+            None
+        )  # from now on it only sends
         rewards = [coinbase(1, lock=Wallet("ann").lock), *map(coinbase, (2, 3, 4))]
         for one in rewards:
             self.send(self.block(one))
-        self.locked, self.free, _, self.young = [(one.txid, 0) for one in rewards]
+        self.locked, self.free, _, self.immature = [(one.txid, 0) for one in rewards]
 
     def block(self, *txs, on=None, **changes):
         on, root = (
             on or self.node.chain.tip.header,
             merkle_root(txs) if txs else NO_HASH,
         )
-        header = Header(4, on.hash, root, on.time + 1, work.EASIEST)
+        header = Header(4, on.hash, root, on.time + 1, work.EASIEST_BITS)
         return Block(work.solve(replace(header, **changes)), txs)
 
     def send(self, *messages):
@@ -82,39 +84,41 @@ class Scene:
         assert self.node.tip() == self.honest.tip() != tip
 
 
-def unproven(block):
+def with_invalid_pow(block):
     headers = (replace(block.header, nonce=nonce) for nonce in range(99))
     return replace(block, header=next(x for x in headers if not work.is_proven(x)))
 
 
 def signed(s, by="ann", **how):
-    return Wallet(by, **how).sign({s.locked: 50 * COIN}, [Output(1, ANYONE)])
+    return Wallet(by, **how).sign({s.locked: 50 * COIN}, [Output(1, ANYONE_CAN_SPEND)])
 
 
 def premature(s):
-    return Transaction((Input(s.free, sequence=0),), (Output(1, ANYONE),), locktime=5)
+    return Transaction(
+        (Input(s.free, sequence=0),), (Output(1, ANYONE_CAN_SPEND),), locktime=5
+    )
 
 
 BAD_SCRIPT = "mandatory-script-verify-flag-failed"
-TRANSACTIONS = [
+INVALID_TRANSACTIONS = [
     ("bad-txns-vin-empty", lambda s: spend(values=())),
     ("bad-txns-vout-empty", lambda s: spend(s.free, values=())),
     ("bad-txns-vout-negative", lambda s: spend(s.free, values=[-1])),
     ("bad-txns-vout-toolarge", lambda s: spend(s.free, values=[MAX_MONEY + 1])),
     ("bad-txns-txouttotal-toolarge", lambda s: spend(s.free, values=[MAX_MONEY, 1])),
     ("bad-txns-inputs-duplicate", lambda s: spend(s.free, s.free)),
-    ("bad-txns-prevout-null", lambda s: spend(s.free, NOWHERE)),
+    ("bad-txns-prevout-null", lambda s: spend(s.free, NULL_OUTPOINT)),
     ("bad-txns-in-belowout", lambda s: spend(s.free, values=[50 * COIN + 1])),
     (BAD_SCRIPT, lambda s: spend(s.locked)),
     (BAD_SCRIPT, lambda s: signed(s, by="mallory")),
     (BAD_SCRIPT, lambda s: signed(s, fork_id=True)),
-    (BAD_SCRIPT, lambda s: replace(signed(s), outputs=(Output(2, ANYONE),))),
+    (BAD_SCRIPT, lambda s: replace(signed(s), outputs=(Output(2, ANYONE_CAN_SPEND),))),
 ]
-OTHERS = [
+INVALID_MESSAGES = [
     ("coinbase", lambda s: coinbase()),
     ("bad-txns-oversize", lambda s: spend(s.free, lock=bytes(1_000_000))),
-    ("high-hash", lambda s: unproven(s.block(coinbase()))),
-    ("high-hash", lambda s: m.Headers((unproven(s.block(coinbase())).header,))),
+    ("high-hash", lambda s: with_invalid_pow(s.block(coinbase()))),
+    ("high-hash", lambda s: m.Headers((with_invalid_pow(s.block(coinbase())).header,))),
     ("bad-diffbits", lambda s: s.block(coinbase(), bits=0x2100FFFF)),
     ("time-too-old", lambda s: s.block(coinbase(), time=s.node.chain.tip.median_time)),
     ("time-too-new", lambda s: s.block(coinbase(), time=2**32 - 1)),
@@ -128,14 +132,17 @@ OTHERS = [
     ("bad-cb-amount", lambda s: s.block(coinbase(value=50 * COIN + 1))),
     ("bad-txns-duplicate", lambda s: s.block(coinbase(), *[spend(s.free)] * 2)),
     ("bad-txns-nonfinal", lambda s: s.block(coinbase(), premature(s))),
-    ("bad-txns-inputs-missingorspent", lambda s: s.block(coinbase(), spend(MADE_UP))),
+    (
+        "bad-txns-inputs-missingorspent",
+        lambda s: s.block(coinbase(), spend(UNKNOWN_COIN)),
+    ),
     (
         "bad-txns-inputs-missingorspent",
         lambda s: s.block(coinbase(), spend(s.free), spend(s.free, values=[2])),
     ),
     (
         "bad-txns-premature-spend-of-coinbase",
-        lambda s: s.block(coinbase(), spend(s.young)),
+        lambda s: s.block(coinbase(), spend(s.immature)),
     ),
     ("unexpected-witness", lambda s: s.block(coinbase(witness=(NO_HASH,)))),
     (
@@ -150,22 +157,22 @@ OTHERS = [
 ]
 
 
-@pytest.mark.parametrize(("rule", "make"), TRANSACTIONS + OTHERS)
-def test_what_is_invalid_costs_its_sender_the_connection(rule, make):
-    s = Scene()
+@pytest.mark.parametrize(("rule", "make"), INVALID_TRANSACTIONS + INVALID_MESSAGES)
+def test_invalid_message_disconnects_its_sender(rule, make):
+    s = Scenario()
 
     s.assert_drops_for(rule, make(s))
 
 
-@pytest.mark.parametrize(("rule", "make"), TRANSACTIONS)
-def test_work_does_not_make_an_invalid_transaction_valid(rule, make):
-    s = Scene()
+@pytest.mark.parametrize(("rule", "make"), INVALID_TRANSACTIONS)
+def test_rejects_mined_block_with_invalid_transaction(rule, make):
+    s = Scenario()
 
     s.assert_drops_for(rule, s.block(coinbase(), make(s)))
 
 
-def test_a_heavier_branch_with_a_flaw_leaves_all_as_it_was():
-    s = Scene()
+def test_invalid_heavier_branch_leaves_chain_state_unchanged():
+    s = Scenario()
     good = s.block(coinbase(3, tag=b"y"), signed(s), on=s.node.chain.best[2].header)
     bad = s.block(coinbase(4, 51 * COIN), on=good.header)
 
@@ -173,8 +180,8 @@ def test_a_heavier_branch_with_a_flaw_leaves_all_as_it_was():
     assert list(s.node.chain.stale) == [good.header.hash]
 
 
-def test_a_block_is_welcome_after_a_forgery_with_its_header():
-    s = Scene()
+def test_accepts_block_after_mutated_copy_with_same_header():
+    s = Scenario()
     block = s.block(coinbase(), signed(s), spend(s.free))
 
     s.send(replace(block, transactions=(*block.transactions, spend(s.free))))
@@ -185,10 +192,10 @@ def test_a_block_is_welcome_after_a_forgery_with_its_header():
     assert s.node.tip().hash == block.header.name
 
 
-def test_what_an_honest_peer_may_send_is_refused_and_forgiven():
-    s = Scene()
+def test_benign_rejections_do_not_disconnect_the_peer():
+    s = Scenario()
 
-    s.send(premature(s), spend(s.young), spend(s.free), spend(s.free, values=[2]))
+    s.send(premature(s), spend(s.immature), spend(s.free), spend(s.free, values=[2]))
 
     rules = [
         "non-final",
@@ -196,11 +203,11 @@ def test_what_an_honest_peer_may_send_is_refused_and_forgiven():
         "txn-mempool-conflict",
     ]
     assert s.refused() == [(rule, False) for rule in rules]
-    assert list(s.honest.mempool.waiting) == [spend(s.free).txid]
+    assert list(s.honest.mempool.entries) == [spend(s.free).txid]
 
 
-def test_a_child_waits_for_its_parent_and_is_mined_after_it_though_it_pays_more():
-    s = Scene()
+def test_orphan_transaction_is_mined_after_its_parent():
+    s = Scenario()
     parent = spend(s.free, values=[50 * COIN])
     child = spend((parent.txid, 0))
 
@@ -212,11 +219,11 @@ def test_a_child_waits_for_its_parent_and_is_mined_after_it_though_it_pays_more(
         parent,
         child,
     )
-    assert not s.node.mempool.waiting
+    assert not s.node.mempool.entries
 
 
-def test_who_offers_a_block_and_keeps_it_back_is_dropped_and_another_asked():
-    s = Scene()
+def test_peer_withholding_a_block_is_dropped_and_another_asked():
+    s = Scenario()
     block = s.block(coinbase())
     s.send(m.Headers((block.header,)))
 
@@ -228,7 +235,7 @@ def test_who_offers_a_block_and_keeps_it_back_is_dropped_and_another_asked():
 
 
 def test_mining_fails_if_the_peer_objects_or_fetches_nothing():
-    s = Scene()
+    s = Scenario()
     s.net.sim.nodes["n01"].kill()
     ignored, rejected = s.node.mine(), s.node.mine()
 
@@ -239,8 +246,8 @@ def test_mining_fails_if_the_peer_objects_or_fetches_nothing():
     assert "no peer has fetched" in str(ignored.error)
 
 
-def test_more_large_blocks_than_a_stream_holds_reach_a_newcomer():
-    s = Scene()
+def test_new_node_syncs_more_blocks_than_fit_in_stream_buffer():
+    s = Scenario()
     for height in range(5, 11):
         s.send(s.block(coinbase(height, lock=bytes(900_000))))
 
@@ -251,8 +258,8 @@ def test_more_large_blocks_than_a_stream_holds_reach_a_newcomer():
 
 
 @pytest.mark.parametrize("count", [300, large(20_000)])
-def test_floods_of_orphans_and_of_stale_blocks_grow_nothing(count):
-    s = Scene(max_stale=20)
+def test_state_stays_bounded_under_orphan_and_stale_block_floods(count):
+    s = Scenario(max_stale=20)
 
     for n in range(count):
         unknown = sha256d(uint(n))
@@ -261,14 +268,14 @@ def test_floods_of_orphans_and_of_stale_blocks_grow_nothing(count):
 
     assert s.stranger.peers.ready
     assert len(s.node.chain.blocks) <= 2 * len(s.node.chain.best) + 20
-    assert (len(s.node.relay.orphans), len(s.node.mempool.waiting)) == (100, 0)
+    assert (len(s.node.relay.orphans), len(s.node.mempool.entries)) == (100, 0)
 
 
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("count", [1_000, large(100_000)])
-def test_a_mempool_stays_bounded_and_keeps_what_pays_best(count):
-    s = Scene(max_mempool_bytes=50 * count)
-    many = [Output(50_000, ANYONE)] * (count // 2)
+def test_mempool_stays_bounded_and_keeps_highest_fees(count):
+    s = Scenario(max_mempool_bytes=50 * count)
+    many = [Output(50_000, ANYONE_CAN_SPEND)] * (count // 2)
     rewards = [replace(coinbase(height), outputs=tuple(many)) for height in (5, 6)]
     for one in (*rewards, coinbase(7)):
         s.send(s.block(one))
@@ -278,7 +285,13 @@ def test_a_mempool_stays_bounded_and_keeps_what_pays_best(count):
     for first in range(0, count, 500):
         s.send(*txs[first : first + 500])
 
-    pool, room = s.node.mempool, 50 * count // len(txs[0].pack())
-    kept = sorted(one.tx.value for one in pool.waiting.values())
-    assert kept == sorted(tx.value for tx in txs)[:room]
-    assert len(pool.made) == len(pool.spenders) == len(pool.cheapest) == room < count
+    pool, capacity = s.node.mempool, 50 * count // len(txs[0].pack())
+    kept = sorted(one.tx.value for one in pool.entries.values())
+    assert kept == sorted(tx.value for tx in txs)[:capacity]
+    assert (
+        len(pool.created)
+        == len(pool.spenders)
+        == len(pool.cheapest)
+        == capacity
+        < count
+    )

@@ -41,7 +41,7 @@ TO_KEY = "2103c9f4836b9a4f77fc0d81f7bcb01b7f1b35916864b9476c241ce9fc198bd25432ac
 TO_WITNESS = "00141d0f172a0ecb48aee1be1f2687d2963ae33f71a1"
 
 
-def test_the_first_block_of_bitcoin_reproduces():
+def test_genesis_block_hash_matches_mainnet():
     main = genesis(1231006505, 0x1D00FFFF, 2083236893).header
 
     assert (
@@ -63,7 +63,7 @@ def test_the_merkle_root_of_block_100_000_reproduces():
     assert root == "f3e94742aca4b5ef85488dc37c06c3282295ffec960994b2c0d5ac2a25a95766"
 
 
-def test_a_proof_holds_for_its_leaf_and_for_no_other():
+def test_merkle_proof_verifies_only_its_own_leaf():
     for count in range(1, 14):
         leaves = [sha256d(bytes([n])) for n in range(count)]
         for index, leaf in enumerate(leaves):
@@ -72,7 +72,7 @@ def test_a_proof_holds_for_its_leaf_and_for_no_other():
             assert [x for x in leaves if merkle.climb(x, index, path) == root] == [leaf]
 
 
-def test_the_signatures_of_bip_143_hold_and_the_new_one_covers_the_amount():
+def test_bip_143_signatures_verify_and_segwit_covers_the_amount():
     tx = Transaction.read(Reader(SIGNED))
 
     def unlocks(index, value, lock):
@@ -85,7 +85,7 @@ def test_the_signatures_of_bip_143_hold_and_the_new_one_covers_the_amount():
     assert not unlocks(1, 7 * COIN, TO_WITNESS)
 
 
-def test_siphash_is_that_of_its_paper():
+def test_siphash_matches_published_vector():
     assert to_hex(siphash(bytes(range(16)), bytes(range(15)))) == "a129ca6149be45e5"
 
 
@@ -116,7 +116,7 @@ def test_all_subsidies_add_up_to_just_under_21_million():
         ),
     ],
 )
-def test_an_address_gives_its_lock_and_any_typo_a_sentence(address, lock):
+def test_address_decodes_to_its_script_and_typos_are_rejected(address, lock):
     assert lock_of(f" {address}\r\n").hex() == lock
     for at, letter in enumerate(address):
         with pytest.raises(LocalProtocolError, match="not an address"):
@@ -124,12 +124,15 @@ def test_an_address_gives_its_lock_and_any_typo_a_sentence(address, lock):
 
 
 @given(st.sampled_from([*KINDS, b"tx", b"version"]), st.binary(max_size=200))
-def test_any_body_is_malformed_or_a_message_that_can_be_said_again(command, body):
+def test_any_body_is_malformed_or_round_trips(command, body):
     codec = Bitcoin.codec
 
-    heard = codec.decode(codec.encode(m.Unknown(command, body)))
+    decoded = codec.decode(codec.encode(m.Unknown(command, body)))
 
-    assert isinstance(heard, m.Malformed) or codec.decode(codec.encode(heard)) == heard
+    assert (
+        isinstance(decoded, m.Malformed)
+        or codec.decode(codec.encode(decoded)) == decoded
+    )
 
 
 @pytest.mark.parametrize(
@@ -154,6 +157,6 @@ def test_ripemd160_needs_no_openssl(monkeypatch, data, digest):
     [b"\xa9\x14" + bytes(20) + b"\x87", b"\0\x20" + bytes(32), b"\x51\x20" + bytes(32)],
     ids=["P2SH", "P2WSH", "Taproot"],
 )
-def test_a_wallet_pays_to_no_script_that_nodes_do_not_verify(lock):
+def test_wallet_refuses_to_pay_to_unsupported_scripts(lock):
     with pytest.raises(LocalProtocolError, match="any miner could take the coins"):
         Wallet("ann").pay({bytes(36): 10**8}, Output(10**6, lock), 1)

@@ -19,8 +19,8 @@ HELLO = (
 
 
 def info(**changes: Any) -> bytes:
-    said = {"length": 5, "name": b"x", "piece length": 16_384, "pieces": bytes(20)}
-    kept = {k.replace("_", " ").encode(): v for k, v in (said | changes).items()}
+    defaults = {"length": 5, "name": b"x", "piece length": 16_384, "pieces": bytes(20)}
+    kept = {k.replace("_", " ").encode(): v for k, v in (defaults | changes).items()}
     return bencode({k: v for k, v in kept.items() if v is not None})
 
 
@@ -39,7 +39,7 @@ def tree(piece_length: int, files: Any) -> bytes:
 FILE = {b"": {b"length": 5, b"pieces root": bytes(32)}}
 
 
-def test_one_file_is_read_as_it_was_written() -> None:
+def test_single_file_torrent_round_trips() -> None:
     metainfo = Metainfo.read(b"d8:announce7:http://4:info" + HELLO + b"e")
 
     assert (metainfo.name, metainfo.length, metainfo.count) == ("hello", 5, 1)
@@ -64,7 +64,7 @@ def test_magnet_links_are_read_in_both_notations() -> None:
 @pytest.mark.parametrize(
     "name", [b"..", b".", b"", b"/etc/x", b"../x", b"a\\b", b"a\0"]
 )
-def test_no_name_leads_out_of_the_folder(name: bytes) -> None:
+def test_names_are_sanitized_against_path_traversal(name: bytes) -> None:
     for said in (info(name=name), files([b"a", name]), files([name, b"a"])):
         metainfo = Metainfo.of(said)
 
@@ -104,7 +104,7 @@ def test_no_name_leads_out_of_the_folder(name: bytes) -> None:
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_what_makes_no_sense_is_one_sentence(said: bytes, why: str) -> None:
+def test_invalid_metainfo_raises_a_one_line_error(said: bytes, why: str) -> None:
     with pytest.raises(LocalProtocolError, match=why) as caught:
         Metainfo.of(said)
 
@@ -112,12 +112,12 @@ def test_what_makes_no_sense_is_one_sentence(said: bytes, why: str) -> None:
 
 
 @pytest.mark.parametrize("link", ["magnet:?", "magnet:?xt=urn:btih:12", "magnet:?dn=a"])
-def test_a_link_without_a_torrent_is_one_sentence(link: str) -> None:
+def test_rejects_magnet_link_without_infohash(link: str) -> None:
     with pytest.raises(LocalProtocolError, match="names no torrent"):
         Magnet.read(link)
 
 
-def test_padding_is_no_file_of_its_own() -> None:
+def test_padding_entries_are_flagged_and_may_repeat() -> None:
     pad = {b"attr": b"p", b"length": 5, b"path": [b".pad", b"5"]}
     one = {b"length": 5, b"path": [b"a"]}
 
@@ -126,7 +126,7 @@ def test_padding_is_no_file_of_its_own() -> None:
     assert metainfo.files[1:] == (File((".pad", "5"), 5, True),) * 2
 
 
-def test_all_trackers_of_a_torrent_are_known_and_each_once() -> None:
+def test_collects_all_trackers_without_duplicates() -> None:
     tiers = [[b"http://b", b"udp://c"], b"?", [b"http://a", 7]]
     whole = {b"announce": b"http://a", b"announce-list": tiers}
 
@@ -136,7 +136,7 @@ def test_all_trackers_of_a_torrent_are_known_and_each_once() -> None:
     assert Magnet.read(metainfo.magnet()).trackers == metainfo.trackers
 
 
-def test_a_sloppy_torrent_keeps_the_hash_of_its_original_bytes() -> None:
+def test_noncanonical_torrent_keeps_its_original_infohash() -> None:
     unsorted = b"d4:name1:d6:lengthi05e12:piece lengthi134217728e6:pieces20:%se"
     unsorted %= bytes(20)
 

@@ -27,11 +27,11 @@ from tests.one_swarm_peer import (
     seeder,
 )
 
-METADATA = 3
+UT_METADATA_ID = 3
 """The extension message id that the test advertises for ``ut_metadata``."""
 
 
-def answer(ctx: Streams, node: BitTorrent, content: bytes) -> int:
+def serve_requests(ctx: Streams, node: BitTorrent, content: bytes) -> int:
     """Answer block requests until they stop or the stream closes; return the count."""
     sent = 0
     while requests := ctx.take_all(m.Request):
@@ -45,7 +45,7 @@ def answer(ctx: Streams, node: BitTorrent, content: bytes) -> int:
     return sent
 
 
-def test_a_leecher_gets_each_block_once_and_tells_of_each_piece() -> None:
+def test_leecher_requests_each_block_once_and_announces_pieces() -> None:
     ctx, node = leecher()
 
     node.receive(OTHER, m.HaveAll())
@@ -53,7 +53,7 @@ def test_a_leecher_gets_each_block_once_and_tells_of_each_piece() -> None:
     assert node.waits_for() == "a peer with a free slot: those that have more are busy"
     node.receive(OTHER, m.Unchoke())
 
-    assert answer(ctx, node, CONTENT) == 7
+    assert serve_requests(ctx, node, CONTENT) == 7
     assert sorted(one.index for _, one in ctx.take_all(m.Have)) == [0, 1, 2, 3]
     assert ctx.take(m.NotInterested)
     assert node.complete.result == len(CONTENT)
@@ -61,12 +61,12 @@ def test_a_leecher_gets_each_block_once_and_tells_of_each_piece() -> None:
     assert node.exchange.content.store.read(0, 200_000) == CONTENT
 
 
-def test_who_sends_a_false_piece_is_left_and_not_called_again() -> None:
+def test_peer_sending_a_corrupt_piece_is_banned() -> None:
     ctx, node = leecher()
     node.receive(OTHER, m.HaveAll())
     node.receive(OTHER, m.Unchoke())
 
-    answer(ctx, node, bytes(len(CONTENT)))
+    serve_requests(ctx, node, bytes(len(CONTENT)))
     node.meet([OTHER])
 
     (refused,) = [one for one in ctx.events if isinstance(one, PieceRefused)]
@@ -75,7 +75,7 @@ def test_who_sends_a_false_piece_is_left_and_not_called_again() -> None:
     assert not node.complete.done
 
 
-def test_a_seeder_gives_to_whom_it_does_not_choke() -> None:
+def test_seeder_serves_only_unchoked_peers() -> None:
     ctx, node = seeder()
     request = m.Request(3, 0, 1_696)
 
@@ -95,21 +95,21 @@ def test_a_seeder_gives_to_whom_it_does_not_choke() -> None:
         node.receive(OTHER, m.Request(0, 0, 20_000))
 
 
-def teach(node: BitTorrent, info: bytes) -> None:
+def send_metadata(node: BitTorrent, info: bytes) -> None:
     """Advertise the metadata extension and send `info` as the metadata."""
-    said = {b"m": {b"ut_metadata": METADATA}, b"metadata_size": len(info)}
-    node.receive(OTHER, m.Extended(0, bencode(said)))
+    handshake = {b"m": {b"ut_metadata": UT_METADATA_ID}, b"metadata_size": len(info)}
+    node.receive(OTHER, m.Extended(0, bencode(handshake)))
     head = bencode({b"msg_type": 1, b"piece": 0, b"total_size": len(info)})
     node.receive(OTHER, m.Extended(1, head + info))
 
 
-def test_a_magnet_link_is_enough_and_a_false_dictionary_is_none() -> None:
+def test_magnet_link_fetches_metadata_and_rejects_a_bad_copy() -> None:
     ctx = Streams()
     node = BitTorrent(ctx)
     operation = node.learn(Magnet(META.infohash, peers=(OTHER,)))
     greet(ctx, node)
 
-    teach(node, META.info.replace(b"lecture", b"lexture"))
+    send_metadata(node, META.info.replace(b"lecture", b"lexture"))
     assert ctx.closed == [OTHER]
     assert not operation.done
 
@@ -117,12 +117,12 @@ def test_a_magnet_link_is_enough_and_a_false_dictionary_is_none() -> None:
     node.on_closed(OTHER)
     node._banned.clear()  # as if an honest peer had replaced it
     greet(ctx, node)
-    teach(node, META.info)
+    send_metadata(node, META.info)
 
     assert operation.result == META
 
 
-def test_what_a_peer_says_before_the_torrent_is_known_is_not_lost() -> None:
+def test_messages_received_before_the_metadata_are_applied() -> None:
     ctx = Streams()
     node = BitTorrent(ctx)
     node.learn(Magnet(META.infohash, peers=(OTHER,)))
@@ -132,11 +132,11 @@ def test_what_a_peer_says_before_the_torrent_is_known_is_not_lost() -> None:
 
     node.take_part(META, MemoryStore(META.length))
 
-    assert answer(ctx, node, CONTENT) == 7
+    assert serve_requests(ctx, node, CONTENT) == 7
     assert node.complete.done
 
 
-def test_of_two_streams_between_two_peers_both_keep_the_same() -> None:
+def test_duplicate_connections_are_resolved_by_peer_id() -> None:
     ctx, node = leecher()  # dialed first; has the higher id
     back, again = (OTHER[0], 50_000), (OTHER[0], 50_001)
 
@@ -150,19 +150,19 @@ def test_of_two_streams_between_two_peers_both_keep_the_same() -> None:
     assert list(node.peers) == [back]
 
 
-def test_who_hangs_up_on_open_words_is_called_in_secret() -> None:
+def test_redials_with_encryption_if_plaintext_is_refused() -> None:
     ctx, node = leecher()
-    shy = (OTHER[0], 7000)  # another peer on that host may be connected
-    node.meet([shy])
-    node.on_connected(shy)
-    assert ctx.take(m.Handshake)[0] == shy
+    mse_peer = (OTHER[0], 7000)  # another peer on that host may be connected
+    node.meet([mse_peer])
+    node.on_connected(mse_peer)
+    assert ctx.take(m.Handshake)[0] == mse_peer
 
-    node.on_closed(shy)
+    node.on_closed(mse_peer)
     ctx.advance(1.0)
-    node.on_connected(shy)
+    node.on_connected(mse_peer)
 
-    assert ctx.dialed == [OTHER, shy, shy]
-    assert ctx.take(m.Secret)[0] == shy
+    assert ctx.dialed == [OTHER, mse_peer, mse_peer]
+    assert ctx.take(m.Secret)[0] == mse_peer
 
 
 def test_a_node_has_one_torrent() -> None:
@@ -172,7 +172,7 @@ def test_a_node_has_one_torrent() -> None:
         node.share("another", b"hello")
 
 
-def test_a_live_view_sees_who_seeds_and_which_pieces_somebody_has() -> None:
+def test_inspect_reports_role_and_piece_map() -> None:
     (_, full), (ctx, half) = seeder(), leecher()
 
     half.receive(OTHER, m.HaveAll())
@@ -187,10 +187,10 @@ def test_a_live_view_sees_who_seeds_and_which_pieces_somebody_has() -> None:
     assert half.inspect()["map"] == "".join("·█"[i == first] for i in range(4))
 
 
-def test_neighbors_name_their_nodes_of_the_dht_to_each_other() -> None:
-    ctx, heard = Streams(), list[Address]()
+def test_peers_exchange_dht_ports() -> None:
+    ctx, received = Streams(), list[Address]()
     node = BitTorrent(ctx)
-    node.dht_port, node.on_dht_node = 7001, heard.append
+    node.dht_port, node.on_dht_node = 7001, received.append
     node.take_part(META, MemoryStore(CONTENT), (1 << META.count) - 1)
     speaks_dht = bytes.fromhex("0000000000100005")
 
@@ -200,10 +200,10 @@ def test_neighbors_name_their_nodes_of_the_dht_to_each_other() -> None:
 
     assert ctx.take(m.Handshake)[1].has_dht
     assert ctx.take(m.Port) == (OTHER, m.Port(7001))
-    assert heard == [(OTHER[0], 7002)]
+    assert received == [(OTHER[0], 7002)]
 
 
-def test_of_a_private_torrent_peers_tell_each_other_of_nobody() -> None:
+def test_private_torrent_ignores_peer_exchange() -> None:
     info = {**bdecode(META.info), b"private": 1}
     private, ctx = Metainfo.of(bencode(info)), Streams()
     node = BitTorrent(ctx)

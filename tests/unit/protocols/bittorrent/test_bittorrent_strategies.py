@@ -22,10 +22,10 @@ def neighbors(count: int) -> list[Neighbor]:
     return found
 
 
-def test_who_gives_most_is_given_to_and_one_more_is_on_trial() -> None:
+def test_unchokes_fastest_uploaders_and_one_optimistic_peer() -> None:
     peers = neighbors(10)
     for rate, one in enumerate(peers):
-        one.got = rate
+        one.received = rate
     choker = Choker("tit-for-tat", 4, random.Random(7))
 
     chosen = choker.choose(peers, is_seeder=False)
@@ -34,7 +34,7 @@ def test_who_gives_most_is_given_to_and_one_more_is_on_trial() -> None:
     assert chosen[3] in peers[:7]
 
 
-def test_a_seeder_gives_each_an_equal_share_of_its_time() -> None:
+def test_seeder_unchokes_all_peers_equally_often() -> None:
     peers, served = neighbors(20), Counter[int]()
     choker = Choker("tit-for-tat", 1, random.Random(7))
 
@@ -50,7 +50,7 @@ def test_a_seeder_gives_each_an_equal_share_of_its_time() -> None:
     assert max(served.values()) <= 1.25 * min(served.values())
 
 
-def test_free_riders_give_to_nobody() -> None:
+def test_free_rider_unchokes_no_peer() -> None:
     choker = Choker("free-rider", 4, random.Random(7))
 
     assert choker.choose(neighbors(3), is_seeder=False) == []
@@ -63,40 +63,40 @@ def picker(choose: str = "rarest-first") -> Picker:
 
 
 def test_the_rarest_piece_is_begun_first_and_finished_before_the_next() -> None:
-    ours, (one,) = picker(), neighbors(1)
+    piece_picker, (one,) = picker(), neighbors(1)
     one.pieces = 0b1111
-    ours.copies = [3, 2, 1, 3]
+    piece_picker.copies = [3, 2, 1, 3]
 
-    asked = [ours.next(one) for _ in range(4)]
+    asked = [piece_picker.next(one) for _ in range(4)]
 
     assert [request.index for request in asked if request] == [2, 2, 1, 1]
 
 
-def test_a_piece_of_which_nothing_has_come_is_chosen_anew() -> None:
-    ours, (one,) = picker(), neighbors(1)
-    one.pieces, ours.copies = 0b1111, [1, 2, 2, 2]
-    asked = ours.next(one)
+def test_abandoned_piece_without_blocks_loses_its_priority() -> None:
+    piece_picker, (one,) = picker(), neighbors(1)
+    one.pieces, piece_picker.copies = 0b1111, [1, 2, 2, 2]
+    asked = piece_picker.next(one)
     assert asked is not None
     assert asked.index == 0
 
-    ours.leave(one)
-    ours.give_back(asked)
-    ours.copies = [3, 2, 1, 3]
+    piece_picker.release_peer(one)
+    piece_picker.release(asked)
+    piece_picker.copies = [3, 2, 1, 3]
 
-    again = ours.next(one)
+    again = piece_picker.next(one)
     assert again is not None
     assert again.index == 2
 
 
-def test_near_the_end_who_is_idle_is_asked_for_what_another_owes() -> None:
-    ours, (slow, idle) = picker("in-order"), neighbors(2)
+def test_endgame_requests_outstanding_blocks_from_idle_peers() -> None:
+    piece_picker, (slow, idle) = picker("in-order"), neighbors(2)
     slow.pieces, idle.pieces = 0b1111, 0b1000
-    while request := ours.next(slow):
-        slow.owed[request] = 0.0
+    while request := piece_picker.next(slow):
+        slow.outstanding[request] = 0.0
 
-    again = ours.next(idle)
+    again = piece_picker.next(idle)
 
-    assert len(slow.owed) == 7
-    assert again in slow.owed
+    assert len(slow.outstanding) == 7
+    assert again in slow.outstanding
     assert again is not None
     assert again.index == 3

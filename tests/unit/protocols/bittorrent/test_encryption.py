@@ -13,10 +13,10 @@ from tests.one_swarm_peer import META, THEIR_ID
 
 CODEC = m.PeerCodec()
 HELLO = m.Handshake(META.infohash, THEIR_ID)
-SAID = [m.Have(7), m.Piece(1, 0, b"lecture" * 100)]
+MESSAGES = [m.Have(7), m.Piece(1, 0, b"lecture" * 100)]
 
 
-class End:
+class Endpoint:
     """One end of a stream, with a stub node that answers the peer's handshake."""
 
     def __init__(self, seed: int, name: bytes = META.infohash) -> None:
@@ -25,30 +25,30 @@ class End:
             random.Random(seed),
             name,
         )
-        self.heard: list[m.Message] = []
+        self.received: list[m.Message] = []
         self.inbox, self.out = bytearray(), bytearray()
         self.greeted = False
 
     def send(self, message: m.Message) -> None:
         self.out += self.stream.wrap(CODEC.encode(message))
 
-    def whisper(self) -> None:
-        chance = self.rng.randbytes(20 + self.rng.randrange(512))
-        self.send(m.Secret(bytes(20) + self.name, chance))
+    def start_encryption(self) -> None:
+        entropy = self.rng.randbytes(20 + self.rng.randrange(512))
+        self.send(m.Secret(bytes(20) + self.name, entropy))
 
     def receive(self, data: bytes) -> None:
         self.inbox += data
         for payload in self.stream.split(self.inbox):
             message = CODEC.decode(payload)
             if isinstance(message, m.Secret):
-                self.whisper()
+                self.start_encryption()
                 continue
-            if not self.heard and not self.greeted:
+            if not self.received and not self.greeted:
                 self.send(HELLO)
-            self.heard.append(message)
+            self.received.append(message)
 
 
-def talk(one: End, other: End, step: int) -> bytes:
+def exchange(one: Endpoint, other: Endpoint, step: int) -> bytes:
     """Deliver bytes in both directions until none are left; return all of them."""
     seen = b""
     while one.out or other.out:
@@ -62,45 +62,47 @@ def talk(one: End, other: End, step: int) -> bytes:
 
 @pytest.mark.parametrize("step", [1, 7, 100, 100_000])
 @pytest.mark.parametrize("seed", range(5))
-def test_both_ends_hear_all_and_nobody_else_sees_what(step: int, seed: int) -> None:
-    caller, called = End(seed), End(seed + 100)
+def test_messages_arrive_intact_and_are_encrypted_on_the_wire(
+    step: int, seed: int
+) -> None:
+    caller, called = Endpoint(seed), Endpoint(seed + 100)
     caller.greeted = True
-    caller.whisper()
+    caller.start_encryption()
     caller.send(HELLO)
 
-    seen = talk(caller, called, step)
+    seen = exchange(caller, called, step)
     for one in (caller, called):
-        for message in SAID:
+        for message in MESSAGES:
             one.send(message)
-    talk(caller, called, step)
+    exchange(caller, called, step)
 
-    assert called.heard == caller.heard == [HELLO, *SAID]
+    assert called.received == caller.received == [HELLO, *MESSAGES]
     assert b"BitTorrent" not in seen
     assert META.infohash not in seen
 
 
-def test_who_does_not_know_the_torrent_is_refused() -> None:
-    caller, called = End(1), End(2, name=b"x" * 20)
-    caller.whisper()
+def test_rejects_peer_with_a_different_infohash() -> None:
+    caller, called = Endpoint(1), Endpoint(2, name=b"x" * 20)
+    caller.start_encryption()
     caller.send(HELLO)
 
     with pytest.raises(RemoteProtocolError, match="another torrent"):
-        talk(caller, called, 1000)
+        exchange(caller, called, 1000)
 
 
-def test_noise_is_refused_after_as_much_as_padding_may_be() -> None:
-    called, rng = End(2), random.Random(7)
+def test_rejects_random_bytes_beyond_maximum_padding() -> None:
+    called, rng = Endpoint(2), random.Random(7)
 
     called.receive(b"\xff" + rng.randbytes(95))
     with pytest.raises(RemoteProtocolError, match="another key"):
         called.receive(rng.randbytes(600))
 
 
-def test_open_words_stay_open() -> None:
-    caller, called = End(1), End(2)
+def test_plaintext_connection_stays_plaintext() -> None:
+    caller, called = Endpoint(1), Endpoint(2)
     caller.greeted = True
     caller.send(HELLO)
 
-    assert b"BitTorrent" in talk(caller, called, 10)
-    assert caller.heard == called.heard == [HELLO]
+    assert b"BitTorrent" in exchange(caller, called, 10)
+    assert caller.received == called.received == [HELLO]
     assert caller.stream.wrap(CODEC.encode(m.Secret())) == b""

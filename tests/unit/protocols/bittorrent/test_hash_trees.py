@@ -16,9 +16,9 @@ from p2pkit.systems.bittorrent.protocol import Magnet, MemoryStore, Metainfo
 from p2pkit.systems.bittorrent.protocol import messages as m
 from p2pkit.systems.bittorrent.protocol.hash_trees import (
     Tree,
-    grown,
-    height_over,
+    build_tree,
     split,
+    tree_height,
 )
 from p2pkit.systems.bittorrent.protocol.pieces import describe_bytes
 from tests.one_swarm_peer import OTHER, THEIR_ID, Streams
@@ -29,7 +29,7 @@ META = describe_bytes("lecture.txt", CONTENT, 1 << 14, version="v2")
 """600 pieces: more hashes than fit one message."""
 
 
-def top(asked: m.HashRequest, found: list[bytes]) -> bytes:
+def computed_root(asked: m.HashRequest, found: list[bytes]) -> bytes:
     """Return the root computed from the requested hashes and their proof."""
     row, index = found[: asked.length], asked.index
     proofs = found[asked.length :]
@@ -44,37 +44,37 @@ def top(asked: m.HashRequest, found: list[bytes]) -> bytes:
 
 
 @pytest.mark.parametrize("piece_length", [1 << 14, 1 << 16, 1 << 20, 1 << 24])
-def test_whatever_hashes_are_asked_for_lead_to_the_root(piece_length: int) -> None:
-    tree, rng = grown(READ, 0, len(CONTENT), piece_length), random.Random(7)
+def test_any_requested_hash_range_verifies_against_the_root(piece_length: int) -> None:
+    tree, rng = build_tree(READ, 0, len(CONTENT), piece_length), random.Random(7)
     whole, seen = (1 << tree.count) - 1, 0
 
     for _ in range(30):
         base = rng.choice((0, tree.height))
-        wide = height_over(600) - base
+        wide = tree_height(600) - base
         length = 1 << rng.randint(0, min(9, wide, tree.height if not base else 9))
         index = rng.randrange(0, 1 << wide, length)
         asked = m.HashRequest(tree.root, base, index, length, wide - 1)
-        if answer := tree.answer(asked, READ, whole):
-            assert top(asked, split(answer)) == tree.root
+        if answer := tree.hashes_for(asked, READ, whole):
+            assert computed_root(asked, split(answer)) == tree.root
             seen += 1
 
     assert seen >= 15
 
 
-def test_hashes_that_are_not_there_are_not_made_up() -> None:
-    tree = grown(READ, 0, len(CONTENT), 1 << 16)
+def test_unavailable_or_invalid_hash_range_is_not_served() -> None:
+    tree = build_tree(READ, 0, len(CONTENT), 1 << 16)
     asked = m.HashRequest(tree.root, 0, 4, 4, 2)
 
-    assert tree.answer(asked, READ, pieces=0b10)
-    assert not tree.answer(asked, READ, pieces=0b01)
+    assert tree.hashes_for(asked, READ, pieces=0b10)
+    assert not tree.hashes_for(asked, READ, pieces=0b01)
     for change in (
         {"base": 1}, {"index": 1 << 31}, {"length": 1 << 31}, {"length": 0},
         {"length": 8}, {"base": 2, "index": 255, "length": 2},
     ):  # fmt: skip
-        assert not tree.answer(replace(asked, **change), READ, (1 << 200) - 1)
+        assert not tree.hashes_for(replace(asked, **change), READ, (1 << 200) - 1)
 
 
-def learner() -> tuple[Streams, BitTorrent, Any]:
+def magnet_node() -> tuple[Streams, BitTorrent, Any]:
     """Return a node that has a magnet link and has received the info dictionary."""
     ctx = Streams()
     node = BitTorrent(ctx)
@@ -88,37 +88,37 @@ def learner() -> tuple[Streams, BitTorrent, Any]:
     return ctx, node, operation
 
 
-def tell(ctx: Streams, node: BitTorrent, tree: Tree) -> int:
+def serve_hashes(ctx: Streams, node: BitTorrent, tree: Tree) -> int:
     """Answer all of the node's hash requests and return their number."""
     answered = 0
     while requests := ctx.take_all(m.HashRequest):
         for _, one in requests:
             said = one.root, one.base, one.index, one.length, one.proofs
-            hashes = tree.answer(replace(one, root=tree.root), READ, 0)
+            hashes = tree.hashes_for(replace(one, root=tree.root), READ, 0)
             node.receive(OTHER, m.Hashes(*said, hashes))
             answered += 1
     return answered
 
 
-def test_hashes_that_a_link_does_not_bring_are_asked_of_a_neighbor() -> None:
-    ctx, node, operation = learner()
+def test_magnet_download_requests_piece_layers_from_a_peer() -> None:
+    ctx, node, operation = magnet_node()
 
-    assert tell(ctx, node, META.trees[0]) == 2
+    assert serve_hashes(ctx, node, META.trees[0]) == 2
 
     assert operation.result == META
 
 
-def test_who_tells_false_hashes_is_left() -> None:
-    ctx, node, operation = learner()
-    other = grown(MemoryStore(len(CONTENT)).read, 0, len(CONTENT), 1 << 14)
+def test_peer_sending_wrong_hashes_is_disconnected() -> None:
+    ctx, node, operation = magnet_node()
+    other = build_tree(MemoryStore(len(CONTENT)).read, 0, len(CONTENT), 1 << 14)
 
-    tell(ctx, node, other)
+    serve_hashes(ctx, node, other)
 
     assert ctx.closed == [OTHER]
     assert not operation.done
 
 
-def test_a_torrent_whose_hashes_do_not_fit_is_refused() -> None:
+def test_rejects_torrent_with_mismatched_piece_layers() -> None:
     whole = bdecode(META.torrent())
     whole[b"piece layers"] = {META.trees[0].root: bytes(32 * 600)}
 

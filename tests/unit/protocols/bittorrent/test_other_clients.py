@@ -9,7 +9,7 @@ from p2pkit.systems.bittorrent.protocol.pieces import Content, describe_store
 from tests.one_swarm_peer import META, OTHER, Streams, greet, seeder
 
 
-def test_a_seeder_calls_a_peer_that_it_is_told_of_once():
+def test_seeder_dials_a_discovered_peer_only_once():
     ctx, node = seeder()
     leecher = ("127.0.0.3", 7)
 
@@ -39,7 +39,7 @@ def test_a_later_extension_handshake_changes_only_what_it_names():
     def handshake(**numbers):
         said = {b"m": {name.encode(): one for name, one in numbers.items()}}
         node.receive(OTHER, m.Extended(0, bencode(said | {b"metadata_size": 99})))
-        return node.peers[OTHER].numbers, len(node.metadata.teachers)
+        return node.peers[OTHER].extension_ids, len(node.metadata.sources)
 
     handshake(ut_metadata=3, ut_pex=4)
 
@@ -47,7 +47,7 @@ def test_a_later_extension_handshake_changes_only_what_it_names():
     assert handshake(ut_metadata=0) == ({}, 0)
 
 
-def test_v2_blocks_are_filled_with_zeros_after_a_file_and_left_counts_files():
+def test_v2_padding_reads_as_zeros_and_is_not_counted_as_missing():
     files = list(aligned([File(("a",), 20_000), File(("b",), 7)], 1 << 14))
     store = MemoryStore(b"a" * 20_000 + b"?" * 12_768 + b"b" * 7)
     metainfo = describe_store("x", 1 << 14, files, store.read, "v2")

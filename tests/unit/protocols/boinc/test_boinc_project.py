@@ -17,13 +17,19 @@ from p2pkit.harness import OneNode
 from p2pkit.protocols.http import Request, Response
 from p2pkit.systems.boinc.protocol import Boinc, BoincConfig, Credited, Refused, values
 from p2pkit.systems.boinc.protocol.signing import SigningKey
-from p2pkit.systems.boinc.protocol.wire import checksum, element, every, text, upload_of
+from p2pkit.systems.boinc.protocol.wire import (
+    checksum,
+    element,
+    find_all,
+    text,
+    upload_body,
+)
 from p2pkit.systems.boinc.service import ProjectFile
 
 PEER = "127.0.0.9", 50_000
 
 
-class Site(OneNode):
+class ProjectServer(OneNode):
     def __init__(self, units=1, disk=None, **settings):
         super().__init__(Boinc, BoincConfig.of(**settings), neighbors=0)
         if disk:
@@ -40,13 +46,13 @@ class Site(OneNode):
         return self.http(target, body).body.decode()
 
 
-class Guest:
+class FakeHost:
     def __init__(self, site):
         self.site, self.number, self.seqno = site, 0, 0
         self.reply = self.call(cpu_req_instances=1)
         self.number = int(text(self.reply, "hostid"))
         self.task = text(text(self.reply, "result"), "name")
-        self.info = ["", *every(self.reply, "file_info")][-1]
+        self.info = ["", *find_all(self.reply, "file_info")][-1]
 
     def call(self, *children, **fields):
         self.seqno += 1
@@ -56,7 +62,7 @@ class Guest:
         return self.site.page("/scheduler", request.encode())
 
     def upload(self, data, offset=0):
-        reply = self.site.page("/upload", upload_of(self.info, data, offset))
+        reply = self.site.page("/upload", upload_body(self.info, data, offset))
         return int(text(reply, "status"))
 
     def report(self, **fields):
@@ -75,7 +81,7 @@ def upload_without_certificate(one, other):
 
 def upload_changed(old, new):
     return lambda one, _: one.site.page(
-        "/upload", upload_of(one.info, b"data").replace(old, new)
+        "/upload", upload_body(one.info, b"data").replace(old, new)
     )
 
 
@@ -95,9 +101,9 @@ def upload_changed(old, new):
         ("upload out of order", lambda one, _: one.upload(b"4242", offset=2)),
     ],
 )
-def test_bad_input_is_counted_and_told_and_loses_nothing(reason, do):
-    site = Site(units=2, quorum=1, max_output_bytes=100)
-    one, other = Guest(site), Guest(site)
+def test_bad_input_is_counted_and_reported_and_loses_no_work(reason, do):
+    site = ProjectServer(units=2, quorum=1, max_output_bytes=100)
+    one, other = FakeHost(site), FakeHost(site)
 
     do(one, other)
     one.finish()
@@ -111,15 +117,15 @@ def test_bad_input_is_counted_and_told_and_loses_nothing(reason, do):
     )
 
 
-def test_a_reply_that_nobody_asked_for_is_refused():
-    site = Site()
+def test_rejects_unsolicited_reply():
+    site = ProjectServer()
 
     assert site.hear(PEER, Response(200)) == []
     assert site.story[-1].endswith("reply out of order")
 
 
 def test_a_task_whose_reply_was_lost_is_sent_again():
-    one = Guest(Site())
+    one = FakeHost(ProjectServer())
     holding = element("other_results", element("other_result", name=one.task))
 
     assert one.task not in one.call(holding, cpu_req_instances=1)
@@ -127,10 +133,10 @@ def test_a_task_whose_reply_was_lost_is_sent_again():
 
 
 def test_a_late_task_is_issued_again_and_its_result_still_counts():
-    site = Site(quorum=1, deadline_s=10)
-    late, too_early = Guest(site), Guest(site)
+    site = ProjectServer(quorum=1, deadline_s=10)
+    late, too_early = FakeHost(site), FakeHost(site)
     site.wait(11)
-    second = Guest(site)
+    second = FakeHost(site)
 
     late.finish()
 
@@ -139,38 +145,38 @@ def test_a_late_task_is_issued_again_and_its_result_still_counts():
 
 
 @pytest.mark.parametrize(("is_strict", "task"), [(False, "b_0_1"), (True, "")])
-def test_hosts_of_one_account_can_be_given_one_vote(is_strict, task):
-    site = Site(one_per_account=is_strict)
+def test_one_per_account_limits_replicas_of_a_unit(is_strict, task):
+    site = ProjectServer(one_per_account=is_strict)
 
-    assert [Guest(site).task for _ in range(2)] == ["b_0_0", task]
+    assert [FakeHost(site).task for _ in range(2)] == ["b_0_0", task]
 
 
 @pytest.mark.parametrize(
     ("rule", "paid"), [("claimed", [5, 500]), ("least", [5, 5]), ("fixed", [4, 4])]
 )
 def test_only_claimed_credit_can_be_inflated_by_one_host(rule, paid):
-    site = Site(credit=rule, gflop=4)
+    site = ProjectServer(credit=rule, gflop=4)
 
     for claim in (5, 500):
-        Guest(site).finish(final_cpu_time=claim)
+        FakeHost(site).finish(final_cpu_time=claim)
 
     assert [host.credit for host in site.db.hosts.values()] == paid
 
 
-def test_a_unit_is_given_up_for_crashes_and_not_for_failed_downloads():
-    site = Site(quorum=1)
+def test_unit_fails_after_crashes_but_not_after_failed_downloads():
+    site = ProjectServer(quorum=1)
 
     for status in (-186, -186, -186, 1, 1, 1):
         assert site.db.left["b"] == 1
-        Guest(site).report(state=3, exit_status=status, stderr_txt="Bus error")
+        FakeHost(site).report(state=3, exit_status=status, stderr_txt="Bus error")
 
     assert site.db.units["b_0"].error.endswith("3 hosts: exit status 1: Bus error")
 
 
-def test_an_upload_goes_on_where_its_stream_broke():
-    site, data = Site(quorum=1), bytes(range(250)) * 400
-    one = Guest(site)
-    sent = Boinc.codec.encode(Request("POST", "/upload", upload_of(one.info, data)))
+def test_interrupted_upload_resumes():
+    site, data = ProjectServer(quorum=1), bytes(range(250)) * 400
+    one = FakeHost(site)
+    sent = Boinc.codec.encode(Request("POST", "/upload", upload_body(one.info, data)))
     (part,) = Boinc.framing.start().split(bytearray(sent[:-30_000]))
     site.hear(PEER, Boinc.codec.decode(part))
 
@@ -183,16 +189,19 @@ def test_an_upload_goes_on_where_its_stream_broke():
 
 
 def test_inputs_are_served_in_ranges_and_outputs_never():
-    site = Site()
-    Guest(site).finish()
+    site = ProjectServer()
+    FakeHost(site).finish()
 
     assert site.http("/download/b_0", Range="bytes=7-").body == b"789"
     assert site.http("/download/b_0", Range="bytes=10-").status == 416
     assert site.http("/download/b_0_0").status == 404
 
 
-def test_an_account_is_found_by_its_password_alone():
-    site, form = Site(), "_account.php?email_addr={}%40b.invalid&passwd_hash={}"
+def test_account_lookup_requires_the_right_password():
+    site, form = (
+        ProjectServer(),
+        "_account.php?email_addr={}%40b.invalid&passwd_hash={}",
+    )
 
     made = site.page("/create" + form.format("Ann", 1))
 
@@ -202,17 +211,17 @@ def test_an_account_is_found_by_its_password_alone():
     assert text(site.page("/lookup" + form.format("bob", 1)), "error_num") == "-136"
 
 
-def test_a_project_that_dies_after_every_request_loses_nothing_and_pays_once(tmp_path):
+def test_restart_after_every_request_keeps_results_and_credits_once(tmp_path):
     guests, events = [], []
-    steps = [lambda site: guests.append(Guest(site))] * 2 + [
+    steps = [lambda site: guests.append(FakeHost(site))] * 2 + [
         lambda _, i=i, do=do: do(guests[i])
-        for do in [lambda one: one.upload(b"42"), Guest.report] * 2
+        for do in [lambda one: one.upload(b"42"), FakeHost.report] * 2
         for i in (0, 1)
     ]
 
-    for life, step in enumerate(steps):
-        with closing(ProjectFile(tmp_path / "db", bytes([life]))) as disk:
-            site = Site(disk=disk)
+    for incarnation, step in enumerate(steps):
+        with closing(ProjectFile(tmp_path / "db", bytes([incarnation]))) as disk:
+            site = ProjectServer(disk=disk)
             for one in guests:
                 one.site = site
             step(site)
@@ -223,7 +232,7 @@ def test_a_project_that_dies_after_every_request_loses_nothing_and_pays_once(tmp
     assert [x.task for x in events if isinstance(x, Credited)] == ["b_0_0", "b_0_1"]
 
 
-def test_a_file_that_is_in_use_newer_or_foreign_is_left_alone(tmp_path):
+def test_refuses_locked_newer_or_invalid_database_file(tmp_path):
     path = tmp_path / "db"
     with (
         closing(ProjectFile(path, b"")),
@@ -262,14 +271,14 @@ LEAVES = st.none() | st.integers() | st.floats(allow_nan=False) | st.binary()
         max_leaves=5,
     )
 )
-def test_plain_data_comes_back_as_it_was(value):
+def test_plain_data_round_trips(value):
     back = values.loads(values.dumps(value))
 
     assert (back, type(back)) == (value, type(value))
 
 
 @pytest.mark.parametrize("dtype", ["f4", "U2"])
-def test_arrays_and_huge_numbers_come_back(dtype):
+def test_arrays_and_huge_integers_round_trip(dtype):
     array = np.arange(6).astype(dtype).reshape(2, 3).T
 
     back, *numbers = values.loads(values.dumps([array, np.int8(3), -(10**5000)]))
@@ -282,14 +291,14 @@ def test_arrays_and_huge_numbers_come_back(dtype):
     "data", [pickle.dumps(1), b"{}", b'{"array": ["|O8", [1], "00"]}', b"[" * 5000],
     ids=["pickle", "no tag", "objects", "deep"],
 )  # fmt: skip
-def test_what_is_no_plain_data_is_not_read(data):
+def test_loads_rejects_anything_but_plain_data(data):
     with pytest.raises(ValueError, match=r"\w"):
         values.loads(data)
 
 
 def test_a_restored_client_reports_its_results_and_gets_work_as_a_new_host():
-    site = Site(units=3, quorum=1)
-    guest = Guest(site)
+    site = ProjectServer(units=3, quorum=1)
+    guest = FakeHost(site)
     guest.call(rpc_seqno=500)
     guest.upload(b"42")
 

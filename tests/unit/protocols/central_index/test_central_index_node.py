@@ -21,7 +21,7 @@ from tests.recorder import Recorder
 INDEX, PEER = ("127.0.0.2", 6699), ("127.0.0.3", 6699)
 
 
-class Streams(Recorder):
+class StreamRecorder(Recorder):
     """A recorder that also records dialed and closed streams."""
 
     def __init__(self) -> None:
@@ -36,16 +36,16 @@ class Streams(Recorder):
         self.closed.append(to)
 
 
-def index(**settings: Any) -> tuple[Streams, CentralIndex]:
-    ctx = Streams()
+def index(**settings: Any) -> tuple[StreamRecorder, CentralIndex]:
+    ctx = StreamRecorder()
     node = CentralIndex(ctx, CentralIndex.Config.of(**settings))
     node.bootstrap([])
     return ctx, node
 
 
-def peer() -> tuple[Streams, CentralIndex]:
+def peer() -> tuple[StreamRecorder, CentralIndex]:
     """Return a peer that has just logged in to an index."""
-    ctx = Streams()
+    ctx = StreamRecorder()
     node = CentralIndex(ctx)
     operation = node.bootstrap([INDEX])
     node.on_connected(INDEX)
@@ -55,7 +55,7 @@ def peer() -> tuple[Streams, CentralIndex]:
     return ctx, node
 
 
-def test_streams_that_say_nothing_are_let_go() -> None:
+def test_idle_streams_are_closed() -> None:
     ctx, node = index()
     for port in range(500):
         node.on_connected(("127.0.0.9", port))
@@ -68,7 +68,7 @@ def test_streams_that_say_nothing_are_let_go() -> None:
     assert ctx.timers == 0
 
 
-def test_who_is_not_listed_may_not_ask_or_offer() -> None:
+def test_rejects_requests_before_login() -> None:
     _, node = index()
     node.on_connected(PEER)
 
@@ -77,7 +77,7 @@ def test_who_is_not_listed_may_not_ask_or_offer() -> None:
             node.receive(PEER, message)
 
 
-def test_a_peer_speaks_for_its_own_host_alone() -> None:
+def test_index_lists_a_peer_under_its_observed_host() -> None:
     ctx, node = index()
     node.on_connected(PEER)
     node.receive(PEER, m.Login("127.0.0.77:1", 1234, 0))
@@ -87,7 +87,7 @@ def test_a_peer_speaks_for_its_own_host_alone() -> None:
     assert node.search("file").result[0].address == ("127.0.0.3", 1234)
 
 
-def test_a_late_answer_does_not_answer_the_next_question() -> None:
+def test_late_reply_does_not_complete_the_next_search() -> None:
     ctx, node = peer()
     first = node.search("first")
     ctx.advance(5)
@@ -103,7 +103,7 @@ def test_a_late_answer_does_not_answer_the_next_question() -> None:
     assert second.result == []
 
 
-def test_answers_to_no_question_are_refused() -> None:
+def test_rejects_unsolicited_replies() -> None:
     _, node = peer()
 
     for message in (m.Found("x", 1, "n", PEER, 1), m.FoundAll(), m.Welcome()):
@@ -124,7 +124,7 @@ def test_a_file_that_is_longer_than_the_index_said_is_not_kept() -> None:
     assert ctx.closed == [PEER]
 
 
-def test_a_peer_names_its_index_to_who_takes_it_for_one() -> None:
+def test_peer_redirects_logins_to_its_index() -> None:
     ctx, node = peer()
     stranger = ("127.0.0.9", 5000)
     node.on_connected(stranger)
@@ -135,8 +135,8 @@ def test_a_peer_names_its_index_to_who_takes_it_for_one() -> None:
     assert ctx.closed == [stranger]
 
 
-def test_redirects_that_go_round_in_circles_come_to_an_end() -> None:
-    ctx = Streams()
+def test_redirect_loop_terminates() -> None:
+    ctx = StreamRecorder()
     node = CentralIndex(ctx)
     operation = node.bootstrap([INDEX])
     for here, there in ((INDEX, PEER), (PEER, INDEX)):
@@ -148,7 +148,7 @@ def test_redirects_that_go_round_in_circles_come_to_an_end() -> None:
     assert len(ctx.take_all(m.Login)) == 2
 
 
-def test_names_that_cannot_be_listed_are_refused_at_home() -> None:
+def test_share_rejects_invalid_names_locally() -> None:
     _, node = peer()
 
     for name in ("", "?!", "x" * 300, 'a "b"'):
@@ -179,7 +179,7 @@ def test_names_that_cannot_be_listed_are_refused_at_home() -> None:
         (m.Piece(b"\0x"), b"\x23\x4e\0x"),
     ],
 )
-def test_each_message_has_these_bytes(message: Any, payload: bytes) -> None:
+def test_each_message_encodes_to_expected_bytes(message: Any, payload: bytes) -> None:
     codec, framing = CentralIndex.codec, CentralIndex.framing
 
     assert codec.encode(message) == payload

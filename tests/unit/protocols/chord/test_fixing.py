@@ -3,15 +3,15 @@
 import pytest
 
 from p2pkit.protocols.chord import messages as m
-from tests.one_position import OnePosition, place
+from tests.one_position import OnePosition, contact_for
 
 
 @pytest.fixture
 def one(recorders):
     """Return node 100 on a ring of 256, whose finger 5 (start 132) is node 140."""
     one = OnePosition(recorders, successors=3)
-    one.stand(90, [110])
-    one.position.set_finger(5, place(140))
+    one.set_links(90, [110])
+    one.position.set_finger(5, contact_for(140))
     one.position.fixer._next = 5
     return one
 
@@ -22,7 +22,7 @@ def fix(one):
     return ended
 
 
-def test_a_finger_whose_predecessor_stands_before_the_start_stays(one):
+def test_finger_is_kept_if_its_predecessor_is_before_the_start(one):
     ended = fix(one)
 
     to = one.reply(m.GetLinks, m.Links, one.names(131)[0], one.names(150))
@@ -31,7 +31,7 @@ def test_a_finger_whose_predecessor_stands_before_the_start_stays(one):
 
 
 @pytest.mark.parametrize("before", [132, 139, None])
-def test_a_finger_with_somebody_nearer_or_nobody_before_it_is_looked_up(one, before):
+def test_finger_with_closer_or_unknown_predecessor_is_looked_up(one, before):
     ended = fix(one)
     named = None if before is None else one.names(before)[0]
     one.reply(m.GetLinks, m.Links, named, one.names(150))

@@ -37,11 +37,11 @@ DIGEST = "18a4f2653cf8358456b456e111b7d9da21265996"
 
 
 @pytest.mark.parametrize("sample", SAMPLES, ids=lambda one: type(one).__name__)
-def test_every_message_comes_back_as_it_went(sample):
+def test_every_message_round_trips(sample):
     assert Chord.codec.decode(Chord.codec.encode(sample)) == sample
 
 
-def test_no_message_looks_otherwise_than_it_did():
+def test_encoding_matches_pinned_bytes():
     encoded = b"".join(Chord.codec.encode(sample) for sample in SAMPLES)
 
     assert Chord.codec.encode(SAMPLES[0]).hex() == PING
@@ -79,7 +79,7 @@ def test_the_longest_messages_fit_their_bound():
     ],
     ids=repr,
 )
-def test_what_is_out_of_bounds_does_not_decode(nonsense):
+def test_decode_rejects_out_of_range_fields(nonsense):
     with pytest.raises(RemoteProtocolError, match="not one of our messages"):
         Chord.codec.decode(Chord.codec.encode(nonsense))
 

@@ -21,19 +21,19 @@ def store(storage, value, version=0, key=KEY, owns=True):
     return storage.on_store(HEAD, request, lambda _: owns, now=1.0)
 
 
-def test_puts_are_counted_and_the_same_put_twice_is_one(storage):
+def test_put_increments_version_unless_value_is_unchanged(storage):
     versions = [store(storage, value).version for value in (b"a", b"b", b"b", b"a")]
 
     assert versions == [1, 2, 2, 3]
 
 
-def test_a_put_at_who_does_not_own_the_key_is_refused_and_a_copy_is_not(storage):
-    assert store(storage, b"a", owns=False) == m.Refused(*HEAD, m.NOT_MINE)
+def test_non_owner_rejects_put_but_accepts_replica(storage):
+    assert store(storage, b"a", owns=False) == m.Refused(*HEAD, m.NOT_OWNER)
     assert store(storage, b"a", version=4, owns=False) == m.Done(*HEAD, 4)
 
 
 @pytest.mark.parametrize("order", [(1, 2, 3), (3, 1, 2), (2, 3, 1)])
-def test_of_copies_the_newest_stays_in_whatever_order_they_come(storage, order):
+def test_newest_replica_wins_in_any_arrival_order(storage, order):
     for version in order:
         store(storage, b"%d" % version, version)
 
@@ -58,7 +58,7 @@ def test_a_forged_version_does_not_keep_others_from_putting(storage):
     assert storage.items[7].value == b"honest"
 
 
-def test_what_is_full_refuses_new_keys_and_takes_new_values(storage):
+def test_full_store_rejects_new_keys_but_accepts_updates(storage):
     for key in (b"\x01", b"\x02"):
         store(storage, b"a", key=key)
 
@@ -67,7 +67,7 @@ def test_what_is_full_refuses_new_keys_and_takes_new_values(storage):
     assert store(storage, b"b", key=b"\x01") == m.Done(*HEAD, 2)
 
 
-def test_an_offer_is_answered_by_what_is_lacking_or_old(storage):
+def test_offer_is_answered_with_missing_or_stale_keys(storage):
     store(storage, b"a", version=2)
 
     offer = m.Offer(*REQUEST, ((KEY, 2), (b"\x08", 1)))

@@ -79,7 +79,7 @@ def test_a_login_whose_user_hash_starts_like_a_hello_is_a_login():
     assert CODEC.decode(CODEC.encode(login)) == login
 
 
-def test_a_foreign_or_oversized_frame_is_refused_before_its_body():
+def test_non_edonkey_or_oversized_frame_is_rejected_by_header():
     with pytest.raises(RemoteProtocolError, match="not eDonkey"):
         Edonkey.framing.split(bytearray(b"GET / HTTP"))
     with pytest.raises(FrameTooLarge):
@@ -119,7 +119,7 @@ def test_tshark_names_every_message_and_finds_none_malformed(tmp_path):
     ],
 )
 def test_a_search_tree_is_evaluated(query, expected):
-    file = m.FileInfo(bytes(16), m.NOWHERE, "Café song.mp3", 100, "Audio")
+    file = m.FileInfo(bytes(16), m.NO_ENDPOINT, "Café song.mp3", 100, "Audio")
 
     assert matches(query, file, words(file.name)) is expected
 

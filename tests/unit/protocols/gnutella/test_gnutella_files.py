@@ -29,13 +29,13 @@ def servent() -> OneServent:
     return one
 
 
-def ask(one: OneServent, line: str, number: int = 1, **headers: str) -> Http:
+def http_request(one: OneServent, line: str, number: int = 1, **headers: str) -> Http:
     """Send an HTTP request on a dedicated stream and return the response."""
     where = stream(number)
     if where not in one.node.streams:
         one.open(where)
     text = "".join(f"{key}: {value}\r\n" for key, value in headers.items())
-    one.hear(where, f"{line}\r\n{text}\r\n".encode())
+    one.deliver(where, f"{line}\r\n{text}\r\n".encode())
     (answer,) = one.taken(where)
     assert isinstance(answer, Http)
     return answer
@@ -62,10 +62,10 @@ def get(range_: str = "", method: str = "GET") -> tuple[str, dict[str, str]]:
         ("lines=1-2", 200, 0, 100),
     ],
 )
-def test_ranges_are_answered_as_http_has_it(servent, range_, status, start, end):
+def test_range_requests_follow_http_semantics(servent, range_, status, start, end):
     line, headers = get(range_)
 
-    answer = ask(servent, line, **headers)
+    answer = http_request(servent, line, **headers)
 
     assert answer.line.startswith(f"HTTP/1.1 {status} ")
     assert answer.body == DATA[start:end]
@@ -76,74 +76,78 @@ def test_ranges_are_answered_as_http_has_it(servent, range_, status, start, end)
 
 
 @pytest.mark.parametrize("range_", ["bytes=100-", "bytes=1000-2000", "bytes=-0"])
-def test_a_range_behind_the_end_is_refused(servent, range_) -> None:
+def test_rejects_range_past_end_of_file(servent, range_) -> None:
     line, headers = get(range_)
 
-    answer = ask(servent, line, **headers)
+    answer = http_request(servent, line, **headers)
 
     assert answer.line.startswith("HTTP/1.1 416 ")
     assert answer.header("content-range") == "bytes */100"
 
 
-def test_a_head_has_the_length_and_no_body(servent: OneServent) -> None:
+def test_head_response_has_length_and_no_body(servent: OneServent) -> None:
     line, _ = get(method="HEAD")
 
-    answer = ask(servent, line)
+    answer = http_request(servent, line)
 
     assert (answer.header("content-length"), answer.body) == ("100", b"")
 
 
-def test_a_file_is_given_by_its_content_too(servent: OneServent) -> None:
+def test_serves_file_by_sha1_urn(servent: OneServent) -> None:
     urn = servent.node.library.files[1].sha1
 
     line = f"GET /uri-res/N2R?{write_urn(urn).decode()} HTTP/1.1"
 
-    assert ask(servent, line).body == DATA
+    assert http_request(servent, line).body == DATA
     for other in (
         line.replace("N2R", "n2r"),
         line.replace("urn:sha1:", "urn%3Asha1%3A"),
     ):
-        assert ask(servent, other).body == DATA
+        assert http_request(servent, other).body == DATA
 
 
-def test_a_servent_of_version_04_ends_the_path_in_a_slash(servent: OneServent) -> None:
+def test_accepts_trailing_slash_of_version_04(servent: OneServent) -> None:
     asked = f"GET /get/1/{NAME}/ HTTP/1.0"
 
-    assert ask(servent, asked, Range="bytes=0-").body == DATA
+    assert http_request(servent, asked, Range="bytes=0-").body == DATA
 
 
 @pytest.mark.parametrize(
     "path", ["/get/1/other", "/get/2/x", "/", "/uri-res/N2R?urn:sha1:AAAA", "/get/1/"]
 )
-def test_what_is_not_shared_is_not_found(servent: OneServent, path: str) -> None:
-    assert ask(servent, f"GET {path} HTTP/1.1").line.startswith("HTTP/1.1 404 ")
+def test_unshared_path_returns_404(servent: OneServent, path: str) -> None:
+    assert http_request(servent, f"GET {path} HTTP/1.1").line.startswith(
+        "HTTP/1.1 404 "
+    )
 
 
-def test_what_is_no_request_is_refused_and_closed(servent: OneServent) -> None:
-    answer = ask(servent, "GET nothing")
+def test_malformed_request_returns_400_and_closes(servent: OneServent) -> None:
+    answer = http_request(servent, "GET nothing")
 
     assert answer.line.startswith("HTTP/1.1 400 ")
     assert servent.rejected == ["no request"]
     assert servent.ctx.closed == [stream(1)]
 
 
-def test_one_stream_serves_many_requests_unless_it_says_otherwise(servent) -> None:
+def test_stream_is_kept_alive_unless_client_asks_to_close(servent) -> None:
     for _ in range(5):
-        assert ask(servent, get()[0]).body == DATA
+        assert http_request(servent, get()[0]).body == DATA
     assert servent.ctx.closed == []
 
-    ask(servent, get()[0], Connection="close")
-    ask(servent, get()[0].replace("1.1", "1.0"), number=2)
+    http_request(servent, get()[0], Connection="close")
+    http_request(servent, get()[0].replace("1.1", "1.0"), number=2)
 
     assert servent.ctx.closed == [stream(1), stream(2)]
     assert servent.ctx.timers == 0
 
 
-def test_whoever_comes_too_many_is_asked_to_come_again(servent: OneServent) -> None:
+def test_request_over_upload_limit_gets_503_with_retry_after(
+    servent: OneServent,
+) -> None:
     for number in (1, 2):
-        ask(servent, get()[0], number=number)
+        http_request(servent, get()[0], number=number)
 
-    answer = ask(servent, get()[0], number=3)
+    answer = http_request(servent, get()[0], number=3)
 
     assert answer.line.startswith("HTTP/1.1 503 ")
     assert answer.header("retry-after")
@@ -151,14 +155,14 @@ def test_whoever_comes_too_many_is_asked_to_come_again(servent: OneServent) -> N
 
 
 def test_an_idle_stream_is_closed(servent: OneServent) -> None:
-    ask(servent, get()[0])
+    http_request(servent, get()[0])
 
     servent.ctx.advance(10.1)
 
     assert servent.ctx.closed == [stream(1)]
 
 
-def found(size: int = 4, sha1: bytes = b"") -> Hit:
+def make_hit(size: int = 4, sha1: bytes = b"") -> Hit:
     return Hit("a b", size, 7, PEER, GUID, 2, sha1)
 
 
@@ -169,16 +173,16 @@ def answer(status: int, body: bytes = b"") -> bytes:
 def test_a_file_is_fetched_by_number_and_name_and_checked() -> None:
     servent = OneServent()
 
-    fetch = servent.node.fetch(found(sha1=sha1(b"abcd").digest()))
+    fetch = servent.node.fetch(make_hit(sha1=sha1(b"abcd").digest()))
     assert servent.ctx.dialed == [PEER]
     servent.open(PEER)
     (request,) = servent.taken(PEER)
     assert request.line == "GET /get/7/a%20b HTTP/1.1"
     assert request.header("range") == "bytes=0-3"
 
-    servent.hear(PEER, answer(206, b"ab"))
+    servent.deliver(PEER, answer(206, b"ab"))
     assert servent.taken(PEER)[0].header("range") == "bytes=2-3"
-    servent.hear(PEER, answer(206, b"cd"))
+    servent.deliver(PEER, answer(206, b"cd"))
 
     assert fetch.result == b"abcd"
     assert servent.ctx.closed == []
@@ -187,20 +191,20 @@ def test_a_file_is_fetched_by_number_and_name_and_checked() -> None:
     assert servent.ctx.timers == 0
 
 
-def test_the_next_fetch_finds_the_stream_of_the_last() -> None:
+def test_next_fetch_reuses_the_previous_stream() -> None:
     servent = OneServent()
     for number in range(2):
-        fetch = servent.node.fetch(found(), 0, 2)
+        fetch = servent.node.fetch(make_hit(), 0, 2)
         if number == 0:
             servent.open(PEER)
         servent.taken(PEER)
-        servent.hear(PEER, answer(206, b"ab"))
+        servent.deliver(PEER, answer(206, b"ab"))
         assert fetch.result == b"ab"
 
     assert servent.ctx.dialed == [PEER]
 
 
-def test_a_stream_that_is_still_closing_is_dialed_when_it_is_gone() -> None:
+def test_redial_waits_until_the_old_stream_has_closed() -> None:
     servent = OneServent(grow=False)
     servent.node.connect(PEER)
     servent.open(PEER)
@@ -209,32 +213,32 @@ def test_a_stream_that_is_still_closing_is_dialed_when_it_is_gone() -> None:
 
     linking = servent.node.connect(PEER)
     assert servent.ctx.dialed == [PEER]
-    servent.gone(PEER)
+    servent.disconnect(PEER)
 
     assert servent.ctx.dialed == [PEER, PEER]
     assert not linking.done
-    servent.ctx.said.clear()
+    servent.ctx.stream_messages.clear()
 
 
-def test_who_ignores_ranges_is_understood() -> None:
+def test_fetch_handles_server_that_ignores_range() -> None:
     servent = OneServent()
-    fetch = servent.node.fetch(found(), 1, 3)
+    fetch = servent.node.fetch(make_hit(), 1, 3)
     servent.open(PEER)
     servent.taken(PEER)
 
-    servent.hear(PEER, answer(200, b"abcd"))
+    servent.deliver(PEER, answer(200, b"abcd"))
 
     assert fetch.result == b"bc"
 
 
 def test_two_fetches_from_one_servent_share_a_stream() -> None:
     servent = OneServent()
-    fetches = [servent.node.fetch(found(), at, at + 1) for at in (0, 2)]
+    fetches = [servent.node.fetch(make_hit(), at, at + 1) for at in (0, 2)]
     servent.open(PEER)
     for at in (0, 2):
         (request,) = servent.taken(PEER)
         assert request.header("range") == f"bytes={at}-{at}"
-        servent.hear(PEER, answer(206, b"x"))
+        servent.deliver(PEER, answer(206, b"x"))
 
     assert [one.result for one in fetches] == [b"x", b"x"]
     assert servent.ctx.dialed == [PEER]
@@ -250,13 +254,13 @@ def test_two_fetches_from_one_servent_share_a_stream() -> None:
         (b"HTTP/1.1 what\r\n\r\n", None, "no answer"),
     ],
 )
-def test_an_answer_that_is_none_ends_the_fetch(said, error, reason) -> None:
+def test_error_or_invalid_response_fails_the_fetch(said, error, reason) -> None:
     servent = OneServent()
-    fetch = servent.node.fetch(found(sha1=bytes(20)))
+    fetch = servent.node.fetch(make_hit(sha1=bytes(20)))
     servent.open(PEER)
     servent.taken(PEER)
 
-    servent.hear(PEER, said)
+    servent.deliver(PEER, said)
 
     assert reason in str(fetch.error)
     assert servent.rejected == ([] if error else [reason])
@@ -264,9 +268,9 @@ def test_an_answer_that_is_none_ends_the_fetch(said, error, reason) -> None:
     assert servent.ctx.timers == 0
 
 
-def test_a_servent_that_says_nothing_ends_the_fetch() -> None:
+def test_fetch_times_out_on_unresponsive_servent() -> None:
     servent = OneServent(http_s=10.0)
-    fetch = servent.node.fetch(found())
+    fetch = servent.node.fetch(make_hit())
     servent.open(PEER)
     servent.taken(PEER)
 
@@ -276,95 +280,95 @@ def test_a_servent_that_says_nothing_ends_the_fetch() -> None:
     assert servent.ctx.closed == [PEER]
 
 
-def test_who_does_not_answer_and_to_whom_no_link_leads_is_given_up() -> None:
+def test_fetch_fails_if_unreachable_and_no_push_route() -> None:
     servent = OneServent()
-    fetch = servent.node.fetch(found())
+    fetch = servent.node.fetch(make_hit())
 
-    servent.gone(PEER)
+    servent.disconnect(PEER)
 
     assert isinstance(fetch.error, PeerUnreachable)
 
 
-def test_a_range_that_is_none_is_one_sentence() -> None:
+def test_fetch_rejects_invalid_range() -> None:
     with pytest.raises(LocalProtocolError, match="a file of 4 bytes has none"):
-        OneServent().node.fetch(found(), 3, 2)
-    assert OneServent().node.fetch(found(), 2, 2).result == b""
+        OneServent().node.fetch(make_hit(), 3, 2)
+    assert OneServent().node.fetch(make_hit(), 2, 2).result == b""
 
 
-def push_asked(servent: OneServent) -> m.Push:
+def trigger_push(servent: OneServent) -> m.Push:
     """Fetch from a servent that is already a neighbor; return the resulting Push."""
     servent.node.connect(PEER)
     servent.open(PEER)
     servent.greet(PEER, "GNUTELLA/0.6 200 OK")
     servent.taken(PEER)
-    (push,) = (servent.node.fetch(found()), *servent.taken(PEER))[1:]
+    (push,) = (servent.node.fetch(make_hit()), *servent.taken(PEER))[1:]
     return push
 
 
-def test_where_a_link_has_the_stream_a_push_asks_for_another() -> None:
+def test_fetch_from_a_neighbor_uses_push_for_a_second_stream() -> None:
     servent, its = OneServent(), ("127.9.2.1", 50_000)
 
-    push = push_asked(servent)
+    push = trigger_push(servent)
 
     assert (push.servent, push.index, push.address) == (GUID, 7, HERE)
     servent.open(its)
-    servent.hear(its, f"GIV 7:{GUID.hex().upper()}/a b\n\n".encode())
+    servent.deliver(its, f"GIV 7:{GUID.hex().upper()}/a b\n\n".encode())
     assert servent.taken(its)[0].line == "GET /get/7/a%20b HTTP/1.1"
-    servent.hear(its, answer(206, b"abcd"))
+    servent.deliver(its, answer(206, b"abcd"))
     assert servent.ctx.events[-1].ok
 
 
-def test_an_offer_that_nobody_asked_for_is_refused() -> None:
+def test_rejects_unsolicited_giv() -> None:
     servent, its = OneServent(), stream(1)
     servent.open(its)
 
-    servent.hear(its, b"GIV 7:00/a b\n\n")
+    servent.deliver(its, b"GIV 7:00/a b\n\n")
 
     assert servent.rejected == ["giv for no push"]
     assert servent.ctx.closed == [its]
 
 
-def test_a_push_for_us_is_answered_by_a_call(servent: OneServent) -> None:
+def test_push_for_this_servent_dials_back_with_giv(servent: OneServent) -> None:
     where = servent.link(1)
     me = servent.node.pushes.servent
 
-    servent.hear(where, m.Push(guid=GUID, ttl=3, servent=me, index=1, address=PEER))
+    servent.deliver(where, m.Push(guid=GUID, ttl=3, servent=me, index=1, address=PEER))
     servent.open(PEER)
 
     assert servent.lines(PEER) == [f"GIV 1:{me.hex().upper()}/{NAME}"]
-    servent.hear(PEER, f"{get()[0]}\r\n\r\n".encode())
+    servent.deliver(PEER, f"{get()[0]}\r\n\r\n".encode())
     assert servent.taken(PEER)[0].body == DATA
 
 
-def test_a_push_for_another_goes_the_way_its_hit_came(servent: OneServent) -> None:
+def test_push_for_another_servent_follows_reverse_hit_path(servent: OneServent) -> None:
     one, other = servent.link(1), servent.link(2)
-    servent.hear(one, m.Query(guid=GUID, ttl=1, text="x"))
+    servent.deliver(one, m.Query(guid=GUID, ttl=1, text="x"))
     hit = m.QueryHit(guid=GUID, ttl=2, address=PEER, results=(), servent=GUID)
-    servent.hear(other, hit)
-    servent.ctx.said.clear()
+    servent.deliver(other, hit)
+    servent.ctx.stream_messages.clear()
     push = m.Push(guid=GUID, ttl=3, servent=GUID, index=1, address=HERE)
 
-    servent.hear(one, push)
+    servent.deliver(one, push)
 
-    assert [to for to, _ in servent.ctx.said] == [other]
-    servent.hear(one, m.Push(guid=GUID, servent=bytes(16), index=1, address=HERE))
+    assert [to for to, _ in servent.ctx.stream_messages] == [other]
+    servent.deliver(one, m.Push(guid=GUID, servent=bytes(16), index=1, address=HERE))
     assert servent.rejected == ["push for nobody"]
-    servent.ctx.said.clear()
+    servent.ctx.stream_messages.clear()
 
 
-def test_pushes_have_us_call_few_at_a_time(servent: OneServent) -> None:
+def test_concurrent_push_dials_are_limited(servent: OneServent) -> None:
     where, me = servent.link(1), servent.node.pushes.servent
 
     for number in range(50):
         address = (f"127.9.7.{number}", 6346)
         push = m.Push(guid=GUID, ttl=3, servent=me, index=1, address=address)
-        servent.hear(where, push)
+        servent.deliver(where, push)
 
     assert len(servent.ctx.dialed) == 8
     assert servent.rejected == ["too many pushes"] * 42
 
 
-def test_a_library_finds_what_has_all_the_words() -> None:
+def test_library_finds_files_matching_all_words() -> None:
     library = Library()
     names = ["Small World.txt", "small WORLD graphs", "small talk", "wide world"]
     for name in names:

@@ -7,18 +7,18 @@ import pytest
 from p2pkit.core import format_address
 from p2pkit.protocols.gnutella import Connected, Disconnected
 from p2pkit.protocols.gnutella import messages as m
-from p2pkit.protocols.gnutella.links import TURNS, Line, Stage, meaning
+from p2pkit.protocols.gnutella.links import TRANSITIONS, Line, Stage, classify
 from tests.one_servent import CODEC, HERE, OneServent, stream
 
 PEER = ("127.9.2.1", 6346)
 OFFER, OK = "GNUTELLA CONNECT/0.6", "GNUTELLA/0.6 200 OK"
 
 
-def test_a_handshake_of_the_specification_is_answered() -> None:
+def test_accepts_the_handshake_from_the_specification() -> None:
     servent, where = OneServent(), stream(1)
     servent.open(where)
 
-    servent.hear(
+    servent.deliver(
         where,
         b"GNUTELLA CONNECT/0.6\r\nUser-Agent: BearShare/1.0\r\nPong-Caching: 0.1\r\n"
         b"GGEP: 0.5\r\n\r\n",
@@ -31,22 +31,22 @@ def test_a_handshake_of_the_specification_is_answered() -> None:
     assert answer.header("remote-ip") == where[0]
     assert answer.header("listen-ip") == format_address(HERE)
     assert servent.links == []
-    servent.hear(where, b"GNUTELLA/0.6 200 OK\r\nPrivate-Data: 5ef89a\r\n\r\n")
+    servent.deliver(where, b"GNUTELLA/0.6 200 OK\r\nPrivate-Data: 5ef89a\r\n\r\n")
     assert servent.links == [where]
     assert servent.ctx.events == [Connected(where, "stream")]
 
 
-def test_a_servent_of_version_04_is_answered_in_its_words() -> None:
+def test_version_04_handshake_gets_a_version_04_reply() -> None:
     servent, where = OneServent(), stream(1)
     servent.open(where)
 
-    servent.hear(where, b"GNUTELLA CONNECT/0.4\n\n")
+    servent.deliver(where, b"GNUTELLA CONNECT/0.4\n\n")
 
     assert CODEC.encode(servent.taken(where)[0]) == b"GNUTELLA OK\n\n"
     assert servent.links == [where]
 
 
-def test_whom_we_dial_is_told_what_we_can_do_and_the_link_is_open_when_it_agrees():
+def test_outgoing_handshake_opens_the_link_once_accepted():
     servent = OneServent(grow=False)
     joining = servent.node.bootstrap([PEER])
     assert servent.ctx.dialed == [PEER]
@@ -61,7 +61,7 @@ def test_whom_we_dial_is_told_what_we_can_do_and_the_link_is_open_when_it_agrees
     assert "127.9.9.9:6347" in servent.node.inspect()["hosts"]
 
 
-def test_a_peer_is_known_by_where_it_listens_and_by_no_other_host() -> None:
+def test_peer_is_identified_by_observed_host_and_listen_port() -> None:
     for name in ("listen_ip", "node", "x_my_address"):
         servent = OneServent()
         servent.link(1, **{name: "10.0.0.1:7777"})
@@ -69,7 +69,7 @@ def test_a_peer_is_known_by_where_it_listens_and_by_no_other_host() -> None:
         assert servent.links == [("127.9.1.1", 7777)]
 
 
-def test_who_comes_when_all_links_are_taken_is_sent_elsewhere() -> None:
+def test_full_servent_replies_503_with_x_try() -> None:
     servent = OneServent(max_links=2)
     servent.link(1, listen_ip="127.9.1.1:6346")
     servent.link(2, listen_ip="127.9.1.2:6346")
@@ -84,7 +84,7 @@ def test_who_comes_when_all_links_are_taken_is_sent_elsewhere() -> None:
     assert servent.rejected == []
 
 
-def test_only_servents_that_were_linked_are_passed_on() -> None:
+def test_x_try_lists_only_servents_that_were_connected() -> None:
     servent = OneServent()
     servent.link(1, listen_ip="127.9.1.1:6346", x_try="127.66.6.6:666")
     servent.open(stream(2))
@@ -94,7 +94,7 @@ def test_only_servents_that_were_linked_are_passed_on() -> None:
     assert servent.taken(stream(2))[0].header("x-try") == "127.9.1.1:6346"
 
 
-def test_a_crawler_is_told_who_our_peers_are_and_goes() -> None:
+def test_crawler_gets_the_peer_list_and_is_disconnected() -> None:
     servent = OneServent(max_links=1)
     servent.link(1, listen_ip="127.9.1.1:6346")
     servent.open(stream(2))
@@ -107,10 +107,12 @@ def test_a_crawler_is_told_who_our_peers_are_and_goes() -> None:
 
 @pytest.mark.parametrize("stage", Stage)
 @pytest.mark.parametrize("line", Line)
-def test_what_is_out_of_turn_ends_the_stream(stage: Stage, line: Line) -> None:
-    said = {Line.NONSENSE: "GNUTELLA?", Line.REFUSE: "GNUTELLA/0.6 503 No"}
-    text = said.get(line, line.value + ("0.6" if line is Line.OFFER else ""))
-    assert meaning(text) is line
+def test_out_of_order_handshake_line_closes_the_stream(
+    stage: Stage, line: Line
+) -> None:
+    examples = {Line.NONSENSE: "GNUTELLA?", Line.REFUSE: "GNUTELLA/0.6 503 No"}
+    text = examples.get(line, line.value + ("0.6" if line is Line.OFFER else ""))
+    assert classify(text) is line
     servent, where = OneServent(grow=False), stream(1)
     if stage is Stage.OFFERED:
         servent.node.connect(where)
@@ -123,7 +125,7 @@ def test_what_is_out_of_turn_ends_the_stream(stage: Stage, line: Line) -> None:
 
     servent.greet(where, text)
 
-    refused = (stage, line) not in TURNS
+    refused = (stage, line) not in TRANSITIONS
     assert servent.rejected == ["out of turn"] * refused
     assert (where in servent.ctx.closed) is (refused or line is Line.REFUSE)
 
@@ -142,7 +144,7 @@ def test_a_half_open_handshake_is_closed_in_time(lines: int) -> None:
     assert servent.ctx.timers == 0
 
 
-def test_one_host_gets_few_streams_however_often_it_comes() -> None:
+def test_streams_per_host_are_limited() -> None:
     servent = OneServent(max_per_host=4)
 
     for number in range(10_000):
@@ -151,12 +153,12 @@ def test_one_host_gets_few_streams_however_often_it_comes() -> None:
     assert servent.rejected == ["too many streams from one host"] * 9_996
     assert len(servent.ctx.closed) == 9_996
     for number in range(4):
-        servent.gone(("127.9.1.1", 10_000 + number))
+        servent.disconnect(("127.9.1.1", 10_000 + number))
     servent.link(7, host=1)
     assert len(servent.links) == 1
 
 
-def test_who_says_nothing_takes_nobodys_place() -> None:
+def test_idle_streams_do_not_occupy_link_slots() -> None:
     servent = OneServent(max_links=2)
     for number in range(20):
         servent.open(stream(100 + number, host=number))
@@ -167,7 +169,7 @@ def test_who_says_nothing_takes_nobodys_place() -> None:
     assert len(servent.links) == 2
 
 
-def test_few_handshakes_are_under_way_however_many_hosts_come() -> None:
+def test_concurrent_handshakes_are_limited() -> None:
     servent = OneServent()
 
     for number in range(200):
@@ -176,7 +178,7 @@ def test_few_handshakes_are_under_way_however_many_hosts_come() -> None:
     assert servent.rejected == ["too many handshakes at once"] * (200 - 64)
 
 
-def test_a_peer_that_starts_again_replaces_its_own_link() -> None:
+def test_restarted_peer_replaces_its_old_link() -> None:
     servent = OneServent()
     old = servent.link(1, listen_ip="127.9.1.1:6346")
 
@@ -190,33 +192,33 @@ def test_a_peer_that_starts_again_replaces_its_own_link() -> None:
 @pytest.mark.parametrize(
     ("host", "stays"), [("127.9.0.9", "ours"), ("127.9.0.0", "its")]
 )
-def test_of_two_streams_that_cross_the_one_of_the_first_stays(host, stays) -> None:
-    peer, its = (host, 6346), (host, 50_000)
+def test_simultaneous_dials_keep_the_lower_address_stream(host, stays) -> None:
+    peer, inbound = (host, 6346), (host, 50_000)
     servent = OneServent(grow=False)
     joining = servent.node.bootstrap([peer])
     servent.ctx.advance(0.3)  # the wait is over: we dial regardless
     assert servent.ctx.dialed == [peer]
-    servent.open(its)
+    servent.open(inbound)
 
-    servent.greet(its, OFFER, listen_ip=format_address(peer))
+    servent.greet(inbound, OFFER, listen_ip=format_address(peer))
 
     if stays == "ours":
-        assert servent.lines(its)[0].startswith("GNUTELLA/0.6 503")
+        assert servent.lines(inbound)[0].startswith("GNUTELLA/0.6 503")
         servent.open(peer)
         servent.greet(peer, OK)
     else:
-        assert servent.lines(its) == [OK]
+        assert servent.lines(inbound) == [OK]
         servent.open(peer)
         servent.greet(peer, "GNUTELLA/0.6 503 Already connected")
-        servent.greet(its, OK)
+        servent.greet(inbound, OK)
     assert joining.result == 1
     assert servent.links == [peer]
     assert len(servent.node.links.in_use) == 1
     servent.taken(peer)
 
 
-def test_a_peer_that_says_it_dials_us_is_waited_for() -> None:
-    peer, its = ("127.9.0.0", 6346), ("127.9.0.0", 50_000)
+def test_waits_for_inbound_stream_after_already_connected_reply() -> None:
+    peer, inbound = ("127.9.0.0", 6346), ("127.9.0.0", 50_000)
     servent = OneServent(grow=False)
     joining = servent.node.bootstrap([peer])
     servent.ctx.advance(0.3)
@@ -224,24 +226,24 @@ def test_a_peer_that_says_it_dials_us_is_waited_for() -> None:
     servent.greet(peer, "GNUTELLA/0.6 503 Already connected")
     assert not joining.done
 
-    servent.open(its)
-    servent.greet(its, OFFER, listen_ip=format_address(peer))
-    servent.greet(its, OK)
+    servent.open(inbound)
+    servent.greet(inbound, OFFER, listen_ip=format_address(peer))
+    servent.greet(inbound, OK)
 
     assert joining.result == 1
 
 
 @pytest.mark.parametrize("comes", [True, False])
-def test_of_two_that_are_told_of_a_link_one_dials_and_the_other_waits(comes):
-    peer, its = ("127.9.0.0", 6346), ("127.9.0.0", 50_000)
+def test_higher_address_waits_briefly_before_dialing(comes):
+    peer, inbound = ("127.9.0.0", 6346), ("127.9.0.0", 50_000)
     servent = OneServent(grow=False)
     joining = servent.node.bootstrap([peer])
     assert not servent.ctx.dialed
 
     if comes:
-        servent.open(its)
-        servent.greet(its, OFFER, listen_ip=format_address(peer))
-        servent.greet(its, OK)
+        servent.open(inbound)
+        servent.greet(inbound, OFFER, listen_ip=format_address(peer))
+        servent.greet(inbound, OK)
     servent.ctx.advance(0.3)
 
     assert servent.ctx.dialed == [peer] * (not comes)
@@ -249,36 +251,36 @@ def test_of_two_that_are_told_of_a_link_one_dials_and_the_other_waits(comes):
     assert servent.links == [peer] * comes
 
 
-def test_joining_fails_with_a_sentence_when_nobody_answers() -> None:
+def test_join_fails_when_no_servent_responds() -> None:
     servent = OneServent(grow=False)
     joining = servent.node.bootstrap([PEER])
 
-    servent.gone(PEER)
+    servent.disconnect(PEER)
 
     assert "none of the servents" in str(joining.error)
 
 
-def test_a_link_that_is_gone_is_told_of_and_dialed_again() -> None:
+def test_lost_link_is_reported_and_redialed() -> None:
     servent = OneServent(grow=False, upkeep_s=10.0)
     servent.node.bootstrap([PEER])
     servent.open(PEER)
     servent.greet(PEER, OK)
 
-    servent.gone(PEER)
+    servent.disconnect(PEER)
     servent.ctx.advance(30)
 
     assert servent.ctx.events[-1] == Disconnected(PEER)
     assert servent.ctx.dialed == [PEER, PEER]
 
 
-def test_a_silent_peer_is_asked_and_then_closed() -> None:
+def test_silent_peer_is_pinged_and_then_disconnected() -> None:
     servent = OneServent(grow=False, upkeep_s=10.0, silence_s=60.0)
     servent.node.bootstrap([])
     where = servent.link(1)
 
     servent.ctx.advance(55)
     assert servent.taken(where, m.Ping)
-    servent.hear(where, m.Pong(guid=bytes(16), address=("127.9.1.1", 6346)))
+    servent.deliver(where, m.Pong(guid=bytes(16), address=("127.9.1.1", 6346)))
     servent.ctx.advance(55)
     assert servent.links
     servent.ctx.advance(40)
@@ -302,21 +304,21 @@ def test_stopping_says_bye_and_leaves_no_timer() -> None:
 
 
 @pytest.mark.parametrize("way", ["bye", "banned", "silent", "gone"])
-def test_a_stranger_that_wants_no_link_is_left_alone_for_a_minute(way) -> None:
+def test_peer_that_refuses_a_link_is_not_redialed_for_a_minute(way) -> None:
     servent = OneServent(upkeep_s=10.0)
     servent.node.bootstrap([PEER])
     servent.open(PEER)
     if way == "bye":
         servent.greet(PEER, OK, user_agent="gtk-gnutella/1.2.3")
-        servent.hear(PEER, m.Bye(guid=bytes(16), code=203, reason="Becoming a leaf"))
+        servent.deliver(PEER, m.Bye(guid=bytes(16), code=203, reason="Becoming a leaf"))
     elif way == "banned":
         servent.greet(PEER, "GNUTELLA/0.6 429 Banned for 5m 0s")
     elif way == "gone":
-        servent.gone(PEER)
+        servent.disconnect(PEER)
 
     for _ in range(6):
         servent.guard(servent.ctx.advance, 10)
-        servent.gone(PEER)
+        servent.disconnect(PEER)
 
     assert servent.ctx.dialed == [PEER]
     servent.ctx.advance(20)

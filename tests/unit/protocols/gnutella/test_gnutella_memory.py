@@ -17,7 +17,7 @@ MESSAGES = 6_000
 LINKS = 3
 
 
-def anything(rng: random.Random, courses: Any) -> m.Descriptor:
+def random_message(rng: random.Random, courses: Any) -> m.Descriptor:
     """Return a random message of a kind that may create state in the receiver."""
     guid, servent = rng.randbytes(16), rng.randbytes(16)
     header = {"guid": guid, "ttl": rng.randint(0, 20), "hops": rng.randint(0, 9)}
@@ -39,19 +39,19 @@ def anything(rng: random.Random, courses: Any) -> m.Descriptor:
     )
 
 
-def said_and_hit(one: OneServent, rng: random.Random, count: int) -> None:
+def send_traffic(one: OneServent, rng: random.Random, count: int) -> None:
     """Deliver `count` random messages, and answer half of the queries with a hit."""
     for _ in range(count):
         where = stream(rng.randint(1, LINKS))
-        message = anything(rng, one.node.courses)
-        one.hear(where, message)
+        message = random_message(rng, one.node.courses)
+        one.deliver(where, message)
         if isinstance(message, m.Query) and rng.random() < 0.5:
             hit = m.QueryHit(
                 guid=message.guid, ttl=3, address=where, results=(),
                 servent=rng.randbytes(16),
             )  # fmt: skip
-            one.hear(stream(rng.randint(1, LINKS)), hit)
-        one.ctx.said.clear()
+            one.deliver(stream(rng.randint(1, LINKS)), hit)
+        one.ctx.stream_messages.clear()
         one.ctx.sent.clear()
         one.ctx.events.clear()
         one.ctx.advance(0.01)
@@ -59,23 +59,23 @@ def said_and_hit(one: OneServent, rng: random.Random, count: int) -> None:
     gc.collect()
 
 
-def test_memory_is_flat_whatever_peers_say() -> None:
+def test_memory_stays_flat_under_random_traffic() -> None:
     rng = random.Random(SEED)
     one = OneServent(max_routes=256, max_offenses=1_000_000, one_hop=True)
     for number in range(1, LINKS + 1):
         one.link(number, user_agent="p2pkit")
-    said_and_hit(one, rng, MESSAGES)  # fills every bounded table
+    send_traffic(one, rng, MESSAGES)  # fills every bounded table
     tracemalloc.start()
     try:
-        said_and_hit(one, rng, 200)
+        send_traffic(one, rng, 200)
         before, _ = tracemalloc.get_traced_memory()
 
-        said_and_hit(one, rng, MESSAGES)
+        send_traffic(one, rng, MESSAGES)
 
         after, _ = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
     assert len(one.links) == LINKS
-    assert len(one.node.router.came_by) == 256
+    assert len(one.node.router.reverse_path) == 256
     # Entries that replace untraced ones count once as growth: about 150 bytes each.
     assert after - before < 200_000, f"seed {SEED}: {after - before} bytes more"

@@ -34,7 +34,7 @@ CODEC = Supernodes.codec
         ("ndf", 16, 4953),
     ],
 )
-def test_words_fall_where_the_paper_says(word: str, bits: int, slot: int) -> None:
+def test_word_hashes_match_published_vectors(word: str, bits: int, slot: int) -> None:
     assert word_slot(word, bits) == slot
     assert word_slot(word.upper(), bits) == slot
 
@@ -44,7 +44,7 @@ def test_a_smaller_table_has_the_same_slots_with_fewer_bits() -> None:
         assert word_slot(word, 10) == word_slot(word, 16) >> 6
 
 
-def test_with_three_words_and_more_two_thirds_are_enough() -> None:
+def test_query_of_three_or_more_words_needs_two_thirds_to_match() -> None:
     table = QueryTable()
     table.fill(["small", "world", "graphs"])
 
@@ -56,7 +56,7 @@ def test_with_three_words_and_more_two_thirds_are_enough() -> None:
     assert [words_needed(n) for n in range(1, 8)] == [1, 2, 2, 3, 4, 4, 5]
 
 
-def test_a_reset_and_a_patch_have_these_bytes() -> None:
+def test_reset_and_patch_encode_to_expected_bytes() -> None:
     reset = RouteReset(guid=GUID)
     patch = RoutePatch(guid=GUID, number=2, pieces=3, data=b"xyz")
 
@@ -80,9 +80,7 @@ def test_the_first_slot_is_the_high_half_of_the_first_byte() -> None:
     assert QueryTable(4).patch_from(table)[:2] == b"\x60\x06"
 
 
-def test_entries_of_eight_bits_are_read_and_hop_counts_that_grow_empty_nothing() -> (
-    None
-):
+def test_eight_bit_patch_entries_set_and_clear_slots() -> None:
     table = QueryTable(3)
     table.apply(bytes([0xFA, 0, 0xFE]), 8)
     assert table.slots() == [0, 2]
@@ -91,7 +89,7 @@ def test_entries_of_eight_bits_are_read_and_hop_counts_that_grow_empty_nothing()
     assert table.slots() == [0]
 
 
-def received(*messages: Any) -> IncomingTable:
+def table_after(*messages: Any) -> IncomingTable:
     incoming = IncomingTable()
     for message in messages:
         if isinstance(message, RouteReset):
@@ -101,12 +99,12 @@ def received(*messages: Any) -> IncomingTable:
     return incoming
 
 
-def test_a_table_in_pieces_arrives_whole() -> None:
+def test_multipart_patch_is_reassembled() -> None:
     table = QueryTable()
     table.fill(f"word{i}" for i in range(20_000))
     sent = list(patches(GUID, table.patch_from(QueryTable())))
 
-    incoming = received(RouteReset(guid=GUID), *sent)
+    incoming = table_after(RouteReset(guid=GUID), *sent)
 
     assert len(sent) > 1
     assert incoming.table is not None
@@ -140,18 +138,18 @@ def piece(**fields: Any) -> RoutePatch:
 )
 def test_a_patch_that_breaks_a_rule_is_refused(messages: Any, reason: str) -> None:
     with pytest.raises(RemoteProtocolError, match=reason):
-        received(*messages)
+        table_after(*messages)
 
 
-def test_a_bomb_is_not_unpacked() -> None:
+def test_rejects_decompression_bomb() -> None:
     bomb = zlib.compress(bytes(50_000_000), 9)
 
     with pytest.raises(RemoteProtocolError, match="patch beyond its table"):
-        received(reset(), piece(data=bomb))
+        table_after(reset(), piece(data=bomb))
 
 
-def test_endless_pieces_are_cut_off_before_they_are_put_together() -> None:
-    incoming = received(reset(entries=8))
+def test_oversized_multipart_patch_is_rejected_before_reassembly() -> None:
+    incoming = table_after(reset(entries=8))
 
     incoming.on_patch(piece(number=1, pieces=255, data=bytes(5)))
     incoming.on_patch(piece(number=2, pieces=255, data=bytes(5)))

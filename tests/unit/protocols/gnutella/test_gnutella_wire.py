@@ -24,12 +24,12 @@ from p2pkit.protocols.gnutella.wire import GnutellaFraming, Greeting, Http
 CODEC, FRAMING = Gnutella.codec, Gnutella.framing
 GUID = bytes.fromhex("00112233445566778899aabbccddee00")
 OTHER = bytes.fromhex("0f0e0d0c0b0a0908ff06050403020100")
-WHERE = ("127.0.2.1", 6346)
+ADDRESS = ("127.0.2.1", 6346)
 # Ports and numbers are little-endian, addresses are not: 6346 is 0x18ca.
 GOLDEN = {
     "ping": (m.Ping(guid=GUID, ttl=7), "00 07 00 00000000", ""),
     "pong": (
-        m.Pong(guid=GUID, ttl=3, hops=4, address=WHERE, files=258, kbytes=3),
+        m.Pong(guid=GUID, ttl=3, hops=4, address=ADDRESS, files=258, kbytes=3),
         "01 03 04 0e000000",
         "ca18 7f000201 02010000 03000000",
     ),
@@ -49,7 +49,7 @@ GOLDEN = {
         "00000000 0000 0100",
     ),
     "push": (
-        m.Push(guid=GUID, ttl=5, servent=OTHER, index=7, address=WHERE),
+        m.Push(guid=GUID, ttl=5, servent=OTHER, index=7, address=ADDRESS),
         "40 05 00 1a000000",
         OTHER.hex() + "07000000 7f000201 ca18",
     ),
@@ -60,7 +60,7 @@ GOLDEN = {
     ),
     "hit": (
         m.QueryHit(
-            guid=GUID, ttl=2, address=WHERE, servent=OTHER, speed=1000,
+            guid=GUID, ttl=2, address=ADDRESS, servent=OTHER, speed=1000,
             results=(m.Result(1, 512, "a.txt"), m.Result(2, 3, "b", b"urn:")),
             trailer=b"P2PK",
         ),
@@ -75,7 +75,7 @@ GOLDEN = {
 
 
 @pytest.mark.parametrize("name", GOLDEN)
-def test_every_message_looks_as_the_specification_says(name: str) -> None:
+def test_every_message_is_encoded_as_specified(name: str) -> None:
     message, head, payload = GOLDEN[name]
     data = GUID + bytes.fromhex(head) + bytes.fromhex(payload)
 
@@ -83,7 +83,7 @@ def test_every_message_looks_as_the_specification_says(name: str) -> None:
     assert CODEC.decode(data) == message
 
 
-def test_a_message_that_breaks_off_is_malformed() -> None:
+def test_truncated_message_is_malformed() -> None:
     for message, _, payload in GOLDEN.values():
         if not payload or isinstance(message, m.Other):
             continue
@@ -93,20 +93,20 @@ def test_a_message_that_breaks_off_is_malformed() -> None:
             CODEC.decode(cut)
 
 
-def test_an_id_that_begins_like_a_text_is_an_id() -> None:
+def test_guid_resembling_a_handshake_line_is_decoded_as_guid() -> None:
     query = m.Query(guid=b"GNUTELLA CONNECT", ttl=1, text="x")
 
     assert CODEC.decode(CODEC.encode(query)) == query
 
 
-def test_the_same_message_is_encoded_once_and_another_is_not() -> None:
+def test_encoding_is_cached_per_message() -> None:
     one, other = m.Ping(guid=GUID, ttl=1), m.Ping(guid=GUID, ttl=2)
 
     assert CODEC.encode(one) is CODEC.encode(one)
     assert CODEC.encode(other) != CODEC.encode(one)
 
 
-def test_headers_are_folded_and_spelled_as_is_customary() -> None:
+def test_headers_are_unfolded_and_conventionally_capitalized() -> None:
     data = b"GNUTELLA CONNECT/0.6\r\nuser-AGENT: x\r\nX-Try: a,\r\n\tb\r\n\r\n"
     greeting = CODEC.decode(data)
 
@@ -116,14 +116,14 @@ def test_headers_are_folded_and_spelled_as_is_customary() -> None:
     assert spelled == b"GNUTELLA/0.6 200 OK\r\nX-Max-TTL: 7\r\n\r\n"
 
 
-def test_lines_may_end_as_on_a_unix_system() -> None:
+def test_accepts_bare_lf_line_endings() -> None:
     assert CODEC.decode(b"GET /get/1/a HTTP/1.1\nRange: bytes=0-\n\n") == Http(
         "GET /get/1/a HTTP/1.1", (("range", "bytes=0-"),)
     )
 
 
 @pytest.mark.parametrize("end", [b"\n\n", b"\r\n\r\n", b"\n\r\n", b"\r\n\n"])
-def test_a_block_ends_in_an_empty_line_however_lines_end(end: bytes) -> None:
+def test_header_block_ends_at_empty_line_with_any_line_ending(end: bytes) -> None:
     block = b"GNUTELLA CONNECT/0.6\nUser-Agent: x" + end
 
     assert GnutellaFraming().split(bytearray(block + b"GNU")) == [block]
@@ -138,14 +138,14 @@ def test_a_header_bomb_is_refused() -> None:
         CODEC.decode(b"GNUTELLA CONNECT/0.6\r\nnothing\r\n\r\n")
 
 
-def test_lines_without_an_end_are_refused() -> None:
+def test_rejects_overlong_header_line() -> None:
     head = bytearray(b"GNUTELLA CONNECT/0.6\r\nX: " + b"y" * 8200)
 
     with pytest.raises(FrameTooLarge):
         FRAMING.start().split(head)
 
 
-def test_an_oversized_length_is_refused_before_it_comes() -> None:
+def test_oversized_message_is_rejected_by_its_header() -> None:
     stream = FRAMING.start()
     stream.split(bytearray(b"GNUTELLA/0.6 200 OK\r\n\r\n"))
 
@@ -153,7 +153,7 @@ def test_an_oversized_length_is_refused_before_it_comes() -> None:
         stream.split(bytearray(GUID + bytes.fromhex("80 01 00 01000100")))
 
 
-def test_what_is_no_text_is_refused_before_a_handshake_has_ended() -> None:
+def test_rejects_binary_data_before_handshake_completes() -> None:
     stream = FRAMING.start()
 
     with pytest.raises(RemoteProtocolError, match="no greeting"):
@@ -168,7 +168,7 @@ def test_messages_follow_the_last_step_of_a_handshake_at_once() -> None:
         assert stream.split(bytearray(accepted + query)) == [accepted, query]
 
 
-def test_a_body_is_as_long_as_it_says_and_that_of_a_head_is_none() -> None:
+def test_body_follows_content_length_except_for_head() -> None:
     stream = FRAMING.start()
     stream.wrap(b"HEAD /get/1/a HTTP/1.1\r\n\r\n")
     stream.wrap(b"GET /get/1/a HTTP/1.1\r\n\r\n")
@@ -179,7 +179,7 @@ def test_a_body_is_as_long_as_it_says_and_that_of_a_head_is_none() -> None:
         stream.split(bytearray(head))
 
 
-def test_a_body_too_long_is_refused_before_it_comes() -> None:
+def test_oversized_body_is_rejected_by_its_content_length() -> None:
     stream = FRAMING.start()
     stream.wrap(b"GET /get/1/a HTTP/1.1\r\n\r\n")
 
@@ -195,7 +195,7 @@ def test_ggep_is_read_from_a_block_written_by_hand() -> None:
     assert write_ggep({"VC": b"P2PK\x10"}) == block
 
 
-def test_ggep_that_breaks_off_gives_what_came_before() -> None:
+def test_truncated_ggep_returns_the_complete_extensions() -> None:
     block = write_ggep({"A": b"1", "B": b"22"})
 
     assert read_ggep(block[:-1]) == ({"A": b"1"}, b"")
@@ -213,7 +213,7 @@ def test_a_ggep_bomb_is_refused() -> None:
         read_ggep(many)
 
 
-def test_ggep_takes_no_name_that_others_cannot_read() -> None:
+def test_write_ggep_rejects_invalid_extension_names() -> None:
     for name in ("", "x" * 16, "é"):
         with pytest.raises(LocalProtocolError):
             write_ggep({name: b""})
@@ -236,7 +236,7 @@ def test_cobs_agrees_with_the_examples_of_its_paper(plain: str, packed: str) -> 
     assert 0 not in pack_cobs(bytes.fromhex(plain))
 
 
-def test_a_content_is_named_in_letters_of_any_case_among_others() -> None:
+def test_sha1_urn_is_found_in_any_case_among_other_extensions() -> None:
     sha1 = bytes(range(20))
     urn = write_urn(sha1)
     block = write_ggep({"H": b"x\x1cy"})

@@ -35,7 +35,7 @@ def data(one):
     return one.node.inspect()["data"]
 
 
-def two(site, **settings):
+def make_pair(site, **settings):
     one, other = site(AntiEntropy, **settings), site(AntiEntropy, **settings)
     for each in (one, other):
         each.node.view = ()
@@ -51,8 +51,8 @@ def fill(one, name, count):
     ("mode", "caller_has", "called_has"),
     [("push", 1, 2), ("pull", 2, 1), ("push-pull", 2, 2)],
 )
-def test_data_goes_the_way_the_mode_says(site, mode, caller_has, called_has):
-    caller, called = two(site, mode=mode)
+def test_mode_determines_the_direction_of_updates(site, mode, caller_has, called_has):
+    caller, called = make_pair(site, mode=mode)
     caller.node.put(b"mine", b"1")
     called.node.put(b"yours", b"2")
 
@@ -62,8 +62,8 @@ def test_data_goes_the_way_the_mode_says(site, mode, caller_has, called_has):
     assert len(data(called)) == called_has
 
 
-def test_copies_that_agree_cost_one_message(site):
-    caller, called = two(site)
+def test_identical_replicas_exchange_one_message(site):
+    caller, called = make_pair(site)
     for one in (caller, called):
         one.hear(A, Versions(((b"k", Version(b"v", ((WRITER, 1),))),)))
     caller.node.view = (A,)
@@ -74,8 +74,8 @@ def test_copies_that_agree_cost_one_message(site):
     assert caller.ctx.sent == called.ctx.sent == []
 
 
-def test_a_thousand_keys_come_across_in_datagrams(site):
-    caller, called = two(site, max_pages=64)
+def test_a_thousand_keys_sync_within_three_rounds(site):
+    caller, called = make_pair(site, max_pages=64)
     fill(caller, b"a", 500)
     fill(called, b"b", 500)
 
@@ -88,8 +88,8 @@ def test_a_thousand_keys_come_across_in_datagrams(site):
     assert rounds <= 3
 
 
-def test_an_answer_has_a_bounded_number_of_pages_and_later_rounds_do_the_rest(site):
-    caller, called = two(site, max_pages=2)
+def test_reply_pages_are_bounded_and_later_rounds_finish_the_sync(site):
+    caller, called = make_pair(site, max_pages=2)
     fill(called, b"b", 500)
 
     called.hear(B, Summary(bytes(BUCKETS * 8)))
@@ -103,8 +103,8 @@ def test_an_answer_has_a_bounded_number_of_pages_and_later_rounds_do_the_rest(si
     assert rounds < 100
 
 
-def test_a_page_that_is_lost_takes_no_other_along(site):
-    caller, called = two(site)
+def test_digest_page_is_usable_when_other_pages_are_lost(site):
+    caller, called = make_pair(site)
     keys = [key for key in (b"%064d" % i for i in range(3000)) if _bucket(key) == 5]
     for key in keys[:30]:
         called.node.put(key, b"v")
@@ -124,8 +124,8 @@ def _bucket(key):
     return bucket_of(key)
 
 
-def test_the_later_writer_wins_wherever_it_wrote(site):
-    one, other = two(site)
+def test_last_writer_wins_on_both_replicas(site):
+    one, other = make_pair(site)
     one.node.put(b"k", b"first")
     other.ctx.advance(1.0)
     other.node.put(b"k", b"second")
@@ -135,8 +135,8 @@ def test_the_later_writer_wins_wherever_it_wrote(site):
     assert one.node.get(b"k") == other.node.get(b"k") == (b"second",)
 
 
-def test_writers_who_did_not_know_of_each_other_both_stand(recorders, site):
-    one, other = two(site, merge="versions")
+def test_concurrent_writes_are_both_kept(recorders, site):
+    one, other = make_pair(site, merge="versions")
     other.node.store.writer = WRITER
     one.node.put(b"k", b"mine")
     other.node.put(b"k", b"yours")
@@ -150,8 +150,8 @@ def test_writers_who_did_not_know_of_each_other_both_stand(recorders, site):
     assert other.node.get(b"k") == (b"ours",)
 
 
-def test_a_deletion_travels_like_a_value(site):
-    one, other = two(site)
+def test_deletion_is_replicated(site):
+    one, other = make_pair(site)
     one.node.put(b"k", b"v")
     exchange(one, other)
 
@@ -163,8 +163,8 @@ def test_a_deletion_travels_like_a_value(site):
     assert one.ctx.events[-1] == Updated(b"k", A)
 
 
-def test_a_digest_that_nobody_asked_for_gets_nothing(site):
-    one, _ = two(site)
+def test_rejects_unsolicited_digest(site):
+    one, _ = make_pair(site)
     one.node.put(b"k", b"v")
 
     reason = one.refuses(B, Digest((Part(_bucket(b"k"), b"", None, ()),)))
@@ -172,8 +172,8 @@ def test_a_digest_that_nobody_asked_for_gets_nothing(site):
     assert reason == "digest that nobody asked for"
 
 
-def test_a_version_from_the_future_does_not_stand_for_ever(site):
-    one, _ = two(site, max_skew_s=60.0)
+def test_rejects_version_beyond_maximum_clock_skew(site):
+    one, _ = make_pair(site, max_skew_s=60.0)
     late = Version(b"evil", ((WRITER, 61_000_000),))
 
     reason = one.refuses(A, Versions(((b"k", late),)))
@@ -184,7 +184,7 @@ def test_a_version_from_the_future_does_not_stand_for_ever(site):
 
 
 def test_a_full_store_takes_no_new_keys_but_still_new_values(site):
-    one, _ = two(site, max_keys=2)
+    one, _ = make_pair(site, max_keys=2)
     fill(one, b"k", 2)
 
     version = Version(b"x", ((WRITER, 5_000_000),))
@@ -197,8 +197,8 @@ def test_a_full_store_takes_no_new_keys_but_still_new_values(site):
         one.node.put(b"other", b"")
 
 
-def test_calls_of_one_round_are_answered_up_to_a_bound(site):
-    one, _ = two(site, max_calls=2, max_pages=1)
+def test_requests_per_round_are_limited(site):
+    one, _ = make_pair(site, max_calls=2, max_pages=1)
     fill(one, b"k", 1)
     call, want = Summary(bytes(BUCKETS * 8)), Want((b"k0",))
 
@@ -210,7 +210,7 @@ def test_calls_of_one_round_are_answered_up_to_a_bound(site):
     assert len(one.ctx.take_all(Digest)) == len(one.ctx.take_all(Versions)) == 2
 
 
-def test_who_comes_back_without_its_disk_writes_under_another_name(recorders):
+def test_restart_without_saved_state_uses_a_new_writer_id(recorders):
     first = recorders(codec=AntiEntropy.codec)
     later = recorders(codec=AntiEntropy.codec)
     later.advance(10.0)
@@ -227,8 +227,8 @@ def test_who_comes_back_without_its_disk_writes_under_another_name(recorders):
 
 
 @pytest.mark.parametrize(("key", "value"), [(bytes(65), b""), (b"k", bytes(401))])
-def test_what_fits_no_datagram_is_refused(site, key, value):
-    one, _ = two(site)
+def test_put_rejects_oversized_key_or_value(site, key, value):
+    one, _ = make_pair(site)
 
     with pytest.raises(LocalProtocolError, match="does not fit"):
         one.node.put(key, value)

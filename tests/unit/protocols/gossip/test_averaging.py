@@ -12,7 +12,7 @@ from tests.unit.protocols.gossip.conftest import PEERS
 A, B = PEERS[:2]
 
 
-def test_two_who_meet_both_hold_the_mean(site):
+def test_exchange_leaves_both_nodes_with_the_mean(site):
     one, other = (site(PairwiseAveraging, stagger=0.0) for _ in range(2))
     one.node.hold(10.0)
     other.node.hold(4.0)
@@ -39,7 +39,7 @@ def test_an_exchange_that_overlaps_another_leaves_the_sum_as_it_was(site):
     assert one.node.estimate() == 8.0 - 4.0 - 3.0
 
 
-def test_an_offer_that_is_not_settled_is_made_again_and_taken_once(site):
+def test_unanswered_offer_is_resent_and_applied_once(site):
     one, other = (site(PairwiseAveraging, stagger=0.0) for _ in range(2))
     one.node.hold(6.0)
     one.round()
@@ -67,7 +67,7 @@ def test_after_some_resends_another_peer_is_asked(site):
     assert numbers[0] == numbers[1] == numbers[2] != numbers[3]
 
 
-def test_nobody_settles_what_was_not_offered_to_them(site):
+def test_rejects_settle_without_matching_offer(site):
     one = site(PairwiseAveraging, stagger=0.0)
     one.round()
     peer, offer = one.ctx.take(Offer)
@@ -83,7 +83,7 @@ def test_nobody_settles_what_was_not_offered_to_them(site):
 
 
 @pytest.mark.parametrize("value", [float("nan"), float("inf"), -1e101])
-def test_what_cannot_be_averaged_spoils_nothing(site, value):
+def test_rejects_nan_infinite_and_huge_values(site, value):
     one, other = site(PairwiseAveraging), site(PushSum)
 
     reason = one.refuses(A, Offer(1, value))
@@ -121,7 +121,7 @@ def test_push_sum_sends_half_of_sum_and_weight(site):
 
 
 @pytest.mark.parametrize("protocol", [PairwiseAveraging, PushSum])
-def test_a_restarted_node_brings_its_part_of_the_sum_along(site, protocol):
+def test_restart_preserves_the_nodes_share_of_the_sum(site, protocol):
     one, again = site(protocol), site(protocol)
     one.node.hold(9.0)
 
@@ -131,7 +131,7 @@ def test_a_restarted_node_brings_its_part_of_the_sum_along(site, protocol):
 
 
 @pytest.mark.parametrize("players", [2, 3, 6, 17, 64])
-def test_everybody_meets_one_other_who_meets_them(players):
+def test_partner_assignment_is_a_symmetric_matching(players):
     for number in range(50):
         met = [partner(player, players, number) for player in range(players)]
 
@@ -142,7 +142,7 @@ def test_everybody_meets_one_other_who_meets_them(players):
         )
 
 
-def test_all_meet_about_as_often():
+def test_partners_are_uniformly_distributed():
     count = [0] * 9
     for number in range(8000):
         count[partner(0, 10, number) - 1] += 1
@@ -151,7 +151,7 @@ def test_all_meet_about_as_often():
     assert max(abs(each - 8000 / 9) for each in count) < 130
 
 
-def test_of_two_partners_one_calls():
+def test_exactly_one_of_two_partners_initiates():
     rosters = [Roster(me, PEERS) for me in PEERS]
 
     for number in range(50):
@@ -164,7 +164,7 @@ def test_of_two_partners_one_calls():
         assert calls.count(None) == len(PEERS) / 2
 
 
-def test_a_matching_is_called_at_all_nodes_at_once(site):
+def test_matching_rounds_start_simultaneously_on_all_nodes(site):
     nodes = [site(PairwiseAveraging, pairing="matching") for _ in range(2)]
 
     for one in nodes:

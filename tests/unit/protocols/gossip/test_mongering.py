@@ -13,17 +13,17 @@ ID = rumor_id(NEWS)
 A, B, C = PEERS[:3]
 
 
-def told(one):
+def recipients(one):
     """Take the sent ``Tell`` messages and return their recipients."""
     return [peer for peer, _ in one.ctx.take_all(Tell)]
 
 
-def answer(one, peers, was_news):
+def give_feedback(one, peers, was_news):
     for peer in peers:
         one.hear(peer, Feedback(ID, was_news))
 
 
-def test_what_is_published_is_told_to_one_peer_from_the_next_round_on(site):
+def test_published_rumor_is_sent_to_one_peer_in_the_next_round(site):
     one = site(Rumor)
 
     assert one.node.publish(NEWS) == ID
@@ -36,7 +36,7 @@ def test_what_is_published_is_told_to_one_peer_from_the_next_round_on(site):
     assert one.ctx.events == [Learned(ID, None, 0)]
 
 
-def test_what_is_heard_is_passed_on_with_one_hop_more(site):
+def test_received_rumor_is_forwarded_with_incremented_hop_count(site):
     one = site(Rumor)
     one.round()
 
@@ -49,7 +49,7 @@ def test_what_is_heard_is_passed_on_with_one_hop_more(site):
     assert one.node.knows(ID)
 
 
-def test_peers_hear_whether_it_was_news_as_of_the_beginning_of_the_round(site):
+def test_feedback_reflects_state_at_the_start_of_the_round(site):
     one = site(Rumor)
     one.round()
 
@@ -57,14 +57,14 @@ def test_peers_hear_whether_it_was_news_as_of_the_beginning_of_the_round(site):
         one.hear(sender, Tell(NEWS, 0))
     in_the_same_round = one.ctx.take_all(Feedback)
     one.round()
-    told(one)
+    recipients(one)
     one.hear(C, Tell(NEWS, 0))
 
     assert in_the_same_round == [(A, Feedback(ID, True)), (B, Feedback(ID, True))]
     assert one.ctx.take_all(Feedback) == [(C, Feedback(ID, False))]
 
 
-def test_without_synchronous_rounds_the_second_teller_of_a_round_comes_too_late(site):
+def test_asynchronous_feedback_marks_second_copy_as_duplicate(site):
     one = site(Rumor, synchronous=False)
     one.round()
 
@@ -75,13 +75,13 @@ def test_without_synchronous_rounds_the_second_teller_of_a_round_comes_too_late(
 
 
 @pytest.mark.parametrize("k", [1, 2, 5])
-def test_a_counter_ends_it_after_k_useless_tellings(site, k):
+def test_counter_stops_rumor_after_k_redundant_sends(site, k):
     one = site(Rumor, k=k)
     one.node.publish(NEWS)
 
     for _ in range(k):
         one.round()
-        answer(one, told(one), was_news=False)
+        give_feedback(one, recipients(one), was_news=False)
     one.round()
 
     assert one.ctx.events[-1] == Cooled(ID)
@@ -89,32 +89,32 @@ def test_a_counter_ends_it_after_k_useless_tellings(site, k):
 
 
 @pytest.mark.parametrize(("reset", "left"), [(True, 1), (False, 0)])
-def test_a_useful_telling_sets_the_counter_back_if_so_set(site, reset, left):
+def test_useful_send_resets_the_counter_if_configured(site, reset, left):
     one = site(Rumor, k=2, reset=reset)
     one.node.publish(NEWS)
 
     for was_news in (False, True, False):
         one.round()
-        answer(one, told(one), was_news)
+        give_feedback(one, recipients(one), was_news)
     one.round()
-    told(one)
+    recipients(one)
 
     assert len(one.node.inspect()["hot"]) == left
 
 
-def test_blind_tellers_ask_for_no_answer_and_stop_after_k_rounds(site):
+def test_blind_variant_stops_after_k_rounds_without_feedback(site):
     one = site(Rumor, feedback=False, k=3)
     one.hear(A, Tell(NEWS, 0))
     rounds = []
 
     for _ in range(6):
         one.round()
-        rounds.append(len(told(one)))
+        rounds.append(len(recipients(one)))
 
     assert rounds == [1, 1, 1, 0, 0, 0]
 
 
-def test_a_coin_ends_it_with_odds_of_one_in_k(recorders, site):
+def test_coin_variant_stops_with_probability_one_over_k(recorders, site):
     lengths = []
     for _ in range(400):
         one = site(Rumor, feedback=False, forget="coin", k=4)
@@ -123,36 +123,36 @@ def test_a_coin_ends_it_with_odds_of_one_in_k(recorders, site):
         rounds = 0
         while one.node.hot:
             one.round()
-            rounds += len(told(one))
+            rounds += len(recipients(one))
         lengths.append(rounds)
 
     # Geometric distribution: mean 4, std 3.5, so a standard error of 0.17 over 400.
     assert sum(lengths) / len(lengths) == pytest.approx(4, abs=0.6)
 
 
-def test_never_means_never_but_for_the_bound_on_rounds(site):
+def test_forget_never_stops_only_at_max_rounds(site):
     one = site(Rumor, feedback=False, forget="never", max_rounds=7)
     one.node.publish(NEWS)
     rounds = []
 
     for _ in range(12):
         one.round()
-        rounds.append(len(told(one)))
+        rounds.append(len(recipients(one)))
 
     assert rounds == [1] * 7 + [0] * 5
 
 
-def test_silence_counts_for_nothing(site):
+def test_missing_feedback_does_not_advance_the_counter(site):
     one = site(Rumor, k=1)
     one.node.publish(NEWS)
 
     for _ in range(10):
         one.round()
 
-    assert len(told(one)) == 10
+    assert len(recipients(one)) == 10
 
 
-def test_who_pulls_asks_every_round_and_tells_only_who_asks(site):
+def test_pull_mode_asks_every_round_and_sends_only_on_request(site):
     one = site(Rumor, mode="pull")
     one.node.publish(NEWS)
 
@@ -160,10 +160,10 @@ def test_who_pulls_asks_every_round_and_tells_only_who_asks(site):
     one.hear(A, Ask())
 
     assert len(one.ctx.take_all(Ask)) == 1
-    assert told(one) == [A]
+    assert recipients(one) == [A]
 
 
-def test_a_question_is_not_answered_with_what_was_learned_in_the_same_round(site):
+def test_pull_reply_omits_rumors_learned_in_the_same_round(site):
     one = site(Rumor, mode="pull", feedback=False)
     one.round()
     one.ctx.take(Ask)
@@ -174,19 +174,19 @@ def test_a_question_is_not_answered_with_what_was_learned_in_the_same_round(site
     one.ctx.take(Ask)
     one.hear(B, Ask())
 
-    assert told(one) == [B]
+    assert recipients(one) == [B]
 
 
-def test_all_who_ask_in_one_round_are_one_contact(site):
+def test_all_pulls_of_one_round_count_as_one_contact(site):
     one = site(Rumor, mode="pull", k=1)
     one.node.publish(NEWS)
     one.round()
     for peer in (A, B, C):
         one.hear(peer, Ask())
-    told(one)
+    recipients(one)
 
-    answer(one, (A, B), was_news=False)
-    answer(one, (C,), was_news=True)
+    give_feedback(one, (A, B), was_news=False)
+    give_feedback(one, (C,), was_news=True)
     one.round()
 
     assert one.node.inspect()["hot"] == [ID]
@@ -199,7 +199,7 @@ def test_push_pull_does_both_with_one_peer(site):
 
     one.round()
 
-    assert [peer for peer, _ in one.ctx.take_all(Ask)] == told(one)
+    assert [peer for peer, _ in one.ctx.take_all(Ask)] == recipients(one)
 
 
 def test_without_peers_nothing_is_sent_and_nothing_fails(site):
@@ -213,11 +213,11 @@ def test_without_peers_nothing_is_sent_and_nothing_fails(site):
     assert list(alone.node.neighbors()) == []
 
 
-def test_a_forged_answer_does_not_end_a_rumor(site):
+def test_forged_feedback_does_not_stop_a_rumor(site):
     one = site(Rumor, k=1)
     one.node.publish(NEWS)
     one.round()
-    (peer,) = told(one)
+    (peer,) = recipients(one)
     stranger = next(other for other in PEERS if other != peer)
 
     reasons = {one.refuses(stranger, Feedback(ID, False)) for _ in range(5)}
@@ -226,11 +226,11 @@ def test_a_forged_answer_does_not_end_a_rumor(site):
     one.round()
 
     assert reasons == {again} == {"feedback on what it was not told"}
-    assert told(one)
+    assert recipients(one)
     one.hear(peer, Feedback(bytes(16), False))  # an inactive rumor: not an error
 
 
-def test_questions_of_one_round_are_answered_up_to_a_bound(site):
+def test_pull_requests_per_round_are_limited(site):
     one = site(Rumor, mode="pull", max_asks=3)
     one.node.publish(NEWS)
     one.round()
@@ -240,14 +240,14 @@ def test_questions_of_one_round_are_answered_up_to_a_bound(site):
         one.hear(A, Ask())
 
     assert one.refuses(A, Ask()) == "too many questions in one round"
-    assert told(one) == [A, A, A]
+    assert recipients(one) == [A, A, A]
     one.round()
     one.hear(B, Ask())
     one.ctx.take_all(Ask)
-    assert told(one) == [B]
+    assert recipients(one) == [B]
 
 
-def test_the_oldest_rumor_makes_room_for_a_new_one(site):
+def test_oldest_hot_rumor_is_evicted_at_the_limit(site):
     one = site(Rumor, max_hot=2)
 
     ids = [one.node.publish(b"%d" % i) for i in range(3)]
@@ -256,7 +256,7 @@ def test_the_oldest_rumor_makes_room_for_a_new_one(site):
     assert Cooled(ids[0]) in one.ctx.events
 
 
-def test_what_is_known_is_no_news_after_a_restart_either(site):
+def test_known_rumors_survive_a_restart(site):
     one, again = site(Rumor), site(Rumor)
     one.node.publish(NEWS)
 
@@ -267,7 +267,7 @@ def test_what_is_known_is_no_news_after_a_restart_either(site):
     assert again.ctx.events == []
 
 
-def test_a_stopped_site_says_nothing_more(site):
+def test_stopped_node_sends_nothing(site):
     one = site(Rumor, feedback=False, forget="never")
     one.node.publish(NEWS)
 
@@ -285,11 +285,11 @@ def test_joining_twice_does_not_double_the_rounds(site):
     one.node.bootstrap(PEERS[:4])
     one.round()
 
-    assert len(told(one)) == 1
+    assert len(recipients(one)) == 1
     assert {edge.to.address for edge in one.node.neighbors()} == set(PEERS[:4])
 
 
-def test_a_text_that_fits_no_telling_is_refused(site):
+def test_publish_rejects_oversized_rumor(site):
     with pytest.raises(LocalProtocolError, match="1001 bytes does not fit"):
         site(Rumor).node.publish(bytes(1001))
 
@@ -302,19 +302,19 @@ def test_settings_have_bounds(change):
         RumorConfig.of(**change)
 
 
-def test_a_peer_may_answer_late_and_as_often_as_it_was_told(site):
+def test_accepts_one_late_feedback_per_send(site):
     one = site(Rumor, view=[A], k=9)
     one.node.publish(NEWS)
     for _ in range(3):
         one.round()
-    assert told(one) == [A, A, A]
+    assert recipients(one) == [A, A, A]
 
-    answer(one, [A, A, A], was_news=False)
+    give_feedback(one, [A, A, A], was_news=False)
 
     assert one.refuses(A, Feedback(ID, False)) == "feedback on what it was not told"
 
 
-def test_a_site_that_knows_nobody_is_asked_and_loses_interest_like_any_other(site):
+def test_node_with_empty_view_answers_pulls_and_then_stops(site):
     one = site(Rumor, view=[], mode="pull", feedback=False, k=1)
     one.node.publish(NEWS)
     one.round()
@@ -323,5 +323,5 @@ def test_a_site_that_knows_nobody_is_asked_and_loses_interest_like_any_other(sit
     one.round()
     one.hear(A, Ask())
 
-    assert told(one) == [A]
+    assert recipients(one) == [A]
     assert one.ctx.events[-1] == Cooled(ID)

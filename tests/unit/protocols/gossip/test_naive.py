@@ -7,7 +7,7 @@ from p2pkit.protocols.rumor.news import Tell
 from tests.unit.protocols.gossip.conftest import PEERS
 
 
-def test_with_odds_of_one_every_peer_is_told_once(site):
+def test_probability_one_sends_to_every_peer_once(site):
     one = site(NaiveGossip, odds=1.0)
 
     one.hear(PEERS[0], Tell(b"news", 2))
@@ -19,7 +19,7 @@ def test_with_odds_of_one_every_peer_is_told_once(site):
     assert one.ctx.events == [Learned(rumor_id(b"news"), PEERS[0], 2)]
 
 
-def test_with_odds_of_zero_the_news_dies_with_its_publisher(site):
+def test_probability_zero_sends_nothing(site):
     one = site(NaiveGossip, odds=0.0)
 
     rumor = one.node.publish(b"news")
@@ -28,7 +28,7 @@ def test_with_odds_of_zero_the_news_dies_with_its_publisher(site):
     assert one.ctx.sent == []
 
 
-def test_odds_decide_how_many_are_told(site):
+def test_probability_determines_the_number_of_sends(site):
     one = site(NaiveGossip, odds=0.25)
 
     for number in range(200):
@@ -38,7 +38,7 @@ def test_odds_decide_how_many_are_told(site):
     assert len(one.ctx.take_all(Tell)) == pytest.approx(400, abs=70)
 
 
-def test_nobody_tells_themselves(site):
+def test_node_never_sends_to_itself(site):
     one = site(NaiveGossip, odds=1.0)
     one.node.bootstrap([*PEERS, one.ctx.me.address])
 

@@ -30,7 +30,7 @@ def test_no_round_is_skipped_and_none_comes_twice(site, round_s):
     assert numbers == list(range(1, 2001))
 
 
-def test_all_begin_at_once_whenever_they_came(site):
+def test_rounds_are_aligned_regardless_of_join_time(site):
     early, late = site(Ticker), site(Ticker)
     late.ctx.advance(2.7)
     late.node.bootstrap(PEERS)
@@ -41,7 +41,7 @@ def test_all_begin_at_once_whenever_they_came(site):
     assert late.node.rang[-3:] == early.node.rang[-3:]
 
 
-def test_stagger_spreads_beginnings_over_its_share_of_a_round(site):
+def test_stagger_spreads_start_times_over_a_fraction_of_a_round(site):
     begins = []
     for seed in range(50):
         one = site(Ticker, stagger=0.5)
@@ -55,7 +55,7 @@ def test_stagger_spreads_beginnings_over_its_share_of_a_round(site):
     assert 0.4 < max(begins) < 0.5
 
 
-def test_a_node_keeps_the_view_it_is_given_and_says_how_large_it_is(site):
+def test_bootstrap_sets_the_view_and_reports_its_size(site):
     node = site(Ticker).node
 
     node.bootstrap(PEERS[:3])

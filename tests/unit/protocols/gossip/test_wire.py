@@ -79,7 +79,7 @@ GOLDEN = [
     GOLDEN,
     ids=[f"{one.__name__}-{type(what).__name__}" for one, what, _ in GOLDEN],
 )
-def test_each_message_has_these_bytes(protocol, message, wire):
+def test_each_message_encodes_to_expected_bytes(protocol, message, wire):
     assert protocol.codec.encode(message).hex() == wire
     assert protocol.codec.decode(bytes.fromhex(wire)) == message
 
@@ -111,12 +111,12 @@ def test_each_message_has_these_bytes(protocol, message, wire):
         (PairwiseAveraging, {"type": "Offer", "number": 1, "value": "many"}),
     ],
 )
-def test_what_is_out_of_bounds_is_not_read(protocol, fields):
+def test_decode_rejects_out_of_range_fields(protocol, fields):
     with pytest.raises(RemoteProtocolError):
         protocol.codec.decode(msgspec.msgpack.encode(fields))
 
 
-def test_the_longest_of_everything_fits_a_datagram():
+def test_largest_messages_fit_in_a_datagram():
     writers = tuple((bytes([i]) * 8, 2**62) for i in range(MAX_WRITERS))
     version = Version(bytes(MAX_VALUE_BYTES), writers)
 
@@ -127,6 +127,6 @@ def test_the_longest_of_everything_fits_a_datagram():
     AntiEntropy.codec.encode(Digest((Part(63, key, key, clocks),)))
 
 
-def test_one_byte_more_than_a_datagram_holds_is_our_own_error():
+def test_encoding_an_oversized_message_is_a_local_error():
     with pytest.raises(LocalProtocolError, match="longer than the 1200"):
         Rumor.codec.encode(Tell(bytes(1200), 0))

@@ -41,7 +41,7 @@ def test_percentiles_leave_out_one_node_in_a_hundred():
     assert (found.p99, found.most) == (99 / 50, 2)
 
 
-def test_nothing_to_measure_is_said():
+def test_measures_reject_empty_input():
     with pytest.raises(LocalProtocolError, match="nothing was shared"):
         balance(loads(Ring("ab"), []))
     with pytest.raises(LocalProtocolError, match="at least one"):
@@ -50,7 +50,7 @@ def test_nothing_to_measure_is_said():
         ring_balance(nodes=1)
 
 
-def test_only_keys_between_two_that_stay_are_shuffled():
+def test_shuffled_counts_only_moves_between_surviving_nodes():
     keys = [0, 1, 2, 3, 4, 5]  # by remainder: abab ab, then abc abc
 
     found = disruption(Modulo("ab"), Modulo("abc"), keys)
@@ -67,7 +67,7 @@ def test_no_change_moves_nothing():
 
 
 @pytest.mark.parametrize("nodes", [100, large(1000)])
-def test_shares_of_a_ring_spread_as_one_over_the_root_of_its_points(nodes):
+def test_ring_imbalance_falls_as_inverse_square_root_of_points(nodes):
     # 60 (or 6) rings, so that the mean of the std is known to about 2.5 %.
     for row in ring_balance(nodes, (1, 10, 50), seeds=range(6000 // nodes)):
         assert row["std"] == pytest.approx(row["exact"], rel=0.10), row
@@ -75,14 +75,14 @@ def test_shares_of_a_ring_spread_as_one_over_the_root_of_its_points(nodes):
 
 
 @pytest.mark.parametrize("rings", [2, large(6)])
-def test_a_thousand_points_leave_three_percent(rings):
+def test_a_thousand_points_give_three_percent_imbalance(rings):
     (row,) = ring_balance(100, [1000], seeds=range(rings))
 
     assert row["std"] == pytest.approx(0.0315, rel=0.10)
 
 
 @pytest.mark.parametrize("points", [(1, 10), large((100,))])
-def test_ninety_nine_percent_of_shares_lie_where_the_beta_distribution_says(points):
+def test_share_percentiles_match_the_beta_distribution(points):
     scipy_stats = pytest.importorskip("scipy.stats")
     for row in ring_balance(1000, points, seeds=range(3)):
         v = row["points"]
@@ -98,14 +98,14 @@ def test_ninety_nine_percent_of_shares_lie_where_the_beta_distribution_says(poin
     ("way", "settings"),
     [(Ring, {"points": 1000}), (Rendezvous, {}), (Jump, {})],
 )
-def test_the_least_possible_moves_when_a_node_comes(way, settings, nodes):
+def test_adding_a_node_moves_the_minimum_number_of_keys(way, settings, nodes):
     found = moved(way, nodes, keys=4000, seeds=range(5), **settings)
 
     assert found["added"] == pytest.approx(1 / (nodes + 1), rel=0.10)
     assert found["shuffled_added"] == 0
 
 
-def test_ten_buckets_become_eleven_and_one_key_in_eleven_jumps():
+def test_jump_moves_one_key_in_eleven_for_an_eleventh_bucket():
     found = moved(Jump, 10, keys=20_000, seeds=range(5))
 
     assert found["added"] == pytest.approx(1 / 11, rel=0.02)
@@ -120,9 +120,7 @@ def test_modulo_moves_all_but_one_in_n_plus_one(nodes):
 
 @pytest.mark.parametrize(("way", "times"), [(Ring, 1), (Rendezvous, 1), (Jump, 2)])
 @pytest.mark.parametrize("keys", [1000, large(4000)])
-def test_a_node_that_leaves_costs_its_own_keys_and_in_jump_as_many_again(
-    way, times, keys
-):
+def test_removing_a_node_moves_its_keys_and_twice_that_in_jump(way, times, keys):
     found = moved(way, 20, keys=keys, seeds=range(10))
 
     assert found["removed"] == pytest.approx(times / 20, rel=0.10)
@@ -140,12 +138,12 @@ def test_maglev_shuffles_little():
 @pytest.mark.parametrize("way", [Modulo, Rendezvous, Jump, Maglev])
 def test_loads_vary_no_more_than_those_of_keys_thrown_at_random(way):
     nodes, keys = 20, 20_000
-    thrown = sqrt((nodes - 1) / keys)  # multinomial std / mean
+    random_std = sqrt((nodes - 1) / keys)  # multinomial std / mean
 
     found = evenness(way, nodes, keys)
 
     # Maglev's and modulo's inherent imbalance, 1 slot in 3,277, is negligible.
-    assert found.std < 2 * thrown
+    assert found.std < 2 * random_std
     assert found.most < 1 + 4 * sqrt(nodes / keys)
 
 

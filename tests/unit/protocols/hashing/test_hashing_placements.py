@@ -16,10 +16,10 @@ from p2pkit.protocols.hashing import (
     some_keys,
 )
 
-EVERY_WAY = [Modulo, Ring, Rendezvous, Jump, Maglev]
+ALL_SCHEMES = [Modulo, Ring, Rendezvous, Jump, Maglev]
 NODES = [f"n{number:02}" for number in range(10)]
 
-every_way = pytest.mark.parametrize("way", EVERY_WAY)
+for_all_schemes = pytest.mark.parametrize("way", ALL_SCHEMES)
 
 
 @pytest.mark.parametrize(
@@ -49,7 +49,7 @@ def test_hashes_are_the_same_in_every_process():
     assert hash_of("p2pkit") == hash_of(b"p2pkit") == 0xF7A751F9E434E20E
 
 
-@every_way
+@for_all_schemes
 def test_every_node_gets_keys_and_every_key_a_node(way):
     placement = way(NODES)
     owners = {placement.owner(key) for key in some_keys(2000, seed=7)}
@@ -57,8 +57,8 @@ def test_every_node_gets_keys_and_every_key_a_node(way):
     assert owners == set(NODES)
 
 
-@every_way
-def test_names_bytes_and_hashes_are_one_key(way):
+@for_all_schemes
+def test_str_bytes_and_hash_of_a_key_have_the_same_owner(way):
     placement = way(NODES)
 
     owners = {placement.owner(k) for k in ("apple", b"apple", hash_of("apple"))}
@@ -66,13 +66,13 @@ def test_names_bytes_and_hashes_are_one_key(way):
     assert len(owners) == 1
 
 
-@every_way
+@for_all_schemes
 def test_one_node_holds_everything(way):
     assert way(["only"]).owner("apple") == "only"
 
 
-@every_way
-def test_a_placement_stays_as_it_was_when_others_are_made_of_it(way):
+@for_all_schemes
+def test_add_and_remove_leave_the_original_unchanged(way):
     placement, keys = way(NODES), some_keys(200, seed=7)
     before = [placement.owner(key) for key in keys]
 
@@ -83,8 +83,8 @@ def test_a_placement_stays_as_it_was_when_others_are_made_of_it(way):
     assert set(shrunk.nodes) == set(NODES) - {"n03"}
 
 
-@every_way
-def test_no_node_and_double_names_are_refused(way):
+@for_all_schemes
+def test_rejects_empty_duplicate_or_unknown_nodes(way):
     with pytest.raises(LocalProtocolError, match="at least one node"):
         way([])
     with pytest.raises(LocalProtocolError, match="no name twice"):
@@ -95,19 +95,19 @@ def test_no_node_and_double_names_are_refused(way):
         way(["a"]).remove("b")
 
 
-@every_way
+@for_all_schemes
 @pytest.mark.parametrize("key", [-1, 1 << 64])
-def test_numbers_that_are_no_hash_are_refused(way, key):
+def test_rejects_integer_keys_outside_64_bits(way, key):
     with pytest.raises(LocalProtocolError, match=r"2\*\*64"):
         way(NODES).owner(key)
 
 
-def test_settings_go_on_to_what_is_made_of_a_placement():
+def test_add_and_remove_preserve_settings():
     assert Ring(NODES, points=3).add("n10").points == 3
     assert Maglev(NODES, places=101).remove("n03").places == 101
 
 
-def test_a_key_on_a_point_belongs_to_that_point_and_the_next_one_to_the_next():
+def test_key_belongs_to_the_first_point_at_or_after_it():
     ring = Ring(NODES, points=2)
     (position, node), (_, after) = ring.circle[4:6]
 
@@ -121,7 +121,7 @@ def test_keys_beyond_the_last_point_belong_to_the_first():
     assert ring.owner((1 << 64) - 1) == ring.owner(0) == ring.circle[0][1]
 
 
-def test_shares_of_a_ring_are_those_that_keys_find():
+def test_ring_shares_match_sampled_key_counts():
     ring, keys = Ring(NODES, points=5), some_keys(20_000, seed=7)
 
     for node, share in ring.shares().items():
@@ -132,7 +132,7 @@ def test_shares_of_a_ring_are_those_that_keys_find():
 
 
 @pytest.mark.parametrize("way", [Ring, Rendezvous])
-def test_the_next_owner_takes_over_when_the_first_goes(way):
+def test_next_owner_takes_over_when_the_first_is_removed(way):
     placement = way(NODES)
     for key in some_keys(100, seed=7):
         first, second, third = placement.owners(key, 3)
@@ -147,7 +147,7 @@ def test_there_are_never_more_owners_than_nodes(way):
     assert way(NODES).owners("apple", 0) == []
 
 
-def test_maglev_shares_differ_by_one_place():
+def test_maglev_shares_differ_by_at_most_one_slot():
     for places in (11, 101, 65_537):
         maglev = Maglev(NODES, places)
         taken = [maglev.table.count(node) for node in NODES]
@@ -157,7 +157,7 @@ def test_maglev_shares_differ_by_one_place():
 
 
 @pytest.mark.parametrize("places", [1, 4, 7, 100, 65_536])
-def test_maglev_tables_are_primes_with_room_for_all(places):
+def test_maglev_table_size_must_be_a_large_enough_prime(places):
     with pytest.raises(LocalProtocolError, match="prime"):
         Maglev(NODES, places)
 
@@ -169,9 +169,9 @@ def test_wrong_counts_are_refused():
         jump(42, 0)
 
 
-def test_only_jump_and_modulo_care_in_which_order_nodes_stand():
+def test_only_jump_and_modulo_depend_on_node_order():
     keys = some_keys(300, seed=7)
-    for way in EVERY_WAY:
+    for way in ALL_SCHEMES:
         pairs = [(way(NODES), way(reversed(NODES)))]
         same = all(a.owner(key) == b.owner(key) for a, b in pairs for key in keys)
 

@@ -16,8 +16,8 @@ def fill(one, count=5):
     """Give the node `count` neighbors and return their streams."""
     streams = []
     for number in range(1, count + 1):
-        streams.append(one.arrive(number))
-        one.hear(streams[-1], m.Join())
+        streams.append(one.connect_peer(number))
+        one.deliver(streams[-1], m.Join())
     one.ctx.take_all()
     return streams
 
@@ -26,29 +26,29 @@ def answers(one, kind=m.NeighborReply):
     return [message for _, message in one.ctx.take_all(kind)]
 
 
-def test_a_full_node_refuses_who_has_others_and_takes_who_has_nobody(one):
+def test_full_node_accepts_only_urgent_neighbor_requests(one):
     fill(one)
-    first, second = one.arrive(10), one.arrive(11)
+    first, second = one.connect_peer(10), one.connect_peer(11)
 
-    one.hear(first, m.Neighbor(urgent=False))
-    one.hear(second, m.Neighbor(urgent=True))
+    one.deliver(first, m.Neighbor(urgent=False))
+    one.deliver(second, m.Neighbor(urgent=True))
 
     assert answers(one) == [m.NeighborReply(False), m.NeighborReply(True)]
     assert address(11) in one.node.views.active
     assert len(one.node.views.active) == 5
 
 
-def test_whoever_makes_room_is_told_and_kept_in_reserve(one):
+def test_evicted_neighbor_is_notified_and_moved_to_passive_view(one):
     fill(one)
 
-    one.hear(one.arrive(11), m.Neighbor(urgent=True))
+    one.deliver(one.connect_peer(11), m.Neighbor(urgent=True))
 
     ((to, _),) = one.ctx.take_all(m.Disconnect)
     assert to in one.ctx.closed
     assert [peer[0] for peer in one.node.views.passive] == [to[0]]
 
 
-def test_a_lost_neighbor_is_replaced_from_the_reserve_and_forgotten(one):
+def test_lost_neighbor_is_replaced_from_the_passive_view(one):
     streams = fill(one)
     one.node.views.keep(address(30))
 
@@ -57,12 +57,12 @@ def test_a_lost_neighbor_is_replaced_from_the_reserve_and_forgotten(one):
     assert one.ctx.dialed == [address(30)]
     one.accept()
     assert one.ctx.take(m.Neighbor) == (address(30), m.Neighbor(urgent=False))
-    one.hear(address(30), m.NeighborReply(accepted=True))
+    one.deliver(address(30), m.NeighborReply(accepted=True))
     assert address(30) in one.node.views.active
     assert address(1) not in one.node.views.passive
 
 
-def test_whoever_lost_the_last_neighbor_asks_urgently(one):
+def test_node_without_neighbors_sends_urgent_request(one):
     (stream,) = fill(one, 1)
     one.node.views.keep(address(30))
 
@@ -72,7 +72,7 @@ def test_whoever_lost_the_last_neighbor_asks_urgently(one):
     assert one.ctx.take(m.Neighbor) == (address(30), m.Neighbor(urgent=True))
 
 
-def test_a_dead_spare_is_forgotten_and_the_next_one_asked(one):
+def test_dead_passive_peer_is_removed_and_the_next_one_tried(one):
     (stream,) = fill(one, 1)
     one.node.views.keep(address(30))
     one.node.views.keep(address(31))
@@ -95,7 +95,7 @@ def test_after_some_refusals_a_node_waits_for_its_next_shuffle(one):
     while one.ctx.dialed:
         peer = one.accept()
         one.ctx.take(m.Neighbor)
-        one.hear(peer, m.NeighborReply(accepted=False))
+        one.deliver(peer, m.NeighborReply(accepted=False))
         refused += 1
 
     assert refused == one.node.config.refusals
@@ -103,22 +103,22 @@ def test_after_some_refusals_a_node_waits_for_its_next_shuffle(one):
     assert one.ctx.dialed or one.ctx.take_all(m.Neighbor)
 
 
-def test_two_that_ask_each_other_for_their_last_place_both_get_it(one):
+def test_simultaneous_requests_for_the_last_slot_both_succeed(one):
     streams = fill(one)
     one.node.views.keep(address(30))
     one.node.on_closed(streams[0])
     one.accept()
     one.ctx.take(m.Neighbor)
 
-    one.hear(address(30), m.Neighbor(urgent=False))
-    one.hear(address(30), m.NeighborReply(accepted=True))
+    one.deliver(address(30), m.Neighbor(urgent=False))
+    one.deliver(address(30), m.NeighborReply(accepted=True))
 
     assert one.ctx.take(m.NeighborReply) == (address(30), m.NeighborReply(True))
     assert address(30) in one.node.views.active
     assert one.ctx.take_all(m.Disconnect) == []
 
 
-def test_with_repair_switched_off_nobody_is_asked(one):
+def test_disabled_repair_dials_no_replacement(one):
     streams = fill(one)
     one.node.views.keep(address(30))
 
@@ -128,7 +128,7 @@ def test_with_repair_switched_off_nobody_is_asked(one):
     assert one.ctx.dialed == []
 
 
-def lose(one, streams):
+def break_links(one, streams):
     """Close the links to these neighbors and discard the resulting messages."""
     for stream in streams:
         one.node.on_closed(stream)
@@ -136,10 +136,10 @@ def lose(one, streams):
     one.ctx.dialed.clear()
 
 
-def test_a_lost_neighbor_is_called_again_and_must_take_us_back(one):
+def test_lost_neighbor_is_redialed_with_an_urgent_request(one):
     streams = fill(one)
-    lose(one, streams[:1])
-    one.hear(one.arrive(9), m.Join())
+    break_links(one, streams[:1])
+    one.deliver(one.connect_peer(9), m.Join())
     one.ctx.take_all()
     before = set(one.node.views.active)
 
@@ -150,7 +150,7 @@ def test_a_lost_neighbor_is_called_again_and_must_take_us_back(one):
 
     assert called[0] == streams[0][0]
     assert one.ctx.take(m.Neighbor) == (called, m.Neighbor(urgent=True))
-    one.hear(called, m.NeighborReply(accepted=True))
+    one.deliver(called, m.NeighborReply(accepted=True))
     assert called in one.node.views.active
     assert len(before & set(one.node.views.active)) == 4
     one.ctx.take_all()
@@ -158,26 +158,26 @@ def test_a_lost_neighbor_is_called_again_and_must_take_us_back(one):
     assert one.node.inspect()["lost"] == []
 
 
-def test_whoever_said_goodbye_is_not_called_again(one):
+def test_neighbor_that_sent_disconnect_is_not_redialed(one):
     streams = fill(one)
 
-    one.hear(streams[0], m.Disconnect())
+    one.deliver(streams[0], m.Disconnect())
 
     assert one.node.inspect()["lost"] == []
 
 
-def test_no_more_of_the_lost_are_remembered_than_the_setting_says(one):
+def test_list_of_lost_neighbors_is_bounded(one):
     for number in range(1, 30):
-        stream = one.arrive(number)
-        one.hear(stream, m.Neighbor(urgent=True))
-        lose(one, [stream])
+        stream = one.connect_peer(number)
+        one.deliver(stream, m.Neighbor(urgent=True))
+        break_links(one, [stream])
 
     lost = one.node.inspect()["lost"]
     assert [peer[0] for peer in lost] == [address(n)[0] for n in range(22, 30)]
 
 
-def test_the_lost_are_forgotten_in_the_end(one):
-    lose(one, fill(one)[:1])
+def test_lost_neighbors_expire(one):
+    break_links(one, fill(one)[:1])
 
     one.ctx.advance(one.node.config.forget_s + 1)
     one.ctx.take_all()
@@ -186,33 +186,33 @@ def test_the_lost_are_forgotten_in_the_end(one):
     assert one.node.inspect()["lost"] == []
 
 
-def test_with_repair_switched_off_the_lost_are_not_called(one):
+def test_disabled_repair_does_not_redial_lost_neighbors(one):
     one.node.switch_repair(False)
-    lose(one, fill(one)[:1])
+    break_links(one, fill(one)[:1])
 
     one.node.look_after()
 
     assert one.ctx.dialed == []
 
 
-def test_a_join_ends_though_its_contact_becomes_a_neighbor_and_dies_unanswered(one):
+def test_join_completes_if_contact_dies_before_replying(one):
     joined = one.node.bootstrap([address(1)])
-    one.node.joining.next()
+    one.node.joining.try_next()
     one.accept()
-    one.hear(address(1), m.Neighbor(urgent=True))
-    one.hear(one.arrive(2), m.Neighbor(urgent=True))
+    one.deliver(address(1), m.Neighbor(urgent=True))
+    one.deliver(one.connect_peer(2), m.Neighbor(urgent=True))
 
     one.node.on_closed(address(1))
 
     assert joined.result == 1
 
 
-def test_a_join_ends_though_its_contact_was_asked_something_else_before(one):
+def test_join_completes_if_contact_has_a_pending_request(one):
     one.node.repair.ask(address(1), m.Neighbor(urgent=True))
     joined = one.node.bootstrap([address(1)])
-    one.node.joining.next()
+    one.node.joining.try_next()
     one.accept()
 
-    one.hear(address(1), m.NeighborReply(accepted=True))
+    one.deliver(address(1), m.NeighborReply(accepted=True))
 
     assert joined.result == 1

@@ -55,13 +55,13 @@ def test_cids_are_the_published_ones(content, profile, cid) -> None:
 @pytest.mark.parametrize(
     "text", ["", "Qm", "Qm" + "0" * 44, "bafkreif", "bä", "z" * 999]
 )
-def test_what_is_no_cid_is_told(text: str) -> None:
+def test_parse_rejects_invalid_cid(text: str) -> None:
     with pytest.raises(LocalProtocolError, match="is not a CID"):
         Cid.parse(text)
 
 
 @pytest.mark.parametrize("size", [5_000_000, large(100_000_000)])
-def test_a_byte_in_front_changes_one_chunk_by_content_and_all_by_size(size) -> None:
+def test_prepended_byte_changes_one_cdc_chunk_but_all_fixed_chunks(size) -> None:
     data = Random(7).randbytes(size)
 
     assert len({*by_content(b"!" + data)} - {*by_content(data)}) == 1
@@ -69,7 +69,7 @@ def test_a_byte_in_front_changes_one_chunk_by_content_and_all_by_size(size) -> N
 
 
 @pytest.mark.parametrize("period", [1, 7, 100, 1001, 5000, 50_000])
-def test_cuts_move_along_in_data_that_repeats(period: int) -> None:
+def test_chunk_boundaries_resynchronize_in_periodic_data(period: int) -> None:
     data = Random(period).randbytes(period) * (50_000 // period)
 
     before, after = [*by_content(data, 1024)], [*by_content(b"!" + data, 1024)]
@@ -79,7 +79,7 @@ def test_cuts_move_along_in_data_that_repeats(period: int) -> None:
     assert sum(chunk not in before for chunk in after) <= 2
 
 
-def test_the_hashes_of_all_windows_are_those_of_the_rolling_hash() -> None:
+def test_vectorized_gear_hashes_match_the_rolling_hash() -> None:
     data, rolled = Random(7).randbytes(200), [0]
     for byte in data:
         rolled.append((2 * rolled[-1] + GEAR[byte]) % 2**32)
@@ -111,7 +111,7 @@ def test_a_name_in_a_sharded_folder_is_found_by_a_few_blocks() -> None:
         extract(f"{root}/other", blocks)
 
 
-def test_a_car_of_either_version_brings_its_dag_back() -> None:
+def test_dag_round_trips_through_car_v1_and_v2() -> None:
     root = add(TREE, blocks := Blocks(), TINY)
     first = export_car(root, blocks)
     head = b"\x0a\xa1\x67version\x02" + struct.pack("<16xQQ8x", 54, len(first))
@@ -122,7 +122,7 @@ def test_a_car_of_either_version_brings_its_dag_back() -> None:
 
 
 @pytest.mark.parametrize("profile", [TINY, Profile(4)], ids=["v1", "v0"])
-def test_every_flipped_bit_and_every_cut_of_a_car_is_refused(profile) -> None:
+def test_rejects_car_with_any_bit_flip_or_truncation(profile) -> None:
     whole = export_car(add({"a": b"hello"}, blocks := Blocks(), profile), blocks)
     number, size = int.from_bytes(whole), len(whole)
     flipped = [(number ^ 1 << bit).to_bytes(size) for bit in range(8 * size)]

@@ -17,32 +17,30 @@ PUBLISHED = [
 
 
 @pytest.mark.parametrize(("host", "r", "node_id"), PUBLISHED)
-def test_a_published_id_fits_its_address_in_21_bits(host, r, node_id):
+def test_published_id_matches_its_address_in_the_first_21_bits(host, r, node_id):
     number = int(node_id, 16)
 
-    assert hardened.fits(number, host)
+    assert hardened.is_valid_id(number, host)
     assert hardened.id_prefix(host, r) >> 11 == number >> 139
 
 
 @pytest.mark.parametrize(("host", "r", "node_id"), PUBLISHED)
-def test_a_published_id_fits_neither_another_address_nor_with_one_bit_changed(
-    host, r, node_id
-):
+def test_published_id_is_invalid_for_other_address_or_flipped_bit(host, r, node_id):
     number = int(node_id, 16)
 
-    assert not hardened.fits(number, "21.75.31.125")
-    assert not hardened.fits(number ^ 1 << 159, host)
-    assert not hardened.fits(number ^ 1 << 139, host)
-    assert hardened.fits(number ^ 1 << 138, host)
+    assert not hardened.is_valid_id(number, "21.75.31.125")
+    assert not hardened.is_valid_id(number ^ 1 << 159, host)
+    assert not hardened.is_valid_id(number ^ 1 << 139, host)
+    assert hardened.is_valid_id(number ^ 1 << 138, host)
 
 
 @pytest.mark.parametrize("host", ["8.8.8.8", "2a00:1450:4001:80b::200e"])
-def test_a_made_id_fits_and_one_host_has_few_places(host):
+def test_generated_ids_are_valid_and_have_eight_prefixes_per_host(host):
     rng = random.Random(7)
 
     ids = [hardened.make_id(host, rng) for _ in range(200)]
 
-    assert all(hardened.fits(node_id, host) for node_id in ids)
+    assert all(hardened.is_valid_id(node_id, host) for node_id in ids)
     assert len({node_id >> 139 for node_id in ids}) == 8
     assert len(set(ids)) == 200
 
@@ -55,8 +53,8 @@ def test_a_made_id_fits_and_one_host_has_few_places(host):
     ],
 )  # fmt: skip
 def test_a_local_host_may_have_any_id(host):
-    assert hardened.fits(0, host)
-    assert hardened.fits((1 << 160) - 1, host)
+    assert hardened.is_valid_id(0, host)
+    assert hardened.is_valid_id((1 << 160) - 1, host)
 
 
 # Pitfall: Python calls these private, but libtorrent rejects a mismatched id there.
@@ -67,13 +65,13 @@ def test_a_local_host_may_have_any_id(host):
         "100.63.255.1", "100.128.0.1", "2001:db8::1", "100::1",
     ],
 )  # fmt: skip
-def test_a_host_of_any_other_network_may_not(host):
-    assert not hardened.fits(0, host)
-    assert not hardened.fits((1 << 160) - 1, host)
+def test_non_local_host_may_not_have_any_id(host):
+    assert not hardened.is_valid_id(0, host)
+    assert not hardened.is_valid_id((1 << 160) - 1, host)
 
 
 # Pitfall: with ids derived from loopback addresses, the whole cluster shares a prefix.
-def test_without_the_switch_ids_are_spread_over_the_space_whatever_the_address():
+def test_without_bep42_ids_are_uniform_regardless_of_address():
     ids = [
         Kademlia.choose_id(random.Random(i), ("127.0.0.1", 6881 + i), KademliaConfig())
         for i in range(256)
@@ -82,24 +80,24 @@ def test_without_the_switch_ids_are_spread_over_the_space_whatever_the_address()
     assert len({node_id >> 156 for node_id in ids}) == 16
 
 
-def test_with_the_switch_a_node_takes_an_id_that_fits():
+def test_with_bep42_node_chooses_a_valid_id():
     config = KademliaConfig(bep42=True)
 
     node_id = Kademlia.choose_id(random.Random(7), ("8.8.8.8", 6881), config)
 
-    assert hardened.fits(node_id, "8.8.8.8")
+    assert hardened.is_valid_id(node_id, "8.8.8.8")
 
 
-def test_enforced_the_rule_exempts_no_local_host_either():
+def test_enforce_mode_does_not_exempt_local_hosts():
     config = KademliaConfig(bep42="enforce")
 
     node_id = Kademlia.choose_id(random.Random(7), ("127.9.1.7", 6881), config)
 
-    assert hardened.fits(node_id, "127.9.1.7", exempt=False)
-    assert not hardened.fits(node_id ^ 1 << 159, "127.9.1.7", exempt=False)
-    assert hardened.fits(node_id ^ 1 << 159, "127.9.1.7")
+    assert hardened.is_valid_id(node_id, "127.9.1.7", exempt=False)
+    assert not hardened.is_valid_id(node_id ^ 1 << 159, "127.9.1.7", exempt=False)
+    assert hardened.is_valid_id(node_id ^ 1 << 159, "127.9.1.7")
 
 
 @pytest.mark.parametrize(("host", "r", "node_id"), PUBLISHED)
-def test_enforced_the_published_ids_fit_as_before(host, r, node_id):
-    assert hardened.fits(int(node_id, 16), host, exempt=False)
+def test_enforce_mode_accepts_the_published_ids(host, r, node_id):
+    assert hardened.is_valid_id(int(node_id, 16), host, exempt=False)

@@ -10,7 +10,7 @@ from p2pkit.protocols.kademlia import detection
 from p2pkit.protocols.kademlia.distance import k_closest, prefix_length
 
 
-def test_the_model_and_the_sampler_agree_with_networks_drawn_in_full():
+def test_model_and_sampler_match_fully_generated_networks():
     rng, full, drawn = random.Random(1), Counter(), Counter()
     for _ in range(1500):
         ids = k_closest([rng.getrandbits(160) for _ in range(50)], 0, 8)
@@ -45,7 +45,7 @@ def test_false_alarms_are_rare_only_with_the_threshold_for_k(
     assert low <= rate <= high
 
 
-def test_sybils_on_half_of_the_places_raise_the_alarm():
+def test_detects_sybils_that_are_half_of_the_k_closest():
     rng = random.Random(2)
     for _ in range(50):
         sybils = [rng.getrandbits(120) for _ in range(4)]
@@ -58,6 +58,6 @@ def test_sybils_on_half_of_the_places_raise_the_alarm():
     ("ids", "nodes", "why"),
     [(range(5), 64, "no default threshold for 5 ids"), (range(8), 4, "of 4 nodes")],
 )
-def test_input_without_a_verdict_is_refused(ids, nodes, why):
+def test_rejects_unsupported_sample_or_network_size(ids, nodes, why):
     with pytest.raises(LocalProtocolError, match=why):
         detection.is_censored(0, ids, nodes)

@@ -13,7 +13,7 @@ from tests.one_node import peer, peers
 HOME = Contact(1 << 159, ("127.200.0.1", 6881))
 
 
-def walk_of(d, k=8, alpha=3, **settings):
+def disjoint_lookup(d, k=8, alpha=3, **settings):
     config = KademliaConfig(k=k, alpha=alpha, paths=d, **settings)
     return make_lookup(0, HOME, config)
 
@@ -36,8 +36,8 @@ def network(n, known, rng):
     near = k_closest(ids, 0, 20)  # those near the key know each other
 
     def answers(asked):
-        told = set(tables[asked]) | (set(near) if asked in near else set())
-        return peers(k_closest(told, 0, 8))
+        known_ids = set(tables[asked]) | (set(near) if asked in near else set())
+        return peers(k_closest(known_ids, 0, 8))
 
     return ids, answers
 
@@ -47,7 +47,7 @@ def test_no_peer_is_asked_twice_and_the_k_nearest_are_found(d):
     rng = random.Random(f"7/{d}")
     for _ in range(30):
         ids, answers = network(200, 40, rng)
-        walk = walk_of(d)
+        walk = disjoint_lookup(d)
         walk.add(peers(rng.sample(ids, 16)))
 
         asked = run(walk, answers)
@@ -57,8 +57,8 @@ def test_no_peer_is_asked_twice_and_the_k_nearest_are_found(d):
         assert found == k_closest(ids, 0, 8)
 
 
-def test_what_a_peer_names_is_asked_on_its_own_path_alone():
-    walk = walk_of(2, k=4, alpha=2)
+def test_returned_contacts_are_queried_only_on_the_same_path():
+    walk = disjoint_lookup(2, k=4, alpha=2)
     walk.add(peers([100, 200]))
     one, two = walk.step(0.0)
 
@@ -79,7 +79,7 @@ def test_one_liar_does_not_hide_what_the_other_path_finds():
             return liars
         return truth
 
-    single, double = walk_of(1, k=4, alpha=1), walk_of(2, k=4, alpha=2)
+    single, double = disjoint_lookup(1, k=4, alpha=1), disjoint_lookup(2, k=4, alpha=2)
     for walk in (single, double):
         walk.add([peer(100)] if walk is single else peers([100, 200]))
         run(walk, answers)
@@ -89,7 +89,7 @@ def test_one_liar_does_not_hide_what_the_other_path_finds():
 
 
 def test_the_trace_holds_every_request_of_every_path_in_order():
-    walk = walk_of(3)
+    walk = disjoint_lookup(3)
     walk.add(peers(range(100, 106)))
 
     asked = run(walk, lambda _: [])
@@ -98,8 +98,8 @@ def test_the_trace_holds_every_request_of_every_path_in_order():
     assert sorted(asked) == list(range(100, 106))
 
 
-def test_who_fails_or_is_slow_gives_its_place_on_its_own_path():
-    walk = walk_of(2, k=2, alpha=2)
+def test_failed_or_slow_peer_frees_a_slot_on_its_path():
+    walk = disjoint_lookup(2, k=2, alpha=2)
     walk.add(peers([10, 20, 30, 40]))
     one, two = walk.step(0.0)
 
@@ -110,7 +110,7 @@ def test_who_fails_or_is_slow_gives_its_place_on_its_own_path():
     assert not walk.done
 
 
-def test_a_walk_that_only_refreshes_goes_along_one_path():
+def test_refresh_lookup_uses_a_single_path():
     config = KademliaConfig(paths=4)
 
     walk = make_lookup(0, HOME, config, alpha=1)
@@ -120,8 +120,8 @@ def test_a_walk_that_only_refreshes_goes_along_one_path():
     assert not hasattr(walk, "paths")
 
 
-def test_the_result_has_one_contact_of_a_net_over_all_paths():
-    walk = walk_of(2, k=4, alpha=2, max_per_net=1)
+def test_subnet_limit_applies_across_all_paths():
+    walk = disjoint_lookup(2, k=4, alpha=2, max_per_net=1)
     walk.add([peer(10, host=300), peer(20, host=301), peer(30, host=700)])
 
     run(walk, lambda _: [])

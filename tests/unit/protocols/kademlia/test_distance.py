@@ -16,7 +16,7 @@ from p2pkit.protocols.kademlia.distance import (
 TOP = 1 << 159
 
 
-def test_the_branches_of_a_node_and_itself_are_the_whole_id_space():
+def test_branches_and_own_id_cover_the_id_space():
     own = 0b1011 << 156
 
     covered = sum(len(branch(own, depth)) for depth in range(ID_BITS - 1, 96, -1))
@@ -34,7 +34,7 @@ def test_the_bounds_of_a_branch_are_half_open():
     assert TOP not in half
 
 
-def test_a_neighborhood_is_what_the_branches_above_it_leave():
+def test_neighborhood_is_the_range_sharing_a_prefix():
     assert neighborhood(TOP, 0) == range(1 << 160)
     assert neighborhood(TOP, 1) == range(TOP, 1 << 160)
     assert neighborhood(TOP, 160) == range(TOP, TOP + 1)
@@ -60,7 +60,7 @@ def test_k_closest_never_counts_an_id_twice():
     assert k_closest([5, 5, 6, 4], target=5, k=2) == [5, 4]
 
 
-def test_k_closest_of_few_is_all_of_them():
+def test_k_closest_returns_all_ids_if_fewer_than_k():
     assert k_closest([1, 2], target=3, k=8) == [2, 1]
     assert k_closest([], target=3, k=8) == []
 

@@ -42,7 +42,7 @@ PUBLISHED = {
 @pytest.mark.parametrize(
     ("item", "signed", "target"), PUBLISHED.values(), ids=PUBLISHED
 )
-def test_a_published_item_has_its_target_and_its_signature_holds(item, signed, target):
+def test_published_item_has_expected_target_and_valid_signature(item, signed, target):
     assert f"{item.target:040x}" == target
     assert item.is_valid()
     if signed is not None:
@@ -62,7 +62,7 @@ def test_a_published_item_with_anything_changed_is_not_valid(name, change):
     assert not Item(**(fields | change)).is_valid()
 
 
-def test_what_we_sign_is_valid_and_found_under_key_and_salt():
+def test_signed_item_is_valid_and_targets_hash_of_key_and_salt():
     secret = bytes(range(32))
 
     item = signed_item(secret, [b"a", {b"b": 1}], 4, b"salt")
@@ -74,12 +74,12 @@ def test_what_we_sign_is_valid_and_found_under_key_and_salt():
 
 
 @pytest.mark.parametrize("value", [1.5, None, {1: b""}, object()])
-def test_a_value_that_bencoding_does_not_know_is_refused(value):
+def test_rejects_value_that_cannot_be_bencoded(value):
     with pytest.raises(LocalProtocolError, match="a value is bytes, an int"):
         encode_value(value)
 
 
-def test_a_value_has_a_thousand_bytes_and_not_one_more():
+def test_value_is_limited_to_1000_bytes():
     assert len(encode_value(bytes(996))) == 1000
     with pytest.raises(LocalProtocolError, match="1001 bytes bencoded"):
         encode_value(bytes(997))

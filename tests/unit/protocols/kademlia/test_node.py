@@ -19,7 +19,7 @@ def one(recorders):
     return OneNode(recorders)
 
 
-def closing(one, verb):
+def finished_events(one, verb):
     """Return the `Finished` events of the given operation."""
     events = [event for event in one.ctx.events if isinstance(event, Finished)]
     return [event for event in events if event.verb == verb]
@@ -46,14 +46,14 @@ def test_joining_looks_up_our_own_id_and_ends_with_the_size_of_the_table(one):
 
 
 # Pitfall: "which address do I join through? Nothing connects."
-def test_when_nobody_answers_joining_fails_with_the_addresses_tried(one):
+def test_failed_join_lists_the_addresses_tried(one):
     operation = one.node.bootstrap([("127.0.0.8", 1), ("127.0.0.9", 2)])
 
-    one.silence()
+    one.time_out_requests()
 
     with pytest.raises(PeerUnreachable, match=r"127\.0\.0\.8:1, 127\.0\.0\.9:2: check"):
         _ = operation.result
-    assert [event.ok for event in closing(one, "bootstrap")] == [False]
+    assert [event.ok for event in finished_events(one, "bootstrap")] == [False]
 
 
 # Pitfall: a node that joins through itself finds itself.
@@ -63,7 +63,7 @@ def test_joining_through_our_own_address_is_joining_alone(one):
     assert (operation.result, one.known()) == (0, [])
 
 
-def test_somebody_with_our_id_is_nobody_to_join_through(one):
+def test_cannot_join_through_a_peer_with_our_own_id(one):
     operation = one.node.bootstrap([peer(5).address])
     _, query = one.ctx.take(m.FindNode)
 
@@ -74,27 +74,27 @@ def test_somebody_with_our_id_is_nobody_to_join_through(one):
     assert one.known() == []
 
 
-def test_a_ping_returns_the_id_of_who_answers(one):
+def test_ping_returns_the_responders_id(one):
     operation = one.node.ping(peer(5).address)
     _, query = one.ctx.take(m.Ping)
 
     one.reply(peer(5), query)
 
     assert operation.result == 5
-    assert [event.ok for event in closing(one, "ping")] == [True]
+    assert [event.ok for event in finished_events(one, "ping")] == [True]
 
 
-def test_a_ping_that_nobody_answers_fails_with_the_address(one):
+def test_unanswered_ping_fails_with_the_address(one):
     operation = one.node.ping(("127.0.0.8", 1))
 
-    one.silence()
+    one.time_out_requests()
 
     with pytest.raises(PeerUnreachable, match=r"127\.0\.0\.8:1 does not answer"):
         _ = operation.result
 
 
-def test_a_lookup_ends_with_those_that_answered_nearest_first(one):
-    one.know(*peers([4, 1]))
+def test_lookup_returns_responders_closest_first(one):
+    one.add_contacts(*peers([4, 1]))
     operation = one.node.lookup(0)
     queries = [query for _, query in one.ctx.take_all(m.FindNode)]
 
@@ -103,16 +103,16 @@ def test_a_lookup_ends_with_those_that_answered_nearest_first(one):
 
     assert [contact.id for contact in operation.result] == [1, 4]
     assert [step.peer for step in operation.steps] == [1, 4]
-    assert closing(one, "lookup") == [operation.event()]
+    assert finished_events(one, "lookup") == [operation.event()]
 
 
 # Pitfall: max() raises when the routing table is empty or all its contacts are dead.
-def test_a_lookup_with_nobody_to_ask_finds_nobody(one):
+def test_lookup_with_empty_table_returns_nothing(one):
     assert one.node.lookup(0).result == []
 
 
-def test_with_everybody_dead_a_lookup_finds_nobody_and_storing_only_ourselves(one):
-    one.know(*peers(range(1, 5)))
+def test_with_all_peers_dead_lookup_is_empty_and_put_is_local(one):
+    one.add_contacts(*peers(range(1, 5)))
 
     found, put = one.node.lookup(0), one.node.put(b"a")
     one.ctx.advance(6)  # the fourth is asked when the first three are late
@@ -122,19 +122,19 @@ def test_with_everybody_dead_a_lookup_finds_nobody_and_storing_only_ourselves(on
     assert put.result in one.node.storage.items
 
 
-def test_a_read_only_node_with_everybody_dead_cannot_store(recorders):
+def test_read_only_node_cannot_store_when_all_peers_are_dead(recorders):
     one = OneNode(recorders, read_only=True)
-    one.know(peer(1))
+    one.add_contacts(peer(1))
 
     operation = one.node.put(b"a")
-    one.silence()
+    one.time_out_requests()
 
     with pytest.raises(P2PError, match=r"no node near .* took it"):
         _ = operation.result
 
 
 def test_a_black_hole_delays_a_lookup_by_one_timeout_and_no_more(one):
-    one.know(*peers([1, 2]))
+    one.add_contacts(*peers([1, 2]))
     operation = one.node.lookup(0)
     for to, query in one.ctx.take_all(m.FindNode):
         if to == peers([1, 2])[1].address:
@@ -149,8 +149,8 @@ def test_a_black_hole_delays_a_lookup_by_one_timeout_and_no_more(one):
     assert [contact.id for contact in operation.result] == [2]
 
 
-def test_garbage_in_a_reply_to_a_get_is_refused_and_the_walk_goes_on(one):
-    one.know(*peers([1, 2]))
+def test_get_rejects_invalid_item_and_continues_the_lookup(one):
+    one.add_contacts(*peers([1, 2]))
     operation = one.node.get(0)
     queries = dict(one.ctx.take_all(m.Get))
     liar, honest = peers([1, 2])
@@ -174,12 +174,12 @@ def test_operations_are_numbered_from_one(one):
 # Pitfall: a refresh throttled by a time that is never written.
 def test_a_full_bucket_is_refreshed_when_idle_and_not_again_soon_after(one):
     far = range(OWN)
-    one.know(*peers(range(1, 9)), peer(OWN + 1))
+    one.add_contacts(*peers(range(1, 9)), peer(OWN + 1))
     one.ctx.advance(1000)
     walks = []
 
     for _ in range(2):
-        one.node.upkeep.refresh(lambda: None, near=False)
+        one.node.maintenance.refresh(lambda: None, near=False)
         walks.append(any(q.target in far for _, q in one.ctx.take_all(m.FindNode)))
     one.ctx.take_all()
 
@@ -187,7 +187,7 @@ def test_a_full_bucket_is_refreshed_when_idle_and_not_again_soon_after(one):
 
 
 def test_neighbors_are_the_contacts_of_the_table_from_far_to_near(one):
-    one.know(peer(OWN + 1), *peers(range(1, 9)), peer(OWN + 2))
+    one.add_contacts(peer(OWN + 1), *peers(range(1, 9)), peer(OWN + 2))
 
     edges = list(one.node.neighbors())
 
@@ -196,7 +196,7 @@ def test_neighbors_are_the_contacts_of_the_table_from_far_to_near(one):
 
 
 def test_inspect_shows_buckets_that_cover_the_id_space(one):
-    one.know(*peers(range(1, 9)), peer(OWN + 1))
+    one.add_contacts(*peers(range(1, 9)), peer(OWN + 1))
     one.node.peers.heard(peer(20))
 
     shown = one.node.inspect()
@@ -211,7 +211,7 @@ def test_inspect_shows_buckets_that_cover_the_id_space(one):
 
 def test_after_stop_no_timer_is_left(one):
     one.node.bootstrap([])
-    one.know(peer(1))
+    one.add_contacts(peer(1))
     one.node.lookup(0)
     one.ctx.take_all()
 
@@ -221,16 +221,16 @@ def test_after_stop_no_timer_is_left(one):
     one.ctx.advance(10_000)
 
 
-def test_a_node_that_runs_already_may_join_through_others(one):
+def test_running_node_can_bootstrap_again(one):
     one.node.bootstrap([])
 
     operation = one.node.bootstrap([peer(5).address])
-    one.silence()
+    one.time_out_requests()
 
     assert operation.done
 
 
-def test_we_are_not_in_our_own_table_even_if_told_to_ask_ourselves(one):
+def test_querying_itself_does_not_add_node_to_its_own_table(one):
     one.node.sample_infohashes(one.ctx.me)
     for _ in range(2):
         if one.ctx.sent:
@@ -242,28 +242,28 @@ def test_we_are_not_in_our_own_table_even_if_told_to_ask_ourselves(one):
 
 
 @pytest.mark.parametrize("verb", ["lookup", "get", "announce", "get_peers"])
-def test_a_key_of_more_than_160_bits_is_the_callers_mistake(one, verb):
-    one.know(peer(1))
+def test_key_over_160_bits_raises_local_error(one, verb):
+    one.add_contacts(peer(1))
 
     with pytest.raises(LocalProtocolError, match="160 bits"):
         getattr(one.node, verb)(1 << 160)
 
 
 @pytest.mark.parametrize("port", [-1, 65_536])
-def test_a_port_out_of_range_is_the_callers_mistake(one, port):
+def test_out_of_range_port_raises_local_error(one, port):
     with pytest.raises(LocalProtocolError, match="port"):
         one.node.announce(5, port)
 
 
 @pytest.mark.parametrize("key", ["abc", "zz" * 20, b"short", 1 << 160, -1])
-def test_a_key_that_is_no_key_is_refused_with_a_sentence(one, key):
+def test_lookup_rejects_malformed_key(one, key):
     one.node.bootstrap([])
 
     with pytest.raises(LocalProtocolError, match="a key has 160 bits"):
         one.node.lookup(key)
 
 
-def test_the_highest_sequence_number_has_no_successor(one):
+def test_put_fails_after_the_maximum_sequence_number(one):
     one.node.bootstrap([])
     secret = bytes(32)
     one.node.put_mutable(secret, b"last", seq=(1 << 63) - 1)
@@ -273,12 +273,12 @@ def test_the_highest_sequence_number_has_no_successor(one):
     assert isinstance(operation.error, LocalProtocolError)
 
 
-def sampled(one, answer):
+def request_sample(one, answer):
     """Request a sample; return the operation after `answer`, or a timeout if None."""
     operation = one.node.sample_infohashes(peer(5))
     _, query = one.ctx.take(m.SampleInfohashes)
     if answer is None:
-        one.silence()
+        one.time_out_requests()
     else:
         one.hear(peer(5).address, answer(query.tid))
     return operation
@@ -294,14 +294,16 @@ def sampled(one, answer):
         (None, "does not answer"),
     ],
 )
-def test_who_gives_no_sample_is_not_said_to_keep_nothing(one, answer, why):
-    operation = sampled(one, answer)
+def test_missing_sample_raises_instead_of_returning_empty(one, answer, why):
+    operation = request_sample(one, answer)
 
     with pytest.raises(PeerUnreachable, match=why):
         _ = operation.result
 
 
-def test_an_empty_sample_is_a_sample(one):
-    operation = sampled(one, lambda tid: m.Reply(tid, 5, sample=m.Sample(60, 0, ())))
+def test_empty_sample_returns_empty_list(one):
+    operation = request_sample(
+        one, lambda tid: m.Reply(tid, 5, sample=m.Sample(60, 0, ()))
+    )
 
     assert operation.result == []

@@ -21,7 +21,7 @@ def query_from(one, sender, read_only=False):
 
 
 # Pitfall: any inbound packet inserts its claimed id.
-def test_who_asks_us_is_pinged_and_enters_when_it_answers(one):
+def test_querying_peer_is_pinged_and_added_when_it_replies(one):
     query_from(one, peer(5))
     before = one.known()
 
@@ -31,18 +31,18 @@ def test_who_asks_us_is_pinged_and_enters_when_it_answers(one):
     assert (before, to, one.known()) == ([], peer(5).address, [5])
 
 
-def test_an_answer_from_another_address_does_not_let_anybody_in(one):
+def test_reply_from_another_address_adds_no_contact(one):
     query_from(one, peer(5))
     _, ping = one.ctx.take(m.Ping)
 
     with pytest.raises(RemoteProtocolError, match="answer nobody waits for"):
         one.hear(peer(6).address, m.Reply(ping.tid, 5))
-    one.silence()
+    one.time_out_requests()
 
     assert one.known() == []
 
 
-def test_an_answer_under_another_id_does_not_let_the_first_one_in(one):
+def test_reply_with_another_id_adds_no_contact(one):
     query_from(one, peer(5))
     _, ping = one.ctx.take(m.Ping)
 
@@ -51,35 +51,35 @@ def test_an_answer_under_another_id_does_not_let_the_first_one_in(one):
     assert one.known() == []
 
 
-def test_those_that_others_name_do_not_enter_before_they_answer(one):
-    one.know(peer(1))
+def test_returned_contacts_are_not_added_until_they_reply(one):
+    one.add_contacts(peer(1))
     one.node.lookup(1)
     _, query = one.ctx.take(m.FindNode)
 
     one.reply(peer(1), query, nodes=tuple(peers([2, 3])))
 
     assert one.known() == [1]
-    one.silence()
+    one.time_out_requests()
     assert one.known() == [1]
 
 
 # Pitfall: a flood of forged sources fills the table.
-def test_a_flood_of_forged_sources_leaves_the_table_as_it_was(one):
+def test_flood_of_spoofed_queries_leaves_the_table_unchanged(one):
     honest = peers([1, 2, 3])
-    one.know(*honest)
+    one.add_contacts(*honest)
 
     for number in range(1000):
         query_from(one, peer(OWN ^ (number << 100), 1000 + number))
         assert len(one.node.peers.checks.running) <= 64
     pinged = {to for to, _ in one.ctx.take_all(m.Ping)}
-    one.silence()
+    one.time_out_requests()
 
     assert len(pinged) == 64
     assert one.known() == [1, 2, 3]
     assert len(one.node.peers.checks.running) == 0
 
 
-def test_one_stranger_that_asks_often_is_pinged_once_at_a_time(one):
+def test_repeated_queries_from_unknown_peer_cause_one_ping(one):
     for _ in range(20):
         query_from(one, peer(5))
 
@@ -92,14 +92,14 @@ def test_a_read_only_peer_is_neither_pinged_nor_kept(one):
     assert (one.ctx.sent, one.known()) == ([], [])
 
 
-def test_nobody_enters_under_our_own_id(one):
+def test_peer_with_our_own_id_is_not_added(one):
     query_from(one, Contact(OWN, ("127.0.0.9", 9)))
 
     assert (one.ctx.sent, one.known()) == ([], [])
 
 
-def test_a_stranger_for_whom_there_is_no_room_is_not_pinged(one):
-    one.know(*peers(range(1, 9)), *peers(OWN + i for i in range(1, 9)))
+def test_unknown_peer_is_not_pinged_if_its_bucket_is_full(one):
+    one.add_contacts(*peers(range(1, 9)), *peers(OWN + i for i in range(1, 9)))
 
     query_from(one, peer(20))
 
@@ -107,8 +107,8 @@ def test_a_stranger_for_whom_there_is_no_room_is_not_pinged(one):
 
 
 # Pitfall: the head of a bucket is pinged repeatedly.
-def test_one_check_of_an_old_contact_is_under_way_per_bucket(one):
-    one.know(*peers(range(1, 9)), peer(OWN + 1))
+def test_at_most_one_liveness_check_per_bucket(one):
+    one.add_contacts(*peers(range(1, 9)), peer(OWN + 1))
     one.ctx.now_s = 1000.0  # all have been silent for more than 15 minutes
 
     for newcomer in peers(range(20, 28)):
@@ -118,8 +118,8 @@ def test_one_check_of_an_old_contact_is_under_way_per_bucket(one):
     assert [to for to, _ in pings] == [peers([1])[0].address]
 
 
-def test_an_old_contact_that_answers_stays_and_one_that_does_not_is_replaced(one):
-    one.know(*peers(range(1, 9)), peer(OWN + 1))
+def test_old_contact_is_replaced_only_if_it_does_not_reply(one):
+    one.add_contacts(*peers(range(1, 9)), peer(OWN + 1))
     one.ctx.now_s = 1000.0
     one.node.peers.heard(peer(20))
     _, ping = one.ctx.take(m.Ping)
@@ -127,14 +127,14 @@ def test_an_old_contact_that_answers_stays_and_one_that_does_not_is_replaced(one
     after_answer = one.known()
 
     one.node.peers.heard(peer(21))
-    one.silence()
+    one.time_out_requests()
 
     assert after_answer == [2, 3, 4, 5, 6, 7, 8, 1, OWN + 1]
     assert one.known() == [3, 4, 5, 6, 7, 8, 1, 21, OWN + 1]
 
 
-def test_a_contact_heard_from_lately_is_not_checked_for_a_newcomer(one):
-    one.know(*peers(range(1, 9)), peer(OWN + 1))
+def test_recently_seen_contact_is_not_pinged_for_a_new_one(one):
+    one.add_contacts(*peers(range(1, 9)), peer(OWN + 1))
 
     one.node.peers.heard(peer(20))
 
@@ -157,16 +157,16 @@ def test_many_answers_at_once_never_overfill_a_bucket(one):
 
 # Pitfall: one missed reply evicts.
 def test_a_contact_is_gone_after_five_failed_requests_and_not_after_four(one):
-    one.know(peer(5))
+    one.add_contacts(peer(5))
 
     for expected in [[5]] * 4 + [[]]:
         one.node.peers.ask(peer(5), one.node.peers.ping, lambda _: None, lambda: None)
-        one.silence()
+        one.time_out_requests()
         assert one.known() == expected
 
 
-def test_a_refusal_proves_that_a_contact_is_there(one):
-    one.know(peer(5))
+def test_error_reply_counts_as_liveness(one):
+    one.add_contacts(peer(5))
     failures = []
     one.node.peers.ask(
         peer(5), one.node.peers.ping, failures.append, lambda: failures.append("no")
@@ -183,8 +183,8 @@ def test_a_refusal_proves_that_a_contact_is_there(one):
 @pytest.mark.parametrize(
     "error", [b"i201e", b"le", b"li201ee", b"l4:ohhhe", b"d4:codei201ee", b"2:no"]
 )
-def test_an_error_of_any_form_ends_the_request_and_is_not_asked_for_again(one, error):
-    one.know(peer(5))
+def test_malformed_error_ends_the_request_without_retry(one, error):
+    one.add_contacts(peer(5))
     failures = []
     one.node.peers.ask(
         peer(5), one.node.peers.ping, failures.append, lambda: failures.append("no")
@@ -199,7 +199,7 @@ def test_an_error_of_any_form_ends_the_request_and_is_not_asked_for_again(one, e
 
 
 def test_another_node_at_the_address_of_a_contact_counts_as_missed(one):
-    one.know(peer(5))
+    one.add_contacts(peer(5))
     one.node.peers.ask(peer(5), one.node.peers.ping, lambda _: None, lambda: None)
     _, ping = one.ctx.take(m.Ping)
 
@@ -208,17 +208,17 @@ def test_another_node_at_the_address_of_a_contact_counts_as_missed(one):
     assert one.table.closest(5, 8) == []
 
 
-def test_with_bep_42_an_id_that_does_not_fit_its_address_stays_out(recorders):
+def test_bep_42_rejects_id_that_does_not_match_its_address(recorders):
     one = OneNode(recorders, bep42=True)
     misfit = Contact(5, ("8.8.8.8", 1))
     local = peer(6)
 
-    one.know(misfit, local)
+    one.add_contacts(misfit, local)
 
     assert one.known() == [6]
 
 
-def test_with_bep_42_enforced_a_local_misfit_stays_out_and_is_not_even_pinged(
+def test_enforced_bep_42_ignores_local_peer_with_invalid_id(
     recorders,
 ):
     one = OneNode(recorders, bep42="enforce")
@@ -226,8 +226,8 @@ def test_with_bep_42_enforced_a_local_misfit_stays_out_and_is_not_even_pinged(
     fits = Contact(hardened.make_id(host, random.Random(7)), (host, 6881))
     misfit = peer(fits.id ^ 1 << 150)
 
-    one.know(fits, misfit)
-    one.node.peers.checks.noticed(misfit)
+    one.add_contacts(fits, misfit)
+    one.node.peers.checks.on_query(misfit)
 
     assert one.known() == [fits.id]
     assert list(one.node.peers.admitted([misfit, fits])) == [fits]
@@ -235,8 +235,8 @@ def test_with_bep_42_enforced_a_local_misfit_stays_out_and_is_not_even_pinged(
 
 
 # Pitfall: the replacement cache is unbounded and admits peers that never replied.
-def test_however_many_answer_the_replacements_are_bounded_and_have_answered(one):
-    one.know(*peers(range(1, 9)), peer(OWN + 1))
+def test_replacement_cache_is_bounded_and_holds_only_responders(one):
+    one.add_contacts(*peers(range(1, 9)), peer(OWN + 1))
 
     for number in range(2000):
         one.node.peers.heard(peer(100 + number))
@@ -244,5 +244,5 @@ def test_however_many_answer_the_replacements_are_bounded_and_have_answered(one)
     waiting = list(one.table.bucket(1).replacements)
     assert waiting == list(range(2092, 2100))
     for node_id in range(1, 9):
-        one.table.missed(node_id)
+        one.table.on_timeout(node_id)
     assert set(one.known()) == {*waiting, OWN + 1}

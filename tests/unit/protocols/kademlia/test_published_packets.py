@@ -65,7 +65,7 @@ BEP_5 = [
 
 
 @pytest.mark.parametrize(("packet", "message"), BEP_5)
-def test_an_example_packet_of_bep_5_is_read_and_written_to_the_byte(packet, message):
+def test_bep_5_example_packets_decode_and_encode_exactly(packet, message):
     assert KrpcCodec.decode(packet) == message
     assert KrpcCodec.encode(message) == packet
 
@@ -104,14 +104,14 @@ def test_sampling_has_the_fields_of_bep_51():
     )
 
 
-def test_a_sample_without_infohashes_is_still_there():
+def test_empty_sample_round_trips():
     packet = KrpcCodec.encode(m.Reply(b"aa", ABC, sample=m.Sample(60, 0, ())))
 
     assert b"7:samples0:" in packet
     assert KrpcCodec.decode(packet).sample == m.Sample(60, 0, ())
 
 
-def test_contacts_on_ipv6_travel_in_nodes6_and_wants_as_bep_32_says():
+def test_nodes6_and_want_are_encoded_per_bep_32():
     six = Contact(ABC, ("2001:db8::1", 6881))
     query = m.FindNode(b"aa", ABC, False, MNO, (b"n4", b"n6"))
     reply = m.Reply(b"aa", NUM, (CONTACT,), nodes6=(six,))
@@ -124,7 +124,7 @@ def test_contacts_on_ipv6_travel_in_nodes6_and_wants_as_bep_32_says():
     assert KrpcCodec.decode(KrpcCodec.encode(query)) == query
 
 
-def test_the_address_a_peer_was_seen_at_stands_at_the_top_as_bep_42_says():
+def test_observed_address_is_a_top_level_key_per_bep_42():
     packet = KrpcCodec.encode(m.Reply(b"aa", ABC, observed=("127.0.0.1", 6881)))
 
     assert packet == (

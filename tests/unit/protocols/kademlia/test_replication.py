@@ -29,8 +29,8 @@ def answer_gets(one, contact, token=b"token123", **fields):
             one.reply(contact, query, nodes=(), token=token, **fields)
 
 
-def test_a_put_walks_to_the_key_and_stores_with_the_token_it_got(one):
-    one.know(NEAR)
+def test_put_looks_up_the_key_and_stores_with_the_received_token(one):
+    one.add_contacts(NEAR)
     operation = one.node.put(b"value")
 
     answer_gets(one, NEAR)
@@ -41,11 +41,11 @@ def test_a_put_walks_to_the_key_and_stores_with_the_token_it_got(one):
     assert (put.age_s, operation.result) == (0, VALUE.target)
 
 
-def test_we_hold_what_we_publish_if_we_are_one_of_the_k_nearest(recorders):
+def test_publisher_stores_locally_if_among_the_k_closest(recorders):
     crowd = peers(VALUE.target ^ i for i in range(1, 4))
     for k, holds in [(3, False), (4, True)]:
         one = OneNode(recorders, k=k)
-        one.know(*crowd)
+        one.add_contacts(*crowd)
         one.node.put(b"value")
         for contact in crowd * 2:
             answer_gets(one, contact)
@@ -54,21 +54,21 @@ def test_we_hold_what_we_publish_if_we_are_one_of_the_k_nearest(recorders):
         one.node.stop()
 
 
-def test_a_value_found_at_the_first_who_has_it_ends_the_walk(one):
-    one.know(NEAR, FAR)
+def test_get_ends_at_the_first_peer_with_the_value(one):
+    one.add_contacts(NEAR, FAR)
     operation = one.node.get(VALUE.target)
     queries = dict(one.ctx.take_all(m.Get))
 
     one.reply(FAR, queries[FAR.address], nodes=(), token=b"t", item=VALUE)
 
     assert operation.result == b"value"
-    one.silence()
+    one.time_out_requests()
 
 
 def test_of_several_versions_the_highest_number_wins(one):
     old, new = signed_item(SECRET, b"old", 1), signed_item(SECRET, b"new", 2)
     contacts = peers([old.target ^ 1, old.target ^ 2, old.target ^ 3])
-    one.know(*contacts)
+    one.add_contacts(*contacts)
     operation = one.node.get_mutable(old.public)
     queries = dict(one.ctx.take_all(m.Get))
 
@@ -78,10 +78,10 @@ def test_of_several_versions_the_highest_number_wins(one):
     assert operation.result == new
 
 
-def test_a_new_version_gets_the_number_after_the_one_that_is_there(one):
+def test_put_mutable_increments_the_stored_sequence_number(one):
     old = signed_item(SECRET, b"old", 7)
     contact = peer(old.target ^ 1)
-    one.know(contact)
+    one.add_contacts(contact)
     one.node.put_mutable(SECRET, b"new")
 
     answer_gets(one, contact, item=old)
@@ -89,12 +89,12 @@ def test_a_new_version_gets_the_number_after_the_one_that_is_there(one):
     _, put = one.ctx.take(m.Put)
 
     assert (put.item.seq, put.item.value, put.item.is_valid()) == (8, b"new", True)
-    one.silence()
+    one.time_out_requests()
 
 
 # Pitfall: values cached along the path without a shorter expiry spread everywhere.
-def test_a_value_that_passes_through_us_is_not_cached(one):
-    one.know(NEAR)
+def test_fetched_value_is_not_cached(one):
+    one.add_contacts(NEAR)
     operation = one.node.get(VALUE.target)
 
     answer_gets(one, NEAR, item=VALUE)
@@ -109,20 +109,20 @@ def test_a_newcomer_among_the_k_nearest_is_given_the_item_with_its_age(one):
     one.node.storage.add_item(VALUE, 0, 0.0)
     one.ctx.now_s = 1000.0
 
-    one.know(NEAR)
+    one.add_contacts(NEAR)
     to, query = one.ctx.take(m.Get)
     one.reply(NEAR, query, nodes=(), token=b"tok")
     _, put = one.ctx.take(m.Put)
 
     assert (to, query.target) == (NEAR.address, VALUE.target)
     assert (put.item, put.age_s, put.token) == (VALUE, 1000, b"tok")
-    one.silence()
+    one.time_out_requests()
 
 
 def test_a_newcomer_that_has_the_item_is_not_given_it_again(one):
     one.node.storage.add_item(VALUE, 0, 0.0)
 
-    one.know(NEAR)
+    one.add_contacts(NEAR)
     answer_gets(one, NEAR, item=VALUE)
 
     assert one.ctx.sent == []
@@ -131,23 +131,23 @@ def test_a_newcomer_that_has_the_item_is_not_given_it_again(one):
 def test_a_newcomer_beyond_the_k_nearest_is_given_nothing(recorders):
     one = OneNode(recorders, k=2)
     crowd = peers(OWN ^ i for i in [1, 2])
-    one.know(*crowd)
+    one.add_contacts(*crowd)
     item = next(
         Item(encode_value(n)) for n in range(99)
         if Item(encode_value(n)).target >> 159
     )  # fmt: skip
     one.node.storage.add_item(item, 0, 0.0)
 
-    one.know(peer(5))
+    one.add_contacts(peer(5))
 
     assert one.ctx.sent == []
     one.node.stop()
 
 
 # Pitfall: holders reset an item's age when they replicate it, so nothing ever expires.
-def test_an_hourly_copy_carries_the_age_and_a_publishers_put_does_not(one):
+def test_hourly_replication_carries_the_items_age(one):
     one.node.storage.add_item(VALUE, 0, 0.0)
-    one.know(NEAR)
+    one.add_contacts(NEAR)
     answer_gets(one, NEAR, item=VALUE)
 
     ages = hourly_ages(one, hours=4)
@@ -171,7 +171,7 @@ def hourly_ages(one, hours):
 
 
 def test_a_publisher_puts_its_item_again_every_hour_as_new(one):
-    one.know(NEAR)
+    one.add_contacts(NEAR)
     one.node.put(b"value")
     answer_gets(one, NEAR)
     one.reply(NEAR, one.ctx.take(m.Put)[1])
@@ -182,11 +182,11 @@ def test_a_publisher_puts_its_item_again_every_hour_as_new(one):
     assert len([age for age in ages if age == 0]) == 4
 
 
-def test_what_is_saved_is_taken_up_again_with_ages_and_addresses(recorders):
+def test_restore_recovers_item_ages_and_contact_addresses(recorders):
     one = OneNode(recorders)
     one.node.storage.add_item(VALUE, 0, 0.0)
     one.ctx.now_s = 100.0
-    one.know(NEAR)
+    one.add_contacts(NEAR)
     one.ctx.take_all(m.Get)
     saved = one.node.save()
     one.node.stop()
@@ -208,7 +208,7 @@ def test_what_is_saved_is_taken_up_again_with_ages_and_addresses(recorders):
     [b"", b"x", b"de", b"le", b"d8:contactsl3:abce4:heldle9:publishedlee",
      b"d8:contactsle4:heldlli0eleee9:publishedlee", b"\x80\x04N."],
 )  # fmt: skip
-def test_damaged_state_is_refused_with_what_to_do(one, saved):
+def test_corrupt_state_is_rejected_with_a_remedy(one, saved):
     with pytest.raises(LocalProtocolError, match="damaged: restart it without state"):
         one.node.restore(saved)
 
@@ -218,7 +218,7 @@ def test_saved_state_is_bencoded(one):
 
 
 def test_an_announcement_reaches_the_k_nearest_with_their_tokens(one):
-    one.know(NEAR)
+    one.add_contacts(NEAR)
     operation = one.node.announce(VALUE.target, 7000)
     _, query = one.ctx.take(m.GetPeers)
     one.reply(NEAR, query, nodes=(), token=b"tok")
@@ -231,7 +231,7 @@ def test_an_announcement_reaches_the_k_nearest_with_their_tokens(one):
 
 
 def test_peers_of_a_torrent_are_collected_from_all_that_answer(one):
-    one.know(NEAR, FAR)
+    one.add_contacts(NEAR, FAR)
     operation = one.node.get_peers(VALUE.target)
     queries = dict(one.ctx.take_all(m.GetPeers))
     a, b = ("127.0.0.5", 1), ("127.0.0.6", 2)
@@ -242,7 +242,7 @@ def test_peers_of_a_torrent_are_collected_from_all_that_answer(one):
     assert operation.result == [a, b]
 
 
-def test_a_sample_is_the_infohashes_that_a_peer_names(one):
+def test_sample_infohashes_returns_the_peers_sample(one):
     operation = one.node.sample_infohashes(NEAR)
     _, query = one.ctx.take(m.SampleInfohashes)
 

@@ -20,7 +20,7 @@ def one(recorders):
     return OneNode(recorders)
 
 
-def refused(one, sender, kind, *fields, **named):
+def error_code_for(one, sender, kind, *fields, **named):
     """Send an invalid query and return the code of the error reply."""
     with pytest.raises(RemoteProtocolError) as caught:
         one.hear(sender.address, kind(b"aa", sender.id, True, *fields, **named))
@@ -41,9 +41,9 @@ def test_a_ping_is_answered_with_our_id_and_its_transaction_id(one):
 
 
 # Pitfall: collecting k contacts bucket by bucket instead of the k closest overall.
-def test_find_node_names_the_k_nearest_contacts_nearest_first(one):
+def test_find_node_returns_the_k_closest_in_order(one):
     rng = random.Random(7)
-    one.know(*peers(rng.getrandbits(160) for _ in range(200)))
+    one.add_contacts(*peers(rng.getrandbits(160) for _ in range(200)))
     known = one.known()
 
     for target in [rng.getrandbits(160) for _ in range(50)]:
@@ -52,8 +52,8 @@ def test_find_node_names_the_k_nearest_contacts_nearest_first(one):
 
 
 # Pitfall: the reply includes the requester or the responder itself.
-def test_neither_the_asker_nor_we_are_named(one):
-    one.know(*peers(range(1, 9)), peer(OWN + 1, 600))
+def test_reply_excludes_requester_and_responder(one):
+    one.add_contacts(*peers(range(1, 9)), peer(OWN + 1, 600))
 
     named = one.ask(peers([1])[0], m.FindNode, OWN).nodes
 
@@ -61,25 +61,25 @@ def test_neither_the_asker_nor_we_are_named(one):
 
 
 # Pitfall: unresponsive peers are returned as the closest.
-def test_a_contact_that_let_a_request_fail_is_not_named_until_it_answers(one):
-    one.know(peer(1), peer(2))
-    one.table.missed(2)
+def test_unresponsive_contact_is_not_returned_until_it_replies(one):
+    one.add_contacts(peer(1), peer(2))
+    one.table.on_timeout(2)
 
     before = one.ask(STRANGER, m.FindNode, 2).nodes
-    one.know(peer(2))
+    one.add_contacts(peer(2))
 
     assert [c.id for c in before] == [1]
     assert [c.id for c in one.ask(STRANGER, m.FindNode, 2).nodes] == [2, 1]
 
 
-def test_contacts_of_the_other_family_are_wanted_in_vain(one):
-    one.know(peer(1))
+def test_want_for_other_address_family_returns_no_contacts(one):
+    one.add_contacts(peer(1))
 
     assert one.ask(STRANGER, m.FindNode, 1, want=(b"n6",)).nodes is None
     assert len(one.ask(STRANGER, m.FindNode, 1, want=(b"n4", b"n6")).nodes) == 1
 
 
-def test_an_announced_peer_is_found_at_its_port_or_the_one_it_came_from(one):
+def test_announce_uses_the_given_or_implied_port(one):
     token = one.ask(STRANGER, m.GetPeers, 5).token
 
     one.ask(STRANGER, m.AnnouncePeer, 5, 7000, token)
@@ -89,7 +89,7 @@ def test_an_announced_peer_is_found_at_its_port_or_the_one_it_came_from(one):
     assert one.ask(OTHER, m.GetPeers, 5).peers == ((host, port), (host, 7000))
 
 
-def test_with_the_check_switched_off_anybody_stores_with_any_token(recorders):
+def test_any_token_is_accepted_when_checking_is_disabled(recorders):
     one = OneNode(recorders, check_tokens=False)
 
     one.ask(STRANGER, m.AnnouncePeer, 5, 7000, b"made up")
@@ -99,19 +99,19 @@ def test_with_the_check_switched_off_anybody_stores_with_any_token(recorders):
 
 # Pitfall: anyone may overwrite any key: no token, no validation, last write wins.
 @pytest.mark.parametrize("token", [b"", b"wrong", b"x" * 8])
-def test_without_the_token_it_was_given_nobody_stores(one, token):
+def test_rejects_store_with_invalid_token(one, token):
     item = Item(encode_value(b"a"))
 
-    assert refused(one, STRANGER, m.Put, item, token) == 203
-    assert refused(one, STRANGER, m.AnnouncePeer, 5, 7000, token) == 203
+    assert error_code_for(one, STRANGER, m.Put, item, token) == 203
+    assert error_code_for(one, STRANGER, m.AnnouncePeer, 5, 7000, token) == 203
     assert (one.node.storage.items, one.node.storage.peers) == ({}, {})
 
 
 def test_a_forged_source_cannot_use_a_token_given_to_another_host(one):
     token = token_for(one, STRANGER)
 
-    assert refused(one, OTHER, m.Put, Item(encode_value(b"a")), token) == 203
-    assert refused(one, OTHER, m.AnnouncePeer, 5, 7000, token) == 203
+    assert error_code_for(one, OTHER, m.Put, Item(encode_value(b"a")), token) == 203
+    assert error_code_for(one, OTHER, m.AnnouncePeer, 5, 7000, token) == 203
 
 
 def test_a_token_outlives_one_change_of_the_secret_but_not_two(one):
@@ -120,12 +120,12 @@ def test_a_token_outlives_one_change_of_the_secret_but_not_two(one):
     one.ctx.advance(599)
     assert one.ask(STRANGER, m.Put, item, token) == m.Reply(b"aa", OWN)
     one.ctx.advance(2)
-    assert refused(one, STRANGER, m.Put, item, token) == 203
+    assert error_code_for(one, STRANGER, m.Put, item, token) == 203
 
 
 def test_an_immutable_item_is_given_back_with_a_token_and_contacts(one):
     item = Item(encode_value([b"a", 1]))
-    one.know(peer(1))
+    one.add_contacts(peer(1))
     one.ask(STRANGER, m.Put, item, token_for(one, STRANGER))
 
     answer = one.ask(OTHER, m.Get, item.target)
@@ -143,7 +143,7 @@ def test_a_mutable_item_is_given_back_signed_and_without_its_salt(one):
     assert answer == Item(item.encoded, item.public, item.signature, b"", 3)
 
 
-def test_who_has_the_newest_number_gets_the_number_and_not_the_value(one):
+def test_get_with_current_seq_omits_the_value(one):
     item = signed_item(SECRET, b"a", 3)
     one.ask(STRANGER, m.Put, item, token_for(one, STRANGER))
 
@@ -159,9 +159,9 @@ def test_each_rule_of_bep_44_has_its_error_code(one):
     newer, older = signed_item(SECRET, b"b", 4), signed_item(SECRET, b"b", 2)
     forged = Item(newer.encoded, newer.public, bytes(64), b"", 9)
 
-    assert refused(one, STRANGER, m.Put, forged, token) == 206
-    assert refused(one, STRANGER, m.Put, newer, token, cas=2) == 301
-    assert refused(one, STRANGER, m.Put, older, token) == 302
+    assert error_code_for(one, STRANGER, m.Put, forged, token) == 206
+    assert error_code_for(one, STRANGER, m.Put, newer, token, cas=2) == 301
+    assert error_code_for(one, STRANGER, m.Put, older, token) == 302
     assert one.ask(STRANGER, m.Put, newer, token, cas=3) == m.Reply(b"aa", OWN)
 
 
@@ -170,8 +170,8 @@ def test_a_value_or_a_salt_too_long_has_its_error_code(one):
     long = Item(b"997:" + bytes(997))
     salted = Item(b"1:a", bytes(32), bytes(64), bytes(65), 1)
 
-    assert refused(one, STRANGER, m.Put, long, token) == 205
-    assert refused(one, STRANGER, m.Put, salted, token) == 207
+    assert error_code_for(one, STRANGER, m.Put, long, token) == 205
+    assert error_code_for(one, STRANGER, m.Put, salted, token) == 207
 
 
 @pytest.mark.parametrize(
@@ -185,9 +185,7 @@ def test_a_value_or_a_salt_too_long_has_its_error_code(one):
         (b"d1:ale1:q4:ping1:t2:aa1:y1:qe", 203),
     ],
 )
-def test_a_query_that_makes_no_sense_gets_an_error_with_its_transaction_id(
-    one, packet, code
-):
+def test_invalid_query_gets_an_error_with_its_transaction_id(one, packet, code):
     with pytest.raises(RemoteProtocolError):
         one.node.receive(STRANGER.address, CODEC.decode(packet))
 
@@ -195,7 +193,7 @@ def test_a_query_that_makes_no_sense_gets_an_error_with_its_transaction_id(
     assert (to, error.tid, error.code) == (STRANGER.address, b"aa", code)
 
 
-def test_a_sample_names_some_of_the_infohashes_and_how_many_there_are(recorders):
+def test_sample_has_a_subset_of_infohashes_and_their_total(recorders):
     one = OneNode(recorders, max_samples=5)
     for infohash in range(50):
         one.node.storage.add_peer(infohash, ("127.0.0.5", 1), 0.0)
@@ -207,11 +205,11 @@ def test_a_sample_names_some_of_the_infohashes_and_how_many_there_are(recorders)
     assert set(sample.infohashes) <= set(range(50))
 
 
-def test_who_keeps_nothing_says_so_with_an_empty_sample(one):
+def test_empty_store_replies_with_an_empty_sample(one):
     assert one.ask(STRANGER, m.SampleInfohashes, 1).sample == m.Sample(60, 0, ())
 
 
-def test_a_read_only_node_answers_nobody(recorders):
+def test_read_only_node_answers_no_queries(recorders):
     one = OneNode(recorders, read_only=True)
 
     with pytest.raises(RemoteProtocolError, match="query to a read-only node"):
@@ -226,7 +224,7 @@ def test_a_read_only_asker_is_answered_and_not_pinged(one):
 
 # Pitfall: datagram size ignored. One Ethernet frame carries 1472 bytes of UDP.
 def test_the_longest_messages_fit_one_ethernet_frame(one):
-    one.know(*peers(OWN - i for i in range(1, 9)))
+    one.add_contacts(*peers(OWN - i for i in range(1, 9)))
     item = signed_item(SECRET, bytes(996), 1 << 62, b"s" * 64)
     token = token_for(one, STRANGER)
     one.ask(STRANGER, m.Put, item, token)
@@ -251,7 +249,7 @@ def on_ipv6(recorders, **settings):
     """Return a node on IPv6 that knows many contacts, peers and infohashes."""
     one = OneNode(recorders, address=("2001:db8::1", 6881), **settings)
     far = [Contact(i, (f"2001:db8::{i:x}", 6881)) for i in range(1, 60)]
-    one.know(*far)
+    one.add_contacts(*far)
     for number in range(100):
         one.node.storage.add_peer(9, (f"2001:db8::{number:x}", number + 1), 0.0)
         one.node.storage.add_peer(1000 + number, ("2001:db8::1", 1), 0.0)
@@ -271,7 +269,7 @@ def test_answers_over_ipv6_have_at_most_1024_bytes(recorders, k):
     assert len(answers[3].sample.infohashes) == 20
 
 
-def test_a_value_too_long_for_that_travels_alone_and_fits_every_ipv6_path(recorders):
+def test_large_value_is_sent_without_contacts_to_fit_ipv6_mtu(recorders):
     one = on_ipv6(recorders)
     item = signed_item(SECRET, bytes(996), 1 << 62)
     one.ask(STRANGER, m.Put, item, token_for(one, STRANGER))

@@ -17,7 +17,7 @@ ITEM = Item(encode_value(b"x" * 900))
 @pytest.fixture
 def one(recorders):
     one = OneNode(recorders, max_reply_factor=1.0, check_sends=1)
-    one.know(*peers(OWN + n for n in range(1, 9)), *peers(range(1, 9)))
+    one.add_contacts(*peers(OWN + n for n in range(1, 9)), *peers(range(1, 9)))
     return one
 
 
@@ -38,11 +38,11 @@ def ask(one, message):
     [query(m.FindNode, 5), query(m.GetPeers, 5), query(m.Get, ITEM.target)],
     ids=lambda it: type(it).__name__,
 )
-def test_a_forged_query_brings_its_victim_one_short_ping(one, message):
+def test_spoofed_query_sends_the_victim_only_one_short_ping(one, message):
     one.node.storage.add_item(ITEM, 0, 0.0)
 
     first = ask(one, message)
-    one.silence()
+    one.time_out_requests()
     later = ask(one, query(m.Ping))[:1]
 
     assert [type(it) for it in first] == [m.Ping]
@@ -50,7 +50,7 @@ def test_a_forged_query_brings_its_victim_one_short_ping(one, message):
     assert [type(it) for it in later] == [m.Reply]
 
 
-def test_who_answers_the_ping_gets_the_long_answer_and_is_not_asked_again(one):
+def test_validated_address_gets_long_replies_without_more_pings(one):
     (ping,) = ask(one, query(m.FindNode, 5))
 
     one.reply(VICTIM, ping)
@@ -61,7 +61,7 @@ def test_who_answers_the_ping_gets_the_long_answer_and_is_not_asked_again(one):
     assert again == first
 
 
-def test_what_waits_for_one_address_is_bounded_and_costs_one_ping(one):
+def test_queued_replies_per_address_are_bounded_and_cost_one_ping(one):
     sent = [it for _ in range(20) for it in ask(one, query(m.FindNode, 5))]
 
     one.reply(VICTIM, sent[0])
@@ -70,7 +70,7 @@ def test_what_waits_for_one_address_is_bounded_and_costs_one_ping(one):
     assert len(one.ctx.take_all(m.Reply)) == 4
 
 
-def test_a_read_only_peer_gets_what_is_short(one):
+def test_read_only_peer_gets_a_shortened_reply(one):
     one.node.storage.add_item(ITEM, 0, 0.0)
 
     (answer,) = ask(one, query(m.Get, ITEM.target, read_only=True))
@@ -88,7 +88,7 @@ def test_contacts_are_answered_at_once(one):
     assert len(one.ctx.take(m.Reply)[1].nodes) == 8
 
 
-def test_a_proof_holds_for_ten_minutes(one):
+def test_address_validation_expires_after_ten_minutes(one):
     (ping,) = ask(one, query(m.FindNode, 5))
     one.reply(VICTIM, ping)
     one.ctx.take_all()
@@ -99,9 +99,9 @@ def test_a_proof_holds_for_ten_minutes(one):
     assert m.Reply not in [type(it) for it in answers]
 
 
-def test_without_the_switch_everybody_is_answered_at_once(recorders):
+def test_without_reply_limit_queries_are_answered_immediately(recorders):
     one = OneNode(recorders)
-    one.know(*peers(range(1, 9)))
+    one.add_contacts(*peers(range(1, 9)))
 
     answers = ask(one, query(m.FindNode, 5))
 
@@ -126,11 +126,11 @@ TARGET = b"6:target20:" + bytes(20)
     ids=["ping", "find_node", "a contact's id", "unknown method", "no arguments"],
 )
 @pytest.mark.parametrize("contacts", [[], [peer(1)]], ids=["empty table", "a contact"])
-def test_no_query_brings_a_silent_address_more_bytes_than_it_had(
+def test_unvalidated_address_never_gets_more_bytes_than_it_sent(
     recorders, contacts, datagram, bep42
 ):
     one = OneNode(recorders, max_reply_factor=1.0, check_sends=1, bep42=bep42)
-    one.know(*contacts)
+    one.add_contacts(*contacts)
 
     with suppress(RemoteProtocolError):
         one.node.receive(VICTIM.address, one.node.codec.decode(datagram))
@@ -140,7 +140,7 @@ def test_no_query_brings_a_silent_address_more_bytes_than_it_had(
     assert sum(len(it) + 28 for it in sent) <= len(datagram) + 28
 
 
-def test_a_ping_is_answered_at_once_also_where_the_full_reply_is_too_long(recorders):
+def test_ping_is_answered_even_if_the_full_reply_is_too_long(recorders):
     one = OneNode(recorders, max_reply_factor=1.0, check_sends=1, bep42=True)
 
     assert [type(it) for it in ask(one, query(m.Ping))] == [m.Reply]
@@ -150,6 +150,6 @@ def test_a_timeout_at_another_address_does_not_count_against_a_contact(one):
     contact = peer(1)
 
     one.hear(VICTIM.address, m.FindNode(b"aa", contact.id, False, 5))
-    one.silence()
+    one.time_out_requests()
 
     assert contact in one.node.peers.table.closest(contact.id, 1)

@@ -23,7 +23,7 @@ def peer_at(host):
     return (f"127.0.0.{host}", 1)
 
 
-def test_an_item_is_there_until_it_expires(storage):
+def test_item_is_available_until_it_expires(storage):
     storage.add_item(item(b"a"), 0, now=100.0)
     target = item(b"a").target
 
@@ -39,7 +39,7 @@ def test_an_item_that_comes_with_an_age_expires_that_much_sooner(storage):
 
 
 # Pitfall: replicating an item resets its age, so nothing ever expires.
-def test_a_copy_passed_on_does_not_renew_the_publishers_clock(storage):
+def test_replica_does_not_extend_the_expiry(storage):
     storage.add_item(item(b"a"), 0, now=0.0)
     storage.add_item(item(b"a"), 3600, now=3600.0)
     storage.add_item(item(b"a"), 7199, now=7199.0)
@@ -47,41 +47,41 @@ def test_a_copy_passed_on_does_not_renew_the_publishers_clock(storage):
     assert storage.item(item(b"a").target, 7200.0) is None
 
 
-def test_a_copy_passed_on_late_does_not_age_what_the_publisher_renewed(storage):
+def test_late_replica_does_not_shorten_a_renewed_expiry(storage):
     storage.add_item(item(b"a"), 0, now=3600.0)
     storage.add_item(item(b"a"), 3700, now=3700.0)
 
     assert storage.item(item(b"a").target, 10_799.0) is not None
 
 
-def test_the_publishers_own_put_renews_the_clock(storage):
+def test_put_by_the_publisher_extends_the_expiry(storage):
     storage.add_item(item(b"a"), 0, now=0.0)
     storage.add_item(item(b"a"), 0, now=3600.0)
 
     assert storage.item(item(b"a").target, 10_799.0) is not None
 
 
-def test_what_comes_older_than_it_may_get_is_not_kept(storage):
+def test_already_expired_item_is_not_stored(storage):
     storage.add_item(item(b"a"), 7200, now=0.0)
 
     assert storage.items == {}
 
 
-def test_of_too_many_items_those_stored_longest_ago_go(storage):
+def test_least_recently_stored_items_are_evicted(storage):
     for text in [b"a", b"b", b"c", b"a", b"d"]:
         storage.add_item(item(text), 0, now=0.0)
 
     assert set(storage.items) == {item(text).target for text in [b"c", b"a", b"d"]}
 
 
-def test_peers_are_named_newest_first_and_the_oldest_go(storage):
+def test_peers_are_listed_newest_first_and_the_oldest_evicted(storage):
     for host in [1, 2, 1, 3]:
         storage.add_peer(5, peer_at(host), now=float(host))
 
     assert storage.peers_of(5, 10.0) == [peer_at(3), peer_at(1)]
 
 
-def test_peers_expire_each_on_their_own(storage):
+def test_peers_expire_independently(storage):
     storage.add_peer(5, peer_at(1), now=0.0)
     storage.add_peer(5, peer_at(2), now=100.0)
 
@@ -89,14 +89,14 @@ def test_peers_expire_each_on_their_own(storage):
     assert storage.peers_of(5, 2800.0) == []
 
 
-def test_of_too_many_infohashes_those_announced_longest_ago_go(storage):
+def test_least_recently_announced_infohashes_are_evicted(storage):
     for infohash in [1, 2, 3, 1, 4]:
         storage.add_peer(infohash, peer_at(1), now=0.0)
 
     assert list(storage.peers) == [3, 1, 4]
 
 
-def test_what_has_expired_is_let_go_of(storage):
+def test_expire_removes_expired_items_and_peers(storage):
     storage.add_item(item(b"a"), 0, now=0.0)
     storage.add_item(item(b"b"), 0, now=5000.0)
     storage.add_peer(5, peer_at(1), now=0.0)
@@ -121,21 +121,23 @@ def test_what_has_expired_is_let_go_of(storage):
         (None, (b"new", 3), 1, None),
     ],
 )
-def test_a_mutable_item_only_ever_moves_forward(storage, stored, offered, cas, code):
+def test_mutable_item_sequence_number_never_decreases(
+    storage, stored, offered, cas, code
+):
     if stored is not None:
         storage.add_item(signed_item(SECRET, b"first", stored), 0, 0.0)
 
-    assert storage.refusal(signed_item(SECRET, *offered), cas, now=1.0) == code
+    assert storage.error_for(signed_item(SECRET, *offered), cas, now=1.0) == code
 
 
-def test_an_item_signed_by_somebody_else_is_refused(storage):
+def test_rejects_item_signed_with_another_key(storage):
     mine, theirs = signed_item(SECRET, b"a", 1), signed_item(bytes(32), b"a", 1)
     forged = Item(mine.encoded, mine.public, theirs.signature, b"", 9)
 
-    assert storage.refusal(forged, None, now=1.0) == m.BAD_SIGNATURE
+    assert storage.error_for(forged, None, now=1.0) == m.BAD_SIGNATURE
 
 
-def test_an_expired_version_does_not_stand_in_the_way_of_a_lower_number(storage):
+def test_expired_version_does_not_block_a_lower_sequence_number(storage):
     storage.add_item(signed_item(SECRET, b"a", 5), 0, now=0.0)
 
-    assert storage.refusal(signed_item(SECRET, b"b", 2), None, now=7200.0) is None
+    assert storage.error_for(signed_item(SECRET, b"b", 2), None, now=7200.0) is None

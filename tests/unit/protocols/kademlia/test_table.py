@@ -26,7 +26,7 @@ def random_ids(count, seed=7):
 
 
 # Pitfall: buckets whose upper bound is inclusive here and exclusive there.
-def test_ids_beside_the_bounds_of_a_bucket_are_looked_up_where_they_are_stored():
+def test_ids_at_bucket_boundaries_map_to_the_right_bucket():
     table = table_of(random_ids(400))
 
     for index in range(len(table.buckets)):
@@ -48,7 +48,7 @@ def test_the_ranges_of_the_buckets_cover_every_id_once():
     assert all(a[1] == b[0] for a, b in pairwise(ranges))
 
 
-def test_every_contact_sits_in_the_bucket_of_its_shared_bits():
+def test_bucket_index_is_the_common_prefix_length():
     table = table_of(random_ids(400))
     last = len(table.buckets) - 1
 
@@ -80,7 +80,7 @@ def test_ids_that_share_a_long_prefix_far_from_us_never_split_their_bucket():
 
 # Pitfall: a flag that never changes makes buckets split either never or always.
 @pytest.mark.parametrize(("n", "expected"), [(256, 47), (1024, 63), (4096, 79)])
-def test_a_table_that_heard_everybody_has_k_log2_of_n_over_k_contacts(n, expected):
+def test_converged_table_has_k_log2_of_n_over_k_contacts(n, expected):
     # 20 seeds; their mean is within 10 % of the size that independent runs gave.
     sizes = [len(table_of(random_ids(n, seed), own=seed << 150)) for seed in range(20)]
 
@@ -90,7 +90,7 @@ def test_a_table_that_heard_everybody_has_k_log2_of_n_over_k_contacts(n, expecte
 # Pitfall: neighbors collected bucket by bucket to the left and right, up to k.
 @pytest.mark.parametrize("contacts", [5, 100, 1000])
 @pytest.mark.parametrize("k", [8, 20])
-def test_the_closest_are_those_of_sorting_everybody(contacts, k):
+def test_closest_matches_sorting_all_contacts(contacts, k):
     table, rng = table_of(random_ids(contacts), k=k), random.Random(9)
     everybody = [entry.contact.id for entry in table]
 
@@ -99,15 +99,15 @@ def test_the_closest_are_those_of_sorting_everybody(contacts, k):
         assert found == k_closest(everybody, target, k)
 
 
-def test_of_the_closest_those_are_left_out_that_missed_something():
+def test_closest_excludes_contacts_with_missed_requests():
     table = table_of([1, 2, 3])
-    table.missed(2)
+    table.on_timeout(2)
 
     assert [contact.id for contact in table.closest(2, 8)] == [3, 1]
 
 
 # Pitfall: replacements lost when their bucket splits.
-def test_a_split_takes_replacements_along_and_lets_them_in():
+def test_split_moves_and_promotes_replacements():
     table = table_of([1, 2], k=2)
     waiting = Entry(peer(OWN ^ 1), 0.0)
     table.buckets[0].replacements[OWN ^ 1] = waiting
@@ -119,7 +119,7 @@ def test_a_split_takes_replacements_along_and_lets_them_in():
     assert table.buckets[1].entries == {OWN ^ 1: waiting}
 
 
-def test_a_table_full_to_the_last_bit_does_not_split_for_ever():
+def test_splitting_stops_at_the_last_bit():
     near = [OWN ^ number for number in range(1, 40)]
 
     table = table_of(near, k=1)
@@ -128,10 +128,10 @@ def test_a_table_full_to_the_last_bit_does_not_split_for_ever():
     assert all(len(bucket.entries) <= 1 for bucket in table.buckets)
 
 
-def test_there_is_room_where_a_bucket_is_not_full_or_may_split():
+def test_has_room_if_bucket_is_not_full_or_can_split():
     far, near = 5, OWN ^ 5
 
     table = table_of([1, 2, 3], k=2)
 
-    assert not table.has_room(table.bucket(far))
-    assert table.has_room(table.bucket(near))
+    assert not table.has_capacity(table.bucket(far))
+    assert table.has_capacity(table.bucket(near))

@@ -14,13 +14,13 @@ def tokens():
     return Tokens(random.Random(7), rotate_s=300.0)
 
 
-def test_a_token_is_good_for_the_host_it_was_given_to_alone(tokens):
-    token = tokens.give(HOST, 0.0)
+def test_token_is_valid_only_for_its_host(tokens):
+    token = tokens.issue(HOST, 0.0)
 
-    assert tokens.is_good(token, HOST, 1.0)
-    assert not tokens.is_good(token, "127.0.0.8", 1.0)
-    assert not tokens.is_good(b"", HOST, 1.0)
-    assert not tokens.is_good(token[:-1], HOST, 1.0)
+    assert tokens.is_valid(token, HOST, 1.0)
+    assert not tokens.is_valid(token, "127.0.0.8", 1.0)
+    assert not tokens.is_valid(b"", HOST, 1.0)
+    assert not tokens.is_valid(token[:-1], HOST, 1.0)
 
 
 @pytest.mark.parametrize(
@@ -29,27 +29,27 @@ def test_a_token_is_good_for_the_host_it_was_given_to_alone(tokens):
      (299, 600, False), (301, 899, True), (301, 900, False), (0, 1e6, False)],
 )  # fmt: skip
 def test_a_token_lives_five_to_ten_minutes(tokens, given_s, used_s, good):
-    token = tokens.give(HOST, given_s)
+    token = tokens.issue(HOST, given_s)
 
-    assert tokens.is_good(token, HOST, used_s) is good
+    assert tokens.is_valid(token, HOST, used_s) is good
 
 
 def test_the_token_of_a_host_stays_the_same_until_the_secret_changes(tokens):
-    first = tokens.give(HOST, 0.0)
+    first = tokens.issue(HOST, 0.0)
 
-    assert tokens.give(HOST, 299.0) == first
-    assert tokens.give(HOST, 300.0) != first
+    assert tokens.issue(HOST, 299.0) == first
+    assert tokens.issue(HOST, 300.0) != first
 
 
 def test_two_nodes_give_different_tokens():
     one, other = Tokens(random.Random(1), 300.0), Tokens(random.Random(2), 300.0)
 
-    assert one.give(HOST, 0.0) != other.give(HOST, 0.0)
+    assert one.issue(HOST, 0.0) != other.issue(HOST, 0.0)
 
 
-def test_after_a_long_silence_even_the_previous_secret_is_new(tokens):
-    token = tokens.give(HOST, 0.0)
-    tokens.give(HOST, 10_000.0)
+def test_both_secrets_rotate_after_a_long_idle_period(tokens):
+    token = tokens.issue(HOST, 0.0)
+    tokens.issue(HOST, 10_000.0)
 
-    assert not tokens.is_good(token, HOST, 10_000.0)
-    assert not tokens.is_good(token, HOST, 0.0)
+    assert not tokens.is_valid(token, HOST, 10_000.0)
+    assert not tokens.is_valid(token, HOST, 0.0)

@@ -33,7 +33,7 @@ def bench(recorders):
     return Bench(recorders, view=4, shuffle=3)
 
 
-def test_the_oldest_entry_is_used_up_and_its_peer_is_offered_us_first(bench):
+def test_shuffle_removes_oldest_peer_and_sends_it_own_entry_first(bench):
     bench.know(1, 2, 3, 4)
 
     bench.node.shuffle()
@@ -45,7 +45,7 @@ def test_the_oldest_entry_is_used_up_and_its_peer_is_offered_us_first(bench):
     assert address(4) not in bench.known
 
 
-def test_what_comes_back_fills_the_place_of_the_oldest_and_of_what_was_sent(bench):
+def test_shuffle_reply_replaces_the_oldest_and_the_sent_entries(bench):
     bench.know(1, 2, 3, 4)
     bench.node.shuffle()
     to, message = bench.ctx.take(m.Exchange)
@@ -67,7 +67,7 @@ def test_a_peer_that_does_not_answer_is_forgotten(bench):
     assert bench.known == set()
 
 
-def test_who_asks_gets_as_many_entries_as_it_brings_and_never_itself(bench):
+def test_reply_matches_request_size_and_excludes_the_requester(bench):
     bench.know(1, 2, 3, 4)
 
     bench.hear(1, m.Exchange(TID, ((address(1), 0), (address(9), 5))))
@@ -79,7 +79,7 @@ def test_who_asks_gets_as_many_entries_as_it_brings_and_never_itself(bench):
     assert len(bench.known) == 4
 
 
-def test_our_own_address_and_repeats_take_no_place(bench):
+def test_own_address_and_duplicates_are_not_added(bench):
     own = (address(0), 0)
 
     bench.hear(1, m.Exchange(TID, (own, (address(1), 0), (address(1), 3))))
@@ -100,7 +100,7 @@ def test_our_own_address_and_repeats_take_no_place(bench):
         (m.Sample(TID, address(1), 60), "walk longer"),
     ],
 )
-def test_what_nobody_asked_for_is_refused_and_changes_nothing(bench, message, reason):
+def test_invalid_or_unsolicited_message_leaves_view_unchanged(bench, message, reason):
     bench.know(7)
 
     with pytest.raises(RemoteProtocolError, match=reason):
@@ -109,7 +109,7 @@ def test_what_nobody_asked_for_is_refused_and_changes_nothing(bench, message, re
     assert bench.known == {address(7)}
 
 
-def test_a_flood_of_joins_is_refused_after_a_number(recorders):
+def test_joins_are_rate_limited(recorders):
     bench = Bench(recorders, max_joins=3)
     for number in range(1, 4):
         bench.hear(number, m.Introduce(TID))
@@ -119,7 +119,7 @@ def test_a_flood_of_joins_is_refused_after_a_number(recorders):
         bench.hear(4, m.Introduce(TID))
 
 
-def test_a_newcomer_gets_the_entry_whose_place_it_takes(bench):
+def test_new_node_receives_the_entry_it_replaces(bench):
     bench.know(1, 2, 3, 4)
     before = dict(bench.node.view.ages)
 
@@ -132,7 +132,7 @@ def test_a_newcomer_gets_the_entry_whose_place_it_takes(bench):
     assert bench.known == set(before) - {peer} | {address(9)}
 
 
-def test_walks_beyond_their_number_are_the_callers_mistake(recorders):
+def test_sample_rejects_out_of_range_count(recorders):
     bench = Bench(recorders, max_samples=3)
 
     with pytest.raises(LocalProtocolError, match="too many"):
@@ -141,7 +141,7 @@ def test_walks_beyond_their_number_are_the_callers_mistake(recorders):
         bench.node.sample(0)
 
 
-def test_walks_that_get_lost_leave_those_that_came(bench):
+def test_sample_returns_partial_result_when_walks_are_lost(bench):
     bench.know(1, 2)
     operation = bench.node.sample(3)
     walks = bench.ctx.take_all(m.Sample)
@@ -152,12 +152,12 @@ def test_walks_that_get_lost_leave_those_that_came(bench):
     assert operation.result == [address(5)]
 
 
-def test_saved_peers_come_back_and_damaged_ones_say_so(bench):
+def test_restores_saved_peers_and_rejects_corrupt_state(bench):
     bench.know(1, 2)
 
     bench.node.restore(bench.node.save())
 
-    assert bench.node.remembered == [address(1), address(2)]
+    assert bench.node.saved_peers == [address(1), address(2)]
     with pytest.raises(LocalProtocolError, match="damaged"):
         bench.node.restore(b"{}")
 

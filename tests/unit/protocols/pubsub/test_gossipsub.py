@@ -8,7 +8,7 @@ from p2pkit.protocols import Gossipsub, GossipsubConfig
 from p2pkit.protocols.pubsub import messages as m
 from tests.membership import OneStreamNode, StreamRecorder, address
 
-BAD = bytes(16)
+UNKNOWN_ID = bytes(16)
 
 
 class Bench(OneStreamNode):
@@ -21,8 +21,8 @@ class Bench(OneStreamNode):
         self.ctx.take_all()
 
     def meet(self, number):
-        stream = self.arrive(number)
-        self.hear(stream, m.Subscriptions(add=("t",)))
+        stream = self.connect_peer(number)
+        self.deliver(stream, m.Subscriptions(add=("t",)))
         return stream
 
     @property
@@ -53,7 +53,7 @@ def test_the_defaults_are_those_of_the_specification():
     assert (config.unsubscribe_backoff_s, config.max_ihave_ids) == (10, 5000)
 
 
-def test_too_few_mesh_links_are_mended_up_to_d_at_the_next_heartbeat():
+def test_heartbeat_grafts_undersized_mesh_up_to_d():
     bench = Bench(peers=10)
 
     bench.beat()
@@ -62,11 +62,11 @@ def test_too_few_mesh_links_are_mended_up_to_d_at_the_next_heartbeat():
     assert len(bench.sent(m.Graft)) == 6
 
 
-def test_too_many_mesh_links_are_cut_down_to_d():
+def test_heartbeat_prunes_oversized_mesh_down_to_d():
     bench = Bench(peers=13)
     bench.node.mesh.config = msgspec.structs.replace(bench.node.config, d_high=20)
     for stream in bench.streams_of:
-        bench.hear(stream, m.Graft("t"))
+        bench.deliver(stream, m.Graft("t"))
     bench.node.mesh.config = bench.node.config
 
     bench.beat()
@@ -79,32 +79,32 @@ def test_a_full_mesh_answers_a_graft_with_a_prune_and_a_backoff():
     bench = Bench(peers=13)
 
     for stream in bench.streams_of:
-        bench.hear(stream, m.Graft("t"))
+        bench.deliver(stream, m.Graft("t"))
 
     assert len(bench.mesh) == 12
     assert bench.sent(m.Prune) == [(bench.streams_of[-1], m.Prune("t", 60.0))]
 
 
-def test_a_graft_for_a_topic_that_we_have_not_is_not_answered():
+def test_graft_for_unsubscribed_topic_is_ignored():
     bench = Bench()
 
-    bench.hear(bench.streams_of[0], m.Graft("other"))
+    bench.deliver(bench.streams_of[0], m.Graft("other"))
 
     assert bench.ctx.sent == []
 
 
-def test_a_graft_twice_is_one_link():
+def test_repeated_graft_adds_one_link():
     bench = Bench()
 
     for _ in range(2):
-        bench.hear(bench.streams_of[0], m.Graft("t"))
+        bench.deliver(bench.streams_of[0], m.Graft("t"))
 
     assert list(bench.mesh) == [address(1)]
 
 
-def test_whoever_pruned_us_is_left_alone_for_its_backoff():
+def test_peer_that_pruned_us_is_not_grafted_during_backoff():
     bench = Bench(peers=1)
-    bench.hear(bench.streams_of[0], m.Prune("t", 30.0))
+    bench.deliver(bench.streams_of[0], m.Prune("t", 30.0))
 
     bench.beat(29)
     assert bench.sent(m.Graft) == []
@@ -113,12 +113,12 @@ def test_whoever_pruned_us_is_left_alone_for_its_backoff():
     assert bench.sent(m.Graft) == [(bench.streams_of[0], m.Graft("t"))]
 
 
-def test_whoever_grafts_during_its_backoff_is_pruned_again_and_counted():
+def test_graft_during_backoff_is_rejected_with_a_prune():
     bench = Bench(peers=1)
-    bench.hear(bench.streams_of[0], m.Prune("t", 30.0))
+    bench.deliver(bench.streams_of[0], m.Prune("t", 30.0))
 
     with pytest.raises(RemoteProtocolError, match="graft during backoff"):
-        bench.hear(bench.streams_of[0], m.Graft("t"))
+        bench.deliver(bench.streams_of[0], m.Graft("t"))
 
     assert bench.sent(m.Prune) == [(bench.streams_of[0], m.Prune("t", 60.0))]
     assert not bench.mesh
@@ -127,51 +127,51 @@ def test_whoever_grafts_during_its_backoff_is_pruned_again_and_counted():
 def test_leaving_a_topic_prunes_its_mesh_for_ten_seconds():
     bench = Bench(peers=2)
     for stream in bench.streams_of:
-        bench.hear(stream, m.Graft("t"))
+        bench.deliver(stream, m.Graft("t"))
 
     bench.node.unsubscribe("t")
 
     assert [one for _, one in bench.sent(m.Prune)] == [m.Prune("t", 10.0)] * 2
 
 
-def test_news_go_to_the_mesh_and_their_names_to_some_others():
+def test_messages_go_to_the_mesh_and_ihave_to_some_other_peers():
     bench = Bench(peers=10, d_lazy=2)
     for stream in bench.streams_of[:4]:
-        bench.hear(stream, m.Graft("t"))
+        bench.deliver(stream, m.Graft("t"))
 
-    bench.hear(bench.streams_of[0], publish(1))
+    bench.deliver(bench.streams_of[0], publish(1))
     assert {to for to, _ in bench.sent(m.Publish)} == set(bench.streams_of[1:4])
     bench.beat()
 
-    told = bench.sent(m.IHave)
-    assert len(told) == 2
-    assert not {to for to, _ in told} & set(bench.streams_of[:4])
-    assert told[0][1].ids == (message_id("t", b"\1", b"news"),)
+    ihaves = bench.sent(m.IHave)
+    assert len(ihaves) == 2
+    assert not {to for to, _ in ihaves} & set(bench.streams_of[:4])
+    assert ihaves[0][1].ids == (message_id("t", b"\1", b"news"),)
 
 
-def test_names_are_told_for_three_heartbeats_and_payloads_kept_for_five():
+def test_ids_are_gossiped_for_three_heartbeats_and_cached_for_five():
     bench = Bench(peers=10, d=1, d_low=1)
     number = message_id("t", b"\1", b"news")
-    bench.hear(bench.streams_of[0], publish(1))
+    bench.deliver(bench.streams_of[0], publish(1))
     bench.ctx.take_all()
 
-    told = []
+    ihaves = []
     for _ in range(5):
         bench.beat()
-        told.append(bool(bench.sent(m.IHave)))
+        ihaves.append(bool(bench.sent(m.IHave)))
         bench.ctx.take_all()
-    assert told == [True, True, True, False, False]
-    bench.hear(bench.streams_of[5], m.IWant((number,)))
+    assert ihaves == [True, True, True, False, False]
+    bench.deliver(bench.streams_of[5], m.IWant((number,)))
 
     assert bench.sent(m.Publish) == []
 
 
-def test_what_is_announced_and_unknown_is_asked_for_once():
+def test_unknown_announced_id_is_requested_once():
     bench = Bench(peers=2)
     number = message_id("t", b"\1", b"news")
 
     for stream in bench.streams_of:
-        bench.hear(stream, m.IHave("t", (number, number)))
+        bench.deliver(stream, m.IHave("t", (number, number)))
 
     assert bench.sent(m.IWant) == [(bench.streams_of[0], m.IWant((number,)))]
 
@@ -179,30 +179,30 @@ def test_what_is_announced_and_unknown_is_asked_for_once():
 def test_a_flood_of_announcements_is_refused_after_ten_in_a_heartbeat():
     bench = Bench(peers=1)
     for _ in range(10):
-        bench.hear(bench.streams_of[0], m.IHave("t", (BAD,)))
+        bench.deliver(bench.streams_of[0], m.IHave("t", (UNKNOWN_ID,)))
 
     with pytest.raises(RemoteProtocolError, match="too many announcements"):
-        bench.hear(bench.streams_of[0], m.IHave("t", (BAD,)))
+        bench.deliver(bench.streams_of[0], m.IHave("t", (UNKNOWN_ID,)))
 
 
-def test_the_same_message_is_sent_to_one_who_asks_for_it_three_times_and_no_more():
+def test_iwant_for_one_message_is_served_at_most_three_times():
     bench = Bench(peers=2)
     number = message_id("t", b"\1", b"news")
-    bench.hear(bench.streams_of[0], publish(1))
+    bench.deliver(bench.streams_of[0], publish(1))
     bench.ctx.take_all()
 
     for _ in range(3):
-        bench.hear(bench.streams_of[1], m.IWant((number, number)))
+        bench.deliver(bench.streams_of[1], m.IWant((number, number)))
     with pytest.raises(RemoteProtocolError, match="asked too often"):
-        bench.hear(bench.streams_of[1], m.IWant((number,)))
+        bench.deliver(bench.streams_of[1], m.IWant((number,)))
 
     assert len(bench.sent(m.Publish)) == 3
 
 
-def test_whoever_is_not_subscribed_publishes_to_a_fanout():
+def test_unsubscribed_node_publishes_to_a_fanout():
     bench = Bench(peers=10)
     for stream in bench.streams_of:
-        bench.hear(stream, m.Subscriptions(add=("other",)))
+        bench.deliver(stream, m.Subscriptions(add=("other",)))
 
     bench.node.publish("other", b"news")
     first = {to for to, _ in bench.sent(m.Publish)}
@@ -217,11 +217,11 @@ def test_whoever_is_not_subscribed_publishes_to_a_fanout():
 def test_a_message_is_delivered_once_and_after_120_seconds_may_be_again():
     bench = Bench(peers=2)
     for stream in bench.streams_of:
-        bench.hear(stream, publish(1))
+        bench.deliver(stream, publish(1))
     assert sum(isinstance(e, Delivered) for e in bench.ctx.events) == 1
 
     bench.ctx.advance(121)
-    bench.hear(bench.streams_of[0], publish(1))
+    bench.deliver(bench.streams_of[0], publish(1))
 
     assert sum(isinstance(e, Delivered) for e in bench.ctx.events) == 2
 
@@ -230,29 +230,29 @@ def test_topics_of_a_peer_are_bounded_and_repeats_change_nothing():
     bench = Bench(peers=1, max_topics=3)
     stream = bench.streams_of[0]
 
-    bench.hear(stream, m.Subscriptions(add=("t", "t", "u", "v")))
+    bench.deliver(stream, m.Subscriptions(add=("t", "t", "u", "v")))
     with pytest.raises(RemoteProtocolError, match="too many topics"):
-        bench.hear(stream, m.Subscriptions(add=("w",)))
+        bench.deliver(stream, m.Subscriptions(add=("w",)))
 
     assert bench.node.topics.of[address(1)] == dict.fromkeys(("t", "u", "v"))
 
 
-def test_what_we_are_not_subscribed_to_is_refused():
+def test_rejects_message_for_unsubscribed_topic():
     bench = Bench(peers=1)
 
     with pytest.raises(RemoteProtocolError, match="topic not ours"):
-        bench.hear(bench.streams_of[0], m.Publish("other", b"1", 1, b"x"))
+        bench.deliver(bench.streams_of[0], m.Publish("other", b"1", 1, b"x"))
 
 
-def test_payloads_are_kept_up_to_so_many_bytes():
+def test_payload_cache_is_bounded_in_bytes():
     bench = Bench(peers=1, keep_bytes=1000)
 
     for number in range(20):
-        bench.hear(bench.streams_of[0], publish(number, bytes(100)))
+        bench.deliver(bench.streams_of[0], publish(number, bytes(100)))
 
     assert sum(map(len, bench.node.gossip._windows)) == 10
     bench.beat(5)
-    assert bench.node.gossip._kept_bytes == 0
+    assert bench.node.gossip._cache_bytes == 0
 
 
 def test_a_stopped_node_leaves_no_timer():

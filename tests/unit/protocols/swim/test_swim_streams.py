@@ -19,7 +19,7 @@ def table(*entries: m.Entry) -> m.PushPull:
     return m.PushPull(False, entries)
 
 
-def test_whoever_opens_a_stream_sends_its_table_first_and_closes_it():
+def test_initiator_sends_its_state_first_and_closes_the_stream():
     one = OneMember()
     joined = one.node.bootstrap([at(1)])
     assert one.ctx.connected == [at(1)]
@@ -34,9 +34,9 @@ def test_whoever_opens_a_stream_sends_its_table_first_and_closes_it():
     assert one.ctx.closed == [at(1)]
 
 
-def test_whoever_is_asked_answers_with_its_table_and_closes():
+def test_responder_replies_with_its_state_and_closes():
     one = OneMember()
-    one.know("m1")
+    one.add_members("m1")
     visitor = ("127.9.1.7", 50_000)
     one.node.on_connected(visitor)
     assert one.ctx.on_streams == []
@@ -49,9 +49,9 @@ def test_whoever_is_asked_answers_with_its_table_and_closes():
     assert one.ctx.closed == [visitor]
 
 
-def test_the_bad_news_of_a_table_is_a_suspicion():
+def test_dead_or_left_entries_in_remote_state_only_raise_suspicion():
     one = OneMember()
-    one.know("m1", "m2")
+    one.add_members("m1", "m2")
     one.node.on_connected(STRANGER)
 
     one.node.receive_stream(STRANGER, table(entry("m1", 2), entry("m2", 3)))
@@ -59,7 +59,7 @@ def test_the_bad_news_of_a_table_is_a_suspicion():
     assert (one.state("m1"), one.state("m2")) == ("suspect", "suspect")
 
 
-def test_a_bad_line_of_a_table_harms_no_other_line():
+def test_invalid_entry_does_not_affect_other_entries():
     one = OneMember()
     one.node.on_connected(STRANGER)
     bad = m.Entry("m1", ("127.9.9.9", 0), b"", 1, 0, b"")
@@ -70,7 +70,7 @@ def test_a_bad_line_of_a_table_harms_no_other_line():
     assert one.state("m2") == "alive"
 
 
-def test_a_table_of_thousands_fills_no_more_than_there_is_room_for():
+def test_merge_stops_at_max_members():
     one = OneMember(max_members=100, max_joins=10_000)
     one.node.on_connected(STRANGER)
     crowd = [m.Entry(f"x{i}", at(i % 250), b"", 1, 0, b"") for i in range(5000)]
@@ -81,7 +81,7 @@ def test_a_table_of_thousands_fills_no_more_than_there_is_room_for():
     assert len(one.node.members.order) == 100
 
 
-def test_a_stream_on_which_nothing_is_said_is_closed():
+def test_idle_stream_is_closed():
     one = OneMember()
     one.node.on_connected(STRANGER)
 
@@ -90,7 +90,7 @@ def test_a_stream_on_which_nothing_is_said_is_closed():
     assert one.ctx.closed == [STRANGER]
 
 
-def test_an_answer_that_nobody_asked_for_is_refused():
+def test_rejects_unsolicited_ack_on_a_stream():
     one = OneMember()
     one.node.on_connected(STRANGER)
 
@@ -108,7 +108,7 @@ def test_a_ping_on_a_stream_is_answered_there():
     assert one.ctx.on_streams == [(STRANGER, m.Ack(5))]
 
 
-def test_joining_where_nobody_is_says_so_and_tries_again():
+def test_failed_join_raises_and_is_retried():
     one = OneMember()
     joined = one.node.bootstrap([at(1), at(2)])
     for address in (at(1), at(2)):
@@ -121,7 +121,7 @@ def test_joining_where_nobody_is_says_so_and_tries_again():
     assert one.ctx.connected == [at(1), at(2)] * 2
 
 
-def test_joining_a_peer_that_never_answers_ends_as_well():
+def test_join_times_out_on_unresponsive_peer():
     one = OneMember()
     joined = one.node.bootstrap([at(1)])
     one.node.on_connected(at(1))
@@ -132,7 +132,7 @@ def test_joining_a_peer_that_never_answers_ends_as_well():
     assert at(1) in one.ctx.closed
 
 
-def test_of_three_contacts_one_is_enough():
+def test_join_succeeds_if_one_contact_responds():
     one = OneMember()
     joined = one.node.bootstrap([at(1), at(2)])
     one.node.on_closed(at(1))
@@ -142,25 +142,25 @@ def test_of_three_contacts_one_is_enough():
     assert joined.result == 2
 
 
-def test_one_of_the_dead_is_told_and_if_it_answers_tables_are_compared():
+def test_dead_member_is_probed_and_synced_if_it_replies():
     one = OneMember(dead_probe_s=5.0, gossip_to_dead_s=0.0)
-    one.know("m1", "m2")
+    one.add_members("m1", "m2")
     member = one.node.members.by_name["m1"]
-    one.node.beliefs._bury(member, m.Dead(1, "m1", "m2"))
+    one.node.beliefs._mark_dead(member, m.Dead(1, "m1", "m2"))
     one.node.healing.start()
 
     pings = []
-    one.until(lambda: bool(pings.extend(one.said(m.Ping)) or pings))
+    one.until(lambda: bool(pings.extend(one.take_sent(m.Ping)) or pings))
     ((to, ping),) = pings
-    one.hear(to, m.Ack(ping.seq))
+    one.deliver(to, m.Ack(ping.seq))
 
     assert (to, ping.node) == (at(1), "m1")
     assert one.ctx.connected == [at(1)]
 
 
-def test_what_is_saved_is_our_table_and_makes_a_restart_newer():
+def test_restore_redials_members_and_increments_incarnation():
     one = OneMember()
-    one.know("m1", "m2")
+    one.add_members("m1", "m2")
     one.node.own.incarnation = 6
 
     again = OneMember()
@@ -171,7 +171,7 @@ def test_what_is_saved_is_our_table_and_makes_a_restart_newer():
     assert sorted(again.ctx.connected) == [at(1), at(2)]
 
 
-def test_who_joins_two_clusters_tells_each_of_the_other():
+def test_joining_two_clusters_gossips_each_to_the_other():
     one = OneMember()
     one.node.bootstrap([at(1), at(2)])
     for number in (1, 2):
@@ -181,10 +181,10 @@ def test_who_joins_two_clusters_tells_each_of_the_other():
     one.ctx.take_all()
     one.node.gossip.send(at(1))
 
-    assert {alive.node for _, alive in one.said(m.Alive)} == {"m1", "m2"}
+    assert {alive.node for _, alive in one.take_sent(m.Alive)} == {"m1", "m2"}
 
 
-def test_whoever_stops_while_tables_are_compared_leaves_no_timer():
+def test_stop_during_push_pull_leaves_no_timer():
     one = OneMember()
     one.node.sync.exchange(STRANGER, lambda _: None)
     one.node.on_connected(at(5))

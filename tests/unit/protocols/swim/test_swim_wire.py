@@ -13,7 +13,7 @@ from p2pkit.core import FrameTooLarge, RemoteProtocolError
 from p2pkit.protocols.swim import Swim
 from p2pkit.protocols.swim import messages as m
 from p2pkit.protocols.swim.bodies import end_of, pack_tags
-from p2pkit.protocols.swim.wire import MAX_STREAM_BYTES, expand
+from p2pkit.protocols.swim.wire import MAX_STREAM_BYTES, lzw_decompress
 from tests.lzw_packer import pack
 from tests.sizes import large
 
@@ -46,7 +46,7 @@ GOLDEN = {
     m.User(b"any"): "08 616e79",
     m.Compound((m.Nack(7), m.User(b"u"))): "07 02 0009 0002 0b81a55365714e6f07 0875",
 }  # fmt: skip
-EVERY = [
+ALL_MESSAGES = [
     *GOLDEN,
     m.IndirectPing(2**32 - 1, "n", ("::1", 7946), True, ("127.0.0.1", 1), "me"),
     m.PushPull(True, (m.Entry("n", ("127.0.0.1", 7), b"x", 1, 3, bytes(6)),), b"us"),
@@ -63,16 +63,16 @@ def unpacked(name):
 
 
 @pytest.mark.parametrize("message", GOLDEN, ids=lambda one: type(one).__name__)
-def test_each_message_has_the_bytes_of_the_wire(message):
+def test_each_message_encodes_to_expected_bytes(message):
     assert CODEC.encode(message).hex() == GOLDEN[message].replace(" ", "")
 
 
-@pytest.mark.parametrize("message", EVERY, ids=lambda one: type(one).__name__)
-def test_each_message_comes_back(message):
+@pytest.mark.parametrize("message", ALL_MESSAGES, ids=lambda one: type(one).__name__)
+def test_each_message_round_trips(message):
     assert CODEC.decode(CODEC.encode(message)) == message
 
 
-def test_no_text_is_written_in_a_form_that_old_members_do_not_know():
+def test_encoding_avoids_msgpack_str8_and_bin8():
     for length in range(1, 129):
         data = CODEC.encode(m.Suspect(1, "n" * length, "me"))
         assert bytes((0xD9, length)) not in data
@@ -88,7 +88,7 @@ def test_everything_that_serf_sent_is_read(name):
     assert not [one for one in parts if isinstance(one, m.Unreadable)]
 
 
-def test_a_compressed_table_of_serf_says_who_is_there():
+def test_decodes_members_from_compressed_serf_state():
     table = unpacked("stream lzw 6")
 
     assert {entry.node: entry.address for entry in table.entries} == {
@@ -102,7 +102,7 @@ def test_a_compressed_table_of_serf_says_who_is_there():
     assert len(table.user_state) > 0
 
 
-def test_checksum_compression_and_compound_are_taken_off_in_turn():
+def test_unwraps_checksum_then_compression_then_compound():
     packet = PACKETS["crc lzw Compound of Alive"]
     assert (packet[0], packet[5]) == (12, 9)
 
@@ -112,7 +112,7 @@ def test_checksum_compression_and_compound_are_taken_off_in_turn():
     assert CODEC.decode(packet[5:]) == compound
 
 
-def refusal(data):
+def rejection_reason(data):
     with pytest.raises(RemoteProtocolError) as caught:
         CODEC.decode(data)
     return caught.value.reason
@@ -127,7 +127,7 @@ def compress(data, algo=0):
 ALIVE = CODEC.encode(m.Alive(1, "n", ("127.0.0.1", 1)))
 
 
-def test_the_packer_of_these_tests_is_understood():
+def test_compress_helper_output_decodes():
     assert CODEC.decode(compress(ALIVE)) == CODEC.decode(ALIVE)
 
 
@@ -159,11 +159,11 @@ def test_the_packer_of_these_tests_is_understood():
     ],
     ids=lambda one: one if isinstance(one, str) else "",
 )  # fmt: skip
-def test_what_nobody_may_send_has_its_reason(data, reason):
-    assert refusal(data) == reason
+def test_invalid_packet_is_rejected_with_its_reason(data, reason):
+    assert rejection_reason(data) == reason
 
 
-def test_an_envelope_inside_a_compound_spoils_its_own_part_alone():
+def test_nested_envelope_invalidates_only_its_part_of_a_compound():
     inner = [compress(ALIVE), CODEC.encode(m.Compound((m.Nack(1),))), ALIVE]
     lengths = b"".join(len(one).to_bytes(2, "big") for one in inner)
 
@@ -178,18 +178,18 @@ def test_a_compression_bomb_costs_no_more_than_its_bound(size):
     assert len(bomb) < 5_000
 
     with pytest.raises(RemoteProtocolError, match="compressed message too large"):
-        expand(bomb, 65_507)
+        lzw_decompress(bomb, 65_507)
 
 
 @pytest.mark.parametrize("size", [0, 1, 2, 255, 3000, 5000, 100_000])
-def test_lzw_comes_back_through_full_tables_too(size):
+def test_lzw_round_trips_even_when_the_dictionary_fills(size):
     data = bytes(i * i // 7 & 0xFF for i in range(size))
 
-    assert expand(pack(data), size) == data
+    assert lzw_decompress(pack(data), size) == data
 
 
-def test_a_stream_is_cut_where_its_messages_end_however_it_arrives():
-    table = CODEC.encode(EVERY[-2])
+def test_framing_finds_message_boundaries_in_any_segmentation():
+    table = CODEC.encode(ALL_MESSAGES[-2])
     whole = table + compress(table) + CODEC.encode(m.Ping(1, "n")) + table
     buffer, found, framing = bytearray(), [], FRAMING.start()
 
@@ -201,7 +201,7 @@ def test_a_stream_is_cut_where_its_messages_end_however_it_arrives():
     assert FRAMING.start().split(bytearray(whole)) == found
 
 
-def test_the_message_of_a_user_has_a_header_on_streams_alone():
+def test_user_message_has_a_length_header_only_on_streams():
     sent = b"\x08\x81\xaaUserMsgLen\x05hello"
     buffer, framing = bytearray(), FRAMING.start()
 
@@ -224,28 +224,28 @@ def test_the_message_of_a_user_has_a_header_on_streams_alone():
         (compress(bytes(MAX_STREAM_BYTES + 1)), "compressed message too large"),
     ],
 )
-def test_what_no_stream_carries_has_its_reason(data, reason):
+def test_invalid_stream_data_is_rejected_with_its_reason(data, reason):
     with pytest.raises(RemoteProtocolError) as caught:
         FRAMING.start().split(bytearray(data))
     assert caught.value.reason == reason
 
 
-class Counted(bytearray):
+class CountingBuffer(bytearray):
     """A buffer that counts its reads."""
 
     reads = 0
 
     def __getitem__(self, place):
-        Counted.reads += 1
+        CountingBuffer.reads += 1
         return super().__getitem__(place)
 
 
-def test_a_table_that_drips_in_is_not_read_anew_with_every_byte():
+def test_state_arriving_byte_by_byte_is_not_rescanned():
     entry = m.Entry("n" * 20, ("127.0.0.1", 7946), b"", 1, 0, bytes(6))
     whole = CODEC.encode(m.PushPull(False, (entry,) * 2000))
-    buffer, framing = Counted(whole[:-50]), FRAMING.start()
+    buffer, framing = CountingBuffer(whole[:-50]), FRAMING.start()
     assert framing.split(buffer) == []
-    Counted.reads = 0
+    CountingBuffer.reads = 0
 
     for number in whole[-50:-1]:
         buffer.append(number)
@@ -253,11 +253,11 @@ def test_a_table_that_drips_in_is_not_read_anew_with_every_byte():
     buffer += whole[-1:]
 
     assert framing.split(buffer) == [whole]
-    assert Counted.reads < 50 * 50
+    assert CountingBuffer.reads < 50 * 50
 
 
-def test_two_streams_do_not_share_a_place():
-    whole = CODEC.encode(EVERY[-2])
+def test_streams_have_independent_parser_state():
+    whole = CODEC.encode(ALL_MESSAGES[-2])
     one, other = FRAMING.start(), FRAMING.start()
 
     assert one.split(bytearray(whole[:-1])) == []
@@ -265,7 +265,7 @@ def test_two_streams_do_not_share_a_place():
     assert other.split(bytearray(whole)) == [whole]
 
 
-def test_a_message_that_never_ends_is_given_up():
+def test_rejects_oversized_stream_message():
     endless = bytearray(
         b"\x09\x81\xa3Buf\xdb\xff\xff\xff\xff" + bytes(MAX_STREAM_BYTES)
     )
@@ -284,7 +284,7 @@ def test_the_end_of_a_value_is_where_msgpack_puts_it(value):
     assert [end_of(data[:cut]) for cut in range(len(data))] == [-1] * len(data)
 
 
-def test_the_checksum_is_that_of_the_rest():
+def test_checksum_is_crc32_of_the_remaining_bytes():
     data = b"\x0c" + zlib.crc32(ALIVE).to_bytes(4, "big") + ALIVE
 
     assert CODEC.decode(data) == CODEC.decode(ALIVE)

@@ -52,7 +52,7 @@ def test_the_sample_responses_are_read_and_their_addresses_written(data, host):
     assert ours.get(name) == response.get(name)
 
 
-def test_the_sample_with_long_term_credentials_is_signed_to_the_byte():
+def test_long_term_credential_signature_matches_the_sample():
     key = stun.long_term_key("マトリックス", "example.org", "TheMatrIX")
     sample = CODEC.decode(LONG_TERM)
 
@@ -74,7 +74,7 @@ def test_no_bit_of_a_signed_message_changes_unnoticed():
 
 
 @given(st.lists(st.binary(max_size=9), max_size=4), st.integers(1, 30))
-def test_a_stream_gives_the_same_messages_however_it_is_cut(payloads, step):
+def test_framing_gives_the_same_messages_for_any_segmentation(payloads, step):
     framing, buffer, got = stun.StunFraming(), bytearray(), []
     sent = [CODEC.encode(stun.ChannelData(0x4001, one)) for one in payloads] + [IPV4]
     data = b"".join(map(framing.wrap, sent))

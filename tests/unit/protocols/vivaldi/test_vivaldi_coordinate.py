@@ -9,7 +9,12 @@ from hypothesis import strategies as st
 
 from p2pkit.core import LocalProtocolError, RemoteProtocolError
 from p2pkit.protocols.vivaldi import Coordinate, Position, VivaldiConfig, distance_s
-from p2pkit.protocols.vivaldi.coordinate import check, origin, pushed, raw_distance_s
+from p2pkit.protocols.vivaldi.coordinate import (
+    apply_force,
+    origin,
+    raw_distance_s,
+    validate,
+)
 
 PLANE = VivaldiConfig.of(dimensions=2)
 
@@ -19,7 +24,7 @@ def position(**settings):
     return Position(config, random.Random(7))
 
 
-def test_heights_add_where_places_subtract():
+def test_distance_is_euclidean_distance_plus_both_heights():
     one, other = Coordinate((0.0, 3.0), 1.0, 0.5), Coordinate((4.0, 0.0), 2.0, 0.5)
 
     assert raw_distance_s(one, other) == raw_distance_s(other, one) == 8.0
@@ -32,11 +37,11 @@ def test_an_adjustment_counts_unless_distance_would_be_negative(adjustment_s, to
     assert distance_s(one, Coordinate((3.0, 0.0), 1.0, 0.5)) == told_s
 
 
-def test_a_push_moves_the_place_by_the_force_and_the_height_in_proportion():
+def test_force_moves_the_vector_and_scales_the_height():
     one, other = Coordinate((1.0, 0.0), 0.1, 0.5), Coordinate((0.0, 0.0), 0.3, 0.5)
 
-    away = pushed(one, other, 0.05, PLANE, random.Random(7))
-    near = pushed(one, other, -0.05, PLANE, random.Random(7))
+    away = apply_force(one, other, 0.05, PLANE, random.Random(7))
+    near = apply_force(one, other, -0.05, PLANE, random.Random(7))
 
     assert away.vector == pytest.approx((1.05, 0.0))
     assert away.height_s == pytest.approx(0.1 + 0.05 * 0.4)
@@ -44,10 +49,12 @@ def test_a_push_moves_the_place_by_the_force_and_the_height_in_proportion():
     assert near.height_s == pytest.approx(0.1 - 0.05 * 0.4)
 
 
-def test_two_in_one_place_part_in_a_random_direction_and_keep_their_heights():
+def test_coincident_nodes_separate_in_a_random_direction():
     here = origin(PLANE)
 
-    ways = [pushed(here, here, 0.05, PLANE, random.Random(seed)) for seed in range(20)]
+    ways = [
+        apply_force(here, here, 0.05, PLANE, random.Random(seed)) for seed in range(20)
+    ]
 
     assert {round(dist(way.vector, here.vector), 9) for way in ways} == {0.05}
     assert len({way.vector for way in ways}) == 20
@@ -65,7 +72,7 @@ def test_one_measurement_is_as_in_figure_3_of_the_paper():
     assert node.coordinate.error == pytest.approx(0.1 * 0.08 / 0.2 + 0.9 * 0.4)
 
 
-def test_who_is_sure_gives_way_less_than_who_is_not():
+def test_node_with_lower_error_moves_less():
     sure, unsure = position(), position()
     sure.coordinate = Coordinate((0.1, 0.0), 0.01, 0.1)
     unsure.coordinate = Coordinate((0.1, 0.0), 0.01, 1.0)
@@ -77,7 +84,7 @@ def test_who_is_sure_gives_way_less_than_who_is_not():
     assert 0.0 < 3 * moved[0] < moved[1]
 
 
-def test_the_adjustment_is_half_of_what_is_missing_and_forgets():
+def test_adjustment_is_half_the_mean_residual_over_a_window():
     node = position(gravity_s=0.0, adjustment_window=2, cc=1e-9)
     other = Coordinate((0.0, 0.1), 1e-5, 0.5)
     expected_s = raw_distance_s(node.coordinate, other)
@@ -117,9 +124,9 @@ def test_gravity_pulls_by_the_square_of_the_distance():
         (Coordinate((0.0, 0.0), 0.1, 0.5, -11.0), "coordinate's adjustment too large"),
     ],
 )
-def test_what_no_honest_peer_claims_is_refused_by_reason(claim, reason):
+def test_implausible_coordinate_is_rejected_with_its_reason(claim, reason):
     with pytest.raises(RemoteProtocolError) as error:
-        check(claim, PLANE)
+        validate(claim, PLANE)
 
     assert error.value.reason == reason
 
@@ -128,7 +135,7 @@ def within(most):
     return st.floats(-most, most, allow_nan=False)
 
 
-CLAIMS = st.builds(
+COORDINATES = st.builds(
     Coordinate,
     st.tuples(within(60.0), within(60.0)),
     st.floats(1e-9, 15.0),
@@ -138,22 +145,22 @@ CLAIMS = st.builds(
 RTTS = st.floats(0.0, 1e3)
 
 
-@given(st.lists(st.tuples(CLAIMS, RTTS), max_size=60))
-def test_whatever_peers_claim_one_measurement_moves_a_node_a_step_at_most(story):
+@given(st.lists(st.tuples(COORDINATES, RTTS), max_size=60))
+def test_one_measurement_moves_a_node_at_most_step_max(story):
     node = position(gravity_s=0.0)
     for claim, rtt_s in story:
-        check(claim, PLANE)
+        validate(claim, PLANE)
         before = node.coordinate
 
         node.observe(claim, rtt_s)
 
-        check(node.coordinate, PLANE)
+        validate(node.coordinate, PLANE)
         assert dist(before.vector, node.coordinate.vector) <= PLANE.step_max_s + 1e-9
         assert node.coordinate.height_s <= before.height_s + PLANE.step_max_s + 1e-9
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_liars_in_league_cannot_push_an_honest_node_beyond_what_others_accept(seed):
+def test_colluding_liars_cannot_push_a_coordinate_out_of_bounds(seed):
     rng, node = random.Random(seed), position()
     own = lambda: node.coordinate  # noqa: E731
     far = 0.0
@@ -169,7 +176,7 @@ def test_liars_in_league_cannot_push_an_honest_node_beyond_what_others_accept(se
 
         node.observe(liar, 10.0)
 
-        check(own(), PLANE)
+        validate(own(), PLANE)
         far = max(far, distance_s(own(), origin(PLANE)))
     assert far > 1.0, f"seed {seed}: the liars did not even try"
 

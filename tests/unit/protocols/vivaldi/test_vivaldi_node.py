@@ -10,7 +10,7 @@ from p2pkit.protocols.vivaldi.node import Ping, Pong
 
 PEERS = [(f"127.9.0.{i}", 7000) for i in range(1, 9)]
 A, B, *_ = PEERS
-THERE = Coordinate((0.03, 0.0), 0.001, 0.5)
+PEER_COORDINATE = Coordinate((0.03, 0.0), 0.001, 0.5)
 GOLDEN = [
     (Ping(b"tid!"), "82a474797065a450696e67a3746964c40474696421"),
     (
@@ -23,7 +23,7 @@ GOLDEN = [
 ]
 
 
-class One:
+class OneVivaldiNode:
     """A node with a view of eight peers, and helpers that act as those peers."""
 
     def __init__(self, recorders, **settings):
@@ -35,7 +35,7 @@ class One:
         codec = Vivaldi.codec
         self.node.receive(sender, codec.decode(codec.encode(message)))
 
-    def meet(self, peer, rtt_s=0.05, where=THERE):
+    def meet(self, peer, rtt_s=0.05, where=PEER_COORDINATE):
         """Have the node measure a peer that answers after `rtt_s`."""
         operation = self.node.measure(peer)
         _, ping = self.ctx.take(Ping)
@@ -46,11 +46,11 @@ class One:
 
 @pytest.fixture
 def one(recorders):
-    return One(recorders)
+    return OneVivaldiNode(recorders)
 
 
 @pytest.mark.parametrize(("message", "wire"), GOLDEN)
-def test_each_message_has_these_bytes(message, wire):
+def test_each_message_encodes_to_expected_bytes(message, wire):
     assert Vivaldi.codec.encode(message).hex() == wire
     assert Vivaldi.codec.decode(bytes.fromhex(wire)) == message
 
@@ -63,11 +63,11 @@ def test_the_longest_coordinate_fits_a_datagram_and_a_longer_one_is_not_read():
         Vivaldi.codec.decode(Vivaldi.codec.encode(Pong(b"tid!", long)))
 
 
-def test_it_is_registered():
+def test_vivaldi_is_registered():
     assert PROTOCOLS["vivaldi"] is Vivaldi
 
 
-def test_a_ping_is_answered_with_where_the_node_is(one):
+def test_pong_carries_the_nodes_coordinate(one):
     one.hear(A, Ping(b"what"))
 
     assert one.ctx.take(Pong) == (A, Pong(b"what", one.node.position.coordinate))
@@ -81,7 +81,7 @@ def test_each_round_a_peer_of_the_view_is_pinged(one):
     assert set(asked) == set(PEERS)
 
 
-def test_an_answer_moves_the_node_and_tells_the_round_trip(one):
+def test_pong_updates_the_coordinate_and_returns_the_rtt(one):
     before = one.node.position.coordinate
 
     operation = one.meet(A, 0.05)
@@ -91,8 +91,8 @@ def test_an_answer_moves_the_node_and_tells_the_round_trip(one):
     assert list(one.node.met) == [A]
 
 
-def test_the_median_of_the_last_round_trips_rides_out_a_blip(recorders):
-    calm, blip = One(recorders), One(recorders)
+def test_median_filter_ignores_one_rtt_outlier(recorders):
+    calm, blip = OneVivaldiNode(recorders), OneVivaldiNode(recorders)
     for rtt_s in (0.05, 0.05, 0.05):
         calm.meet(A, rtt_s)
     for rtt_s in (0.05, 0.05, 5.0):
@@ -101,7 +101,7 @@ def test_the_median_of_the_last_round_trips_rides_out_a_blip(recorders):
     assert blip.node.distance(A) == pytest.approx(calm.node.distance(A))
 
 
-def test_distances_come_near_the_round_trips_and_order_the_peers(one):
+def test_distances_converge_to_rtts_and_rank_the_peers(one):
     for _ in range(200):
         one.meet(A, 0.02, Coordinate((0.01, 0.0), 1e-5, 0.2))
         one.meet(B, 0.04, Coordinate((-0.05, 0.0), 1e-5, 0.2))
@@ -112,7 +112,7 @@ def test_distances_come_near_the_round_trips_and_order_the_peers(one):
     assert one.node.nearest(5) == [A, B]
 
 
-def test_of_a_peer_that_was_not_met_nothing_is_foretold(one):
+def test_distance_to_unmeasured_peer_raises(one):
     with pytest.raises(LocalProtocolError, match=r"127\.9\.0\.1:7000 is unknown"):
         one.node.distance(A)
 
@@ -133,16 +133,14 @@ def test_a_peer_that_does_not_answer_is_asked_once_and_changes_nothing(one):
 @pytest.mark.parametrize(
     ("sender", "tid", "where", "reason"),
     [
-        (B, None, THERE, "answer to no question"),
-        (A, b"else", THERE, "answer to no question"),
+        (B, None, PEER_COORDINATE, "answer to no question"),
+        (A, b"else", PEER_COORDINATE, "answer to no question"),
         (A, None, Coordinate((1e9, 0.0), 0.1, 0.5), "coordinate too far out"),
         (A, None, Coordinate((0.0,) * 3, 0.1, 0.5), "coordinate of other dimensions"),
         (A, None, Coordinate((0.0, float("nan")), 0.1, 0.5), "coordinate not finite"),
     ],
 )
-def test_an_answer_that_is_none_is_refused_and_moves_nobody(
-    one, sender, tid, where, reason
-):
+def test_invalid_pong_is_rejected_and_changes_nothing(one, sender, tid, where, reason):
     before = one.node.position.coordinate
     one.node.measure(A)
     _, ping = one.ctx.take(Ping)
@@ -155,16 +153,16 @@ def test_an_answer_that_is_none_is_refused_and_moves_nobody(
     assert one.node.met == {}
 
 
-def test_only_so_many_peers_are_remembered_the_last_met_ones(recorders):
-    one = One(recorders, memory=2)
+def test_only_the_most_recently_measured_peers_are_kept(recorders):
+    one = OneVivaldiNode(recorders, memory=2)
     for peer in (*PEERS[:3], PEERS[1], PEERS[3]):
         one.meet(peer)
 
     assert list(one.node.met) == [PEERS[1], PEERS[3]]
 
 
-def test_a_node_that_comes_back_is_where_it_was(recorders):
-    one, again = One(recorders), One(recorders)
+def test_restore_recovers_the_coordinate(recorders):
+    one, again = OneVivaldiNode(recorders), OneVivaldiNode(recorders)
     one.meet(A)
 
     again.node.restore(one.node.save())
@@ -172,14 +170,14 @@ def test_a_node_that_comes_back_is_where_it_was(recorders):
     assert again.node.inspect()["coordinate"] == one.node.inspect()["coordinate"]
 
 
-def test_what_other_settings_have_left_is_refused(one):
+def test_restore_rejects_coordinate_of_other_dimensions(one):
     saved = msgspec.msgpack.encode(Coordinate((0.0,) * 3, 0.1, 0.5))
 
     with pytest.raises(LocalProtocolError, match="of other dimensions"):
         one.node.restore(saved)
 
 
-def test_a_node_that_stopped_asks_nobody(one):
+def test_stopped_node_leaves_no_timer(one):
     one.node.stop()
 
     assert one.ctx.timers == 0

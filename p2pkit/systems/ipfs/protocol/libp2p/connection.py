@@ -27,7 +27,7 @@ from p2pkit.systems.ipfs.protocol.libp2p.multistream import (
     Negotiation,
     Noise,
     Select,
-    line,
+    encode_line,
 )
 from p2pkit.systems.ipfs.protocol.libp2p.noise import Handshake
 from p2pkit.systems.ipfs.protocol.libp2p.yamux import Stream, Yamux
@@ -54,7 +54,7 @@ class Connection:
         self._handshake = Handshake(identity, ctx.rng, is_dialer=is_dialer)
         self._plain = bytearray()
         self._yamux = Yamux(self._encrypt, is_dialer=is_dialer)
-        self._dialogs: dict[Stream, Negotiation] = {}
+        self._negotiations: dict[Stream, Negotiation] = {}
         self._out: Stream | None = None  # carries the application's messages
         self._unsent = bytearray()  # messages queued until it is negotiated
 
@@ -65,7 +65,7 @@ class Connection:
     @property
     def is_receiving(self) -> bool:
         """Whether a message has been partly received."""
-        return bool(self._plain) or any(stream.inbox for stream in self._dialogs)
+        return bool(self._plain) or any(stream.inbox for stream in self._negotiations)
 
     def send(self, message: bytes) -> None:
         """Send a message of the application; it is lost if its stream is reset."""
@@ -84,8 +84,8 @@ class Connection:
             return self._on_plain(self._receiving.decrypt(message.data))
         return []
 
-    def _on_select(self, said: str) -> None:
-        self._security.hear(said)
+    def _on_select(self, protocol: str) -> None:
+        self._security.on_line(protocol)
         if self._security.has_failed:
             raise RemoteProtocolError("does not speak Noise")
         if self._security.agreed and self.is_dialer:
@@ -98,7 +98,9 @@ class Connection:
         if not self._handshake.steps:
             self._sending, self._receiving = self._handshake.split()
             self._muxer = Negotiation(
-                [YAMUX], lambda said: self._encrypt(line(said)), proposes=self.is_dialer
+                [YAMUX],
+                lambda said: self._encrypt(encode_line(said)),
+                proposes=self.is_dialer,
             )
 
     def _on_plain(self, data: bytes) -> list[bytes]:
@@ -110,18 +112,18 @@ class Connection:
         if not self.peer_id:
             self.peer_id = self._handshake.peer_id
             self._open([IDENTIFY])
-        news = self._yamux.read(self._plain)
-        messages = [one for stream in news for one in self._on_stream(stream)]
+        updated = self._yamux.read(self._plain)
+        messages = [one for stream in updated for one in self._on_stream(stream)]
         self._flush()
-        held = sum(len(one.inbox) + len(one.outbox) for one in self._dialogs)
+        held = sum(len(one.inbox) + len(one.outbox) for one in self._negotiations)
         if held > MAX_HELD_BYTES:
             raise RemoteProtocolError("too much unfinished")
         return messages
 
     def _on_stream(self, stream: Stream) -> Iterator[bytes]:
-        if stream not in self._dialogs:
+        if stream not in self._negotiations:
             self._negotiate(stream, [*self.protocols, IDENTIFY, PING], proposes=False)
-        dialog = self._dialogs[stream]
+        dialog = self._negotiations[stream]
         protocol = dialog.read(stream.inbox)
         if protocol in self.protocols:
             yield from take_prefixed(stream.inbox, MAX_MESSAGE_BYTES)
@@ -148,9 +150,9 @@ class Connection:
             (6, b"p2pkit"),
         )
 
-    def _on_identify(self, said: Fields) -> None:
+    def _on_identify(self, fields: Fields) -> None:
         """Trust only the reported port: a peer must not name another host."""
-        port = next(filter(None, map(tcp_port, said.blobs(2))), 0)
+        port = next(filter(None, map(tcp_port, fields.blobs(2))), 0)
         if port and not self.is_dialer:
             self.listens_at = self.remote[0], port
 
@@ -159,19 +161,23 @@ class Connection:
         self._negotiate(stream, protocols, proposes=True)
         return stream
 
-    def _negotiate(self, stream: Stream, ours: Sequence[str], proposes: bool) -> None:
-        self._dialogs[stream] = Negotiation(
-            ours, lambda said: stream.outbox.extend(line(said)), proposes=proposes
+    def _negotiate(
+        self, stream: Stream, protocols: Sequence[str], proposes: bool
+    ) -> None:
+        self._negotiations[stream] = Negotiation(
+            protocols,
+            lambda said: stream.outbox.extend(encode_line(said)),
+            proposes=proposes,
         )
 
     def _flush(self) -> None:
-        if self._out and self._dialogs[self._out].agreed:
+        if self._out and self._negotiations[self._out].agreed:
             self._out.outbox += self._unsent
             self._unsent.clear()
         self._yamux.flush()
         streams = self._yamux.streams.values()
-        self._dialogs = {stream: self._dialogs[stream] for stream in streams}
-        if self._out not in self._dialogs:
+        self._negotiations = {stream: self._negotiations[stream] for stream in streams}
+        if self._out not in self._negotiations:
             self._out = None
             self._unsent.clear()
 

@@ -17,7 +17,7 @@ from p2pkit.systems.ipfs.protocol.libp2p.connection import Connection
 from p2pkit.systems.ipfs.protocol.libp2p.identity import Identity, Multiaddress
 from p2pkit.systems.ipfs.protocol.libp2p.multistream import Noise, Select
 
-HANDSHAKE_S = 15.0
+HANDSHAKE_TIMEOUT_S = 15.0
 
 
 class Host:
@@ -48,7 +48,7 @@ class Host:
             self._end_dials(to.address, connection.peer_id)
         return operation
 
-    def sending(self) -> set[str]:
+    def sending_peers(self) -> set[str]:
         """Return the peers from which a message has been partly received."""
         known = (one for one in self._connections.values() if one.peer_id)
         return {one.peer_id for one in known if one.is_receiving}
@@ -58,7 +58,7 @@ class Host:
         connection = self._connections[remote] = Connection(
             self.ctx, remote, self.identity, self.protocols, is_dialer=is_dialer
         )
-        self.ctx.after(HANDSHAKE_S, partial(self._on_deadline, connection))
+        self.ctx.after(HANDSHAKE_TIMEOUT_S, partial(self._on_deadline, connection))
 
     def on_closed(self, remote: Address, why: str = "refused or closed") -> None:
         gone = self._connections.pop(remote, None)
@@ -109,7 +109,7 @@ class Host:
     def _on_deadline(self, connection: Connection) -> None:
         is_current = self._connections.get(connection.remote) is connection
         if is_current and not connection.peer_id:
-            self._close(connection.remote, f"no handshake in {HANDSHAKE_S:g} s")
+            self._close(connection.remote, f"no handshake in {HANDSHAKE_TIMEOUT_S:g} s")
 
     def _close(self, remote: Address, why: str) -> None:
         self.ctx.close(remote)

@@ -36,7 +36,7 @@ MAX_INLINE_BYTES = 42  # keys up to this length are inlined in the peer id
 KEY_CID = b"\x01\x72"  # version 1, codec libp2p-key
 IP4, IP6, TCP = b"\x04", b"\x29", b"\x06"
 
-_TEXT = re.compile(r"/ip[46]/([^/]+)/tcp/(\d+)(?:/(?:p2p|ipfs)/(\w+))?/?")
+_MULTIADDRESS = re.compile(r"/ip[46]/([^/]+)/tcp/(\d+)(?:/(?:p2p|ipfs)/(\w+))?/?")
 
 
 class Identity:
@@ -79,7 +79,7 @@ def read_peer_id(text: str) -> str:
 def verify(public: bytes, signature: bytes, data: bytes) -> None:
     """Raise `RemoteProtocolError` unless the signature of `data` is valid."""
     try:
-        match _load(Fields(public)):
+        match _load_public_key(Fields(public)):
             case ed25519.Ed25519PublicKey() as key:
                 key.verify(signature, data)
             case ec.EllipticCurvePublicKey() as key:
@@ -92,7 +92,7 @@ def verify(public: bytes, signature: bytes, data: bytes) -> None:
         raise RemoteProtocolError("false signature") from error
 
 
-def _load(key: Fields) -> object:
+def _load_public_key(key: Fields) -> object:
     kind, data = key.number(1), key.blob(2)
     if kind == ED25519:
         return ed25519.Ed25519PublicKey.from_public_bytes(data)
@@ -116,7 +116,7 @@ class Multiaddress(NamedTuple):
         """Parse ``/ip4/HOST/tcp/PORT/p2p/ID`` or ``HOST:PORT``."""
         if "/" not in text:
             return cls(parse_address(text.strip()))
-        if not (found := _TEXT.fullmatch(text.strip())):
+        if not (found := _MULTIADDRESS.fullmatch(text.strip())):
             reason = (
                 f"{brief(text)} cannot be dialed: give the peer's plain TCP address, "
                 "such as /ip4/127.0.0.1/tcp/4001/p2p/12D3Koo..."

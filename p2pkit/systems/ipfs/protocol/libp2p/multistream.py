@@ -31,7 +31,7 @@ class Noise(Message, frozen=True):
     data: bytes
 
 
-def line(protocol: str) -> bytes:
+def encode_line(protocol: str) -> bytes:
     return prefixed(f"{protocol}\n".encode())
 
 
@@ -41,9 +41,9 @@ class Negotiation:
     def __init__(
         self, protocols: Sequence[str], say: Callable[[str], None], *, proposes: bool
     ) -> None:
-        self.protocols, self.say, self.proposes = list(protocols), say, proposes
+        self.protocols, self.send_line, self.proposes = list(protocols), say, proposes
         self.agreed = ""
-        self._is_greeted = False
+        self._got_header = False
         say(MULTISTREAM)
         if proposes:
             say(protocols[0])
@@ -52,26 +52,26 @@ class Negotiation:
     def has_failed(self) -> bool:
         return not self.protocols
 
-    def hear(self, said: str) -> None:
-        if not self._is_greeted and said == MULTISTREAM:
-            self._is_greeted = True
-        elif not self._is_greeted or self.has_failed:
+    def on_line(self, said: str) -> None:
+        if not self._got_header and said == MULTISTREAM:
+            self._got_header = True
+        elif not self._got_header or self.has_failed:
             raise RemoteProtocolError("not multistream")
         elif not self.proposes:
             self.agreed = said if said in self.protocols else ""
-            self.say(self.agreed or NOT_AVAILABLE)
+            self.send_line(self.agreed or NOT_AVAILABLE)
         elif said == self.protocols[0]:
             self.agreed = said
         else:
             del self.protocols[0]
             if self.protocols:
-                self.say(self.protocols[0])
+                self.send_line(self.protocols[0])
 
     def read(self, buffer: bytearray) -> str:
         """Consume lines until a protocol is agreed and return it; leave the rest."""
         lines = take_prefixed(buffer, MAX_LINE_BYTES)
-        while not self.agreed and (said := next(lines, None)) is not None:
-            self.hear(said.decode("latin-1").removesuffix("\n"))
+        while not self.agreed and (received := next(lines, None)) is not None:
+            self.on_line(received.decode("latin-1").removesuffix("\n"))
         return self.agreed
 
 
@@ -82,7 +82,7 @@ class Libp2pCodec:
 
     def encode(self, message: Select | Noise) -> bytes:
         if isinstance(message, Select):
-            return line(message.protocol)
+            return encode_line(message.protocol)
         return len(message.data).to_bytes(2) + message.data
 
     def decode(self, data: bytes) -> Select | Noise:
@@ -115,6 +115,6 @@ class Libp2pFraming:
                 break
             found.append(bytes(buffer[:end]))
             del buffer[:end]
-            if self._length_bytes == 1 and found[-1] == line(NOISE):
+            if self._length_bytes == 1 and found[-1] == encode_line(NOISE):
                 self._length_bytes = 2
         return found

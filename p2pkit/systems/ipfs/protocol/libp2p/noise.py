@@ -25,9 +25,9 @@ from p2pkit.core.context import Rng
 from p2pkit.systems.ipfs.protocol.libp2p.encoding import Fields, protobuf
 from p2pkit.systems.ipfs.protocol.libp2p.identity import Identity, peer_id, verify
 
-NAME = b"Noise_XX_25519_ChaChaPoly_SHA256"
+PROTOCOL_NAME = b"Noise_XX_25519_ChaChaPoly_SHA256"
 PATTERN = (("e",), ("e", "ee", "s", "es"), ("s", "se"))
-SIGNED = b"noise-libp2p-static-key:"
+SIGNATURE_PREFIX = b"noise-libp2p-static-key:"
 KEY_BYTES, TAG_BYTES = 32, 16
 MAX_PLAIN_BYTES = 0xFFFF - TAG_BYTES
 
@@ -60,35 +60,35 @@ class Handshake:
         self.steps = list(PATTERN)
         self.peer_id = ""  # the remote peer's, once authenticated
         new_key = x25519.X25519PrivateKey.from_private_bytes
-        self._ours = {name: new_key(rng.randbytes(KEY_BYTES)) for name in "es"}
-        self._theirs: dict[str, bytes] = {}
-        self._chain = NAME  # chaining key: mixes all secrets so far
-        self._hash = sha256(NAME).digest()  # hash of the transcript so far
+        self._local_keys = {name: new_key(rng.randbytes(KEY_BYTES)) for name in "es"}
+        self._remote: dict[str, bytes] = {}
+        self._chain = PROTOCOL_NAME  # chaining key: mixes all secrets so far
+        self._hash = sha256(PROTOCOL_NAME).digest()  # hash of the transcript so far
         self._cipher: Cipher | None = None
 
     def write(self) -> bytes:
         message = proof = b""
         for token in self.steps.pop(0):
             if len(token) == 2:
-                self._mix(token)
+                self._mix_key(token)
                 continue
-            key = self._ours[token].public_key().public_bytes_raw()
+            key = self._local_keys[token].public_key().public_bytes_raw()
             message += self._seal(key)
             if token == "s":
-                signature = self.identity.sign(SIGNED + key)
+                signature = self.identity.sign(SIGNATURE_PREFIX + key)
                 proof = protobuf((1, self.identity.public), (2, signature))
         return message + self._seal(proof)
 
     def read(self, message: bytes) -> None:
         for token in self.steps.pop(0):
             if len(token) == 2:
-                self._mix(token)
+                self._mix_key(token)
                 continue
             end = KEY_BYTES + (TAG_BYTES if self._cipher else 0)
-            self._theirs[token], message = self._open(message[:end]), message[end:]
+            self._remote[token], message = self._open(message[:end]), message[end:]
         proof = Fields(self._open(message))
-        if "s" in self._theirs:
-            verify(proof.blob(1), proof.blob(2), SIGNED + self._theirs["s"])
+        if "s" in self._remote:
+            verify(proof.blob(1), proof.blob(2), SIGNATURE_PREFIX + self._remote["s"])
             self.peer_id = peer_id(proof.blob(1))
 
     def split(self) -> tuple[Cipher, Cipher]:
@@ -96,11 +96,11 @@ class Handshake:
         first, second = map(Cipher, _hkdf(self._chain, b""))
         return (first, second) if self.is_dialer else (second, first)
 
-    def _mix(self, token: str) -> None:
+    def _mix_key(self, token: str) -> None:
         ours, theirs = tuple(token if self.is_dialer else reversed(token))
         try:
-            public = x25519.X25519PublicKey.from_public_bytes(self._theirs[theirs])
-            secret = self._ours[ours].exchange(public)
+            public = x25519.X25519PublicKey.from_public_bytes(self._remote[theirs])
+            secret = self._local_keys[ours].exchange(public)
         except ValueError as error:
             raise RemoteProtocolError("unusable key") from error
         self._chain, key = _hkdf(self._chain, secret)

@@ -20,7 +20,7 @@ HEADER = struct.Struct("!BBHII")  # version, type, flags, stream, length
 DATA, WINDOW_UPDATE, PING, GO_AWAY = range(4)
 SYN, ACK, FIN, RST = 1, 2, 4, 8
 
-FIRST_WINDOW_BYTES = 256 << 10  # fixed by the specification
+INITIAL_WINDOW_BYTES = 256 << 10  # fixed by the specification
 WINDOW_BYTES = 4 << 20  # the window granted to an active stream
 FRAME_BYTES = MAX_PLAIN_BYTES - HEADER.size
 PING_EVERY_BYTES, MAX_PINGS = 1 << 20, 3  # below the drivers' write queue of 4 MiB
@@ -32,8 +32,8 @@ class Stream:
     number: int
     inbox: bytearray = field(default_factory=bytearray)
     outbox: bytearray = field(default_factory=bytearray)
-    may_send: int = FIRST_WINDOW_BYTES
-    may_receive: int = FIRST_WINDOW_BYTES
+    send_window: int = INITIAL_WINDOW_BYTES
+    receive_window: int = INITIAL_WINDOW_BYTES
     is_closing: bool = False  # send FIN once the outbox is empty
     sent_fin: bool = False
     got_fin: bool = False
@@ -70,7 +70,7 @@ class Yamux:
             elif kind == PING:
                 self._echoed = min(length, self._pinged)
             elif kind != GO_AWAY and (stream := self._stream(number, flags)):
-                stream.may_send += length if kind == WINDOW_UPDATE else 0
+                stream.send_window += length if kind == WINDOW_UPDATE else 0
                 stream.got_fin |= bool(flags & FIN)
                 self._on_data(stream, data)
                 yield stream
@@ -78,7 +78,7 @@ class Yamux:
     def flush(self) -> None:
         """Send what the windows allow, and remove streams closed by both sides."""
         for stream in list(self.streams.values()):
-            while stream.outbox and stream.may_send and self._has_room():
+            while stream.outbox and stream.send_window and self._can_send():
                 self._send_data(stream)
             if stream.is_closing and not stream.outbox and not stream.sent_fin:
                 stream.sent_fin = True
@@ -98,21 +98,24 @@ class Yamux:
         return self.streams.get(number)
 
     def _on_data(self, stream: Stream, data: bytearray) -> None:
-        stream.may_receive -= len(data)
-        if stream.may_receive < 0:
+        stream.receive_window -= len(data)
+        if stream.receive_window < 0:
             raise RemoteProtocolError("window exceeded")
         stream.inbox += data
-        if data and stream.may_receive < WINDOW_BYTES // 2:
-            more, stream.may_receive = WINDOW_BYTES - stream.may_receive, WINDOW_BYTES
+        if data and stream.receive_window < WINDOW_BYTES // 2:
+            more, stream.receive_window = (
+                WINDOW_BYTES - stream.receive_window,
+                WINDOW_BYTES,
+            )
             self._send(WINDOW_UPDATE, 0, stream.number, more)
 
-    def _has_room(self) -> bool:
+    def _can_send(self) -> bool:
         return self._pinged - self._echoed < MAX_PINGS
 
     def _send_data(self, stream: Stream) -> None:
-        data = stream.outbox[: min(stream.may_send, FRAME_BYTES)]
+        data = stream.outbox[: min(stream.send_window, FRAME_BYTES)]
         del stream.outbox[: len(data)]
-        stream.may_send -= len(data)
+        stream.send_window -= len(data)
         self._write(HEADER.pack(0, DATA, 0, stream.number, len(data)) + data)
         self._sent_bytes += len(data)
         if self._sent_bytes // PING_EVERY_BYTES > self._pinged:
