@@ -9,10 +9,10 @@ import pytest
 
 from p2pkit.classroom.grading.slicing import imported
 from p2pkit.classroom.labs.lab1_gossip import Config, Learned, Tell
-from p2pkit.classroom.sandbox import walls
+from p2pkit.classroom.sandbox import isolation
 from p2pkit.classroom.sandbox.child import Cell
+from p2pkit.classroom.sandbox.isolation import Limits
 from p2pkit.classroom.sandbox.sandbox import Sandbox
-from p2pkit.classroom.sandbox.walls import Limits
 from p2pkit.core import MsgpackCodec
 from p2pkit.harness import ProtocolSpec
 
@@ -27,8 +27,8 @@ SPEC = ProtocolSpec(
 )
 
 needs_sandbox = pytest.mark.skipif(
-    bool(walls.why_no_seccomp()),
-    reason=f"{walls.why_no_seccomp()}: use Linux with seccomp",
+    bool(isolation.why_no_seccomp()),
+    reason=f"{isolation.why_no_seccomp()}: use Linux with seccomp",
 )
 
 PROTOCOL = """

@@ -84,7 +84,7 @@ def strangers(sources: Iterable[Address], to: Address, rng: Rng) -> Iterator[For
 # bytes of IP and UDP headers per datagram. Nothing is spoofed here: the prober receives
 # the replies itself, and its counters give the factor. Source: C. Rossow,
 # "Amplification Hell", NDSS 2014; F. Adamsky et al., "P2P File-Sharing in Hell", WOOT
-# 2015, for the BitTorrent protocols. Defense: ``kademlia/restraint.py``.
+# 2015, for the BitTorrent protocols. Defense: ``kademlia/amplification.py``.
 
 HEADER_BYTES = 28
 """An IPv4 header without options, and a UDP header."""

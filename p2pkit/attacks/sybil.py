@@ -25,7 +25,7 @@ from p2pkit.core import Address, Contact, Context, Event, Rng, Timer
 from p2pkit.protocols.kademlia import Kademlia, KademliaConfig
 from p2pkit.protocols.kademlia.distance import ID_BITS
 from p2pkit.protocols.kademlia.hardened import id_prefix
-from p2pkit.protocols.kademlia.upkeep import Maintenance
+from p2pkit.protocols.kademlia.maintenance import Maintenance
 
 # A rate limit for attackers, since none has unlimited bandwidth.
 #

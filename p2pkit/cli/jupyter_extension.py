@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from p2pkit.view.keepsake import FOLDER_ENV_VAR
+from p2pkit.view.autosave import FOLDER_ENV_VAR
 
 WIDGET, STILL = "application/vnd.jupyter.widget-view+json", "text/html"
 

@@ -23,7 +23,7 @@ from p2pkit.cluster.calls import Call, CallBatch
 from p2pkit.cluster.external import is_external
 from p2pkit.cluster.joining import join, settle, topology_mismatch
 from p2pkit.cluster.launch import make_run, require_server_options, shut_down
-from p2pkit.cluster.live import flying
+from p2pkit.cluster.live import in_flight
 from p2pkit.cluster.live.frames import MARKS_HZ, Feed
 from p2pkit.cluster.live.journal import Journal, recorded, replay, why_not_repeatable
 from p2pkit.cluster.live.watching import DEFAULT_LIMIT, Window
@@ -689,7 +689,7 @@ class Cluster:
             On real sockets, or if there is no such message.
         """
         names = (self.run.record_of(one).name for one in (source, target))
-        flying.drop(self.run, next(names), next(names), require_int("skip", skip))
+        in_flight.drop(self.run, next(names), next(names), require_int("skip", skip))
 
     @recorded
     def heal(self) -> None:

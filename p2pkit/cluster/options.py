@@ -44,7 +44,7 @@ from p2pkit.core.events import canonical
 from p2pkit.faults import Link, Rule
 from p2pkit.observe import Snapshot, Trace
 from p2pkit.observe.history import Call
-from p2pkit.observe.kept import FORMAT, save_final_state
+from p2pkit.observe.run_folder import FORMAT, save_final_state
 
 if TYPE_CHECKING:
     from tqdm import tqdm

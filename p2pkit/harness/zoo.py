@@ -470,7 +470,7 @@ BUGS: dict[str, dict[str, TakeOut]] = {
     },
     "hyparview": {
         "looks for new neighbors": disable("repair.begin"),
-        "calls lost neighbors": disable("healing.call"),
+        "calls lost neighbors": disable("healing.reconnect"),
         "looks after its views": disable("look_after"),
     },
     "kademlia": {
@@ -479,7 +479,7 @@ BUGS: dict[str, dict[str, TakeOut]] = {
         "keeps what is put": disable("storage.add_item"),
     },
     "plumtree": {
-        "keeps messages for who asks": disable("spreading.kept.get"),
+        "keeps messages for who asks": disable("spreading.cache.get"),
         "knows what it has seen": {"memory": 1},
     },
     "push-sum": {
@@ -503,11 +503,11 @@ BUGS: dict[str, dict[str, TakeOut]] = {
     },
     "supernodes": {
         "sends its table anew": disable("tables.on_change"),
-        "looks for ultrapeers": disable("connector._follow"),
+        "looks for ultrapeers": disable("connector._dial_untried"),
     },
     "swim": {
         "objects when it is suspected": disable("own.hear"),
-        "calls the dead": disable("healing.check"),
+        "calls the dead": disable("healing.probe_dead"),
         "suspects who is silent": disable("beliefs.suspect"),
         "probes others": disable("detector.start"),
     },

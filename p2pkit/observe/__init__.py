@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     import p2pkit.observe.paths as paths
     from p2pkit.observe.graph import overlay_graph
     from p2pkit.observe.inputs import read_churn, read_topology
-    from p2pkit.observe.kept import Kept
+    from p2pkit.observe.run_folder import Kept
 
 __all__ = [
     "Kept",
@@ -43,7 +43,7 @@ _lazy, __dir__, _ = lazy_loader.attach(
     submod_attrs={
         "graph": ["overlay_graph"],
         "inputs": ["read_churn", "read_topology"],
-        "kept": ["Kept"],
+        "run_folder": ["Kept"],
     },
 )
 __getattr__ = getattr_for(__name__, _lazy)

@@ -13,11 +13,11 @@ import msgspec
 
 from p2pkit import faults
 from p2pkit.cluster.live.as_python import as_python
-from p2pkit.cluster.live.flying import in_flight, wait_for_send
+from p2pkit.cluster.live.in_flight import in_flight, wait_for_send
 from p2pkit.cluster.live.journal import spans
 from p2pkit.core import LocalProtocolError, RequestTimeout
 from p2pkit.view import panels
-from p2pkit.view.desk import Controller
+from p2pkit.view.controller import Controller
 
 if TYPE_CHECKING:
     from p2pkit.view.session import Session

@@ -19,7 +19,7 @@ from typing import Any, Literal, Self
 from p2pkit.core import LocalProtocolError
 from p2pkit.core.libraries import load
 from p2pkit.view import recording
-from p2pkit.view.keepsake import StillSaver
+from p2pkit.view.autosave import StillSaver
 from p2pkit.view.layout import Place, layout_name
 from p2pkit.view.messages import DEFAULTS, Settings
 from p2pkit.view.page import Page

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from p2pkit.cluster.live.flying import in_flight
+from p2pkit.cluster.live.in_flight import in_flight
 from p2pkit.core import Contact, Counters, format_address, short
 from p2pkit.observe.frames import Fields, Mark, fields_of
-from p2pkit.view.desk import Controller
+from p2pkit.view.controller import Controller
 from p2pkit.view.messages import error_message
 
 Section = dict[str, Any]

@@ -12,8 +12,8 @@ from typing import Any
 from p2pkit.observe.frames import Frame
 from p2pkit.view import panels
 from p2pkit.view.browser import page, policy
+from p2pkit.view.frame_store import MAX_INITIAL_ITEMS
 from p2pkit.view.messages import encode_json
-from p2pkit.view.reel import MAX_INITIAL_ITEMS
 from p2pkit.view.session import Session
 
 FOLDER = "P2PKIT_RECORDINGS"

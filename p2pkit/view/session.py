@@ -14,7 +14,8 @@ from p2pkit.core import ClusterError, Finished, LocalProtocolError, P2PError, sh
 from p2pkit.observe.frames import Frame
 from p2pkit.observe.paths import Hop, hops_of
 from p2pkit.view import commands, panels
-from p2pkit.view.desk import Controller, HistoryLine
+from p2pkit.view.controller import Controller, HistoryLine
+from p2pkit.view.frame_store import FrameStore
 from p2pkit.view.layout import Place
 from p2pkit.view.messages import (
     COLORS,
@@ -24,7 +25,6 @@ from p2pkit.view.messages import (
     play_message,
 )
 from p2pkit.view.picture import key_of
-from p2pkit.view.reel import FrameStore
 from p2pkit.view.workers import QUERY_COMMANDS, Workers
 
 POLL_S = 0.1

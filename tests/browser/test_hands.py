@@ -3,7 +3,7 @@
 import pytest
 
 from p2pkit import Cluster, watch
-from p2pkit.cluster.live.flying import in_flight
+from p2pkit.cluster.live.in_flight import in_flight
 from p2pkit.protocols import Floodsub, Kademlia
 from tests.browser.conftest import PIXELS_AT
 from tests.sim.test_rewind import run_cell, state

@@ -3,8 +3,8 @@
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.cluster.packets import holding
-from p2pkit.cluster.packets.holding import suspend_hosts
+from p2pkit.cluster.packets import suspension as holding
+from p2pkit.cluster.packets.suspension import suspend_hosts
 from tests.cluster.chatter import Chatter
 
 

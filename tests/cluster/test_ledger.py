@@ -15,7 +15,7 @@ from p2pkit.observe import views
 from p2pkit.observe.capture.wires import Wire
 from p2pkit.observe.capture.wires.wire import TRUNCATED
 from p2pkit.protocols import PROTOCOLS, Kademlia
-from p2pkit.view.desk import Controller
+from p2pkit.view.controller import Controller
 from p2pkit.view.panels import link_sections
 from tests.capturing import packet_socket
 

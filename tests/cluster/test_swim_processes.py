@@ -9,7 +9,7 @@ import pytest
 from p2pkit import Cluster
 from p2pkit.observe import membership
 from p2pkit.protocols.swim import Swim, SwimConfig
-from p2pkit.protocols.swim.beliefs import min_timeout_s
+from p2pkit.protocols.swim.updates import min_timeout_s
 from tests.sizes import thorough
 
 NODES = 64

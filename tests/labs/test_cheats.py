@@ -13,7 +13,7 @@ from p2pkit.classroom.grading.notebooks import MAX_BYTES, Submission
 from p2pkit.classroom.grading.results import Result, encode_result
 from p2pkit.classroom.grading.spreadsheets import junit_xml
 from p2pkit.classroom.labs.lab import find
-from p2pkit.classroom.sandbox.walls import MIB, Limits
+from p2pkit.classroom.sandbox.isolation import MIB, Limits
 from tests.labs.cheats import (
     in_answers,
     in_code,

@@ -16,8 +16,7 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse.checks import (
     tries_disjoint_paths,
 )
 from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
-from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import Config, Find, Parameters
-from p2pkit.classroom.labs.lab7_sybil_eclipse.worlds import (
+from p2pkit.classroom.labs.lab7_sybil_eclipse.scenarios import (
     Mute,
     Town,
     honest_network,
@@ -28,6 +27,7 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse.worlds import (
     with_one_net,
     with_sleepers,
 )
+from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import Config, Find, Parameters
 from p2pkit.core import LabError
 from p2pkit.harness import LocalSubject, play_whole
 

@@ -15,7 +15,7 @@ from p2pkit.classroom.lab_files import Course, released
 from p2pkit.classroom.lab_files.release import export, personalized, run_here
 from p2pkit.classroom.lab_files.verify import points_of, validated_cases
 from p2pkit.classroom.labs import find
-from p2pkit.classroom.sandbox import walls
+from p2pkit.classroom.sandbox import isolation
 from p2pkit.harness import LocalSubject
 from tests.sizes import large
 
@@ -40,7 +40,7 @@ FAST_TO_CHECK = "lab1_gossip", "lab9_volunteers", "lab10_chain"
 """Labs that are checked in seconds without the sandbox; `make course` checks all."""
 
 needs_sandbox = pytest.mark.skipif(
-    walls.why_no_seccomp() != "", reason=walls.why_no_seccomp()
+    isolation.why_no_seccomp() != "", reason=isolation.why_no_seccomp()
 )
 
 

@@ -11,7 +11,7 @@ from p2pkit import watch
 from p2pkit.classroom.lab_files import Course, export
 from p2pkit.classroom.lab_files.release import run_here
 from p2pkit.classroom.labs import LabSession, find
-from p2pkit.classroom.labs.telling import COLORS, verdict_html
+from p2pkit.classroom.labs.check_report import COLORS, verdict_html
 from p2pkit.core import LabError
 from p2pkit.harness import Finding, Verdict
 

@@ -12,9 +12,9 @@ import pytest
 from p2pkit.core import Record
 from p2pkit.net import Network
 from p2pkit.protocols.swim import Serf, Swim, SwimConfig
-from p2pkit.protocols.swim.beliefs import min_timeout_s
 from p2pkit.protocols.swim.messages import ViewChanged
 from p2pkit.protocols.swim.serf import UserEvent
+from p2pkit.protocols.swim.updates import min_timeout_s
 from tests.net.serf_agent import SERF, SerfAgent
 
 pytestmark = [

@@ -5,7 +5,7 @@ import pytest
 from p2pkit.core import LocalProtocolError
 from p2pkit.faults import Partition
 from p2pkit.observe import check
-from p2pkit.protocols.chord.reunion import MAX_LOST
+from p2pkit.protocols.chord.merging import MAX_LOST
 from tests.chord_ring import ChordRing
 from tests.sizes import large
 

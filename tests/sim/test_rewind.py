@@ -11,7 +11,7 @@ from p2pkit import Cluster, faults
 from p2pkit.cluster.director import director
 from p2pkit.cluster.live import journal
 from p2pkit.cluster.live.as_python import as_python
-from p2pkit.cluster.live.flying import in_flight
+from p2pkit.cluster.live.in_flight import in_flight
 from p2pkit.core import ClusterError, P2PError
 from p2pkit.faults.link import INITIAL_RTO_S
 from p2pkit.protocols import HyParView, Kademlia

@@ -10,9 +10,9 @@ import pytest
 from p2pkit.classroom.experiments import swim_experiments as experiments
 from p2pkit.classroom.experiments.swim_experiments import Group
 from p2pkit.protocols.swim import SwimConfig
-from p2pkit.protocols.swim.beliefs import min_timeout_s, timeout_s
 from p2pkit.protocols.swim.dissemination import retransmits
 from p2pkit.protocols.swim.messages import ViewChanged
+from p2pkit.protocols.swim.updates import min_timeout_s, timeout_s
 from tests.sizes import large, thorough
 
 LIFEGUARD = {"local_health": True, "confirmations": True, "buddy": True}

@@ -18,7 +18,7 @@ import sys
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from p2pkit.classroom.sandbox.walls import die_with_parent, set_rlimit
+from p2pkit.classroom.sandbox.isolation import die_with_parent, set_rlimit
 from p2pkit.core import P2PError
 
 MIB = 1 << 20

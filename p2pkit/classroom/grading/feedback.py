@@ -13,8 +13,8 @@ from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.results import CaseResult, CellNote, CheckResult, Result
 from p2pkit.classroom.grading.visible import VisibleRun
 from p2pkit.classroom.labs.check import Check, earned
+from p2pkit.classroom.labs.check_report import text_html, verdict_html
 from p2pkit.classroom.labs.lab import Lab
-from p2pkit.classroom.labs.telling import text_html, verdict_html
 from p2pkit.harness import Chart, Exchange, Finding, Overlay, Picture, Verdict
 from p2pkit.harness.verdict import NO_ERROR
 
@@ -198,7 +198,7 @@ def _is_within_limits(one: Picture) -> bool:
 
 
 def _can_draw(one: Picture) -> bool:
-    from p2pkit.classroom.labs.telling import svg_of
+    from p2pkit.classroom.labs.check_report import svg_of
 
     try:
         svg_of(one)

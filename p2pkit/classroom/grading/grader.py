@@ -34,8 +34,8 @@ from p2pkit.classroom.labs.lab import (
     ticket_of,
 )
 from p2pkit.classroom.sandbox.child import Cell
+from p2pkit.classroom.sandbox.isolation import MIB, Allowance, Limits
 from p2pkit.classroom.sandbox.sandbox import Sandbox, SandboxSubject, decode_value
-from p2pkit.classroom.sandbox.walls import MIB, Allowance, Limits
 from p2pkit.classroom.sandbox.wire import CellReport
 from p2pkit.core import LabError
 from p2pkit.harness import StudentError, Verdict

@@ -28,7 +28,7 @@ from p2pkit.classroom.grading.notebooks import Unreadable, content
 from p2pkit.classroom.lab_files.release import (
     copy_package,
 )
-from p2pkit.classroom.labs.telling import NO_PICTURES
+from p2pkit.classroom.labs.check_report import NO_PICTURES
 from p2pkit.core.libraries import load
 
 TIMEOUT_S = 180.0

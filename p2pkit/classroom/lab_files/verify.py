@@ -154,7 +154,7 @@ def _fixed_hash_seed() -> Iterator[None]:
 def _exit_with_parent(parent: int) -> None:
     """Make this worker exit when its parent dies or is killed."""
     if sys.platform == "linux":
-        from p2pkit.classroom.sandbox.walls import die_with_parent
+        from p2pkit.classroom.sandbox.isolation import die_with_parent
 
         die_with_parent(parent)
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from html import escape
 
-from p2pkit.classroom.labs.telling import COLORS, MARKS
+from p2pkit.classroom.labs.check_report import COLORS, MARKS
 from p2pkit.harness import Run, Subject
 
 

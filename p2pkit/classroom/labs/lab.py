@@ -19,7 +19,7 @@ from typing import Any
 
 from p2pkit.classroom.labs.challenge import Challenge, Score
 from p2pkit.classroom.labs.check import Case, Check, as_number, earned
-from p2pkit.classroom.labs.telling import (
+from p2pkit.classroom.labs.check_report import (
     NO_PICTURES,
     CheckReport,
     NotYet,

@@ -21,9 +21,9 @@ from p2pkit.classroom.published import (
     variant_rows,
 )
 from p2pkit.protocols.swim import SwimConfig
-from p2pkit.protocols.swim.beliefs import Suspicion
 from p2pkit.protocols.swim.dissemination import BroadcastQueue, retransmits
 from p2pkit.protocols.swim.messages import Dead
+from p2pkit.protocols.swim.updates import Suspicion
 
 TENTH, FIFTH = Gate(0.1, 0.1), Gate(0.2, 0.2)
 EXACT, PERIOD = Gate(0.0, 0.0, grain=1e-6), Gate(1.0, 1.0, is_share=False)

@@ -21,9 +21,9 @@ from typing import Any, ClassVar, NoReturn, Self
 import msgspec
 
 from p2pkit.classroom import labs
-from p2pkit.classroom.sandbox import guards, walls, wire, zygote
+from p2pkit.classroom.sandbox import guards, isolation, wire, zygote
 from p2pkit.classroom.sandbox.child import Cell
-from p2pkit.classroom.sandbox.walls import MIB, Account, Allowance, Limits
+from p2pkit.classroom.sandbox.isolation import MIB, Account, Allowance, Limits
 from p2pkit.core import Address, LabError, Protocol, RemoteProtocolError, Timer
 from p2pkit.core.context import StreamContext
 from p2pkit.harness.scenario import ProtocolSpec
@@ -68,7 +68,7 @@ def require_isolation(trust: bool) -> None:
     Windows is rejected even with `trust`, because it cannot fork.
     """
     is_windows = platform.system() == "Windows"
-    why = walls.why_no_seccomp() if is_windows or not trust else ""
+    why = isolation.why_no_seccomp() if is_windows or not trust else ""
     if why:
         reason = (
             f"{why}: student code could read your files and talk to the network. Grade "
@@ -87,7 +87,7 @@ def why_no_sandbox() -> str:
 
     It starts a real child, since a container may block any step of that.
     """
-    if why := walls.why_no_seccomp():
+    if why := isolation.why_no_seccomp():
         return why
     try:
         with Sandbox(trust=False) as sandbox:
@@ -150,7 +150,7 @@ class Sandbox:
                 preload=self.preload, closed=self.closed, trust=self.trust,
                 second=second.fileno(), owner=os.getpid(),
             )  # fmt: skip
-            with walls.without_aslr():
+            with isolation.without_aslr():
                 self._process = subprocess.Popen(
                     [sys.executable, "-S", "-s", "-P", "-B", "-c", code],
                     stdin=stdin.fileno(),

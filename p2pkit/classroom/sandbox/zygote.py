@@ -36,7 +36,7 @@ from p2pkit.classroom.sandbox.child import (
     compile_cell,
     run_child,
 )
-from p2pkit.classroom.sandbox.walls import Isolation, die_with_parent
+from p2pkit.classroom.sandbox.isolation import Isolation, die_with_parent
 
 LAZY_MODULES = ("_strptime", "encodings.ascii", "encodings.latin_1", "encodings.utf_16")
 """Modules that the standard library imports lazily, on first use."""

@@ -151,7 +151,7 @@ def forge(run: Run, options: Options, forged: Iterable[Any]) -> Level:
     given: list[Any] = [forged] if hasattr(forged, "haslayer") else list(forged)
     crafted: list[bytes] = []
     if given and all(hasattr(one, "haslayer") for one in given):
-        crafted = import_layers("workbench").built(given)
+        crafted = import_layers("workbench").build_all(given)
         datagrams = [_datagram_in(data, targets) for data in crafted]
     elif all(hasattr(one, "message") for one in given):
         datagrams = [

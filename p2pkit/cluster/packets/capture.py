@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from msgspec.structs import replace
 
 from p2pkit.cluster.options import Options, require_int
-from p2pkit.cluster.packets.holding import (
+from p2pkit.cluster.packets.suspension import (
     FLUSH_S,
     HostCounts,
     NodeCounts,
@@ -430,7 +430,7 @@ class TapSource:
     def finish(self, names: Names) -> Report:
         """Convert the tap records into packets, and return the report."""
         files = sorted(Path(self._folder.name).glob("*.tap"))
-        from p2pkit.observe.capture.tapped import merge  # loads numpy
+        from p2pkit.observe.capture.tap_merge import merge  # loads numpy
 
         census, trouble = merge(files, self._spec.path, names)
         self.close()

@@ -21,7 +21,7 @@ import zmq.utils.monitor
 from p2pkit.cluster.external import is_external
 from p2pkit.cluster.live import telemetry as snapshots
 from p2pkit.cluster.live.telemetry import TelemetryBudget, next_tick_s
-from p2pkit.cluster.packets.holding import MAX_SUSPEND_S, SocketPopulation
+from p2pkit.cluster.packets.suspension import MAX_SUSPEND_S, SocketPopulation
 from p2pkit.cluster.population import Population, import_error
 from p2pkit.cluster.processes.pickling import unpack
 from p2pkit.cluster.processes.sockets import connect_dealer

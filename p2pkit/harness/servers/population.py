@@ -9,7 +9,7 @@ from typing import Any
 
 from p2pkit.cluster.carrier import HONEST_KIND
 from p2pkit.cluster.external import NO_CLOCK
-from p2pkit.cluster.packets.holding import SocketPopulation
+from p2pkit.cluster.packets.suspension import SocketPopulation
 from p2pkit.core import ClusterError, Operation, Protocol
 from p2pkit.harness.servers.server import Server
 

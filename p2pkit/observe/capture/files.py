@@ -5,7 +5,7 @@ packets open in a third of a second, and each can be read without the others. On
 compressed file has to be decompressed first.
 
 Source: draft-ietf-opsawg-pcap and draft-ietf-opsawg-pcapng, "PCAP Next Generation
-Capture File Format". Read next: ``stretches.py``.
+Capture File Format". Read next: ``byte_slices.py``.
 """
 
 from __future__ import annotations

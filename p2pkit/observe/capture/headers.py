@@ -4,7 +4,7 @@ All packets are parsed at once, with arrays over the mapped file. Length fields 
 checked against the packet's size; an inconsistent packet is `MALFORMED`.
 
 Source: RFC 791, 8200, 768, 9293. Checksums are ignored, because loopback does not fill
-them in. Read first: ``stretches.py``, ``links.py``. Read next: ``reading.py``.
+them in. Read first: ``byte_slices.py``, ``links.py``. Read next: ``reading.py``.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ import numpy as np
 
 from p2pkit.core import Address, format_address
 from p2pkit.core.libraries import load
+from p2pkit.observe.capture.byte_slices import ByteSlices, joined
 from p2pkit.observe.capture.files import Ints, Mask, Records, chunks, ints
 from p2pkit.observe.capture.links import IPV4, IPV6, NOT_IP, UNKNOWN_LINK, read_links
-from p2pkit.observe.capture.stretches import ByteSlices, joined
 
 ICMP, TCP, UDP, ICMP6 = 1, 6, 17, 58
 

@@ -15,8 +15,8 @@ from collections.abc import Callable
 
 import numpy as np
 
+from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.files import Bytes, Ints, Mask
-from p2pkit.observe.capture.stretches import ByteSlices
 
 IPV4, IPV6 = 0x0800, 0x86DD
 """EtherTypes of the network protocols that follow a link header."""

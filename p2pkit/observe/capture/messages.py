@@ -15,6 +15,7 @@ import numpy as np
 from p2pkit.core import Codec
 from p2pkit.core.libraries import load
 from p2pkit.observe.capture import headers as h
+from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.files import Ints, Mask, ints
 from p2pkit.observe.capture.headers import categories, host_of
 from p2pkit.observe.capture.reading import (
@@ -24,7 +25,6 @@ from p2pkit.observe.capture.reading import (
     types_column,
 )
 from p2pkit.observe.capture.streams import Connection, StreamMessage, read_streams
-from p2pkit.observe.capture.stretches import ByteSlices
 from p2pkit.observe.capture.wires import Types, wire_of
 from p2pkit.observe.capture.wires.wire import UNDECODED
 from p2pkit.observe.frames import Flight, decoded

@@ -16,6 +16,7 @@ import numpy as np
 
 from p2pkit.core.libraries import load
 from p2pkit.observe.capture import headers as h
+from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.files import Ints, Mask, Records, chunks, ints, read_records
 from p2pkit.observe.capture.headers import (
     Endpoints,
@@ -25,7 +26,6 @@ from p2pkit.observe.capture.headers import (
     read_headers,
 )
 from p2pkit.observe.capture.links import NOT_IP, UNKNOWN_LINK
-from p2pkit.observe.capture.stretches import ByteSlices
 from p2pkit.observe.capture.wires import Types, Wire, guess, krpc, wire_of
 from p2pkit.observe.capture.wires.wire import TRUNCATED, UNKNOWN_PROTOCOL
 

@@ -2,7 +2,7 @@
 
 This yields the same packets without capture privileges. Each log entry, or note, adds
 only a few bytes to the payload, to keep the cost per datagram low; `tapped` turns the
-notes of all hosts into packets after the capture. Read next: ``tapped.py``.
+notes of all hosts into packets after the capture. Read next: ``tap_merge.py``.
 """
 
 from __future__ import annotations

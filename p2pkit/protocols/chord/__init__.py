@@ -25,7 +25,7 @@ virtual nodes                     ``member: Chord``
 
 ``node: Position`` is one position on the ring; ``member: Chord`` has the public
 methods. Not in the paper: ``ring: Claims`` (checks an id against its address),
-``reunion`` (merges rings after a partition), ``joining: Membership.confirm`` (detects
+``merging`` (merges rings after a partition), ``joining: Membership.confirm`` (detects
 id collisions). ``messages`` and ``peers`` are shared with the naive version;
 ``description`` declares the actions, scene and tables.
 """

@@ -5,7 +5,7 @@ hands over its keys; stabilization does the rest. A leave message is only a hint
 receiver asks the node whether it is still a member, so a forged one cannot remove it. A
 node that has left refuses that query.
 Source: I. Stoica et al., "Chord", ToN 2003, figure 6, sections 4.4 and 5.3.3.
-Read next: ``reunion.py``, ``values.py``.
+Read next: ``merging.py``, ``values.py``.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ from p2pkit.core import (
     short,
 )
 from p2pkit.protocols.chord.lookup import Found, find_successor_via
+from p2pkit.protocols.chord.merging import RingMerger
 from p2pkit.protocols.chord.messages import GetLinks, Leave, Links, Ping
 from p2pkit.protocols.chord.node import Position
-from p2pkit.protocols.chord.reunion import RingMerger
 from p2pkit.protocols.chord.ring import ChordConfig
 
 if TYPE_CHECKING:

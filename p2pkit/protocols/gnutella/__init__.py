@@ -3,10 +3,10 @@
 Read in this order:
 
 - Search strategies: ``flooding``, ``expanding_ring``, ``random_walk``,
-  ``dynamic_guide``; ``rules`` is their interface.
+  ``dynamic_query``; ``rules`` is their interface.
 - One node: ``router`` forwards queries and hits, ``library`` matches files, and
   ``servent`` combines them.
-- Overlay maintenance: ``links``, ``upkeep``, ``host_cache``.
+- Overlay maintenance: ``links``, ``maintenance``, ``host_cache``.
 - Supernodes: ``ultrapeer``, ``election``; query routing: ``qrp``, ``query_table``,
   ``query_tables``.
 - For reference: ``messages``, ``wire``, ``files`` (downloads), ``config``.
@@ -21,7 +21,7 @@ from p2pkit.protocols.gnutella.config import (
     RoleChanged,
     SupernodesConfig,
 )
-from p2pkit.protocols.gnutella.dynamic_guide import Dynamic
+from p2pkit.protocols.gnutella.dynamic_query import Dynamic
 from p2pkit.protocols.gnutella.expanding_ring import ExpandingRing
 from p2pkit.protocols.gnutella.flooding import Flood
 from p2pkit.protocols.gnutella.messages import Hit

@@ -8,7 +8,7 @@ identifies itself, receives our list of peers, and disconnects.
 One port serves everything: the first line of an incoming connection shows whether it is
 a link, a file request or a file push. Until then it has few resources and a short
 timeout.
-Source: RFC-Gnutella 0.6, section 2.1. Read next: ``upkeep.py``.
+Source: RFC-Gnutella 0.6, section 2.1. Read next: ``maintenance.py``.
 """
 
 from __future__ import annotations

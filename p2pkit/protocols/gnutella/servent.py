@@ -38,11 +38,11 @@ from p2pkit.protocols.gnutella.links import (
     Links,
     Streams,
 )
+from p2pkit.protocols.gnutella.maintenance import Connector, Maintenance, Pongs
 from p2pkit.protocols.gnutella.messages import Hit, clamp_ttl, servent_guid
 from p2pkit.protocols.gnutella.random_walk import Walker
 from p2pkit.protocols.gnutella.router import Router, Searches, rule_of
 from p2pkit.protocols.gnutella.rules import Courses, Rule
-from p2pkit.protocols.gnutella.upkeep import Connector, Maintenance, Pongs
 from p2pkit.protocols.gnutella.wire import (
     GnutellaCodec,
     GnutellaFraming,

@@ -6,7 +6,7 @@ and receive only queries that they can probably answer. When an ultrapeer fails,
 leaves find another.
 Source: Singla and Rohrs, "Ultrapeers" (2002); Rohrs, "Query Routing" (2002); Fisk,
 "Dynamic Query Protocol" (2003). Read first: ``servent.py``, ``election.py``.
-Read next: ``query_tables.py``, ``dynamic_guide.py``.
+Read next: ``query_tables.py``, ``dynamic_query.py``.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from p2pkit.protocols.gnutella.config import (
     Role,
     SupernodesConfig,
 )
-from p2pkit.protocols.gnutella.dynamic_guide import (
+from p2pkit.protocols.gnutella.dynamic_query import (
     MAX_DYNAMIC_QUERIES,
     Dynamic,
     Guided,
@@ -51,6 +51,7 @@ from p2pkit.protocols.gnutella.links import (
     Links,
     hosts_header,
 )
+from p2pkit.protocols.gnutella.maintenance import Connector
 from p2pkit.protocols.gnutella.messages import (
     VENDOR,
     Hit,
@@ -65,7 +66,6 @@ from p2pkit.protocols.gnutella.random_walk import Walker
 from p2pkit.protocols.gnutella.router import Router
 from p2pkit.protocols.gnutella.rules import Courses, Rule
 from p2pkit.protocols.gnutella.servent import Gnutella
-from p2pkit.protocols.gnutella.upkeep import Connector
 
 # The handshake of ultrapeers and leaves: declaring roles and admitting peers.
 #

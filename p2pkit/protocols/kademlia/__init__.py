@@ -4,10 +4,10 @@ The core is four modules: ``distance`` (the XOR metric), ``bucket`` (k-buckets),
 ``table`` (the routing table) and ``lookup`` (the iterative lookup). Then:
 
 - ``node``: the public methods. ``peers``: sending requests and tracking responses.
-- ``walk``: running a lookup. ``upkeep``: joining and refreshing buckets.
+- ``walk``: running a lookup. ``maintenance``: joining and refreshing buckets.
 - ``values``: storing and retrieving. ``responder``: answering queries.
 - ``messages``, ``krpc``: the wire format.
-- ``hardened``, ``restraint``: defenses against eclipse and amplification attacks.
+- ``hardened``, ``amplification``: defenses against eclipse and amplification attacks.
 """
 
 from p2pkit.protocols.kademlia.messages import KademliaConfig

@@ -8,7 +8,8 @@ Source: P. Maymounkov and D. Mazieres, "Kademlia", IPTPS 2002; BEP 5 (torrents),
 Simplified: only our own range splits (paper 4.2); values are not cached along the
 lookup path (2.3); IPv6 is a separate overlay (BEP 32).
 Read first: ``distance.py``, ``bucket.py``, ``table.py``, ``lookup.py``.
-Read next: ``peers.py``, ``walk.py``, ``upkeep.py``, ``responder.py``, ``values.py``.
+Read next: ``peers.py``, ``walk.py``, ``maintenance.py``, ``responder.py``,
+``values.py``.
 """
 
 from __future__ import annotations
@@ -34,6 +35,7 @@ from p2pkit.core.libraries import bdecode, bencode
 from p2pkit.protocols.kademlia import hardened
 from p2pkit.protocols.kademlia.distance import ID_BITS
 from p2pkit.protocols.kademlia.krpc import KrpcCodec, pack_address, unpack_address
+from p2pkit.protocols.kademlia.maintenance import Maintenance
 from p2pkit.protocols.kademlia.messages import (
     Error,
     Item,
@@ -47,7 +49,6 @@ from p2pkit.protocols.kademlia.messages import (
 )
 from p2pkit.protocols.kademlia.peers import Peers
 from p2pkit.protocols.kademlia.responder import AnyQuery, Responder
-from p2pkit.protocols.kademlia.upkeep import Maintenance
 from p2pkit.protocols.kademlia.values import (
     Replication,
     Steps,

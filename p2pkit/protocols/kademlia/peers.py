@@ -15,9 +15,9 @@ from collections.abc import Callable, Sequence
 
 from p2pkit.core import Address, Contact, Context, RemoteProtocolError, Requests
 from p2pkit.protocols.kademlia import hardened
+from p2pkit.protocols.kademlia.amplification import Restraint
 from p2pkit.protocols.kademlia.bucket import NEW, WAITING
 from p2pkit.protocols.kademlia.messages import Error, KademliaConfig, Ping, Query, Reply
-from p2pkit.protocols.kademlia.restraint import Restraint
 
 
 class Peers:

@@ -1,7 +1,7 @@
 """Running a lookup: sending its queries and feeding it the responses.
 
 find_node, get_peers and get differ only in the query and in what is read from replies.
-Read next: ``upkeep.py``, ``values.py``.
+Read next: ``maintenance.py``, ``values.py``.
 """
 
 from __future__ import annotations

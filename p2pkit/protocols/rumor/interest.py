@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from p2pkit.core import Address
-from p2pkit.protocols.rumor.news import RumorConfig, Tell
+from p2pkit.protocols.rumor.messages import RumorConfig, Tell
 
 MAX_WAITING = 1024
 """Maximum peers whose feedback on one rumor is outstanding."""

@@ -15,7 +15,7 @@ from typing import Any, ClassVar, assert_never
 from p2pkit.core import Address, Context, Message, MsgpackCodec, RemoteProtocolError
 from p2pkit.protocols.fixed_view import Rounds
 from p2pkit.protocols.rumor.interest import Hot
-from p2pkit.protocols.rumor.news import (
+from p2pkit.protocols.rumor.messages import (
     Cooled,
     Learned,
     Memory,

@@ -13,7 +13,7 @@ from typing import Any, ClassVar
 
 from p2pkit.core import Address, Context, MsgpackCodec
 from p2pkit.protocols.fixed_view import FixedView
-from p2pkit.protocols.rumor.news import (
+from p2pkit.protocols.rumor.messages import (
     Learned,
     Memory,
     NaiveConfig,

@@ -2,8 +2,8 @@
 
 Read in this order:
 
-- Membership state: ``messages``, ``members``, ``beliefs`` (applying an update), ``own``
-  (refuting a suspicion).
+- Membership state: ``messages``, ``members``, ``updates`` (applying an update),
+  ``refutation`` (refuting a suspicion).
 - Failure detection: ``detector``, ``health``.
 - Spreading updates: ``dissemination``, ``sync``, ``healing``. ``node`` combines them.
 - The wire format: ``bodies``, ``memberlist``, ``wire``.

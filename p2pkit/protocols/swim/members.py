@@ -6,7 +6,7 @@ wins; otherwise a suspicion could never override the alive state that it correct
 table `LEAST_LEAD` holds all of these rules.
 Source: SWIM, section 4.2; unlike there, a dead member may come back with a higher
 incarnation, as in memberlist, or a partition would never heal.
-Read next: ``beliefs.py``.
+Read next: ``updates.py``.
 """
 
 from __future__ import annotations

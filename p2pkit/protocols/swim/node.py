@@ -30,7 +30,6 @@ from p2pkit.core import (
 )
 from p2pkit.core.context import BothContext
 from p2pkit.protocols.swim import messages as m
-from p2pkit.protocols.swim.beliefs import UpdateHandler
 from p2pkit.protocols.swim.bodies import id_of
 from p2pkit.protocols.swim.detector import Detector
 from p2pkit.protocols.swim.dissemination import Gossip
@@ -38,8 +37,9 @@ from p2pkit.protocols.swim.healing import Healing
 from p2pkit.protocols.swim.health import Health
 from p2pkit.protocols.swim.members import Members, State
 from p2pkit.protocols.swim.messages import Ack, IndirectPing, Nack, Ping
-from p2pkit.protocols.swim.own import Own
+from p2pkit.protocols.swim.refutation import Own
 from p2pkit.protocols.swim.sync import Joiner, Sync
+from p2pkit.protocols.swim.updates import UpdateHandler
 from p2pkit.protocols.swim.wire import MemberlistCodec, MemberlistFraming
 
 # Pending pings: our own, and those sent on behalf of other members.

@@ -11,10 +11,10 @@ from p2pkit.classroom.matrix.model import Arena, Attack, Outcome, attackers_shar
 from p2pkit.core.driver import seeded
 from p2pkit.systems.bittorrent.attacks import FalseSeeder, Polluter, RequestFlooder
 from p2pkit.systems.bittorrent.protocol import BitTorrent, MemoryStore
-from p2pkit.systems.bittorrent.protocol.giving import Uploader
 from p2pkit.systems.bittorrent.protocol.messages import Request
 from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
 from p2pkit.systems.bittorrent.protocol.pieces import Content, describe_bytes
+from p2pkit.systems.bittorrent.protocol.upload import Uploader
 
 FILE_BYTES, PIECE_BYTES, UPLOAD = 1 << 20, 1 << 16, 100_000
 LEECHERS = 5

@@ -3,7 +3,8 @@
 What it shows: none of them needs the content, only its magnet link. Piece hashes expose
 the first, endgame mode works around the second, and round-robin uploads with a bounded
 queue limit the third to one share of the upload bandwidth.
-Read first: ``getting.py`` and ``giving.py`` of BitTorrent, which have the defenses.
+Read first: ``protocol/download.py`` and ``protocol/upload.py``, which have the
+defenses.
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ from p2pkit.core.driver import seeded
 from p2pkit.faults import Bandwidth, Constant, Link, Plan
 from p2pkit.sim import Simulation
 from p2pkit.systems.bittorrent.protocol import BitTorrent, BitTorrentConfig, MemoryStore
-from p2pkit.systems.bittorrent.protocol.getting import PieceVerified
+from p2pkit.systems.bittorrent.protocol.download import PieceVerified
 from p2pkit.systems.bittorrent.protocol.pieces import describe_bytes
 
 Selection = Literal["rarest-first", "in-order"]

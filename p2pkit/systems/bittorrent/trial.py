@@ -16,7 +16,7 @@ from p2pkit.harness.safeguards import (
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.bittorrent.protocol import BitTorrent
-from p2pkit.systems.bittorrent.protocol.getting import PieceRefused
+from p2pkit.systems.bittorrent.protocol.download import PieceRefused
 from p2pkit.systems.bittorrent.protocol.pieces import (
     BLOCK_BYTES,
     MemoryStore,

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
+from p2pkit.classroom.labs.lab7_sybil_eclipse.scenarios import Mute, trusted
 from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import Config
-from p2pkit.classroom.labs.lab7_sybil_eclipse.worlds import Mute, trusted
 from p2pkit.harness import Scenario, play_whole
 
 PLACES = ((7, 1), (7, 2), (9, 1))

@@ -11,7 +11,7 @@ from p2pkit.core import ClusterError, Finished, Joined, Record
 from p2pkit.core.events import canonical
 from p2pkit.observe import Kept
 from p2pkit.observe.history import Register, linearizable
-from p2pkit.observe.kept import _RECORD_PREFIX, Unread, _records
+from p2pkit.observe.run_folder import _RECORD_PREFIX, Unread, _records
 from p2pkit.protocols import Kademlia
 from p2pkit.view import still
 from tests.sim.quorum import Quorum

@@ -10,7 +10,7 @@ from p2pkit import _addons
 from p2pkit.classroom import listing
 from p2pkit.core import LocalProtocolError
 from p2pkit.harness.cli.trials import run_trials
-from p2pkit.observe.capture.stretches import ByteSlices
+from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.wires import wire_of
 from p2pkit.protocols import PROTOCOLS, Kademlia, describe, named, registry
 

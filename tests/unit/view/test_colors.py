@@ -5,8 +5,8 @@ import itertools
 import numpy as np
 import pytest
 
+from p2pkit.view.frame_store import FrameStore
 from p2pkit.view.picture import DARK_THEME_COLORS, MESSAGE_COLORS, OTHER_COLOR
-from p2pkit.view.reel import FrameStore
 
 # On linear RGB: Machado, Oliveira and Fernandes (2009), at full severity.
 VISIONS = {

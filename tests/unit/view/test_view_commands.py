@@ -6,7 +6,7 @@ import queue
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.cluster.live.flying import in_flight
+from p2pkit.cluster.live.in_flight import in_flight
 from p2pkit.cluster.scenes import start_scene
 from p2pkit.core import LocalProtocolError
 from p2pkit.protocols import PROTOCOLS, Kademlia, Rumor

@@ -8,7 +8,7 @@ pytest.importorskip("anywidget")
 
 from p2pkit import Cluster, watch
 from p2pkit.protocols import Kademlia
-from p2pkit.view.keepsake import FOLDER_ENV_VAR
+from p2pkit.view.autosave import FOLDER_ENV_VAR
 
 
 @pytest.fixture

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from p2pkit.classroom.labs.check import checks_in
+from p2pkit.classroom.labs.check_report import NotebookPicture
 from p2pkit.classroom.labs.lab import Lab, opening
 from p2pkit.classroom.labs.lab1_gossip import checks
 from p2pkit.classroom.labs.lab1_gossip.runs import spread_overlay
@@ -18,7 +19,6 @@ from p2pkit.classroom.labs.lab1_gossip.wire import (
     draw,
     rumor_id,
 )
-from p2pkit.classroom.labs.telling import NotebookPicture
 from p2pkit.harness import Run
 
 __all__ = [

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from p2pkit.classroom.labs.check import checks_in
+from p2pkit.classroom.labs.check_report import NotebookPicture
 from p2pkit.classroom.labs.lab import Lab, opening
 from p2pkit.classroom.labs.lab2_search import checks
 from p2pkit.classroom.labs.lab2_search.runs import query_overlay
@@ -16,7 +17,6 @@ from p2pkit.classroom.labs.lab2_search.wire import (
     Walk,
     draw,
 )
-from p2pkit.classroom.labs.telling import NotebookPicture
 from p2pkit.harness import Run
 
 __all__ = [

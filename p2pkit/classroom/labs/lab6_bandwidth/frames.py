@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 from p2pkit.core import Address, Id, Rng, format_address
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link, Plan
-from p2pkit.observe.capture.tapped import (
+from p2pkit.observe.capture.tap_merge import (
     ACK,
     FIN,
     Segment,

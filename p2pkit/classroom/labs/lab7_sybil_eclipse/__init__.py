@@ -3,9 +3,16 @@
 from __future__ import annotations
 
 from p2pkit.classroom.labs.check import checks_in
+from p2pkit.classroom.labs.check_report import NotebookPicture
 from p2pkit.classroom.labs.lab import Lab, opening
 from p2pkit.classroom.labs.lab7_sybil_eclipse import checks
 from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
+from p2pkit.classroom.labs.lab7_sybil_eclipse.scenarios import (
+    Accomplice,
+    Town,
+    honest_network,
+    reads_overlay,
+)
 from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (
     Config,
     Find,
@@ -21,13 +28,6 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (
     make_id,
     net_of,
 )
-from p2pkit.classroom.labs.lab7_sybil_eclipse.worlds import (
-    Accomplice,
-    Town,
-    honest_network,
-    reads_overlay,
-)
-from p2pkit.classroom.labs.telling import NotebookPicture
 from p2pkit.harness import Run
 
 __all__ = [

@@ -10,24 +10,7 @@ import msgspec
 from p2pkit.classroom.labs.check import Case, as_number, check, exact, near
 from p2pkit.classroom.labs.lab7_sybil_eclipse import keeper, wire
 from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
-from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (
-    ID_BITS,
-    LIAR_SPEC,
-    SPEC,
-    Config,
-    Find,
-    Found,
-    Ping,
-    Pong,
-    Read,
-    Store,
-    config_of,
-    id_at,
-    key_of,
-    make_id,
-    net_of,
-)
-from p2pkit.classroom.labs.lab7_sybil_eclipse.worlds import (
+from p2pkit.classroom.labs.lab7_sybil_eclipse.scenarios import (
     NETS,
     PUBLISHES_S,
     READS_S,
@@ -51,6 +34,23 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse.worlds import (
     with_chosen_ids,
     with_one_net,
     with_sleepers,
+)
+from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (
+    ID_BITS,
+    LIAR_SPEC,
+    SPEC,
+    Config,
+    Find,
+    Found,
+    Ping,
+    Pong,
+    Read,
+    Store,
+    config_of,
+    id_at,
+    key_of,
+    make_id,
+    net_of,
 )
 from p2pkit.core import Address, Contact, LabError, Message, Rng
 from p2pkit.core.driver import seeded

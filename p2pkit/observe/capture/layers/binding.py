@@ -27,10 +27,10 @@ from scapy.plist import PacketList
 from scapy.utils import EDecimal
 
 from p2pkit.core import LocalProtocolError, MsgpackCodec, parse_address
+from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.files import ints
 from p2pkit.observe.capture.layers.kit import frame_of, layers_for
 from p2pkit.observe.capture.links import IPV4, IPV6, read_links
-from p2pkit.observe.capture.stretches import ByteSlices
 from p2pkit.protocols.registry import for_codec, named
 
 if TYPE_CHECKING:

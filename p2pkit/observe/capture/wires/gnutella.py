@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import numpy as np
 
+from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.files import Mask
-from p2pkit.observe.capture.stretches import ByteSlices
 from p2pkit.observe.capture.wires.types import UNKNOWN, Types
 from p2pkit.observe.capture.wires.wire import Wire
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from p2pkit.observe.capture.stretches import ByteSlices
+from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.wires.types import Types
 from p2pkit.observe.capture.wires.wire import Wire
 from p2pkit.protocols.traversal.stun import COOKIE, METHODS

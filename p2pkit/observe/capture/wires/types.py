@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.files import Ints, Mask
-from p2pkit.observe.capture.stretches import ByteSlices
 
 UNKNOWN = -1
 """The value in `Types.codes` for a message that could not be classified."""

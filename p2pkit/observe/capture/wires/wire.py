@@ -14,8 +14,8 @@ import numpy as np
 
 from p2pkit.core import Codec, Framing, LengthPrefix, MsgpackCodec, RemoteProtocolError
 from p2pkit.core.driver import framing_of
+from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.files import Ints, Mask
-from p2pkit.observe.capture.stretches import ByteSlices
 from p2pkit.observe.capture.wires import types
 from p2pkit.observe.capture.wires.types import Types
 from p2pkit.protocols.registry import for_codec, named

@@ -1,6 +1,6 @@
-"""Blockchain experiments: ``odds.py`` has the models, ``runs.py`` runs full nodes."""
+"""Blockchain experiments: ``probabilities.py`` has the models, ``runs.py`` runs full nodes."""
 
-from p2pkit.systems.bitcoin.experiments.odds import (
+from p2pkit.systems.bitcoin.experiments.probabilities import (
     double_spend_odds,
     double_spend_probability,
     double_spend_rate,

@@ -21,7 +21,7 @@ from p2pkit.core.driver import seeded
 from p2pkit.faults import Bandwidth, Constant, Link, Plan
 from p2pkit.sim import Simulation
 from p2pkit.systems.bitcoin.attacks import SelfishMiner
-from p2pkit.systems.bitcoin.experiments.odds import require_share
+from p2pkit.systems.bitcoin.experiments.probabilities import require_share
 from p2pkit.systems.bitcoin.protocol import COIN, Bitcoin, BlockAccepted
 
 INTERVAL_S = 600.0

@@ -5,7 +5,7 @@ Read in this order:
 - ``metainfo``: the torrent file. ``messages``: the peer wire protocol.
 - ``pieces``: which peer has which piece. ``picking``: piece selection.
 - ``choking``: which peers to upload to.
-- ``getting``, ``giving``, ``exchange``: downloading, uploading, and both together.
+- ``download``, ``upload``, ``exchange``: downloading, uploading, and both together.
 - ``tracker``, ``udp_tracker``: peer discovery.
 - ``extensions``: peer exchange, and fetching the metadata of an infohash.
 - ``hash_trees``: the Merkle trees of version 2 torrents.
@@ -13,8 +13,8 @@ Read in this order:
 - ``node``: a complete peer.
 """
 
+from p2pkit.systems.bittorrent.protocol.download import PieceRefused, PieceVerified
 from p2pkit.systems.bittorrent.protocol.exchange import Completed
-from p2pkit.systems.bittorrent.protocol.getting import PieceRefused, PieceVerified
 from p2pkit.systems.bittorrent.protocol.messages import BitTorrentConfig
 from p2pkit.systems.bittorrent.protocol.metainfo import File, Magnet, Metainfo
 from p2pkit.systems.bittorrent.protocol.node import BitTorrent

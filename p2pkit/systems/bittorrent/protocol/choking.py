@@ -6,7 +6,7 @@ return, so it serves peers in turn.
 Source: B. Cohen, "Incentives Build Robustness in BitTorrent", 2003, section 3; BEP 3
 for the times. Simplified: the optimistic unchoke goes to the longest-waiting peer,
 not a random one, so that all get an equal share.
-Read next: ``giving.py``.
+Read next: ``upload.py``.
 """
 
 from __future__ import annotations

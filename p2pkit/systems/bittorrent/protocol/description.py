@@ -26,7 +26,7 @@ from p2pkit.core.description import (
 )
 from p2pkit.protocols.scripts import star
 from p2pkit.systems.bittorrent.protocol import udp_tracker as udp
-from p2pkit.systems.bittorrent.protocol.getting import PieceVerified
+from p2pkit.systems.bittorrent.protocol.download import PieceVerified
 from p2pkit.systems.bittorrent.protocol.messages import Choking, Picking
 from p2pkit.systems.bittorrent.protocol.node import BitTorrent
 from p2pkit.systems.bittorrent.protocol.pieces import (

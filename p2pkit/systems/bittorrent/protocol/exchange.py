@@ -1,7 +1,7 @@
 """The piece exchange between one peer and its neighbors, in both directions.
 
 What it shows: each message of BEP 3, and its effect on the receiver.
-Read first: ``getting.py``, ``giving.py``. Read next: ``node.py``.
+Read first: ``download.py``, ``upload.py``. Read next: ``node.py``.
 """
 
 from __future__ import annotations
@@ -11,11 +11,11 @@ from typing import Any
 
 from p2pkit.core import Address, Context, Event
 from p2pkit.systems.bittorrent.protocol import messages as m
-from p2pkit.systems.bittorrent.protocol.getting import Downloader
-from p2pkit.systems.bittorrent.protocol.giving import Uploader
+from p2pkit.systems.bittorrent.protocol.download import Downloader
 from p2pkit.systems.bittorrent.protocol.messages import BitTorrentConfig
 from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
 from p2pkit.systems.bittorrent.protocol.pieces import Content, from_bits, to_bits
+from p2pkit.systems.bittorrent.protocol.upload import Uploader
 
 MAX_SUGGESTIONS = 10
 """Maximum earlier piece suggestions kept per peer, in addition to the newest."""

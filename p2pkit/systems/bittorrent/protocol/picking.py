@@ -5,7 +5,7 @@ last holder leaves; and peers whose pieces differ always have something to trade
 Source: B. Cohen, "Incentives Build Robustness in BitTorrent", 2003, section 2.4: strict
 priority, rarest first and endgame. Left out: the first piece is not picked at random.
 For a player, the pieces just ahead of it go first (A. Vlavianos et al., "BiToS", 2006).
-Read next: ``getting.py``.
+Read next: ``download.py``.
 """
 
 from __future__ import annotations

@@ -28,7 +28,7 @@ from p2pkit.core import (
     RemoteProtocolError,
     Timer,
 )
-from p2pkit.protocols.rumor.news import Body, Tell, require_body, rumor_id
+from p2pkit.protocols.rumor.messages import Body, Tell, require_body, rumor_id
 from p2pkit.systems.privacy.protocol.diffusion import Diffusion, DiffusionConfig
 
 MAX_EMBARGOES = 4096

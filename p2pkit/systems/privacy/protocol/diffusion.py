@@ -20,7 +20,13 @@ from p2pkit.core import (
     Settings,
 )
 from p2pkit.protocols.fixed_view import FixedView
-from p2pkit.protocols.rumor.news import Learned, Memory, Tell, require_body, rumor_id
+from p2pkit.protocols.rumor.messages import (
+    Learned,
+    Memory,
+    Tell,
+    require_body,
+    rumor_id,
+)
 
 MAX_RUMORS = 10_000
 """Maximum rumors remembered; beyond it the oldest is forgotten."""

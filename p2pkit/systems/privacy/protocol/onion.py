@@ -31,7 +31,7 @@ from p2pkit.core import (
     Step,
     format_address,
 )
-from p2pkit.protocols.rumor.news import Tell, require_bytes, rumor_id
+from p2pkit.protocols.rumor.messages import Tell, require_bytes, rumor_id
 from p2pkit.systems.privacy.protocol import layers
 from p2pkit.systems.privacy.protocol.diffusion import Diffusion, DiffusionConfig
 from p2pkit.systems.privacy.protocol.directory import Directory, Key, PublicKey

@@ -8,13 +8,13 @@ import pytest
 
 from p2pkit.classroom.labs import Case, Check, Lab, LabSession
 from p2pkit.classroom.labs.check import earned
-from p2pkit.classroom.labs.lab import hidden_ticket_of, ticket_of
-from p2pkit.classroom.labs.telling import (
+from p2pkit.classroom.labs.check_report import (
     CheckReport,
     NotebookPicture,
     NotYet,
     verdict_html,
 )
+from p2pkit.classroom.labs.lab import hidden_ticket_of, ticket_of
 from p2pkit.core import LabError, Rng, Settings
 from p2pkit.harness import (
     Chart,

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from p2pkit.classroom.labs import lab1_gossip, lab2_search, lab7_sybil_eclipse
+from p2pkit.classroom.labs.check_report import NotebookPicture
 from p2pkit.classroom.labs.lab import GENERIC
-from p2pkit.classroom.labs.telling import NotebookPicture
 from p2pkit.harness import Run, empty_run
 
 PARAMETERS: Any = lab7_sybil_eclipse.LAB.parameters(GENERIC)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from xml.etree import ElementTree
 
-from p2pkit.classroom.labs.telling import svg_of
+from p2pkit.classroom.labs.check_report import svg_of
 from p2pkit.harness import Overlay
 
 GROUPS = {"n0": "not told", "n1": "told", "n2": "your node"}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from p2pkit.classroom.labs.telling import NO_PICTURES, picture_html
+from p2pkit.classroom.labs.check_report import NO_PICTURES, picture_html
 from p2pkit.harness import Overlay
 
 

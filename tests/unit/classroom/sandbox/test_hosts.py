@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from p2pkit.classroom.labs.lab1_gossip import Config
+from p2pkit.classroom.sandbox.isolation import Limits
 from p2pkit.classroom.sandbox.sandbox import (
     MAX_IDLE_HOSTS,
     MAX_NODES,
@@ -12,7 +13,6 @@ from p2pkit.classroom.sandbox.sandbox import (
     Sandbox,
     SandboxSubject,
 )
-from p2pkit.classroom.sandbox.walls import Limits
 from p2pkit.harness import Run, Scenario, play_whole
 from p2pkit.harness.scenario import Fate
 from tests.walls import SPEC, needs_sandbox, sandbox_of

@@ -11,30 +11,30 @@ from pathlib import Path
 import pytest
 
 from p2pkit.classroom.grading import confine
-from p2pkit.classroom.sandbox import walls
+from p2pkit.classroom.sandbox import isolation
 from p2pkit.classroom.sandbox.sandbox import SandboxUnavailable, require_isolation
 from tests.walls import needs_sandbox
 
 IN_A_CONTAINER = """
 import ctypes, platform, struct
-from p2pkit.classroom.sandbox import walls
+from p2pkit.classroom.sandbox import isolation
 from p2pkit.classroom.sandbox.sandbox import why_no_sandbox
 
 # As container runtimes have it: personality may be asked, and not be changed.
 number = {"x86_64": 135, "aarch64": 92}[platform.machine()]
 program = b"".join(struct.pack("HBBI", *one) for one in [
-    (walls.LOAD_WORD, 0, 0, walls.NUMBER_AT),
-    (walls.JUMP_IF_EQUAL, 0, 3, number),
-    (walls.LOAD_WORD, 0, 0, walls.ARGUMENTS_AT),
-    (walls.JUMP_IF_EQUAL, 1, 0, 0xFFFFFFFF),
-    (walls.RETURN, 0, 0, walls.REFUSE),
-    (walls.RETURN, 0, 0, walls.ALLOW),
+    (isolation.LOAD_WORD, 0, 0, isolation.NUMBER_AT),
+    (isolation.JUMP_IF_EQUAL, 0, 3, number),
+    (isolation.LOAD_WORD, 0, 0, isolation.ARGUMENTS_AT),
+    (isolation.JUMP_IF_EQUAL, 1, 0, 0xFFFFFFFF),
+    (isolation.RETURN, 0, 0, isolation.REFUSE),
+    (isolation.RETURN, 0, 0, isolation.ALLOW),
 ])
 text = ctypes.create_string_buffer(program)
 head = struct.pack("HxxxxxxP", len(program) // 8, ctypes.addressof(text))
 libc = ctypes.CDLL(None)
-assert libc.prctl(walls.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0
-assert libc.prctl(walls.PR_SET_SECCOMP, walls.SECCOMP_MODE_FILTER, head, 0, 0) == 0
+assert libc.prctl(isolation.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0
+assert libc.prctl(isolation.PR_SET_SECCOMP, isolation.SECCOMP_MODE_FILTER, head, 0, 0) == 0
 assert libc.personality(0x0040000) == -1
 print([why_no_sandbox()])
 """
@@ -89,7 +89,7 @@ def test_availability_check_works_without_the_resource_module() -> None:
         "import sys; sys.modules['resource'] = None\n"
         "import platform; platform.system = lambda: 'Windows'\n"
         "from p2pkit.classroom.grading import class_statistics\n"
-        "from p2pkit.classroom.sandbox.walls import why_no_seccomp; print(why_no_seccomp())"
+        "from p2pkit.classroom.sandbox.isolation import why_no_seccomp; print(why_no_seccomp())"
     )
 
     run = subprocess.run(
@@ -98,5 +98,6 @@ def test_availability_check_works_without_the_resource_module() -> None:
 
     assert run.stdout == "the sandbox needs Linux, and this is Windows\n"
     assert (
-        walls.why_no_seccomp() != run.stdout.strip() or platform.system() == "Windows"
+        isolation.why_no_seccomp() != run.stdout.strip()
+        or platform.system() == "Windows"
     )

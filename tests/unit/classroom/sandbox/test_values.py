@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from msgspec.msgpack import Ext
 
 from p2pkit.classroom.labs.lab1_gossip import Digest, Learned, Tell
-from p2pkit.classroom.sandbox import walls, wire
+from p2pkit.classroom.sandbox import isolation, wire
 from p2pkit.classroom.sandbox.wire import MAX_DEPTH, NotPlain, dump, load
 
 ATOMS = (
@@ -98,10 +98,10 @@ def test_nesting_depth_is_limited_in_dump_and_load() -> None:
             refuse()
 
 
-@pytest.mark.parametrize("machine", walls.MACHINES)
+@pytest.mark.parametrize("machine", isolation.MACHINES)
 def test_seccomp_filter_denies_by_default(machine: str) -> None:
-    program = walls.filter_program(machine)
+    program = isolation.filter_program(machine)
 
     assert len(program) % 8 == 0
-    assert program.endswith((walls.REFUSE).to_bytes(4, "little"))
-    assert all(numbers[0] < walls.X32_BIT for numbers in walls.ALLOWED.values())
+    assert program.endswith((isolation.REFUSE).to_bytes(4, "little"))
+    assert all(numbers[0] < isolation.X32_BIT for numbers in isolation.ALLOWED.values())

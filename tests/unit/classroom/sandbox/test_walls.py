@@ -8,9 +8,9 @@ from collections.abc import Iterator
 import psutil
 import pytest
 
-from p2pkit.classroom.sandbox import walls
+from p2pkit.classroom.sandbox import isolation
+from p2pkit.classroom.sandbox.isolation import Allowance
 from p2pkit.classroom.sandbox.sandbox import SandboxSubject
-from p2pkit.classroom.sandbox.walls import Allowance
 from p2pkit.core import LabError
 from p2pkit.harness import StudentError
 from tests.walls import needs_sandbox, sandbox_of
@@ -21,9 +21,9 @@ needs_x86 = pytest.mark.skipif(
 
 
 def allowed_syscalls() -> set[int]:
-    guarded = {guard.numbers[0] for guard in walls.GUARDED.values()}
+    guarded = {guard.numbers[0] for guard in isolation.GUARDED.values()}
     # 335 and 336 are the kernel's tracing probes, which bypass seccomp filters.
-    return {335, 336} | guarded | {numbers[0] for numbers in walls.ALLOWED.values()}
+    return {335, 336} | guarded | {numbers[0] for numbers in isolation.ALLOWED.values()}
 
 
 pytestmark = [

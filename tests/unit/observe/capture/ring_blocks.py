@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 
-from p2pkit.observe.capture.tapped import datagram
+from p2pkit.observe.capture.tap_merge import datagram
 
 HERE, THERE = ("127.5.0.1", 6881), ("127.5.1.1", 6881)
 SLOT_AT, DATA_AT = 48, 82

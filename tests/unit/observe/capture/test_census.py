@@ -6,7 +6,7 @@ import pytest
 
 from p2pkit.observe.capture import census
 from p2pkit.observe.capture.census import Flows, Names, endpoints_of
-from p2pkit.observe.capture.tapped import ACK, FIN, RST, SYN, Segment, Stream
+from p2pkit.observe.capture.tap_merge import ACK, FIN, RST, SYN, Segment, Stream
 from tests.unit.observe.capture.ring_blocks import HERE, THERE, frame
 
 STRANGER = ("127.9.9.9", 4444)

@@ -4,7 +4,7 @@ import struct
 
 import pytest
 
-from p2pkit.observe.capture.tapped import (
+from p2pkit.observe.capture.tap_merge import (
     ACK,
     FIN,
     SEGMENT_BYTES,

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from p2pkit.core import Contact, Message
-from p2pkit.observe.capture.stretches import ByteSlices
+from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.wires import Wire, wire_of
 from p2pkit.protocols import PROTOCOLS, CentralIndex, Gnutella, Kademlia, Plumtree, Swim
 from p2pkit.protocols.central_index import messages as napster

@@ -4,8 +4,8 @@ import pytest
 
 from p2pkit.core import LocalProtocolError
 from p2pkit.protocols.rumor import Cooled, Learned, Rumor, RumorConfig, rumor_id
+from p2pkit.protocols.rumor.messages import Tell
 from p2pkit.protocols.rumor.mongering import Ask, Feedback
-from p2pkit.protocols.rumor.news import Tell
 from tests.unit.protocols.gossip.conftest import PEERS
 
 NEWS = b"the news"

@@ -3,7 +3,7 @@
 import pytest
 
 from p2pkit.protocols.rumor import Learned, NaiveGossip, rumor_id
-from p2pkit.protocols.rumor.news import Tell
+from p2pkit.protocols.rumor.messages import Tell
 from tests.unit.protocols.gossip.conftest import PEERS
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from p2pkit.core import Joined, MsgpackCodec
 from p2pkit.protocols.fixed_view import Rounds, RoundsConfig
-from p2pkit.protocols.rumor.news import Tell
+from p2pkit.protocols.rumor.messages import Tell
 from tests.unit.protocols.gossip.conftest import PEERS
 
 

@@ -21,8 +21,8 @@ from p2pkit.protocols.averaging import PairwiseAveraging, PushSum
 from p2pkit.protocols.averaging.pairwise import Offer, Settle
 from p2pkit.protocols.averaging.push_sum import Share
 from p2pkit.protocols.rumor import NaiveGossip, Rumor
+from p2pkit.protocols.rumor.messages import MAX_BODY_BYTES, MAX_HOPS, Tell
 from p2pkit.protocols.rumor.mongering import Ask, Feedback
-from p2pkit.protocols.rumor.news import MAX_BODY_BYTES, MAX_HOPS, Tell
 
 WRITER = b"writer01"
 VERSION = Version(b"v", ((WRITER, 5),))

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from p2pkit.protocols.swim import messages as m
-from p2pkit.protocols.swim.beliefs import MAX_NAMES_PER_ADDRESS, min_timeout_s
 from p2pkit.protocols.swim.members import LEAST_LEAD, STATES, State
+from p2pkit.protocols.swim.updates import MAX_NAMES_PER_ADDRESS, min_timeout_s
 from tests.one_member import HERE, STRANGER, OneMember, at
 
 ME = f"{1 << 159:040x}"

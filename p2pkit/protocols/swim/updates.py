@@ -7,7 +7,7 @@ removed a little later. memberlist does this for received tables; here it applie
 every claim.
 This file also has the suspicion timeout and the admission of new members.
 Source: SWIM, section 4.2; memberlist's state.go as seen on the wire.
-Read first: ``members.py``. Read next: ``own.py``.
+Read first: ``members.py``. Read next: ``refutation.py``.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from p2pkit.protocols.swim.messages import (
     SwimConfig,
     ViewChanged,
 )
-from p2pkit.protocols.swim.own import check_jump
+from p2pkit.protocols.swim.refutation import check_jump
 
 if TYPE_CHECKING:
     from p2pkit.protocols.swim.node import Swim
