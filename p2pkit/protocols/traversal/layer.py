@@ -250,7 +250,7 @@ def traversing(kind: Any, config: m.TraversalConfig) -> type[Traversing]:
         reason = "nodes behind routers meet at a public one: name it as rendezvous"
         raise LocalProtocolError(reason)
     body = {
-        "_nat_type": kind, "_traversal": config, "codec": m.LayerCodec(kind.codec, config),
+        "_kind": kind, "_traversal": config, "codec": m.LayerCodec(kind.codec, config),
         "Config": kind.Config, "choose_id": staticmethod(kind.choose_id),
     }  # fmt: skip
     return type(kind.__name__, (Traversing,), body)
