@@ -1,11 +1,8 @@
-import typing
-
 from .experiments import each, one_run, sweep
+from .lectures.torrent_client import TorrentClient
 from .listing import Listing, listing
 from .widgets import Explore, Predict
 
 __all__ = [
-    "Explore", "Listing", "Predict", "each", "listing", "one_run", "sweep",
+    "Explore", "Listing", "Predict", "TorrentClient", "each", "listing", "one_run", "sweep",
 ]  # fmt: skip
-
-def __getattr__(name: str) -> typing.Any: ...  # names that moved to an add-on

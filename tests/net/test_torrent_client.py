@@ -3,9 +3,9 @@ import sys
 import pytest
 
 from p2pkit import Cluster
+from p2pkit.classroom import TorrentClient
 from p2pkit.core import Id, LabError
 from p2pkit.protocols import Kademlia
-from p2pkit.systems.bittorrent.torrent_client import TorrentClient
 
 
 def test_missing_libtorrent_raises_an_error_with_an_install_hint(

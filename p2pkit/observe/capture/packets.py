@@ -316,9 +316,9 @@ class Packets:
         from p2pkit.observe.capture.messages import Messages
 
         reading = self.reading
-        found: Messages | None = self.__dict__.get("_payload_text")
+        found: Messages | None = self.__dict__.get("_messages")
         if found is None or found.reading is not reading:
-            found = self.__dict__["_payload_text"] = Messages(reading)
+            found = self.__dict__["_messages"] = Messages(reading)
         return found
 
     @property
