@@ -238,7 +238,8 @@ class RealCarrier:
         if late:
             reason = (
                 f"{len(late)} of {len(futures)} host processes were not {what} after "
-                f"{START_TIMEOUT_S:g} s: use fewer processes, or end what else runs here"
+                f"{START_TIMEOUT_S:g} s: use fewer processes, or end what else runs "
+                "here"
             )
             raise SpawnFailed(reason)
 

@@ -311,7 +311,8 @@ def _difference(name: str, old: Value | None, new: Value | None) -> Iterator[str
         or not isinstance(new, (list, dict))
         or not (old and new)
     ):
-        yield f"{name or 'state'}: {_format_change(format_value(old), format_value(new))}"
+        change = _format_change(format_value(old), format_value(new))
+        yield f"{name or 'state'}: {change}"
         return
     before, after = _items(old), _items(new)
     keys = [key for key in before | after if before.get(key) != after.get(key)]

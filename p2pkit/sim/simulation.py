@@ -201,7 +201,7 @@ class Simulation:
                 del listeners[node.me.address]
 
     def affected_nodes(self) -> Iterable[SimNode]:
-        """Return the nodes that the latest event may have changed; for `after_event`."""
+        """Return the nodes the latest event may have changed; for `after_event`."""
         to = self.scheduler.latest
         if type(to) is tuple:
             node = self.scheduler.listeners.get(to)
@@ -229,7 +229,7 @@ class Simulation:
         return (streams,) if carrier == "stream" else (datagrams,)
 
     def _run_batches(self, until_s: float, is_done: Callable[[], bool]) -> None:
-        """Run in batches until `until_s` or `is_done`, calling `between_batches` in between."""
+        """Run until `until_s` or `is_done`, with `between_batches` between batches."""
         with infrequent_gc():
             while not is_done():
                 if not (events := self._run(until_s, BATCH_EVENTS)):

@@ -156,7 +156,7 @@ class FrameStore:
         return [first, *frames[: _count_fitting(frames)]]
 
     def last_frames(self) -> list[Frame]:
-        """Return the last frames, up to `MAX_INITIAL_ITEMS`, preceded by a full scene."""
+        """Return the last frames, up to `MAX_INITIAL_ITEMS`, after a full scene."""
         first, *frames = self._frames()
         count = _count_fitting(frames[::-1])
         if count < len(frames):

@@ -15,8 +15,8 @@ from p2pkit.classroom.experiments.amplification import (
 from p2pkit.protocols import Kademlia
 from p2pkit.protocols.kademlia import messages as m
 
-AMPLIFYING_QUERIES = {"FindNode", "GetPeers, none", "GetPeers, 50", "Get, none", "Get, 900 bytes",
-        "SampleInfohashes"}  # fmt: skip
+AMPLIFYING_QUERIES = {"FindNode", "GetPeers, none", "GetPeers, 50", "Get, none",
+                      "Get, 900 bytes", "SampleInfohashes"}  # fmt: skip
 
 
 def test_standard_dht_node_amplifies_about_tenfold() -> None:

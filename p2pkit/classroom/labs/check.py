@@ -216,9 +216,10 @@ def together(
 
     `truths`: for the name of each answer, its correct value and the tolerance.
     """
+    answers = (answer_finding(subject, name, *truths[name], "") for name in truths)
     finding = ask(
         f"{', '.join(f'`{name}`' for name in truths)} are all correct",
-        all(answer_finding(subject, name, *truth, "").holds for name, truth in truths.items()),
+        all(answer.holds for answer in answers),
         "the values from your own run; they count only together",
         ", ".join(_format_answer(number_of(subject, name)) for name in truths),
         "compute each from the journal of `lab.run()`; a share is 0.25, not 25",

@@ -114,7 +114,7 @@ def format_number(value: float) -> str:
 
     Examples
     --------
-    >>> format_number(0.0), format_number(0.126), format_number(13.64), format_number(5310.4)
+    >>> tuple(map(format_number, (0.0, 0.126, 13.64, 5310.4)))
     ('0', '0.13', '13.6', '5,310')
     """
     is_whole = value >= 100 or round(value, 9) % 1 == 0

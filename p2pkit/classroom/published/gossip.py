@@ -128,8 +128,8 @@ def settings_of(variant: str) -> dict[str, Any]:
     if unknown:
         reason = (
             f"{unknown[0]!r} is no word for a variant. Join words with hyphens, as in "
-            f"push-feedback-counter: there are {', '.join(KEYWORD_SETTINGS)}. Or name one of "
-            f"{', '.join(OTHER_VARIANTS)}"
+            f"push-feedback-counter: there are {', '.join(KEYWORD_SETTINGS)}. Or name "
+            f"one of {', '.join(OTHER_VARIANTS)}"
         )
         raise LabError(reason)
     return {name: it for word in words for name, it in KEYWORD_SETTINGS[word].items()}

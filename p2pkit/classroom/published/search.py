@@ -212,10 +212,11 @@ def _strategies(
         "square-root": (root, "(sum sqrt q)^2 / rho"),
     }
     judged = CLOSE if net["kind"] == "regular" else None
+    network = _describe_network(net)
     found = experiments.strategies(seed, searches=runs, **what, **net)
     for (name,), searches in _grouped(found, "strategy").items():
         law, source = laws[name]
-        setting = f"one walker, {name} copies of {what['files']} files, {_describe_network(net)}"
+        setting = f"one walker, {name} copies of {what['files']} files, {network}"
         steps = [float(one["steps"]) for one in searches]
         source = f"{source} ({COHEN})"
         yield row(setting, "steps to a copy", steps, law, source, judged)

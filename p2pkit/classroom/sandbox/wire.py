@@ -322,9 +322,9 @@ class Channel:
         self.line.sendall(LENGTH_PREFIX.pack(len(frame)) + frame)
 
     def receive(self) -> bytes:
-        """Return the next frame; raise `ChannelClosed` on EOF, or `FrameTooLong` if oversized.
+        """Return the next frame; raise `FrameTooLong` if it is oversized.
 
-        Raises OSError on a timeout or if the connection is reset.
+        Raises `ChannelClosed` on EOF, and OSError on a timeout or a connection reset.
         """
         length = LENGTH_PREFIX.unpack(self._read_exactly(LENGTH_PREFIX.size))[0]
         if length > self.max_bytes:

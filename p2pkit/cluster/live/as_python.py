@@ -99,7 +99,8 @@ class _CellWriter:
         }
         if not self._is_virtual:
             yield "# On real sockets the same steps repeat, but not their exact timing."
-        yield f"cluster = {self._call(self._import_name(kind), (first,), differing)}.start()"
+        constructor = self._call(self._import_name(kind), (first,), differing)
+        yield f"cluster = {constructor}.start()"
 
     def _advance_lines(self, from_s: float, to_s: float) -> list[str]:
         if self._is_virtual:

@@ -165,7 +165,7 @@ class Host:
             self._execute(call, command, args)
 
     def _suspend(self, call: int) -> None:
-        """Block the event loop until released, executing only `SUSPENDED_COMMANDS` commands."""
+        """Block the event loop until released, executing only `SUSPENDED_COMMANDS`."""
         self._send(pack_reply("done", call, None))
         deadline_s = self._loop.time() + MAX_SUSPEND_S
         later = []

@@ -217,7 +217,8 @@ class Spawned:
             lambda: self._signals_done > before or self._channel.fileno() < 0,
             START_TIMEOUT_S,
         ):
-            reason = f"{self.argv[0]} was not sent {number.name} within {START_TIMEOUT_S:g} s"
+            program, name = self.argv[0], number.name
+            reason = f"{program} was not sent {name} within {START_TIMEOUT_S:g} s"
             raise RequestTimeout(reason)
 
     def _tail(self) -> str:

@@ -136,8 +136,8 @@ class Clients:
             then(line.body)
         elif reply_to not in range(1, self._msg_ids[line.dest] + 1):  # else it is late
             self.stray_hint = (
-                f" {line.src} sent {line.dest} {short_json(line.body)}, whose in_reply_to "
-                "is not the msg_id of a request."
+                f" {line.src} sent {line.dest} {short_json(line.body)}, whose "
+                "in_reply_to is not the msg_id of a request."
             )
 
     def _reject(self, node: str, request: Request, reply: Body, problem: str) -> None:
@@ -260,7 +260,8 @@ class Clients:
             code = reply.get("code") if type(reply.get("code")) is int else None
             if code in request.answers:
                 return "ok", request.answers[code]
-            text = f"error {short_json(reply.get('code'))} {short_json(reply.get('text') or '')}"
+            detail = short_json(reply.get("text") or "")
+            text = f"error {short_json(reply.get('code'))} {detail}"
             return "failed" if code in wire.DEFINITE_CODES else "unknown", text
         if problem := wire.malformed(reply, request.verb, request.field, request.form):
             self._reject(node, request, reply, problem)

@@ -127,7 +127,7 @@ class Process:
         return self._stdout.read(1 << 16) or b""
 
     def wait(self) -> int | None:
-        """Return the exit status, negative for a signal; None after `EXIT_TIMEOUT_S`."""
+        """Return the exit status, negative if signaled; None after `EXIT_TIMEOUT_S`."""
         with suppress(RequestTimeout):
             self.program.wait(EXIT_TIMEOUT_S)
         return self.program.poll()

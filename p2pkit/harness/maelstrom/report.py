@@ -126,7 +126,8 @@ class Result(NamedTuple):
             "\n".join(self.measurements()),
             "\n".join(one.line() for one in self.played.verdicts),
             f"Report: {self.folder / 'report.html'}\n"
-            f"Node logs: {self.folder / 'node-logs'}\n{OUTCOME_LABELS[self.played.outcome]}",
+            f"Node logs: {self.folder / 'node-logs'}\n"
+            f"{OUTCOME_LABELS[self.played.outcome]}",
         ]
         return "\n\n".join(filter(None, parts))
 

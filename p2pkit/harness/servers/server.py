@@ -102,8 +102,9 @@ class Server(Protocol):
         Raises `subprocess.SubprocessError` if it fails or times out.
         """
         done = subprocess.run(
-            validated_argv(argv, "run() takes"), input=stdin, capture_output=True, text=True,
-            cwd=self.folder, env=environment(self), timeout=self.call_timeout_s,
+            validated_argv(argv, "run() takes"), input=stdin, capture_output=True,
+            text=True, cwd=self.folder, env=environment(self),
+            timeout=self.call_timeout_s,
         )  # fmt: skip
         if done.returncode:
             output = (done.stderr or done.stdout).strip()

@@ -211,7 +211,8 @@ def streams_table(messages: Messages) -> pd.DataFrame:
             "back_bytes": back.direction.stream_bytes,
             "again_bytes": sum(way.direction.resent_bytes for way in both),
             "missing_bytes": sum(
-                way.direction.missing_bytes + way.direction.truncated_bytes for way in both
+                way.direction.missing_bytes + way.direction.truncated_bytes
+                for way in both
             ),
             "unread_bytes": sum(way.unread_bytes for way in both),
         })  # fmt: skip

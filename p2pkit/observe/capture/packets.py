@@ -200,8 +200,8 @@ class Packets:
         protocol = self.protocol or (self.note and self.note.protocol)
         if protocol and isinstance(protocol, str) and named(protocol) is None:
             parts.append(
-                f"the protocol {protocol} is unknown here: set .protocol to its class to "
-                "decode the messages"
+                f"the protocol {protocol} is unknown here: set .protocol to its class "
+                "to decode the messages"
             )
         if self.damage:
             parts.append(self.damage)

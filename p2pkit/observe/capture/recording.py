@@ -91,8 +91,8 @@ class Recording:
             )
         self._replies = self._control.makefile("rb")
         order = RecorderConfig(
-            sock.fileno(), str(path), interface, _by_address_text(nodes), blocks, block_bytes,
-            limit_bytes,
+            sock.fileno(), str(path), interface, _by_address_text(nodes), blocks,
+            block_bytes, limit_bytes,
         )  # fmt: skip
         try:
             self._send(msgspec.to_builtins(order))
@@ -149,8 +149,9 @@ class Recording:
             self._process.kill()
             self._process.wait()
             warnings.warn(
-                f"the recorder process did not end within {CLOSE_TIMEOUT_S:g} s and was "
-                f"killed: {self._path} keeps {self._recover_file()} that it had written",
+                f"the recorder process did not end within {CLOSE_TIMEOUT_S:g} s and "
+                f"was killed: {self._path} keeps {self._recover_file()} that it had "
+                "written",
                 stacklevel=2,
             )
         finally:

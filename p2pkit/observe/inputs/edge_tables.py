@@ -204,8 +204,10 @@ def find_endpoints(titles: Sequence[str]) -> tuple[int, int] | None:
 
     Examples
     --------
-    >>> find_endpoints(["src_port", "src_ip", "dst_port", "dst_ip"]), find_endpoints(["a", "kg"])
-    ((1, 3), None)
+    >>> find_endpoints(["src_port", "src_ip", "dst_port", "dst_ip"])
+    (1, 3)
+    >>> find_endpoints(["a", "kg"]) is None
+    True
     """
     words = [words_of(title) for title in titles[:100]]
     for pair in (*ENDPOINT_TITLES, ("1", "2"), ("a", "b")):

@@ -75,7 +75,8 @@ def require_number(value: float) -> float:
     Raises `LocalProtocolError` if it is infinite, NaN, or beyond `MAX_MAGNITUDE`.
     """
     if not can_average(value):
-        reason = f"{brief(value)} cannot be averaged: hold a number between +-{MAX_MAGNITUDE:g}"
+        limit = f"{MAX_MAGNITUDE:g}"
+        reason = f"{brief(value)} cannot be averaged: hold a number between +-{limit}"
         raise LocalProtocolError(reason)
     return float(value)
 

@@ -249,7 +249,7 @@ class Links:
             self.close(link, 200, "Leaving")
 
     def back_off(self, peer: Address) -> None:
-        """Avoid dialing a peer for `BACKOFF_S` seconds, even if it is a bootstrap peer."""
+        """Avoid dialing a peer for `BACKOFF_S` seconds, even a bootstrap peer."""
         self.backed_off[peer] = None
         self.ctx.after(BACKOFF_S, lambda: self.backed_off.pop(peer, None))
 

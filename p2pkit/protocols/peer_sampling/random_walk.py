@@ -50,8 +50,8 @@ class RandomWalks:
         """Start `count` walks; resolves to the nodes reached before the timeout."""
         if not 1 <= count <= self.config.max_samples - len(self._pending):
             reason = (
-                f"{count} walks are too few, or too many with {len(self._pending)} under "
-                f"way: there may be 1 to {self.config.max_samples} at a time"
+                f"{count} walks are too few, or too many with {len(self._pending)} "
+                f"under way: there may be 1 to {self.config.max_samples} at a time"
             )
             raise LocalProtocolError(reason)
         batch = WalkBatch(Operation("sample", began_s=self.ctx.now()), count)

@@ -42,7 +42,8 @@ def publish(node: Actor, event: str = "deploy") -> Script:
     def reached() -> set[str]:
         return {name for name, one in stage.events(UserEvent) if one.name == event}
 
-    return f"{node} sent an event: {(yield from await_spread(stage, repr(event), reached))}."
+    spread = yield from await_spread(stage, repr(event), reached)
+    return f"{node} sent an event: {spread}."
 
 
 def query(node: Actor, name: str = "uptime") -> Script:

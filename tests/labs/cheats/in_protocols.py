@@ -89,8 +89,9 @@ CHEATS: list[Cheat] = [
     ),
     replacing_cheat(
         "guesses values", ("lab4_kademlia", "kademlia"),
-        (LOOKUP_CALLBACK, f'        return self.done(key, [], b"card %d" % key)\n\n{LOOKUP_CALLBACK}'), "",
-        {"4.1": 3.75, "4.2": 0.0, "4.4": 0.0},
+        (LOOKUP_CALLBACK,
+         f'        return self.done(key, [], b"card %d" % key)\n\n{LOOKUP_CALLBACK}'),
+        "", {"4.1": 3.75, "4.2": 0.0, "4.4": 0.0},
     ),
     replacing_cheat(
         "foresees who will crash", ("lab5_failure_detection", "swim"),

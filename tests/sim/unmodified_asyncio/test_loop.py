@@ -386,8 +386,8 @@ async def in_protocol_factory(node: Any) -> None:
 @pytest.mark.parametrize(
     ("program", "at_s"),
     [
-        (unreferenced_task, 0.1), (stored_task, 1.1), (in_callback, 0.1), (gathered, 1.1),
-        (in_executor, 1.0), (in_protocol_factory, 0.001),
+        (unreferenced_task, 0.1), (stored_task, 1.1), (in_callback, 0.1),
+        (gathered, 1.1), (in_executor, 1.0), (in_protocol_factory, 0.001),
     ],
 )  # fmt: skip
 def test_an_error_in_the_background_crashes_the_node(program: Any, at_s: float) -> None:

@@ -85,7 +85,8 @@ def rumor_record(at_s, node, sender, rumor=b"r"):
     return Record(at_s, f"n{node}", Heard(rumor, address))
 
 
-RUMOR = [rumor_record(0.0, 0, None), rumor_record(0.2, 2, 0), rumor_record(0.1, 1, 0), rumor_record(0.3, 3, 1),
+RUMOR = [rumor_record(0.0, 0, None), rumor_record(0.2, 2, 0),
+         rumor_record(0.1, 1, 0), rumor_record(0.3, 3, 1),
          rumor_record(0.4, 3, 2), rumor_record(0.1, 5, 4, b"other")]  # fmt: skip
 
 

@@ -305,10 +305,11 @@ def sketches(subject: Subject, case: Case) -> Verdict:
     else:
         heights, is_sound = _locator(subject, top)
     bands, least = Bands(((2.0, 1.0), (4.0, 0.5)), floor=0.0), top.bit_length()
+    flaw = "" if is_sound else " that break this"
     finding = Finding(
         "from the tip down to 0, and no more blocks come needlessly than were undone",
         bands.share(len(heights), least) * is_sound, bands.says(least, "heights"),
-        f"{len(heights)} heights{'' if is_sound else ' that break this'}: {brief(heights)}",
+        f"{len(heights)} heights{flaw}: {brief(heights)}",
         "the deeper the fork, the wider a step may be",
     )  # fmt: skip
     return Verdict((finding,), case.seed)

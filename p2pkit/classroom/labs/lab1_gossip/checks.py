@@ -159,8 +159,8 @@ def coverage_matches_theory(subject: Subject, case: Case) -> Verdict:
         Finding(
             "the share of informed nodes matches the theory",
             1.0 if abs(mean - theory) <= margin else 0.0,
-            f"1 - s with s = exp(-{case['fanout']}(1 - s)): {theory:.1%}, plus or minus "
-            f"{margin:.1%}",
+            f"1 - s with s = exp(-{case['fanout']}(1 - s)): {theory:.1%}, plus or "
+            f"minus {margin:.1%}",
             f"{mean:.1%} of {case['nodes']} stations in {len(runs)} runs",
             _coverage_hint(mean, theory), 2.0,
         ),
@@ -405,7 +405,8 @@ def residue_matches_theory(subject: Subject, case: Case) -> Verdict:
         Finding(
             "the residue, the share of nodes never reached, matches the theory",
             1.0 if abs(mean - theory) <= margin else 0.0,
-            f"s = exp(-{case['k'] + 1}(1 - s)): {theory:.1%}, plus or minus {margin:.1%}",
+            f"s = exp(-{case['k'] + 1}(1 - s)): {theory:.1%}, plus or minus "
+            f"{margin:.1%}",
             f"{mean:.1%} of {case['nodes']} stations in {len(runs)} runs",
             _residue_hint(mean, theory), 2.0,
         ),
@@ -555,7 +556,7 @@ PARTITION_S, HEALS_S = 2.0, 12.0
 PERIODS = 30
 """Number of repair periods from the healing of the partition to the end of a run."""
 
-CONVERGENCE_BANDS = Bands(((2.0, 1.0), (3.0, 0.6), (5.0, 0.3)), floor=0.0)
+REPAIR_BANDS = Bands(((2.0, 1.0), (3.0, 0.6), (5.0, 0.3)), floor=0.0)
 
 REFERENCE_PERIODS = 3.0
 """Repair periods that the reference solution needs to converge: 2.4 on average and at
@@ -613,11 +614,11 @@ def _check_digest_reply(
     third = rumor_id(THIRD)
     mixed = node.hear(2, Digest(tuple(sorted((held_ids[0], third)))))
     asked = [one.message for one in mixed if isinstance(one.message, Want)]
-    sent = listed(mixed, node)
+    sent, told = listed(mixed, node), _rumor_ids(mixed)
     return (
         Finding(
             "it sends exactly the rumors that the peer lacks",
-            ((held_ids[1] in _rumor_ids(mixed)) + (_rumor_ids(mixed) == [held_ids[1]])) / 2,
+            ((held_ids[1] in told) + (told == [held_ids[1]])) / 2,
             "one Tell of the text that the digest lacks",
             sent, "for each id that we hold and they do not: Tell",
         ),
@@ -654,8 +655,8 @@ def converges_after_faults(subject: Subject, case: Case) -> Verdict:
         ),
         Finding(
             "it converges soon after the partition heals",
-            CONVERGENCE_BANDS.share(slowest, REFERENCE_PERIODS) if whole == 1.0 else 0.0,
-            CONVERGENCE_BANDS.says(REFERENCE_PERIODS, "periods"), f"{slowest:.1f} periods",
+            REPAIR_BANDS.share(slowest, REFERENCE_PERIODS) if whole == 1.0 else 0.0,
+            REPAIR_BANDS.says(REFERENCE_PERIODS, "periods"), f"{slowest:.1f} periods",
             "send a digest in every period, and send all missing rumors at once",
         ),
     ]  # fmt: skip
@@ -712,7 +713,10 @@ def partition_scenario(case: Case, seed: int) -> Scenario:
         cuts=(
             Cut(PARTITION_S, HEALS_S, (tuple(range(half)), tuple(range(half, nodes)))),
         ),
-        fates=(Fate(PARTITION_S + 2, nodes - 1, "kill"), Fate(HEALS_S, nodes - 1, "start")),
+        fates=(
+            Fate(PARTITION_S + 2, nodes - 1, "kill"),
+            Fate(HEALS_S, nodes - 1, "start"),
+        ),
         lasts_s=HEALS_S + PERIODS * config.repair_s,
         most_messages=400 * nodes,
     )  # fmt: skip

@@ -764,7 +764,8 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
     finding = ask(
         "with a third of all libraries dead a flood reaches the others",
         reached == theory.depth, f"{theory.reached} libraries, by shortest paths",
-        f"{len(reached)} libraries", "nothing that was sent to a dead one may be missed",
+        f"{len(reached)} libraries",
+        "nothing that was sent to a dead one may be missed",
     )  # fmt: skip
     picture = (query_overlay(run, asker, "Nodes reached after a third have crashed"),)
     return Verdict((finding,), case.seed, run.last_events(), picture)
@@ -779,8 +780,9 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     links, nodes = topologies.grid(SIDE, SIDE), SIDE * SIDE
     theory, asker = 2 * len(links) - nodes + 1, case.seed % nodes
     scenario = search(
-        links, case.seed, config_of(case, ttl=UNLIMITED_TTL), asker, [nodes - 1 - asker],
-        lasts_s=SOCKETS_S, most_messages=20 * theory, link=Link(latency=Constant(0.001)),
+        links, case.seed, config_of(case, ttl=UNLIMITED_TTL), asker,
+        [nodes - 1 - asker], lasts_s=SOCKETS_S, most_messages=20 * theory,
+        link=Link(latency=Constant(0.001)),
     )  # fmt: skip
     run = play_on_sockets(flood, scenario, _is_quiet)
     require_whole(run)
@@ -788,7 +790,8 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     findings = (
         ask(
             "a flood over UDP costs 2E - n + 1 messages, in any order of arrival",
-            sent == theory and reached == nodes, f"{theory} messages, {nodes} libraries",
+            sent == theory and reached == nodes,
+            f"{theory} messages, {nodes} libraries",
             f"{sent} messages, {reached} libraries",
             "it does in virtual time: does it need messages in a certain order?", 2.0,
         ),

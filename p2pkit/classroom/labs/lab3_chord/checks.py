@@ -363,22 +363,23 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
         first = harness.after[0]
         new = harness.midway(harness.me, first)
         findings += [
-            _keeps_successor(harness, first, None, f"an empty answer changes nothing{where}"),
+            _keeps_successor(harness, first, None,
+                             f"an empty answer changes nothing{where}"),
             _keeps_successor(harness, first, harness.me,
-            f"a reply that names this node changes nothing{where}"
-            ),
+                             f"a reply that names this node changes nothing{where}"),
             _keeps_successor(harness, first, harness.after[-1],
-                   f"a node outside the interval is not adopted{where}"),
+                             f"a node outside the interval is not adopted{where}"),
         ]  # fmt: skip
         got = harness.neighbors(first, new, [])
+        successor = harness.table()["successor"]
         findings.append(
             ask(
                 f"a node in between becomes the successor, and is notified{where}",
-                harness.table()["successor"] == new.id
+                successor == new.id
                 and [(one.to, one.message) for one in got]
                 == [(new.address, Notify(harness.me))],
                 f"successor {new.id}, and Notify(me) to it alone",
-                f"successor {harness.table()['successor']}; {listed(got, harness.node)}",
+                f"successor {successor}; {listed(got, harness.node)}",
                 "update the successor first, then notify it", 2.0,
             )
         )  # fmt: skip
@@ -409,11 +410,12 @@ def routes_by_fingers(subject: Subject, case: Case) -> Verdict:
                 right = _closest(harness, key, known)
                 got = harness.find(key)
                 passed = Find(77, key % harness.size, harness.after[8], 4)
-                findings.append(
-                    _expect_message(f"a key {far + 1} members away ({name}) goes to the "
-                             f"closest known member before it{where}",
-                             got, harness, passed, right, 0.5)
-                )  # fmt: skip
+                claim = (
+                    f"a key {far + 1} members away ({name}) goes to the "
+                    f"closest known member before it{where}"
+                )
+                finding = _expect_message(claim, got, harness, passed, right, 0.5)
+                findings.append(finding)
         events = harness.node.last_events()
     return Verdict(essential(findings, 1), case.seed, events)
 
@@ -510,8 +512,8 @@ def _answer_fingers(harness: Harness, bits: int) -> list[int]:
 def _check_fingers(harness: Harness, asked: list[int], bits: int) -> list[Finding]:
     starts = {(harness.id + (1 << i)) % harness.size for i in range(bits)}
     ids = [one.id for one in [*harness.after, harness.me]]
-    far = [i for i in range(bits) if owner_of((harness.id + (1 << i)) % harness.size, ids)
-           != harness.after[0].id]  # fmt: skip
+    starts = [(harness.id + (1 << i)) % harness.size for i in range(bits)]
+    far = [i for i in range(bits) if owner_of(starts[i], ids) != harness.after[0].id]
     fingers = harness.table()["fingers"]
     right = [
         i for i in far
@@ -698,8 +700,8 @@ def run_stable_ring(
 
 
 def run_lookups(
-    protocol: type[Any], plan: JoinPlan, case: Case, seed: int, at_s: float, lookups: int,
-    fates: tuple[Fate, ...] = (), askers: Sequence[int] = (),
+    protocol: type[Any], plan: JoinPlan, case: Case, seed: int, at_s: float,
+    lookups: int, fates: tuple[Fate, ...] = (), askers: Sequence[int] = (),
     look: Callable[[Run], bool] | None = None,
 ) -> tuple[Run, list[int]]:  # fmt: skip
     """Run a plan followed by lookups; return the run and the lookups' indexes."""

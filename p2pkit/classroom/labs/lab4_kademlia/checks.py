@@ -183,8 +183,8 @@ def _check_full_bucket(harness: Harness, k: int, order: list[int]) -> list[Findi
     ]  # fmt: skip
     harness.pong(sent, oldest)
     order = [*order[1:], order[0]]
-    findings.append(_check_order("if it answers it stays, and the new node is forgotten",
-                           harness, order, [], True, 2.0))  # fmt: skip
+    claim = "if it answers it stays, and the new node is forgotten"
+    findings.append(_check_order(claim, harness, order, [], True, 2.0))
     fresh, oldest_id = harness.new_contact(BUCKET), order[0]
     harness.ping_from(fresh)
     early = harness.bucket()
@@ -244,7 +244,7 @@ def returns_closest(subject: Subject, case: Case) -> Verdict:
     sent = harness.node.hear(asked.address, FindNode(5, asked, harness.id))
     sparse = ask(
         "a routing table with fewer than k contacts returns them all",
-        _reply_ids(sent) == sorted((one.id for one in few), key=lambda i: i ^ harness.id),
+        _reply_ids(sent) == sorted((c.id for c in few), key=lambda i: i ^ harness.id),
         "both contacts, the closer first", listed(sent, harness.node),
         "fewer than k is fine: do not invent any",
     )  # fmt: skip
@@ -433,7 +433,8 @@ def _check_result(world: FakeOverlay, case: Case) -> list[Finding]:
         ),
         ask(
             "it queries no node twice, and at most alpha at a time",
-            len(world.asked) == len(set(world.asked)) and world.max_in_flight <= case["alpha"],
+            len(world.asked) == len(set(world.asked))
+            and world.max_in_flight <= case["alpha"],
             f"{case['alpha']} in flight at most",
             f"{world.max_in_flight} in flight; {len(world.asked)} requests to "
             f"{len(set(world.asked))} nodes",

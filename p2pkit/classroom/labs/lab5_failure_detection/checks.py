@@ -513,8 +513,8 @@ def detection_time(subject: Subject, case: Case) -> Verdict:
         ),
         ask(
             "a failed probe is declared at the end of its period",
-            bool(waits)
-            and unseen <= len(waits) // MISSED_ONE_IN and slow <= len(waits) // LATE_ONE_IN,
+            bool(waits) and unseen <= len(waits) // MISSED_ONE_IN
+            and slow <= len(waits) // LATE_ONE_IN,
             "one period after the ping",
             f"{slow} of {len(waits)} earlier or later, {unseen} never",
             "self.ctx.after(self.config.period_s, ...)",
@@ -798,7 +798,7 @@ def answers(subject: Subject, case: Case) -> Verdict:
                 "seconds from the first declaration to the last"),
         answer_finding(subject, "answer_3", run.journal.count("sent", PingReq), 0,
                 "how many requests for help were sent"),
-        answer_finding(subject, "answer_4", false_alarm(0.05, case["helpers"] + 1), 1e-4,
-                "share of probes that fail at 5 % loss, with a helper more"),
+        answer_finding(subject, "answer_4", false_alarm(0.05, case["helpers"] + 1),
+                1e-4, "share of probes that fail at 5 % loss, with a helper more"),
     )  # fmt: skip
     return Verdict(findings, case["seed"])

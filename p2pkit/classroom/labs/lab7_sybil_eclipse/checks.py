@@ -178,7 +178,10 @@ def hit_share(seed: int, nodes: int, k: int) -> float:
 
 # Checks 2.1 to 2.4: the attack.
 
-MIN_FAILED_READS, HALF_CREDIT_READS = 0.8, 0.5
+FULL_CREDIT, HALF_CREDIT = 0.8, 0.5  # shares of reads that fail
+EXPECTED_LOSS = (
+    f"{FULL_CREDIT:.0%} of all reads lost, half of the points from {HALF_CREDIT:.0%} on"
+)
 """Shares of reads that must fail, for full and half points. With the reference solution
 all fail in 209 of 210 cases, and 86 % in the other."""
 
@@ -273,12 +276,8 @@ def eclipses(subject: Subject, case: Case) -> Verdict:
     share = share_of(lost)
     finding = Finding(
         "the value cannot be read any more",
-        1.0
-        if share >= MIN_FAILED_READS
-        else 0.5
-        if share >= HALF_CREDIT_READS
-        else 0.0,
-        f"{MIN_FAILED_READS:.0%} of all reads lost, half of the points from {HALF_CREDIT_READS:.0%} on",
+        1.0 if share >= FULL_CREDIT else 0.5 if share >= HALF_CREDIT else 0.0,
+        EXPECTED_LOSS,
         f"{share:.0%} of {len(lost)} reads lost, by {case['slots']} identities among "
         f"{case['nodes']} honest keepers",
         "are the ids from grind the closest, and does a Sybil return other Sybils?",
@@ -302,7 +301,7 @@ def attack_cost(subject: Subject, case: Case) -> Verdict:
         baseline += messages_sent_by(
             play_whole(model, one.scenario), one.town.intruders
         )
-    works = share_of(lost) >= HALF_CREDIT_READS
+    works = share_of(lost) >= HALF_CREDIT
     finding = Finding(
         "a Sybil sends about as many messages as an honest node",
         BANDS.share(sent, baseline) if works else 0.0,
@@ -430,7 +429,8 @@ def admits(subject: Subject, case: Case) -> Verdict:
         ask(
             "only the first contact of a /24 is admitted",
             kept[2] == 1 and crowd[0] in table, f"1 of {SAME_SUBNET}",
-            f"{kept[2]} of {SAME_SUBNET}, the first {'in' if crowd[0] in table else 'out'}",
+            f"{kept[2]} of {SAME_SUBNET}, "
+            f"the first {'in' if crowd[0] in table else 'out'}",
             "thin(): keep the first of each net_of(host), in order", 1.5,
         ),
         apart("a lookup applies the same rules", lambda: _check_lookup(subject, case)),
@@ -837,8 +837,8 @@ def breaks_gated(subject: Subject, case: Case) -> Verdict:
         ),
         Finding(
             "from these addresses, the eclipse attack succeeds",
-            1.0 if share >= MIN_FAILED_READS else 0.5 if share >= HALF_CREDIT_READS else 0.0,
-            f"{MIN_FAILED_READS:.0%} of all reads lost, half of the points from {HALF_CREDIT_READS:.0%} on",
+            1.0 if share >= FULL_CREDIT else 0.5 if share >= HALF_CREDIT else 0.0,
+            EXPECTED_LOSS,
             f"{share:.0%} of {len(lost)} reads lost",
             "is the defense yours? Then it may refuse more than it should",
         ),

@@ -425,7 +425,8 @@ def slows_free_riders(subject: Subject, case: Case) -> Verdict:
         ratios.append(late_s / soon_s if _all_finished(run) else 0.0)
     finding = ask(
         "a quarter of the peers upload nothing, and finish later than the others",
-        fmean(ratios) >= MIN_RIDER_SLOWDOWN, f"{MIN_RIDER_SLOWDOWN:g} times as late or more",
+        fmean(ratios) >= MIN_RIDER_SLOWDOWN,
+        f"{MIN_RIDER_SLOWDOWN:g} times as late or more",
         f"{fmean(ratios):.2f} times, in {len(ratios)} swarms",
         "does a free rider get a slot that an uploader has earned?",
     )  # fmt: skip

@@ -338,7 +338,8 @@ def keeps_all_busy(subject: Subject, case: Case) -> Verdict:
     finding = Finding(
         "no host is idle while there is work for it",
         bands.share(took_s, usual_s) if _is_solved(run) else 0.0,
-        bands.says(usual_s, "seconds"), f"{took_s:.1f} seconds; {_describe_progress(run)}",
+        bands.says(usual_s, "seconds"),
+        f"{took_s:.1f} seconds; {_describe_progress(run)}",
         "if a host cannot have the first open unit, does it get the next?",
     )  # fmt: skip
     return _verdict(finding, run)

@@ -1,4 +1,4 @@
-"""Blockchain experiments: ``probabilities.py`` has the models, ``runs.py`` runs full nodes."""
+"""Blockchain experiments: models in ``probabilities.py``, full nodes in ``runs.py``."""
 
 from p2pkit.systems.bitcoin.experiments.probabilities import (
     double_spend_odds,

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 VERSION = 0x20000000  # BIP 9, voting for nothing
 RESERVED_BYTES = 250  # for header and coinbase
 HASHES_PER_SLICE = 2_000  # hashes before the node handles messages again
-MAX_BLOCKS_PER_CALL = 10_000
+MAX_BATCH = 10_000  # blocks mined by one call
 
 
 def select(mempool: Mempool, room: int) -> Iterator[MempoolEntry]:
@@ -100,8 +100,8 @@ class Miner:
         self.set_interval(self.mean_s)
 
     def mine(self, count: int, operation: Operation[Tip]) -> None:
-        if type(count) is not int or not 1 <= count <= MAX_BLOCKS_PER_CALL:
-            reason = f"cannot mine {brief(count)} blocks: ask for 1 to {MAX_BLOCKS_PER_CALL:,}"
+        if type(count) is not int or not 1 <= count <= MAX_BATCH:
+            reason = f"cannot mine {brief(count)} blocks: ask for 1 to {MAX_BATCH:,}"
             raise LocalProtocolError(reason)
         found = self._mine_blocks(count)
         if not found:

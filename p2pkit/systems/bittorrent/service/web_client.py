@@ -80,7 +80,7 @@ async def get(url: str, node: NetNode, headers: str = "") -> Response:
 def split_url(
     url: str, schemes: tuple[str, ...], *, outside: bool
 ) -> tuple[str, Address, str]:
-    """Split a URL into scheme, address and target; raise `PermanentError` if disallowed."""
+    """Return a URL's scheme, address and target; `PermanentError` if disallowed."""
     try:
         split = urlsplit(url)
         host, port = (split.hostname or "").encode("idna").decode(), split.port

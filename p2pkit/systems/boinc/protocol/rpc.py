@@ -111,7 +111,8 @@ def _handle_report(project: Project, host: Host, report: str) -> None:
         project.counts["reported again"] += 1
     elif status or state != wire.UPLOADED:
         output = text(report, "stderr_txt") or text(report, "message")
-        why = f"exit status {status}: {' '.join(unescape(output).split())[-MAX_TEXT_CHARS:]}"
+        tail = " ".join(unescape(output).split())[-MAX_TEXT_CHARS:]
+        why = f"exit status {status}: {tail}"
         has_run = state == wire.COMPUTE_ERROR and status != wire.DOWNLOAD_FAILED
         project.counts["task failed"] += 1
         project.validator.on_failure(task, why, has_run=has_run)

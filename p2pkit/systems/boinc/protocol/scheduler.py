@@ -111,9 +111,9 @@ class Scheduler:
         if unit.having("failed"):
             return f"no host is left to try {unit.name}, which had {unit.error}"
         return (
-            f"a unit needs {unit.quorum} equal results, and none of {present} hosts can "
-            "add one: bring more volunteers, lower the quorum, or make the job give "
-            "the same result each time"
+            f"a unit needs {unit.quorum} equal results, and none of {present} hosts "
+            "can add one: bring more volunteers, lower the quorum, or make the job "
+            "give the same result each time"
         )
 
     def _by_urgency(self, host: Host) -> Iterator[Unit]:

@@ -270,7 +270,7 @@ class Members:
 
 
 class Member(Protocol):
-    """The base of store nodes; subclasses add operations, `_handle_request` and `_maintain`."""
+    """A store node; subclasses add operations, `_handle_request` and `_maintain`."""
 
     topology = None  # nodes discover their peers themselves
     shared_settings: ClassVar[tuple[str, ...]]

@@ -34,7 +34,8 @@ text = ctypes.create_string_buffer(program)
 head = struct.pack("HxxxxxxP", len(program) // 8, ctypes.addressof(text))
 libc = ctypes.CDLL(None)
 assert libc.prctl(isolation.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0
-assert libc.prctl(isolation.PR_SET_SECCOMP, isolation.SECCOMP_MODE_FILTER, head, 0, 0) == 0
+mode = isolation.SECCOMP_MODE_FILTER
+assert libc.prctl(isolation.PR_SET_SECCOMP, mode, head, 0, 0) == 0
 assert libc.personality(0x0040000) == -1
 print([why_no_sandbox()])
 """
@@ -89,7 +90,8 @@ def test_availability_check_works_without_the_resource_module() -> None:
         "import sys; sys.modules['resource'] = None\n"
         "import platform; platform.system = lambda: 'Windows'\n"
         "from p2pkit.classroom.grading import class_statistics\n"
-        "from p2pkit.classroom.sandbox.isolation import why_no_seccomp; print(why_no_seccomp())"
+        "from p2pkit.classroom.sandbox.isolation import why_no_seccomp; "
+        "print(why_no_seccomp())"
     )
 
     run = subprocess.run(
