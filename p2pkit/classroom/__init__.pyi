@@ -4,5 +4,6 @@ from .listing import Listing, listing
 from .widgets import Explore, Predict
 
 __all__ = [
-    "Explore", "Listing", "Predict", "TorrentClient", "each", "listing", "one_run", "sweep",
+    "Explore", "Listing", "Predict", "TorrentClient", "each", "listing", "one_run",
+    "sweep",
 ]  # fmt: skip

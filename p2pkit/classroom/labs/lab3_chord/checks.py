@@ -510,15 +510,11 @@ def _answer_fingers(harness: Harness, bits: int) -> list[int]:
 
 
 def _check_fingers(harness: Harness, asked: list[int], bits: int) -> list[Finding]:
-    starts = {(harness.id + (1 << i)) % harness.size for i in range(bits)}
     ids = [one.id for one in [*harness.after, harness.me]]
     starts = [(harness.id + (1 << i)) % harness.size for i in range(bits)]
     far = [i for i in range(bits) if owner_of(starts[i], ids) != harness.after[0].id]
     fingers = harness.table()["fingers"]
-    right = [
-        i for i in far
-        if fingers.get(i) == owner_of((harness.id + (1 << i)) % harness.size, ids)
-    ]  # fmt: skip
+    right = [i for i in far if fingers.get(i) == owner_of(starts[i], ids)]
     odd = [key for key in asked if key not in starts]
     return [
         ask(
