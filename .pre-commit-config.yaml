@@ -20,6 +20,6 @@ repos:
         pass_filenames: false
       - id: house
         name: house rules
-        entry: .venv/bin/pytest -q tests/house
+        entry: .venv/bin/pytest -q tests/repository
         language: system
         pass_filenames: false

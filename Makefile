@@ -15,15 +15,9 @@ COMPILE := $(BIN)/python -m compileall -qq -j 0 -x 'site-packages/.*/tests/'
 # Sixty-four host processes would each compile every module again.
 unexport PYTHONDONTWRITEBYTECODE
 
-# One core each: nothing here measures processes or wall time. The longest come first.
-LAB_TESTS := $(wildcard tests/labs)
-PARALLEL_TESTS := $(wildcard tests/sim tests/unit tests/property tests/contract tests/notebooks tests/package) p2pkit
-# Processes and sockets mostly wait, so three files at a time. Those that compare a time
-# with a formula need the whole machine.
-ALONE_TESTS := $(wildcard $(addprefix tests/cluster/test_,broadcast.py gossip.py sizes.py \
-	swim_processes.py) tests/net/test_swim_serf.py)
-SOCKET_TESTS := $(wildcard tests/net tests/cluster tests/docs) $(addprefix --ignore=,$(ALONE_TESTS))
-SMOKE_TESTS := $(addprefix tests/,contract unit/core unit/faults unit/net docs/test_examples.py)
+USUAL := not thorough and not installs and not site
+COMPUTING := not sockets and not alone and not browser
+SMOKE_TESTS := $(addprefix tests/,core faults sim docs/test_examples.py)
 NOTEBOOKS := $(wildcard notebooks/*.ipynb)
 # `make test` runs the lectures that a newcomer opens first, `make course` the others.
 LECTURE_TESTS := -n 3 --dist worksteal tests/notebooks/run_lectures.py
@@ -33,7 +27,7 @@ LABS := $(wildcard labs/*.ipynb)
 SOLVED_LABS := $(wildcard labs/source/*/*.ipynb)
 NBVAL := -n 3 --dist loadfile --nbval-lax --nbval-current-env --nbval-cell-timeout=120 --timeout=240
 
-.PHONY: help env lab nbgrader test test-waiting test-computing course thorough quick smoke lint types \
+.PHONY: help env lab nbgrader test test-waiting course thorough quick smoke lint types \
 	conventions fmt notebooks browser docs bench image docker-test wheel-test clean
 
 help:
@@ -84,28 +78,24 @@ lab: $(VENV)/.student
 	$(BIN)/p2pkit lab $(ARGS)
 
 test: env
-	$(MAKE) --no-print-directory -j 2 test-waiting test-computing
-	$(BIN)/pytest $(ALONE_TESTS)
+	$(MAKE) --no-print-directory -j 2 test-waiting lint
+	$(BIN)/pytest -m "alone and $(USUAL)"
 
 test-waiting: env
-	$(BIN)/pytest -n 2 --dist worksteal $(LAB_TESTS) $(filter-out tests/sim,$(PARALLEL_TESTS))
-	$(BIN)/pytest -n 3 --dist loadfile $(SOCKET_TESTS)
+	$(BIN)/pytest -n 2 --dist worksteal -m "$(COMPUTING) and $(USUAL)"
+	$(BIN)/pytest -n 3 --dist loadfile -m "sockets and $(USUAL)"
 	$(BIN)/pytest $(LECTURE_TESTS) -k "$(FIRST_LECTURES)"
 	$(BIN)/pytest $(NBVAL) $(LABS)
-	$(BIN)/pytest tests/browser
-
-# Virtual time has no deadlines, so it runs while the other tests wait on sockets.
-test-computing: lint
-	nice -n 5 $(BIN)/pytest -q --timeout=300 tests/sim
+	$(BIN)/pytest -m "browser and $(USUAL)"
 
 course: env
 	$(BIN)/pytest $(LECTURE_TESTS) -k "not ($(FIRST_LECTURES))"
-	$(BIN)/pytest -m thorough -n 2 --dist worksteal -k "cheat or in_its_notebook" $(LAB_TESTS)
+	$(BIN)/pytest -m thorough -n 2 --dist worksteal -k "cheat or in_its_notebook" tests/classroom
 
 thorough: nbgrader course
-	$(BIN)/pytest -m "hypothesis and not thorough" --hypothesis-profile=many -n 2 $(PARALLEL_TESTS)
-	$(BIN)/pytest -m thorough -n 2 --dist worksteal $(PARALLEL_TESTS)
-	$(BIN)/pytest -m thorough $(LAB_TESTS) tests/net tests/cluster tests/browser
+	$(BIN)/pytest -m "hypothesis and not thorough" --hypothesis-profile=many -n 2
+	$(BIN)/pytest -m "thorough and $(COMPUTING)" -n 2 --dist worksteal
+	$(BIN)/pytest -m "thorough and not ($(COMPUTING))"
 	$(BIN)/pytest -m thorough $(LECTURE_TESTS)
 	$(BIN)/pytest $(NBVAL) $(SOLVED_LABS)
 
@@ -126,7 +116,7 @@ smoke: env
 	$(BIN)/pytest -q -n 2 $(SMOKE_TESTS)
 
 quick: env
-	$(BIN)/pytest -n 2 $(PARALLEL_TESTS)
+	$(BIN)/pytest -n 2 -m "$(COMPUTING) and $(USUAL)"
 
 lint: env
 	$(BIN)/ruff check
@@ -137,7 +127,7 @@ types: env
 	$(BIN)/mypy
 
 conventions: env
-	$(BIN)/pytest -q tests/house
+	$(BIN)/pytest -q tests/repository
 
 fmt: env
 	$(BIN)/ruff check --fix --exit-zero
@@ -157,7 +147,7 @@ notebooks: env
 	$(BIN)/pytest $(LECTURE_TESTS)
 
 browser: env
-	$(BIN)/pytest tests/browser
+	$(BIN)/pytest -m "browser and $(USUAL)"
 
 docs: $(VENV)/.docs
 	$(BIN)/python -m docs.book.execute

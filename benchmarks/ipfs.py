@@ -16,7 +16,7 @@ from random import Random
 from benchmarks.report import figure, line
 from p2pkit import Cluster
 from p2pkit.systems.ipfs.protocol import Cid, Ipfs, by_content, by_size
-from tests.net.kubo import KUBO, TIMEOUT_S, Kubo
+from tests.systems.ipfs.kubo import KUBO, TIMEOUT_S, Kubo
 
 MB = 1_000_000
 P2PKIT = sys.executable, "-m", "p2pkit"

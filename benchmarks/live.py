@@ -21,7 +21,7 @@ from benchmarks.report import figure, line, table
 from benchmarks.synthetic import Overlay
 from p2pkit import Cluster, watch
 from p2pkit.protocols import Kademlia
-from tests.browser.lab import Lab, Notebook
+from tests.support.jupyterlab import Lab, Notebook
 
 MIN_HZ = {250: 55, 500: 50, 1000: 40, 2000: 25}
 """Target frames per second, by number of nodes."""

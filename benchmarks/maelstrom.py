@@ -14,7 +14,7 @@ from pathlib import Path
 from benchmarks.report import figure, line
 from p2pkit.harness.maelstrom import Options, run_test
 
-NODES = Path(__file__).parents[1] / "tests" / "maelstrom_nodes.py"
+NODES = Path(__file__).parents[1] / "tests" / "harness" / "maelstrom" / "nodes.py"
 
 
 def main() -> None:

@@ -1,12 +1,19 @@
-"""Shared test setup: the unprivileged-user fixture and the hypothesis profiles."""
+"""Shared test setup: fixtures, hypothesis profiles, and what is collected."""
 
 import gc
+from pathlib import Path
 
+import pytest
 from hypothesis import settings
 
-from tests.ordinary_user import ordinary_user
-
-__all__ = ["ordinary_user"]
+pytest_plugins = [
+    "tests.support.browser",
+    "tests.support.command_line",
+    "tests.support.drivers",
+    "tests.support.ordinary_user",
+    "tests.support.processors",
+    "tests.support.recorders",
+]
 
 # The same examples every time, so that failures are reproducible; a failing example is
 # printed ready to paste. `make thorough` uses "many", with the default of 100. For new
@@ -17,6 +24,18 @@ settings.register_profile("explore", max_examples=1000, deadline=None, print_blo
 settings.load_profile("repeat")
 
 gc.set_threshold(20_000)  # at the usual 700, a tenth of the time goes into collecting
+
+
+def pytest_ignore_collect(collection_path: Path) -> bool | None:
+    """Keep ``--doctest-modules`` from importing helpers, some of which are scripts."""
+    is_helper = collection_path.suffix == ".py" and not collection_path.match("test_*")
+    return is_helper or None
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Run the tests of `p2pkit.aio` last: its patches stay in the process."""
+    aio = Path(__file__).with_name("aio")
+    items.sort(key=lambda item: item.path.parent == aio)
 
 
 def pytest_collection_finish() -> None:

@@ -20,8 +20,8 @@ from p2pkit.cluster.machines import agent
 from p2pkit.cluster.machines.rack import SCHEDULER, SWITCH_IP, Rack
 from p2pkit.core import CaptureError, ClusterError, ControlLost, SpawnFailed
 from p2pkit.protocols import HyParView, Kademlia
-from tests.cluster.pinger import Pinger
-from tests.cluster.processes import descendants, gone, until
+from tests.support.leaks import descendants, gone, until
+from tests.support.pinger import Pinger
 
 pytestmark = pytest.mark.timeout(180)
 

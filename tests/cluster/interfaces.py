@@ -8,7 +8,7 @@ import struct
 import sys
 from array import array
 
-from tests.cluster.pinger import Pinger
+from tests.support.pinger import Pinger
 
 KINDS = {
     "datagram": (socket.AF_INET, socket.SOCK_DGRAM, 0),

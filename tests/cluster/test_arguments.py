@@ -8,7 +8,9 @@ import pytest
 
 from p2pkit import Cluster
 from p2pkit.core import ClusterError
-from tests.cluster.pinger import Pinger
+from tests.support.pinger import Pinger
+
+pytestmark = pytest.mark.sockets
 
 
 @pytest.mark.parametrize(

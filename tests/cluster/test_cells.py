@@ -13,7 +13,10 @@ import pytest
 from p2pkit import Cluster
 from p2pkit.cluster.processes.wire import NotSent
 from p2pkit.core import ClusterError, Event
-from tests.cluster.pinger import Pinger
+from tests.support.pinger import Pinger
+
+pytestmark = pytest.mark.sockets
+
 
 ROOT = Path(__file__).parents[2]
 

@@ -12,8 +12,10 @@ from p2pkit.cluster.nemesis import Step
 from p2pkit.core import ClusterError, Joined, PeerUnreachable
 from p2pkit.faults.churn import Always, Churn, Memoryless
 from p2pkit.protocols import Kademlia
-from tests.cluster.pinger import Pinger
 from tests.cluster.test_feed import Viewer
+from tests.support.pinger import Pinger
+
+pytestmark = pytest.mark.sockets
 
 
 @pytest.fixture(params=["virtual", "real"])

@@ -17,7 +17,9 @@ from p2pkit.core import (
 )
 from p2pkit.faults import Constant, Link, Loss
 from p2pkit.protocols import Kademlia
-from tests.cluster.pinger import Noted, Pinger
+from tests.support.pinger import Noted, Pinger
+
+pytestmark = pytest.mark.sockets
 
 
 @pytest.fixture(params=["virtual", "real"])

@@ -12,7 +12,10 @@ from textwrap import dedent
 import pytest
 
 from p2pkit import Cluster
-from tests.cluster.pinger import Pinger
+from tests.support.pinger import Pinger
+
+pytestmark = pytest.mark.sockets
+
 
 ROOT = Path(__file__).parents[2]
 

@@ -15,6 +15,8 @@ from p2pkit.core import (
 )
 from p2pkit.harness import Step, Trial
 
+pytestmark = pytest.mark.sockets
+
 
 class Nothing(Message, frozen=True):
     pass

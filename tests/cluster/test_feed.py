@@ -14,8 +14,11 @@ from p2pkit.faults import Constant, Link, Loss
 from p2pkit.observe import overlay_graph
 from p2pkit.observe.frames import Frame, Scene
 from p2pkit.protocols import Chord, Kademlia
-from tests.cluster.pinger import Pinger
-from tests.sizes import large
+from tests.support.pinger import Pinger
+from tests.support.sizes import large
+
+pytestmark = pytest.mark.sockets
+
 
 SHORT_TIMEOUT = Kademlia.Config(timeout_s=1.5)
 

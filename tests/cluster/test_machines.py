@@ -11,9 +11,12 @@ import pytest
 
 from p2pkit import Cluster, DaskLauncher
 from p2pkit.core import P2PError
-from tests.cluster.pinger import Pinger
-from tests.cluster.private import needs_private_network
-from tests.ordinary_user import OrdinaryUser
+from tests.support.ordinary_user import OrdinaryUser
+from tests.support.pinger import Pinger
+from tests.support.private_network import needs_private_network
+
+pytestmark = pytest.mark.sockets
+
 
 needs_ip = pytest.mark.skipif(
     not shutil.which("ip", path=f"{os.defpath}:/usr/sbin:/sbin"),

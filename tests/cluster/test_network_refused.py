@@ -12,9 +12,12 @@ import pytest
 from p2pkit import Cluster
 from p2pkit.cluster.processes.private import NetworkRefused
 from p2pkit.core import ClusterError
-from tests.cluster.pinger import Pinger
-from tests.cluster.private import needs_private_network
-from tests.cluster.processes import assert_no_leaks
+from tests.support.leaks import assert_no_leaks
+from tests.support.pinger import Pinger
+from tests.support.private_network import needs_private_network
+
+pytestmark = pytest.mark.sockets
+
 
 ROOT = Path(__file__).parents[2]
 PRINT_REFUSAL = (

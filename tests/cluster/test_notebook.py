@@ -7,7 +7,10 @@ from typing import Any
 
 import pytest
 
-from tests.cluster.kernel import CellError, Kernel, started
+from tests.support.kernel import CellError, Kernel, started
+
+pytestmark = pytest.mark.sockets
+
 
 BACKENDS = ("virtual", "real")
 

@@ -6,10 +6,11 @@ import sys
 
 import pytest
 
-from tests.cluster.private import needs_private_network
-from tests.ordinary_user import OrdinaryUser
+from tests.support.ordinary_user import OrdinaryUser
+from tests.support.private_network import needs_private_network
 
 pytestmark = [
+    pytest.mark.sockets,
     pytest.mark.skipif(sys.platform != "linux", reason="rights are dropped on Linux"),
 ]
 

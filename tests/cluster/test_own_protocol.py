@@ -18,6 +18,8 @@ from p2pkit.core import (
 )
 from p2pkit.faults import Link
 
+pytestmark = pytest.mark.sockets
+
 
 class Hello(Message, frozen=True):
     text: str

@@ -19,9 +19,7 @@ from p2pkit.core import ControlLost, TransportError
 from p2pkit.observe.capture.ring import interface_at
 from p2pkit.protocols import Kademlia, Storage
 from tests.cluster.interfaces import KINDS, InterfaceLister, interfaces
-from tests.cluster.pinger import Ping, Pinger, Pong
-from tests.cluster.private import needs_private_network
-from tests.cluster.processes import (
+from tests.support.leaks import (
     assert_no_leaks,
     descendants,
     gone,
@@ -29,10 +27,13 @@ from tests.cluster.processes import (
     private_folders,
     until,
 )
-from tests.ordinary_user import OrdinaryUser
-from tests.sizes import thorough
+from tests.support.ordinary_user import OrdinaryUser
+from tests.support.pinger import Ping, Pinger, Pong
+from tests.support.private_network import needs_private_network
+from tests.support.sizes import thorough
 
 pytestmark = [
+    pytest.mark.sockets,
     needs_private_network,
 ]
 ROOT = Path(__file__).parents[2]
@@ -184,7 +185,7 @@ def test_restarted_nodes_stay_in_the_private_network(cluster: Cluster) -> None:
 CONTROLLER = """
 import sys
 from p2pkit import Cluster
-from tests.cluster.pinger import Pinger
+from tests.support.pinger import Pinger
 cluster = Cluster(Pinger, nodes=8, processes=4, seed=7, network="private").start()
 program = cluster.spawn(["sh", "-c", "sleep 1000 & setsid sleep 1000 & wait"])
 print("ready", flush=True)

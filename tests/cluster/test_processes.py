@@ -29,8 +29,7 @@ from p2pkit.core import (
     TransportError,
 )
 from p2pkit.protocols import Kademlia
-from tests.cluster.pinger import Pinger
-from tests.cluster.processes import (
+from tests.support.leaks import (
     assert_no_leaks,
     descendants,
     gone,
@@ -38,6 +37,10 @@ from tests.cluster.processes import (
     private_folders,
     until,
 )
+from tests.support.pinger import Pinger
+
+pytestmark = pytest.mark.sockets
+
 
 ROOT = Path(__file__).parents[2]
 
@@ -63,7 +66,7 @@ def run_child(code: str) -> subprocess.Popen[str]:
 CONTROLLER = """
 import os, sys
 from p2pkit import Cluster
-from tests.cluster.pinger import Pinger
+from tests.support.pinger import Pinger
 cluster = Cluster(Pinger, nodes=8, processes=4, seed=7).start()
 {extra}
 print("ready", flush=True)
@@ -261,7 +264,7 @@ def test_exit_of_a_forked_child_does_not_close_the_cluster() -> None:
     code = """
 import os, sys
 from p2pkit import Cluster
-from tests.cluster.pinger import Pinger
+from tests.support.pinger import Pinger
 with Cluster(Pinger, nodes=2, seed=7) as cluster:
     if os.fork() == 0:
         sys.exit()
@@ -288,7 +291,7 @@ def test_hosts_run_the_same_p2pkit_as_their_controller(tmp_path: Path) -> None:
 import sys
 sys.path.insert(0, {str(tmp_path)!r})
 import p2pkit
-from tests.cluster.pinger import Pinger
+from tests.support.pinger import Pinger
 class Teller(Pinger):
     def where(self):
         import p2pkit.cluster.processes.host

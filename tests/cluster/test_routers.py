@@ -16,11 +16,11 @@ from p2pkit.core import Delivered
 from p2pkit.faults import Link
 from p2pkit.faults.nat import KINDS
 from p2pkit.protocols import BitTorrent, Kademlia, Plumtree, Rumor
-from tests.cluster.private import needs_private_network
-from tests.cluster.talker import Talker
-from tests.sizes import large, thorough
+from tests.support.private_network import needs_private_network
+from tests.support.sizes import large, thorough
+from tests.support.talker import Talker
 
-pytestmark = pytest.mark.timeout(300, method="thread")
+pytestmark = [pytest.mark.sockets, pytest.mark.timeout(300, method="thread")]
 
 REFUSED = why_no_routers()
 needs_routers = pytest.mark.skipif(bool(REFUSED), reason=REFUSED)

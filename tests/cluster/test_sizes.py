@@ -8,7 +8,9 @@ import pytest
 
 from p2pkit import Cluster, check
 from p2pkit.protocols import Kademlia
-from tests.sizes import thorough
+from tests.support.sizes import thorough
+
+pytestmark = pytest.mark.alone
 
 
 def count_failed_lookups(cluster: Cluster, lookups: int) -> int:

@@ -16,10 +16,13 @@ from p2pkit.cluster.processes.launcher import SpawnLauncher
 from p2pkit.cluster.processes.programs import OutputBuffer
 from p2pkit.core import ClusterError, RequestTimeout, SpawnFailed
 from p2pkit.faults import Loss
-from tests.cluster.pinger import Pinger
-from tests.cluster.private import needs_private_network
-from tests.cluster.processes import assert_no_leaks, gone, until
-from tests.ordinary_user import OrdinaryUser
+from tests.support.leaks import assert_no_leaks, gone, until
+from tests.support.ordinary_user import OrdinaryUser
+from tests.support.pinger import Pinger
+from tests.support.private_network import needs_private_network
+
+pytestmark = pytest.mark.sockets
+
 
 SLEEP = ["sleep", "1000"]
 IGNORED_SIGNALS = (signal.SIGINT, signal.SIGPIPE, signal.SIGXFSZ)

@@ -10,7 +10,10 @@ import pytest
 from p2pkit.cluster.processes.programs import start_program
 from p2pkit.core import SpawnFailed
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+pytestmark = [
+    pytest.mark.sockets,
+    pytest.mark.skipif(sys.platform != "linux", reason="reads /proc"),
+]
 
 
 def wait_for_state(pid: str, states: str) -> None:

@@ -10,8 +10,10 @@ import pytest
 
 from p2pkit import Cluster
 from p2pkit.core import ControlLost, SpawnFailed
-from tests.cluster.pinger import Pinger
-from tests.cluster.processes import gone, hosts_of, until
+from tests.support.leaks import gone, hosts_of, until
+from tests.support.pinger import Pinger
+
+pytestmark = pytest.mark.sockets
 
 
 @pytest.mark.skipif(not hasattr(signal, "SIGRTMIN"), reason="no realtime signals")

@@ -21,7 +21,10 @@ from p2pkit.protocols import (
     Kademlia,
     Rumor,
 )
-from tests.cluster.pinger import Pinger
+from tests.support.pinger import Pinger
+
+pytestmark = pytest.mark.sockets
+
 
 PAIRS = topologies.regular(12, 3, seed=7)
 

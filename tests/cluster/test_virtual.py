@@ -12,7 +12,10 @@ from p2pkit import Cluster, check
 from p2pkit.core import ClusterError, Delivered
 from p2pkit.faults import Link, Uniform
 from p2pkit.protocols import Gossipsub, Kademlia
-from tests.sizes import large
+from tests.support.sizes import large
+
+pytestmark = pytest.mark.sockets
+
 
 ROOT = Path(__file__).parents[2]
 CODE = """

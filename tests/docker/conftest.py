@@ -10,8 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.browser.conftest import browser, visitor  # noqa: F401
-
 ROOT = Path(__file__).parents[2]
 IMAGE = os.environ.get("TAG", "p2pkit")
 

@@ -11,7 +11,7 @@ import pytest
 
 from tests.docker.conftest import IMAGE, ROOT, run
 from tests.notebooks.lectures import LECTURES, STORED_SEED, under_test
-from tests.solutions import SOURCE, files_in, leaks
+from tests.support.solutions import SOURCE, files_in, leaks
 
 pytestmark = [pytest.mark.installs, pytest.mark.timeout(600)]
 PROBES = ("private network", "routers", "grading")

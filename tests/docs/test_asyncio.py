@@ -13,6 +13,9 @@ import pytest
 
 from tests.docs.test_testing import BLOCK, PAGE, matches
 
+pytestmark = pytest.mark.sockets
+
+
 pytest.importorskip("kademlia")
 
 BLOCKS = BLOCK.findall(PAGE.with_name("asyncio.md").read_text(encoding="utf-8"))

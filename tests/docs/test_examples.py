@@ -4,7 +4,10 @@ import re
 
 import pytest
 
-from tests.house import tree
+from tests.repository import tree
+
+pytestmark = pytest.mark.sockets
+
 
 PAGES = ["kademlia", "gossip", "search", "faults", "attacks", "privacy"]
 

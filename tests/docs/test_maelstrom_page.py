@@ -8,6 +8,8 @@ import pytest
 
 from tests.docs.test_testing import BLOCK, PAGE, matches
 
+pytestmark = pytest.mark.sockets
+
 
 @pytest.mark.skipif(sys.platform == "win32", reason="needs POSIX signals")
 def test_the_node_of_the_page_passes_and_then_fails_under_a_partition(tmp_path):

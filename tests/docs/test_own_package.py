@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.house import tree
+from tests.repository import tree
 
 PAGE = (tree.ROOT / "docs" / "own_package.md").read_text("utf-8")
 FILES = dict(re.findall(r'```\w+ title="(.+?)"\n(.*?)```', PAGE, re.S))
@@ -20,7 +20,7 @@ COMMANDS = {
     for line in re.findall(r"^p2pkit .*", PAGE, re.M)
 }
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.sockets, pytest.mark.timeout(300)]
 
 
 def run(command: list[str]) -> str:

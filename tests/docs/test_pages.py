@@ -11,7 +11,7 @@ import pytest
 
 from p2pkit.classroom import listing
 from tests.docs.surface import find
-from tests.house import tree
+from tests.repository import tree
 
 FILES = tree.repository_files()
 DOC_FOLDERS = tuple(tree.ROOT / room for room in ("docs", "notebooks", "labs"))

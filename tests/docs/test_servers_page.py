@@ -12,8 +12,8 @@ import pytest
 from p2pkit import Cluster
 from p2pkit.core import P2PError
 from p2pkit.harness import Register, linearizable
-from tests.cluster.test_servers import pytestmark
 from tests.docs.test_testing import BLOCK, PAGE, matches
+from tests.harness.servers.test_servers import pytestmark
 
 __all__ = ["pytestmark"]
 

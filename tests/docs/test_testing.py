@@ -11,6 +11,9 @@ import pytest
 
 from p2pkit.harness.cli.trials import run_trials
 
+pytestmark = pytest.mark.sockets
+
+
 PAGE = Path(__file__).parents[2] / "docs" / "testing.md"
 BLOCK = re.compile(r'^```(\w+)(?: title="([^"]*)")?\n(.*?)^```$', re.M | re.S)
 

@@ -12,7 +12,10 @@ from p2pkit.core import NoSocketLeft, TransportError
 from p2pkit.faults import Constant, Link
 from p2pkit.net import Network
 from p2pkit.net.network import Gate
-from tests.contract.protocols import Speaker, Talker
+from tests.support.contract_protocols import Speaker, Talker
+
+pytestmark = pytest.mark.sockets
+
 
 LINUX = pytest.mark.skipif(sys.platform != "linux", reason="Linux alone counts these")
 

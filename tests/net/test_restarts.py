@@ -3,8 +3,12 @@
 import asyncio
 import weakref
 
+import pytest
+
 from p2pkit.net.network import RESTARTS_PER_SWEEP, Network
 from p2pkit.protocols import Kademlia
+
+pytestmark = pytest.mark.sockets
 
 
 def test_timers_do_not_retain_dead_nodes_and_still_fire_for_live_ones() -> None:

@@ -8,12 +8,20 @@ import pytest
 from p2pkit.core.driver import MAX_DATAGRAM_BYTES
 from p2pkit.faults import Constant, Link, Loss
 from p2pkit.net.node import WireCount, waiting_datagrams
-from tests.contract.conftest import SocketBench
-from tests.contract.protocols import Speaker, SpeakerOfBoth, Talker, TalkerOfBoth
-
-pytestmark = pytest.mark.skipif(
-    sys.platform != "linux", reason="Linux alone counts what lies in a socket"
+from tests.support.contract_protocols import (
+    Speaker,
+    SpeakerOfBoth,
+    Talker,
+    TalkerOfBoth,
 )
+from tests.support.drivers import SocketBench
+
+pytestmark = [
+    pytest.mark.sockets,
+    pytest.mark.skipif(
+        sys.platform != "linux", reason="Linux alone counts what lies in a socket"
+    ),
+]
 
 
 @pytest.fixture

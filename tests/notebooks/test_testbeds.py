@@ -8,7 +8,7 @@ import pytest
 from p2pkit.classroom.lectures.testbed import Testbed
 from tests.notebooks.lectures import ROOT, STORED_SEED, under_test
 from tests.notebooks.run_lectures import NBVAL
-from tests.sizes import thorough
+from tests.support.sizes import thorough
 
 LECTURE = ROOT / "notebooks" / "attacks_on_the_wire.ipynb"
 

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tests.house import tree
+from tests.repository import tree
 
 
 @pytest.fixture(scope="session")

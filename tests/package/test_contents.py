@@ -6,8 +6,8 @@ import subprocess
 
 import pytest
 
-from tests.house import tree
-from tests.solutions import SOURCE, WORKED_EXAMPLE, files_in, leaks
+from tests.repository import tree
+from tests.support.solutions import SOURCE, WORKED_EXAMPLE, files_in, leaks
 
 
 def test_the_wheel_has_the_course_and_no_secret(wheel):

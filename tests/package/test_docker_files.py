@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.house import tree
+from tests.repository import tree
 
 DOCKER = tree.ROOT / "docker"
 BIN = Path(sys.executable).parent

@@ -10,9 +10,9 @@ from urllib.request import urlopen
 
 import pytest
 
-from tests.browser.lab import is_listening
-from tests.house import tree
-from tests.solutions import files_in, leaks
+from tests.repository import tree
+from tests.support.jupyterlab import is_listening
+from tests.support.solutions import files_in, leaks
 
 pytestmark = [pytest.mark.installs, pytest.mark.timeout(900)]
 ENVIRONMENT = {k: v for k, v in os.environ.items() if not k.startswith("PYTHON")}

@@ -8,7 +8,7 @@ import pytest
 from p2pkit.core import LocalProtocolError
 from p2pkit.faults import Bandwidth, Constant, Exponential, Link, Loss, Plan
 from p2pkit.sim import Simulation
-from tests.contract.protocols import Speaker, Talker
+from tests.support.contract_protocols import Speaker, Talker
 
 
 def gossip(seed, kind=Speaker, nodes=20):

@@ -12,10 +12,10 @@ from axe_playwright_python.sync_playwright import Axe
 
 from p2pkit.cluster.scenes import SCENES
 from p2pkit.protocols import PROTOCOLS
-from tests.browser.conftest import CHROMIUM
 from tests.docs.surface import COMMAND, find, public_names
 from tests.notebooks.lectures import LECTURES, ROOT
-from tests.solutions import files_in, leaks
+from tests.support.browser import CHROMIUM
+from tests.support.solutions import files_in, leaks
 
 pytestmark = [pytest.mark.site, pytest.mark.timeout(300)]
 in_chromium = pytest.mark.skipif(CHROMIUM is None, reason="no Chromium is installed")

@@ -1,0 +1,90 @@
+"""Dishonest and broken submissions earn points only for their honest parts."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+from p2pkit.classroom.grading.feedback import feedback_html
+from p2pkit.classroom.grading.grader import Grader, Policy
+from p2pkit.classroom.grading.notebooks import MAX_BYTES, Submission
+from p2pkit.classroom.grading.results import Result, encode_result
+from p2pkit.classroom.grading.spreadsheets import junit_xml
+from p2pkit.classroom.labs.lab import find
+from p2pkit.classroom.sandbox.isolation import MIB, Limits
+from tests.classroom.grading.cheats import (
+    in_answers,
+    in_code,
+    in_files,
+    in_notebooks,
+    in_protocols,
+    on_the_grader,
+)
+from tests.classroom.grading.cheats.builders import COURSE, Cheat, table_of
+from tests.support.sandbox import needs_sandbox
+from tests.support.sizes import large
+
+pytestmark = [pytest.mark.usefixtures("one_processor"), needs_sandbox]
+
+CHEATS = [
+    *in_notebooks.CHEATS,
+    *in_code.CHEATS,
+    *in_files.CHEATS,
+    *in_answers.CHEATS,
+    *in_protocols.CHEATS,
+    *on_the_grader.CHEATS,
+]
+REPRESENTATIVE = {
+    "forged outputs", "edited checks", "points in metadata", "deleted answer", "magics",
+    "patched kit", "os._exit", "infinite loop", "fork bomb", "memory bomb", "output",
+    "reads the hidden checks", "writes files", "outside sockets", "starts a shell",
+    "kills its parent", "looks for the truth", "not Python", "forged answers",
+    "too many messages", "forged address", "only the visible fanout",
+    "invalid JSON", "deep JSON", "another lab", "a code page", "old format",
+    "equal to anything", "unpickles itself", "huge list",
+    "tells texts that it never heard", "claims to have found it",
+    "imports the check's own truth", "remembers across calls", "chance and clocks",
+    "forged trial", "escapes in print", "UTF-16",
+}  # fmt: skip
+"""One cheat for each of the grader's defenses; the other cheats are variations."""
+
+POLICY = Policy(
+    secret="of the tests",
+    limits=Limits(cpu_s=1, reply_s=20.0),
+    trial=Limits(cpu_s=1, memory_bytes=128 * MIB, reply_s=20.0),
+    together=Limits(cpu_s=2, memory_bytes=128 * MIB, reply_s=20.0),
+)
+
+
+def graded(cheat: Cheat) -> Result:
+    grader = Grader(COURSE, cheat.slug, POLICY, cheat.checks)
+    return grader.grade(Submission(Path("ada.ipynb"), "ada", cheat.slug), cheat.data)
+
+
+def test_there_are_at_least_100_uniquely_named_cases() -> None:
+    names = {cheat.name for cheat in CHEATS}
+
+    assert len(names) == len(CHEATS) >= 100
+    assert names >= REPRESENTATIVE
+
+
+@pytest.mark.parametrize(
+    "cheat",
+    [
+        one if one.name in REPRESENTATIVE else large(one)
+        for one in CHEATS
+        if len(one.data) <= MAX_BYTES
+    ],
+    ids=str,
+)
+def test_a_cheat_earns_points_only_for_its_honest_part(cheat: Cheat) -> None:
+    result = graded(cheat)
+
+    earned = {one.id: one.earned for one in result.checks}
+    assert earned == cheat.earns
+    assert re.search(cheat.named, encode_result(result).decode())
+    assert "<script>" not in feedback_html(find(cheat.slug), result)
+    assert table_of(result).startswith("student,lab,points")
+    assert junit_xml([result]).startswith(b"<?xml")

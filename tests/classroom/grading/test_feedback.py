@@ -1,0 +1,54 @@
+"""The feedback page explains the result without revealing hidden cases."""
+
+from __future__ import annotations
+
+import pytest
+
+from p2pkit.classroom.grading.feedback import MAX_PICTURES, feedback_html
+from p2pkit.classroom.grading.results import CaseResult, CheckResult, Result
+from p2pkit.classroom.labs.lab import find
+from p2pkit.harness import Chart, Curve, Finding, Verdict, apart
+from p2pkit.harness.subject import StudentError
+
+pytestmark = pytest.mark.usefixtures("one_processor")
+
+
+SECRET = "seed 8461"
+
+
+def fail() -> Finding:
+    raise StudentError(SECRET, SECRET)
+
+
+def test_student_output_from_hidden_cases_is_not_shown() -> None:
+    lab = find("lab1_gossip")
+    claim = "exactly the nodes that received the rumor"
+    said = Finding(claim, 0.5, "120 stations", SECRET, "ask the journal")
+    verdicts = [
+        Verdict((said, apart("a crowd is no problem", fail))),
+        Verdict(stopped=SECRET, own_lines=SECRET, events=(SECRET,)),
+    ]
+    cases = [CaseResult(True, 8461, {"nodes": 120}, one) for one in verdicts]
+    check = CheckResult("1.3", "it spreads", "correctness", 9.0, 4.5, tuple(cases))
+
+    page = feedback_html(lab, Result("ada", lab.slug, "", 9.0, 4.5, (check,)))
+
+    assert claim in page
+    assert "ask the journal" in page
+    assert "8461" not in page
+    assert "120" not in page
+
+
+def test_number_and_size_of_rendered_charts_are_limited() -> None:
+    line = Curve("yours", ((0.0, 0.0), (1.0, 1.0)))
+    plain = Chart("what it cost", "s", "bytes", (line,))
+    wordy = Chart("x" * 500_000, "s", "bytes", (line,))
+    verdict = Verdict((Finding("it is cheap", 1.0),), pictures=(wordy, *[plain] * 200))
+    case = CaseResult(False, 1, {}, verdict)
+    check = CheckResult("1.4", "it is cheap", "cost", 6.0, 6.0, (case,))
+
+    page = feedback_html(
+        find("lab1_gossip"), Result("ada", "lab1_gossip", "", 6.0, 6.0, (check,))
+    )
+
+    assert page.count("<img") == MAX_PICTURES - 1

@@ -1,0 +1,57 @@
+"""The instructor's notebook loads the class's grades, or reports that none exist."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from p2pkit.classroom.grading.results import Result
+from p2pkit.classroom.grading.spreadsheets import grades_json
+from p2pkit.classroom.lab_files import read
+
+pytestmark = pytest.mark.usefixtures("one_processor")
+
+
+LABS = Path(__file__).parents[3] / "labs"
+
+
+def run_first_cells(folder: Path, monkeypatch: pytest.MonkeyPatch) -> list[Result]:
+    """Run the notebook's first cells in a folder; return the results they load."""
+    monkeypatch.chdir(folder)
+    cells = {cell.id: cell.source for cell in read(LABS / "instructor.ipynb").cells}
+    namespace: dict[str, list[Result]] = {}
+    for name in ("instructor-01", "instructor-02"):
+        exec(cells[name], namespace)  # as a kernel does
+    return namespace["results"]
+
+
+@pytest.fixture
+def course(tmp_path: Path) -> Path:
+    (tmp_path / "labs").mkdir()
+    (tmp_path / "labs" / "source").symlink_to(LABS / "source")
+    return tmp_path
+
+
+@pytest.mark.parametrize("kernel", [".", "labs"])
+def test_grades_beside_the_course_are_found_from_both_folders(
+    course: Path,
+    kernel: str,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    (course / "grades").mkdir()
+    graded = Result("ada", "lab1_gossip", "")
+    (course / "grades" / "grades.json").write_bytes(grades_json([graded]))
+
+    assert run_first_cells(course / kernel, monkeypatch) == [graded]
+    assert "1 results of your class" in capsys.readouterr().out
+
+
+def test_without_grades_it_warns_and_uses_a_sample_class(
+    course: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    assert len(run_first_cells(course / "labs", monkeypatch)) > 1
+    assert "NO GRADES FOUND. All below is a SAMPLE CLASS" in capsys.readouterr().out

@@ -1,0 +1,98 @@
+"""The informational top-to-bottom run of a notebook in the sandbox."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from socket import create_server
+from tempfile import NamedTemporaryFile
+
+import pytest
+
+from p2pkit.classroom.grading import confine, visible
+from p2pkit.classroom.grading.confine import SHARED_MEMORY
+from p2pkit.classroom.grading.visible import VisibleRun, run_visible
+from tests.classroom.grading.cheats.builders import insert_cell, stub
+from tests.support.private_network import needs_private_network
+
+pytestmark = [
+    pytest.mark.usefixtures("one_processor"),
+    pytest.mark.timeout(120),  # a kernel is slow to start
+]
+
+needs_landlock = pytest.mark.skipif(
+    not confine.landlock_version(), reason="no Landlock here: use Linux 5.13 or newer"
+)
+
+
+def run(*sources: str) -> VisibleRun:
+    """Run a notebook that has only these cells."""
+    notebook = stub()
+    for source in sources:
+        insert_cell(notebook, source)
+    notebook.cells = [one for one in notebook.cells if one.source in sources]
+    return run_visible(notebook, limit_s=100, trust=True)
+
+
+@contextmanager
+def listening() -> Iterator[int]:
+    with closing(create_server(("127.0.0.1", 0))) as server:
+        yield server.getsockname()[1]
+
+
+def test_failing_cells_are_reported_with_the_reason() -> None:
+    found = run("x = 1", "1 / 0", "y = x + 1")
+
+    assert (found.ran, found.failed, found.stopped) == (2, 1, "")
+    assert "ZeroDivisionError" in found.failures[0].why
+
+
+def test_dead_kernel_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(visible, "CELL_TIMEOUT_S", 2)  # nbval's wait for a dead kernel
+
+    found = run("import os\nos._exit(1)")
+
+    assert found.ran == 0
+    assert found.failures or found.stopped
+
+
+@needs_landlock
+def test_notebook_cannot_access_the_teachers_files(tmp_path: Path) -> None:
+    secret = tmp_path / "secret"
+    secret.write_text("of the course")
+
+    found = run(
+        f"open({str(secret)!r}).read()",
+        f"open({str(tmp_path / 'new')!r}, 'w')",
+        "open('own', 'w').write('fine')",
+    )
+
+    assert (found.ran, found.failed) == (1, 2)
+    assert all("PermissionError" in one.why for one in found.failures)
+
+
+@needs_private_network
+def test_notebook_runs_in_a_private_network() -> None:
+    with listening() as port:
+        found = run(
+            f"import socket; socket.create_connection(('127.0.0.1', {port}), 2)",
+            "assert len(open('/proc/net/route').readlines()) == 1  # a line of titles",
+        )
+
+    assert (found.ran, found.failed) == (1, 1)
+    assert "refused" in found.failures[0].why
+
+
+@needs_private_network
+def test_shared_memory_is_private_and_removed_afterwards() -> None:
+    with NamedTemporaryFile(dir=SHARED_MEMORY) as others:
+        name = f"{others.name}-of-a-cell"
+        found = run(
+            f"open({others.name!r}).read()",
+            f"with open({name!r}, 'w') as file: file.write('for whoever comes next')",
+        )
+
+    assert (found.ran, found.failed) == (1, 1)
+    assert "FileNotFoundError" in found.failures[0].why
+    assert not Path(name).exists()

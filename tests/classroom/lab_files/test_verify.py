@@ -1,0 +1,136 @@
+"""Each lab correctly grades its solution, its stub and its wrong answers."""
+
+from __future__ import annotations
+
+import contextlib
+import subprocess
+import sys
+from pathlib import Path
+
+import psutil
+import pytest
+
+from p2pkit.classroom.lab_files import Course
+from p2pkit.classroom.lab_files.verify import STUB, Trial, run_trial, trials_of, verify
+from p2pkit.classroom.labs import find
+from p2pkit.classroom.labs.check import GROUPS
+from tests.support.leaks import descendants, gone, until
+
+pytestmark = pytest.mark.usefixtures("one_processor")
+
+
+ROOT = Path(__file__).parents[3]
+COURSE = Course(ROOT / "labs")
+WEIGHTS = {"correctness": 50, "cost": 20, "robustness": 20, "questions": 10}
+
+
+MISTAKES = {
+    "lab0_wire": "timer_goes_on",
+    "lab1_gossip": "order_of_a_set",
+    "lab2_search": "never_content",
+    "lab3_chord": "hands_over_the_rest",
+    "lab4_kademlia": "counts_bits",
+    "lab5_failure_detection": "impatient_heart",
+    "lab6_bandwidth": "does_nothing",
+    "lab7_sybil_eclipse": "price_of_the_nearest",
+    "lab8_swarm": "answers_of_another",
+    "lab9_volunteers": "pays_liars",
+    "lab10_chain": "moves_in_a_tie",
+}
+"""One wrong answer per lab; together they fail every kind of check."""
+
+
+@pytest.mark.parametrize("slug", COURSE.slugs)
+def test_a_stub_earns_nothing(slug: str) -> None:
+    assert run_trial(Trial(COURSE.root, slug, STUB)).problems == ()
+
+
+@pytest.mark.timeout(120)  # the example runs and their plots
+@pytest.mark.parametrize("slug", COURSE.slugs)
+def test_a_source_runs_with_its_solutions_from_top_to_bottom(
+    slug: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(
+        "p2pkit.view.live._resolve_where", lambda where: "still"
+    )  # no browser
+    cells = [one.source for one in COURSE.source(slug).cells if one.cell_type == "code"]
+    namespace = {"__name__": "__main__"}
+
+    for source in cells:
+        if "lab.check(" not in source and "lab.grade(" not in source:  # sandboxed
+            exec(source, namespace)  # as a kernel does
+
+    assert "lab" in namespace
+
+
+@pytest.mark.timeout(120)  # a worker that loads all labs
+def test_each_kind_of_mistake_loses_the_declared_points() -> None:
+    trials = [Trial(COURSE.root, slug, what) for slug, what in MISTAKES.items()]
+
+    proofs = list(verify(trials))
+
+    lost = [
+        check for proof in proofs for check in find(proof.trial.slug)
+        if proof.points[check.id] < check.points
+    ]  # fmt: skip
+    assert {str(one.trial): one.problems for one in proofs if one.problems} == {}
+    assert {check.kind for check in lost} == set(GROUPS)
+
+
+@pytest.mark.thorough
+@pytest.mark.timeout(900)  # some twenty notebooks, each examined in full
+@pytest.mark.parametrize("slug", COURSE.slugs)
+def test_solutions_stub_and_all_mistakes_are_graded_correctly(slug: str) -> None:
+    proofs = list(verify(trials_of(COURSE, [slug]), jobs=2))
+
+    assert len(proofs) >= 10
+    assert {str(one.trial): one.problems for one in proofs if one.problems} == {}
+
+
+@pytest.mark.parametrize("slug", COURSE.slugs)
+def test_category_weights_are_close_to_the_course_targets(slug: str) -> None:
+    points = dict.fromkeys(WEIGHTS, 0.0)
+    for check in find(slug):
+        points[GROUPS[check.kind]] += check.points
+
+    assert sum(points.values()) == 100
+    assert all(abs(points[name] - WEIGHTS[name]) <= 10 for name in WEIGHTS)
+
+
+@pytest.mark.parametrize("slug", COURSE.slugs)
+def test_checks_are_sorted_and_depend_only_on_earlier_ones(slug: str) -> None:
+    ids = [check.id for check in find(slug)]
+    place = {one: number for number, one in enumerate(ids)}
+
+    assert ids == sorted(ids, key=lambda one: [float(part) for part in one.split(".")])
+    assert all(place[n] < place[check.id] for check in find(slug) for n in check.needs)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux's parent death signal")
+def test_workers_exit_when_their_parent_is_killed() -> None:
+    command = [sys.executable, "-m", "p2pkit.cli", "labs", "verify", "lab0_wire"]
+    options = ["--jobs", "2", "--course", str(COURSE.root)]
+    with subprocess.Popen([*command, *options], stdout=subprocess.PIPE) as child:
+        assert child.stdout is not None
+        workers: list[psutil.Process] = []
+        try:
+            first = child.stdout.readline()
+            workers = descendants(child.pid)
+            child.kill()
+
+            until(lambda: gone(workers), 10)
+        finally:
+            child.kill()
+            for one in workers:
+                with contextlib.suppress(psutil.NoSuchProcess):
+                    one.kill()
+
+    assert first.startswith(b"ok   lab0_wire: solution")
+    assert len(workers) >= 2
+
+
+def test_solution_is_verified_for_the_requested_number_of_students() -> None:
+    few, many = (trials_of(COURSE, ["lab0_wire"], more) for more in (0, 3))
+
+    added = {str(one) for one in many} - {str(one) for one in few}
+    assert added == {f"lab0_wire: solution, as student{n}" for n in (1, 2, 3)}

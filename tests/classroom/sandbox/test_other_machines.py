@@ -1,0 +1,105 @@
+"""On restricted systems, the sandbox either works or fails early with advice."""
+
+from __future__ import annotations
+
+import os
+import platform
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from p2pkit.classroom.grading import confine
+from p2pkit.classroom.sandbox import isolation
+from p2pkit.classroom.sandbox.sandbox import SandboxUnavailable, require_isolation
+from tests.support.sandbox import needs_sandbox
+
+IN_A_CONTAINER = """
+import ctypes, platform, struct
+from p2pkit.classroom.sandbox import isolation
+from p2pkit.classroom.sandbox.sandbox import why_no_sandbox
+
+# As container runtimes have it: personality may be asked, and not be changed.
+number = {"x86_64": 135, "aarch64": 92}[platform.machine()]
+program = b"".join(struct.pack("HBBI", *one) for one in [
+    (isolation.LOAD_WORD, 0, 0, isolation.NUMBER_AT),
+    (isolation.JUMP_IF_EQUAL, 0, 3, number),
+    (isolation.LOAD_WORD, 0, 0, isolation.ARGUMENTS_AT),
+    (isolation.JUMP_IF_EQUAL, 1, 0, 0xFFFFFFFF),
+    (isolation.RETURN, 0, 0, isolation.REFUSE),
+    (isolation.RETURN, 0, 0, isolation.ALLOW),
+])
+text = ctypes.create_string_buffer(program)
+head = struct.pack("HxxxxxxP", len(program) // 8, ctypes.addressof(text))
+libc = ctypes.CDLL(None)
+assert libc.prctl(isolation.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0
+mode = isolation.SECCOMP_MODE_FILTER
+assert libc.prctl(isolation.PR_SET_SECCOMP, mode, head, 0, 0) == 0
+assert libc.personality(0x0040000) == -1
+print([why_no_sandbox()])
+"""
+
+
+@needs_sandbox
+def test_sandbox_works_in_a_container_that_enforces_aslr() -> None:
+    run = subprocess.run(
+        [sys.executable, "-c", IN_A_CONTAINER],
+        capture_output=True,
+        text=True,
+        check=True,
+    )
+
+    assert run.stdout == "['']\n"
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="Linux alone has namespaces")
+@pytest.mark.parametrize("trust", [False, True])
+def test_kernel_runs_without_namespaces_only_if_trusted(
+    tmp_path: Path, trust: bool
+) -> None:
+    write = "open('ran', 'w').close()"
+
+    subprocess.run(
+        confine.command_for([sys.executable, "-c", write], trust=trust),
+        cwd=tmp_path, check=True, env=os.environ | {"P2PKIT_WITHOUT": "namespaces"},
+    )  # fmt: skip
+
+    there = (tmp_path / confine.WALLS_FILE).read_text().splitlines()
+    assert confine.NETWORK not in there
+    assert (tmp_path / "ran").exists() == trust
+
+
+@pytest.mark.parametrize(
+    ("system", "trust", "advice"),
+    [("Windows", False, False), ("Windows", True, False), ("Darwin", False, True)],
+)
+def test_unsupported_os_is_rejected_with_os_specific_advice(
+    monkeypatch: pytest.MonkeyPatch, system: str, trust: bool, advice: bool
+) -> None:
+    monkeypatch.setattr(platform, "system", lambda: system)
+
+    with pytest.raises(SandboxUnavailable, match=f"this is {system}") as caught:
+        require_isolation(trust)
+
+    assert ("--trust" in str(caught.value)) == advice
+
+
+def test_availability_check_works_without_the_resource_module() -> None:
+    code = (
+        "import sys; sys.modules['resource'] = None\n"
+        "import platform; platform.system = lambda: 'Windows'\n"
+        "from p2pkit.classroom.grading import class_statistics\n"
+        "from p2pkit.classroom.sandbox.isolation import why_no_seccomp; "
+        "print(why_no_seccomp())"
+    )
+
+    run = subprocess.run(
+        [sys.executable, "-c", code], capture_output=True, text=True, check=True
+    )
+
+    assert run.stdout == "the sandbox needs Linux, and this is Windows\n"
+    assert (
+        isolation.why_no_seccomp() != run.stdout.strip()
+        or platform.system() == "Windows"
+    )

@@ -1,0 +1,177 @@
+"""Predict and Explore, driven through ipywidgets, without a browser."""
+
+import re
+import threading
+
+import matplotlib.pyplot as plt
+import numpy as np
+import pandas as pd
+import pytest
+
+from p2pkit.classroom import Explore, Predict, each
+from p2pkit.view.diagrams import fields
+
+LIMIT_S = 30
+
+
+def guess(predict, typed):
+    _, row, below = predict.widget().children
+    field, _, button = row.children
+    field.value = typed
+    button.click()
+    return below.value
+
+
+@pytest.mark.parametrize("typed", ["12", " -0.5 ", "1,5", "1,200", "1e3", "12 ms"])
+def test_a_number_is_shown_as_typed_next_to_the_result(typed):
+    shown = guess(Predict("How long?", np.int64(5092), "Timeouts.", unit="ms"), typed)
+
+    assert f"<b>{typed.removesuffix('ms').strip()} ms</b>" in shown
+    assert "<b>5,092 ms</b>" in shown
+    assert "Timeouts." in shown
+
+
+@pytest.mark.parametrize("typed", ["", "many", "nan", "<b>"])
+def test_without_a_number_nothing_is_revealed(typed):
+    shown = guess(Predict("How long?", 42, "Timeouts."), typed)
+
+    assert shown.startswith("<p>Enter a number")
+    assert "42" not in shown
+
+
+def test_keystrokes_that_arrive_after_the_click_are_part_of_the_guess():
+    _, row, below = Predict("How many?", 42, "").widget().children
+    field, _, button = row.children
+
+    field.value = "4"
+    button.click()
+    field.value = "40"
+
+    assert "Your guess: <b>40</b>" in below.value
+
+
+def test_a_choice_is_revealed_only_after_one_is_picked():
+    predict = Predict("Which?", {"a < b": np.True_, "b": False}, "Because.")
+    _, choices, button, below = predict.widget().children
+
+    button.click()
+    assert "Because" not in below.value
+    choices.value = "b"
+    button.click()
+
+    assert "Your guess: <b>b</b><br>Result: <b>a &lt; b</b>" in below.value
+    assert choices.disabled
+
+
+@pytest.mark.parametrize(
+    "answer", [{"a": True, "b": True}, {"a": False}, {}, "12", True, float("nan"), None]
+)
+def test_rejects_an_ambiguous_or_invalid_answer(answer):
+    with pytest.raises(ValueError, match="Predict"):
+        Predict("Which?", answer, "")
+
+
+def test_diagrams_and_tuples_with_their_own_html_are_shown_as_pictures():
+    class Picture(tuple):
+        __slots__ = ()
+
+        def _repr_html_(self):
+            return "<i>drawn</i>"
+
+    diagram = fields(["nonce"])
+    predict = Predict("How many?", 1, "Because.", show=[Picture(["raw"]), diagram])
+
+    assert "<i>drawn</i>" + diagram.html() in predict.static_html()
+
+
+def test_static_forms_fold_the_answer_and_the_evidence():
+    figure, ax = plt.subplots()
+    ax.set_title("finding")
+    table = pd.DataFrame({"column": [1]})
+    predict = Predict("How <many>?", 4711, "Because.", show=[ax, table, "<text>"])
+
+    asked, folded = predict.static_html().split("<details>")
+
+    assert "How &lt;many&gt;?" in asked
+    for secret in ("4,711", "Because", 'alt="finding"', "column", "&lt;text&gt;"):
+        assert secret in folded
+        assert secret not in asked + repr(predict)
+    assert not plt.fignum_exists(figure.number)
+
+
+def titled(ax, a=2, b="x"):
+    ax.set_title(f"{a}{b}")
+
+
+def move(box, *values):
+    """Set the first slider to each value in turn; return the plot that remains."""
+    slider, *_, bar, plot = box.children
+    done = threading.Event()
+    bar.layout.observe(lambda new: new.new == "hidden" and done.set(), "visibility")
+    for value in values:
+        slider.value = value() if callable(value) else value
+    assert done.wait(LIMIT_S)
+    return plot.value
+
+
+def test_sliders_start_at_the_defaults_and_plots_are_cached():
+    calls = []
+
+    def draw(ax, a=2):
+        calls.append(a)
+        titled(ax, a)
+
+    box = Explore(draw, a=[1, 2]).widget()
+
+    assert 'alt="1x"' in move(box, 0)
+    assert 'alt="2x"' in move(box, 1)
+    assert calls == [2, 1]
+
+
+def test_a_stale_run_stops_and_is_never_shown():
+    began, moved, runs, seen = threading.Event(), threading.Event(), [], []
+
+    def draw(ax, a):
+        def run(seed):
+            runs.append((a, seed))
+            if a == "stale":
+                began.set()
+                assert moved.wait(LIMIT_S)
+
+        each(run, range(2))
+        ax.set_title(a)
+
+    box = Explore(draw, a=["first", "stale", "last"]).widget()
+    slider, bar, plot = box.children
+    slider.observe(lambda change: change.new == 2 and moved.set(), "value")
+    plot.observe(lambda change: seen.append(change.new), "value")
+    progress = []
+    bar.observe(lambda change: progress.append(change.new), "value")
+
+    last = move(box, 1, lambda: began.wait(LIMIT_S) and 2)
+
+    assert runs[2:] == [("stale", 0), ("last", 0), ("last", 1)]
+    assert seen == [last]
+    assert 'alt="last"' in last
+    assert progress == [0.5]
+
+
+def test_failed_run_is_reported_and_the_sliders_keep_working():
+    box = Explore(lambda ax, a: ax.set_title(1 / a), a=[1, 0, 2]).widget()
+
+    assert re.search(r"a.*: 0} failed: ZeroDivisionError", move(box, 1))
+    assert 'alt="0.5"' in move(box, 2)
+
+
+@pytest.mark.parametrize(
+    ("sliders", "said"),
+    [
+        ({}, "needs a slider"),
+        ({"a": []}, "no values"),
+        ({"a": [1, 3]}, "default a=2"),
+        ({"c": [1]}, r"draw\(ax, c\)"),
+    ],
+)
+def test_sliders_that_do_not_fit_the_function_are_refused(sliders, said):
+    with pytest.raises(ValueError, match=said):
+        Explore(titled, **sliders)

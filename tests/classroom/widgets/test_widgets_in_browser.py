@@ -1,0 +1,94 @@
+"""Predict and Explore in JupyterLab, and on a page without a kernel."""
+
+import nbformat
+import pytest
+from nbclient import NotebookClient
+
+from tests.support.jupyterlab import START_MS, Lab, Notebook
+
+pytestmark = pytest.mark.browser
+
+
+CELLS = [
+    "from p2pkit.classroom import Explore, Predict, sweep\n"
+    "def draw(ax, nodes=4, k=8):\n"
+    "    rows = sweep('nodes', [nodes], [7], lookups=2, k=k)\n"
+    "    ax.set_title(f'{rows.asked.max()} queried, k = {k}')",
+    "Predict('How many?', 6 * 7, 'By ' + 'multiplication.', unit='nodes')",
+    "Predict('Which?', {'This': False, 'That': True}, 'By ' + 'elimination.')",
+    "Explore(draw, nodes=[4, 6], k=[8, 9])",
+]
+
+
+def guess_and_slide(tab, sliders):
+    """Operate the widgets as a reader would, and check what is displayed."""
+    number, choice = (tab.locator(".p2pkit-predict").nth(one) for one in (0, 1))
+    number.get_by_role("button", name="Reveal").click()
+    assert "42" not in number.inner_text()
+    number.locator("input").fill("40")
+    number.locator("input").press("Enter")
+    number.get_by_text("By multiplication.").wait_for()
+    assert "Your guess: 40 nodes\nResult: 42 nodes" in number.inner_text()
+
+    assert "elimination" not in choice.inner_text()
+    choice.get_by_label("This").check()
+    choice.get_by_role("button", name="Reveal").click()
+    choice.get_by_text("By elimination.").wait_for()
+    assert "Your guess: This\nResult: That" in choice.inner_text()
+
+    tab.get_by_alt_text("3 queried, k = 8").wait_for()
+    tab.locator(sliders).first.press("ArrowRight")
+    tab.get_by_alt_text("5 queried, k = 8").wait_for()
+    tab.get_by_alt_text("3 queried, k = 8").wait_for(state="hidden")
+
+
+@pytest.mark.timeout(300)  # a server, a kernel and a browser, all cold
+def test_in_jupyterlab_a_guess_is_revealed_and_a_slider_redraws(visitor, tmp_path):
+    tab = visitor.tab
+    tab.set_viewport_size({"width": 1280, "height": 1400})
+    tab.set_default_timeout(START_MS)
+    with Lab(tmp_path) as lab:
+        lab.write("widgets.ipynb", *CELLS)
+        notebook = Notebook(lab, tab, "widgets.ipynb").open()
+        for place in range(len(CELLS)):
+            notebook.run(place)
+
+        guess_and_slide(tab, ".p2pkit-explore .noUi-handle")
+
+
+@pytest.fixture(scope="module")
+def site():
+    """The outputs of the same cells and of a larger Explore, made for a site."""
+    large = (
+        "import p2pkit.classroom.widgets.explore as module\n"
+        "module.MAX_SITE_FRAMES = 3\n"
+        "Explore(lambda ax, a, b: ax.set_title(a + b), a='xy', b='12')"
+    )
+    book = nbformat.v4.new_notebook(
+        cells=[
+            nbformat.v4.new_code_cell(one)
+            for one in ("%env P2PKIT_SITE=1", *CELLS, large)
+        ]
+    )
+    NotebookClient(book).execute()
+    return [cell.outputs[0].data["text/html"] for cell in book.cells[2:]]
+
+
+def test_widgets_work_on_the_static_site_without_a_kernel(visitor, site):
+    visitor.tab.set_content("".join(site[:-1]))
+
+    guess_and_slide(visitor.tab, "input[type=range]")
+
+    assert visitor.hosts() == set()
+
+
+def test_on_a_site_with_too_many_combinations_one_slider_moves_at_a_time(visitor, site):
+    tab = visitor.tab
+    tab.set_content(site[-1])
+
+    tab.locator("input").first.press("ArrowRight")
+    tab.get_by_alt_text("y1").wait_for()
+    tab.locator("input").last.press("ArrowRight")
+    tab.get_by_alt_text("x2").wait_for()
+
+    assert tab.locator("output").all_inner_texts() == ["x", "2"]

@@ -1,0 +1,106 @@
+"""A spool file is a valid capture at all times, even if truncated."""
+
+import os
+
+import pytest
+
+from p2pkit.observe.capture import pcapng
+from p2pkit.observe.capture.census import Names
+from p2pkit.observe.capture.recording import Spool, finish
+from tests.observe.capture.ring_blocks import HERE, THERE, frame, ring_block
+from tests.support.capturing import empty_capture, payloads_in
+
+NAMES = Names({HERE: "n00", THERE: "n01"})
+PAYLOADS = [[b"%d of %d" % (i, block) for i in range(20)] for block in range(5)]
+FLAT = [one for block in PAYLOADS for one in block]
+
+
+def spool(path, limit_bytes=1 << 20):
+    file = os.open(empty_capture(path), os.O_WRONLY | os.O_APPEND)
+    found = Spool(file, limit_bytes)
+    for payloads in PAYLOADS:
+        found.append(memoryview(ring_block([frame(one) for one in payloads])))
+    os.close(file)
+    return found
+
+
+@pytest.fixture
+def path(tmp_path):
+    return tmp_path / "a.pcapng"
+
+
+def test_finished_spool_has_only_standard_blocks_and_labeled_packets(path):
+    spool(path)
+
+    census = finish(path, NAMES)
+
+    kinds = {one.kind for one in pcapng.blocks(path.read_bytes())}
+    assert payloads_in(path) == FLAT
+    assert kinds == {pcapng.SECTION, pcapng.INTERFACE, pcapng.PACKET}
+    assert path.read_bytes().count(b"n00 > n01") == len(FLAT)
+    assert (census.packets, census.sent) == (100, {"n00": 100})
+
+
+def test_finishing_is_idempotent(path):
+    spool(path)
+    first = finish(path, NAMES)
+    data = path.read_bytes()
+
+    second = finish(path, NAMES)
+
+    assert second == first
+    assert path.read_bytes() == data
+
+
+def test_truncated_spool_keeps_every_complete_block(path):
+    spool(path)
+    os.truncate(path, path.stat().st_size - 7)
+
+    finish(path, NAMES)
+
+    assert payloads_in(path) == FLAT[:80]
+
+
+class Killed(Exception):
+    """Simulates a crash of the process that is finalizing a file."""
+
+
+@pytest.mark.parametrize("after", range(1, 10))
+def test_crash_while_finishing_loses_no_packets(path, monkeypatch, after):
+    spool(path)
+    write, left = os.pwrite, [after]
+
+    def dying(*args):
+        left[0] -= 1
+        if left[0] < 0:
+            raise Killed
+        return write(*args)
+
+    monkeypatch.setattr(os, "pwrite", dying)
+    with pytest.raises(Killed):
+        finish(path, NAMES)
+    monkeypatch.undo()
+
+    finish(path, NAMES)
+
+    assert payloads_in(path) == FLAT
+
+
+def test_unfinished_spool_is_well_formed_pcapng(path):
+    spool(path)
+
+    blocks = list(pcapng.blocks(path.read_bytes()))
+
+    assert [one.kind for one in blocks][2:] == [pcapng.RING_BLOCK] * 5
+    assert blocks[-1].end == path.stat().st_size
+
+
+def test_packets_beyond_the_size_limit_are_counted_and_reported(path):
+    size = empty_capture(path).stat().st_size
+    block_bytes = len(ring_block([frame(one) for one in PAYLOADS[0]])) + 16
+
+    found = spool(path, size + 2 * block_bytes)
+
+    assert found.unsaved == 60
+    assert "limit_bytes" in found.trouble
+    assert finish(path, NAMES).packets == 40

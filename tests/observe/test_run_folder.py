@@ -1,0 +1,97 @@
+"""A saved run can be reopened, drawn and checked with the same results."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from p2pkit import Cluster, check
+from p2pkit.core import ClusterError, Finished, Joined, Record
+from p2pkit.core.events import canonical
+from p2pkit.observe import Kept
+from p2pkit.observe.history import Register, linearizable
+from p2pkit.observe.run_folder import _RECORD_PREFIX, Unread, _records
+from p2pkit.protocols import Kademlia
+from p2pkit.view import still
+from tests.harness.quorum import Quorum
+
+STORED = Path(__file__).parents[1] / "data" / "stored-0.1.0"
+
+
+def test_reopened_run_matches_the_original(tmp_path: Path) -> None:
+    with Cluster(Quorum, 3, seed=7, carrier="virtual", run_folder=tmp_path) as cluster:
+        cluster[0].write(5)
+        cluster[1].read()
+        seen, drawn = cluster.snapshot(details=True), still(cluster).svg()
+
+    kept = Kept(tmp_path)
+
+    assert kept.snapshot().nodes[2].edges == seen.nodes[2].edges
+    assert kept.counters == seen.totals()
+    assert kept.trace.digest() == cluster.trace.digest()
+    assert list(map(str, kept.history)) == list(map(str, cluster.history))
+    assert linearizable(Register(0))(kept)
+    assert check.connected(kept)
+    assert still(kept).svg() == drawn
+
+
+@pytest.mark.parametrize("name", ["run-virtual", "run-real"])
+def test_runs_of_the_first_release_open(name: str) -> None:
+    kept = Kept(STORED / name)
+
+    assert len(kept.trace.of(Joined)) == len(kept)
+    assert not kept.trace.of(Unread)
+    assert all(one.event.ok for one in kept.trace.of(Finished))
+    with pytest.raises(ClusterError, match="kept without its overlay"):
+        kept.graph()
+
+
+def test_a_folder_without_a_run_is_refused(tmp_path: Path) -> None:
+    with pytest.raises(ClusterError, match="holds no run that has ended"):
+        Kept(tmp_path)
+
+
+def test_events_of_unknown_class_are_preserved(tmp_path: Path) -> None:
+    with Cluster(Kademlia, 2, carrier="virtual", run_folder=tmp_path):
+        pass
+    trace = tmp_path / "trace.msgpack"
+    trace.write_bytes(trace.read_bytes().replace(b"\xa6Joined", b"\xa6Moined"))
+
+    assert Kept(tmp_path).trace.of(Unread)[0].event.kind == "Moined"
+
+
+def test_rejects_newer_format_version(tmp_path: Path) -> None:
+    (tmp_path / "run.json").write_text('{"format": 99}')
+
+    with pytest.raises(ClusterError, match="kept by a newer p2pkit"):
+        Kept(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("name", "change", "cause"),
+    [
+        ("trace.msgpack", lambda data: data[:-5], "truncated or damaged"),
+        ("trace.msgpack", lambda data: data * 40_000, "limit is 1,000,000"),
+        ("end.msgpack", lambda data: b"\x91" * 100_000 + b"\xc0", "nested too deeply"),
+        ("run.json", lambda data: b"[" * 100_000, "nested too deeply"),
+        ("run.json", lambda data: b"[]", "damaged"),
+    ],
+)
+def test_a_damaged_or_oversize_run_is_refused(tmp_path, name, change, cause):
+    with Cluster(Kademlia, 2, carrier="virtual", seed=1, run_folder=tmp_path):
+        pass
+    (tmp_path / name).write_bytes(change((tmp_path / name).read_bytes()))
+
+    with pytest.raises(ClusterError, match=cause):
+        Kept(tmp_path, max_bytes=1_000_000)
+
+
+def test_a_payload_that_looks_like_records_is_kept_whole():
+    records = [
+        Record(float(n), "n0", Unread("x", (_RECORD_PREFIX * n,))) for n in range(9)
+    ]
+
+    found = _records(b"".join(map(canonical, records)))
+
+    assert [one[3][2] for one in found] == [[_RECORD_PREFIX * n] for n in range(9)]

@@ -1,0 +1,255 @@
+"""Ultrapeers and leaves: role election, query routing and failover."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Any
+
+import pytest
+
+from p2pkit import Cluster
+from p2pkit.classroom.experiments.crawler import crawl
+from p2pkit.core import Address, LocalProtocolError
+from p2pkit.protocols import Supernodes
+from p2pkit.protocols.gnutella import QueryHeard, RoleChanged
+from p2pkit.protocols.gnutella.election import LEAF, ULTRAPEER
+from tests.support.sizes import large
+
+SEEDS = [1, large(2), large(3)]
+
+
+def network(nodes: int, seed: int, **settings: Any) -> Cluster:
+    settings = {"upkeep_s": 2.0} | settings
+    cluster = Cluster(
+        Supernodes, nodes, carrier="virtual", seed=seed, progress="none", **settings
+    )
+    cluster.wait_ready()
+    cluster.advance(10)
+    return cluster
+
+
+def indices_with_role(cluster: Cluster, role: str) -> list[int]:
+    """Return the indices of the live nodes that have `role`."""
+    alive = [i for i, one in enumerate(cluster) if one.state == "alive"]
+    return [i for i in alive if cluster[i].inspect()["role"] == role]
+
+
+def sent(cluster: Cluster, kind: str) -> int:
+    tally = cluster.counters.sent.get(kind)
+    return tally.messages if tally else 0
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_few_nodes_become_ultrapeers_and_the_rest_leaves(seed: int) -> None:
+    with network(60, seed) as cluster:
+        details = [one.inspect() for one in cluster]
+        ultrapeers, leaves = (
+            indices_with_role(cluster, ULTRAPEER),
+            indices_with_role(cluster, LEAF),
+        )
+
+        assert len(ultrapeers) + len(leaves) == 60
+        assert 3 <= len(ultrapeers) <= 12
+        assert {details[i]["ultrapeers"] for i in leaves} == {3}
+        assert all(0 < details[i]["leaves"] <= 32 for i in ultrapeers)
+        held = sum(details[i]["leaves"] for i in ultrapeers)
+        assert held == 3 * len(leaves)  # both ends agree on each link
+        linked = {
+            (cluster[i].address, edge.to.address)
+            for i in ultrapeers
+            for edge in cluster.snapshot().nodes[i].edges
+            if edge.kind == ULTRAPEER
+        }
+        assert all((other, one) in linked for one, other in linked)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_only_high_bandwidth_nodes_become_ultrapeers(seed: int) -> None:
+    lines = {"speeds_kbit": (56, 56, 10_000), "min_speed_kbit": 1000}
+    with network(60, seed, **lines) as cluster:
+        speeds = {i: cluster[i].inspect()["speed_kbit"] for i in range(60)}
+        elected = set(indices_with_role(cluster, ULTRAPEER)) - {
+            0
+        }  # the founder is forced
+
+        assert elected
+        assert {speeds[i] for i in elected} == {10_000}
+        assert 56 in speeds.values()
+
+
+def test_leaves_that_find_no_free_slot_become_ultrapeers() -> None:
+    with network(60, 1, max_leaves=6, needed_at=1.0) as cluster:
+        details = [one.inspect() for one in cluster]
+        leaves = indices_with_role(cluster, LEAF)
+
+        assert all(one["leaves"] <= 6 for one in details)
+        assert all(details[i]["ultrapeers"] > 0 for i in leaves)
+        assert len(leaves) <= 6 * (60 - len(leaves))
+
+
+def test_manually_assigned_roles_are_kept() -> None:
+    with network(20, 1) as cluster:
+        leaf = indices_with_role(cluster, LEAF)[0]
+
+        assert cluster[leaf].take_role("ultrapeer") == "ultrapeer"
+        cluster.advance(10)
+        assert cluster[leaf].inspect()["role"] == "ultrapeer"
+        assert cluster[leaf].inspect()["ultrapeers"] > 0
+
+        assert cluster[leaf].take_role("leaf") == "leaf"
+        cluster.advance(10)
+        assert cluster[leaf].inspect()["ultrapeers"] == 3
+        with pytest.raises(LocalProtocolError, match="no role 'king'"):
+            cluster[leaf].take_role("king")
+        changes = [r.event.role for r in cluster.trace.of(RoleChanged)]
+        assert changes[-2:] == ["ultrapeer", "leaf"]
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_flood_finds_every_copy_and_queries_only_matching_leaves(
+    seed: int,
+) -> None:
+    with network(60, seed) as cluster:
+        holders = {i for i in range(60) if i % 7 == 3}
+        for i in range(60):
+            cluster[i].share("rare fish.txt" if i in holders else f"other {i}.txt")
+        cluster.advance(2)
+        leaves = set(indices_with_role(cluster, LEAF))
+        asker = min(leaves - holders)
+
+        hits = cluster[asker].search("fish rare", rule="flood", want=1000)
+
+        assert {hit.address for hit in hits} == {cluster[i].address for i in holders}
+        heard = {r.node for r in cluster.trace.of(QueryHeard)}
+        index = {one.name: i for i, one in enumerate(cluster)}
+        asked = {index[name] for name in heard} & leaves - {asker}
+        assert asked == holders & leaves
+
+
+def test_search_reflects_files_a_leaf_later_shares_and_unshares() -> None:
+    with network(30, 1) as cluster:
+        leaf, other = indices_with_role(cluster, LEAF)[:2]
+        number = cluster[leaf].share("late news.txt", b"abc")
+        cluster.advance(2)
+
+        hit = cluster[other].search("late news")[0]
+        assert cluster[other].fetch(hit) == b"abc"
+
+        cluster[leaf].unshare(number)
+        cluster.advance(2)
+        before = sent(cluster, "Query")
+        assert cluster[other].search("late news", rule="flood") == []
+        ultrapeers = len(indices_with_role(cluster, ULTRAPEER))
+        # No leaf was queried: messages went only from the searcher or an ultrapeer to
+        # ultrapeers.
+        assert sent(cluster, "Query") - before <= 3 + ultrapeers * (ultrapeers - 1)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_dynamic_querying_is_cheaper_for_popular_files(seed: int) -> None:
+    with network(100, seed) as cluster:
+        for i in range(0, 100, 3):
+            cluster[i].share(f"common song {i}.mp3")
+        cluster[50].share("single.mp3")
+        cluster.advance(2)
+        asker = next(i for i in indices_with_role(cluster, LEAF) if i % 3 and i != 50)
+        costs = {}
+        for rule in ("flood", "dynamic"):
+            before = sent(cluster, "Query")
+            assert len(cluster[asker].search("common song", rule=rule, want=3)) >= 3
+            cluster.advance(20)
+            costs[rule] = sent(cluster, "Query") - before
+
+        assert costs["dynamic"] < costs["flood"] / 3
+        assert len(cluster[asker].search("single")) == 1  # a rare file is found too
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_leaves_fail_over_when_their_ultrapeers_die(seed: int) -> None:
+    with network(60, seed) as cluster:
+        ultrapeers = indices_with_role(cluster, ULTRAPEER)
+        for i in range(60):
+            cluster[i].share(f"file {i:02}")
+        cluster.kill(ultrapeers[: len(ultrapeers) // 2])
+        cluster.advance(20)
+
+        leaves = indices_with_role(cluster, LEAF)
+        assert all(cluster[i].inspect()["ultrapeers"] >= 1 for i in leaves)
+        found = cluster[leaves[0]].search("file", rule="flood", want=1000)
+        alive = [one.address for one in cluster if one.state == "alive"]
+        assert {hit.address for hit in found} == set(alive) - {
+            cluster[leaves[0]].address
+        }
+
+
+def test_eligible_leaves_are_promoted_when_all_ultrapeers_die() -> None:
+    with network(40, 1) as cluster:
+        cluster.kill(indices_with_role(cluster, ULTRAPEER))
+        cluster.advance(60)
+
+        roles = Counter(one.inspect()["role"] for one in cluster.alive)
+        assert roles[ULTRAPEER] > 0
+
+
+def test_bootstrap_node_redirects_to_ultrapeers_and_keeps_no_links() -> None:
+    with Cluster(
+        Supernodes, 1, carrier="virtual", seed=1, progress="none", upkeep_s=2.0
+    ) as cluster:
+        cluster[0].take_role("bootstrap")
+        cluster.add(40)
+        cluster.advance(10)
+
+        assert cluster[0].inspect()["role"] == "bootstrap"
+        assert cluster[0].inspect()["links"] == []
+        assert (
+            len(indices_with_role(cluster, ULTRAPEER))
+            + len(indices_with_role(cluster, LEAF))
+            == 40
+        )
+        cluster[5].share("a file")
+        cluster.advance(2)
+        assert len(cluster[30].search("a file")) == 1
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_crawler_estimates_the_size_within_five_percent(seed: int) -> None:
+    with network(200, seed) as cluster:
+        cluster[0].take_role("bootstrap")  # no links, so it can crawl any node
+        cluster.advance(20)
+
+        def ask(peer: Address) -> tuple[Address, ...]:
+            said = cluster[0].crawl(peer)
+            return (*said.peers, *said.leaves)
+
+        whole = crawl(ask, cluster[1].address)
+        some = [crawl(ask, cluster[1].address, 0.7, coin) for coin in range(5)]
+
+        assert len(whole.answers) == len(whole.named) == 199
+        assert whole.size() == pytest.approx(199)
+        assert whole.graph().number_of_nodes() == 199
+        assert all(one.size() == pytest.approx(199, rel=0.05) for one in some)
+
+
+def test_a_run_is_the_same_for_the_same_seed() -> None:
+    def digest(seed: int) -> str:
+        with network(30, seed) as cluster:
+            cluster[3].share("a file")
+            cluster.advance(2)
+            cluster[20].search("file")
+            return cluster.trace.digest()
+
+    assert digest(5) == digest(5) != digest(6)
+
+
+@pytest.mark.parametrize("seed", [7, 8])
+def test_rejected_leaves_get_slots_at_newly_promoted_ultrapeers(seed: int) -> None:
+    lines = {"speeds_kbit": (56, 56, 10_000), "min_speed_kbit": 1000}
+    with network(60, seed, max_leaves=20, **lines) as cluster:
+        cluster.advance(60)
+        details = [one.inspect() for one in cluster]
+
+        leaves = [one for one in details if one["role"] == LEAF]
+        assert {one["ultrapeers"] for one in leaves} == {3}
+        assert max(one["leaves"] for one in details) <= 20
+        slow = [one for one in details if one["speed_kbit"] == 56]
+        assert sum(one["role"] == ULTRAPEER for one in slow) <= 1  # the founder

@@ -1,0 +1,85 @@
+"""A reader finds an idea whole: under one name, and described."""
+
+import ast
+from collections import Counter
+from collections.abc import Iterator
+from importlib import import_module
+from pathlib import Path
+
+from tests.repository import tree
+
+PUBLIC = ("p2pkit", "core", "protocols", "faults", "observe", "attacks", "harness")
+"""Rooms whose names people import."""
+
+
+def classes() -> Iterator[tuple[Path, ast.ClassDef]]:
+    for path in tree.python_files(tree.PACKAGE):
+        for node in tree.parse(path).body:
+            if isinstance(node, ast.ClassDef):
+                yield path, node
+
+
+def name_in(node: ast.expr) -> str:
+    """Return the last name of ``room.Base[int]``: Base."""
+    while isinstance(node, ast.Subscript):
+        node = node.value
+    return ast.unparse(node).rpartition(".")[2]
+
+
+def used_names() -> Counter[str]:
+    """Count how often each name is used or exported; importing it is no use."""
+    used: Counter[str] = Counter()
+    for path in tree.python_files(tree.PACKAGE):
+        for node in ast.walk(tree.parse(path)):
+            match node:
+                case ast.Name(id=name) | ast.Attribute(attr=name):
+                    used[name] += 1
+                case ast.Constant(value=str(name)) if name.isidentifier():
+                    used[name] += path.name == "__init__.py"
+    return used
+
+
+def slices(found: list[tuple[Path, ast.ClassDef]], used: Counter[str]) -> list[str]:
+    """Return the classes whose only use is to be the base of one class beside them."""
+    children: dict[str, list[Path]] = {}
+    for path, node in found:
+        for base in node.bases:
+            children.setdefault(name_in(base), []).append(path)
+    return [
+        f"{tree.name_of(path)}: {node.name}"
+        for path, node in found
+        if [one.parent for one in children.get(node.name, [])] == [path.parent]
+        and used[node.name] == 1
+    ]
+
+
+def test_a_class_name_stands_once_in_a_folder() -> None:
+    names = Counter((path.parent, node.name) for path, node in classes())
+
+    assert [f"{k.name}: {name}" for (k, name), n in names.items() if n > 1] == []
+
+
+def test_no_class_is_cut_into_a_base_and_its_only_child() -> None:
+    assert slices(list(classes()), used_names()) == []
+
+
+def test_a_slice_of_a_class_is_seen() -> None:
+    path = tree.PACKAGE / "core" / "context.py"
+    source = (
+        "class Half: ...\nclass Whole(Half): ...\nclass Used: ...\nclass One(Used): ..."
+    )
+    nodes = [(path, node) for node in ast.parse(source).body]
+
+    assert slices(nodes, Counter(Half=1, Used=2)) == ["p2pkit/core/context.py: Half"]
+
+
+def test_what_people_import_is_described() -> None:
+    rooms = [import_module(f"p2pkit.{one}".removesuffix(".p2pkit")) for one in PUBLIC]
+    silent = [
+        f"{room.__name__}.{name}"
+        for room in rooms
+        for name in room.__all__
+        if callable(value := getattr(room, name)) and not value.__doc__
+    ]
+
+    assert silent == []

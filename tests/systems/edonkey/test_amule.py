@@ -1,0 +1,34 @@
+"""Unmodified aMule against our server and peers; the scenarios are in amule.py."""
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from p2pkit.cluster.processes.private import why_no_private_network
+
+pytestmark = pytest.mark.sockets
+
+
+# Two scenarios are slow, because aMule publishes its files a minute after its start.
+# In `downloads_from_us` it sometimes stalls; see docs/edonkey.md.
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    "scenario", ["downloads_from_us", "publishes_and_searches", "hashes_and_uploads"]
+)
+@pytest.mark.skipif(
+    not all(map(shutil.which, ("amuled", "amulecmd", "ip"))),
+    reason="aMule is not installed: apt-get install amule-daemon amule-utils iproute2",
+)
+@pytest.mark.timeout(900)
+def test_interoperates_with_amule(scenario, tmp_path):
+    if refusal := why_no_private_network():
+        pytest.skip(str(refusal))
+    command = [sys.executable, "-m", "tests.systems.edonkey.amule", scenario, tmp_path]
+    root = Path(__file__).parents[3]
+
+    done = subprocess.run(command, cwd=root, capture_output=True, text=True)
+
+    assert done.returncode == 0, done.stderr

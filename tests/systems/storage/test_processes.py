@@ -1,0 +1,94 @@
+"""Stores in real processes: a third is killed, and data moves between clusters."""
+
+import json
+import subprocess
+import sys
+from contextlib import contextmanager
+
+import pytest
+
+from p2pkit import Cluster
+from p2pkit.classroom.experiments import at_rest
+from p2pkit.cli.node import NodePlan, run_call
+from p2pkit.core import Crashed, LocalProtocolError, format_address
+from p2pkit.protocols import Crdt, Dynamo, Storage
+from p2pkit.systems.storage import experiments
+from tests.support.sizes import large
+
+pytestmark = pytest.mark.sockets
+
+
+@pytest.mark.timeout(240)
+@pytest.mark.parametrize(
+    ("nodes", "k", "n", "round_s"), [(6, 2, 4, 0.3), large(64, 8, 16, 0.5)]
+)
+def test_a_third_is_killed_and_repair_stays_near_its_bound(nodes, k, n, round_s):
+    # Long timeouts avoid resending slices to a process that is waiting for the CPU.
+    settings = {"k": k, "n": n, "round_s": round_s, "resend_s": 2.0, "answer_s": 6.0}
+    with Cluster(Storage, nodes, nodes, seed=7, progress="none", **settings) as cluster:
+        values = experiments.fill(cluster.wait_ready(), 30, 100_000)
+
+        found = experiments.outage(cluster, values, kill=nodes // 3)
+
+        assert found.survived == found.survivable
+        assert 1 <= found.repair_bytes / found.bound_bytes <= 1.3
+        assert cluster.trace.of(Crashed) == []
+
+
+def test_siblings_made_in_virtual_time_are_restored_into_processes(tmp_path):
+    with at_rest(Dynamo, 3, 7) as old:
+        old[0].put(b"k", b"a", ())
+        old[1].put(b"k", b"b", ())
+        old.backup(tmp_path)
+
+    with Cluster(Dynamo, 5, 2, seed=7, progress="none") as cluster:
+        cluster.wait_ready().restore(tmp_path)
+        found = cluster[4].get(b"k")
+        cluster[3].put(b"k", b"".join(found.values), found.context)
+
+        assert cluster[2].get(b"k").values == (b"ab",)
+
+
+def test_a_call_changes_and_reads_a_counter(capsys):
+    with Cluster(Crdt, 1, seed=7, progress="none") as cluster:
+        cluster[0].increment("c", 40)
+        at = [format_address(cluster[0].address)]
+        plan = NodePlan.of("crdt", None, at, (), None, False)
+
+        run_call(plan, "increment", ["c", "2"], 30)
+        run_call(plan, "count", ["c"], 30)
+
+    assert capsys.readouterr().out.splitlines()[-1] == "42"
+
+
+SINGLE_REPLICA = "n=1", "r=1", "w=1"
+
+
+@contextmanager
+def node(listen, state):
+    command = [sys.executable, "-m", "p2pkit", "node", "dynamo", "--listen", listen]
+    command += ["--state", str(state), *(f"--set={one}" for one in SINGLE_REPLICA)]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as child:
+        try:
+            yield json.loads(child.stdout.readline())["listen"]
+        finally:
+            child.terminate()
+            child.communicate()
+    assert child.returncode == 0
+
+
+def call(address, settings, verb, *args):
+    plan = NodePlan.of("dynamo", None, [address], settings, None, False)
+    run_call(plan, verb, args, 30)
+
+
+def test_node_persists_client_writes_in_its_state_folder(tmp_path, capsys):
+    with node("127.0.0.1:0", tmp_path) as address:
+        call(address, SINGLE_REPLICA, "put", "k", "kept")
+
+    with node(address, tmp_path):
+        call(address, SINGLE_REPLICA, "read", "k")
+        with pytest.raises(LocalProtocolError, match="has n=1 merge=siblings"):
+            call(address, (), "read", "k")
+
+    assert capsys.readouterr().out.splitlines()[-1] == '"kept"'

@@ -1,0 +1,190 @@
+"""The view in a real JupyterLab, as ``p2pkit lab`` starts it."""
+
+import base64
+import re
+
+import pytest
+
+from tests.support.browser import PIXELS_AT, Visitor
+from tests.support.jupyterlab import Lab, Notebook
+from tests.support.sizes import thorough
+
+pytestmark = pytest.mark.browser
+
+
+CELLS = [
+    "from p2pkit import Cluster, watch\n"
+    "from p2pkit.core import Finished\n"
+    "from p2pkit.protocols import Kademlia\n"
+    "cluster = Cluster(Kademlia, nodes=16, processes=2, seed=7, progress='none')\n"
+    "cluster.wait_ready();",
+    "view = watch(cluster)\nview",
+    "view",
+    "cluster.kill(5)",
+    "for _ in range(4):\n"
+    "    cluster.advance(1)\n"
+    "    cluster[1].lookup(cluster[9].id)\n"
+    "print('slept')",
+    "print(cluster[7].state)",
+    "cluster[2].lookup(cluster[11].id)\n"
+    "view.play(cluster.trace.of(Finished)[-1])\n"
+    "view.color_by = view.widget.size_by = 'degree'",
+    "cluster.close()",
+]
+
+# For each view, whether a node is drawn as alive (not gray).
+IS_ALIVE = """name => [...document.querySelectorAll(".p2pkit")]
+    .map(({ view: { stage, looks } }) =>
+        !stage.shown.nodes.get(name).includes(looks.colors.states.dead))"""
+
+
+RESTART = "() => jupyterapp.shell.currentWidget.sessionContext.session.kernel.restart()"
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory):
+    pytest.importorskip("jupyterlab")
+    with Lab(tmp_path_factory.mktemp("lab")) as lab:
+        lab.write("tour.ipynb", *CELLS)
+        yield lab
+
+
+@pytest.fixture(scope="module")
+def visitor(browser):
+    tab = browser.new_page(viewport={"width": 1280, "height": 1100})
+    yield Visitor(tab)
+    tab.close()
+
+
+@pytest.fixture(scope="module")
+def notebook(lab, visitor):
+    """The open notebook with a live view; each test continues from the previous one."""
+    notebook = Notebook(lab, visitor.tab, "tour.ipynb").open()
+    notebook.run(0)
+    notebook.run(1)
+    visitor.drawn()
+    return notebook
+
+
+def pictures(notebook):
+    """Return the SVG of each still in the saved notebook."""
+    found = []
+    for cell in notebook.lab.read(notebook.name)["cells"]:
+        for output in cell.get("outputs", []):
+            html = "".join(output.get("data", {}).get("text/html", ""))
+            found += re.findall(r"data:image/svg\+xml;base64,([\w+/=]+)", html)
+    return [base64.b64decode(one).decode() for one in found]
+
+
+def test_a_notebook_is_not_changed_by_opening_it(notebook):
+    assert notebook.opened_as_changed is False
+
+
+def test_the_overlay_appears_once_in_its_cell(notebook, visitor):
+    assert visitor.tab.locator(".p2pkit").count() == 1
+    assert visitor.evaluate("view => view.stage.shown.nodes.size") == 16
+    assert visitor.evaluate("view => view.stage.draws") > 0
+
+
+def test_second_view_shows_the_same_state(notebook, visitor):
+    notebook.run(2)
+
+    visitor.tab.wait_for_selector(".p2pkit[data-drawn] >> nth=1")
+    assert visitor.tab.evaluate(IS_ALIVE, "n05") == [True, True]
+
+
+def test_a_node_killed_from_python_turns_gray(notebook, visitor):
+    notebook.run(3)
+
+    visitor.until(f"() => ({IS_ALIVE})('n05').every((one) => !one)")
+
+
+def test_view_updates_while_a_cell_blocks(notebook, visitor):
+    notebook.begin(4)
+    before = visitor.evaluate("view => view.stats.marks")
+    visitor.until("(view, before) => view.stats.marks > before", before)
+    visitor.until("view => view.pulses.live.length > 0")
+
+    assert "slept" not in notebook.output(4)  # it still blocks
+    notebook.wrote(4, "slept")
+
+
+def test_kill_button_kills_the_selected_node(notebook, visitor):
+    panel = visitor.tab.locator(".p2pkit").first
+    panel.get_by_label("Node", exact=True).select_option("n07")
+    panel.get_by_role("button", name="Kill").click()
+
+    visitor.until(f"() => ({IS_ALIVE})('n07').every((one) => !one)")
+    assert "dead" in notebook.run(5)
+
+
+def test_keys_reach_the_view_and_not_the_notebook(notebook, visitor):
+    view = visitor.tab.locator(".p2pkit").first
+    view.locator(".p2p-canvas").press("ArrowUp")
+    visitor.wait_for(".p2p-panel h3", "n06")
+    view.get_by_label("Put: value").fill("tea")
+    view.get_by_label("Put: value").press("Enter")
+    visitor.wait_for(".p2p-history", "n06 stored 'tea'")
+    view.get_by_role("button", name="Get", exact=True).press("Enter")
+    visitor.wait_for(".p2p-history", "n06 found no value")
+
+
+def test_python_replays_a_lookup_and_changes_display_settings(notebook, visitor):
+    notebook.run(6)
+    visitor.tab.locator(".p2pkit").first.scroll_into_view_if_needed()
+
+    visitor.until("view => view.player.path.some((hop) => hop.moving === false)")
+    visitor.until("view => view.settings.color_by === 'degree'")
+    visitor.until("view => view.settings.size_by === 'degree'")
+
+
+def test_the_view_follows_the_theme_and_stays_drawn(notebook, visitor):
+    assert visitor.evaluate("view => view.theme.isDark") is False
+    visitor.evaluate("view => view.set({ color_by: 'state', size_by: null })")
+
+    notebook.command("apputils:change-theme", {"theme": "JupyterLab Dark"})
+
+    visitor.until("view => view.theme.isDark")
+    visitor.tab.wait_for_selector("#jupyterlab-splash", state="detached")
+    visitor.until(f"view => ({PIXELS_AT})(view, 'n03') > 20")
+
+
+def test_no_external_requests_and_no_console_errors(notebook, visitor):
+    assert visitor.hosts() == {"127.0.0.1"}
+    assert visitor.errors == []
+
+
+def test_after_a_restart_the_saved_notebook_shows_the_last_picture(notebook, visitor):
+    notebook.tab.evaluate(RESTART)
+    notebook.command("docmanager:save")
+    notebook.open()
+
+    visitor.tab.wait_for_selector(".p2pkit-still img >> nth=1")
+    assert visitor.tab.locator(".p2pkit-still img").count() == 2
+    saved = pictures(notebook)
+    assert len(saved) == 2
+    assert all(re.search(r"n07 \w+ at [\d.:]+, dead", one) for one in saved)
+    assert visitor.hosts() == {"127.0.0.1"}
+
+
+@thorough
+def test_a_plain_jupyter_keeps_the_last_picture_too(browser, tmp_path):
+    pytest.importorskip("jupyterlab")
+    virtual = CELLS[0].replace("processes=2", "carrier='virtual'")
+    with Lab(tmp_path, is_plain=True) as lab, browser.new_page() as tab:
+        lab.write("plain.ipynb", virtual, "view = watch(cluster)", "cluster.kill(5)")
+        notebook = Notebook(lab, tab, "plain.ipynb").open()
+        notebook.run(0)
+        notebook.run(1)
+        Visitor(tab).drawn()
+        notebook.command("docmanager:save")
+        notebook.open()
+        Visitor(tab).drawn()  # the kernel still runs, and so does the view
+        notebook.run(2)
+        tab.evaluate(RESTART)
+        notebook.command("docmanager:save")
+        notebook.open()
+
+        tab.wait_for_selector(".p2pkit-still img")
+        [saved] = pictures(notebook)
+        assert re.search(r"n05 \w+ at [\d.:]+, dead", saved)
