@@ -23,9 +23,9 @@ from p2pkit.classroom.sandbox.sandbox import why_no_sandbox
 # As container runtimes have it: personality may be asked, and not be changed.
 number = {"x86_64": 135, "aarch64": 92}[platform.machine()]
 program = b"".join(struct.pack("HBBI", *one) for one in [
-    (isolation.LOAD_WORD, 0, 0, isolation.NUMBER_AT),
+    (isolation.LOAD_WORD, 0, 0, isolation.SYSCALL_OFFSET),
     (isolation.JUMP_IF_EQUAL, 0, 3, number),
-    (isolation.LOAD_WORD, 0, 0, isolation.ARGUMENTS_AT),
+    (isolation.LOAD_WORD, 0, 0, isolation.ARGS_OFFSET),
     (isolation.JUMP_IF_EQUAL, 1, 0, 0xFFFFFFFF),
     (isolation.RETURN, 0, 0, isolation.REFUSE),
     (isolation.RETURN, 0, 0, isolation.ALLOW),
