@@ -260,8 +260,7 @@ def _find_node(peer: KrpcPeer) -> None:
 
 
 @_must(
-    "BEP 5, get_peers",
-    "get_peers returns a token, and contacts if no peer is known",
+    "BEP 5, get_peers", "get_peers returns a token, and contacts if no peer is known"
 )
 def _get_peers(peer: KrpcPeer) -> None:
     values = peer.reply(b"get_peers", info_hash=_hash_id("nobody"))
@@ -270,8 +269,7 @@ def _get_peers(peer: KrpcPeer) -> None:
 
 
 @_must(
-    "BEP 5, announce_peer",
-    "an announcement with a valid token is stored with its port",
+    "BEP 5, announce_peer", "an announcement with a valid token is stored with its port"
 )
 def _announce(peer: KrpcPeer) -> None:
     _require(
@@ -279,10 +277,7 @@ def _announce(peer: KrpcPeer) -> None:
     )
 
 
-@_must(
-    "BEP 5, announce_peer",
-    "with implied_port, the source port is stored",
-)
+@_must("BEP 5, announce_peer", "with implied_port, the source port is stored")
 def _implied(peer: KrpcPeer) -> None:
     found = _announced_port(peer, "implied", port=7777, implied_port=1)
     _require(found == peer.port, f"port {found}, not {peer.port}")

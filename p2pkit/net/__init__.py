@@ -6,10 +6,6 @@ from p2pkit.net.node import NetNode
 from p2pkit.net.streams import StreamContext, StreamNode
 
 __all__ = [
-    "DatagramContext",
-    "DatagramNode",
-    "NetNode",
-    "Network",
-    "StreamContext",
+    "DatagramContext", "DatagramNode", "NetNode", "Network", "StreamContext",
     "StreamNode",
-]
+]  # fmt: skip

@@ -22,18 +22,9 @@ if TYPE_CHECKING:
     from p2pkit.observe.run_folder import Kept
 
 __all__ = [
-    "Kept",
-    "NodeSnapshot",
-    "Snapshot",
-    "Trace",
-    "check",
-    "gaps",
-    "missing",
-    "overlay_graph",
-    "paths",
-    "read_churn",
-    "read_topology",
-]
+    "Kept", "NodeSnapshot", "Snapshot", "Trace", "check", "gaps", "missing",
+    "overlay_graph", "paths", "read_churn", "read_topology",
+]  # fmt: skip
 
 
 # Host processes import this package only for snapshots, and need no networkx.

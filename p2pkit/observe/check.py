@@ -32,23 +32,10 @@ from p2pkit.observe.snapshot import NodeSnapshot, Snapshot
 from p2pkit.observe.verdict import Verdict
 
 __all__ = [
-    "Verdict",
-    "appendages",
-    "buckets",
-    "connected",
-    "converged",
-    "fingers",
-    "holders",
-    "k_closest",
-    "keys",
-    "load",
-    "owners",
-    "replicas",
-    "ring",
-    "successor_lists",
-    "symmetry",
-    "table_size",
-]
+    "Verdict", "appendages", "buckets", "connected", "converged", "fingers", "holders",
+    "k_closest", "keys", "load", "owners", "replicas", "ring", "successor_lists",
+    "symmetry", "table_size",
+]  # fmt: skip
 
 ID_BITS = 160
 """Width of the random lookup keys, unless the nodes specify another."""

@@ -77,15 +77,9 @@ def first_heard(trace: Iterable[Record], what: Any) -> dict[str, Receipt]:
 
 
 __all__ = [
-    "CARRYING",
-    "Epidemic",
-    "covered",
-    "epidemic",
-    "first_heard",
-    "messages",
-    "same_data",
-    "tellers",
-]
+    "CARRYING", "Epidemic", "covered", "epidemic", "first_heard", "messages",
+    "same_data", "tellers",
+]  # fmt: skip
 
 CARRYING = ("Tell",)
 """Message classes that carry a rumor, in rumor mongering and its counterpart."""

@@ -31,16 +31,9 @@ if TYPE_CHECKING:
 
 
 __all__ = [
-    "ANSWERED",
-    "Hop",
-    "hops",
-    "hops_of",
-    "labels",
-    "names",
-    "operations",
-    "referrers",
+    "ANSWERED", "Hop", "hops", "hops_of", "labels", "names", "operations", "referrers",
     "steps",
-]
+]  # fmt: skip
 
 ANSWERED = "answered"
 """The outcome of a step whose peer answered."""

@@ -27,26 +27,10 @@ if TYPE_CHECKING:
 
 
 __all__ = [
-    "Flood",
-    "Outcome",
-    "asked",
-    "cost",
-    "flood",
-    "floods",
-    "heard",
-    "load_by_degree",
-    "matches",
-    "measure",
-    "messages",
-    "nearest",
-    "outcome",
-    "overlay",
-    "reach",
-    "recall",
-    "sharing",
-    "tree_reach",
-    "truth",
-]
+    "Flood", "Outcome", "asked", "cost", "flood", "floods", "heard", "load_by_degree",
+    "matches", "measure", "messages", "nearest", "outcome", "overlay", "reach",
+    "recall", "sharing", "tree_reach", "truth",
+]  # fmt: skip
 
 LINK = "stream"
 """The edge kind of the links that carry queries."""

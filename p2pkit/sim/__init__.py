@@ -10,10 +10,6 @@ from p2pkit.sim.simulation import (
 )
 
 __all__ = [
-    "Scheduler",
-    "SimContext",
-    "SimNode",
-    "SimStreamContext",
-    "SimStreamNode",
+    "Scheduler", "SimContext", "SimNode", "SimStreamContext", "SimStreamNode",
     "Simulation",
-]
+]  # fmt: skip

@@ -12,13 +12,7 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.core import (
-    LocalProtocolError,
-    P2PError,
-    brief,
-    format_address,
-    short,
-)
+from p2pkit.core import LocalProtocolError, P2PError, brief, format_address, short
 from p2pkit.observe.frames import Frame, NodeFrame
 from p2pkit.observe.paths import Hop
 from p2pkit.view import picture

@@ -25,9 +25,7 @@ import msgspec
 
 from p2pkit.classroom.grading.confine import ISOLATION_LAYERS, WALLS_FILE, command_for
 from p2pkit.classroom.grading.notebooks import Unreadable, content
-from p2pkit.classroom.lab_files.release import (
-    copy_package,
-)
+from p2pkit.classroom.lab_files.release import copy_package
 from p2pkit.classroom.labs.check_report import NO_PICTURES
 from p2pkit.core.libraries import load
 

@@ -138,10 +138,7 @@ def _detector(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
     if k not in detection.THRESHOLDS:
         reason = f"the detector has no threshold for k = {k}: use --k 8 or --k 20"
         raise LabError(reason)
-    laws = {
-        (0, 0): (0.01, CLAIM, FALSE_ALARMS),
-        (k, 40): (1.0, CLAIM, AT_LEAST_95),
-    }
+    laws = {(0, 0): (0.01, CLAIM, FALSE_ALARMS), (k, 40): (1.0, CLAIM, AT_LEAST_95)}
     for sybils, bits in (0, 0), (1, 40), (k, 40), (k, 6), (k, 4):
         rates = [alarm_rate(seed, sybils, bits, siege.nodes, k=k) for seed in seeds]
         label = f"{sybils} Sybils, {bits} bits" if sybils else "no Sybil"

@@ -39,8 +39,7 @@ def try_seeds(
         str | None, typer.Option(metavar="NAME", help="Run only this trial.")
     ] = None,
     again: Annotated[
-        Path | None,
-        typer.Option(metavar="PAGE", help="Replay the run of this report."),
+        Path | None, typer.Option(metavar="PAGE", help="Replay the run of this report.")
     ] = None,
     twice: Annotated[
         bool, typer.Option("--twice", help="Only check that runs are deterministic.")

@@ -16,11 +16,7 @@ from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 from typing import Any
 
-from p2pkit.cluster.processes.private import (
-    CLONE_NEWNET,
-    call_libc,
-    switch_offload_off,
-)
+from p2pkit.cluster.processes.private import CLONE_NEWNET, call_libc, switch_offload_off
 from p2pkit.cluster.routers.namespaces import (
     CURRENT_NAMESPACE,
     in_namespace,

@@ -9,9 +9,5 @@ from p2pkit.protocols.anti_entropy.node import AntiEntropy
 from p2pkit.protocols.anti_entropy.store import LastWriter, VersionVectors
 
 __all__ = [
-    "AntiEntropy",
-    "AntiEntropyConfig",
-    "LastWriter",
-    "Updated",
-    "VersionVectors",
-]
+    "AntiEntropy", "AntiEntropyConfig", "LastWriter", "Updated", "VersionVectors",
+]  # fmt: skip

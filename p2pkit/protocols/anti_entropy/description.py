@@ -4,18 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from p2pkit.core.description import (
-    WORDS,
-    Actor,
-    Description,
-    PanelTable,
-    Scene,
-    Script,
-)
+from p2pkit.core.description import WORDS, Actor, Description, PanelTable, Scene, Script
 from p2pkit.protocols.anti_entropy.node import AntiEntropy
-from p2pkit.protocols.scripts import (
-    agree,
-)
+from p2pkit.protocols.scripts import agree
 
 
 def put(node: Actor, key: str = "color", value: str = "blue") -> Script:

@@ -4,13 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from p2pkit.core.description import (
-    Actor,
-    Description,
-    PanelTable,
-    Scene,
-    Script,
-)
+from p2pkit.core.description import Actor, Description, PanelTable, Scene, Script
 from p2pkit.protocols.averaging.pairwise import PairwiseAveraging
 
 TOLERANCE = 0.5

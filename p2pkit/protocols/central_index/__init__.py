@@ -14,10 +14,6 @@ from p2pkit.protocols.central_index.node import CentralIndex
 from p2pkit.protocols.central_index.peer import Source
 
 __all__ = [
-    "CentralIndex",
-    "CentralIndexConfig",
-    "Expired",
-    "IndexGone",
-    "Registered",
+    "CentralIndex", "CentralIndexConfig", "Expired", "IndexGone", "Registered",
     "Source",
-]
+]  # fmt: skip

@@ -15,11 +15,7 @@ from p2pkit.core.description import (
     expect,
 )
 from p2pkit.protocols.central_index.node import CentralIndex
-from p2pkit.protocols.scripts import (
-    share,
-    share_songs,
-    song_of,
-)
+from p2pkit.protocols.scripts import share, share_songs, song_of
 
 
 def search(node: Actor, words: str = "song") -> Script:

@@ -8,19 +8,10 @@ from itertools import groupby
 from msgspec import msgpack
 
 from p2pkit.core import Id, short
-from p2pkit.core.description import (
-    Actor,
-    Description,
-    PanelTable,
-    Scene,
-    Script,
-)
+from p2pkit.core.description import Actor, Description, PanelTable, Scene, Script
 from p2pkit.protocols.chord.member import Chord, Saved
 from p2pkit.protocols.recovery import Rewrite
-from p2pkit.protocols.scripts import (
-    put,
-    put_then_get,
-)
+from p2pkit.protocols.scripts import put, put_then_get
 
 
 def _key(node: Chord, word: str) -> Id:

@@ -31,21 +31,7 @@ from p2pkit.protocols.gnutella.servent import Gnutella
 from p2pkit.protocols.gnutella.ultrapeer import Supernodes
 
 __all__ = [
-    "Connected",
-    "Course",
-    "Courses",
-    "Disconnected",
-    "Dynamic",
-    "ExpandingRing",
-    "Flood",
-    "Gnutella",
-    "GnutellaConfig",
-    "Hit",
-    "HitRouted",
-    "QueryHeard",
-    "RandomWalk",
-    "RoleChanged",
-    "Rule",
-    "Supernodes",
-    "SupernodesConfig",
-]
+    "Connected", "Course", "Courses", "Disconnected", "Dynamic", "ExpandingRing",
+    "Flood", "Gnutella", "GnutellaConfig", "Hit", "HitRouted", "QueryHeard",
+    "RandomWalk", "RoleChanged", "Rule", "Supernodes", "SupernodesConfig",
+]  # fmt: skip

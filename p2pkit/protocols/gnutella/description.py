@@ -18,11 +18,7 @@ from p2pkit.core.description import (
 )
 from p2pkit.protocols.gnutella.servent import Gnutella
 from p2pkit.protocols.gnutella.ultrapeer import Supernodes
-from p2pkit.protocols.scripts import (
-    share,
-    share_songs,
-    song_of,
-)
+from p2pkit.protocols.scripts import share, share_songs, song_of
 
 Strategy = Literal["flood", "ring", "walk", "walks"]
 

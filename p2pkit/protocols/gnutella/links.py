@@ -18,13 +18,7 @@ from enum import Enum
 from functools import lru_cache
 from typing import Any, Protocol
 
-from p2pkit.core import (
-    Address,
-    BothContext,
-    RemoteProtocolError,
-    Timer,
-    format_address,
-)
+from p2pkit.core import Address, BothContext, RemoteProtocolError, Timer, format_address
 from p2pkit.protocols.gnutella.config import GnutellaConfig
 from p2pkit.protocols.gnutella.host_cache import (
     HostCache,

@@ -4,17 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from p2pkit.core.description import (
-    Description,
-    PanelTable,
-    Peer,
-    Scene,
-)
+from p2pkit.core.description import Description, PanelTable, Peer, Scene
 from p2pkit.protocols.hyparview.node import HyParView
-from p2pkit.protocols.scripts import (
-    at_random,
-    broadcast,
-)
+from p2pkit.protocols.scripts import at_random, broadcast
 
 
 def views(node: HyParView) -> Iterator[PanelTable]:

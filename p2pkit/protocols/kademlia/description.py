@@ -5,22 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from p2pkit.core import Id, short
-from p2pkit.core.description import (
-    Actor,
-    Description,
-    PanelTable,
-    Peer,
-    Scene,
-    Script,
-)
+from p2pkit.core.description import Actor, Description, PanelTable, Peer, Scene, Script
 from p2pkit.core.libraries import bdecode
 from p2pkit.protocols.kademlia.messages import Item, encode_value
 from p2pkit.protocols.kademlia.node import Kademlia
 from p2pkit.protocols.recovery import Rewrite
-from p2pkit.protocols.scripts import (
-    put,
-    put_then_get,
-)
+from p2pkit.protocols.scripts import put, put_then_get
 
 
 def _key(value: str) -> Id:

@@ -4,18 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from p2pkit.core.description import (
-    Description,
-    PanelTable,
-    Peer,
-    Scene,
-)
+from p2pkit.core.description import Description, PanelTable, Peer, Scene
 from p2pkit.protocols.hyparview.description import SMALL_VIEWS, views
 from p2pkit.protocols.plumtree.node import Plumtree
-from p2pkit.protocols.scripts import (
-    at_random,
-    broadcast,
-)
+from p2pkit.protocols.scripts import at_random, broadcast
 
 
 def _tables(node: Plumtree) -> Iterator[PanelTable]:

@@ -45,8 +45,7 @@ class IHave(Message, frozen=True):
 
     topic: Topic
     news: Annotated[
-        tuple[tuple[MessageId, Hops], ...],
-        Meta(min_length=1, max_length=MAX_ANNOUNCED),
+        tuple[tuple[MessageId, Hops], ...], Meta(min_length=1, max_length=MAX_ANNOUNCED)
     ]
 
 

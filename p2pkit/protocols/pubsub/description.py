@@ -18,11 +18,7 @@ from p2pkit.protocols.pubsub.direct import Direct
 from p2pkit.protocols.pubsub.floodsub import Floodsub
 from p2pkit.protocols.pubsub.gossipsub import Gossipsub
 from p2pkit.protocols.pubsub.node import PubSub
-from p2pkit.protocols.scripts import (
-    at_random,
-    await_spread,
-    receivers,
-)
+from p2pkit.protocols.scripts import at_random, await_spread, receivers
 
 TOPIC = "news"
 

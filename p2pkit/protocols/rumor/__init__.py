@@ -16,11 +16,6 @@ from p2pkit.protocols.rumor.mongering import Rumor
 from p2pkit.protocols.rumor.naive import NaiveGossip
 
 __all__ = [
-    "Cooled",
-    "Learned",
-    "NaiveConfig",
-    "NaiveGossip",
-    "Rumor",
-    "RumorConfig",
+    "Cooled", "Learned", "NaiveConfig", "NaiveGossip", "Rumor", "RumorConfig",
     "rumor_id",
-]
+]  # fmt: skip

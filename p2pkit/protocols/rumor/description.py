@@ -13,9 +13,7 @@ from p2pkit.core.description import (
     expect,
 )
 from p2pkit.protocols.rumor.mongering import Rumor
-from p2pkit.protocols.scripts import (
-    at_random,
-)
+from p2pkit.protocols.scripts import at_random
 
 
 def publish(node: Actor, text: str = "hello") -> Script:

@@ -13,14 +13,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta
 
-from p2pkit.core import (
-    Event,
-    Heard,
-    LocalProtocolError,
-    Message,
-    Recent,
-    brief,
-)
+from p2pkit.core import Event, Heard, LocalProtocolError, Message, Recent, brief
 from p2pkit.core.aliases import OddsAliases
 from p2pkit.protocols.fixed_view import RoundsConfig
 

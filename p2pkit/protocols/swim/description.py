@@ -6,18 +6,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 from ipaddress import ip_address
 
-from p2pkit.core.description import (
-    Actor,
-    Description,
-    PanelTable,
-    Scene,
-    Script,
-    Stage,
-)
-from p2pkit.protocols.scripts import (
-    at_random,
-    await_spread,
-)
+from p2pkit.core.description import Actor, Description, PanelTable, Scene, Script, Stage
+from p2pkit.protocols.scripts import at_random, await_spread
 from p2pkit.protocols.swim.messages import ViewChanged
 from p2pkit.protocols.swim.node import Swim
 from p2pkit.protocols.swim.serf import Serf, UserEvent

@@ -20,10 +20,5 @@ from p2pkit.protocols.traversal.messages import PathFound, TraversalConfig, Turn
 from p2pkit.protocols.traversal.node import Turn
 
 __all__ = [
-    "Discovered",
-    "PathFound",
-    "TraversalConfig",
-    "Turn",
-    "TurnConfig",
-    "traversing",
-]
+    "Discovered", "PathFound", "TraversalConfig", "Turn", "TurnConfig", "traversing",
+]  # fmt: skip

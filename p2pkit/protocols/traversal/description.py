@@ -19,14 +19,7 @@ from p2pkit.core import (
     RequestTimeout,
     format_address,
 )
-from p2pkit.core.description import (
-    Actor,
-    Description,
-    PanelTable,
-    Peer,
-    Scene,
-    Script,
-)
+from p2pkit.core.description import Actor, Description, PanelTable, Peer, Scene, Script
 from p2pkit.protocols.registry import tables_of
 from p2pkit.protocols.scripts import star
 from p2pkit.protocols.traversal.layer import Traversing

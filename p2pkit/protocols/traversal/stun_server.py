@@ -10,20 +10,11 @@ from __future__ import annotations
 
 from functools import partial
 
-from p2pkit.core import (
-    Address,
-    LocalProtocolError,
-    format_address,
-)
+from p2pkit.core import Address, LocalProtocolError, format_address
 from p2pkit.core.context import BindContext
 from p2pkit.core.driver import Socket
 from p2pkit.protocols.traversal.discovery import CHANGE_HOST, CHANGE_PORT, CODEC
-from p2pkit.protocols.traversal.stun import (
-    COOKIE,
-    REQUEST,
-    Attribute,
-    Binding,
-)
+from p2pkit.protocols.traversal.stun import COOKIE, REQUEST, Attribute, Binding
 
 ADDRESS_ATTRIBUTES = (
     Attribute.XOR_MAPPED_ADDRESS,

@@ -9,10 +9,7 @@ from typing import Any
 from p2pkit.cluster.nemesis import Chaos
 from p2pkit.core import RequestTimeout
 from p2pkit.faults.link import MAX_LATENCY_S
-from p2pkit.harness.safeguards import (
-    TakeOut,
-    disable,
-)
+from p2pkit.harness.safeguards import TakeOut, disable
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.bitcoin.protocol import COIN, Bitcoin
@@ -48,7 +45,7 @@ WHOLE = {
         chaos=Chaos(kill=1, cut=2, lasts_s=9.0),
         topology="ring",
         maturity=1,
-    ),
+    )
 }
 
 BUGS: dict[str, dict[str, TakeOut]] = {
@@ -58,5 +55,5 @@ BUGS: dict[str, dict[str, TakeOut]] = {
         "asks for what it missed": disable("download.request_chain"),
         "passes blocks on": disable("relay.announce", lambda *_, **__: None),
         "calls lost peers": disable("joining._on_redial"),
-    },
+    }
 }

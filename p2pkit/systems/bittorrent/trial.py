@@ -7,12 +7,7 @@ from typing import Any
 
 from p2pkit.cluster.nemesis import Chaos, Step
 from p2pkit.core import Operation
-from p2pkit.harness.safeguards import (
-    Change,
-    TakeOut,
-    check_each,
-    disable,
-)
+from p2pkit.harness.safeguards import Change, TakeOut, check_each, disable
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.bittorrent.protocol import BitTorrent
@@ -95,7 +90,7 @@ WHOLE = {
         topology="ring",
         max_upload=4.0 * BLOCK_BYTES,
         round_s=1.0,
-    ),
+    )
 }
 
 BUGS: dict[str, dict[str, TakeOut]] = {
@@ -106,5 +101,5 @@ BUGS: dict[str, dict[str, TakeOut]] = {
         "tells newcomers its pieces": _in_exchange(disable("send_bitfield")),
         "keeps what it heard too early": disable("_catch_up"),
         "looks after its peers": disable("_on_round"),
-    },
+    }
 }

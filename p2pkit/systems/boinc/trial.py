@@ -7,10 +7,7 @@ from typing import Any
 
 from p2pkit.cluster.nemesis import Chaos
 from p2pkit.core import RequestTimeout
-from p2pkit.harness.safeguards import (
-    TakeOut,
-    random_value,
-)
+from p2pkit.harness.safeguards import TakeOut, random_value
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.boinc.protocol import Boinc
@@ -50,7 +47,7 @@ WHOLE = {
         gflop=2.0,
         gflops=1.0,
         deadline_s=8.0,
-    ),
+    )
 }
 
 BUGS: dict[str, dict[str, TakeOut]] = {
@@ -58,5 +55,5 @@ BUGS: dict[str, dict[str, TakeOut]] = {
         "asks a second host": {"quorum": 1},
         "sets deadlines": {"deadline_s": 1e9},
         "pays by its own estimate": {"credit": "claimed"},
-    },
+    }
 }

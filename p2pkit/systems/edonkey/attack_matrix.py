@@ -5,12 +5,7 @@ from __future__ import annotations
 from statistics import fmean
 from typing import Any
 
-from p2pkit.classroom.matrix.model import (
-    Arena,
-    Attack,
-    Outcome,
-    attackers_share,
-)
+from p2pkit.classroom.matrix.model import Arena, Attack, Outcome, attackers_share
 from p2pkit.core.driver import seeded
 from p2pkit.systems.edonkey.protocol import Ed2kServer, Edonkey
 

@@ -5,11 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from p2pkit.cluster.nemesis import Chaos
-from p2pkit.harness.safeguards import (
-    TakeOut,
-    disable,
-    random_value,
-)
+from p2pkit.harness.safeguards import TakeOut, disable, random_value
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.ipfs.protocol import Ipfs
@@ -36,7 +32,7 @@ WHOLE = {
         rate_hz=0.5,
         lasts_s=10.0,
         chaos=Chaos(kill=2, cut=2, lasts_s=9.0),
-    ),
+    )
 }
 
 BUGS: dict[str, dict[str, TakeOut]] = {
@@ -44,5 +40,5 @@ BUGS: dict[str, dict[str, TakeOut]] = {
         "dials again": disable("_redial"),
         "keeps its blocks": disable("restore"),
         "hears who has a block": disable("wants.on_presence"),
-    },
+    }
 }

@@ -320,11 +320,7 @@ class Lookups(NamedTuple):
 
 
 def lookups(
-    seed: int,
-    spies: float = 0.1,
-    onion: bool = False,
-    nodes: int = 50,
-    count: int = 40,
+    seed: int, spies: float = 0.1, onion: bool = False, nodes: int = 50, count: int = 40
 ) -> Lookups:
     """Look up `count` random keys in Kademlia; a spy that is queried learns the key.
 

@@ -6,10 +6,7 @@ from typing import Any
 
 from p2pkit.cluster.nemesis import Chaos
 from p2pkit.faults.link import Link, Uniform
-from p2pkit.harness.safeguards import (
-    TakeOut,
-    disable,
-)
+from p2pkit.harness.safeguards import TakeOut, disable
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.privacy.protocol import Dandelion, Onion
@@ -61,10 +58,7 @@ ONION = Trial(
     receipt_s=1.0,
 )
 
-WHOLE = {
-    "dandelion": DANDELION,
-    "onion": ONION,
-}
+WHOLE = {"dandelion": DANDELION, "onion": ONION}
 
 BUGS: dict[str, dict[str, TakeOut]] = {
     "dandelion": {"sets an embargo": {"embargo_s": 3600.0}},

@@ -10,12 +10,7 @@ from typing import Any
 
 from p2pkit.cluster.nemesis import Chaos, Step
 from p2pkit.core import LabError, Rng
-from p2pkit.harness.safeguards import (
-    TakeOut,
-    disable,
-    keeps_values,
-    random_value,
-)
+from p2pkit.harness.safeguards import TakeOut, disable, keeps_values, random_value
 from p2pkit.harness.trial import Trial
 from p2pkit.observe import history
 from p2pkit.observe.history import Call
@@ -190,8 +185,5 @@ BUGS: dict[str, dict[str, TakeOut]] = {
         "waits for read repair": {"read_repair": "background"},
         "trusts no clock": {"read_first": False},
     },
-    "storage": {
-        "has spare fragments": {"k": 4},
-        "repairs": {"repair_at": 0},
-    },
+    "storage": {"has spare fragments": {"k": 4}, "repairs": {"repair_at": 0}},
 }

@@ -2,12 +2,7 @@
 
 from __future__ import annotations
 
-from p2pkit.classroom.matrix.model import (
-    Arena,
-    Attack,
-    Outcome,
-    join_all,
-)
+from p2pkit.classroom.matrix.model import Arena, Attack, Outcome, join_all
 from p2pkit.core.driver import seeded
 from p2pkit.systems.streaming.attacks import StreamPolluter
 from p2pkit.systems.streaming.protocol import Stream

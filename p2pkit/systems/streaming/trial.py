@@ -6,11 +6,7 @@ from collections import Counter
 from typing import Any
 
 from p2pkit.cluster.nemesis import Chaos
-from p2pkit.harness.safeguards import (
-    TakeOut,
-    check_each,
-    disable,
-)
+from p2pkit.harness.safeguards import TakeOut, check_each, disable
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.streaming.protocol import Buffered, Stream
@@ -53,7 +49,7 @@ WHOLE = {
         chaos=Chaos(kill=2, cut=1, lasts_s=3.0),
         shuffle_s=1.0,
         answer_s=0.5,
-    ),
+    )
 }
 WHOLE["stream-trees"] = WHOLE["stream"].of(Stream, way="trees")
 

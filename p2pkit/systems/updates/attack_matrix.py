@@ -4,12 +4,7 @@ from __future__ import annotations
 
 from statistics import fmean
 
-from p2pkit.classroom.matrix.model import (
-    Arena,
-    Attack,
-    Outcome,
-    join_all,
-)
+from p2pkit.classroom.matrix.model import Arena, Attack, Outcome, join_all
 from p2pkit.core.driver import seeded
 from p2pkit.core.libraries import public_key
 from p2pkit.systems.updates.experiments import replay

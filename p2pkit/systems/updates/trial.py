@@ -6,10 +6,7 @@ from typing import Any
 
 from p2pkit.cluster.nemesis import Chaos
 from p2pkit.core.libraries import public_key
-from p2pkit.harness.safeguards import (
-    TakeOut,
-    disable,
-)
+from p2pkit.harness.safeguards import TakeOut, disable
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.updates.protocol import Updates
@@ -44,12 +41,12 @@ WHOLE = {
         answer_s=0.5,
         key=public_key(PUBLISHER).hex(),
         follow=True,
-    ),
+    )
 }
 
 BUGS: dict[str, dict[str, TakeOut]] = {
     "updates": {
         "tells newcomers the release": disable("views._on_up"),
         "never goes back": disable("spreading.trust.is_newer", bool),
-    },
+    }
 }

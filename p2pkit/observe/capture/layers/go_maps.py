@@ -14,11 +14,7 @@ from typing import Any
 import msgspec
 from msgspec import Raw as Msgpack
 
-from p2pkit.observe.capture.layers.keyed import (
-    KeyedField,
-    KeyedPacket,
-    TextField,
-)
+from p2pkit.observe.capture.layers.keyed import KeyedField, KeyedPacket, TextField
 from p2pkit.protocols.swim.bodies import INCOMPLETE, end_of, from_raw, to_raw
 
 

@@ -24,18 +24,7 @@ from p2pkit.systems.bitcoin.protocol.node import Bitcoin
 from p2pkit.systems.bitcoin.protocol.transaction import COIN, Input, Output, Transaction
 
 __all__ = [
-    "COIN",
-    "GENESIS",
-    "Bitcoin",
-    "BitcoinConfig",
-    "Block",
-    "BlockAccepted",
-    "Header",
-    "Input",
-    "Output",
-    "Refused",
-    "Reorganized",
-    "Tip",
-    "Transaction",
+    "COIN", "GENESIS", "Bitcoin", "BitcoinConfig", "Block", "BlockAccepted", "Header",
+    "Input", "Output", "Refused", "Reorganized", "Tip", "Transaction",
     "TransactionAccepted",
-]
+]  # fmt: skip

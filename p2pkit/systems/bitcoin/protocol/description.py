@@ -13,9 +13,7 @@ from p2pkit.core.description import (
     Script,
     Stage,
 )
-from p2pkit.protocols.scripts import (
-    agree,
-)
+from p2pkit.protocols.scripts import agree
 from p2pkit.systems.bitcoin.protocol import COIN
 from p2pkit.systems.bitcoin.protocol.encoding import to_hex
 from p2pkit.systems.bitcoin.protocol.node import Bitcoin

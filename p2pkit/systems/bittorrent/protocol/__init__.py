@@ -22,16 +22,6 @@ from p2pkit.systems.bittorrent.protocol.pieces import MemoryStore, Store
 from p2pkit.systems.bittorrent.protocol.tracker import Tracker, TrackerConfig
 
 __all__ = [
-    "BitTorrent",
-    "BitTorrentConfig",
-    "Completed",
-    "File",
-    "Magnet",
-    "MemoryStore",
-    "Metainfo",
-    "PieceRefused",
-    "PieceVerified",
-    "Store",
-    "Tracker",
-    "TrackerConfig",
-]
+    "BitTorrent", "BitTorrentConfig", "Completed", "File", "Magnet", "MemoryStore",
+    "Metainfo", "PieceRefused", "PieceVerified", "Store", "Tracker", "TrackerConfig",
+]  # fmt: skip

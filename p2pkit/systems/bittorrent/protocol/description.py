@@ -8,12 +8,7 @@ from functools import partial
 from hashlib import sha1, shake_128
 from typing import Any
 
-from p2pkit.core import (
-    Address,
-    Operation,
-    Requests,
-    RequestTimeout,
-)
+from p2pkit.core import Address, Operation, Requests, RequestTimeout
 from p2pkit.core.description import (
     WORDS,
     Actor,

@@ -17,10 +17,7 @@ from itertools import accumulate
 from pathlib import Path
 from typing import Self
 
-from p2pkit.core import (
-    LocalProtocolError,
-    TransportError,
-)
+from p2pkit.core import LocalProtocolError, TransportError
 from p2pkit.systems.bittorrent.protocol import File, Metainfo
 from p2pkit.systems.bittorrent.protocol.messages import Version
 from p2pkit.systems.bittorrent.protocol.metainfo import aligned, default_piece_length

@@ -13,9 +13,7 @@ from p2pkit.core.description import (
     Script,
     expect,
 )
-from p2pkit.protocols.scripts import (
-    at_random,
-)
+from p2pkit.protocols.scripts import at_random
 from p2pkit.systems.boinc.protocol.node import Boinc
 
 PROGRAM = b"compute = lambda data: data[::-1]"

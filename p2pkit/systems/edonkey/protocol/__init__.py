@@ -14,13 +14,6 @@ from p2pkit.systems.edonkey.protocol.server import Ed2kServer
 from p2pkit.systems.edonkey.protocol.session import Hit
 
 __all__ = [
-    "Ed2kLink",
-    "Ed2kServer",
-    "Edonkey",
-    "EdonkeyConfig",
-    "Hit",
-    "PartCorrupt",
-    "PartVerified",
-    "Queued",
-    "link_of",
-]
+    "Ed2kLink", "Ed2kServer", "Edonkey", "EdonkeyConfig", "Hit", "PartCorrupt",
+    "PartVerified", "Queued", "link_of",
+]  # fmt: skip

@@ -24,19 +24,7 @@ from p2pkit.systems.ipfs.protocol.importer import PROFILES, Profile, add
 from p2pkit.systems.ipfs.protocol.node import Ipfs
 
 __all__ = [
-    "PROFILES",
-    "BlockReceived",
-    "BlockRefused",
-    "Blocks",
-    "Cid",
-    "ContentError",
-    "Ipfs",
-    "IpfsConfig",
-    "Profile",
-    "add",
-    "by_content",
-    "by_size",
-    "export_car",
-    "extract",
-    "import_car",
-]
+    "PROFILES", "BlockReceived", "BlockRefused", "Blocks", "Cid", "ContentError",
+    "Ipfs", "IpfsConfig", "Profile", "add", "by_content", "by_size", "export_car",
+    "extract", "import_car",
+]  # fmt: skip

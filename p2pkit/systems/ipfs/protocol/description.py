@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from p2pkit.core import (
-    brief,
-)
+from p2pkit.core import brief
 from p2pkit.core.description import (
     Actor,
     Description,

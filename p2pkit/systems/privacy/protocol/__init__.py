@@ -14,13 +14,6 @@ from p2pkit.systems.privacy.protocol.diffusion import Diffusion, DiffusionConfig
 from p2pkit.systems.privacy.protocol.onion import Onion, OnionConfig, Opened, Relayed
 
 __all__ = [
-    "Dandelion",
-    "DandelionConfig",
-    "Diffusion",
-    "DiffusionConfig",
-    "Onion",
-    "OnionConfig",
-    "Opened",
-    "Relayed",
-    "Stemmed",
-]
+    "Dandelion", "DandelionConfig", "Diffusion", "DiffusionConfig", "Onion",
+    "OnionConfig", "Opened", "Relayed", "Stemmed",
+]  # fmt: skip

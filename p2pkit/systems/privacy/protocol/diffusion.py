@@ -13,12 +13,7 @@ from typing import Annotated, Any, ClassVar
 
 from msgspec import Meta
 
-from p2pkit.core import (
-    Address,
-    Context,
-    MsgpackCodec,
-    Settings,
-)
+from p2pkit.core import Address, Context, MsgpackCodec, Settings
 from p2pkit.protocols.fixed_view import FixedView
 from p2pkit.protocols.rumor.messages import (
     Learned,

@@ -17,9 +17,7 @@ from p2pkit.core.description import (
 )
 from p2pkit.protocols.anti_entropy.store import SavedState
 from p2pkit.protocols.recovery import Rewrite
-from p2pkit.protocols.scripts import (
-    agree,
-)
+from p2pkit.protocols.scripts import agree
 from p2pkit.systems.storage.crdt.node import Crdt
 
 

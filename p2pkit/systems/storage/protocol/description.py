@@ -7,19 +7,9 @@ from collections.abc import Iterator, Sequence
 from msgspec import msgpack
 
 from p2pkit.core import Id
-from p2pkit.core.description import (
-    Actor,
-    Description,
-    PanelTable,
-    Peer,
-    Scene,
-    Script,
-)
+from p2pkit.core.description import Actor, Description, PanelTable, Peer, Scene, Script
 from p2pkit.protocols.recovery import Rewrite
-from p2pkit.protocols.scripts import (
-    put,
-    put_then_get,
-)
+from p2pkit.protocols.scripts import put, put_then_get
 from p2pkit.systems.storage.protocol.holders import rebuild
 from p2pkit.systems.storage.protocol.members import Members
 from p2pkit.systems.storage.protocol.messages import Fragment, key_of

@@ -11,11 +11,6 @@ from p2pkit.systems.streaming.protocol.node import ChunkRefused, Published, Stre
 from p2pkit.systems.streaming.protocol.playback import Buffered, Skipped, Stalled
 
 __all__ = [
-    "Buffered",
-    "ChunkRefused",
-    "Published",
-    "Skipped",
-    "Stalled",
-    "Stream",
+    "Buffered", "ChunkRefused", "Published", "Skipped", "Stalled", "Stream",
     "StreamConfig",
-]
+]  # fmt: skip

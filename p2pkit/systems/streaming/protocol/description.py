@@ -14,9 +14,7 @@ from p2pkit.core.description import (
     expect,
 )
 from p2pkit.protocols.hyparview.description import views
-from p2pkit.protocols.scripts import (
-    await_spread,
-)
+from p2pkit.protocols.scripts import await_spread
 from p2pkit.systems.streaming.protocol.node import Stream
 from p2pkit.systems.streaming.protocol.playback import Buffered
 

@@ -14,9 +14,7 @@ from p2pkit.core.description import (
 )
 from p2pkit.core.libraries import public_key
 from p2pkit.protocols.hyparview.description import SMALL_VIEWS, views
-from p2pkit.protocols.scripts import (
-    await_spread,
-)
+from p2pkit.protocols.scripts import await_spread
 from p2pkit.systems.updates.protocol.fetching import Fetched
 from p2pkit.systems.updates.protocol.node import Updates
 
