@@ -192,7 +192,7 @@ class Link(Change, frozen=True):
         if desk.index(self.a) == desk.index(self.b):
             reason = f"a link needs two different nodes, not {self.a} twice"
             raise LocalProtocolError(reason)
-        for installed in desk.run.newsroom.faults_of_link(*ends):
+        for installed in desk.run.frame_builder.faults_of_link(*ends):
             installed.remove()
         if self.cut:
             desk.cluster.cut_link(*ends)

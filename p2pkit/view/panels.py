@@ -35,7 +35,7 @@ def node_sections(desk: Controller, name: str) -> list[Section]:
     index = desk.index(name)
     if desk.director is None:
         return []
-    names, rows = desk.run.newsroom.names, []
+    names, rows = desk.run.frame_builder.names, []
     for one in desk.cluster.recent(index)[: -MAX_RECENT - 1 : -1]:
         peer = names.of_address(one.peer)
         way = {"sent": "to", "heard": "from", "lost": "lost:"}[one.way]
@@ -108,7 +108,7 @@ def message_content(
         message = desk.run.wire_class.codec.decode(data)
     except Exception as error:  # noqa: BLE001  # a user's codec may raise anything
         return found | {"note": f"These bytes do not decode: {error_message(error)}"}
-    names = desk.run.newsroom.names
+    names = desk.run.frame_builder.names
     rows = [
         (name, _format_value(getattr(message, name), names) or text)
         for name, text in fields_of(message)

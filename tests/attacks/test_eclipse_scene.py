@@ -28,7 +28,7 @@ def cluster():
 
 
 def shares(cluster):
-    return [one.share for one in cluster.run.newsroom.read_meters()[:2]]
+    return [one.share for one in cluster.run.frame_builder.read_meters()[:2]]
 
 
 def after(cluster, action, seconds=SETTLE_S, **values):
@@ -117,12 +117,12 @@ def test_address_defenses_are_refused_where_nodes_share_an_address():
 
 def test_a_rewind_undoes_the_defense_and_keeps_the_attack(cluster):
     after(cluster, "start_attack", 4, sybils=8)
-    moment_s, meters = cluster.now(), cluster.run.newsroom.read_meters()
+    moment_s, meters = cluster.now(), cluster.run.frame_builder.read_meters()
     after(cluster, "set_defenses", 2, one_per_subnet=True)
 
     cluster.rewind(moment_s)
 
-    assert cluster.run.newsroom.read_meters() == meters
+    assert cluster.run.frame_builder.read_meters() == meters
     assert len(cluster.attackers) == 8
 
 

@@ -239,7 +239,7 @@ def test_on_real_sockets_the_cell_repeats_the_steps():
 
     with run_cell(cell) as again:
         assert [one.state for one in again] == ["alive", "dead", "alive", "alive"]
-        assert again.run.newsroom.faults_of_link("n00", "n02")
+        assert again.run.frame_builder.faults_of_link("n00", "n02")
 
 
 @pytest.mark.parametrize(
