@@ -24,7 +24,7 @@ MAX_S = 60.0
 def stores(cluster: Any) -> Verdict:
     """Count how many of the stored values another node can retrieve."""
     puts = [one for one in cluster.history if (one.verb, one.outcome) == ("put", "ok")]
-    alive = [one.index for one in cluster.run.seats if one.state == "alive"]
+    alive = [one.index for one in cluster.run.records if one.state == "alive"]
     gets = [
         (alive[number % len(alive)], "get", (one.result,))
         for number, one in enumerate(puts)

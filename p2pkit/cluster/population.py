@@ -414,7 +414,7 @@ class Population:
             at[to].arrive(data, sender)
 
     def _conspire(self, name: str, fellows: list[Contact]) -> None:
-        conspire = getattr(self._protocol(name), "introduce_attackers", None)
+        conspire = getattr(self._protocol(name), "conspire", None)
         if conspire is not None:
             conspire(fellows)
 

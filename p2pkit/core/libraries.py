@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from importlib import import_module
 from pathlib import Path
 from typing import Any
@@ -65,13 +64,7 @@ def bdecode(data: bytes) -> Any:
         raise RemoteProtocolError("not bencoded") from error  # noqa: EM101, TRY003
 
 
-def siphash(key: bytes, data: bytes) -> bytes:
-    """Return the 8-byte SipHash-2-4 of `data` under a 16-byte key."""
-    digest: bytes = import_module("siphash24").siphash24(data, key=key).digest()
-    return digest
-
-
-# Signatures and RC4: wrappers around the `cryptography` library.
+# Signatures: wrappers around the `cryptography` library.
 #
 # It is imported on first use, so nodes that sign nothing do not pay for it.
 
@@ -100,53 +93,3 @@ def verify(public: bytes, signature: bytes, data: bytes) -> bool:
     except (InvalidSignature, ValueError):
         return False
     return True
-
-
-SECP256K1_ORDER = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
-
-
-def ecdsa_public_key(secret: bytes) -> bytes:
-    """Return the 33-byte public key of a secret on Bitcoin's curve, secp256k1."""
-    from cryptography.hazmat.primitives.asymmetric import ec
-    from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-
-    key = ec.derive_private_key(int.from_bytes(secret), ec.SECP256K1()).public_key()
-    return key.public_bytes(Encoding.X962, PublicFormat.CompressedPoint)
-
-
-def ecdsa_sign(secret: bytes, digest: bytes) -> bytes:
-    """Return a deterministic (RFC 6979), low-s ECDSA signature in DER."""
-    from cryptography.hazmat.primitives.asymmetric import ec, utils
-    from cryptography.hazmat.primitives.hashes import SHA256
-
-    key = ec.derive_private_key(int.from_bytes(secret), ec.SECP256K1())
-    scheme = ec.ECDSA(utils.Prehashed(SHA256()), deterministic_signing=True)
-    r, s = utils.decode_dss_signature(key.sign(digest, scheme))
-    return utils.encode_dss_signature(r, min(s, SECP256K1_ORDER - s))
-
-
-def ecdsa_verify(public: bytes, signature: bytes, digest: bytes) -> bool:
-    """Return whether a signature of a 32-byte digest is valid for a secp256k1 key."""
-    from cryptography.exceptions import InvalidSignature
-    from cryptography.hazmat.primitives.asymmetric import ec, utils
-    from cryptography.hazmat.primitives.hashes import SHA256
-
-    try:
-        key = ec.EllipticCurvePublicKey.from_encoded_point(ec.SECP256K1(), public)
-        key.verify(signature, digest, ec.ECDSA(utils.Prehashed(SHA256())))
-    except (InvalidSignature, ValueError):
-        return False
-    return True
-
-
-def rc4(key: bytes) -> Callable[[bytes], bytes]:
-    """Return a function that encrypts or decrypts a stream with RC4, chunk by chunk.
-
-    As in BitTorrent, the first 1,024 keystream bytes are dropped: they leak the key.
-    """
-    from cryptography.hazmat.decrepit.ciphers.algorithms import ARC4
-    from cryptography.hazmat.primitives.ciphers import Cipher
-
-    cipher = Cipher(ARC4(key), mode=None).encryptor()
-    cipher.update(bytes(1024))
-    return cipher.update

@@ -108,7 +108,9 @@ class Add(Change, frozen=True):
 
     @classmethod
     def is_supported(cls, session: Session) -> bool:
-        return super().is_supported(session) and session.controller.run.linked is None
+        return (
+            super().is_supported(session) and session.controller.run.adjacency is None
+        )
 
     def apply(self, desk: Controller) -> str:
         return f"Added {desk.cluster.add()[0].name}."

@@ -140,7 +140,7 @@ def test_failed_rewind_leaves_the_run_unchanged():
             cluster.rewind(cluster.now() + 1)
         with pytest.raises(ClusterError, match="were joining"):
             cluster.rewind(0)
-        cluster.run.set_pace(cluster.run.seats[0], 1.0)
+        cluster.run.set_clock_rate(cluster.run.records[0], 1.0)
         with pytest.raises(ClusterError, match=r"changed through cluster\.run"):
             cluster.rewind(cluster.now())
 

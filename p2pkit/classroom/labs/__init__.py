@@ -10,9 +10,9 @@ notebook, whose folder is on ``sys.path`` as "", finds them in that folder.
 import sys
 
 from p2pkit.classroom.labs.check import Case, Check, earned
-from p2pkit.classroom.labs.lab import Lab, LabSession, find, slugs
+from p2pkit.classroom.labs.lab import Desk, Lab, LabSession, find, slugs
 
 if "" in sys.path:
     __path__.append("")
 
-__all__ = ["Case", "Check", "Lab", "LabSession", "earned", "find", "slugs"]
+__all__ = ["Case", "Check", "Desk", "Lab", "LabSession", "earned", "find", "slugs"]

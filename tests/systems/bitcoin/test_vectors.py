@@ -7,7 +7,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pkit.core import LocalProtocolError
-from p2pkit.core.libraries import siphash
 from p2pkit.systems.bitcoin.protocol import (
     COIN,
     Bitcoin,
@@ -20,6 +19,7 @@ from p2pkit.systems.bitcoin.protocol import (
 )
 from p2pkit.systems.bitcoin.protocol import messages as m
 from p2pkit.systems.bitcoin.protocol.block import genesis
+from p2pkit.systems.bitcoin.protocol.crypto import siphash
 from p2pkit.systems.bitcoin.protocol.encoding import Reader, sha256d, to_hex
 from p2pkit.systems.bitcoin.protocol.rules import subsidy
 from p2pkit.systems.bitcoin.protocol.wallet import Wallet, lock_of

@@ -13,9 +13,9 @@ from hashlib import sha256
 from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING
 
-from p2pkit.core.libraries import siphash
 from p2pkit.systems.bitcoin.protocol import messages as m
 from p2pkit.systems.bitcoin.protocol.block import Block, Header, merkle_root
+from p2pkit.systems.bitcoin.protocol.crypto import siphash
 from p2pkit.systems.bitcoin.protocol.encoding import require, sha256d, uint
 from p2pkit.systems.bitcoin.protocol.peers import Handlers, Peer
 from p2pkit.systems.bitcoin.protocol.transaction import Transaction

@@ -17,7 +17,7 @@ from functools import lru_cache
 
 from msgspec.structs import replace
 
-from p2pkit.core.libraries import ecdsa_verify
+from p2pkit.systems.bitcoin.protocol.crypto import ecdsa_verify
 from p2pkit.systems.bitcoin.protocol.encoding import NO_HASH, sha256d, sized, uint
 from p2pkit.systems.bitcoin.protocol.ripemd import ripemd160
 from p2pkit.systems.bitcoin.protocol.transaction import Output, Transaction

@@ -14,8 +14,8 @@ from collections.abc import Mapping, Sequence
 from functools import reduce
 
 from p2pkit.core import LocalProtocolError, brief
-from p2pkit.core.libraries import ecdsa_public_key, ecdsa_sign
 from p2pkit.systems.bitcoin.protocol import script
+from p2pkit.systems.bitcoin.protocol.crypto import ecdsa_public_key, ecdsa_sign
 from p2pkit.systems.bitcoin.protocol.encoding import sha256d, sized
 from p2pkit.systems.bitcoin.protocol.transaction import (
     COIN,

@@ -15,7 +15,6 @@ from collections.abc import Callable, Generator
 from hashlib import sha1
 
 from p2pkit.core import RemoteProtocolError
-from p2pkit.core.libraries import rc4
 from p2pkit.systems.bittorrent.protocol.messages import (
     HANDSHAKE_PREFIX,
     MAX_MESSAGE_BYTES,
@@ -197,3 +196,16 @@ class PeerStream:
                 raise RemoteProtocolError("another key")
             yield []
         del self._inbox[: at + len(mark)]
+
+
+def rc4(key: bytes) -> Callable[[bytes], bytes]:
+    """Return a function that encrypts or decrypts a stream with RC4, chunk by chunk.
+
+    As in BitTorrent, the first 1,024 keystream bytes are dropped: they leak the key.
+    """
+    from cryptography.hazmat.decrepit.ciphers.algorithms import ARC4
+    from cryptography.hazmat.primitives.ciphers import Cipher
+
+    cipher = Cipher(ARC4(key), mode=None).encryptor()
+    cipher.update(bytes(1024))
+    return cipher.update

@@ -1,0 +1,163 @@
+"""Old import paths work, and the rules that named them cover the moved modules."""
+
+import pickle
+import re
+import subprocess
+import sys
+import zipfile
+from importlib import import_module
+from pathlib import Path
+
+import pytest
+
+from p2pkit import _aliases
+from p2pkit.classroom import listing
+from p2pkit.classroom.labs.lab import find
+from p2pkit.classroom.sandbox.guards import is_allowed
+from p2pkit.cluster.processes.pickling import _protocol_package
+from p2pkit.core import LabError
+from p2pkit.harness import LocalSubject
+from p2pkit.protocols import PROTOCOLS, describe, named
+
+ROOT = Path(__file__).parents[2]
+OLD_MODULES = (ROOT / "tests/data/modules_3ed881f.txt").read_text().split()
+OLD_PROTOCOLS = [one for one in OLD_MODULES if one.startswith("p2pkit.protocols.")]
+PICKING = "p2pkit.protocols.bittorrent.picking"
+
+
+def python(source, *arguments):
+    command = [sys.executable, "-W", "error", "-c", source, *arguments]
+    return subprocess.check_output(command, text=True, cwd=ROOT)
+
+
+def test_every_old_module_is_the_module_at_its_new_path():
+    source = """
+import sys
+from importlib import import_module
+from p2pkit._aliases import MODULES, resolve
+for old in sys.argv[1:]:
+    module = import_module(old)
+    assert MODULES.get(old) == "" or module.__name__ == resolve(old), old
+files = [vars(one).get("__file__") for one in {*sys.modules.values()}]
+ours = [one for one in files if one and "p2pkit" in one]
+print(len(ours) - len(set(ours)))
+"""
+    assert python(source, *OLD_MODULES) == "0\n"  # files that were loaded twice
+
+
+@pytest.mark.parametrize("path", _aliases.NAMES)
+def test_a_name_that_left_its_module_is_still_found_there(path):
+    module, _, name = path.rpartition(".")
+    current = getattr(import_module(_aliases.NAMES[path]), name)
+
+    assert getattr(import_module(module), name) is current
+
+
+def test_an_old_package_is_an_attribute_of_its_parent():
+    source = """
+import p2pkit.classroom, p2pkit.protocols, p2pkit.view
+print(p2pkit.volunteers.map.__name__, p2pkit.protocols.bitcoin.COIN)
+print(p2pkit.view.systems.chain.block_tree.__name__, p2pkit.classroom.swarm.__name__)
+"""
+    assert python(source).split() == [
+        "map", "100000000", "block_tree", "p2pkit.systems.bittorrent.experiments"
+    ]  # fmt: skip
+
+
+def test_an_old_path_runs_as_a_script():
+    source = "import runpy; print('draw' in runpy.run_module('p2pkit.core.content'))"
+
+    assert python(source) == "True\n"
+
+
+def test_an_unknown_module_below_an_old_path_is_not_found():
+    with pytest.raises(ModuleNotFoundError, match=r"p2pkit\.protocols\.bitcoin\.nope"):
+        import_module("p2pkit.protocols.bitcoin.nope")
+
+
+def test_stored_class_paths_resolve():
+    old = "p2pkit.protocols.dynamo.node"
+
+    assert pickle.loads(f"c{old}\nDynamo\n.".encode()) is PROTOCOLS["dynamo"]
+    assert named(f"{old}.Dynamo") is PROTOCOLS["dynamo"]
+
+
+@pytest.mark.parametrize("name", PROTOCOLS)
+def test_a_protocol_keeps_its_description_and_is_found_by_its_class_path(name):
+    kind = PROTOCOLS[name]
+
+    assert describe(kind).hints
+    assert named(f"{kind.__module__}.{kind.__qualname__}") is kind
+    assert kind.__module__ in _protocol_package(kind.__module__)
+
+
+def test_a_method_assigned_in_a_cell_reaches_the_host_processes():
+    source = """
+from p2pkit import Cluster
+from p2pkit.protocols import Crdt
+from p2pkit.systems.storage.crdt.types import PNCounter
+PNCounter.describe = lambda self: "assigned"
+def ask(node):
+    import sys
+    return sys.modules["p2pkit.systems.storage.crdt.types"].PNCounter.describe(None)
+with Cluster(Crdt, 1, 1, progress="none") as cluster:
+    print(cluster[0].apply(ask))
+"""
+    assert python(source) == "assigned\n"
+
+
+def test_every_old_listing_name_shows_its_module():
+    for old in OLD_PROTOCOLS:
+        shown = listing(old.removeprefix("p2pkit.protocols."))
+        assert shown.path == Path(import_module(old).__file__), old
+
+
+def test_an_unknown_listing_offers_the_modules_of_every_protocol():
+    with pytest.raises(LabError) as error:
+        listing("nope")
+    offered = str(error.value).partition("there are ")[2].split(", ")
+
+    shown = {listing(one).path for one in offered}
+    assert shown >= {Path(import_module(one).__file__) for one in OLD_PROTOCOLS}
+
+
+def test_the_sandbox_allows_moved_protocols_but_not_the_rest_of_their_system():
+    assert all(is_allowed(x) and is_allowed(_aliases.resolve(x)) for x in OLD_PROTOCOLS)
+    assert not is_allowed("p2pkit.systems.bittorrent.service.torrents")
+    assert not is_allowed("p2pkit.systems.bittorrent.experiments")
+
+
+@pytest.mark.parametrize("path", [PICKING, _aliases.resolve(PICKING)])
+@pytest.mark.parametrize(
+    "closed",
+    [find("lab8_swarm").all_closed, ["p2pkit.protocols"], [PICKING]],
+    ids=["lab", "package", "module"],
+)
+def test_an_answer_from_a_moved_module_is_refused(path, closed):
+    namespace = {"__name__": "solution"}
+    exec(
+        f"from {path} import rarest_first as f\ndef pick(): return f.__name__",
+        namespace,
+    )
+
+    assert LocalSubject(namespace).call("pick") == "rarest_first"
+    with pytest.raises(LabError, match="which this lab closes"):
+        LocalSubject(namespace, closed).call("pick")
+
+
+@pytest.mark.timeout(240)
+def test_type_checkers_see_old_paths_in_the_wheel(tmp_path):
+    build = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", tmp_path]
+    subprocess.run(build, cwd=ROOT, check=True, capture_output=True)
+    zipfile.ZipFile(next(tmp_path.glob("*.whl"))).extractall(tmp_path)
+    (tmp_path / "old.py").write_text(
+        "from p2pkit.protocols.bitcoin.rules import subsidy\n"
+        "from p2pkit.protocols.kademlia.restraint import Restraint\n"
+        "reveal_type(subsidy(1, 1))\n"
+    )
+    check = [sys.executable, "-m", "mypy", "--follow-imports=silent", "old.py"]
+
+    found = subprocess.run(check, cwd=tmp_path, capture_output=True, text=True)
+
+    assert found.returncode == 0, found.stdout
+    assert re.search(r'Revealed type is "(builtins\.)?int"', found.stdout)
