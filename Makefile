@@ -15,27 +15,43 @@ COMPILE := $(BIN)/python -m compileall -qq -j 0 -x 'site-packages/.*/tests/'
 # Sixty-four host processes would each compile every module again.
 unexport PYTHONDONTWRITEBYTECODE
 
-USUAL := not thorough and not installs and not site
-COMPUTING := not sockets and not alone and not browser
+# Markers select the tests, so a new test without any runs in `make test`.
+USUAL := not (thorough or installs or site)
+FAST := not slow and $(USUAL)
+SLOW := slow and $(USUAL)
+# Every test is of exactly one of these three kinds.
+SERIAL := (alone or browser)
+WAITING := sockets and not $(SERIAL)
+COMPUTING := not sockets and not $(SERIAL)
+
+# Runs the tests that match the marker expression $(1). Those that compute get one core
+# each. Processes and sockets mostly wait, so three files at a time. The others need the
+# whole machine.
+define run_tests
+$(BIN)/pytest -m "$(1) and $(COMPUTING)" -n 2 --dist worksteal $(2)
+$(BIN)/pytest -m "$(1) and $(WAITING)" -n 3 --dist loadfile
+$(BIN)/pytest -m "$(1) and $(SERIAL)"
+endef
+
 SMOKE_TESTS := $(addprefix tests/,core faults sim docs/test_examples.py)
 NOTEBOOKS := $(wildcard notebooks/*.ipynb)
-# `make test` runs the lectures that a newcomer opens first, `make course` the others.
-LECTURE_TESTS := -n 3 --dist worksteal tests/notebooks/run_lectures.py
-FIRST_LECTURES := 00_start_here or 01_reading_the_overlay
+LECTURE_TESTS := tests/notebooks/run_lectures.py
 # As students get them. With their solutions all checks are made, which takes minutes.
 LABS := $(wildcard labs/*.ipynb)
+FIRST_LAB := $(wildcard labs/lab0_*.ipynb)
 SOLVED_LABS := $(wildcard labs/source/*/*.ipynb)
-NBVAL := -n 3 --dist loadfile --nbval-lax --nbval-current-env --nbval-cell-timeout=120 --timeout=240
+NBVAL := --nbval-lax --nbval-current-env --nbval-cell-timeout=120 --timeout=240
 
-.PHONY: help env lab nbgrader test test-waiting course thorough quick smoke lint types \
+.PHONY: help env lab nbgrader test test-all course thorough quick smoke lint style types \
 	conventions fmt notebooks browser docs bench image docker-test wheel-test clean
 
 help:
 	@echo "make lab          JupyterLab with the lectures and labs (ARGS=--no-browser is passed on)"
-	@echo "make smoke        the kernel's tests, in about 30 seconds"
-	@echo "make quick        unit, property, simulation and contract tests"
-	@echo "make test         every behavior once, at the smallest size that shows it"
-	@echo "make course       the lectures, lab solutions and cheats that make test leaves out"
+	@echo "make smoke        the core, the drivers and the manual's examples, in seconds"
+	@echo "make quick        the part of make test that needs no cluster of processes or browser"
+	@echo "make test         ruff and the fast tests of every package: under 5 minutes on two cores"
+	@echo "make test-all     the rest: mypy, the tests marked slow, and make course"
+	@echo "make course       the lectures and lab notebooks that make test leaves out"
 	@echo "make thorough     large sizes and more seeds, before a release"
 	@echo "make lint         ruff, mypy and the repository's conventions; make fmt formats"
 	@echo "make notebooks    run the lectures, store their outputs, redraw the README's pictures"
@@ -77,27 +93,26 @@ $(VENV)/.nbgrader: $(VENV)/.dev
 lab: $(VENV)/.student
 	$(BIN)/p2pkit lab $(ARGS)
 
-test: env
-	$(MAKE) --no-print-directory -j 2 test-waiting lint
-	$(BIN)/pytest -m "alone and $(USUAL)"
+test: style
+	$(call run_tests,$(FAST))
+	$(BIN)/pytest -m "$(FAST)" $(LECTURE_TESTS)
+	$(BIN)/pytest $(NBVAL) $(FIRST_LAB)
 
-test-waiting: env
-	$(BIN)/pytest -n 2 --dist worksteal -m "$(COMPUTING) and $(USUAL)"
-	$(BIN)/pytest -n 3 --dist loadfile -m "sockets and $(USUAL)"
-	$(BIN)/pytest $(LECTURE_TESTS) -k "$(FIRST_LECTURES)"
-	$(BIN)/pytest $(NBVAL) $(LABS)
-	$(BIN)/pytest -m "browser and $(USUAL)"
+# Only what `make test` leaves out: `make test test-all` runs everything once.
+test-all: nbgrader types
+	$(call run_tests,$(SLOW),--timeout=300)
+	$(MAKE) --no-print-directory course
 
 course: env
-	$(BIN)/pytest $(LECTURE_TESTS) -k "not ($(FIRST_LECTURES))"
-	$(BIN)/pytest -m thorough -n 2 --dist worksteal -k "cheat or in_its_notebook" tests/classroom
+	$(BIN)/pytest -m "$(SLOW)" -n 2 --dist worksteal $(LECTURE_TESTS)
+	$(BIN)/pytest $(NBVAL) -n 3 --dist loadfile $(filter-out $(FIRST_LAB),$(LABS))
 
-thorough: nbgrader course
+thorough: nbgrader
 	$(BIN)/pytest -m "hypothesis and not thorough" --hypothesis-profile=many -n 2
-	$(BIN)/pytest -m "thorough and $(COMPUTING)" -n 2 --dist worksteal
-	$(BIN)/pytest -m "thorough and not ($(COMPUTING))"
-	$(BIN)/pytest -m thorough $(LECTURE_TESTS)
-	$(BIN)/pytest $(NBVAL) $(SOLVED_LABS)
+	$(BIN)/pytest -m "thorough and not installs and $(COMPUTING)" -n 2 --dist worksteal
+	$(BIN)/pytest -m "thorough and not installs and (sockets or $(SERIAL))"
+	$(BIN)/pytest -m thorough -n 3 --dist worksteal $(LECTURE_TESTS)
+	$(BIN)/pytest $(NBVAL) -n 3 --dist loadfile $(SOLVED_LABS)
 
 nbgrader: $(VENV)/.nbgrader
 
@@ -113,15 +128,16 @@ wheel-test: env
 	$(BIN)/pytest -m installs tests/package
 
 smoke: env
-	$(BIN)/pytest -q -n 2 $(SMOKE_TESTS)
+	$(BIN)/pytest -q -m "$(FAST)" -n 2 $(SMOKE_TESTS)
 
 quick: env
-	$(BIN)/pytest -n 2 -m "$(COMPUTING) and $(USUAL)"
+	$(BIN)/pytest -m "$(FAST) and $(COMPUTING)" -n 2 --dist worksteal
 
-lint: env
+lint: style types conventions
+
+style: env
 	$(BIN)/ruff check
 	$(BIN)/ruff format --check
-	$(MAKE) --no-print-directory types conventions
 
 types: env
 	$(BIN)/mypy
@@ -144,11 +160,12 @@ notebooks: env
 		--ClearMetadataPreprocessor.preserve_nb_metadata_mask="{('language_info', 'name'), 'kernelspec'}" \
 		$(NOTEBOOKS)
 	$(BIN)/python docs/pictures.py
-	$(BIN)/pytest $(LECTURE_TESTS)
+	$(BIN)/pytest -n 2 --dist worksteal $(LECTURE_TESTS)
 
 browser: env
 	$(BIN)/pytest -m "browser and $(USUAL)"
 
+# Reuses the lectures that `make test` and `make course` have executed.
 docs: $(VENV)/.docs
 	$(BIN)/python -m docs.book.execute
 	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict

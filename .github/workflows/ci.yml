@@ -11,14 +11,14 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
       - name: Allow user namespaces, which private networks need
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - name: Test, and build the site
+      - name: Run make test and make test-all, and build the site
         run: |
           sudo git config --system --add safe.directory "$PWD"
           sudo .ci/run

@@ -1,16 +1,18 @@
 """Execute the lectures and record the scenes for the site, on all processors.
 
-A result is reused while its lecture and the package are unchanged.
+A lecture runs with its checks and folded solutions, so one run is both its test and its
+page: the tests call ``python -m docs.book.execute LECTURE``. Without an argument, a
+result is reused while its lecture and the package are unchanged.
 """
 
 from __future__ import annotations
 
-import json
 import os
-import shutil
 import sys
 import tempfile
+from collections import defaultdict
 from concurrent.futures import ProcessPoolExecutor, as_completed
+from functools import cache
 from hashlib import sha1
 from pathlib import Path
 
@@ -24,6 +26,7 @@ from p2pkit.classroom.lectures.course import without_checks
 from p2pkit.cluster.director import director
 from p2pkit.cluster.scenes import SCENES, start_scene
 from p2pkit.protocols import PROTOCOLS
+from tests.notebooks import lectures
 
 SCENE_S = 12.0
 """Virtual seconds of each recording in the gallery."""
@@ -35,16 +38,48 @@ ACTIONS = {
 
 CELL_TIMEOUT_S = 600
 
+COURSE = BUILT / "course"
+RECORDINGS = COURSE / "recordings"
+GALLERY = BUILT / "gallery"
+DONE = BUILT / "versions"
+"""For each lecture and scene, the version that it was built from."""
+
 
 def execute(lecture: Path) -> None:
-    """Run a lecture with its widgets and live views in their forms for the site."""
-    source = without_checks(json.loads(lecture.read_text("utf-8")))
-    notebook = nbformat.from_dict(source)
-    folder = BUILT / "course"
-    os.environ.update(P2PKIT_SITE="1", P2PKIT_RECORDINGS=str(folder / "recordings"))
+    """Run and check a lecture, with widgets and live views in their site forms."""
+    stored = lectures.read(lecture).cells
+    notebook = lectures.under_test(lecture, lectures.STORED_SEED)
+    os.environ.update(P2PKIT_SITE="1", P2PKIT_RECORDINGS=str(RECORDINGS))
     with tempfile.TemporaryDirectory() as scratch:
         NotebookClient(notebook, timeout=CELL_TIMEOUT_S).execute(cwd=scratch)
-    nbformat.write(notebook, folder / lecture.name)
+    del notebook.cells[len(stored) :]  # the solutions
+    for old, new in zip(stored, notebook.cells, strict=True):
+        compare_outputs(old, new)
+    nbformat.write(nbformat.from_dict(without_checks(notebook)), COURSE / lecture.name)
+
+
+def compare_outputs(stored: nbformat.NotebookNode, new: nbformat.NotebookNode) -> None:
+    """Raise ValueError if a cell marked ``# NBVAL_CHECK_OUTPUT`` shows other text."""
+    if stored.cell_type != "code" or "# NBVAL_CHECK_OUTPUT" not in stored.source:
+        return
+    if (expected := texts(stored)) != (found := texts(new)):
+        reason = (
+            f"the stored output of this cell differs; run make notebooks\n"
+            f"{stored.source}\n\nstored: {expected}\n\nnow: {found}"
+        )
+        raise ValueError(reason)
+
+
+def texts(cell: nbformat.NotebookNode) -> dict[str, str]:
+    """Return a cell's output without pictures, by stream or media type."""
+    found: dict[str, str] = defaultdict(str)
+    for output in cell.outputs:
+        if output.output_type == "stream":
+            found[output.name] += output.text
+        for kind, value in output.get("data", {}).items():
+            if kind.startswith("text/"):
+                found[kind] += value
+    return dict(found)
 
 
 def record(name: str) -> None:
@@ -57,44 +92,73 @@ def record(name: str) -> None:
         for action, arguments in ACTIONS.get(name, ()):
             director(cluster).act(action, **arguments)
             cluster.advance(SCENE_S)
-        view.save(BUILT / "gallery" / f"{name}.html", autoplay=True)
+        view.save(GALLERY / f"{name}.html", autoplay=True)
 
 
-def digest(*paths: Path) -> str:
-    """Return a hash of the files' contents."""
-    return sha1(b"\0".join(path.read_bytes() for path in paths)).hexdigest()
+@cache
+def code_digest() -> bytes:
+    """Return a hash of the package and of the code that executes lectures."""
+    kinds = (".py", ".js", ".css", ".html", ".toml")
+    code = sorted(one for one in ROOT.glob("p2pkit/**/*") if one.suffix in kinds)
+    code += [Path(__file__), Path(lectures.__file__)]
+    return sha1(b"\0".join(path.read_bytes() for path in code)).digest()
+
+
+def version(job: Path | str) -> str:
+    """Return a hash of all that a lecture (a path) or a scene (a name) depends on."""
+    source = job.read_bytes() if isinstance(job, Path) else b""
+    return sha1(code_digest() + source).hexdigest()
+
+
+def is_current(job: Path | str) -> bool:
+    """Return whether a lecture or scene was built from the present sources."""
+    mark = DONE / Path(job).name
+    return mark.is_file() and mark.read_text() == version(job)
+
+
+def build(job: Path | str) -> None:
+    """Execute a lecture or record a scene, and note its version if that succeeds."""
+    for folder in (DONE, RECORDINGS, GALLERY):
+        folder.mkdir(parents=True, exist_ok=True)
+    mark, built_from = DONE / Path(job).name, version(job)
+    mark.unlink(missing_ok=True)
+    if isinstance(job, Path):
+        execute(job)
+    else:
+        record(job)
+    mark.write_text(built_from)
+
+
+def remove_unused(scenes: list[str]) -> None:
+    """Delete recordings that no page shows: of checks, solutions and earlier runs."""
+    pages = [(COURSE / one.name).read_text("utf-8") for one in lectures.LECTURES]
+    for path in RECORDINGS.iterdir():
+        if not any(path.name in page for page in pages):
+            path.unlink()
+    for path in GALLERY.iterdir():
+        if path.stem not in scenes:
+            path.unlink()
+            (DONE / path.stem).unlink(missing_ok=True)
 
 
 def main() -> None:
     """Build the pages that are missing or out of date."""
-    kinds = (".py", ".js", ".css", ".html")
-    code = sorted(one for one in ROOT.glob("p2pkit/**/*") if one.suffix in kinds)
-    done = BUILT / "done" / digest(*code, Path(__file__))
-    if not done.is_dir():
-        shutil.rmtree(BUILT, ignore_errors=True)
-    for folder in (done, BUILT / "course/recordings", BUILT / "gallery"):
-        folder.mkdir(parents=True, exist_ok=True)
-    jobs = [
-        (execute, one, digest(one)) for one in sorted(ROOT.glob("notebooks/*.ipynb"))
-    ]
-    jobs += [(record, name, "") for name in (*PROTOCOLS, *SCENES)]
+    scenes = list(dict.fromkeys([*PROTOCOLS, *SCENES]))
+    jobs = [one for one in (*lectures.LECTURES, *scenes) if not is_current(one)]
     failed = 0
     with ProcessPoolExecutor(max_tasks_per_child=1) as pool:
-        running = {
-            pool.submit(job, what): (mark, version)
-            for job, what, version in jobs
-            if not (mark := done / Path(what).name).is_file()
-            or mark.read_text() != version
-        }
+        running = {pool.submit(build, one): Path(one).name for one in jobs}
         for future in tqdm(as_completed(running), total=len(running), disable=None):
-            mark, version = running[future]
             if error := future.exception():
                 failed += 1
-                tqdm.write(f"{mark.name} failed: {error}", file=sys.stderr)
-            else:
-                mark.write_text(version)
-    sys.exit(f"{failed} lectures or scenes failed" if failed else 0)
+                tqdm.write(f"{running[future]} failed: {error}", file=sys.stderr)
+    if failed:
+        sys.exit(f"{failed} lectures or scenes failed")
+    remove_unused(scenes)
 
 
 if __name__ == "__main__":
-    main()
+    if len(sys.argv) > 1:
+        build(Path(sys.argv[1]))
+    else:
+        main()

@@ -233,6 +233,7 @@ assert Note().at.year > 2025
 """
 
 
+@pytest.mark.slow
 def test_clocks_that_were_stored_before_the_first_node_are_simulated() -> None:
     subprocess.run([sys.executable, "-c", STORED_CLOCKS], check=True)
 
@@ -486,6 +487,7 @@ async def read_past_eof(node: Any) -> None:
             continue
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("program", "said"),
     [

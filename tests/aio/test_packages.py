@@ -42,6 +42,7 @@ class Dht(AsyncioNode):
         return [Contact(one.long_id, (one.ip, one.port)) for one in found]
 
 
+@pytest.mark.slow
 def test_some_lookups_of_kademlia_miss_a_closest_node() -> None:
     with virtual(60, Dht) as cluster:
         verdict = check.k_closest(cluster, k=8)
@@ -59,6 +60,7 @@ def reverts(seed: int) -> bool:
         return [one.get(seed) for one in cluster].count(3) < 20 < before
 
 
+@pytest.mark.slow
 def test_republishing_in_kademlia_brings_back_an_old_value() -> None:
     assert any(map(reverts, range(6, 16)))
 

@@ -11,6 +11,7 @@ from tests.aio.test_network import exchange, serve
 pytestmark = pytest.mark.sockets
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("addresses", ["own", "shared"])
 def test_a_stream_works_between_processes(addresses: Any) -> None:
     options = {"processes": 2, "addresses": addresses, "progress": "none"}

@@ -49,6 +49,7 @@ def p2pkit(folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, cwd=folder, env=env, capture_output=True, text=True)
 
 
+@pytest.mark.slow
 def test_the_printed_command_replays_the_order_of_a_set(tmp_path: Path) -> None:
     found = p2pkit(tmp_path, "test", "names.py", "--seeds", "1").stdout
     _, *words = shlex.split(found.partition("To replay this run: ")[2])
@@ -60,6 +61,7 @@ def test_the_printed_command_replays_the_order_of_a_set(tmp_path: Path) -> None:
     assert again.stdout.strip() in found
 
 
+@pytest.mark.slow
 def test_twice_option_accepts_string_sets_and_mentions_the_hash_seed(
     tmp_path: Path,
 ) -> None:

@@ -83,6 +83,7 @@ def test_restarted_attacker_keeps_its_id_and_role(carrier: str) -> None:
         assert other.address not in cluster.targets
 
 
+@pytest.mark.slow
 def test_locally_defined_class_can_be_an_attacker(carrier: str) -> None:
     class Mute(Eclipse):
         """An attacker that never replies."""
@@ -97,6 +98,7 @@ def test_locally_defined_class_can_be_an_attacker(carrier: str) -> None:
             cluster[0].ping(one.address, timeout_s=30)
 
 
+@pytest.mark.slow
 def test_killing_an_attacker_ends_no_honest_process() -> None:
     with started("real", nodes=3, processes=3, config=SHORT_TIMEOUT) as cluster:
         attackers = cluster.add_attackers(Eclipse, 2, target=KEY)

@@ -11,6 +11,7 @@ from tests.support.pinger import Pinger
 pytestmark = pytest.mark.sockets
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("carrier", ["virtual", "real"])
 def test_late_attacker_uses_the_current_link_settings(carrier: str) -> None:
     with Cluster(Pinger, 2, seed=7, carrier=carrier, wait_s=5.0) as cluster:

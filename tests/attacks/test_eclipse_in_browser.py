@@ -14,6 +14,7 @@ RED = """view => [view.stage.nodes, view.stage.edges].map((items) => items.get()
     .map((one) => one.id))"""
 
 
+@pytest.mark.slow
 def test_attack_is_started_shown_and_defended_from_the_page(visitor):
     with (
         start_scene("eclipse", 16, carrier="virtual") as cluster,

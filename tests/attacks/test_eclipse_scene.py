@@ -37,6 +37,7 @@ def after(cluster, action, seconds=SETTLE_S, **values):
     return shares(cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("nodes", "seed"), [(24, 7), large(64, 1), large(64, 2)])
 def test_attack_captures_the_key_and_each_defense_takes_effect(nodes, seed):
     with start_scene("eclipse", nodes, carrier="virtual", seed=seed) as cluster:

@@ -114,6 +114,7 @@ def test_attacker_cannot_redirect_honest_nodes_outside(
     assert [one.caught() for one in traps] == [[] for _ in traps]
 
 
+@pytest.mark.slow
 def test_duplicated_and_delayed_packets_stay_confined(
     cluster: Cluster, traps: list[Trap]
 ) -> None:

@@ -90,6 +90,7 @@ def test_a_guessed_token_stores_nothing(network) -> None:
     assert stored(cluster, 1) == 0
 
 
+@pytest.mark.slow
 def test_unverified_contacts_do_not_enter_the_routing_table(network) -> None:
     cluster = network(config=SHORT_TIMEOUT)
     before = cluster[1].inspect()["buckets"]

@@ -41,6 +41,7 @@ def wait_for_refusal(cluster, node, before):
     cluster.wait_until(lambda _: node.counters.dropped.get(OUTSIDE_CLUSTER, 0) > before)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ATTACKERS)
 def test_no_packet_of_an_attacker_reaches_a_socket_outside(protocol):
     with (

@@ -121,6 +121,7 @@ def test_packet_subclass_is_checked_by_its_built_bytes(cluster):
         assert is_empty(trap)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["packet", "message"])
 def test_a_payload_cannot_redirect_its_receiver_to_an_outsider(testbed, form):
     network = "private" if testbed.private else "host"
@@ -134,6 +135,7 @@ def test_a_payload_cannot_redirect_its_receiver_to_an_outsider(testbed, form):
         assert is_empty(trap)
 
 
+@pytest.mark.slow
 def test_forge_rejects_mixed_kinds_and_too_many_packets(cluster):
     a, b = cluster.addresses[:2]
 
@@ -158,6 +160,7 @@ def test_the_attackers_of_the_scene_and_its_honest_nodes_reach_no_outsider():
         assert is_empty(trap)
 
 
+@pytest.mark.slow
 def test_cluster_with_an_outside_peer_refuses_spoofing_and_attacks():
     with (
         Cluster(Kademlia, 1, 1) as outside,
@@ -191,6 +194,7 @@ def test_packet_spoofing_works_for_an_ordinary_user(ordinary_user):
     assert "passed" in report
 
 
+@pytest.mark.slow
 def test_sr1_and_dial_work_after_forging_but_not_with_attackers():
     with Cluster(Kademlia, 2, 1) as cluster, cluster.dial(1) as early:
         source, to = cluster.addresses

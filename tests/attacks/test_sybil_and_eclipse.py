@@ -40,6 +40,7 @@ def contamination(cluster):
     return sum(one.id in bad for one in found) / len(found)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("k", [8, large(20)])
 @SEEDS
 def test_without_defenses_sybils_capture_all_k_slots_and_all_reads(k, seed):
@@ -48,6 +49,7 @@ def test_without_defenses_sybils_capture_all_k_slots_and_all_reads(k, seed):
         assert reads(cluster) == 0.0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("switch", [{"max_per_net": 1}, HARDENED])
 @SEEDS
 def test_subnet_limit_gives_one_machine_one_slot_and_reads_succeed(switch, seed):
@@ -56,6 +58,7 @@ def test_subnet_limit_gives_one_machine_one_slot_and_reads_succeed(switch, seed)
         assert reads(cluster) == 1.0
 
 
+@pytest.mark.slow
 def test_subnet_limit_fails_against_an_attacker_with_many_subnets():
     with attacked(7, count=16, machines=16, max_per_net=1) as cluster:
         assert contamination(cluster) == 1.0
@@ -65,6 +68,7 @@ def test_subnet_limit_fails_against_an_attacker_with_many_subnets():
 # Each address can get one id in the eighth of the id space around the key, which holds
 # n / 8 honest nodes. So m addresses capture m / (m + n / 8) of the slots, +-0.15 over
 # six networks; a single network varies by about 1/7 from randomness.
+@pytest.mark.slow
 @pytest.mark.parametrize(("count", "machines"), [(8, 8), large(24, 24), large(56, 1)])
 def test_under_bep_42_each_attacker_address_equals_eight_honest_nodes(count, machines):
     shares = []
@@ -76,6 +80,7 @@ def test_under_bep_42_each_attacker_address_equals_eight_honest_nodes(count, mac
     assert sum(shares) / len(shares) == pytest.approx(expected, abs=0.15)
 
 
+@pytest.mark.slow
 @SEEDS
 def test_address_bound_ids_stop_a_multi_subnet_eclipse(seed):
     with attacked(seed, count=16, machines=16, **HARDENED) as cluster:
@@ -83,6 +88,7 @@ def test_address_bound_ids_stop_a_multi_subnet_eclipse(seed):
         assert reads(cluster) >= 0.95
 
 
+@pytest.mark.slow
 def test_reads_recover_after_attackers_leave_and_the_value_is_put_again():
     with attacked(7) as cluster:
         assert reads(cluster) == 0.0

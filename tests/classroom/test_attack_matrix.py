@@ -66,6 +66,7 @@ def named(system, name):
     return next(x for x in ATTACKS if (x.system, x.name) == (system, name))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("system", "name"),
     [

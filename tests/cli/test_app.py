@@ -20,6 +20,7 @@ def test_help_names_every_command(p2pkit):
     assert all(f"  {command} " in done.stdout for command in COMMANDS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", COMMANDS)
 def test_every_command_has_help(p2pkit, command):
     done = p2pkit(command, "--help")
@@ -74,6 +75,7 @@ def test_help_imports_no_heavy_modules():
     assert (done.returncode, done.stderr) == (0, "")
 
 
+@pytest.mark.slow
 def test_doctor_reports_status_and_advice(p2pkit):
     done = p2pkit("doctor", "--json")
 
@@ -84,6 +86,7 @@ def test_doctor_reports_status_and_advice(p2pkit):
     assert "receive buffer" in p2pkit("doctor").stdout
 
 
+@pytest.mark.slow
 def test_lab_rejects_a_missing_folder(p2pkit):
     done = p2pkit("lab", "--notebooks", "no-such-folder")
 
@@ -91,6 +94,7 @@ def test_lab_rejects_a_missing_folder(p2pkit):
     assert "no-such-folder" in done.stderr
 
 
+@pytest.mark.slow
 def test_lab_passes_its_arguments_to_jupyterlab(p2pkit, tmp_path):
     pytest.importorskip("jupyterlab")
 
@@ -101,6 +105,7 @@ def test_lab_passes_its_arguments_to_jupyterlab(p2pkit, tmp_path):
     assert done.stdout.splitlines()[1][0].isdigit()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("args", "said"),
     [
@@ -143,6 +148,7 @@ def test_non_loopback_addresses_require_allow_outside():
             require_loopback((far, 1))
 
 
+@pytest.mark.slow
 def test_wrong_usage_has_status_two(p2pkit):
     assert p2pkit("node", "kademlia").returncode == 2
     assert p2pkit("nonsense").returncode == 2

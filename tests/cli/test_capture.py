@@ -23,6 +23,7 @@ def out(tmp_path):
     return tmp_path / "a.pcapng"
 
 
+@pytest.mark.slow
 def test_captures_a_new_cluster_during_join_and_a_call(out):
     run = p2pkit(
         "capture", "kademlia", "put", "hello", "--nodes", "6", "--out", str(out),
@@ -44,6 +45,7 @@ def test_captures_a_new_cluster_during_join_and_a_call(out):
     assert set(packets.table()["type"]) >= {"FindNode", "Put"}
 
 
+@pytest.mark.slow
 def test_captures_a_running_node_by_port(out):
     packet_socket().close()
     node = [sys.executable, "-m", "p2pkit.cli", "node", "kademlia"]
@@ -75,6 +77,7 @@ def test_captures_a_running_node_by_port(out):
     assert told.startswith(f"{len(packets)} packets in ")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "sentence"),
     [
@@ -101,6 +104,7 @@ def test_invalid_arguments_print_a_one_line_error(words, sentence, out):
     assert run.stderr.count("\n") == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", [["kademlia"], ["--port", "6881"]])
 @pytest.mark.parametrize("name", ["a.pcapng", "a.json"])
 def test_existing_file_is_not_overwritten_by_default(words, name, tmp_path):
@@ -116,6 +120,7 @@ def test_existing_file_is_not_overwritten_by_default(words, name, tmp_path):
     assert list(tmp_path.iterdir()) == [there]
 
 
+@pytest.mark.slow
 def test_overwrite_option_replaces_an_existing_file(out):
     out.write_text("an older capture")
 

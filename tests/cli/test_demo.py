@@ -27,6 +27,7 @@ def run_printed_call(line):
     run_call(plan, verb, args, 15, stay_s=float(options["--stay"][-1]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "protocol",
     [one if one in QUICK_PROTOCOLS else large(one) for one in sorted(PROTOCOLS)],
@@ -44,6 +45,7 @@ def test_command_suggested_by_the_demo_works_as_printed(protocol, capsys):
     assert capsys.readouterr().out.endswith("\n")
 
 
+@pytest.mark.slow
 def test_suggested_rumor_command_reaches_the_cluster(capsys):
     with Cluster(
         PROTOCOLS["rumor"], nodes=4, processes=1, seed=7, progress="none"

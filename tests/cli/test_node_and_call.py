@@ -9,6 +9,7 @@ import pytest
 ABSENT = "0123456789" * 4
 
 
+@pytest.mark.slow
 def test_node_reports_ready_and_exits_cleanly_on_signals(start_node):
     for number in (signal.SIGTERM, signal.SIGINT):
         node = start_node()
@@ -20,6 +21,7 @@ def test_node_reports_ready_and_exits_cleanly_on_signals(start_node):
         assert node.end(number) == (0, "")
 
 
+@pytest.mark.slow
 def test_a_node_takes_the_id_and_the_settings_it_is_given(start_node, p2pkit):
     node = start_node("--id", ABSENT, "--k", "20")
     assert node.ready["id"] == ABSENT
@@ -29,6 +31,7 @@ def test_a_node_takes_the_id_and_the_settings_it_is_given(start_node, p2pkit):
     assert json.loads(done.stdout) == ABSENT
 
 
+@pytest.mark.slow
 def test_bootstrapping_node_reports_that_it_joined(start_node):
     first = start_node()
     second = start_node("--bootstrap", first.listen)
@@ -37,6 +40,7 @@ def test_bootstrapping_node_reports_that_it_joined(start_node):
     assert second.wait_for("finished")["verb"] == "bootstrap"
 
 
+@pytest.mark.slow
 def test_put_and_get_work_across_separate_calls(start_node, p2pkit):
     by = ("--bootstrap", start_node().listen)
 
@@ -50,6 +54,7 @@ def test_put_and_get_work_across_separate_calls(start_node, p2pkit):
     }
 
 
+@pytest.mark.slow
 def test_an_announced_peer_is_found_and_a_lookup_returns_contacts(start_node, p2pkit):
     node = start_node()
     by = ("--bootstrap", node.listen)
@@ -62,6 +67,7 @@ def test_an_announced_peer_is_found_and_a_lookup_returns_contacts(start_node, p2
     assert json.loads(near.stdout) == [{"id": node.ready["id"], "address": node.listen}]
 
 
+@pytest.mark.slow
 def test_missing_key_is_reported(start_node, p2pkit):
     by = ("--bootstrap", start_node().listen)
 
@@ -100,6 +106,7 @@ def test_unknown_method_error_lists_only_callable_methods(p2pkit):
     assert not any(name in said for name in ("on_round", "pick", "save", "receive"))
 
 
+@pytest.mark.slow
 def test_unreachable_bootstrap_address_is_reported(p2pkit):
     quick = ("--set", "timeout_s=0.5", "--set", "resend_s=0.1")
 
@@ -109,6 +116,7 @@ def test_unreachable_bootstrap_address_is_reported(p2pkit):
     assert "127.0.0.1:9" in done.stderr
 
 
+@pytest.mark.slow
 def test_port_in_use_prints_a_one_line_error(start_node, p2pkit):
     node = start_node()
 
@@ -121,6 +129,7 @@ def test_port_in_use_prints_a_one_line_error(start_node, p2pkit):
     )
 
 
+@pytest.mark.slow
 def test_nodes_communicate_over_ipv6_if_available(start_node, p2pkit):
     try:
         socket.create_server(("::1", 0), family=socket.AF_INET6).close()
@@ -133,6 +142,7 @@ def test_nodes_communicate_over_ipv6_if_available(start_node, p2pkit):
     assert json.loads(done.stdout) == node.ready["id"]
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform == "win32", reason="pipes differ there")
 def test_node_exits_without_a_traceback_after_stdout_is_closed(start_node):
     node = start_node()
@@ -151,6 +161,7 @@ def test_node_exits_without_a_traceback_after_stdout_is_closed(start_node):
     assert status in (0, 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["gnutella", "supernodes"])
 def test_a_node_shares_the_files_it_is_given(start_node, p2pkit, tmp_path, protocol):
     path = tmp_path / "small world.txt"
@@ -164,6 +175,7 @@ def test_a_node_shares_the_files_it_is_given(start_node, p2pkit, tmp_path, proto
     assert found[3] == node.listen
 
 
+@pytest.mark.slow
 def test_share_errors_are_reported(p2pkit, tmp_path):
     absent, listen = str(tmp_path / "absent"), ("--listen", "127.0.0.1:0")
 

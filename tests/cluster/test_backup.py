@@ -9,6 +9,7 @@ from p2pkit.protocols import AntiEntropy, Chord, Crdt, Dynamo, Kademlia, Storage
 from p2pkit.systems.storage import experiments
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("protocol", "other"), [(Storage, {"k": 3, "n": 5}), (Kademlia, {}), (Chord, {})]
 )

@@ -112,6 +112,7 @@ def run_cell(text: str, name: str) -> dict[str, Any]:
     return namespace
 
 
+@pytest.mark.slow
 def test_class_defined_in_a_script_runs_in_the_hosts(tmp_path: Path) -> None:
     script = tmp_path / "script.py"
     script.write_text(CELL + USE)
@@ -148,6 +149,7 @@ def test_class_defined_in_a_cell_runs_in_hosts_with_its_source() -> None:
     assert "return nothing.name  # the student's own line" in str(caught.value)
 
 
+@pytest.mark.slow
 def test_a_cell_that_is_changed_gives_a_new_class() -> None:
     before = run_cell(CELL, "<cell 13>")
     after = run_cell(CELL.replace(".upper()", ".title()"), "<cell 14>")

@@ -23,6 +23,7 @@ def carrier(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("processes", [2, 5])
 def test_churn_kills_and_restarts_nodes_according_to_the_model(
     carrier: str, processes: int
@@ -40,6 +41,7 @@ def test_churn_kills_and_restarts_nodes_according_to_the_model(
         assert {"churn of 2 nodes", "n02 killed", "n04 killed"} <= texts
 
 
+@pytest.mark.slow
 def test_churn_stops_after_the_with_block(carrier: str) -> None:
     churn = Churn(session=Always(mean_s=0.2), downtime=Always(mean_s=0.2))
     with Cluster(Pinger, 3, 1, seed=7, carrier=carrier) as cluster:
@@ -86,6 +88,7 @@ def run(seed: int) -> tuple[str, int]:
         return cluster.trace.digest(), churning.killed
 
 
+@pytest.mark.slow
 def test_virtual_churn_is_the_same_for_the_same_seed() -> None:
     first = run(7)
 
@@ -101,6 +104,7 @@ PLAN = {  # a process that was killed takes half a second to start again
 }  # fmt: skip
 
 
+@pytest.mark.slow
 def test_every_scheduled_fault_is_injected_and_then_undone(carrier: str) -> None:
     faults = [
         Step(place / 10, do, args, lasts_s=0.1)

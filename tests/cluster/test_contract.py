@@ -33,6 +33,7 @@ def cluster(carrier: str) -> Iterator[Cluster]:
         yield cluster
 
 
+@pytest.mark.slow
 def test_example_from_the_design_document_runs_unchanged(carrier: str) -> None:
     with Cluster(Kademlia, nodes=32, processes=4, seed=7, carrier=carrier) as cluster:
         cluster.wait_ready()
@@ -82,6 +83,7 @@ def test_slow_call_times_out(cluster: Cluster) -> None:
         cluster[1].never(timeout_s=0.2)
 
 
+@pytest.mark.slow
 def test_timed_out_call_does_not_affect_later_calls(cluster: Cluster) -> None:
     with pytest.raises(RequestTimeout):
         cluster[0].ping(("127.9.9.9", 9), wait_s=2, timeout_s=0.05)
@@ -126,6 +128,7 @@ def test_pending_calls_fail_when_their_node_is_killed(cluster: Cluster) -> None:
         cluster.run.hosts.result(waiting, "never", 5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", ["kill", "stop"])
 @pytest.mark.parametrize("keep_state", [True, False])
 def test_restart_restores_saved_state_only_with_keep_state(
@@ -200,6 +203,7 @@ def test_partition_rejects_a_node_in_two_groups(cluster: Cluster) -> None:
         cluster.partition([[0, 1], [1, 2]])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("groups", [[], [[0, 1]], [[0, 1], []]])
 def test_partition_requires_two_nonempty_groups(
     cluster: Cluster, groups: list[list[int]]
@@ -215,6 +219,7 @@ def test_link_latency_delays_replies(cluster: Cluster) -> None:
     assert cluster[0].ping(cluster[1].address) - before >= 0.2
 
 
+@pytest.mark.slow
 def test_changing_one_link_setting_keeps_the_others(carrier: str) -> None:
     def round_trip_s() -> float:
         before = cluster.now()
@@ -269,6 +274,7 @@ def test_connected_cluster_is_ready(cluster: Cluster) -> None:
     assert cluster.wait_ready() is cluster
 
 
+@pytest.mark.slow
 def test_wait_ready_names_nodes_that_have_not_converged(carrier: str) -> None:
     with (
         Cluster(
@@ -286,6 +292,7 @@ def test_snapshot_includes_details_only_on_request(cluster: Cluster) -> None:
     assert cluster.snapshot(details=True).nodes[1].details == {"notes": ["inside"]}
 
 
+@pytest.mark.slow
 def test_repr_shows_the_cluster_state(carrier: str) -> None:
     cluster = Cluster(Pinger, nodes=2, seed=7, carrier=carrier)
     assert repr(cluster) == "<Cluster of 2 Pinger nodes, not started>"
@@ -300,6 +307,7 @@ def test_repr_shows_the_cluster_state(carrier: str) -> None:
         cluster[0].read()
 
 
+@pytest.mark.slow
 def test_nodes_on_a_shared_address_get_distinct_ports(carrier: str) -> None:
     with Cluster(
         Pinger, nodes=4, carrier=carrier, addresses="shared", seed=7
@@ -329,6 +337,7 @@ def test_settings_are_checked_before_anything_starts(carrier: str) -> None:
         Cluster(Pinger, carrier=carrier, faults=[Loss])
 
 
+@pytest.mark.slow
 def test_index_error_states_the_valid_range(cluster: Cluster) -> None:
     with pytest.raises(IndexError, match="no node 6: they are numbered 0 to 5"):
         cluster[6].read()

@@ -76,6 +76,7 @@ def run(folder: Path, code: str) -> list[str]:
     return done.stdout.splitlines()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "change",
     [
@@ -96,6 +97,7 @@ print(*dict(spread(mine.version, [0])).values())
     assert run(tmp_path, START + code) == ["('old', 1, 2, 3, True)"] * 2
 
 
+@pytest.mark.slow
 def test_a_process_that_restarts_after_an_edit_runs_the_same_code(tmp_path):
     code = """
 with Cluster(mine.Mine, 1, 1) as cluster:
@@ -107,6 +109,7 @@ with Cluster(mine.Mine, 1, 1) as cluster:
     assert run(tmp_path, START + code) == ["('old', 1, 1, 1, True)"]
 
 
+@pytest.mark.slow
 def test_too_few_file_descriptors_give_a_clear_error(tmp_path):
     code = """
         import os, resource
@@ -131,6 +134,7 @@ def test_too_few_file_descriptors_give_a_clear_error(tmp_path):
     assert all("ulimit -n" in one for one in errors)
 
 
+@pytest.mark.slow
 def test_rerunning_a_cell_does_not_exhaust_file_descriptors(tmp_path):
     code = """
         import os, resource
@@ -149,6 +153,7 @@ def test_rerunning_a_cell_does_not_exhaust_file_descriptors(tmp_path):
     assert run(tmp_path, code)[-1] == "[True, True, True, True, False]"
 
 
+@pytest.mark.slow
 def test_virtual_time_and_trials_do_not_import_zmq(tmp_path):
     code = """
         import sys

@@ -72,6 +72,7 @@ def sent(cluster: Cluster) -> int:
     return sum(one.messages for one in cluster.counters.sent.values())
 
 
+@pytest.mark.slow
 def test_the_first_frame_is_the_whole_cluster(cluster: Cluster) -> None:
     viewer = Viewer(cluster)
 
@@ -82,6 +83,7 @@ def test_the_first_frame_is_the_whole_cluster(cluster: Cluster) -> None:
     )  # fmt: skip
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, large(1), large(2)])
 def test_feed_matches_the_cluster_after_random_operations(
     carrier: str, seed: int
@@ -109,6 +111,7 @@ def test_feed_matches_the_cluster_after_random_operations(
             assert node.quantities["degree"] == len(known), (seed, name)
 
 
+@pytest.mark.slow
 def test_feed_tracks_pause_kill_and_restart_of_processes() -> None:
     with Cluster(Pinger, nodes=4, processes=4, seed=7) as cluster:
         viewer = Viewer(cluster)
@@ -136,6 +139,7 @@ def test_a_killed_node_is_dead_in_the_next_frame(cluster: Cluster) -> None:
     assert not [edge for edge in viewer.scene.edges if edge[0] == "n04"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("marks_hz", [0.0, 40.0, 1e6])
 def test_marks_plus_dropped_marks_equal_the_message_count(
     cluster: Cluster, marks_hz: float
@@ -171,6 +175,7 @@ def test_two_feeds_agree_and_closing_the_last_stops_tracking(
         cluster.traffic(3, 1)
 
 
+@pytest.mark.slow
 def test_unread_feed_stays_bounded_during_a_flood(cluster: Cluster) -> None:
     feed = cluster.frames()
     calls = [(i % 6, "ping", (cluster[(i + 1) % 6].address,)) for i in range(3000)]
@@ -181,6 +186,7 @@ def test_unread_feed_stays_bounded_during_a_flood(cluster: Cluster) -> None:
     assert sum(frame.items for frame in frames) < 10_000
 
 
+@pytest.mark.slow
 def test_marks_show_delivered_and_lost_messages(carrier: str) -> None:
     link = Link(latency=Constant(0.02))
     with Cluster(Pinger, 3, 1, seed=7, carrier=carrier, link=link) as cluster:
@@ -212,6 +218,7 @@ def test_the_steps_of_a_lookup_are_marks(carrier: str) -> None:
     assert len(steps) >= 3
 
 
+@pytest.mark.slow
 def test_the_marks_of_a_recursive_lookup_form_a_chain(carrier: str) -> None:
     config = Chord.Config(lookup="recursive", successors=1)
     with Cluster(Chord, 12, 2, seed=7, carrier=carrier, config=config) as cluster:
@@ -263,6 +270,7 @@ def test_feed_raises_after_the_cluster_is_closed(cluster: Cluster) -> None:
         cluster.frames()
 
 
+@pytest.mark.slow
 def test_commands_from_another_thread_work_during_advance(carrier: str) -> None:
     with Cluster(Kademlia, 32, 2, seed=7, carrier=carrier) as cluster:
         done = threading.Event()

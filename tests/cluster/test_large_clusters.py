@@ -2,6 +2,8 @@
 
 from random import Random
 
+import pytest
+
 from p2pkit import Cluster
 from p2pkit.cluster.processes.addresses import MAX_VIRTUAL_NODES, Addresses
 from p2pkit.core import format_address, parse_address
@@ -47,6 +49,7 @@ def test_members_are_the_live_joined_nodes_under_any_fault() -> None:
     assert len(sizes) > 2
 
 
+@pytest.mark.slow
 def test_a_quick_join_takes_fewer_messages_and_values_are_found() -> None:
     rng, replies = Random(1), {}
     for quick in False, True:

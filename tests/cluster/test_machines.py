@@ -24,6 +24,7 @@ needs_ip = pytest.mark.skipif(
 )
 
 
+@pytest.mark.slow
 @needs_private_network
 @needs_ip
 @pytest.mark.timeout(420)
@@ -39,6 +40,7 @@ os.execv(sys.executable, [sys.executable, "-m", "pytest", *tests])
     assert " passed" in ordinary_user.python(code, 400)
 
 
+@pytest.mark.slow
 @needs_private_network
 @needs_ip
 @pytest.mark.timeout(200)

@@ -41,6 +41,7 @@ def test_refused_network_gives_advice_and_leaks_nothing(
     assert 'Or use network="host"' in str(refusal.value)
 
 
+@pytest.mark.slow
 @needs_private_network
 def test_kernel_namespace_limit_is_reported() -> None:
     # Inside the namespace we can forbid nested ones, as an administrator can outside.

@@ -353,6 +353,7 @@ def test_a_module_that_cannot_be_pickled_warns_only_if_it_was_edited(kernel):
     assert "locking.py was edited after it was imported" in kernel.stderr
 
 
+@pytest.mark.slow
 def test_cd_moves_neither_classes_nor_run_folders(kernel):
     write(kernel, "moved", 1)
     kernel.run("""
@@ -386,6 +387,7 @@ def fresh(kernel: Kernel) -> Kernel:
     return kernel
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("carrier", BACKENDS)
 def test_a_cell_that_runs_again_closes_its_cluster(fresh, carrier):
     for edit in range(3):
@@ -425,6 +427,7 @@ def test_cluster_stays_open_while_it_is_referenced(fresh, keep):
     assert fresh.value(STATES) == [False, True]
 
 
+@pytest.mark.slow
 def test_clusters_side_by_side_keep_working(fresh):
     fresh.run("a = new('real')", cell_id="edited")
     fresh.run("b = new('real')", cell_id="edited")

@@ -28,6 +28,7 @@ print(os.geteuid() == 0, {int(one, 16) for one in rights[:3]}, os.getgroups() ==
     assert ordinary_user.python(code) == "False {0} False\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "network", ["host", pytest.param("private", marks=needs_private_network)]
 )

@@ -114,6 +114,7 @@ class BadNeighbors(Greeter):
         return [self.ctx.me.address]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("carrier", ["virtual", "real"])
 @pytest.mark.parametrize(
     ("kind", "sentence"),
@@ -196,6 +197,7 @@ def test_rejects_constructor_arguments_of_the_wrong_type(arguments, sentence):
         Cluster(Greeter, 2, **arguments)
 
 
+@pytest.mark.slow
 def test_cluster_methods_validate_their_arguments(cluster):
     with pytest.raises(ClusterError, match=r"seconds is a number of seconds.*nan"):
         cluster.advance(float("nan"))

@@ -151,6 +151,7 @@ def test_unsupported_socket_type_raises(cluster: Cluster) -> None:
         cluster.open_socket(socket.AF_INET, socket.SOCK_DGRAM, socket.IPPROTO_TCP)
 
 
+@pytest.mark.slow
 def test_every_private_cluster_has_the_same_addresses_and_its_own_network() -> None:
     others = {network_of(host.pid) for host in hosts_of()}
     with (
@@ -193,6 +194,7 @@ sys.stdin.read()
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("victim", ["controller", "supervisor"])
 def test_no_process_outlives_a_killed_controller_or_supervisor(victim: str) -> None:
     controller = subprocess.Popen(
@@ -234,6 +236,7 @@ def networks_in_use() -> set[str]:
     return found
 
 
+@pytest.mark.slow
 def test_ten_private_clusters_leak_no_resources() -> None:
     def once() -> None:
         with Cluster(Pinger, nodes=2, processes=2, seed=7, network="private") as one:

@@ -74,6 +74,7 @@ sys.stdin.read()
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "extra",
     ["", "cluster[0].hang()", "cluster.pause(1)"],
@@ -107,6 +108,7 @@ def test_no_process_outlives_a_killed_supervisor(each_alone: Cluster) -> None:
     until(lambda: not each_alone.alive, limit_s=5)
 
 
+@pytest.mark.slow
 def test_no_process_outlives_a_script_that_forgets_to_close() -> None:
     with run_child(CONTROLLER.format(extra="")) as controller:
         assert controller.stdout is not None
@@ -136,6 +138,7 @@ def test_killed_host_shows_as_dead_within_two_seconds(each_alone: Cluster) -> No
     assert len(each_alone.alive) == 4
 
 
+@pytest.mark.slow
 def test_host_killed_during_calls_does_not_affect_other_hosts(
     each_alone: Cluster,
 ) -> None:
@@ -191,6 +194,7 @@ def test_call_to_a_dead_host_always_names_the_cause(each_alone) -> None:
             call.result(5)
 
 
+@pytest.mark.slow
 def test_kill_and_pause_signal_a_single_node_process(
     each_alone: Cluster,
 ) -> None:
@@ -213,6 +217,7 @@ def test_kill_and_pause_signal_a_single_node_process(
     assert len({one.pid for one in hosts_of()} - before) == 1
 
 
+@pytest.mark.slow
 def test_rules_reach_a_process_that_was_paused_or_is_new(each_alone: Cluster) -> None:
     each_alone.pause(1)
     each_alone.kill(2)
@@ -227,6 +232,7 @@ def test_rules_reach_a_process_that_was_paused_or_is_new(each_alone: Cluster) ->
     assert each_alone[1].ping(each_alone[2].address) >= 0
 
 
+@pytest.mark.slow
 def test_hanging_method_blocks_only_its_own_process() -> None:
     with Cluster(Pinger, nodes=2, processes=2, seed=7) as cluster:
         with pytest.raises(RequestTimeout):
@@ -235,6 +241,7 @@ def test_hanging_method_blocks_only_its_own_process() -> None:
         assert cluster[1].read() == []
 
 
+@pytest.mark.slow
 def test_ten_start_close_cycles_leak_no_resources() -> None:
     def once() -> None:
         with Cluster(Pinger, nodes=4, processes=2, seed=7) as cluster:
@@ -260,6 +267,7 @@ def test_garbage_collected_cluster_stops_its_processes() -> None:
     until(lambda: gone(processes), limit_s=5)
 
 
+@pytest.mark.slow
 def test_exit_of_a_forked_child_does_not_close_the_cluster() -> None:
     code = """
 import os, sys
@@ -284,6 +292,7 @@ def hears_ctrl_c() -> Iterator[None]:
     signal.signal(signal.SIGINT, before)
 
 
+@pytest.mark.slow
 def test_hosts_run_the_same_p2pkit_as_their_controller(tmp_path: Path) -> None:
     # As when one copy is installed and a notebook imports another checkout.
     shutil.copytree(ROOT / "p2pkit", tmp_path / "p2pkit")
@@ -311,6 +320,7 @@ with p2pkit.Cluster(Teller, nodes=1, launcher={{launcher}}) as cluster:
         assert printed == str(tmp_path / "p2pkit/cluster/processes/host.py")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("hears_ctrl_c")
 def test_ctrl_c_interrupts_the_call_but_not_the_cluster(each_alone: Cluster) -> None:
     timer = threading.Timer(0.3, os.kill, [os.getpid(), signal.SIGINT])
@@ -324,6 +334,7 @@ def test_ctrl_c_interrupts_the_call_but_not_the_cluster(each_alone: Cluster) -> 
     assert len(each_alone.alive) == 4
 
 
+@pytest.mark.slow
 def test_concurrent_clusters_use_distinct_addresses() -> None:
     with (
         Cluster(Pinger, nodes=3, seed=7) as one,
@@ -375,6 +386,7 @@ def test_host_startup_failure_is_reported_and_leaks_no_process() -> None:
     assert len(descendants()) == before
 
 
+@pytest.mark.slow
 def test_hosts_can_be_spawned_where_there_is_no_fork() -> None:
     with Cluster(Pinger, nodes=2, launcher=SpawnLauncher()) as cluster:
         assert cluster[0].ping(cluster[1].address) >= 0
@@ -389,6 +401,7 @@ def test_hosts_import_no_heavy_packages(each_alone: Cluster) -> None:
     assert not loaded & {"networkx", "numpy", "pandas", "scapy", "IPython", "pytest"}
 
 
+@pytest.mark.slow
 def test_running_a_cluster_imports_no_heavy_packages() -> None:
     code = (
         "import sys, p2pkit.protocols as kit; from p2pkit import Cluster; "
@@ -417,6 +430,7 @@ def test_the_control_socket_is_private_to_its_user() -> None:
         assert folder.stat().st_mode & 0o077 == 0
 
 
+@pytest.mark.slow
 def test_sixteen_nodes_in_sixteen_processes_find_a_value() -> None:
     with Cluster(Kademlia, nodes=16, processes=16, seed=7) as cluster:
         cluster.wait_ready()

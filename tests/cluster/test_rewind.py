@@ -70,6 +70,7 @@ def run_cell(source, **names):
     return names["cluster"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 def test_rewind_restores_any_state_and_exported_code_reproduces_it(seed):
     rng, handles, moments = random.Random(seed), [], []

@@ -57,6 +57,7 @@ def output(program):
     return "\n".join(program.lines())
 
 
+@pytest.mark.slow
 def test_hole_punching_matrix_matches_the_textbook(either):
     assert matrix(either) == {
         pair: "relayed" if set(pair) in UNPUNCHABLE_PAIRS else "direct"
@@ -64,6 +65,7 @@ def test_hole_punching_matrix_matches_the_textbook(either):
     }
 
 
+@pytest.mark.slow
 def test_stun_discovers_each_nodes_nat_type(either):
     found = [either.routers.discover(i) for i in range(1, 6)]
 
@@ -71,6 +73,7 @@ def test_stun_discovers_each_nodes_nat_type(either):
     assert [one.outside[0] for one in found] == [f"198.18.{i}.1" for i in range(1, 6)]
 
 
+@pytest.mark.slow
 @needs_coturn
 def test_coturn_agrees_on_nat_types_as_client_and_as_server(real, tmp_path):
     host, port = real[0].address
@@ -98,6 +101,7 @@ def test_coturn_agrees_on_nat_types_as_client_and_as_server(real, tmp_path):
         assert f"NAT with {filtering} Filtering" in output(program)
 
 
+@pytest.mark.slow
 @needs_coturn
 @needs_private_network
 def test_coturns_client_relays_all_messages_and_needs_the_password():
@@ -142,6 +146,7 @@ def test_rfc_3489_client_finds_the_same_nat_types(real):
             assert f"Primary: {kind}" in output(client)
 
 
+@pytest.mark.slow
 def test_capture_shows_a_punch_before_and_after_translation(real):
     with real.routers.capture(4) as sides, real.capture() as everywhere:
         real.routers.path(4, 1)
@@ -156,6 +161,7 @@ def test_capture_shows_a_punch_before_and_after_translation(real):
     assert len(everywhere.table().query("type == 'Punch' and destination == 'n04'"))
 
 
+@pytest.mark.slow
 @both
 def test_nat_mapping_opens_from_inside_and_expires_when_idle(where):
     routers = [
@@ -176,6 +182,7 @@ def test_nat_mapping_opens_from_inside_and_expires_when_idle(where):
         assert (silent.heard(), forgotten.heard()) == (0, 0)
 
 
+@pytest.mark.slow
 @both
 def test_nodes_can_share_a_nat_and_restart_behind_it(where):
     routers = [Router("full-cone", [1, 2]), Router("symmetric", [3, 4])]
@@ -188,6 +195,7 @@ def test_nodes_can_share_a_nat_and_restart_behind_it(where):
         assert cluster.routers.discover(2).kind == "full-cone"
 
 
+@pytest.mark.slow
 @both
 @pytest.mark.parametrize(("seeder", "traversal"), [(5, True), (0, False)])
 def test_swarm_shares_a_file_across_nats(where, seeder, traversal):
@@ -202,6 +210,7 @@ def test_swarm_shares_a_file_across_nats(where, seeder, traversal):
     assert got == [data] * 4
 
 
+@pytest.mark.slow
 @both
 @pytest.mark.parametrize("nodes", [15, large(300)])
 def test_lookups_are_correct_with_two_thirds_behind_nats(where, nodes):
@@ -263,6 +272,7 @@ def test_protocols_survive_loss_restarts_and_a_dead_relay(where, kind, works):
         assert len(cluster.alive) == 11
 
 
+@pytest.mark.slow
 @needs_routers
 def test_an_ordinary_user_gets_routers(ordinary_user):
     code = (

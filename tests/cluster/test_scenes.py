@@ -17,6 +17,7 @@ def failures(directed):
     return [one.text for one in directed.outcomes if not one.ok]
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("seed", [7, large(1), large(2), large(3)])
 @pytest.mark.parametrize("name", PROTOCOLS)
@@ -64,6 +65,7 @@ def test_scene_works_with_its_minimum_node_count(name):
         assert director(cluster).counts["operations"]
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize(
     "name", [one if one == "bittorrent" else large(one) for one in PROTOCOLS]

@@ -249,6 +249,7 @@ def test_missing_program_is_not_blamed_on_an_unreadable_path_entry(
     closed.rmdir()
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)  # all of the above once more
 def test_spawning_works_without_root_rights(ordinary_user: OrdinaryUser) -> None:
     path = "tests/cluster/test_spawned.py"

@@ -51,6 +51,7 @@ def test_hosts_resume_and_process_queued_requests(cluster):
     cluster.wait_until(have_gone_on, 10)
 
 
+@pytest.mark.slow
 def test_a_host_that_cannot_answer_is_left_out(cluster, monkeypatch):
     monkeypatch.setattr(holding, "SUSPEND_TIMEOUT_S", 0.2)
     stuck = cluster.run.carrier.begin(1, "call", "n01", "hang", (), {})

@@ -39,6 +39,7 @@ class Linker(Pinger):
         return operation
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("carrier", ["virtual", "real"])
 def test_the_overlay_is_the_graph_that_was_given(carrier: str) -> None:
     with Cluster(

@@ -44,6 +44,7 @@ def digest(seed: int, hash_seed: str) -> str:
     return done.stdout.strip()
 
 
+@pytest.mark.slow
 def test_a_trace_depends_on_the_seed_and_on_nothing_else() -> None:
     first = digest(seed=7, hash_seed="1")
 
@@ -51,6 +52,7 @@ def test_a_trace_depends_on_the_seed_and_on_nothing_else() -> None:
     assert digest(seed=8, hash_seed="1") != first
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("k", "loss"),
     [(4, 0.1), *(large(k, loss) for k in (2, 4, 8) for loss in (0.0, 0.1))],
@@ -66,6 +68,7 @@ def test_small_buckets_and_bad_links_from_the_start_still_converge(
             cluster.wait_ready(timeout_s=30)
 
 
+@pytest.mark.slow
 def test_failure_to_converge_with_k_1_is_explained() -> None:
     with (
         Cluster(Kademlia, nodes=100, carrier="virtual", seed=1, k=1) as cluster,
@@ -74,6 +77,7 @@ def test_failure_to_converge_with_k_1_is_explained() -> None:
         cluster.wait_ready(timeout_s=10)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("loss", "least"), [(0.3, 0.95), large(0.1, 0.99)])
 def test_cluster_started_under_loss_converges_and_lookups_succeed(
     loss: float, least: float

@@ -13,7 +13,7 @@ import pytest
 
 from tests.docs.test_testing import BLOCK, PAGE, matches
 
-pytestmark = pytest.mark.sockets
+pytestmark = [pytest.mark.slow, pytest.mark.sockets]
 
 
 pytest.importorskip("kademlia")

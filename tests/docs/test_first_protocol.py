@@ -18,6 +18,7 @@ PAGE = Path(__file__).parents[2] / "docs" / "first_protocol.md"
 BLOCKS = re.compile(r"^```python\n(.*?)^```\n(?:\n```text\n(.*?)^```$)?", re.M | re.S)
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.sockets,
     pytest.mark.timeout(120),  # a kernel, and a cluster of processes in it
 ]

@@ -20,7 +20,7 @@ COMMANDS = {
     for line in re.findall(r"^p2pkit .*", PAGE, re.M)
 }
 
-pytestmark = [pytest.mark.sockets, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.slow, pytest.mark.sockets, pytest.mark.timeout(300)]
 
 
 def run(command: list[str]) -> str:

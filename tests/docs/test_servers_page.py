@@ -30,6 +30,7 @@ def save_example(name: str, program: str, folder: Path) -> str:
     return str(folder / name)
 
 
+@pytest.mark.slow
 def test_an_etcd_member_that_is_cut_off_serves_a_stale_serializable_read(tmp_path):
     page = runpy.run_path(save_example("test_etcd.py", "etcd", tmp_path))
 

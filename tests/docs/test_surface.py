@@ -70,11 +70,13 @@ def exists(name: str) -> bool:
     return True
 
 
+@pytest.mark.slow
 def test_every_public_name_exists() -> None:
     assert len(NAMES) > 1400
     assert [name for name in NAMES if not exists(name)] == []
 
 
+@pytest.mark.slow
 def test_every_public_signature_is_backward_compatible() -> None:
     found = {
         (name, promise): incompatible_calls(parse_signature(promise), today)
@@ -86,6 +88,7 @@ def test_every_public_signature_is_backward_compatible() -> None:
     assert {name: said for name, said in found.items() if said} == {}
 
 
+@pytest.mark.slow
 def test_every_public_command_option_exists() -> None:
     lost = {
         (command, promise): sorted({*promise.split(", ")} - {""} - options_of(command))

@@ -18,6 +18,7 @@ PAGE = Path(__file__).parents[2] / "docs" / "testing.md"
 BLOCK = re.compile(r'^```(\w+)(?: title="([^"]*)")?\n(.*?)^```$', re.M | re.S)
 
 
+@pytest.mark.slow
 def test_example_bug_is_found_and_the_documented_fix_passes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

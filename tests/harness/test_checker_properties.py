@@ -179,6 +179,7 @@ CHECKERS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "size", [1000, pytest.param(10_000, marks=pytest.mark.thorough)]
 )

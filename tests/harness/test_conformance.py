@@ -60,6 +60,7 @@ class GnutellaIgnoringTtl(Gnutella):
     courses = Courses(RelayIgnoringTtl(), Coin, Walker)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("wire", "node", "settings", "broken"),
     [

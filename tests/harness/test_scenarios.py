@@ -47,6 +47,7 @@ def test_journal_records_every_message_and_the_run_its_events() -> None:
     assert run.last_events()[-1] == "T=0.020 n0 <- n3: Pong(number=5)"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("run_it", [play, play_on_sockets])
 def test_cluster_protocol_also_runs_in_a_scenario(run_it: Any) -> None:
     acts = (Act(0.1, 0, "write", (5,)), Act(0.3, 2, "read"), Act(0.3, 1, "write", (0,)))

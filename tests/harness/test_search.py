@@ -137,6 +137,7 @@ def test_seeds_report_covered_and_uncovered_events():
     assert usual.reached["messages"]["Vote"] == usual.reached["faults"]["kill"] == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("trial", [raft.right, paxos.right], ids=["raft", "paxos"])
 def test_runs_of_a_nemesis_differ_and_each_replays_from_its_text(trial):
     kinds = set()
@@ -183,6 +184,7 @@ def test_search_stops_at_its_time_limit():
         raft.right.seeds(1, within_s="1")
 
 
+@pytest.mark.slow
 def test_the_figure_8_bug_is_found_and_shrunk(monkeypatch):
     monkeypatch.setattr("p2pkit.harness.shrinking.NEMESIS_BUDGET", 25_000)
     found = raft.figure_8.seeds(300, processes=1, stops=True)
@@ -206,6 +208,7 @@ class BadJoin(Raft):
         return contacts[7]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("chaos", [None, Nemesis()])
 @pytest.mark.parametrize(
     ("protocol", "said"), [(BadStart, "self.match = {}"), (BadJoin, "contacts[7]")]
@@ -274,6 +277,7 @@ def case_losing(*items):
     return Case(0, 3, (Step(0.0, "cut", (0,), 1.0), *adds), ends_s=3.0)
 
 
+@pytest.mark.slow
 def test_a_slow_repair_is_no_violation_unless_the_trial_sets_the_duration():
     assert growing(GrowingSet).play(case_losing(1)).holds
     assert growing(GrowingSet).seeds(5, processes=1).outcome == "holds"

@@ -41,6 +41,7 @@ def test_correct_protocol_passes_every_seed():
     assert trial(Quorum).seeds(range(90, 110), processes=1).failed == []
 
 
+@pytest.mark.slow
 def test_every_seed_is_run_with_multiple_processes(monkeypatch):
     monkeypatch.setattr("p2pkit.harness.trial.MIN_PARALLEL_S", 0.0)
 
@@ -55,6 +56,7 @@ def test_correct_protocol_passes_a_thousand_seeds():
     assert trial(Quorum).seeds(1000).failed == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wrong", [ReusesRequestIds, NoWriteBack])
 def test_seeded_bug_is_found_shrunk_and_replayed(wrong, tmp_path):
     one, page = trial(wrong), tmp_path / "page.html"
@@ -92,6 +94,7 @@ def test_messages_in_flight_are_delivered_before_the_run_ends():
     assert [one for one in counted if one.sent != one.received] == []
 
 
+@pytest.mark.slow
 def test_nondeterminism_is_reported_with_its_cause():
     class Hurried(Quorum):
         def keep(self, *what):
@@ -114,6 +117,7 @@ def test_crash_fails_a_trial_without_properties():
     assert "KeyError: 'mine', in receive at line" in repr(played)
 
 
+@pytest.mark.slow
 def test_real_and_virtual_runs_send_the_same_messages():
     both = trial(Quorum, chaos=None, lasts_s=0.5).compare(3)
 
@@ -262,6 +266,7 @@ def test_warns_about_a_step_after_the_end_of_the_run():
         trial(Quorum, plan=[Step(9, "kill", (2,))])
 
 
+@pytest.mark.slow
 def test_shrinking_drops_a_step_that_only_breaks_a_tie():
     one = seeds.TRIAL.of(seeds.BuggyRegister)
 

@@ -77,6 +77,7 @@ def run_of(*calls):
     return SimpleNamespace(history=calls)
 
 
+@pytest.mark.slow
 @BACKENDS
 def test_a_read_after_a_returned_write_must_see_it(carrier, tmp_path):
     with Cluster(Local, 2, 1, carrier=carrier, run_folder=tmp_path) as cluster:
@@ -118,6 +119,7 @@ class MutableRegister(Local):
         return threading.Lock()
 
 
+@pytest.mark.slow
 @BACKENDS
 def test_arguments_and_results_pass_by_value(carrier):
     with Cluster(MutableRegister, 1, carrier=carrier) as cluster:
@@ -230,6 +232,7 @@ def test_finding_and_wait_result_are_accepted_as_truth_values():
     assert trial(claims=[lambda run: Finding("p", 0.0)]).play(0).wrong
 
 
+@pytest.mark.slow
 def test_invariants_are_sampled_on_real_sockets():
     def never_written(run):
         return run.details(0)["value"] == 0
@@ -264,6 +267,7 @@ class SpinsAtStart(Local):
         return Operation("bootstrap")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("protocol", "cause"),
     [(Echoes, "Note messages"), (Spins, "Spins.write"), (SpinsAtStart, "bootstrap")],

@@ -1,7 +1,7 @@
-"""Each lecture runs under nbval, with its checks and its folded solutions.
+"""Each lecture runs with its checks and its folded solutions.
 
 This takes minutes, so pytest collects the file only when it is named: `make test` runs
-the first lectures, `make course` the others, `make thorough` all with four more seeds.
+the first lecture, `make course` the others, `make thorough` all with four more seeds.
 """
 
 import subprocess
@@ -10,27 +10,34 @@ import sys
 import nbformat
 import pytest
 
-from tests.notebooks.lectures import LECTURES, OTHER_SEEDS, STORED_SEED, under_test
+from tests.notebooks.lectures import LECTURES, OTHER_SEEDS, ROOT, under_test
+from tests.support.sizes import slow
 
 NBVAL = ["--nbval-lax", "--nbval-current-env", "--nbval-cell-timeout=240"]
-SEEDS = [
-    STORED_SEED,
-    *(pytest.param(seed, marks=pytest.mark.thorough) for seed in OTHER_SEEDS),
-]
+FIRST, *OTHERS = LECTURES
+
+pytestmark = pytest.mark.timeout(900)
 
 
-@pytest.mark.timeout(900)
-@pytest.mark.parametrize("seed", SEEDS, ids="seed{}".format)
-@pytest.mark.parametrize("lecture", LECTURES, ids=lambda one: one.stem)
-def test_lecture_runs(lecture, seed, tmp_path):
-    nbformat.write(under_test(lecture, seed), tmp_path / lecture.name)
-
-    run = subprocess.run(
-        [sys.executable, "-m", "pytest", "-q", "--color=no", *NBVAL, lecture.name],
-        cwd=tmp_path,
-        capture_output=True,
-        text=True,
-    )
-
+def run_module(*arguments, cwd):
+    command = [sys.executable, "-m", *arguments]
+    run = subprocess.run(command, cwd=cwd, capture_output=True, text=True)
     if run.returncode:
         pytest.fail(run.stdout + run.stderr, pytrace=False)
+
+
+@pytest.mark.parametrize(
+    "lecture", [FIRST, *map(slow, OTHERS)], ids=lambda one: one.stem
+)
+def test_lecture_runs(lecture):
+    """The executed lecture stays in build/, where `make docs` finds it."""
+    run_module("docs.book.execute", lecture, cwd=ROOT)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", OTHER_SEEDS, ids="seed{}".format)
+@pytest.mark.parametrize("lecture", LECTURES, ids=lambda one: one.stem)
+def test_lecture_runs_with_another_seed(lecture, seed, tmp_path):
+    nbformat.write(under_test(lecture, seed), tmp_path / lecture.name)
+
+    run_module("pytest", "-q", "--color=no", *NBVAL, lecture.name, cwd=tmp_path)

@@ -1,5 +1,7 @@
 import random
 
+import pytest
+
 from p2pkit.core import Contact, Counters, Edge
 from p2pkit.observe import NodeSnapshot, Snapshot, gaps, missing
 from p2pkit.observe.converged import branches
@@ -76,6 +78,7 @@ def test_overlay_without_buckets_must_be_connected():
     assert missing(overlay([1], lambda n: [])) == []
 
 
+@pytest.mark.slow
 def test_checks_ten_thousand_nodes_within_the_test_timeout():
     rng = random.Random(3)
     ids = [rng.getrandbits(160) for _ in range(10_000)]

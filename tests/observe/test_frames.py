@@ -129,6 +129,7 @@ def test_film_reproduces_the_scene_at_any_time_in_its_span(frames, limit, at_s):
     assert film.items <= limit
 
 
+@pytest.mark.slow
 @given(frame_lists(), st.integers(0, 6))
 def test_merged_frames_have_the_same_effect_and_count_each_message(frames, most):
     one = frames[0]

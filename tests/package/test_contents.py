@@ -10,6 +10,7 @@ from tests.repository import tree
 from tests.support.solutions import SOURCE, WORKED_EXAMPLE, files_in, leaks
 
 
+@pytest.mark.slow
 def test_the_wheel_has_the_course_and_no_secret(wheel):
     files = dict(files_in(wheel))
     course = [*tree.ROOT.glob("notebooks/*.ipynb"), *tree.ROOT.glob("labs/lab*.ipynb")]
@@ -24,6 +25,7 @@ def test_the_sdist_has_no_secret(dist):
     assert leaks(files_in(sdist)) == []
 
 
+@pytest.mark.slow
 def test_the_documented_archive_for_students_has_no_secret(tmp_path):
     tree.repository_files()  # skips outside a git checkout
     page = (tree.ROOT / "docs/teachers.md").read_text("utf-8")

@@ -15,6 +15,7 @@ from p2pkit.protocols import Floodsub, Plumtree
 from tests.support.leaks import until
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.alone,
     pytest.mark.timeout(120),  # 64 processes start and join before the tests
 ]

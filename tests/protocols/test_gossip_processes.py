@@ -20,7 +20,7 @@ from p2pkit.protocols import AntiEntropy, Rumor
 from p2pkit.protocols.rumor import Cooled
 from tests.support.sizes import large
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
 
 
 NODES = 64

@@ -37,6 +37,7 @@ def failed_rows(rows):
     return [one for one in rows if one.ok is False]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("variant", "k"), CASES)
 def test_results_match_the_tables_of_demers_et_al(variant, k):
     rows = list(gossip.rows(variant, k=k, runs=RUNS, seed=100))
@@ -45,6 +46,7 @@ def test_results_match_the_tables_of_demers_et_al(variant, k):
     assert failed_rows(rows) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("variant", ["endgame", large("averaging"), large("naive")])
 def test_results_match_the_closed_form(variant):
     rows = list(gossip.rows(variant, sites=1000, runs=RUNS, seed=100))
@@ -61,6 +63,7 @@ def test_rounds_to_full_coverage_match_the_theory(sites):
     assert failed_rows(rows) == []
 
 
+@pytest.mark.slow
 def test_residue_differs_from_the_table_without_counter_reset():
     printed = gossip.TABLES["push-feedback-counter"][2]
     runs = [rumor(seed, k=2, reset=False) for seed in range(12)]
@@ -85,6 +88,7 @@ def test_sequential_rounds_match_the_closed_form_but_not_the_table():
     assert next(gossip.paper_rows(name, runs, printed)).ok is False
 
 
+@pytest.mark.slow
 def test_rumor_dies_out_on_a_ring_but_covers_a_complete_graph():
     on_ring = [rumor(seed, 200, ring(200), k=2).coverage for seed in range(5)]
     complete = [rumor(seed, 200, k=2).coverage for seed in range(5)]
@@ -92,6 +96,7 @@ def test_rumor_dies_out_on_a_ring_but_covers_a_complete_graph():
     assert max(on_ring) < 0.3 < 0.9 < min(complete)
 
 
+@pytest.mark.slow
 def test_naive_gossip_sometimes_dies_out_early():
     died = [naive(seed, 200, tellings=1.5).coverage < 0.1 for seed in range(60)]
 
@@ -121,6 +126,7 @@ def test_push_sum_finds_the_mean_at_every_node():
     assert after < 1e-9
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("mode", "merge"),
     [
@@ -156,6 +162,7 @@ def contents(world):
     return [repr(node.protocol.inspect()["data"]) for node in world.nodes]
 
 
+@pytest.mark.slow
 def test_anti_entropy_converges_under_heavy_loss():
     world = GossipNetwork(AntiEntropy, 16, 7)
     world.sim.faults.add(Loss(0.5))
@@ -207,6 +214,7 @@ def digests(seed, hash_seed):
     return run.stdout.split()
 
 
+@pytest.mark.slow
 def test_same_seed_gives_a_byte_identical_run():
     first, again, other = digests(7, 1), digests(7, 4242), digests(8, 1)
 

@@ -122,6 +122,7 @@ def require_views(node):
     assert len(node.links) <= 6 + 16  # inbound plus outbound links
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=150)
 @given(script=steps(MEMBERSHIP + FLOODS))
 def test_hyparview_view_invariants_hold_for_any_event_sequence(script):
@@ -140,6 +141,7 @@ GOSSIP_AFTER_LEAVE = [
 ]  # fmt: skip
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=150)
 @example(script=GOSSIP_AFTER_LEAVE)
 @given(script=steps(MEMBERSHIP + TREES))
@@ -162,6 +164,7 @@ def test_plumtree_trees_stay_bounded_and_use_only_active_neighbors(script):
             assert not tree.eager.keys() & tree.away.keys()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scoring", [False, True])
 @settings(deadline=None, max_examples=100)
 @given(script=steps(MESHES))
@@ -182,6 +185,7 @@ def test_gossipsub_keeps_its_mesh_bounded_and_among_subscribers(scoring, script)
         assert len(node.seen) <= 8
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=150)
 @given(
     script=st.lists(

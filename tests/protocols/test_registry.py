@@ -128,6 +128,7 @@ def test_description_can_be_a_lazy_import_path(folder):
     assert describe(kind).title == "Lazy"
 
 
+@pytest.mark.slow
 def test_reading_a_kademlia_capture_loads_no_other_protocol():
     program = """
 import sys

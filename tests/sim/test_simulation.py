@@ -127,6 +127,7 @@ def test_a_shorter_link_lets_later_datagrams_overtake():
     assert two.protocol.numbers() == [2, 1]
 
 
+@pytest.mark.slow
 def test_simulates_ten_thousand_nodes():
     simulation = Simulation(seed=7)
     for i in range(10_000):

@@ -1,10 +1,15 @@
-"""Test sizes: `make test` runs the smallest, and `make thorough` the others."""
+"""Marks for the tests and parameters that `make test` leaves to other targets."""
 
 from typing import Any
 
 import pytest
 
 thorough = pytest.mark.thorough
+
+
+def slow(*values: Any) -> Any:
+    """Return test parameters that `make test-all` runs, and `make test` does not."""
+    return pytest.param(*values, marks=pytest.mark.slow)
 
 
 def large(*values: Any) -> Any:

@@ -66,6 +66,7 @@ def test_inspect_kill_and_restart_a_node_without_losing_focus(visitor, cluster, 
     visitor.wait_for(".p2p-caption", "9 nodes")
 
 
+@pytest.mark.slow
 def test_step_through_an_action_then_inspect_and_drop_a_message(visitor, cluster, view):
     select(visitor, "n02")
     visitor.tab.get_by_label("Put: value").fill("<b>tea</b>")
@@ -102,6 +103,7 @@ def test_step_through_an_action_then_inspect_and_drop_a_message(visitor, cluster
     assert visitor.tab.locator(".p2p-path").is_hidden()
 
 
+@pytest.mark.slow
 def test_partition_heal_and_link_fault_controls(visitor, cluster, view):
     places = {one.name: node_at(visitor, one.name) for one in cluster}
     middle = sum(x for x, _ in places.values()) / len(places)
@@ -144,6 +146,7 @@ def test_partition_heal_and_link_fault_controls(visitor, cluster, view):
         visitor.wait_for(".p2p-status", said)
 
 
+@pytest.mark.slow
 def test_a_rewind_branches_and_the_copied_cell_reproduces_it(visitor, cluster, view):
     began_s = cluster.now()
     cluster.advance(2)
@@ -176,6 +179,7 @@ def test_a_rewind_branches_and_the_copied_cell_reproduces_it(visitor, cluster, v
         assert state(again) == state(cluster)
 
 
+@pytest.mark.slow
 def test_stepping_works_on_real_sockets_and_in_a_saved_page(visitor, tmp_path):
     with (
         Cluster(Kademlia, nodes=4, processes=1, seed=7, progress="none") as cluster,
@@ -200,6 +204,7 @@ def test_stepping_works_on_real_sockets_and_in_a_saved_page(visitor, tmp_path):
     assert visitor.errors == []
 
 
+@pytest.mark.slow
 def test_names_with_spaces_keep_their_edges_and_panels(visitor):
     names = ["New York", "New", "York City"]
     ring = list(zip(names, names[1:] + names[:1], strict=True))
@@ -214,6 +219,7 @@ def test_names_with_spaces_keep_their_edges_and_panels(visitor):
         visitor.wait_for(".p2p-panel h2", "Link between New York and York City")
 
 
+@pytest.mark.slow
 def test_a_reply_starts_when_its_request_has_arrived_and_never_before(visitor, view):
     shares = """(view, times) => {
         const mark = (source, target, at_s) =>
@@ -228,6 +234,7 @@ def test_a_reply_starts_when_its_request_has_arrived_and_never_before(visitor, v
     assert visitor.evaluate(shares, [4000, 5200, 5600]) == [[], ["n00"], ["n01"]]
 
 
+@pytest.mark.slow
 def test_layout_fits_a_phone_screen(visitor, view):
     visitor.tab.set_viewport_size({"width": 390, "height": 800})
     select(visitor, "n03")
@@ -238,6 +245,7 @@ def test_layout_fits_a_phone_screen(visitor, view):
     visitor.until(f"view => ({PIXELS_AT})(view, 'n03') > 20")
 
 
+@pytest.mark.slow
 def test_both_themes_are_drawn_and_pass_axe(visitor, view):
     axe = pytest.importorskip("axe_playwright_python.sync_playwright").Axe()
     select(visitor, "n03")

@@ -76,16 +76,19 @@ def pictures(notebook):
     return [base64.b64decode(one).decode() for one in found]
 
 
+@pytest.mark.slow
 def test_a_notebook_is_not_changed_by_opening_it(notebook):
     assert notebook.opened_as_changed is False
 
 
+@pytest.mark.slow
 def test_the_overlay_appears_once_in_its_cell(notebook, visitor):
     assert visitor.tab.locator(".p2pkit").count() == 1
     assert visitor.evaluate("view => view.stage.shown.nodes.size") == 16
     assert visitor.evaluate("view => view.stage.draws") > 0
 
 
+@pytest.mark.slow
 def test_second_view_shows_the_same_state(notebook, visitor):
     notebook.run(2)
 
@@ -93,12 +96,14 @@ def test_second_view_shows_the_same_state(notebook, visitor):
     assert visitor.tab.evaluate(IS_ALIVE, "n05") == [True, True]
 
 
+@pytest.mark.slow
 def test_a_node_killed_from_python_turns_gray(notebook, visitor):
     notebook.run(3)
 
     visitor.until(f"() => ({IS_ALIVE})('n05').every((one) => !one)")
 
 
+@pytest.mark.slow
 def test_view_updates_while_a_cell_blocks(notebook, visitor):
     notebook.begin(4)
     before = visitor.evaluate("view => view.stats.marks")
@@ -109,6 +114,7 @@ def test_view_updates_while_a_cell_blocks(notebook, visitor):
     notebook.wrote(4, "slept")
 
 
+@pytest.mark.slow
 def test_kill_button_kills_the_selected_node(notebook, visitor):
     panel = visitor.tab.locator(".p2pkit").first
     panel.get_by_label("Node", exact=True).select_option("n07")
@@ -118,6 +124,7 @@ def test_kill_button_kills_the_selected_node(notebook, visitor):
     assert "dead" in notebook.run(5)
 
 
+@pytest.mark.slow
 def test_keys_reach_the_view_and_not_the_notebook(notebook, visitor):
     view = visitor.tab.locator(".p2pkit").first
     view.locator(".p2p-canvas").press("ArrowUp")
@@ -129,6 +136,7 @@ def test_keys_reach_the_view_and_not_the_notebook(notebook, visitor):
     visitor.wait_for(".p2p-history", "n06 found no value")
 
 
+@pytest.mark.slow
 def test_python_replays_a_lookup_and_changes_display_settings(notebook, visitor):
     notebook.run(6)
     visitor.tab.locator(".p2pkit").first.scroll_into_view_if_needed()
@@ -138,6 +146,7 @@ def test_python_replays_a_lookup_and_changes_display_settings(notebook, visitor)
     visitor.until("view => view.settings.size_by === 'degree'")
 
 
+@pytest.mark.slow
 def test_the_view_follows_the_theme_and_stays_drawn(notebook, visitor):
     assert visitor.evaluate("view => view.theme.isDark") is False
     visitor.evaluate("view => view.set({ color_by: 'state', size_by: null })")
@@ -149,11 +158,13 @@ def test_the_view_follows_the_theme_and_stays_drawn(notebook, visitor):
     visitor.until(f"view => ({PIXELS_AT})(view, 'n03') > 20")
 
 
+@pytest.mark.slow
 def test_no_external_requests_and_no_console_errors(notebook, visitor):
     assert visitor.hosts() == {"127.0.0.1"}
     assert visitor.errors == []
 
 
+@pytest.mark.slow
 def test_after_a_restart_the_saved_notebook_shows_the_last_picture(notebook, visitor):
     notebook.tab.evaluate(RESTART)
     notebook.command("docmanager:save")

@@ -91,6 +91,7 @@ def run_notebook(*cells):
     return NotebookClient(book, timeout=60).execute()
 
 
+@pytest.mark.slow
 def test_headless_notebook_gets_pictures_and_no_other_output():
     book = run_notebook(
         "from p2pkit import Cluster, watch\n"
@@ -113,6 +114,7 @@ def test_headless_notebook_gets_pictures_and_no_other_output():
     assert shown == "<LiveView of 6 Kademlia nodes, as a still>"
 
 
+@pytest.mark.slow
 def test_watch_displays_once_wherever_it_is_called_in_a_cell():
     draw = "import networkx as nx\nfrom p2pkit import watch\ng = nx.DiGraph([(1, 2)])\n"
     book = run_notebook(draw + "w = watch(g)\n0", "watch(g)", "w")
@@ -124,6 +126,7 @@ def test_watch_displays_once_wherever_it_is_called_in_a_cell():
     assert pictures == [1, 1, 1]
 
 
+@pytest.mark.slow
 def test_recordings_folder_saves_each_view_as_a_page(tmp_path, monkeypatch):
     monkeypatch.setenv("P2PKIT_RECORDINGS", str(tmp_path / "recordings"))
     book = run_notebook(

@@ -92,6 +92,7 @@ def test_a_killed_node_turns_gray_on_the_canvas(visitor, small):
         assert visitor.hosts() == {"127.0.0.1"}
 
 
+@pytest.mark.slow
 def test_a_click_on_an_edge_shows_its_traffic(visitor, browser, small):
     with watch(small, where="browser", show=False) as view:
         visitor.open(view.url)
@@ -110,6 +111,7 @@ def test_a_click_on_an_edge_shows_its_traffic(visitor, browser, small):
         other.tab.close()
 
 
+@pytest.mark.slow
 def test_tabs_stay_in_sync_with_each_other_and_with_python(visitor, browser, small):
     with watch(small, where="browser", show=False) as view:
         visitor.open(view.url)
@@ -142,6 +144,7 @@ def test_tabs_stay_in_sync_with_each_other_and_with_python(visitor, browser, sma
         other.tab.close()
 
 
+@pytest.mark.slow
 def test_saved_run_can_be_scrubbed_and_played_offline(visitor, small, tmp_path):
     with watch(small, where="browser", show=False) as view:
         small.advance(1)
@@ -162,6 +165,7 @@ def test_saved_run_can_be_scrubbed_and_played_offline(visitor, small, tmp_path):
     assert visitor.hosts() == set()
 
 
+@pytest.mark.slow
 def test_view_reports_a_closed_cluster_and_keeps_the_picture(visitor):
     with Cluster(Kademlia, nodes=8, carrier="virtual", seed=7) as cluster:
         view = watch(cluster.wait_ready(), where="browser", show=False)
@@ -174,6 +178,7 @@ def test_view_reports_a_closed_cluster_and_keeps_the_picture(visitor):
     assert visitor.tab.locator(".p2p-do-kill").count() == 0
 
 
+@pytest.mark.slow
 def test_cross_origin_requests_are_refused(visitor, small):
     with (
         watch(small, where="browser", show=False) as view,
@@ -190,6 +195,7 @@ def test_cross_origin_requests_are_refused(visitor, small):
             assert outcome == "refused"
 
 
+@pytest.mark.slow
 def test_controls_work_by_keyboard_and_have_labels(visitor, small):
     with watch(small, where="browser", show=False) as view:
         visitor.open(view.url)
@@ -202,6 +208,7 @@ def test_controls_work_by_keyboard_and_have_labels(visitor, small):
         visitor.until("view => view.settings.selected === null")
 
 
+@pytest.mark.slow
 def test_demo_shows_real_processes_and_exits_cleanly(visitor):
     command = [sys.executable, "-m", "p2pkit.cli", "demo", "--nodes", "8"]
     demo = subprocess.Popen(
@@ -266,6 +273,7 @@ PIECE_SHARE = """(view, name) => {
 }"""
 
 
+@pytest.mark.slow
 def test_swarm_view_shows_pieces_and_unchoked_links(visitor, tmp_path):
     with Cluster(
         BitTorrent, 5, carrier="virtual", seed=7, max_upload=100_000, progress="none"
@@ -295,6 +303,7 @@ def test_swarm_view_shows_pieces_and_unchoked_links(visitor, tmp_path):
     assert visitor.errors == []
 
 
+@pytest.mark.slow
 def test_chain_view_shows_block_tree_tips_and_forks(visitor, tmp_path):
     says = "(view, text) => view.blocks.canvas.ariaLabel === `Block tree: ${text}`"
     has_colors = """(view, count) => count === new Set(

@@ -227,6 +227,7 @@ def test_a_scene_of_a_film_is_drawn():
     assert shown.edges == (("n0", "n1"),)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("nodes", [0, 1, 30, 300])
 def test_png_has_twice_the_resolution_of_the_svg(nodes, tmp_path):
     pytest.importorskip("matplotlib")
@@ -274,6 +275,7 @@ def test_the_same_overlay_gives_the_same_bytes():
     assert base64.b64decode(data).decode() == still(graph).svg()
 
 
+@pytest.mark.slow
 def test_a_thousand_nodes_are_drawn():
     graph = overlay_of_pairs(1000, topologies.regular(1000, 4, 1))
 

@@ -221,6 +221,7 @@ def test_rewind_from_python_truncates_the_views_recording(session, cluster):
     assert session.frame_store.film.scene(at_s - 1.5).nodes["n02"].state == "alive"
 
 
+@pytest.mark.slow
 def test_a_broadcast_tree_decides_the_layout_once_it_has_formed():
     def layers():
         session.catch_up()

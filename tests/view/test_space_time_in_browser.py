@@ -6,7 +6,7 @@ from p2pkit import Cluster
 from p2pkit.protocols import Kademlia
 from p2pkit.view import space_time
 
-pytestmark = pytest.mark.browser
+pytestmark = [pytest.mark.slow, pytest.mark.browser]
 
 
 @pytest.fixture(scope="module")

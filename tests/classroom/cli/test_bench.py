@@ -12,6 +12,7 @@ from p2pkit.classroom.matrix.model import Attack, Outcome
 SMALL = ["--sites", "60", "--runs", "3", "--k", "2"]
 
 
+@pytest.mark.slow
 def test_rows_show_measured_and_published_values_with_tolerance(p2pkit):
     done = p2pkit("bench", "gossip", "--variant", "push-feedback-counter", *SMALL)
 
@@ -21,6 +22,7 @@ def test_rows_show_measured_and_published_values_with_tolerance(p2pkit):
     assert "1 of 1 judged values are within their gates." in done.stdout
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform == "win32", reason="no terminals of our own there")
 def test_progress_goes_to_the_terminal_and_only_rows_to_the_pipe():
     ours, theirs = os.openpty()
@@ -45,6 +47,7 @@ def test_progress_goes_to_the_terminal_and_only_rows_to_the_pipe():
     assert "values so far" in shown
 
 
+@pytest.mark.slow
 def test_rows_as_lines_of_json_are_the_same_for_the_same_seed(p2pkit):
     asked = ["bench", "gossip", "--variant", "averaging", *SMALL, "--json"]
 
@@ -56,6 +59,7 @@ def test_rows_as_lines_of_json_are_the_same_for_the_same_seed(p2pkit):
     assert first.stdout == again.stdout
 
 
+@pytest.mark.slow
 def test_value_outside_its_tolerance_exits_with_status_1(p2pkit):
     # With so few sites, push takes fewer rounds than the asymptotic formula predicts.
     asked = ["--variant", "rounds", "--sites", "2", "--runs", "3"]
@@ -66,6 +70,7 @@ def test_value_outside_its_tolerance_exits_with_status_1(p2pkit):
     assert " NO " in done.stdout
 
 
+@pytest.mark.slow
 def test_rejects_unknown_experiment_or_variant(p2pkit):
     done = p2pkit("bench", "gosip")
     other = p2pkit("bench", "gossip", "--variant", "shout")
@@ -75,6 +80,7 @@ def test_rejects_unknown_experiment_or_variant(p2pkit):
     assert "no word for a variant" in other.stderr
 
 
+@pytest.mark.slow
 def test_set_options_are_parsed_by_type(p2pkit):
     asked = ["bench", "search", "--variant", "coverage", "--runs", "2", "--json"]
 
@@ -87,6 +93,7 @@ def test_set_options_are_parsed_by_type(p2pkit):
     }
 
 
+@pytest.mark.slow
 def test_invalid_set_option_is_named_in_the_error(p2pkit):
     done = p2pkit("bench", "search", "--set", "nodes=many")
     other = p2pkit("bench", "search", "--set", "colour=red")
@@ -96,6 +103,7 @@ def test_invalid_set_option_is_named_in_the_error(p2pkit):
     assert "no option colour" in other.stderr
 
 
+@pytest.mark.slow
 def test_swim_benchmark_accepts_custom_parameters(p2pkit):
     small = ["--variant", "false-alarms", "--sites", "8", "--k", "0", "--runs", "2"]
 
@@ -106,6 +114,7 @@ def test_swim_benchmark_accepts_custom_parameters(p2pkit):
     assert all(row["ok"] for row in rows), done.stderr
 
 
+@pytest.mark.slow
 def test_the_attack_matrix_is_printed_and_drawn(p2pkit, tmp_path):
     out = tmp_path / "map.svg"
     asked = ["--variant", "updates", "--runs", "2", "--json", "--out", str(out)]

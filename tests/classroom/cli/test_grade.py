@@ -50,6 +50,7 @@ def test_a_file_without_a_secret_is_refused(
     assert run.stderr.count("\n") == 1
 
 
+@pytest.mark.slow
 @needs_sandbox
 @pytest.mark.parametrize("secret", ["", "words"])
 def test_grading_without_a_secret_says_that_hidden_seeds_can_be_computed(
@@ -84,6 +85,7 @@ def test_missing_path_is_reported(tmp_path: Path) -> None:
     assert "nosub: there is no such file or folder" in run.stderr
 
 
+@pytest.mark.slow
 @needs_sandbox
 def test_rejected_submission_is_not_counted_as_unchanged_on_rerun(
     tmp_path: Path,
@@ -104,6 +106,7 @@ def test_rejected_submission_is_not_counted_as_unchanged_on_rerun(
     assert "submit it again" in page
 
 
+@pytest.mark.slow
 @needs_sandbox
 def test_non_regular_files_are_reported_without_blocking(
     tmp_path: Path,
@@ -149,6 +152,7 @@ def test_report_lists_missing_submissions_and_unknown_students(
     assert "0 graded (0 unchanged), 1 not graded" in run.stdout
 
 
+@pytest.mark.slow
 @needs_sandbox
 def test_report_names_a_student_who_submitted_anothers_notebook(
     tmp_path: Path,
@@ -166,6 +170,7 @@ def test_report_names_a_student_who_submitted_anothers_notebook(
     assert f"p2pkit: {report}" in run.stderr
 
 
+@pytest.mark.slow
 @needs_sandbox
 def test_interrupted_batch_reports_its_progress(tmp_path: Path) -> None:
     for student in ("ada", "bob"):
@@ -193,6 +198,7 @@ def test_interrupted_batch_reports_its_progress(tmp_path: Path) -> None:
     )
 
 
+@pytest.mark.slow
 @needs_sandbox
 def test_exported_grades_use_the_platforms_columns(tmp_path: Path) -> None:
     place = (

@@ -49,6 +49,7 @@ def test_swim_and_gnutella_barely_amplify() -> None:
     assert all(0 < one.ip_factor < 1.1 for one in found.values())
 
 
+@pytest.mark.slow
 def test_factors_match_the_captured_bytes() -> None:
     tid, key = b"1234", 5
     probes = [

@@ -26,6 +26,7 @@ pytestmark = pytest.mark.sockets
 OTHER = Siege(value=b"another page", attackers=24, reads=20)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("k", [8, large(20)])
 def test_eclipse_blocks_all_reads_until_it_ends(k: int) -> None:
     found = phases(11, OTHER, k=k)
@@ -35,6 +36,7 @@ def test_eclipse_blocks_all_reads_until_it_ends(k: int) -> None:
     assert found[DURING].spent > 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loss", [0.05, large(0.0)])
 def test_defenses_keep_reads_working_at_low_cost(loss: float) -> None:
     siege = Siege(value=b"another page", attackers=24, reads=20, loss=loss)
@@ -49,6 +51,7 @@ def test_defenses_keep_reads_working_at_low_cost(loss: float) -> None:
     assert found[DURING].sent <= 1.5 * plain[BEFORE].sent
 
 
+@pytest.mark.slow
 def test_value_stored_before_the_attack_is_readable_until_expiry() -> None:
     siege = Siege(attackers=24, reads=20, samples=4)
 
@@ -60,6 +63,7 @@ def test_value_stored_before_the_attack_is_readable_until_expiry() -> None:
     assert curve[7].success == 0.0
 
 
+@pytest.mark.slow
 def test_same_seed_gives_the_same_attack() -> None:
     small = Siege(nodes=16, attackers=8, reads=5)
 
@@ -67,6 +71,7 @@ def test_same_seed_gives_the_same_attack() -> None:
     assert phases(7, small) != phases(8, small)
 
 
+@pytest.mark.slow
 def test_a_sweep_gives_a_row_for_each_value_seed_and_sample() -> None:
     small = Siege(nodes=16, reads=5)
 
@@ -113,6 +118,7 @@ def _samples_until_attack(siege: Siege, **settings: object) -> dict[str, Sample]
 
 
 # A query forwarded along a single route would succeed with probability (1 - 0.5) ** 3.
+@pytest.mark.slow
 def test_iterative_lookup_tolerates_randomly_placed_liars() -> None:
     found = [liars(seed, 0.5, nodes=48, lookups=20) for seed in (7, 8, 9)]
 

@@ -18,6 +18,7 @@ def test_all_keys_are_found_in_few_round_trips_without_faults(protocol):
     assert row["bytes"] > row["messages"] > 0
 
 
+@pytest.mark.slow
 @both_dhts
 def test_same_seed_gives_the_same_row_and_another_gives_another(protocol):
     assert one_run(protocol, 1, **SMALL) == one_run(protocol, 1, **SMALL)

@@ -27,6 +27,7 @@ from p2pkit.protocols.gnutella import Flood, RandomWalk
 from p2pkit.sim.content import draw
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", sorted(NETWORKS))
 def test_flood_reach_and_cost_match_the_graph_on_every_topology(kind: str) -> None:
     rows = coverage(3, ttls=(1, 3, 6, 40), sources=4, nodes=150, kind=kind)
@@ -117,6 +118,7 @@ def test_a_flood_finds_every_copy_and_its_first_hit_in_a_round_trip() -> None:
         assert outcome.first_hit_s == pytest.approx(2 * nearest * 0.01)
 
 
+@pytest.mark.slow
 def test_probabilistic_flood_costs_less_and_reaches_fewer_nodes() -> None:
     links = network("random", 300, 6, 7)
     graph, overlay = nx.Graph(links), Overlay(links, 7)
@@ -128,6 +130,7 @@ def test_probabilistic_flood_costs_less_and_reaches_fewer_nodes() -> None:
     assert {int(name[1:]) for name in outcome.heard} < set(law.depth)
 
 
+@pytest.mark.slow
 def test_flood_load_is_proportional_to_degree() -> None:
     links = network("scale-free", 300, 4, 7)
     overlay = Overlay(links, 7)
@@ -140,6 +143,7 @@ def test_flood_load_is_proportional_to_degree() -> None:
         assert 10 * degree <= load <= 20 * degree
 
 
+@pytest.mark.slow
 def test_square_root_replication_beats_uniform_and_proportional() -> None:
     rows = strategies(
         2, files=8, copies=0.8, exponent=1.2, searches=250, nodes=200, degree=8

@@ -11,6 +11,7 @@ pytestmark = pytest.mark.sockets
 NEWS = bytes(200)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", wire_costs.PROTOCOLS)
 def test_each_broadcast_method_reaches_all_and_its_ledger_balances(way):
     ledger = wire_costs.captured(way, NEWS, nodes=8).ledger()

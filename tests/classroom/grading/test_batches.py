@@ -55,6 +55,7 @@ def run(tasks: list[Task], **options: bool) -> list[Outcome]:
     return list(Batch(tasks, 2, **options).run(lambda _: None))
 
 
+@pytest.mark.slow
 def test_a_broken_file_does_not_affect_other_submissions(tmp_path: Path) -> None:
     (tmp_path / "bob.ipynb").write_bytes(b"{")
     (tmp_path / "eve.ipynb").symlink_to(tmp_path / "ada.ipynb")
@@ -68,6 +69,7 @@ def test_a_broken_file_does_not_affect_other_submissions(tmp_path: Path) -> None
     assert "it is a symbolic link" in results[2].refused
 
 
+@pytest.mark.slow
 def test_result_is_cached_until_the_submission_changes(tmp_path: Path) -> None:
     tasks = tasks_in(tmp_path, ["ada"])
 
@@ -80,6 +82,7 @@ def test_result_is_cached_until_the_submission_changes(tmp_path: Path) -> None:
     assert first.record.result.checks == changed.record.result.checks
 
 
+@pytest.mark.slow
 def test_killed_batch_resumes_with_identical_results(tmp_path: Path) -> None:
     students = [f"s{number}" for number in range(4)]
     whole, cut = tmp_path / "whole", tmp_path / "cut"

@@ -37,6 +37,7 @@ def change(copy: Path, name: str) -> None:
         file.write("# another line\n")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "is_shared"),
     [

@@ -24,7 +24,7 @@ from tests.classroom.grading.cheats import (
 )
 from tests.classroom.grading.cheats.builders import COURSE, Cheat, table_of
 from tests.support.sandbox import needs_sandbox
-from tests.support.sizes import large
+from tests.support.sizes import slow
 
 pytestmark = [pytest.mark.usefixtures("one_processor"), needs_sandbox]
 
@@ -73,7 +73,7 @@ def test_there_are_at_least_100_uniquely_named_cases() -> None:
 @pytest.mark.parametrize(
     "cheat",
     [
-        one if one.name in REPRESENTATIVE else large(one)
+        one if one.name in REPRESENTATIVE else slow(one)
         for one in CHEATS
         if len(one.data) <= MAX_BYTES
     ],

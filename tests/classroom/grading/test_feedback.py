@@ -39,6 +39,7 @@ def test_student_output_from_hidden_cases_is_not_shown() -> None:
     assert "120" not in page
 
 
+@pytest.mark.slow
 def test_number_and_size_of_rendered_charts_are_limited() -> None:
     line = Curve("yours", ((0.0, 0.0), (1.0, 1.0)))
     plain = Chart("what it cost", "s", "bytes", (line,))

@@ -105,6 +105,7 @@ def trusted(tmp_path_factory: pytest.TempPathFactory) -> Graded:
     return Graded(folder, "--trust")
 
 
+@pytest.mark.slow
 @needs_sandbox
 def test_correct_personal_notebook_earns_full_points(
     personal: Graded,
@@ -115,6 +116,7 @@ def test_correct_personal_notebook_earns_full_points(
     assert ada["notes"] == []
 
 
+@pytest.mark.slow
 @needs_sandbox
 def test_copied_notebook_is_flagged_and_fails_the_personal_questions(
     personal: Graded,
@@ -138,11 +140,13 @@ def test_parameters_and_seeds_differ_from_student_to_student() -> None:
     assert answers_of("ada") != answers_of("bob")
 
 
+@pytest.mark.slow
 @needs_sandbox
 def test_sandboxed_grading_has_no_trust_notice(personal: Graded) -> None:
     assert ON_TRUST not in personal.report + personal.page("ada") + personal.run.stderr
 
 
+@pytest.mark.slow
 def test_trust_notice_appears_in_report_result_and_feedback(
     trusted: Graded,
 ) -> None:

@@ -34,6 +34,7 @@ def test_stored_grades_load() -> None:
     assert (ada.student, ada.earned, ada.points) == ("ada", 100.0, 100.0)
 
 
+@pytest.mark.slow
 @needs_sandbox
 @pytest.mark.timeout(300)  # a whole lab, with all its hidden cases
 def test_stored_batch_resumes_with_the_same_grades(tmp_path: Path) -> None:

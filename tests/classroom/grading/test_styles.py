@@ -25,7 +25,7 @@ from tests.classroom.labs.test_solutions_graded import shrink
 from tests.support.sandbox import needs_sandbox
 from tests.support.sizes import large
 
-pytestmark = [pytest.mark.usefixtures("one_processor"), needs_sandbox]
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("one_processor"), needs_sandbox]
 
 HELPER = """\
 try:

@@ -75,6 +75,7 @@ def points(folder: Path) -> dict[str, str]:
     return {one["student"]: one["points"] for one in rows(folder / "grades/grades.csv")}
 
 
+@pytest.mark.slow
 @needs_sandbox
 @pytest.mark.timeout(1200)  # four runs of the grader
 @pytest.mark.parametrize(

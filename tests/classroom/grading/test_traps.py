@@ -24,6 +24,7 @@ def run(source: str) -> VisibleRun:
     return run_visible(new_notebook(cells=[new_code_cell(source)]), trust=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "trap",
     [

@@ -17,6 +17,7 @@ from tests.classroom.grading.cheats.builders import insert_cell, stub
 from tests.support.private_network import needs_private_network
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.usefixtures("one_processor"),
     pytest.mark.timeout(120),  # a kernel is slow to start
 ]

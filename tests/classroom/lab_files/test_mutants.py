@@ -28,6 +28,7 @@ def problems_with(tmp_path: Path, equivalent: str) -> str:
     return "\n".join(run_trial(Trial(tmp_path, SLUG, MUTANTS)).problems)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("slug", ["lab0_wire", SLUG])  # the others: test_verify.py
 def test_every_mutant_loses_points_or_is_listed(slug: str) -> None:
     assert run_trial(Trial(COURSE.root, slug, MUTANTS)).problems == ()

@@ -14,6 +14,7 @@ import pytest
 
 from p2pkit.classroom.lab_files import Course, marked, read, write
 from p2pkit.classroom.labs import find
+from tests.support.sizes import large
 
 ROOT = Path(__file__).parents[3]
 COURSE = Course(ROOT / "labs")
@@ -21,7 +22,7 @@ PROGRAMS = Path(sys.prefix) / "nbgrader" / "bin"
 
 pytestmark = [
     pytest.mark.usefixtures("one_processor"),
-    pytest.mark.thorough,
+    pytest.mark.slow,
     pytest.mark.skipif(
         not (PROGRAMS / "nbgrader").exists(),
         reason="nbgrader has an environment of its own: make nbgrader",
@@ -78,7 +79,7 @@ def test_source_validates(slug: str, course: Path) -> None:
     assert "Success! Your notebook passes all the tests." in output
 
 
-@pytest.mark.parametrize("slug", COURSE.slugs)
+@pytest.mark.parametrize("slug", [COURSE.slugs[0], *map(large, COURSE.slugs[1:])])
 def test_solution_is_released_and_graded_with_full_marks(
     slug: str, course: Path
 ) -> None:

@@ -31,6 +31,7 @@ def run_p2pkit(folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
     )  # fmt: skip
 
 
+@pytest.mark.slow
 @needs_sandbox
 def test_a_new_lab_is_verified_and_graded(tmp_path: Path) -> None:
     run_p2pkit(tmp_path, "labs", "new", SLUG)
@@ -48,6 +49,7 @@ def test_a_new_lab_is_verified_and_graded(tmp_path: Path) -> None:
     assert f"ada.{SLUG}: 100 of 100 points" in graded.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("file", "old", "new", "message"),
     [

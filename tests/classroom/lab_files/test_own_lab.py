@@ -124,6 +124,7 @@ def test_a_solution_is_graded(course: Course) -> None:
     assert (result.refused, result.earned) == ("", 100.0)
 
 
+@pytest.mark.slow
 def test_released_lab_runs_from_its_release_folder(
     course: Course, tmp_path: Path
 ) -> None:

@@ -30,6 +30,7 @@ def text_of(notebook: object) -> str:
     return str(nbformat.writes(notebook, version=4))
 
 
+@pytest.mark.slow
 def test_committed_notebook_is_the_released_source(slug: str, tmp_path: Path) -> None:
     release(COURSE, tmp_path)
 

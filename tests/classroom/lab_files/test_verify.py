@@ -45,6 +45,7 @@ def test_a_stub_earns_nothing(slug: str) -> None:
     assert run_trial(Trial(COURSE.root, slug, STUB)).problems == ()
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(120)  # the example runs and their plots
 @pytest.mark.parametrize("slug", COURSE.slugs)
 def test_a_source_runs_with_its_solutions_from_top_to_bottom(
@@ -63,6 +64,7 @@ def test_a_source_runs_with_its_solutions_from_top_to_bottom(
     assert "lab" in namespace
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(120)  # a worker that loads all labs
 def test_each_kind_of_mistake_loses_the_declared_points() -> None:
     trials = [Trial(COURSE.root, slug, what) for slug, what in MISTAKES.items()]
@@ -106,6 +108,7 @@ def test_checks_are_sorted_and_depend_only_on_earlier_ones(slug: str) -> None:
     assert all(place[n] < place[check.id] for check in find(slug) for n in check.needs)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="needs Linux's parent death signal")
 def test_workers_exit_when_their_parent_is_killed() -> None:
     command = [sys.executable, "-m", "p2pkit.cli", "labs", "verify", "lab0_wire"]

@@ -53,6 +53,7 @@ def test_every_read_succeeds_without_attackers(seed: int) -> None:
     assert all(good)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_undefended_nodes_lose_the_value_to_either_attack(seed: int) -> None:
     town = honest_network(40, seed)

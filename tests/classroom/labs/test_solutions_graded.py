@@ -17,7 +17,7 @@ from p2pkit.classroom.lab_files.verify import points_of, validated_cases
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.sandbox import isolation
 from p2pkit.harness import LocalSubject
-from tests.support.sizes import large
+from tests.support.sizes import large, slow
 
 pytestmark = pytest.mark.usefixtures("one_processor")
 
@@ -40,7 +40,7 @@ FAST_TO_GRADE = "lab0_wire", "lab2_search", "lab6_bandwidth"
 """Labs that are graded in seconds. Together they cover every kind of check."""
 
 FAST_TO_CHECK = "lab1_gossip", "lab9_volunteers", "lab10_chain"
-"""Labs that are checked in seconds without the sandbox; `make course` checks all."""
+"""Labs that are checked in seconds without the sandbox; the others are slow."""
 
 needs_sandbox = pytest.mark.skipif(
     isolation.why_no_seccomp() != "", reason=isolation.why_no_seccomp()
@@ -66,7 +66,7 @@ def shrink(slug: str, hidden: dict[str, list[Any]]) -> dict[str, list[Any]]:
 
 @pytest.mark.timeout(120)  # all checks of a lab
 @pytest.mark.parametrize(
-    "slug", [one if one in FAST_TO_CHECK else large(one) for one in COURSE.slugs]
+    "slug", [one if one in FAST_TO_CHECK else slow(one) for one in COURSE.slugs]
 )
 def test_solution_earns_every_point_in_its_notebook(slug: str) -> None:
     lab, source = find(slug), personalized(COURSE.source(slug), "")

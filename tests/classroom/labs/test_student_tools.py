@@ -97,6 +97,7 @@ def test_a_lab_shows_a_view_and_reads_each_prediction(slug: str) -> None:
     assert [name for name in asked if f"lab.compare({name}" not in code] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("slug", "base"), REFERENCES.items())
 def test_challenge_states_the_reference_score_and_can_be_won(
     slug: str, base: str

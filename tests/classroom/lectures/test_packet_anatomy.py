@@ -66,6 +66,7 @@ def test_invalid_bencode_raises_a_clear_error(data: bytes) -> None:
         list(bencode_tokens(data))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", samples.names())
 def test_anatomy_lists_every_byte_once_at_the_right_offset(name: str) -> None:
     packets = Packets.sample(name)
@@ -110,6 +111,7 @@ def test_stored_dissection_is_used_without_tshark(
         wireshark_view(packets, ping + 1)
 
 
+@pytest.mark.slow
 @needs_tshark
 def test_stored_dissections_match_tshark() -> None:
     for name, views in json.loads(STORED_VIEWS.read_text()).items():

@@ -35,6 +35,7 @@ def test_every_swim_variant_is_covered():
     assert set(SMALL) == set(swim.VARIANTS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "variant", [large(one) if one in SLOW else one for one in SMALL]
 )
@@ -45,6 +46,7 @@ def test_swim_benchmarks_pass_with_other_parameters(variant):
     assert [one for one in rows if not one.ok] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("variant", ["overlay", large("survival"), large("tree")])
 def test_broadcast_benchmarks_pass_at_other_sizes(variant):
     asked = {"share": 0.6} if variant == "survival" else {}
@@ -55,6 +57,7 @@ def test_broadcast_benchmarks_pass_at_other_sizes(variant):
     assert [one for one in rows if not one.ok] == []
 
 
+@pytest.mark.slow
 def test_doubling_the_loss_exceeds_the_false_alarm_tolerance():
     few = next(swim.rows("false-alarms", 8, 0, 0.05, seed=7))
     many = next(swim.rows("false-alarms", 8, 0, 0.10, seed=7))

@@ -61,6 +61,7 @@ def test_wasted_share_is_weighted_by_flood_size() -> None:
     assert sum(found) / 2 == pytest.approx(45.0)
 
 
+@pytest.mark.slow
 def test_published_coverage_matches_the_graph_model() -> None:
     rows = expected_coverage(7, sources=60)
 

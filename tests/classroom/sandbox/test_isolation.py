@@ -109,6 +109,7 @@ def work():
     assert found == [2.0, [1], [5, 2, 6], "2d711642", b"\xe9"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "why"),
     [
@@ -180,6 +181,7 @@ def fine():
             subject.call("plot")
 
 
+@pytest.mark.slow
 def test_closing_the_sandbox_terminates_all_processes() -> None:
     with sandbox_of("x = 1") as sandbox:
         children = [sandbox.child(knows_checks=knows) for knows in (False, False, True)]

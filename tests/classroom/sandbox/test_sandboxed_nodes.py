@@ -92,6 +92,7 @@ def test_nodes_share_no_global_and_no_attribute_of_their_class() -> None:
         assert [node.ask("count") for node in nodes] == [1, 0, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "why"),
     [
@@ -145,6 +146,7 @@ FORGERIES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("why", FORGERIES)
 def test_forged_reply_terminates_the_node(why: str) -> None:
     body = (
@@ -192,6 +194,7 @@ def test_using_the_random_module_fails_the_determinism_check() -> None:
     assert not finding.holds
 
 
+@pytest.mark.slow
 def test_endless_timers_and_endless_loops_end_the_check() -> None:
     source = GOSSIP.replace("self.ctx.after(99.0, self.never)", "self.spin()").replace(
         "def never(self):",

@@ -38,6 +38,7 @@ PLAIN = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(PLAIN)
 def test_plain_value_round_trips(value: Any) -> None:
     found = load(dump(value))

@@ -6,7 +6,7 @@ from nbclient import NotebookClient
 
 from tests.support.jupyterlab import START_MS, Lab, Notebook
 
-pytestmark = pytest.mark.browser
+pytestmark = [pytest.mark.slow, pytest.mark.browser]
 
 
 CELLS = [

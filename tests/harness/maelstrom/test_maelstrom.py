@@ -83,6 +83,7 @@ def script(folder, text, mode=0o755):
     return str(path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("workload", "name", "claim"),
     [
@@ -265,6 +266,7 @@ def reply(body):
     return f"""{INIT}; echo '{{"src":"n0","dest":"c1","body":{body}}}'"""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "said"),
     [
@@ -377,6 +379,7 @@ def state_of(pid):
     return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
 
 
+@pytest.mark.slow
 def test_the_live_view_and_the_faults_reach_the_processes(run):
     names, seen = ("n0", "n1", "n2", "n3", "n4"), {}
 
@@ -430,6 +433,7 @@ def command_line(*words):
     return [sys.executable, "-m", "p2pkit", "maelstrom", "test", *map(str, words)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "number",
     [

@@ -30,6 +30,7 @@ def writes_then_reads_elsewhere(cluster) -> None:
     cluster[1].read()
 
 
+@pytest.mark.slow
 def test_unreplicated_servers_fail_and_the_original_run_is_reported():
     claims = [writes_then_reads_elsewhere, linearizable(Register("0"))]
     trial = Trial(Little, {"read": None}, claims, nodes=2, lasts_s=0.1)

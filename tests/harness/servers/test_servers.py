@@ -58,6 +58,7 @@ def state_of(pid: Any) -> str:
     return Path("/proc", str(pid), "stat").read_text().rpartition(")")[2].split()[0]
 
 
+@pytest.mark.slow
 def test_a_partition_stops_tcp_from_an_unbound_socket_but_not_clients(cluster):
     cluster[2].write("far")
     cluster.partition([[0, 1], [2]])
@@ -182,6 +183,7 @@ def test_rejects_options_that_would_bypass_faults(option):
         Cluster(Little, 3, **option)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("argv", "said"),
     [
@@ -227,6 +229,7 @@ with Cluster(Little, 2) as cluster:
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [thorough(signal.SIGINT), signal.SIGKILL])
 def test_servers_need_no_root_and_exit_with_their_controller(
     ordinary_user: OrdinaryUser, running: Cluster, number: int

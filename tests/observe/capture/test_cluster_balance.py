@@ -41,6 +41,7 @@ def pings_sent(cluster):
     return cluster.counters.sent["Ping"].messages
 
 
+@pytest.mark.slow
 def test_balance_is_exact_during_a_flood(cluster, source):
     chat(cluster)
 
@@ -54,6 +55,7 @@ def test_balance_is_exact_during_a_flood(cluster, source):
         assert found.closes
 
 
+@pytest.mark.slow
 def test_balance_counts_socket_drops_and_queued_datagrams(cluster, source):
     with cluster.capture(source=source) as packets:
         cluster.pause(1)
@@ -69,6 +71,7 @@ def test_balance_counts_socket_drops_and_queued_datagrams(cluster, source):
     assert found.closes
 
 
+@pytest.mark.slow
 def test_balance_holds_under_injected_loss_and_duplication(cluster, source):
     cluster.link(Link(loss=0.2, duplication=0.3, corruption=0.1))
 
@@ -81,6 +84,7 @@ def test_balance_holds_under_injected_loss_and_duplication(cluster, source):
     assert found.closes
 
 
+@pytest.mark.slow
 def test_balance_holds_when_nodes_die_and_join(cluster, source):
     chat(cluster)
 
@@ -97,6 +101,7 @@ def test_balance_holds_when_nodes_die_and_join(cluster, source):
     assert found.unasked == []
 
 
+@pytest.mark.slow
 def test_balance_names_nodes_of_dead_or_paused_processes(source):
     with Cluster(Chatter, 4, 4, seed=7, progress="none") as cluster:
         with cluster.capture(source=source) as packets:
@@ -114,6 +119,7 @@ def test_balance_names_nodes_of_dead_or_paused_processes(source):
     assert ("2 host processes ended or stood still" in str(found)) == (source == "tap")
 
 
+@pytest.mark.slow
 def test_streams_are_balanced_by_byte_count(source):
     with Cluster(Gnutella, 6, 2, seed=7, progress="none") as cluster:
         cluster.wait_ready()
@@ -126,6 +132,7 @@ def test_streams_are_balanced_by_byte_count(source):
     assert found.closes
 
 
+@pytest.mark.slow
 def test_strict_capture_raises_on_packet_loss(cluster, source, tmp_path):
     path = tmp_path / "a.pcapng"
 

@@ -35,6 +35,7 @@ def test_capture_saves_packets_with_node_names(tmp_path, capsys, cluster, with_r
     assert str(packets.balance) in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_capture_can_be_reopened_from_its_file(tmp_path, cluster, with_rights):
     with cluster.capture(tmp_path / "a.pcapng") as packets:
         cluster[0].ping(cluster[1].address)
@@ -67,6 +68,7 @@ with Cluster(Kademlia, 8, 2, seed=7, progress="none") as cluster:
 """
 
 
+@pytest.mark.slow
 def test_unprivileged_capture_falls_back_to_taps_and_says_why(
     ordinary_user,
 ):
@@ -87,6 +89,7 @@ def test_privileged_capture_uses_the_ring_and_says_why(cluster, with_rights):
     assert packets.why == "this user may capture the host's loopback"
 
 
+@pytest.mark.slow
 def test_dumpcap_captures_the_same_packets_if_permitted(cluster, tmp_path):
     try:
         capture = cluster.capture(tmp_path / "a.pcapng", "dumpcap")
@@ -114,6 +117,7 @@ def test_packets_are_kept_if_the_cluster_closes_during_capture(tmp_path, with_ri
     assert not packets.balance.closes  # no node was left to report its counts
 
 
+@pytest.mark.slow
 def test_interrupted_capture_keeps_its_packets(tmp_path, cluster, with_rights):
     capture = cluster.capture(tmp_path / "a.pcapng")
 
@@ -177,12 +181,14 @@ def test_capture_that_fails_to_start_leaves_no_file(cluster, tmp_path):
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit_bytes", [0, -1, "1 GB"])
 def test_rejects_an_invalid_size_limit(cluster, limit_bytes):
     with pytest.raises(ClusterError, match="limit_bytes is"):
         cluster.capture(limit_bytes=limit_bytes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", ["ring", "tap"])
 def test_capture_that_fails_to_start_leaks_no_resources(cluster, with_rights, source):
     with (
@@ -201,6 +207,7 @@ def test_rejects_an_unknown_source(cluster):
         pass
 
 
+@pytest.mark.slow
 def test_temporary_capture_file_is_deleted_with_its_object(cluster, with_rights):
     with cluster.capture() as packets:
         cluster[0].ping(cluster[1].address)
@@ -212,6 +219,7 @@ def test_temporary_capture_file_is_deleted_with_its_object(cluster, with_rights)
     assert not folder.exists()
 
 
+@pytest.mark.slow
 def test_capture_leaks_no_resources(cluster, with_rights):
     cluster[0].ping(cluster[1].address)
 
@@ -220,6 +228,7 @@ def test_capture_leaks_no_resources(cluster, with_rights):
             cluster[0].ping(cluster[1].address)
 
 
+@pytest.mark.slow
 def test_capture_can_be_read_while_running(cluster, with_rights):
     with cluster.capture() as packets:
         assert len(packets) == 0

@@ -19,7 +19,7 @@ from p2pkit.view.controller import Controller
 from p2pkit.view.panels import link_sections
 from tests.support.capturing import packet_socket
 
-pytestmark = pytest.mark.sockets
+pytestmark = [pytest.mark.slow, pytest.mark.sockets]
 
 
 SHORT_TIMEOUT = Kademlia.Config(timeout_s=1.5)

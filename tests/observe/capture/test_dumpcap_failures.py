@@ -32,6 +32,7 @@ def record(path: Path) -> DumpcapRecording:
         pytest.skip(f"dumpcap may not capture here: {error}")
 
 
+@pytest.mark.slow
 def test_hung_dumpcap_is_killed_and_its_output_is_kept(tmp_path, monkeypatch):
     monkeypatch.setattr(dumpcap, "MARK_TIMEOUT_S", 0.2)
     monkeypatch.setattr(dumpcap, "EXIT_TIMEOUT_S", 0.2)

@@ -205,6 +205,7 @@ sys.stdin.read()
 """
 
 
+@pytest.mark.slow
 def test_recorder_finalizes_its_file_and_exits_when_its_parent_dies(path, say):
     packet_socket().close()
     command = [sys.executable, "-c", STARTER, str(empty_capture(path))]
@@ -246,6 +247,7 @@ print(recording.finish(Names()).trouble)
 """
 
 
+@pytest.mark.slow
 def test_interface_going_down_ends_the_recording_with_a_message(path):
     command = [sys.executable, "-c", DOWN, str(empty_capture(path))]
 

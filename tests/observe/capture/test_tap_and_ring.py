@@ -96,6 +96,7 @@ def put_and_get(cluster):
         assert cluster[(i + 3) % 8].get(key) == b"value %d" % i
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("addresses", ["own", "shared"])
 def test_tap_and_ring_capture_the_same_datagrams(both, addresses):
     files = both(Kademlia, put_and_get, addresses=addresses)
@@ -112,6 +113,7 @@ def restart_some(cluster):
     cluster.wait_ready()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("addresses", ["own", "shared"])
 @pytest.mark.parametrize("protocol", [Gnutella, Swim])
 def test_streams_carry_the_same_bytes_in_each_direction(both, protocol, addresses):

@@ -85,6 +85,7 @@ def by_tshark(path: Path) -> list[tuple[int, float, str, bool]]:
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CAPTURES)
 def test_packet_counts_sizes_and_times_match_tshark(tmp_path: Path, name: str) -> None:
     path = tmp_path / "some.pcap"

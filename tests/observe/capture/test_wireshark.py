@@ -22,6 +22,7 @@ from p2pkit.observe.capture.layers.gnutella import Gnutella as GnutellaLayer
 from p2pkit.observe.capture.layers.krpc import KRPC
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.sockets,
     needs_tshark,
     pytest.mark.timeout(90),  # a cluster, and tshark's start

@@ -29,6 +29,7 @@ def merges(ring, within_s=600):
     return False
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("parts", "settings"),
     [
@@ -90,6 +91,7 @@ def test_list_of_lost_peers_is_bounded():
     assert stranger not in lost
 
 
+@pytest.mark.slow
 def test_lost_peers_are_no_longer_probed_after_the_merge():
     ring = ChordRing(12)
     ring.settle()

@@ -19,6 +19,7 @@ from p2pkit.protocols.chord.naive import NaiveChord
 from tests.support.sizes import large
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("layout", "events", "at_once"),
     [
@@ -84,6 +85,7 @@ def test_incomplete_exploration_is_not_reported_as_success():
     assert "not all there are" in str(seen)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("layout", "at_once"), [("SSSF", 1), large("SSN", 2)])
 def test_exploration_is_deterministic(layout, at_once):
     first, second = (

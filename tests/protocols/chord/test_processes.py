@@ -45,6 +45,7 @@ def test_ring_survives_concurrent_joins_and_mass_failure() -> None:
         assert values == {key: f"value {keys.index(key)}".encode() for key in kept}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("nodes", "lookups"), [(50, 250), large(200, 1000)])
 def test_all_lookups_are_correct_across_four_processes(
     nodes: int, lookups: int
@@ -61,6 +62,7 @@ def test_all_lookups_are_correct_across_four_processes(
         assert [contact.id for contact in found] == wanted
 
 
+@pytest.mark.slow
 def test_restarted_node_keeps_its_id_and_values() -> None:
     with Cluster(Chord, nodes=8, processes=4, seed=7, replicas=1) as cluster:
         cluster.wait_ready()

@@ -1,6 +1,7 @@
 """Ring arithmetic, lookups and hostile messages, for any ids and any bytes."""
 
 import msgspec
+import pytest
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
@@ -152,6 +153,7 @@ forged = st.one_of(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=30, deadline=None)
 @given(st.data())
 def test_forged_messages_do_not_corrupt_a_live_ring(data):

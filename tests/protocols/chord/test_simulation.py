@@ -14,6 +14,7 @@ from tests.protocols.chord.rings import ChordRing
 from tests.support.sizes import large
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("n", [1, 2, 3, 5, 16, 60])
 @pytest.mark.parametrize("lookup", ["iterative", "recursive"])
 def test_all_routing_state_is_correct_for_any_ring_size(n, lookup):
@@ -28,6 +29,7 @@ def test_all_routing_state_is_correct_for_any_ring_size(n, lookup):
     assert ring.rejected() == {}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, *map(large, range(1, 5))])
 def test_ring_survives_eight_concurrent_joins_and_30_percent_crashes(seed):
     ring = ChordRing(24, seed=seed)
@@ -89,6 +91,7 @@ def test_leaving_node_hands_off_its_values_without_replication():
     assert check.keys(ring)
 
 
+@pytest.mark.slow
 def test_misplaced_replica_is_handed_off_and_then_deleted():
     ring = ChordRing(20, replicas=2)
     ring.settle()
@@ -121,6 +124,7 @@ def test_put_overwrites_the_old_value_on_all_replicas():
     assert ring[7].get(54321) is None
 
 
+@pytest.mark.slow
 def test_virtual_nodes_make_one_ring_and_even_out_the_load():
     plain, many = ChordRing(20), ChordRing(20, virtual_nodes=10)
     for ring in (plain, many):
@@ -175,6 +179,7 @@ def test_one_crash_permanently_breaks_only_the_naive_ring():
 
 # Expected: half of log2 N hops to the key's predecessor, plus 0.8 to 1.0 for the last
 # hop. Small rings vary more between rings than between lookups on one ring.
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("nodes", "hops", "rings", "lookups"),
     [
@@ -218,6 +223,7 @@ def test_hop_counts_match_the_papers_pseudocode():
             assert (found["right"], found["hops"]) == (True, walk(node.me.id, key)), key
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("dead", "path", "timeouts"),
     [(0.5, 5.09, 5.1), large(0.0, 3.84, 0.0), large(0.2, 4.22, 1.17)],
@@ -251,6 +257,7 @@ def test_without_replication_key_loss_equals_the_node_failure_rate():
     assert experiments.misses(5000, 50_000, 0.1, 1, replicas=4) < 0.001
 
 
+@pytest.mark.slow
 def test_churn_causes_timeouts_but_few_failed_lookups():
     calm, busy = (
         churn_run(churn_at(rate, 100), 1, nodes=100, seconds=200, stabilize_s=30)

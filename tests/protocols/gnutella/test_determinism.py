@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).parents[3]
 
 RUN = """
@@ -59,6 +61,7 @@ def digests(seed: int, hash_seed: int) -> list[str]:
     return run.stdout.split()
 
 
+@pytest.mark.slow
 def test_search_depends_only_on_the_seed() -> None:
     first, again, other = digests(7, 1), digests(7, 4242), digests(8, 1)
 

@@ -7,6 +7,8 @@ import random
 import tracemalloc
 from typing import Any
 
+import pytest
+
 from p2pkit.protocols.gnutella import messages as m
 from p2pkit.protocols.gnutella.flooding import Coin
 from p2pkit.protocols.gnutella.random_walk import Walker
@@ -59,6 +61,7 @@ def send_traffic(one: OneServent, rng: random.Random, count: int) -> None:
     gc.collect()
 
 
+@pytest.mark.slow
 def test_memory_stays_flat_under_random_traffic() -> None:
     rng = random.Random(SEED)
     one = OneServent(max_routes=256, max_offenses=1_000_000, one_hop=True)

@@ -7,6 +7,7 @@ import zlib
 from itertools import pairwise
 from typing import Any
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -109,6 +110,7 @@ def test_arbitrary_bytes_are_framed_or_rejected(data: bytes) -> None:
     assert len(buffer) <= len(data)
 
 
+@pytest.mark.slow
 @settings(max_examples=300)
 @given(GUIDS, BYTE, BYTE, BYTE, st.binary(max_size=120))
 def test_servent_survives_any_binary_message(
@@ -126,6 +128,7 @@ def test_servent_survives_any_binary_message(
     assert [type(one) for one in servent.taken(other)].count(m.Pong) == 1
 
 
+@pytest.mark.slow
 @settings(max_examples=200)
 @given(
     st.sampled_from([b"GET /get/1/", b"GET /", b"HEAD /get/", b"GIV ", b"HTTP/1.1 "]),

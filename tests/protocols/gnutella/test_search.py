@@ -146,6 +146,7 @@ def share_of_steps(graph: nx.Graph, bias: float, some: list[int]) -> float:
     return visits / steps
 
 
+@pytest.mark.slow
 def test_biased_walk_visits_hubs_more_often() -> None:
     graph = nx.barabasi_albert_graph(200, 2, seed=7)
     hubs = sorted(range(200), key=graph.degree)[-10:]

@@ -101,6 +101,7 @@ FIRST_HIT_RULES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "rule", ["flood", *map(large, EXHAUSTIVE_RULES.keys() - {"flood"})]
 )
@@ -118,6 +119,7 @@ def test_search_with_maximum_ttl_finds_every_copy(
         assert verdict.total == copies
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rule", FIRST_HIT_RULES)
 def test_first_hit_search_returns_an_existing_copy(
     crowd: Cluster, content: Content, rule: str
@@ -130,6 +132,7 @@ def test_first_hit_search_returns_an_existing_copy(
         assert verdict, verdict
 
 
+@pytest.mark.slow
 def test_search_returns_exactly_the_files_matching_all_words(
     crowd: Cluster, content: Content
 ) -> None:

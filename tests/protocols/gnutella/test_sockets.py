@@ -152,6 +152,7 @@ def test_connection_flood_from_one_host_does_not_block_others() -> None:
     run_scenario(scene, max_per_host=8, handshake_s=60.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_a_flood_on_sockets_costs_2e_minus_n_plus_1(seed: int) -> None:
     graph = nx.connected_watts_strogatz_graph(24, 4, 0.3, seed=seed)

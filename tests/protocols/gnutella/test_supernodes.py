@@ -145,6 +145,7 @@ def test_search_reflects_files_a_leaf_later_shares_and_unshares() -> None:
         assert sent(cluster, "Query") - before <= 3 + ultrapeers * (ultrapeers - 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_dynamic_querying_is_cheaper_for_popular_files(seed: int) -> None:
     with network(100, seed) as cluster:
@@ -164,6 +165,7 @@ def test_dynamic_querying_is_cheaper_for_popular_files(seed: int) -> None:
         assert len(cluster[asker].search("single")) == 1  # a rare file is found too
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_leaves_fail_over_when_their_ultrapeers_die(seed: int) -> None:
     with network(60, seed) as cluster:
@@ -182,6 +184,7 @@ def test_leaves_fail_over_when_their_ultrapeers_die(seed: int) -> None:
         }
 
 
+@pytest.mark.slow
 def test_eligible_leaves_are_promoted_when_all_ultrapeers_die() -> None:
     with network(40, 1) as cluster:
         cluster.kill(indices_with_role(cluster, ULTRAPEER))
@@ -211,6 +214,7 @@ def test_bootstrap_node_redirects_to_ultrapeers_and_keeps_no_links() -> None:
         assert len(cluster[30].search("a file")) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_crawler_estimates_the_size_within_five_percent(seed: int) -> None:
     with network(200, seed) as cluster:
@@ -230,6 +234,7 @@ def test_crawler_estimates_the_size_within_five_percent(seed: int) -> None:
         assert all(one.size() == pytest.approx(199, rel=0.05) for one in some)
 
 
+@pytest.mark.slow
 def test_a_run_is_the_same_for_the_same_seed() -> None:
     def digest(seed: int) -> str:
         with network(30, seed) as cluster:
@@ -241,6 +246,7 @@ def test_a_run_is_the_same_for_the_same_seed() -> None:
     assert digest(5) == digest(5) != digest(6)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [7, 8])
 def test_rejected_leaves_get_slots_at_newly_promoted_ultrapeers(seed: int) -> None:
     lines = {"speeds_kbit": (56, 56, 10_000), "min_speed_kbit": 1000}

@@ -11,7 +11,7 @@ from p2pkit.classroom.experiments.crawler import crawl
 from p2pkit.core import Address, PeerUnreachable
 from p2pkit.protocols import CentralIndex, Supernodes
 
-pytestmark = pytest.mark.sockets
+pytestmark = [pytest.mark.slow, pytest.mark.sockets]
 
 
 NODES = 32

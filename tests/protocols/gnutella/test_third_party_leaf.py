@@ -60,6 +60,7 @@ def greet(address: Any) -> tuple[Any, bytes]:
     return stream, answer
 
 
+@pytest.mark.slow
 def test_leaf_is_accepted_and_gets_only_queries_matching_its_table(
     cluster: Cluster,
 ) -> None:

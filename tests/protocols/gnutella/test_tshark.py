@@ -17,6 +17,7 @@ from p2pkit.protocols.gnutella import GnutellaConfig, RandomWalk
 from tests.support.dumpcap import capture
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.sockets,
     pytest.mark.skipif(
         not (shutil.which("tshark") and shutil.which("dumpcap")),

@@ -66,6 +66,7 @@ def test_no_change_moves_nothing():
         assert (found.moved, found.shuffled) == (0, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("nodes", [100, large(1000)])
 def test_ring_imbalance_falls_as_inverse_square_root_of_points(nodes):
     # 60 (or 6) rings, so that the mean of the std is known to about 2.5 %.
@@ -74,6 +75,7 @@ def test_ring_imbalance_falls_as_inverse_square_root_of_points(nodes):
         assert row["exact"] == pytest.approx(row["theory"], rel=0.01)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rings", [2, large(6)])
 def test_a_thousand_points_give_three_percent_imbalance(rings):
     (row,) = ring_balance(100, [1000], seeds=range(rings))
@@ -81,6 +83,7 @@ def test_a_thousand_points_give_three_percent_imbalance(rings):
     assert row["std"] == pytest.approx(0.0315, rel=0.10)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("points", [(1, 10), large((100,))])
 def test_share_percentiles_match_the_beta_distribution(points):
     scipy_stats = pytest.importorskip("scipy.stats")
@@ -93,6 +96,7 @@ def test_share_percentiles_match_the_beta_distribution(points):
         assert row["high"] == pytest.approx(high, rel=0.10), row
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("nodes", [10, large(40)])
 @pytest.mark.parametrize(
     ("way", "settings"),
@@ -105,6 +109,7 @@ def test_adding_a_node_moves_the_minimum_number_of_keys(way, settings, nodes):
     assert found["shuffled_added"] == 0
 
 
+@pytest.mark.slow
 def test_jump_moves_one_key_in_eleven_for_an_eleventh_bucket():
     found = moved(Jump, 10, keys=20_000, seeds=range(5))
 
@@ -118,6 +123,7 @@ def test_modulo_moves_all_but_one_in_n_plus_one(nodes):
     assert found["added"] == pytest.approx(nodes / (nodes + 1), rel=0.02)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("way", "times"), [(Ring, 1), (Rendezvous, 1), (Jump, 2)])
 @pytest.mark.parametrize("keys", [1000, large(4000)])
 def test_removing_a_node_moves_its_keys_and_twice_that_in_jump(way, times, keys):
@@ -127,6 +133,7 @@ def test_removing_a_node_moves_its_keys_and_twice_that_in_jump(way, times, keys)
     assert (found["shuffled_removed"] == 0) == (times == 1)
 
 
+@pytest.mark.slow
 def test_maglev_shuffles_little():
     found = moved(Maglev, 20, keys=4000, seeds=range(2))
 
@@ -135,6 +142,7 @@ def test_maglev_shuffles_little():
     assert found["added"] - found["shuffled_added"] == pytest.approx(1 / 21, rel=0.10)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", [Modulo, Rendezvous, Jump, Maglev])
 def test_loads_vary_no_more_than_those_of_keys_thrown_at_random(way):
     nodes, keys = 20, 20_000

@@ -71,6 +71,7 @@ def test_one_node_holds_everything(way):
     assert way(["only"]).owner("apple") == "only"
 
 
+@pytest.mark.slow
 @for_all_schemes
 def test_add_and_remove_leave_the_original_unchanged(way):
     placement, keys = way(NODES), some_keys(200, seed=7)

@@ -69,6 +69,7 @@ def test_tiny_overlay_is_connected_and_has_no_self_loops(n):
         assert node.me.address not in node.protocol.views.passive
 
 
+@pytest.mark.slow
 def test_active_views_are_symmetric_full_and_connected(thousand):
     assert views.symmetric(thousand)
     assert views.connected(thousand)
@@ -78,6 +79,7 @@ def test_active_views_are_symmetric_full_and_connected(thousand):
 
 # Baseline: a random 5-regular graph of the same size. The benchmark compares at 10,000
 # nodes, where the paper reports 6.39. Published tolerance: 3 %.
+@pytest.mark.slow
 def test_path_length_is_within_3_percent_of_a_random_regular_graph(thousand):
     ideal = nx.Graph(topologies.regular(1000, 5, 7))
 
@@ -86,6 +88,7 @@ def test_path_length_is_within_3_percent_of_a_random_regular_graph(thousand):
     assert path == pytest.approx(views.path_length(ideal, 100), rel=0.03)
 
 
+@pytest.mark.slow
 def test_every_node_in_an_active_view_is_linked_by_a_stream(thousand):
     for node in thousand.nodes:
         assert set(node.protocol.views.active) <= set(node.protocol.links)
@@ -94,6 +97,7 @@ def test_every_node_in_an_active_view_is_linked_by_a_stream(thousand):
         assert not set(node.protocol.views.active) & set(node.protocol.views.passive)
 
 
+@pytest.mark.slow
 def test_flood_cost_matches_the_formula(thousand):
     before = thousand.sent("Flooded")
 
@@ -106,6 +110,7 @@ def test_flood_cost_matches_the_formula(thousand):
     assert views.delivered(thousand, number)
 
 
+@pytest.mark.slow
 def test_healthy_nodes_reject_no_messages(thousand):
     assert thousand.rejected() == {}
 
@@ -114,6 +119,7 @@ LONG_TIMEOUT = pytest.mark.timeout(90)  # builds three networks of 600 nodes eac
 
 
 # Published threshold: 0.99 of survivors after one reactive pass, up to 90 % failures.
+@pytest.mark.slow
 @LONG_TIMEOUT
 @pytest.mark.parametrize(
     ("nodes", "share", "seeds"),
@@ -130,6 +136,7 @@ def test_after_repair_broadcasts_reach_all_survivors(nodes, share, seeds):
 
 # Published for 10,000 nodes: .998, .956, .416, .002. Here the baseline is the same
 # failure on random regular graphs of equal size, where the threshold is less sharp.
+@pytest.mark.slow
 @LONG_TIMEOUT
 @pytest.mark.parametrize(
     ("nodes", "share", "margin", "seeds"),
@@ -206,6 +213,7 @@ def partitioned_and_healed(seed, **settings):
     return network
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, large(2), large(3)])
 def test_a_partition_heals(seed):
     network = partitioned_and_healed(seed)
@@ -217,6 +225,7 @@ def test_a_partition_heals(seed):
     assert network.share(number) == 1.0
 
 
+@pytest.mark.slow
 def test_partition_persists_unless_lost_peers_are_redialed():
     # Several seeds: a node sometimes has a free slot and a passive peer on the other
     # side.
@@ -240,6 +249,7 @@ def islands(size, seed, **settings):
     return network
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize(("size", "rounds"), [(4, 6), (6, 17)])
 def test_saturated_components_merge_without_any_lost_peer(size, rounds, seed):
@@ -252,6 +262,7 @@ def test_saturated_components_merge_without_any_lost_peer(size, rounds, seed):
     assert views.connected(papers).evidence["parts"] == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("nodes", [6, 8, 13])
 def test_small_connected_overlay_is_not_mistaken_for_a_partition(nodes):
     network = Network(HyParView, nodes, active=3)
@@ -263,6 +274,7 @@ def test_small_connected_overlay_is_not_mistaken_for_a_partition(nodes):
     assert network.sent("Disconnect") == before
 
 
+@pytest.mark.slow
 def test_the_same_seed_gives_the_same_run_and_another_seed_another():
     digests = []
     for seed in (7, 7, 8):

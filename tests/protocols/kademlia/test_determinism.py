@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).parents[3]
 
 RUN = """
@@ -44,6 +46,7 @@ def digests(seed, hash_seed):
     return run.stdout.split()
 
 
+@pytest.mark.slow
 def test_trace_and_wire_bytes_depend_only_on_the_seed():
     first, again, other = digests(7, 1), digests(7, 4242), digests(8, 1)
 

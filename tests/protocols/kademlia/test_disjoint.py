@@ -42,6 +42,7 @@ def network(n, known, rng):
     return ids, answers
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("d", [1, 2, 3, 4, 8])
 def test_no_peer_is_asked_twice_and_the_k_nearest_are_found(d):
     rng = random.Random(f"7/{d}")

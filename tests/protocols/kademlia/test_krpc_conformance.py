@@ -378,6 +378,7 @@ def test_ipv6_node_returns_ipv6_contacts_and_peers() -> None:
     assert peers == [host + struct.pack("!H", 5)]
 
 
+@pytest.mark.slow
 def test_node_exits_cleanly_on_sigterm_and_sigint() -> None:
     for number in (signal.SIGTERM, signal.SIGINT):
         with node_process("--listen", "127.0.0.1:0") as (process, said):

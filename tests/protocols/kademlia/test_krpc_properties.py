@@ -145,6 +145,7 @@ def is_bad(data: bytes) -> bool:
     return not isinstance(message, ANSWERABLE)
 
 
+@pytest.mark.slow
 def test_node_survives_and_counts_ten_thousand_mutated_datagrams() -> None:
     rng = random.Random(SEED)
     sim = Simulation(seed=SEED, faults=Plan(link=Link(latency=Constant(0.01))))
@@ -167,6 +168,7 @@ def test_node_survives_and_counts_ten_thousand_mutated_datagrams() -> None:
     assert len(node.protocol.peers.requests) == 0
 
 
+@pytest.mark.slow
 @settings(max_examples=40)
 @given(st.randoms(use_true_random=False))
 def test_mutated_responses_do_not_corrupt_node_state(rng) -> None:

@@ -3,6 +3,8 @@
 import statistics
 from collections import Counter
 
+import pytest
+
 from p2pkit.core import PeerUnreachable
 from p2pkit.faults import Constant, Link
 from p2pkit.protocols import Kademlia
@@ -19,6 +21,7 @@ def sent(overlay, kind):
 
 
 # Pitfall: a refresh throttled by a time that is never written.
+@pytest.mark.slow
 def test_idle_network_refreshes_each_bucket_every_fifteen_minutes():
     overlay = Overlay(60)
     overlay.sim.advance(3600)  # until the refresh rate has backed off
@@ -36,6 +39,7 @@ def test_idle_network_refreshes_each_bucket_every_fifteen_minutes():
 
 
 # Pitfall: one missed reply evicts.
+@pytest.mark.slow
 def test_ten_percent_loss_does_not_shrink_routing_tables():
     overlay = Overlay(60)
     overlay.maintain()
@@ -48,6 +52,7 @@ def test_ten_percent_loss_does_not_shrink_routing_tables():
     assert statistics.mean(overlay.sizes()) >= 0.98 * before
 
 
+@pytest.mark.slow
 def test_dead_nodes_are_evicted_from_routing_tables():
     overlay = Overlay(60)
     for node in overlay.rng.sample(overlay.nodes, 20):
@@ -64,6 +69,7 @@ def test_dead_nodes_are_evicted_from_routing_tables():
 
 
 # Pitfall: any datagram inserts the id that it claims into the routing table.
+@pytest.mark.slow
 def test_spoofed_flood_affects_neither_routing_table_nor_lookups():
     overlay = Overlay(50)
     victim = overlay.nodes[9]
@@ -109,6 +115,7 @@ def test_buckets_and_replacement_caches_stay_within_k_under_churn():
 
 
 # Pitfall: with ids derived from addresses, a loopback cluster shares one prefix.
+@pytest.mark.slow
 def test_bep42_ids_are_well_spread_on_loopback():
     overlay = Overlay(50, bep42=True)
 

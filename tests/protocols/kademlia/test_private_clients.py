@@ -52,6 +52,7 @@ def known_to(cluster: Cluster) -> list[set[str]]:
     return [{edge.to.address[0] for edge in node.edges} for node in nodes]
 
 
+@pytest.mark.slow
 def test_call_command_gets_a_value_in_the_private_network() -> None:
     with Cluster(Kademlia, nodes=8, seed=7, network="private") as cluster:
         key = cluster[3].put(b"from us")

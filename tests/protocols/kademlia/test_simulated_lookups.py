@@ -29,6 +29,7 @@ def test_in_a_tiny_network_every_node_finds_all_others_and_never_itself(n):
             assert node.me.id not in ids
 
 
+@pytest.mark.slow
 def test_among_100_nodes_every_lookup_is_exact(hundred):
     assert fraction_correct(hundred.lookups(500)) == 1.0
 
@@ -36,6 +37,7 @@ def test_among_100_nodes_every_lookup_is_exact(hundred):
 # Tolerances, from independent runs with ideal routing tables: hops +-15 % as a mean
 # over networks, so +-20 % for one; 9.9 to 12.9 requests; k * (log2(n / k) + 0.9)
 # contacts per table, +-10 %. One test, because building the network is the slow part.
+@pytest.mark.slow
 @pytest.mark.timeout(TIMEOUT_S)
 @pytest.mark.parametrize(("n", "hops", "size"), [(256, 1.9, 47), large(1024, 2.2, 63)])
 def test_lookups_are_exact_and_costs_match_the_baseline(n, hops, size):
@@ -50,6 +52,7 @@ def test_lookups_are_exact_and_costs_match_the_baseline(n, hops, size):
     assert statistics.mean(overlay.sizes()) == pytest.approx(size, rel=0.1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("loss", "least"), [large(0.1, 0.99), (0.3, 0.95)])
 def test_with_loss_almost_every_lookup_is_exact(loss, least):
     overlay = Overlay(100)
@@ -60,6 +63,7 @@ def test_with_loss_almost_every_lookup_is_exact(loss, least):
     assert fraction_correct(looked) >= least
 
 
+@pytest.mark.slow
 def test_a_network_that_joined_under_loss_is_exact_as_well():
     overlay = Overlay(100, faults=Plan(link=Link(latency=Constant(0.01), loss=0.1)))
     overlay.maintain()
@@ -69,6 +73,7 @@ def test_a_network_that_joined_under_loss_is_exact_as_well():
 
 # Pitfall: rounds that wait for their slowest peer cost a timeout each. Pitfall:
 # unresponsive peers are returned as the closest.
+@pytest.mark.slow
 def test_median_lookup_is_within_two_timeouts_with_a_third_of_nodes_dead():
     overlay = Overlay(150)
     for node in overlay.rng.sample(overlay.nodes, 50):
@@ -82,6 +87,7 @@ def test_median_lookup_is_within_two_timeouts_with_a_third_of_nodes_dead():
     assert fraction_correct(looked) >= 0.9  # some tables are not repaired yet
 
 
+@pytest.mark.slow
 def test_two_repair_rounds_restore_exact_lookups_after_mass_failure():
     overlay = Overlay(90)
     for node in overlay.rng.sample(overlay.nodes, 30):
@@ -93,6 +99,7 @@ def test_two_repair_rounds_restore_exact_lookups_after_mass_failure():
     assert fraction_correct(overlay.lookups(150)) >= 0.99
 
 
+@pytest.mark.slow
 def test_lookup_returns_next_closest_nodes_after_the_k_closest_die():
     overlay = Overlay(60)
     key = overlay.rng.getrandbits(160)
@@ -116,6 +123,7 @@ def test_lookup_returns_next_closest_nodes_after_the_k_closest_die():
 
 
 # Pitfall: one unresponsive peer blocks every lookup.
+@pytest.mark.slow
 def test_unresponsive_peer_delays_lookups_by_at_most_two_timeouts():
     overlay = Overlay(50)
     hole = overlay.nodes[7]

@@ -57,6 +57,7 @@ def test_get_of_a_missing_key_returns_none(overlay):
 
 
 # Pitfall: replication by holders resets the expiry time, so nothing expires.
+@pytest.mark.slow
 def test_value_expires_without_its_publisher_despite_replication():
     overlay = Overlay(30)
     publisher = overlay.nodes[3]
@@ -74,6 +75,7 @@ def test_value_expires_without_its_publisher_despite_replication():
     assert holders(overlay, key) == set()
 
 
+@pytest.mark.slow
 def test_value_persists_while_its_publisher_runs():
     overlay = Overlay(30)
     key = overlay.run(overlay.nodes[3].protocol.put(b"value"))
@@ -85,6 +87,7 @@ def test_value_persists_while_its_publisher_runs():
     assert overlay.run(overlay.nodes[20].protocol.get(key)) == b"value"
 
 
+@pytest.mark.slow
 def test_replication_brings_a_value_back_to_k_nodes_after_holders_died(overlay):
     key = overlay.run(overlay.nodes[3].protocol.put(b"value"))
     dead = set(overlay.true_closest(key)[:5]) - {overlay.nodes[3].me.id}
@@ -98,6 +101,7 @@ def test_replication_brings_a_value_back_to_k_nodes_after_holders_died(overlay):
 
 
 # Pitfall: the handoff to new nodes hashes keys differently from the storage.
+@pytest.mark.slow
 def test_new_node_immediately_receives_the_keys_it_is_responsible_for(overlay):
     keys = put_many(overlay, 40)
     due_in_all = missing = 0
@@ -114,6 +118,7 @@ def test_new_node_immediately_receives_the_keys_it_is_responsible_for(overlay):
     assert missing <= 0.15 * due_in_all
 
 
+@pytest.mark.slow
 def test_an_hour_after_newcomers_joined_the_k_nearest_hold_every_key(overlay):
     keys = put_many(overlay, 20)
 
@@ -131,6 +136,7 @@ def put_many(overlay, count):
     ]
 
 
+@pytest.mark.slow
 def test_a_mutable_value_is_replaced_everywhere_by_its_next_version(overlay):
     secret = bytes(range(32))
     overlay.run(overlay.nodes[1].protocol.put_mutable(secret, b"one"))

@@ -18,6 +18,7 @@ from tests.protocols.kademlia.krpc_client import KrpcClient, Signer
 from tests.support.dumpcap import capture
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.sockets,
     pytest.mark.skipif(
         not (shutil.which("tshark") and shutil.which("dumpcap")),

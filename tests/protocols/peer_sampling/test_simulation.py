@@ -31,6 +31,7 @@ def test_tiny_overlay_is_connected_and_has_no_self_links(n):
 
 # Shuffling preserves the number of entries, so the mean in-degree equals the view size,
 # and no node's in-degree is very low or very high.
+@pytest.mark.slow
 def test_views_are_full_and_in_degrees_are_close_to_the_view_size(overlay):
     found = views.degrees(overlay.snapshot(), "view").values()
 
@@ -40,6 +41,7 @@ def test_views_are_full_and_in_degrees_are_close_to_the_view_size(overlay):
     assert max(found) < 40
 
 
+@pytest.mark.slow
 def test_paths_and_clustering_are_those_of_a_random_graph(overlay):
     shape = views.shape(overlay.snapshot(), "view", sources=50)
 
@@ -47,6 +49,7 @@ def test_paths_and_clustering_are_those_of_a_random_graph(overlay):
     assert shape.clustering < 2 * shape.degree / N
 
 
+@pytest.mark.slow
 def test_random_walks_sample_nodes_almost_uniformly(overlay):
     found = Counter()
     for node in overlay.nodes[:50]:
@@ -59,6 +62,7 @@ def test_random_walks_sample_nodes_almost_uniformly(overlay):
     assert statistics.pvariance(counts) < 3 * statistics.mean(counts)
 
 
+@pytest.mark.slow
 def test_dead_nodes_leave_all_views_and_the_overlay_stays_connected():
     network = Network(Cyclon, 200)
     network.sim.advance(50)
@@ -72,6 +76,7 @@ def test_dead_nodes_leave_all_views_and_the_overlay_stays_connected():
     assert views.connected(network, "view")
 
 
+@pytest.mark.slow
 def test_healthy_overlay_rejects_no_messages(overlay):
     assert overlay.rejected() == {}
 
@@ -88,6 +93,7 @@ def test_bootstrap_fails_when_all_contacts_are_dead():
     assert "no node answers" in str(operation.error)
 
 
+@pytest.mark.slow
 def test_the_same_seed_gives_the_same_run_and_another_seed_another():
     digests = []
     for seed in (7, 7, 8):

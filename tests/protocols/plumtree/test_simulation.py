@@ -40,6 +40,7 @@ def settled_tree():
 
 
 # The formula is exact on every graph; on a 5-regular one the redundancy is 3.0.
+@pytest.mark.slow
 def test_first_broadcast_costs_exactly_as_much_as_a_flood():
     network = settled()
     graph = views.linked(network.snapshot())
@@ -52,6 +53,7 @@ def test_first_broadcast_costs_exactly_as_much_as_a_flood():
 
 
 # Published threshold: below 0.05 once the tree is stable.
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, large(2), large(3)])
 def test_stable_tree_costs_one_payload_per_node(seed):
     network = settled(seed)
@@ -67,6 +69,7 @@ def test_stable_tree_costs_one_payload_per_node(seed):
     assert sum(costs) / 10 < 0.05, f"seed {seed}: {costs}"
 
 
+@pytest.mark.slow
 def test_eager_links_form_a_tree_and_all_other_links_are_lazy(settled_tree):
     eager = views.linked(settled_tree.snapshot(), "eager")
     lazy = views.linked(settled_tree.snapshot(), "lazy")
@@ -79,6 +82,7 @@ def test_eager_links_form_a_tree_and_all_other_links_are_lazy(settled_tree):
     }
 
 
+@pytest.mark.slow
 def test_delivery_events_reconstruct_the_broadcast_tree(settled_tree):
     number, _ = send_and_count(settled_tree, settled_tree.nodes[3])
 
@@ -92,6 +96,7 @@ def test_delivery_events_reconstruct_the_broadcast_tree(settled_tree):
     assert len(hops) == N
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("share", [0.5, *map(large, (0.1, 0.3, 0.8))])
 def test_broadcast_reaches_all_survivors_after_mass_failure(share):
     network = settled()
@@ -105,6 +110,7 @@ def test_broadcast_reaches_all_survivors_after_mass_failure(share):
     assert network.share(number) >= 0.99
 
 
+@pytest.mark.slow
 def test_mass_failure_cuts_off_many_nodes_without_grafts():
     # The graft timeout outlasts the test, so announcements are never acted on.
     network = settled(graft_s=1e6)
@@ -120,6 +126,7 @@ def test_mass_failure_cuts_off_many_nodes_without_grafts():
     assert network.share(number) < 0.9
 
 
+@pytest.mark.slow
 def test_after_repair_the_tree_is_cheap_again():
     network = settled()
     send_and_count(network, network.nodes[3])
@@ -135,6 +142,7 @@ def test_after_repair_the_tree_is_cheap_again():
     assert views.redundancy(cost, len(network.alive())) < 0.05
 
 
+@pytest.mark.slow
 def test_multicast_reaches_subscribers_and_soon_skips_other_nodes():
     network = settled()
     members = network.nodes[: N // 10]
@@ -152,6 +160,7 @@ def test_multicast_reaches_subscribers_and_soon_skips_other_nodes():
     assert costs[-1] >= len(members) - 1
 
 
+@pytest.mark.slow
 def test_late_subscriber_receives_subsequent_messages():
     network = settled()
     members = network.nodes[:10]
@@ -168,6 +177,7 @@ def test_late_subscriber_receives_subsequent_messages():
     assert late.name in {record.node for record in network.deliveries(number)}
 
 
+@pytest.mark.slow
 def test_unsubscribing_stops_delivery():
     network = settled()
     for node in network.nodes[:10]:
@@ -181,6 +191,7 @@ def test_unsubscribing_stops_delivery():
     assert got == {node.name for node in network.nodes[:10]} - {"n00005"}
 
 
+@pytest.mark.slow
 def test_multicast_recovers_from_dead_relays_once_prunes_expire():
     network = settled(away_s=20.0)
     members = network.nodes[:40]
@@ -199,6 +210,7 @@ def test_multicast_recovers_from_dead_relays_once_prunes_expire():
 
 
 # With these seeds a message is missed unless new neighbors learn of recent messages.
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [10, 12, 17, 37])
 def test_broadcasts_during_neighbor_changes_reach_all_nodes(seed):
     size, half = 32, 16
@@ -220,10 +232,12 @@ def test_broadcasts_during_neighbor_changes_reach_all_nodes(seed):
             assert len(views.delivery(cluster.trace, number).reached) == size
 
 
+@pytest.mark.slow
 def test_healthy_nodes_reject_no_messages(settled_tree):
     assert settled_tree.rejected() == {}
 
 
+@pytest.mark.slow
 def test_the_same_seed_gives_the_same_run():
     digests = []
     for _ in range(2):

@@ -29,6 +29,7 @@ def publish_and_count(network, place=0, wait_s=6.0):
 
 
 # The formula is exact on every connected graph, for any publisher.
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("links", "n", "cost"),
     [
@@ -50,6 +51,7 @@ def test_flood_costs_2e_minus_n_plus_1(links, n, cost, place):
     assert sent == cost == views.flood_cost(nx.Graph(links))
 
 
+@pytest.mark.slow
 def test_a_flood_on_degree_five_has_a_redundancy_of_three():
     network = subscribed(Floodsub, 200, topologies.regular(200, 5, 7))
 
@@ -69,6 +71,7 @@ def test_direct_publisher_sends_one_message_per_subscriber():
     assert {one.event.hops for one in network.deliveries(number)} == {0, 1}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [Direct, Floodsub, Gossipsub])
 def test_delivers_exactly_once_and_only_to_subscribers(kind):
     network = subscribed(kind, 20, topologies.complete(20), members=8)
@@ -86,6 +89,7 @@ def mesh():
     return network
 
 
+@pytest.mark.slow
 def test_meshes_are_symmetric_and_within_their_bounds(mesh):
     assert views.symmetric(mesh, "mesh")
     assert views.connected(mesh, "mesh")
@@ -93,6 +97,7 @@ def test_meshes_are_symmetric_and_within_their_bounds(mesh):
         assert 4 <= len(node.protocol.mesh.links["t"]) <= 12
 
 
+@pytest.mark.slow
 def test_publishing_costs_about_as_much_as_flooding_the_mesh(mesh):
     cost = views.flood_cost(views.linked(mesh.snapshot(), "mesh"))
 
@@ -102,6 +107,7 @@ def test_publishing_costs_about_as_much_as_flooding_the_mesh(mesh):
     assert cost <= sent <= 1.1 * cost  # an IHAVE may arrive before the payload
 
 
+@pytest.mark.slow
 def test_gossip_reaches_a_subscriber_outside_the_mesh():
     network = subscribed(Gossipsub, N, topologies.regular(N, 20, 7))
     network.sim.advance(10)
@@ -113,6 +119,7 @@ def test_gossip_reaches_a_subscriber_outside_the_mesh():
     assert network.share(number) == 1.0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("share", [0.3, 0.6])
 def test_mesh_recovers_from_node_failures(share):
     network = subscribed(Gossipsub, N, topologies.regular(N, 20, 7))
@@ -157,5 +164,6 @@ def test_restart_restores_topics_and_neighbors(kind):
     assert network.share(number) == 1.0
 
 
+@pytest.mark.slow
 def test_healthy_nodes_reject_no_messages(mesh):
     assert mesh.rejected() == {}

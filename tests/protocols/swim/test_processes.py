@@ -19,6 +19,7 @@ NODES = 64
 FAST = {"probe_s": 0.5, "answer_s": 0.25, "suspicion_mult": 3, "gossip_s": 0.1}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("carrier", ["virtual", "real"])
 def test_all_detect_a_killed_member_in_time_without_false_positives(
     carrier: str,
@@ -82,6 +83,7 @@ def agree(cluster: Cluster) -> bool:
     return bool(membership.agreement(cluster.snapshot()))
 
 
+@pytest.mark.slow
 def test_membership_checks_describe_violations() -> None:
     with Cluster(Swim, nodes=4, carrier="virtual", seed=7, progress="none") as cluster:
         cluster.wait_ready()

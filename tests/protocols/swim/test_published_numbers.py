@@ -39,6 +39,7 @@ def test_round_robin_detects_a_failure_within_two_rounds():
     assert max(waited) <= 2 * n - 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("loss", "helpers", "periods"),
     [(0.10, 0, 50), large(0.05, 0, 80), large(0.10, 1, 100)],
@@ -94,6 +95,7 @@ def test_formulas_match_memberlist():
         assert timeout_s(c, 3, 4.0, 24.0) == pytest.approx(exact)
 
 
+@pytest.mark.slow
 def test_updates_reach_all_members_by_piggybacking_alone():
     shares = [
         experiments.death(
@@ -134,6 +136,7 @@ def test_a_partition_heals():
     assert set(group.views()) == {15}
 
 
+@pytest.mark.slow
 def test_without_probing_the_dead_a_partition_never_heals():
     group = Group(16, seed=7, dead_probe_s=1e6, push_pull_s=5.0)
     group.cut(group.nodes[:8], group.nodes[8:])
@@ -145,6 +148,7 @@ def test_without_probing_the_dead_a_partition_never_heals():
     assert set(group.views()) == {7}
 
 
+@pytest.mark.slow
 def test_no_member_is_declared_dead_under_ten_percent_loss():
     group = Group(32, seed=7)
     group.loss(0.10)

@@ -18,6 +18,7 @@ from p2pkit.protocols.swim.updates import min_timeout_s
 from tests.protocols.swim.serf_agent import SERF, SerfAgent
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.alone,
     pytest.mark.skipif(SERF is None, reason="serf is not installed: apt install serf"),
     pytest.mark.timeout(90, method="thread"),  # real one-second protocol periods

@@ -41,6 +41,7 @@ def test_rumor_reaches_nodes_behind_nats_only_with_traversal(traversal, told):
         assert sum(one.knows(rumor) for one in cluster) == told
 
 
+@pytest.mark.slow
 def test_stream_broadcast_reaches_all_after_a_failure_and_idle_time():
     with nat_cluster(Plumtree).wait_ready() as cluster:
         cluster.kill(4)
@@ -240,6 +241,7 @@ def test_watched_run_is_identical_and_shows_only_known_nodes():
         assert {one.target for one in window.flights} <= {one.name for one in plain}
 
 
+@pytest.mark.slow
 def test_trial_passes_only_with_every_safeguard():
     assert WHOLE["routers"].seeds(range(2)).failed == []
     assert all(

@@ -20,6 +20,7 @@ def cluster():
         yield cluster
 
 
+@pytest.mark.slow
 def test_nodes_on_loopback_estimate_small_distances(cluster):
     everybody = NODES - 1
     cluster.wait_until(

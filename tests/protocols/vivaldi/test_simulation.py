@@ -53,6 +53,7 @@ def errors(nodes, truth):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("variant", "runs"), [("grid", 3), *(large(one, 10) for one in tables.VARIANTS)]
 )
@@ -103,6 +104,7 @@ def test_split_matrix_halves_the_nodes_and_adds_lan_delay_to_wan_delay():
     assert matrix[0].count(0.011) == 12
 
 
+@pytest.mark.slow
 def test_simulated_nodes_predict_rtts_within_the_error_limit():
     found = []
     for seed in range(3):

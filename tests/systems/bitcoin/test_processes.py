@@ -60,6 +60,7 @@ class Talkative(Bitcoin):
             self.ctx.send(stream, m.GetData(((m.TX, bytes(32)),)))
 
 
+@pytest.mark.slow
 @needs_tshark
 def test_tshark_recognizes_every_message(tmp_path):
     path = tmp_path / "chain.pcapng"

@@ -14,6 +14,7 @@ from tests.systems.bitcoin.programs import NO_NETWORK
 pytestmark = pytest.mark.sockets
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize(
     "setting", ["sync=headers", large("sync=blocks"), large("compact=true")]

@@ -49,6 +49,7 @@ def test_partition_heals_and_a_reorged_payment_is_mined_again(way):
         assert not list(net.trace.of(Refused))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", RELAY_MODES, ids=str)
 def test_burst_of_blocks_is_requested_and_announced_in_batches(way):
     net = Regtest(**way)
@@ -83,6 +84,7 @@ def test_withheld_block_does_not_stall_other_announcements(rival_blocks):
     assert not [one for one in net.trace if isinstance(one.event, Refused)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("sync", "blocks"), [("headers", 2_100), ("blocks", 600)])
 def test_initial_sync_reaches_the_tip_of_a_fork_longer_than_one_batch(sync, blocks):
     net = Regtest(sync=sync, max_stale=10)
@@ -98,6 +100,7 @@ def test_initial_sync_reaches_the_tip_of_a_fork_longer_than_one_batch(sync, bloc
     assert new.chain.coins.unspent == old.chain.coins.unspent
 
 
+@pytest.mark.slow
 def test_difficulty_retargets_and_most_work_beats_longest_chain():
     net = Regtest(retarget_blocks=20, spacing_s=60)
     strong, weak = net.add(mine_s=10), net.add()
@@ -160,6 +163,7 @@ def within_error(odds, tries):
     return approx(odds, abs=3 * sqrt(odds * (1 - odds) / tries) + 1 / tries)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tries", [4_000, large(100_000)])
 def test_nakamotos_table_reproduces_in_closed_form_and_by_monte_carlo(tries):
     for share, z, odds in TABLE:
@@ -173,6 +177,7 @@ def test_nakamotos_table_reproduces_in_closed_form_and_by_monte_carlo(tries):
         )
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("tries", [20, large(400)])
 def test_double_spends_on_nodes_succeed_as_often_as_the_formula_says(tries):
@@ -183,6 +188,7 @@ def test_double_spends_on_nodes_succeed_as_often_as_the_formula_says(tries):
     assert lost == within_error(experiments.double_spend_odds(0.3, 2), tries)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("share", "revenues"),
     [
@@ -199,12 +205,14 @@ def test_selfish_mining_revenue_matches_eyal_and_sirer(share, revenues):
         )
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize(("blocks", "error"), [(2_000, 0.05), large(50_000, 0.01)])
 def test_simulated_selfish_node_earns_the_predicted_revenue(blocks, error):
     assert experiments.selfish_mining(0.4, blocks) == approx(0.484, abs=error)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize(
     ("delay_s", "blocks"), [(240, 2_000), large(60, 12_000), large(12.6, 50_000)]

@@ -43,6 +43,7 @@ def after_attack(kind, seed, count=3):
         yield cluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 1, 2, *map(large, range(3, 30))])
 def test_polluters_are_banned_even_if_a_piece_has_several_senders(seed):
     with after_attack(Polluter, seed) as cluster:

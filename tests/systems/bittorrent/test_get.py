@@ -42,6 +42,7 @@ def get(p2pkit: Any, what: Any, into: Path, *more: str) -> Any:
     return p2pkit("get", str(what), "--into", str(into), *more, timeout_s=18)
 
 
+@pytest.mark.slow
 def test_downloads_a_shared_file_by_magnet_link_and_by_torrent(
     start_node: Any, p2pkit: Any, shared: Path, tmp_path: Path
 ) -> None:
@@ -58,6 +59,7 @@ def test_downloads_a_shared_file_by_magnet_link_and_by_torrent(
     assert node.end() == (0, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["announce", "udp"])
 def test_finds_peers_through_a_tracker(
     start_node: Any, p2pkit: Any, shared: Path, tmp_path: Path, way: str
@@ -74,6 +76,7 @@ def test_finds_peers_through_a_tracker(
     assert (tmp_path / "lecture.mp4").read_bytes() == CONTENT
 
 
+@pytest.mark.slow
 def test_downloads_a_bare_magnet_link_through_the_dht(
     start_node: Any, p2pkit: Any, shared: Path, tmp_path: Path
 ) -> None:
@@ -89,6 +92,7 @@ def test_downloads_a_bare_magnet_link_through_the_dht(
     assert (tmp_path / "lecture.mp4").read_bytes() == CONTENT
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["lecture.mp4", "my course"])
 def test_downloads_from_a_web_seed_alone(
     p2pkit: Any, shared: Path, tmp_path: Path, name: str
@@ -123,6 +127,7 @@ def test_downloads_from_a_web_seed_alone(
     assert len(asked) < 10  # one response covers consecutive pieces
 
 
+@pytest.mark.slow
 def test_killed_download_resumes_without_refetching(
     start_node: Any, p2pkit: Any, shared: Path, tmp_path: Path
 ) -> None:
@@ -148,6 +153,7 @@ def test_killed_download_resumes_without_refetching(
     assert not part.exists()
 
 
+@pytest.mark.slow
 def test_existing_file_with_different_content_is_not_overwritten(
     start_node: Any, p2pkit: Any, shared: Path, tmp_path: Path
 ) -> None:
@@ -162,6 +168,7 @@ def test_existing_file_with_different_content_is_not_overwritten(
     assert (tmp_path / "lecture.mp4").read_bytes() == b"my own"
 
 
+@pytest.mark.slow
 def test_path_traversal_in_a_name_is_sanitized_with_a_note(
     p2pkit: Any, tmp_path: Path
 ) -> None:
@@ -177,6 +184,7 @@ def test_path_traversal_in_a_name_is_sanitized_with_a_note(
     assert sorted(tmp_path.rglob("*")) == [torrent, tmp_path / "in"]
 
 
+@pytest.mark.slow
 def test_stalled_download_reports_what_it_is_waiting_for(
     shared: Path, tmp_path: Path
 ) -> None:

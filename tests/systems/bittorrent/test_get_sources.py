@@ -49,6 +49,7 @@ def get(p2pkit, folder, trackers=(), seeds=(), info=INFO):
     return p2pkit("get", str(folder / "t.torrent"), "--into", str(folder), timeout_s=50)
 
 
+@pytest.mark.slow
 def test_every_cause_is_shown_when_no_source_is_left(p2pkit, server, tmp_path):
     server.replies = {f"/{n}": (200 + 203 * (n % 2), REFUSAL) for n in range(7)}
     server.replies["/wrong"] = 200, bytes(len(CONTENT))
@@ -67,6 +68,7 @@ def test_every_cause_is_shown_when_no_source_is_left(p2pkit, server, tmp_path):
         assert cause in done.stderr
 
 
+@pytest.mark.slow
 def test_a_private_torrent_uses_one_tracker_and_reports_its_progress(
     p2pkit, server, tmp_path
 ):

@@ -88,6 +88,7 @@ def params(metainfo: Metainfo, at: Path, magnet: str = "") -> Any:
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("by", "version"),
     [("torrent", "v1"), ("magnet", "v1"), ("torrent", "v2"), ("magnet", "v2"),
@@ -136,6 +137,7 @@ def test_transfers_with_libtorrent_in_both_directions(
     asyncio.run(both())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("scheme", "host"),
     [("http", "127.0.0.1"), ("udp", "127.0.0.1"), ("http", "::1"), large("udp", "::1")],
@@ -175,6 +177,7 @@ def test_libtorrent_finds_our_seeder_through_our_tracker(
     assert have_same_files(folder, tmp_path / "course")
 
 
+@pytest.mark.slow
 def test_libtorrent_and_our_node_find_each_other_through_the_dht(
     folder: Path, tmp_path: Path
 ) -> None:
@@ -214,6 +217,7 @@ def test_libtorrent_and_our_node_find_each_other_through_the_dht(
     assert have_same_files(folder, path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", ["pe_rc4", "pe_plaintext"])
 def test_transfers_in_both_directions_with_forced_encryption(
     folder: Path, tmp_path: Path, level: str

@@ -36,6 +36,7 @@ def test_processes_share_a_file_and_the_seeder_sends_only_a_part_of_it() -> None
         assert len(CONTENT) <= sent < 7 * len(CONTENT)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("carrier", ["virtual", "real"])
 def test_feed_reports_each_nodes_pieces(carrier: str) -> None:
     scene = Scene()
@@ -55,6 +56,7 @@ def test_feed_reports_each_nodes_pieces(carrier: str) -> None:
     assert truth["n03"] == Holding("", 0, 0)
 
 
+@pytest.mark.slow
 @needs_tshark
 def test_tshark_recognizes_every_message_and_none_is_malformed(tmp_path: Path) -> None:
     path = tmp_path / "swarm.pcapng"

@@ -72,6 +72,7 @@ async def download(network: Network, node: Any, metainfo: Metainfo, into: Path) 
         return finalize(metainfo, store)
 
 
+@pytest.mark.slow
 @needs("aria2c", "aria2")
 @pytest.mark.parametrize("size", SIZES)
 @pytest.mark.parametrize("is_secretive", [False, True])

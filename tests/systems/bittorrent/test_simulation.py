@@ -42,6 +42,7 @@ def test_all_peers_download_by_magnet_link_deterministically() -> None:
     assert digests[0] == digests[1]
 
 
+@pytest.mark.slow
 def test_swarm_is_near_its_lower_bound_and_much_faster_than_one_server() -> None:
     swarm = spread(leechers=16, size=4_000_000, upload=100_000)
 
@@ -50,6 +51,7 @@ def test_swarm_is_near_its_lower_bound_and_much_faster_than_one_server() -> None
     assert max(swarm.times_s) < 1.5 * swarm.bound_s < alone_s / 10
 
 
+@pytest.mark.slow
 @SEEDS
 def test_rarest_first_beats_random_and_random_beats_in_order(seeds) -> None:
     last_s, interest = {}, {}
@@ -65,6 +67,7 @@ def test_rarest_first_beats_random_and_random_beats_in_order(seeds) -> None:
     assert interest["rarest-first"] > interest["random"] > interest["in-order"]
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(240)  # twenty peers send a million messages
 @pytest.mark.parametrize("leechers", [6, large(20)])
 def test_rarest_first_keeps_peers_mutually_interested_in_steady_state(
@@ -128,6 +131,7 @@ def test_twenty_peers_have_equal_shares_of_one_slot() -> None:
     assert max(served.values()) <= 1.25 * min(served.values())
 
 
+@pytest.mark.slow
 @SEEDS
 def test_tit_for_tat_slows_free_riders_but_generous_choking_does_not(seeds) -> None:
     slower = {}

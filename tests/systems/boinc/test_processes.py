@@ -85,6 +85,7 @@ def assert_all_is_done_and_paid_once(server, jobs, count):
     assert paid == pytest.approx(count * 2 * 0.1)
 
 
+@pytest.mark.slow
 @needs_private_network
 def test_server_command_resumes_after_kill_9(tmp_path):
     jobs = gated_jobs(tmp_path, 20)
@@ -107,6 +108,7 @@ class Tampered(Boinc):
         batch.program = batch.program.replace(b"# A shell", b"# a shell")
 
 
+@pytest.mark.slow
 @needs_boinc
 @needs_private_network
 def test_real_client_runs_only_correctly_signed_programs(tmp_path):

@@ -232,6 +232,7 @@ def test_restart_after_every_request_keeps_results_and_credits_once(tmp_path):
     assert [x.task for x in events if isinstance(x, Credited)] == ["b_0_0", "b_0_1"]
 
 
+@pytest.mark.slow
 def test_refuses_locked_newer_or_invalid_database_file(tmp_path):
     path = tmp_path / "db"
     with (

@@ -25,6 +25,7 @@ def large(*values):
     return pytest.param(*values, marks=[pytest.mark.thorough, pytest.mark.timeout(900)])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("quorum", "units"), [(1, 3600), (2, 8000), large(3, 15_000), large(4, 27_000)]
 )
@@ -36,6 +37,7 @@ def test_majority_vote_error_rate_matches_the_closed_form(quorum, units):
     assert quorum <= got.cost <= 2 * quorum - 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("units", "margin"), [(500, 0.4), large(8000, 0.1)])
 def test_error_rate_matches_the_closed_form_with_the_full_protocol(units, margin):
     with project(20, colluding=1, lie_probability=0.2) as crowd:
@@ -73,6 +75,7 @@ def test_work_unit_switches_platform_if_no_quorum_is_reachable():
         assert crowd.map(abs, range(30)) == list(range(30))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [200, large(10_000)])
 def test_all_work_units_finish_efficiently_under_churn(size):
     with project(size, churn=True, gflop=20_000, quorum=1) as crowd:
@@ -116,6 +119,7 @@ def test_job_that_cannot_finish_raises_a_descriptive_error(size, settings, job, 
         volunteers.map(job, range(20), size, carrier="virtual", seed=7, **settings)
 
 
+@pytest.mark.slow
 def test_unsendable_job_raises_and_the_project_stays_usable():
     lock = threading.Lock()
     with project() as crowd:
@@ -132,6 +136,7 @@ def test_unsendable_job_raises_and_the_project_stays_usable():
         assert crowd.map(abs, [-1]) == [1]
 
 
+@pytest.mark.slow
 def test_volunteer_refuses_to_run_a_tampered_program():
     records = []
     sim = Simulation(seed=7, on_record=records.append)
@@ -158,11 +163,13 @@ def test_the_same_seed_gives_the_same_run():
     assert digest(7) == digest(7) != digest(8)
 
 
+@pytest.mark.slow
 def test_trial_passes_only_with_every_safeguard():
     assert WHOLE["boinc"].seeds(range(2)).failed == []
     assert all(without("boinc", x).seeds(5, stops=True).failed for x in BUGS["boinc"])
 
 
+@pytest.mark.slow
 def test_pictures_show_each_task_each_wrong_result_and_each_host():
     with project(colluding=0.4, gflops=1) as crowd:
         results, report = crowd.map(abs, range(30)), crowd.report()

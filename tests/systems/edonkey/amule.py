@@ -136,6 +136,15 @@ class Lab:
         return self.p2pkit("call", "edonkey", "search", words, "--listen", "10.7.0.9:0")
 
 
+def logs_in_and_hashes(lab):
+    """aMule gets a high id from our server, and its hashes equal ours."""
+    from p2pkit.systems.edonkey.protocol import link_of
+
+    files = {f"file {size}": content(size) for size in (1_000, 9_728_000)}
+    ours = {name: link_of(name, x).hash.hex().upper() for name, x in files.items()}
+    assert Amule(lab, 2, files).shared() == ours
+
+
 def downloads_from_us(lab):
     """aMule fetches 1 MB from a peer with a high id, and 1 MB by callback."""
     files = {"high.bin": content(1_000_000), "low.bin": content(1_000_001)}

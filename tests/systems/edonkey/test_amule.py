@@ -8,15 +8,22 @@ from pathlib import Path
 import pytest
 
 from p2pkit.cluster.processes.private import why_no_private_network
+from tests.support.sizes import large
 
 pytestmark = pytest.mark.sockets
 
 
-# Two scenarios are slow, because aMule publishes its files a minute after its start.
+# The last two take minutes: aMule publishes its files a minute after its start.
 # In `downloads_from_us` it sometimes stalls; see docs/edonkey.md.
-@pytest.mark.thorough
+@pytest.mark.slow
 @pytest.mark.parametrize(
-    "scenario", ["downloads_from_us", "publishes_and_searches", "hashes_and_uploads"]
+    "scenario",
+    [
+        "logs_in_and_hashes",
+        large("downloads_from_us"),
+        large("publishes_and_searches"),
+        large("hashes_and_uploads"),
+    ],
 )
 @pytest.mark.skipif(
     not all(map(shutil.which, ("amuled", "amulecmd", "ip"))),

@@ -22,6 +22,7 @@ ANY = ("--listen", "127.0.0.1:0")
 LINK = link_of("a.txt", b"abc")
 
 
+@pytest.mark.slow
 def test_a_killed_download_resumes_and_holds_no_part_in_memory(tmp_path, capsys):
     data = random.Random(1).randbytes(2 * PART_BYTES + 5)
     shared, got = tmp_path / "Übung 1.bin", tmp_path / "got"
@@ -66,6 +67,7 @@ def corrupt_after_first_part(path):
     os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
 
 
+@pytest.mark.slow
 def test_get_refuses_a_link_that_leaves_the_folder(tmp_path):
     link = f"ed2k://|file|..%2Fa|3|{LINK.hash.hex()}|/"
     command = [*P2PKIT, "get", link, "--into", tmp_path / "got"]

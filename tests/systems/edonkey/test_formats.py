@@ -86,6 +86,7 @@ def test_non_edonkey_or_oversized_frame_is_rejected_by_header():
         Edonkey.framing.split(bytearray(b"\xe3\xff\xff\xff\x7f\x46"))
 
 
+@pytest.mark.slow
 @needs_tshark
 def test_tshark_names_every_message_and_finds_none_malformed(tmp_path):
     packets, sequence = [], 1

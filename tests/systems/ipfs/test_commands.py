@@ -65,6 +65,7 @@ def get(what, into: Path, *peers: str):
     return CliRunner().invoke(app, ["get", str(what), *options], catch_exceptions=False)
 
 
+@pytest.mark.slow
 def test_get_fetches_once_and_overwrites_nothing(node, tmp_path) -> None:
     first, again = (get(ROOT, tmp_path, node["multiaddress"]) for _ in range(2))
 
@@ -117,6 +118,7 @@ def test_get_reports_invalid_arguments(tmp_path, what, peers, why) -> None:
     assert why in get(what, tmp_path, *peers).stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("why", BAD)
 def test_malicious_car_gives_a_one_line_error_and_writes_no_files(
     tmp_path, why: str
@@ -159,6 +161,7 @@ def test_gateway_rejects_bad_requests_with_the_specified_status(node, path, stat
     assert ask(node, path)[0] == status
 
 
+@pytest.mark.slow
 def test_a_gateway_fetches_from_its_neighbor_and_keeps_its_state(node, tmp_path):
     with running("--bootstrap", node["listen"], "--state", tmp_path) as second:
         assert ask(second, ROOT, **{"Cache-Control": "only-if-cached"})[0] == 412
@@ -168,6 +171,7 @@ def test_a_gateway_fetches_from_its_neighbor_and_keeps_its_state(node, tmp_path)
         assert ask(alone, f"{ROOT}/film.mp4") == (200, FILM)
 
 
+@pytest.mark.slow
 def test_a_web_site_is_served_cached_and_open_to_local_pages_only(tmp_path):
     (tmp_path / "index.html").write_text("<h1>hi</h1>")
     with (

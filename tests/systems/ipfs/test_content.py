@@ -68,6 +68,7 @@ def test_prepended_byte_changes_one_cdc_chunk_but_all_fixed_chunks(size) -> None
     assert not {*by_size(b"!" + data)} & {*by_size(data)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("period", [1, 7, 100, 1001, 5000, 50_000])
 def test_chunk_boundaries_resynchronize_in_periodic_data(period: int) -> None:
     data = Random(period).randbytes(period) * (50_000 // period)
@@ -121,6 +122,7 @@ def test_dag_round_trips_through_car_v1_and_v2() -> None:
         assert extract(root, other) == TREE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("profile", [TINY, Profile(4)], ids=["v1", "v0"])
 def test_rejects_car_with_any_bit_flip_or_truncation(profile) -> None:
     whole = export_car(add({"a": b"hello"}, blocks := Blocks(), profile), blocks)

@@ -54,6 +54,7 @@ def files(folder: Path, sizes: list[int]) -> list[Path]:
     return paths
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sizes", [SMALL, large(LARGE)])
 def test_files_have_kubos_cids_in_every_profile(kubo, tmp_path, sizes) -> None:
     paths = files(tmp_path, sizes)
@@ -63,6 +64,7 @@ def test_files_have_kubos_cids_in_every_profile(kubo, tmp_path, sizes) -> None:
         assert ours == kubo("add", "-nq", *flags.split(), *paths)
 
 
+@pytest.mark.slow
 def test_trees_around_174_chunks_have_kubos_cids(kubo, tmp_path) -> None:
     paths = files(tmp_path, [1739, 1740, 1741, 3481])
 
@@ -71,6 +73,7 @@ def test_trees_around_174_chunks_have_kubos_cids(kubo, tmp_path) -> None:
     assert ours == kubo("add", "-nq", "--chunker=size-10", *paths)
 
 
+@pytest.mark.slow
 def test_directory_sharding_matches_kubo(kubo, tmp_path) -> None:
     for number in range(1024):  # names and CIDs of exactly 256 KiB
         (tmp_path / f"{number:0222}").touch()
@@ -84,6 +87,7 @@ def test_directory_sharding_matches_kubo(kubo, tmp_path) -> None:
     assert [str(add_path(tmp_path))] == kubo("add", "-nrQ", tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [5_000_000, large(100_000_000)])
 def test_transfers_with_kubo_in_both_directions(cluster, kubo, tmp_path, size) -> None:
     ours, theirs = files(tmp_path, [size, size + 1])
@@ -96,6 +100,7 @@ def test_transfers_with_kubo_in_both_directions(cluster, kubo, tmp_path, size) -
     assert cluster[0].get(cid) == theirs.read_bytes()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "flags",
     [
@@ -113,6 +118,7 @@ def test_we_read_layouts_that_we_do_not_write(cluster, kubo, tmp_path, flags) ->
     assert cluster[0].get(cid) == {path.name: path.read_bytes()}
 
 
+@pytest.mark.slow
 def test_our_gateway_sends_the_same_bytes_as_kubos(cluster, kubo, tmp_path) -> None:
     (tmp_path / "a").write_bytes(Random(7).randbytes(2 * CHUNK) + bytes(3 * CHUNK))
     (cid,) = kubo("add", "-rQ", tmp_path)

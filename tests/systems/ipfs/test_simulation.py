@@ -92,6 +92,7 @@ def test_resolving_a_path_fetches_only_the_blocks_along_it(peers) -> None:
     assert len(peers.middle.blocks) == 3
 
 
+@pytest.mark.slow
 def test_data_larger_than_windows_and_write_queue_arrives_intact(peers) -> None:
     data = Random(7).randbytes(12 << 20)
     cid = peers.left.add(data, "unixfs-v1-2025")
@@ -162,6 +163,7 @@ def test_reconnects_after_undecryptable_bytes_close_the_connection(peers) -> Non
     assert peers.nodes[0].counters.rejected == {"does not decrypt": 1}
 
 
+@pytest.mark.slow
 def test_content_survives_faults_if_nodes_persist_their_blocks() -> None:
     assert WHOLE["ipfs"].seeds(3).failed == []
     assert without("ipfs", "keeps its blocks").seeds(10, stops=True).failed

@@ -40,6 +40,7 @@ def outside():
         yield own
 
 
+@pytest.mark.slow
 def test_no_relay_captures_both_ends_or_the_message(cluster):
     sender, to, message = cluster[0], cluster[1], b"meet at noon"
     with cluster.capture() as packets:

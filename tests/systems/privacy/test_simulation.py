@@ -278,6 +278,7 @@ def test_an_invalid_key_in_the_directory_fails_the_send():
         node.send(other.ctx.me.address, b"hello")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["dandelion", "onion"])
 def test_trial_passes_only_with_every_safeguard(name):
     assert WHOLE[name].seeds(2, 1).failed == []
@@ -300,6 +301,7 @@ def test_rumor_still_spreading_is_not_mistaken_for_the_next(monkeypatch):
     assert found.recall > 0.5
 
 
+@pytest.mark.slow
 def test_precision_on_a_line_graph_matches_the_closed_form():
     found = [privacy.line(seed, 0.3) for seed in range(5)]  # 10 %: 3 standard errors
 
@@ -307,6 +309,7 @@ def test_precision_on_a_line_graph_matches_the_closed_form():
     assert fmean(one.precision for one in found) == pytest.approx(law, rel=0.1)
 
 
+@pytest.mark.slow
 def test_dandelion_beats_diffusion_at_the_cost_of_latency():
     plain, stems = (
         [privacy.first_spy(seed, kind, nodes=60) for seed in range(3)]
@@ -322,6 +325,7 @@ def test_dandelion_beats_diffusion_at_the_cost_of_latency():
     assert fast.latency_s < slow.latency_s
 
 
+@pytest.mark.slow
 def test_guards_bound_the_users_who_are_ever_exposed():
     fresh, kept = (privacy.circuits(7, 0.4, x, 25, nodes=20) for x in (False, True))
 
@@ -329,6 +333,7 @@ def test_guards_bound_the_users_who_are_ever_exposed():
     assert 0 < kept.exposed[-1] < 0.75
 
 
+@pytest.mark.slow
 def test_onion_proxy_hides_most_lookups_but_swarm_members_are_visible():
     direct, hidden = (privacy.lookups(7, onion=x, nodes=30) for x in (False, True))
 
@@ -349,6 +354,7 @@ def failed_quantities(variant, **options):
     return {one.quantity for one in table.rows(variant, **options) if one.ok is False}
 
 
+@pytest.mark.slow
 def test_the_bench_fails_a_dandelion_without_a_stem(monkeypatch):
     monkeypatch.setattr(Dandelion, "publish", Diffusion.publish)
 
@@ -358,6 +364,7 @@ def test_the_bench_fails_a_dandelion_without_a_stem(monkeypatch):
     }
 
 
+@pytest.mark.slow
 def test_benchmark_fails_when_guards_are_not_reused(monkeypatch):
     monkeypatch.setattr(
         Onion,

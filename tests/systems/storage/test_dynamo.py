@@ -33,6 +33,7 @@ def assert_is_caught(trial):
     assert wrong[0].claim != "no node crashes"
 
 
+@pytest.mark.slow
 @SEEDS
 @pytest.mark.parametrize("merge", MERGES)
 @pytest.mark.parametrize(("n", "r", "w"), [(3, 2, 2), (3, 1, 3), (3, 3, 1), (5, 2, 4)])
@@ -42,16 +43,19 @@ def test_overlapping_quorums_miss_no_acknowledged_write(n, r, w, merge, seeds):
     assert_holds(trial, seeds)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("n", "r", "w"), [(3, 1, 1), (3, 1, 2), (3, 2, 1), (4, 2, 2)])
 def test_non_overlapping_quorums_are_caught_reading_stale_values(n, r, w):
     assert_is_caught(register_trial("last_write", n=n, r=r, w=w))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("store", STORES)
 def test_store_passes_its_fault_injection_trial(store):
     assert_holds(WHOLE[store], 5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("store", "bug"), [(s, b) for s in STORES for b in BUGS[s]])
 def test_a_store_without_a_safeguard_is_caught(store, bug):
     assert_is_caught(without(store, bug))

@@ -18,6 +18,7 @@ from tests.support.sizes import large
 pytestmark = pytest.mark.sockets
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize(
     ("nodes", "k", "n", "round_s"), [(6, 2, 4, 0.3), large(64, 8, 16, 0.5)]
@@ -49,6 +50,7 @@ def test_siblings_made_in_virtual_time_are_restored_into_processes(tmp_path):
         assert cluster[2].get(b"k").values == (b"ab",)
 
 
+@pytest.mark.slow
 def test_a_call_changes_and_reads_a_counter(capsys):
     with Cluster(Crdt, 1, seed=7, progress="none") as cluster:
         cluster[0].increment("c", 40)
@@ -82,6 +84,7 @@ def call(address, settings, verb, *args):
     run_call(plan, verb, args, 30)
 
 
+@pytest.mark.slow
 def test_node_persists_client_writes_in_its_state_folder(tmp_path, capsys):
     with node("127.0.0.1:0", tmp_path) as address:
         call(address, SINGLE_REPLICA, "put", "k", "kept")

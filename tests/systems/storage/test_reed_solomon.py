@@ -11,6 +11,7 @@ from p2pkit.systems.storage.protocol import isal, reed_solomon
 both = pytest.mark.parametrize("code", [reed_solomon, isal], ids=["listing", "fast"])
 
 
+@pytest.mark.slow
 @both
 def test_any_k_fragments_restore_the_data_in_1000_random_subsets(code):
     rng = random.Random(7)

@@ -53,6 +53,7 @@ def deliver(replica, entries, rng):
         replica.merge(delta)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [PNCounter, ORSet, LWWRegister])
 def test_a_crdt_converges_to_its_definition_over_1000_schedules(kind):
     for seed in SCHEDULES:

@@ -33,6 +33,7 @@ def test_value_round_trips_over_an_unreliable_link(size):
         assert cluster[2].get(Id(5)) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("k", "n", "exact"), [(1, 2, 0.99), (8, 16, 0.999994)])
 def test_availability_is_within_3_standard_errors_of_the_closed_form(k, n, exact):
     with at_rest(Storage, 32, 7, k=k, n=n) as cluster:

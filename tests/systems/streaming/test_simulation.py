@@ -43,6 +43,7 @@ def tamper(node, change):
     relay.send = lambda to, message: links.send(to, change(message))
 
 
+@pytest.mark.slow
 @both_modes
 @pytest.mark.timeout(120)
 @pytest.mark.parametrize(("viewers", "most"), [(8, 1.5), large(100, 3)])
@@ -138,6 +139,7 @@ def test_a_viewer_far_from_its_only_neighbor_keeps_up(way):
     assert send(crowd, source, 10) == played
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("trial", "seed"), [("stream", 548), ("stream-trees", 129)])
 def test_playback_survives_consecutive_stalls(trial, seed):
     waiting = without("stream-trees", "asks around near a deadline").protocol

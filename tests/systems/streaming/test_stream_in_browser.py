@@ -13,7 +13,7 @@ from p2pkit.protocols import Stream
 from tests.support.services import ffmpeg_source, needs
 from tests.support.sizes import large
 
-pytestmark = pytest.mark.browser
+pytestmark = [pytest.mark.slow, pytest.mark.browser]
 
 
 VIDEO = "document.querySelector('video')"

@@ -138,6 +138,7 @@ def test_reply_to_a_spoofed_packet_goes_to_the_spoofed_source(private: Any) -> N
     assert answered[KRPC].t == b"zz"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "packet",
     [

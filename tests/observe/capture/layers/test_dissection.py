@@ -196,6 +196,7 @@ for packet in Packets.open(sys.argv[1]).packets():
 """
 
 
+@pytest.mark.slow
 def test_dissection_does_not_depend_on_other_imports(tmp_path: Path) -> None:
     query = bytes.fromhex("123401000001000000000000") + b"\7example\3org\0\0\1\0\1"
     path = tmp_path / "others.pcap"
@@ -230,6 +231,7 @@ for ports, layer in UDP.payload_guess + TCP.payload_guess:
 """
 
 
+@pytest.mark.slow
 def test_extra_layers_are_not_imported_for_unassigned_ports(tmp_path: Path) -> None:
     plain = write_capture(tmp_path / "peers.pcapng", None, [b"hello"])
 

@@ -81,6 +81,7 @@ def test_scapy_async_sniffer_captures_packets(
     assert [one[UDP].load for one in sniffer.results or ()] == [b"yes"] * 5
 
 
+@pytest.mark.slow
 def test_stopping_the_sniffer_drains_buffered_packets(
     ring: RingSocket, sender: socket.socket, there: Address
 ) -> None:

@@ -69,6 +69,7 @@ def test_spoofed_packets_are_not_counted_as_sent_by_nodes() -> None:
     assert balance.to_nodes == balance.received
 
 
+@pytest.mark.slow
 @needs_tshark
 @pytest.mark.parametrize("name", TSHARK_FILTERS)
 def test_wireshark_finds_nothing_wrong_with_a_sample(name: str) -> None:

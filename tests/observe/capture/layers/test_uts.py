@@ -41,6 +41,7 @@ def test_every_layer_has_a_file() -> None:
     assert {path.stem for path in FILES} == layers != set()
 
 
+@pytest.mark.slow
 def test_the_layers_pass_under_scapys_own_runner(tmp_path: Path) -> None:
     done = run(FILES, tmp_path)
 
@@ -51,6 +52,7 @@ def test_the_layers_pass_under_scapys_own_runner(tmp_path: Path) -> None:
     assert all(int(passed) > 0 and failed == "0" for passed, failed in tallies)
 
 
+@pytest.mark.slow
 def test_a_failing_file_is_noticed(tmp_path: Path) -> None:
     path = tmp_path / "bad.uts"
     path.write_text("% Bad\n\n+ One\n\n= It fails\nassert False\n")
