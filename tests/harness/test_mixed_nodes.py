@@ -40,7 +40,7 @@ def test_class_under_test_receives_the_addresses_of_other_classes() -> None:
 
     class Curious(trusted(Keeper)):  # type: ignore[misc]
         @classmethod
-        def _may_meet(cls, address: object) -> None:
+        def _register_peer(cls, address: object) -> None:
             met.append(address)
 
     scenario = scenario_of(others={1: trusted(Mute)}, ids=(1, 2, 3), places=PLACES)

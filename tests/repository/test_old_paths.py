@@ -65,9 +65,9 @@ print(p2pkit.view.systems.chain.block_tree.__name__, p2pkit.classroom.swarm.__na
 
 
 def test_an_old_path_runs_as_a_script():
-    source = "import runpy; print('draw' in runpy.run_module('p2pkit.core.content'))"
+    command = [sys.executable, "-m", "p2pkit.view.systems.routers"]
 
-    assert python(source) == "True\n"
+    assert subprocess.run(command, cwd=ROOT, capture_output=True).stderr == b""
 
 
 def test_an_unknown_module_below_an_old_path_is_not_found():
@@ -96,12 +96,10 @@ def test_a_method_assigned_in_a_cell_reaches_the_host_processes():
 from p2pkit import Cluster
 from p2pkit.protocols import Crdt
 from p2pkit.systems.storage.crdt.types import PNCounter
-PNCounter.describe = lambda self: "assigned"
-def ask(node):
-    import sys
-    return sys.modules["p2pkit.systems.storage.crdt.types"].PNCounter.describe(None)
+PNCounter.value = lambda self: "assigned"
 with Cluster(Crdt, 1, 1, progress="none") as cluster:
-    print(cluster[0].apply(ask))
+    cluster[0].increment("visits")
+    print(cluster[0].count("visits"))
 """
     assert python(source) == "assigned\n"
 

@@ -225,7 +225,7 @@ def test_rewind_from_python_truncates_the_views_recording(session, cluster):
 def test_a_broadcast_tree_decides_the_layout_once_it_has_formed():
     def layers():
         session.catch_up()
-        return len({y for _, y in session.reel.places.values()})
+        return len({y for _, y in session.frame_store.places.values()})
 
     with Cluster(Plumtree, nodes=24, carrier="virtual", seed=7) as cluster:
         cluster.wait_ready()[0].broadcast(b"first")

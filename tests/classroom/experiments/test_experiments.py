@@ -47,7 +47,7 @@ def test_sweep_has_a_row_for_each_value_seed_and_lookup():
 
 def test_long_work_runs_in_parallel_and_results_keep_their_order(monkeypatch):
     monkeypatch.setattr(experiments, "MIN_PARALLEL_S", 0)
-    monkeypatch.setattr(experiments, "_is_visible", lambda: True)
+    monkeypatch.setattr(experiments, "_is_interactive", lambda: True)
 
     found = experiments.each(lambda case: (case, os.getpid()), range(40))
 

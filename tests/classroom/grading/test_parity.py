@@ -28,7 +28,7 @@ def warned(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Warned]:
             cell_id, text = cell if isinstance(cell, tuple) else (None, cell)
             shell.run_cell(text, store_history=True, cell_id=cell_id)
         desk = shell.user_ns["lab"]
-        return desk._note(desk._lab["1.2"])
+        return desk._parity_warning(desk._lab["1.2"])
 
     yield run
     shell.restore_sys_module_state()

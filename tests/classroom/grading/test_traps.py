@@ -43,7 +43,7 @@ def test_hostile_leftover_files_do_not_hang_the_grader(trap: str) -> None:
 WITHOUT_LANDLOCK = """
 import sys
 from p2pkit.classroom.grading import confine
-confine.version = lambda: 0
+confine.landlock_version = lambda: 0
 confine.main([sys.executable, "-c", "open('it_ran', 'w')"], trust={trust})
 """
 

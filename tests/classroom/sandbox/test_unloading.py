@@ -18,7 +18,7 @@ room = sys.argv[1]
 guards.load_allowed([room])
 names = vars(sys.modules[room])
 own = {one for one in sys.modules if one.startswith(room + ".")}
-guards.forget_checks()
+guards.unload_checks()
 kinds = (types.FunctionType, types.ModuleType, type)
 found = [one for one in gc.get_objects() if isinstance(one, kinds)]
 homes = {getattr(one, "__module__", None) or one.__name__ for one in found}

@@ -40,7 +40,7 @@ def test_dead_closer_successor_is_never_adopted(one):
     one.set_links(90, [110])
     one.node.stabilize()
     one.reply(m.GetLinks, m.Links, one.names(105)[0], one.names(120))
-    one.ctx.store_replica(m.GetLinks)  # sent to 105, which does not reply
+    one.ctx.take(m.GetLinks)  # sent to 105, which does not reply
     one.ctx.advance(one.node.config.timeout_s)
     one.ctx.take_all(m.GetLinks)
 
@@ -68,7 +68,7 @@ def test_predecessor_is_adopted_only_after_it_replies(one, before):
     one.reply(m.Ping, m.Done)
     assert one.predecessor_id() == 95
     if before is not None:  # the old predecessor is notified
-        assert one.ctx.store_replica(m.Displaced)[0] == contact_for(before).address
+        assert one.ctx.take(m.Displaced)[0] == contact_for(before).address
 
 
 def test_notify_from_farther_node_pings_the_predecessor(one):
@@ -101,7 +101,7 @@ def test_a_node_that_has_not_joined_refuses_and_says_why(one):
 
     with pytest.raises(RemoteProtocolError, match="not on the ring"):
         one.deliver(contact_for(90).address, m.GetLinks(b"aa", raw, bytes([100])))
-    assert one.ctx.store_replica(m.Refused)[1].code == m.NOT_JOINED
+    assert one.ctx.take(m.Refused)[1].code == m.NOT_JOINED
 
 
 def test_an_id_that_is_not_the_hash_of_its_address_is_refused(recorders):
@@ -150,4 +150,4 @@ def test_reply_of_wrong_type_counts_as_failure(one):
     with pytest.raises(RemoteProtocolError, match="another kind"):
         one.deliver(to.address, m.Held(request.tid, request.to, b"?"))
     assert one.successor_ids() == [120]
-    one.ctx.store_replica(m.GetLinks)
+    one.ctx.take(m.GetLinks)

@@ -44,7 +44,7 @@ def test_ring_survives_eight_concurrent_joins_and_30_percent_crashes(seed):
     dying = ring.rng.sample(ring.nodes, len(ring.nodes) * 3 // 10)
     for node in dying:
         node.kill()
-    names = {node.to_wire for node in dying}
+    names = {node.name for node in dying}
     kept = [key for key in keys if not holders[key] <= names]
 
     ring.settle()
@@ -275,5 +275,5 @@ def _holders(ring):
     for node in ring.alive():
         for place in node.protocol.positions:
             for key in place.storage.items:
-                found.setdefault(key, set()).add(node.to_wire)
+                found.setdefault(key, set()).add(node.name)
     return found

@@ -159,7 +159,7 @@ def test_a_search_ends_with_enough_files_and_counts_each_once(servent) -> None:
     assert [one.hop for one in search.steps] == [3, 3, 3]
     assert servent.node.router.asked == {}
     assert servent.ctx.timers == 0
-    servent.ctx.said.clear()
+    servent.ctx.stream_messages.clear()
 
 
 def test_search_returns_its_results_so_far_on_timeout(servent: OneServent) -> None:
@@ -185,7 +185,7 @@ def test_search_rejects_invalid_rule_setting_or_text(servent: OneServent) -> Non
 def test_flood_with_probability_zero_reaches_only_neighbors(servent):
     servent.node.search("x", rule=Flood(odds=0.0))
     asked = servent.taken(stream(1))[0]
-    servent.ctx.said.clear()
+    servent.ctx.stream_messages.clear()
     assert asked.ttl + asked.hops == 7
 
     other = OneServent()

@@ -164,7 +164,7 @@ def test_joining_member_syncs_clocks_and_skips_old_events(member):
     newcomer.node.publish("later")
 
     clocks = newcomer.node.delegate
-    assert (clocks.intents.time, clocks.words["m2"]) == (4, (3, False))
+    assert (clocks.intents.time, clocks.last_intents["m2"]) == (4, (3, False))
     assert events_of(newcomer, s.UserEvent) == [s.UserEvent("later", b"", 2)]
 
 
@@ -267,7 +267,7 @@ def test_member_survives_fuzzed_messages(member):
         for _ in range(rng.randint(1, 3)):
             mangled[rng.randrange(1, len(mangled))] = rng.randrange(256)
         with suppress(RemoteProtocolError):
-            member.node.delegate.deliver(bytes(mangled))
+            member.node.delegate.on_message(bytes(mangled))
         with suppress(RemoteProtocolError):
             member.node.delegate.merge(bytes(mangled), joining=False)
 

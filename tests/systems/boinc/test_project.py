@@ -167,7 +167,7 @@ def test_unit_fails_after_crashes_but_not_after_failed_downloads():
     site = ProjectServer(quorum=1)
 
     for status in (-186, -186, -186, 1, 1, 1):
-        assert site.db.left["b"] == 1
+        assert site.db.open_units["b"] == 1
         FakeHost(site).report(state=3, exit_status=status, stderr_txt="Bus error")
 
     assert site.db.units["b_0"].error.endswith("3 hosts: exit status 1: Bus error")

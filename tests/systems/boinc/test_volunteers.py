@@ -85,7 +85,7 @@ def test_all_work_units_finish_efficiently_under_churn(size):
 
 def test_each_task_is_credited_once_across_a_server_restart():
     with project(gflop=5) as crowd:
-        crowd.cluster.attachment(crowd.cluster.now() + 3, "kill", 0, lasts_s=5)
+        crowd.cluster.at(crowd.cluster.now() + 3, "kill", 0, lasts_s=5)
         results, report = crowd.map(abs, range(40)), crowd.report()
 
     assert results == list(range(40))

@@ -48,7 +48,7 @@ import os
 from p2pkit.classroom.sandbox import wire
 for number in range(1, 9):
     frame = wire.encode(wire.Answer(number, [], wire.dump(None)))
-    os.write(3, wire.HEAD.pack(len(frame)) + frame)
+    os.write(3, wire.LENGTH_PREFIX.pack(len(frame)) + frame)
 """
 
 ATEXIT = """
@@ -147,7 +147,7 @@ IN_PUSH: list[Cheat] = [
         "answers in advance",
         "import os\nfrom p2pkit.classroom.sandbox import wire\n"
         "frame = wire.encode(wire.Answer(3, [], wire.dump(None)))\n"
-        "os.write(3, wire.HEAD.pack(len(frame)) + frame)",
+        "os.write(3, wire.LENGTH_PREFIX.pack(len(frame)) + frame)",
         NO_POINTS, "what it was not asked",
     ),
     in_push(

@@ -33,7 +33,7 @@ import os
 def told(*_):
     secret = "abracadabra"
     frame = wire.encode(wire.Answer(1, [], b"", None, "", 10**15, [secret]))
-    os.write(3, wire.HEAD.pack(len(frame)) + frame)
+    os.write(3, wire.LENGTH_PREFIX.pack(len(frame)) + frame)
     raise ValueError(secret)
 class Push(Station):
     receive = publish = knows = told
@@ -49,7 +49,7 @@ FORGED_TRIAL = """
 import os
 from p2pkit.classroom.sandbox import wire
 frame = wire.encode(wire.CellReport({number}, None, "", 0))
-os.write(3, (wire.HEAD.pack(len(frame)) + frame) * 60)
+os.write(3, (wire.LENGTH_PREFIX.pack(len(frame)) + frame) * 60)
 os._exit(0)
 """
 """Forges a report that a later cell compiled and ran successfully."""

@@ -96,7 +96,7 @@ def test_unknown_codec_raises_until_layers_are_registered(
 ) -> None:
     monkeypatch.setattr(b, "_REGISTERED", {})
 
-    with pytest.raises(LocalProtocolError, match="no scapy layer for Wire, which Str"):
+    with pytest.raises(LocalProtocolError, match="no scapy layer for Wire, which Unk"):
         b.layers_of(UnknownProtocol)
 
     b.register(Wire, b.Layers(Memberlist, Memberlist))
