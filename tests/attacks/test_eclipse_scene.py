@@ -9,9 +9,8 @@ from p2pkit.cluster.director import director
 from p2pkit.cluster.scenes import start_scene
 from p2pkit.core import P2PError
 from p2pkit.observe.frames import Scene
-from p2pkit.protocols import BitTorrent, Kademlia
+from p2pkit.protocols import Kademlia
 from p2pkit.protocols.kademlia.hardened import net_of
-from p2pkit.systems.bittorrent.attacks import Polluter
 from p2pkit.view import still
 from p2pkit.view.layout import Layouter
 from p2pkit.view.picture import ATTACKER_COLOR, POISONED
@@ -159,14 +158,6 @@ def test_any_cluster_shows_its_attackers_poisoned_entries_and_meters():
             f"24 nodes, {links} links; captured share 100%; read success 50%"
         )
     assert layouter.places == {one.name: one.place for one in pictures[0].dots}
-
-
-def test_attacker_is_drawn_as_a_star_regardless_of_its_class():
-    with Cluster(BitTorrent, 2, carrier="virtual", seed=7) as cluster:
-        cluster.add_attackers(Polluter, 1)
-        shown = still(cluster.snapshot()).picture
-
-    assert [one.name for one in shown.dots if one.shape == "star"] == ["x00"]
 
 
 @thorough

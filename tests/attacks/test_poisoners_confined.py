@@ -8,10 +8,8 @@ from p2pkit import Cluster
 from p2pkit.attacks import BlackHole, IndexPoisoner, Replayer, ValuePoisoner
 from p2pkit.core import ForbiddenTarget
 from p2pkit.core.addresses import OUTSIDE_CLUSTER
-from p2pkit.protocols import Gossipsub, Kademlia
+from p2pkit.protocols import PROTOCOLS, Gossipsub, Kademlia
 from p2pkit.protocols.kademlia import messages as m
-from p2pkit.systems.streaming.attacks import StreamPolluter
-from p2pkit.systems.streaming.protocol import Stream
 from tests.attacks.test_forbidden_targets import Trap
 
 pytestmark = pytest.mark.sockets
@@ -20,8 +18,11 @@ pytestmark = pytest.mark.sockets
 ATTACKERS = {
     Kademlia: [ValuePoisoner, Replayer, IndexPoisoner],
     Gossipsub: [BlackHole],
-    Stream: [StreamPolluter],
 }
+if "stream" in PROTOCOLS:
+    from p2pkit.systems.streaming.attacks import StreamPolluter
+
+    ATTACKERS[PROTOCOLS["stream"]] = [StreamPolluter]
 
 
 def straying(kind):

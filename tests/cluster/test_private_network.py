@@ -17,7 +17,7 @@ import pytest
 from p2pkit import Cluster
 from p2pkit.core import ControlLost, TransportError
 from p2pkit.observe.capture.ring import interface_at
-from p2pkit.protocols import Kademlia, Storage
+from p2pkit.protocols import Kademlia
 from tests.cluster.interfaces import KINDS, InterfaceLister, interfaces
 from tests.support.leaks import (
     assert_no_leaks,
@@ -275,5 +275,6 @@ def test_private_network_works_without_root_rights(ordinary_user: OrdinaryUser) 
 
 
 def test_private_network_works_for_a_protocol_that_imports_numpy() -> None:
-    with Cluster(Storage, nodes=2, processes=1, network="private") as cluster:
+    storage = pytest.importorskip("p2pkit.systems.storage.protocol")
+    with Cluster(storage.Storage, nodes=2, processes=1, network="private") as cluster:
         assert len(cluster.alive) == 2

@@ -12,7 +12,6 @@ import pytest
 from p2pkit import Cluster
 from p2pkit.core import Address, ClusterError, Operation, topologies
 from p2pkit.protocols import (
-    BitTorrent,
     CentralIndex,
     Chord,
     Floodsub,
@@ -108,15 +107,6 @@ def test_topology_with_a_high_degree_hub_is_preserved(protocol: type) -> None:
         assert cluster[0].state == "dead"
         with pytest.raises(IndexError, match="no node is called 'leaf'"):
             cluster["leaf"]
-
-
-def test_swarm_keeps_the_topology_though_the_magnet_names_the_seeder() -> None:
-    with Cluster(BitTorrent, topology="ring", carrier="virtual", seed=1) as cluster:
-        magnet = cluster[0].share("hello", b"hello" * 10_000)
-        cluster.call_many([(i, "fetch", (magnet,)) for i in range(1, 32)], in_flight=31)
-
-        ring = nx.relabel_nodes(nx.cycle_graph(32), "n{:02}".format)
-        assert nx.utils.edges_equal(cluster.graph().to_undirected().edges, ring.edges)
 
 
 def test_wait_ready_accepts_a_link_removed_by_the_user() -> None:

@@ -6,26 +6,20 @@ import pytest
 
 from p2pkit.harness.zoo import BUGS, WHOLE, without
 from p2pkit.protocols import PROTOCOLS, describe
-from p2pkit.systems.bittorrent.trial import Sharer
 
 SEEDS = 200
 SAFEGUARDS = [(protocol, name) for protocol, names in BUGS.items() for name in names]
 
 
 def test_every_p2p_protocol_has_a_trial_and_a_seeded_bug() -> None:
-    tried = {trial.protocol for trial in WHOLE.values()} | {Sharer.__base__}
+    tried = {trial.protocol for trial in WHOLE.values()}
+    if "bittorrent" in WHOLE:  # its trial runs a subclass
+        tried.add(WHOLE["bittorrent"].protocol.__base__)
     left = {name for name, one in PROTOCOLS.items() if one not in tried}
     left -= {name for name in left if describe(PROTOCOLS[name]).trial}
 
     assert left == {"tracker", "turn"}  # servers, which never talk to each other
     assert {protocol for protocol, _ in SAFEGUARDS} == set(WHOLE)
-
-
-def test_polluter_corrupts_a_torrent_without_hash_checks() -> None:
-    (wrong,) = without("bittorrent", "checks hashes").play(0).wrong
-
-    assert WHOLE["bittorrent"].play(0).holds
-    assert wrong.claim == "all get the true file"
 
 
 def test_floodsub_loses_a_message_without_redialing() -> None:

@@ -1,9 +1,8 @@
 import msgspec
 import pytest
 
-from p2pkit.core import Counters, LocalProtocolError, Record
+from p2pkit.core import Counters
 from p2pkit.observe import NodeSnapshot
-from p2pkit.systems.bittorrent.protocol import PieceVerified
 from p2pkit.view import figures
 
 matplotlib = pytest.importorskip("matplotlib")
@@ -31,19 +30,6 @@ def test_bucket_labels_show_known_and_total_nodes():
 
     assert texts(ax) == ["holds 2 of 3, full", "holds 1 of 1", "n00 is here"]
     assert [one.get_text() for one in ax.get_yticklabels()] == ["bucket 0", "bucket 1"]
-
-
-def test_piece_map_shows_arrival_times_and_masks_missing_pieces():
-    got = [(1.0, "n01", 2), (2.0, "n02", 2), (4.0, "n01", 0)]
-    trace = [Record(at_s, node, PieceVerified(i, 0)) for at_s, node, i in got]
-
-    ax = figures.pieces(trace)
-
-    times_s = ax.images[0].get_array()
-    assert times_s.filled(-1).tolist() == [[3, -1, 0], [-1, -1, 1]]
-    assert [one.get_text() for one in ax.get_yticklabels()] == ["n01", "n02"]
-    with pytest.raises(LocalProtocolError, match="no piece has come yet"):
-        figures.pieces([])
 
 
 def test_timeline_names_each_peer_with_its_hop_and_distance(lookup):

@@ -8,7 +8,7 @@ import pytest
 
 from p2pkit import Cluster, watch
 from p2pkit.core import Finished
-from p2pkit.protocols import Bitcoin, BitTorrent, Kademlia
+from p2pkit.protocols import Kademlia
 from p2pkit.view import still
 from tests.support.browser import PIXELS_AT
 
@@ -257,80 +257,3 @@ def test_demo_shows_real_processes_and_exits_cleanly(visitor):
             demo.wait(10)
         demo.stdout.close()
         demo.stderr.close()
-
-
-# Fraction of colored pixels in a node's row of the piece map.
-PIECE_SHARE = """(view, name) => {
-    const { canvas, names, high, map, column, columns } = view.pieces;
-    const y = 44 + (names.indexOf(name) + 0.5) * high;
-    const data = canvas.getContext("2d")
-        .getImageData(map, y, column * columns, 1).data;
-    let colored = 0;
-    for (let i = 0; i < data.length; i += 4) {
-        colored += data[i + 3] > 200 && data[i] < 230;
-    }
-    return colored * 4 / data.length;
-}"""
-
-
-@pytest.mark.slow
-def test_swarm_view_shows_pieces_and_unchoked_links(visitor, tmp_path):
-    with Cluster(
-        BitTorrent, 5, carrier="virtual", seed=7, max_upload=100_000, progress="none"
-    ) as swarm:
-        link = swarm.wait_ready()[0].share("film", bytes(range(250)) * 4000)
-        with watch(swarm, where="browser", show=False) as view:
-            visitor.open(view.url)
-            for name in ("n01", "n02", "n03"):
-                swarm.run.carrier.begin(0, "call", name, "fetch", (link,), {})
-            swarm.advance(6)
-            visitor.until(f"(view, name) => ({PIECE_SHARE})(view, name) > 0.1", "n01")
-            assert visitor.evaluate(PIECE_SHARE, "n00") > 0.9
-            assert 0.1 < visitor.evaluate(PIECE_SHARE, "n01") < 0.9
-            assert visitor.evaluate(PIECE_SHARE, "n04") == 0
-            edges = swarm.graph().edges(data="kinds")
-            given = {(a, b) for a, b, kinds in edges if "unchoked" in kinds}
-            visitor.until(
-                "(view, count) => view.pieces.given.length === count", len(given)
-            )
-            swarm.advance(60)
-            visitor.until(f"(view, name) => ({PIECE_SHARE})(view, name) > 0.9", "n01")
-            visitor.open(view.save(tmp_path / "swarm.html").as_uri())
-
-    assert visitor.evaluate(PIECE_SHARE, "n03") > 0.9
-    visitor.evaluate("view => view.timeline.scrub(6)")
-    visitor.until(f"(view, name) => ({PIECE_SHARE})(view, name) < 0.9", "n03")
-    assert visitor.errors == []
-
-
-@pytest.mark.slow
-def test_chain_view_shows_block_tree_tips_and_forks(visitor, tmp_path):
-    says = "(view, text) => view.blocks.canvas.ariaLabel === `Block tree: ${text}`"
-    has_colors = """(view, count) => count === new Set(
-        Object.values(view.stage.network.body.nodes)
-            .map((x) => x.options.color.background)
-    ).size"""
-    with Cluster(
-        Bitcoin, 8, carrier="virtual", topology="ring", progress="none"
-    ) as net:
-        net.wait_ready()[0].mine(3)
-        net.advance(1)
-        with watch(net, where="browser", show=False) as view:
-            visitor.open(view.url)
-            visitor.until(says, "height 3, one tip")
-            with net.partition([range(3), range(3, 8)]):
-                net[1].mine(2)
-                net[5].mine(3)
-                net.advance(10)
-                visitor.until(says, "height 6, 2 tips")
-                visitor.until(has_colors, 2)
-            net.advance(10)
-            visitor.until(has_colors, 1)
-            visitor.open(view.save(tmp_path / "chain.html").as_uri())
-
-    visitor.until(says, "height 6, one tip")
-    ticks = visitor.evaluate("view => view.timeline.ticks.innerHTML")
-    assert ticks.count("fork at height 4") == ticks.count("reorganization, 2 deep") == 1
-    visitor.evaluate("view => view.timeline.scrub(8)")
-    visitor.until(says, "height 6, 2 tips")
-    assert visitor.errors == []

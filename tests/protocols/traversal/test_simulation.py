@@ -11,7 +11,6 @@ from p2pkit.core import ClusterError, Delivered
 from p2pkit.faults import Link, OneWayCut, Uniform
 from p2pkit.harness.zoo import BUGS, WHOLE, without
 from p2pkit.protocols import (
-    BitTorrent,
     Kademlia,
     Plumtree,
     Rumor,
@@ -63,7 +62,8 @@ def test_members_with_datagrams_and_streams_all_see_each_other():
 def test_relayed_stream_stays_intact_on_an_unreliable_link():
     link = Link(loss=0.1, duplication=0.1, corruption=0.05, latency=Uniform(0.01, 0.1))
     data = Random(7).randbytes(200_000)
-    with nat_cluster(BitTorrent, 3, {"symmetric": [1, 2]}, link=link) as cluster:
+    swarm = pytest.importorskip("p2pkit.systems.bittorrent.protocol").BitTorrent
+    with nat_cluster(swarm, 3, {"symmetric": [1, 2]}, link=link) as cluster:
         assert cluster[2].fetch(cluster[1].share("film", data)) == data
 
         assert cluster.routers.traffic().relayed_share > 0.95

@@ -10,14 +10,13 @@ from typing import Any
 import pytest
 
 from p2pkit.core import LengthPrefix
-from p2pkit.protocols import BitTorrent, CentralIndex, Gnutella, HyParView, Swim
+from p2pkit.protocols import PROTOCOLS, CentralIndex, Gnutella, HyParView, Swim
 from p2pkit.protocols.central_index import messages as napster
 from p2pkit.protocols.gnutella import messages as gnutella
 from p2pkit.protocols.gnutella.query_tables import RouteReset, patches
 from p2pkit.protocols.gnutella.wire import Greeting
 from p2pkit.protocols.hyparview import messages as hyparview
 from p2pkit.protocols.swim import messages as swim
-from p2pkit.systems.bittorrent.protocol import messages as bittorrent
 
 pytest.importorskip("scapy", reason="scapy is not installed: pip install scapy")
 
@@ -49,11 +48,6 @@ MESSAGES: dict[Any, list[Any]] = {
         *patches(GUID, bytes(1000)),
         gnutella.Bye(guid=GUID, reason="Leaving"),
     ],
-    BitTorrent: [
-        bittorrent.Handshake(bytes(20), bytes(20)), bittorrent.HaveAll(),
-        bittorrent.Extended(0, b"de"), bittorrent.KeepAlive(), bittorrent.Have(3),
-        bittorrent.Request(1, 0, 100), bittorrent.Piece(1, 0, b"x" * 100),
-    ],
     CentralIndex: [
         napster.Login("n01", 6699, 1000), napster.Welcome(),
         napster.Find("world", 7), napster.Piece(b"x" * 2000),
@@ -66,6 +60,14 @@ MESSAGES: dict[Any, list[Any]] = {
     ],
     HyParView: [hyparview.Join(), hyparview.ForwardJoin(HERE, 6), hyparview.Join()],
 }  # fmt: skip
+if "bittorrent" in PROTOCOLS:
+    from p2pkit.systems.bittorrent.protocol import messages as bittorrent
+
+    MESSAGES[PROTOCOLS["bittorrent"]] = [
+        bittorrent.Handshake(bytes(20), bytes(20)), bittorrent.HaveAll(),
+        bittorrent.Extended(0, b"de"), bittorrent.KeepAlive(), bittorrent.Have(3),
+        bittorrent.Request(1, 0, 100), bittorrent.Piece(1, 0, b"x" * 100),
+    ]  # fmt: skip
 FIRST_LAYERS = (StreamLayer, GnutellaText, *Memberlist.kinds.values())
 """The layers that messages begin with."""
 
