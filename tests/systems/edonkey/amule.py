@@ -60,9 +60,9 @@ def until(condition):
 
 
 class Amule:
-    """An unmodified amuled that shares `files` and is logged in at our server."""
+    """An unmodified amuled that shares `files` and by default logs in at our server."""
 
-    def __init__(self, lab, number, files=(), wanted=()):
+    def __init__(self, lab, number, files=(), wanted=(), log_in=True):
         self.home, self.control = lab.folder / f"amule{number}", 4710 + number
         self.incoming = self.home / "Incoming"
         self.incoming.mkdir(parents=True)
@@ -83,6 +83,8 @@ class Amule:
         self.env = env
         until(lambda: "Succeeded" in self.run("status"))
         until(lambda: len(self.shared()) == len(files))
+        if not log_in:
+            return
         self.run(f"add ed2k://|server|{SERVER.replace(':', '|')}|/")
         for link in wanted:  # before the login: it asks for sources once in 300 s
             self.run(f"add {link}")
@@ -136,13 +138,14 @@ class Lab:
         return self.p2pkit("call", "edonkey", "search", words, "--listen", "10.7.0.9:0")
 
 
-def logs_in_and_hashes(lab):
-    """aMule gets a high id from our server, and its hashes equal ours."""
+def hashes(lab):
+    """Our hashes equal aMule's, below and around the part size."""
     from p2pkit.systems.edonkey.protocol import link_of
 
-    files = {f"file {size}": content(size) for size in (1_000, 9_728_000)}
+    sizes = (1_000, 9_727_999, 9_728_000, 9_728_001)
+    files = {f"file {size}": content(size) for size in sizes}
     ours = {name: link_of(name, x).hash.hex().upper() for name, x in files.items()}
-    assert Amule(lab, 2, files).shared() == ours
+    assert Amule(lab, 2, files, log_in=False).shared() == ours
 
 
 def downloads_from_us(lab):

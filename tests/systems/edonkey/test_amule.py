@@ -14,12 +14,12 @@ pytestmark = pytest.mark.sockets
 
 
 # The last two take minutes: aMule publishes its files a minute after its start.
-# In `downloads_from_us` it sometimes stalls; see docs/edonkey.md.
+# CI runs only the first, because the others sometimes stall; see docs/edonkey.md.
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "scenario",
     [
-        "logs_in_and_hashes",
+        "hashes",
         large("downloads_from_us"),
         large("publishes_and_searches"),
         large("hashes_and_uploads"),
