@@ -22,7 +22,7 @@ class Latency(Protocol):
     """A distribution of delays, in seconds."""
 
     def sample(self, rng: Chance) -> float:
-        """Return one delay in seconds, in ``[0, LONGEST_S]``."""
+        """Return one delay in seconds, in ``[0, MAX_LATENCY_S]``."""
         ...
 
 

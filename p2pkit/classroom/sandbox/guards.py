@@ -92,7 +92,7 @@ class StubFinder:
     def find_spec(
         self, name: str, _path: Sequence[str] | None, _target: object = None
     ) -> ModuleSpec | None:
-        """Return a spec for an `MissingModule` stub if the import comes from a cell."""
+        """Return a spec for a `MissingModule` stub if the import comes from a cell."""
         frame: FrameType | None = sys._getframe(1)
         while frame is not None and "importlib" in frame.f_code.co_filename:
             frame = frame.f_back
