@@ -1,4 +1,4 @@
-"""Teaching support: labs, grading, the sandbox, and what lectures use.
+"""Teaching support: labs, grading, the sandbox, and helpers for lectures.
 
 Each name is imported on first use.
 """

@@ -24,7 +24,7 @@ class Listing:
     Parameters
     ----------
     title : str
-        What it is, such as ``kademlia.lookup: Lookup.next``.
+        The heading, such as ``kademlia.lookup: Lookup.next``.
     path : Path
         The file it comes from.
     first_line : int

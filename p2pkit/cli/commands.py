@@ -1,4 +1,4 @@
-"""The kit's commands: their options and help. Each imports its module when it runs."""
+"""Options and help of the built-in commands. Each imports its module when it runs."""
 
 from __future__ import annotations
 
@@ -293,6 +293,6 @@ def doctor(
 
 
 def _given(context: typer.Context, options: Iterable[str]) -> list[str]:
-    """Return those of the options that were given on the command line."""
+    """Return the names in `options` that were given on the command line."""
     sources = {one: context.get_parameter_source(one) for one in options}
     return [one for one, at in sources.items() if at and at.name == "COMMANDLINE"]

@@ -1,4 +1,4 @@
-"""Guards: what every command does alike with errors, output and Ctrl-C."""
+"""Error, output and Ctrl-C handling shared by all commands."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ from p2pkit import _addons
 P = ParamSpec("P")
 
 FAILED = 1
-"""Exit status of a command that could not do its work."""
+"""Exit status of a failed command."""
 
 INTERRUPTED = 130
-"""Exit status after Ctrl-C, as shells have it: 128 and the signal's number."""
+"""Exit status after Ctrl-C, by shell convention: 128 plus the signal number."""
 
 
 def guarded(command: Callable[P, None]) -> Callable[P, None]:
-    """Turn a command's errors into one sentence and an exit status.
+    """Turn a command's errors into a one-line message and an exit status.
 
-    What p2pkit raises on purpose, what the system refuses and what is not installed
-    are told to the user; anything else is our bug and keeps its traceback.
+    p2pkit's own errors, OS errors and missing dependencies are reported to the user;
+    any other exception is a bug and keeps its traceback.
     """
 
     @functools.wraps(command)
@@ -33,7 +33,7 @@ def guarded(command: Callable[P, None]) -> Callable[P, None]:
         except KeyboardInterrupt:
             raise SystemExit(INTERRUPTED) from None
         except BrokenPipeError:
-            # Whoever read us has left; the flush at exit must not fail again.
+            # The reader closed the pipe; the flush at exit must not fail again.
             os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
             raise SystemExit(FAILED) from None
         except Exception as error:
@@ -45,25 +45,25 @@ def guarded(command: Callable[P, None]) -> Callable[P, None]:
 
 
 def warn(sentence: str) -> None:
-    """Say something on stderr, in one line."""
+    """Print a one-line message to stderr."""
     sys.stderr.write(f"p2pkit: {' '.join(sentence.split())}\n")
     sys.stderr.flush()
 
 
 def fail(sentence: str) -> NoReturn:
-    """Say why on stderr, in one line, and leave with status 1."""
+    """Print a one-line error message to stderr and exit with status 1."""
     warn(sentence)
     raise SystemExit(FAILED)
 
 
 def say(line: str) -> None:
-    """Write one line to stdout at once, so that whoever reads a pipe has it."""
+    """Write one line to stdout and flush, so that a pipe receives it at once."""
     sys.stdout.write(line + "\n")
     sys.stdout.flush()
 
 
 def _sentence(error: Exception) -> str:
-    """Return what an error says, without the number that the system gave it."""
+    """Return the message of an error, without its errno."""
     if isinstance(error, OSError) and error.strerror and error.filename is not None:
         return f"{error.filename} cannot be used: {error.strerror.lower()}"
     return str(error) or type(error).__name__
@@ -79,7 +79,7 @@ def _is_told(error: Exception) -> bool:
 
 @functools.cache
 def loaded(group: str) -> dict[str, Any]:
-    """Return the objects of an entry-point group; warn of each that does not load.
+    """Load the objects of an entry-point group; warn about each that fails.
 
     A broken add-on must not disable the commands that do not need it.
     """

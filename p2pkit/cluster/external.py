@@ -1,4 +1,4 @@
-"""What a cluster must know of nodes that are external programs, not protocols."""
+"""Cluster support for nodes that are external programs rather than protocols."""
 
 NO_CLOCK = "an external server reads the machine's clock: leave out the clock fault"
 

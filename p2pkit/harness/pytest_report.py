@@ -14,7 +14,7 @@ from p2pkit.harness.trial import Broken, Inconclusive
 def extend(
     error: Broken | Inconclusive, item: pytest.Item, report: pytest.TestReport
 ) -> None:
-    """Record the outcome of a trial that does not hold, and write its evidence page."""
+    """Record a failed or inconclusive trial's outcome, and write its HTML report."""
     outcome = "fails" if isinstance(error, Broken) else "inconclusive"
     item.user_properties.append(("verdict", outcome))
     if error.played is not None:

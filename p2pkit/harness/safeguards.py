@@ -1,4 +1,4 @@
-"""What the trials of the zoo share: removing a safeguard, and common properties."""
+"""Helpers for the seeded-bug trials: safeguard removal and common properties."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ Change = Callable[[Any], object]
 
 
 TakeOut = Change | Mapping[str, Any]
-"""Takes a safeguard out of a node that was just made; or settings that lack it."""
+"""A function that removes a safeguard from a new node, or settings that disable it."""
 
 
 def disable(path: str, instead: Callable[..., Any] = lambda *_: None) -> Change:
-    """Return what puts something else, or nothing, in the place of a method."""
+    """Return a patch that replaces the method at `path`, by default with a no-op."""
 
     def take_out(node: Any) -> None:
         *parts, name = path.split(".")
         for part in parts:
             node = node[int(part)] if part.isdigit() else getattr(node, part)
-        getattr(node, name)  # a method that was renamed must not go unnoticed
+        getattr(node, name)  # fail if the method was renamed
         setattr(node, name, instead)
 
     return take_out
@@ -31,7 +31,7 @@ def disable(path: str, instead: Callable[..., Any] = lambda *_: None) -> Change:
 def check_each(
     claim: str, found: Mapping[str, Any], holds: Callable[[Any], bool]
 ) -> Verdict:
-    """Judge what was found at each node, and name those where it is wrong."""
+    """Apply `holds` to each node's value, and name the nodes where it fails."""
     wrong = [
         f"{name} has {brief(one)}." for name, one in found.items() if not holds(one)
     ]
@@ -45,7 +45,7 @@ def random_value(rng: Any) -> bytes:
 
 
 def keeps_values(run: Any) -> Verdict:
-    """Whether what was put, in bad times and after, is got from anywhere."""
+    """Check that values stored during and after the faults can be read back."""
     run[0].put(b"last")
     puts = [one for one in run.history if one.verb == "put" and one.outcome == "ok"]
     asked = [(one % len(run), "get", (put.result,)) for one, put in enumerate(puts)]

@@ -1,8 +1,9 @@
-"""A zoo of bugs: protocols of the kit, each without one of its safeguards.
+"""A zoo of seeded bugs: built-in protocols, each with one safeguard removed.
 
-What it shows: what a safeguard is good for, by what breaks without it. `WHOLE` has a
-trial for each protocol, in which it holds: faults come and go, then it must do its work
-again. `BUGS` says what can be taken out of it.
+What it shows: the purpose of a safeguard, by what breaks without it. `WHOLE` has a
+trial (fault-injection test) that each intact protocol passes: it must work again after
+the faults end. `BUGS` lists the safeguards that can be removed.
+
 Read next: ``docs/testing.md``.
 """
 
@@ -58,7 +59,7 @@ def without(protocol: str, safeguard: str) -> Trial:
     return whole.of(type(name, (whole.protocol,), body))
 
 
-# What must work again when all faults are mended.
+# Properties that must hold after all faults have ended.
 
 
 def _broadcasts(run: Any) -> Verdict:
@@ -73,8 +74,8 @@ def _publishes(run: Any) -> Verdict:
 
 
 def _reaches_all(run: Any, number: bytes) -> Verdict:
-    """Whether a message reaches everybody, and nobody gets any twice in one life."""
-    # A node counts its events since it last started; earlier ones it may forget.
+    """Check that all nodes get a message, and none gets a duplicate per incarnation."""
+    # Count only events since a node's last start; it may forget earlier messages.
     lived = {one.name: one.counters.events for one in run.alive}
     came: dict[str, set[bytes]] = {name: set() for name in lived}
     twice, trace = set[str](), run.trace
@@ -89,7 +90,7 @@ def _reaches_all(run: Any, number: bytes) -> Verdict:
     def is_decided(_: Any = None) -> bool:
         nonlocal heard
         total = trace.let_go + len(trace)
-        for at in range(-min(total - heard, len(trace)), 0):  # those that are new
+        for at in range(-min(total - heard, len(trace)), 0):  # only new records
             note(trace[at])
         heard = total
         return bool(twice) or all(number in one for one in came.values())
@@ -98,9 +99,9 @@ def _reaches_all(run: Any, number: bytes) -> Verdict:
         if lived.get(record.node):
             lived[record.node] -= 1
             note(record)
-    with suppress(RequestTimeout):  # one that a stream holds up may take a minute
+    with suppress(RequestTimeout):  # a stalled stream may delay it by a minute
         run.wait_until(is_decided, timeout_s=2 * MAX_LATENCY_S)
-    if not twice:  # what comes twice may flood without end
+    if not twice:  # duplicates may cause an endless flood
         run.advance(1)
         is_decided()
     reached = {name for name, one in came.items() if number in one}
@@ -112,7 +113,7 @@ def _reaches_all(run: Any, number: bytes) -> Verdict:
 
 
 def _fills_views(run: Any) -> Verdict:
-    """Whether nobody stays short of neighbors while a spare peer of its has room."""
+    """Check that no node lacks neighbors while a passive peer has a free slot."""
 
     def short() -> list[str]:
         views = {one: one.inspect() for one in run.alive}
@@ -128,7 +129,7 @@ def _fills_views(run: Any) -> Verdict:
 
 
 def _meets(run: Any) -> Verdict:
-    """Whether each node gets an answer from each other, after a minute of silence."""
+    """Check that every pair of nodes can ping after a minute of idle time."""
     run.advance(60)
     pairs = [(a, b) for a in run.alive for b in run.alive if a.name < b.name]
     pings = [(a.name, "ping", (b.address,)) for a, b in pairs]
@@ -138,7 +139,7 @@ def _meets(run: Any) -> Verdict:
 
 
 def _agrees(run: Any) -> Verdict:
-    """Whether all hold the last write, or one of those made at the same time."""
+    """Check that all nodes hold the last write, or one concurrent with it."""
     writes = [one for one in run.history if one.outcome == "ok"]
     last = [
         one.args[1:]
@@ -152,7 +153,7 @@ def _agrees(run: Any) -> Verdict:
 
 
 def _sees(run: Any) -> Verdict:
-    """Whether each member has all others for alive, and nobody else."""
+    """Check that each member lists exactly the live members as alive."""
     nodes = run.snapshot().alive
     alive = {one.id for one in nodes}
     seen = [{edge.to.id for edge in one.edges} | {one.id} for one in nodes]
@@ -161,7 +162,7 @@ def _sees(run: Any) -> Verdict:
 
 
 def _finds(run: Any) -> Verdict:
-    """Whether all find the copy of a node that is there, and none of one that hangs."""
+    """Check that searches find a live node's copy, and not a paused node's."""
     gone, owner, *others = reversed(run.alive)
     for one in (gone, owner):
         one.share("last song", b"la")
@@ -181,7 +182,7 @@ def _averages(run: Any) -> Verdict:
 
 
 def _samples(run: Any) -> Verdict:
-    """Whether each view, watched for a while, shows all the living and nobody else."""
+    """Check that over 20 periods each view samples exactly the live nodes."""
     seen = {one.name: {one.address} for one in run.alive}
     for _ in range(20):
         run.advance(run.config.period_s)
@@ -192,7 +193,7 @@ def _samples(run: Any) -> Verdict:
 
 
 def _spreads(run: Any) -> Verdict:
-    """Whether a rumor reaches everybody, and then is told no more."""
+    """Check that a rumor reaches all nodes and then stops spreading."""
     rumor = run[0].publish(b"last")
     run.advance(60 * run.config.round_s)
     found = {x.name: (x.knows(rumor), x.inspect()["hot"]) for x in run.alive}
@@ -202,7 +203,7 @@ def _spreads(run: Any) -> Verdict:
 
 
 def _catches_up(run: Any) -> Verdict:
-    """Whether each member has had each event once, also those told during a cut."""
+    """Check that each member got each event once, even across a partition."""
     run[0].publish("last")
     run.advance(10 * run.config.push_pull_s)
     told = sorted(one.args[0] for one in run.history if one.verb == "publish")
@@ -216,7 +217,7 @@ def _catches_up(run: Any) -> Verdict:
 
 
 def _predicts(run: Any) -> Verdict:
-    """Whether the median error is below a quarter; single ones swing far wider."""
+    """Check that the median RTT error is below 25 %; single errors vary far more."""
     errors: list[float] = []
     for _ in range(20):
         run.advance(10 * run.config.round_s)
@@ -235,7 +236,8 @@ def _write_timeless(old: Any, value: bytes | None, writer: bytes, _: float) -> A
 
 
 _STEADY = Link(latency=Uniform(0.005, 0.05))
-"""For protocols that promise something only if answers come within their time-outs."""
+"""A link for protocols whose guarantees require replies to arrive before the
+timeout."""
 
 WHOLE = {
     "anti-entropy": Trial(
@@ -289,7 +291,7 @@ WHOLE = {
         nodes=6,
         rate_hz=0.5,
         lasts_s=20.0,
-        chaos=Chaos(kill=3, loss=1, lasts_s=9.0),  # halves of a long cut stay apart
+        chaos=Chaos(kill=3, loss=1, lasts_s=9.0),  # a long partition never heals
         plan=[Step(1.0, "kill", (5,))],
         period_s=1.0,
     ),
@@ -336,7 +338,7 @@ WHOLE = {
         nodes=8,
         rate_hz=1.0,
         lasts_s=10.0,
-        chaos=Chaos(wipe=2),  # of three copies one is left
+        chaos=Chaos(wipe=2),  # one of three replicas survives
         k=3,
         replicate_s=2.0,
         look_around_s=2.0,
@@ -348,7 +350,7 @@ WHOLE = {
         nodes=4,
         rate_hz=3.0,
         lasts_s=10.0,
-        chaos=Chaos(latency=2, reordering=2),  # a share that is lost is lost for good
+        chaos=Chaos(latency=2, reordering=2),  # a lost share is never recovered
         link=_STEADY,
         round_s=0.2,
     ),
@@ -410,17 +412,17 @@ WHOLE = {
         lasts_s=30.0,
         chaos=Chaos(wipe=2, latency=2, cut=1, lasts_s=9.0),
         link=Link(latency=Constant(_RTT_S / 2)),
-        adjustment_window=0,  # where all are equally far, that alone would do
+        adjustment_window=0,  # with equal RTTs, the adjustment alone would pass
     ),
 }
 WHOLE["direct"] = WHOLE["floodsub"].of(kit.Direct, topology="complete")
-WHOLE["direct"].link = _STEADY  # nobody makes up for a subscription that comes late
+WHOLE["direct"].link = _STEADY  # nothing compensates for a late subscription
 WHOLE["gossipsub"] = WHOLE["floodsub"].of(kit.Gossipsub, d=1, d_low=1, d_high=2)
 WHOLE["supernodes"] = WHOLE["gnutella"].of(kit.Supernodes, topology=None, degree=3)
-WHOLE["supernodes"].chaos = Chaos(kill=3, lasts_s=9.0)  # halves of a cut may stay apart
+WHOLE["supernodes"].chaos = Chaos(kill=3, lasts_s=9.0)  # a partition may never heal
 WHOLE["plumtree"] = WHOLE["hyparview"].of(kit.Plumtree)
 WHOLE["plumtree"].claims = (_broadcasts,)  # its views are HyParView's
-"""For each protocol a trial in which it holds."""
+"""A trial for each protocol, which it passes with all its safeguards."""
 
 BUGS: dict[str, dict[str, TakeOut]] = {
     "anti-entropy": {
@@ -515,7 +517,7 @@ BUGS: dict[str, dict[str, TakeOut]] = {
         "follows its springs": disable("position._apply_spring"),
     },
 }
-"""Safeguards by what a protocol does with them, and what takes them out."""
+"""The safeguards of each protocol, by description, and how to remove each."""
 
 for _module in load_all(TRIALS).values():
     WHOLE |= _module.WHOLE

@@ -1,4 +1,4 @@
-"""The registry of protocols: the kit's own, and those that add-ons register.
+"""The registry of protocols: the built-in ones, and those that add-ons register.
 
 A protocol is imported when it is looked up, and its description on first use.
 """
@@ -47,7 +47,7 @@ BUILT_IN = {
     "turn": "traversal:Turn",
     "vivaldi": "vivaldi:Vivaldi",
 }
-"""The kit's own protocols, as ``folder:Class`` by name."""
+"""The built-in protocols, as ``folder:Class`` by name."""
 
 PACKAGE = "p2pkit.protocols"
 
@@ -55,7 +55,7 @@ FILE_AND_CLASS = re.compile(r"(.+\.py)(?::(\w*))?")
 
 
 def own_targets() -> dict[str, str]:
-    """Return ``module:Class`` by name for the kit and the add-ons inside p2pkit."""
+    """Return ``module:Class`` by name for built-in and bundled add-on protocols."""
     kit = {name: f"{PACKAGE}.{one}" for name, one in BUILT_IN.items()}
     return dict(sorted((kit | _addons.bundled(_addons.PROTOCOLS)).items()))
 
@@ -68,14 +68,14 @@ def protocol_packages() -> tuple[str, ...]:
 
 def package_of(module: str) -> str | None:
     """Return the protocol package of p2pkit that holds a module, if there is one."""
-    if module.startswith(f"{PACKAGE}."):  # the kit's own need no add-on's manifest
+    if module.startswith(f"{PACKAGE}."):  # built-in: no add-on manifest needed
         return ".".join(module.split(".")[:3])
     packages = protocol_packages() if module.startswith("p2pkit.") else ()
     return next((one for one in packages if f"{module}.".startswith(f"{one}.")), None)
 
 
 class Registry(Mapping[str, type[Any]]):
-    """Protocol classes by command-line name; the kit's own names take precedence."""
+    """Protocol classes by command-line name; built-in names take precedence."""
 
     def __getitem__(self, name: str) -> type[Any]:
         if name in BUILT_IN:
@@ -98,7 +98,7 @@ PROTOCOLS = Registry()
 
 
 def load(value: Any, what: str) -> Any:
-    """Return `value`, or what it names if it is ``"module:name"``."""
+    """Return `value`, or the object it refers to if it is ``"module:name"``."""
     if not isinstance(value, str):
         return value
     try:
@@ -150,7 +150,7 @@ def proper_name(name: str) -> str:
 
 
 def find(name: str) -> tuple[str, type[Any]]:
-    """Return the proper name and the class for a registered name or ``FILE.py:Class``.
+    """Return the canonical name and class for a registered name or ``FILE.py:Class``.
 
     Raises `LocalProtocolError` if there is no such protocol.
     """
@@ -209,8 +209,8 @@ def _plain(name: str) -> str:
 def named(name: str) -> type[Any] | None:
     """Return the registered protocol that a stored file names; None if it is unknown.
 
-    `name` is a registered name, the name of one of the kit's classes, or
-    ``module.Classroom``. Only the kit and registered packages are imported, so a file
+    `name` is a registered name, the name of a built-in class, or
+    ``module.Class``. Only built-in and registered packages are imported, so a file
     cannot cause other code to run.
     """
     module, _, kind = name.rpartition(".")
@@ -279,9 +279,9 @@ def describe(kind: type[Any]) -> Description:
 
 
 def for_codec(kind: type[Any], field: Literal["wire", "layers"]) -> Any:
-    """Return the wire or the layers declared for a class's codec; None if none are.
+    """Return the wire format or layers declared for a class's codec, or None.
 
-    A class that borrows the codec of one of the kit's protocols gets that protocol's.
+    A class that reuses the codec of a built-in protocol gets that protocol's.
     """
     codec = type(kind.codec)
     # A derived codec may name types differently, but its bytes have the same layers.

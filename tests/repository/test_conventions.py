@@ -1,4 +1,4 @@
-"""Rooms import downward, decision rooms never wait, tests never sleep."""
+"""Packages import only lower layers, protocols are not async, tests never sleep."""
 
 import ast
 import subprocess
@@ -8,7 +8,7 @@ from pathlib import Path
 
 from tests.repository import tree
 
-# "path:line" would move with every edit, so: "path" -> why it may sleep.
+# Maps a path to why it may sleep. "path:line" keys would change with every edit.
 EXCEPTIONS: dict[str, str] = {}
 
 
@@ -54,7 +54,7 @@ def test_the_import_contracts_hold() -> None:
 
 
 def imported_at_once(module: ast.AST) -> Iterator[str]:
-    """Yield the modules that a module imports when it is loaded itself."""
+    """Yield the modules that a module imports at load time."""
     for node in ast.iter_child_nodes(module):
         match node:
             case ast.Import(names=names):

@@ -1,4 +1,4 @@
-"""The repository holds no machine's paths, no addresses to install from, no locks."""
+"""The repository has no machine-specific paths, package index URLs or lock files."""
 
 import re
 from pathlib import Path
@@ -11,10 +11,10 @@ LOCK_NAMES = re.compile(
 PIN = re.compile(r"[A-Za-z0-9._-]+==[A-Za-z0-9.!+]+")
 INDEX_OPTION = re.compile(r"(index|registry|links)[-_]?(url|host)?[= ]+https?:", re.I)
 HOME_FOLDER = re.compile(r"/(home|root|Users)/\w")
-# Files that install things: they name packages, never an address.
+# Files that install packages: they may name packages, but never a URL.
 INSTALLERS = {"pyproject.toml", "constraints.txt", "Makefile", ".ci/run"}
 
-# "path" -> why it may hold what looks like a machine's path or an address.
+# Maps a path to why it may contain what looks like a local path or an index URL.
 EXCEPTIONS: dict[str, str] = {}
 
 

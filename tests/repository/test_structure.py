@@ -9,7 +9,7 @@ from pathlib import Path
 from tests.repository import tree
 
 PUBLIC = ("p2pkit", "core", "protocols", "faults", "observe", "attacks", "harness")
-"""Rooms whose names people import."""
+"""The packages that users import from."""
 
 
 def classes() -> Iterator[tuple[Path, ast.ClassDef]]:
@@ -20,14 +20,14 @@ def classes() -> Iterator[tuple[Path, ast.ClassDef]]:
 
 
 def name_in(node: ast.expr) -> str:
-    """Return the last name of ``room.Base[int]``: Base."""
+    """Return the unqualified name in an expression: Base for ``module.Base[int]``."""
     while isinstance(node, ast.Subscript):
         node = node.value
     return ast.unparse(node).rpartition(".")[2]
 
 
 def used_names() -> Counter[str]:
-    """Count how often each name is used or exported; importing it is no use."""
+    """Count how often each name is used or exported; imports do not count."""
     used: Counter[str] = Counter()
     for path in tree.python_files(tree.PACKAGE):
         for node in ast.walk(tree.parse(path)):
@@ -40,7 +40,7 @@ def used_names() -> Counter[str]:
 
 
 def slices(found: list[tuple[Path, ast.ClassDef]], used: Counter[str]) -> list[str]:
-    """Return the classes whose only use is to be the base of one class beside them."""
+    """Return the classes used only as the base of one class in the same folder."""
     children: dict[str, list[Path]] = {}
     for path, node in found:
         for base in node.bases:

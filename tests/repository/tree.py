@@ -1,4 +1,4 @@
-"""The files that the house rules look at, and how to measure them."""
+"""Helpers to list, parse and measure the files that the repository tests check."""
 
 import ast
 import functools
@@ -23,7 +23,7 @@ def name_of(path: Path) -> str:
 
 @functools.cache
 def repository_files() -> tuple[Path, ...]:
-    """All files that are committed, or would be by ``git add .``."""
+    """Return all files that are committed, or that ``git add .`` would add."""
     command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
     try:
         run = subprocess.run(
@@ -64,7 +64,7 @@ def definitions(node: ast.AST, prefix: str = "") -> Iterator[tuple[str, Definiti
 
 
 def body_lines(function: Function) -> int:
-    """Lines of a function from ``def`` to its end, the docstring aside."""
+    """Count the lines of a function from ``def`` to its end, without the docstring."""
     lines = (function.end_lineno or function.lineno) - function.lineno + 1
     if ast.get_docstring(function, clean=False) is not None:
         docstring = function.body[0]

@@ -1,4 +1,4 @@
-"""`p2pkit bench`: an experiment, measured here and beside what was published."""
+"""`p2pkit bench`: run an experiment and compare it with the published results."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 COLUMNS = (23, 20, 11, 22, 4)
-"""Widths: quantity, measured, published, gate, verdict; then the source."""
+"""Column widths: quantity, measured, published, tolerance, verdict. Source is last."""
 
 VERDICTS = {True: "yes", False: "NO", None: "-"}
 
@@ -40,11 +40,11 @@ def run_bench(
     as_json: bool,
     out: Path | None = None,
 ) -> None:
-    """Print the rows of an experiment; end with status 1 if one misses its gate.
+    """Print an experiment's rows; exit with status 1 if one is out of tolerance.
 
-    `name`: the experiment. `options`: options of its own, by name. `others`: more of
-    them, each as ``NAME=VALUE``; several values are parted by commas. `as_json`:
-    whether each row is a line of JSON. `out`: the file for the matrix's heat map.
+    `name`: the experiment. `options`: its options, by name. `others`: further options,
+    each as ``NAME=VALUE``; multiple values are separated by commas. `as_json`: whether
+    each row is a line of JSON. `out`: the file for the matrix's heat map.
     """
     from p2pkit.classroom.published import experiment
 
@@ -78,7 +78,7 @@ def run_bench(
 
 
 def _heat_map_path(name: str, out: Path | None) -> Path | None:
-    """Return where the heat map goes, if anywhere; fail now, not after the runs."""
+    """Return the heat map's path, if any; validate it before the long runs."""
     if name != MATRIX:
         return out and fail(f"{name} draws no heat map: leave out --out")
     if out is None and find_spec("matplotlib") is None:
@@ -94,7 +94,7 @@ def _heat_map_path(name: str, out: Path | None) -> Path | None:
 
 
 def _watched(rows: Iterable[Row], name: str) -> Iterator[Row]:
-    """Yield rows; meanwhile a terminal sees that work goes on, and for how long."""
+    """Yield rows, showing a spinner and the elapsed time if stderr is a terminal."""
     if not sys.stderr.isatty():
         yield from rows
         return
@@ -111,14 +111,14 @@ def _watched(rows: Iterable[Row], name: str) -> Iterator[Row]:
     task = line.add_task(name, total=None)
     with line:
         for one in rows:
-            line.stop()  # rows have the terminal for themselves, or go to a pipe
+            line.stop()  # hide the spinner while a row is printed
             yield one
             line.advance(task)
             line.start()
 
 
 def _option(rows: Any, text: str) -> tuple[str, Any]:
-    """Return an option's name, and its value read by the function's annotation."""
+    """Parse ``NAME=VALUE``, converting the value to the parameter's annotated type."""
     name, _, value = text.partition("=")
     hint = get_type_hints(rows).get(name, str)
     said = value.split(",") if "," in value else value

@@ -141,8 +141,7 @@ def secret_of(path: Path | None) -> str:
 
     It is empty if there is none.
 
-    Raises `LabError` if the file that is named holds none, or its letters cannot be
-    known.
+    Raises `LabError` if the given file is empty, or its encoding cannot be determined.
     """
     from p2pkit.classroom.lab_files.tables import text_of
     from p2pkit.classroom.labs.lab import course_secret

@@ -1,4 +1,4 @@
-"""The attack matrix: every attack of the kit against every defense that applies.
+"""The attack matrix: every built-in attack against every defense that applies.
 
 `rows` is what ``p2pkit bench attack-matrix`` prints, and `heat_map` draws them. All
 runs are in virtual time, so a seed gives the same figures on any machine.
@@ -59,7 +59,7 @@ def _run(job: tuple[int, str, int]) -> Outcome:
 def cells(
     attack: Attack, outcomes: Mapping[str, Sequence[Outcome]], prefix: str = ""
 ) -> Iterator[Cell]:
-    """Yield the judged cells of one attack, given the runs of each of its cases."""
+    """Yield one attack's cells with their tolerances, given each case's outcomes."""
     harm = {case: fmean(one.harm for one in it) for case, it in outcomes.items()}
     name = f"{attack.system}: {attack.name}"
     setting = f"{prefix}{name} (harm: {attack.harm})"

@@ -26,15 +26,15 @@ MEMBERS, TAG_BYTES = 16, 16
 
 
 class AuthenticatedCodec(MemberlistCodec):
-    """Adds an HMAC under a key that only members have, as a keyring would."""
+    """A codec that adds an HMAC under a key shared by members, as a keyring would."""
 
     def encode(self, message: Message) -> bytes:
-        """Return the message's tag and its bytes."""
+        """Encode a message and prepend its HMAC tag."""
         data = super().encode(message)
         return _tag(data) + data
 
     def decode(self, data: bytes) -> Any:
-        """Return the message, if its tag is right."""
+        """Verify the HMAC tag and decode the message."""
         if not hmac.compare_digest(data[:TAG_BYTES], _tag(data[TAG_BYTES:])):
             reason = "wrong tag"
             raise RemoteProtocolError(reason)
@@ -55,8 +55,8 @@ class AuthenticatedSwim(Swim):
 def false_reports(seed: int, attacked: bool, state: str, **settings: Any) -> Outcome:
     """Measure the share of members that believe a spoofed `state` of one of them.
 
-    A live member is reported ``dead`` once, and the peak counts; a crashed one is
-    reported ``alive`` every two seconds, and the belief after a minute counts.
+    A live member is reported ``dead`` once, and the peak share is used; a crashed one
+    is reported ``alive`` every two seconds, and the share after a minute is used.
     """
     group, shares, forged_bytes = Group(MEMBERS, seed, **settings), [], 0
     told, victim, pretended = group.nodes[0], group.nodes[3], group.nodes[5]
@@ -84,7 +84,7 @@ def false_reports(seed: int, attacked: bool, state: str, **settings: Any) -> Out
 def cold_boot(seed: int, attacked: bool, **settings: Any) -> Outcome:
     """Measure the deliveries that 20 nodes miss when 12 black holes graft them first.
 
-    Ten messages count, after the defenses have had 30 seconds of traffic.
+    Ten messages are measured, after the defenses have had 30 seconds of traffic.
     """
     arena, rng = Arena(seed), seeded(seed, "publishers")
     nodes = [arena.add(Gossipsub, **settings) for _ in range(20)]

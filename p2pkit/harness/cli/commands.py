@@ -79,7 +79,7 @@ def conform(
 
 
 def _fix_hash_seed() -> None:
-    """Restart this command so that sets of strings have one order in every process."""
+    """Re-execute with a fixed PYTHONHASHSEED, so that set order is reproducible."""
     words = sys.argv[1:]
     # Another program may be calling this command inside its own process.
     is_own_process = words[:1] == ["test"] and sys.orig_argv[-len(words) :] == words

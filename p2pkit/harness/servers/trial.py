@@ -22,7 +22,7 @@ DEFAULT_DURATION_S = 10.0
 """Default duration of the workload: several elections of etcd, Consul or ZooKeeper."""
 
 RECOVERIES = 6
-"""Duration of the workload, in the recovery times that a `Nemesis` assumes."""
+"""Duration of the workload, as a multiple of the recovery time a `Nemesis` assumes."""
 
 LATENCY_S = 0.002
 """Latency that a `Nemesis` assumes: about that of a packet through two hosts."""
@@ -67,7 +67,7 @@ class ServerTrial(Trial):
     def play(
         self, case: Case | int, carrier: str = "real", *, watched: bool = True
     ) -> Played:
-        """Run one seed, or the steps of a case again."""
+        """Run one seed, or rerun the steps of a case."""
         played = super().play(case, carrier, watched=watched)
         has_faults = any(one.do not in PROCESS_STEPS for one in played.case.steps)
         if has_faults and not (played.flights or played.counters.sent):

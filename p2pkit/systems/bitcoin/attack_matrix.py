@@ -1,4 +1,4 @@
-"""The rows of Bitcoin in the attack matrix: double spends and selfish mining."""
+"""Bitcoin's rows in the attack matrix: double spends and selfish mining."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def sales(
 ) -> Outcome:
     """Measure the share of sales in which a shop loses the payment.
 
-    The attacker pays with the blocks that its `miner` finds, the shop with the `z`
+    The attacker's cost is the blocks that its `miner` finds; the shop's cost is the `z`
     confirmations that it waits for.
     """
     sell = partial(sell, **settings) if attacked else _honest_sale

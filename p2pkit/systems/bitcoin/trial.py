@@ -16,7 +16,7 @@ from p2pkit.systems.bitcoin.protocol import COIN, Bitcoin
 
 
 def _one_ledger(run: Any) -> Verdict:
-    """Whether one more block ends all ties, and leaves the money that was mined."""
+    """Check that after one more block all nodes agree on the tip and coin supply."""
     owners = [one.wallet_address() for one in run.alive]
     with suppress(RequestTimeout):
         run[0].mine()

@@ -1,4 +1,4 @@
-"""The rows of BitTorrent in the attack matrix: pollution, floods and free riding."""
+"""BitTorrent's rows in the attack matrix: pollution, floods and free riding."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ FILE_BYTES, PIECE_BYTES, UPLOAD = 1 << 20, 1 << 16, 100_000
 LEECHERS = 5
 
 LIMIT_S = 90.0
-"""A download that has not ended by then counts as taking this long."""
+"""Time limit of a download; an unfinished one counts as taking this long."""
 
 
 class FirstComeFirstServed(Uploader):
@@ -54,7 +54,7 @@ def _accept(content: Content, index: int) -> bool:
 
 
 def _disarm(peer: Any, without: tuple[str, ...]) -> None:
-    """Remove defenses of a BitTorrent peer, which has no setting for them."""
+    """Patch out the named defenses of a BitTorrent peer; no setting disables them."""
     exchange, content = peer.exchange, peer.exchange.content
     if "hashes" in without:
         content.verify = partial(_accept, content)
@@ -76,10 +76,10 @@ def swarm(
     count: int = 3,
     **settings: Any,
 ) -> Outcome:
-    """Let five leechers download among `count` attackers.
+    """Measure a download by five leechers in a swarm with `count` attackers.
 
-    The harm is the share of pieces that are not right in the end, for polluters; for
-    the others it is the mean download time.
+    For polluters, the harm is the share of pieces that end up corrupt; for other
+    attackers it is the mean download time.
     """
     arena, data = Arena(seed), seeded(seed, "content").randbytes(FILE_BYTES)
     torrent = describe_bytes("content", data, PIECE_BYTES)

@@ -1,4 +1,4 @@
-"""What BitTorrent adds to the command line: ``play``, and its links for ``get``."""
+"""BitTorrent's additions to the command line: ``play``, and links for ``get``."""
 
 from __future__ import annotations
 

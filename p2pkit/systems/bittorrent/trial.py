@@ -24,10 +24,10 @@ _LIAR = 3
 
 
 class Sharer(BitTorrent):
-    """A peer of the one torrent of its trial, so that steps need not spell it out."""
+    """A peer bound to the trial's single torrent, so that steps need not name it."""
 
     def seed(self, is_honest: bool) -> None:
-        """Offer the file, or zeros in its place."""
+        """Seed the file; unless `is_honest`, serve zeros instead."""
         store = MemoryStore(_FILE if is_honest else len(_FILE))
         self.take_part(_TORRENT, store, (1 << _TORRENT.count) - 1)
 
@@ -45,14 +45,14 @@ def _downloads(run: Any) -> Verdict:
 
 
 def _shuns(run: Any) -> Verdict:
-    """Whether nobody throws away more pieces than the file has."""
+    """Check that no peer rejects more corrupt pieces than the file has pieces."""
     false = Counter(x.node for x in run.trace if isinstance(x.event, PieceRefused))
     found = {one.name: false[one.name] for one in run.alive}
     return check_each("few false pieces come", found, lambda one: one <= _TORRENT.count)
 
 
 def _in_exchange(change: Change) -> Change:
-    """Return what changes a peer's exchange, which is made when it knows a torrent."""
+    """Return a patch that applies `change` to a peer's exchange once it is created."""
 
     def take_out(node: Any) -> None:
         def take_part(*args: Any) -> Any:

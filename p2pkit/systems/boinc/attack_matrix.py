@@ -1,4 +1,4 @@
-"""The rows of BOINC in the attack matrix: volunteers that cheat."""
+"""BOINC's rows in the attack matrix: volunteers that cheat."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ UNITS = 2000
 
 
 def cheating(seed: int, attacked: bool, flaw: str, **settings: Any) -> Outcome:
-    """Let a fifth of 25 volunteers cheat; the costs are the tasks that each side ran.
+    """Measure a project where 5 of 25 volunteers cheat; costs are in tasks run.
 
-    The harm is the share of wrong results accepted; for greed, of credit not earned.
+    The harm is the share of wrong results accepted or, if greedy, of unearned credit.
     """
     shares = {flaw: 0.2} if attacked else {}
     outcome, db, cheats = experiments.project(UNITS, 25, seed, **shares, **settings)

@@ -16,7 +16,7 @@ _REVERSE = b"compute = lambda data: data[::-1]"
 
 
 def _computes(run: Any) -> Verdict:
-    """Whether each unit has its true result, and no more was paid than it is worth."""
+    """Check that each work unit has the correct result and no inflated credit."""
     project = run[0]
     run[1].become("lying")
     run[2].become("greedy")

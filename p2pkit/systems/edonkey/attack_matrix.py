@@ -1,4 +1,4 @@
-"""The rows of eDonkey in the attack matrix: pollution and free riding."""
+"""eDonkey's rows in the attack matrix: pollution and free riding."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from p2pkit.core.driver import seeded
 from p2pkit.systems.edonkey.protocol import Ed2kServer, Edonkey
 
 LIMIT_S = 90.0
-"""A download that has not ended by then counts as wrong."""
+"""Time limit of a download; an unfinished one counts as wrong."""
 
 TAKEN = "free riders' share of the data"
 
 
 def _donkeys(arena: Arena, attackers: int, own: Any, **settings: Any) -> list[Any]:
-    """Return six eDonkey peers at one server; the last ones attack, with `own`."""
+    """Add a server and six peers; the last `attackers` use the settings `own`."""
     server, peers = arena.add(Ed2kServer).ctx.me.address, []
     settings |= {"part_bytes": 10_240, "credit_bytes": 1100, "max_upload": 10_000.0}
     for number in range(6):

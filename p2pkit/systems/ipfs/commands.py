@@ -1,4 +1,4 @@
-"""What IPFS adds to the command line: an option of ``node``, and links for ``get``."""
+"""IPFS's additions to the command line: a ``node`` option, and links for ``get``."""
 
 from __future__ import annotations
 

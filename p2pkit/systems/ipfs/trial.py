@@ -12,7 +12,7 @@ from p2pkit.systems.ipfs.protocol import Ipfs
 
 
 def _serves(run: Any) -> Verdict:
-    """Whether each node gets all content that any node has added."""
+    """Check that every node can fetch all content that any node has added."""
     if not any(one.outcome == "ok" for one in run.history):
         run[0].add({"a": b"last"})  # otherwise there is nothing to check
     adds = [one for one in run.history if one.verb == "add" and one.outcome == "ok"]

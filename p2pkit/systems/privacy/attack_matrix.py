@@ -1,4 +1,4 @@
-"""Attacks on privacy. Spies follow the protocol, so they cost only their nodes."""
+"""Attacks on privacy. Spies follow the protocol, so their only cost is their nodes."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def correlation(seed: int, attacked: bool, guards: bool) -> Outcome:
 
 
 def census(seed: int, attacked: bool) -> Outcome:
-    """Measure the share of a swarm that one observer lists; without one, none is."""
+    """Measure the share of a swarm that one observer can list; 0 if not attacked."""
     return Outcome(experiments.swarm_census(seed) if attacked else 0.0, attacked, 0.0)
 
 

@@ -83,7 +83,7 @@ def replicas_agree(run: Any) -> Verdict:
 
 
 def replaces_what_was_read(run: Any) -> Verdict:
-    """Check that a write survives exactly until a client that read it writes."""
+    """Check that a value is replaced if and only if a client read it and then wrote."""
     read: dict[int, Any] = {}
     written, maybe_replaced, replaced = list[Call](), set[bytes](), set[bytes]()
     for call in run.history:

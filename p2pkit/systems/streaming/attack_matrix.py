@@ -1,4 +1,4 @@
-"""The rows of live streaming in the attack matrix: content pollution."""
+"""Live streaming's rows in the attack matrix: content pollution."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from p2pkit.systems.streaming.protocol import Stream
 
 
 def stream_pollution(seed: int, attacked: bool, hashes: bool) -> Outcome:
-    """Measure the segments that 8 viewers do not play intact, among 3 polluters."""
+    """Measure the share of segments that 8 viewers lose to 3 polluters."""
     arena, rng, played = Arena(seed), seeded(seed, "show"), list[bytes]()
     source, *viewers = nodes = [arena.add(Stream) for _ in range(9)]
     nodes += [arena.add(StreamPolluter, attacks=True) for _ in range(3 * attacked)]

@@ -13,7 +13,7 @@ from p2pkit.systems.streaming.protocol import Buffered, Stream
 
 
 def _plays(run: Any) -> Verdict:
-    """Whether a show gets to all, though a viewer falls silent and another comes."""
+    """Check that viewers get the stream while one hangs and another joins late."""
     run.kill(1)
     run[0].film(8, 160)
     run.advance(1.5)
@@ -22,14 +22,14 @@ def _plays(run: Any) -> Verdict:
     run.advance(12)
     got = Counter(one.node for one in run.trace if isinstance(one.event, Buffered))
     viewers = [run[i].name for i in range(1, len(run)) if i != 2]
-    right = sum(got[one] >= 7 for one in viewers)  # who came late may lack the first
+    right = sum(got[one] >= 7 for one in viewers)  # a late joiner may miss segment 1
     return Verdict(
         "viewers get the show", right, len(viewers), f"They got {dict(got)}."
     )
 
 
 def _forgets(run: Any) -> Verdict:
-    """Whether the viewer that fell silent in the show has lost its places."""
+    """Check that all nodes have dropped their links to the paused viewer."""
     run.advance(15)
     alive = [one for one in run.snapshot().nodes if one.state == "alive"]
     found = {one.name: [edge.to.address for edge in one.edges] for one in alive}

@@ -1,4 +1,4 @@
-"""The rows of software updates in the attack matrix: Sybil votes and rollback."""
+"""Attack matrix rows for software updates: Sybil votes and rollback."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from p2pkit.systems.updates.protocol import Updates
 
 
 def outvoting(seed: int, attacked: bool, signed: bool) -> Outcome:
-    """Measure the machines that install a false file, which 3 of 5 sharers offer."""
+    """Measure the share of machines that install a fake that 3 of 5 sources offer."""
     arena, secret = Arena(seed), seeded(seed, "publisher").randbytes(32)
     key = public_key(secret).hex() if signed else ""
     honest = [arena.add(Updates, key=key) for _ in range(8)]
@@ -30,7 +30,7 @@ def outvoting(seed: int, attacked: bool, signed: bool) -> Outcome:
 
 
 def rollback(seed: int, attacked: bool, versions: bool) -> Outcome:
-    """Measure the share of 10 machines that go back to a replayed release."""
+    """Measure the share of 10 machines that roll back to a replayed release."""
     count, crowd = replay(10, seed, versions=versions, replayed=attacked)
     publisher, replayer, *others = (one / 1e3 for one in crowd.sent_bytes())
     return Outcome(count / 10, replayer, publisher + sum(others))

@@ -15,7 +15,7 @@ PUBLISHER = bytes(32)
 
 
 def _patches(run: Any) -> Verdict:
-    """Whether all end with the last release, also one who was away when it came."""
+    """Check that all nodes get the latest release, even one that was down for it."""
     for content in (b"with a hole", b"mended"):
         run[0].share("patch", content)
         run[0].release(PUBLISHER)
