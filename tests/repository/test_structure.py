@@ -1,4 +1,4 @@
-"""A reader finds an idea whole: under one name, and described."""
+"""Class names are unique, no class is split needlessly, exports have docstrings."""
 
 import ast
 from collections import Counter

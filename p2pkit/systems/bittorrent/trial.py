@@ -37,7 +37,7 @@ class Sharer(BitTorrent):
 
 
 def _downloads(run: Any) -> Verdict:
-    """Whether all get the true file, also those who are next to a liar."""
+    """Check that all honest peers get the intact file, even next to the polluter."""
     names = [run[i].name for i in range(len(run)) if i != _LIAR]
     got = run.call_many([(one, "get", ()) for one in names], return_errors=True)
     found = dict(zip(names, got, strict=True))
