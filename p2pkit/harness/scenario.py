@@ -169,7 +169,7 @@ class Scenario:
 class ProtocolSpec:
     """The interface that a protocol under test must implement.
 
-    The class is built as ``Classroom(ctx, config)``, with the `core.Context` that all
+    The class is built as ``Class(ctx, config)``, with the `core.Context` that all
     protocols have. It has ``bootstrap(contacts)``, ``receive(sender, message)`` and the
     public methods; on streams also ``on_connected(peer)`` and ``on_closed(peer)``. A
     method returns a plain value immediately; a longer operation ends with an event.
