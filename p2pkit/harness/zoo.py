@@ -236,8 +236,7 @@ def _write_timeless(old: Any, value: bytes | None, writer: bytes, _: float) -> A
 
 
 _STEADY = Link(latency=Uniform(0.005, 0.05))
-"""A link for protocols whose guarantees require replies to arrive before the
-timeout."""
+"""A link for protocols whose guarantees require replies within their timeouts."""
 
 WHOLE = {
     "anti-entropy": Trial(
