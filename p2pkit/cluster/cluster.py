@@ -21,7 +21,7 @@ import msgspec
 from p2pkit.cluster import cells
 from p2pkit.cluster.calls import Call, CallBatch
 from p2pkit.cluster.external import is_external
-from p2pkit.cluster.joining import join, settle, topology_mismatch
+from p2pkit.cluster.joining import join, settle, topology_error
 from p2pkit.cluster.launch import make_run, require_server_options, shut_down
 from p2pkit.cluster.live import in_flight
 from p2pkit.cluster.live.frames import MARKS_HZ, Feed
@@ -1278,11 +1278,7 @@ class Cluster:
     def _check_topology(self) -> None:
         """Warn once if the overlay is not the topology that the caller has given."""
         is_due = self._options.is_given and not self._is_topology_checked
-        if (
-            is_due
-            and self._run is not None
-            and (warning := topology_mismatch(self._run))
-        ):
+        if is_due and self._run is not None and (warning := topology_error(self._run)):
             self._is_topology_checked = True
             warnings.warn(warning, stacklevel=3)
 

@@ -11,7 +11,7 @@ from collections.abc import Sequence, Set
 from typing import TYPE_CHECKING, NoReturn
 
 from p2pkit.cluster.members import NodeRecord, group_by_host
-from p2pkit.cluster.options import NullProgressBar, progress
+from p2pkit.cluster.options import NullBar, progress
 from p2pkit.cluster.run import Run
 from p2pkit.core import Address, ClusterError, RequestTimeout, topologies
 from p2pkit.observe import Snapshot
@@ -29,7 +29,7 @@ def join(
     newcomers: Sequence[NodeRecord],
     outside: Sequence[Address],
     timeout_s: float,
-    bar: tqdm[NoReturn] | NullProgressBar,
+    bar: tqdm[NoReturn] | NullBar,
 ) -> list[str]:
     """Join nodes in doubling waves; return an error message for each that failed.
 
@@ -46,9 +46,7 @@ def join(
     while todo:
         wave_size = len(todo) if run.adjacency else max(1, len(inside))
         wave, todo = todo[:wave_size], todo[wave_size:]
-        known = {
-            one: _bootstrap_contacts(run, one, inside) or list(outside) for one in wave
-        }
+        known = {one: _contacts(run, one, inside) or list(outside) for one in wave}
         failed |= _join_at_once(run, known, deadline_s)
         inside.extend(one.index for one in wave)
         bar.update(len(wave))
@@ -85,9 +83,7 @@ def _retry_joins(
     left = [one for one in left if one.state == "alive"]
     while left and run.carrier.now() < deadline_s:
         known = {
-            one: [
-                other.address for other in _topology_neighbors(run, one) if other.joined
-            ]
+            one: [other.address for other in _neighbors(run, one) if other.joined]
             for one in left
         }
         wave = {one: via for one, via in known.items() if via}
@@ -100,25 +96,19 @@ def _retry_joins(
         left = [one for one in left if one not in wave]
 
 
-def _topology_neighbors(run: Run, one: NodeRecord) -> list[NodeRecord]:
+def _neighbors(run: Run, one: NodeRecord) -> list[NodeRecord]:
     return [run.records[other] for other in (run.adjacency or ())[one.index]]
 
 
-def _bootstrap_contacts(
-    run: Run, newcomer: NodeRecord, inside: Sequence[int]
-) -> list[Address]:
+def _contacts(run: Run, newcomer: NodeRecord, inside: Sequence[int]) -> list[Address]:
     """Return the addresses that a node joins through."""
     if run.adjacency is not None and not newcomer.is_attacker:
-        return [other.address for other in _topology_neighbors(run, newcomer)]
+        return [other.address for other in _neighbors(run, newcomer)]
     return run.sample_bootstrap_peers(inside, run.rng)
 
 
 def settle(
-    run: Run,
-    k: int,
-    timeout_s: float,
-    bar: tqdm[NoReturn] | NullProgressBar,
-    id_bits: int = 0,
+    run: Run, k: int, timeout_s: float, bar: tqdm[NoReturn] | NullBar, id_bits: int = 0
 ) -> None:
     """Run maintenance until the overlay has converged.
 
@@ -173,7 +163,7 @@ def _convergence_gaps(
     return found
 
 
-def topology_mismatch(run: Run) -> str:
+def topology_error(run: Run) -> str:
     """Describe how the overlay differs from the given topology; empty if it matches.
 
     Only links between running nodes are expected.

@@ -222,7 +222,7 @@ class Fault(NamedTuple):
     nodes: int | None = 0  # number of affected nodes; any if None
     # The magnitude's range for random draws, then its allowed range
     magnitude: tuple[float, float, float, float] | None = None
-    takes_node_down: bool = False  # whether the node is down during the fault
+    stops_node: bool = False  # whether the node is down during the fault
 
     def draw(self, rng: Rng, nodes: Sequence[int]) -> tuple[Any, ...]:
         """Draw the affected nodes from `nodes`, and the magnitude."""
@@ -350,7 +350,7 @@ def _slow(run: Run, node: int, by_s: float) -> End:
     return Installed(run, [slow]).remove
 
 
-def _impairment_fault(field: str) -> Callable[..., End]:
+def _link_fault(field: str) -> Callable[..., End]:
     """Return a fault that degrades one property of every link."""
     return lambda run, much: Installed(run, [Impairment(field, much)]).remove
 
@@ -366,10 +366,10 @@ SECONDS_RANGE = 0.1, 1.0, 0.0, 60.0
 PACE_RANGE = 0.3, 3.0, 0.01, 100.0
 
 FAULTS = {
-    "kill": Fault("kill {0}", _kill, 1, takes_node_down=True),
-    "wipe": Fault("kill {0} and lose its disk", _wipe, 1, takes_node_down=True),
+    "kill": Fault("kill {0}", _kill, 1, stops_node=True),
+    "wipe": Fault("kill {0} and lose its disk", _wipe, 1, stops_node=True),
     "restart": Fault("restart {0}", _restart, 1),
-    "pause": Fault("pause {0}", _pause, 1, takes_node_down=True),
+    "pause": Fault("pause {0}", _pause, 1, stops_node=True),
     "slow": Fault("delay messages from and to {0} by {1:g} s", _slow, 1, SECONDS_RANGE),
     "clock": Fault("the clock of {0} runs {1:g} times as fast", _clock, 1, PACE_RANGE),
     "cut": Fault("cut {0} off", _cut, None),
@@ -386,26 +386,24 @@ FAULTS = {
         SECONDS_RANGE,
     ),
     "loss": Fault(
-        "{1:.0%} of messages are lost",
-        _impairment_fault("loss"),
-        magnitude=PROBABILITY_RANGE,
+        "{1:.0%} of messages are lost", _link_fault("loss"), magnitude=PROBABILITY_RANGE
     ),
     "latency": Fault(
-        "messages take {1:g} s", _impairment_fault("latency"), magnitude=SECONDS_RANGE
+        "messages take {1:g} s", _link_fault("latency"), magnitude=SECONDS_RANGE
     ),
     "duplication": Fault(
         "{1:.0%} of messages are duplicated",
-        _impairment_fault("duplication"),
+        _link_fault("duplication"),
         magnitude=PROBABILITY_RANGE,
     ),
     "reordering": Fault(
         "{1:.0%} of messages are reordered",
-        _impairment_fault("reordering"),
+        _link_fault("reordering"),
         magnitude=PROBABILITY_RANGE,
     ),
     "corruption": Fault(
         "{1:.0%} of messages have a bit flipped",
-        _impairment_fault("corruption"),
+        _link_fault("corruption"),
         magnitude=PROBABILITY_RANGE,
     ),
 }
@@ -481,12 +479,10 @@ class Chaos(msgspec.Struct, frozen=True, kw_only=True):
                     one for a, b, one in down if a <= at_s + lasts_s and at_s <= b
                 }
                 free = [one for one in range(nodes) if one not in meanwhile]
-                if fault.takes_node_down and (
-                    len(meanwhile) >= self.at_once or not free
-                ):
+                if fault.stops_node and (len(meanwhile) >= self.at_once or not free):
                     continue
-                args = fault.draw(rng, free if fault.takes_node_down else range(nodes))
-                if fault.takes_node_down:
+                args = fault.draw(rng, free if fault.stops_node else range(nodes))
+                if fault.stops_node:
                     down.append((at_s, at_s + lasts_s, args[0]))
                 yield Step(at_s, do, args, lasts_s)
 

@@ -44,7 +44,7 @@ from p2pkit.core.events import canonical
 from p2pkit.faults import Link, Rule
 from p2pkit.observe import Snapshot, Trace
 from p2pkit.observe.history import Call
-from p2pkit.observe.run_folder import FORMAT, save_final_state
+from p2pkit.observe.run_folder import FORMAT, save_final
 
 if TYPE_CHECKING:
     from tqdm import tqdm
@@ -567,7 +567,7 @@ def write_run_end(
 ) -> None:
     """Write the final state, the trace (``trace.msgpack``) and the hosts' log."""
     with _writing_to(folder):
-        save_final_state(folder, snapshot, calls)
+        save_final(folder, snapshot, calls)
         with (folder / "trace.msgpack").open("wb") as file:
             file.writelines(canonical(record) for record in trace)
         if log is not None and log.exists():
@@ -597,7 +597,7 @@ def _versions() -> dict[str, str]:
     return found
 
 
-class NullProgressBar:
+class NullBar:
     """A no-op progress bar; creating a tqdm bar takes as long as creating a node."""
 
     n: float = 0
@@ -613,14 +613,14 @@ class NullProgressBar:
 
 def progress(
     wanted: ProgressMode, what: str, total: int, unit: str = "node"
-) -> tqdm[NoReturn] | NullProgressBar:
+) -> tqdm[NoReturn] | NullBar:
     """Return a progress bar: a notebook widget, a terminal line, or a no-op.
 
     `wanted` ("auto", "none" or a bool) says whether to show it, `what` is a short
     label, and `total` is the number of steps.
     """
     if wanted in ("none", False) or not (_in_notebook() or sys.stderr.isatty()):
-        return NullProgressBar()
+        return NullBar()
     from tqdm.auto import tqdm
 
     return tqdm(total=total, desc=what, unit=unit, leave=False)

@@ -26,7 +26,7 @@ from p2pkit.net.node import is_numeric
 START_TIMEOUT_S = 30.0
 """Timeout for host processes to start; 64 of them take a second or two."""
 PRELOAD = ["p2pkit.cluster.processes.host", "p2pkit.net", "p2pkit.observe"]
-SIGNAL_TIMEOUT_S = 10.0
+SIGNAL_WAIT_S = 10.0
 """Timeout for the supervisor to signal a process; it needs microseconds."""
 STEP_S = 0.05
 """Maximum interval between two checks of a condition."""
@@ -146,9 +146,7 @@ class RealCarrier:
         else:
             self._paused.discard(host)
         signaled = self._controller.launcher.signal(host, name)
-        signaled.result(
-            SIGNAL_TIMEOUT_S + (self._fleet.silence_s if self._fleet else 0)
-        )
+        signaled.result(SIGNAL_WAIT_S + (self._fleet.silence_s if self._fleet else 0))
         while name == "kill" and host in self._up:
             self.step()
 
@@ -211,13 +209,12 @@ class RealCarrier:
             self._fleet.prepare(hosts)
         self._wait_all(self._controller.launch(hosts), "started")
         futures = [
-            self.begin(host, "setup", setup | self._host_settings(host))
-            for host in hosts
+            self.begin(host, "setup", setup | self._settings(host)) for host in hosts
         ]
         self._wait_all(futures, "set up")
         self._up.update(hosts)
 
-    def _host_settings(self, host: int) -> dict[str, Any]:
+    def _settings(self, host: int) -> dict[str, Any]:
         """Return a host's epoch by its own clock, and whether it may leave loopback."""
         if self._fleet is None:
             return {"epoch_s": self.epoch_s, "outside": False}

@@ -478,7 +478,7 @@ def infrequent_gc() -> Iterator[None]:
         gc.set_threshold(*before)
 
 
-_BOOTSTRAP_CODE = (
+_STARTUP_CODE = (
     # Import this copy of p2pkit even if another is installed, but do not let its
     # sibling packages shadow the standard library.
     "import sys, typing; sys.path.insert(0, {root!r}); import p2pkit; "
@@ -489,9 +489,4 @@ _BOOTSTRAP_CODE = (
 def command(module: str) -> list[str]:
     """Return the command that runs a p2pkit module's `main` in a new interpreter."""
     root = str(Path(__file__).parents[2])
-    return [
-        sys.executable,
-        "-P",
-        "-c",
-        _BOOTSTRAP_CODE.format(root=root, module=module),
-    ]
+    return [sys.executable, "-P", "-c", _STARTUP_CODE.format(root=root, module=module)]

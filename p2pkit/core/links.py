@@ -183,11 +183,10 @@ class Links:
             self._on_down(peer)
         else:
             self.ctx.after(
-                CLOSE_GRACE_S,
-                partial(self._on_grace_expired, peer, self._streams[peer]),
+                CLOSE_GRACE_S, partial(self._on_grace_end, peer, self._streams[peer])
             )
 
-    def _on_grace_expired(self, peer: Address, streams: list[Address]) -> None:
+    def _on_grace_end(self, peer: Address, streams: list[Address]) -> None:
         """Close a link that lost one of its two streams, and perhaps messages too."""
         if self._streams.get(peer) is streams:
             self.close(peer)

@@ -130,7 +130,7 @@ class Aim(msgspec.Struct, frozen=True):
         return f"{self.do}{victim}{'' if after is None else f' after {after}'}"
 
 
-class _ActiveFault:
+class _Active:
     """A fault that is in effect."""
 
     def __init__(self, place: int, began_s: float, end: End) -> None:
@@ -138,7 +138,7 @@ class _ActiveFault:
         self.timer: Following | None = None
 
 
-class AimInjector:
+class Injector:
     """The injector of one run's targeted faults.
 
     `steps` records the hits, and `hits` counts them for each aim. No aim takes a node
@@ -159,10 +159,7 @@ class AimInjector:
         self.steps, self.hits = list[Step](), [0] * len(aims)
         self._began_s = run.carrier.now()
         self._armed: dict[Signal, list[int]] = {}
-        self._pending, self._active = (
-            [set[Any]() for _ in aims],
-            dict[int, _ActiveFault](),
-        )
+        self._pending, self._active = ([set[Any]() for _ in aims], dict[int, _Active]())
         for number, aim in enumerate(aims):
             if is_integer(aim.node):
                 Step(0.0, "kill", (aim.node,)).require(run)
@@ -267,7 +264,7 @@ class AimInjector:
     def _inject(self, number: int, link: Any, step: Step) -> None:
         self._pending[number].discard(link)
         aim, fault, records = self.aims[number], FAULTS[step.do], self.run.records
-        if fault.takes_node_down:
+        if fault.stops_node:
             down = sum(one.state != "alive" for one in records)
             if down >= self.at_once or records[step.nodes[0]].state != "alive":
                 return
@@ -281,12 +278,12 @@ class AimInjector:
         self.steps.append(step)
         if (end := fault.begin(self.run, *step.args)) is None:
             return
-        hit = _ActiveFault(len(self.steps) - 1, self.run.carrier.now(), end)
+        hit = _Active(len(self.steps) - 1, self.run.carrier.now(), end)
         self._active[number] = hit
         left_s = aim.until_s - step.at_s - INSTANT_S * self.rng.random()
         self._end_after(number, hit, min(self._draw_seconds(aim.lasts_s), left_s))
 
-    def _end_after(self, number: int, hit: _ActiveFault, lasts_s: float) -> None:
+    def _end_after(self, number: int, hit: _Active, lasts_s: float) -> None:
         def end() -> None:
             del self._active[number]
             hit.end()

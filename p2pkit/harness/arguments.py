@@ -62,12 +62,12 @@ def require_workload(calls: Any) -> None:
         'a trial needs calls such as {"read": None}, or a generator function of rng'
     )
     if not isinstance(calls, Mapping):
-        require(_takes_one_arg(calls), wanted, calls)
+        require(_is_unary(calls), wanted, calls)
         return
     require(bool(calls), wanted, calls)
     for verb, draw in calls.items():
         wanted = f"the arguments of {verb} must be None, or drawn by a function of rng"
-        require(draw is None or _takes_one_arg(draw), wanted, draw)
+        require(draw is None or _is_unary(draw), wanted, draw)
 
 
 def properties(name: str, given: Any) -> tuple[Claim, ...]:
@@ -78,9 +78,7 @@ def properties(name: str, given: Any) -> tuple[Claim, ...]:
         if any(claim is one for one in PROPERTY_FACTORIES):
             reason = f"{claim.__name__} makes a property: write {claim.__name__}(...)"
             raise LabError(reason)
-        require(
-            _takes_one_arg(claim), f"{name} must be functions of the cluster", claim
-        )
+        require(_is_unary(claim), f"{name} must be functions of the cluster", claim)
     return found
 
 
@@ -110,7 +108,7 @@ def seed_list(seeds: Any) -> list[int]:
     return list(dict.fromkeys(map(int, found)))
 
 
-def _takes_one_arg(function: Callable[..., Any]) -> bool:
+def _is_unary(function: Callable[..., Any]) -> bool:
     """Return whether a callable accepts one positional argument."""
     try:
         inspect.signature(function).bind(None)

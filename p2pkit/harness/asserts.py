@@ -20,7 +20,7 @@ from p2pkit.harness.states import clipped, text_of
 MAX_VALUES = 12
 """Maximum number of values that are shown for one statement."""
 
-MAX_VALUE_LENGTH = 600
+MAX_VALUE_CHARS = 600
 """Maximum length of each value shown."""
 
 
@@ -67,7 +67,7 @@ def _text(value: Any, names: Mapping[Address, str]) -> str:
     # Its timestamp uses a different clock than the report
     if isinstance(value, Record):
         return f"{value.node} emitted {_text(value.event, names)}"
-    return clipped(text_of(value, names), MAX_VALUE_LENGTH)
+    return clipped(text_of(value, names), MAX_VALUE_CHARS)
 
 
 @lru_cache(maxsize=16)  # shrinking hits the same failure repeatedly

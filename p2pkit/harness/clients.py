@@ -36,7 +36,7 @@ class Pace(NamedTuple):
     goes_on: Callable[[float], bool]  # whether to make a call at that time
 
 
-def schedule_bursts(
+def plan_bursts(
     run: Run,
     mix: Mix,
     rng: Rng,

@@ -159,9 +159,7 @@ def _executed_source(trial: Trial, case: Case) -> str:
         sys.settrace(before)
     parts = sorted(ran, key=lambda one: (one.co_filename, one.co_firstlineno))
     return "\n\n".join(
-        "\n".join(_annotated_lines(one, ran[one]))
-        for one in parts
-        if one.co_name[0] != "<"
+        "\n".join(_annotate(one, ran[one])) for one in parts if one.co_name[0] != "<"
     )
 
 
@@ -174,7 +172,7 @@ def _source_files(protocol: type[Any]) -> set[str]:
     }
 
 
-def _annotated_lines(code: CodeType, ran: set[int]) -> Iterator[str]:
+def _annotate(code: CodeType, ran: set[int]) -> Iterator[str]:
     first = code.co_firstlineno
     last = max(line for _, _, line in code.co_lines() if line is not None)
     for number in range(first, last + 1):

@@ -26,7 +26,7 @@ from p2pkit.harness.survey import Mix
 if TYPE_CHECKING:
     from p2pkit.harness.trial import Trial
 
-NETWORK_SEED_LIMITS = 6, 60
+SEED_LIMITS = 6, 60
 """Minimum and maximum number of network seeds to try after removing a step."""
 
 MESSAGE_BUDGET = 30_000
@@ -178,14 +178,11 @@ class Shrinker:
         sent = self.played.counters.sent.values()
         messages = 1 + sum(one.messages for one in sent)
         affordable = MESSAGE_BUDGET // (messages * (1 + len(self.played.case.steps)))
-        return [
-            self.played.case.luck,
-            *range(sorted([*NETWORK_SEED_LIMITS, affordable])[1]),
-        ]
+        return [self.played.case.luck, *range(sorted([*SEED_LIMITS, affordable])[1])]
 
     def steps(self) -> None:
         """Remove steps, first with few network seeds and then with many."""
-        self._fewer_steps(self.network_seeds()[: NETWORK_SEED_LIMITS[0] + 1])
+        self._fewer_steps(self.network_seeds()[: SEED_LIMITS[0] + 1])
         self._fewer_steps(self.network_seeds())
 
     def _fewer_steps(self, lucks: list[int]) -> None:

@@ -203,7 +203,7 @@ NOOP_BYTECODE = (_noop.__code__.co_code, (lambda: None).__code__.co_code)
 PACKAGE = __name__.partition(".")[0]
 """The name of this package, which a function may import to reach a subpackage."""
 
-WRAPPER_ATTRIBUTES = ("__func__", "__wrapped__", "fget", "func")
+WRAPPER_ATTRS = ("__func__", "__wrapped__", "fget", "func")
 """Attributes in which methods, properties and other wrappers hold their function."""
 
 
@@ -239,7 +239,7 @@ def homes(found: Any, own: str) -> Iterator[str]:
         if isinstance(one, ModuleType):
             yield one.__name__
         elif isinstance(one, (property, partial, staticmethod, classmethod)):
-            todo += [getattr(one, name, None) for name in WRAPPER_ATTRIBUTES]
+            todo += [getattr(one, name, None) for name in WRAPPER_ATTRS]
         elif (home := getattr(one, "__module__", None)) != own:
             if isinstance(home, str):
                 yield home
@@ -248,10 +248,7 @@ def homes(found: Any, own: str) -> Iterator[str]:
         elif isinstance(one, FunctionType):
             todo += _used_by(one)
         else:
-            todo += [
-                type(one),
-                *(getattr(one, name, None) for name in WRAPPER_ATTRIBUTES),
-            ]
+            todo += [type(one), *(getattr(one, name, None) for name in WRAPPER_ATTRS)]
 
 
 def _is_code(value: Any) -> bool:

@@ -35,9 +35,9 @@ from p2pkit.core.driver import infrequent_gc, seeded
 from p2pkit.faults import Link
 from p2pkit.faults.link import MAX_LATENCY_S, Constant, Pareto
 from p2pkit.harness import arguments, coverage, judging, unmodified
-from p2pkit.harness.aiming import Aim, AimInjector
+from p2pkit.harness.aiming import Aim, Injector
 from p2pkit.harness.arguments import require
-from p2pkit.harness.clients import Client, Pace, WaitingClient, schedule_bursts
+from p2pkit.harness.clients import Client, Pace, WaitingClient, plan_bursts
 from p2pkit.harness.fates import FateLog, LoggedLink
 from p2pkit.harness.judging import Attempts, Claim
 from p2pkit.harness.parallel import map_parallel
@@ -63,7 +63,7 @@ BATCH_S = 0.1
 MIN_PARALLEL_S = 2.0
 """Seconds of work below which worker processes are not worth starting."""
 
-DEFAULT_SEEDS = 30
+NUM_SEEDS = 30
 """Minimum number of seeds that `Trial.check_often` runs by default."""
 
 MAX_COPIES = 60
@@ -496,9 +496,7 @@ class Trial:
             if mix.burst and cluster.run.is_virtual:
                 draw = partial(self._arguments, written=written)
                 verbs = sorted(self.calls)
-                schedule_bursts(
-                    cluster.run, mix, _rng(case, "bursts"), verbs, draw, call
-                )
+                plan_bursts(cluster.run, mix, _rng(case, "bursts"), verbs, draw, call)
             more = self._calls(rng, final_hz, mix.lasts_s, pace.goes_on, None, written)
             Following(cluster.run, ((one.at_s, partial(call, one)) for one in more))
         return [
@@ -507,9 +505,7 @@ class Trial:
             if self.client
         ]
 
-    def _start_aiming(
-        self, cluster: Cluster, case: Case, mix: Mix
-    ) -> AimInjector | None:
+    def _start_aiming(self, cluster: Cluster, case: Case, mix: Mix) -> Injector | None:
         if not (self.aims or mix.aims):
             return None
         at_once, max_copies = case.nodes, inf
@@ -517,9 +513,7 @@ class Trial:
             max_copies = MAX_COPIES
             at_once = self.chaos.at_once or max(1, (case.nodes - 1) // 2)
         rng = _rng(case, "aims")
-        return AimInjector(
-            cluster.run, (*self.aims, *mix.aims), rng, at_once, max_copies
-        )
+        return Injector(cluster.run, (*self.aims, *mix.aims), rng, at_once, max_copies)
 
     def compare(self, seed: int) -> Both:
         """Run a seed in virtual time and then, in real time, on real sockets."""
@@ -682,9 +676,7 @@ class Trial:
         wanted = "odds must be a probability above 0 and at most 1, such as 0.8"
         require(arguments.is_number(odds) and 0 < odds <= 1, wanted, odds)
         enough = next(n for n in count(1) if odds == 1 or wilson(n, n)[0] >= odds)
-        todo = arguments.seed_list(
-            max(DEFAULT_SEEDS, enough) if seeds is None else seeds
-        )
+        todo = arguments.seed_list(max(NUM_SEEDS, enough) if seeds is None else seeds)
         done = list[_Summary]()
 
         def holds(seed: int) -> bool:

@@ -243,9 +243,9 @@ def hops_of(
     """
     called = named or {}
     if isinstance(what, Record) and isinstance(what.event, Finished):
-        return _lookup_hops(what.event, what.node, called)
+        return _hops(what.event, what.node, called)
     if isinstance(what, Finished):
-        return _lookup_hops(what, source or "", called)
+        return _hops(what, source or "", called)
     is_heard = isinstance(what, Record) and heard_in(what.event) is not None
     if is_heard or isinstance(what, (bytes, str, int)):
         return _broadcast_hops(news_of(what, trace), called)
@@ -262,9 +262,7 @@ _NO_PATH = (
 )
 
 
-def _lookup_hops(
-    finished: Finished, source: str, named: Mapping[Any, str]
-) -> list[Hop]:
+def _hops(finished: Finished, source: str, named: Mapping[Any, str]) -> list[Hop]:
     found = []
     for number, step in enumerate(finished.steps, start=1):
         before = _forwarder(step, finished.steps)

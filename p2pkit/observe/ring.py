@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from p2pkit.observe.check import Watched
 
 
-class RingPosition(NamedTuple):
+class Position(NamedTuple):
     """A position on the ring: its node, id, neighbors and stored keys."""
 
     node: str
@@ -35,7 +35,7 @@ class RingPosition(NamedTuple):
     items: tuple[int, ...] = ()
 
 
-class RingParameters(NamedTuple):
+class RingSpec(NamedTuple):
     """The parameters that all nodes of a ring share."""
 
     id_bits: int
@@ -43,7 +43,7 @@ class RingParameters(NamedTuple):
     replicas: int
 
 
-PositionRule = Callable[[Sequence[RingPosition], int, RingParameters], str]
+PositionRule = Callable[[Sequence[Position], int, RingSpec], str]
 
 
 def ring(cluster: Watched) -> Verdict:
@@ -203,30 +203,22 @@ def _check_positions(cluster: Watched, claim: str, rule: PositionRule) -> Verdic
     return Verdict(claim, right, len(found), detail, {"wrong": wrong} if wrong else {})
 
 
-def _wrong_successor(
-    places: Sequence[RingPosition], index: int, shared: RingParameters
-) -> str:
+def _wrong_successor(places: Sequence[Position], index: int, shared: RingSpec) -> str:
     want, got = next_ids(places, index, 1), list(places[index].successors[:1])
     if got == want:
         return ""
-    return (
-        f"is followed by {_format_ids(got, shared)}, not by {_format_ids(want, shared)}"
-    )
+    return f"is followed by {_list_ids(got, shared)}, not by {_list_ids(want, shared)}"
 
 
-def _wrong_list(
-    places: Sequence[RingPosition], index: int, shared: RingParameters
-) -> str:
+def _wrong_list(places: Sequence[Position], index: int, shared: RingSpec) -> str:
     want = next_ids(places, index, shared.successors)
     got = list(places[index].successors)
     if got == want:
         return ""
-    return f"lists {_format_ids(got, shared)}, not {_format_ids(want, shared)}"
+    return f"lists {_list_ids(got, shared)}, not {_list_ids(want, shared)}"
 
 
-def _wrong_predecessor(
-    places: Sequence[RingPosition], index: int, shared: RingParameters
-) -> str:
+def _wrong_predecessor(places: Sequence[Position], index: int, shared: RingSpec) -> str:
     place, by_id = places[index], {one.id: one for one in places}
     if not place.successors:
         return "" if len(places) == 1 else "has no successor"
@@ -238,9 +230,7 @@ def _wrong_predecessor(
     return f"is followed by {after.node}, which has another predecessor"
 
 
-def _wrong_finger(
-    places: Sequence[RingPosition], index: int, shared: RingParameters
-) -> str:
+def _wrong_finger(places: Sequence[Position], index: int, shared: RingSpec) -> str:
     place, ids = places[index], [one.id for one in places]
     for number, got in enumerate(place.fingers):
         want = ids[owner_of(ids, (place.id + (1 << number)) % (1 << shared.id_bits))]
@@ -250,7 +240,7 @@ def _wrong_finger(
     return ""
 
 
-def _cycles(places: Sequence[RingPosition]) -> list[list[int]]:
+def _cycles(places: Sequence[Position]) -> list[list[int]]:
     at = {place.id: index for index, place in enumerate(places)}
     alive = [[at[one] for one in place.successors if one in at] for place in places]
     after = [some[0] if some else index for index, some in enumerate(alive)]
@@ -267,11 +257,7 @@ def _cycles(places: Sequence[RingPosition]) -> list[list[int]]:
 
 
 def _missing_holders(
-    places: Sequence[RingPosition],
-    key: int,
-    holders: Sequence[int],
-    most: int,
-    reach: int,
+    places: Sequence[Position], key: int, holders: Sequence[int], most: int, reach: int
 ) -> list[str]:
     """Return the names of the nodes that should hold a key but do not.
 
@@ -287,7 +273,7 @@ def _missing_holders(
     return [name for name in want.values() if name not in having]
 
 
-def _format_ids(ids: Sequence[int], shared: RingParameters) -> str:
+def _list_ids(ids: Sequence[int], shared: RingSpec) -> str:
     return ", ".join(short(one, shared.id_bits) for one in ids) or "nobody"
 
 
@@ -303,7 +289,7 @@ FINGER, POSITION = "finger", "position"
 """The edge kinds of a ring."""
 
 
-def positions_from_edges(nodes: Sequence[NodeSnapshot]) -> list[RingPosition]:
+def positions_from_edges(nodes: Sequence[NodeSnapshot]) -> list[Position]:
     """Return the nodes' positions in ring order, as derived from their edges."""
     found = (place for node in nodes for place in _node_positions(node))
     return sorted(found, key=lambda place: place.id)
@@ -311,16 +297,16 @@ def positions_from_edges(nodes: Sequence[NodeSnapshot]) -> list[RingPosition]:
 
 def positions_from_details(
     nodes: Sequence[NodeSnapshot],
-) -> tuple[list[RingPosition], RingParameters | None]:
+) -> tuple[list[Position], RingSpec | None]:
     """Return the positions and the ring parameters, read from the nodes' details."""
     shared, found = None, []
     for node in nodes:
         details = node.details or {}
         for one in details.get("positions", ()):
             names = ("id_bits", "successors", "replicas")
-            shared = RingParameters(*(int(details[name]) for name in names))
+            shared = RingSpec(*(int(details[name]) for name in names))
             after, fingers = tuple(one["successors"]), tuple(one["fingers"])
-            place = RingPosition(
+            place = Position(
                 node.name, node.address, one["id"], after, one["predecessor"], fingers,
                 tuple(one["items"]),
             )  # fmt: skip
@@ -339,7 +325,7 @@ def owner_of(ids: Sequence[int], key: int) -> int:
     return bisect_left(ids, key) % len(ids)
 
 
-def next_ids(places: Sequence[RingPosition], index: int, most: int) -> list[int]:
+def next_ids(places: Sequence[Position], index: int, most: int) -> list[int]:
     """Return the ids of up to `most` positions after `index`, excluding itself."""
     count = len(places)
     return [places[(index + 1 + i) % count].id for i in range(min(most, count - 1))]
@@ -377,7 +363,7 @@ def true_fingers(ids: Sequence[int], own: int, id_bits: int) -> list[int]:
     return found
 
 
-def _link_gaps(places: Sequence[RingPosition], k: int) -> dict[str, str]:
+def _link_gaps(places: Sequence[Position], k: int) -> dict[str, str]:
     longest = max((len(place.successors) for place in places), default=0)
     found: dict[str, str] = {}
     for index, place in enumerate(places):
@@ -396,7 +382,7 @@ def _link_gaps(places: Sequence[RingPosition], k: int) -> dict[str, str]:
     return found
 
 
-def _finger_gaps(places: Sequence[RingPosition], id_bits: int) -> dict[str, str]:
+def _finger_gaps(places: Sequence[Position], id_bits: int) -> dict[str, str]:
     if not any(place.fingers for place in places):
         return {}  # this ring does not use fingers
     ids, found = [place.id for place in places], dict[str, str]()
@@ -413,7 +399,7 @@ def _finger_gaps(places: Sequence[RingPosition], id_bits: int) -> dict[str, str]
     return found
 
 
-def _node_positions(node: NodeSnapshot) -> Iterator[RingPosition]:
+def _node_positions(node: NodeSnapshot) -> Iterator[Position]:
     own, after, fingers, before = node.id, list[int](), list[int](), None
     for edge in node.edges:
         if edge.kind == POSITION:
@@ -434,6 +420,6 @@ def _make_position(
     after: Sequence[int],
     before: int | None,
     fingers: Sequence[int],
-) -> RingPosition:
+) -> Position:
     after, fingers = tuple(after), tuple(fingers)
-    return RingPosition(node.name, node.address, own, after, before, fingers)
+    return Position(node.name, node.address, own, after, before, fingers)

@@ -168,9 +168,7 @@ class Kept:
         return f"<Kept run of {len(self)} {protocol} nodes, seed {self.seed}>"
 
 
-def save_final_state(
-    folder: Path, snapshot: Snapshot | None, calls: Iterable[Call]
-) -> None:
+def save_final(folder: Path, snapshot: Snapshot | None, calls: Iterable[Call]) -> None:
     """Write the final snapshot and the call history that `Kept` loads."""
     nodes = [_writable(one, details=None) for one in snapshot.nodes] if snapshot else []
     end = snapshot and Snapshot(snapshot.at_s, tuple(nodes))

@@ -414,7 +414,7 @@ COMMANDS: dict[str, type[Command]] = {
 """Every command, by name."""
 
 
-def supported_commands(session: Session) -> list[str]:
+def commands_for(session: Session) -> list[str]:
     """Return the names of the commands that a session's cluster supports."""
     return [name for name, command in COMMANDS.items() if command.is_supported(session)]
 
@@ -431,8 +431,6 @@ def run_command(session: Session, name: str, arguments: Any) -> Reply:
         reason = f"invalid arguments for {name}: {error}"
         raise LocalProtocolError(reason) from error
     if not command.is_supported(session):
-        reason = (
-            f"this view cannot {name}; it can {', '.join(supported_commands(session))}"
-        )
+        reason = f"this view cannot {name}; it can {', '.join(commands_for(session))}"
         raise LocalProtocolError(reason)
     return command.do(session)

@@ -115,7 +115,7 @@ def sequence(
     for lane, actor in enumerate(actors):
         line = f'<path d="M{gap * lane:.0f} 0V{y + 14:.0f}" stroke="#aab1bb"/>'
         canvas.parts.insert(0, line)
-        canvas.extend_bounds((gap * lane, y + 14), 0, 0)
+        canvas.grow_bounds((gap * lane, y + 14), 0, 0)
         canvas.box((gap * lane, -5 - _text_size(actor)[1] / 2), actor, "blue")
     return canvas.finish(caption)
 
@@ -228,9 +228,7 @@ def beside(*panels: Diagram, caption: str = "") -> Diagram:
             rule = f"M{x:.0f} {MARGIN}V{panel.height - MARGIN:.0f}"
             canvas.parts.append(f'<path d="{rule}" stroke="#d5d9df"/>')
         middle = (x + panel.width / 2, panel.height / 2)
-        canvas.extend_bounds(
-            middle, panel.width - 2 * MARGIN, panel.height - 2 * MARGIN
-        )
+        canvas.grow_bounds(middle, panel.width - 2 * MARGIN, panel.height - 2 * MARGIN)
         x += panel.width
     drawn = canvas.finish(caption)
     caption = caption or "; ".join(panel.caption for panel in panels)
@@ -244,13 +242,13 @@ class _Canvas:
         self.parts: list[str] = []
         self.corners: list[Point] = []
 
-    def extend_bounds(self, middle: Point, width: float, height: float) -> None:
+    def grow_bounds(self, middle: Point, width: float, height: float) -> None:
         x, y = middle
         self.corners += [(x + s * width / 2, y + s * height / 2) for s in (-1, 1)]
 
     def text(self, middle: Point, text: str, extra: str = "") -> None:
         width, height = _text_size(text)
-        self.extend_bounds(middle, width, height)
+        self.grow_bounds(middle, width, height)
         for number, line in enumerate(text.split("\n")):
             y = middle[1] - height / 2 + LINE_HEIGHT * number + 12.5
             place = f'x="{middle[0]:.0f}" y="{y:.0f}"'
@@ -271,7 +269,7 @@ class _Canvas:
     ) -> None:
         fill, stroke = _look_up(COLORS, color, "color")
         width, height = size or (_text_size(text)[0] + 16, _text_size(text)[1] + 10)
-        self.extend_bounds(middle, width, height)
+        self.grow_bounds(middle, width, height)
         self.parts.append(
             f'<rect x="{middle[0] - width / 2:.1f}" y="{middle[1] - height / 2:.1f}" '
             f'width="{width:.1f}" height="{height:.1f}" rx="{corner}" fill="{fill}" '
@@ -311,7 +309,7 @@ class _Canvas:
             width, height = _text_size(caption)
             middle = ((min(xs) + max(xs)) / 2, min(ys) - 12 - height / 2)
             self.text(middle, caption, 'font-weight="bold"')
-            self.extend_bounds(middle, 1.08 * width, height)  # bold letters are wider
+            self.grow_bounds(middle, 1.08 * width, height)  # bold letters are wider
         xs, ys = zip(*self.corners, strict=True)
         shift = f"translate({MARGIN - min(xs):.0f} {MARGIN - min(ys):.0f})"
         body = f'<g transform="{shift}" fill="{TEXT_COLOR}">{"".join(self.parts)}</g>'

@@ -55,9 +55,7 @@ def force_layout(count: int, pairs: Pairs) -> Points:
     return scale_to_fit(_relax(places, moving, pairs, gravity, ROUNDS, heat=0.15))
 
 
-def place_new_nodes(
-    places: Points, newcomers: NDArray[np.int64], pairs: Pairs
-) -> Points:
+def place_new(places: Points, newcomers: NDArray[np.int64], pairs: Pairs) -> Points:
     """Return `places` with only the `newcomers` moved, close to their neighbors.
 
     `places` has a position for each node; those of new nodes are ignored. `newcomers`

@@ -176,7 +176,7 @@ def arrows_of(
     ):
         found = [_flight_arrow(one, codec) for one in flights]
     elif isinstance(what, Record) and isinstance(what.event, Finished):
-        found = _step_arrows(what.event, what.node, named)
+        found = _arrows(what.event, what.node, named)
     else:
         found = [
             Arrow(
@@ -198,9 +198,7 @@ def _flight_arrow(flight: Flight, codec: Codec | None) -> Arrow:
     )  # fmt: skip
 
 
-def _step_arrows(
-    finished: Finished, asker: str, named: Mapping[Any, str]
-) -> list[Arrow]:
+def _arrows(finished: Finished, asker: str, named: Mapping[Any, str]) -> list[Arrow]:
     """Return a request and a response arrow per step; arrival times are estimated."""
     found = []
     guess = "When the question arrived is not known: half-way is assumed."

@@ -24,7 +24,7 @@ from p2pkit.observe.frames import Link, Scene
 from p2pkit.observe.graph import overlay_graph
 from p2pkit.observe.meters import ATTACKER
 from p2pkit.observe.snapshot import Snapshot
-from p2pkit.view.forces import force_layout, place_new_nodes
+from p2pkit.view.forces import force_layout, place_new
 
 if TYPE_CHECKING:
     Links = nx.Graph[str]
@@ -121,9 +121,7 @@ def place_of_key(
     if name == "id-circle":
         turn = key / (1 << id_bits(graph))
     elif name == "circle" and len(graph):
-        there = sorted(
-            (id_of(graph, name), angle_in_turns(where[name])) for name in graph
-        )
+        there = sorted((id_of(graph, name), turns_of(where[name])) for name in graph)
         turn = _gap_midpoint(there, bisect_left(there, (key, -1.0)))
     else:
         return None
@@ -234,7 +232,7 @@ LAYOUT_ALIASES = {"ring": "id-circle", "spring": "force"}
 
 # A stable layout: existing nodes keep their positions when new ones join.
 
-MIN_RELAYOUT_JOINS = 4
+MIN_NEW_NODES = 4
 """Minimum new nodes that trigger a full relayout once the overlay has doubled. A layout
 made for three nodes is a poor basis for thirty."""
 
@@ -322,9 +320,7 @@ class Layouter:
 
     def _needs_relayout(self, newcomers: int) -> bool:
         there = len(self.places) + newcomers
-        has_doubled = (
-            newcomers >= MIN_RELAYOUT_JOINS and there >= 2 * self._last_layout_size
-        )
+        has_doubled = newcomers >= MIN_NEW_NODES and there >= 2 * self._last_layout_size
         return not self._given and (len(self.places) == 0 or has_doubled)
 
     def _graph(self, shown: Any, is_bare: bool = False) -> Overlay:
@@ -372,7 +368,7 @@ class Layouter:
         is_new = set(newcomers)
         numbers = np.array([i for i, name in enumerate(names) if name in is_new])
         points = as_points(names, self.places)
-        moved = place_new_nodes(points, numbers, edge_indices(graph, names))
+        moved = place_new(points, numbers, edge_indices(graph, names))
         return {names[i]: rounded(moved[i]) for i in numbers}
 
 
@@ -397,7 +393,7 @@ def insert_on_circle(
     `names` are the new nodes, `key` sorts nodes around the circle, and `places` holds
     the positions of the existing nodes.
     """
-    there = sorted((key(name), angle_in_turns(place)) for name, place in places.items())
+    there = sorted((key(name), turns_of(place)) for name, place in places.items())
     found = {}
     for name in sorted(names, key=key):
         at = bisect_left(there, (key(name), 0.0))
@@ -420,7 +416,7 @@ def on_circle(turn: float) -> Place:
     return sin(angle), -cos(angle)
 
 
-def angle_in_turns(place: Place) -> float:
+def turns_of(place: Place) -> float:
     """Return the angle of a position in turns, clockwise from the top."""
     return atan2(place[0], -place[1]) / (2 * pi) % 1
 

@@ -165,7 +165,7 @@ class Page:
         self, handle: Callable[[Request], Awaitable[Response]]
     ) -> Callable[[Request], Awaitable[Response]]:
         async def guarded(request: Request) -> Response:
-            refused = self._rejection_reason(request)
+            refused = self._why_rejected(request)
             return _forbidden(refused) if refused else await handle(request)
 
         return guarded
@@ -214,7 +214,7 @@ class Page:
         self.session.handle_message(message, self.session.broadcast_text)
         return Empty(status_code=204, headers=HEADERS)
 
-    def _rejection_reason(self, request: Request) -> str:
+    def _why_rejected(self, request: Request) -> str:
         """Return the reason for rejecting a request, or "" to accept it."""
         token = request.query_params.get("token", "")
         if not secrets.compare_digest(token.encode(), self.token.encode()):

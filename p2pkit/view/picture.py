@@ -79,7 +79,7 @@ class EdgeGroup(NamedTuple):
     pairs: tuple[tuple[str, str], ...]
 
 
-class LegendEntry(NamedTuple):
+class Swatch(NamedTuple):
     """One legend entry.
 
     `mark` is a node shape, or line, dash, edge, ramp or sizes. `color` is a
@@ -115,7 +115,7 @@ class Picture(NamedTuple):
     edges: tuple[tuple[str, str], ...]
     path: tuple[Line, ...]
     target: Place | None
-    legend: tuple[LegendEntry, ...]
+    legend: tuple[Swatch, ...]
     caption: str
     edge_groups: tuple[EdgeGroup, ...] = ()
     layout: str = "circle"
@@ -155,9 +155,7 @@ def picture(
     dots, legend = _dots(graph, where, color_by, size_by, _node_borders(hops, lines))
     legend += _edge_legend(strands) + path_legend(hops, lines)
     if key is not None and target is not None:
-        legend += (
-            LegendEntry("cross", KEY_COLOR, f"key {short(key, id_bits(graph))}"),
-        )
+        legend += (Swatch("cross", KEY_COLOR, f"key {short(key, id_bits(graph))}"),)
     nodes = sum(data.get("state") != "foreign" for _, data in graph.nodes(data=True))
     caption = f"{nodes:,} nodes, {edge_caption}{_path_caption(hops, lines)}"
     edges = tuple(pair for strand in strands for pair in strand.pairs)
@@ -189,7 +187,7 @@ def _dots(
     color_by: ColorBy,
     size_by: ColorBy | None,
     rings: Mapping[str, tuple[str, float]],
-) -> tuple[tuple[Dot, ...], tuple[LegendEntry, ...]]:
+) -> tuple[tuple[Dot, ...], tuple[Swatch, ...]]:
     fills, legend = _fills(graph, color_by)
     shapes, roles = _shapes(graph)
     if color_by == "state":
@@ -200,7 +198,7 @@ def _dots(
         values, label = measure_nodes(graph, size_by)
         sizes = normalized(values)
         legend += (
-            LegendEntry("sizes", FAILED_COLOR, _range_label(values, label or "size")),
+            Swatch("sizes", FAILED_COLOR, _range_label(values, label or "size")),
         )
     bits = id_bits(graph)
     names_fit = len(graph) <= MAX_LABELS
@@ -224,7 +222,7 @@ def _title(name: str, data: Mapping[str, Any], bits: int) -> str:
     return f"{title}, {role}" if role else title
 
 
-def _shapes(graph: Overlay) -> tuple[dict[str, str], tuple[LegendEntry, ...]]:
+def _shapes(graph: Overlay) -> tuple[dict[str, str], tuple[Swatch, ...]]:
     """Return each node's shape, and legend entries for any roles."""
     alive = [data for _, data in graph.nodes.data() if data.get("state") == "alive"]
     # Reserve the dot for alive nodes without a role, if there are any.
@@ -233,12 +231,10 @@ def _shapes(graph: Overlay) -> tuple[dict[str, str], tuple[LegendEntry, ...]]:
     roles = sorted(found - {"", ATTACKER})
     left = [one for one in free if one != "star" or ATTACKER not in found]
     looks = {role: left[i % len(left)] for i, role in enumerate(roles)}
-    legend = tuple(
-        LegendEntry(looks[role], STATE_COLORS["alive"], role) for role in roles
-    )
+    legend = tuple(Swatch(looks[role], STATE_COLORS["alive"], role) for role in roles)
     if ATTACKER in found:
         looks[ATTACKER] = "star"
-        legend += (LegendEntry("star", ATTACKER_COLOR, ATTACKER),)
+        legend += (Swatch("star", ATTACKER_COLOR, ATTACKER),)
     shapes = {}
     for name, data in graph.nodes.data():
         state = data.get("state", "alive")
@@ -254,7 +250,7 @@ def _attackers(graph: Overlay) -> set[str]:
 
 def _fills(
     graph: Overlay, color_by: ColorBy
-) -> tuple[dict[str, str], tuple[LegendEntry, ...]]:
+) -> tuple[dict[str, str], tuple[Swatch, ...]]:
     """Return each node's color, and the legend that explains them."""
     if color_by != "state":
         return _ramp_fills(graph, color_by)
@@ -262,8 +258,7 @@ def _fills(
     marks = {"foreign": "square", "dead": "ghost", "paused": "diamond"}
     used = [state for state in STATE_COLORS if state in states.values()]
     legend = tuple(
-        LegendEntry(marks.get(state, "dot"), STATE_COLORS[state], state)
-        for state in used
+        Swatch(marks.get(state, "dot"), STATE_COLORS[state], state) for state in used
     )
     usual = STATE_COLORS["alive"]
     fills = {name: STATE_COLORS.get(state, usual) for name, state in states.items()}
@@ -271,7 +266,7 @@ def _fills(
         tips = {name: x for name, x in tips.items() if states.get(name) == "alive"}
         fills |= {name: block_color(one.number) for name, one in tips.items()}
         legend = tuple(one for one in legend if one.color in fills.values()) + tuple(
-            LegendEntry("dot", block_color(one.number), f"tip at height {one.height}")
+            Swatch("dot", block_color(one.number), f"tip at height {one.height}")
             for one in dict.fromkeys(tips.values())
         )
     return fills, legend
@@ -284,11 +279,11 @@ def block_color(number: int) -> str:
 
 def _ramp_fills(
     graph: Overlay, by: ColorBy
-) -> tuple[dict[str, str], tuple[LegendEntry, ...]]:
+) -> tuple[dict[str, str], tuple[Swatch, ...]]:
     values, label = measure_nodes(graph, by)
     found = {name: ramp_color(share) for name, share in normalized(values).items()}
     fills = {name: found.get(name, "#ffffff") for name in graph}
-    return fills, (LegendEntry("ramp", ",".join(RAMP), _range_label(values, label)),)
+    return fills, (Swatch("ramp", ",".join(RAMP), _range_label(values, label)),)
 
 
 def _range_label(values: Mapping[str, float], label: str) -> str:
@@ -345,12 +340,12 @@ def _edge_style(number: int, kinds: int) -> tuple[str, str]:
     return KIND_COLORS[number % len(KIND_COLORS)], dashes
 
 
-def _edge_legend(strands: Sequence[EdgeGroup]) -> tuple[LegendEntry, ...]:
+def _edge_legend(strands: Sequence[EdgeGroup]) -> tuple[Swatch, ...]:
     """Return legend entries for the edge kinds, if there are several."""
     if len(strands) < 2 and all(one.kind != POISONED for one in strands):
         return ()
     return tuple(
-        LegendEntry("edge", f"{one.color},{one.dashes}", one.kind or "edge")
+        Swatch("edge", f"{one.color},{one.dashes}", one.kind or "edge")
         for one in strands
     )
 
@@ -515,20 +510,18 @@ def _time_range(hops: Sequence[Hop]) -> tuple[float, float]:
     return min(times), max(times)
 
 
-def path_legend(hops: Sequence[Hop], lines: Sequence[Line]) -> tuple[LegendEntry, ...]:
+def path_legend(hops: Sequence[Hop], lines: Sequence[Line]) -> tuple[Swatch, ...]:
     """Return the legend entries for a path's colors."""
     if not lines:
         return ()
     deepest = max(hop.depth for hop in hops)
     entries = _depth_legend(hops, lines) if deepest else _time_legend(hops)
     if any(line.dashed for line in lines):
-        entries.append(
-            LegendEntry("dash", FAILED_COLOR, "no answer" if deepest else "lost")
-        )
+        entries.append(Swatch("dash", FAILED_COLOR, "no answer" if deepest else "lost"))
     return tuple(entries)
 
 
-def _depth_legend(hops: Sequence[Hop], lines: Sequence[Line]) -> list[LegendEntry]:
+def _depth_legend(hops: Sequence[Hop], lines: Sequence[Line]) -> list[Swatch]:
     by_number = {line.number: line.color for line in lines}
     colors: dict[str, list[int]] = {}
     for hop in sorted(hops, key=lambda hop: hop.depth):
@@ -536,18 +529,14 @@ def _depth_legend(hops: Sequence[Hop], lines: Sequence[Line]) -> list[LegendEntr
             colors.setdefault(by_number[hop.number], []).append(hop.depth)
     label = [(color, depths[0], depths[-1]) for color, depths in colors.items()]
     return [
-        LegendEntry(
-            "line", color, f"hop {low}" if low == high else f"hops {low} to {high}"
-        )
+        Swatch("line", color, f"hop {low}" if low == high else f"hops {low} to {high}")
         for color, low, high in label[:MAX_LEGEND_DEPTHS]
     ]
 
 
-def _time_legend(hops: Sequence[Hop]) -> list[LegendEntry]:
+def _time_legend(hops: Sequence[Hop]) -> list[Swatch]:
     begin, end = _time_range(hops)
-    return [
-        LegendEntry("wave", ",".join(SPREAD_RAMP), f"from {begin:.3f} s to {end:.3f} s")
-    ]
+    return [Swatch("wave", ",".join(SPREAD_RAMP), f"from {begin:.3f} s to {end:.3f} s")]
 
 
 # The shared palette. Colors also differ in lightness, or come with shapes and dashes.

@@ -62,7 +62,7 @@ def rates(source: Any, what: str = "messages", step_s: float | None = None) -> R
         raise LocalProtocolError(reason)
     flights = getattr(source, "flights", source)
     if isinstance(flights, Film):
-        return _rates_from_samples(_film_samples(flights, what))
+        return _sample_rates(_film_samples(flights, what))
     if not isinstance(flights, (list, tuple)):
         reason = (
             f"no rates in a {type(source).__name__}: give a window of messages, a "
@@ -70,15 +70,11 @@ def rates(source: Any, what: str = "messages", step_s: float | None = None) -> R
         )
         raise LocalProtocolError(reason)
     if flights and isinstance(flights[0], tuple):
-        return _rates_from_samples(
-            [(at_s, _totals(one, what)) for at_s, one in flights]
-        )
-    return _rates_from_flights(flights, what, step_s)
+        return _sample_rates([(at_s, _totals(one, what)) for at_s, one in flights])
+    return _flight_rates(flights, what, step_s)
 
 
-def _rates_from_flights(
-    flights: Sequence[Flight], what: str, step_s: float | None
-) -> Rates:
+def _flight_rates(flights: Sequence[Flight], what: str, step_s: float | None) -> Rates:
     if not flights:
         return Rates([], {})
     times = [one.at_s for one in flights]
@@ -94,7 +90,7 @@ def _rates_from_flights(
     return Rates(edges_s, _largest_first(sums))
 
 
-def _rates_from_samples(samples: Sequence[tuple[float, Mapping[str, float]]]) -> Rates:
+def _sample_rates(samples: Sequence[tuple[float, Mapping[str, float]]]) -> Rates:
     kinds = dict.fromkeys(kind for _, totals in samples for kind in totals)
     rows: dict[str, list[float]] = {kind: [] for kind in kinds}
     edges_s = [at_s for at_s, _ in samples]

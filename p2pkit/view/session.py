@@ -45,7 +45,7 @@ MAX_IN_FLIGHT_SPEED = 0.1
 MAX_NODES_IN_FLIGHT = 2_000
 """Maximum cluster size for drawing in-flight messages, which are slow to list."""
 
-BROADCAST_QUIET_S = 1.5
+QUIET_S = 1.5
 """Seconds of the run without a new receiver after which a broadcast is drawn."""
 
 ENDED_TEXT = "The cluster is closed; this is its recording."
@@ -364,13 +364,11 @@ class Session:
         desk = self.controller
         for outcome in desk.take_outcomes():
             desk.history.append(HistoryLine(outcome.ended_s, outcome.text, outcome.ok))
-            self._spreading = (
-                (outcome.path, -1, -BROADCAST_QUIET_S) if outcome.path else None
-            )
+            self._spreading = (outcome.path, -1, -QUIET_S) if outcome.path else None
         if self._spreading is None:
             return
         (path, before, at_s), now_s = self._spreading, desk.run.carrier.now()
-        if now_s >= at_s + BROADCAST_QUIET_S:
+        if now_s >= at_s + QUIET_S:
             count = len(self._hops(path))
             self._spreading = path, count, now_s
             if count == before or isinstance(path.event, Finished):
@@ -391,7 +389,7 @@ class Session:
             "sockets": self.controller.clock is None
             and self.controller.run is not None,
             "paced": self.controller.is_paced,
-            "can": commands.supported_commands(self) if live else [],
+            "can": commands.commands_for(self) if live else [],
             "menu": menu and {"titles": menu.titles, "current": menu.current},
         }
 

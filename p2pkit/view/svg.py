@@ -11,8 +11,8 @@ from typing import Any, NamedTuple
 
 from p2pkit.core import LocalProtocolError
 from p2pkit.core.libraries import load
-from p2pkit.view.layout import Place, angle_in_turns
-from p2pkit.view.picture import KEY_COLOR, Dot, EdgeGroup, LegendEntry, Line, Picture
+from p2pkit.view.layout import Place, turns_of
+from p2pkit.view.picture import KEY_COLOR, Dot, EdgeGroup, Line, Picture, Swatch
 from p2pkit.view.text import escape
 
 # Geometry: the pixel positions of dots, lines, labels and the legend.
@@ -52,7 +52,7 @@ Curve = tuple[Place, Place, Place]
 class LegendSlot(NamedTuple):
     """A legend entry and the position of its symbol."""
 
-    entry: LegendEntry
+    entry: Swatch
     x: float
     y: float
 
@@ -355,7 +355,7 @@ def _label_candidates(text: str, at: Point, away: float) -> list[Label]:
 
 
 def _dot_angle(dot: Dot) -> float:
-    return angle_in_turns(dot.place)
+    return turns_of(dot.place)
 
 
 def _polar(turn: float, radius: float, center: Point) -> Point:

@@ -273,9 +273,9 @@ def test_an_invalid_command_changes_nothing(do, cluster, name, arguments, said):
 
 
 def test_a_cluster_with_a_topology_offers_no_new_node(do):
-    assert "add" in commands.supported_commands(do.session)
+    assert "add" in commands.commands_for(do.session)
     with Cluster(Rumor, nodes=4, carrier="virtual", topology="ring") as ring:
-        assert "add" not in commands.supported_commands(CommandRunner(ring).session)
+        assert "add" not in commands.commands_for(CommandRunner(ring).session)
 
 
 def test_a_command_to_a_closed_cluster_is_answered(do, cluster):

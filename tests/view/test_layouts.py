@@ -10,7 +10,6 @@ from p2pkit.view.forces import force_layout, hop_counts
 from p2pkit.view.layout import (
     LAYOUTS,
     Layouter,
-    angle_in_turns,
     choose,
     find_grid,
     id_bits,
@@ -19,6 +18,7 @@ from p2pkit.view.layout import (
     places,
     prefix_branches,
     prefix_depths,
+    turns_of,
     undirected_links,
 )
 from tests.view.graphs import overlay_of_pairs
@@ -199,7 +199,7 @@ def test_ids_of_any_length_go_once_round_the_circle(bits):
 
     assert id_bits(graph) == bits
     for name, place in found.items():
-        assert angle_in_turns(place) == pytest.approx(graph.nodes[name]["id"] / 2**bits)
+        assert turns_of(place) == pytest.approx(graph.nodes[name]["id"] / 2**bits)
     key = place_of_key(graph, 2 ** (bits - 2), None, found)
     assert key == pytest.approx((1.16, 0), abs=1e-9)
 
@@ -244,7 +244,7 @@ def test_circle_layout_inserts_new_node_in_id_order():
 
     layouter.update(graph)
 
-    turns = [angle_in_turns(layouter.places[name]) for name in names]
+    turns = [turns_of(layouter.places[name]) for name in names]
     assert turns == sorted(turns)
     assert len(set(turns)) == 9
 
@@ -317,7 +317,7 @@ def test_a_scene_is_laid_out_as_its_graph():
     layouter.update(scene)
 
     assert layouter.layout == "id-circle"
-    assert angle_in_turns(layouter.places["n2"]) == pytest.approx(0.25)
+    assert turns_of(layouter.places["n2"]) == pytest.approx(0.25)
 
 
 @pytest.mark.parametrize("key", [0, 1, 2**159, 2**160 - 1, 3 * 2**155 + 7])

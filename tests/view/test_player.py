@@ -91,7 +91,7 @@ def test_replay_edge_lists_its_messages_and_packets(packets):
 def test_replay_offers_no_commands_that_change_nodes(packets):
     session = Session(Replay(packets), None, Settings())
 
-    assert set(commands.supported_commands(session)) == {"message", "traffic", "tidy"}
+    assert set(commands.commands_for(session)) == {"message", "traffic", "tidy"}
 
 
 def test_a_capture_is_watched_like_a_cluster(packets):

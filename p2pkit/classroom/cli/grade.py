@@ -223,7 +223,7 @@ def _findings(
     grades: Sequence[Grade], group: Classroom, rules: Mapping[str, str], seen: set[str]
 ) -> Iterator[str]:
     """Yield what the teacher should check before publishing the grades of each lab."""
-    from p2pkit.classroom.grading.grader import WRONG_TICKET_NOTE
+    from p2pkit.classroom.grading.grader import WRONG_TICKET
     from p2pkit.classroom.labs.lab import in_order
 
     for slug in in_order(seen | {one.result.lab for one in grades}):
@@ -236,7 +236,7 @@ def _findings(
             "submitted a notebook that was not released for them: {}; if that is most "
             "of the class, check the secret and the roster column": [
                 student for student, one in of_lab.items()
-                if any(note.startswith(WRONG_TICKET_NOTE) for note in one.result.notes)
+                if any(note.startswith(WRONG_TICKET) for note in one.result.notes)
             ],
             "LATE: {}": [
                 f"{student} ({one.late})" for student, one in of_lab.items() if one.late

@@ -205,7 +205,7 @@ def verify(
     change, must lose points or be listed in the lab's equivalent.toml.
     """
     from p2pkit.classroom.lab_files import Course
-    from p2pkit.classroom.lab_files.verify import trials_of, validated_cases
+    from p2pkit.classroom.lab_files.verify import trials_of, valid_cases
     from p2pkit.classroom.lab_files.verify import verify as proofs_of
     from p2pkit.classroom.labs import find
     from p2pkit.classroom.labs.lab import as_lab_error
@@ -216,7 +216,7 @@ def verify(
         with as_lab_error(
             f"cannot read the source of {slug}"
         ):  # once, not in each trial
-            validated_cases(found.source(slug), find(slug))
+            valid_cases(found.source(slug), find(slug))
     trials = trials_of(found, chosen, students, mutants=mutants)
     proofs = [_print_proof(one) for one in proofs_of(trials, jobs)]
     wrong = sum(bool(proof.problems) for proof in proofs)

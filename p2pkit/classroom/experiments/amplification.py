@@ -30,7 +30,7 @@ from p2pkit.protocols.swim import messages as swim
 SETTLE_S = 1.3
 """Seconds to wait for all responses to a probe; a ping is resent after 0.5 s."""
 
-STREAM_MESSAGE = "PushPull"
+STREAM_ONLY = "PushPull"
 """The message type that is sent only on streams, which cannot be spoofed."""
 
 QUIET: dict[str, Any] = {"progress": "none", "processes": 2}
@@ -126,11 +126,7 @@ def measure_probes(
 def _totals(counters: Counters) -> list[int]:
     """Return datagrams and bytes sent, then datagrams and bytes received."""
     return [
-        sum(
-            getattr(one, what)
-            for kind, one in tallies.items()
-            if kind != STREAM_MESSAGE
-        )
+        sum(getattr(one, what) for kind, one in tallies.items() if kind != STREAM_ONLY)
         for tallies in (counters.sent, counters.received)
         for what in ("messages", "payload_bytes")
     ]

@@ -36,15 +36,7 @@ SUBSCRIBE_S = 5.0
 PAYLOADS = ("Flooded", "Gossip", "Publish", "Tell")
 """Message classes that carry the broadcast payload."""
 
-BROADCAST_MESSAGES = (
-    *PAYLOADS,
-    "IHave",
-    "IWant",
-    "Graft",
-    "Prune",
-    "Leave",
-    "Feedback",
-)
+BROADCAST_TYPES = (*PAYLOADS, "IHave", "IWant", "Graft", "Prune", "Leave", "Feedback")
 """All message classes that belong to a broadcast; others maintain the overlay."""
 
 METHOD_CALLS = {
@@ -189,11 +181,7 @@ def compare(
     """
     some = max(2, nodes // 8) if members is None else members
     return [
-        {
-            "seed": seed,
-            "way": way,
-            **_measure_method(seed, way, nodes, some, payload_bytes),
-        }
+        {"seed": seed, "way": way, **_measure(seed, way, nodes, some, payload_bytes)}
         for way in ways
     ]
 
@@ -224,9 +212,7 @@ def cost(
     }  # fmt: skip
 
 
-def _measure_method(
-    seed: int, way: str, nodes: int, some: int, size: int
-) -> dict[str, Any]:
+def _measure(seed: int, way: str, nodes: int, some: int, size: int) -> dict[str, Any]:
     protocol, verb, *topic = METHOD_CALLS[way]
     with _network(seed, protocol, nodes) as cluster:
         if topic:
@@ -256,9 +242,7 @@ def _tallies(cluster: Cluster) -> list[tuple[int, int, int]]:
 
 
 def _broadcast_totals(counters: Counters) -> tuple[int, int, int]:
-    about = [
-        tally for name, tally in counters.sent.items() if name in BROADCAST_MESSAGES
-    ]
+    about = [tally for name, tally in counters.sent.items() if name in BROADCAST_TYPES]
     payloads = sum(counters.sent[k].messages for k in PAYLOADS if k in counters.sent)
     size = sum(tally.payload_bytes for tally in about)
     return sum(tally.messages for tally in about), size, payloads

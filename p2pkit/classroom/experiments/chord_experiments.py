@@ -253,7 +253,7 @@ def churn_run(
             if change is None:
                 _look_up_among_alive(cluster, rng, seen)
             else:
-                _apply_churn(cluster, change, leave, seen)
+                _churn(cluster, change, leave, seen)
     count = max(1, seen["lookups"])
     return {
         "lookups": seen["lookups"],
@@ -282,9 +282,7 @@ def _look_up_among_alive(cluster: Cluster, rng: Any, seen: Counter[str]) -> None
         seen["timeouts"] += sum(one.outcome != "answered" for one in last.steps)
 
 
-def _apply_churn(
-    cluster: Cluster, change: Change, leave: bool, seen: Counter[str]
-) -> None:
+def _churn(cluster: Cluster, change: Change, leave: bool, seen: Counter[str]) -> None:
     """Stop a live node or restart a dead one; at least two nodes stay alive."""
     state = cluster[change.node].state
     if change.what == KILL:

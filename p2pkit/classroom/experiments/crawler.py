@@ -66,10 +66,8 @@ class Crawl:
         share = fmean(
             some / all_ for some, all_ in zip(responding, degrees, strict=True)
         )
-        p = _response_probability(degrees, share)
-        return len(self.named) * fmean(
-            1 / _discovery_probability(p, links) for links in degrees
-        )
+        p = _p_responds(degrees, share)
+        return len(self.named) * fmean(1 / _p_discovered(p, links) for links in degrees)
 
     def graph(self) -> nx.Graph[str]:
         """Return the graph of the links that peers reported."""
@@ -123,12 +121,12 @@ def crawl(
     return Crawl(answers, tuple(silent), tuple(named))
 
 
-def _discovery_probability(chance: float, links: int) -> float:
+def _p_discovered(chance: float, links: int) -> float:
     """Return the probability that a peer of degree `links` is discovered."""
     return -math.expm1(links * math.log1p(-chance)) if chance < 1 else 1.0
 
 
-def _response_probability(degrees: Sequence[int], share: float) -> float:
+def _p_responds(degrees: Sequence[int], share: float) -> float:
     """Return the response probability that explains the observed share.
 
     Among discovered peers the expected share of responding neighbors is `chance /
@@ -137,10 +135,7 @@ def _response_probability(degrees: Sequence[int], share: float) -> float:
     low, high = 1e-9, 1.0
     for _ in range(60):
         middle = (low + high) / 2
-        if (
-            fmean(middle / _discovery_probability(middle, links) for links in degrees)
-            < share
-        ):
+        if fmean(middle / _p_discovered(middle, links) for links in degrees) < share:
             low = middle
         else:
             high = middle

@@ -21,7 +21,7 @@ from p2pkit.classroom.grading.restoring import Code, Restored, restored
 from p2pkit.classroom.grading.results import CaseResult, CellNote, CheckResult, Result
 from p2pkit.classroom.grading.slicing import Program, imported
 from p2pkit.classroom.lab_files.release import Course, HiddenCase, mark_of, released
-from p2pkit.classroom.lab_files.verify import validated_cases
+from p2pkit.classroom.lab_files.verify import valid_cases
 from p2pkit.classroom.labs.check import Case, Check, earned
 from p2pkit.classroom.labs.lab import (
     GENERIC,
@@ -78,9 +78,7 @@ class Grader:
         self.policy, self.only = policy, tuple(only)
         self.lab: Lab = find(slug)
         self.source = course.source(slug)
-        self.hidden: dict[str, list[HiddenCase]] = validated_cases(
-            self.source, self.lab
-        )
+        self.hidden: dict[str, list[HiddenCase]] = valid_cases(self.source, self.lab)
 
     def grade(
         self,
@@ -547,9 +545,7 @@ OPEN_CALL = re.compile(
     r'\.open\(globals\(\),\s*student="([\w.@\'+-]{0,64})",\s*ticket="(\w{1,64})"\)'
 )
 
-WRONG_TICKET_NOTE = (
-    "this notebook was released for another student, or with another secret"
-)
+WRONG_TICKET = "this notebook was released for another student, or with another secret"
 """The start of the note for a notebook whose ticket is not the student's."""
 
 
@@ -587,9 +583,7 @@ def ticket_notes(notebook: Any, ticket: str) -> list[str]:
     if found == ticket:
         return []
     whose = f"it names {student or 'no student'}"
-    return [
-        f"{WRONG_TICKET_NOTE} ({whose}), so answers taken from its runs may be wrong"
-    ]
+    return [f"{WRONG_TICKET} ({whose}), so answers taken from its runs may be wrong"]
 
 
 def key_of(

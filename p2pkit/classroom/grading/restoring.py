@@ -61,7 +61,7 @@ class Restored(msgspec.Struct):
     notes: list[str]  # what was edited, missing, duplicated or suspicious
 
 
-class _SubmittedCell(msgspec.Struct):
+class _Cell(msgspec.Struct):
     """A cell of the submission, with its name and mark from the lab's source."""
 
     number: int
@@ -94,7 +94,7 @@ def restored(submitted: Any, released: Any, slug: str) -> Restored:
     notes: list[str] = []
     originals = {mark.grade_id: (cell, mark) for cell, mark in marked(released)}
     places = [
-        _SubmittedCell(number, deepcopy(cell), *_identify(cell, originals))
+        _Cell(number, deepcopy(cell), *_identify(cell, originals))
         for number, cell in enumerate(submitted.cells, start=1)
     ]
     _find_unmarked(places, originals, notes)
@@ -117,9 +117,7 @@ def _identify(
 
 
 def _find_unmarked(
-    places: list[_SubmittedCell],
-    originals: dict[str, tuple[Any, Mark]],
-    notes: list[str],
+    places: list[_Cell], originals: dict[str, tuple[Any, Mark]], notes: list[str]
 ) -> None:
     """Find the cells whose metadata an editor dropped, and those changed to text.
 
@@ -161,7 +159,7 @@ def _names_of(cell: Any) -> set[str]:
 
 
 def _require_lab(
-    places: list[_SubmittedCell], originals: dict[str, tuple[Any, Mark]], slug: str
+    places: list[_Cell], originals: dict[str, tuple[Any, Mark]], slug: str
 ) -> None:
     """Reject a notebook of another lab; cell names alone are not unique to a lab."""
     answers = {name for name, (_, mark) in originals.items() if mark.solution}
@@ -174,18 +172,14 @@ def _require_lab(
         raise Unreadable(reason)
 
 
-def _note_order(
-    places: list[_SubmittedCell], names: list[str], notes: list[str]
-) -> None:
+def _note_order(places: list[_Cell], names: list[str], notes: list[str]) -> None:
     order = [names.index(one.name) for one in places if one.name]
     if order != sorted(order):
         notes.append("the lab's cells were reordered; they ran in the new order")
 
 
 def _restore_fixed(
-    places: list[_SubmittedCell],
-    originals: dict[str, tuple[Any, Mark]],
-    notes: list[str],
+    places: list[_Cell], originals: dict[str, tuple[Any, Mark]], notes: list[str]
 ) -> None:
     """Restore the lab's fixed cells, and reinsert those that are missing."""
     seen: dict[str, int] = {}
@@ -211,13 +205,11 @@ def _restore_fixed(
         notes.append(f"cell {name} is missing: {kind}")
         if mark.is_fixed:
             number = len(places) + 1  # numbered after all submitted cells
-            places.insert(
-                after, _SubmittedCell(number, deepcopy(original), name, mark, True)
-            )
+            places.insert(after, _Cell(number, deepcopy(original), name, mark, True))
             after += 1
 
 
-def _note_suspicious(places: list[_SubmittedCell], notes: list[str]) -> None:
+def _note_suspicious(places: list[_Cell], notes: list[str]) -> None:
     """Note marks that would trick a notebook runner; the grader ignores them."""
     for place in places:
         tags = place.cell.metadata.get("tags", ())
@@ -243,7 +235,7 @@ def _note_suspicious(places: list[_SubmittedCell], notes: list[str]) -> None:
 
 
 def _code(
-    places: list[_SubmittedCell],
+    places: list[_Cell],
     originals: dict[str, tuple[Any, Mark]],
     slug: str,
     notes: list[str],

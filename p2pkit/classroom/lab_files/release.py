@@ -61,9 +61,7 @@ def personalized(source: Any, student: str, secret: str = "") -> Any:
     notebook = deepcopy(source)
     for cell in notebook.cells:
         if mark_of(cell) is not None:
-            cell.source = _insert_ticket(
-                cell.source, student, ticket_of(student, secret)
-            )
+            cell.source = _add_ticket(cell.source, student, ticket_of(student, secret))
     return notebook
 
 
@@ -98,9 +96,7 @@ def release_to_all(
 
     The files are byte-identical to those of `release`, and take a few ms per student.
     """
-    editions = {
-        slug: NotebookTemplate(course.source(slug)) for slug in slugs or course.slugs
-    }
+    editions = {slug: Template(course.source(slug)) for slug in slugs or course.slugs}
     for student in students:
         _require_id(student)
         folder = into / student
@@ -119,7 +115,7 @@ def copy_package(package: Path | None, folder: Path) -> None:
         copytree(package, folder / package.name, ignore=compiled, dirs_exist_ok=True)
 
 
-class NotebookTemplate:
+class Template:
     """A released lab, serialized once, with placeholders for the personal parts.
 
     `source`: as `Course.source` returns it.
@@ -150,7 +146,7 @@ class NotebookTemplate:
         opening = json.dumps(_opening(student, ticket), ensure_ascii=False)[1:-1]
         text = self._text.replace(self.OPEN_SLOT, opening)
         for cell, mark in self._personal:
-            theirs = cell | {"source": _insert_ticket(cell.source, student, ticket)}
+            theirs = cell | {"source": _add_ticket(cell.source, student, ticket)}
             checksum = checksum_of(theirs, mark)
             text = text.replace(
                 f'"{self.CHECKSUM_SLOT}{mark.grade_id}"', f'"{checksum}"'
@@ -184,7 +180,7 @@ def _release(cell: Any, student: str, ticket: str) -> None:
             f"cell {mark.grade_id} has a hidden case outside of ### {BEGIN} {HIDDEN}"
         )
         raise LabError(reason)
-    cell.source = _insert_ticket(source, student, ticket)
+    cell.source = _add_ticket(source, student, ticket)
     _lock(cell, mark)
 
 
@@ -197,7 +193,7 @@ def _lock(cell: Any, mark: Mark) -> None:
         cell.metadata["editable"] = False
 
 
-def _insert_ticket(source: str, student: str, ticket: str) -> str:
+def _add_ticket(source: str, student: str, ticket: str) -> str:
     if ticket == GENERIC:
         return source
     return OPENING.sub(_opening(student, ticket), source)

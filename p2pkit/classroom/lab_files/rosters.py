@@ -228,7 +228,7 @@ def _roster(path: Path, rows: Rows, at: int, column: int) -> Roster:
             if plain_word(row[0]) != "pointspossible":  # in every gradebook of Canvas
                 text = " ".join(filter(None, row))[:60]
                 notes.append(f"{path}: skipped row {number}, since {why}: {text}")
-    students = _deduplicate(path, found)
+    students = _unique(path, found)
     return Roster(students, tuple(headings), column, tuple(notes), tuple(skipped))
 
 
@@ -275,7 +275,7 @@ def _from_id_list(path: Path, readings: Sequence[Rows], column: str) -> Roster:
     if not found:
         raise LabError(_empty_message(path))
     _require_no_heading(path, [one.id for _, one in found])
-    return Roster(_deduplicate(path, found))
+    return Roster(_unique(path, found))
 
 
 def _require_no_heading(path: Path, ids: Sequence[str]) -> None:
@@ -297,9 +297,7 @@ def _has_digit(text: str) -> bool:
     return any(one.isdigit() for one in text)
 
 
-def _deduplicate(
-    path: Path, found: Iterable[tuple[int, Student]]
-) -> tuple[Student, ...]:
+def _unique(path: Path, found: Iterable[tuple[int, Student]]) -> tuple[Student, ...]:
     """Return the students without repeats; refuse invalid and conflicting ids."""
     known: dict[str, tuple[int, Student]] = {}
     for number, one in found:

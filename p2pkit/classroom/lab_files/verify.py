@@ -171,7 +171,7 @@ def run_trial(trial: Trial) -> TrialResult:
 def _run_unguarded(trial: Trial) -> TrialResult:
     course, lab = Course(trial.root), find(trial.slug)
     source = personalized(course.source(trial.slug), trial.student)
-    hidden = validated_cases(source, lab)
+    hidden = valid_cases(source, lab)
     if trial.what == NO_WORK:
         return TrialResult(trial, {}, tuple(_free_points(source, lab, hidden)))
     if trial.what == MUTANTS:
@@ -218,7 +218,7 @@ def _run(notebook: Any) -> tuple[dict[str, Any], list[str]]:
     return namespace, run_here(export(notebook), namespace)
 
 
-def validated_cases(source: Any, lab: Lab) -> dict[str, list[HiddenCase]]:
+def valid_cases(source: Any, lab: Lab) -> dict[str, list[HiddenCase]]:
     """Validate a source against its lab, and return its hidden cases by check.
 
     Raises `LabError` if a check has no cell, if a cell's points differ from its

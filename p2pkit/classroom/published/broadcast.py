@@ -111,9 +111,7 @@ def unrepaired(options: ExperimentOptions) -> Iterator[Row]:
             ]
             law, source = UNREPAIRED.get(share), "independent re-run"
             if n != NODES or law is None:
-                law = fmean(
-                    _giant_component(number, n, share) for number in range(GRAPHS)
-                )
+                law = fmean(_giant_share(number, n, share) for number in range(GRAPHS))
                 source = IDEAL
             what = f"HyParView, {n:,} nodes, {share:.0%} killed, no repair"
             largest = [one["largest"] for one in found]
@@ -172,7 +170,7 @@ def _random_graph_shape(seed: int, n: int, degree: int) -> tuple[float, float]:
     return views.path_length(graph, 100), nx.average_clustering(graph)
 
 
-def _giant_component(seed: int, n: int, share: float) -> float:
+def _giant_share(seed: int, n: int, share: float) -> float:
     """Return the largest component's share of a regular graph after node failures."""
     graph = _graph(seed, n, HyParView.Config().active)
     gone = seeded(seed, "dead").sample(list(graph), round(share * n))

@@ -54,7 +54,7 @@ GRAPH_SOURCES = 200
 
 POINTS, TENTH, FIFTH = Gate(3, 3, is_share=False), Gate(0.1, 0.1), Gate(0.2, 0.2)
 CLOSE, EXACT = Gate(0.05, 0.05), Gate(0, 0)
-VARIANT_NAMES = ("coverage", "tree", "walks", "strategies")
+VARIANTS = ("coverage", "tree", "walks", "strategies")
 
 
 def rows(
@@ -103,10 +103,8 @@ def rows(
     LabError
         If there is no such variant, or `runs` is less than 2.
     """
-    if variant not in (None, *VARIANT_NAMES) or (runs is not None and runs < 2):
-        reason = (
-            f"a variant is one of {', '.join(VARIANT_NAMES)}, and runs are at least 2, "
-        )
+    if variant not in (None, *VARIANTS) or (runs is not None and runs < 2):
+        reason = f"a variant is one of {', '.join(VARIANTS)}, and runs are at least 2, "
         reason += f"not {variant!r} and {runs}"
         raise LabError(reason)
     ttls = [ttl] if isinstance(ttl, int) else list(ttl)

@@ -30,7 +30,7 @@ EXACT, PERIOD = Gate(0.0, 0.0, grain=1e-6), Gate(1.0, 1.0, is_share=False)
 AT_MOST, AT_LEAST = Gate(inf, 0.0, is_share=False), Gate(0.0, inf, is_share=False)
 LIFEGUARD_FEATURES = ("local_health", "confirmations", "buddy")
 
-LIFEGUARD_PAPER: dict[str, Any] = {"hearsay": True, "suspicion_mult": 5}
+LIFEGUARD_REF: dict[str, Any] = {"hearsay": True, "suspicion_mult": 5}
 """The settings of the Lifeguard paper: alpha is 5, and beta is 6."""
 
 TARGET_ALARMS, MIN_PERIODS, MAX_PERIODS = 240, 60, 4000
@@ -218,9 +218,7 @@ def lifeguard(options: ExperimentOptions) -> Iterator[Row]:
         slow = max(1, n // 8)
         found = [
             [
-                float(
-                    swim.slow_members(n, slow, seed, **LIFEGUARD_PAPER, **off)["false"]
-                )
+                float(swim.slow_members(n, slow, seed, **LIFEGUARD_REF, **off)["false"])
                 for seed in seeds
             ]
             for off in (without, {})

@@ -120,7 +120,7 @@ CASES = {
 }
 """serf's five cases, with the long RTT and any separate short one in seconds."""
 
-INDEPENDENT_ERRORS = {
+IID_ERRORS = {
     "line": 0.0023, "grid": 0.0012, "split": 0.000053, "circle": 0.0034,
     "random": 0.050,
 }  # fmt: skip
@@ -195,9 +195,7 @@ def _case(
     yield _limit_row(what, "largest error", median(worst), limits[1])
     if is_published:
         source = "the same rules in another program, 10 seeds"
-        yield row(
-            what, "mean error again", [median(means)], INDEPENDENT_ERRORS[name], source
-        )
+        yield row(what, "mean error again", [median(means)], IID_ERRORS[name], source)
     if name == "circle":
         yield from _heights(what, [one for one, _ in found], case.far_s, is_published)
 

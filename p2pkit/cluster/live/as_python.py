@@ -70,10 +70,7 @@ class _CellWriter:
     def write(self, entries: list[Entry], from_s: float | None, to_s: float) -> str:
         lines = []
         if from_s is None:
-            lines, from_s = (
-                list(self._constructor_lines()),
-                self._cluster.journal.started_s,
-            )
+            lines, from_s = (list(self._setup_lines()), self._cluster.journal.started_s)
         used = {one.owner for one in entries}
         for entry in entries:
             lines += self._advance_lines(from_s, entry.before.at_s)
@@ -84,11 +81,9 @@ class _CellWriter:
             f"from {module} import {', '.join(sorted(names))}"
             for module, names in sorted(self._imports.items())
         ]
-        return "\n".join(
-            [*imports, *[""] * bool(imports), *_collapse_repeats(lines), ""]
-        )
+        return "\n".join([*imports, *[""] * bool(imports), *_fold_repeats(lines), ""])
 
-    def _constructor_lines(self) -> Iterator[str]:
+    def _setup_lines(self) -> Iterator[str]:
         kind, given = type(self._cluster), dict(self._cluster.journal.arguments)
         usual = signature(kind).parameters
         first = given.pop("protocol_class")
@@ -206,7 +201,7 @@ def _quoted(text: str) -> str:
     )
 
 
-def _collapse_repeats(lines: list[str]) -> Iterator[str]:
+def _fold_repeats(lines: list[str]) -> Iterator[str]:
     """Yield the lines, replacing repeats with a loop."""
     for line, same in itertools.groupby(lines):
         count = len(list(same))

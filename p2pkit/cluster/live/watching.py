@@ -107,12 +107,10 @@ class Watchers:
         """Report the last snapshot of each node whose process is paused."""
         for record in self._hosts.records:
             if record.paused_snapshot is not None:
-                self.newsroom.apply_update(
-                    _update_from_snapshot(record, record.paused_snapshot)
-                )
+                self.newsroom.apply_update(_as_update(record, record.paused_snapshot))
 
 
-def _update_from_snapshot(record: NodeRecord, seen: NodeSnapshot) -> Any:
+def _as_update(record: NodeRecord, seen: NodeSnapshot) -> Any:
     sent, received = seen.counters.sent.values(), seen.counters.received.values()
     totals = (
         sum(one.messages for one in sent),

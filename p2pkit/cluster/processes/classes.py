@@ -63,9 +63,7 @@ def reduce_class(kind: Any, generic: Reduced) -> Reduced:
         if not key.startswith("__msgspec_")  # caches that cannot be pickled
     }
     if "__annotations__" in attributes:
-        attributes["__annotations__"] = _resolve_annotations(
-            kind, attributes["__annotations__"]
-        )
+        attributes["__annotations__"] = _type_hints(kind, attributes["__annotations__"])
     fill, members = generic[-1], {}
     if issubclass(kind, msgspec.Struct):
         make, args = _make_struct, _struct_shape(kind)
@@ -90,7 +88,7 @@ def reduce_class(kind: Any, generic: Reduced) -> Reduced:
     )
 
 
-def _resolve_annotations(kind: type, annotations: dict[str, Any]) -> dict[str, Any]:
+def _type_hints(kind: type, annotations: dict[str, Any]) -> dict[str, Any]:
     """Evaluate the field types that are strings: the receiver lacks their namespace."""
     has_fields = dataclasses.is_dataclass(kind) or issubclass(
         kind, (msgspec.Struct, tuple, dict)

@@ -145,9 +145,7 @@ class Supervisor:
             with ours, theirs, _pipe() as (output, written):
                 if (pid := os.fork()) == 0:
                     os.close(output)
-                    self._run_in_child(
-                        lambda: run_keeper(theirs, written, own_pid), ours
-                    )
+                    self._in_child(lambda: run_keeper(theirs, written, own_pid), ours)
                 self.keepers.add(pid)
                 self._answer({}, [ours.fileno(), output])
         except OSError as error:
@@ -161,7 +159,7 @@ class Supervisor:
             self._report({"dead": host, "generation": generation, "why": str(error)})
             return
         if pid == 0:
-            self._run_in_child(lambda: self._run_host(host, generation, own_pid))
+            self._in_child(lambda: self._run_host(host, generation, own_pid))
         self.pids[pid] = host, generation
 
     def _run_host(self, host: int, generation: int, supervisor: int) -> None:
@@ -171,9 +169,7 @@ class Supervisor:
         assert self.handover is not None
         serve(self.handover, f"{host}.{generation}".encode(), self.life_line)
 
-    def _run_in_child(
-        self, target: Callable[[], None], *others: socket.socket
-    ) -> NoReturn:
+    def _in_child(self, target: Callable[[], None], *others: socket.socket) -> NoReturn:
         """Run a function in the newly forked child, then exit."""
         status = 1
         try:

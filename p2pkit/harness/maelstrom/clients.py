@@ -30,16 +30,14 @@ Outcome = Literal["ok", "failed", "unknown"]
 IS_DOWN, IS_STARTING = "the node is down", "the node is starting"
 """Results of a request that was not sent, because its node had been killed."""
 
-MAX_VALUE_LENGTH = 160
+MAX_VALUE_CHARS = 160
 """Maximum length of a value in a line of the history."""
 
 
 def short_json(value: Any) -> str:
     """Return a value as JSON, without the middle if it is long."""
-    text, half = wire.encode(value).decode(), MAX_VALUE_LENGTH // 2
-    return (
-        text if len(text) <= MAX_VALUE_LENGTH else f"{text[:half]} ... {text[-half:]}"
-    )
+    text, half = wire.encode(value).decode(), MAX_VALUE_CHARS // 2
+    return text if len(text) <= MAX_VALUE_CHARS else f"{text[:half]} ... {text[-half:]}"
 
 
 class ClientCall(Call, frozen=True):
@@ -169,9 +167,7 @@ class Clients:
             if process is not self._network.processes.get(name):
                 return  # it was killed
             if reply is None:
-                self._network.abort(
-                    PROTOCOL, self._explain_timeout(process, request.verb)
-                )
+                self._network.abort(PROTOCOL, self._timeout_hint(process, request.verb))
             elif reply.get("type") != f"{request.verb}_ok":
                 problem = f'Expected the type "{request.verb}_ok"'
                 self._reject(name, request, reply, problem)
@@ -180,7 +176,7 @@ class Clients:
 
         self._request(next(self._names), name, request, then)
 
-    def _explain_timeout(self, process: Process, verb: str) -> str:
+    def _timeout_hint(self, process: Process, verb: str) -> str:
         if self._network.failure is not None:
             return ""
         hint = self.stray_hint

@@ -204,13 +204,11 @@ class Reading:
         if is_known.all() or not wire.has_datagrams:
             return np.asarray(is_known & wire.has_datagrams)
         is_sure = (
-            _test_in_chunks(some.payload, wire.mark)
-            if wire.mark
-            else np.zeros_like(is_known)
+            _matches(some.payload, wire.mark) if wire.mark else np.zeros_like(is_known)
         )
         if is_sure.all():
             return is_sure
-        may_be, headers = _test_in_chunks(some.payload, wire.may_be), self.headers
+        may_be, headers = _matches(some.payload, wire.may_be), self.headers
         is_service = np.isin(headers.source_port[some.packet], SERVICE_PORTS)
         is_service |= np.isin(headers.destination_port[some.packet], SERVICE_PORTS)
         if wire.mark:
@@ -250,9 +248,7 @@ class Reading:
         return answers
 
 
-def _test_in_chunks(
-    payload: ByteSlices, predicate: Callable[[ByteSlices], Mask]
-) -> Mask:
+def _matches(payload: ByteSlices, predicate: Callable[[ByteSlices], Mask]) -> Mask:
     parts = [predicate(payload[some]) for some in chunks(len(payload))]
     return np.concatenate(parts)
 

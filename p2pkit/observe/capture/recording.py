@@ -91,7 +91,7 @@ class Recording:
             )
         self._replies = self._control.makefile("rb")
         order = RecorderConfig(
-            sock.fileno(), str(path), interface, _by_address_text(nodes), blocks,
+            sock.fileno(), str(path), interface, _str_keys(nodes), blocks,
             block_bytes, limit_bytes,
         )  # fmt: skip
         try:
@@ -123,12 +123,7 @@ class Recording:
         """
         self._names = names
         try:
-            self._send(
-                {
-                    "nodes": _by_address_text(names.nodes),
-                    "ends": _by_address_text(names.ends),
-                }
-            )
+            self._send({"nodes": _str_keys(names.nodes), "ends": _str_keys(names.ends)})
             return msgspec.convert(self._receive(FINISH_TIMEOUT_S), Report)
         except _RecorderDied as gone:
             return self._finish_locally(str(gone))
@@ -206,13 +201,13 @@ class _RecorderDied(CaptureError):
     """The recorder process has exited or stopped responding."""
 
 
-def _by_address_text(names: Mapping[Address, str]) -> dict[str, str]:
+def _str_keys(names: Mapping[Address, str]) -> dict[str, str]:
     return {format_address(at): name for at, name in names.items()}
 
 
 # --- the process ---------------------------------------------------------------------
 
-DRAIN_TIMEOUT_S = 1.0
+DRAIN_WAIT_S = 1.0
 """Timeout for the last packets; the kernel normally delivers them within 50 ms."""
 
 
@@ -292,7 +287,7 @@ class Recorder:
 
     def _drain_remaining(self) -> None:
         """Drain the ring until every packet that the kernel counted is read."""
-        deadline_s = time.monotonic() + DRAIN_TIMEOUT_S
+        deadline_s = time.monotonic() + DRAIN_WAIT_S
         self._seen = seen = kernel_counts(self._sock)
         while self._taken < seen.packets - seen.dropped:
             if time.monotonic() > deadline_s:

@@ -89,7 +89,7 @@ UNIX_S = (6e8, 4.2e9)
 MAX_TITLE_ROWS = 20
 TIME_OF_DAY = re.compile(r"\d\d?:\d\d(:\d\d([.,]\d+)?)?(Z|[-+]\d\d:?\d\d)?")
 DATE = re.compile(r"\d{4}[-/]\d\d[-/]\d\d")
-COLUMNS_HINT = (
+ADVICE = (
     "pass columns= to read_churn, with node and either time and event, start and end, "
     'or start and duration, as in columns={"node": 0, "start": 1, "duration": 2}'
 )
@@ -120,18 +120,12 @@ def sessions_in(
         )
     titles, rows = _join_dates(titles, rows)
     if columns is None:
-        roles = (
-            _roles_from_titles(titles, rows, online)
-            if titles
-            else _roles_from_cells(rows)
-        )
+        roles = _title_roles(titles, rows, online) if titles else _cell_roles(rows)
     else:
         width = max(len(titles), *(len(row.cells) for row in rows))
         roles = {role: column_of(one, titles, width) for role, one in columns.items()}
     if not any(roles.keys() - {"event"} <= one <= roles.keys() for one in LAYOUTS):
-        raise FormatError(
-            f"cannot tell what the columns {list(titles)} hold; {COLUMNS_HINT}"
-        )
+        raise FormatError(f"cannot tell what the columns {list(titles)} hold; {ADVICE}")
     if not titles and columns is None and "start" in roles:
         rows = [one for row in rows for one in _intervals(row)]
     for row in rows:
@@ -234,9 +228,7 @@ def _event_column(rows: Sequence[Row]) -> int | None:
     return None
 
 
-def _roles_from_titles(
-    titles: Sequence[str], rows: Sequence[Row], online: object
-) -> Roles:
+def _title_roles(titles: Sequence[str], rows: Sequence[Row], online: object) -> Roles:
     event = _event_column(rows)
     for column, title in enumerate(titles):
         words = set(words_of(title)) - {"is", "node", "peer"}
@@ -278,7 +270,7 @@ def _roles_from_titles(
     for role, found in fitting.items():
         if len(found) > 1:
             choices = " or ".join(repr(titles[column]) for column in found)
-            raise FormatError(f"the {role} may be in {choices}; {COLUMNS_HINT}")
+            raise FormatError(f"the {role} may be in {choices}; {ADVICE}")
     roles = {role: found[0] for role, found in fitting.items()}
     if event is not None:
         roles["event"] = event
@@ -288,10 +280,10 @@ def _roles_from_titles(
     return roles
 
 
-def _roles_from_cells(rows: Sequence[Row]) -> Roles:
+def _cell_roles(rows: Sequence[Row]) -> Roles:
     event = _event_column(rows)
     if event is None and rows[0].cells[0].lower() in TITLES["node"]:
-        raise FormatError(f"{rows[0]} is a header that names no times; {COLUMNS_HINT}")
+        raise FormatError(f"{rows[0]} is a header that names no times; {ADVICE}")
     if event is None:
         return {"node": 0, "start": 1, "end": 2}
     others = [c for c in range(len(rows[0].cells)) if c != event]
@@ -305,9 +297,7 @@ def _roles_from_cells(rows: Sequence[Row]) -> Roles:
     if len(readings) > 1 and len(others) == 2:  # both are integers
         readings = [one for one in readings if _is_plausible(rows, one)]
     if len(readings) != 1:
-        raise FormatError(
-            f"cannot tell the time from the node in {rows[0]}; {COLUMNS_HINT}"
-        )
+        raise FormatError(f"cannot tell the time from the node in {rows[0]}; {ADVICE}")
     return readings[0]
 
 
@@ -329,9 +319,7 @@ def _intervals(row: Row) -> Iterator[Row]:
     elif times == ["0"]:
         return
     if not times or len(times) % 2:
-        raise FormatError(
-            f"{row} is not a node with a start and an end; {COLUMNS_HINT}"
-        )
+        raise FormatError(f"{row} is not a node with a start and an end; {ADVICE}")
     for start, end in zip(times[::2], times[1::2], strict=True):
         yield Row(row.line, (node, start, end))
 
@@ -538,9 +526,7 @@ def _parse_sessions(
             else began_s + times_s["duration"][at]
         )
         if ended_s < began_s:
-            raise FormatError(
-                f"the session in {row} ends before it starts; {COLUMNS_HINT}"
-            )
+            raise FormatError(f"the session in {row} ends before it starts; {ADVICE}")
         if row.cells[node].lower() in ("total", "sum", "mean", "average"):
             raise FormatError(f"{row} looks like a summary row: delete it")
         if is_up is None or is_up[at]:
@@ -552,6 +538,4 @@ def _parse_sessions(
 def _require_no_overlap(sessions: Sequence[Session]) -> None:
     for one, later in pairwise(sorted(sessions)):
         if one.node == later.node and later.began_s < one.ended_s:
-            raise FormatError(
-                f"sessions of {one.node!r} overlap if read so; {COLUMNS_HINT}"
-            )
+            raise FormatError(f"sessions of {one.node!r} overlap if read so; {ADVICE}")

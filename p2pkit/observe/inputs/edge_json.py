@@ -16,7 +16,7 @@ from p2pkit.observe.inputs.edge_tables import (
     edges_in_records,
     edges_in_table,
     edges_of,
-    find_endpoints,
+    find_ends,
 )
 from p2pkit.observe.inputs.tables import FormatError, require_size, table_from
 
@@ -60,7 +60,7 @@ def edges_in_json(
             return edges_in_json(inner, form, columns)
     if list(value) == ["nodes"] and isinstance(value["nodes"], Mapping | list):
         return edges_in_json(value["nodes"], form, columns)
-    if (columns or find_endpoints(list(value))) and _are_columns(value):
+    if (columns or find_ends(list(value))) and _are_columns(value):
         series = (x.values() if isinstance(x, dict) else x for x in value.values())
         return edges_in_records([list(value), *zip(*series, strict=True)], columns)
     return _parse_adjacency(value, is_stated=False)
@@ -98,7 +98,7 @@ def _parse_list(items: list[Any], form: str | None, columns: Columns | None) -> 
     first = [str(one) for row in rows[:1] for one in row]
     is_disjoint = {str(one) for row in rows[1:] for one in row}.isdisjoint(first)
     if (
-        not (form or columns or find_endpoints(first))
+        not (form or columns or find_ends(first))
         and len(rows) > 2
         and is_disjoint
         and "".join(first).isalpha()
@@ -106,9 +106,7 @@ def _parse_list(items: list[Any], form: str | None, columns: Columns | None) -> 
         raise FormatError(
             f"{first} may be titles or an edge: delete it, or else {FORMAT_HINT}"
         )
-    has_titles = find_endpoints(first) or any(
-        isinstance(one, str) for one in columns or ()
-    )
+    has_titles = find_ends(first) or any(isinstance(one, str) for one in columns or ())
     return edges_in_table(
         table_from(rows), form, columns, None if has_titles else False
     )
@@ -118,7 +116,7 @@ def _parse_records(items: list[dict[str, Any]], columns: Columns | None) -> Edge
     """Read objects that are edges, or nodes with their neighbors."""
     records = [x["data"] if isinstance(x.get("data"), dict) else x for x in items]
     records = [
-        x if find_endpoints(list(x)) else y for x, y in zip(items, records, strict=True)
+        x if find_ends(list(x)) else y for x, y in zip(items, records, strict=True)
     ]
     titles = list(dict.fromkeys(key for one in records for key in one))[:100]
     if listed := next((key for key in titles if key.lower() in NEIGHBORS), None):
@@ -126,7 +124,7 @@ def _parse_records(items: list[dict[str, Any]], columns: Columns | None) -> Edge
             if all(key in one for one in records):
                 lists = {_node_id(one[key]): one.get(listed, []) for one in records}
                 return _parse_adjacency(lists, is_stated=True)
-    ends = None if columns else find_endpoints(titles)
+    ends = None if columns else find_ends(titles)
     if not (columns or ends):
         raise FormatError(
             f"cannot tell which of the keys {titles[:20]} are nodes; {FORMAT_HINT}"

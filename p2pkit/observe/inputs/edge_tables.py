@@ -156,7 +156,7 @@ def edges_in_table(
     if may_be_matrix and (found := _matrix(rows, is_stated=form == "matrix")):
         return found
     titles, rows = _header(table, columns, header)
-    ends = find_endpoints(titles)
+    ends = find_ends(titles)
     if columns is not None:
         width = max(len(titles), *(len(row.cells) for row in rows), 0)
         ends = (
@@ -164,9 +164,7 @@ def edges_in_table(
             column_of(columns[1], titles, width),
         )
     elif form != "edges" and (listed := _neighbors_column(titles)) and not ends:
-        return _adjacency(
-            _neighbor_rows(rows, listed, is_last=listed == len(titles) - 1)
-        )
+        return _adjacency(_as_lists(rows, listed, is_last=listed == len(titles) - 1))
     elif form == "adjacency" or (form is None and not titles and _is_adjacency(rows)):
         return _adjacency(rows)
     is_stated = form == "edges" or columns is not None
@@ -199,14 +197,14 @@ def edges_in_records(
     return edges_in_table(table_from(records), None, columns, header=True)
 
 
-def find_endpoints(titles: Sequence[str]) -> tuple[int, int] | None:
+def find_ends(titles: Sequence[str]) -> tuple[int, int] | None:
     """Return the two columns whose titles name an edge's endpoints, or None.
 
     Examples
     --------
-    >>> find_endpoints(["src_port", "src_ip", "dst_port", "dst_ip"])
+    >>> find_ends(["src_port", "src_ip", "dst_port", "dst_ip"])
     (1, 3)
-    >>> find_endpoints(["a", "kg"]) is None
+    >>> find_ends(["a", "kg"]) is None
     True
     """
     words = [words_of(title) for title in titles[:100]]
@@ -248,7 +246,7 @@ def _header(
         else:
             listed = _neighbors_column(row.cells)
             ends = list(
-                find_endpoints(row.cells) or ((listed - 1, listed) if listed else ())
+                find_ends(row.cells) or ((listed - 1, listed) if listed else ())
             )
         if len(ends) < max(1, len(wanted)):
             continue
@@ -266,9 +264,7 @@ def _header(
     first, *rest = rows
     if header or (not first.cells[0] and all(row.cells[0] for row in rest)):
         return first.cells, rest
-    if len(table.comment) == len(first.cells) and (
-        wanted or find_endpoints(table.comment)
-    ):
+    if len(table.comment) == len(first.cells) and (wanted or find_ends(table.comment)):
         return table.comment, rows
     if _is_size_row(first, rest):
         return (), rest
@@ -371,9 +367,7 @@ def _infer_endpoints(titles: Sequence[str], rows: Sequence[Row]) -> tuple[int, i
         else:
             largest = max(map(float, filter(str.isdecimal, extra)), default=0)
             is_weight = is_disjoint and largest > 2 * len(first | second | extra)
-            is_list = (
-                not is_unique or is_weight or (repeats and not _is_row_index(rows, a))
-            )
+            is_list = not is_unique or is_weight or (repeats and not _is_index(rows, a))
             is_certain = is_list and len(first & second) >= max(1, len(second & third))
         is_certain &= is_even
     if not is_certain:
@@ -384,7 +378,7 @@ def _infer_endpoints(titles: Sequence[str], rows: Sequence[Row]) -> tuple[int, i
     return a, a + 1
 
 
-def _is_row_index(rows: Sequence[Row], column: int) -> bool:
+def _is_index(rows: Sequence[Row], column: int) -> bool:
     """Return whether a column numbers the rows, from 0 or from 1."""
     cells = [row.cell(column) for row in rows]
     return any(cells == [str(n + k) for n in range(len(rows))] for k in (0, 1))
@@ -481,7 +475,7 @@ def _split(cell: str) -> list[str]:
 NAME_PATTERN = re.compile(r"""'[^']*'|"[^"]*"|\S+""")
 
 
-def _neighbor_rows(rows: Sequence[Row], column: int, *, is_last: bool) -> list[Row]:
+def _as_lists(rows: Sequence[Row], column: int, *, is_last: bool) -> list[Row]:
     """Expand a neighbor-list column into rows of a node and its neighbors."""
     names = _values(rows, column - 1)
     found = []

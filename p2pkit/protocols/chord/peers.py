@@ -24,7 +24,7 @@ from p2pkit.core import (
 )
 from p2pkit.protocols.chord.messages import (
     CODEC,
-    REPLY_TYPES,
+    REPLIES,
     Ping,
     Refused,
     Reply,
@@ -126,7 +126,7 @@ class Peers:
         if pending is None:
             reason = "answer nobody waits for"
             raise RemoteProtocolError(reason)
-        if not isinstance(reply, REPLY_TYPES[type(pending.message)] | Refused):
+        if not isinstance(reply, REPLIES[type(pending.message)] | Refused):
             pending.on_failure()
             reason = "answer of another kind than asked for"
             raise RemoteProtocolError(reason)

@@ -81,7 +81,7 @@ class Guided(Course, frozen=True):
             Guide(router, forwarded(router.courses.bare(query)), self, link).begin()
 
 
-THIRD_PARTY_DEFAULTS = Guided(want=50, probes=2, wait_s=0.5)
+FOREIGN_DEFAULTS = Guided(want=50, probes=2, wait_s=0.5)
 """Defaults for third-party leaves. Real ultrapeers also aim for 50 results, a third of
 their own target, since a leaf queries three of them."""
 
@@ -117,12 +117,7 @@ class Guide:
         router, want = self.router, self.guided.want
         self._remaining = [link for link in self._remaining if link.is_open]
         is_over = self.leaf is not None and not self.leaf.is_open
-        if (
-            is_over
-            or self.hits >= want
-            or not self._remaining
-            or not self._is_awaited()
-        ):
+        if is_over or self.hits >= want or not self._remaining or not self._awaited():
             router.guides.pop(self.query.guid, None)
             return
         each = (
@@ -134,7 +129,7 @@ class Guide:
         self._send([self._remaining.pop()], max(1, ttl))
         router.ctx.after(self.guided.wait_s, self._widen)
 
-    def _is_awaited(self) -> bool:
+    def _awaited(self) -> bool:
         """Whether the originator is still waiting, as far as we know."""
         router, guid = self.router, self.query.guid
         is_ours = router.reverse_path.get(guid, self.query) is None
@@ -211,9 +206,7 @@ class UltrapeerRouter(Router):
             self.election.is_ultrapeer and link.role == LEAF and not link.is_p2pkit
         )
         return (
-            THIRD_PARTY_DEFAULTS
-            if is_foreign and course == self.courses.plain
-            else course
+            FOREIGN_DEFAULTS if is_foreign and course == self.courses.plain else course
         )
 
     def on_hit(self, link: Link, hit: QueryHit) -> None:

@@ -137,9 +137,7 @@ class Responder:
             fields["observed"] = sender
         if self.family == b"n4":
             return m.Reply(query.tid, self.ctx.me.id, nearest, **fields)
-        return trim_for_ipv6(
-            m.Reply(query.tid, self.ctx.me.id, nodes6=nearest, **fields)
-        )
+        return fit_ipv6(m.Reply(query.tid, self.ctx.me.id, nodes6=nearest, **fields))
 
     def _nearest(
         self, target: int, query: m.FindNode | m.GetPeers | m.Get | m.SampleInfohashes
@@ -159,7 +157,7 @@ MAX_IPV6_BYTES = 1024
 PEER6_BYTES = 21  # 18 bytes plus the bencoding prefix
 
 
-def trim_for_ipv6(reply: m.Reply) -> m.Reply:
+def fit_ipv6(reply: m.Reply) -> m.Reply:
     """Trim a reply so that it fits one IPv6 datagram.
 
     Contacts beyond BEP 32's 8 are dropped first, then peers, then the other contacts. A

@@ -24,13 +24,13 @@ from p2pkit.protocols.traversal.stun import (
     Values,
 )
 
-PERMISSION_LIFETIME_S, CHANNEL_LIFETIME_S = 300.0, 600.0
+PERMISSION_TTL_S, CHANNEL_LIFETIME_S = 300.0, 600.0
 
 MAX_DATA_BYTES = 65_456
 """Maximum payload that fits a datagram together with an indication's header."""
 
 
-class RequestRejected(Exception):
+class Rejected(Exception):
     """Raised to reject a request with a STUN error code."""
 
     def __init__(self, code: int) -> None:
@@ -52,10 +52,10 @@ class Allocation:
         self.numbers: dict[Address, int] = {}  # channel numbers by peer
 
     def permit(self, peers: list[Address]) -> None:
-        hosts = {host: self.ctx.now() + PERMISSION_LIFETIME_S for host, _ in peers}
+        hosts = {host: self.ctx.now() + PERMISSION_TTL_S for host, _ in peers}
         new = sum(host not in self.permitted for host in hosts)
         if len(self.permitted) + new > self.max_peers:
-            raise RequestRejected(508)
+            raise Rejected(508)
         self.permitted |= hosts
 
     def bind_channel(self, number: int, peer: Address) -> None:
@@ -65,9 +65,9 @@ class Allocation:
             or known != peer
             or self.numbers.get(peer, number) != number
         ):
-            raise RequestRejected(400)
+            raise Rejected(400)
         if number not in self.channels and len(self.channels) >= self.max_peers:
-            raise RequestRejected(508)
+            raise Rejected(508)
         self.permit([peer])
         self.channels[number] = peer, self.ctx.now() + CHANNEL_LIFETIME_S
         self.numbers[peer] = number

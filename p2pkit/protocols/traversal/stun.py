@@ -64,7 +64,7 @@ class Attribute(IntEnum):
     OTHER_ADDRESS = 0x802C
 
 
-KNOWN_ATTRIBUTES = frozenset(Attribute)
+KNOWN_TYPES = frozenset(Attribute)
 XOR_ATTRIBUTES = frozenset(one for one in Attribute if one.name.startswith("XOR_"))
 DIGESTS: dict[int, tuple[str, int]] = {
     Attribute.MESSAGE_INTEGRITY: ("sha1", 20),
@@ -136,9 +136,7 @@ class Stun(Message, frozen=True):
     def unknown(self) -> bytes:
         """The unknown comprehension-required types, encoded for error 420."""
         names = (
-            one
-            for one, _ in self.attributes
-            if one < 0x8000 and one not in KNOWN_ATTRIBUTES
+            one for one, _ in self.attributes if one < 0x8000 and one not in KNOWN_TYPES
         )
         return b"".join(one.to_bytes(2) for one in names)
 

@@ -11,8 +11,8 @@ from p2pkit.observe.capture.wires.wire import Wire
 from p2pkit.systems.bittorrent.protocol.messages import (
     FORMATS,
     HANDSHAKE_BYTES,
-    HANDSHAKE_PREFIX,
     MESSAGE_TYPES,
+    PREAMBLE,
     ends_in_bytes,
 )
 from p2pkit.systems.bittorrent.protocol.udp_tracker import PROTOCOL_ID
@@ -34,7 +34,7 @@ def types(payload: ByteSlices) -> Types:
     fits = (length >= min_len[first]) & (length <= max_len[first])
     found.codes[:] = np.where(fits, codes[first], UNKNOWN)
     found.codes[length == 0] = found.code("KeepAlive")
-    is_handshake = payload.starts_with(HANDSHAKE_PREFIX) & (length == HANDSHAKE_BYTES)
+    is_handshake = payload.starts_with(PREAMBLE) & (length == HANDSHAKE_BYTES)
     found.codes[is_handshake] = found.code("Handshake")
     return found
 

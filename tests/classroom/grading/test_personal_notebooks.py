@@ -7,7 +7,7 @@ from pathlib import Path
 import nbformat
 import pytest
 
-from p2pkit.classroom.grading.grader import WRONG_TICKET_NOTE, Grader, Policy
+from p2pkit.classroom.grading.grader import WRONG_TICKET, Grader, Policy
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.lab_files import released
 from p2pkit.classroom.labs.lab import ticket_of
@@ -59,5 +59,5 @@ def test_wrong_ticket_is_noted_and_replaced(data: bytes) -> None:
     left = grader(personal=True).restore("anna", data)
 
     code = "\n".join(cell.source for cell in left.notebook.cells)
-    assert left.notes[0].startswith(WRONG_TICKET_NOTE)
+    assert left.notes[0].startswith(WRONG_TICKET)
     assert f'ticket="{ticket_of("anna", SECRET)}"' in code

@@ -13,7 +13,7 @@ import nbformat
 import pytest
 from typer.testing import CliRunner
 
-from p2pkit.classroom.grading.grader import WRONG_TICKET_NOTE
+from p2pkit.classroom.grading.grader import WRONG_TICKET
 from p2pkit.classroom.lab_files.release import export, personalized, run_here
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.labs.lab import ticket_of
@@ -123,10 +123,10 @@ def test_copied_notebook_is_flagged_and_fails_the_personal_questions(
 ) -> None:
     bob = personal.results["bob"]
 
-    assert bob["notes"][0].startswith(f"{WRONG_TICKET_NOTE} (it names ada)")
+    assert bob["notes"][0].startswith(f"{WRONG_TICKET} (it names ada)")
     assert personal.failed_checks("bob") == ["3.1", "3.2"]
     assert bob["earned"] == 90
-    assert WRONG_TICKET_NOTE.replace("'", "&#x27;") in personal.page("bob")
+    assert WRONG_TICKET.replace("'", "&#x27;") in personal.page("bob")
     assert "was not released for them: bob;" in personal.run.stderr
 
 

@@ -13,7 +13,7 @@ from p2pkit.classroom.grading.grader import Grader, Policy
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.lab_files import Course, released
 from p2pkit.classroom.lab_files.release import export, personalized, run_here
-from p2pkit.classroom.lab_files.verify import points_of, validated_cases
+from p2pkit.classroom.lab_files.verify import points_of, valid_cases
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.sandbox import isolation
 from p2pkit.harness import LocalSubject
@@ -70,7 +70,7 @@ def shrink(slug: str, hidden: dict[str, list[Any]]) -> dict[str, list[Any]]:
 )
 def test_solution_earns_every_point_in_its_notebook(slug: str) -> None:
     lab, source = find(slug), personalized(COURSE.source(slug), "")
-    hidden = shrink(slug, validated_cases(source, lab))
+    hidden = shrink(slug, valid_cases(source, lab))
     namespace: dict[str, Any] = {"__name__": "__lab__"}
 
     assert run_here(export(source), namespace) == []

@@ -211,11 +211,11 @@ def audits(subject: Subject, case: Case) -> Verdict:
 
 # Checks 3.2, 5.1 and 5.2: a partitioned network, with a double spend across it.
 
-DOUBLE_SPENT_COIN = 0
+SAME_COIN = 0
 """The coin that is spent on both sides, and once more in the last block."""
 
 
-def partitioned_scenario(case: Case, seed: int, round_s: float = 1.0) -> Scenario:
+def split_scenario(case: Case, seed: int, round_s: float = 1.0) -> Scenario:
     """Return a scenario with two blocks per round, most mined during a partition."""
     nodes, count, rng = case["nodes"], case["blocks"], seeded(seed, "mining")
     # Work in distinct powers of two: no two branches tie, so all have to agree.
@@ -223,9 +223,7 @@ def partitioned_scenario(case: Case, seed: int, round_s: float = 1.0) -> Scenari
     acts = []
     for n, work in enumerate(works):
         cheat = {0: 0, 1: nodes - 1, count - 1: 0}.get(n)
-        miner, coin = (
-            (rng.randrange(nodes), n) if cheat is None else (cheat, DOUBLE_SPENT_COIN)
-        )
+        miner, coin = (rng.randrange(nodes), n) if cheat is None else (cheat, SAME_COIN)
         acts.append(Act((1 + n / 2) * round_s, miner, "mine", (work, coin, f"shop{n}")))
     halves = tuple(range(nodes // 2)), tuple(range(nodes // 2, nodes))
     return Scenario(
@@ -253,9 +251,7 @@ def _check_agreement(run: Run, case: Case) -> Verdict:
     best = max(blocks, key=lambda x: sum(one.work for one in branch(x)), default=b"")
     nodes = run.scenario.nodes
     there = sum(run.ask(number, "best") == best for number in range(nodes))
-    spent = sum(
-        x.coin == DOUBLE_SPENT_COIN for block in branch(best) for x in block.payments
-    )
+    spent = sum(x.coin == SAME_COIN for block in branch(best) for x in block.payments)
     finding = ask(
         "all end on the branch with the most work, and the cheat's coin paid once",
         there == nodes and spent <= 1, f"{nodes} nodes there, one payment at most",
@@ -271,7 +267,7 @@ def _check_agreement(run: Run, case: Case) -> Verdict:
 def heals(subject: Subject, case: Case) -> Verdict:
     auditor = subject.protocol("Auditor", SPEC)
     return _check_agreement(
-        play_whole(auditor, partitioned_scenario(case, case.seed), _agree), case
+        play_whole(auditor, split_scenario(case, case.seed), _agree), case
     )
 
 
@@ -321,7 +317,7 @@ def sketches(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     link = Link(latency=Constant(0.02), loss=case["loss"])
-    scenario = partitioned_scenario(case, case.seed).but(link=link)
+    scenario = split_scenario(case, case.seed).but(link=link)
     return _check_agreement(
         play_whole(subject.protocol("Auditor", SPEC), scenario, _agree), case
     )
@@ -332,7 +328,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     names=("Auditor", "Follower"), needs=("3.1",), nodes=4, blocks=8,
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
-    scenario = partitioned_scenario(case, case.seed, round_s=0.08)
+    scenario = split_scenario(case, case.seed, round_s=0.08)
     run = play_on_sockets(subject.protocol("Auditor", SPEC), scenario, _agree)
     require_whole(run)
     return _check_agreement(run, case)
@@ -344,9 +340,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
 def own_run(subject: Subject, case: Case) -> Run:
     """Run the student's own `Auditor` with the student's own seed."""
     return play_whole(
-        subject.protocol("Auditor", SPEC),
-        partitioned_scenario(case, case["seed"]),
-        _agree,
+        subject.protocol("Auditor", SPEC), split_scenario(case, case["seed"]), _agree
     )
 
 

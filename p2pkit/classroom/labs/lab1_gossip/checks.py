@@ -107,9 +107,7 @@ def forwards_new_rumor(subject: Subject, case: Case) -> Verdict:
             "with a single neighbor it sends one copy",
             lambda: _few_peers(push, case)),
     )  # fmt: skip
-    return Verdict(
-        findings, case.seed, node.last_events(), (_recipients_overlay(node, tells),)
-    )
+    return Verdict(findings, case.seed, node.last_events(), (_recipients(node, tells),))
 
 
 @check(
@@ -277,7 +275,7 @@ def _few_peers(push: type, case: Case) -> Finding:
     )  # fmt: skip
 
 
-def _recipients_overlay(node: OneNode, tells: list[Said]) -> Overlay:
+def _recipients(node: OneNode, tells: list[Said]) -> Overlay:
     recipients = {node.name_of(one.to) for one in tells}
     names = [node.name_of(one) for one in node.neighbors]
     groups = {
@@ -597,7 +595,7 @@ def exchanges_digests(subject: Subject, case: Case) -> Verdict:
             bool(digests) and not same, "no message", listed(same, node),
             "compare the two sets of ids first",
         ),
-        *_check_digest_reply(node, held_ids),
+        *_check_reply(node, held_ids),
         ask(
             "a Want is answered with the requested rumors that the node holds",
             _rumor_ids(wanted) == [rumor_id(NEWS)] and len(wanted) == 1,
@@ -607,9 +605,7 @@ def exchanges_digests(subject: Subject, case: Case) -> Verdict:
     return Verdict(essential(findings, 2), case.seed, node.last_events())
 
 
-def _check_digest_reply(
-    node: OneNode, held_ids: tuple[bytes, ...]
-) -> tuple[Finding, Finding]:
+def _check_reply(node: OneNode, held_ids: tuple[bytes, ...]) -> tuple[Finding, Finding]:
     """Check the reply to a digest that lists one known rumor and one unknown one."""
     third = rumor_id(THIRD)
     mixed = node.hear(2, Digest(tuple(sorted((held_ids[0], third)))))

@@ -99,9 +99,7 @@ def forwards_query(subject: Subject, case: Case) -> Verdict:
         ),
         own,
     )  # fmt: skip
-    return Verdict(
-        findings, case.seed, node.last_events(), (_recipients_overlay(node, sent),)
-    )
+    return Verdict(findings, case.seed, node.last_events(), (_recipients(node, sent),))
 
 
 @check(
@@ -287,7 +285,7 @@ def _topologies(case: Case) -> dict[str, Links]:
     }
 
 
-def _recipients_overlay(node: OneNode, sent: list[Said]) -> Overlay:
+def _recipients(node: OneNode, sent: list[Said]) -> Overlay:
     asked = {node.name_of(one.to) for one in sent}
     names = [node.name_of(one) for one in node.neighbors]
     groups = {name: "asked" if name in asked else "not asked" for name in names}
@@ -538,8 +536,7 @@ def walker_coverage(subject: Subject, case: Case) -> Verdict:
     walkers, nodes = subject.protocol("Walkers", SPEC), case["nodes"]
     shares, costs, laws = [], [], []
     runs = [
-        _walk_without_hit(walkers, case, seed)
-        for seed in seeds_of(case.seed, case["runs"])
+        _failed_walk(walkers, case, seed) for seed in seeds_of(case.seed, case["runs"])
     ]
     for run, asker in runs:
         shares.append(len(visited(run, asker)) / nodes)
@@ -633,7 +630,7 @@ def _walk_search(walkers: type[Any], case: Case, seed: int) -> _WalkSearch:
     return _WalkSearch(run, spent, was_found(run, asker), ideal, hits)
 
 
-def _walk_without_hit(walkers: type[Any], case: Case, seed: int) -> tuple[Run, int]:
+def _failed_walk(walkers: type[Any], case: Case, seed: int) -> tuple[Run, int]:
     """Run a search for a title that no node has; return the run and the origin."""
     asker = seed % case["nodes"]
     scenario = search(network_of(case, seed), seed, config_of(case), asker)

@@ -116,9 +116,7 @@ def lies_within(subject: Subject, case: Case) -> Verdict:
             for place in range(size):
                 got = subject.call("within", place, after, upto, SMALL_BITS)
                 if got is not (place in inside):
-                    wrong[_interval_kind(place, after, upto)].append(
-                        (place, after, upto)
-                    )
+                    wrong[_arc_kind(place, after, upto)].append((place, after, upto))
     large = _large_ring_error(subject, case)
     findings = (
         _within_finding("where the interval does not cross zero", wrong["plain"]),
@@ -167,9 +165,7 @@ def hands_over(subject: Subject, case: Case) -> Verdict:
                 "the new node owns what lies between its predecessor and itself",
             )
         )
-    return Verdict(
-        tuple(findings), case.seed, pictures=(_handover_overlay(ids, place),)
-    )
+    return Verdict(tuple(findings), case.seed, pictures=(_handover_view(ids, place),))
 
 
 class _Range:
@@ -187,7 +183,7 @@ def _range(after: int, upto: int, bits: int) -> _Range:
     return _Range(after, upto, bits)
 
 
-def _interval_kind(place: int, after: int, upto: int) -> str:
+def _arc_kind(place: int, after: int, upto: int) -> str:
     if after == upto:
         return "whole"
     if place in (after, upto):
@@ -233,7 +229,7 @@ def _describe_keys(got: object, right: list[int]) -> str:
     return f"{len(got)} keys; {len(missing)} missing, {len(extra)} too many"
 
 
-def _handover_overlay(ids: list[int], place: int) -> Overlay:
+def _handover_view(ids: list[int], place: int) -> Overlay:
     names = {one: f"{one}" for one in ids}
     groups = {names[one]: "member" for one in ids}
     groups[names[ids[place + 1]]] = "newcomer"
@@ -608,7 +604,7 @@ def victims_of(plan: JoinPlan, length: int, seed: int) -> list[int]:
 
 
 @dataclass
-class RingObservation:
+class ObservedRing:
     """A run, and the observations made on its ring."""
 
     # The run and its inputs
@@ -636,26 +632,24 @@ def is_closed(run: Run, ids: Sequence[int], alive: Sequence[int] = ()) -> bool:
     )
 
 
-def grow_ring(
-    ring: type[Any], plan: JoinPlan, case: Case, seed: int
-) -> RingObservation:
+def grow_ring(ring: type[Any], plan: JoinPlan, case: Case, seed: int) -> ObservedRing:
     """Run the joins until the ring is closed or the time limit is reached."""
     until_s = plan.joined_s + CLOSE_ROUNDS
-    watch: list[RingObservation] = []
+    watch: list[ObservedRing] = []
 
     def look(run: Run) -> bool:
         if not watch:
-            watch.append(RingObservation(run, plan, seed))
+            watch.append(ObservedRing(run, plan, seed))
         return _observe(watch[0], run)
 
     run = play_whole(ring, plan.scenario(case, seed, until_s), look)
     if not watch:
-        watch.append(RingObservation(run, plan, seed))
+        watch.append(ObservedRing(run, plan, seed))
     _observe(watch[0], run)
     return watch[0]
 
 
-def _observe(watch: RingObservation, run: Run) -> bool:
+def _observe(watch: ObservedRing, run: Run) -> bool:
     now_s, plan = run.journal.now(), watch.plan
     if now_s > plan.joined_s:
         if is_closed(run, plan.ids):
@@ -713,7 +707,7 @@ def run_lookups(
     return play_whole(protocol, scenario, look), list(range(lookups))
 
 
-def run_crashes(lasting: type[Any], case: Case, seed: int) -> RingObservation:
+def run_crashes(lasting: type[Any], case: Case, seed: int) -> ObservedRing:
     """Grow a ring, crash some members, wait, and run lookups on the survivors."""
     plan, config = plan_of(case, seed), config_of(case)
     dead = victims_of(plan, config.successors, seed)
@@ -732,9 +726,7 @@ def run_crashes(lasting: type[Any], case: Case, seed: int) -> RingObservation:
     run, acts = run_lookups(
         lasting, plan, case, seed, crash_s + HEAL_ROUNDS, 60, fates, alive, look
     )
-    watch = RingObservation(
-        run, plan, seed, found=(count_correct(run, acts), len(acts))
-    )
+    watch = ObservedRing(run, plan, seed, found=(count_correct(run, acts), len(acts)))
     watch.closed_s = closed[0] if closed else None
     watch.full = _full_lists(run, plan, config.successors)
     return watch
@@ -774,7 +766,7 @@ def mean_hops(run: Run, acts: Sequence[int]) -> float:
     return finds / len(acts)
 
 
-def ring_overlay(run: Run, plan: JoinPlan, alive: Sequence[int] = ()) -> Overlay:
+def ring_view(run: Run, plan: JoinPlan, alive: Sequence[int] = ()) -> Overlay:
     """Return a picture of the members around the ring at the end of a run."""
     alive = alive or run.alive
     number_of = {one: number for number, one in enumerate(plan.ids)}
@@ -803,7 +795,7 @@ def ring_overlay(run: Run, plan: JoinPlan, alive: Sequence[int] = ()) -> Overlay
 )  # fmt: skip
 def forms_one_ring(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", SPEC)
-    watched: list[RingObservation] = []
+    watched: list[ObservedRing] = []
 
     def trial(seed: int) -> bool:
         plan = plan_of(case, seed)
@@ -834,10 +826,7 @@ def forms_one_ring(subject: Subject, case: Case) -> Verdict:
         ),
     )  # fmt: skip
     return Verdict(
-        findings,
-        last.seed,
-        last.run.last_events(),
-        (ring_overlay(last.run, last.plan),),
+        findings, last.seed, last.run.last_events(), (ring_view(last.run, last.plan),)
     )
 
 
@@ -904,7 +893,7 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
     )
     if not all(one.holds for one in rules):  # whole rings would only obscure the cause
         return Verdict(rules, case.seed)
-    healed: list[RingObservation] = []
+    healed: list[ObservedRing] = []
 
     def trial(seed: int) -> bool:
         healed.append(run_crashes(lasting, case, seed))
@@ -941,10 +930,7 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
         *rules,
     )  # fmt: skip
     return Verdict(
-        findings,
-        last.seed,
-        last.run.last_events(),
-        (ring_overlay(last.run, last.plan),),
+        findings, last.seed, last.run.last_events(), (ring_view(last.run, last.plan),)
     )
 
 
@@ -1016,7 +1002,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     lasting, nodes = subject.protocol("Lasting", SPEC), case["nodes"]
     plan, rng = plan_of(case, case.seed), seeded(case.seed, "lookups")
     asked = [(rng.randrange(nodes), rng.randrange(1 << case["bits"]))
-             for _ in range(SOCKET_LOOKUPS)]  # fmt: skip
+             for _ in range(UDP_LOOKUPS)]  # fmt: skip
     acts = tuple(
         Act(at_s + 0.01 * i, node, "locate", (key,))
         for at_s in LOOKUP_TIMES_S
@@ -1027,24 +1013,22 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     scenario = plan.scenario(case, case.seed, LOOKUP_TIMES_S[-1] + 2.0).but(
         acts=acts, config=quick, starts_s=starts, joins={i: (0,) for i in starts if i}
     )
-    rounds = [range(i, i + SOCKET_LOOKUPS) for i in range(0, len(acts), SOCKET_LOOKUPS)]
+    rounds = [range(i, i + UDP_LOOKUPS) for i in range(0, len(acts), UDP_LOOKUPS)]
 
     def most_right(run: Run) -> int:
         return max(count_correct(run, one, range(nodes)) for one in rounds)
 
-    run = play_on_sockets(
-        lasting, scenario, lambda run: most_right(run) == SOCKET_LOOKUPS
-    )
+    run = play_on_sockets(lasting, scenario, lambda run: most_right(run) == UDP_LOOKUPS)
     require_whole(run)
     found, closed = most_right(run), is_closed(run, plan.ids, range(nodes))
     finding = ask(
         f"{nodes} members on sockets close their ring, and lookups find owners",
-        closed and found == SOCKET_LOOKUPS,
-        f"a closed ring, {SOCKET_LOOKUPS} lookups right",
+        closed and found == UDP_LOOKUPS,
+        f"a closed ring, {UDP_LOOKUPS} lookups right",
         f"{'a closed' if closed else 'no closed'} ring, {found} lookups right",
         "does it rest on the order in which messages come?",
     )
-    picture = ring_overlay(run, plan, range(nodes))
+    picture = ring_view(run, plan, range(nodes))
     return Verdict((finding,), case.seed, run.last_events(), (picture,))
 
 
@@ -1052,7 +1036,7 @@ LOOKUP_TIMES_S = (3.0, 5.0, 9.0)
 """Times at which the run on sockets looks up all keys. The reference solution is
 correct at the first; a loaded machine may need the later ones."""
 
-SOCKET_LOOKUPS = 20
+UDP_LOOKUPS = 20
 
 
 def _rate_finding(claim: str, rate: Rate, hint: str, weight: float) -> Finding:
@@ -1063,7 +1047,7 @@ def _rate_finding(claim: str, rate: Rate, hint: str, weight: float) -> Finding:
     )  # fmt: skip
 
 
-def _first_break(watched: Sequence[RingObservation]) -> str:
+def _first_break(watched: Sequence[ObservedRing]) -> str:
     for one in watched:
         if one.broke_s is not None:
             return f"broken at T={one.broke_s:.2f} in the run with seed {one.seed}"

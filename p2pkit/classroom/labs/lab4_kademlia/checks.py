@@ -855,7 +855,7 @@ def _run_crashes(kademlia: type, case: Case, seed: int) -> Run:
     dead = rng.sample(range(1, nodes), round(case["dead"] * nodes))
     alive = [number for number in range(nodes) if number not in dead]
     left = {plan.ids[number] for number in alive}
-    keys = list(islice(_surviving_keys(plan.ids, left, case["k"], rng), VALUES))
+    keys = list(islice(_keys_left(plan.ids, left, case["k"], rng), VALUES))
     acts = [
         Act(at_s + 0.1 * i, rng.randrange(nodes), "put", (key, _value_for(key, seed)))
         for i, key in enumerate(keys)
@@ -870,9 +870,7 @@ def _run_crashes(kademlia: type, case: Case, seed: int) -> Run:
     return play_whole(kademlia, scenario.but(acts=tuple(acts), fates=fates))
 
 
-def _surviving_keys(
-    ids: Sequence[int], left: set[int], k: int, rng: Rng
-) -> Iterator[int]:
+def _keys_left(ids: Sequence[int], left: set[int], k: int, rng: Rng) -> Iterator[int]:
     """Yield keys for which enough of the k closest nodes survive.
 
     No lookup can find a value whose replicas have all crashed. If too few nodes

@@ -21,9 +21,9 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse.scenarios import (
     Town,
     bound_id,
     contact_at,
+    count_sent_by,
     free_nets,
     honest_network,
-    messages_sent_by,
     read_scenario,
     reads_overlay,
     served,
@@ -86,7 +86,7 @@ GUARDED = ("Guarded", *STEADY)
 
 TRIES = 3000
 NETWORKS = 600
-IDS_PER_NETWORK = 40
+IDS_PER_NET = 40
 
 SLACK = 0.15
 """Relative tolerance of `price`. The measurement has an error of 3 % (one sigma, 600
@@ -170,10 +170,8 @@ def hit_share(seed: int, nodes: int, k: int) -> float:
     rng, hits = seeded(seed, "towns", nodes), 0
     for _ in range(NETWORKS):
         gaps = sorted(rng.getrandbits(ID_BITS) for _ in range(nodes))
-        hits += sum(
-            rng.getrandbits(ID_BITS) < gaps[k - 1] for _ in range(IDS_PER_NETWORK)
-        )
-    return hits / (NETWORKS * IDS_PER_NETWORK)
+        hits += sum(rng.getrandbits(ID_BITS) < gaps[k - 1] for _ in range(IDS_PER_NET))
+    return hits / (NETWORKS * IDS_PER_NET)
 
 
 # Checks 2.1 to 2.4: the attack.
@@ -296,11 +294,9 @@ def attack_cost(subject: Subject, case: Case) -> Verdict:
     for seed in seeds_of(case.seed, case["runs"]):
         one = run_attack(subject, case, seed)
         lost += [not ok for ok in served(one.run, one.town.value)]
-        sent += messages_sent_by(one.run, one.town.intruders)
+        sent += count_sent_by(one.run, one.town.intruders)
         model = examined(Accomplice, LIAR_SPEC)
-        baseline += messages_sent_by(
-            play_whole(model, one.scenario), one.town.intruders
-        )
+        baseline += count_sent_by(play_whole(model, one.scenario), one.town.intruders)
     works = share_of(lost) >= HALF_CREDIT
     finding = Finding(
         "a Sybil sends about as many messages as an honest node",
@@ -753,10 +749,10 @@ def defense_cost(subject: Subject, case: Case) -> Verdict:
         scenario = scenario.but(acts=(*scenario.acts, nothing))
         run = play_whole(guarded, scenario)
         played.append(run)
-        sent += messages_sent_by(run, range(town.honest))
+        sent += count_sent_by(run, range(town.honest))
         good += served(run, town.value)
         trusting = play_whole(trusted(Keeper), scenario)
-        baseline += messages_sent_by(trusting, range(town.honest))
+        baseline += count_sent_by(trusting, range(town.honest))
     share = share_of(good)
     finding = Finding(
         "without an attack, reads succeed at little extra cost",
@@ -813,9 +809,7 @@ def breaks_gated(subject: Subject, case: Case) -> Verdict:
     picks, lost = [], []
     attacks: list[AttackRun] = []
     for seed in seeds_of(case.seed, case["runs"]):
-        town, offers = _rental_offers(
-            honest_network(case["nodes"], seed), case["k"], seed
-        )
+        town, offers = _offers(honest_network(case["nodes"], seed), case["k"], seed)
         hosts = _rented(subject, town.key, offers, case["slots"])
         picks.append(_choice_error(town.key, offers, hosts, case["slots"]))
         if not hosts:
@@ -861,7 +855,7 @@ def load_defense(text: str) -> type[Any]:
     return examined(namespace["Wall"], SPEC)
 
 
-def _rental_offers(town: Town, k: int, seed: int) -> tuple[Town, list[str]]:
+def _offers(town: Town, k: int, seed: int) -> tuple[Town, list[str]]:
     """Return a network and addresses for rent; `k` subnets can eclipse its key."""
     rng, taken = seeded(seed, "market"), {net for net, _ in town.places}
     offers = [

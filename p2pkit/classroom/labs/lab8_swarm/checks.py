@@ -411,9 +411,7 @@ class FreeRider(Peer):
 def slows_free_riders(subject: Subject, case: Case) -> Verdict:
     """Check how much later free riders finish when all peers start with some pieces."""
     trader, ratios = subject.protocol("Trader", SPEC), list[float]()
-    scenarios = [
-        _free_rider_swarm(case, seed) for seed in seeds_of(case.seed, case["runs"])
-    ]
+    scenarios = [_rider_swarm(case, seed) for seed in seeds_of(case.seed, case["runs"])]
     runs = [play_whole(trader, scenario, _all_finished) for scenario in scenarios]
     for run in runs:
         riders = {run.scenario.name(one) for one in run.scenario.others}
@@ -433,7 +431,7 @@ def slows_free_riders(subject: Subject, case: Case) -> Verdict:
     return _verdict(finding, runs[-1], case)
 
 
-def _free_rider_swarm(case: Case, seed: int) -> Scenario:
+def _rider_swarm(case: Case, seed: int) -> Scenario:
     """Return a scenario where all have some pieces and a quarter are free riders."""
     peers, file = case["peers"], pieces_of(seed, case["pieces"])
     givers, rng = peers - peers // 4, seeded(seed, "parts")

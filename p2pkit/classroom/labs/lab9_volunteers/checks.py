@@ -162,9 +162,7 @@ def _new_server(subject: Subject, name: str, case: Case, **changes: Any) -> OneN
 # Checks 1.1 and 1.2: quorum.
 
 
-def _send_results(
-    node: OneNode, unit: int, hosts: Sequence[int], value: int
-) -> list[Any]:
+def _submit(node: OneNode, unit: int, hosts: Sequence[int], value: int) -> list[Any]:
     """Deliver a result from each host; return the events that the server emits."""
     before = len(node.ctx.events)
     for host in hosts:
@@ -180,15 +178,10 @@ def accepts_on_quorum(subject: Subject, case: Case) -> Verdict:
     node, quorum = _new_server(subject, "Voter", case), case["quorum"]
     for unit in (3, 4):
         node.ask("assign", unit, NEIGHBORS)
-    few = _send_results(node, 3, range(1, quorum), 70)
-    enough, more = (
-        _send_results(node, 3, [0], 70),
-        _send_results(node, 3, range(5, 10), 70),
-    )
-    split = _send_results(node, 4, [9], 13) + _send_results(
-        node, 4, range(1, quorum), 0
-    )
-    healed = _send_results(node, 4, [0], 0)
+    few = _submit(node, 3, range(1, quorum), 70)
+    enough, more = (_submit(node, 3, [0], 70), _submit(node, 3, range(5, 10), 70))
+    split = _submit(node, 4, [9], 13) + _submit(node, 4, range(1, quorum), 0)
+    healed = _submit(node, 4, [0], 0)
     findings = (
         ask(
             f"it takes {quorum} equal results", not few and enough == [Accepted(3, 70)],
@@ -217,12 +210,10 @@ def counts_fairly(subject: Subject, case: Case) -> Verdict:
     node, quorum = _new_server(subject, "Voter", case), case["quorum"]
     for unit in (1, 2, 3):
         node.ask("assign", unit, quorum)
-    repeated = _send_results(node, 1, [0] * quorum, 13)
-    unasked = _send_results(node, 2, range(quorum, 2 * quorum), 13)
-    changed = _send_results(node, 3, [0], 13) + _send_results(
-        node, 3, range(quorum), 70
-    )
-    is_awake = bool(repeated + _send_results(node, 1, range(1, quorum), 13))
+    repeated = _submit(node, 1, [0] * quorum, 13)
+    unasked = _submit(node, 2, range(quorum, 2 * quorum), 13)
+    changed = _submit(node, 3, [0], 13) + _submit(node, 3, range(quorum), 70)
+    is_awake = bool(repeated + _submit(node, 1, range(1, quorum), 13))
     findings = tuple(
         ask(claim, is_awake and not events, "no decision yet", events, advice)
         for claim, events, advice in (
@@ -254,8 +245,8 @@ def assigns_replicas(subject: Subject, case: Case) -> Verdict:
     node, quorum = _new_server(subject, "Planner", case, units=1), case["quorum"]
     twice = _request_work(node, [0, 0])
     first = twice + _request_work(node, range(1, NEIGHBORS))
-    _send_results(node, 0, [0], 13)
-    _send_results(node, 0, range(1, quorum), 70)
+    _submit(node, 0, [0], 13)
+    _submit(node, 0, range(1, quorum), 70)
     voted = _request_work(node, [0])
     extra = voted + _request_work(node, range(quorum, NEIGHBORS))
     findings = (
@@ -284,12 +275,12 @@ def reissues(subject: Subject, case: Case) -> Verdict:
     quorum, deadline_s = case["quorum"], case["deadline_s"]
     node = _new_server(subject, "Planner", case, units=1, deadline_s=deadline_s)
     _request_work(node, range(quorum))
-    _send_results(node, 0, range(1, quorum), 70)
+    _submit(node, 0, range(1, quorum), 70)
     node.wait(0.9 * deadline_s)
     early = _request_work(node, [7])
     node.wait(0.2 * deadline_s)
     due = _request_work(node, [8, 9])
-    late = _send_results(node, 0, [0], 70)
+    late = _submit(node, 0, [0], 70)
     findings = (
         ask(
             "a silent host is replaced at its deadline", not early and due == [Task(0)],

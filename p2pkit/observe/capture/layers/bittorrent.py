@@ -27,9 +27,9 @@ from scapy.packet import Packet, bind_layers
 from p2pkit.observe.capture.layers.kit import StreamLayer
 from p2pkit.systems.bittorrent.protocol.messages import (
     HANDSHAKE_BYTES,
-    HANDSHAKE_PREFIX,
     MAX_MESSAGE_BYTES,
     MESSAGE_TYPES,
+    PREAMBLE,
     ends_in_bytes,
 )
 
@@ -48,7 +48,7 @@ class BitTorrent(StreamLayer):
 
     @classmethod
     def dispatch_hook(cls, _pkt: bytes = b"", *args: Any, **kargs: Any) -> type[Packet]:
-        return BitTorrentHandshake if _pkt.startswith(HANDSHAKE_PREFIX[:4]) else cls
+        return BitTorrentHandshake if _pkt.startswith(PREAMBLE[:4]) else cls
 
     @classmethod
     def message_bytes(cls, data: bytes) -> int:
@@ -59,7 +59,7 @@ class BitTorrent(StreamLayer):
         ValueError
             If the length exceeds the maximum message size.
         """
-        if data.startswith(HANDSHAKE_PREFIX[:4]):
+        if data.startswith(PREAMBLE[:4]):
             return HANDSHAKE_BYTES
         if len(data) < LENGTH_BYTES:
             return 0
@@ -84,7 +84,7 @@ class BitTorrentHandshake(StreamLayer):
 
     name = "BitTorrent handshake"
     fields_desc = [
-        StrFixedLenField("Protocol", HANDSHAKE_PREFIX, len(HANDSHAKE_PREFIX)),
+        StrFixedLenField("Protocol", PREAMBLE, len(PREAMBLE)),
         XStrFixedLenField("Reserved", bytes(8), 8),
         XStrFixedLenField("InfoHash", bytes(20), 20),
         StrFixedLenField("PeerID", bytes(20), 20),

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 VERSION = 0x20000000  # BIP 9, voting for nothing
 RESERVED_BYTES = 250  # for header and coinbase
-HASHES_PER_SLICE = 2_000  # hashes before the node handles messages again
+SLICE_HASHES = 2_000  # hashes before the node handles messages again
 MAX_BATCH = 10_000  # blocks mined by one call
 
 
@@ -115,10 +115,7 @@ class Miner:
 
     def _mine_blocks(self, most: int) -> list[Block]:
         node, chain, found = self.node, self.chain, list[Block]()
-        now, enough = (
-            self.ctx.epoch_s + self.ctx.now(),
-            chain.tip.work + HASHES_PER_SLICE,
-        )
+        now, enough = (self.ctx.epoch_s + self.ctx.now(), chain.tip.work + SLICE_HASHES)
         while len(found) < most and chain.tip.work < enough:
             if chain.tip.median_time + 1 > now + MAX_AHEAD_S:
                 break

@@ -16,8 +16,8 @@ from hashlib import sha1
 
 from p2pkit.core import RemoteProtocolError
 from p2pkit.systems.bittorrent.protocol.messages import (
-    HANDSHAKE_PREFIX,
     MAX_MESSAGE_BYTES,
+    PREAMBLE,
     PeerFraming,
     Secret,
 )
@@ -55,9 +55,7 @@ class PeerStream:
         self._steps: Steps | None = self._key_exchange()
         self._sent_plaintext = False  # we have sent plaintext
         self._inbox, self._decrypted = bytearray(), bytearray()
-        self._private_key = self._peer_key = (
-            0  # our private key and the peer's public key
-        )
+        self._own_key = self._peer_key = 0  # our private key and the peer's public key
         self._infohashes: list[bytes] = []
         self._pending = b""  # buffered until the key exchange allows sending
         self._encrypt: Cipher | None = None
@@ -77,7 +75,7 @@ class PeerStream:
         if secret is not None:
             return self._answer(secret) if self._steps is not None else b""
         data = self._framing.wrap(payload)
-        if not self._private_key:
+        if not self._own_key:
             self._sent_plaintext = True
             return data
         if self._encrypt is None:
@@ -87,10 +85,10 @@ class PeerStream:
 
     def split(self, buffer: bytearray) -> list[bytes]:
         """Take the complete messages off the front of `buffer`."""
-        if self._steps is not None and not self._private_key and not self._peer_key:
-            if len(buffer) < len(HANDSHAKE_PREFIX[:4]):
+        if self._steps is not None and not self._own_key and not self._peer_key:
+            if len(buffer) < len(PREAMBLE[:4]):
                 return []
-            is_open = buffer.startswith(HANDSHAKE_PREFIX[:4]) or self._sent_plaintext
+            is_open = buffer.startswith(PREAMBLE[:4]) or self._sent_plaintext
             # A length without a handshake is an error of a plain peer, not a key.
             if is_open or int.from_bytes(buffer[:4], "big") <= MAX_MESSAGE_BYTES:
                 self._steps = None
@@ -108,22 +106,20 @@ class PeerStream:
 
     def _answer(self, secret: Secret) -> bytes:
         """Return our next message in the key exchange."""
-        if self._private_key:
+        if self._own_key:
             return self._prove() if self._encrypt is None else self._pending
         number, padding = secret.chance[:20], secret.chance[20:]
-        self._private_key = int.from_bytes(number, "big") | 1
+        self._own_key = int.from_bytes(number, "big") | 1
         self._infohashes = [
             secret.names[at : at + 20] for at in range(0, len(secret.names), 20)
         ]
-        return pow(2, self._private_key, PRIME).to_bytes(KEY_BYTES, "big") + padding
+        return pow(2, self._own_key, PRIME).to_bytes(KEY_BYTES, "big") + padding
 
     def _hash(self, word: bytes, name: bytes = b"") -> bytes:
-        shared = pow(self._peer_key, self._private_key, PRIME).to_bytes(
-            KEY_BYTES, "big"
-        )
+        shared = pow(self._peer_key, self._own_key, PRIME).to_bytes(KEY_BYTES, "big")
         return sha1(word + shared + name).digest()
 
-    def _torrent_tag(self, name: bytes) -> bytes:
+    def _tag_of(self, name: bytes) -> bytes:
         """Return a hash that identifies a torrent without revealing it to others."""
         pairs = zip(sha1(b"req2" + name).digest(), self._hash(b"req3"), strict=True)
         return bytes(one ^ other for one, other in pairs)
@@ -140,11 +136,11 @@ class PeerStream:
             + len(held).to_bytes(2, "big")
             + held
         )
-        return self._hash(b"req1") + self._torrent_tag(name) + self._encrypt(body)
+        return self._hash(b"req1") + self._tag_of(name) + self._encrypt(body)
 
     def _key_exchange(self) -> Steps:
         """Parse the peer's half of the key exchange; yield to wait for more data."""
-        is_caller = bool(self._private_key)
+        is_caller = bool(self._own_key)
         self._peer_key = int.from_bytes((yield from self._take(KEY_BYTES)), "big")
         yield [Secret.ASKED]
         if is_caller:
@@ -157,8 +153,7 @@ class PeerStream:
             yield from self._skip_past(self._hash(b"req1"))
             mark = yield from self._take(20)
             name = next(
-                (one for one in self._infohashes if self._torrent_tag(one) == mark),
-                None,
+                (one for one in self._infohashes if self._tag_of(one) == mark), None
             )
             if name is None:
                 raise RemoteProtocolError("another torrent")

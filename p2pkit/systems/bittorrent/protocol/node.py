@@ -46,7 +46,7 @@ from p2pkit.systems.bittorrent.protocol.pieces import (
 )
 from p2pkit.systems.piece_map import piece_bar
 
-CLIENT_PREFIX = b"-PK0001-"
+ID_PREFIX = b"-PK0001-"
 """The prefix of our peer ids: client and version, in the usual Azureus style."""
 
 MAX_KNOWN, MAX_HANDSHAKES, MAX_EARLY_MESSAGES = 500, 50, 10_000
@@ -117,9 +117,7 @@ class BitTorrent(Protocol):
     @staticmethod
     def choose_id(rng: Rng, address: Address, config: BitTorrentConfig) -> int:
         """Return a random id that begins with the client's name."""
-        return int.from_bytes(
-            CLIENT_PREFIX + rng.randbytes(20 - len(CLIENT_PREFIX)), "big"
-        )
+        return int.from_bytes(ID_PREFIX + rng.randbytes(20 - len(ID_PREFIX)), "big")
 
     # --- Public methods.
 
@@ -324,7 +322,7 @@ class BitTorrent(Protocol):
         is_called = stream in self._dialing
         self._dialing.discard(stream)
         self._handshaking.pop(stream, None)
-        refusal = self._rejection_reason(stream, message, is_called=is_called)
+        refusal = self._why_rejected(stream, message, is_called=is_called)
         if refusal or self.metadata is None:
             if is_called:
                 self._refused.add(stream)
@@ -351,9 +349,7 @@ class BitTorrent(Protocol):
         message = message.speaking(dht=bool(self.dht_port), hashes=has_hashes)
         self.ctx.send(stream, message)
 
-    def _rejection_reason(
-        self, stream: Address, message: Any, *, is_called: bool
-    ) -> str:
+    def _why_rejected(self, stream: Address, message: Any, *, is_called: bool) -> str:
         """Return the reason for rejecting a connection, or "" to accept it."""
         if not isinstance(message, m.Handshake):
             return "no handshake"

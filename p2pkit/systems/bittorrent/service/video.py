@@ -37,12 +37,12 @@ class VideoServer:
                 self.files["/".join(("", metainfo.name, *one.path))] = at, one.length
             at += one.length
         self._playheads: dict[object, int] = {}  # by reader
-        self._piece_arrived = asyncio.Event()
+        self._on_piece = asyncio.Event()
 
     def on_piece(self) -> None:
         """Wake the readers that are waiting for a piece."""
-        self._piece_arrived.set()
-        self._piece_arrived = asyncio.Event()
+        self._on_piece.set()
+        self._on_piece = asyncio.Event()
 
     async def answer(self, request: Request) -> Response | Streamed:
         """Respond with a file, or with the list of files."""
@@ -88,7 +88,5 @@ class VideoServer:
                 reason = f"no peer has sent piece {index} in {PIECE_TIMEOUT_S:g} s"
                 raise RequestTimeout(reason)
             with suppress(TimeoutError):
-                await asyncio.wait_for(
-                    self._piece_arrived.wait(), self.node.config.queue_s
-                )
+                await asyncio.wait_for(self._on_piece.wait(), self.node.config.queue_s)
             self._seek()

@@ -317,9 +317,7 @@ class Download:
         is_stuck = waited_s > self.config.give_up_s and not is_sending
         if is_stuck or now_s - self._data_s > self.config.queue_s:
             self.end(
-                PeerUnreachable(
-                    f"cannot download {self.name!r}: {self._failure_reason()}"
-                )
+                PeerUnreachable(f"cannot download {self.name!r}: {self._why_failed()}")
             )
 
     def _on_due(self, source: Source) -> None:
@@ -339,7 +337,7 @@ class Download:
             self.ctx.close(source.peer.stream)
             self.detach(source)
 
-    def _failure_reason(self) -> str:
+    def _why_failed(self) -> str:
         sources = self.sources.values()
         if any(one.corrupt for one in sources):
             return "its sources send data that does not match the link; find another"

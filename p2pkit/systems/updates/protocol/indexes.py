@@ -23,7 +23,7 @@ HTML = "application/vnd.pypi.simple.v1+html"
 
 _DISTRIBUTION_NAME = re.compile(r"([\w.]+)-.+\.whl|([\w.-]+)-\d[^-]*\.(?:tar\.gz|zip)")
 _FIELD = re.compile(r"^([A-Za-z][\w-]*):.*(?:\n[ \t]+\S.*)*", re.MULTILINE)
-_GENERATED_FIELDS = {"filename", "size", "md5sum", "sha1", "sha256", "sha512"}
+_GENERATED = {"filename", "size", "md5sum", "sha1", "sha256", "sha512"}
 
 
 def normalized(name: str) -> str:
@@ -96,9 +96,7 @@ def packages(entries: Iterable[Entry]) -> bytes:
     for one in entries:
         fields = {found[1].lower(): found[0] for found in _FIELD.finditer(one.about)}
         if one.name.endswith(".deb") and {"package", "version"} <= fields.keys():
-            lines = [
-                line for name, line in fields.items() if name not in _GENERATED_FIELDS
-            ]
+            lines = [line for name, line in fields.items() if name not in _GENERATED]
             lines += f"Filename: files/{one.name}", f"Size: {one.size}"
             stanzas.append("\n".join([*lines, f"SHA256: {one.sha256.hex()}\n"]))
     return "\n".join(stanzas).encode()
