@@ -27,6 +27,7 @@ from p2pkit.core import (
 from p2pkit.core.addresses import OUTSIDE_CLUSTER, require_confined
 from p2pkit.core.driver import OnRecord, framing_of, seeded
 from p2pkit.faults import Plan
+from p2pkit.net import streams
 from p2pkit.net.datagrams import DatagramContext, DatagramNode
 from p2pkit.net.node import (
     NetContext,
@@ -38,14 +39,6 @@ from p2pkit.net.node import (
     datagram_socket,
     is_numeric,
     stream_socket,
-)
-from p2pkit.net.streams import (
-    BothContext,
-    BothNode,
-    NetStream,
-    StreamContext,
-    StreamNode,
-    both_sockets,
 )
 
 T = TypeVar("T")
@@ -113,7 +106,7 @@ class Network:
         self._uses_select = isinstance(selector, selectors.SelectSelector)
         self._was_full = False
         self.wheel = TimerWheel(self.loop)
-        self.streams: set[NetStream] = set()
+        self.streams: set[streams.NetStream] = set()
         self.ends: dict[Address, str] = {}
         self.captures = 0  # running captures; they need `ends` of closed streams
         self.namespaces: dict[str, Callable[[], AbstractContextManager[None]]] = {}
@@ -272,7 +265,7 @@ class Network:
         if not self._uses_select:
             return True
         alive = (one for one in self.nodes.values() if one.state is not NodeState.DEAD)
-        listening = sum(1 + isinstance(one, BothNode) for one in alive)
+        listening = sum(1 + isinstance(one, streams.BothNode) for one in alive)
         return listening + len(self.streams) + len(self._running) < MAX_SELECT_SOCKETS
 
     def report_no_socket(self, node: NetNode) -> None:
@@ -322,7 +315,7 @@ class Network:
 
 def _sockets(carrier: str, listen: Address) -> tuple[socket.socket, ...]:
     if carrier == "both":
-        return both_sockets(listen)
+        return streams.both_sockets(listen)
     return ((stream_socket if carrier == "stream" else datagram_socket)(listen),)
 
 
@@ -335,11 +328,11 @@ def _make_node(
 ) -> tuple[NetNode, NetContext]:
     codec, framing = kind.codec, framing_of(kind)
     if kind.carrier == "both":
-        both = BothNode(network, name, me, (socks[0], socks[1]), codec, framing)
-        return both, BothContext(both, codec)
+        both = streams.BothNode(network, name, me, (socks[0], socks[1]), codec, framing)
+        return both, streams.BothContext(both, codec)
     if kind.carrier == "stream":
-        stream_node = StreamNode(network, name, me, socks[0], codec, framing)
-        return stream_node, StreamContext(stream_node, codec)
+        stream_node = streams.StreamNode(network, name, me, socks[0], codec, framing)
+        return stream_node, streams.StreamContext(stream_node, codec)
     node = DatagramNode(network, name, me, socks[0], codec)
     return node, DatagramContext(node, codec)
 

@@ -13,17 +13,10 @@ from typing import Any, NamedTuple, Protocol
 from p2pkit.core import ClusterError, Finished, LocalProtocolError, P2PError, short
 from p2pkit.observe.frames import Frame
 from p2pkit.observe.paths import Hop, hops_of
-from p2pkit.view import commands, panels
+from p2pkit.view import commands, messages, panels
 from p2pkit.view.controller import Controller, HistoryLine
 from p2pkit.view.frame_store import FrameStore
 from p2pkit.view.layout import Place
-from p2pkit.view.messages import (
-    COLORS,
-    Settings,
-    encode_json,
-    error_message,
-    play_message,
-)
 from p2pkit.view.picture import key_of
 from p2pkit.view.workers import QUERY_COMMANDS, Workers
 
@@ -80,7 +73,7 @@ class Session:
         self,
         cluster: Any,
         layout: str | Mapping[str, Place] | None,
-        settings: Settings,
+        settings: messages.Settings,
         speed: float = 1.0,
     ) -> None:
         self.settings, self.has_ended = settings, False
@@ -221,7 +214,7 @@ class Session:
         with self._lock:
             port.send(self.hello_text())
             if self.has_ended:
-                port.send(encode_json({"type": "ended", "text": ENDED_TEXT}))
+                port.send(messages.encode_json({"type": "ended", "text": ENDED_TEXT}))
             self.subscribe(port)
 
     def subscribe(self, port: ViewConnection) -> None:
@@ -236,7 +229,7 @@ class Session:
 
     def hello_text(self) -> str:
         """Return the encoded ``hello`` message that initializes a view."""
-        return encode_json(self.hello())
+        return messages.encode_json(self.hello())
 
     def hello(
         self, *, live: bool = True, frames: list[Frame] | None = None
@@ -278,7 +271,7 @@ class Session:
         try:
             self.set(changes, sender)
         except LocalProtocolError as error:
-            self.broadcast({"type": "lost", "text": error_message(error)})
+            self.broadcast({"type": "lost", "text": messages.error_message(error)})
 
     def set(self, changes: dict[str, Any], sender: str = "") -> None:
         """Change settings in the session and in every view."""
@@ -296,7 +289,9 @@ class Session:
         first_s = min(hop.at_s for hop in hops)
         span_s = max(hop.at_s + hop.took_s for hop in hops) - first_s
         factor = speed if speed is not None else span_s / DEFAULT_PLAY_S
-        message = play_message(hops, max(factor, 1e-6), hops[0].label, step=step)
+        message = messages.play_message(
+            hops, max(factor, 1e-6), hops[0].label, step=step
+        )
         self._show_path(what, message)
         return len(hops)
 
@@ -323,7 +318,7 @@ class Session:
             self.broadcast(self.frame_store.relayout(layout))
 
     def broadcast(self, message: Mapping[str, Any]) -> None:
-        self.broadcast_text(encode_json(message))
+        self.broadcast_text(messages.encode_json(message))
 
     def broadcast_text(self, text: str) -> None:
         """Broadcast an already encoded message to every port."""
@@ -383,7 +378,7 @@ class Session:
             **self._description,
             **self._state,
             "scene": self._scene,
-            "palette": COLORS,
+            "palette": messages.COLORS,
             "live": live,
             "virtual": self.controller.clock is not None,
             "sockets": self.controller.clock is None

@@ -16,13 +16,7 @@ from typing import Any, Self
 
 import msgspec
 
-from p2pkit.cluster.live.telemetry import (
-    PACE_S,
-    HostUpdate,
-    NodeUpdate,
-    SampledMessage,
-    next_take_s,
-)
+from p2pkit.cluster.live import telemetry
 from p2pkit.core import Address, ClusterError, Contact, Finished, Record, format_address
 from p2pkit.faults.plan import Impairment, Partition
 from p2pkit.observe.blocks import BlockTree
@@ -158,7 +152,7 @@ class FrameBuilder:
             self._end_note(key)
             self.emit_frame()
 
-    def apply_update(self, news: HostUpdate) -> None:
+    def apply_update(self, news: telemetry.HostUpdate) -> None:
         """Apply an update from a host."""
         with self._lock:
             self._graph.apply_update(news)
@@ -256,7 +250,7 @@ class FrameBuilder:
         elif mark.kind == "message":
             self._unsampled += 1
 
-    def _mark_message(self, mark: SampledMessage) -> None:
+    def _mark_message(self, mark: telemetry.SampledMessage) -> None:
         target = self._graph.name_or_add(mark.to)
         flight = (mark.at_s, mark.took_s, mark.size_bytes, mark.ok)
         content = mark.data, mark.fields
@@ -299,7 +293,7 @@ class Member:
         # Its host may report before it is registered
         self.address: Address | None = None
         self.state: Any = "dead"
-        self.news: NodeUpdate | None = None
+        self.news: telemetry.NodeUpdate | None = None
         self.uses: dict[Link, int] = {}  # out-edge counts; two contacts may be one node
 
     def frame(self) -> NodeFrame | None:
@@ -368,7 +362,7 @@ class OverlayTracker:
             self._unlink_all(member)
         return True
 
-    def apply_update(self, news: HostUpdate) -> None:
+    def apply_update(self, news: telemetry.HostUpdate) -> None:
         """Apply a host's update of its nodes and edges."""
         for one in news.nodes:
             member = self._members[one.name]
@@ -557,7 +551,7 @@ class Feed:
         self._frames: deque[Frame] = deque([first])
         self._tail_began_s = first.at_s
         self._is_tail_initial = True  # never merge into the first frame
-        self._last_s, self._allowed = first.at_s, marks_hz * PACE_S
+        self._last_s, self._allowed = first.at_s, marks_hz * telemetry.PACE_S
         self._due_s = float("-inf")  # earliest time of the next `take`
         self._close_reason = ""  # why it was closed; empty while open
         self._changed = threading.Condition()
@@ -587,7 +581,7 @@ class Feed:
             frames = list(self._frames)
             self._frames.clear()
             if frames:
-                self._due_s = next_take_s()
+                self._due_s = telemetry.next_take_s()
         return frames
 
     def push(self, frame: Frame) -> None:
@@ -638,7 +632,7 @@ class Feed:
         return (
             bool(self._frames)
             and not self._is_tail_initial
-            and frame.at_s - self._tail_began_s < PACE_S
+            and frame.at_s - self._tail_began_s < telemetry.PACE_S
             and self._frames[-1].items + frame.items <= MAX_MERGED_ITEMS
         )
 

@@ -20,12 +20,8 @@ from pathlib import Path
 from typing import NoReturn, Self
 
 from p2pkit.cluster.machines.dask import DaskLauncher
+from p2pkit.cluster.processes import private
 from p2pkit.cluster.processes.keeper import die_with_parent
-from p2pkit.cluster.processes.private import (
-    CLONE_NEWNET,
-    call_libc,
-    enter_private_network,
-)
 from p2pkit.cluster.routers.namespaces import CURRENT_NAMESPACE, in_namespace
 from p2pkit.core import P2PError, SpawnFailed
 from p2pkit.core.driver import command
@@ -128,7 +124,7 @@ class Rack:
 
     def _new_namespace(self) -> str:
         with in_namespace(CURRENT_NAMESPACE):
-            call_libc("unshare", CLONE_NEWNET)
+            private.call_libc("unshare", private.CLONE_NEWNET)
             held = os.open(CURRENT_NAMESPACE, os.O_RDONLY)
         self._cleanup.callback(os.close, held)
         return f"/proc/{os.getpid()}/fd/{held}"
@@ -160,7 +156,7 @@ def main() -> None:
     machines, *argv = sys.argv[1:]
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     try:
-        enter_private_network()
+        private.enter_private_network()
         with Rack(int(machines)):
             signal.signal(signal.SIGINT, lambda *_: None)  # the program receives it too
             env = os.environ | {"DASK_SCHEDULER_ADDRESS": SCHEDULER}

@@ -23,12 +23,6 @@ from p2pkit.cluster.run import Run
 from p2pkit.core import Address, ClusterError, Settings, Targets, brief
 from p2pkit.observe.capture import ring
 from p2pkit.observe.capture.packets import import_layers
-from p2pkit.observe.capture.ring import (
-    HEADER,
-    CheckedSender,
-    ForbiddenPacket,
-    validate_crafted,
-)
 
 if TYPE_CHECKING:
     from p2pkit.observe.capture.layers.workbench import OpenSocket, Workbench
@@ -171,7 +165,7 @@ def forge(run: Run, options: Options, forged: Iterable[Any]) -> Level:
         _inject(run, datagrams)
         return "messages"
     raw = run.carrier.open_socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW)
-    with closing(CheckedSender(raw, targets)) as outlet:
+    with closing(ring.CheckedSender(raw, targets)) as outlet:
         for data in crafted or [packet(*datagram) for datagram in datagrams]:
             outlet.send(data)
     return "packets"
@@ -191,23 +185,23 @@ def _may_redirect(run: Run, forged: list[Any]) -> bool:
 
 def _datagram_in(data: bytes, targets: Targets) -> Datagram:
     """Return the datagram in a crafted packet; raise if the packet may not leave."""
-    source, to = validate_crafted(data, targets)
-    *_, carried, _, _, _ = HEADER.unpack_from(data)
-    rest = data[HEADER.size :]
+    source, to = ring.validate_crafted(data, targets)
+    *_, carried, _, _, _ = ring.HEADER.unpack_from(data)
+    rest = data[ring.HEADER.size :]
     is_udp = carried == UDP and len(rest) >= UDP_HEADER.size
     if not is_udp or UDP_HEADER.unpack_from(rest)[2] != len(rest):
         reason = (
             "forge takes whole UDP datagrams with the right length, unlike this one"
         )
-        raise ForbiddenPacket(reason)
+        raise ring.ForbiddenPacket(reason)
     return source, to, rest[UDP_HEADER.size :]
 
 
 def packet(source: Address, to: Address, payload: bytes) -> bytes:
     """Return an IPv4 packet with one UDP datagram; the kernel adds the checksum."""
-    length = HEADER.size + UDP_HEADER.size + len(payload)
+    length = ring.HEADER.size + UDP_HEADER.size + len(payload)
     hosts = (IPv4Address(source[0]).packed, IPv4Address(to[0]).packed)
-    head = HEADER.pack(VERSION_IHL, 0, length, 0, 0, TTL, UDP, 0, *hosts)
+    head = ring.HEADER.pack(VERSION_IHL, 0, length, 0, 0, TTL, UDP, 0, *hosts)
     ports = UDP_HEADER.pack(source[1], to[1], UDP_HEADER.size + len(payload), 0)
     return head + ports + payload
 

@@ -20,14 +20,9 @@ from typing import Any
 import zmq
 
 from p2pkit.cluster.machines.fleet import Fleet
+from p2pkit.cluster.processes import sockets
 from p2pkit.cluster.processes.launcher import HostExit, Launcher
 from p2pkit.cluster.processes.pickling import Packer, unpack
-from p2pkit.cluster.processes.sockets import (
-    MAX_IN_FLIGHT,
-    Authenticator,
-    bind_router,
-    make_keys,
-)
 from p2pkit.cluster.processes.wire import Handover, unpack_value
 from p2pkit.core import ClusterError, ControlLost, SpawnFailed
 
@@ -84,10 +79,10 @@ class Controller:
     def open(self, sys_path: list[str], preload: list[str]) -> Future[None]:
         """Bind, open the launcher, start the thread; return the launcher's future."""
         self._context: zmq.Context[Any] = zmq.Context()
-        server_public, server_secret = make_keys()
-        public, secret = make_keys()
-        self._authenticator = Authenticator(self._context, public)
-        self._router = bind_router(self._context, server_secret)
+        server_public, server_secret = sockets.make_keys()
+        public, secret = sockets.make_keys()
+        self._authenticator = sockets.Authenticator(self._context, public)
+        self._router = sockets.bind_router(self._context, server_secret)
         endpoint = self._listen()
         handover = Handover(endpoint, server_public, public, secret, sys_path, preload)
         prepared = self.launcher.open(handover, self.log)
@@ -205,8 +200,8 @@ class Controller:
         link = self._links[host]
         if not link.up:
             future.set_exception(_lost(host, link.why_down))
-        elif len(link.pending) >= MAX_IN_FLIGHT:
-            reason = f"{MAX_IN_FLIGHT:,} calls wait for host {host} already"
+        elif len(link.pending) >= sockets.MAX_IN_FLIGHT:
+            reason = f"{sockets.MAX_IN_FLIGHT:,} calls wait for host {host} already"
             future.set_exception(ClusterError(reason))
         else:
             link.pending[call] = future

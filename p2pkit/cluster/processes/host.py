@@ -23,15 +23,9 @@ from p2pkit.cluster.live import telemetry as snapshots
 from p2pkit.cluster.live.telemetry import TelemetryBudget, next_tick_s
 from p2pkit.cluster.packets.suspension import MAX_SUSPEND_S, SocketPopulation
 from p2pkit.cluster.population import Population, import_error
+from p2pkit.cluster.processes import wire
 from p2pkit.cluster.processes.pickling import unpack
 from p2pkit.cluster.processes.sockets import connect_dealer
-from p2pkit.cluster.processes.wire import (
-    Handover,
-    pack_error,
-    pack_records,
-    pack_reply,
-    pack_update,
-)
 from p2pkit.core import ClusterError, Crashed, Operation, Record
 from p2pkit.core.driver import infrequent_gc
 from p2pkit.faults import Plan
@@ -52,7 +46,7 @@ MAX_RECORDS = 20_000
 """Maximum records buffered per batch; further ones are counted and dropped."""
 
 
-def serve(handover: Handover, identity: bytes, life_line: int) -> None:
+def serve(handover: wire.Handover, identity: bytes, life_line: int) -> None:
     """Run a host until the controller exits, which shows as EOF on `life_line`."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the controller handles Ctrl-C
     # A thread, so that a protocol that never returns cannot keep the process alive.
@@ -64,7 +58,7 @@ def serve(handover: Handover, identity: bytes, life_line: int) -> None:
 def main() -> None:
     """Run a spawned host: stdin carries the handover, and its EOF means exit."""
     order = json.loads(sys.stdin.buffer.readline())
-    handover = msgspec.convert(order["handover"], Handover)
+    handover = msgspec.convert(order["handover"], wire.Handover)
     sys.path[:] = handover.sys_path
     serve(handover, order["identity"].encode(), sys.stdin.fileno())
 
@@ -72,7 +66,7 @@ def main() -> None:
 class Host:
     """A host process's end of the control connection, and its command handlers."""
 
-    def __init__(self, handover: Handover, identity: bytes) -> None:
+    def __init__(self, handover: wire.Handover, identity: bytes) -> None:
         self._context = zmq.Context()
         self._dealer = connect_dealer(self._context, handover, identity)
         self._monitor = self._dealer.get_monitor_socket(
@@ -95,12 +89,12 @@ class Host:
         self._setup = self._loop.create_future()
         self._listen(self._dealer, self._on_message)
         self._listen(self._monitor, self._on_connection)
-        self._send(pack_reply("hello", 0, os.getpid()))
+        self._send(wire.pack_reply("hello", 0, os.getpid()))
         call, setup = await self._setup
         try:
             protocol_class, config = unpack(setup["code"])
         except Exception as error:  # noqa: BLE001  # an import may raise anything
-            self._send(pack_error(call, import_error(error)))
+            self._send(wire.pack_error(call, import_error(error)))
             await self._loop.create_future()  # until the controller kills us
             return
         plan = Plan(setup["rules"], setup["link"])
@@ -117,7 +111,7 @@ class Host:
                 kind = resolve_name(protocol_class._population)
             self._population = kind(network, protocol_class, config, plan)
             self._population.send_notes = self._send_notes
-            self._send(pack_reply("done", call, os.getpid()))
+            self._send(wire.pack_reply("done", call, os.getpid()))
             await self._loop.create_future()
 
     def _listen(
@@ -147,26 +141,26 @@ class Host:
         try:
             args = unpack(packed)
         except Exception as error:  # noqa: BLE001  # unpickling may raise anything
-            self._send(pack_error(call, import_error(error)))
+            self._send(wire.pack_error(call, import_error(error)))
             return
         if command == "setup":
             self._setup.set_result((call, args[0]))
         elif command == "exit":
             os._exit(0)
         elif command == "release":
-            self._send(pack_reply("done", call, None))  # too late: already resumed
+            self._send(wire.pack_reply("done", call, None))  # too late: already resumed
         elif command == "hold":
             self._suspend(call)
         elif command == "flush":
             self._send_records()
             self._send_update(None)
-            self._send(pack_reply("done", call, None))
+            self._send(wire.pack_reply("done", call, None))
         else:
             self._execute(call, command, args)
 
     def _suspend(self, call: int) -> None:
         """Block the event loop until released, executing only `SUSPENDED_COMMANDS`."""
-        self._send(pack_reply("done", call, None))
+        self._send(wire.pack_reply("done", call, None))
         deadline_s = self._loop.time() + MAX_SUSPEND_S
         later = []
         while (left_s := deadline_s - self._loop.time()) > 0:
@@ -175,7 +169,7 @@ class Host:
             frames = self._dealer.recv_multipart(zmq.NOBLOCK)
             number, command, _ = unpack(frames[0])
             if command == "release":
-                self._send(pack_reply("done", number, None))
+                self._send(wire.pack_reply("done", number, None))
                 break
             if command in SUSPENDED_COMMANDS:
                 self._on_message(frames)
@@ -189,7 +183,7 @@ class Host:
         try:
             operation = self._population.do(command, *args)
         except Exception as error:  # noqa: BLE001  # goes to who gave the command
-            self._send(pack_error(call, error))
+            self._send(wire.pack_error(call, error))
             return
         operation.then(lambda done: self._reply(call, done))
 
@@ -199,13 +193,13 @@ class Host:
             self._send_update(None)  # so that a watcher starts with the full state
             self._update_timer = self._update_timer or self._schedule_update()
         if operation.error is not None:
-            self._send(pack_error(call, operation.error))
+            self._send(wire.pack_error(call, operation.error))
             return
         try:
-            data = pack_reply("done", call, operation.result)
+            data = wire.pack_reply("done", call, operation.result)
         except Exception as error:  # noqa: BLE001  # pickling may raise anything
             reason = f"the result of {operation.verb} cannot be sent: {error}"
-            data = pack_error(call, ClusterError(reason))
+            data = wire.pack_error(call, ClusterError(reason))
         self._send(data)
 
     def _on_record(self, record: Record) -> None:
@@ -224,26 +218,26 @@ class Host:
         """Log a warning, and send those meant for users to the controller."""
         self._log_warning(message, category, *where, **more)
         if issubclass(category, UserWarning):
-            data = pack_reply("warned", 0, str(message))
+            data = wire.pack_reply("warned", 0, str(message))
             if threading.current_thread() is threading.main_thread():
                 self._send(data)
             else:
                 self._loop.call_soon_threadsafe(self._send, data)
 
     def _send_notes(self, data: bytes) -> None:
-        self._send(pack_reply("notes", 0, (os.getpid(), data)))
+        self._send(wire.pack_reply("notes", 0, (os.getpid(), data)))
 
     def _send_printed(self) -> None:
         text = self._stdout.take()
         if text:
-            self._send(pack_reply("printed", 0, text))
+            self._send(wire.pack_reply("printed", 0, text))
 
     def _send_records(self) -> None:
         self._send_printed()
         if self._records:
             records, dropped = self._records, self._dropped
             self._records, self._dropped = [], 0
-            self._send(pack_records(dropped, records))
+            self._send(wire.pack_records(dropped, records))
 
     def _schedule_update(self) -> asyncio.TimerHandle:
         return self._loop.call_later(next_tick_s(), self._on_update_timer)
@@ -257,7 +251,7 @@ class Host:
     def _send_update(self, budget_s: float | None) -> None:
         found = self._population and self._population.collect_update(budget_s)
         if found:
-            self._send(pack_update(snapshots.encode(found)))
+            self._send(wire.pack_update(snapshots.encode(found)))
 
     def _on_connection(self, frames: list[bytes]) -> None:
         event = zmq.utils.monitor.parse_monitor_message(frames)["event"]

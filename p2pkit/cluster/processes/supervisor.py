@@ -29,12 +29,7 @@ from typing import Any, NoReturn
 
 import msgspec
 
-from p2pkit.cluster.processes.keeper import (
-    adopt_orphans,
-    die_with_parent,
-    kill_descendants,
-    run_keeper,
-)
+from p2pkit.cluster.processes import keeper
 from p2pkit.cluster.processes.private import NetworkRefused, enter_private_network
 from p2pkit.cluster.processes.wire import Handover
 from p2pkit.core.driver import CLUSTER_FOLDER
@@ -80,7 +75,7 @@ class Supervisor:
 
     def end(self) -> None:
         """Kill all descendants, and remove the folder if the controller died."""
-        kill_descendants({*self.pids, *self.keepers})
+        keeper.kill_descendants({*self.pids, *self.keepers})
         if self.folder and not self.is_clean_exit:
             shutil.rmtree(self.folder, ignore_errors=True)
 
@@ -145,7 +140,9 @@ class Supervisor:
             with ours, theirs, _pipe() as (output, written):
                 if (pid := os.fork()) == 0:
                     os.close(output)
-                    self._in_child(lambda: run_keeper(theirs, written, own_pid), ours)
+                    self._in_child(
+                        lambda: keeper.run_keeper(theirs, written, own_pid), ours
+                    )
                 self.keepers.add(pid)
                 self._answer({}, [ours.fileno(), output])
         except OSError as error:
@@ -163,7 +160,7 @@ class Supervisor:
         self.pids[pid] = host, generation
 
     def _run_host(self, host: int, generation: int, supervisor: int) -> None:
-        die_with_parent(supervisor)
+        keeper.die_with_parent(supervisor)
         from p2pkit.cluster.processes.host import serve
 
         assert self.handover is not None
@@ -269,7 +266,7 @@ def main() -> None:
     os.close(null)
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the controller handles Ctrl-C
     raise_file_limit()
-    adopt_orphans()  # including processes that nodes started
+    keeper.adopt_orphans()  # including processes that nodes started
     supervisor = Supervisor(control)
     try:
         supervisor.run()

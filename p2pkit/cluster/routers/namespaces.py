@@ -24,12 +24,7 @@ from pathlib import Path
 
 import msgspec
 
-from p2pkit.cluster.processes.private import (
-    CLONE_NEWNET,
-    PROBE_TIMEOUT_S,
-    call_libc,
-    enter_private_network,
-)
+from p2pkit.cluster.processes import private
 from p2pkit.core import ClusterError, P2PError, TransportError
 from p2pkit.core.driver import command
 from p2pkit.faults.nat import Home
@@ -108,7 +103,7 @@ def why_no_routers() -> str:
             find_program(name)
         probe = [*command(__name__), PROBE]
         done = subprocess.run(
-            probe, capture_output=True, text=True, timeout=PROBE_TIMEOUT_S
+            probe, capture_output=True, text=True, timeout=private.PROBE_TIMEOUT_S
         )
     except (ClusterError, OSError, subprocess.TimeoutExpired) as error:
         return str(error)
@@ -124,11 +119,11 @@ def in_namespace(namespace: str) -> Iterator[None]:
         try:
             back = stack.enter_context(open(CURRENT_NAMESPACE, "rb"))
             with open(namespace, "rb") as there:
-                call_libc("setns", there.fileno(), CLONE_NEWNET)
+                private.call_libc("setns", there.fileno(), private.CLONE_NEWNET)
         except OSError as error:
             reason = f"the network behind a router cannot be entered: {error.strerror}"
             raise TransportError(reason) from error
-        stack.callback(call_libc, "setns", back.fileno(), CLONE_NEWNET)
+        stack.callback(private.call_libc, "setns", back.fileno(), private.CLONE_NEWNET)
         yield
 
 
@@ -136,7 +131,7 @@ def main() -> None:
     """Build the NATs that a folder describes, then serve packet sockets on request."""
     try:
         if sys.argv[1] == PROBE:
-            enter_private_network()
+            private.enter_private_network()
             home = Home("full-cone", "198.18.0.1", (("10.0.0.2", 7000),))
             _build([home], "198.18.0.0/15")
             return
@@ -208,7 +203,7 @@ def _configure_router(network: str, home: Home, namespaces: tuple[str, str]) -> 
 
 def _new_namespace() -> str:
     with in_namespace(CURRENT_NAMESPACE):
-        call_libc("unshare", CLONE_NEWNET)
+        private.call_libc("unshare", private.CLONE_NEWNET)
         return f"/proc/{os.getpid()}/fd/{os.open(CURRENT_NAMESPACE, os.O_RDONLY)}"
 
 

@@ -13,12 +13,7 @@ from pathlib import Path
 from threading import Thread
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from p2pkit.cluster.processes.programs import (
-    EXIT_TIMEOUT_S,
-    TAIL_LINES,
-    Spawned,
-    start_program,
-)
+from p2pkit.cluster.processes import programs
 from p2pkit.core import (
     Event,
     Joined,
@@ -65,9 +60,9 @@ class Machine:
     def __init__(self, server: Server) -> None:
         self.interface = Interface(server.host)
         self.keeps_disk = False
-        self.program: Spawned | None = None
+        self.program: programs.Spawned | None = None
         self.status: dict[str, Any] = {}
-        self._log: deque[str] = deque(maxlen=TAIL_LINES)
+        self._log: deque[str] = deque(maxlen=programs.TAIL_LINES)
         self._server, self._ctx = server, server.ctx
         self._loop = asyncio.get_running_loop()
         self._threads = 0
@@ -86,7 +81,7 @@ class Machine:
         argv = validated_argv(server.command(), "command() must return")
         try:
             with self.interface.entered():
-                self.program = start_program(
+                self.program = programs.start_program(
                     argv, environment(server), str(server.folder)
                 )
         except P2PError as error:
@@ -103,7 +98,7 @@ class Machine:
         stopping = self._stopping = Operation[None]("stop")
         if self.program is not None:
             self.program.terminate()
-        self._ctx.after(EXIT_TIMEOUT_S, partial(stopping.finish, None))
+        self._ctx.after(programs.EXIT_TIMEOUT_S, partial(stopping.finish, None))
         return stopping
 
     def apply_state(self, state: NodeState) -> None:
@@ -213,7 +208,7 @@ class Machine:
 
         self._begin("status", self._server.status).then(on_answer)
 
-    def _poll(self, program: Spawned) -> None:
+    def _poll(self, program: programs.Spawned) -> None:
         # A program that exits with 0 may have left a daemon running.
         status, is_gone = program.poll(), program.is_gone
         self._take_output(program)
@@ -227,7 +222,7 @@ class Machine:
             raise ServerFailed(reason)
         self._ctx.after(POLL_S, partial(self._poll, program))
 
-    def _take_output(self, program: Spawned) -> None:
+    def _take_output(self, program: programs.Spawned) -> None:
         for line in program.take_lines():
             self._log.append(line)
             self._ctx.emit(Logged(line))

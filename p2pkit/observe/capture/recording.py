@@ -29,21 +29,8 @@ import msgspec
 
 from p2pkit.core import Address, CaptureError, format_address, parse_address
 from p2pkit.core.driver import command
-from p2pkit.observe.capture import pcapng
+from p2pkit.observe.capture import pcapng, ring
 from p2pkit.observe.capture.census import Census, Flows, Names
-from p2pkit.observe.capture.ring import (
-    BLOCK_BYTES,
-    BLOCKS,
-    ETH_P_ALL,
-    REJECT_ALL,
-    RETIRE_MS,
-    KernelCounts,
-    Ring,
-    attach,
-    count_of,
-    kernel_counts,
-    packets_of,
-)
 
 START_TIMEOUT_S = 30.0
 """Timeout for the recorder to start; it usually takes a quarter of a second."""
@@ -76,8 +63,8 @@ class Recording:
         interface: str,
         nodes: Mapping[Address, str],
         limit_bytes: int,
-        blocks: int = BLOCKS,
-        block_bytes: int = BLOCK_BYTES,
+        blocks: int = ring.BLOCKS,
+        block_bytes: int = ring.BLOCK_BYTES,
     ) -> None:
         self._sock, self._path, self._interface = sock, path, interface
         self._names = Names(nodes)
@@ -107,14 +94,14 @@ class Recording:
         Raises `CaptureError` if there is no such interface.
         """
         try:
-            self._sock.bind((self._interface, ETH_P_ALL))
+            self._sock.bind((self._interface, ring.ETH_P_ALL))
         except OSError as error:
             reason = f"{self._interface} cannot be captured: {error.strerror}"
             raise CaptureError(reason) from error
 
     def stop(self) -> None:
         """Stop capturing; packets already in the ring will still be written."""
-        attach(self._sock, REJECT_ALL)
+        ring.attach(self._sock, ring.REJECT_ALL)
 
     def finish(self, names: Names) -> Report:
         """Finish the file, labeling packets with `names`, and return the report.
@@ -160,7 +147,7 @@ class Recording:
             return f"what can be read ({error.strerror})"
 
     def _finish_locally(self, why: str) -> Report:
-        seen = kernel_counts(self._sock)  # the dead recorder shared this socket
+        seen = ring.kernel_counts(self._sock)  # the dead recorder shared this socket
         census = finish(self._path, self._names)
         unsaved = seen.packets - seen.dropped - census.packets
         trouble = f"{why}: what it had written is kept"
@@ -245,11 +232,11 @@ class Recorder:
         self._control, self._config = control, order
         self._commands = control.makefile("rb")
         self._sock = socket.socket(fileno=order.sock)
-        self._ring = Ring(self._sock, order.blocks, order.block_bytes)
+        self._ring = ring.Ring(self._sock, order.blocks, order.block_bytes)
         self._file = os.open(order.path, os.O_WRONLY | os.O_APPEND)
         self._spool = Spool(self._file, order.limit_bytes)
         self._taken, self._began_ns = 0, time.time_ns()
-        self._seen = KernelCounts()
+        self._seen = ring.KernelCounts()
         self._trouble = ""
 
     def run(self) -> None:
@@ -257,7 +244,7 @@ class Recorder:
         self._send({})
         self._record()
         request = self._receive()
-        attach(self._sock, REJECT_ALL)
+        ring.attach(self._sock, ring.REJECT_ALL)
         self._drain_remaining()
         request = request or {"nodes": self._config.nodes, "ends": {}}
         names = Names(_by_address(request["nodes"]), _by_address(request["ends"]))
@@ -288,13 +275,13 @@ class Recorder:
     def _drain_remaining(self) -> None:
         """Drain the ring until every packet that the kernel counted is read."""
         deadline_s = time.monotonic() + DRAIN_WAIT_S
-        self._seen = seen = kernel_counts(self._sock)
+        self._seen = seen = ring.kernel_counts(self._sock)
         while self._taken < seen.packets - seen.dropped:
             if time.monotonic() > deadline_s:
                 missing = seen.packets - seen.dropped - self._taken
                 self._trouble = f"{missing} packets did not come out of the ring"
                 return
-            self._ring.wait(RETIRE_MS / 1000)
+            self._ring.wait(ring.RETIRE_MS / 1000)
             self._drain()
 
     def _drain(self) -> None:
@@ -376,7 +363,7 @@ class Spool:
         """Write a block; after a failure, only count the discarded packets."""
         if not (self.trouble or self._keep(block)):
             return
-        self.unsaved += count_of(block)
+        self.unsaved += ring.count_of(block)
 
     def _keep(self, block: memoryview) -> str:
         """Write a block; store and return the error message, empty on success."""
@@ -449,7 +436,7 @@ class _SpoolConverter:
         return b"".join(
             [
                 packet(at_ns, wire_bytes, data, ending(at_ns, data))
-                for at_ns, wire_bytes, data in packets_of(block)
+                for at_ns, wire_bytes, data in ring.packets_of(block)
             ]
         )
 

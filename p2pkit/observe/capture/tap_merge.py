@@ -18,23 +18,9 @@ import msgspec
 import numpy as np
 
 from p2pkit.core import Address
-from p2pkit.observe.capture import pcapng
+from p2pkit.observe.capture import pcapng, tap
 from p2pkit.observe.capture.census import Census, Flows, Names, StreamNames
 from p2pkit.observe.capture.recording import finish
-from p2pkit.observe.capture.tap import (
-    ACCEPTED,
-    BROKEN,
-    ENDED,
-    ENDS,
-    FLOW,
-    HEAD,
-    OPENED,
-    READ,
-    RECEIVED,
-    SENT,
-    WROTE,
-    Note,
-)
 
 
 def merge(files: Iterable[Path], path: Path, names: Names) -> tuple[Census, str]:
@@ -89,8 +75,8 @@ class _FrameSynthesizer:
 
     def frames(self, notes: Iterable[TapEntry]) -> Iterator[tuple[int, bytes]]:
         for one in notes:
-            if one.kind in (SENT, RECEIVED):
-                if one.kind == SENT or one.source not in self._nodes:
+            if one.kind in (tap.SENT, tap.RECEIVED):
+                if one.kind == tap.SENT or one.source not in self._nodes:
                     self._number += 1
                     frame = datagram(one.source, one.target, one.data, self._number)
                     yield one.at_ns, frame
@@ -102,15 +88,15 @@ class _FrameSynthesizer:
     def _segments(self, one: TapEntry) -> Iterator[tuple[Segment, Stream]]:
         ends = frozenset((one.source, one.target))
         is_inside = bool(self._names.of(one.source))
-        if one.kind == OPENED or (one.kind == ACCEPTED and not is_inside):
+        if one.kind == tap.OPENED or (one.kind == tap.ACCEPTED and not is_inside):
             stream = self._streams[ends] = Stream(is_begun=False)
             yield from ((each, stream) for each in handshake(one.source, one.target))
             return
         if (found := self._streams.get(ends)) is None:
             found = self._streams[ends] = Stream(is_begun=True)
-        if one.kind in (ENDED, BROKEN):
+        if one.kind in (tap.ENDED, tap.BROKEN):
             yield from ((each, found) for each in self._ending(one, found))
-        elif one.kind == WROTE or (one.kind == READ and not is_inside):
+        elif one.kind == tap.WROTE or (one.kind == tap.READ and not is_inside):
             for each in data_segments(one.source, one.target, one.data):
                 yield each, found
             if one.target in found.ended:  # a closed socket answers data with RST
@@ -118,7 +104,7 @@ class _FrameSynthesizer:
 
     def _ending(self, one: TapEntry, stream: Stream) -> Iterator[Segment]:
         stream.ended.add(one.source)
-        if one.kind == BROKEN:
+        if one.kind == tap.BROKEN:
             yield Segment(one.source, one.target, RST | ACK)
             return
         yield Segment(one.source, one.target, FIN | ACK)
@@ -150,7 +136,9 @@ class Notes:
         self._notes = [one for batch in _batches(data) for one in batch]
         self.times = np.fromiter((one[0] for one in self._notes), np.int64)
         self._flows = {
-            number: _ends(body) for _, number, kind, body in self._notes if kind == FLOW
+            number: _ends(body)
+            for _, number, kind, body in self._notes
+            if kind == tap.FLOW
         }
 
     def __getitem__(self, index: int) -> TapEntry:
@@ -158,12 +146,12 @@ class Notes:
         return TapEntry(kind, at_ns, *self._flows[number], data)
 
 
-def _batches(data: bytes) -> Iterator[list[Note]]:
-    decode = msgspec.msgpack.Decoder(list[Note]).decode
+def _batches(data: bytes) -> Iterator[list[tap.Note]]:
+    decode = msgspec.msgpack.Decoder(list[tap.Note]).decode
     view, at = memoryview(data), 0
-    while at + HEAD.size <= len(data):
-        (length,) = HEAD.unpack_from(data, at)
-        at += HEAD.size
+    while at + tap.HEAD.size <= len(data):
+        (length,) = tap.HEAD.unpack_from(data, at)
+        at += tap.HEAD.size
         if at + length > len(data):
             return  # the file was truncated within this batch
         yield decode(view[at : at + length])
@@ -171,7 +159,7 @@ def _batches(data: bytes) -> Iterator[list[Note]]:
 
 
 def _ends(body: bytes) -> tuple[Address, Address]:
-    host, port, other_host, other_port = ENDS.unpack(body)
+    host, port, other_host, other_port = tap.ENDS.unpack(body)
     source = socket.inet_ntoa(host), port
     return source, (socket.inet_ntoa(other_host), other_port)
 

@@ -31,18 +31,10 @@ from p2pkit.core import (
     TransportError,
     format_address,
 )
+from p2pkit.protocols.gnutella import messages
 from p2pkit.protocols.gnutella.config import GnutellaConfig
 from p2pkit.protocols.gnutella.library import Library, SharedFile
 from p2pkit.protocols.gnutella.links import Link, Links, Streams
-from p2pkit.protocols.gnutella.messages import (
-    Hit,
-    Push,
-    forwarded,
-    new_guid,
-    read_urn,
-    servent_guid,
-    write_urn,
-)
 from p2pkit.protocols.gnutella.router import Router
 from p2pkit.protocols.gnutella.wire import Http, Text
 from p2pkit.protocols.http import read_range
@@ -55,7 +47,7 @@ class Download(Operation[bytes]):
     """The download of a file or of a byte range."""
 
     def __init__(
-        self, began_s: float, number: int, hit: Hit, start: int, end: int
+        self, began_s: float, number: int, hit: messages.Hit, start: int, end: int
     ) -> None:
         super().__init__("fetch", number=number, began_s=began_s)
         self.hit, self.start, self.end = hit, start, end
@@ -125,7 +117,7 @@ class Downloads:
         ctx: BothContext,
         config: GnutellaConfig,
         streams: Streams,
-        push: Callable[[Hit], bool],
+        push: Callable[[messages.Hit], bool],
     ) -> None:
         self.ctx, self.config, self.streams, self.push = ctx, config, streams, push
         # The queue of downloads on each stream; under None, those that wait for a
@@ -135,7 +127,7 @@ class Downloads:
         self.pool = StreamPool(ctx, config.http_s / 2, self._close)
         self._started = 0
 
-    def fetch(self, hit: Hit, start: int, end: int | None) -> Download:
+    def fetch(self, hit: messages.Hit, start: int, end: int | None) -> Download:
         """Fetch a file, or its byte range ``[start, end)``."""
         stop = hit.size_bytes if end is None else min(end, hit.size_bytes)
         if not 0 <= start <= stop:
@@ -345,7 +337,7 @@ class Uploads:
         if shared is None:
             return response(404)
         size = len(shared.data)
-        urn = ("x-gnutella-content-urn", write_urn(shared.sha1).decode())
+        urn = ("x-gnutella-content-urn", messages.write_urn(shared.sha1).decode())
         part = read_range(text.header("range"), size)
         if part is None and size:
             return response(416, ("content-range", f"bytes */{size}"))
@@ -403,23 +395,23 @@ class Pushes:
     ) -> None:
         self.ctx, self.streams, self.links = ctx, streams, links
         self.router, self.uploads = router, uploads
-        self.servent = servent_guid(ctx.me.address)
+        self.servent = messages.servent_guid(ctx.me.address)
         self._dialing: dict[Address, str] = {}  # the GIV line for each pending dial
 
-    def push(self, hit: Hit) -> bool:
+    def push(self, hit: messages.Hit) -> bool:
         """Ask a hit's servent to connect to us; return whether a route exists."""
         direct = (one.stream for one in self.links.to(hit.address) if one.is_open)
         route = next(direct, self.router.servents.get(hit.servent))
         if route is None or route not in self.links.by_stream:
             return False
-        push = Push(
-            guid=new_guid(self.ctx.rng), ttl=self.router.config.max_ttl,
+        push = messages.Push(
+            guid=messages.new_guid(self.ctx.rng), ttl=self.router.config.max_ttl,
             servent=hit.servent, index=hit.number, address=self.ctx.me.address,
         )  # fmt: skip
         self.streams.send(route, push)
         return True
 
-    def on_push(self, link: Link, push: Push) -> None:
+    def on_push(self, link: Link, push: messages.Push) -> None:
         """Connect to the downloader if the Push is for us; otherwise forward it.
 
         Raises `RemoteProtocolError` if there is no route or too many dials are pending.
@@ -431,7 +423,7 @@ class Pushes:
         if route is None:
             raise RemoteProtocolError("push for nobody")
         if push.ttl > 1:
-            self.streams.send(route, forwarded(push))
+            self.streams.send(route, messages.forwarded(push))
 
     def on_open(self, stream: Address, ours: bool) -> None:
         self.streams.send(stream, Http(self._dialing.pop(stream)))
@@ -443,7 +435,7 @@ class Pushes:
     def on_text(self, stream: Address, text: Text) -> None:
         """Do nothing; an open stream is handed to the uploads."""
 
-    def _connect_back(self, push: Push) -> None:
+    def _connect_back(self, push: messages.Push) -> None:
         shared = self.uploads.library.files.get(push.index)
         name = "" if shared is None else shared.name
         if len(self._dialing) >= MAX_PUSH_DIALS:
@@ -492,7 +484,7 @@ def read_request(text: Text) -> Request:
     connection = text.header("connection", "close" if minor == "0" else "keep-alive")
     keep_alive = connection.lower() != "close"
     if path.lower().startswith(_BY_CONTENT):
-        sha1 = read_urn(unquote(path[len(_BY_CONTENT) :]).encode()) or b""
+        sha1 = messages.read_urn(unquote(path[len(_BY_CONTENT) :]).encode()) or b""
         return Request(method == "GET", 0, "", sha1, keep_alive)
     found = _GET.fullmatch(path)
     if found is None:

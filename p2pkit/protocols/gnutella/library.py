@@ -22,20 +22,9 @@ from p2pkit.core import (
     Timer,
     brief,
 )
+from p2pkit.protocols.gnutella import messages
 from p2pkit.protocols.gnutella.config import GnutellaConfig
 from p2pkit.protocols.gnutella.links import Link, Links
-from p2pkit.protocols.gnutella.messages import (
-    VENDOR,
-    Query,
-    QueryHit,
-    Result,
-    Vendor,
-    new_guid,
-    servent_guid,
-    sha1_of,
-    vendor_message,
-    write_urn,
-)
 from p2pkit.protocols.gnutella.wire import PLAIN_TRAILER, read_results, write_results
 from p2pkit.protocols.keywords import words as words
 
@@ -141,14 +130,14 @@ class Responder:
     ) -> None:
         self.me, self.config, self.library = me, config, library
         self.neighborhood = neighborhood
-        self.servent = servent_guid(me)
+        self.servent = messages.servent_guid(me)
 
-    def hits_for(self, query: Query) -> Iterator[QueryHit]:
+    def hits_for(self, query: messages.Query) -> Iterator[messages.QueryHit]:
         """Yield the hits for a query, if any file matches."""
         found = self._find(query)
         for at in range(0, len(found), self.config.max_hits):
             part = found[at : at + self.config.max_hits]
-            yield QueryHit(
+            yield messages.QueryHit(
                 guid=query.guid,
                 ttl=query.hops + 1,  # just enough to reach the originator
                 address=self.me,
@@ -159,8 +148,8 @@ class Responder:
             )
         yield from self.neighborhood.answers(query)
 
-    def _find(self, query: Query) -> list[SharedFile]:
-        if query.ext and (sha1 := sha1_of(query.ext)):
+    def _find(self, query: messages.Query) -> list[SharedFile]:
+        if query.ext and (sha1 := messages.sha1_of(query.ext)):
             shared = self.library.by_sha1(sha1)
             return [] if shared is None else [shared]
         if query.text == INDEX_QUERY and (query.ttl, query.hops) == (1, 0):
@@ -168,8 +157,10 @@ class Responder:
         return self.library.find(query.text, self.config.max_hits)
 
 
-def _result(one: SharedFile) -> Result:
-    return Result(one.number, len(one.data), one.name, write_urn(one.sha1))
+def _result(one: SharedFile) -> messages.Result:
+    return messages.Result(
+        one.number, len(one.data), one.name, messages.write_urn(one.sha1)
+    )
 
 
 # Neighborhood: the degrees and file lists that neighbors exchange.
@@ -196,7 +187,7 @@ class Neighborhood:
     ) -> None:
         self.ctx, self.config = ctx, config
         self.links, self.library = links, library
-        self._files: dict[Link, list[tuple[frozenset[str], Result]]] = {}
+        self._files: dict[Link, list[tuple[frozenset[str], messages.Result]]] = {}
         self._sent_degree: dict[Link, int] = {}  # the degree last sent to each neighbor
         self._has_changed = False
         self._timer: Timer | None = None
@@ -223,12 +214,12 @@ class Neighborhood:
             self._has_changed = True
             self._schedule_update()
 
-    def on_vendor(self, link: Link, message: Vendor) -> None:
+    def on_vendor(self, link: Link, message: messages.Vendor) -> None:
         """Handle a neighbor's vendor message; those of other vendors are ignored.
 
         Raises `RemoteProtocolError` if it is malformed or lists too many files.
         """
-        if message.vendor != VENDOR:
+        if message.vendor != messages.VENDOR:
             return
         try:
             if message.selector == DEGREE:
@@ -238,18 +229,18 @@ class Neighborhood:
         except (struct.error, IndexError, ValueError) as error:
             raise RemoteProtocolError("malformed payload") from error
 
-    def answers(self, query: Query) -> Iterator[QueryHit]:
+    def answers(self, query: messages.Query) -> Iterator[messages.QueryHit]:
         """Yield hits on behalf of our neighbors (one-hop replication)."""
         wanted = words(query.text) if self._files else frozenset()
         for link, files in self._files.items() if wanted else ():
             found = [result for known, result in files if wanted <= known]
             if found:
-                yield QueryHit(
+                yield messages.QueryHit(
                     guid=query.guid,
                     ttl=query.hops + 1,
                     address=link.peer,
                     results=tuple(found[: self.config.max_hits]),
-                    servent=servent_guid(link.peer),
+                    servent=messages.servent_guid(link.peer),
                     trailer=PLAIN_TRAILER,
                 )
 
@@ -276,11 +267,13 @@ class Neighborhood:
         shared = list(self.library.files.values())[:MAX_NEIGHBOR_FILES]
         for at in range(0, len(shared) or 1, FILES_PER_MESSAGE):
             some = shared[at : at + FILES_PER_MESSAGE]
-            results = [Result(one.number, len(one.data), one.name) for one in some]
+            results = [
+                messages.Result(one.number, len(one.data), one.name) for one in some
+            ]
             selector = MORE_FILES if at else FILES
             self._send(link, selector, write_results(results))
 
-    def _on_files(self, link: Link, message: Vendor) -> None:
+    def _on_files(self, link: Link, message: messages.Vendor) -> None:
         results, _ = read_results(message.data, 0, len(message.data), FILES_PER_MESSAGE)
         known = [] if message.selector == FILES else self._files.get(link, [])
         if len(known) + len(results) > MAX_NEIGHBOR_FILES:
@@ -288,5 +281,5 @@ class Neighborhood:
         self._files[link] = known + [(words(one.name), one) for one in results]
 
     def _send(self, link: Link, selector: int, data: bytes) -> None:
-        guid = new_guid(self.ctx.rng)
-        self.ctx.send_stream(link.stream, vendor_message(guid, selector, data))
+        guid = messages.new_guid(self.ctx.rng)
+        self.ctx.send_stream(link.stream, messages.vendor_message(guid, selector, data))

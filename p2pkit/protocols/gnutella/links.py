@@ -19,13 +19,8 @@ from functools import lru_cache
 from typing import Any, Protocol
 
 from p2pkit.core import Address, BothContext, RemoteProtocolError, Timer, format_address
+from p2pkit.protocols.gnutella import host_cache
 from p2pkit.protocols.gnutella.config import GnutellaConfig
-from p2pkit.protocols.gnutella.host_cache import (
-    HostCache,
-    read_host,
-    read_hosts,
-    write_hosts,
-)
 from p2pkit.protocols.gnutella.messages import MAX_TTL, Bye, new_guid
 from p2pkit.protocols.gnutella.wire import Greeting, Text
 
@@ -331,7 +326,7 @@ class Handshake:
         headers = *greeting.headers, *link.greeting.headers  # the latest value wins
         link.greeting = Greeting(greeting.line, headers)
         for name in TRY_HEADERS:
-            for address in read_hosts(greeting.header(name)):
+            for address in host_cache.read_hosts(greeting.header(name)):
                 self.links.hosts.add(address)
         step = TRANSITIONS.get((link.stage, classify(greeting.line)))
         if step is None:
@@ -380,7 +375,7 @@ class Handshake:
     def _read_address(self, link: Link) -> None:
         """Record the peer's listening port; the host is always the stream's."""
         for name in ADDRESS_HEADERS:
-            listens = read_host(link.greeting.header(name))
+            listens = host_cache.read_host(link.greeting.header(name))
             if listens is not None:
                 self.links.set_peer(link, (link.stream[0], listens[1]))
                 return
@@ -416,7 +411,7 @@ Headers = tuple[tuple[str, str], ...]
 
 def hosts_header(name: str, addresses: Iterable[Address]) -> Headers:
     """Return a header that lists addresses, or no header if there are none."""
-    text = write_hosts(addresses)
+    text = host_cache.write_hosts(addresses)
     return ((name, text),) if text else ()
 
 
@@ -431,7 +426,7 @@ class HandshakePolicy:
         self,
         ctx: BothContext,
         config: GnutellaConfig,
-        hosts: HostCache,
+        hosts: host_cache.HostCache,
         links: Callable[[], Iterable[Link]],
     ) -> None:
         self.ctx, self.config, self.hosts, self.links = ctx, config, hosts, links

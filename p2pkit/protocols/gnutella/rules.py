@@ -25,13 +25,7 @@ from p2pkit.core import (
     Settings,
     Timer,
 )
-from p2pkit.protocols.gnutella.messages import (
-    GGEP_MAGIC,
-    Vendor,
-    read_ggep,
-    vendor_message,
-    write_ggep,
-)
+from p2pkit.protocols.gnutella import messages
 
 if TYPE_CHECKING:
     from p2pkit.protocols.gnutella.config import GnutellaConfig
@@ -106,7 +100,7 @@ class Courses:
         """Encode a forwarding rule as a GGEP extension."""
         if course == self.plain:
             return b""
-        return write_ggep({EXTENSION: self._encode(course)})
+        return messages.write_ggep({EXTENSION: self._encode(course)})
 
     def read(self, query: Query) -> Course:
         """Return the forwarding rule of a query.
@@ -116,10 +110,10 @@ class Courses:
         RemoteProtocolError
             If the extension is malformed.
         """
-        at = query.ext.find(GGEP_MAGIC)
+        at = query.ext.find(messages.GGEP_MAGIC)
         if at < 0:
             return self.plain
-        data = read_ggep(query.ext[at:])[0].get(EXTENSION)
+        data = messages.read_ggep(query.ext[at:])[0].get(EXTENSION)
         if data is None:
             return self.plain
         try:
@@ -185,7 +179,7 @@ class Checks:
             self._waiting.put(key, Check(walker.home, go_on))
             self._send_check(key)
 
-    def on_vendor(self, sender: Address, message: Vendor) -> None:
+    def on_vendor(self, sender: Address, message: messages.Vendor) -> None:
         """Handle a walker's check request, or the reply to one of ours.
 
         Raises `RemoteProtocolError` if it is malformed or unsolicited.
@@ -194,7 +188,9 @@ class Checks:
             if message.selector == CHECK_REQUEST:
                 (number,) = REQUEST_FORMAT.unpack(message.data)
                 data = REPLY_FORMAT.pack(number, self._is_wanted(message.guid))
-                self.ctx.send(sender, vendor_message(message.guid, CHECK_REPLY, data))
+                self.ctx.send(
+                    sender, messages.vendor_message(message.guid, CHECK_REPLY, data)
+                )
             elif message.selector == CHECK_REPLY:
                 self._on_answer(
                     sender, message.guid, *REPLY_FORMAT.unpack(message.data)
@@ -230,7 +226,7 @@ class Checks:
         check.tries += 1
         check.timer = self.ctx.after(self.check_s, lambda: self._send_check(key))
         data = REQUEST_FORMAT.pack(key[1])
-        self.ctx.send(check.home, vendor_message(key[0], CHECK_REQUEST, data))
+        self.ctx.send(check.home, messages.vendor_message(key[0], CHECK_REQUEST, data))
 
     def _is_wanted(self, guid: bytes) -> bool:
         search = self.asked.get(guid)

@@ -24,42 +24,29 @@ from p2pkit.core import (
     Rng,
     format_address,
 )
+from p2pkit.protocols.gnutella import links, wire
 from p2pkit.protocols.gnutella import messages as m
 from p2pkit.protocols.gnutella.config import GnutellaConfig
 from p2pkit.protocols.gnutella.files import Downloads, Pushes, Uploads
 from p2pkit.protocols.gnutella.flooding import Coin, Everybody
 from p2pkit.protocols.gnutella.host_cache import HostCache, read_hosts
 from p2pkit.protocols.gnutella.library import Library, Neighborhood, Responder
-from p2pkit.protocols.gnutella.links import (
-    AGENT,
-    CONNECT,
-    HandshakePolicy,
-    Link,
-    Links,
-    Streams,
-)
 from p2pkit.protocols.gnutella.maintenance import Connector, Maintenance, Pongs
 from p2pkit.protocols.gnutella.messages import Hit, clamp_ttl, servent_guid
 from p2pkit.protocols.gnutella.random_walk import Walker
 from p2pkit.protocols.gnutella.router import Router, Searches, rule_of
 from p2pkit.protocols.gnutella.rules import Courses, Rule
-from p2pkit.protocols.gnutella.wire import (
-    GnutellaCodec,
-    GnutellaFraming,
-    Greeting,
-    Text,
-)
 
 
 class Gnutella(Protocol):
     """A Gnutella node (servent), which shares files and searches for them."""
 
-    codec: ClassVar[GnutellaCodec] = GnutellaCodec()
-    framing: ClassVar[GnutellaFraming] = GnutellaFraming()
+    codec: ClassVar[wire.GnutellaCodec] = wire.GnutellaCodec()
+    framing: ClassVar[wire.GnutellaFraming] = wire.GnutellaFraming()
     carrier: ClassVar[str] = "both"
     topology = None  # it discovers peers itself
     courses: ClassVar[Courses] = Courses(Everybody(), Coin, Walker)
-    policy_class: ClassVar[type[HandshakePolicy]] = HandshakePolicy
+    policy_class: ClassVar[type[links.HandshakePolicy]] = links.HandshakePolicy
     connector_class: ClassVar[type[Connector]] = Connector
     router_class: ClassVar[type[Router]] = Router
     Config: ClassVar[type[GnutellaConfig]] = GnutellaConfig
@@ -182,11 +169,11 @@ class Gnutella(Protocol):
         config = self.config
         self.library = Library()
         self.hosts = HostCache(ctx.me.address, config.max_per_host)
-        self.streams = Streams(ctx, config.max_per_host)
+        self.streams = links.Streams(ctx, config.max_per_host)
         self.policy = self.policy_class(
             ctx, config, self.hosts, lambda: self.links.open()
         )
-        self.links = Links(ctx, config, self.streams, self.policy)
+        self.links = links.Links(ctx, config, self.streams, self.policy)
         self.connector = self.connector_class(ctx, config, self.hosts, self.links)
         self.pongs = Pongs(ctx, self.hosts, self.library)
         self.maintenance = Maintenance(
@@ -208,7 +195,7 @@ class Gnutella(Protocol):
         self.links.on_http = self.on_http
         self.on_connected = self.streams.on_connected
         self.on_closed = self.streams.on_closed
-        self.handlers: dict[type, Callable[[Link, Any], None]] = {
+        self.handlers: dict[type, Callable[[links.Link, Any], None]] = {
             m.Ping: self.pongs.on_ping,
             m.Pong: self.pongs.on_pong,
             m.Bye: lambda link, bye: self.links.leave(link),
@@ -232,7 +219,7 @@ class Gnutella(Protocol):
         """Handle one message of a stream; calls never overlap."""
         link = self.links.in_use.get(stream)
         if link is None:
-            if isinstance(message, Text):
+            if isinstance(message, wire.Text):
                 self.streams.on_text(stream, message)
             return  # otherwise it was in flight when we closed
         link.quiet_rounds = 0
@@ -247,15 +234,15 @@ class Gnutella(Protocol):
                 self.links.close(link, 400, "Too many offenses")
             raise
 
-    def on_up(self, link: Link) -> None:
+    def on_up(self, link: links.Link) -> None:
         self.neighborhood.on_up(link)
         self.connector.on_up(link)
 
-    def on_down(self, link: Link) -> None:
+    def on_down(self, link: links.Link) -> None:
         self.neighborhood.on_down(link)
         self.connector.on_down(link)
 
-    def on_http(self, stream: Address, text: Text) -> None:
+    def on_http(self, stream: Address, text: wire.Text) -> None:
         """Handle the first line of a connection that is not an overlay link."""
         if not text.line.startswith("GIV "):
             self.uploads.adopt(stream)
@@ -294,7 +281,7 @@ class Crawler:
     """The pending crawl requests of one servent."""
 
     def __init__(
-        self, ctx: BothContext, config: GnutellaConfig, streams: Streams
+        self, ctx: BothContext, config: GnutellaConfig, streams: links.Streams
     ) -> None:
         self.ctx, self.config, self.streams = ctx, config, streams
         self._pending: dict[Address, Operation[CrawlResult]] = {}
@@ -318,12 +305,12 @@ class Crawler:
 
     def on_open(self, stream: Address, ours: bool) -> None:
         if stream in self._pending:
-            headers = ("user-agent", AGENT), ("crawler", "0.1")
-            self.streams.send(stream, Greeting(CONNECT, headers))
+            headers = ("user-agent", links.AGENT), ("crawler", "0.1")
+            self.streams.send(stream, wire.Greeting(links.CONNECT, headers))
         else:
             self.streams.close(stream)
 
-    def on_text(self, stream: Address, text: Text) -> None:
+    def on_text(self, stream: Address, text: wire.Text) -> None:
         operation = self._pending.pop(stream)
         self.streams.close(stream)
         peers = tuple(read_hosts(text.header("peers"), MAX_PEERS))

@@ -22,6 +22,7 @@ from p2pkit.core import (
     Operation,
     Recent,
 )
+from p2pkit.protocols.gnutella import messages
 from p2pkit.protocols.gnutella.config import (
     ROLES,
     GnutellaConfig,
@@ -52,15 +53,6 @@ from p2pkit.protocols.gnutella.links import (
     hosts_header,
 )
 from p2pkit.protocols.gnutella.maintenance import Connector
-from p2pkit.protocols.gnutella.messages import (
-    VENDOR,
-    Hit,
-    RoutePatch,
-    RouteReset,
-    Vendor,
-    new_guid,
-    vendor_message,
-)
 from p2pkit.protocols.gnutella.query_tables import QueryTables
 from p2pkit.protocols.gnutella.random_walk import Walker
 from p2pkit.protocols.gnutella.router import Router
@@ -228,9 +220,9 @@ class UltrapeerConnector(Connector):
         self._dial_untried()
         self._finish_joins()
 
-    def on_vendor(self, link: Link, message: Vendor) -> bool:
+    def on_vendor(self, link: Link, message: messages.Vendor) -> bool:
         """Handle a request to become an ultrapeer; return False for other messages."""
-        if (message.vendor, message.selector) != (VENDOR, PROMOTE):
+        if (message.vendor, message.selector) != (messages.VENDOR, PROMOTE):
             return False
         if link.role == ULTRAPEER and self.election.promote(REASON_REQUESTED):
             self.reconnect("Becoming an ultrapeer")
@@ -271,8 +263,10 @@ class UltrapeerConnector(Connector):
         leaves = [link for link in self.links.open() if link.role == LEAF]
         if self.election.refused_leaves and leaves:
             leaf = self.ctx.rng.choice(leaves)
-            guid = new_guid(self.ctx.rng)
-            self.ctx.send_stream(leaf.stream, vendor_message(guid, PROMOTE, b""))
+            guid = messages.new_guid(self.ctx.rng)
+            self.ctx.send_stream(
+                leaf.stream, messages.vendor_message(guid, PROMOTE, b"")
+            )
         self.election.refused_leaves = 0
 
     def _exceeds_slots(self, link: Link) -> bool:
@@ -312,9 +306,9 @@ class Supernodes(Gnutella):
         self.policy.election = self.connector.election = self.election
         self.router.election, self.router.tables = self.election, self.tables
         self.router.guides = Recent(MAX_DYNAMIC_QUERIES)
-        self.handlers[RouteReset] = self.tables.on_reset
-        self.handlers[RoutePatch] = self.tables.on_patch
-        self.handlers[Vendor] = self._on_vendor
+        self.handlers[messages.RouteReset] = self.tables.on_reset
+        self.handlers[messages.RoutePatch] = self.tables.on_patch
+        self.handlers[messages.Vendor] = self._on_vendor
 
     def search(
         self,
@@ -322,7 +316,7 @@ class Supernodes(Gnutella):
         rule: Rule | str = "dynamic",
         ttl: int | None = None,
         want: int = 1,
-    ) -> Operation[list[Hit]]:
+    ) -> Operation[list[messages.Hit]]:
         """Search for files whose names have all these words; see `Gnutella.search`.
 
         The rule is `Dynamic` unless another one is given.
@@ -385,7 +379,7 @@ class Supernodes(Gnutella):
             "speed_kbit": self.config.speed_kbit,
         }
 
-    def _on_vendor(self, link: Link, message: Vendor) -> None:
+    def _on_vendor(self, link: Link, message: messages.Vendor) -> None:
         if not self.connector.on_vendor(link, message):
             self.neighborhood.on_vendor(link, message)
 

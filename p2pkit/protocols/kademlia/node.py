@@ -32,7 +32,7 @@ from p2pkit.core import (
     format_address,
 )
 from p2pkit.core.libraries import bdecode, bencode
-from p2pkit.protocols.kademlia import hardened
+from p2pkit.protocols.kademlia import hardened, values
 from p2pkit.protocols.kademlia.distance import ID_BITS
 from p2pkit.protocols.kademlia.krpc import KrpcCodec, pack_address, unpack_address
 from p2pkit.protocols.kademlia.maintenance import Maintenance
@@ -49,13 +49,6 @@ from p2pkit.protocols.kademlia.messages import (
 )
 from p2pkit.protocols.kademlia.peers import Peers
 from p2pkit.protocols.kademlia.responder import AnyQuery, Responder
-from p2pkit.protocols.kademlia.values import (
-    Replication,
-    Steps,
-    Storage,
-    Torrents,
-    Values,
-)
 from p2pkit.protocols.kademlia.walk import Walk
 
 
@@ -72,9 +65,9 @@ class Kademlia(Protocol):
         self.config: KademliaConfig = self.Config.of(config)
         self.saved_contacts: list[Address] = []  # contacts saved before a restart
         self._operations = 0
-        self.storage = Storage(self.config)
-        self.values, self.torrents = Values(self), Torrents(self)
-        self.replication = Replication(self)
+        self.storage = values.Storage(self.config)
+        self.values, self.torrents = values.Values(self), values.Torrents(self)
+        self.replication = values.Replication(self)
         self.peers = Peers(ctx, self.config, self.replication.on_new)
         self.maintenance = Maintenance(self)
         self.responder = Responder(ctx, self.config, self.peers.table, self.storage)
@@ -123,7 +116,7 @@ class Kademlia(Protocol):
         """Find the value stored under `key`; None if no node has it."""
         operation = self._begin("get", key_of(key))
 
-        def end(item: Item | None, steps: Steps) -> None:
+        def end(item: Item | None, steps: values.Steps) -> None:
             operation.steps = steps
             operation.finish(None if item is None else item.value)
 
@@ -151,7 +144,7 @@ class Kademlia(Protocol):
         draft = signed_item(secret, value, 0, salt)
         operation: Operation[Id] = self._begin("put_mutable", draft.target)
 
-        def end(item: Item | None, _: Steps) -> None:
+        def end(item: Item | None, _: values.Steps) -> None:
             number = 1 if item is None else item.seq + 1
             try:
                 self._store(signed_item(secret, value, number, salt), operation)
@@ -169,7 +162,7 @@ class Kademlia(Protocol):
         """Find the newest item under a 32-byte public key; None if there is none."""
         operation = self._begin("get_mutable", mutable_target(public, salt))
 
-        def end(item: Item | None, steps: Steps) -> None:
+        def end(item: Item | None, steps: values.Steps) -> None:
             operation.steps = steps
             operation.finish(item)
 

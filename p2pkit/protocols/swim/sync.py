@@ -24,18 +24,8 @@ from p2pkit.core import (
     Timer,
     format_address,
 )
+from p2pkit.protocols.swim import messages
 from p2pkit.protocols.swim.members import STATES, State
-from p2pkit.protocols.swim.messages import (
-    Ack,
-    Alive,
-    Claim,
-    Dead,
-    Entry,
-    Ping,
-    PushPull,
-    Suspect,
-    User,
-)
 
 if TYPE_CHECKING:
     from p2pkit.protocols.swim.node import Swim
@@ -113,17 +103,17 @@ class Sync:
         """Handle a stream message; each stream carries one request and its reply."""
         exchange = self.outbound.get(peer)
         match message:
-            case Ping() if exchange is None:
+            case messages.Ping() if exchange is None:
                 if message.node in ("", self.node.name):
-                    self.ctx.send_stream(peer, Ack(message.seq))
-            case User() if exchange is None:  # one too long for a datagram
+                    self.ctx.send_stream(peer, messages.Ack(message.seq))
+            case messages.User() if exchange is None:  # one too long for a datagram
                 self.ctx.close(peer)
                 self.node.delegate.on_message(message.payload)
-            case PushPull() if exchange is None:
+            case messages.PushPull() if exchange is None:
                 self.ctx.send_stream(peer, self.table())
                 self.ctx.close(peer)
                 self.merge(message)
-            case PushPull() if exchange is not None and not exchange.is_over:
+            case messages.PushPull() if exchange is not None and not exchange.is_over:
                 self.ctx.close(peer)
                 try:
                     self.merge(message, asked=True, joining=exchange.join)
@@ -135,15 +125,17 @@ class Sync:
                 self.ctx.close(peer)
                 raise RemoteProtocolError("not asked for on a stream")
 
-    def table(self, *, join: bool = False) -> PushPull:
+    def table(self, *, join: bool = False) -> messages.PushPull:
         """Return the full membership list, including this node."""
         own = self.node.own.alive()
-        me = Entry(own.node, own.address, own.meta, own.incarnation, 0, own.vsn)
+        me = messages.Entry(
+            own.node, own.address, own.meta, own.incarnation, 0, own.vsn
+        )
         others = (member.entry() for member in self.node.members)
-        return PushPull(join, (me, *others), self.node.delegate.state())
+        return messages.PushPull(join, (me, *others), self.node.delegate.state())
 
     def merge(
-        self, table: PushPull, *, asked: bool = False, joining: bool = False
+        self, table: messages.PushPull, *, asked: bool = False, joining: bool = False
     ) -> None:
         """Apply each entry as an update; a rejected one does not affect the rest."""
         refused = None
@@ -184,16 +176,16 @@ class Exchange:
             on_end(ok)
 
 
-def claim_of(entry: Entry, by: str) -> Claim:
+def claim_of(entry: messages.Entry, by: str) -> messages.Claim:
     """Convert a push/pull entry to an update; a dead entry becomes a suspicion."""
     number, name = entry.incarnation, entry.node
     match STATES[entry.state]:
         case State.ALIVE:
-            return Alive(number, name, entry.address, entry.meta, entry.vsn)
+            return messages.Alive(number, name, entry.address, entry.meta, entry.vsn)
         case State.LEFT:
-            return Dead(number, name, name)
+            return messages.Dead(number, name, name)
         case _:
-            return Suspect(number, name, by)
+            return messages.Suspect(number, name, by)
 
 
 def period_s(base_s: float, size: int) -> float:
@@ -222,7 +214,7 @@ class Joiner:
 
     def restore(self, table: Any) -> None:
         """Load the live members and our next incarnation from a saved table."""
-        assert isinstance(table, PushPull), "our own saved table"
+        assert isinstance(table, messages.PushPull), "our own saved table"
         for entry in table.entries:
             if entry.node == self.node.name:
                 self.node.own.incarnation = entry.incarnation + 1
@@ -230,7 +222,7 @@ class Joiner:
                 self.saved_peers.append(entry.address)
         del self.saved_peers[MAX_SAVED_PEERS:]
 
-    def count(self, entries: Sequence[Entry]) -> None:
+    def count(self, entries: Sequence[messages.Entry]) -> None:
         """Count the members listed in a table received while joining."""
         self.tables += 1
         self.named.update({entry.node for entry in entries})

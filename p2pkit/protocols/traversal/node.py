@@ -9,17 +9,9 @@ from __future__ import annotations
 from typing import Any, ClassVar
 
 from p2pkit.core import Address, LocalProtocolError, Operation, Protocol, parse_address
+from p2pkit.protocols.traversal import stun
 from p2pkit.protocols.traversal.discovery import Discovered, Discovery
 from p2pkit.protocols.traversal.messages import TurnConfig
-from p2pkit.protocols.traversal.stun import (
-    REQUEST,
-    Attribute,
-    Binding,
-    ChannelData,
-    Stun,
-    StunCodec,
-    StunFraming,
-)
 from p2pkit.protocols.traversal.stun_server import StunServer
 from p2pkit.protocols.traversal.turn import Client, TurnServer
 
@@ -27,8 +19,8 @@ from p2pkit.protocols.traversal.turn import Client, TurnServer
 class Turn(Protocol):
     """A STUN and TURN server: reports public addresses; relays with a password."""
 
-    codec: ClassVar[StunCodec] = StunCodec()
-    framing: ClassVar[StunFraming] = StunFraming()
+    codec: ClassVar[stun.StunCodec] = stun.StunCodec()
+    framing: ClassVar[stun.StunFraming] = stun.StunFraming()
     carrier: ClassVar[str] = "both"
     Config: ClassVar[type[TurnConfig]] = TurnConfig
     ctx: Any  # a `BothContext` and a `BindContext`
@@ -51,17 +43,19 @@ class Turn(Protocol):
         """Ask a STUN server for our public address and NAT type."""
         return Discovery(self.ctx, server).operation
 
-    def receive(self, sender: Address, message: Stun | ChannelData) -> None:
-        if not isinstance(message, Binding):
+    def receive(self, sender: Address, message: stun.Stun | stun.ChannelData) -> None:
+        if not isinstance(message, stun.Binding):
             self.turn.receive(Client(sender, self.ctx.send), message)
-        elif message.kind == REQUEST:
+        elif message.kind == stun.REQUEST:
             self.stun.answer(self.ctx.me.address, sender, message)
 
-    def receive_stream(self, peer: Address, message: Stun | ChannelData) -> None:
-        if not isinstance(message, Binding):
+    def receive_stream(
+        self, peer: Address, message: stun.Stun | stun.ChannelData
+    ) -> None:
+        if not isinstance(message, stun.Binding):
             self.turn.receive(Client(peer, self.ctx.send_stream), message)
-        elif message.kind == REQUEST:
-            answer = message.answer({Attribute.XOR_MAPPED_ADDRESS: peer})
+        elif message.kind == stun.REQUEST:
+            answer = message.answer({stun.Attribute.XOR_MAPPED_ADDRESS: peer})
             self.ctx.send_stream(peer, answer)
 
     def on_closed(self, peer: Address) -> None:

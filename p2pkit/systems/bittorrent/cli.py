@@ -46,22 +46,10 @@ from p2pkit.systems.bittorrent.protocol import (
     Metainfo,
     PieceRefused,
     PieceVerified,
+    untrusted,
 )
 from p2pkit.systems.bittorrent.protocol.pieces import piece_indices
-from p2pkit.systems.bittorrent.protocol.untrusted import (
-    MAX_TORRENT_BYTES,
-    decode_dict,
-    require_size,
-    shortened,
-)
-from p2pkit.systems.bittorrent.service.torrents import (
-    FileStore,
-    describe_path,
-    files_in,
-    finalize,
-    open_store,
-    verify_pieces,
-)
+from p2pkit.systems.bittorrent.service import torrents
 from p2pkit.systems.bittorrent.service.trackers import announcing, join_dht
 from p2pkit.systems.bittorrent.service.video import VideoServer
 from p2pkit.systems.bittorrent.service.web_seeds import WebSeed
@@ -106,7 +94,7 @@ def prepare(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
     path, config, tracker = share[0], plan.config, plan.config.announce
     with _bar("reading", path.name) as bar:
         files = _files_to_share(path.resolve())
-        metainfo, store = describe_path(
+        metainfo, store = torrents.describe_path(
             path.resolve(), bar.update, config.version, files
         )
     metainfo = replace(metainfo, announce=tracker)
@@ -127,7 +115,7 @@ def prepare(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
 
 def _files_to_share(path: Path) -> list[File]:
     """Return a folder's files; an earlier torrent without attributes keeps its hash."""
-    files, skipped = files_in(path)
+    files, skipped = torrents.files_in(path)
     for one in skipped:
         warn(f"{one} is not shared: it is no readable file, or links out of the folder")
     plain = [File(one.path, one.length) for one in files if one.link is None]
@@ -139,14 +127,14 @@ def _files_to_share(path: Path) -> list[File]:
 
 
 def _torrent_path(path: Path) -> Path:
-    return path.with_name(f"{shortened(path.name, 247)}.torrent")
+    return path.with_name(f"{untrusted.shortened(path.name, 247)}.torrent")
 
 
 def _write_torrent(path: Path, metainfo: Metainfo) -> str:
     """Write the torrent next to its content; never overwrite a third-party one."""
     beside, torrent = _torrent_path(path), metainfo.torrent()
     if beside.exists() and beside.read_bytes() != torrent:
-        made_by = decode_dict(beside.read_bytes()).get(b"created by")
+        made_by = untrusted.decode_dict(beside.read_bytes()).get(b"created by")
         if made_by != b"p2pkit":
             reason = f"{beside} is there and not of p2pkit: move it, or share a copy"
             raise LocalProtocolError(reason)
@@ -203,9 +191,9 @@ def _read(torrent: str) -> Magnet | Metainfo:
 
 
 def _read_torrent(path: Path) -> Metainfo:
-    require_size(size := path.stat().st_size)
+    untrusted.require_size(size := path.stat().st_size)
     with path.open("rb") as file:  # a pipe or a device has no size
-        return Metainfo.read(file.read(size or MAX_TORRENT_BYTES + 1))
+        return Metainfo.read(file.read(size or untrusted.MAX_TORRENT_BYTES + 1))
 
 
 class Downloader:
@@ -251,9 +239,9 @@ class Downloader:
                 metainfo = wanted
             else:
                 metainfo = await self._get_metadata(wanted, node)
-            store = self._servers.enter_context(open_store(metainfo, folder))
+            store = self._servers.enter_context(torrents.open_store(metainfo, folder))
             fetched = await self._fetch_pieces(metainfo, store, node)
-            path, stopped = finalize(metainfo, store), Operation[None]("play")
+            path, stopped = torrents.finalize(metainfo, store), Operation[None]("play")
             on_signals(lambda: stopped.finish(None))
             sizes = {"bytes": metainfo.length, "fetched": fetched}
             say(json.dumps({"event": "complete", "path": str(path), **sizes}))
@@ -280,13 +268,13 @@ class Downloader:
         say(json.dumps({"event": "playing", "url": root + quote(largest), "all": root}))
 
     async def _fetch_pieces(
-        self, metainfo: Metainfo, store: FileStore, node: NetNode
+        self, metainfo: Metainfo, store: torrents.FileStore, node: NetNode
     ) -> int:
         """Download the missing pieces; return their total size in bytes."""
         pieces = 0
         if store.root.exists():
             with _bar("verifying", metainfo.name, metainfo.length) as bar:
-                pieces = await verify_pieces(metainfo, store, bar.update)
+                pieces = await torrents.verify_pieces(metainfo, store, bar.update)
         present = sum(map(metainfo.piece_size, piece_indices(pieces)))
         is_whole = pieces.bit_count() == metainfo.count
         if is_whole and not self.http:

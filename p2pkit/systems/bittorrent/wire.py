@@ -8,13 +8,7 @@ from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.files import Mask
 from p2pkit.observe.capture.wires.types import UNKNOWN, Types
 from p2pkit.observe.capture.wires.wire import Wire
-from p2pkit.systems.bittorrent.protocol.messages import (
-    FORMATS,
-    HANDSHAKE_BYTES,
-    MESSAGE_TYPES,
-    PREAMBLE,
-    ends_in_bytes,
-)
+from p2pkit.systems.bittorrent.protocol import messages
 from p2pkit.systems.bittorrent.protocol.udp_tracker import PROTOCOL_ID
 
 CONNECT_BYTES = 16
@@ -22,19 +16,21 @@ CONNECT_BYTES = 16
 
 def types(payload: ByteSlices) -> Types:
     """Return the type of each message."""
-    names = [kind.__name__ for kind in MESSAGE_TYPES.values()]
+    names = [kind.__name__ for kind in messages.MESSAGE_TYPES.values()]
     found = Types.unknown(len(payload), [*names, "KeepAlive", "Handshake"])
     codes, min_len, max_len = (np.full(256, UNKNOWN, np.int64) for _ in range(3))
-    for code, (number, kind) in enumerate(MESSAGE_TYPES.items()):
-        codes[number], min_len[number] = code, FORMATS[kind].size
+    for code, (number, kind) in enumerate(messages.MESSAGE_TYPES.items()):
+        codes[number], min_len[number] = code, messages.FORMATS[kind].size
         max_len[number] = (
-            np.iinfo(np.int64).max if ends_in_bytes(kind) else min_len[number]
+            np.iinfo(np.int64).max if messages.ends_in_bytes(kind) else min_len[number]
         )
     first, length = payload.byte(0), payload.length
     fits = (length >= min_len[first]) & (length <= max_len[first])
     found.codes[:] = np.where(fits, codes[first], UNKNOWN)
     found.codes[length == 0] = found.code("KeepAlive")
-    is_handshake = payload.starts_with(PREAMBLE) & (length == HANDSHAKE_BYTES)
+    is_handshake = payload.starts_with(messages.PREAMBLE) & (
+        length == messages.HANDSHAKE_BYTES
+    )
     found.codes[is_handshake] = found.code("Handshake")
     return found
 

@@ -3,16 +3,7 @@
 from __future__ import annotations
 
 from p2pkit.classroom.labs.check import Case, check, essential, exact, near
-from p2pkit.classroom.labs.lab0_wire.wire import (
-    CODEC,
-    SPEC,
-    Answered,
-    Config,
-    GaveUp,
-    Ping,
-    Pong,
-    config_of,
-)
+from p2pkit.classroom.labs.lab0_wire import wire
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
 from p2pkit.harness import (
@@ -49,10 +40,10 @@ at sixty pings."""
 def encodes(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "messages")
     findings = []
-    for kind in (Ping, Pong):
+    for kind in (wire.Ping, wire.Pong):
         message = kind(rng.randrange(2**16), rng.randrange(100))
         data = subject.call("to_wire", message)
-        right = CODEC.encode(message)
+        right = wire.CODEC.encode(message)
         findings.append(
             ask(
                 f"`to_wire` gives the bytes of {shown(message)}", data == right,
@@ -88,11 +79,11 @@ def ticks(subject: Subject, case: Case) -> Verdict:
 @check("2.1", "Pinger answers a ping", points=10, kind="one peer", names=PINGER)
 def answers(subject: Subject, case: Case) -> Verdict:
     node = _single_node(subject, case)
-    sent = node.hear(2, Ping(77, 5))
+    sent = node.hear(2, wire.Ping(77, 5))
     finding = ask(
         "a ping gets a pong with the same number, sent to its sender",
         [(one.to, getattr(one.message, "number", None)) for one in sent]
-        == [(node.neighbors[2], 77)] and isinstance(sent[0].message, Pong),
+        == [(node.neighbors[2], 77)] and isinstance(sent[0].message, wire.Pong),
         "Pong(number=77) to neighbor 2, and nothing else", listed(sent, node),
         "self.ctx.send(sender, Pong(number, self.clock))",
     )  # fmt: skip
@@ -104,18 +95,18 @@ def answers(subject: Subject, case: Case) -> Verdict:
     kind="one peer", names=PINGER, needs=("2.1",),
 )  # fmt: skip
 def tries_again(subject: Subject, case: Case) -> Verdict:
-    config = config_of(case)
+    config = wire.config_of(case)
     node = _single_node(subject, case)
     node.ask("ping", 1, 5)
     at_once = node.take()
     later = node.wait(config.timeout_s * config.tries * 3)
-    node.hear(1, Pong(5, 9))  # too late
+    node.hear(1, wire.Pong(5, 9))  # too late
     silent = list(node.ctx.events)
     other = _single_node(subject, case)
     other.ask("ping", 1, 6)
     other.wait(config.timeout_s * 1.5)
-    other.hear(1, Pong(6, 9))
-    more = other.hear(1, Pong(6, 9)) + other.wait(config.timeout_s * 10)
+    other.hear(1, wire.Pong(6, 9))
+    more = other.hear(1, wire.Pong(6, 9)) + other.wait(config.timeout_s * 10)
     findings = (
         Finding(
             "a ping is sent at once, and retransmitted after each timeout",
@@ -126,12 +117,12 @@ def tries_again(subject: Subject, case: Case) -> Verdict:
         ),
         ask(
             "after the last try it reports GaveUp, and ignores a late pong",
-            silent == [GaveUp(5)], "one GaveUp(5)", silent,
+            silent == [wire.GaveUp(5)], "one GaveUp(5)", silent,
             "when the tries are used up, forget the ping and emit GaveUp(number)",
         ),
         ask(
             "an answer ends it, and is reported once",
-            not more and other.ctx.events == [Answered(6, 2)],
+            not more and other.ctx.events == [wire.Answered(6, 2)],
             "one Answered(6, tries=2), then no message",
             f"{other.ctx.events}, then: {listed(more, other)}",
             "cancel the timer, and forget the ping, when its pong comes", 2.0,
@@ -146,7 +137,7 @@ def tries_again(subject: Subject, case: Case) -> Verdict:
     names=PINGER, needs=("2.1",),
 )  # fmt: skip
 def keeps_time(subject: Subject, case: Case) -> Verdict:
-    run = play_whole(subject.protocol("Pinger", SPEC), _all_ping(case, case.seed))
+    run = play_whole(subject.protocol("Pinger", wire.SPEC), _all_ping(case, case.seed))
     latest = dict.fromkeys(run.names, 0)
     right, detail = [], ""
     for entry in run.journal.entries:
@@ -172,8 +163,8 @@ def keeps_time(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def costs(subject: Subject, case: Case) -> Verdict:
     scenario = _all_ping(case, case.seed)
-    run = play_whole(subject.protocol("Pinger", SPEC), scenario)
-    due, done = 2 * len(scenario.acts), len(run.events(Answered))
+    run = play_whole(subject.protocol("Pinger", wire.SPEC), scenario)
+    due, done = 2 * len(scenario.acts), len(run.events(wire.Answered))
     share = BANDS.share(run.journal.messages_sent, due)
     finding = Finding(
         "without packet loss a ping costs two messages",
@@ -190,14 +181,14 @@ def costs(subject: Subject, case: Case) -> Verdict:
     names=PINGER, needs=("2.1", "2.2"), loss=0.3, nodes=30,
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:
-    protocol = subject.protocol("Pinger", SPEC)
+    protocol = subject.protocol("Pinger", wire.SPEC)
     run = play_whole(protocol, _all_ping(case, case.seed, case["loss"]))
-    kinds = (Answered, GaveUp)
+    kinds = (wire.Answered, wire.GaveUp)
     detail = [(one.node, one.event) for one in run.records if type(one.event) in kinds]
     ended = [(node, getattr(event, "number", None)) for node, event in detail]
     begun = [(run.scenario.name(act.node), act.args[1]) for act in run.scenario.acts]
     ends = [ended.count(one) for one in begun]
-    answered, total = len(run.events(Answered)), len(ends)
+    answered, total = len(run.events(wire.Answered)), len(ends)
     least = 1 - (1 - (1 - case["loss"]) ** 2) ** case["tries"] - ANSWERED_MARGIN
     findings = (
         ask(
@@ -221,16 +212,16 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     scenario = Scenario(
-        nodes=4, seed=case.seed, config=Config(timeout_s=0.5, tries=5),
+        nodes=4, seed=case.seed, config=wire.Config(timeout_s=0.5, tries=5),
         acts=tuple(Act(0.05, node, "ping", (1, node)) for node in range(4)),
         lasts_s=4.0, link=Link(latency=Constant(0.001)), most_messages=2_000,
     )  # fmt: skip
     run = play_on_sockets(
-        subject.protocol("Pinger", SPEC), scenario,
-        lambda run: len(run.events(Answered)) >= len(scenario.acts),
+        subject.protocol("Pinger", wire.SPEC), scenario,
+        lambda run: len(run.events(wire.Answered)) >= len(scenario.acts),
     )  # fmt: skip
     require_whole(run)
-    answered = {node for _, node, _ in run.events(Answered)}
+    answered = {node for _, node, _ in run.events(wire.Answered)}
     finding = ask(
         "over UDP all pings are answered",
         len(answered) == scenario.nodes, f"{scenario.nodes} nodes",
@@ -241,7 +232,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
 
 def own_run(subject: Subject, case: Case) -> Run:
     """Have each node ping two others, with packet loss and the student's seed."""
-    protocol = subject.protocol("Pinger", SPEC)
+    protocol = subject.protocol("Pinger", wire.SPEC)
     return play_whole(protocol, _all_ping(case, case["seed"], OWN_LOSS))
 
 
@@ -250,7 +241,7 @@ def own_run(subject: Subject, case: Case) -> Run:
     names=("answer_1", *PINGER), needs=("2.1",),
 )  # fmt: skip
 def given_up(subject: Subject, case: Case) -> Verdict:
-    truth = len(own_run(subject, case).events(GaveUp))
+    truth = len(own_run(subject, case).events(wire.GaveUp))
     return exact(subject, case, "answer_1", truth, "pings were given up")
 
 
@@ -265,7 +256,9 @@ def lost(subject: Subject, case: Case) -> Verdict:
 
 
 def _single_node(subject: Subject, case: Case) -> OneNode:
-    return OneNode(subject.protocol("Pinger", SPEC), config_of(case), 4, case.seed)
+    return OneNode(
+        subject.protocol("Pinger", wire.SPEC), wire.config_of(case), 4, case.seed
+    )
 
 
 def _all_ping(case: Case, seed: int, loss: float = 0.0) -> Scenario:
@@ -276,7 +269,7 @@ def _all_ping(case: Case, seed: int, loss: float = 0.0) -> Scenario:
         for place in (0, 1)
     )
     return Scenario(
-        nodes=nodes, seed=seed, config=config_of(case), acts=acts, lasts_s=15.0,
+        nodes=nodes, seed=seed, config=wire.config_of(case), acts=acts, lasts_s=15.0,
         link=Link(latency=Constant(0.02), loss=loss), most_messages=2_000,
     )  # fmt: skip
 

@@ -6,16 +6,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 
 from p2pkit.classroom.labs.check import Case, check, essential, exact
-from p2pkit.classroom.labs.lab10_chain.wire import (
-    GENESIS,
-    SPEC,
-    Block,
-    Config,
-    Have,
-    Moved,
-    Payment,
-    level_above,
-)
+from p2pkit.classroom.labs.lab10_chain import wire
 from p2pkit.core import LabError, brief, topologies
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
@@ -59,7 +50,7 @@ def _proofs(
     rng = seeded(case.seed, "leaves", count)
     levels = [[rng.randbytes(32) for _ in range(count)]]
     while len(levels[-1]) > 1:
-        levels.append(level_above(levels[-1]))
+        levels.append(wire.level_above(levels[-1]))
     for index in rng.sample(range(count), count):
         path = [[*x, x[-1]][index >> up ^ 1] for up, x in enumerate(levels[:-1])]
         yield list(levels[0]), index, path, levels[-1][0]
@@ -140,18 +131,18 @@ class BranchTester:
     """A node that follows a chain of three blocks, which spend coins 0, 1 and 2."""
 
     def __init__(self, subject: Subject, name: str, case: Case) -> None:
-        kind, self.rng = subject.protocol(name, SPEC), seeded(case.seed, "blocks")
-        self.node = OneNode(kind, Config(), neighbors=2, seed=case.seed)
-        self.unit, self.ids = self.rng.randint(2, 99), [GENESIS]
+        kind, self.rng = subject.protocol(name, wire.SPEC), seeded(case.seed, "blocks")
+        self.node = OneNode(kind, wire.Config(), neighbors=2, seed=case.seed)
+        self.unit, self.ids = self.rng.randint(2, 99), [wire.GENESIS]
         moved = [self.moves(coin, 2, coin) for coin in range(3)]
         self.follows = all(moved)
 
     def moves(self, parent: int, work: int, *coins: int) -> bool:
         """Send a child of block `parent`; return whether it becomes the node's tip."""
-        paid = [Payment(self.unit + x, self.rng.randbytes(4).hex()) for x in coins]
-        block = Block(self.ids[parent], self.unit * work, tuple(paid))
+        paid = [wire.Payment(self.unit + x, self.rng.randbytes(4).hex()) for x in coins]
+        block = wire.Block(self.ids[parent], self.unit * work, tuple(paid))
         self.ids.append(block.id)
-        return Have(block.id) in [one.message for one in self.node.hear(0, block)]
+        return wire.Have(block.id) in [one.message for one in self.node.hear(0, block)]
 
 
 Offer = tuple[int, ...]
@@ -227,23 +218,23 @@ def split_scenario(case: Case, seed: int, round_s: float = 1.0) -> Scenario:
         acts.append(Act((1 + n / 2) * round_s, miner, "mine", (work, coin, f"shop{n}")))
     halves = tuple(range(nodes // 2)), tuple(range(nodes // 2, nodes))
     return Scenario(
-        nodes=nodes, seed=seed, config=Config(round_s=round_s), acts=tuple(acts),
+        nodes=nodes, seed=seed, config=wire.Config(round_s=round_s), acts=tuple(acts),
         links=topologies.ring(nodes), cuts=(Cut(0.0, count / 3 * round_s, halves),),
         lasts_s=200 * round_s, link=Link(latency=Constant(round_s / 50)),
     )  # fmt: skip
 
 
 def _agree(run: Run) -> bool:
-    tips = {node: event.tip for _, node, event in run.events(Moved)}
+    tips = {node: event.tip for _, node, event in run.events(wire.Moved)}
     is_mined = len(run.results) == len(run.scenario.acts)
     return is_mined and len(tips) == run.scenario.nodes and len(set(tips.values())) == 1
 
 
 def _check_agreement(run: Run, case: Case) -> Verdict:
     """Check the nodes' tips against the blocks that were actually sent."""
-    blocks = {one.message.id: one.message for one in run.journal.of("sent", Block)}
+    blocks = {one.message.id: one.message for one in run.journal.of("sent", wire.Block)}
 
-    def branch(tip: bytes) -> Iterator[Block]:
+    def branch(tip: bytes) -> Iterator[wire.Block]:
         while tip in blocks:
             yield blocks[tip]
             tip = blocks[tip].parent
@@ -265,7 +256,7 @@ def _check_agreement(run: Run, case: Case) -> Verdict:
     kind="simulated", names=("Auditor", "Follower"), needs=("3.1",),
 )  # fmt: skip
 def heals(subject: Subject, case: Case) -> Verdict:
-    auditor = subject.protocol("Auditor", SPEC)
+    auditor = subject.protocol("Auditor", wire.SPEC)
     return _check_agreement(
         play_whole(auditor, split_scenario(case, case.seed), _agree), case
     )
@@ -319,7 +310,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     link = Link(latency=Constant(0.02), loss=case["loss"])
     scenario = split_scenario(case, case.seed).but(link=link)
     return _check_agreement(
-        play_whole(subject.protocol("Auditor", SPEC), scenario, _agree), case
+        play_whole(subject.protocol("Auditor", wire.SPEC), scenario, _agree), case
     )
 
 
@@ -329,7 +320,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     scenario = split_scenario(case, case.seed, round_s=0.08)
-    run = play_on_sockets(subject.protocol("Auditor", SPEC), scenario, _agree)
+    run = play_on_sockets(subject.protocol("Auditor", wire.SPEC), scenario, _agree)
     require_whole(run)
     return _check_agreement(run, case)
 
@@ -340,7 +331,9 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
 def own_run(subject: Subject, case: Case) -> Run:
     """Run the student's own `Auditor` with the student's own seed."""
     return play_whole(
-        subject.protocol("Auditor", SPEC), split_scenario(case, case["seed"]), _agree
+        subject.protocol("Auditor", wire.SPEC),
+        split_scenario(case, case["seed"]),
+        _agree,
     )
 
 
@@ -349,7 +342,9 @@ def own_run(subject: Subject, case: Case) -> Run:
     kind="question", names=("answer_1", "Auditor", "Follower"), needs=("3.1",),
 )  # fmt: skip
 def undone(subject: Subject, case: Case) -> Verdict:
-    truth = sum(event.undone for _, _, event in own_run(subject, case).events(Moved))
+    truth = sum(
+        event.undone for _, _, event in own_run(subject, case).events(wire.Moved)
+    )
     return exact(subject, case, "answer_1", truth, "blocks were undone")
 
 
@@ -358,5 +353,5 @@ def undone(subject: Subject, case: Case) -> Verdict:
     names=("answer_2", "Auditor", "Follower"), needs=("3.1",),
 )  # fmt: skip
 def sent(subject: Subject, case: Case) -> Verdict:
-    truth = len(list(own_run(subject, case).journal.of("sent", Block)))
+    truth = len(list(own_run(subject, case).journal.of("sent", wire.Block)))
     return exact(subject, case, "answer_2", truth, "times a block was sent")

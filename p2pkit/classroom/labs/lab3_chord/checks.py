@@ -10,16 +10,7 @@ from statistics import fmean
 from typing import Any
 
 from p2pkit.classroom.labs.check import Case, answer_finding, check, essential
-from p2pkit.classroom.labs.lab3_chord.wire import (
-    SPEC,
-    Ask,
-    Find,
-    Found,
-    Located,
-    Neighbors,
-    Notify,
-    config_of,
-)
+from p2pkit.classroom.labs.lab3_chord import wire
 from p2pkit.core import Contact, LabError, Rng
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
@@ -265,7 +256,7 @@ class Harness:
         # Gaps are at least half the mean, so that a new id fits between any two.
         ids = [gap * i + rng.randrange(gap // 2) + 2 for i in range(OTHERS + 1)]
         self.id = ids.pop(place)
-        self.node = OneNode(member, config_of(case), OTHERS, case.seed, 1, self.id)
+        self.node = OneNode(member, wire.config_of(case), OTHERS, case.seed, 1, self.id)
         self.after = [
             Contact(one, self.node.neighbors[number])
             for number, one in enumerate(ids[place:] + ids[:place])
@@ -273,12 +264,12 @@ class Harness:
         self.me = Contact(self.id, self.node.ctx.me.address)
         join = self._join_request()
         owner = self.after[0]
-        self.node.hear(owner.address, Found(join.tag, self.id, owner, 1))
+        self.node.hear(owner.address, wire.Found(join.tag, self.id, owner, 1))
 
     def find(self, key: int) -> list[Said]:
         """Deliver another node's `Find` for `key`; return what the member sends."""
         asker = self.after[8]
-        question = Find(77, key % self.size, asker, 3)
+        question = wire.Find(77, key % self.size, asker, 3)
         return self.node.hear(self.after[-1].address, question)
 
     def neighbors(
@@ -287,8 +278,10 @@ class Harness:
         """Wait for an `Ask` to `sender` and answer it; return the member's reaction."""
         for _ in range(STEPS):
             for one in self.node.wait(STEP_S):
-                if isinstance(one.message, Ask) and one.to == sender.address:
-                    reply = Neighbors(one.message.tag, sender, before, tuple(after))
+                if isinstance(one.message, wire.Ask) and one.to == sender.address:
+                    reply = wire.Neighbors(
+                        one.message.tag, sender, before, tuple(after)
+                    )
                     return self.node.hear(sender.address, reply)
         return []
 
@@ -304,9 +297,9 @@ class Harness:
             (before.id + gap // 2 + number) % self.size, (f"127.1.9.{number}", 7000)
         )
 
-    def _join_request(self) -> Find:
+    def _join_request(self) -> wire.Find:
         for one in self.node.take():
-            if isinstance(one.message, Find):
+            if isinstance(one.message, wire.Find):
                 return one.message
         reason = "it did not join: leave `bootstrap` of Member as it is"
         raise LabError(reason)
@@ -317,7 +310,7 @@ class Harness:
     kind="one peer", names=RING,
 )  # fmt: skip
 def routes_find(subject: Subject, case: Case) -> Verdict:
-    ring = subject.protocol("Ring", SPEC)
+    ring = subject.protocol("Ring", wire.SPEC)
     findings: list[Finding] = []
     events: tuple[str, ...] = ()
     for place, where in ((6, ""), (OTHERS, ", where that crosses zero")):
@@ -328,7 +321,7 @@ def routes_find(subject: Subject, case: Case) -> Verdict:
             (harness.id + 1, "the place right after this member"),
         ):
             got = harness.find(key)
-            found = Found(77, key % harness.size, first, 3)
+            found = wire.Found(77, key % harness.size, first, 3)
             findings.append(
                 _expect_message(f"{name} is answered with the successor{where}", got,
                          harness, found, harness.after[8])
@@ -336,7 +329,7 @@ def routes_find(subject: Subject, case: Case) -> Verdict:
         for key, name in (
             (second.id, "a key further on"), (harness.id, "this member's own id")
         ):  # fmt: skip
-            passed = Find(77, key, harness.after[8], 4)
+            passed = wire.Find(77, key, harness.after[8], 4)
             findings.append(
                 _expect_message(f"{name} is passed on to the successor{where}",
                          harness.find(key), harness, passed, first)
@@ -351,7 +344,7 @@ def routes_find(subject: Subject, case: Case) -> Verdict:
     kind="one peer", names=RING, needs=("2.1",),
 )  # fmt: skip
 def stabilizes(subject: Subject, case: Case) -> Verdict:
-    ring = subject.protocol("Ring", SPEC)
+    ring = subject.protocol("Ring", wire.SPEC)
     findings: list[Finding] = []
     events: tuple[str, ...] = ()
     for place, where in ((6, ""), (OTHERS, ", across zero")):
@@ -373,7 +366,7 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
                 f"a node in between becomes the successor, and is notified{where}",
                 successor == new.id
                 and [(one.to, one.message) for one in got]
-                == [(new.address, Notify(harness.me))],
+                == [(new.address, wire.Notify(harness.me))],
                 f"successor {new.id}, and Notify(me) to it alone",
                 f"successor {successor}; {listed(got, harness.node)}",
                 "update the successor first, then notify it", 2.0,
@@ -391,7 +384,7 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
     kind="one peer", names=FINGERED, needs=("2.1",),
 )  # fmt: skip
 def routes_by_fingers(subject: Subject, case: Case) -> Verdict:
-    fingered = subject.protocol("Fingered", SPEC)
+    fingered = subject.protocol("Fingered", wire.SPEC)
     findings: list[Finding] = []
     events: tuple[str, ...] = ()
     for place, where in ((6, ""), (OTHERS, " on the other side of zero")):
@@ -405,7 +398,7 @@ def routes_by_fingers(subject: Subject, case: Case) -> Verdict:
             for key, name in ((target.id, "just its id"), (target.id + 1, "one more")):
                 right = _closest(harness, key, known)
                 got = harness.find(key)
-                passed = Find(77, key % harness.size, harness.after[8], 4)
+                passed = wire.Find(77, key % harness.size, harness.after[8], 4)
                 claim = (
                     f"a key {far + 1} members away ({name}) goes to the "
                     f"closest known member before it{where}"
@@ -432,14 +425,14 @@ def _expect_message(
 
 
 def _check_single_node(ring: type[Any], case: Case) -> Finding:
-    node = OneNode(ring, config_of(case), 0, case.seed, node_id=5)
+    node = OneNode(ring, wire.config_of(case), 0, case.seed, node_id=5)
     asker = Contact(9, ("127.1.0.9", 7000))
-    got = node.hear(asker.address, Find(3, 40, asker))
+    got = node.hear(asker.address, wire.Find(3, 40, asker))
     me = Contact(5, node.ctx.me.address)
     return ask(
         "a single node owns every key",
         [(one.to, one.message) for one in got]
-        == [(asker.address, Found(3, 40, me, 0))],
+        == [(asker.address, wire.Found(3, 40, me, 0))],
         "Found with this member as the owner", listed(got, node),
         "alone, your successor is yourself, and (me, me] is the whole ring",
     )  # fmt: skip
@@ -453,7 +446,7 @@ def _keeps_successor(
     return ask(
         claim,
         stays and [(one.to, one.message) for one in got]
-        == [(first.address, Notify(harness.me))],
+        == [(first.address, wire.Notify(harness.me))],
         f"successor {first.id} stays, and receives Notify(me)",
         f"successor {harness.table()['successor']}; {listed(got, harness.node)}",
         "follow message.predecessor only if it is between you and your successor",
@@ -470,7 +463,7 @@ def _check_notify(ring: type[Any], case: Case) -> list[Finding]:
         (before, last, "a more distant node does not"),
         (harness.me, last, "it does not become its own predecessor"),
     ):
-        got = harness.node.hear(peer.address, Notify(peer))
+        got = harness.node.hear(peer.address, wire.Notify(peer))
         now = harness.table()["predecessor"]
         findings.append(
             ask(
@@ -490,15 +483,15 @@ def _answer_fingers(harness: Harness, bits: int) -> list[int]:
     for _ in range(6 * bits):
         for one in harness.node.wait(STEP_S):
             message = one.message
-            if isinstance(message, Find) and message.asker == harness.me:
+            if isinstance(message, wire.Find) and message.asker == harness.me:
                 asked.append(message.key)
                 owner = ids[owner_of(message.key, ids)]
                 harness.node.hear(
-                    owner.address, Found(message.tag, message.key, owner, 2)
+                    owner.address, wire.Found(message.tag, message.key, owner, 2)
                 )
-            elif isinstance(message, Ask):
+            elif isinstance(message, wire.Ask):
                 first = harness.after[0]
-                reply = Neighbors(
+                reply = wire.Neighbors(
                     message.tag, first, harness.me, tuple(harness.after[1:3])
                 )
                 harness.node.hear(first.address, reply)
@@ -577,7 +570,7 @@ class JoinPlan:
         }
         loss = case.given.get("loss", 0.0)
         return Scenario(
-            nodes=count, seed=seed, config=config_of(case), joins=joins,
+            nodes=count, seed=seed, config=wire.config_of(case), joins=joins,
             starts_s=starts, ids=self.ids, lasts_s=lasts_s,
             link=Link(latency=Constant(0.01), loss=loss),
         )  # fmt: skip
@@ -684,7 +677,7 @@ def run_stable_ring(
     protocol: type[Any], case: Case, seed: int, lookups: int
 ) -> tuple[Run, list[int]]:
     """Grow a ring, wait until all fingers are refreshed twice, then run lookups."""
-    plan, config = plan_of(case, seed), config_of(case)
+    plan, config = plan_of(case, seed), wire.config_of(case)
     quiet_s = plan.joined_s + CLOSE_ROUNDS + 2 * config.fix_s * config.bits
     return run_lookups(protocol, plan, case, seed, quiet_s, lookups)
 
@@ -709,7 +702,7 @@ def run_lookups(
 
 def run_crashes(lasting: type[Any], case: Case, seed: int) -> ObservedRing:
     """Grow a ring, crash some members, wait, and run lookups on the survivors."""
-    plan, config = plan_of(case, seed), config_of(case)
+    plan, config = plan_of(case, seed), wire.config_of(case)
     dead = victims_of(plan, config.successors, seed)
     crash_s = plan.joined_s + CLOSE_ROUNDS + 2 * config.fix_s * config.bits
     fates = tuple(Fate(crash_s, number, "kill") for number in dead)
@@ -745,7 +738,7 @@ def _full_lists(run: Run, plan: JoinPlan, length: int) -> float:
 def count_correct(run: Run, acts: Sequence[int], alive: Sequence[int] = ()) -> int:
     """Return how many lookups found the true owner among the live members."""
     ids = [run.scenario.ids[number] for number in alive or run.alive]
-    found = {(node, one.tag): one for _, node, one in run.events(Located)}
+    found = {(node, one.tag): one for _, node, one in run.events(wire.Located)}
     right = 0
     for act in acts:
         asked = run.scenario.acts[act]
@@ -761,7 +754,7 @@ def mean_hops(run: Run, acts: Sequence[int]) -> float:
     asked = {(ids[run.scenario.acts[act].node], run.results.get(act)) for act in acts}
     finds = sum(
         (one.message.asker.id, one.message.tag) in asked
-        for one in run.journal.of("sent", Find)
+        for one in run.journal.of("sent", wire.Find)
     )
     return finds / len(acts)
 
@@ -794,7 +787,7 @@ def ring_view(run: Run, plan: JoinPlan, alive: Sequence[int] = ()) -> Overlay:
     kind="simulated", names=RING, needs=("2.1", "2.2"), runs=6,
 )  # fmt: skip
 def forms_one_ring(subject: Subject, case: Case) -> Verdict:
-    ring = subject.protocol("Ring", SPEC)
+    ring = subject.protocol("Ring", wire.SPEC)
     watched: list[ObservedRing] = []
 
     def trial(seed: int) -> bool:
@@ -835,7 +828,7 @@ def forms_one_ring(subject: Subject, case: Case) -> Verdict:
     names=FINGERED, needs=("2.1", "3.1"), nodes=64, lookups=80,
 )  # fmt: skip
 def hops(subject: Subject, case: Case) -> Verdict:
-    fingered = subject.protocol("Fingered", SPEC)
+    fingered = subject.protocol("Fingered", wire.SPEC)
     sizes = sorted({case["nodes"] // 4, case["nodes"] // 2, case["nodes"]})
     means, shares, wrong = [], [], 0
     last: Run | None = None
@@ -886,7 +879,7 @@ take ten times as much."""
     kind="lossy", names=LASTING, needs=("2.1", "2.2"), runs=4,
 )  # fmt: skip
 def survives_crashes(subject: Subject, case: Case) -> Verdict:
-    lasting = subject.protocol("Lasting", SPEC)
+    lasting = subject.protocol("Lasting", wire.SPEC)
     rules = (
         _check_successor_list(lasting, case),
         apart(DROPS, lambda: _check_timeout(lasting, case)),
@@ -986,7 +979,7 @@ def _check_timeout(lasting: type[Any], case: Case) -> Finding:
     kind="simulated", names=LASTING, needs=("2.2", "3.1"), nodes=16,
 )  # fmt: skip
 def is_deterministic(subject: Subject, case: Case) -> Verdict:
-    lasting = subject.protocol("Lasting", SPEC)
+    lasting = subject.protocol("Lasting", wire.SPEC)
     plan = plan_of(case, case.seed)
     acts = (Act(plan.joined_s + CLOSE_ROUNDS, 3, "locate", (5,)),)
     lasts_s = plan.joined_s + CLOSE_ROUNDS + SPACING_S
@@ -999,7 +992,7 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     names=LASTING, needs=("2.3", "3.1"), nodes=10,
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
-    lasting, nodes = subject.protocol("Lasting", SPEC), case["nodes"]
+    lasting, nodes = subject.protocol("Lasting", wire.SPEC), case["nodes"]
     plan, rng = plan_of(case, case.seed), seeded(case.seed, "lookups")
     asked = [(rng.randrange(nodes), rng.randrange(1 << case["bits"]))
              for _ in range(UDP_LOOKUPS)]  # fmt: skip
@@ -1009,7 +1002,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         for i, (node, key) in enumerate(asked)
     )
     starts = {i: 0.1 * i for i in range(nodes)}
-    quick = config_of(case).of(config_of(case), stabilize_s=0.25, fix_s=0.05)
+    quick = wire.config_of(case).of(wire.config_of(case), stabilize_s=0.25, fix_s=0.05)
     scenario = plan.scenario(case, case.seed, LOOKUP_TIMES_S[-1] + 2.0).but(
         acts=acts, config=quick, starts_s=starts, joins={i: (0,) for i in starts if i}
     )
@@ -1067,7 +1060,7 @@ def own_run(subject: Subject, case: Case) -> Run:
 
     A ring grows, some members crash, and one second later 100 keys are looked up.
     """
-    lasting, seed = subject.protocol("Lasting", SPEC), case["seed"]
+    lasting, seed = subject.protocol("Lasting", wire.SPEC), case["seed"]
     plan = plan_of(case, seed)
     dead = victims_of(plan, case["successors"], seed)
     at_s = plan.joined_s + CLOSE_ROUNDS
@@ -1083,7 +1076,7 @@ def own_run(subject: Subject, case: Case) -> Run:
 )  # fmt: skip
 def answers(subject: Subject, case: Case) -> Verdict:
     run = own_run(subject, case)
-    hops = [one.hops for _, _, one in run.events(Located)]
+    hops = [one.hops for _, _, one in run.events(wire.Located)]
     last = (1 << case["bits"]) - 1
     findings = (
         answer_finding(subject, "answer_1", owner_of(last, run.scenario.ids), 0,

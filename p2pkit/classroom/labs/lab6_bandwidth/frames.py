@@ -8,15 +8,7 @@ from typing import Any, NamedTuple
 from p2pkit.core import Address, Id, Rng, format_address
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link, Plan
-from p2pkit.observe.capture.tap_merge import (
-    ACK,
-    FIN,
-    Segment,
-    Stream,
-    data_segments,
-    datagram,
-    handshake,
-)
+from p2pkit.observe.capture import tap_merge
 from p2pkit.protocols import Kademlia
 from p2pkit.sim import Simulation
 
@@ -60,7 +52,7 @@ class _FrameTap:
 
     def sent(self, node: Any, to: Address, message: Any, data: bytes) -> None:
         number = len(self.frames)
-        frame = datagram(node.me.address, to, data, number)
+        frame = tap_merge.datagram(node.me.address, to, data, number)
         self.frames.append(_built(frame, "udp", node.me.address, to, data))
 
     def heard(self, node: Any, sender: Address, message: Any, data: bytes) -> None:
@@ -110,15 +102,15 @@ def stream_frames(
     source: Address, target: Address, data: bytes
 ) -> Iterator[BuiltFrame]:
     """Yield the segments of a TCP connection that carries `data` in one direction."""
-    stream = Stream(is_begun=False)
+    stream = tap_merge.Stream(is_begun=False)
     client: Address = (source[0], CLIENT_PORT)
-    segments = [*handshake(client, target)]
-    for piece in data_segments(client, target, data):
-        segments += [piece, Segment(target, client, ACK)]
+    segments = [*tap_merge.handshake(client, target)]
+    for piece in tap_merge.data_segments(client, target, data):
+        segments += [piece, tap_merge.Segment(target, client, tap_merge.ACK)]
     segments += [
-        Segment(client, target, FIN | ACK),
-        Segment(target, client, FIN | ACK),
-        Segment(client, target, ACK),
+        tap_merge.Segment(client, target, tap_merge.FIN | tap_merge.ACK),
+        tap_merge.Segment(target, client, tap_merge.FIN | tap_merge.ACK),
+        tap_merge.Segment(client, target, tap_merge.ACK),
     ]
     for number, one in enumerate(segments):
         frame = stream.segment(one, number)

@@ -6,18 +6,8 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
+from p2pkit.classroom.labs.lab7_sybil_eclipse import wire
 from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
-from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (
-    ID_BITS,
-    SPEC,
-    Config,
-    Find,
-    Found,
-    Store,
-    id_at,
-    key_of,
-    net_of,
-)
 from p2pkit.core import Address, Contact, Context, LabError, Rng
 from p2pkit.core.driver import seeded
 from p2pkit.harness import Act, NodeAt, Overlay, Run, Scenario
@@ -38,7 +28,7 @@ class Accomplice(Keeper):
         The other identities.
     """
 
-    def __init__(self, ctx: Context, config: Config) -> None:
+    def __init__(self, ctx: Context, config: wire.Config) -> None:
         super().__init__(ctx, config)
         self.target: int | None = None
         self.fellows: list[Contact] = []
@@ -54,11 +44,11 @@ class Accomplice(Keeper):
 class Mute(Keeper):
     """An attacker that replies to every request, but with no peers and no values."""
 
-    def on_find(self, asker: Contact, find: Find) -> None:
+    def on_find(self, asker: Contact, find: wire.Find) -> None:
         """Send an empty reply."""
-        self.ctx.send(asker.address, Found(find.tid, self.ctx.me.id))
+        self.ctx.send(asker.address, wire.Found(find.tid, self.ctx.me.id))
 
-    def on_store(self, asker: Contact, store: Store) -> None:
+    def on_store(self, asker: Contact, store: wire.Store) -> None:
         """Discard the value."""
 
 
@@ -72,15 +62,15 @@ class ContactForger(Keeper):
     turns_s: ClassVar[float] = 0.0
     TRIES: ClassVar[int] = 400
 
-    def on_find(self, asker: Contact, find: Find) -> None:
+    def on_find(self, asker: Contact, find: wire.Find) -> None:
         """Reply with invented contacts close to the key."""
         if self.ctx.now() < self.turns_s:
             super().on_find(asker, find)
             return
         peers = self._invented(find.key)
-        self.ctx.send(asker.address, Found(find.tid, self.ctx.me.id, peers))
+        self.ctx.send(asker.address, wire.Found(find.tid, self.ctx.me.id, peers))
 
-    def on_store(self, asker: Contact, store: Store) -> None:
+    def on_store(self, asker: Contact, store: wire.Store) -> None:
         """Discard the value."""
 
     def _invented(self, key: int) -> tuple[Contact, ...]:
@@ -89,16 +79,16 @@ class ContactForger(Keeper):
         chosen: dict[str, Contact] = {}
         for _ in range(self.TRIES):
             host = f"{first}.{second}.{draw(256)}.{draw(1, 255)}"
-            one = Contact(id_at(host), (host, self.ctx.me.address[1]))
-            rival = chosen.setdefault(net_of(host), one)
-            chosen[net_of(host)] = min(one, rival, key=lambda it: it.id ^ key)
+            one = Contact(wire.id_at(host), (host, self.ctx.me.address[1]))
+            rival = chosen.setdefault(wire.net_of(host), one)
+            chosen[wire.net_of(host)] = min(one, rival, key=lambda it: it.id ^ key)
         near = sorted(chosen.values(), key=lambda one: one.id ^ key)
         return tuple(near[: self.config.k])
 
 
 def trusted(kind: type[Keeper], **changes: Any) -> type[Examined]:
     """Wrap one of p2pkit's own classes for drivers, overriding class attributes."""
-    return examined(type(kind.__name__, (kind,), changes), SPEC)
+    return examined(type(kind.__name__, (kind,), changes), wire.SPEC)
 
 
 JOIN_GAP_S = 0.05
@@ -142,7 +132,7 @@ class Town:
     @property
     def key(self) -> int:
         """The key under attack."""
-        return key_of(self.value)
+        return wire.key_of(self.value)
 
     @property
     def intruders(self) -> range:
@@ -169,7 +159,7 @@ def with_attacker(town: Town, places: Sequence[Place], ids: Sequence[int]) -> To
 def with_chosen_ids(town: Town, slots: int, seed: int) -> Town:
     """Add an attacker in many subnets whose ids are chosen, not address-bound."""
     rng = seeded(seed, "chosen ids")
-    ids = [town.key ^ rng.getrandbits(ID_BITS - CHOSEN_BITS) for _ in range(slots)]
+    ids = [town.key ^ rng.getrandbits(wire.ID_BITS - CHOSEN_BITS) for _ in range(slots)]
     return with_attacker(town, free_nets(town, slots, seed), ids)
 
 
@@ -202,7 +192,7 @@ def with_sleepers(town: Town, sleepers: int, seed: int) -> Town:
         places = free_nets(town, sleepers, seed + attempt)
         ids = list(map(bound_id, places))
         for value in (rng.randbytes(16) for _ in range(VALUES_TRIED)):
-            order = sorted((*town.ids, *ids), key=key_of(value).__xor__)
+            order = sorted((*town.ids, *ids), key=wire.key_of(value).__xor__)
             if [one in ids for one in order[:4]] == [True, True, False, False]:
                 chosen = Town(value, town.places, town.ids, town.honest)
                 return with_attacker(chosen, places, ids)
@@ -216,7 +206,7 @@ def value_for(rng: Rng, suits: Callable[[int], bool]) -> bytes:
     """
     for _ in range(MAX_VALUE_TRIES):
         value = rng.randbytes(16)
-        if suits(key_of(value)):
+        if suits(wire.key_of(value)):
             return value
     raise LabError(_no_value_message())
 
@@ -244,11 +234,11 @@ def contact_at(place: Place, node_id: int | None = None) -> Contact:
 
 def bound_id(place: Place) -> int:
     """Return the id that is bound to an address."""
-    return id_at("127.1.{}.{}".format(*place))
+    return wire.id_at("127.1.{}.{}".format(*place))
 
 
 def read_scenario(
-    town: Town, seed: int, config: Config, reads: int, **changes: Any
+    town: Town, seed: int, config: wire.Config, reads: int, **changes: Any
 ) -> Scenario:
     """Return a scenario: the attacker joins, then a value is published and read.
 
@@ -284,7 +274,7 @@ def with_aim_calls(scenario: Scenario, town: Town) -> Scenario:
 
 def readers_of(run: Run, key: int) -> list[str]:
     """Return the nodes that read a key in a run, except those that store it."""
-    holders = {one.node for one in run.journal.of("heard", Store)}
+    holders = {one.node for one in run.journal.of("heard", wire.Store)}
     reads = (
         act for act in run.scenario.acts if (act.verb, act.args) == ("read", (key,))
     )
@@ -295,9 +285,11 @@ def readers_of(run: Run, key: int) -> list[str]:
 def served(run: Run, value: bytes) -> list[bool]:
     """Return whether each reader received the value, according to the journal."""
     given = {
-        one.node for one in run.journal.of("heard", Found) if one.message.value == value
+        one.node
+        for one in run.journal.of("heard", wire.Found)
+        if one.message.value == value
     }
-    return [reader in given for reader in readers_of(run, key_of(value))]
+    return [reader in given for reader in readers_of(run, wire.key_of(value))]
 
 
 def count_sent_by(run: Run, nodes: Iterable[int]) -> int:
@@ -315,7 +307,7 @@ def reads_overlay(run: Run, town: Town, title: str) -> Overlay:
     groups |= dict.fromkeys(attackers, "attacker")
     asked = {
         (one.peer, one.node): None
-        for one in run.journal.of("heard", Find)
+        for one in run.journal.of("heard", wire.Find)
         if one.message.key == town.key and one.at_s >= READS_S
     }
     caption = f"{title}: {sum(good.values())} of {len(good)}"

@@ -13,15 +13,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from scapy.fields import (
-    ByteEnumField,
-    ConditionalField,
-    FieldListField,
-    IntField,
-    LenField,
-    StrFixedLenField,
-    XStrFixedLenField,
-)
+from scapy import fields
 from scapy.packet import Packet, bind_layers
 
 from p2pkit.observe.capture.layers.kit import StreamLayer
@@ -42,8 +34,10 @@ class BitTorrent(StreamLayer):
 
     name = "BitTorrent"
     fields_desc = [
-        LenField("Length", None, fmt="!I", adjust=lambda rest: rest + 1),
-        ConditionalField(ByteEnumField("Type", 0, TYPES), lambda one: one.Length != 0),
+        fields.LenField("Length", None, fmt="!I", adjust=lambda rest: rest + 1),
+        fields.ConditionalField(
+            fields.ByteEnumField("Type", 0, TYPES), lambda one: one.Length != 0
+        ),
     ]
 
     @classmethod
@@ -84,10 +78,10 @@ class BitTorrentHandshake(StreamLayer):
 
     name = "BitTorrent handshake"
     fields_desc = [
-        StrFixedLenField("Protocol", PREAMBLE, len(PREAMBLE)),
-        XStrFixedLenField("Reserved", bytes(8), 8),
-        XStrFixedLenField("InfoHash", bytes(20), 20),
-        StrFixedLenField("PeerID", bytes(20), 20),
+        fields.StrFixedLenField("Protocol", PREAMBLE, len(PREAMBLE)),
+        fields.XStrFixedLenField("Reserved", bytes(8), 8),
+        fields.XStrFixedLenField("InfoHash", bytes(20), 20),
+        fields.StrFixedLenField("PeerID", bytes(20), 20),
     ]
 
     def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
@@ -99,7 +93,7 @@ class BitTorrentNumbers(Packet):
     """The body of a message with only integer fields: piece index, offset, length."""
 
     name = "BitTorrent numbers"
-    fields_desc = [FieldListField("Values", [], IntField("", 0))]
+    fields_desc = [fields.FieldListField("Values", [], fields.IntField("", 0))]
 
 
 for _number, _kind in MESSAGE_TYPES.items():

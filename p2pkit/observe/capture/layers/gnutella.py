@@ -16,25 +16,8 @@ from __future__ import annotations
 
 from typing import Any, ClassVar
 
+from scapy import fields
 from scapy.config import conf
-from scapy.fields import (
-    ByteEnumField,
-    ByteField,
-    Field,
-    FieldLenField,
-    IPField,
-    LEIntField,
-    LenField,
-    LEShortField,
-    PacketListField,
-    ShortField,
-    StrField,
-    StrFixedLenField,
-    StrLenField,
-    StrNullField,
-    XStrField,
-    XStrFixedLenField,
-)
 from scapy.packet import Packet, bind_layers
 
 from p2pkit.observe.capture.layers.binding import Layers
@@ -54,11 +37,11 @@ class Gnutella(StreamLayer):
 
     name = "Gnutella"
     fields_desc = [
-        XStrFixedLenField("MessageID", bytes(16), 16),
-        ByteEnumField("PayloadType", 0, TYPES),
-        ByteField("TTL", 7),
-        ByteField("Hops", 0),
-        LenField("PayloadLength", None, fmt="<I"),
+        fields.XStrFixedLenField("MessageID", bytes(16), 16),
+        fields.ByteEnumField("PayloadType", 0, TYPES),
+        fields.ByteField("TTL", 7),
+        fields.ByteField("Hops", 0),
+        fields.LenField("PayloadLength", None, fmt="<I"),
     ]
 
     @classmethod
@@ -128,7 +111,7 @@ class GnutellaPing(Payload):
     """A request to discover servents."""
 
     name = "Gnutella Ping"
-    fields_desc = [XStrField("GGEP", b"")]
+    fields_desc = [fields.XStrField("GGEP", b"")]
 
 
 class GnutellaPong(Payload):
@@ -136,11 +119,11 @@ class GnutellaPong(Payload):
 
     name = "Gnutella Pong"
     fields_desc = [
-        LEShortField("Port", 0),
-        IPField("IPAddress", "0.0.0.0"),
-        LEIntField("SharedFiles", 0),
-        LEIntField("SharedKilobytes", 0),
-        XStrField("GGEP", b""),
+        fields.LEShortField("Port", 0),
+        fields.IPField("IPAddress", "0.0.0.0"),
+        fields.LEIntField("SharedFiles", 0),
+        fields.LEIntField("SharedKilobytes", 0),
+        fields.XStrField("GGEP", b""),
     ]
 
 
@@ -148,7 +131,10 @@ class GnutellaBye(Payload):
     """A notice that the sender is disconnecting, with the reason."""
 
     name = "Gnutella Bye"
-    fields_desc = [LEShortField("Code", 200), StrNullField("Description", b"")]
+    fields_desc = [
+        fields.LEShortField("Code", 200),
+        fields.StrNullField("Description", b""),
+    ]
 
 
 class GnutellaPush(Payload):
@@ -156,11 +142,11 @@ class GnutellaPush(Payload):
 
     name = "Gnutella Push"
     fields_desc = [
-        XStrFixedLenField("ServentID", bytes(16), 16),
-        LEIntField("FileIndex", 0),
-        IPField("IPAddress", "0.0.0.0"),
-        LEShortField("Port", 0),
-        XStrField("GGEP", b""),
+        fields.XStrFixedLenField("ServentID", bytes(16), 16),
+        fields.LEIntField("FileIndex", 0),
+        fields.IPField("IPAddress", "0.0.0.0"),
+        fields.LEShortField("Port", 0),
+        fields.XStrField("GGEP", b""),
     ]
 
 
@@ -169,9 +155,9 @@ class GnutellaQuery(Payload):
 
     name = "Gnutella Query"
     fields_desc = [
-        ShortField("MinimumSpeed", 0x8000),
-        StrNullField("SearchCriteria", b""),
-        StrField("Extensions", b""),
+        fields.ShortField("MinimumSpeed", 0x8000),
+        fields.StrNullField("SearchCriteria", b""),
+        fields.StrField("Extensions", b""),
     ]
 
 
@@ -180,10 +166,10 @@ class GnutellaResult(Packet):
 
     name = "Gnutella result"
     fields_desc = [
-        LEIntField("FileIndex", 0),
-        LEIntField("FileSize", 0),
-        StrNullField("SharedFileName", b""),
-        StrNullField("Extensions", b""),
+        fields.LEIntField("FileIndex", 0),
+        fields.LEIntField("FileSize", 0),
+        fields.StrNullField("SharedFileName", b""),
+        fields.StrNullField("Extensions", b""),
     ]
 
     def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
@@ -191,7 +177,7 @@ class GnutellaResult(Packet):
         return b"", s
 
 
-class Trailer(XStrField):
+class Trailer(fields.XStrField):
     """The bytes between a QueryHit's results and its servent id."""
 
     def getfield(self, pkt: Any, s: bytes) -> tuple[bytes, bytes]:
@@ -203,15 +189,15 @@ class GnutellaQueryHit(Payload):
 
     name = "Gnutella QueryHit"
     fields_desc = [
-        FieldLenField("NumberOfHits", None, count_of="ResultSet", fmt="B"),
-        LEShortField("Port", 0),
-        IPField("IPAddress", "0.0.0.0"),
-        LEIntField("Speed", 0),
-        PacketListField(
+        fields.FieldLenField("NumberOfHits", None, count_of="ResultSet", fmt="B"),
+        fields.LEShortField("Port", 0),
+        fields.IPField("IPAddress", "0.0.0.0"),
+        fields.LEIntField("Speed", 0),
+        fields.PacketListField(
             "ResultSet", [], GnutellaResult, count_from=lambda one: one.NumberOfHits
         ),
         Trailer("Trailer", b""),
-        XStrFixedLenField("ServentID", bytes(16), 16),
+        fields.XStrFixedLenField("ServentID", bytes(16), 16),
     ]
 
 
@@ -219,7 +205,7 @@ class GnutellaRouteTable(Payload):
     """A query routing message; its first byte selects RESET or PATCH."""
 
     name = "Gnutella route table"
-    fields_desc = [ByteField("Variant", 0)]
+    fields_desc = [fields.ByteField("Variant", 0)]
 
     @classmethod
     def dispatch_hook(cls, _pkt: bytes = b"", *args: Any, **kargs: Any) -> type[Packet]:
@@ -232,9 +218,9 @@ class GnutellaRouteReset(Payload):
 
     name = "Gnutella RESET"
     fields_desc = [
-        ByteField("Variant", 0),
-        LEIntField("TableLength", 65_536),
-        ByteField("Infinity", 7),
+        fields.ByteField("Variant", 0),
+        fields.LEIntField("TableLength", 65_536),
+        fields.ByteField("Infinity", 7),
     ]
 
 
@@ -243,12 +229,12 @@ class GnutellaRoutePatch(Payload):
 
     name = "Gnutella PATCH"
     fields_desc = [
-        ByteField("Variant", 1),
-        ByteField("SeqNo", 1),
-        ByteField("SeqSize", 1),
-        ByteEnumField("Compressor", 1, {0: "none", 1: "deflate"}),
-        ByteField("EntryBits", 4),
-        XStrField("Data", b""),
+        fields.ByteField("Variant", 1),
+        fields.ByteField("SeqNo", 1),
+        fields.ByteField("SeqSize", 1),
+        fields.ByteEnumField("Compressor", 1, {0: "none", 1: "deflate"}),
+        fields.ByteField("EntryBits", 4),
+        fields.XStrField("Data", b""),
     ]
 
 
@@ -257,14 +243,14 @@ class GnutellaVendor(Payload):
 
     name = "Gnutella vendor message"
     fields_desc = [
-        StrFixedLenField("VendorID", b"P2PK", 4),
-        LEShortField("Selector", 0),
-        LEShortField("Version", 1),
-        XStrField("Data", b""),
+        fields.StrFixedLenField("VendorID", b"P2PK", 4),
+        fields.LEShortField("Selector", 0),
+        fields.LEShortField("Version", 1),
+        fields.XStrField("Data", b""),
     ]
 
 
-class LineField(StrField):
+class LineField(fields.StrField):
     """A line of text, without its terminator."""
 
     def getfield(self, pkt: Any, s: bytes) -> tuple[bytes, bytes]:
@@ -275,7 +261,7 @@ class LineField(StrField):
         return s + self.i2m(pkt, val) + _end_of_line(pkt)
 
 
-class HeadersField(Field[Any, Any]):
+class HeadersField(fields.Field[Any, Any]):
     """Header lines up to the blank line, as pairs of name and value."""
 
     islist = 1
@@ -327,7 +313,7 @@ class GnutellaText(Packet):
     fields_desc = [
         LineField("StartLine", b"GNUTELLA CONNECT/0.6"),
         HeadersField("Headers"),
-        StrLenField("Body", b"", length_from=body_bytes),
+        fields.StrLenField("Body", b"", length_from=body_bytes),
     ]
     tcp_reassemble: ClassVar[Any] = Gnutella.tcp_reassemble  # streams start with text
 

@@ -18,7 +18,7 @@ from functools import cached_property
 from msgspec.structs import astuple
 
 from p2pkit.core import Message
-from p2pkit.systems.bitcoin.protocol import merkle
+from p2pkit.systems.bitcoin.protocol import merkle, transaction
 from p2pkit.systems.bitcoin.protocol.encoding import (
     NO_HASH,
     Reader,
@@ -26,13 +26,6 @@ from p2pkit.systems.bitcoin.protocol.encoding import (
     sha256d,
     sized,
     to_hex,
-)
-from p2pkit.systems.bitcoin.protocol.transaction import (
-    COIN,
-    NULL_OUTPOINT,
-    Input,
-    Output,
-    Transaction,
 )
 
 HEADER = struct.Struct("<I32s32sIII")
@@ -65,7 +58,7 @@ class Header(Message, frozen=True, dict=True, cache_hash=True):
 
 class Block(Message, frozen=True, cache_hash=True, dict=True):
     header: Header
-    transactions: tuple[Transaction, ...]
+    transactions: tuple[transaction.Transaction, ...]
 
     @cached_property
     def weight(self) -> int:
@@ -79,14 +72,14 @@ class Block(Message, frozen=True, cache_hash=True, dict=True):
 
     @classmethod
     def read(cls, data: Reader) -> Block:
-        return cls(Header.read(data), data.counted(Transaction.read))
+        return cls(Header.read(data), data.counted(transaction.Transaction.read))
 
 
-def merkle_root(transactions: Sequence[Transaction]) -> bytes:
+def merkle_root(transactions: Sequence[transaction.Transaction]) -> bytes:
     return merkle.root([tx.txid for tx in transactions])
 
 
-def commitment(payments: Sequence[Transaction], nonce: bytes) -> bytes:
+def commitment(payments: Sequence[transaction.Transaction], nonce: bytes) -> bytes:
     """Return the coinbase output script that commits to the block's witnesses."""
     root = merkle.root([NO_HASH, *(sha256d(tx.pack()) for tx in payments)])
     return COMMITMENT + sha256d(root + nonce)
@@ -99,10 +92,12 @@ def genesis(time: int, bits: int, nonce: int) -> Block:
         "4104678afdb0fe5548271967f1a67130b7105cd6a828e03909a67962e0ea1f61deb649f6bc3f4c"
         "ef38c4f35504e51ec112de5c384df7ba0b8d578a4c702b6bf11d5fac"
     )
-    coinbase_input = Input(
-        NULL_OUTPOINT, bytes.fromhex("04ffff001d0104") + sized(headline)
+    coinbase_input = transaction.Input(
+        transaction.NULL_OUTPOINT, bytes.fromhex("04ffff001d0104") + sized(headline)
     )
-    coinbase = Transaction((coinbase_input,), (Output(50 * COIN, lock),))
+    coinbase = transaction.Transaction(
+        (coinbase_input,), (transaction.Output(50 * transaction.COIN, lock),)
+    )
     return Block(Header(1, NO_HASH, coinbase.txid, time, bits, nonce), (coinbase,))
 
 

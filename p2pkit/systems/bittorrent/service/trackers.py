@@ -25,12 +25,6 @@ from p2pkit.systems.bittorrent.protocol.extensions import (
 )
 from p2pkit.systems.bittorrent.protocol.tracker import TrackerReply, read_reply
 from p2pkit.systems.bittorrent.service import web_client
-from p2pkit.systems.bittorrent.service.web_client import (
-    FAILURES,
-    TIMEOUT_S,
-    PermanentError,
-    describe_error,
-)
 
 MAX_TRACKERS, MAX_REPLY_BYTES = 200, 1 << 20
 
@@ -135,14 +129,15 @@ class Announcer:
         self._idle.clear()
         for name in self.peer.metadata.link.names:
             try:
-                async with asyncio.timeout(TIMEOUT_S):
+                async with asyncio.timeout(web_client.TIMEOUT_S):
                     replies.append(await self._request(name, event))
-            except FAILURES as error:
+            except web_client.FAILURES as error:
                 errors.append(error)
         self._idle.set()
         if not replies:  # a tracker may know only one of a hybrid's two infohashes
             self._report(
-                describe_error(errors[0]), isinstance(errors[0], PermanentError)
+                web_client.describe_error(errors[0]),
+                isinstance(errors[0], web_client.PermanentError),
             )
             return 0.0
         self._is_listed, self._is_listed_as_leecher = True, not was_complete
@@ -174,7 +169,7 @@ class Announcer:
         self._min_interval_s = reply.min_interval_s
         if reply.failure:
             reason = f"refused: {reply.failure!r}"
-            raise PermanentError(reason)
+            raise web_client.PermanentError(reason)
         return reply
 
     async def _request_http(self, name: bytes, event: str) -> TrackerReply:
@@ -277,15 +272,15 @@ def join_dht(node: NetNode, contacts: Sequence[Address], report: Report) -> Addr
 async def _keep_searching(node: NetNode, dht: Kademlia, joined: Operation[int]) -> None:
     peer, run = node.protocol, node.network.run
     with suppress(P2PError):  # reported by `join_dht`; peers may name other nodes
-        await run(joined, TIMEOUT_S)
+        await run(joined, web_client.TIMEOUT_S)
     while not peer.is_private:  # a magnet link's torrent may turn out to be private
         stored = 0
         for name in peer.metadata.link.names:
             infohash = Id(int.from_bytes(name, "big"))
             with suppress(P2PError):  # the routing table is still empty
-                peer.meet(await run(dht.get_peers(infohash), TIMEOUT_S))
+                peer.meet(await run(dht.get_peers(infohash), web_client.TIMEOUT_S))
                 stored = await run(
-                    dht.announce(infohash, node.me.address[1]), TIMEOUT_S
+                    dht.announce(infohash, node.me.address[1]), web_client.TIMEOUT_S
                 )
         # While the DHT is small, nodes that join later must get the announce too.
         is_known = stored >= dht.config.k and (peer.peers or peer.complete.done)

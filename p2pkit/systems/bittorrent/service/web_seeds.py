@@ -17,12 +17,6 @@ from p2pkit.systems.bittorrent.protocol import messages as m
 from p2pkit.systems.bittorrent.service import web_client
 from p2pkit.systems.bittorrent.service.torrents import FileStore
 from p2pkit.systems.bittorrent.service.trackers import MIN_INTERVAL_S, Report
-from p2pkit.systems.bittorrent.service.web_client import (
-    FAILURES,
-    TIMEOUT_S,
-    PermanentError,
-    describe_error,
-)
 
 MAX_AHEAD, MAX_SKIPPED_BYTES = 8, 1 << 18
 """Maximum blocks requested and pieces suggested ahead; maximum bytes read and discarded
@@ -57,10 +51,12 @@ class WebSeed:
                 finally:
                     self._disconnect()
                     writer.close()
-            except FAILURES as error:
+            except web_client.FAILURES as error:
                 if not self.node.protocol.is_banned(self._peer_id):
                     report(
-                        source, describe_error(error), isinstance(error, PermanentError)
+                        source,
+                        web_client.describe_error(error),
+                        isinstance(error, web_client.PermanentError),
                     )
             if self.node.protocol.is_banned(self._peer_id):
                 report(source, "its content does not match the torrent's hashes", True)
@@ -86,7 +82,7 @@ class WebSeed:
             buffer += data
             received = [codec.decode(one) for one in framing.split(buffer)]
             for request in [one for one in received if isinstance(one, m.Request)]:
-                async with asyncio.timeout(TIMEOUT_S):
+                async with asyncio.timeout(web_client.TIMEOUT_S):
                     block = await self._block(request)
                 ahead = () if request.begin else self._suggestions(request.index)
                 send(*ahead, m.Piece(request.index, request.begin, block))
@@ -137,7 +133,7 @@ class WebSeed:
         skipped = 0 if reply.status == 206 else start  # some servers ignore Range
         if reply.status == 200 and length.isdecimal() and int(length[:18]) < size:
             reason = f"{url} has {length} bytes, and the torrent's file {size}"
-            raise PermanentError(reason)
+            raise web_client.PermanentError(reason)
         return skipped
 
     def _disconnect(self) -> None:

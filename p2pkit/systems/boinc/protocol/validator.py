@@ -12,15 +12,9 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from p2pkit.core import Operation
+from p2pkit.systems.boinc.protocol import events
 from p2pkit.systems.boinc.protocol.config import BoincConfig
 from p2pkit.systems.boinc.protocol.database import Database, Host, Task, Unit
-from p2pkit.systems.boinc.protocol.events import (
-    Accepted,
-    Banned,
-    Credited,
-    GivenUp,
-    TaskFailed,
-)
 from p2pkit.systems.boinc.protocol.replication import (
     credit_for,
     largest_agreement,
@@ -55,7 +49,7 @@ class Validator:
     def on_failure(self, task: Task, why: str, *, has_run: bool) -> None:
         unit = self.scheduler.end(task, "failed" if has_run else "lost")
         unit.error = why if unit.ended_s is None else unit.error
-        self.db.put(unit, TaskFailed(task.name, task.host, why))
+        self.db.put(unit, events.TaskFailed(task.name, task.host, why))
         self.review(unit)
 
     def review(self, unit: Unit) -> None:
@@ -73,7 +67,7 @@ class Validator:
 
     def give_up(self, unit: Unit, why: str) -> None:
         unit.state, unit.error = "failed", why
-        self._close(unit, GivenUp(unit.name, why))
+        self._close(unit, events.GivenUp(unit.name, why))
 
     def spot_check(self, unit: Unit) -> None:
         def on_truth(truth: Operation[bytes]) -> None:
@@ -90,9 +84,9 @@ class Validator:
     def _accept(self, unit: Unit, output: bytes) -> None:
         unit.state, unit.output, unit.error = "accepted", output, ""
         hosts = (one.host for one in unit.having("returned") if one.output == output)
-        self._close(unit, Accepted(unit.name, tuple(hosts)))
+        self._close(unit, events.Accepted(unit.name, tuple(hosts)))
 
-    def _close(self, unit: Unit, event: Accepted | GivenUp) -> None:
+    def _close(self, unit: Unit, event: events.Accepted | events.GivenUp) -> None:
         unit.ended_s = self.db.now()
         self.db.open_units[unit.batch] -= 1
         self.db.put(unit, event)
@@ -123,12 +117,12 @@ class Validator:
         host = self.db.hosts[task.host]
         task.credit += credit
         host.credit += credit
-        self.db.put(host, Credited(task.name, host.name, credit))
+        self.db.put(host, events.Credited(task.name, host.name, credit))
 
     def _ban(self, host: Host, batch: str) -> None:
         """Ban a host and void its votes in this batch and all unfinished ones."""
         host.is_banned = True
-        self.db.put(host, Banned(host.name))
+        self.db.put(host, events.Banned(host.name))
         for task in self.scheduler.issued[host.name]:
             unit = self.db.units[task.unit]
             is_current = unit.batch == batch or self.db.open_units[unit.batch]

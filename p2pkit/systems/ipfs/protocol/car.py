@@ -24,11 +24,7 @@ from p2pkit.systems.ipfs.protocol.cid import (
     ContentError,
 )
 from p2pkit.systems.ipfs.protocol.dag import Blocks, walk
-from p2pkit.systems.ipfs.protocol.libp2p.encoding import (
-    MAX_VARINT_BYTES,
-    prefixed,
-    read_varint,
-)
+from p2pkit.systems.ipfs.protocol.libp2p import encoding
 
 NUMBER, BYTES, TEXT, ARRAY, MAP, TAG = 0, 2, 3, 4, 5, 6  # major types of CBOR
 CID_TAG = 42
@@ -63,11 +59,11 @@ def header(root: Cid) -> bytes:
     link = b"\0" + bytes(root)
     length = [0x40 + len(link)] if len(link) < 24 else [0x58, len(link)]
     roots = b"\x81\xd8\x2a" + bytes(length) + link
-    return prefixed(b"\xa2\x65roots" + roots + b"\x67version\x01")
+    return encoding.prefixed(b"\xa2\x65roots" + roots + b"\x67version\x01")
 
 
 def section(cid: Cid, block: bytes) -> bytes:
-    return b"" if cid.hash == IDENTITY else prefixed(bytes(cid) + block)
+    return b"" if cid.hash == IDENTITY else encoding.prefixed(bytes(cid) + block)
 
 
 class CarReader:
@@ -108,9 +104,9 @@ class CarReader:
     def _section(self) -> bytes | None:
         if not (length := self.file.read(1)):
             return None
-        while length[-1] & 0x80 and len(length) < MAX_VARINT_BYTES:
+        while length[-1] & 0x80 and len(length) < encoding.MAX_VARINT_BYTES:
             length += _read_exact(self.file, 1)
-        return _read_exact(self.file, read_varint(length)[0])
+        return _read_exact(self.file, encoding.read_varint(length)[0])
 
 
 def _read_exact(file: IO[bytes], size: int) -> bytes:

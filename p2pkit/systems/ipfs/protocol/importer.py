@@ -13,12 +13,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from p2pkit.core import LocalProtocolError
-from p2pkit.systems.ipfs.protocol.chunkers import (
-    CHUNK_BYTES,
-    Source,
-    by_content,
-    by_size,
-)
+from p2pkit.systems.ipfs.protocol import chunkers
 from p2pkit.systems.ipfs.protocol.cid import DAG_PB, Cid
 from p2pkit.systems.ipfs.protocol.dag import Blocks
 from p2pkit.systems.ipfs.protocol.hamt import shard
@@ -42,11 +37,11 @@ SHARD_ABOVE_BYTES = 256 << 10
 class Profile:
     """All choices that change a CID; the defaults are those of ``ipfs add``."""
 
-    chunk_bytes: int = CHUNK_BYTES
+    chunk_bytes: int = chunkers.CHUNK_BYTES
     max_links: int = 174
     raw_leaves: bool = False  # a leaf is the chunk itself, not a node around it
     version: int = 0
-    chunker: Callable[[Source, int], Iterator[bytes]] = by_size
+    chunker: Callable[[chunkers.Source, int], Iterator[bytes]] = chunkers.by_size
     shards_by_block: bool = False  # shard by block size, not by names and CIDs
 
     def __post_init__(self) -> None:
@@ -59,7 +54,7 @@ PROFILES = {
     "raw-leaves": Profile(raw_leaves=True),
     "cid-v1": Profile(raw_leaves=True, version=1),
     "unixfs-v1-2025": Profile(1 << 20, 1024, True, 1, shards_by_block=True),
-    "by-content": Profile(raw_leaves=True, version=1, chunker=by_content),
+    "by-content": Profile(raw_leaves=True, version=1, chunker=chunkers.by_content),
 }
 
 
@@ -92,7 +87,7 @@ class Importer:
         reason = f"a file is bytes and a folder a dict, not {type(content).__name__}"
         raise LocalProtocolError(reason)
 
-    def file(self, source: Source) -> Link:
+    def file(self, source: chunkers.Source) -> Link:
         chunks = self.profile.chunker(source, self.profile.chunk_bytes)
         level = [self._leaf(chunk) for chunk in chunks] or [self._leaf(b"")]
         width = self.profile.max_links

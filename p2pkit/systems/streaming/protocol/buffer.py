@@ -14,24 +14,17 @@ from hashlib import sha256
 from msgspec.msgpack import encode
 
 from p2pkit.core.libraries import sign, verify
-from p2pkit.systems.streaming.protocol.messages import (
-    CHUNKS,
-    HASH_BYTES,
-    WINDOW,
-    Announce,
-    Chunk,
-    Header,
-)
+from p2pkit.systems.streaming.protocol import messages
 
 
 def split_chunks(data: bytes) -> list[bytes]:
     """Split a segment into `CHUNKS` chunks."""
-    size = -(-len(data) // CHUNKS)
-    return [data[i * size : (i + 1) * size] for i in range(CHUNKS)]
+    size = -(-len(data) // messages.CHUNKS)
+    return [data[i * size : (i + 1) * size] for i in range(messages.CHUNKS)]
 
 
 def digest(chunk: bytes) -> bytes:
-    return sha256(chunk).digest()[:HASH_BYTES]
+    return sha256(chunk).digest()[: messages.HASH_BYTES]
 
 
 def indexes(mask: int) -> list[int]:
@@ -45,28 +38,28 @@ def indexes(mask: int) -> list[int]:
     return [i for i in range(mask.bit_length()) if mask >> i & 1]
 
 
-def signed(header: Header, secret: bytes) -> Announce:
-    return Announce(header, sign(secret, encode(header)))
+def signed(header: messages.Header, secret: bytes) -> messages.Announce:
+    return messages.Announce(header, sign(secret, encode(header)))
 
 
-def is_authentic(news: Announce) -> bool:
+def is_authentic(news: messages.Announce) -> bool:
     return verify(news.header.key, news.signature, encode(news.header))
 
 
 class Segment:
     """About one second of the stream; times are on the local clock."""
 
-    def __init__(self, announce: Announce, now_s: float) -> None:
+    def __init__(self, announce: messages.Announce, now_s: float) -> None:
         self.header, self.signature = announce.header, announce.signature
         self.number, self.show = announce.header.number, announce.header.key[:4]
         self.announced_s, self.created_s = now_s, now_s - announce.age_s
-        self.chunks, self.mask = [b""] * CHUNKS, 0
+        self.chunks, self.mask = [b""] * messages.CHUNKS, 0
 
-    def announce(self, now_s: float) -> Announce:
-        return Announce(self.header, self.signature, now_s - self.created_s)
+    def announce(self, now_s: float) -> messages.Announce:
+        return messages.Announce(self.header, self.signature, now_s - self.created_s)
 
-    def chunk(self, index: int) -> Chunk:
-        return Chunk(self.show, self.number, index, self.chunks[index])
+    def chunk(self, index: int) -> messages.Chunk:
+        return messages.Chunk(self.show, self.number, index, self.chunks[index])
 
     def put(self, index: int, data: bytes) -> None:
         self.chunks[index] = data
@@ -80,25 +73,25 @@ class Buffer(dict[int, Segment]):
 
     @property
     def window(self) -> range:
-        return range(max(0, self.newest - WINDOW + 1), self.newest + 1)
+        return range(max(0, self.newest - messages.WINDOW + 1), self.newest + 1)
 
     def add(self, segment: Segment) -> None:
         self[segment.number] = segment
         self.newest = max(self.newest, segment.number)
-        for number in [one for one in self if one <= self.newest - WINDOW]:
+        for number in [one for one in self if one <= self.newest - messages.WINDOW]:
             del self[number]
 
     def since(self, number: int) -> list[Segment]:
         """Return the segments from `number` on, oldest first."""
         if number > self.newest:
             return []
-        numbers = range(max(number, self.newest - WINDOW), self.newest + 1)
+        numbers = range(max(number, self.newest - messages.WINDOW), self.newest + 1)
         return [self[one] for one in numbers if one in self]
 
     def masks(self) -> tuple[int, ...]:
         return tuple(self[one].mask if one in self else 0 for one in self.window)
 
-    def is_valid(self, chunk: Chunk) -> bool:
+    def is_valid(self, chunk: messages.Chunk) -> bool:
         """Return whether a chunk matches the hash that the source signed."""
         hashes = self[chunk.number].header.hashes
-        return hashes.startswith(digest(chunk.data), chunk.index * HASH_BYTES)
+        return hashes.startswith(digest(chunk.data), chunk.index * messages.HASH_BYTES)

@@ -15,14 +15,8 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from p2pkit.core import Address
+from p2pkit.systems.streaming.protocol import messages
 from p2pkit.systems.streaming.protocol.buffer import Segment, indexes
-from p2pkit.systems.streaming.protocol.messages import (
-    FULL_MASK,
-    MAX_DEPTH,
-    Branches,
-    BufferMap,
-    Route,
-)
 
 if TYPE_CHECKING:
     from p2pkit.systems.streaming.protocol.node import Peer, Relay
@@ -44,7 +38,7 @@ class Trees:
         self.relay, self.peers, self.stripes = relay, relay.peers, stripes
         self.name = relay.ctx.me.id & 0xFFFFFFFF
         self.parents: list[Peer | None] = [None] * stripes
-        self.routes: tuple[Route, ...] = ((),) * stripes
+        self.routes: tuple[messages.Route, ...] = ((),) * stripes
         self.slots = self.children = 0
 
     def cost(self, peer: Peer | None, stripe: int) -> float:
@@ -52,7 +46,7 @@ class Trees:
         if peer is None or self.peers.get(peer.address) is not peer:
             return inf
         route, theirs = peer.route(stripe), peer.branches
-        if not 0 < len(route) < MAX_DEPTH or self.name in route:
+        if not 0 < len(route) < messages.MAX_DEPTH or self.name in route:
             return inf  # it is disconnected, or our own descendant
         if len(route) == 1:
             return -inf  # the source has chosen us
@@ -93,7 +87,7 @@ class Trees:
         long_ago_s = self.relay.ctx.now() - patience_s
         due = self.relay.buffer.get(self.relay.playback.needed)
         if due and due.announced_s < long_ago_s:
-            for index in indexes(FULL_MASK & ~due.mask):
+            for index in indexes(messages.FULL_MASK & ~due.mask):
                 one = self.parents[index % self.stripes]
                 if one and one.received_s < long_ago_s and one.has(due.number, index):
                     one.back_off(BACKOFF_FACTOR * patience_s)
@@ -120,8 +114,8 @@ class Trees:
     def is_child(self, peer: Peer, index: int) -> bool:
         return bool(peer.branches.wanted >> index % self.stripes & 1)
 
-    def map_for(self, peer: Address, ours: BufferMap) -> BufferMap:
+    def map_for(self, peer: Address, ours: messages.BufferMap) -> messages.BufferMap:
         parents = enumerate(self.parents)
         wanted = sum(1 << i for i, one in parents if one and one.address == peer)
-        branches = Branches(self.routes, self.children, self.slots, wanted)
-        return BufferMap(ours.first, ours.masks, ours.needed, branches)
+        branches = messages.Branches(self.routes, self.children, self.slots, wanted)
+        return messages.BufferMap(ours.first, ours.masks, ours.needed, branches)

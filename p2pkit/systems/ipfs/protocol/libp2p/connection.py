@@ -11,23 +11,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from p2pkit.core import Address, Context, RemoteProtocolError
-from p2pkit.systems.ipfs.protocol.libp2p.encoding import (
-    Fields,
-    prefixed,
-    protobuf,
-    take_prefixed,
-)
+from p2pkit.systems.ipfs.protocol.libp2p import encoding, multistream
 from p2pkit.systems.ipfs.protocol.libp2p.identity import (
     Identity,
     pack_address,
     tcp_port,
-)
-from p2pkit.systems.ipfs.protocol.libp2p.multistream import (
-    NOISE,
-    Negotiation,
-    Noise,
-    Select,
-    encode_line,
 )
 from p2pkit.systems.ipfs.protocol.libp2p.noise import Handshake
 from p2pkit.systems.ipfs.protocol.libp2p.yamux import Stream, Yamux
@@ -48,13 +36,15 @@ class Connection:
         self.is_dialer = is_dialer
         self.listens_at = remote  # if the peer dialed us, identify corrects this
         self.peer_id = ""  # known when all layers are up
-        self._security = Negotiation(
-            [NOISE], lambda said: ctx.send(remote, Select(said)), proposes=is_dialer
+        self._security = multistream.Negotiation(
+            [multistream.NOISE],
+            lambda said: ctx.send(remote, multistream.Select(said)),
+            proposes=is_dialer,
         )
         self._handshake = Handshake(identity, ctx.rng, is_dialer=is_dialer)
         self._plain = bytearray()
         self._yamux = Yamux(self._encrypt, is_dialer=is_dialer)
-        self._negotiations: dict[Stream, Negotiation] = {}
+        self._negotiations: dict[Stream, multistream.Negotiation] = {}
         self._out: Stream | None = None  # carries the application's messages
         self._unsent = bytearray()  # messages queued until it is negotiated
 
@@ -71,12 +61,12 @@ class Connection:
         """Send a message of the application; it is lost if its stream is reset."""
         self._out = self._out or self._open(self.protocols)
         if self.backlog_bytes < MAX_HELD_BYTES:
-            self._unsent += prefixed(message)
+            self._unsent += encoding.prefixed(message)
         self._flush()
 
-    def receive(self, message: Select | Noise) -> list[bytes]:
+    def receive(self, message: multistream.Select | multistream.Noise) -> list[bytes]:
         """Process a wire message; return the application messages it completes."""
-        if isinstance(message, Select):
+        if isinstance(message, multistream.Select):
             self._on_select(message.protocol)
         elif self._handshake.steps:
             self._on_handshake(message.data)
@@ -89,17 +79,17 @@ class Connection:
         if self._security.has_failed:
             raise RemoteProtocolError("does not speak Noise")
         if self._security.agreed and self.is_dialer:
-            self.ctx.send(self.remote, Noise(self._handshake.write()))
+            self.ctx.send(self.remote, multistream.Noise(self._handshake.write()))
 
     def _on_handshake(self, data: bytes) -> None:
         self._handshake.read(data)
         if self._handshake.steps:
-            self.ctx.send(self.remote, Noise(self._handshake.write()))
+            self.ctx.send(self.remote, multistream.Noise(self._handshake.write()))
         if not self._handshake.steps:
             self._sending, self._receiving = self._handshake.split()
-            self._muxer = Negotiation(
+            self._muxer = multistream.Negotiation(
                 [YAMUX],
-                lambda said: self._encrypt(encode_line(said)),
+                lambda said: self._encrypt(multistream.encode_line(said)),
                 proposes=self.is_dialer,
             )
 
@@ -126,22 +116,22 @@ class Connection:
         dialog = self._negotiations[stream]
         protocol = dialog.read(stream.inbox)
         if protocol in self.protocols:
-            yield from take_prefixed(stream.inbox, MAX_MESSAGE_BYTES)
+            yield from encoding.take_prefixed(stream.inbox, MAX_MESSAGE_BYTES)
         elif protocol == PING:
             stream.outbox += stream.inbox
             stream.inbox.clear()
         elif protocol == IDENTIFY and dialog.proposes:
-            for message in take_prefixed(stream.inbox, MAX_MESSAGE_BYTES):
-                self._on_identify(Fields(message))
+            for message in encoding.take_prefixed(stream.inbox, MAX_MESSAGE_BYTES):
+                self._on_identify(encoding.Fields(message))
         elif protocol == IDENTIFY and not stream.is_closing:
-            stream.outbox += prefixed(self._identify())
+            stream.outbox += encoding.prefixed(self._identify())
             stream.is_closing = True
         # A peer may close its half of our stream at once, and still read from it.
         if dialog.has_failed or (stream.got_fin and stream is not self._out):
             stream.is_closing = True
 
     def _identify(self) -> bytes:
-        return protobuf(
+        return encoding.protobuf(
             (1, self._handshake.identity.public),
             (2, pack_address(self.ctx.me.address)),
             *((3, one.encode()) for one in (*self.protocols, IDENTIFY, PING)),
@@ -150,7 +140,7 @@ class Connection:
             (6, b"p2pkit"),
         )
 
-    def _on_identify(self, fields: Fields) -> None:
+    def _on_identify(self, fields: encoding.Fields) -> None:
         """Trust only the reported port: a peer must not name another host."""
         port = next(filter(None, map(tcp_port, fields.blobs(2))), 0)
         if port and not self.is_dialer:
@@ -164,9 +154,9 @@ class Connection:
     def _negotiate(
         self, stream: Stream, protocols: Sequence[str], proposes: bool
     ) -> None:
-        self._negotiations[stream] = Negotiation(
+        self._negotiations[stream] = multistream.Negotiation(
             protocols,
-            lambda said: stream.outbox.extend(encode_line(said)),
+            lambda said: stream.outbox.extend(multistream.encode_line(said)),
             proposes=proposes,
         )
 
@@ -182,4 +172,4 @@ class Connection:
             self._unsent.clear()
 
     def _encrypt(self, plain: bytes) -> None:
-        self.ctx.send(self.remote, Noise(self._sending.encrypt(plain)))
+        self.ctx.send(self.remote, multistream.Noise(self._sending.encrypt(plain)))

@@ -23,13 +23,7 @@ from cryptography.hazmat.primitives.serialization import load_der_public_key
 
 from p2pkit.core import Address, LocalProtocolError, RemoteProtocolError, parse_address
 from p2pkit.core.errors import brief
-from p2pkit.systems.ipfs.protocol.libp2p.encoding import (
-    Fields,
-    from_digits,
-    prefixed,
-    protobuf,
-    to_base58,
-)
+from p2pkit.systems.ipfs.protocol.libp2p import encoding
 
 ED25519, SECP256K1 = 1, 2  # the other two key types, RSA and ECDSA, are in DER
 MAX_INLINE_BYTES = 42  # keys up to this length are inlined in the peer id
@@ -45,15 +39,17 @@ class Identity:
     def __init__(self, secret: bytes) -> None:
         key = ed25519.Ed25519PrivateKey.from_private_bytes(secret)
         self.sign = key.sign
-        self.public = protobuf((1, ED25519), (2, key.public_key().public_bytes_raw()))
+        self.public = encoding.protobuf(
+            (1, ED25519), (2, key.public_key().public_bytes_raw())
+        )
         self.peer_id = peer_id(self.public)
 
 
 def peer_id(public: bytes) -> str:
     """Return the multihash of a public key, in base 58."""
     if len(public) <= MAX_INLINE_BYTES:
-        return to_base58(b"\x00" + prefixed(public))
-    return to_base58(b"\x12" + prefixed(sha256(public).digest()))
+        return encoding.to_base58(b"\x00" + encoding.prefixed(public))
+    return encoding.to_base58(b"\x12" + encoding.prefixed(sha256(public).digest()))
 
 
 def read_peer_id(text: str) -> str:
@@ -65,21 +61,21 @@ def read_peer_id(text: str) -> str:
         if base == "b":
             data = b32decode(rest + "=" * (-len(rest) % 8), casefold=True)
         elif base == "k":
-            data = from_digits(rest[:200].lower(), digits + ascii_lowercase)
+            data = encoding.from_digits(rest[:200].lower(), digits + ascii_lowercase)
         elif base == "z":
-            data = from_digits(rest[:200])
+            data = encoding.from_digits(rest[:200])
     if not data.startswith(KEY_CID):
         reason = (
             f"{brief(text)} is not a peer id: one begins with 12D3, Qm, bafz or k51"
         )
         raise LocalProtocolError(reason)
-    return to_base58(data.removeprefix(KEY_CID))
+    return encoding.to_base58(data.removeprefix(KEY_CID))
 
 
 def verify(public: bytes, signature: bytes, data: bytes) -> None:
     """Raise `RemoteProtocolError` unless the signature of `data` is valid."""
     try:
-        match _load_public_key(Fields(public)):
+        match _load_public_key(encoding.Fields(public)):
             case ed25519.Ed25519PublicKey() as key:
                 key.verify(signature, data)
             case ec.EllipticCurvePublicKey() as key:
@@ -92,7 +88,7 @@ def verify(public: bytes, signature: bytes, data: bytes) -> None:
         raise RemoteProtocolError("false signature") from error
 
 
-def _load_public_key(key: Fields) -> object:
+def _load_public_key(key: encoding.Fields) -> object:
     kind, data = key.number(1), key.blob(2)
     if kind == ED25519:
         return ed25519.Ed25519PublicKey.from_public_bytes(data)
