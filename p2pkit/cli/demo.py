@@ -23,14 +23,8 @@ from p2pkit.view import LiveView, watch
 from p2pkit.view.live import has_display
 
 EXAMPLE_METHODS = (
-    "put",
-    "film",
-    "publish",
-    "refresh",
-    "broadcast",
-    "list_members",
-    "sample",
-)
+    "put", "film", "publish", "refresh", "broadcast", "list_members", "sample",
+)  # fmt: skip
 """Methods to suggest to a guest node; the first that the protocol has is used."""
 
 SPREADING_METHODS = frozenset({"put", "film", "publish", "broadcast"})

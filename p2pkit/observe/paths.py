@@ -99,15 +99,9 @@ def steps(finished: Finished, named: Mapping[int, str] | None = None) -> pd.Data
 
 
 _COLUMNS = (
-    "peer",
-    "hop",
-    "named_by",
-    "asked_ms",
-    "took_ms",
-    "outcome",
-    "returned",
+    "peer", "hop", "named_by", "asked_ms", "took_ms", "outcome", "returned",
     "distance_bits",
-)
+)  # fmt: skip
 
 
 def _row(

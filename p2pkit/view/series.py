@@ -35,10 +35,6 @@ class Rates(NamedTuple):
     by_kind: dict[str, list[float]]
 
 
-Sample = tuple[float, Counters]
-"""A time in seconds of the run, and the counters of all nodes at that time."""
-
-
 def rates(source: Any, what: str = "messages", step_s: float | None = None) -> Rates:
     """Return the sending rate per second, by message type.
 

@@ -29,13 +29,8 @@ UTF8_NAMES = 0x800
 """The zip flag for names in UTF-8, which many programs use without setting it."""
 
 READ_ERRORS = (
-    OSError,
-    RuntimeError,
-    ValueError,
-    EOFError,
-    zipfile.BadZipFile,
-    zlib.error,
-)
+    OSError, RuntimeError, ValueError, EOFError, zipfile.BadZipFile, zlib.error,
+)  # fmt: skip
 
 
 class Remark(NamedTuple):

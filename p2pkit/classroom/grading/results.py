@@ -78,8 +78,8 @@ class Result(msgspec.Struct, frozen=True):
     refused: str = ""  # why nothing was graded; else empty
 
 
-def encode_result(result: Result) -> bytes:
-    """Return a result as JSON, the same bytes for the same result."""
+def encode_result(result: Result | Record | list[Result]) -> bytes:
+    """Return results or a record as JSON, the same bytes for the same value."""
     text = msgspec.json.encode(result, order="deterministic")
     return msgspec.json.format(text, indent=1) + b"\n"
 
@@ -122,9 +122,7 @@ class Store:
 
     def put(self, submission: Submission, record: Record) -> None:
         """Store a record atomically."""
-        text = msgspec.json.encode(record, order="deterministic")
-        data = msgspec.json.format(text, indent=1) + b"\n"
-        replace_file(self.path(submission.name), data)
+        replace_file(self.path(submission.name), encode_result(record))
 
 
 def replace_file(path: Path, data: bytes) -> None:

@@ -8,10 +8,8 @@ import re
 from collections.abc import Iterable, Sequence
 from xml.etree import ElementTree
 
-import msgspec
-
 from p2pkit.classroom.grading.gradebook import Grade
-from p2pkit.classroom.grading.results import CheckResult, Result
+from p2pkit.classroom.grading.results import CheckResult, Result, encode_result
 from p2pkit.classroom.lab_files.rosters import (
     ID_HEADINGS,
     MAIL_HEADINGS,
@@ -130,8 +128,7 @@ def junit_xml(results: Iterable[Result]) -> bytes:
 
 def grades_json(results: Sequence[Result]) -> bytes:
     """Return all results as JSON, for programs such as the instructor's notebook."""
-    text = msgspec.json.encode(list(results), order="deterministic")
-    return msgspec.json.format(text, indent=1) + b"\n"
+    return encode_result(list(results))
 
 
 def _add_case(suite: ElementTree.Element, check: CheckResult, of: Result) -> None:

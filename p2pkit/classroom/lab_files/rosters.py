@@ -23,9 +23,6 @@ ID_RULE = "use at most 64 ASCII letters, digits and . _ - @ ' +"
 MAX_TITLE_ROWS = 30
 """Maximum rows to search for the headings: some platforms put a title above."""
 
-SHOWN = 5
-"""Maximum number of choices or rows that an error message lists."""
-
 CANVAS = plain_words("sisuserid sisloginid")
 """Beside these headings, ``ID`` is Canvas's own user id."""
 

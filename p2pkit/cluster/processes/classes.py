@@ -29,13 +29,8 @@ STRUCT_OPTIONS = (
 """The options of a struct class, which its `__struct_config__` reports."""
 
 _GENERATED = (
-    "__struct_",
-    "__msgspec_",
-    "__slots__",
-    "__dict__",
-    "__weakref__",
-    "_abc_",
-)
+    "__struct_", "__msgspec_", "__slots__", "__dict__", "__weakref__", "_abc_",
+)  # fmt: skip
 """Prefixes of the attributes that a struct class gets when it is created or used."""
 
 received: WeakSet[type] = WeakSet()

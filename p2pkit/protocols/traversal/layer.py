@@ -176,13 +176,8 @@ def _context(ctx: BindContext, **changes: Any) -> BindContext:
 
 
 NOT_FROM_PEERS = (
-    stun.Stun,
-    stun.ChannelData,
-    m.Register,
-    m.Registered,
-    m.Introduce,
-    m.Introduction,
-)
+    stun.Stun, stun.ChannelData, m.Register, m.Registered, m.Introduce, m.Introduction,
+)  # fmt: skip
 
 
 class Traversing:

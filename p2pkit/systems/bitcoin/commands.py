@@ -1,7 +1,5 @@
 """The option that Bitcoin adds to ``p2pkit node``."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """The option that BOINC adds to ``p2pkit node``."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

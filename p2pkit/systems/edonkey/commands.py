@@ -1,7 +1,5 @@
 """The links that eDonkey adds to ``p2pkit get``."""
 
-from __future__ import annotations
-
 from p2pkit.cli.links import LinkHandler
 
 LINKS = LinkHandler(

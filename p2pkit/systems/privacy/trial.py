@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from p2pkit.cluster.nemesis import Chaos
@@ -34,29 +35,18 @@ def _keeps_its_guard(run: Any) -> Verdict:
     return Verdict("a node keeps its guard", entries.count(entries[0]), len(entries))
 
 
-DANDELION = Trial(
-    Dandelion,
-    {"publish": lambda rng: rng.randbytes(4)},
-    [_survives_a_black_hole],
+_trial = partial(
+    Trial,
     nodes=6,
     rate_hz=2.0,
     chaos=Chaos(kill=2, cut=1, loss=1),
     link=LINK,
     delay_s=0.1,
-    embargo_s=1.0,
 )
+_WORKLOAD = {"publish": lambda rng: rng.randbytes(4)}
 
-ONION = Trial(
-    Onion,
-    {"publish": lambda rng: rng.randbytes(4)},
-    [_keeps_its_guard],
-    nodes=6,
-    rate_hz=2.0,
-    chaos=Chaos(kill=2, cut=1, loss=1),
-    link=LINK,
-    delay_s=0.1,
-    receipt_s=1.0,
-)
+DANDELION = _trial(Dandelion, _WORKLOAD, [_survives_a_black_hole], embargo_s=1.0)
+ONION = _trial(Onion, _WORKLOAD, [_keeps_its_guard], receipt_s=1.0)
 
 WHOLE = {"dandelion": DANDELION, "onion": ONION}
 

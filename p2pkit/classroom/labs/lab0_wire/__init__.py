@@ -1,7 +1,5 @@
 """Lab 0, tools and messages: already solved, as an introduction to the labs."""
 
-from __future__ import annotations
-
 from p2pkit.classroom.labs.check import checks_in
 from p2pkit.classroom.labs.lab import Lab, opening
 from p2pkit.classroom.labs.lab0_wire import checks

@@ -1,7 +1,5 @@
 """Lab 10, chain: Merkle proofs, choosing the tip, spotting a double spend."""
 
-from __future__ import annotations
-
 from p2pkit.classroom.labs.check import checks_in
 from p2pkit.classroom.labs.lab import Lab, opening
 from p2pkit.classroom.labs.lab10_chain import checks

@@ -81,6 +81,6 @@ def query_overlay(run: Run, asker: int, title: str) -> Overlay:
     return Overlay(f"{title}: {len(first)} of {len(groups)}", groups, links)
 
 
-# A title that some libraries share, and one that none has.
+# A title that some libraries share.
 
-TITLE, ABSENT = "Moby-Dick", "The book of sand"
+TITLE = "Moby-Dick"

@@ -1,7 +1,5 @@
 """Lab 3, Chord: a ring in which any node can look up the owner of a key."""
 
-from __future__ import annotations
-
 from p2pkit.classroom.labs.check import checks_in
 from p2pkit.classroom.labs.lab import Lab, opening
 from p2pkit.classroom.labs.lab3_chord import checks

@@ -1,7 +1,5 @@
 """Lab 4, Kademlia: finding the nodes closest to a key with few requests."""
 
-from __future__ import annotations
-
 from p2pkit.classroom.labs.check import checks_in
 from p2pkit.classroom.labs.lab import Lab, opening
 from p2pkit.classroom.labs.lab4_kademlia import checks

@@ -1,7 +1,5 @@
 """Lab 5, failure detection: distinguishing crashed nodes from slow ones."""
 
-from __future__ import annotations
-
 from p2pkit.classroom.labs.check import checks_in
 from p2pkit.classroom.labs.lab import Lab, opening
 from p2pkit.classroom.labs.lab5_failure_detection import checks

@@ -1,7 +1,5 @@
 """Lab 6, bandwidth: what a message costs on the wire, and how to reduce it."""
 
-from __future__ import annotations
-
 from p2pkit.classroom.labs.check import checks_in
 from p2pkit.classroom.labs.lab import CLOSED, Lab, opening
 from p2pkit.classroom.labs.lab6_bandwidth import checks

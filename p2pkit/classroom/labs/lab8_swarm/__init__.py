@@ -1,7 +1,5 @@
 """Lab 8, BitTorrent swarms: piece selection and choking."""
 
-from __future__ import annotations
-
 from p2pkit.classroom.labs.check import checks_in
 from p2pkit.classroom.labs.lab import Lab, opening
 from p2pkit.classroom.labs.lab8_swarm import checks

@@ -1,7 +1,5 @@
 """Lab 9, volunteer computing: quorums, deadlines and credit."""
 
-from __future__ import annotations
-
 from p2pkit.classroom.labs.check import checks_in
 from p2pkit.classroom.labs.lab import Lab, opening
 from p2pkit.classroom.labs.lab9_volunteers import checks
