@@ -147,10 +147,8 @@ def _show(view: LiveView, cluster: Cluster) -> None:
 
 def _announce(cluster: Cluster, name: str, typed: str, url: str | None) -> None:
     run = cluster.run
-    where = (
-        "virtual time" if run.is_virtual else _pluralize(run.honest_hosts, "process")
-    )
-    say(f"{_pluralize(len(cluster), f'{name} node')} in {where}: {url}")
+    where = "virtual time" if run.is_virtual else _plural(run.honest_hosts, "process")
+    say(f"{_plural(len(cluster), f'{name} node')} in {where}: {url}")
     if not run.is_virtual and name not in SCENES:  # an attack scene blocks guests
         protocol = typed if ".py" in typed else name
         options = director(cluster).description.scene.options_for(len(cluster))
@@ -191,6 +189,6 @@ def example_call(kind: type[Any]) -> list[str]:
     return [verb, *needed, *(["--stay", str(STAY_S)] if stays else [])]
 
 
-def _pluralize(count: int, what: str) -> str:
+def _plural(count: int, what: str) -> str:
     plural = f"{what}es" if what.endswith("s") else f"{what}s"
     return f"{count} {what if count == 1 else plural}"

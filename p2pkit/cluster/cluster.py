@@ -61,7 +61,7 @@ from p2pkit.cluster.packets.attackers import (
     admit,
     forge,
     has_headers,
-    optional_address,
+    maybe_address,
     require_private,
     workbench,
 )
@@ -1036,9 +1036,7 @@ class Cluster:
         bench = self._workbench()
         if has_headers(packet):
             require_private(self.network)
-            return bench.ask_crafted(
-                packet, optional_address(self.run, node), timeout_s
-            )
+            return bench.ask_crafted(packet, maybe_address(self.run, node), timeout_s)
         response = bench.ask(packet, address_of(self.run, node), timeout_s, stream)
         if response is None and self.run.has_attackers:
             reason = (
@@ -1071,7 +1069,7 @@ class Cluster:
             packet = list(packet)  # it is iterated twice
         if has_headers(packet):
             require_private(self.network)
-            return bench.send_crafted(packet, optional_address(self.run, node))
+            return bench.send_crafted(packet, maybe_address(self.run, node))
         return bench.tell(packet, address_of(self.run, node), stream)
 
     def sniffer(self, **options: Any) -> Sniffer:

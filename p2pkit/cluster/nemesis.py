@@ -285,21 +285,19 @@ def _clock(run: Run, node: int, pace: float) -> End:
     )
 
 
-def _split_addresses(
-    run: Run, nodes: Iterable[int]
-) -> tuple[set[Address], set[Address]]:
+def _two_sides(run: Run, nodes: Iterable[int]) -> tuple[set[Address], set[Address]]:
     """Return the addresses of some nodes, and those of all others."""
     ours = {run.record_of(one).address for one in nodes}
     return ours, {one.address for one in run.records} - ours
 
 
 def _cut(run: Run, *nodes: int) -> End:
-    return Installed(run, [Partition(_split_addresses(run, nodes))]).remove
+    return Installed(run, [Partition(_two_sides(run, nodes))]).remove
 
 
 def _sever(run: Run, *nodes: int) -> End:
     if run.is_virtual:  # on loopback, almost nothing is in flight
-        ours, theirs = _split_addresses(run, nodes)
+        ours, theirs = _two_sides(run, nodes)
         for sources, targets in (ours, theirs), (theirs, ours):
             for entry in _in_flight(run, sources, targets):
                 _scheduler(run).withdraw(entry, "partition")
@@ -336,13 +334,11 @@ def _scheduler(run: Run) -> Any:
 
 
 def _mute(run: Run, *nodes: int) -> End:
-    return Installed(run, [OneWayCut(*_split_addresses(run, nodes))]).remove
+    return Installed(run, [OneWayCut(*_two_sides(run, nodes))]).remove
 
 
 def _flap(run: Run, *nodes: int) -> End:
-    return Installed(
-        run, [Flapping(Partition(_split_addresses(run, nodes)), FLAP_S)]
-    ).remove
+    return Installed(run, [Flapping(Partition(_two_sides(run, nodes)), FLAP_S)]).remove
 
 
 def _slow(run: Run, node: int, by_s: float) -> End:

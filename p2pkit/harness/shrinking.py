@@ -111,7 +111,7 @@ class Shrinker:
             self.played = before  # a property may fail only because the run was short
             return self.fails(luck, steps=steps, ends_s=round(last_s + settles_s, 3))
 
-        _minimize(self.played.case.steps, enough)
+        _shrink(self.played.case.steps, enough)
 
     def _simpler_mixes(self, mix: Mix) -> Iterator[Played]:
         """Yield failing runs of ever simpler fault mixes, retargeting the faults."""
@@ -187,7 +187,7 @@ class Shrinker:
 
     def _fewer_steps(self, lucks: list[int]) -> None:
         steps = self.played.case.steps
-        _minimize(steps, lambda some: self.fails(lucks, steps=some))
+        _shrink(steps, lambda some: self.fails(lucks, steps=some))
 
     def shrink_nodes(self) -> None:
         """Remove nodes that no step refers to."""
@@ -210,9 +210,7 @@ class Shrinker:
         ):
             case, places = self.played.case, dict(enumerate(order))
             steps = tuple(one.among(places) for one in case.steps)
-            _minimize(
-                steps, lambda some: self.fails([self.played.case.luck], steps=some)
-            )
+            _shrink(steps, lambda some: self.fails([self.played.case.luck], steps=some))
 
     def shrink_delays(self) -> None:
         """Give all messages one delay, except those that the failure needs."""
@@ -234,7 +232,7 @@ class Shrinker:
             (*key, fate.deliveries, fate.corrupt) for key, fate in fates.items()
         )
         if self.fails([case.luck], usual_s=usual_s, odd=odd):
-            _minimize(odd, lambda some: self.fails([case.luck], odd=some))
+            _shrink(odd, lambda some: self.fails([case.luck], odd=some))
             self._fewer_steps([case.luck])
 
 
@@ -263,7 +261,7 @@ def _size(played: Played) -> int:
     return len(played.case.steps) + len(played.case.odd)
 
 
-def _minimize(things: tuple[T, ...], enough: Callable[[tuple[T, ...]], bool]) -> None:
+def _shrink(things: tuple[T, ...], enough: Callable[[tuple[T, ...]], bool]) -> None:
     """Remove halves, then quarters, then single items, while the rest suffices."""
     size = max(1, len(things) // 2)
     while things:

@@ -640,7 +640,7 @@ PACKAGE_DIR = Path(__file__).parents[1]
 MAX_FRAMES = 6
 MAX_TEXT = 300
 
-MODULE_HINTS = {
+HINTS = {
     "random": "chance comes from self.ctx.rng",
     "time": "self.ctx.now() is the time, and self.ctx.after waits",
 }
@@ -686,9 +686,7 @@ def student_error(error: BaseException, where: str) -> StudentError:
         message = f"{_innermost(error, where)} is not written yet"
         detail = cut(str(error))
         return NotWritten(f"{message}: {detail}" if detail else message, lines)
-    instead = (
-        MODULE_HINTS.get(error.name or "") if isinstance(error, NameError) else None
-    )
+    instead = HINTS.get(error.name or "") if isinstance(error, NameError) else None
     more = f"; {instead}" if instead and "." in where else ""
     return StudentError(f"{where} raised {named(error)}{more}", lines)
 

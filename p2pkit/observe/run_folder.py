@@ -34,7 +34,7 @@ FORMAT = 3
 """Version of run folders. 1 has no overlay, no calls and no version number; 2 has no
 sequence numbers in its calls, and abbreviates long values."""
 
-MAX_FILE_BYTES, MAX_METADATA_BYTES = 256 << 20, 16 << 20
+MAX_FILE_BYTES, MAX_META_BYTES = 256 << 20, 16 << 20
 """Maximum size of a stored trace or final state, and of ``run.json``."""
 
 STORED_STRUCTS: tuple[type[msgspec.Struct], ...] = (
@@ -101,7 +101,7 @@ class Kept:
             raise ClusterError(reason) from error
 
     def _load(self, path: Path, max_bytes: int) -> None:
-        about = _read(path / "run.json", min(max_bytes, MAX_METADATA_BYTES))
+        about = _read(path / "run.json", min(max_bytes, MAX_META_BYTES))
         self.about: dict[str, Any] = json.loads(about)
         version = self.about.get("format", 1)
         if version > FORMAT:

@@ -87,9 +87,7 @@ class Session:
         self._stop = threading.Event()
         self._polled, self._poll_count = threading.Condition(), 0
         self._workers = Workers(self.run_command)
-        self._thread = threading.Thread(
-            target=self._read_feed, name="view", daemon=True
-        )
+        self._thread = threading.Thread(target=self._run_feed, name="view", daemon=True)
         self._open(cluster)
 
     @property
@@ -388,7 +386,7 @@ class Session:
             "menu": menu and {"titles": menu.titles, "current": menu.current},
         }
 
-    def _read_feed(self) -> None:
+    def _run_feed(self) -> None:
         try:
             while not self._stop.is_set():
                 feed = self._feed

@@ -103,8 +103,8 @@ def workload(
             took_s.append(cluster.now() - began_s)
             cluster.advance(0.5)  # messages still in flight count too
         spent = [
-            (sent - sent_before, received - received_before)
-            for (sent, received), (sent_before, received_before) in zip(
+            (sent - sent_before, received - last_received)
+            for (sent, received), (sent_before, last_received) in zip(
                 _loads(cluster), before, strict=True
             )
         ]

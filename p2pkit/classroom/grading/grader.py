@@ -29,7 +29,7 @@ from p2pkit.classroom.labs.lab import (
     Lab,
     find,
     hidden_ticket_of,
-    skipped_verdict,
+    skip_verdict,
     slugs,
     ticket_of,
 )
@@ -243,7 +243,7 @@ class Examiner:
         self.structs = structs_of(lab)
         self.code = code
         self._program = Program({one.number: one.source for one in code.cells})
-        self._cells_for = cache(self._find_cells)
+        self._cells_of = cache(self._find_cells)
         self._shares: dict[str, float] = {}  # of visible cases, by check
         self._waited_s = 0.0
 
@@ -257,7 +257,7 @@ class Examiner:
         above = self.code.before.get(check.id)
         result = self._check(check, above)
         if result.earned < check.points and any(
-            self._cells_for(name, above) != self._cells_for(name, None)
+            self._cells_of(name, above) != self._cells_of(name, None)
             for name in check.names
             if name not in check.answers
         ):
@@ -341,9 +341,7 @@ class Examiner:
         """Run a case in one process; only safe if a hidden case confirms it."""
         reply_s = min(self.together.reply_s, self.sandbox.account.allowance.wall_s)
         limits = structs.replace(self.together, reply_s=reply_s)
-        behind = {
-            cell for name in check.names for cell in self._cells_for(name, within)
-        }
+        behind = {cell for name in check.names for cell in self._cells_of(name, within)}
         remote = self.sandbox.child(sorted(behind) or None, limits, knows_checks=True)
         try:
             answer = remote.ask(
@@ -364,7 +362,7 @@ class Examiner:
         subject = SandboxSubject(
             self.sandbox,
             self.structs,
-            lambda name: self._cells_for(name, within),
+            lambda name: self._cells_of(name, within),
             TRIAL_LIMITS,
             self._answer_cells(check),
         )
@@ -382,7 +380,7 @@ class Examiner:
         """Return a verdict if a prerequisite check earned nothing; see `Lab`."""
         for first_id in check.needs:
             if self._shares.get(first_id) == 0:
-                return skipped_verdict(self.lab[first_id], case.seed)
+                return skip_verdict(self.lab[first_id], case.seed)
         return None
 
 

@@ -249,9 +249,7 @@ class Collection:
         own = [one for one in entries if one not in labels]
         if is_archive(path):  # "lab1_ada.ipynb" and "lab1_ben.ipynb" in one zip
             notebooks = [one for one in own if NOTEBOOK.fullmatch(one.name)]
-            return any(
-                FILLER.fullmatch(self._id_in_name(one.name)) for one in notebooks
-            )
+            return any(FILLER.fullmatch(self._name_stem(one.name)) for one in notebooks)
         is_work = [NOTEBOOK.fullmatch(one.name) or is_archive(one) for one in own]
         return any(is_work) and not (labels and len(own) < len(labels))
 
@@ -262,7 +260,7 @@ class Collection:
                 path, file_type_error(path) or "not a notebook (.ipynb) or a zip file"
             )
             return
-        label = Label("", self._id_in_name(path.name), entry=path.name, own=path.name)
+        label = Label("", self._name_stem(path.name), entry=path.name, own=path.name)
         if not self.register.knows(label):
             if FILLER.fullmatch(label.text):  # no id in the name: use the folder's
                 above = (folder.absolute(), *folder.absolute().parents)
@@ -333,7 +331,7 @@ class Collection:
                 for one in students
             ]  # fmt: skip
 
-    def _id_in_name(self, name: str) -> str:
+    def _name_stem(self, name: str) -> str:
         """Return a notebook's name without the lab's slug and any copy suffix."""
         match = NOTEBOOK.fullmatch(name)
         rest = match["stem"] if match else name

@@ -89,9 +89,7 @@ def run_visible(
         in_time = _run(command_for(_pytest(), trust=trust), place, limit_s)
         walls = _read_layers(place / WALLS_FILE)
         if walls != ISOLATION_LAYERS and not trust:
-            return VisibleRun(
-                stopped=f"it was not run: {_missing_layers(walls)}", walls=walls
-            )
+            return VisibleRun(stopped=f"it was not run: {_missing(walls)}", walls=walls)
         if not in_time:
             return VisibleRun(stopped=f"it took more than {limit_s:g} s", walls=walls)
         return _read_report(place / "report.xml", walls)
@@ -106,10 +104,10 @@ def why_not_visible() -> str:
     with _temp_folder() as place:
         _run(command_for([sys.executable, "-c", ""]), place, TIMEOUT_S)
         walls = _read_layers(place / WALLS_FILE)
-        return "" if walls == ISOLATION_LAYERS else _missing_layers(walls)
+        return "" if walls == ISOLATION_LAYERS else _missing(walls)
 
 
-def _missing_layers(walls: Sequence[str]) -> str:
+def _missing(walls: Sequence[str]) -> str:
     missing = [one for one in ISOLATION_LAYERS if one not in walls]
     return f"this machine cannot isolate a Jupyter kernel with {' and '.join(missing)}"
 

@@ -191,7 +191,7 @@ def exact(subject: Subject, case: Case, name: str, truth: float, what: str) -> V
     answer = number_of(subject, name)
     finding = ask(
         f"`{name}`: how many {what}", answer == truth,
-        "the value from your own run", _format_answer(answer),
+        "the value from your own run", _answer_text(answer),
         "repeat the run with `lab.run()`, and count in its journal",
     )  # fmt: skip
     return Verdict((finding,), case["seed"])
@@ -203,7 +203,7 @@ def near(subject: Subject, case: Case, name: str, truth: float, what: str) -> Ve
     finding = ask(
         f"`{name}`: which share is {what}",
         answer is not None and abs(answer - truth) <= HALF_PERCENT,
-        "a share between 0 and 1, within 0.005", _format_answer(answer),
+        "a share between 0 and 1, within 0.005", _answer_text(answer),
         "is it a share, such as 0.25, and not 25?",
     )  # fmt: skip
     return Verdict((finding,), case["seed"])
@@ -221,7 +221,7 @@ def together(
         f"{', '.join(f'`{name}`' for name in truths)} are all correct",
         all(answer.holds for answer in answers),
         "the values from your own run; they count only together",
-        ", ".join(_format_answer(number_of(subject, name)) for name in truths),
+        ", ".join(_answer_text(number_of(subject, name)) for name in truths),
         "compute each from the journal of `lab.run()`; a share is 0.25, not 25",
     )  # fmt: skip
     return Verdict((finding,), case["seed"])
@@ -235,7 +235,7 @@ def answer_finding(
     return ask(
         f"{name}: {what}",
         answer is not None and abs(answer - truth) <= room + ROUNDING,
-        "the value from your own run", _format_answer(answer),
+        "the value from your own run", _answer_text(answer),
         "repeat the run with `lab.run()`, and read its events and its journal",
     )  # fmt: skip
 
@@ -255,5 +255,5 @@ def as_number(answer: Any) -> float | None:
         return None
 
 
-def _format_answer(answer: float | None) -> str:
+def _answer_text(answer: float | None) -> str:
     return "no number yet" if answer is None else f"{answer:g}"

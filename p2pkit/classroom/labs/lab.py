@@ -133,13 +133,11 @@ class Lab:
             visible = Case(case.parameters, seed, first.given)
             found = self.examine(first_id, subject, visible)
             if found.share == 0:  # report an infinite loop immediately
-                return (
-                    found if CALL_MONITOR.ended else skipped_verdict(first, case.seed)
-                )
+                return found if CALL_MONITOR.ended else skip_verdict(first, case.seed)
         return check.examine(subject, case)
 
 
-def skipped_verdict(first: Check, seed: int) -> Verdict:
+def skip_verdict(first: Check, seed: int) -> Verdict:
     """Return the verdict for a check whose prerequisite earns nothing."""
     reason = f"check {first.id} comes first: {first.sentence}. {SKIPPED_SUFFIX}"
     return Verdict(seed=seed, stopped=reason)

@@ -33,7 +33,7 @@ LIFEGUARD_FEATURES = ("local_health", "confirmations", "buddy")
 LIFEGUARD_REF: dict[str, Any] = {"hearsay": True, "suspicion_mult": 5}
 """The settings of the Lifeguard paper: alpha is 5, and beta is 6."""
 
-TARGET_ALARMS, MIN_PERIODS, MAX_PERIODS = 240, 60, 4000
+ALARM_GOAL, MIN_PERIODS, MAX_PERIODS = 240, 60, 4000
 """Target number of false alarms over all runs, and bounds on the periods per run: long
 enough that the unfinished probes of the last period are negligible."""
 
@@ -106,9 +106,7 @@ def false_alarms(options: ExperimentOptions) -> Iterator[Row]:
 def _false_alarms(n: int, loss: float, k: int, seeds: range) -> Row:
     law = swim.expected_false_alarms(loss, k)
     scale = e / (e - 1)
-    wanted = (
-        ceil(TARGET_ALARMS / (len(seeds) * n * law / scale)) if law else MAX_PERIODS
-    )
+    wanted = ceil(ALARM_GOAL / (len(seeds) * n * law / scale)) if law else MAX_PERIODS
     periods = max(MIN_PERIODS, min(wanted, MAX_PERIODS))
     found = [swim.false_alarms(n, loss, k, periods, seed) for seed in seeds]
     what = f"false alarms, {n} members, loss {loss:g}, K = {k}, {periods} periods"

@@ -56,7 +56,7 @@ def dump(value: Any) -> bytes:
 'seen': {b'x'}}
     """
     try:
-        return _encode(_to_msgpack(value, MAX_DEPTH))
+        return _encode(_packable(value, MAX_DEPTH))
     except (UnicodeEncodeError, msgspec.MsgspecError, RecursionError) as error:
         reason = f"the value cannot be sent to the grader: {error}"
         raise NotPlain(reason) from None
@@ -74,7 +74,7 @@ def load(data: bytes, known: Iterable[type] = ()) -> Any:
         raise NotPlain(str(error)) from None
 
 
-def _to_msgpack(value: Any, depth: int) -> Any:
+def _packable(value: Any, depth: int) -> Any:
     if depth == 0:
         reason = f"it is nested more than {MAX_DEPTH} deep"
         raise NotPlain(reason)
@@ -84,7 +84,7 @@ def _to_msgpack(value: Any, depth: int) -> Any:
     if kind is int:
         return _encode_int(value)
     if kind is list:
-        return [_to_msgpack(one, depth - 1) for one in value]
+        return [_packable(one, depth - 1) for one in value]
     for base, write in _WRITERS.items():
         if isinstance(value, base):
             return write(value, depth - 1)
@@ -110,21 +110,19 @@ def _encode_int(value: int) -> Any:
 
 def _collection_writer(code: int) -> Callable[[Any, int], Ext]:
     def write(value: Any, depth: int) -> Ext:
-        return Ext(code, _encode([_to_msgpack(one, depth) for one in value]))
+        return Ext(code, _encode([_packable(one, depth) for one in value]))
 
     return write
 
 
 def _dict(value: Any, depth: int) -> Ext:
-    pairs = [
-        [_to_msgpack(one, depth), _to_msgpack(it, depth)] for one, it in value.items()
-    ]
+    pairs = [[_packable(one, depth), _packable(it, depth)] for one, it in value.items()]
     return Ext(ExtCode.DICT, _encode(pairs))
 
 
 def _struct(value: Any, depth: int) -> Ext:
     kind = type(value)
-    fields = [_to_msgpack(getattr(value, one), depth) for one in kind.__struct_fields__]
+    fields = [_packable(getattr(value, one), depth) for one in kind.__struct_fields__]
     return Ext(ExtCode.STRUCT, _encode([kind.__name__, *fields]))
 
 
@@ -135,7 +133,7 @@ _WRITERS: dict[type, Callable[[Any, int], Any]] = {
     str: lambda value, _: str(value),
     bytes: lambda value, _: bytes(value),
     bytearray: lambda value, _: bytes(value),
-    list: lambda value, depth: [_to_msgpack(one, depth) for one in value],
+    list: lambda value, depth: [_packable(one, depth) for one in value],
     tuple: _collection_writer(ExtCode.TUPLE),
     frozenset: _collection_writer(ExtCode.FROZENSET),
     set: _collection_writer(ExtCode.SET),

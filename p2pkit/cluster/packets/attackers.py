@@ -269,7 +269,7 @@ def address_of(run: Run, node: int | None) -> Address:
     return run.record_of(node).address
 
 
-def optional_address(run: Run, node: int | None) -> Address | None:
+def maybe_address(run: Run, node: int | None) -> Address | None:
     """Return a node's address, or None if `node` is None."""
     return None if node is None else address_of(run, node)
 

@@ -110,9 +110,7 @@ class Routers:
         home, sides = self._nat_index(node), Sides(packets_at(None), packets_at(None))
         with ExitStack() as stack:
             recordings = [
-                stack.enter_context(
-                    closing(self._open_recording(home, interface, packets))
-                )
+                stack.enter_context(closing(self._recording(home, interface, packets)))
                 for interface, packets in zip(("lan", "wan"), sides, strict=True)
             ]
             for one in recordings:
@@ -179,7 +177,7 @@ class Routers:
                 {at: path for home, path in pairs for at, _ in home.inside},
             )
 
-    def _open_recording(self, home: int, interface: str, packets: Packets) -> Recording:
+    def _recording(self, home: int, interface: str, packets: Packets) -> Recording:
         with socket.socket(socket.AF_UNIX) as client:
             client.settimeout(COMMAND_TIMEOUT_S)
             client.connect(f"{self._folder}/door")

@@ -77,9 +77,7 @@ def run_test(
             first = cluster.journal.count
             stack.enter_context(watching(cluster))
             try:
-                settled_s = _run_phases(
-                    options, workload, network, clients, faults, say
-                )
+                settled_s = _run_all(options, workload, network, clients, faults, say)
             except Aborted as error:
                 claim, detail = error.args
                 verdicts = [Verdict(claim, 0, 1, detail, {"at_s": clients.now()})]
@@ -127,7 +125,7 @@ def run_test(
     return result
 
 
-def _run_phases(
+def _run_all(
     options: Options,
     workload: Workload,
     network: Network,

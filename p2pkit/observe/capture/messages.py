@@ -18,12 +18,7 @@ from p2pkit.observe.capture import headers as h
 from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.files import Ints, Mask, ints
 from p2pkit.observe.capture.headers import categories, host_of
-from p2pkit.observe.capture.reading import (
-    PROTOCOL_NAMES,
-    Datagrams,
-    Reading,
-    types_column,
-)
+from p2pkit.observe.capture.reading import PROTOCOLS, Datagrams, Reading, types_column
 from p2pkit.observe.capture.streams import Connection, StreamMessage, read_streams
 from p2pkit.observe.capture.wires import Types, wire_of
 from p2pkit.observe.capture.wires.wire import UNDECODED
@@ -90,9 +85,7 @@ class Messages:
 
     def _recognized(self, some: Datagrams) -> Datagrams:
         protocols = self.reading.protocols
-        return some[
-            protocols.codes[some.packet] != protocols.code(PROTOCOL_NAMES[h.UDP])
-        ]
+        return some[protocols.codes[some.packet] != protocols.code(PROTOCOLS[h.UDP])]
 
     def _of_datagrams(self, some: Datagrams) -> Ints:
         ends, packet = self.reading.endpoints, some.packet
@@ -375,7 +368,7 @@ class Conversation:
 
     def _codec(self, number: int) -> Codec | None:
         wire, protocol = self.reading.wire, self.reading.protocols.name(number)
-        if wire is not None and protocol in (wire.name, PROTOCOL_NAMES[h.TCP]):
+        if wire is not None and protocol in (wire.name, PROTOCOLS[h.TCP]):
             return wire.codec
         return wire_of("kademlia").codec if protocol == "krpc" else None
 

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     import pandas as pd
 
 
-PROTOCOL_NAMES = {
+PROTOCOLS = {
     h.TCP: "tcp", h.UDP: "udp", h.ICMP: "icmp", h.ICMP6: "icmp", NOT_IP: "other",
     h.FRAGMENT: "fragment", h.MALFORMED: "malformed", UNKNOWN_LINK: "unknown link",
 }  # fmt: skip
@@ -153,11 +153,11 @@ class Reading:
 
     def _type_all(self) -> tuple[Types, Types, Ints]:
         protocols, kinds = Types.unknown(len(self)), Types.unknown(len(self))
-        for number, name in PROTOCOL_NAMES.items():
+        for number, name in PROTOCOLS.items():
             protocols.codes[self.headers.carried == number] = protocols.code(name)
         protocols.codes[protocols.is_unknown] = protocols.code(OTHER_IP)
         for one in self.headers.wholes:
-            name = PROTOCOL_NAMES.get(one.carried, OTHER_IP)
+            name = PROTOCOLS.get(one.carried, OTHER_IP)
             protocols.codes[one.last] = protocols.code(name)
         kinds.codes[:] = kinds.code("")
         _type_segments(self.headers, kinds)

@@ -52,7 +52,7 @@ def decoded(data: bytes) -> str | None:
         return None
 
 
-ARCHIVE_MAGIC = {
+MAGICS = {
     b"PK\3\4": "zip", b"BZh": "bzip2", b"7z\xbc\xaf": "7-Zip", b"\xfd7zX": "xz",
     b"(\xb5/\xfd": "zstd", b'\4"M\x18': "lz4",
 }  # fmt: skip
@@ -71,9 +71,7 @@ def archive_format(data: bytes) -> str:
     """
     if data[TAR_MAGIC_OFFSET : TAR_MAGIC_OFFSET + len(TAR_MAGIC)] == TAR_MAGIC:
         return "tar"
-    return next(
-        (name for begin, name in ARCHIVE_MAGIC.items() if data.startswith(begin)), ""
-    )
+    return next((name for begin, name in MAGICS.items() if data.startswith(begin)), "")
 
 
 def normalize_newlines(text: str) -> str:

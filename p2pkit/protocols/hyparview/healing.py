@@ -67,14 +67,12 @@ class Healing:
         if not (repair.is_on and self.config.max_lost):
             return
         apart = [
-            one
-            for one in (*self.lost, *self.cut_off_peers())
-            if one not in repair.pending
+            one for one in (*self.lost, *self.isolated()) if one not in repair.pending
         ]
         if apart and len(repair.pending) <= self.views.free_slots:
             repair.ask(self.views.choose(apart), Neighbor(urgent=True))
 
-    def cut_off_peers(self) -> list[Address]:
+    def isolated(self) -> list[Address]:
         """Return the passive peers outside our component, if it is small."""
         if self.config.active < 2:  # components can only be pairs
             return []

@@ -43,9 +43,7 @@ class Scores:
         """Return a peer's score: the weighted sum of the terms P1 to P7."""
         if not self.node.config.scoring:
             return 0.0
-        score = sum(
-            self._topic_score(one) for one in self._topics.get(peer, {}).values()
-        )
+        score = sum(self._score_in(one) for one in self._topics.get(peer, {}).values())
         same_host = sum(other[0] == peer[0] for other in self.node.links)
         colocated = max(0, same_host - self.weights.crowd_limit)
         violations = self._violations.get(peer, 0.0) - self.weights.behavior_limit
@@ -92,7 +90,7 @@ class Scores:
             if self.of(peer) >= 0:
                 del self._topics[peer]
 
-    def _topic_score(self, record: TopicRecord) -> float:
+    def _score_in(self, record: TopicRecord) -> float:
         weights, in_mesh_s = self.weights, 0.0
         if record.grafted_s is not None:
             in_mesh_s = self.node.ctx.now() - record.grafted_s

@@ -184,7 +184,7 @@ METHODS: dict[int, type[Stun]] = {
     1: Binding, 3: Allocate, 4: Refresh, 6: SendIndication, 7: DataIndication,
     8: CreatePermission, 9: ChannelBind,
 }  # fmt: skip
-METHOD_NUMBERS = {method: number for number, method in METHODS.items()}
+METHOD_IDS = {method: number for number, method in METHODS.items()}
 
 
 def long_term_key(user: str, realm: str, password: str) -> bytes:
@@ -205,8 +205,7 @@ class StunCodec:
         if isinstance(message, ChannelData):
             return struct.pack("!HH", message.channel, len(message.data)) + message.data
         data = (
-            struct.pack("!H2x", METHOD_NUMBERS[type(message)] | message.kind)
-            + message.tid
+            struct.pack("!H2x", METHOD_IDS[type(message)] | message.kind) + message.tid
         )
         data += b"".join(_attribute(*one) for one in message.attributes)
         if message.key:

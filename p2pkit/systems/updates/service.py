@@ -25,7 +25,7 @@ from p2pkit.systems.updates.protocol.messages import Entry, block_bytes
 from p2pkit.systems.updates.protocol.node import BlockStore
 from p2pkit.systems.web import Streamed, text
 
-MAX_METADATA_BYTES = 1 << 16
+MAX_META_BYTES = 1 << 16
 
 POLL_S = 0.02
 """Interval at which a response polls for its next block."""
@@ -113,7 +113,7 @@ class PackageScanner:
                 ran = subprocess.run(
                     command, capture_output=True, check=True, timeout=60
                 )
-                return ran.stdout[:MAX_METADATA_BYTES].decode(errors="replace")
+                return ran.stdout[:MAX_META_BYTES].decode(errors="replace")
             return _requires_python(path) if path.suffix == ".whl" else ""
         except FileNotFoundError:
             self._warn(f"{path} cannot be listed for apt: install dpkg, which reads it")
@@ -130,9 +130,7 @@ def _requires_python(path: Path) -> str:
         for name in wheel.namelist():
             if re.fullmatch(r"[^/]+\.dist-info/METADATA", name):
                 with wheel.open(name) as file:
-                    metadata = BytesHeaderParser().parsebytes(
-                        file.read(MAX_METADATA_BYTES)
-                    )
+                    metadata = BytesHeaderParser().parsebytes(file.read(MAX_META_BYTES))
                 return str(metadata.get("Requires-Python", ""))
     return ""
 

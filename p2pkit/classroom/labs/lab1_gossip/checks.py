@@ -774,7 +774,7 @@ def _missing_over_time(run: Run) -> tuple[tuple[float, float], ...]:
 LOSSY_S = 20.0
 """Deadline for all nodes to receive the rumor: 20 repair periods."""
 
-MIN_SUCCESS_RATE = 0.5
+MIN_SUCCESS = 0.5
 """Minimum success probability of a run, estimated from a sample of eight."""
 
 SOCKETS = 8
@@ -819,9 +819,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         runs.append(play_whole(repair, scenario, _all_informed))
         return _all_informed(runs[-1])
 
-    rate = try_often(
-        everybody_knows, seeds_of(case.seed, case["runs"]), MIN_SUCCESS_RATE
-    )
+    rate = try_often(everybody_knows, seeds_of(case.seed, case["runs"]), MIN_SUCCESS)
     finding = ask(
         f"with {case['loss']:.0%} packet loss every node receives the rumor",
         rate.is_enough,

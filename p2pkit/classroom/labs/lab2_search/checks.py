@@ -690,7 +690,7 @@ def _ideal_cost(
 
 # Checks 4.1 to 4.4: determinism, packet loss, crashes, and real sockets.
 
-MIN_SUCCESS_RATE = 0.5
+MIN_SUCCESS = 0.5
 """Minimum success probability of a search, estimated from the runs."""
 
 SIDE, SOCKETS_S = 4, 4.0
@@ -733,7 +733,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         runs.append(play_whole(ring, scenario))
         return was_found(runs[-1], chosen[0])
 
-    rate = try_often(finds, seeds_of(case.seed, case["runs"]), MIN_SUCCESS_RATE)
+    rate = try_often(finds, seeds_of(case.seed, case["runs"]), MIN_SUCCESS)
     finding = ask(
         f"with {case['loss']:.0%} packet loss, an expanding ring finds a title with "
         "four replicas",

@@ -459,9 +459,7 @@ MAX_LOAD = 20
 and 20 % packet loss, the reference solution sends about six."""
 
 
-def group_scenario(
-    case: Case, seed: int, lasts_s: float, loss: float = 0.0
-) -> Scenario:
+def make_group(case: Case, seed: int, lasts_s: float, loss: float = 0.0) -> Scenario:
     """Return a fault-free scenario in which every member knows all others."""
     return Scenario(
         nodes=case["nodes"], seed=seed, config=config_of(case), lasts_s=lasts_s,
@@ -555,7 +553,7 @@ def false_positive_rate(subject: Subject, case: Case) -> Verdict:
     loss, helpers = case["loss"], case["helpers"]
     false, made, last = 0, 0, None
     for seed in seeds_of(case.seed, case["runs"]):
-        last = play_whole(prober, group_scenario(case, seed, PERIODS + 1.0, loss))
+        last = play_whole(prober, make_group(case, seed, PERIODS + 1.0, loss))
         false += len(last.events(Down))
         made += case["nodes"] * PERIODS
     rate, theory = false / made, false_alarm(loss, helpers)
@@ -609,9 +607,7 @@ def message_cost(subject: Subject, case: Case) -> Verdict:
     events: tuple[str, ...] = ()
     for nodes in sizes:
         few = Case(case.parameters, case.seed, {**case.given, "nodes": nodes})
-        run = play_whole(
-            prober, group_scenario(few, seed_of(case.seed, nodes), QUIET_S)
-        )
+        run = play_whole(prober, make_group(few, seed_of(case.seed, nodes), QUIET_S))
         loads.append(run.journal.count("sent") / nodes / QUIET_S)
         events = run.last_events()
     share = min(BANDS.share(load, 2.0) for load in loads)
@@ -688,7 +684,7 @@ def run_faults(swim: type, case: Case, seed: int) -> tuple[Run, int]:
     )  # fmt: skip
     loss = case["lost"] if "lost" in case.given else 0.0
     return play_whole(
-        swim, group_scenario(case, seed, END_S, loss).but(fates=fates)
+        swim, make_group(case, seed, END_S, loss).but(fates=fates)
     ), victim
 
 
@@ -699,7 +695,7 @@ def run_faults(swim: type, case: Case, seed: int) -> tuple[Run, int]:
 def is_deterministic(subject: Subject, case: Case) -> Verdict:
     swim = subject.protocol("Swim", SPEC)
     fates = (Fate(3.0, 1, "kill"), Fate(5.0, 2, "pause"), Fate(7.5, 2, "resume"))
-    scenario = group_scenario(case, case.seed, 15.0).but(fates=fates)
+    scenario = make_group(case, case.seed, 15.0).but(fates=fates)
     return Verdict((same_again(swim, scenario),), case.seed)
 
 
@@ -713,7 +709,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     config = Config.of(
         config_of(case), period_s=0.3, ack_s=0.1, suspicion_s=3.0, helpers=3
     )
-    scenario = group_scenario(case, case.seed, 15.0).but(
+    scenario = make_group(case, case.seed, 15.0).but(
         config=config, fates=(Fate(0.5, victim, "kill"),), most_messages=20_000
     )
 
@@ -744,7 +740,7 @@ def _run_crashes(prober: type, case: Case, seed: int) -> Run:
         for place, number in enumerate(chosen)
     )
     lasts_s = 1.5 + CRASH_GAP_S * (CRASHES + 0.5)
-    return play_whole(prober, group_scenario(case, seed, lasts_s).but(fates=fates))
+    return play_whole(prober, make_group(case, seed, lasts_s).but(fates=fates))
 
 
 def _crash_times(run: Run) -> Iterator[tuple[float, str]]:

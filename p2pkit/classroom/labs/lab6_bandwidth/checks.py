@@ -587,7 +587,7 @@ LOSSY_S = 20.0
 reference solution took at most 3.8 s in 150 runs with 20 % packet loss, and 11.8 s with
 30 %."""
 
-MIN_SUCCESS_RATE = 0.5
+MIN_SUCCESS = 0.5
 
 SOCKETS, SOCKETS_S = 8, 6.0
 
@@ -712,7 +712,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         runs.append(play_whole(thrifty, scenario, _is_complete))
         return _is_complete(runs[-1])
 
-    rate = try_often(all_arrive, seeds_of(case.seed, case["runs"]), MIN_SUCCESS_RATE)
+    rate = try_often(all_arrive, seeds_of(case.seed, case["runs"]), MIN_SUCCESS)
     last = runs[-1]
     finding = ask(
         f"with {case['loss']:.0%} packet loss every station gets every latest value",
@@ -838,7 +838,7 @@ def overhead(subject: Subject, case: Case) -> Verdict:
     near = type(answer) in (int, float) and abs(answer - truth) <= 0.002
     finding = ask(
         "answer_1: which share of all bytes is not payload", near,
-        "a share between 0 and 1, right to two thousandths", _format_answer(answer),
+        "a share between 0 and 1, right to two thousandths", _answer_text(answer),
         "your ledger of lab6_bandwidth.own_capture(lab.parameters) has the numbers",
     )  # fmt: skip
     return Verdict((finding,), case["seed"])
@@ -897,14 +897,10 @@ def _exact(
     answer = subject.value(name)
     right = type(answer) is type(truth) and answer == truth
     finding = ask(
-        f"{name}: {what}",
-        right,
-        "that of your own capture",
-        _format_answer(answer),
-        hint,
+        f"{name}: {what}", right, "that of your own capture", _answer_text(answer), hint
     )
     return Verdict((finding,), case["seed"])
 
 
-def _format_answer(answer: Any) -> str:
+def _answer_text(answer: Any) -> str:
     return "no answer yet" if answer is None else repr(answer)[:60]

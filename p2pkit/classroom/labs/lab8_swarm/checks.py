@@ -232,9 +232,7 @@ def seeds_distinct_pieces(subject: Subject, case: Case) -> Verdict:
     shares, runs = [], []
     for seed in seeds_of(case.seed, case["runs"]):
         lasts_s = 3.0 + count / case["slots"]
-        runs.append(
-            play_whole(picker, _unchoked_swarm(case, seed).but(lasts_s=lasts_s))
-        )
+        runs.append(play_whole(picker, _plain_swarm(case, seed).but(lasts_s=lasts_s)))
         seeder = runs[-1].names[0]
         sent = [
             x.message for x in runs[-1].journal.of("sent", Piece) if x.node == seeder
@@ -257,7 +255,7 @@ def wastes_nothing(subject: Subject, case: Case) -> Verdict:
     """Check how many pieces are sent until every peer has the file."""
     picker = subject.protocol("Picker", SPEC)
     runs = [
-        play_whole(picker, _unchoked_swarm(case, seed), is_complete)
+        play_whole(picker, _plain_swarm(case, seed), is_complete)
         for seed in seeds_of(case.seed, case["runs"])
     ]
     needed = len(runs) * (case["peers"] - 1) * case["pieces"]
@@ -283,7 +281,7 @@ def swarm(case: Case, seed: int, **changes: Any) -> Scenario:
     )  # fmt: skip
 
 
-def _unchoked_swarm(case: Case, seed: int) -> Scenario:
+def _plain_swarm(case: Case, seed: int) -> Scenario:
     """Return a scenario without choking, which is a later exercise."""
     return swarm(case, seed, is_generous=True)
 
@@ -476,7 +474,7 @@ def finishes_near_bound(subject: Subject, case: Case) -> Verdict:
 
 # Checks 4.1 to 4.3: determinism, packet loss, and real sockets.
 
-MIN_SUCCESS_RATE = 0.5
+MIN_SUCCESS = 0.5
 """Minimum success probability of a run, estimated from a sample of runs."""
 
 SOCKETS, SOCKETS_S = 8, 8.0
@@ -510,7 +508,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         runs.append(play_whole(trader, swarm(case, seed).but(link=link), is_complete))
         return is_complete(runs[-1])
 
-    rate = try_often(all_have_it, seeds_of(case.seed, case["runs"]), MIN_SUCCESS_RATE)
+    rate = try_often(all_have_it, seeds_of(case.seed, case["runs"]), MIN_SUCCESS)
     finding = ask(
         f"with {case['loss']:.0%} of all messages lost all get the file",
         rate.is_enough,
@@ -556,7 +554,7 @@ ANSWERS = ("answer_1", "answer_2", "answer_3", "Picker", "Taker")
 def own_run(subject: Subject, case: Case) -> Run:
     """Run the student's `Picker` with the student's seed."""
     picker = subject.protocol("Picker", SPEC)
-    return play_whole(picker, _unchoked_swarm(case, case["seed"]), is_complete)
+    return play_whole(picker, _plain_swarm(case, case["seed"]), is_complete)
 
 
 @check(

@@ -101,7 +101,7 @@ FAULTY_HOSTS = Liar, Liar, Liar, Leaver, Leaver, Overclaimer
 """The first hosts of every scenario; the others are honest."""
 
 
-def project_scenario(case: Case, seed: int, **changes: Any) -> Scenario:
+def make_project(case: Case, seed: int, **changes: Any) -> Scenario:
     """Return a scenario with the student's server as node 0, and its hosts."""
     hosts, spec = case["hosts"], replace(SPEC, verbs=())
     kinds = [*FAULTY_HOSTS, *[HonestHost] * (hosts - len(FAULTY_HOSTS))]
@@ -301,7 +301,7 @@ def reissues(subject: Subject, case: Case) -> Verdict:
     names=PLANNER, needs=("2.1",),
 )  # fmt: skip
 def wastes_nothing(subject: Subject, case: Case) -> Verdict:
-    run = _play(subject, "Planner", project_scenario(case, case.seed))
+    run = _play(subject, "Planner", make_project(case, case.seed))
     lies = sum(one.value != one.unit**2 for _, one in _results(run))
     # Expected: a quorum per unit, plus one per wrong result and per host that left.
     needed = case["units"] * case["quorum"] + lies + FAULTY_HOSTS.count(Leaver)
@@ -320,7 +320,7 @@ def wastes_nothing(subject: Subject, case: Case) -> Verdict:
     kind="cost", names=PLANNER, needs=("2.1",),
 )  # fmt: skip
 def keeps_all_busy(subject: Subject, case: Case) -> Verdict:
-    run = _play(subject, "Planner", project_scenario(case, case.seed))
+    run = _play(subject, "Planner", make_project(case, case.seed))
     useful = case["hosts"] - FAULTY_HOSTS.count(Liar) - FAULTY_HOSTS.count(Leaver)
     # A task takes 1.25 s including polling; the last units are reissued a few times.
     usual_s = 1.25 * case["units"] * case["quorum"] / useful + DEADLINE_S
@@ -375,7 +375,7 @@ def grants_lowest_claim(subject: Subject, case: Case) -> Verdict:
     names=BANKER, needs=("2.1", "3.1"),
 )  # fmt: skip
 def credit_follows_work(subject: Subject, case: Case) -> Verdict:
-    run = _play(subject, "Banker", project_scenario(case, case.seed))
+    run = _play(subject, "Banker", make_project(case, case.seed))
     voters: dict[int, list[str]] = defaultdict(list)
     for host, result in _results(run):
         if result.value == result.unit**2 and host not in voters[result.unit]:
@@ -401,7 +401,7 @@ def credit_follows_work(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def is_deterministic(subject: Subject, case: Case) -> Verdict:
     planner = subject.protocol("Planner", SPEC)
-    scenario = project_scenario(case, case.seed).but(lasts_s=6.0)
+    scenario = make_project(case, case.seed).but(lasts_s=6.0)
     run = play_whole(planner, scenario)
     again = same_again(planner, scenario, run)
     if not _results(run):  # a silent protocol is trivially deterministic
@@ -417,9 +417,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     link = Link(latency=Constant(0.01), loss=case["loss"])
     # The solution takes 45 to 93 s in 200 runs.
     run = _play(
-        subject,
-        "Planner",
-        project_scenario(case, case.seed).but(link=link, lasts_s=300),
+        subject, "Planner", make_project(case, case.seed).but(link=link, lasts_s=300)
     )
     finding = ask(
         f"with {case['loss']:.0%} of all messages lost each unit gets its true value",
@@ -434,7 +432,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     names=PLANNER, needs=("2.2",), hosts=10, units=6,
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
-    scenario = project_scenario(case, case.seed, deadline_s=0.2).but(lasts_s=10.0)
+    scenario = make_project(case, case.seed, deadline_s=0.2).but(lasts_s=10.0)
     run = play_on_sockets(subject.protocol("Planner", SPEC), scenario, _has_ended)
     require_whole(run)
     finding = ask(
@@ -452,7 +450,7 @@ ANSWERS = ("answer_1", "answer_2", "answer_3", *PLANNER)
 
 def own_run(subject: Subject, case: Case) -> Run:
     """Run the student's `Planner` with the student's seed."""
-    return _play(subject, "Planner", project_scenario(case, case["seed"]))
+    return _play(subject, "Planner", make_project(case, case["seed"]))
 
 
 def _answers(subject: Subject, case: Case) -> Verdict:

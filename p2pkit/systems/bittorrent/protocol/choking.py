@@ -40,9 +40,7 @@ class Choker:
             return []
         self.rng.shuffle(waiting)
         if self.rule == "tit-for-tat" and not is_seeder:
-            waiting.sort(
-                key=lambda one: one.received + one.received_before, reverse=True
-            )
+            waiting.sort(key=lambda one: one.received + one.last_received, reverse=True)
         else:  # round robin: the most recently unchoked stay, for equal turns
             waiting.sort(key=lambda one: one.unchoked_s, reverse=True)
         chosen, rest = waiting[: self.slots - 1], waiting[self.slots - 1 :]

@@ -144,7 +144,7 @@ class Downloader:
             ):
                 peer.depth = 2
                 self._release(peer)
-            peer.received_before, peer.received = peer.received, 0
+            peer.last_received, peer.received = peer.received, 0
             self.request_blocks(peer)
 
     def forget(self, peer: Neighbor) -> None:

@@ -56,7 +56,7 @@ class Neighbor:
         self.outstanding: dict[Request, float] = {}
         self.queued: dict[Request, None] = {}
         self.depth, self.max_requests = 4, 100
-        self.received = self.received_before = 0
+        self.received = self.last_received = 0
         self.last_block_s, self.unchoked_s = 0.0, NEVER_S
         self.silent_rounds = 0
         self.pex_sent = Recent[Address, None](500)  # addresses already sent to it
