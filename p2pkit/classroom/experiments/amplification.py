@@ -11,12 +11,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from p2pkit.attacks.spoofing import (
-    HEADER_BYTES,
-    GnutellaProber,
-    KademliaProber,
-    SwimProber,
-)
+from p2pkit.attacks import spoofing
 from p2pkit.cluster import Cluster
 from p2pkit.core import Counters, Id
 from p2pkit.core.driver import seeded
@@ -61,8 +56,8 @@ class Amplification:
     @property
     def ip_factor(self) -> float:
         """Bytes received per byte sent, including headers, as a link carries them."""
-        received = self.received_bytes + HEADER_BYTES * self.received
-        return received / (self.sent_bytes + HEADER_BYTES * self.sent)
+        received = self.received_bytes + spoofing.HEADER_BYTES * self.received
+        return received / (self.sent_bytes + spoofing.HEADER_BYTES * self.sent)
 
 
 Probe = tuple[str, int, Callable[[int], Any]]
@@ -86,7 +81,9 @@ def kademlia_levers(
     options = QUIET | options
     with Cluster(Kademlia, NODES, seed=seed, carrier=carrier, **options) as cluster:
         probes = _kademlia_probes(cluster)
-        return list(measure_probes(cluster, "Kademlia", KademliaProber, probes))
+        return list(
+            measure_probes(cluster, "Kademlia", spoofing.KademliaProber, probes)
+        )
 
 
 def other_amplification(
@@ -97,11 +94,11 @@ def other_amplification(
     with Cluster(Swim, 5, seed=seed, carrier=carrier, **options) as cluster:
         name = f"{cluster[1].id:040x}"  # the default name of a node
         probe: Probe = "Ping", 1, lambda _: swim.Ping(1, name)
-        found += measure_probes(cluster, "SWIM", SwimProber, [probe])
+        found += measure_probes(cluster, "SWIM", spoofing.SwimProber, [probe])
     with Cluster(Gnutella, 5, seed=seed, carrier=carrier, **options) as cluster:
         asked = vendor_message(bytes(16), CHECK_REQUEST, REQUEST_FORMAT.pack(1))
         probe = "Vendor", 1, lambda _: asked
-        found += measure_probes(cluster, "Gnutella", GnutellaProber, [probe])
+        found += measure_probes(cluster, "Gnutella", spoofing.GnutellaProber, [probe])
     return found
 
 

@@ -12,12 +12,8 @@ from collections.abc import Iterator
 from typing import Any
 
 from p2pkit.core import Address, RemoteProtocolError, StreamContext, Timer
+from p2pkit.protocols.central_index import messages
 from p2pkit.protocols.central_index import messages as m
-from p2pkit.protocols.central_index.messages import (
-    CentralIndexConfig,
-    Expired,
-    Registered,
-)
 from p2pkit.protocols.keywords import words as words
 
 SILENT, LEFT = "silent", "left"
@@ -26,7 +22,7 @@ SILENT, LEFT = "silent", "left"
 class Index:
     """The server role: registers peers and their files, and answers searches."""
 
-    def __init__(self, ctx: StreamContext, config: CentralIndexConfig) -> None:
+    def __init__(self, ctx: StreamContext, config: messages.CentralIndexConfig) -> None:
         self.ctx, self.config = ctx, config
         self.catalog = Catalog(config.max_peers, config.max_files)
         self.expired = 0
@@ -85,7 +81,7 @@ class Index:
         self.catalog.drop_peer(stream)
         entry = Entry(login.nick[:64], address, login.link_kbit)
         self.catalog.peers[stream] = entry
-        self.ctx.emit(Registered(address, len(self.catalog.peers)))
+        self.ctx.emit(messages.Registered(address, len(self.catalog.peers)))
         self.ctx.send(stream, m.Welcome())
 
     def on_find(self, stream: Address, find: m.Find) -> None:
@@ -119,7 +115,7 @@ class Index:
         self._last_seen_s.pop(stream, None)
         entry = self.catalog.drop_peer(stream)
         if entry is not None:
-            self.ctx.emit(Expired(entry.address, len(entry.files), reason))
+            self.ctx.emit(messages.Expired(entry.address, len(entry.files), reason))
 
 
 class Entry:

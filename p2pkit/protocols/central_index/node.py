@@ -34,18 +34,12 @@ from p2pkit.core import (
     parse_address,
 )
 from p2pkit.protocols.central_index import messages as m
+from p2pkit.protocols.central_index import peer
 from p2pkit.protocols.central_index.index import Index
 from p2pkit.protocols.central_index.messages import (
     CentralIndexConfig,
     NapsterCodec,
     NapsterFraming,
-)
-from p2pkit.protocols.central_index.peer import (
-    Downloads,
-    Membership,
-    Searches,
-    SharedFiles,
-    Source,
 )
 
 ID_BYTES = 8
@@ -66,14 +60,14 @@ class CentralIndex(Protocol):
         self, ctx: StreamContext, config: CentralIndexConfig | None = None
     ) -> None:
         self.ctx, self.config = ctx, self.Config.of(config)
-        self.shelf = SharedFiles()
+        self.shelf = peer.SharedFiles()
         # Incoming streams at a peer, each with the timer that closes it.
         self.close_timers: dict[Address, Timer] = {}
         self.index: Index | None = None
-        self.searching = Searches(ctx, self.config)
-        self.downloads = Downloads(ctx, self.config)
+        self.searching = peer.Searches(ctx, self.config)
+        self.downloads = peer.Downloads(ctx, self.config)
         gone = self.searching.on_index_gone
-        self.membership = Membership(ctx, self.config, self.shelf.files, gone)
+        self.membership = peer.Membership(ctx, self.config, self.shelf.files, gone)
 
     @staticmethod
     def choose_id(rng: Rng, address: Address, config: CentralIndexConfig) -> int:
@@ -115,27 +109,27 @@ class CentralIndex(Protocol):
         if self.shelf.files.pop(name, None) is not None:
             self.membership.drop_file(name)
 
-    def search(self, text: str, want: int = 100) -> Operation[list[Source]]:
+    def search(self, text: str, want: int = 100) -> Operation[list[peer.Source]]:
         """Search for files whose names have all these words; at most `want` hits.
 
         On the index itself, this sends no messages.
         """
         want = min(want, self.config.max_hits)
         if self.index is not None:
-            operation: Operation[list[Source]] = Operation("search")
+            operation: Operation[list[peer.Source]] = Operation("search")
             found = self.index.catalog.find(text, want)
             operation.finish(
-                [Source(o.name, o.size_bytes, o.nick, o.address) for o in found]
+                [peer.Source(o.name, o.size_bytes, o.nick, o.address) for o in found]
             )
             return operation
         index = self.membership.index
         number = self.choose_id(self.ctx.rng, index, self.config) if index else 0
         return self.searching.ask(index, number, text, want)
 
-    def fetch(self, source: Source) -> Operation[bytes]:
+    def fetch(self, source: peer.Source) -> Operation[bytes]:
         """Download a file directly from a peer that has it."""
         name, size_bytes, nick, (host, port) = source
-        return self.downloads.fetch(Source(name, size_bytes, nick, (host, port)))
+        return self.downloads.fetch(peer.Source(name, size_bytes, nick, (host, port)))
 
     def neighbors(self) -> Iterator[Edge]:
         """Yield a peer's index, or the peers of the index."""

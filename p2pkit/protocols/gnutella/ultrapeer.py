@@ -22,18 +22,12 @@ from p2pkit.core import (
     Operation,
     Recent,
 )
-from p2pkit.protocols.gnutella import messages
+from p2pkit.protocols.gnutella import dynamic_query, messages
 from p2pkit.protocols.gnutella.config import (
     ROLES,
     GnutellaConfig,
     Role,
     SupernodesConfig,
-)
-from p2pkit.protocols.gnutella.dynamic_query import (
-    MAX_DYNAMIC_QUERIES,
-    Dynamic,
-    Guided,
-    UltrapeerRouter,
 )
 from p2pkit.protocols.gnutella.election import (
     BOOTSTRAP,
@@ -284,14 +278,16 @@ class Supernodes(Gnutella):
     """One servent, which is an ultrapeer, a leaf, or a bootstrap node."""
 
     Config: ClassVar[type[SupernodesConfig]] = SupernodesConfig
-    courses: ClassVar[Courses] = Courses(Everybody(), Coin, Walker, Guided)
+    courses: ClassVar[Courses] = Courses(
+        Everybody(), Coin, Walker, dynamic_query.Guided
+    )
     policy_class: ClassVar[type[HandshakePolicy]] = UltrapeerPolicy
     connector_class: ClassVar[type[Connector]] = UltrapeerConnector
-    router_class: ClassVar[type[Router]] = UltrapeerRouter
+    router_class: ClassVar[type[Router]] = dynamic_query.UltrapeerRouter
     config: SupernodesConfig
     policy: UltrapeerPolicy
     connector: UltrapeerConnector
-    router: UltrapeerRouter
+    router: dynamic_query.UltrapeerRouter
 
     def __init__(
         self, ctx: BothContext, config: SupernodesConfig | None = None
@@ -305,7 +301,7 @@ class Supernodes(Gnutella):
         self.tables = QueryTables(ctx, config.table_s, self.library, self.election)
         self.policy.election = self.connector.election = self.election
         self.router.election, self.router.tables = self.election, self.tables
-        self.router.guides = Recent(MAX_DYNAMIC_QUERIES)
+        self.router.guides = Recent(dynamic_query.MAX_DYNAMIC_QUERIES)
         self.handlers[messages.RouteReset] = self.tables.on_reset
         self.handlers[messages.RoutePatch] = self.tables.on_patch
         self.handlers[messages.Vendor] = self._on_vendor
@@ -321,7 +317,7 @@ class Supernodes(Gnutella):
 
         The rule is `Dynamic` unless another one is given.
         """
-        rule = Dynamic() if rule == "dynamic" else rule
+        rule = dynamic_query.Dynamic() if rule == "dynamic" else rule
         return super().search(text, rule, ttl, want)
 
     def share(self, name: str, data: bytes = b"") -> int:

@@ -21,24 +21,7 @@ from typing import Any
 import msgspec
 
 from p2pkit.core import Address, FrameTooLarge, Message, RemoteProtocolError
-from p2pkit.protocols.gnutella.messages import (
-    GGEP_MAGIC,
-    GUID_BYTES,
-    VENDOR,
-    Bye,
-    Other,
-    Ping,
-    Pong,
-    Push,
-    Query,
-    QueryHit,
-    Result,
-    RoutePatch,
-    RouteReset,
-    Vendor,
-    read_ggep,
-    write_ggep,
-)
+from p2pkit.protocols.gnutella import messages
 
 # Text messages: the header blocks with which every stream starts.
 #
@@ -320,7 +303,7 @@ class GnutellaCodec:
         header = {"guid": guid, "ttl": ttl, "hops": hops}
         read = READERS.get(kind)
         if read is None:
-            return Other(**header, kind=kind, payload=data[HEADER_BYTES:])
+            return messages.Other(**header, kind=kind, payload=data[HEADER_BYTES:])
         try:
             message: Message = read(data[HEADER_BYTES:], header)
         except (struct.error, IndexError, ValueError) as error:
@@ -328,8 +311,8 @@ class GnutellaCodec:
         return message
 
 
-def _kind(message: Vendor | Other) -> int:
-    if isinstance(message, Other):
+def _kind(message: messages.Vendor | messages.Other) -> int:
+    if isinstance(message, messages.Other):
         return message.kind
     return 0x32 if message.is_standard else 0x31
 
@@ -339,84 +322,90 @@ def _kind(message: Vendor | Other) -> int:
 MAX_RESULTS, HIT_HEAD_BYTES = 255, 11
 
 
-def _read_ping(data: bytes, header: dict[str, Any]) -> Ping:
-    return Ping(**header, ext=data)
+def _read_ping(data: bytes, header: dict[str, Any]) -> messages.Ping:
+    return messages.Ping(**header, ext=data)
 
 
-def _read_pong(data: bytes, header: dict[str, Any]) -> Pong:
+def _read_pong(data: bytes, header: dict[str, Any]) -> messages.Pong:
     port, host, files, kbytes = struct.unpack_from("<H4sII", data)
     address = (str(IPv4Address(host)), port)
-    return Pong(**header, address=address, files=files, kbytes=kbytes, ext=data[14:])
+    return messages.Pong(
+        **header, address=address, files=files, kbytes=kbytes, ext=data[14:]
+    )
 
 
-def _write_pong(one: Pong) -> bytes:
+def _write_pong(one: messages.Pong) -> bytes:
     counts = struct.pack("<II", clamp_u32(one.files), clamp_u32(one.kbytes))
     return write_address(one.address) + counts + one.ext
 
 
-def _read_bye(data: bytes, header: dict[str, Any]) -> Bye:
+def _read_bye(data: bytes, header: dict[str, Any]) -> messages.Bye:
     (code,) = struct.unpack_from("<H", data)
-    return Bye(**header, code=code, reason=decode_text(data[2:].partition(b"\0")[0]))
+    return messages.Bye(
+        **header, code=code, reason=decode_text(data[2:].partition(b"\0")[0])
+    )
 
 
-def _write_bye(one: Bye) -> bytes:
+def _write_bye(one: messages.Bye) -> bytes:
     return struct.pack("<H", one.code) + one.reason.encode() + b"\0"
 
 
-def _read_push(data: bytes, header: dict[str, Any]) -> Push:
+def _read_push(data: bytes, header: dict[str, Any]) -> messages.Push:
     servent, index, host, port = struct.unpack_from("<16sI4sH", data)
     address = (str(IPv4Address(host)), port)
     rest = data[26:]
-    return Push(**header, servent=servent, index=index, address=address, ext=rest)
+    return messages.Push(
+        **header, servent=servent, index=index, address=address, ext=rest
+    )
 
 
-def _write_push(one: Push) -> bytes:
+def _write_push(one: messages.Push) -> bytes:
     host, port = IPv4Address(one.address[0]).packed, one.address[1]
     return struct.pack("<16sI4sH", one.servent, one.index, host, port) + one.ext
 
 
-def _read_query(data: bytes, header: dict[str, Any]) -> Query:
+def _read_query(data: bytes, header: dict[str, Any]) -> messages.Query:
     (flags,) = struct.unpack_from(">H", data)
     text, _, ext = data[2:].partition(b"\0")
-    return Query(**header, flags=flags, text=decode_text(text), ext=ext)
+    return messages.Query(**header, flags=flags, text=decode_text(text), ext=ext)
 
 
-def _write_query(one: Query) -> bytes:
+def _write_query(one: messages.Query) -> bytes:
     return struct.pack(">H", one.flags) + one.text.encode() + b"\0" + one.ext
 
 
-def _read_hit(data: bytes, header: dict[str, Any]) -> QueryHit:
+def _read_hit(data: bytes, header: dict[str, Any]) -> messages.QueryHit:
     count, port, host, speed = struct.unpack_from("<BH4sI", data)
-    end = len(data) - GUID_BYTES
+    end = len(data) - messages.GUID_BYTES
     if end < HIT_HEAD_BYTES:
         raise RemoteProtocolError("malformed payload")
     results, at = read_results(data, HIT_HEAD_BYTES, end, count)
     if len(results) < count:
         raise RemoteProtocolError("malformed payload")
     address = (str(IPv4Address(host)), port)
-    return QueryHit(
+    return messages.QueryHit(
         **header, address=address, results=tuple(results), servent=data[end:],
         speed=speed, trailer=data[at:end],
     )  # fmt: skip
 
 
-def _write_hit(one: QueryHit) -> bytes:
+def _write_hit(one: messages.QueryHit) -> bytes:
     count = struct.pack("<B", min(len(one.results), MAX_RESULTS))
     head = count + write_address(one.address) + struct.pack("<I", clamp_u32(one.speed))
     return head + write_results(one.results[:MAX_RESULTS]) + one.trailer + one.servent
 
 
-def _read_vendor(data: bytes, header: dict[str, Any]) -> Vendor:
+def _read_vendor(data: bytes, header: dict[str, Any]) -> messages.Vendor:
     vendor, selector, version = struct.unpack_from("<4sHH", data)
     known = {"vendor": vendor, "selector": selector, "version": version}
-    return Vendor(**header, **known, data=data[8:])
+    return messages.Vendor(**header, **known, data=data[8:])
 
 
-def _read_standard(data: bytes, header: dict[str, Any]) -> Vendor:
+def _read_standard(data: bytes, header: dict[str, Any]) -> messages.Vendor:
     return _read_vendor(data, header | {"is_standard": True})
 
 
-def _write_vendor(one: Vendor) -> bytes:
+def _write_vendor(one: messages.Vendor) -> bytes:
     return struct.pack("<4sHH", one.vendor, one.selector, one.version) + one.data
 
 
@@ -425,24 +414,26 @@ RESET, PATCH = 0, 1
 _RESET, _PATCH = struct.Struct("<BIB"), struct.Struct("<BBBBB")
 
 
-def _read_route(data: bytes, header: dict[str, Any]) -> RouteReset | RoutePatch:
+def _read_route(
+    data: bytes, header: dict[str, Any]
+) -> messages.RouteReset | messages.RoutePatch:
     if data[0] == RESET:
         _, entries, infinity = _RESET.unpack_from(data)
-        return RouteReset(**header, entries=entries, infinity=infinity)
+        return messages.RouteReset(**header, entries=entries, infinity=infinity)
     if data[0] != PATCH:
         raise RemoteProtocolError("malformed payload")
     _, number, pieces, packing, bits = _PATCH.unpack_from(data)
-    return RoutePatch(
+    return messages.RoutePatch(
         **header, number=number, pieces=pieces, packing=packing, entry_bits=bits,
         data=data[_PATCH.size :],
     )  # fmt: skip
 
 
-def _write_reset(one: RouteReset) -> bytes:
+def _write_reset(one: messages.RouteReset) -> bytes:
     return _RESET.pack(RESET, one.entries, one.infinity)
 
 
-def _write_patch(one: RoutePatch) -> bytes:
+def _write_patch(one: messages.RoutePatch) -> bytes:
     head = PATCH, one.number, one.pieces, one.packing, one.entry_bits
     return _PATCH.pack(*head) + one.data
 
@@ -462,16 +453,16 @@ READERS: dict[int, Reader] = {
 }
 
 WRITERS: dict[type, tuple[int | None, Callable[[Any], bytes]]] = {
-    Ping: (0x00, lambda one: one.ext),
-    Pong: (0x01, _write_pong),
-    Bye: (0x02, _write_bye),
-    Push: (0x40, _write_push),
-    Query: (0x80, _write_query),
-    QueryHit: (0x81, _write_hit),
-    RouteReset: (0x30, _write_reset),
-    RoutePatch: (0x30, _write_patch),
-    Vendor: (None, _write_vendor),
-    Other: (None, lambda one: one.payload),
+    messages.Ping: (0x00, lambda one: one.ext),
+    messages.Pong: (0x01, _write_pong),
+    messages.Bye: (0x02, _write_bye),
+    messages.Push: (0x40, _write_push),
+    messages.Query: (0x80, _write_query),
+    messages.QueryHit: (0x81, _write_hit),
+    messages.RouteReset: (0x30, _write_reset),
+    messages.RoutePatch: (0x30, _write_patch),
+    messages.Vendor: (None, _write_vendor),
+    messages.Other: (None, lambda one: one.payload),
 }
 
 
@@ -487,23 +478,25 @@ def clamp_u32(number: int) -> int:
     return min(max(number, 0), 0xFFFF_FFFF)
 
 
-def read_results(data: bytes, at: int, end: int, most: int) -> tuple[list[Result], int]:
+def read_results(
+    data: bytes, at: int, end: int, most: int
+) -> tuple[list[messages.Result], int]:
     """Parse up to `most` results from ``data[at:end]``; also return the end offset.
 
     Raises `struct.error` or `ValueError` if a result is truncated.
     """
-    results: list[Result] = []
+    results: list[messages.Result] = []
     while at < end and len(results) < most:
         index, size = struct.unpack_from("<II", data, at)
         name_end = data.index(b"\0", at + 8, end)
         ext_end = data.index(b"\0", name_end + 1, end)
         name, ext = decode_text(data[at + 8 : name_end]), data[name_end + 1 : ext_end]
-        results.append(Result(index, size, name, ext))
+        results.append(messages.Result(index, size, name, ext))
         at = ext_end + 1
     return results, at
 
 
-def write_results(results: Iterable[Result]) -> bytes:
+def write_results(results: Iterable[messages.Result]) -> bytes:
     """Encode the result set of a hit: index, size, name and extensions of each."""
     return b"".join(
         struct.pack("<II", clamp_u32(one.index), clamp_u32(one.size_bytes))
@@ -525,23 +518,23 @@ STEPS_EXTENSION = "P2PS"
 
 HAS_GGEP = 0x20
 
-PLAIN_TRAILER = VENDOR + bytes([2, 0, 0])
+PLAIN_TRAILER = messages.VENDOR + bytes([2, 0, 0])
 
 
 def write_trailer(steps: int) -> bytes:
     """Return the trailer of a hit that a walker found after `steps` links."""
-    ggep = write_ggep({STEPS_EXTENSION: steps.to_bytes(4, "little")})
-    return VENDOR + bytes([2, HAS_GGEP, HAS_GGEP]) + ggep
+    ggep = messages.write_ggep({STEPS_EXTENSION: steps.to_bytes(4, "little")})
+    return messages.VENDOR + bytes([2, HAS_GGEP, HAS_GGEP]) + ggep
 
 
 def read_steps(trailer: bytes) -> int:
     """Return the walker's step count in a trailer; 0 if there is none."""
-    at = trailer.find(GGEP_MAGIC, len(VENDOR))
-    if at < 0 or not trailer.startswith(VENDOR):
+    at = trailer.find(messages.GGEP_MAGIC, len(messages.VENDOR))
+    if at < 0 or not trailer.startswith(messages.VENDOR):
         return 0
     try:
         return int.from_bytes(
-            read_ggep(trailer[at:])[0].get(STEPS_EXTENSION, b"")[:4], "little"
+            messages.read_ggep(trailer[at:])[0].get(STEPS_EXTENSION, b"")[:4], "little"
         )
     except RemoteProtocolError:
         return 0

@@ -23,12 +23,7 @@ from p2pkit.core import (
     Timer,
     format_address,
 )
-from p2pkit.protocols.hyparview.messages import (
-    ForwardJoin,
-    Join,
-    Neighbor,
-    NeighborReply,
-)
+from p2pkit.protocols.hyparview import messages
 
 if TYPE_CHECKING:
     from p2pkit.protocols.hyparview.node import HyParView
@@ -64,7 +59,7 @@ class Joining:
         """Try the next contact; if none is left, start alone or fail the join."""
         if self._untried and not self.views.active:
             self._asked = self._untried.pop(0)
-            self.node.repair.ask(self._asked, Join())
+            self.node.repair.ask(self._asked, messages.Join())
         elif self.views.active or not self.contacts:
             self.finish()
         elif self.operation is not None:
@@ -93,19 +88,19 @@ class Joining:
             self._timer.cancel()
 
     def handlers(self) -> dict[type, Callable[[Address, Any], None]]:
-        return {Join: self.on_join, ForwardJoin: self.on_forward_join}
+        return {messages.Join: self.on_join, messages.ForwardJoin: self.on_forward_join}
 
-    def on_join(self, newcomer: Address, _: Join) -> None:
+    def on_join(self, newcomer: Address, _: messages.Join) -> None:
         """Accept a new node, and send a `ForwardJoin` to every other neighbor."""
         self._count_join()
         self.views.add_active(newcomer)
-        self.node.links.send(newcomer, NeighborReply(accepted=True))
+        self.node.links.send(newcomer, messages.NeighborReply(accepted=True))
         for peer in self.views.active:
             if peer != newcomer:
-                forward = ForwardJoin(newcomer, self.config.active_walk)
+                forward = messages.ForwardJoin(newcomer, self.config.active_walk)
                 self.node.links.send(peer, forward)
 
-    def on_forward_join(self, sender: Address, message: ForwardJoin) -> None:
+    def on_forward_join(self, sender: Address, message: messages.ForwardJoin) -> None:
         """Forward a `ForwardJoin`, or link to the new node if the walk ends here."""
         if message.ttl > self.config.active_walk:
             reason = "walk longer than any of ours"
@@ -117,9 +112,9 @@ class Joining:
         others = [one for one in views.active if one not in (sender, newcomer)]
         if ttl and others:
             peer = self.ctx.rng.choice(others)
-            self.node.links.send(peer, ForwardJoin(newcomer, ttl - 1))
+            self.node.links.send(peer, messages.ForwardJoin(newcomer, ttl - 1))
         elif newcomer != self.ctx.me.address and newcomer not in views.active:
-            self.node.repair.ask(newcomer, Neighbor(urgent=True))
+            self.node.repair.ask(newcomer, messages.Neighbor(urgent=True))
 
     def _count_join(self) -> None:
         self.join_count += 1

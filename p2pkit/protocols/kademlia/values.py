@@ -27,21 +27,10 @@ from p2pkit.core import (
     Step,
     Timer,
 )
+from p2pkit.protocols.kademlia import messages
 from p2pkit.protocols.kademlia import messages as m
 from p2pkit.protocols.kademlia.distance import k_closest
 from p2pkit.protocols.kademlia.hardened import net_of
-from p2pkit.protocols.kademlia.messages import (
-    AnnouncePeer,
-    Error,
-    Get,
-    GetPeers,
-    Item,
-    KademliaConfig,
-    Put,
-    Query,
-    Reply,
-    SampleInfohashes,
-)
 from p2pkit.protocols.kademlia.walk import NotStored, Walk
 
 if TYPE_CHECKING:
@@ -54,7 +43,7 @@ if TYPE_CHECKING:
 class StoredItem(msgspec.Struct):
     """A stored item, with when it was published and when it was last stored here."""
 
-    item: Item
+    item: messages.Item
     put_s: float
     stored_s: float
 
@@ -62,7 +51,7 @@ class StoredItem(msgspec.Struct):
 class Storage:
     """A node's stored items and peers; the oldest is evicted at each limit."""
 
-    def __init__(self, config: KademliaConfig) -> None:
+    def __init__(self, config: messages.KademliaConfig) -> None:
         self.config = config
         self.items: dict[int, StoredItem] = {}  # by target, least recently stored first
         self.peers: dict[int, dict[Address, float]] = {}  # announce times by infohash
@@ -97,7 +86,7 @@ class Storage:
             if next(reversed(peers.values())) > oldest  # the last to announce
         ]
 
-    def error_for(self, item: Item, cas: int | None, now: float) -> int | None:
+    def error_for(self, item: messages.Item, cas: int | None, now: float) -> int | None:
         """Return the error code that rejects `item`, or None if it may be stored."""
         if self.config.check_values and not item.is_valid():
             return m.BAD_SIGNATURE
@@ -110,7 +99,7 @@ class Storage:
         forked = item.seq == held.item.seq and item.encoded != held.item.encoded
         return m.OLD_SEQ if older or forked else None
 
-    def add_item(self, item: Item, age_s: float, now: float) -> None:
+    def add_item(self, item: messages.Item, age_s: float, now: float) -> None:
         """Store an item that its publisher put `age_s` seconds ago.
 
         Storing it again never makes it older; only the publisher's put renews it.
@@ -158,7 +147,7 @@ class Values:
     def __init__(self, node: Kademlia) -> None:
         self.node = node
 
-    def put(self, item: Item, operation: Operation[Id]) -> None:
+    def put(self, item: messages.Item, operation: Operation[Id]) -> None:
         """Look up the item's key and store it at the k closest nodes."""
 
         def end(walk: Walk) -> None:
@@ -182,7 +171,7 @@ class Values:
     def get(
         self,
         target: int,
-        on_end: Callable[[Item | None, Steps], None],
+        on_end: Callable[[messages.Item | None, Steps], None],
         salt: bytes = b"",
     ) -> None:
         """Look up a key and pass its valid item, or None, to `on_end`.
@@ -194,12 +183,14 @@ class Values:
         held = self.node.storage.item(target, now)
         best = held.item if held is not None else None
 
-        def take(reply: Reply) -> bool:
+        def take(reply: messages.Reply) -> bool:
             nonlocal best
             item = reply.item
             if item is None:
                 return False
-            item = Item(item.encoded, item.public, item.signature, salt, item.seq)
+            item = messages.Item(
+                item.encoded, item.public, item.signature, salt, item.seq
+            )
             is_checked = self.node.config.check_values
             if is_checked and (item.target != target or not item.is_valid()):
                 reason = "item that does not fit its key"
@@ -220,20 +211,22 @@ class Values:
         self,
         target: int,
         on_end: Callable[[Walk], None],
-        take: Callable[[Reply], bool] | None = None,
+        take: Callable[[messages.Reply], bool] | None = None,
     ) -> None:
         """Run a lookup for `target` with get queries."""
         query = partial(self.get_query, target)
         Walk(self.node, target, query, on_end, take).start()
 
-    def get_query(self, target: int, tid: bytes) -> Query:
+    def get_query(self, target: int, tid: bytes) -> messages.Query:
         """Return a get query."""
-        return Get(tid, self.node.ctx.me.id, self.node.config.read_only, target)
+        return messages.Get(
+            tid, self.node.ctx.me.id, self.node.config.read_only, target
+        )
 
-    def put_query(self, tid: bytes, token: bytes, **fields: Any) -> Query:
+    def put_query(self, tid: bytes, token: bytes, **fields: Any) -> messages.Query:
         """Return a put query."""
         me, read_only = self.node.ctx.me.id, self.node.config.read_only
-        return Put(tid, me, read_only, token=token, **fields)
+        return messages.Put(tid, me, read_only, token=token, **fields)
 
 
 class Torrents:
@@ -246,9 +239,9 @@ class Torrents:
         """Look up an infohash and announce ourselves to the k closest nodes."""
         node, me = self.node, self.node.ctx.me
 
-        def query(tid: bytes, token: bytes) -> Query:
+        def query(tid: bytes, token: bytes) -> messages.Query:
             read_only = node.config.read_only
-            return AnnouncePeer(tid, me.id, read_only, infohash, port, token)
+            return messages.AnnouncePeer(tid, me.id, read_only, infohash, port, token)
 
         def end(walk: Walk) -> None:
             operation.steps = walk.lookup.steps()
@@ -273,7 +266,7 @@ class Torrents:
         held = self.node.storage.peers_of(infohash, self.node.ctx.now())
         peers = dict.fromkeys(held)
 
-        def take(reply: Reply) -> bool:
+        def take(reply: messages.Reply) -> bool:
             peers.update(dict.fromkeys(reply.peers))
             return False
 
@@ -291,13 +284,13 @@ class Torrents:
         """
         me, read_only = self.node.ctx.me.id, self.node.config.read_only
 
-        def answered(reply: Reply) -> None:
+        def answered(reply: messages.Reply) -> None:
             if reply.sample is None:
                 operation.fail(NotSampled(contact, "does not know BEP 51"))
             else:
                 operation.finish([Id(one) for one in reply.sample.infohashes])
 
-        def refused(error: Error) -> None:
+        def refused(error: messages.Error) -> None:
             unknown = error.code == m.UNKNOWN_METHOD
             why = "does not know BEP 51" if unknown else f"refuses: {error.text}"
             operation.fail(NotSampled(contact, why))
@@ -305,13 +298,15 @@ class Torrents:
         def failed() -> None:
             operation.fail(NotSampled(contact, "does not answer"))
 
-        def query(tid: bytes) -> Query:
-            return SampleInfohashes(tid, me, read_only, contact.id)
+        def query(tid: bytes) -> messages.Query:
+            return messages.SampleInfohashes(tid, me, read_only, contact.id)
 
         self.node.peers.ask(contact, query, answered, failed, on_refusal=refused)
 
-    def _query(self, tid: bytes, infohash: int) -> Query:
-        return GetPeers(tid, self.node.ctx.me.id, self.node.config.read_only, infohash)
+    def _query(self, tid: bytes, infohash: int) -> messages.Query:
+        return messages.GetPeers(
+            tid, self.node.ctx.me.id, self.node.config.read_only, infohash
+        )
 
 
 class NotSampled(PeerUnreachable):
@@ -329,7 +324,7 @@ class Replication:
 
     def __init__(self, node: Kademlia) -> None:
         self.node, self.config, self.values = node, node.config, node.values
-        self.published: dict[int, Item] = {}  # by target; republished hourly
+        self.published: dict[int, messages.Item] = {}  # by target; republished hourly
         self.timers: dict[str, Timer] = {}
 
     def start(self) -> None:
@@ -342,7 +337,7 @@ class Replication:
         for timer in self.timers.values():
             timer.cancel()
 
-    def publish(self, item: Item) -> None:
+    def publish(self, item: messages.Item) -> None:
         """Register one of our items for republishing."""
         self.published.pop(item.target, None)
         self.published[item.target] = item
@@ -368,7 +363,7 @@ class Replication:
         """Store a held item at those of the k closest nodes that lack it."""
         item, have = held.item, list[int]()
 
-        def take(reply: Reply) -> bool:
+        def take(reply: messages.Reply) -> bool:
             if reply.item is not None and reply.item.seq >= item.seq:
                 have.append(reply.sender_id)
             return False
@@ -381,15 +376,15 @@ class Replication:
 
         self.values.walk(item.target, end, take)
 
-    def _republish(self, item: Item, on_end: Callable[[], None]) -> None:
+    def _republish(self, item: messages.Item, on_end: Callable[[], None]) -> None:
         operation: Operation[Id] = Operation("republish", item.target)
         operation.then(lambda _: on_end())
         self.values.put(item, operation)
 
-    def _hand_over(self, item: Item, age_s: float, to: Contact) -> None:
+    def _hand_over(self, item: messages.Item, age_s: float, to: Contact) -> None:
         """Store a held item at a new contact, unless it has it already."""
 
-        def offer(reply: Reply) -> None:
+        def offer(reply: messages.Reply) -> None:
             if reply.item is None and reply.token:
                 query = partial(
                     self.values.put_query,

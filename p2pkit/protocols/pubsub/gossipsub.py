@@ -27,16 +27,7 @@ from p2pkit.core import (
     StreamContext,
     Timer,
 )
-from p2pkit.protocols.pubsub.messages import (
-    GOSSIPSUB_CODEC,
-    GossipsubConfig,
-    Graft,
-    IHave,
-    IWant,
-    Prune,
-    Publish,
-    Subscriptions,
-)
+from p2pkit.protocols.pubsub import messages
 from p2pkit.protocols.pubsub.node import PubSub
 from p2pkit.protocols.pubsub.score import Scores
 
@@ -47,12 +38,12 @@ MAX_BACKOFFS = 4_096
 class Gossipsub(PubSub):
     """A gossipsub node: pub/sub over a mesh per topic, with gossip and scoring."""
 
-    codec: ClassVar[MsgpackCodec] = GOSSIPSUB_CODEC
-    Config = GossipsubConfig
-    config: GossipsubConfig
+    codec: ClassVar[MsgpackCodec] = messages.GOSSIPSUB_CODEC
+    Config = messages.GossipsubConfig
+    config: messages.GossipsubConfig
 
     def __init__(
-        self, ctx: StreamContext, config: GossipsubConfig | None = None
+        self, ctx: StreamContext, config: messages.GossipsubConfig | None = None
     ) -> None:
         super().__init__(ctx, config)
         self.scores = Scores(self)
@@ -71,15 +62,15 @@ class Gossipsub(PubSub):
             raise RemoteProtocolError("score too low")
         gossips = self.score(sender) >= self.config.weights.gossip_threshold
         match message:
-            case Graft():
+            case messages.Graft():
                 self.mesh.on_graft(sender, message)
-            case Prune():
+            case messages.Prune():
                 self.mesh.on_prune(sender, message)
-            case IHave() if gossips:
+            case messages.IHave() if gossips:
                 self.gossip.on_ihave(sender, message)
-            case IWant() if gossips:
+            case messages.IWant() if gossips:
                 self.gossip.on_iwant(sender, message)
-            case Publish() | Subscriptions():
+            case messages.Publish() | messages.Subscriptions():
                 super().hear(sender, message)
 
     def subscribe(self, topic: str) -> None:
@@ -97,7 +88,9 @@ class Gossipsub(PubSub):
         """Return a neighbor's score; 0 if scoring is off."""
         return self.scores.of(peer)
 
-    def spread(self, number: bytes, message: Publish, sender: Address | None) -> None:
+    def spread(
+        self, number: bytes, message: messages.Publish, sender: Address | None
+    ) -> None:
         """Forward a message over the mesh, and cache it for `IWant` requests."""
         self.gossip.cache(number, message)
         if sender is None:
@@ -110,11 +103,13 @@ class Gossipsub(PubSub):
             if peer != sender:
                 self.links.send(peer, message)
 
-    def on_duplicate(self, sender: Address, number: bytes, message: Publish) -> None:
+    def on_duplicate(
+        self, sender: Address, number: bytes, message: messages.Publish
+    ) -> None:
         """Credit the sender of a duplicate message with a delivery."""
         self.scores.delivered(sender, message.topic, is_first=False)
 
-    def on_invalid(self, sender: Address, message: Publish) -> None:
+    def on_invalid(self, sender: Address, message: messages.Publish) -> None:
         """Penalize the sender of an invalid message."""
         if message.topic in self.topics.subscribed:
             self.scores.invalid(sender, message.topic)
@@ -193,7 +188,7 @@ class Mesh:
         fanout |= dict.fromkeys(self._choose(topic, self.config.d - len(fanout)))
         return list(fanout)
 
-    def on_graft(self, sender: Address, message: Graft) -> None:
+    def on_graft(self, sender: Address, message: messages.Graft) -> None:
         """Add the sender to the mesh, or reject it with a prune."""
         topic = message.topic
         if topic not in self.links or sender in self.links[topic]:
@@ -208,7 +203,7 @@ class Mesh:
             return
         self._add(topic, sender)
 
-    def on_prune(self, sender: Address, message: Prune) -> None:
+    def on_prune(self, sender: Address, message: messages.Prune) -> None:
         """Remove the sender from the mesh, and start its backoff."""
         self._drop(message.topic, sender)
         self.backoff.begin(sender, message.topic, message.backoff_s)
@@ -270,12 +265,12 @@ class Mesh:
     def _graft(self, topic: str, peers: Iterable[Address]) -> None:
         for peer in peers:
             self._add(topic, peer)
-            self.node.links.send(peer, Graft(topic))
+            self.node.links.send(peer, messages.Graft(topic))
 
     def _prune(self, topic: str, peer: Address, backoff_s: float) -> None:
         self._drop(topic, peer)
         self.backoff.begin(peer, topic, backoff_s)
-        self.node.links.send(peer, Prune(topic, backoff_s))
+        self.node.links.send(peer, messages.Prune(topic, backoff_s))
 
     def _add(self, topic: str, peer: Address) -> None:
         self.links[topic][peer] = None
@@ -296,21 +291,21 @@ class Gossip:
     def __init__(self, node: Gossipsub) -> None:
         self.node, self.ctx, self.config = node, node.ctx, node.config
         # History windows, one per heartbeat, newest first.
-        self._windows: list[dict[bytes, Publish]] = [{}]
+        self._windows: list[dict[bytes, messages.Publish]] = [{}]
         self._cache_bytes = 0
         self._ihaves: dict[Address, int] = {}  # IHaves received in this heartbeat
         self._asked: dict[Address, int] = {}  # ids requested in this heartbeat
         self._resent: dict[tuple[Address, bytes], int] = {}
         self._promises: dict[bytes, tuple[Address, float]] = {}
 
-    def cache(self, number: bytes, message: Publish) -> None:
+    def cache(self, number: bytes, message: messages.Publish) -> None:
         """Cache a message for `IWant` requests."""
         self._promises.pop(number, None)
         if self._cache_bytes + len(message.payload) <= self.config.keep_bytes:
             self._windows[0][number] = message
             self._cache_bytes += len(message.payload)
 
-    def on_ihave(self, sender: Address, message: IHave) -> None:
+    def on_ihave(self, sender: Address, message: messages.IHave) -> None:
         """Request the announced messages not seen yet, up to the per-peer limits."""
         if message.topic not in self.node.topics.subscribed:
             return
@@ -330,9 +325,9 @@ class Gossip:
         # and a malicious peer cannot know which one is checked.
         due_s = self.ctx.now() + self.config.promise_s
         self._promises[self.ctx.rng.choice(wanted)] = sender, due_s
-        self.node.links.send(sender, IWant(tuple(wanted)))
+        self.node.links.send(sender, messages.IWant(tuple(wanted)))
 
-    def on_iwant(self, sender: Address, message: IWant) -> None:
+    def on_iwant(self, sender: Address, message: messages.IWant) -> None:
         """Send the requested messages, each at most `max_resends` times per peer."""
         for number in dict.fromkeys(message.ids):
             found = self._find(number)
@@ -376,15 +371,15 @@ class Gossip:
         if ids:
             some = self.ctx.rng.sample(ids, min(len(ids), self.config.max_ihave_ids))
             for peer in self.ctx.rng.sample(others, count):
-                self.node.links.send(peer, IHave(topic, tuple(some)))
+                self.node.links.send(peer, messages.IHave(topic, tuple(some)))
 
-    def _find(self, number: bytes) -> Publish | None:
+    def _find(self, number: bytes) -> messages.Publish | None:
         for window in self._windows:
             if number in window:
                 return window[number]
         return None
 
-    def _evict_window(self, window: dict[bytes, Publish]) -> None:
+    def _evict_window(self, window: dict[bytes, messages.Publish]) -> None:
         self._cache_bytes -= sum(len(one.payload) for one in window.values())
         gone = [key for key in self._resent if key[1] in window]
         for key in gone:

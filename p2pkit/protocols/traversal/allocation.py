@@ -14,15 +14,7 @@ from typing import Any
 
 from p2pkit.core import Address, RemoteProtocolError
 from p2pkit.core.context import BindContext
-from p2pkit.protocols.traversal.stun import (
-    CHANNELS,
-    COOKIE,
-    INDICATION,
-    Attribute,
-    ChannelData,
-    DataIndication,
-    Values,
-)
+from p2pkit.protocols.traversal import stun
 
 PERMISSION_TTL_S, CHANNEL_LIFETIME_S = 300.0, 600.0
 
@@ -41,7 +33,9 @@ class Allocation:
     """A relayed socket, with its permissions and channel bindings."""
 
     to_client: Callable[[Any], None]  # set when it is granted
-    granted: tuple[bytes, Values]  # transaction id and response, for retransmissions
+    granted: tuple[
+        bytes, stun.Values
+    ]  # transaction id and response, for retransmissions
 
     def __init__(self, ctx: BindContext, listen: Address, max_peers: int) -> None:
         self.ctx, self.max_peers = ctx, max_peers
@@ -61,7 +55,7 @@ class Allocation:
     def bind_channel(self, number: int, peer: Address) -> None:
         known, _ = self.channels.get(number, (peer, 0.0))
         if (
-            number not in CHANNELS
+            number not in stun.CHANNELS
             or known != peer
             or self.numbers.get(peer, number) != number
         ):
@@ -89,11 +83,14 @@ class Allocation:
         if len(data) > MAX_DATA_BYTES:
             raise RemoteProtocolError("message too long")
         if peer in self.numbers:
-            self.to_client(ChannelData(self.numbers[peer], data))
+            self.to_client(stun.ChannelData(self.numbers[peer], data))
         else:
-            tid = COOKIE + self.ctx.rng.randbytes(12)
-            values: Values = {Attribute.XOR_PEER_ADDRESS: peer, Attribute.DATA: data}
-            self.to_client(DataIndication.of(INDICATION, tid, values))
+            tid = stun.COOKIE + self.ctx.rng.randbytes(12)
+            values: stun.Values = {
+                stun.Attribute.XOR_PEER_ADDRESS: peer,
+                stun.Attribute.DATA: data,
+            }
+            self.to_client(stun.DataIndication.of(stun.INDICATION, tid, values))
 
     def expire(self, now_s: float) -> None:
         self.permitted = {host: s for host, s in self.permitted.items() if s > now_s}

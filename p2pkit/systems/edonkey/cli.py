@@ -26,14 +26,7 @@ from p2pkit.core import (
 )
 from p2pkit.net import Network
 from p2pkit.net.node import NetNode
-from p2pkit.systems.edonkey.protocol import (
-    Ed2kLink,
-    Edonkey,
-    EdonkeyConfig,
-    PartCorrupt,
-    PartVerified,
-    Queued,
-)
+from p2pkit.systems.edonkey import protocol
 from p2pkit.systems.edonkey.protocol.files import File
 from p2pkit.systems.edonkey.protocol.messages import high_id
 from p2pkit.systems.edonkey.service import downloading, files_in, has_content, hash_file
@@ -54,7 +47,7 @@ def prepare(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
 
     @asynccontextmanager
     async def sharing(node: NetNode) -> AsyncIterator[dict[str, Any]]:
-        peer: Edonkey = node.protocol
+        peer: protocol.Edonkey = node.protocol
         for file in files:
             peer.add_file(file)
         if files:
@@ -78,7 +71,7 @@ def run_get(
     outside: bool,
 ) -> None:
     """Download a link into a folder, keeping the verified parts of earlier runs."""
-    link = Ed2kLink.parse(what)
+    link = protocol.Ed2kLink.parse(what)
     servers = [parse_address(one) for one in bootstrap]
     sources = [*link.sources, *map(parse_address, peers)]
     for address in (*servers, *sources):
@@ -108,14 +101,14 @@ async def _fetch(
     def on_record(record: Record) -> None:
         nonlocal fetched
         match event := record.event:
-            case PartVerified():
+            case protocol.PartVerified():
                 bar.update(event.size_bytes)
                 fetched += event.size_bytes if event.source else 0
-            case PartCorrupt():
+            case protocol.PartCorrupt():
                 fetched += len(file.span(event.part))
                 sender = format_address(event.source)
                 warn(f"part {event.part} from {sender} is corrupt, and is discarded")
-            case Queued():
+            case protocol.Queued():
                 warn(f"waiting for an upload slot; sources asked: {event.sources}")
             case Crashed():
                 ended.fail(P2PError(event.sentence("the node")))
@@ -133,8 +126,10 @@ async def _fetch(
         desc="getting", total=size, unit="B", unit_scale=True, disable=None
     ) as bar:
         async with network:
-            config = EdonkeyConfig(role="peer")
-            peer: Edonkey = network.add(NAME, Edonkey, listen, config=config).protocol
+            config = protocol.EdonkeyConfig(role="peer")
+            peer: protocol.Edonkey = network.add(
+                NAME, protocol.Edonkey, listen, config=config
+            ).protocol
             peer.bootstrap(servers).then(on_login)
             download = peer.add_file(file, sources)
             download.then(

@@ -6,11 +6,7 @@ from statistics import fmean
 
 from p2pkit.classroom.labs.challenge import Challenge
 from p2pkit.classroom.labs.check import Case
-from p2pkit.classroom.labs.lab4_kademlia.checks import (
-    JoinPlan,
-    mean_requests,
-    settled_s,
-)
+from p2pkit.classroom.labs.lab4_kademlia import checks
 from p2pkit.classroom.labs.lab4_kademlia.wire import BITS, SPEC, Config, Ended
 from p2pkit.core import LabError
 from p2pkit.core.driver import seeded
@@ -22,8 +18,8 @@ MAX_REQUESTS, MIN_FOUND = 12, 27
 
 def latency_ms(subject: Subject) -> float:
     """Return the mean latency of lookups, if they are accurate and cheap enough."""
-    crowd = JoinPlan(Case(Config(k=6, alpha=2), SEED, {"nodes": NODES}), SEED)
-    rng, crash_s = seeded(SEED, "challenge"), settled_s(NODES)
+    crowd = checks.JoinPlan(Case(Config(k=6, alpha=2), SEED, {"nodes": NODES}), SEED)
+    rng, crash_s = seeded(SEED, "challenge"), checks.settled_s(NODES)
     order = rng.sample(range(NODES), NODES)
     dead, alive = order[:CRASHED], order[CRASHED:]
     acts = tuple(
@@ -44,7 +40,7 @@ def latency_ms(subject: Subject) -> float:
         others = [crowd.ids[node] for node in alive if node != act.node]
         found += min(others, key=target.__xor__) in result.closest[:6]
         took_s.append(at_s - act.at_s)
-    requests = mean_requests(run, range(LOOKUPS))
+    requests = checks.mean_requests(run, range(LOOKUPS))
     if found < MIN_FOUND or requests > MAX_REQUESTS:
         reason = (
             f"{found} of {LOOKUPS} lookups found the closest live node, with "

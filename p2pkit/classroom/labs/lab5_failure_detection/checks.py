@@ -10,17 +10,7 @@ from typing import Any
 import msgspec
 
 from p2pkit.classroom.labs.check import Case, answer_finding, check, essential
-from p2pkit.classroom.labs.lab5_failure_detection.wire import (
-    SPEC,
-    Ack,
-    Beat,
-    Config,
-    Down,
-    News,
-    Ping,
-    PingReq,
-    config_of,
-)
+from p2pkit.classroom.labs.lab5_failure_detection import wire
 from p2pkit.core import Address, LabError
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
@@ -67,14 +57,16 @@ class Harness:
     """
 
     def __init__(self, member: type[Any], case: Case, others: int = OTHERS) -> None:
-        self.config = config_of(case)
+        self.config = wire.config_of(case)
         self.node = OneNode(member, self.config, others, case.seed)
         self.me: Address = self.node.ctx.me.address
 
     @property
     def down(self) -> list[Address]:
         """The peers that the member has declared dead, in order."""
-        down: list[Any] = [x.about for x in self.node.ctx.events if isinstance(x, Down)]
+        down: list[Any] = [
+            x.about for x in self.node.ctx.events if isinstance(x, wire.Down)
+        ]
         for one in down:
             if not isinstance(one, tuple):
                 reason = f"declare() takes the address of a member, not {one!r}"
@@ -85,13 +77,13 @@ class Harness:
         """Wait for the next ping, and return it without piggybacked updates."""
         for _ in range(2 * round(self.config.period_s / STEP_S)):
             for one in without_news(self.node.wait(STEP_S)):
-                if isinstance(one.message, Ping):
+                if isinstance(one.message, wire.Ping):
                     return one
         return None
 
-    def ack(self, ping: Said, news: tuple[News, ...] = ()) -> list[Said]:
+    def ack(self, ping: Said, news: tuple[wire.News, ...] = ()) -> list[Said]:
         """Answer a ping."""
-        return self.node.hear(ping.to, Ack(ping.message.tag, news))
+        return self.node.hear(ping.to, wire.Ack(ping.message.tag, news))
 
 
 def without_news(sent: list[Said]) -> list[Said]:
@@ -111,19 +103,19 @@ def without_news(sent: list[Said]) -> list[Said]:
     kind="one peer", names=("Heartbeat",),
 )  # fmt: skip
 def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
-    harness = Harness(subject.protocol("Heartbeat", SPEC), case)
+    harness = Harness(subject.protocol("Heartbeat", wire.SPEC), case)
     node, config = harness.node, harness.config
     sent = node.wait(3 * config.period_s)
     to = {peer: sum(one.to == peer for one in sent) for peer in node.neighbors}
     silent, others = node.neighbors[3], node.neighbors[:3] + node.neighbors[4:]
     first = harness.down
-    fresh = Harness(subject.protocol("Heartbeat", SPEC), case)
+    fresh = Harness(subject.protocol("Heartbeat", wire.SPEC), case)
     times: list[tuple[float, list[Address]]] = []
     for _ in range(24):
         for peer in others:
-            fresh.node.hear(peer, Beat())
+            fresh.node.hear(peer, wire.Beat())
         if fresh.node.ctx.now_s < 2.0:
-            fresh.node.hear(silent, Beat())
+            fresh.node.hear(silent, wire.Beat())
         fresh.node.wait(0.5)
         times.append((fresh.node.ctx.now_s, fresh.down))
     early = [down for at_s, down in times if at_s < 1.5 + config.silence_s and down]
@@ -131,7 +123,7 @@ def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
     findings = (
         ask(
             "it sends one heartbeat per period to every member",
-            bool(sent) and all(one.message == Beat() for one in sent)
+            bool(sent) and all(one.message == wire.Beat() for one in sent)
             and set(to.values()) == {3}, "three beats to each in three periods",
             f"{sorted(to.values())}", "self.ctx.send(peer, Beat()) for all others",
         ),
@@ -159,7 +151,7 @@ def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
     kind="one peer", names=PROBER,
 )  # fmt: skip
 def probes(subject: Subject, case: Case) -> Verdict:
-    prober = subject.protocol("Prober", SPEC)
+    prober = subject.protocol("Prober", wire.SPEC)
     harness = Harness(prober, case)
     node = harness.node
     ping = harness.probe()
@@ -180,7 +172,7 @@ def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
     asked = without_news(node.wait(3 * STEP_S))
     helpers = {one.to for one in asked}
     wanted = min(config.helpers, OTHERS - 1)
-    request = PingReq(ping.message.tag, ping.to)
+    request = wire.PingReq(ping.message.tag, ping.to)
     is_indirect = any("PingReq(" in line for line in node.story)  # however early
     is_exact = len(asked) == len(helpers - {ping.to}) == wanted and all(
         one.message == request for one in asked
@@ -228,7 +220,7 @@ def _check_answered(prober: type[Any], case: Case) -> list[Finding]:
     if asked is not None:
         helper = without_news(relayed.node.wait(relayed.config.ack_s + 2 * STEP_S))
         if helper:
-            relayed.node.hear(helper[0].to, Ack(asked.message.tag))
+            relayed.node.hear(helper[0].to, wire.Ack(asked.message.tag))
         relayed.node.wait(relayed.config.period_s - relayed.config.ack_s - STEP_S)
     targets = set[object]()
     crowd = Harness(prober, case)
@@ -264,20 +256,20 @@ def _check_answered(prober: type[Any], case: Case) -> list[Finding]:
     names=PROBER,
 )  # fmt: skip
 def relays_probes(subject: Subject, case: Case) -> Verdict:
-    harness = Harness(subject.protocol("Prober", SPEC), case)
+    harness = Harness(subject.protocol("Prober", wire.SPEC), case)
     node = harness.node
     asker, other, target = node.neighbors[0], node.neighbors[1], node.neighbors[5]
-    direct = without_news(node.hear(asker, Ping(41)))
-    first = without_news(node.hear(asker, PingReq(7, target)))
-    second = without_news(node.hear(other, PingReq(7, target)))
-    pings = [one for one in first + second if isinstance(one.message, Ping)]
+    direct = without_news(node.hear(asker, wire.Ping(41)))
+    first = without_news(node.hear(asker, wire.PingReq(7, target)))
+    second = without_news(node.hear(other, wire.PingReq(7, target)))
+    pings = [one for one in first + second if isinstance(one.message, wire.Ping)]
     tags = [one.message.tag for one in pings]
-    replies = [without_news(node.hear(target, Ack(tag))) for tag in tags]
-    again = [without_news(node.hear(target, Ack(tag))) for tag in tags]
+    replies = [without_news(node.hear(target, wire.Ack(tag))) for tag in tags]
+    again = [without_news(node.hear(target, wire.Ack(tag))) for tag in tags]
     findings = (
         ask(
             "a ping is answered with its tag, and a PingReq by a ping",
-            [(one.to, one.message) for one in direct] == [(asker, Ack(41))]
+            [(one.to, one.message) for one in direct] == [(asker, wire.Ack(41))]
             and bool(pings),
             "Ack(41), then a Ping", listed(direct + first, node),
             "self.say(sender, Ack(message.tag)) is there already: go on like that",
@@ -293,7 +285,7 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
         ask(
             "the ack is relayed to the requester, with the requester's tag",
             [[(one.to, one.message) for one in each] for each in replies]
-            == [[(asker, Ack(7))], [(other, Ack(7))]],
+            == [[(asker, wire.Ack(7))], [(other, wire.Ack(7))]],
             "Ack(7) to each asker", "; ".join(listed(one, node) for one in replies),
             "store the requester and its tag under the tag of your ping", 2.0,
         ),
@@ -315,8 +307,8 @@ def overrides(subject: Subject, case: Case) -> Verdict:
     wrong: dict[str, list[str]] = {state: [] for state in STATES}
     for new_state, old_state in product(STATES, STATES):
         for new_number, old_number in product(range(4), range(4)):
-            new = News(about, new_state, new_number)  # type: ignore[arg-type]
-            old = News(about, old_state, old_number)  # type: ignore[arg-type]
+            new = wire.News(about, new_state, new_number)  # type: ignore[arg-type]
+            old = wire.News(about, old_state, old_number)  # type: ignore[arg-type]
             if subject.call("overrides", new, old) is not _wins(new, old):
                 wrong[new_state].append(f"{new_state} {new_number} over {old_state} "
                                         f"{old_number}")  # fmt: skip
@@ -344,7 +336,7 @@ WINS = {
 """The lab's table: (new state, old state) -> how the incarnations may compare."""
 
 
-def _wins(new: News, old: News) -> bool:
+def _wins(new: wire.News, old: wire.News) -> bool:
     ahead = new.incarnation - old.incarnation
     order = ">" if ahead > 0 else "<" if ahead < 0 else "="
     return order in WINS.get((new.state, old.state), "")
@@ -355,15 +347,15 @@ def _wins(new: News, old: News) -> bool:
     kind="one peer", names=SWIM, needs=("2.1",),
 )  # fmt: skip
 def suspects(subject: Subject, case: Case) -> Verdict:
-    swim = subject.protocol("Swim", SPEC)
+    swim = subject.protocol("Swim", wire.SPEC)
     harness = Harness(swim, case)
     node, config = harness.node, harness.config
     ping = harness.probe()
-    updates: list[News] = []
+    updates: list[wire.News] = []
     for _ in range(round(1.5 * config.period_s / STEP_S)):
         updates += [news for one in node.wait(STEP_S)
                  for news in getattr(one.message, "news", ())]  # fmt: skip
-    suspicion = News(ping.to, "suspect", 0) if ping else None
+    suspicion = wire.News(ping.to, "suspect", 0) if ping else None
     early = list(harness.down)
     node.wait(config.suspicion_s)
     is_delayed = not early and bool(harness.down)
@@ -393,20 +385,20 @@ def _check_refutation(swim: type[Any], case: Case) -> list[Finding]:
     harness = Harness(swim, case)
     peer = harness.node.neighbors[0]
 
-    def self_updates(news: News) -> list[News]:
-        sent = harness.node.hear(peer, Ping(3, (news,)))
+    def self_updates(news: wire.News) -> list[wire.News]:
+        sent = harness.node.hear(peer, wire.Ping(3, (news,)))
         return [one for each in sent for one in getattr(each.message, "news", ())
                 if one.about == harness.me]  # fmt: skip
 
-    first = self_updates(News(harness.me, "suspect", 0))
-    high = self_updates(News(harness.me, "suspect", 4))
-    old = self_updates(News(harness.me, "suspect", 2))
-    old += self_updates(News(harness.me, "alive", 5))
+    first = self_updates(wire.News(harness.me, "suspect", 0))
+    high = self_updates(wire.News(harness.me, "suspect", 4))
+    old = self_updates(wire.News(harness.me, "suspect", 2))
+    old += self_updates(wire.News(harness.me, "alive", 5))
     return [
         ask(
             "a suspected member refutes with a higher incarnation number",
-            first == [News(harness.me, "alive", 1)] and high[:1] ==
-            [News(harness.me, "alive", 5)], "alive 1, and alive 5 for suspect 4",
+            first == [wire.News(harness.me, "alive", 1)] and high[:1] ==
+            [wire.News(harness.me, "alive", 5)], "alive 1, and alive 5 for suspect 4",
             f"{[one.incarnation for one in first + high]}",
             "self.incarnation = news.incarnation + 1, then self.spread(...)", 2.0,
         ),
@@ -424,16 +416,16 @@ def _check_updates(swim: type[Any], case: Case) -> list[Finding]:
     harness = Harness(swim, case)
     node, config = harness.node, harness.config
     sender, saved, lost = node.neighbors[0], node.neighbors[1], node.neighbors[2]
-    updates = (News(saved, "suspect", 0), News(lost, "suspect", 0))
-    node.hear(sender, Ack(999, updates))
-    node.hear(sender, Ack(999, (News(lost, "alive", 0),)))  # no refutation
-    node.hear(sender, Ack(999, (News(saved, "alive", 1),)))
+    updates = (wire.News(saved, "suspect", 0), wire.News(lost, "suspect", 0))
+    node.hear(sender, wire.Ack(999, updates))
+    node.hear(sender, wire.Ack(999, (wire.News(lost, "alive", 0),)))  # no refutation
+    node.hear(sender, wire.Ack(999, (wire.News(saved, "alive", 1),)))
     for _ in range(round((config.suspicion_s + 0.5) / STEP_S)):
         for one in without_news(node.wait(STEP_S)):
-            if isinstance(one.message, Ping):
-                node.hear(one.to, Ack(one.message.tag))
+            if isinstance(one.message, wire.Ping):
+                node.hear(one.to, wire.Ack(one.message.tag))
     reported = node.neighbors[4]
-    node.hear(sender, Ack(999, (News(reported, "dead", 0),)))
+    node.hear(sender, wire.Ack(999, (wire.News(reported, "dead", 0),)))
     return [
         ask(
             "a higher incarnation ends a suspicion, the same one does not",
@@ -462,7 +454,7 @@ and 20 % packet loss, the reference solution sends about six."""
 def make_group(case: Case, seed: int, lasts_s: float, loss: float = 0.0) -> Scenario:
     """Return a fault-free scenario in which every member knows all others."""
     return Scenario(
-        nodes=case["nodes"], seed=seed, config=config_of(case), lasts_s=lasts_s,
+        nodes=case["nodes"], seed=seed, config=wire.config_of(case), lasts_s=lasts_s,
         link=Link(latency=Constant(LATENCY_S), loss=loss),
         most_messages=round(MAX_LOAD * case["nodes"] * lasts_s),
     )  # fmt: skip
@@ -486,7 +478,7 @@ no member may ping the victim for six periods."""
     names=PROBER, needs=("2.1", "2.2"), runs=60, nodes=10,
 )  # fmt: skip
 def detection_time(subject: Subject, case: Case) -> Verdict:
-    prober = subject.protocol("Prober", SPEC)
+    prober = subject.protocol("Prober", wire.SPEC)
     waits: list[float] = []
     unseen, slow, last = 0, 0, None
     for seed in seeds_of(case.seed, case["runs"]):
@@ -549,12 +541,12 @@ PERIODS = 25
     kind="simulated", names=PROBER, needs=("2.1", "2.2"), runs=3, nodes=24,
 )  # fmt: skip
 def false_positive_rate(subject: Subject, case: Case) -> Verdict:
-    prober = subject.protocol("Prober", SPEC)
+    prober = subject.protocol("Prober", wire.SPEC)
     loss, helpers = case["loss"], case["helpers"]
     false, made, last = 0, 0, None
     for seed in seeds_of(case.seed, case["runs"]):
         last = play_whole(prober, make_group(case, seed, PERIODS + 1.0, loss))
-        false += len(last.events(Down))
+        false += len(last.events(wire.Down))
         made += case["nodes"] * PERIODS
     rate, theory = false / made, false_alarm(loss, helpers)
     finding = ask(
@@ -601,7 +593,7 @@ TOLERANCE = 0.4
     kind="cost", names=PROBER, needs=("2.1", "2.2"),
 )  # fmt: skip
 def message_cost(subject: Subject, case: Case) -> Verdict:
-    prober = subject.protocol("Prober", SPEC)
+    prober = subject.protocol("Prober", wire.SPEC)
     sizes = (case["nodes"] // 2, case["nodes"], 3 * case["nodes"])
     loads: list[float] = []
     events: tuple[str, ...] = ()
@@ -646,11 +638,11 @@ learned of every crash by the end, and no live member was declared dead."""
     kind="lossy", names=SWIM, needs=("2.1", "3.2"), runs=8, most=0,
 )  # fmt: skip
 def refutes(subject: Subject, case: Case) -> Verdict:
-    swim = subject.protocol("Swim", SPEC)
+    swim = subject.protocol("Swim", wire.SPEC)
     known, false_downs, of, last = 0, 0, 0, None
     for seed in seeds_of(case.seed, case["runs"]):
         last, victim = run_faults(swim, case, seed)
-        downs = {(node, one.about) for _, node, one in last.events(Down)}
+        downs = {(node, one.about) for _, node, one in last.events(wire.Down)}
         place = last.scenario.address(victim)
         known += sum(about == place for _, about in downs)
         false_downs += sum(about != place for _, about in downs)
@@ -693,7 +685,7 @@ def run_faults(swim: type, case: Case, seed: int) -> tuple[Run, int]:
     kind="simulated", names=SWIM, needs=("2.1", "3.2"), nodes=12,
 )  # fmt: skip
 def is_deterministic(subject: Subject, case: Case) -> Verdict:
-    swim = subject.protocol("Swim", SPEC)
+    swim = subject.protocol("Swim", wire.SPEC)
     fates = (Fate(3.0, 1, "kill"), Fate(5.0, 2, "pause"), Fate(7.5, 2, "resume"))
     scenario = make_group(case, case.seed, 15.0).but(fates=fates)
     return Verdict((same_again(swim, scenario),), case.seed)
@@ -704,10 +696,10 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     names=SWIM, needs=("2.1", "3.2"), nodes=10,
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
-    swim, nodes = subject.protocol("Swim", SPEC), case["nodes"]
+    swim, nodes = subject.protocol("Swim", wire.SPEC), case["nodes"]
     victim = seeded(case.seed, "victim").randrange(nodes)
-    config = Config.of(
-        config_of(case), period_s=0.3, ack_s=0.1, suspicion_s=3.0, helpers=3
+    config = wire.Config.of(
+        wire.config_of(case), period_s=0.3, ack_s=0.1, suspicion_s=3.0, helpers=3
     )
     scenario = make_group(case, case.seed, 15.0).but(
         config=config, fates=(Fate(0.5, victim, "kill"),), most_messages=20_000
@@ -715,7 +707,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
 
     def known(run: Run) -> tuple[int, int]:
         place = run.nodes[victim].me.address
-        downs = [one.about for _, _, one in run.events(Down)]
+        downs = [one.about for _, _, one in run.events(wire.Down)]
         return downs.count(place), len(downs)
 
     def is_decided(run: Run) -> bool:
@@ -750,7 +742,7 @@ def _crash_times(run: Run) -> Iterator[tuple[float, str]]:
 
 def _first_ping(run: Run, at_s: float, name: str) -> float | None:
     """Return the time of the first ping sent to a node after its crash."""
-    for one in run.journal.of("sent", Ping):
+    for one in run.journal.of("sent", wire.Ping):
         if one.peer == name and one.at_s > at_s:
             return one.at_s
     return None
@@ -759,7 +751,7 @@ def _first_ping(run: Run, at_s: float, name: str) -> float | None:
 def _first_down(run: Run, at_s: float, name: str) -> float | None:
     number = run.names.index(name)
     place = run.scenario.address(number)
-    times = [when for when, _, one in run.events(Down) if one.about == place]
+    times = [when for when, _, one in run.events(wire.Down) if one.about == place]
     return min((when for when in times if when > at_s), default=None)
 
 
@@ -771,7 +763,7 @@ def own_run(subject: Subject, case: Case) -> Run:
 
     One member is killed after 3 s, another one is paused from 6 s to 8.5 s.
     """
-    swim = subject.protocol("Swim", SPEC)
+    swim = subject.protocol("Swim", wire.SPEC)
     run, _ = run_faults(swim, case, case["seed"])
     return run
 
@@ -783,7 +775,7 @@ def own_run(subject: Subject, case: Case) -> Run:
 def answers(subject: Subject, case: Case) -> Verdict:
     run = own_run(subject, case)
     place = run.scenario.address(run.scenario.fates[0].node)
-    times = [at_s for at_s, _, one in run.events(Down) if one.about == place]
+    times = [at_s for at_s, _, one in run.events(wire.Down) if one.about == place]
     if not times:
         reason = "these questions are about a run in which a death is noticed: fix it"
         raise LabError(reason)
@@ -792,7 +784,7 @@ def answers(subject: Subject, case: Case) -> Verdict:
                 "seconds from the crash until the first member declared it"),
         answer_finding(subject, "answer_2", max(times) - min(times), 0.01,
                 "seconds from the first declaration to the last"),
-        answer_finding(subject, "answer_3", run.journal.count("sent", PingReq), 0,
+        answer_finding(subject, "answer_3", run.journal.count("sent", wire.PingReq), 0,
                 "how many requests for help were sent"),
         answer_finding(subject, "answer_4", false_alarm(0.05, case["helpers"] + 1),
                 1e-4, "share of probes that fail at 5 % loss, with a helper more"),

@@ -21,14 +21,9 @@ from p2pkit.systems.ipfs.protocol.dag import Blocks, walk
 from p2pkit.systems.ipfs.protocol.exporter import extract
 from p2pkit.systems.ipfs.protocol.importer import Profile, Tree, add
 from p2pkit.systems.ipfs.protocol.ledger import BATCH_BYTES, Ledger
+from p2pkit.systems.ipfs.protocol.libp2p import multistream
 from p2pkit.systems.ipfs.protocol.libp2p.host import Host
 from p2pkit.systems.ipfs.protocol.libp2p.identity import Multiaddress
-from p2pkit.systems.ipfs.protocol.libp2p.multistream import (
-    Libp2pCodec,
-    Libp2pFraming,
-    Noise,
-    Select,
-)
 from p2pkit.systems.ipfs.protocol.session import Session
 from p2pkit.systems.ipfs.protocol.wants import Wants
 
@@ -47,8 +42,8 @@ class Ipfs(Protocol):
             assert cluster[3].get(f"{cid}/notes.txt") == b"hello"
     """
 
-    codec = Libp2pCodec()
-    framing = Libp2pFraming()
+    codec = multistream.Libp2pCodec()
+    framing = multistream.Libp2pFraming()
     carrier = "stream"
     Config = IpfsConfig
 
@@ -144,7 +139,9 @@ class Ipfs(Protocol):
         for cid, block in car.CarReader(BytesIO(saved)):
             self.blocks.put(cid, block)
 
-    def receive(self, sender: Address, message: Select | Noise) -> None:
+    def receive(
+        self, sender: Address, message: multistream.Select | multistream.Noise
+    ) -> None:
         peer, payloads = self.host.receive(sender, message)
         for data in payloads:
             self._on_bitswap(peer, Bitswap.decode(data))
