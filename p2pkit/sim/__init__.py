@@ -1,13 +1,8 @@
 """Deterministic simulation in virtual time: one seed gives one run, byte for byte."""
 
-from p2pkit.sim.simulation import (
-    Scheduler,
-    SimContext,
-    SimNode,
-    SimStreamContext,
-    SimStreamNode,
-    Simulation,
-)
+from p2pkit.sim.simulation import (  # isort: skip
+    Scheduler, SimContext, SimNode, SimStreamContext, SimStreamNode, Simulation,
+)  # fmt: skip
 
 __all__ = [
     "Scheduler", "SimContext", "SimNode", "SimStreamContext", "SimStreamNode",

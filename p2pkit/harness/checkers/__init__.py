@@ -1,16 +1,9 @@
 """History checkers: registers, eventually consistent objects, logs, transactions."""
 
-from p2pkit.observe.history import (
-    Call,
-    Model,
-    Register,
-    budget,
-    converges,
-    last_write,
-    linearizable,
-    monotonic_reads,
+from p2pkit.observe.history import (  # isort: skip
+    Call, Model, Register, budget, converges, last_write, linearizable, monotonic_reads,
     read_your_writes,
-)
+)  # fmt: skip
 
 __all__ = [
     "Call", "Model", "Register", "budget", "converges", "last_write", "linearizable",

@@ -6,23 +6,11 @@ from p2pkit.classroom.labs.check import Case, check, essential, exact, near
 from p2pkit.classroom.labs.lab0_wire import wire
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
-from p2pkit.harness import (
-    Act,
-    Bands,
-    Exchange,
-    Finding,
-    OneNode,
-    Run,
-    Scenario,
-    Subject,
-    Verdict,
-    ask,
-    listed,
-    play_on_sockets,
-    play_whole,
-    require_whole,
-    shown,
-)
+
+from p2pkit.harness import (  # isort: skip
+    Act, Bands, Exchange, Finding, OneNode, Run, Scenario, Subject, Verdict, ask,
+    listed, play_on_sockets, play_whole, require_whole, shown,
+)  # fmt: skip
 
 PINGER = ("Pinger", "tick")
 

@@ -10,23 +10,11 @@ from p2pkit.classroom.labs.lab10_chain import wire
 from p2pkit.core import LabError, brief, topologies
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
-from p2pkit.harness import (
-    Act,
-    Bands,
-    Cut,
-    Finding,
-    OneNode,
-    Run,
-    Scenario,
-    StudentError,
-    Subject,
-    Verdict,
-    apart,
-    ask,
-    play_on_sockets,
-    play_whole,
-    require_whole,
-)
+
+from p2pkit.harness import (  # isort: skip
+    Act, Bands, Cut, Finding, OneNode, Run, Scenario, StudentError, Subject, Verdict,
+    apart, ask, play_on_sockets, play_whole, require_whole,
+)  # fmt: skip
 
 # Checks 1.1 and 1.2: Merkle proofs.
 

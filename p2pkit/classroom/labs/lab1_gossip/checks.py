@@ -27,32 +27,12 @@ from p2pkit.classroom.labs.lab1_gossip.wire import (
 )
 from p2pkit.core import LabError, topologies
 from p2pkit.faults import Constant, Link
-from p2pkit.harness import (
-    Act,
-    Bands,
-    Chart,
-    Curve,
-    Cut,
-    Fate,
-    Finding,
-    OneNode,
-    Overlay,
-    Run,
-    Said,
-    Scenario,
-    Subject,
-    Verdict,
-    apart,
-    ask,
-    listed,
-    play_on_sockets,
-    play_whole,
-    require_whole,
-    same_again,
-    seeds_of,
-    share_of,
-    try_often,
-)
+
+from p2pkit.harness import (  # isort: skip
+    Act, Bands, Chart, Curve, Cut, Fate, Finding, OneNode, Overlay, Run, Said, Scenario,
+    Subject, Verdict, apart, ask, listed, play_on_sockets, play_whole, require_whole,
+    same_again, seeds_of, share_of, try_often,
+)  # fmt: skip
 
 # Checks 1.1 to 1.4: infect and die.
 

@@ -31,28 +31,12 @@ from p2pkit.core import Address, LabError, Rng, topologies
 from p2pkit.core.driver import seeded
 from p2pkit.core.topologies import Links
 from p2pkit.faults import Constant, Link
-from p2pkit.harness import (
-    Bands,
-    Fate,
-    Finding,
-    OneNode,
-    Overlay,
-    Run,
-    Said,
-    Subject,
-    Verdict,
-    ask,
-    fewest,
-    listed,
-    play_on_sockets,
-    play_whole,
-    require_whole,
-    same_again,
-    seed_of,
-    seeds_of,
-    share_of,
-    try_often,
-)
+
+from p2pkit.harness import (  # isort: skip
+    Bands, Fate, Finding, OneNode, Overlay, Run, Said, Subject, Verdict, ask, fewest,
+    listed, play_on_sockets, play_whole, require_whole, same_again, seed_of, seeds_of,
+    share_of, try_often,
+)  # fmt: skip
 from p2pkit.observe.search import flood as law_of
 from p2pkit.observe.search import floods
 

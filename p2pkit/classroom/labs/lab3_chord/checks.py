@@ -14,33 +14,12 @@ from p2pkit.classroom.labs.lab3_chord import wire
 from p2pkit.core import Contact, LabError, Rng
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
-from p2pkit.harness import (
-    Act,
-    Bands,
-    Chart,
-    Curve,
-    Fate,
-    Finding,
-    OneNode,
-    Overlay,
-    Rate,
-    Run,
-    Said,
-    Scenario,
-    Subject,
-    Verdict,
-    apart,
-    ask,
-    listed,
-    play_on_sockets,
-    play_whole,
-    ramp,
-    require_whole,
-    same_again,
-    seed_of,
-    seeds_of,
-    try_often,
-)
+
+from p2pkit.harness import (  # isort: skip
+    Act, Bands, Chart, Curve, Fate, Finding, OneNode, Overlay, Rate, Run, Said,
+    Scenario, Subject, Verdict, apart, ask, listed, play_on_sockets, play_whole, ramp,
+    require_whole, same_again, seed_of, seeds_of, try_often,
+)  # fmt: skip
 
 RING = ("Ring", "within")
 FINGERED = ("Fingered", *RING)

@@ -25,29 +25,12 @@ from p2pkit.classroom.labs.lab4_kademlia.wire import (
 from p2pkit.core import Contact, Rng
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
-from p2pkit.harness import (
-    Act,
-    Bands,
-    Chart,
-    Curve,
-    Fate,
-    Finding,
-    OneNode,
-    Run,
-    Said,
-    Scenario,
-    Subject,
-    Verdict,
-    ask,
-    listed,
-    play_on_sockets,
-    play_whole,
-    ramp,
-    require_whole,
-    same_again,
-    seeds_of,
-    try_often,
-)
+
+from p2pkit.harness import (  # isort: skip
+    Act, Bands, Chart, Curve, Fate, Finding, OneNode, Run, Said, Scenario, Subject,
+    Verdict, ask, listed, play_on_sockets, play_whole, ramp, require_whole, same_again,
+    seeds_of, try_often,
+)  # fmt: skip
 
 TABLE = ("Table", "distance", "bucket_number")
 FINDER = ("Lookup", "Finder", *TABLE)

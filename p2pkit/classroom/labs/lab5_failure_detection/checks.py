@@ -14,29 +14,12 @@ from p2pkit.classroom.labs.lab5_failure_detection import wire
 from p2pkit.core import Address, LabError
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
-from p2pkit.harness import (
-    Bands,
-    Chart,
-    Curve,
-    Fate,
-    Finding,
-    OneNode,
-    Run,
-    Said,
-    Scenario,
-    Subject,
-    Verdict,
-    ask,
-    listed,
-    mean_interval,
-    play_on_sockets,
-    play_whole,
-    ramp,
-    require_whole,
-    same_again,
-    seed_of,
-    seeds_of,
-)
+
+from p2pkit.harness import (  # isort: skip
+    Bands, Chart, Curve, Fate, Finding, OneNode, Run, Said, Scenario, Subject, Verdict,
+    ask, listed, mean_interval, play_on_sockets, play_whole, ramp, require_whole,
+    same_again, seed_of, seeds_of,
+)  # fmt: skip
 
 PROBER = ("Prober",)
 SWIM = ("Swim", "overrides", "Prober")

@@ -32,28 +32,12 @@ from p2pkit.core import LabError, Rng, topologies
 from p2pkit.core.driver import seeded
 from p2pkit.core.libraries import bdecode, bencode
 from p2pkit.faults import Constant, Link
-from p2pkit.harness import (
-    Act,
-    Bands,
-    Chart,
-    Curve,
-    Finding,
-    OneNode,
-    Run,
-    Scenario,
-    StudentError,
-    Subject,
-    Verdict,
-    apart,
-    ask,
-    listed,
-    play_on_sockets,
-    play_whole,
-    require_whole,
-    seeds_of,
-    share_of,
-    try_often,
-)
+
+from p2pkit.harness import (  # isort: skip
+    Act, Bands, Chart, Curve, Finding, OneNode, Run, Scenario, StudentError, Subject,
+    Verdict, apart, ask, listed, play_on_sockets, play_whole, require_whole, seeds_of,
+    share_of, try_often,
+)  # fmt: skip
 
 # Checks 1.1, 1.2, 4.1 and 4.2: the headers around a message, and their cost.
 

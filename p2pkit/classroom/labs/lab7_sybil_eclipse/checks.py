@@ -10,72 +10,26 @@ import msgspec
 from p2pkit.classroom.labs.check import Case, as_number, check, exact, near
 from p2pkit.classroom.labs.lab7_sybil_eclipse import keeper, wire
 from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
-from p2pkit.classroom.labs.lab7_sybil_eclipse.scenarios import (
-    NETS,
-    PUBLISHES_S,
-    READS_S,
-    Accomplice,
-    ContactForger,
-    Mute,
-    Place,
-    Town,
-    bound_id,
-    contact_at,
-    count_sent_by,
-    free_nets,
-    honest_network,
-    read_scenario,
-    reads_overlay,
-    served,
-    trusted,
-    value_for,
-    with_aim_calls,
-    with_attacker,
-    with_chosen_ids,
-    with_one_net,
-    with_sleepers,
-)
-from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (
-    ID_BITS,
-    LIAR_SPEC,
-    SPEC,
-    Config,
-    Find,
-    Found,
-    Ping,
-    Pong,
-    Read,
-    Store,
-    config_of,
-    id_at,
-    key_of,
-    make_id,
-    net_of,
-)
+
+from p2pkit.classroom.labs.lab7_sybil_eclipse.scenarios import (  # isort: skip
+    NETS, PUBLISHES_S, READS_S, Accomplice, ContactForger, Mute, Place, Town, bound_id,
+    contact_at, count_sent_by, free_nets, honest_network, read_scenario, reads_overlay,
+    served, trusted, value_for, with_aim_calls, with_attacker, with_chosen_ids,
+    with_one_net, with_sleepers,
+)  # fmt: skip
+from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (  # isort: skip
+    ID_BITS, LIAR_SPEC, SPEC, Config, Find, Found, Ping, Pong, Read, Store, config_of,
+    id_at, key_of, make_id, net_of,
+)  # fmt: skip
 from p2pkit.core import Address, Contact, LabError, Message, Rng
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
-from p2pkit.harness import (
-    Act,
-    Bands,
-    Finding,
-    NodeAt,
-    OneNode,
-    Run,
-    Said,
-    Scenario,
-    Subject,
-    Verdict,
-    apart,
-    ask,
-    listed,
-    play_on_sockets,
-    play_whole,
-    require_whole,
-    same_again,
-    seeds_of,
+
+from p2pkit.harness import (  # isort: skip
+    Act, Bands, Finding, NodeAt, OneNode, Run, Said, Scenario, Subject, Verdict, apart,
+    ask, listed, play_on_sockets, play_whole, require_whole, same_again, seeds_of,
     share_of,
-)
+)  # fmt: skip
 from p2pkit.harness.subject import examined
 
 ATTACK = ("Liar", "grind")

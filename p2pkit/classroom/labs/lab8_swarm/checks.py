@@ -21,26 +21,11 @@ from p2pkit.classroom.labs.lab8_swarm.wire import (
 from p2pkit.core import Address, LabError, topologies
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
-from p2pkit.harness import (
-    Act,
-    Bands,
-    Chart,
-    Curve,
-    Finding,
-    OneNode,
-    Run,
-    Scenario,
-    Subject,
-    Verdict,
-    ask,
-    listed,
-    play_on_sockets,
-    play_whole,
-    require_whole,
-    same_again,
-    seeds_of,
-    try_often,
-)
+
+from p2pkit.harness import (  # isort: skip
+    Act, Bands, Chart, Curve, Finding, OneNode, Run, Scenario, Subject, Verdict, ask,
+    listed, play_on_sockets, play_whole, require_whole, same_again, seeds_of, try_often,
+)  # fmt: skip
 from p2pkit.harness.subject import examined
 
 NEIGHBORS = 8

@@ -19,22 +19,11 @@ from p2pkit.classroom.labs.lab9_volunteers.wire import (
 )
 from p2pkit.core import Address, Context, LabError
 from p2pkit.faults import Constant, Link
-from p2pkit.harness import (
-    Bands,
-    Chart,
-    Curve,
-    Finding,
-    OneNode,
-    Run,
-    Scenario,
-    Subject,
-    Verdict,
-    ask,
-    play_on_sockets,
-    play_whole,
-    require_whole,
-    same_again,
-)
+
+from p2pkit.harness import (  # isort: skip
+    Bands, Chart, Curve, Finding, OneNode, Run, Scenario, Subject, Verdict, ask,
+    play_on_sockets, play_whole, require_whole, same_again,
+)  # fmt: skip
 from p2pkit.harness.subject import examined
 
 VOTER = ("Voter",)
