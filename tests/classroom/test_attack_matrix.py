@@ -12,7 +12,7 @@ from p2pkit.classroom.matrix.model import NO_ATTACK, NO_DEFENSE, Attack, Outcome
 from tests.repository import tree
 from tests.support.sizes import large
 
-PAGE = Path(__file__).parents[2] / "docs" / "attacks.md"
+PAGE = Path(__file__).parents[2] / "docs" / "attacks_reference.md"
 
 
 def attacker_classes():

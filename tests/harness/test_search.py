@@ -92,7 +92,7 @@ def test_only_a_severing_cut_drops_what_is_in_flight(do, lost):
 
 
 def test_targeted_faults_in_the_docs_all_trigger():
-    page = (tree.ROOT / "docs/testing.md").read_text("utf-8")
+    page = (tree.ROOT / "docs/testing_reference.md").read_text("utf-8")
     [code] = re.findall(
         r"```python\n(from p2pkit.harness import Aim.*?)```", page, re.S
     )

@@ -47,8 +47,8 @@ class Attack:
     off: Mapping[str, Any] = field(default_factory=dict)  # settings without a defense
     # The changes to those settings that each defense makes
     defenses: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
-    # The defenses that must remove most of the harm; without one, docs/attacks.md
-    # explains why there is none
+    # The defenses that must remove most of the harm; without one,
+    # docs/attacks_reference.md explains why there is none
     effective: Sequence[str] = ()
     attackers: Sequence[type] = ()  # the attacker classes that the runs use
     units: tuple[str, str] = ("kB", "kB")  # of both costs; empty: not measured
