@@ -62,6 +62,7 @@ markdown_extensions:
 nav:
   - Start:
       - p2pkit: index.md
+      - The kit on one page: kit.md
       - Installation: install.md
       - Gallery: gallery.md
       - Your first protocol: first_protocol.md
@@ -107,15 +108,21 @@ nav:
   - Reference:
       - reference/index.md
       - reference/commands.md
-      - reference/cluster.md
-      - reference/core.md
-      - reference/protocols.md
-      - reference/observe.md
-      - reference/view.md
-      - reference/faults.md
-      - reference/harness.md
-      - reference/classroom.md
-      - reference/labs.md
+      - The kit:
+          - reference/cluster.md
+          - reference/core.md
+          - reference/protocols.md
+          - reference/observe.md
+          - reference/view.md
+          - reference/faults.md
+      - Add-ons:
+          - reference/systems.md
+          - reference/harness.md
+          - reference/classroom.md
+          - reference/labs.md
+      - Views reference: views_reference.md
+      - Attacks reference: attacks_reference.md
+      - Testing reference: testing_reference.md
       - Glossary: glossary.md
       - Stability: stability.md
       - Changelog: changelog.md

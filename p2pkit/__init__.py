@@ -16,17 +16,22 @@ from p2pkit._aliases import AliasFinder, getattr_for
 if TYPE_CHECKING:
     from p2pkit.cluster import Cluster, DaskLauncher
     from p2pkit.observe import check
-    from p2pkit.view import watch
+    from p2pkit.observe.capture import Packets
+    from p2pkit.view import space_time, still, watch
 
 __version__ = "0.2.0"
-__all__ = ["Cluster", "DaskLauncher", "__version__", "check", "watch"]
+__all__ = [
+    "Cluster", "DaskLauncher", "Packets", "__version__", "check", "space_time", "still",
+    "watch",
+]  # fmt: skip
 
 _lazy, __dir__, _ = lazy_loader.attach(
     __name__,
     submod_attrs={
         "cluster": ["Cluster", "DaskLauncher"],
         "observe": ["check"],
-        "view": ["watch"],
+        "observe.capture": ["Packets"],
+        "view": ["space_time", "still", "watch"],
     },
 )
 __getattr__ = getattr_for(__name__, _lazy)

@@ -27,6 +27,8 @@ PACKAGES = [
     f"p2pkit.{one}" for one in ("attacks", "faults", "harness", "observe", "protocols")
 ]
 """Packages searched for an unqualified name in backticks, such as `Trial`."""
+GROUPS = {f"p2pkit.{one}" for one in ("protocols", "node_options", "links", "commands")}
+"""The public entry-point groups, which a page writes like the names of modules."""
 COMMAND = "$ p2pkit"
 """Prefix of the lines that list a command and its options."""
 
@@ -133,6 +135,8 @@ def pages() -> Iterator[tuple[str, list[str]]]:
 
 def names_in(prose: str, code: list[str]) -> tuple[set[str], set[str]]:
     """Return the dotted p2pkit names and all attribute names that a page uses."""
+    for group in GROUPS:
+        prose = prose.replace(f"`{group}`", "")
     names = {*re.findall(r"(?m)(?:^::: |`)(p2pkit(?:\.\w+)+)(?:$|[`(])", prose)}
     for word in re.findall(r"`(\w+)[`(.]", prose):
         names |= {f"{one}.{word}" for one in PACKAGES if word in find(one).__all__}
@@ -164,7 +168,7 @@ def documented() -> set[str]:
         some, used = names_in(*page)
         names |= some
         attributes |= used
-    names -= {"p2pkit", "p2pkit.protocols"}  # the latter is an entry-point group too
+    names -= {"p2pkit", "p2pkit.protocols"}
     for name in list(names):
         if inspect.isclass(found := find(name)):
             p2pkit_classes = [

@@ -15,9 +15,10 @@ from tests.repository import tree
 
 PAGE = (tree.ROOT / "docs" / "own_package.md").read_text("utf-8")
 FILES = dict(re.findall(r'```\w+ title="(.+?)"\n(.*?)```', PAGE, re.S))
+LINES = [shlex.split(line) for line in re.findall(r"^p2pkit .*", PAGE, re.M)]
 COMMANDS = {
-    line.split()[1]: [sys.executable, "-m", *shlex.split(line)]
-    for line in re.findall(r"^p2pkit .*", PAGE, re.M)
+    "player" if "player" in line else line[1]: [sys.executable, "-m", *line]
+    for line in LINES
 }
 
 pytestmark = [pytest.mark.slow, pytest.mark.sockets, pytest.mark.timeout(300)]
@@ -32,15 +33,18 @@ def run(command: list[str]) -> str:
 @pytest.fixture
 def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Install the package by hand, since pip would download its build backend."""
-    project = tomllib.loads(FILES["pyproject.toml"])["project"]
+    text = FILES["pyproject.toml"] + FILES["the end of pyproject.toml"]
+    project = tomllib.loads(text)["project"]
     site = tmp_path / "site"
     info = site / f"{project['name']}-{project['version']}.dist-info"
     info.mkdir(parents=True)
     (info / "METADATA").write_text(f"Name: {project['name']}\n")
-    ((group, points),) = project["entry-points"].items()
-    lines = [f"[{group}]", *(f"{name} = {value}" for name, value in points.items())]
+    lines = []
+    for group, points in project["entry-points"].items():
+        lines += [f"[{group}]", *(f"{name} = {to}" for name, to in points.items())]
     (info / "entry_points.txt").write_text("\n".join(lines))
-    (site / "highscore.py").write_text(FILES["highscore.py"])
+    for name in ("highscore.py", "scoretools.py"):
+        (site / name).write_text(FILES[name])
     monkeypatch.setenv("PYTHONPATH", str(site), prepend=os.pathsep)
     monkeypatch.chdir(tmp_path)
 
@@ -75,3 +79,29 @@ def test_installed_package_supports_capture_listing_action_and_table():
     run(COMMANDS["capture"])
 
     assert run([sys.executable, "-c", FILES["try_it.py"]]) == FILES["output"]
+
+
+@pytest.mark.usefixtures("installed")
+def test_registered_option_reaches_the_service():
+    *command, listen, _, _, _ = COMMANDS["player"]  # alone, and on a free port
+    command += [listen, "127.0.0.1:0"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as node:
+        try:
+            lines = map(json.loads, node.stdout)
+            announced = next(one for one in lines if one["event"] == "announced")
+        finally:
+            node.terminate()
+
+    assert announced == {"event": "announced", "points": 42}
+
+
+@pytest.mark.usefixtures("installed")
+def test_registered_link_is_downloaded():
+    run(COMMANDS["get"])
+
+    assert Path("scores/score.txt").read_text() == "42"
+
+
+@pytest.mark.usefixtures("installed")
+def test_registered_command_runs():
+    assert run(COMMANDS["winner"]) == "42\n"

@@ -12,6 +12,10 @@ import pytest
 ROOT = Path(__file__).parents[2]
 PACKAGE = ROOT / "p2pkit"
 TESTS = ROOT / "tests"
+KIT = (
+    "core", "sim", "net", "faults", "protocols", "attacks", "observe", "cluster",
+    "view", "cli",
+)  # fmt: skip
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 Definition = Function | ast.ClassDef

@@ -1,0 +1,37 @@
+"""The sizes that the README states are true, and within their limits."""
+
+import re
+
+import pytest
+
+from tests.repository import tree
+
+TEXT = " ".join((tree.ROOT / "README.md").read_text("utf-8").split())
+FILES = sorted(tree.PACKAGE.rglob("*.py"))
+KIT = [
+    path
+    for path in FILES
+    if path.parent == tree.PACKAGE
+    or path.relative_to(tree.PACKAGE).parts[0] in tree.KIT
+]
+LOOKUP = tree.PACKAGE / "protocols" / "kademlia" / "lookup.py"
+
+
+def lines_of(files):
+    return sum(map(tree.line_count, files))
+
+
+@pytest.mark.parametrize(
+    ("subject", "files"),
+    [("kit", KIT), ("whole package", FILES), ("lookup", [LOOKUP])],
+    ids=["kit", "package", "lookup"],
+)
+def test_stated_size_is_within_three_percent(subject, files):
+    (stated,) = re.findall(rf"{subject} has about ([\d,]+) lines", TEXT)
+
+    assert int(stated.replace(",", "")) == pytest.approx(lines_of(files), rel=0.03)
+
+
+def test_kit_and_package_stay_compact():
+    assert lines_of(KIT) < 79_000
+    assert lines_of(FILES) < 160_000
