@@ -44,6 +44,8 @@ def test_examples_import_only_listed_names():
     assert imported <= {(name.partition(".")[0], module) for name, module in NAMES}
 
 
+@pytest.mark.slow
+@pytest.mark.sockets
 @pytest.mark.parametrize("group", GROUPS)
 def test_example_runs_as_a_script(group, tmp_path, monkeypatch):
     ((code, expected),) = EXAMPLE.findall(SECTIONS[group])
