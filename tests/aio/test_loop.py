@@ -161,6 +161,7 @@ async def exception_handler(_: Any) -> bool:
     return "stat" in repr(await seen.get())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "program",
     [

@@ -105,6 +105,7 @@ def count_messages(frames):
     )
 
 
+@pytest.mark.slow
 @given(frame_lists())
 def test_scene_holds_the_last_update_of_each_item(frames):
     scene = scene_from(frames)
@@ -113,6 +114,7 @@ def test_scene_holds_the_last_update_of_each_item(frames):
     assert scene.at_s == frames[-1].at_s
 
 
+@pytest.mark.slow
 @given(frame_lists(), st.integers(1, 60), st.floats(0, 12))
 def test_film_reproduces_the_scene_at_any_time_in_its_span(frames, limit, at_s):
     film = Film(limit_items=limit)
@@ -153,6 +155,7 @@ def test_merge_omits_edge_that_was_added_then_removed():
     assert one == Frame(number=2, at_s=2.0)
 
 
+@pytest.mark.slow
 @given(frame_lists())
 def test_scene_round_trips_through_a_single_frame(frames):
     scene = scene_from(frames)
@@ -163,6 +166,7 @@ def test_scene_round_trips_through_a_single_frame(frames):
     assert (again.number, again.at_s) == (scene.number, scene.at_s)
 
 
+@pytest.mark.slow
 @given(frame_lists())
 def test_frames_round_trip_through_json(frames):
     text = msgspec.json.encode(frames)

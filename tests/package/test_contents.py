@@ -19,6 +19,7 @@ def test_the_wheel_has_the_course_and_no_secret(wheel):
     assert leaks(files.items()) == []
 
 
+@pytest.mark.slow
 def test_the_sdist_has_no_secret(dist):
     (sdist,) = dist.glob("*.tar.gz")
 

@@ -26,6 +26,7 @@ def test_the_dockerfile_passes_hadolint():
     passes(BIN / "hadolint", DOCKER / "Dockerfile")
 
 
+@pytest.mark.slow
 def test_the_compose_file_follows_its_schema():
     schema = ["--builtin-schema", "vendor.compose-spec"]
     passes(BIN / "check-jsonschema", *schema, DOCKER / "compose.yaml")

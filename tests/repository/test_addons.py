@@ -90,6 +90,7 @@ def test_a_capture_and_a_sybil_attack_run_without_add_ons(kit_alone):
 
 
 @pytest.mark.parametrize("name", ["kademlia", "chord", "rumor", "gnutella"])
+@pytest.mark.slow
 def test_a_demo_runs_without_add_ons(kit_alone, name):
     options = "--nodes", "8", "--seconds", "5", "--no-browser"
 
@@ -113,6 +114,7 @@ def test_the_command_line_offers_only_what_is_there(kit_alone):
 
 
 @pytest.mark.parametrize("system", SYSTEMS)
+@pytest.mark.slow
 def test_deleting_a_system_removes_only_its_own_protocols(tmp_path, system):
     python = copy_without(tmp_path, f"systems/{system}")
     others = [

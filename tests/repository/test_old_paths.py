@@ -144,6 +144,7 @@ def test_an_answer_from_a_moved_module_is_refused(path, closed):
 
 
 @pytest.mark.timeout(240)
+@pytest.mark.slow
 def test_type_checkers_see_old_paths_in_the_wheel(tmp_path):
     build = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", tmp_path]
     subprocess.run(build, cwd=ROOT, check=True, capture_output=True)

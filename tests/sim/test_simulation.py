@@ -43,6 +43,7 @@ def test_the_same_seed_gives_the_same_bytes_at_the_same_times(kind):
     assert digests[0] != digests[2]
 
 
+@pytest.mark.slow
 def test_run_does_not_depend_on_pythonhashseed():
     code = "from tests.sim.test_simulation import gossip; print(gossip(7).wire_digest)"
 

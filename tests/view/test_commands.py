@@ -106,6 +106,7 @@ def test_a_broadcast_is_played_when_it_has_stopped_spreading():
         assert len(do.session.hello()["play"]["hops"]) == 7
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PROTOCOLS)
 def test_every_scene_is_stepped_read_rewound_and_copied(name):
     with start_scene(name, 6, carrier="virtual") as cluster:

@@ -101,6 +101,7 @@ def test_a_long_label_is_not_cut_off(overlay):
     assert x + long <= left + width
 
 
+@pytest.mark.slow
 def test_large_overlay_omits_edges_and_the_caption_reports_it():
     graph = nx.gnp_random_graph(300, 0.3, seed=1, directed=True)
     graph = nx.relabel_nodes(graph, lambda i: f"n{i:03d}")

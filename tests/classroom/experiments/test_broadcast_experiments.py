@@ -5,6 +5,7 @@ import pytest
 from p2pkit.classroom.experiments import broadcast_experiments as experiments
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", experiments.METHODS)
 def test_each_method_reaches_its_recipients_at_the_expected_cost(way):
     (row,) = experiments.compare(3, nodes=20, members=5, ways=[way])
@@ -20,6 +21,7 @@ def test_each_method_reaches_its_recipients_at_the_expected_cost(way):
     assert row["busiest"] <= row["payloads"]
 
 
+@pytest.mark.slow
 def test_overlay_survives_mass_failure_only_with_repair():
     with_repair, without = (
         experiments.mass_failure(3, 0.8, nodes=100, repair=on, settle_s=20)

@@ -6,6 +6,7 @@ from p2pkit.classroom.experiments.design_comparison import PROTOCOLS, compare, w
 from p2pkit.core import LocalProtocolError
 
 
+@pytest.mark.slow
 def test_every_design_finds_a_popular_file():
     rows = compare(PROTOCOLS, [1], nodes=12, copies=6, queries=3)
 

@@ -25,6 +25,7 @@ def test_same_seed_gives_the_same_row_and_another_gives_another(protocol):
     assert one_run(protocol, 1, **SMALL) != one_run(protocol, 2, **SMALL)
 
 
+@pytest.mark.slow
 @both_dhts
 def test_dead_nodes_slow_down_lookups(protocol):
     calm, crash = (one_run(protocol, 1, dead=dead, **SMALL) for dead in (0, 0.5))
@@ -32,6 +33,7 @@ def test_dead_nodes_slow_down_lookups(protocol):
     assert crash["round_trips"] > calm["round_trips"]
 
 
+@pytest.mark.slow
 def test_settings_reach_the_protocol_they_are_for():
     slow = {"Chord": {"stabilize_s": 100.0, "fix_fingers_s": 100.0}}
 

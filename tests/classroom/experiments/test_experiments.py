@@ -45,6 +45,7 @@ def test_sweep_has_a_row_for_each_value_seed_and_lookup():
     assert (table["asked"] == 8).all()
 
 
+@pytest.mark.slow
 def test_long_work_runs_in_parallel_and_results_keep_their_order(monkeypatch):
     monkeypatch.setattr(experiments, "MIN_PARALLEL_S", 0)
     monkeypatch.setattr(experiments, "_is_interactive", lambda: True)

@@ -37,6 +37,7 @@ def test_flood_reach_and_cost_match_the_graph_on_every_topology(kind: str) -> No
     assert {row["reached"] for row in rows if row["ttl"] == 40} == {1.0}
 
 
+@pytest.mark.slow
 def test_a_network_has_the_mean_degree_that_was_asked_for() -> None:
     for kind in ("random", "regular", "power-law", "scale-free", "small-world"):
         graph = nx.Graph(NETWORKS[kind](1000, 6, 5))
@@ -70,6 +71,7 @@ def test_walkers_stop_at_the_check_after_the_first_hit() -> None:
         assert row["messages"] == walkers * 4 * -(-row["hops"] // 4)
 
 
+@pytest.mark.slow
 def test_delayed_hits_let_walkers_take_more_steps() -> None:
     walk = {"8 walkers": RandomWalk(walkers=8, most=10_000, walk_s=1e6)}
 
@@ -80,6 +82,7 @@ def test_delayed_hits_let_walkers_take_more_steps() -> None:
     assert means[0] < means[1] < 3 * means[0]
 
 
+@pytest.mark.slow
 def test_expanding_ring_costs_the_sum_of_floods_up_to_the_first_hit() -> None:
     links = network("random", 400, 4, 7)
     graph, size = nx.Graph(links), 1 + max(b for _, b in links)

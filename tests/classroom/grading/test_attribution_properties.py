@@ -56,6 +56,7 @@ def files_of(layout: str, one: Person, rng: random.Random) -> dict[str, str | by
     return {download_path(layout, one, name.replace("../", "")): text}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seeds", [range(12), large(range(12, 400))], ids=len)
 @pytest.mark.parametrize("layout", LAYOUTS)
 @pytest.mark.timeout(600)

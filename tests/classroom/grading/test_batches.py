@@ -113,6 +113,7 @@ class InterruptOnDelete:
         signal.raise_signal(signal.SIGINT)
 
 
+@pytest.mark.slow
 def test_ctrl_c_during_a_finalizer_still_interrupts_the_batch(tmp_path: Path) -> None:
     tasks = tasks_in(tmp_path, ["ada", "bob"])
     usual = signal.getsignal(signal.SIGINT)

@@ -61,6 +61,7 @@ def test_code_that_decides_grades_changes_a_digest(copy, name, is_shared):
     assert (grader.lab_digest(SLUG, copy) != own) == (not is_shared)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name", ["cli/grade.py", "view/live.py", f"{LABS}/lab1_gossip/push.py"]
 )

@@ -151,6 +151,7 @@ def test_a_download_with_several_labs_replaces_no_grade(tmp_path: Path) -> None:
     assert folder.reconcile([work._replace(is_mixed=False)], {(SLUG, "x")}) != []
 
 
+@pytest.mark.slow
 def test_grades_of_the_first_release_are_kept(tmp_path: Path) -> None:
     stored = Path(__file__).parents[3] / "labs/source/stored-0.1.0/grades/grades.json"
     shutil.copy(stored, tmp_path)

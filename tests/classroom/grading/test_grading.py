@@ -20,6 +20,7 @@ COURSE = Course(Path(__file__).parents[3] / "labs")
 SLUG = "lab1_gossip"
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.usefixtures("one_processor"),
     needs_sandbox,
     pytest.mark.timeout(120),  # hundreds of processes

@@ -85,6 +85,7 @@ def test_local_variable_does_not_pull_a_cell_into_the_slice() -> None:
     assert program.cells_of(program.slice(["f"])) == [2]
 
 
+@pytest.mark.slow
 def test_a_long_chain_of_modifications_is_followed_to_its_start() -> None:
     program = Program({1: "a = []\n" + "a.append(a)\n" * 4_000 + "b = a"})
 

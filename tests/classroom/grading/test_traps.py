@@ -48,6 +48,7 @@ confine.main([sys.executable, "-c", "open('it_ran', 'w')"], trust={trust})
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("trust", [False, True])
 def test_code_runs_without_landlock_only_if_trusted(
     trust: bool, tmp_path: Path

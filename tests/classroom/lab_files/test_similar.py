@@ -20,6 +20,7 @@ from tests.classroom.grading.cheats.builders import (
 pytestmark = pytest.mark.usefixtures("one_processor")
 
 
+@pytest.mark.slow
 def test_a_renamed_copy_is_shown_beside_its_original(tmp_path: Path) -> None:
     copy = solved()
     for one in (cell(copy, "push"), cell(copy, "monger")):

@@ -40,6 +40,7 @@ MISTAKES = {
 """One wrong answer per lab; together they fail every kind of check."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("slug", COURSE.slugs)
 def test_a_stub_earns_nothing(slug: str) -> None:
     assert run_trial(Trial(COURSE.root, slug, STUB)).problems == ()

@@ -45,6 +45,7 @@ def reads_in(town: Town, seed: int) -> list[bool]:
     return served(play_whole(trusted(Keeper), scenario), town.value)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_every_read_succeeds_without_attackers(seed: int) -> None:
     good = reads_in(honest_network(40, seed), seed)
@@ -77,6 +78,7 @@ def test_random_id_is_among_the_k_closest_with_probability_k_over_n() -> None:
     assert hit_share(7, 40, 4) == pytest.approx(4 / 41, rel=0.15)
 
 
+@pytest.mark.slow
 def test_attack_case_with_too_many_nodes_raises_lab_error() -> None:
     everybody = Case(PARAMETERS, 7, {"nodes": 256, "runs": 1, "wall": ""})
 

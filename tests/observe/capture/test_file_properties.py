@@ -3,6 +3,7 @@
 import tempfile
 from pathlib import Path
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -106,6 +107,7 @@ def test_random_bytes_after_a_valid_header_are_tolerated(junk: bytes) -> None:
         check(reading, len(begin + junk))
 
 
+@pytest.mark.slow
 @given(st.integers(1, 2_000))
 def test_truncation_leaves_earlier_packets_intact(cut: int) -> None:
     for data in GOOD:

@@ -122,6 +122,7 @@ def serializations(graph):
     yield json.dumps(nx.to_dict_of_dicts(graph))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [int, "10.0.0.{}".format])
 @pytest.mark.parametrize("seed", range(8))
 def test_library_output_is_read_correctly_or_rejected(read, name, seed):
@@ -217,6 +218,7 @@ def test_errors_name_the_file_and_the_cause(read, content, cause):
         read(content)
 
 
+@pytest.mark.slow
 def test_small_numeric_edge_lists_are_never_misread():
     pairs = list(permutations(range(4), 2))
     for links in (*permutations(pairs, 2), *permutations(pairs, 3)):

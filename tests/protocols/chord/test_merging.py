@@ -58,6 +58,7 @@ def test_partitioned_rings_merge_without_losing_values(parts, settings):
     assert check.replicas(ring), check.replicas(ring)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("index", [0, 5])
 def test_isolated_node_rejoins_automatically(index):
     """This includes the first node, which has no bootstrap contact."""
@@ -74,6 +75,7 @@ def test_isolated_node_rejoins_automatically(index):
     assert merges(ring), check.ring(ring)
 
 
+@pytest.mark.slow
 def test_list_of_lost_peers_is_bounded():
     ring = ChordRing(40)
     ring.settle()

@@ -85,6 +85,7 @@ def known_before_and_after(some, node, key):
     return [one for one in reversed(after) if RING.between(one, node, key)], beyond
 
 
+@pytest.mark.slow
 @given(st.data(), members, ids)
 def test_a_lookup_ends_at_the_first_living_node_after_the_key(data, some, key):
     """Any peer may be dead or slow; live peers have correct routing state."""

@@ -59,6 +59,7 @@ def test_ring_survives_eight_concurrent_joins_and_30_percent_crashes(seed):
     assert values == [f"value {keys.index(key)}".encode() for key in kept]
 
 
+@pytest.mark.slow
 def test_ring_stays_connected_during_alternating_crashes_and_joins():
     """One crash or join at a time, with time for successor lists to stabilize."""
     ring = ChordRing(20, stabilize_s=1.0)
@@ -138,6 +139,7 @@ def test_virtual_nodes_make_one_ring_and_even_out_the_load():
     assert many[11].get(key) == b"value"
 
 
+@pytest.mark.slow
 def test_lookups_stay_correct_under_ten_percent_packet_loss():
     ring = ChordRing(40)
     ring.settle()
@@ -238,6 +240,7 @@ def test_lookups_survive_half_of_all_nodes_dying_at_once(dead, path, timeouts):
     assert all(row["right"] == 1 for row in rows)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("virtual_nodes", "p99", "p1"),
     [large(1, 4.6, 0.01), (5, 2.3, 0.25), large(20, 1.65, 0.51)],

@@ -65,11 +65,13 @@ VALUES = st.from_regex(re.compile(r"[!-~]([ -~]{0,20}[!-~])?"), fullmatch=True)
 HEADERS = st.lists(st.tuples(TOKENS, VALUES), max_size=8).map(tuple)
 
 
+@pytest.mark.slow
 @given(MESSAGES)
 def test_every_binary_message_round_trips(message: Any) -> None:
     assert CODEC.decode(CODEC.encode(message)) == message
 
 
+@pytest.mark.slow
 @given(HEADERS)
 def test_every_text_message_round_trips(headers: Any) -> None:
     for text in (

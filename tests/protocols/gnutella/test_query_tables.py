@@ -141,6 +141,7 @@ def test_a_patch_that_breaks_a_rule_is_refused(messages: Any, reason: str) -> No
         table_after(*messages)
 
 
+@pytest.mark.slow
 def test_rejects_decompression_bomb() -> None:
     bomb = zlib.compress(bytes(50_000_000), 9)
 

@@ -77,6 +77,7 @@ def test_only_high_bandwidth_nodes_become_ultrapeers(seed: int) -> None:
         assert 56 in speeds.values()
 
 
+@pytest.mark.slow
 def test_leaves_that_find_no_free_slot_become_ultrapeers() -> None:
     with network(60, 1, max_leaves=6, needed_at=1.0) as cluster:
         details = [one.inspect() for one in cluster]

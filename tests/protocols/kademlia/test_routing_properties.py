@@ -1,5 +1,6 @@
 """Ids, routing tables and lookups, checked against models and brute force."""
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import (
@@ -196,6 +197,7 @@ def test_lookup_ends_with_the_closest_responsive_peers(rng, n, k, alpha, dead_od
     assert [c.contact.id for c in lookup.closest()] == answering
 
 
+@pytest.mark.slow
 @given(st.randoms(use_true_random=False), st.integers(1, 20), st.integers(1, 5))
 def test_lookup_among_malicious_peers_terminates_with_bounded_state(rng, k, alpha):
     lookup = Lookup(rng.getrandbits(160), contact(OWN), k, alpha)

@@ -31,6 +31,7 @@ def test_first_detection_takes_about_1_58_periods():
     assert statistics.mean(waited) == pytest.approx(expected, rel=0.10), "seed 7"
 
 
+@pytest.mark.slow
 def test_round_robin_detects_a_failure_within_two_rounds():
     n = 8
 
@@ -61,6 +62,7 @@ def test_the_load_of_a_member_does_not_grow_with_the_cluster():
     assert 2.0 <= statistics.mean(loads) <= 3.0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("n", [3, 10, 40])
 def test_suspicion_timeout_matches_memberlist(n):
     found = experiments.death(n, seed=7, **experiments.PAPER)
@@ -121,6 +123,7 @@ def test_lifeguard_reduces_false_positives_tenfold():
     assert with_them * 10 < without, "seeds 0 to 3"
 
 
+@pytest.mark.slow
 def test_a_partition_heals():
     group = Group(16, seed=7, dead_probe_s=5.0)
     left, right = group.nodes[:8], group.nodes[8:]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -56,6 +57,7 @@ def test_every_message_round_trips(message):
     assert CODEC.decode(CODEC.encode(message)) == message
 
 
+@pytest.mark.slow
 @given(st.lists(TABLES, max_size=4), st.data())
 def test_push_pull_framing_is_independent_of_segment_boundaries(tables, data):
     whole = b"".join(CODEC.encode(one) for one in tables)

@@ -103,6 +103,7 @@ def test_unknown_codec_raises_until_layers_are_registered(
     assert b.layers_of(UnknownProtocol).stream is Memberlist
 
 
+@pytest.mark.slow
 def test_importing_the_layers_binds_nothing_and_loads_little() -> None:
     check = (
         "from scapy.layers.inet import TCP, UDP\n"

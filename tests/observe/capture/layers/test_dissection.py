@@ -113,6 +113,7 @@ def test_capture_without_metadata_uses_scapy_defaults(tmp_path: Path) -> None:
     assert Raw in write_capture(tmp_path / "a.pcapng", None, DATAGRAMS)[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("length", [1, 13])
 def test_a_packet_too_short_for_its_link_stays_raw(tmp_path: Path, length: int) -> None:
     path = tmp_path / "short.pcapng"

@@ -41,6 +41,7 @@ def test_unknown_sample_name_raises() -> None:
         Packets.sample("tor")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", samples.names())
 def test_sample_is_complete_and_every_datagram_is_dissected(name: str) -> None:
     packets = Packets.sample(name)

@@ -110,6 +110,7 @@ def messages(packets: list[Packet]) -> list[bytes]:
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("most_bytes", SIZES)
 @pytest.mark.parametrize("protocol_class", MESSAGES, ids=lambda one: one.__name__)
 def test_a_session_finds_every_message(protocol_class: Any, most_bytes: int) -> None:
