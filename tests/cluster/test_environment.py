@@ -92,7 +92,7 @@ def test_hosts_and_workers_run_the_code_that_is_loaded(tmp_path, change):
 mine.FANOUT, mine.Mine.RETRIES = 2, 3
 with Cluster(mine.Mine, 1, 1) as cluster:
     print(cluster[0].version(mine.Note(mine.Outer(mine.Inner(1)))))
-print(*dict(spread(mine.version, [0])).values())
+print(*dict(map_parallel(mine.version, [0])).values())
 """
     assert run(tmp_path, START + code) == ["('old', 1, 2, 3, True)"] * 2
 

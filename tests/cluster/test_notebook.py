@@ -326,7 +326,7 @@ def test_the_workers_of_a_trial_run_the_loaded_code(kernel):
     """)
     write(kernel, "tried", 22)
 
-    found = kernel.value("dict(spread(versions, [0, 1], 1))")
+    found = kernel.value("dict(map_parallel(versions, [0, 1], 1))")
     assert found == {0: {(1, 1, 1)}, 1: {(1, 1, 1)}}
 
 
