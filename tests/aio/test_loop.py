@@ -493,7 +493,7 @@ async def read_past_eof(node: Any) -> None:
     ("program", "said"),
     [
         (read_past_eof, r"reads an ended stream at .*\(await reader.readline"),
-        (suppressed_sleep, r"time.sleep at .*\(nap\(1\)\)"),
+        (suppressed_sleep, r"time.sleep at .*\(blocking_sleep\(1\)\)"),
         (busy, r"a busy wait at .*\(while monotonic"),
         (in_subprocess, r"a subprocess at .*\(await asyncio.create_subprocess"),
         (in_polling_thread, "a polling thread at .*test_loop.py"),

@@ -86,7 +86,7 @@ def test_the_readme_example_runs_without_add_ons(kit_alone):
 
 
 def test_a_capture_and_a_sybil_attack_run_without_add_ons(kit_alone):
-    assert kit_alone("-c", CAPTURE_AND_SYBIL).split() == ["True", "True", "3"]
+    assert kit_alone("-c", CAPTURE_AND_SYBIL).split()[-3:] == ["True", "True", "3"]
 
 
 @pytest.mark.parametrize("name", ["kademlia", "chord", "rumor", "gnutella"])

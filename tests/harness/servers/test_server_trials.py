@@ -39,7 +39,7 @@ def test_unreplicated_servers_fail_and_the_original_run_is_reported():
         trial.check()
 
     played = raised.value.played
-    assert played is trial._kept[0]
+    assert played is trial._failed_runs[0]
     with pytest.raises(LabError, match="cannot be shrunk"):
         trial.shrink(played)
 

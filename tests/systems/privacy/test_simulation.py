@@ -261,7 +261,7 @@ def test_a_guard_cannot_fake_a_receipt():
     sending = node.send(other.ctx.me.address, b"hello")
     (guard,) = (one for one in world.nodes if one.me.address in node.guards)
     cells = []
-    guard.hear = lambda _, message: cells.append(message.onion)
+    guard.on_message = lambda _, message: cells.append(message.onion)
     world.sim.advance(1)
     proof = layers.encrypt(guard.protocol.peel(cells[0]).key, layers.BACK, b"")
 
