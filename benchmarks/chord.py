@@ -96,7 +96,7 @@ def loads(_: argparse.Namespace) -> None:
         target, reached = f"p99 {high}, p1 {low}, +- 10 %", f"{p99:.2f}, {p1:.3f}"
         figure(f"load, {virtual_nodes} virtual nodes", target, reached, ok=ok)
     for dead in (0.05, 0.1, 0.2):
-        lost = experiments.misses(10_000, 1_000_000, dead, 1)
+        lost = experiments.lost_key_share(10_000, 1_000_000, dead, 1)
         figure(
             f"keys lost, {dead:.0%} dead, no copies", f"{dead:.0%} +- 1 point",
             f"{lost:.2%}", ok=abs(lost - dead) <= 0.01,

@@ -18,7 +18,7 @@ from collections.abc import Callable
 from benchmarks.echo import TypedEcho
 from benchmarks.messages import received, report, ring
 from benchmarks.report import figure, line
-from p2pkit.classroom.experiments.epidemics import NEWS, GossipNetwork
+from p2pkit.classroom.experiments.epidemics import PAYLOAD, GossipNetwork
 from p2pkit.core import Node
 from p2pkit.net import Network
 from p2pkit.protocols import Rumor
@@ -96,7 +96,7 @@ def thousand_sites(mode: str, k: int) -> tuple[float, float, int]:
     began_s = time.perf_counter()
     world = GossipNetwork(Rumor, SITES, 7, mode=mode, k=k)
     built_s = time.perf_counter()
-    world.nodes[0].protocol.publish(NEWS)
+    world.nodes[0].protocol.publish(PAYLOAD)
     while world.infective:
         world.sim.advance(world.config.round_s)
     ended_s = time.perf_counter()

@@ -14,11 +14,11 @@ sys.path.insert(0, str(Path(__file__).parents[2]))
 
 from docs.book import BUILT, ROOT, reference
 from docs.book.notebooks import Page
-from p2pkit.classroom.lectures.course import PARTS, numbered, relinked
+from p2pkit.classroom.lectures.course import PARTS, numbered_paths, relinked
 from p2pkit.cluster.scenes import SCENES, find_scene
 from p2pkit.protocols import PROTOCOLS, describe
 
-LECTURES = list(numbered(ROOT / "notebooks"))
+LECTURES = list(numbered_paths(ROOT / "notebooks"))
 LABS = sorted(
     (path.stem for path in ROOT.glob("labs/lab*.ipynb")),
     key=lambda name: int(name[3:].partition("_")[0]),

@@ -21,15 +21,15 @@ class SimulationEscape(Exception):  # not an OSError: retry loops must not catch
     """
 
 
-class Running(threading.local):
+class RunningLoop(threading.local):
     """The loop of the node running in this thread; other threads are not simulated."""
 
     loop: NodeLoop | None = None
 
 
-running = Running()
+running = RunningLoop()
 
-TOOLS = frozenset([
+TOOL_MODULES = frozenset([
     "_frozen_importlib", "_pydevd_bundle", "bdb", "coverage", "importlib", "ipykernel",
     "logging", "pdb", "tempfile",
 ])  # fmt: skip
@@ -46,15 +46,15 @@ def program_loop() -> NodeLoop | None:
         return None
     frame: FrameType | None = sys._getframe(1)
     while frame and (name := frame.f_globals.get("__name__")) != "p2pkit.aio.loop":
-        if str(name).partition(".")[0] in TOOLS:
+        if str(name).partition(".")[0] in TOOL_MODULES:
             return None
         frame = frame.f_back
     return loop
 
 
 _PACKAGE_DIR = os.path.dirname(os.path.dirname(__file__)) + os.sep
-_INSTALLED = tuple({sysconfig.get_path(one) for one in ("purelib", "platlib")})
-_STANDARD = (sysconfig.get_path("stdlib"), "<frozen")
+_SITE_DIRS = tuple({sysconfig.get_path(one) for one in ("purelib", "platlib")})
+_STDLIB_DIRS = (sysconfig.get_path("stdlib"), "<frozen")
 
 
 def calling_line() -> str:
@@ -62,7 +62,7 @@ def calling_line() -> str:
     frame: FrameType | None = sys._getframe(1)
     while frame and frame.f_code.co_qualname != "NodeLoop.enter":
         path, number = frame.f_code.co_filename, frame.f_lineno
-        is_standard = path.startswith(_STANDARD) and not path.startswith(_INSTALLED)
+        is_standard = path.startswith(_STDLIB_DIRS) and not path.startswith(_SITE_DIRS)
         if not is_standard and not path.startswith(_PACKAGE_DIR):
             text = linecache.getline(path, number).strip()
             return f"{path}, line {number}" + (f" ({text})" if text else "")
@@ -70,7 +70,7 @@ def calling_line() -> str:
     return running.loop.scheduled_at if running.loop else "an unknown line"
 
 
-def escape(what: str, remedy: str, line: str = "") -> SimulationEscape:
+def escape_error(what: str, remedy: str, line: str = "") -> SimulationEscape:
     """Return the error for a call that would leave the simulation."""
     line = line or calling_line()
     return SimulationEscape(f"{what} at {line} cannot be simulated: {remedy}")
@@ -78,7 +78,7 @@ def escape(what: str, remedy: str, line: str = "") -> SimulationEscape:
 
 def refuse(what: str, remedy: str) -> NoReturn:
     """Raise `SimulationEscape`, and crash the running node."""
-    error = escape(what, remedy)
+    error = escape_error(what, remedy)
     if running.loop is not None:
         running.loop.fail(error)
     raise error
@@ -91,7 +91,7 @@ THREAD = "a thread", "use a task, asyncio.to_thread or loop.run_in_executor"
 SIGNAL = "a signal", "use asyncio.timeout, or raise an exception to crash the node"
 _DNS = "a DNS query", "use socket.getaddrinfo, and list the name in self.hosts"
 
-REFUSED = {
+REFUSED_EVENTS = {
     "socket.__new__": ("a real socket", USE_ASYNCIO),
     "os.chdir": ("os.chdir", "all nodes share one directory; use paths in self.folder"),
     **dict.fromkeys(["os.kill", "os.killpg", "signal.pthread_kill"], SIGNAL),
@@ -110,6 +110,6 @@ REFUSED = {
 
 
 def audit(event: str, _arguments: tuple[Any, ...]) -> None:
-    """Refuse the events in `REFUSED` inside a node; a hook for `sys.addaudithook`."""
-    if event in REFUSED and program_loop() is not None:
-        refuse(*REFUSED[event])
+    """Refuse the events in `REFUSED_EVENTS` inside a node; a hook for `sys.addaudithook`."""
+    if event in REFUSED_EVENTS and program_loop() is not None:
+        refuse(*REFUSED_EVENTS[event])

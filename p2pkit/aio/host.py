@@ -10,7 +10,7 @@ from itertools import count
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
-from p2pkit.aio.escapes import USE_ASYNCIO, escape, refuse
+from p2pkit.aio.escapes import USE_ASYNCIO, escape_error, refuse
 from p2pkit.aio.sockets import (
     ANY,
     LOCALHOST,
@@ -51,7 +51,7 @@ class Host:
         self.ip, self.port = self.visible_address(ctx.me.address)
         self.names = {"localhost": LOCALHOST}
         self.sockets: dict[int, SimSocket] = {}  # by descriptor
-        self.bound: dict[tuple[int, int], Any] = {}  # by type and port
+        self.bound_ports: dict[tuple[int, int], Any] = {}  # by type and port
         self.connections: dict[int, TcpSocket] = {}  # by id
         self.unflushed: dict[TcpSocket, None] = {}
         self.blocking: dict[SimSocket, str] = {}  # with the line that created each
@@ -126,9 +126,9 @@ class Host:
         tries = len(EPHEMERAL_PORTS) if port == 0 else 0
         for _ in range(tries):
             port = EPHEMERAL_PORTS[next(self.loop.serials) % len(EPHEMERAL_PORTS)]
-            if port != self.port and (sock.type, port) not in self.bound:
+            if port != self.port and (sock.type, port) not in self.bound_ports:
                 break
-        if self.bound.setdefault((sock.type, port), sock) is not sock:
+        if self.bound_ports.setdefault((sock.type, port), sock) is not sock:
             raise os_error(errno.EADDRINUSE, "a simulated node has one socket per port")
         return port
 
@@ -145,7 +145,7 @@ class Host:
         """Pass the packets of a turn to the driver."""
         if self.blocking:
             line = next(iter(self.blocking.values()))
-            self.loop.fail(escape("a blocking socket", USE_ASYNCIO, line))
+            self.loop.fail(escape_error("a blocking socket", USE_ASYNCIO, line))
         while self.unflushed:
             sockets, self.unflushed = self.unflushed, {}
             for sock in sockets:
@@ -165,12 +165,12 @@ class Host:
 
     def _receive(self, ip: str, message: Any) -> bool:
         if isinstance(message, Datagram):
-            sock = self.bound.get((socket.SOCK_DGRAM, message.port or self.port))
+            sock = self.bound_ports.get((socket.SOCK_DGRAM, message.port or self.port))
             if sock is not None:
                 sock.receive((ip, message.source_port or self.port), message.data)
             return sock is not None
         if type(message) is Syn:
-            listener = self.bound.get((socket.SOCK_STREAM, message.port))
+            listener = self.bound_ports.get((socket.SOCK_STREAM, message.port))
             if listener is not None and listener.is_listening:
                 listener.on_syn(ip, message)
                 return True
@@ -185,7 +185,9 @@ class Host:
         """Respond for a dead node, as the kernel does after a process has exited."""
         ip = self.visible_address(node)[0]
         if isinstance(message, Datagram):
-            sock = self.bound.get((socket.SOCK_DGRAM, message.source_port or self.port))
+            sock = self.bound_ports.get(
+                (socket.SOCK_DGRAM, message.source_port or self.port)
+            )
             if sock is not None and sock.peer == (ip, message.port or self.port):
                 sock.set_error(errno.ECONNREFUSED)
         elif type(message) not in (Reset, Ack):

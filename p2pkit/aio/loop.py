@@ -28,7 +28,7 @@ from math import inf
 from random import Random
 from typing import Any, NoReturn
 
-from p2pkit.aio.escapes import THREAD, calling_line, escape, refuse, running
+from p2pkit.aio.escapes import THREAD, calling_line, escape_error, refuse, running
 from p2pkit.aio.host import FIRST_FD, Host
 from p2pkit.aio.sockets import SimSocket, os_error
 from p2pkit.aio.standins import stable_hash
@@ -139,13 +139,13 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         self.is_dead, self._thread = False, threading.get_ident()
         self._held_tasks: list[Any] = []  # failed tasks that may still be awaited
         self._timers: list[tuple[float, int, Any]] = []
-        self._order, self._task_numbers = count(), count(1)
+        self._timer_seq, self._task_numbers = count(), count(1)
         self._clock_reads, self._busy_turns, self._sweep_at = 0, 0, MIN_SWEEP
         self._alarm: Timer | None = None
         self._alarm_s = inf
         self._failure: BaseException | None = None
         self._failed_tasks: list[asyncio.Future[Any]] = []
-        self._slept: list[float] | None = None  # sleeps of the executor's function
+        self._sleeps: list[float] | None = None  # sleeps of the executor's function
         self.reseed()
 
     def reseed(self) -> None:
@@ -376,7 +376,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         if self._clock_reads > MAX_CLOCK_READS and running.loop is self:
             self._clock_reads = 0
             refuse("a busy wait", "time passes only at an await; use asyncio.sleep")
-        return self.now_s + sum(self._slept) if self._slept else self.now_s
+        return self.now_s + sum(self._sleeps) if self._sleeps else self.now_s
 
     def call_soon(self, callback: Any, *args: Any, context: Any = None) -> Any:
         if running.loop is not self and running.loop and not self.is_dead:
@@ -387,7 +387,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
 
     def call_soon_threadsafe(self, callback: Any, *args: Any, **options: Any) -> Any:
         if running.loop is None and threading.get_ident() != self._thread:
-            self.fail(escape(*THREAD))  # a thread started outside the node
+            self.fail(escape_error(*THREAD))  # a thread started outside the node
         return self.call_soon(callback, *args, **options)
 
     def call_later(
@@ -395,14 +395,14 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
     ) -> Any:
         when = self.now_s + delay
         handle = NodeHandle(when, callback, args, context)
-        heappush(self._timers, (when, next(self._order), handle))
+        heappush(self._timers, (when, next(self._timer_seq), handle))
         return handle
 
     def call_at(
         self, when: float, callback: Any, *args: Any, context: Any = None
     ) -> Any:
         handle = NodeHandle(when, callback, args, context)
-        heappush(self._timers, (when, next(self._order), handle))  # FIFO for ties
+        heappush(self._timers, (when, next(self._timer_seq), handle))  # FIFO for ties
         return handle
 
     get_debug = staticmethod(bool)  # a fast False: every future calls it
@@ -444,7 +444,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
 
         if future.done():
             return
-        self._slept = slept = list[float]()
+        self._sleeps = slept = list[float]()
         before, self.scheduled_at = self.scheduled_at, line
         events._set_running_loop(None)  # as in a thread
         try:
@@ -453,16 +453,16 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
             outcome = future.set_exception, error
         finally:
             events._set_running_loop(self)
-            self._slept, self.scheduled_at = None, before
+            self._sleeps, self.scheduled_at = None, before
         self.call_later(sum(slept), finish, *outcome)
 
-    def block(self, seconds: float) -> None:
+    def simulate_sleep(self, seconds: float) -> None:
         """Simulate `time.sleep`, which only a function in an executor may call."""
-        if self._slept is None:
+        if self._sleeps is None:
             refuse("time.sleep", "it blocks the event loop; use await asyncio.sleep")
-        if len(self._slept) >= MAX_SLEEPS:
+        if len(self._sleeps) >= MAX_SLEEPS:
             refuse("a polling thread", "no task runs until it returns; use a task")
-        self._slept.append(seconds)
+        self._sleeps.append(seconds)
 
     # Sockets: in place of a selector, each socket holds its two callbacks.
 

@@ -13,7 +13,7 @@ from p2pkit.aio.escapes import refuse
 if TYPE_CHECKING:
     from p2pkit.aio.loop import NodeLoop
 
-WAITING = "waiting in select or poll", "use loop.add_reader, or a timeout of 0"
+WAIT_REFUSAL = "waiting in select or poll", "use loop.add_reader, or a timeout of 0"
 
 
 def select_now(
@@ -21,7 +21,7 @@ def select_now(
 ) -> tuple[list[Any], list[Any], list[Any]]:
     """Simulate `select.select` with a zero timeout."""
     if timeout != 0:
-        refuse(*WAITING)
+        refuse(*WAIT_REFUSAL)
     return (
         [one for one in reading if loop.socket_of(one).is_ready(0)],
         [one for one in writing if loop.socket_of(one).is_ready(1)],
@@ -48,7 +48,7 @@ class Poll:
     def poll(self, timeout: Any = None, /) -> list[tuple[int, int]]:
         """Return the descriptors that are ready, each with its events."""
         if timeout != 0:
-            refuse(*WAITING)
+            refuse(*WAIT_REFUSAL)
         found = []
         for sock, mask in self._masks.items():
             ways = sock.is_ready(0) * select.POLLIN | sock.is_ready(1) * select.POLLOUT

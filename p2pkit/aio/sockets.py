@@ -147,8 +147,8 @@ class SimSocket(socket.socket):
         if host.sockets.pop(self._fd, None) is not None:
             host.blocking.pop(self, None)
             host.loop.release_transport(self._fd)
-            if host.bound.get((self.type, self.local[1])) is self:
-                del host.bound[self.type, self.local[1]]
+            if host.bound_ports.get((self.type, self.local[1])) is self:
+                del host.bound_ports[self.type, self.local[1]]
             for handle in filter(None, self.handles):
                 handle.cancel()
             self.handles = [None, None]

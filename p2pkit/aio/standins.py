@@ -31,7 +31,7 @@ from p2pkit.aio.escapes import (
     SIGNAL,
     THREAD,
     audit,
-    escape,
+    escape_error,
     program_loop,
     refuse,
     running,
@@ -90,7 +90,7 @@ class ProgramStandIn(StandIn):
 
 _OTHER_LOOP = "another event loop", "use asyncio.get_running_loop() in start()"
 _SELECTOR = "a selector", "use asyncio.get_running_loop().add_reader"
-_WAITING = "waiting for a thread", "use asyncio's Event, Queue or Future"
+_THREAD_WAIT = "waiting for a thread", "use asyncio's Event, Queue or Future"
 
 _installing = threading.Lock()
 
@@ -105,8 +105,8 @@ def install() -> None:
 def _install() -> None:
     _patch_datetime()
     _rebind(
-        [StandIn(*pair) for pair in _clocks()]
-        + [ProgramStandIn(*pair) for pair in (*_randomness(), *_system())]
+        [StandIn(*pair) for pair in _clock_fakes()]
+        + [ProgramStandIn(*pair) for pair in (*_random_fakes(), *_system_fakes())]
     )
     _patch_classes()
     sys.addaudithook(audit)
@@ -114,7 +114,7 @@ def _install() -> None:
         logging.lastResort.addFilter(partial(_is_new_line, set()))
 
 
-def _clocks() -> Iterator[tuple[Any, Fake]]:
+def _clock_fakes() -> Iterator[tuple[Any, Fake]]:
     def monotonic(loop: NodeLoop) -> float:
         return loop.time()
 
@@ -146,7 +146,7 @@ def _format_time(real: Fake, before: int, _loop: NodeLoop, *args: Any) -> Any:
     return real(*args) if len(args) > before else real(*args, time.localtime())
 
 
-def _randomness() -> Iterator[tuple[Any, Fake]]:
+def _random_fakes() -> Iterator[tuple[Any, Fake]]:
     def method(name: str) -> Fake:
         return lambda loop, /, *args, **kwargs: getattr(loop.rng, name)(*args, **kwargs)
 
@@ -170,8 +170,8 @@ def _randomness() -> Iterator[tuple[Any, Fake]]:
     yield uuid.uuid1, uuid1
 
 
-def _system() -> Iterator[tuple[Any, Fake]]:
-    yield time.sleep, lambda loop, seconds: loop.block(seconds)
+def _system_fakes() -> Iterator[tuple[Any, Fake]]:
+    yield time.sleep, lambda loop, seconds: loop.simulate_sleep(seconds)
     yield select.select, select_now
     if hasattr(select, "poll"):
         yield select.poll, Poll
@@ -318,7 +318,7 @@ def _limit_reads(reader: Any) -> None:
             reads, since_s = reads + 1 if since_s == loop.now_s else 1, loop.now_s
             if reads > MAX_EOF_READS:
                 remedy = "it blocks the event loop; leave it on b'' or on an error"
-                loop.fail(escape("a loop that reads an ended stream", remedy))
+                loop.fail(escape_error("a loop that reads an ended stream", remedy))
                 raise asyncio.CancelledError  # not caught by `except Exception`
         return real(reader, *args, **kwargs)
 
@@ -386,7 +386,7 @@ def _patch_classes() -> None:
     patches: list[tuple[Any, str, Any]] = [
         (socket.socket, "__new__", staticmethod(new_socket)),
         (random.Random, "seed", seed),
-        refusing(threading.Condition, "wait", *_WAITING),
+        refusing(threading.Condition, "wait", *_THREAD_WAIT),
         refusing(threading.Thread, "start", *THREAD),  # before it is registered
         refusing(ThreadPoolExecutor, "submit", *THREAD),  # it may reuse a thread
         refusing(vars(selectors)["_BaseSelectorImpl"], "__init__", *_SELECTOR),

@@ -42,7 +42,7 @@ class TcpSocket(SimSocket):
     _listener: TcpSocket | None = None
     _is_closed = False  # by the program
     # Sending, in bytes of the stream: acknowledged <= next <= highest <= written (+ 1)
-    _acked = _next = _highest = _written = 0
+    _acked = _next = _max_sent = _written = 0
     _is_finishing = False
     _retries = 0
     _is_recovering = False
@@ -52,7 +52,7 @@ class TcpSocket(SimSocket):
     )
     _deadline_s = inf  # of the next retransmission
     # Receiving: reported in an ack <= read by the program <= received in order
-    _reported = _read = _received = 0
+    _last_ack = _read = _received = 0
     _peer_end: int | None = None
     _must_ack = _is_read_shut = False
     _ack_due_s = inf
@@ -76,7 +76,7 @@ class TcpSocket(SimSocket):
             self.bind(("", 0))
         if self._state == NEW:
             self._state = LISTENING
-            self._opening: dict[tuple[str, int], TcpSocket] = {}
+            self._half_open: dict[tuple[str, int], TcpSocket] = {}
             self._accepted: deque[TcpSocket] = deque()
 
     def connect(self, address: Any, /) -> None:
@@ -88,10 +88,10 @@ class TcpSocket(SimSocket):
 
     def on_syn(self, ip: str, syn: Syn) -> None:
         """Handle a connection request to this listener."""
-        if (known := self._opening.get((ip, syn.source_id))) is not None:
+        if (known := self._half_open.get((ip, syn.source_id))) is not None:
             known._send(SynAck)
-        elif len(self._opening) + len(self._accepted) < MAX_BACKLOG:
-            sock = self._opening[ip, syn.source_id] = self.host.loop.enter(TcpSocket)
+        elif len(self._half_open) + len(self._accepted) < MAX_BACKLOG:
+            sock = self._half_open[ip, syn.source_id] = self.host.loop.enter(TcpSocket)
             sock.local, sock._listener, sock._peer_id = self.local, self, syn.source_id
             sock._open((ip, syn.source_port), SYN_RECEIVED)
 
@@ -115,7 +115,7 @@ class TcpSocket(SimSocket):
         self._update_rtt()
         self._restart_timer()
         if (listener := self._listener) is not None:
-            del listener._opening[self.peer[0], self._peer_id]
+            del listener._half_open[self.peer[0], self._peer_id]
             listener._accepted.append(self)
             self.host.loop.woken[listener] = None
 
@@ -144,7 +144,7 @@ class TcpSocket(SimSocket):
             self._establish()
         if kind is SynAck:
             self._must_ack = True
-        if self._acked < segment.ack <= self._highest:
+        if self._acked < segment.ack <= self._max_sent:
             del self._unacked[: segment.ack - self._acked]
             self._acked, self._next = segment.ack, max(self._next, segment.ack)
             self._update_rtt()
@@ -233,18 +233,18 @@ class TcpSocket(SimSocket):
                 self.host.codec.kind(Data, data) if data else Fin, seq, fin, data
             )
             self._next = end + fin
-            if self._rtt_sample is None and seq >= self._highest:
+            if self._rtt_sample is None and seq >= self._max_sent:
                 self._rtt_sample = self._next, loop.now_s
-            self._highest = max(self._highest, self._next)
+            self._max_sent = max(self._max_sent, self._next)
         if self._deadline_s == inf:
             self._restart_timer()
-        unreported = self._ack() - self._reported
+        unreported = self._ack() - self._last_ack
         is_over = self._acked > self._written and self._ack() > self._read
         if self._must_ack or is_over or unreported > min(2 * size, WINDOW_BYTES // 2):
             self._send(Ack)
         elif unreported and self._ack_due_s == inf:
             self._ack_due_s = loop.now_s + ACK_DELAY_S
-            self._arm(self._ack_due_s)
+            self._arm_timer(self._ack_due_s)
         if is_over:
             self._end(0)
 
@@ -254,11 +254,11 @@ class TcpSocket(SimSocket):
     def _send(
         self, kind: Any, seq: int = 0, fin: bool = False, data: bytes = b""
     ) -> None:
-        self._reported, self._must_ack, self._ack_due_s = self._ack(), False, inf
+        self._last_ack, self._must_ack, self._ack_due_s = self._ack(), False, inf
         ip, port = self.peer
         ids = self._id, self._peer_id
         self.host.send(
-            ip, kind(self.local[1], port, *ids, seq, self._reported, fin, data)
+            ip, kind(self.local[1], port, *ids, seq, self._last_ack, fin, data)
         )
 
     def _update_rtt(self) -> None:
@@ -276,7 +276,7 @@ class TcpSocket(SimSocket):
 
     def _restart_timer(self) -> None:
         self._deadline_s = inf
-        if self._state != ESTABLISHED or self._acked < self._highest:
+        if self._state != ESTABLISHED or self._acked < self._max_sent:
             trip_s = self._round_trip_s
             base_s = FIRST_TIMEOUT_S if trip_s is None else MIN_TIMEOUT_S + 2 * trip_s
             delay_s = min(base_s * 2**self._retries, MAX_TIMEOUT_S)
@@ -285,9 +285,9 @@ class TcpSocket(SimSocket):
         else:
             return
         self._deadline_s = self.host.loop.now_s + delay_s
-        self._arm(self._deadline_s)
+        self._arm_timer(self._deadline_s)
 
-    def _arm(self, due_s: float) -> None:
+    def _arm_timer(self, due_s: float) -> None:
         """Set the socket's timer unless it is due sooner; most deadlines move later."""
         if due_s < self._timer_s:
             if self._timer is not None:
@@ -302,7 +302,7 @@ class TcpSocket(SimSocket):
         if self._deadline_s <= due_s:
             self._time_out()
         if self._state != ENDED:
-            self._arm(min(self._ack_due_s, self._deadline_s))
+            self._arm_timer(min(self._ack_due_s, self._deadline_s))
 
     def _time_out(self) -> None:
         if self._acked > self._written:  # closed, and the peer never closes its end
@@ -341,7 +341,7 @@ class TcpSocket(SimSocket):
         self._is_closed = True
         if self._state == LISTENING:
             self._state = ENDED
-            for sock in (*self._opening.values(), *self._accepted):
+            for sock in (*self._half_open.values(), *self._accepted):
                 sock._abort()
                 sock.close()
         elif self._state == ESTABLISHED:
@@ -366,7 +366,7 @@ class TcpSocket(SimSocket):
             self._timer.cancel()
         self.set_error(error)
         if was_opening and self._listener is not None:
-            del self._listener._opening[self.peer[0], self._peer_id]
+            del self._listener._half_open[self.peer[0], self._peer_id]
             self.close()
 
 

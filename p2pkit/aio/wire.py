@@ -88,7 +88,7 @@ class WireCodec:
 
     def __init__(self, name_of: Callable[[bytes], str | None] | None = None) -> None:
         self._name_of = name_of
-        self._named: dict[tuple[type, str], type] = {}
+        self._subclasses: dict[tuple[type, str], type] = {}
         self._numbers = dict(_NUMBERS)
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -107,13 +107,13 @@ class WireCodec:
         if not isinstance(name, str):
             reason = f"message_name must return a str or None, not {brief(name)}"
             raise TypeError(reason)
-        if (base, name) not in self._named:
-            if len(self._named) >= MAX_NAMES or not name.isprintable():
+        if (base, name) not in self._subclasses:
+            if len(self._subclasses) >= MAX_NAMES or not name.isprintable():
                 name = "Other"
-            if (base, name) not in self._named:
+            if (base, name) not in self._subclasses:
                 kind = msgspec.defstruct(name, [], bases=(base,), gc=False)
-                self._named[base, name], self._numbers[kind] = kind, _NUMBERS[base]
-        return self._named[base, name]
+                self._subclasses[base, name], self._numbers[kind] = kind, _NUMBERS[base]
+        return self._subclasses[base, name]
 
     def encode(self, message: Any) -> bytes:
         """Return the bytes of a `Datagram` or a `Segment`."""

@@ -35,7 +35,7 @@ CONFIG = KademliaConfig(item_expire_s=10, republish_s=3, timeout_s=2, bep42=True
 """Copies expire within seconds, not hours. Honest ids fit BEP 42 from the start, but
 loopback addresses are exempt from its check until that defense is switched on."""
 
-PERSISTENT = {"look_around_s": 5, "refresh_s": 5, "questionable_s": 5}
+FAST_REFRESH = {"look_around_s": 5, "refresh_s": 5, "questionable_s": 5}
 """Attackers keep pinging their contacts, to return when a defense is switched off."""
 
 READS = 3
@@ -50,7 +50,7 @@ def setup(stage: Stage) -> Script:
 
 def workload(stage: Stage) -> Script:
     """Read the value at some honest nodes, and look up its key at one."""
-    yield from _spread_defenses(stage)
+    yield from _apply_defenses(stage)
     readers = [stage.pick(_honest(stage)) for _ in range(READS)]
     calls = [readers[0].lookup(KEY), *(one.get(KEY) for one in readers)]
     _, *values = yield calls
@@ -77,7 +77,7 @@ def start_attack(
             f"{left} more, and each subnet needs at least one",
         )
         first = len(stage.seats)
-        settings = {"target": KEY, "bep42": valid_ids, **PERSISTENT}
+        settings = {"target": KEY, "bep42": valid_ids, **FAST_REFRESH}
         yield Attack(Eclipse, sybils, subnets, settings)
         attacks[plan] = [one.index for one in stage.seats[first:] if one.is_attacker]
     text = f"{sybils} Sybil{'s' * (sybils > 1)} in {subnets} subnet" + "s" * (
@@ -113,7 +113,7 @@ def set_defenses(
         "bep42": "enforce" if check_ids else True,
         "paths": 3 if disjoint_paths else 1,
     }
-    yield from _spread_defenses(stage)
+    yield from _apply_defenses(stage)
     names = ["one contact per /24"] * one_per_subnet + ["BEP 42 ids"] * check_ids
     text = ", ".join(names + ["3 disjoint paths"] * disjoint_paths) or "off"
     yield Status("Defenses", text)
@@ -135,7 +135,7 @@ def _attackers(stage: Stage) -> list[Actor]:
     return [stage[one.index] for one in running]
 
 
-def _spread_defenses(stage: Stage) -> Script:
+def _apply_defenses(stage: Stage) -> Script:
     """Give the defenses to the nodes that lack them, such as new or restarted ones."""
     wanted = stage.memory.get("defenses")
     defended = stage.memory.setdefault("defended", {})

@@ -17,7 +17,7 @@ from p2pkit import __version__, _addons
 from p2pkit.cli import commands
 from p2pkit.cli.guard import INTERRUPTED, loaded, say, warn
 
-KIT = ("demo", "node", "call", "get", "capture", "rack", "doctor")
+CORE_COMMANDS = ("demo", "node", "call", "get", "capture", "rack", "doctor")
 
 
 def _print_version(is_asked: bool) -> None:
@@ -71,7 +71,7 @@ def build(chosen: str | None = None) -> typer.Typer:
 
 def _commands(chosen: str | None) -> dict[str, Any]:
     """Return the chosen command if it is one of p2pkit's own; otherwise all."""
-    kit = {name: getattr(commands, name) for name in KIT}
+    kit = {name: getattr(commands, name) for name in CORE_COMMANDS}
     if chosen in kit:
         return {chosen: kit[chosen]}
     if chosen in _addons.bundled(_addons.COMMANDS):

@@ -10,7 +10,13 @@ import typer
 
 from p2pkit._addons import LINKS, NODE_OPTIONS
 from p2pkit.cli.guard import fail, guarded, loaded
-from p2pkit.cli.options import ADDRESS, Bootstrap, Outside, ProtocolName, parsed_with
+from p2pkit.cli.options import (
+    ADDRESS,
+    Bootstrap,
+    OutsideFlag,
+    ProtocolName,
+    parsed_with,
+)
 
 Settings = Annotated[
     list[str] | None,
@@ -138,7 +144,7 @@ def node(
             metavar="FOLDER", help="Folder for the state that survives a restart."
         ),
     ] = None,
-    allow_outside: Outside = False,
+    allow_outside: OutsideFlag = False,
     **registered: Any,
 ) -> None:
     """Run one node in the foreground, printing each event as JSON.
@@ -175,7 +181,7 @@ def get(
             help="A DHT node or eDonkey server to find peers through.",
         ),
     ] = None,
-    allow_outside: Outside = False,
+    allow_outside: OutsideFlag = False,
 ) -> None:
     """Download files by a link, such as a magnet link or a CID.
 
@@ -221,7 +227,7 @@ def call(
     ] = 0,
     k: BucketSize = None,
     settings: Settings = None,
-    allow_outside: Outside = False,
+    allow_outside: OutsideFlag = False,
 ) -> None:
     """Join an overlay, call one method, and print the result as JSON."""
     from p2pkit.cli.node import NodePlan, run_call
@@ -271,7 +277,7 @@ def capture(
 
     it.require_one_target(protocol, port or ())
     if protocol is None:
-        it.reject_cluster_options(_given(context, it.CLUSTER_OPTIONS))
+        it.reject_cluster_options(_given_options(context, it.CLUSTER_OPTIONS))
         it.capture_running(port or (), source, seconds, out, overwrite=overwrite)
         return
     plan = it.ClusterPlan(
@@ -292,7 +298,7 @@ def doctor(
     run_doctor(as_json=as_json)
 
 
-def _given(context: typer.Context, options: Iterable[str]) -> list[str]:
+def _given_options(context: typer.Context, options: Iterable[str]) -> list[str]:
     """Return the names in `options` that were given on the command line."""
     sources = {one: context.get_parameter_source(one) for one in options}
     return [one for one, at in sources.items() if at and at.name == "COMMANDLINE"]

@@ -87,8 +87,8 @@ class Scenes:
         self, protocol: str, nodes: int | None, processes: int, seed: int
     ) -> None:
         self._first = find_scene(protocol)[0]
-        self._typed = {name: name for name in (*PROTOCOLS, *SCENES)}
-        self._typed[self._first] = protocol
+        self._cli_names = {name: name for name in (*PROTOCOLS, *SCENES)}
+        self._cli_names[self._first] = protocol
         self._size, self._seed = (nodes, processes), seed
         self._view: LiveView | None = None
         self._lock = threading.Lock()  # the menu calls from another thread
@@ -103,9 +103,9 @@ class Scenes:
             cluster.close()
             raise
         _show(view, cluster)
-        names = {name: name for name in sorted(self._typed, key=str.lower)}
+        names = {name: name for name in sorted(self._cli_names, key=str.lower)}
         view.offer(names, self._first, self._switch)
-        _announce(cluster, self._first, self._typed[self._first], view.url)
+        _announce(cluster, self._first, self._cli_names[self._first], view.url)
         return view
 
     def close(self) -> None:
@@ -128,10 +128,10 @@ class Scenes:
                 ending = old
             finally:
                 self._end(ending)
-            _announce(new, name, self._typed[name], view.url)
+            _announce(new, name, self._cli_names[name], view.url)
 
     def _start(self, name: str, virtual: bool) -> Cluster:
-        kind = find_scene(self._typed[name])[1]
+        kind = find_scene(self._cli_names[name])[1]
         carrier = "virtual" if virtual else "real"
         return start_scene(kind, *self._size, seed=self._seed, carrier=carrier)
 

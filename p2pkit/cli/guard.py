@@ -37,22 +37,22 @@ def guarded(command: Callable[P, None]) -> Callable[P, None]:
             os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
             raise SystemExit(FAILED) from None
         except Exception as error:
-            if not _is_told(error):
+            if not _is_user_error(error):
                 raise
-            fail(_sentence(error))
+            fail(_error_message(error))
 
     return run
 
 
-def warn(sentence: str) -> None:
+def warn(message: str) -> None:
     """Print a one-line message to stderr."""
-    sys.stderr.write(f"p2pkit: {' '.join(sentence.split())}\n")
+    sys.stderr.write(f"p2pkit: {' '.join(message.split())}\n")
     sys.stderr.flush()
 
 
-def fail(sentence: str) -> NoReturn:
+def fail(message: str) -> NoReturn:
     """Print a one-line error message to stderr and exit with status 1."""
-    warn(sentence)
+    warn(message)
     raise SystemExit(FAILED)
 
 
@@ -62,14 +62,14 @@ def say(line: str) -> None:
     sys.stdout.flush()
 
 
-def _sentence(error: Exception) -> str:
+def _error_message(error: Exception) -> str:
     """Return the message of an error, without its errno."""
     if isinstance(error, OSError) and error.strerror and error.filename is not None:
         return f"{error.filename} cannot be used: {error.strerror.lower()}"
     return str(error) or type(error).__name__
 
 
-def _is_told(error: Exception) -> bool:
+def _is_user_error(error: Exception) -> bool:
     from p2pkit.core.errors import P2PError
 
     if isinstance(error, ModuleNotFoundError):
@@ -88,7 +88,7 @@ def loaded(group: str) -> dict[str, Any]:
         try:
             found[name] = _addons.load(group, name)
         except Exception as error:
-            if not _is_told(error):
+            if not _is_user_error(error):
                 raise
             warn(str(error))
     return found

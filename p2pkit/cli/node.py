@@ -212,12 +212,12 @@ class Reporter:
         Events of an auxiliary DHT node are printed only if they are crashes.
         """
         if record.node == NAME or isinstance(record.event, Crashed):
-            self.say(event_line(record.event, record.at_s))
+            self.print_line(event_line(record.event, record.at_s))
         if isinstance(record.event, Crashed):
             self.crash = record.event
             self.ended.set()
 
-    def say(self, line: str) -> None:
+    def print_line(self, line: str) -> None:
         """Print a line; end the run if stdout is closed."""
         try:
             say(line)
@@ -237,11 +237,11 @@ async def _serve(
         node = network.add(
             NAME, plan.protocol_class, plan.listen, config=plan.config, node_id=node_id
         )
-        reporter.say(_ready_line(plan, node.me.address, node.me.id))
+        reporter.print_line(_ready_line(plan, node.me.address, node.me.id))
         node.protocol.bootstrap(list(plan.bootstrap)).then(_warn_if_failed)
         async with service(node) as line:
             if line:
-                reporter.say(json.dumps(line))
+                reporter.print_line(json.dumps(line))
             await reporter.ended.wait()
         node.stop()
     if reporter.crash is not None:
@@ -307,13 +307,13 @@ def run_call(
     except (PeerUnreachable, RequestTimeout) as error:
         if plan.bootstrap or addresses:
             raise
-        reason = f"{shown}: no peer could be queried; {_remedy(plan)}"
+        reason = f"{shown}: no peer could be queried; {_join_hint(plan)}"
         raise P2PError(reason) from error
     if (
         result is None
         and _result_type(getattr(plan.protocol_class, verb)) is not NO_RESULT
     ):
-        reason = f"{shown}: nothing was found; {_remedy(plan)}"
+        reason = f"{shown}: nothing was found; {_join_hint(plan)}"
         raise P2PError(reason)
     say(json.dumps(to_json(result)))
 
@@ -361,7 +361,7 @@ def _return_type(verb: Callable[..., Any]) -> Any:
     return get_type_hints(verb).get("return", Any)
 
 
-def _remedy(plan: NodePlan) -> str:
+def _join_hint(plan: NodePlan) -> str:
     if plan.bootstrap:
         return "try another bootstrap node, or store it first"
     return "this node was alone: name one to join through with --bootstrap HOST:PORT"

@@ -25,7 +25,7 @@ Bootstrap = Annotated[
         help="A node to join through; repeatable.",
     ),
 ]
-Outside = Annotated[
+OutsideFlag = Annotated[
     bool,
     typer.Option("--allow-outside", help="Allow traffic to and from other machines."),
 ]

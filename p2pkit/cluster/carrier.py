@@ -17,7 +17,7 @@ HONEST_KIND = 0
 Adjacency = tuple[tuple[int, ...], ...]
 """A topology: for each node, the indices of its neighbors in order."""
 
-OnNews = Callable[[HostUpdate | None], None]
+OnUpdate = Callable[[HostUpdate | None], None]
 """Receives a host's telemetry while it is watched, or None after a batch of records."""
 
 
@@ -57,7 +57,7 @@ class Carrier(Protocol):
     def lock(self) -> AbstractContextManager[object]:
         """The lock that serializes changes to nodes across threads."""
 
-    def open(self, on_record: Callable[[Record], None], on_news: OnNews) -> None:
+    def open(self, on_record: Callable[[Record], None], on_news: OnUpdate) -> None:
         """Start the hosts and wait until all are ready."""
 
     def begin(self, host: int, command: str, *args: Any) -> Future[Any]:

@@ -30,10 +30,10 @@ from p2pkit.cluster.live.watching import DEFAULT_LIMIT, Window
 from p2pkit.cluster.machines.dask import DaskLauncher
 from p2pkit.cluster.members import NodeRecord
 from p2pkit.cluster.nemesis import (
-    Churning,
-    Following,
-    Installed,
+    ChurnRunner,
+    InstalledRules,
     Model,
+    ScheduleRunner,
     Step,
     follow,
     heal,
@@ -57,8 +57,8 @@ from p2pkit.cluster.options import require_seconds as duration
 from p2pkit.cluster.packets.attackers import (
     REPLY_TIMEOUT_S,
     Level,
+    add_attackers,
     address_of,
-    admit,
     forge,
     has_headers,
     maybe_address,
@@ -643,12 +643,12 @@ class Cluster:
         note_link(run, run.link, self._task.link)
 
     @recorded
-    def faults(self, *rules: Rule) -> Installed:
+    def faults(self, *rules: Rule) -> InstalledRules:
         """Apply fault rules to every node; used with ``with``, until the block ends."""
-        return Installed(self.run, rules)
+        return InstalledRules(self.run, rules)
 
     @recorded
-    def partition(self, groups: Sequence[Iterable[int]]) -> Installed:
+    def partition(self, groups: Sequence[Iterable[int]]) -> InstalledRules:
         """Partition the network into groups of nodes, given by index.
 
         Raises
@@ -659,16 +659,16 @@ class Cluster:
         return partition(self.run, groups)
 
     @recorded
-    def cut_link(self, a: int | str, b: int | str) -> Installed:
+    def cut_link(self, a: int | str, b: int | str) -> InstalledRules:
         """Drop everything between two nodes, both ways, until `heal`."""
         return partition(self.run, [[self.run.record_of(one).index] for one in (a, b)])
 
     @recorded
-    def slow_link(self, a: int | str, b: int | str, latency_s: float) -> Installed:
+    def slow_link(self, a: int | str, b: int | str, latency_s: float) -> InstalledRules:
         """Set the latency between two nodes, both ways, until `heal`."""
         ends = (self.run.record_of(one).address for one in (a, b))
         rule = Impairment("latency", duration("latency_s", latency_s), *ends)
-        return Installed(self.run, [rule])
+        return InstalledRules(self.run, [rule])
 
     @recorded
     def drop(self, source: int | str, target: int | str, skip: int = 0) -> None:
@@ -730,7 +730,7 @@ class Cluster:
         self.follow([Step(at_s, do, args, lasts_s)])
 
     @recorded
-    def follow(self, steps: Iterable[Step]) -> Following:
+    def follow(self, steps: Iterable[Step]) -> ScheduleRunner:
         """Run a schedule of faults, such as that of a `Chaos`, until its `stop`."""
         return follow(self.run, steps)
 
@@ -739,7 +739,7 @@ class Cluster:
         self,
         model: Model | str | os.PathLike[str],
         nodes: Iterable[int | str] | None = None,
-    ) -> Churning:
+    ) -> ChurnRunner:
         """Return a context manager in which nodes leave and rejoin; see `faults.churn`.
 
         Parameters
@@ -761,7 +761,7 @@ class Cluster:
             raise ClusterError(reason)
         affected = affected if nodes is None else nodes
         indices = [run.record_of(index).index for index in affected]
-        return Churning(run, model, indices)
+        return ChurnRunner(run, model, indices)
 
     # Backups.
 
@@ -917,7 +917,7 @@ class Cluster:
         """
         run = self.run
         one, two = run.record_of(a), run.record_of(b)
-        if not run.watching.is_on:
+        if not run.watching.is_active:
             reason = (
                 "traffic between nodes is not being counted: open a feed with "
                 "cluster.frames() first, and keep it open"
@@ -941,7 +941,7 @@ class Cluster:
         result is empty if the cluster is not being watched.
         """
         seat = self.run.record_of(index)
-        if not self.run.watching.is_on:
+        if not self.run.watching.is_active:
             return []
         return self.run.hosts.request_node(seat, "recent", seat.name) or []
 
@@ -1143,7 +1143,7 @@ class Cluster:
         ClusterError
             If the cluster has a topology or external peers, or cannot hold so many.
         """
-        seats = admit(
+        seats = add_attackers(
             self.run, self._options, protocol_class, count, machines, processes,
             config, settings,
         )  # fmt: skip

@@ -1,6 +1,8 @@
 """Cluster support for nodes that are external programs rather than protocols."""
 
-NO_CLOCK = "an external server reads the machine's clock: leave out the clock fault"
+NO_CLOCK_FAULT = (
+    "an external server reads the machine's clock: leave out the clock fault"
+)
 
 
 def is_external(protocol_class: object) -> bool:

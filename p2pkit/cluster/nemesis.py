@@ -17,7 +17,7 @@ from typing import Any, NamedTuple, Protocol, Self
 import msgspec
 
 from p2pkit.cluster.carrier import NodeCrashed
-from p2pkit.cluster.external import NO_CLOCK, is_external
+from p2pkit.cluster.external import NO_CLOCK_FAULT, is_external
 from p2pkit.cluster.live.journal import recorded
 from p2pkit.cluster.options import require_rules
 from p2pkit.cluster.run import Run
@@ -29,7 +29,7 @@ from p2pkit.faults.plan import Impairment
 from p2pkit.observe.calls import shown
 
 
-class Installed:
+class InstalledRules:
     """Fault rules that apply to all nodes until `remove`, or the end of a ``with``."""
 
     def __init__(self, run: Run, rules: Iterable[Rule]) -> None:
@@ -60,7 +60,7 @@ class Installed:
         return f"<Installed: {', '.join(type(one).__name__ for one in self.rules)}>"
 
 
-def partition(run: Run, groups: Sequence[Iterable[int]]) -> Installed:
+def partition(run: Run, groups: Sequence[Iterable[int]]) -> InstalledRules:
     """Partition the nodes, given by index, into groups that cannot communicate.
 
     Raises `ClusterError` if a node is in two groups, or if fewer than two groups are
@@ -85,14 +85,14 @@ def partition(run: Run, groups: Sequence[Iterable[int]]) -> Installed:
         reason = f"{twice[0]} stands in two groups: a node is in one part, or in none"
         raise ClusterError(reason)
     rule = Partition([[one.address for one in group] for group in members])
-    return Installed(run, [rule])
+    return InstalledRules(run, [rule])
 
 
 def heal(run: Run) -> None:
     """Remove all fault rules; the link model stays."""
     run.rules = ()
     run.apply_fault_plan()
-    run.frame_builder.end_notes(Installed)
+    run.frame_builder.end_notes(InstalledRules)
 
 
 def note_link(run: Run, link: Link | None, usual: Link | None) -> None:
@@ -171,7 +171,7 @@ class Step(msgspec.Struct, frozen=True):
             reason = f"unknown action {self.do!r}: use call, {', '.join(FAULTS)}"
             raise ClusterError(reason)
         if self.do == "clock" and is_external(run.task.protocol_class):
-            raise ClusterError(NO_CLOCK)
+            raise ClusterError(NO_CLOCK_FAULT)
         try:
             _require_seconds(self.at_s, self.lasts_s)
             if self.do == "call":
@@ -200,7 +200,7 @@ class Step(msgspec.Struct, frozen=True):
             error.add_note(f"The step was: {self}")
             raise
         if end is not None and self.lasts_s < inf:
-            Following(run, [(self.lasts_s, end)])
+            ScheduleRunner(run, [(self.lasts_s, end)])
 
 
 def _require_seconds(at_s: float, lasts_s: float) -> None:
@@ -209,7 +209,7 @@ def _require_seconds(at_s: float, lasts_s: float) -> None:
         raise ClusterError(reason)
 
 
-End = Callable[[], None]
+EndFault = Callable[[], None]
 """A function that ends a fault."""
 
 
@@ -218,7 +218,7 @@ class Fault(NamedTuple):
 
     says: str  # its description: ``{0}`` is the nodes, ``{1}`` the magnitude
     # Takes a run, the nodes and the magnitude; returns a function that ends the fault
-    begin: Callable[..., End | None]
+    begin: Callable[..., EndFault | None]
     nodes: int | None = 0  # number of affected nodes; any if None
     # The magnitude's range for random draws, then its allowed range
     magnitude: tuple[float, float, float, float] | None = None
@@ -251,7 +251,7 @@ class Fault(NamedTuple):
             raise ClusterError(reason)
 
 
-def _kill(run: Run, node: int, keep_state: bool = True) -> End | None:
+def _kill(run: Run, node: int, keep_state: bool = True) -> EndFault | None:
     record = run.record_of(node)
     if record.state == "dead":
         return None
@@ -259,7 +259,7 @@ def _kill(run: Run, node: int, keep_state: bool = True) -> End | None:
     return partial(run.rejoin, record, run.rng, keep_state)
 
 
-def _wipe(run: Run, node: int) -> End | None:
+def _wipe(run: Run, node: int) -> EndFault | None:
     return _kill(run, node, keep_state=False)
 
 
@@ -268,7 +268,7 @@ def _restart(run: Run, node: int) -> None:
         run.rejoin(run.record_of(node), run.rng)
 
 
-def _pause(run: Run, node: int) -> End | None:
+def _pause(run: Run, node: int) -> EndFault | None:
     record = run.record_of(node)
     if record.state != "alive":
         return None
@@ -276,7 +276,7 @@ def _pause(run: Run, node: int) -> End | None:
     return lambda: run.resume(record) if record.state == "paused" else None
 
 
-def _clock(run: Run, node: int, pace: float) -> End:
+def _clock(run: Run, node: int, pace: float) -> EndFault:
     record = run.record_of(node)
     if run.carrier.is_up(record.host):  # a new process has a new clock
         run.set_clock_rate(record, pace)
@@ -291,17 +291,17 @@ def _two_sides(run: Run, nodes: Iterable[int]) -> tuple[set[Address], set[Addres
     return ours, {one.address for one in run.records} - ours
 
 
-def _cut(run: Run, *nodes: int) -> End:
-    return Installed(run, [Partition(_two_sides(run, nodes))]).remove
+def _partition(run: Run, *nodes: int) -> EndFault:
+    return InstalledRules(run, [Partition(_two_sides(run, nodes))]).remove
 
 
-def _sever(run: Run, *nodes: int) -> End:
+def _sever(run: Run, *nodes: int) -> EndFault:
     if run.is_virtual:  # on loopback, almost nothing is in flight
         ours, theirs = _two_sides(run, nodes)
         for sources, targets in (ours, theirs), (theirs, ours):
             for entry in _in_flight(run, sources, targets):
                 _scheduler(run).withdraw(entry, "partition")
-    return _cut(run, *nodes)
+    return _partition(run, *nodes)
 
 
 def _delay(run: Run, source: int, to: int, by_s: float, keeps: bool = False) -> None:
@@ -333,22 +333,24 @@ def _scheduler(run: Run) -> Any:
     return carrier.simulation.scheduler
 
 
-def _mute(run: Run, *nodes: int) -> End:
-    return Installed(run, [OneWayCut(*_two_sides(run, nodes))]).remove
+def _drop_outgoing(run: Run, *nodes: int) -> EndFault:
+    return InstalledRules(run, [OneWayCut(*_two_sides(run, nodes))]).remove
 
 
-def _flap(run: Run, *nodes: int) -> End:
-    return Installed(run, [Flapping(Partition(_two_sides(run, nodes)), FLAP_S)]).remove
+def _flap(run: Run, *nodes: int) -> EndFault:
+    return InstalledRules(
+        run, [Flapping(Partition(_two_sides(run, nodes)), FLAP_S)]
+    ).remove
 
 
-def _slow(run: Run, node: int, by_s: float) -> End:
+def _slow(run: Run, node: int, by_s: float) -> EndFault:
     slow = Impairment("latency", by_s, run.record_of(node).address)
-    return Installed(run, [slow]).remove
+    return InstalledRules(run, [slow]).remove
 
 
-def _link_fault(field: str) -> Callable[..., End]:
+def _link_fault(field: str) -> Callable[..., EndFault]:
     """Return a fault that degrades one property of every link."""
-    return lambda run, much: Installed(run, [Impairment(field, much)]).remove
+    return lambda run, much: InstalledRules(run, [Impairment(field, much)]).remove
 
 
 FLAP_S = 0.2
@@ -368,8 +370,8 @@ FAULTS = {
     "pause": Fault("pause {0}", _pause, 1, stops_node=True),
     "slow": Fault("delay messages from and to {0} by {1:g} s", _slow, 1, SECONDS_RANGE),
     "clock": Fault("the clock of {0} runs {1:g} times as fast", _clock, 1, PACE_RANGE),
-    "cut": Fault("cut {0} off", _cut, None),
-    "mute": Fault("drop messages from {0} to the others", _mute, None),
+    "cut": Fault("cut {0} off", _partition, None),
+    "mute": Fault("drop messages from {0} to the others", _drop_outgoing, None),
     "flap": Fault("cut {0} off intermittently", _flap, None),
     "sever": Fault("cut {0} off, and drop the messages in flight", _sever, None),
     "delay": Fault(
@@ -483,7 +485,7 @@ class Chaos(msgspec.Struct, frozen=True, kw_only=True):
                 yield Step(at_s, do, args, lasts_s)
 
 
-class Following:
+class ScheduleRunner:
     """Runs a schedule of calls in a run, until `stop`.
 
     `calls` holds (seconds, function) pairs in ascending order, counted from the run's
@@ -544,7 +546,7 @@ MAX_FORMS = 16
 """Maximum number of recently validated forms of calls that `follow` remembers."""
 
 
-def follow(run: Run, steps: Iterable[Step]) -> Following:
+def follow(run: Run, steps: Iterable[Step]) -> ScheduleRunner:
     """Schedule steps in a run.
 
     Raises `ClusterError` at once if one of them is invalid.
@@ -557,7 +559,7 @@ def follow(run: Run, steps: Iterable[Step]) -> Following:
         elif (form := (one.args[:2], len(one.args))) not in checked:
             one.require(run)
             checked = [form, *checked[:MAX_FORMS]]
-    return Following(run, ((one.at_s, partial(one.begin, run)) for one in plan))
+    return ScheduleRunner(run, ((one.at_s, partial(one.begin, run)) for one in plan))
 
 
 # Churn: nodes leave and rejoin according to a model.
@@ -609,7 +611,7 @@ def load_trace(
     return trace, list(range(1, len(names) + 1))
 
 
-class Churning:
+class ChurnRunner:
     """Applies churn inside the ``with`` block; created by `Cluster.churn`.
 
     On real sockets it runs in real time. In virtual time it runs as time advances, and
@@ -629,7 +631,7 @@ class Churning:
     def __enter__(self) -> Self:
         self._run.frame_builder.begin_note(self, f"churn of {len(self._nodes)} nodes")
         calls = ((one.at_s, partial(self._apply, one)) for one in self._changes)
-        self._following = Following(self._run, calls)
+        self._runner = ScheduleRunner(self._run, calls)
         return self
 
     def __exit__(self, *error: object) -> None:
@@ -638,7 +640,7 @@ class Churning:
     @recorded
     def stop(self) -> None:
         """End the churn; nodes that are down stay down."""
-        self._following.stop()
+        self._runner.stop()
         self._run.frame_builder.end_note(self)
 
     def _apply(self, change: Change) -> None:

@@ -42,39 +42,39 @@ class Node:
 
     def __init__(self, cluster: _Owner, index: int) -> None:
         self._cluster, self._index = cluster, index
-        self._last_seat = cluster.run.records[index]
+        self._last_record = cluster.run.records[index]
 
     @property
-    def _seat(self) -> NodeRecord:
+    def _record(self) -> NodeRecord:
         run = self._cluster._run  # a rewind replaces it
         if run is not None and self._index < len(run.records):
-            self._last_seat = run.records[self._index]
-        return self._last_seat
+            self._last_record = run.records[self._index]
+        return self._last_record
 
     @property
     def name(self) -> str:
         """The node's name, such as ``n03``."""
-        return self._seat.name
+        return self._record.name
 
     @property
     def id(self) -> Id:
         """The node's id."""
-        return Id(self._seat.id)
+        return Id(self._record.id)
 
     @property
     def address(self) -> Address:
         """The host and port that the node listens on."""
-        return self._seat.address
+        return self._record.address
 
     @property
     def state(self) -> str:
         """One of ``alive``, ``paused`` and ``dead``."""
-        return self._seat.state
+        return self._record.state
 
     @property
     def is_attacker(self) -> bool:
         """Whether the node was added with `Cluster.add_attackers`."""
-        return self._seat.is_attacker
+        return self._record.is_attacker
 
     @property
     def counters(self) -> Counters:
@@ -103,7 +103,7 @@ class Node:
 
     @property
     def _protocol_class(self) -> type[Any]:
-        return self._cluster.run.kinds[self._seat.kind].protocol_class
+        return self._cluster.run.kinds[self._record.kind].protocol_class
 
     def __getattr__(self, verb: str) -> Callable[..., Any]:
         if verb.startswith("_"):

@@ -401,7 +401,7 @@ class Population:
         """Give the attackers each other's contacts, as a single operator would."""
         names, fellows = orders
         for name in names:
-            self._guarded(name, partial(self._conspire, name, fellows))
+            self._guarded(name, partial(self._share_contacts, name, fellows))
 
     def do_forge(self, letters: list[tuple[Address, Address, bytes]]) -> None:
         """Inject datagrams into local nodes, as if their sources had sent them."""
@@ -413,7 +413,7 @@ class Population:
                 tap.sending(sender, lambda sent, _: len(sent))(data, to)
             at[to].arrive(data, sender)
 
-    def _conspire(self, name: str, fellows: list[Contact]) -> None:
+    def _share_contacts(self, name: str, fellows: list[Contact]) -> None:
         conspire = getattr(self._protocol(name), "conspire", None)
         if conspire is not None:
             conspire(fellows)

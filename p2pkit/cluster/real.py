@@ -13,7 +13,7 @@ from concurrent.futures import Future
 from pathlib import Path
 from typing import Any
 
-from p2pkit.cluster.carrier import HostConfig, OnNews
+from p2pkit.cluster.carrier import HostConfig, OnUpdate
 from p2pkit.cluster.live import telemetry
 from p2pkit.cluster.processes.controller import Controller
 from p2pkit.cluster.processes.launcher import Launcher
@@ -21,7 +21,7 @@ from p2pkit.cluster.processes.private import socket_refused
 from p2pkit.cluster.processes.programs import SUPERVISOR_TIMEOUT_S, Programs, Spawned
 from p2pkit.core import ClusterError, P2PError, Record, SpawnFailed
 from p2pkit.faults import Link
-from p2pkit.net.node import is_numeric
+from p2pkit.net.node import is_allowed_ip
 
 START_TIMEOUT_S = 30.0
 """Timeout for host processes to start; 64 of them take a second or two."""
@@ -57,8 +57,8 @@ class RealCarrier:
         self.hosts, self.has_process_per_node = hosts, one_each
         self.default_link = Link()
         self.lock = threading.RLock()
-        self.let_go = 0
-        self._task, self._on_gone = task, on_gone
+        self.dropped = 0
+        self._task, self._on_exit = task, on_gone
         # Other processes share the wall time; locally, use a monotonic clock.
         self.epoch_s, self._began_s = time.time(), time.monotonic()
         self._up: set[int] = set()
@@ -73,7 +73,7 @@ class RealCarrier:
         )
         self._fleet = self._controller.fleet
 
-    def open(self, on_record: Callable[[Record], None], on_news: OnNews) -> None:
+    def open(self, on_record: Callable[[Record], None], on_news: OnUpdate) -> None:
         """Start the hosts and wait until all are ready.
 
         Raises `SpawnFailed` if one did not start, and `NetworkRefused` if the system
@@ -221,7 +221,7 @@ class RealCarrier:
         machine = self._fleet.machine_of(host)
         return {
             "epoch_s": self.epoch_s + machine.clock.ahead_s,
-            "outside": not is_numeric(machine.ip, outside=False),
+            "outside": not is_allowed_ip(machine.ip, outside=False),
         }
 
     def _wait_all(self, futures: Sequence[Future[Any]], what: str) -> None:
@@ -242,7 +242,7 @@ class RealCarrier:
 
     def _on_report(self, host: int, kind: str, dropped: int, value: Any) -> None:
         if kind == "records":
-            self.let_go += dropped
+            self.dropped += dropped
             for record in value:
                 self._on_record(record)
             self._on_update(None)
@@ -253,12 +253,12 @@ class RealCarrier:
             if len(self._warned) < MAX_WARNINGS:
                 self._warned.setdefault(value, False)
         elif kind == "notes":
-            if self._fleet is not None and (keep := self._fleet.on_notes):
+            if self._fleet is not None and (keep := self._fleet.on_tap_records):
                 keep(host, *value)
         elif host in self._up:  # ignore late updates from a dead host
             self._on_update(telemetry.decode(value))
 
     def _on_host_exit(self, host: int) -> None:
         self._up.discard(host)
-        self._on_gone(host)
+        self._on_exit(host)
         self._activity.set()

@@ -123,7 +123,7 @@ class Run:
 
     def open(self, nodes: int) -> list[NodeRecord]:
         """Start the hosts and create the first nodes."""
-        self.carrier.open(self._on_record, self._on_news)
+        self.carrier.open(self._on_record, self._on_update)
         if self.routers is not None:
             self.routers.open()
         return self.add_nodes(nodes)
@@ -493,7 +493,7 @@ class Run:
             seat.state, seat.crash = "dead", record.event
             self._retarget_nowait()
 
-    def _on_news(self, news: HostUpdate | None) -> None:
+    def _on_update(self, news: HostUpdate | None) -> None:
         if news is not None:
             self.frame_builder.apply_update(news)
         self.frame_builder.emit_frame()

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
-from p2pkit.cluster.packets.attackers import admit
+from p2pkit.cluster.packets.attackers import add_attackers
 from p2pkit.core import Address, LocalProtocolError, P2PError, RequestTimeout, brief
 from p2pkit.core.description import (
     Attack,
@@ -148,7 +148,7 @@ class ScriptRunner:
                     run.rejoin(run.record_of(node), self._stage.rng)
                 case Attack(kind, count, machines, settings):
                     budget = count, machines, 1, None, dict(settings)
-                    for seat in admit(run, self._options, kind, *budget):
+                    for seat in add_attackers(run, self._options, kind, *budget):
                         run.begin_join(seat, self._stage.rng)
                 case Status(label, text):
                     run.frame_builder.set_status(label, text)

@@ -9,7 +9,7 @@ from concurrent.futures import Future
 from threading import Lock, get_ident
 from typing import Any, Self
 
-from p2pkit.cluster.carrier import HostConfig, OnNews
+from p2pkit.cluster.carrier import HostConfig, OnUpdate
 from p2pkit.cluster.live.telemetry import FlightSampler
 from p2pkit.cluster.population import Population
 from p2pkit.cluster.processes.programs import Spawned
@@ -96,7 +96,7 @@ class VirtualCarrier:
         if not self.is_recorded and not self._simulation.is_running:
             self.unrecorded_s = min(self.unrecorded_s, self.now())
 
-    def open(self, on_record: Callable[[Record], None], on_news: OnNews) -> None:
+    def open(self, on_record: Callable[[Record], None], on_news: OnUpdate) -> None:
         task = self._task
         plan = Plan(task.rules, task.link)
 
@@ -104,7 +104,7 @@ class VirtualCarrier:
             self._population.on_record(record)
             on_record(record)
 
-        self._on_news = on_news
+        self._on_update = on_news
         self._simulation = Simulation(seed=task.seed, faults=plan, on_record=saw)
         self._simulation.between_batches = self.lock.yield_to_waiters
         self._population = Population(
@@ -210,7 +210,7 @@ class VirtualCarrier:
             scheduler = self._simulation.scheduler
             return scheduler.call_at(max(at_s, scheduler.now_s), call)
 
-    def look(self, call: Callable[[], None]) -> None:
+    def after_event(self, call: Callable[[], None]) -> None:
         """Register a callback to run after every simulation event."""
         self._simulation.scheduler.after_event = call
 
@@ -249,7 +249,7 @@ class VirtualCarrier:
         rest = rest or self.now() - self._idle_polled_s >= IDLE_POLL_S
         if rest:
             self._idle_polled_s = self.now()
-        self._on_news(self._population.collect_update(rest=rest))
+        self._on_update(self._population.collect_update(rest=rest))
 
     def _run(self, future: Future[Any], limit_s: float) -> bool:
         ended: Operation[None] = Operation("wait")
@@ -274,7 +274,7 @@ class OperationFuture(Future[Any]):
     """
 
     def __init__(self, operation: Operation[Any], turns: FairRLock) -> None:
-        self._operation, self._turns = operation, turns
+        self._operation, self._fair_lock = operation, turns
 
     def done(self) -> bool:
         return self._operation.done
@@ -286,7 +286,7 @@ class OperationFuture(Future[Any]):
         return self._operation.error
 
     def add_done_callback(self, fn: Callable[[Future[Any]], object]) -> None:
-        with self._turns:  # keeps the operation from finishing concurrently
+        with self._fair_lock:  # keeps the operation from finishing concurrently
             self._operation.then(lambda _: fn(self))
 
 

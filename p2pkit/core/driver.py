@@ -404,7 +404,7 @@ class Counters(msgspec.Struct):
 # is called synchronously while the node runs: it must record what it needs and return
 # at once, and never change a message, draw a random number or raise.
 
-Way = Literal["sent", "heard", "lost"]
+Direction = Literal["sent", "heard", "lost"]
 """What happened to a message at the node that observed it."""
 
 
@@ -432,7 +432,7 @@ class Sighting(msgspec.Struct, frozen=True, array_like=True, gc=False):
     at_s: float
     node: str
     peer: Address
-    way: Way
+    way: Direction
     kind: str
     data: bytes
     reason: str = ""

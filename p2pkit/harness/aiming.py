@@ -13,7 +13,7 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.cluster.nemesis import FAULTS, End, Following, Step
+from p2pkit.cluster.nemesis import FAULTS, EndFault, ScheduleRunner, Step
 from p2pkit.cluster.run import Run
 from p2pkit.core import Event, LabError, Rng
 from p2pkit.harness.arguments import is_integer, is_number, require
@@ -133,9 +133,9 @@ class Aim(msgspec.Struct, frozen=True):
 class _Active:
     """A fault that is in effect."""
 
-    def __init__(self, place: int, began_s: float, end: End) -> None:
+    def __init__(self, place: int, began_s: float, end: EndFault) -> None:
         self.index, self.began_s, self.end = place, began_s, end
-        self.timer: Following | None = None
+        self.timer: ScheduleRunner | None = None
 
 
 class Injector:
@@ -177,7 +177,7 @@ class Injector:
             Signals(run, self._on_signal, self._armed)
 
     def _schedule(self, at_s: float, call: Callable[[], None]) -> None:
-        Following(self.run, [(at_s, call)], self._began_s)
+        ScheduleRunner(self.run, [(at_s, call)], self._began_s)
 
     def _on_signal(self, signal: Signal, node: int, peer: int | None) -> None:
         for number in self._armed[signal]:
@@ -295,4 +295,4 @@ class Injector:
         self.steps[hit.index] = msgspec.structs.replace(step, lasts_s=lasts_s)
         if hit.timer is not None:
             hit.timer.stop()
-        hit.timer = Following(self.run, [(lasts_s, end)], hit.began_s)
+        hit.timer = ScheduleRunner(self.run, [(lasts_s, end)], hit.began_s)

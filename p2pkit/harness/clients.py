@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.nemesis import Following, Step
+from p2pkit.cluster.nemesis import ScheduleRunner, Step
 from p2pkit.cluster.run import Run
 from p2pkit.core import LabError, P2PError, Rng, brief
 from p2pkit.harness.aiming import INSTANT_S
@@ -61,12 +61,12 @@ def plan_bursts(
             who = node if rng.random() < 0.7 else rng.randrange(len(run.records))
             step = Step(round(at_s, 9), "call", (who, verb, *draw(rng, verb)))
             if at_s < mix.lasts_s:
-                Following(run, [(step.at_s, partial(call, step))], began_s)
+                ScheduleRunner(run, [(step.at_s, partial(call, step))], began_s)
 
     Signals(run, on_signal, [signal])
 
 
-class WaitingClient:
+class ClosedLoopClient:
     """A closed-loop client of one node, driven by the user's generator.
 
     `steps` records its calls, so that a run can be replayed without the generator.
@@ -86,8 +86,8 @@ class WaitingClient:
         self.pace, self.run, self.node = pace, cluster.run, node
         self.script, self.rng, self.steps = script, rng, list[Step]()
         self.error: Exception | None = None
-        self._began_s, self._turns = cluster.now(), count()
-        self._turn = next(self._turns)
+        self._began_s, self._call_ids = cluster.now(), count()
+        self._call_id = next(self._call_ids)
         self._schedule(partial(next, script))
 
     def _schedule(self, ask: Callable[[], Any]) -> None:
@@ -113,7 +113,7 @@ class WaitingClient:
         self.steps.append(step)
         verb, *args = parts
         call = Call(self.node, verb, tuple(args), self.run.carrier.now())
-        self._turn = turn = next(self._turns)
+        self._call_id = turn = next(self._call_ids)
         try:
             answer = self.run.call(self.node, verb, tuple(args), {})
         except P2PError as error:
@@ -125,12 +125,12 @@ class WaitingClient:
         self.run.carrier.call_at(late_s, partial(self._on_timeout, turn, call))
 
     def _on_end(self, turn: int, call: Call, answer: Future[Any]) -> None:
-        if turn == self._turn:
-            self._turn = next(self._turns)
+        if turn == self._call_id:
+            self._call_id = next(self._call_ids)
             now_s = self.run.carrier.now()
             self._schedule(partial(self.script.send, call.ended(now_s, answer)))
 
     def _on_timeout(self, turn: int, call: Call) -> None:
-        if turn == self._turn:
-            self._turn = next(self._turns)
+        if turn == self._call_id:
+            self._call_id = next(self._call_ids)
             self._schedule(partial(self.script.send, call))

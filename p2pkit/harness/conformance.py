@@ -28,7 +28,7 @@ from p2pkit.core import (
     format_address,
 )
 from p2pkit.core.libraries import bdecode, bencode
-from p2pkit.net.node import is_numeric
+from p2pkit.net.node import is_allowed_ip
 from p2pkit.protocols.swim.wire import lzw_decompress
 
 TIMEOUT_S, TRIES = 0.3, 4
@@ -89,7 +89,7 @@ def conform(protocol: str, address: Address) -> Iterator[Found]:
     if protocol not in SUITES:
         reason = f"no conformance tests for {protocol!r}: choose {', '.join(SUITES)}"
         raise LocalProtocolError(reason)
-    if not is_numeric(address[0], outside=False):
+    if not is_allowed_ip(address[0], outside=False):
         reason = (
             f"{format_address(address)} is not on this machine's loopback, and some "
             "messages are deliberately invalid: run the node on this machine"
@@ -249,7 +249,7 @@ def _ping(peer: KrpcPeer) -> None:
 
 
 @_must("BEP 5, KRPC Protocol", "a response echoes a transaction id of any length")
-def _tid(peer: KrpcPeer) -> None:
+def _echoes_tid(peer: KrpcPeer) -> None:
     for tid in (b"a", b"aa", b"\0\xff\0\xff", b"12345678"):
         peer.ask(b"ping", tid=tid)
 
@@ -276,13 +276,13 @@ def _announce(peer: KrpcPeer) -> None:
 
 
 @_must("BEP 5, announce_peer", "with implied_port, the source port is stored")
-def _implied(peer: KrpcPeer) -> None:
+def _implied_port(peer: KrpcPeer) -> None:
     found = _stored_port(peer, "implied", port=7777, implied_port=1)
     _require(found == peer.port, f"port {found}, not {peer.port}")
 
 
 @_must("BEP 5, announce_peer", "an announcement with an invalid token is not stored")
-def _token(peer: KrpcPeer) -> None:
+def _ignores_bad_token(peer: KrpcPeer) -> None:
     torrent = _hash_id("thief")
     peer.ask(b"announce_peer", info_hash=torrent, port=7777, token=b"guess")
     values = peer.reply(b"get_peers", info_hash=torrent).get(b"values")
@@ -312,29 +312,29 @@ def _bad_token(peer: KrpcPeer) -> None:
 
 
 @_should("BEP 5, Errors", "a missing argument gets error 203")
-def _no_target(peer: KrpcPeer) -> None:
+def _missing_target(peer: KrpcPeer) -> None:
     peer.refusal(b"find_node", 203)
 
 
 @_should("BEP 5, Errors", "an unknown method gets error 204")
-def _unknown(peer: KrpcPeer) -> None:
+def _unknown_method(peer: KrpcPeer) -> None:
     peer.refusal(b"vote", 204, target=_hash_id("vote"))
 
 
 @_should("BEP 32", "want=n6 returns 38-byte IPv6 contacts")
-def _want(peer: KrpcPeer) -> None:
+def _honors_want(peer: KrpcPeer) -> None:
     want = peer.reply(b"find_node", target=_hash_id("node"), want=[b"n6"])
     _split_field(want, b"nodes6", 38)
 
 
 @_should("BEP 42", "a response contains the requester's address")
-def _ip(peer: KrpcPeer) -> None:
+def _reports_ip(peer: KrpcPeer) -> None:
     reported = peer.ask(b"ping").get(b"ip")
     _require(type(reported) is bytes and len(reported) in (6, 18), "no valid ip field")
 
 
 @_should("BEP 44, immutable items", "a stored value is returned under its hash")
-def _item(peer: KrpcPeer) -> None:
+def _stores_item(peer: KrpcPeer) -> None:
     key = sha1(bencode(b"conform")).digest()
     token = peer.reply(b"get", target=key).get(b"token")
     peer.reply(b"put", v=b"conform", token=token or b"")
@@ -343,13 +343,13 @@ def _item(peer: KrpcPeer) -> None:
 
 
 @_should("BEP 44, messages", "a value of more than 1000 bytes gets error 205")
-def _too_big(peer: KrpcPeer) -> None:
+def _rejects_big_item(peer: KrpcPeer) -> None:
     token = peer.reply(b"get", target=_hash_id("big")).get(b"token")
     peer.refusal(b"put", 205, v=b"x" * 1001, token=token or b"")
 
 
 @_should("BEP 51", "sample_infohashes returns a sample")
-def _sample(peer: KrpcPeer) -> None:
+def _samples_infohashes(peer: KrpcPeer) -> None:
     sampled = peer.reply(b"sample_infohashes", target=_hash_id("sample"))
     _split_field(sampled, b"samples", 20)
 
@@ -399,10 +399,10 @@ class SwimPeer:
 
 
 def _swim_ping(number: int, node: str = "") -> bytes:
-    return _packed(PING, SeqNo=number, Node=node)
+    return _encode(PING, SeqNo=number, Node=node)
 
 
-def _packed(kind: int, **body: Any) -> bytes:
+def _encode(kind: int, **body: Any) -> bytes:
     return bytes([kind]) + msgspec.msgpack.encode(body)
 
 
@@ -463,7 +463,7 @@ def _survives_malformed(peer: SwimPeer) -> None:
 @_rule(SWIM, "memberlist, push/pull", "a state push is answered with the node's state")
 def _answers_push_pull(peer: SwimPeer) -> None:
     with socket.create_connection(peer.line.address, STREAM_TIMEOUT_S) as stream:
-        stream.sendall(_packed(PUSH_PULL, Nodes=0, UserStateLen=0, Join=False))
+        stream.sendall(_encode(PUSH_PULL, Nodes=0, UserStateLen=0, Join=False))
         data_in = stream.recv(1)
     _require(data_in in (b"\x06", b"\x09"), f"the answer begins with {data_in!r}")
 
@@ -474,7 +474,7 @@ def _answers_push_pull(peer: SwimPeer) -> None:
     "a ping-req pings the target and forwards its ack",
     is_must=False,
 )
-def _indirect(peer: SwimPeer) -> None:
+def _indirect_ping(peer: SwimPeer) -> None:
     line = peer.line
     host = socket.inet_aton(line.host).decode()
     asked = {"SeqNo": 8, "Target": host, "Port": line.port, "Node": "us", "Nack": True}
@@ -482,12 +482,12 @@ def _indirect(peer: SwimPeer) -> None:
     def read(data_in: bytes) -> bool | None:
         for kind, number in _parse_probes(data_in):
             if kind == PING:
-                line.socket.send(_packed(ACK, SeqNo=number, Payload=""))
+                line.socket.send(_encode(ACK, SeqNo=number, Payload=""))
             elif (kind, number) == (ACK, 8):
                 return True
         return None
 
-    line.ask(_packed(INDIRECT_PING, **asked), read)
+    line.ask(_encode(INDIRECT_PING, **asked), read)
 
 
 # Gnutella: a text handshake, then messages with a 23-byte header. Forwarding can only
@@ -629,7 +629,7 @@ def _answers_handshake(peer: ServentPeer) -> None:
 
 
 @_servent("Gnutella 0.6, 2.2.4", "a pong carries the ping's id and the node's port")
-def _pongs(peer: ServentPeer) -> None:
+def _answers_ping(peer: ServentPeer) -> None:
     with peer.neighbors(1) as (one,):
         port = int.from_bytes(one.ping()[:2], "little")
     _require(port == peer.line.address[1], f"it carries port {port}")
@@ -662,7 +662,7 @@ def _drops_duplicate(peer: ServentPeer) -> None:
 @_servent("Gnutella 0.6, 2.2.7.1", "a hit is routed back to the requester only")
 def _routes_hit(peer: ServentPeer) -> None:
     with peer.neighbors(3) as (asks, has, other):
-        guid = _hit(asks, has)
+        guid = _query_hit(asks, has)
         to_others = [one for one in _forwarded(asks, other, guid) if one[0] == Kind.HIT]
     _require(not to_others, "another neighbor received it too")
 
@@ -670,13 +670,13 @@ def _routes_hit(peer: ServentPeer) -> None:
 @_servent("Gnutella 0.6, 2.2.8", "a push is routed to the source of the hit")
 def _routes_push(peer: ServentPeer) -> None:
     with peer.neighbors(2) as (asks, has):
-        _hit(asks, has)
+        _query_hit(asks, has)
         wanted = OUR_ID[:16] + b"\1\0\0\0" + b"\x7f\0\0\1" + b"\1\0"
         data_in = has.last(Kind.PUSH, asks.say(Kind.PUSH, wanted))[3]
     _require(data_in == wanted, f"it arrived as {data_in!r}")
 
 
-def _hit(asks: Neighbor, has: Neighbor) -> bytes:
+def _query_hit(asks: Neighbor, has: Neighbor) -> bytes:
     """Send a query, answer it from another neighbor, and return its id."""
     file = b"\1\0\0\0" + b"\1\0\0\0" + b"conform\0\0"
     found = b"\1" + b"\1\0" + b"\x7f\0\0\1" + b"\0\0\0\0" + file + OUR_ID[:16]

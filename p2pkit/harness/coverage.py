@@ -64,7 +64,7 @@ def _events_of(protocol: type[Any]) -> set[str]:
     return found
 
 
-def missed_aim(counts: Mapping[str, Mapping[str, int]]) -> str:
+def describe_missed_aim(counts: Mapping[str, Mapping[str, int]]) -> str:
     """Describe an aim that hit in no run; return "" if there is none."""
     for name, runs in counts.get("aims", {}).items():
         if not runs:

@@ -21,7 +21,7 @@ Claim = Callable[[Any], Verdict | bool | None]
 """A property: takes the `Cluster`, and returns a `Verdict` or a bool, or asserts."""
 
 NO_STORM = "no message storm or timer loop"
-ANSWERS = "the system answers its clients"
+RESPONSIVE = "the system answers its clients"
 
 MIN_ATTEMPTS = 10
 """Minimum calls of one method, all unsuccessful, that count as unresponsive."""
@@ -59,14 +59,14 @@ def judge(claim: Claim, cluster: Cluster) -> Verdict:
         return Verdict(name, int(found), 1)
     reason = (
         f"the property {name!r} returned {brief(found)}, which is not True, False or "
-        f"a Verdict: {_remedy(found)}"
+        f"a Verdict: {_fix_hint(found)}"
     )
     if iscoroutine(found):
         found.close()
     raise LabError(reason)
 
 
-def _remedy(found: Any) -> str:
+def _fix_hint(found: Any) -> str:
     if iscoroutine(found):
         return "define it with def, not async def"
     if callable(found):
@@ -122,7 +122,7 @@ def unanswered(history: Sequence[Call], steps: Sequence[Step]) -> list[Verdict]:
         return []
     has_faults = any(one.do != "call" for one in steps)  # they may hit a few calls
     detail = never_succeeds(attempts_of(history), MIN_ATTEMPTS if has_faults else 1)
-    return [Verdict(ANSWERS, 0, 0, detail)] if detail else []
+    return [Verdict(RESPONSIVE, 0, 0, detail)] if detail else []
 
 
 class Invariants:
@@ -138,7 +138,7 @@ class Invariants:
         self._is_sampled, self._checks = not cluster.run.is_virtual, 0
         if claims and not self._is_sampled:
             carrier: Any = cluster.run.carrier
-            carrier.look(self._check)
+            carrier.after_event(self._check)
 
     def advance(self, seconds: float) -> None:
         """Advance the clock while checking the invariants."""

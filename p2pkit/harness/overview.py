@@ -88,7 +88,7 @@ class Overview(Chart):
     def shapes(self) -> tuple[list[Shape], int]:
         """Return all shapes of the diagram, and its height."""
         rest, height = super().shapes()
-        below = [*self._faults(), *self._roles(), *self._halos()]
+        below = [*self._faults(), *self._roles(), *self._highlights()]
         return [*below, *rest, *self._events(), *self._violation(self._bottom)], height
 
     def _axis(self) -> list[Shape]:
@@ -156,7 +156,7 @@ class Overview(Chart):
             yield Text(x + 22, 14, label := f"{name}: {role}")
             x += 40 + CHAR_WIDTH * len(label)
 
-    def _halos(self) -> Iterator[Shape]:
+    def _highlights(self) -> Iterator[Shape]:
         marked = [one for one in self.arrows if self._marks[one]]
         for arrow in marked[-MAX_MARKS:]:
             sent_s, heard_s = self._end_times(arrow)
@@ -207,7 +207,7 @@ class Overview(Chart):
         """Return the calls as SVG, on the same axis; they share rows where they fit."""
         timeline, shapes, ends = self.timeline, list[Shape](), list[float]()
         for call in sorted(timeline.played.history, key=lambda one: one.began_s):
-            is_blamed = timeline.is_blamed(call)
+            is_blamed = timeline.is_in_witness(call)
             if not (timeline.in_window(call.began_s) or is_blamed):
                 continue
             x, far = self.x(call.began_s), self.x(min(call.ended_s, self._times_s[-1]))

@@ -9,7 +9,7 @@ from math import inf
 
 from p2pkit.harness.overview import Overview
 from p2pkit.harness.states import clipped
-from p2pkit.harness.timeline import Remark, Timeline, Turn, format_value
+from p2pkit.harness.timeline import Timeline, TimelineLine, Turn, format_value
 from p2pkit.view.lamport import WIDTH, SpaceTime, to_svg, write_page
 
 TITLES = {
@@ -126,7 +126,9 @@ def _timeline(timeline: Timeline) -> Iterator[str]:
         parts[:first] = [_folded("Earlier entries", "".join(parts[:first]))]
     yield from parts
     if timeline.broke_s < inf:
-        yield _row(Turn(timeline.broke_s, "", [Remark("blamed", "Violation")]), nodes)
+        yield _row(
+            Turn(timeline.broke_s, "", [TimelineLine("blamed", "Violation")]), nodes
+        )
     yield "</div>"
 
 

@@ -16,7 +16,7 @@ from threading import Thread
 from types import ModuleType
 from typing import TypeVar
 
-from p2pkit.cluster.processes.pickling import Packer, pack_back, unpack
+from p2pkit.cluster.processes.pickling import Packer, pack_for_parent, unpack
 from p2pkit.core.driver import infrequent_gc
 
 YIELD_S = 0.001
@@ -95,4 +95,4 @@ _load = lru_cache(maxsize=1)(unpack)
 
 @infrequent_gc()
 def _run_case(work: bytes, case: bytes) -> bytes:
-    return pack_back(_load(work)(unpack(case)))
+    return pack_for_parent(_load(work)(unpack(case)))

@@ -40,7 +40,7 @@ class Recording(Observer):
         self._names = {one.address: one.name for one in run.records}
         self._latest: dict[str, tuple[Any, dict[str, Value]]] = {}
         self._cause: bytes | None = None
-        self._began_s, self._left = run.carrier.now(), MAX_CHARACTERS
+        self._began_s, self._budget = run.carrier.now(), MAX_CHARACTERS
         self.attach(messages=True, records=True, states=True)
         for node in self.simulation.nodes.values():
             self._record(node)
@@ -59,9 +59,9 @@ class Recording(Observer):
         if isinstance(record.event, Crashed) and error and self.failure is None:
             self.failure = failure_of(error, self._names)
 
-    def look(self) -> None:
+    def poll_state(self) -> None:
         """Record the nodes that have just acted."""
-        super().look()
+        super().poll_state()
         for node in self.simulation.affected_nodes():
             self._record(node)
         self._cause = None
@@ -75,9 +75,9 @@ class Recording(Observer):
         if node.state == "dead" or before.get("") == "no longer recorded":
             return
         values: dict[str, Value] = {"": "no longer recorded"}
-        if self._left > 0:
+        if self._budget > 0:
             values = self._values(node.protocol)
-            self._left -= len(str(values))
+            self._budget -= len(str(values))
         if known is not node.protocol or values != before:
             is_new = known is not node.protocol
             self.states.append(

@@ -183,10 +183,10 @@ class Played(NamedTuple):
             usual = (
                 f"Messages take {case.usual_s:g} s{', except:' if case.odd else '.'}"
             )
-            lines += ["", usual, *map(self._format_odd, case.odd)]
+            lines += ["", usual, *map(self._format_delays, case.odd)]
         return "\n".join(lines)
 
-    def _format_odd(self, odd: FateOverride) -> str:
+    def _format_delays(self, odd: FateOverride) -> str:
         source, to, number, arrive_s, corrupt = odd
         ways = [self.names.get(one) or format_address(one) for one in (source, to)]
         at_s, place = self.book.sent.get((source, to, number), (inf, 0))

@@ -40,7 +40,7 @@ from p2pkit.sim.simulation import BATCH_EVENTS
 E = TypeVar("E", bound=Event)
 LAST_EVENTS = 10
 
-STATES: Mapping[str, State] = {"kill": "dead", "stop": "dead", "pause": "paused"}
+STATE_AFTER: Mapping[str, State] = {"kill": "dead", "stop": "dead", "pause": "paused"}
 """The node state after each fault; other faults leave the node alive."""
 
 COLLECTORS: list[list[Any]] = []
@@ -186,7 +186,8 @@ class Run:
         strangers = dict.fromkeys(x.target for x in marks if x.target not in names)
         nodes += [NodeFrame(name, 0, ("", 0), "foreign") for name in strangers]
         changes: list[Change] = [
-            (x.at_s, names[x.node], STATES.get(x.what, "alive")) for x in scenario.fates
+            (x.at_s, names[x.node], STATE_AFTER.get(x.what, "alive"))
+            for x in scenario.fates
         ]
         notes = [
             Note(x.at_s, f"{x.what} {names[x.node]}", x.at_s) for x in scenario.fates
@@ -640,7 +641,7 @@ def _format_field(value: Any) -> str:
 REPEAT_SUBNETS = (77, 143)
 """Subnets for the repeated runs; both differ from the default subnet."""
 
-HINT = (
+DETERMINISM_HINT = (
     "does something depend on the order of a set, on hash(), on the clock, or on a "
     "generator other than self.ctx.rng? Use a dict or sorted(...), and self.ctx.rng"
 )
@@ -688,4 +689,6 @@ def _key(entry: Entry) -> tuple[Any, ...]:
 def _finding(holds: bool, measured: str) -> Finding:
     claim = "the same seed gives the same run, wherever the nodes are"
     expected = f"{1 + len(REPEAT_SUBNETS)} equal runs"
-    return Finding(claim, float(holds), expected, measured, "" if holds else HINT)
+    return Finding(
+        claim, float(holds), expected, measured, "" if holds else DETERMINISM_HINT
+    )

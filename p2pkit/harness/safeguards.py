@@ -8,24 +8,24 @@ from typing import Any
 from p2pkit.core import brief
 from p2pkit.observe.verdict import Verdict
 
-Change = Callable[[Any], object]
+Patch = Callable[[Any], object]
 
 
-TakeOut = Change | Mapping[str, Any]
+Removal = Patch | Mapping[str, Any]
 """A function that removes a safeguard from a new node, or settings that disable it."""
 
 
-def disable(path: str, instead: Callable[..., Any] = lambda *_: None) -> Change:
+def disable(path: str, instead: Callable[..., Any] = lambda *_: None) -> Patch:
     """Return a patch that replaces the method at `path`, by default with a no-op."""
 
-    def take_out(node: Any) -> None:
+    def patch(node: Any) -> None:
         *parts, name = path.split(".")
         for part in parts:
             node = node[int(part)] if part.isdigit() else getattr(node, part)
         getattr(node, name)  # fail if the method was renamed
         setattr(node, name, instead)
 
-    return take_out
+    return patch
 
 
 def check_each(

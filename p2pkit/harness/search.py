@@ -46,13 +46,13 @@ FAVORITE_SHARE = 0.4
 # Weight of each fault, relative to the others in its group.
 OUTAGES = {"sever": 10, "cut": 1, "mute": 1, "kill": 3, "pause": 1, "wipe": 2}
 REBOOTS = {"kill": 1, "wipe": 1}
-STALE = {"delay": 1, "repeat": 1}
+STALE_FAULTS = {"delay": 1, "repeat": 1}
 ALL_FAULTS = OUTAGES | {
     "sever": 3, "delay": 6, "repeat": 3, "slow": 2, "loss": 2, "clock": 3,
     "corruption": 1,
 }  # fmt: skip
 
-SWITCHES = {"sever": "cut", "delay": "reordering", "repeat": "duplication"}
+FAULT_OPTIONS = {"sever": "cut", "delay": "reordering", "repeat": "duplication"}
 """The `Nemesis` parameter that enables each fault, where the names differ."""
 
 
@@ -103,7 +103,7 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
     def mix(self, seed: int, survey: Survey, nodes: int) -> Mix:
         """Draw the faults of one seed."""
         rng, aims = seeded(seed, "nemesis"), list[Aim]()
-        survey = _stretched(survey, seeded(seed, "nemesis", "time"))
+        survey = _slowed_down(survey, seeded(seed, "nemesis", "time"))
         mix = survey.mix
         if self.slow and rng.random() < SLOW_SHARE:
             # Messages that take almost as long as timeouts make nodes act concurrently.
@@ -130,7 +130,7 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         rate_hz = mix.rate_hz * (rng.choice((0.5, 1, 1, 2)) if survey.sets_rate else 1)
         sends = {x: n for x, n in rare.items() if x.verb == "sends"}
         if sends and rng.random() < STALE_SHARE:
-            aims += draw(STALE, sends, hits=(30, 100))
+            aims += draw(STALE_FAULTS, sends, hits=(30, 100))
         if survey.methods and rare and rng.random() < BURST_SHARE:
             signal = _weighted_choice(rng, {x: n**4 for x, n in rare.items()})
             mix = mix._replace(burst=(signal, min(1, 20 / survey.signals[signal])))
@@ -153,7 +153,7 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         times that the signal triggers the fault in a run is drawn from `hits`.
         """
         allowed = {
-            x: n for x, n in weights.items() if getattr(self, SWITCHES.get(x, x))
+            x: n for x, n in weights.items() if getattr(self, FAULT_OPTIONS.get(x, x))
         }
         if not allowed:
             return []
@@ -169,7 +169,7 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         by_s = min(long_s * 2 ** rng.uniform(-3, 1), mix.settles_s / 4, MAX_LATENCY_S)
         is_reboot = weights is REBOOTS
         is_short = is_reboot or (do in REBOOTS and rng.random() < 0.4)
-        at_once = 1 if weights is STALE else 0.8 if is_reboot else 0.2
+        at_once = 1 if weights is STALE_FAULTS else 0.8 if is_reboot else 0.2
         aim = Aim(
             do,
             signal,
@@ -188,7 +188,7 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         return [aim]
 
 
-def _stretched(survey: Survey, rng: Rng) -> Survey:
+def _slowed_down(survey: Survey, rng: Rng) -> Survey:
     """Slow some runs down, so that their faults outlast the longest timer."""
     factor = survey.timer_s / (2 * survey.recovery_s)
     # Long runs are costly

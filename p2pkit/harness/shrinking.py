@@ -63,12 +63,12 @@ class Shrinker:
         """Run every pass, and return the smallest case."""
         if isinstance(self.trial.chaos, Nemesis) and not self.played.is_storm:
             first, self._play = self.played, self.trial._replay
-            if self._fails_alike(self.trial.play(case := self._minimize_aimed())):
+            if self._same_failure(self.trial.play(case := self._minimize_aimed())):
                 return case
             # The shrunk case merely settles slowly: restart, letting each run settle.
             self.played, self._play = first, self.trial.play
             return self._minimize_aimed()
-        self.steps()
+        self.shrink_steps()
         self.shrink_nodes()
         if not self.played.is_storm:  # such runs are slow and have very many messages
             self.permute_nodes()
@@ -85,7 +85,7 @@ class Shrinker:
         found.sort(key=lambda one: (one.case.usual_s is None, _size(one)))
         self._budget, shrunk = 2 * NEMESIS_BUDGET, []
         for self.played in found[:MAX_CANDIDATES]:
-            self._fewer_in_short_runs(mix.settles_s)
+            self._shrink_in_short_runs(mix.settles_s)
             self._fewer_steps([self.played.case.luck])  # for a failure that occurs late
             shrunk.append(self.played)
         self.played = min(shrunk, key=lambda x: (x.case.usual_s is None, _size(x)))
@@ -97,7 +97,7 @@ class Shrinker:
                 self.played = before
         return self.played.case
 
-    def _fewer_in_short_runs(self, settles_s: float) -> None:
+    def _shrink_in_short_runs(self, settles_s: float) -> None:
         """Remove steps. Most candidates pass, so each gets a short run first."""
         luck = [self.played.case.luck]
 
@@ -140,17 +140,17 @@ class Shrinker:
         hurried = mix._replace(settles_s=mix.settles_s / 4)  # most runs pass
         for luck in self._seeds_in_budget(tries):
             played = self.trial.improvise(self.played.case.seed, hurried, luck, usual_s)
-            if self._fails_alike(played):
+            if self._same_failure(played):
                 ends_s = mix.lasts_s + mix.settles_s
                 played = self._play(msgspec.structs.replace(played.case, ends_s=ends_s))
-                if self._fails_alike(played):
+                if self._same_failure(played):
                     return played
         return None
 
     def _seeds_in_budget(self, tries: int) -> Iterator[int]:
         return takewhile(lambda _: self._budget > 0, range(tries))
 
-    def _fails_alike(self, played: Played) -> bool:
+    def _same_failure(self, played: Played) -> bool:
         """Return whether a run fails in the same way, and charge it to the budget."""
         self._budget -= (100 + played.book.count()) * (4 if self.trial.always else 1)
         return bool(self.failure_keys & self._failure_keys(played))
@@ -160,7 +160,7 @@ class Shrinker:
         for luck in dict.fromkeys(lucks) if self._budget > 0 else ():
             case = msgspec.structs.replace(self.played.case, luck=luck, **changes)
             again = self._play(case)
-            if self._fails_alike(again):
+            if self._same_failure(again):
                 self.played = again
                 return True
         return False
@@ -180,7 +180,7 @@ class Shrinker:
         affordable = MESSAGE_BUDGET // (messages * (1 + len(self.played.case.steps)))
         return [self.played.case.luck, *range(sorted([*SEED_LIMITS, affordable])[1])]
 
-    def steps(self) -> None:
+    def shrink_steps(self) -> None:
         """Remove steps, first with few network seeds and then with many."""
         self._fewer_steps(self.network_seeds()[: SEED_LIMITS[0] + 1])
         self._fewer_steps(self.network_seeds())

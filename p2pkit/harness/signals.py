@@ -83,7 +83,7 @@ class Observer:
         if records:
             self.simulation.on_record = self.emitted
         if states:
-            self.simulation.scheduler.after_event = self.look
+            self.simulation.scheduler.after_event = self.poll_state
 
     def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
         """Observe a sent message."""
@@ -105,7 +105,7 @@ class Observer:
         if self._on_record is not None:
             self._on_record(record)
 
-    def look(self) -> None:
+    def poll_state(self) -> None:
         """Inspect the nodes after a message, a timer or a step."""
         if self._next_hook is not None:
             self._next_hook()
@@ -165,9 +165,9 @@ class Signals(Observer):
         super().emitted(record)
         self._report(("emits", type(record.event).__name__, None), record.node)
 
-    def look(self) -> None:
+    def poll_state(self) -> None:
         """Report changes of state."""
-        super().look()
+        super().poll_state()
         for node in self.simulation.affected_nodes():
             self._compare(node)
 

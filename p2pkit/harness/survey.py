@@ -16,7 +16,7 @@ from math import inf
 from statistics import median
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from p2pkit.cluster.nemesis import Following
+from p2pkit.cluster.nemesis import ScheduleRunner
 from p2pkit.cluster.run import Run
 from p2pkit.core.driver import NodeTimer
 from p2pkit.harness.aiming import Aim
@@ -47,7 +47,7 @@ SURVEY_FAULTS = "cut", "kill", "cut"
 TIMER_SAMPLES = 20
 """Number of times that the pending timers are sampled in such a run."""
 
-MAX_TIMER = 64
+MAX_TIMER_RATIO = 64
 """Longest timer that a fault is made to outlast, in recovery times."""
 
 MAX_VALUES = 6
@@ -98,7 +98,7 @@ def survey(trial: Trial) -> Survey:
         if "lasts_s" in trial.unset:
             times_s = (lasts_s * n / TIMER_SAMPLES for n in range(TIMER_SAMPLES))
             look = partial(_sample_timers, run, timers_s)
-            Following(run, ((at_s, look) for at_s in times_s))
+            ScheduleRunner(run, ((at_s, look) for at_s in times_s))
 
     for seed, do in enumerate(SURVEY_FAULTS):
         # Fail each node in turn, so that a leader, if any, fails too.
@@ -113,7 +113,7 @@ def survey(trial: Trial) -> Survey:
     del seen[Signal("emits", "Joined")]  # the faults cause it themselves
     mix, sets_rate = Mix(lasts_s, settles_s, rate_hz), "rate_hz" in trial.unset
     signals, methods = _useful_signals(seen), tuple(sorted(trial.calls))
-    timer_s = max(x for x in timers_s if x <= MAX_TIMER * recovery_s)
+    timer_s = max(x for x in timers_s if x <= MAX_TIMER_RATIO * recovery_s)
     return Survey(mix, recovery_s, latency_s, signals, sets_rate, timer_s, methods)
 
 

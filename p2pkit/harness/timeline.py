@@ -60,7 +60,7 @@ class Hop(NamedTuple):
     mark: str
 
 
-class Remark(NamedTuple):
+class TimelineLine(NamedTuple):
     """A line of the timeline, and the CSS class that shows what it is about."""
 
     style: str
@@ -73,7 +73,7 @@ class Turn:
 
     at_s: float
     node: str
-    lines: list[Remark] = field(default_factory=list)
+    lines: list[TimelineLine] = field(default_factory=list)
     is_routine: bool = True  # its only effect was more messages
 
 
@@ -124,7 +124,7 @@ class Timeline:
         """Return whether a time is in the part that is shown."""
         return at_s is not None and self.first_s <= at_s <= self.last_s + 1e-9
 
-    def is_blamed(self, call: Call) -> bool:
+    def is_in_witness(self, call: Call) -> bool:
         """Return whether a call is part of a counterexample."""
         return any(_is_same_call(call, one) for one in self.calls)
 
@@ -195,16 +195,21 @@ class Timeline:
         """Whether the state of the nodes shows which messages mattered."""
         return any(not (one.is_new or one.is_down) for one in self.played.states)
 
-    def _lines(self) -> Iterator[tuple[float, str, Remark, bool]]:
+    def _lines(self) -> Iterator[tuple[float, str, TimelineLine, bool]]:
         """Yield time, node, line and whether it matters: causes before effects."""
         played = self.played
         for number, step in enumerate(played.case.steps, 1):
             if step.do != "call":
                 what = str(step).partition(": ")[2]
-                yield step.at_s, "", Remark("fault", f"Step {number}: {what}"), True
+                yield (
+                    step.at_s,
+                    "",
+                    TimelineLine("fault", f"Step {number}: {what}"),
+                    True,
+                )
                 if step.lasts_s < inf:
                     what = f"Step {number} ends ({what.rpartition(', for ')[0]})"
-                    yield step.ends_s, "", Remark("heal", what), True
+                    yield step.ends_s, "", TimelineLine("heal", what), True
         for call in played.history:
             is_open = call.ended_s > call.began_s
             label = call.said().partition(".")[2]
@@ -212,8 +217,13 @@ class Timeline:
                 label.rpartition(" -> " if call.outcome == "ok" else " ")[0] or label
             )
             if is_open:
-                style = "blamed" if self.is_blamed(call) else "call"
-                yield call.began_s, self.nodes[call.node], Remark(style, label), True
+                style = "blamed" if self.is_in_witness(call) else "call"
+                yield (
+                    call.began_s,
+                    self.nodes[call.node],
+                    TimelineLine(style, label),
+                    True,
+                )
         yield from self._receipts()
         for record in played.trace:
             if not isinstance(record.event, (Finished, Joined)):
@@ -222,17 +232,17 @@ class Timeline:
                 yield (
                     record.at_s - played.began_s,
                     record.node,
-                    Remark(style, label),
+                    TimelineLine(style, label),
                     True,
                 )
         for call in played.history:
             if call.ended_s < inf:
-                style = "blamed" if self.is_blamed(call) else "call"
-                line = Remark(style, clipped(call.said().partition(".")[2]))
+                style = "blamed" if self.is_in_witness(call) else "call"
+                line = TimelineLine(style, clipped(call.said().partition(".")[2]))
                 yield call.ended_s, self.nodes[call.node], line, call.outcome == "ok"
         yield from self._sends()
 
-    def _sends(self) -> Iterator[tuple[float, str, Remark, bool]]:
+    def _sends(self) -> Iterator[tuple[float, str, TimelineLine, bool]]:
         alike = defaultdict[tuple[float, str, str, bool], list[str]](list)
         for flight, _, text, mark in self.hops:
             if flight.sent_s is not None and mark != "duplicate":
@@ -241,16 +251,16 @@ class Timeline:
                 alike[flight.sent_s, flight.source, text, bool(mark)].append(target)
         for (at_s, node, text, is_odd), targets in alike.items():
             label = f"to {', '.join(targets)}: {clipped(text)}"
-            yield at_s, node, Remark("odd" if is_odd else "out", label), is_odd
+            yield at_s, node, TimelineLine("odd" if is_odd else "out", label), is_odd
 
-    def _receipts(self) -> Iterator[tuple[float, str, Remark, bool]]:
+    def _receipts(self) -> Iterator[tuple[float, str, TimelineLine, bool]]:
         """Yield each change of state, right after the message that caused it."""
-        waiting = defaultdict[Any, list[tuple[float, str, Remark, bool]]](list)
+        waiting = defaultdict[Any, list[tuple[float, str, TimelineLine, bool]]](list)
         for flight, _, text, mark in self.hops:
             if flight.heard_s is not None:
                 when = f" ({mark}: sent at {flight.at_s:.3f} s)" if mark else ""
                 label = f"from {flight.source}{when}: {clipped(text)}"
-                remark = Remark("odd" if mark else "in", label)
+                remark = TimelineLine("odd" if mark else "in", label)
                 key = flight.heard_s, flight.target
                 waiting[*key, flight.data].append((*key, remark, bool(mark)))
         for state, remarks, matters in self._changes:
@@ -261,7 +271,7 @@ class Timeline:
             yield from rest
 
     @cached_property
-    def _changes(self) -> list[tuple[State, list[Remark], bool]]:
+    def _changes(self) -> list[tuple[State, list[TimelineLine], bool]]:
         """Each state change of a node, its description, and whether it matters."""
         pairs, latest = [], dict[str, State]()
         for state in self.played.states:
@@ -279,11 +289,11 @@ class Timeline:
         for state, old, changed in pairs:
             new, style = state.values, "reset" if state.is_new else "state"
             texts = (y for x in changed for y in _difference(x, old.get(x), new.get(x)))
-            remarks = [Remark(style, one) for one in texts]
+            remarks = [TimelineLine(style, one) for one in texts]
             if state.is_new:
                 kept = ", ".join(x for x in new if x not in changed and new[x])
                 label = f"restarts; unchanged: {kept or 'nothing'}"
-                remarks.insert(0, Remark("restart", label))
+                remarks.insert(0, TimelineLine("restart", label))
             rare = (
                 often[x] <= (MAX_DEADLINES if _is_float(new.get(x)) else most)
                 for x in changed

@@ -28,7 +28,7 @@ import msgspec
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.external import is_external
-from p2pkit.cluster.nemesis import Chaos, Following, Step, follow
+from p2pkit.cluster.nemesis import Chaos, ScheduleRunner, Step, follow
 from p2pkit.cluster.run import Run
 from p2pkit.core import ClusterError, Counters, CrashWarning, LabError, Rng
 from p2pkit.core.driver import infrequent_gc, seeded
@@ -37,7 +37,7 @@ from p2pkit.faults.link import MAX_LATENCY_S, Constant, Pareto
 from p2pkit.harness import arguments, coverage, judging, unmodified
 from p2pkit.harness.aiming import Aim, Injector
 from p2pkit.harness.arguments import require
-from p2pkit.harness.clients import Client, Pace, WaitingClient, plan_bursts
+from p2pkit.harness.clients import Client, ClosedLoopClient, Pace, plan_bursts
 from p2pkit.harness.fates import FateLog, LoggedLink
 from p2pkit.harness.judging import Attempts, Claim
 from p2pkit.harness.parallel import map_parallel
@@ -75,7 +75,7 @@ MAX_DRAWS = 10
 FAVORITE_WEIGHT = 4
 """Weight of a seed's favorite method, relative to the other methods."""
 
-OVERTIMES = 4, 16, 64, 256
+OVERTIME_FACTORS = 4, 16, 64, 256
 """Multiples of the settling time by which a `Nemesis` extends a failing run."""
 
 MAX_OVERTIME_MESSAGES = 2_500
@@ -328,7 +328,7 @@ class Trial:
             return played
         # The settling time is an estimate, and a slow recovery is no violation.
         if mix and not played.wrong and _lacks_success(played.history):
-            mix = mix._replace(settles_s=OVERTIMES[0] * mix.settles_s)
+            mix = mix._replace(settles_s=OVERTIME_FACTORS[0] * mix.settles_s)
             case = msgspec.structs.replace(case, ends_s=mix.lasts_s + mix.settles_s)
             played = self._run(case, mix, carrier, watched)
         over_s = played.began_s + (case.ends_s or 2 * self.lasts_s)
@@ -345,7 +345,7 @@ class Trial:
         """Return an extended run in which the failure clears, or else `played`."""
         case, claims = played.case, {one.claim for one in played.wrong}
         settles_s = self.mix(case.seed).settles_s
-        for factor in OVERTIMES:
+        for factor in OVERTIME_FACTORS:
             ends_s = (case.ends_s or 2 * self.lasts_s) + (factor - 1) * settles_s
             again = self._replay(msgspec.structs.replace(case, ends_s=ends_s))
             if not again.is_storm and claims.isdisjoint(x.claim for x in again.wrong):
@@ -424,7 +424,7 @@ class Trial:
         if self.plan:
             case = _with_node_indices(case, cluster)
         window = overlay = aiming = recording = None
-        clients, added = list[WaitingClient](), list[Step]()
+        clients, added = list[ClosedLoopClient](), list[Step]()
         try:
             with ExitStack() as stack:
                 window = stack.enter_context(cluster.messages()) if watched else None
@@ -471,7 +471,7 @@ class Trial:
 
     def _clients(
         self, cluster: Cluster, case: Case, mix: Mix, added: list[Step]
-    ) -> list[WaitingClient]:
+    ) -> list[ClosedLoopClient]:
         """Start the clients and reactive calls; the latter are appended to `added`."""
         pace = Pace(lambda _: mix.rate_hz, self.patience_s, partial(gt, mix.lasts_s))
         if isinstance(self.chaos, Nemesis):
@@ -498,9 +498,13 @@ class Trial:
                 verbs = sorted(self.calls)
                 plan_bursts(cluster.run, mix, _rng(case, "bursts"), verbs, draw, call)
             more = self._calls(rng, final_hz, mix.lasts_s, pace.goes_on, None, written)
-            Following(cluster.run, ((one.at_s, partial(call, one)) for one in more))
+            ScheduleRunner(
+                cluster.run, ((one.at_s, partial(call, one)) for one in more)
+            )
         return [
-            WaitingClient(pace, cluster, node, self.client, _rng(case, "client", node))
+            ClosedLoopClient(
+                pace, cluster, node, self.client, _rng(case, "client", node)
+            )
             for node in range(case.nodes)
             if self.client
         ]
@@ -738,7 +742,7 @@ def _combine_runs(trial: Trial, planned: int, done: list[_Summary]) -> Seeds:
     for one in done:
         attempts.update(one.attempts)
     reached = coverage.count(trial.protocol, trial.aims, [x.reached for x in done])
-    never = judging.never_succeeds(attempts) or coverage.missed_aim(reached)
+    never = judging.never_succeeds(attempts) or coverage.describe_missed_aim(reached)
     tried = {x.seed: None if never and x.holds else x.holds for x in done}
     operations = Operations(
         *(

@@ -23,7 +23,7 @@ from p2pkit.core import Delivered, Record, RequestTimeout
 from p2pkit.faults.link import MAX_LATENCY_S, Constant, Link, Uniform
 from p2pkit.harness.arguments import require
 from p2pkit.harness.safeguards import (
-    TakeOut,
+    Removal,
     check_each,
     disable,
     keeps_values,
@@ -47,88 +47,90 @@ def without(protocol: str, safeguard: str) -> Trial:
     require(protocol in BUGS, f"protocol must be one of {list(BUGS)}", protocol)
     known = list(BUGS[protocol])
     require(safeguard in known, f"safeguard must be one of {known}", safeguard)
-    whole, take_out = WHOLE[protocol], BUGS[protocol][safeguard]
-    if isinstance(take_out, Mapping):
-        return whole.of(whole.protocol, **take_out)
+    intact, remove = WHOLE[protocol], BUGS[protocol][safeguard]
+    if isinstance(remove, Mapping):
+        return intact.of(intact.protocol, **remove)
 
     def __init__(node: Any, *args: Any) -> None:
-        whole.protocol.__init__(node, *args)
-        take_out(node)
+        intact.protocol.__init__(node, *args)
+        remove(node)
 
-    name, body = whole.protocol.__name__, {"__init__": __init__}
-    return whole.of(type(name, (whole.protocol,), body))
+    name, body = intact.protocol.__name__, {"__init__": __init__}
+    return intact.of(type(name, (intact.protocol,), body))
 
 
 # Properties that must hold after all faults have ended.
 
 
-def _broadcasts(run: Any) -> Verdict:
-    return _reaches_all(run, run[0].broadcast(b"last"))
+def _check_broadcast(run: Any) -> Verdict:
+    return _check_delivery(run, run[0].broadcast(b"last"))
 
 
-def _publishes(run: Any) -> Verdict:
+def _check_publish(run: Any) -> Verdict:
     for one in run.alive:
         one.subscribe("all")
     run.advance(1)
-    return _reaches_all(run, run[0].publish("all", b"last"))
+    return _check_delivery(run, run[0].publish("all", b"last"))
 
 
-def _reaches_all(run: Any, number: bytes) -> Verdict:
+def _check_delivery(run: Any, number: bytes) -> Verdict:
     """Check that all nodes get a message, and none gets a duplicate per incarnation."""
     # Count only events since a node's last start; it may forget earlier messages.
-    lived = {one.name: one.counters.events for one in run.alive}
-    came: dict[str, set[bytes]] = {name: set() for name in lived}
+    remaining = {one.name: one.counters.events for one in run.alive}
+    received: dict[str, set[bytes]] = {name: set() for name in remaining}
     twice, trace = set[str](), run.trace
-    heard = trace.let_go + len(trace)
+    scanned = trace.let_go + len(trace)
 
     def note(record: Record) -> None:
-        if isinstance(record.event, Delivered) and record.node in came:
-            if record.event.what in came[record.node]:
+        if isinstance(record.event, Delivered) and record.node in received:
+            if record.event.what in received[record.node]:
                 twice.add(record.node)
-            came[record.node].add(record.event.what)
+            received[record.node].add(record.event.what)
 
     def is_decided(_: Any = None) -> bool:
-        nonlocal heard
+        nonlocal scanned
         total = trace.let_go + len(trace)
-        for at in range(-min(total - heard, len(trace)), 0):  # only new records
+        for at in range(-min(total - scanned, len(trace)), 0):  # only new records
             note(trace[at])
-        heard = total
-        return bool(twice) or all(number in one for one in came.values())
+        scanned = total
+        return bool(twice) or all(number in one for one in received.values())
 
     for record in reversed(list(trace)):
-        if lived.get(record.node):
-            lived[record.node] -= 1
+        if remaining.get(record.node):
+            remaining[record.node] -= 1
             note(record)
     with suppress(RequestTimeout):  # a stalled stream may delay it by a minute
         run.wait_until(is_decided, timeout_s=2 * MAX_LATENCY_S)
     if not twice:  # duplicates may cause an endless flood
         run.advance(1)
         is_decided()
-    reached = {name for name, one in came.items() if number in one}
+    reached = {name for name, one in received.items() if number in one}
     detail = f"It came to {', '.join(sorted(reached)) or 'nobody'}."
     if twice:
         detail = f"A message came twice to {', '.join(sorted(twice))}."
-    right = len(came) - len(twice) if twice else len(reached)
-    return Verdict("a message reaches everybody, once", right, len(came), detail)
+    right = len(received) - len(twice) if twice else len(reached)
+    return Verdict("a message reaches everybody, once", right, len(received), detail)
 
 
-def _fills_views(run: Any) -> Verdict:
+def _check_views_full(run: Any) -> Verdict:
     """Check that no node lacks neighbors while a passive peer has a free slot."""
 
-    def short() -> list[str]:
+    def underfilled() -> list[str]:
         views = {one: one.inspect() for one in run.alive}
         lack = [one for one in views if len(views[one]["active"]) < run.config.active]
-        roomy = {one.address for one in lack}
-        return [one.name for one in lack if roomy.intersection(views[one]["passive"])]
+        not_full = {one.address for one in lack}
+        return [
+            one.name for one in lack if not_full.intersection(views[one]["passive"])
+        ]
 
     with suppress(RequestTimeout):
-        run.wait_until(lambda _: not short(), timeout_s=10 * run.config.shuffle_s)
-    names, nodes = short(), len(run.alive)
+        run.wait_until(lambda _: not underfilled(), timeout_s=10 * run.config.shuffle_s)
+    names, nodes = underfilled(), len(run.alive)
     detail = f"{', '.join(names)} could have more neighbors." if names else ""
     return Verdict("free places are filled", nodes - len(names), nodes, detail)
 
 
-def _meets(run: Any) -> Verdict:
+def _check_pings(run: Any) -> Verdict:
     """Check that every pair of nodes can ping after a minute of idle time."""
     run.advance(60)
     pairs = [(a, b) for a in run.alive for b in run.alive if a.name < b.name]
@@ -138,7 +140,7 @@ def _meets(run: Any) -> Verdict:
     return Verdict("everybody reaches everybody", right, len(pairs))
 
 
-def _agrees(run: Any) -> Verdict:
+def _check_last_write(run: Any) -> Verdict:
     """Check that all nodes hold the last write, or one concurrent with it."""
     writes = [one for one in run.history if one.outcome == "ok"]
     last = [
@@ -152,7 +154,7 @@ def _agrees(run: Any) -> Verdict:
     return Verdict("all hold the last write", right, len(held), detail)
 
 
-def _sees(run: Any) -> Verdict:
+def _check_membership(run: Any) -> Verdict:
     """Check that each member lists exactly the live members as alive."""
     nodes = run.snapshot().alive
     alive = {one.id for one in nodes}
@@ -161,13 +163,13 @@ def _sees(run: Any) -> Verdict:
     return Verdict("everybody sees who is there", right, len(seen))
 
 
-def _finds(run: Any) -> Verdict:
+def _check_search(run: Any) -> Verdict:
     """Check that searches find a live node's copy, and not a paused node's."""
-    gone, owner, *others = reversed(run.alive)
-    for one in (gone, owner):
+    paused, owner, *others = reversed(run.alive)
+    for one in (paused, owner):
         one.share("last song", b"la")
     run.advance(1)
-    run.pause(gone.name)
+    run.pause(paused.name)
     run.advance(12)
     found = {x.name: [hit.address for hit in x.search("last", want=9)] for x in others}
     return check_each(
@@ -175,13 +177,13 @@ def _finds(run: Any) -> Verdict:
     )
 
 
-def _averages(run: Any) -> Verdict:
+def _check_mean(run: Any) -> Verdict:
     mean = sum(one.inspect()["own"] for one in run.alive) / len(run.alive)
     found = {one.name: one.estimate() - mean for one in run.alive}
     return check_each("no estimate is off the mean", found, lambda one: abs(one) < 1e-3)
 
 
-def _samples(run: Any) -> Verdict:
+def _check_sampling(run: Any) -> Verdict:
     """Check that over 20 periods each view samples exactly the live nodes."""
     seen = {one.name: {one.address} for one in run.alive}
     for _ in range(20):
@@ -192,7 +194,7 @@ def _samples(run: Any) -> Verdict:
     return check_each("views sample the living", seen, lambda one: one == alive)
 
 
-def _spreads(run: Any) -> Verdict:
+def _check_rumor(run: Any) -> Verdict:
     """Check that a rumor reaches all nodes and then stops spreading."""
     rumor = run[0].publish(b"last")
     run.advance(60 * run.config.round_s)
@@ -202,21 +204,21 @@ def _spreads(run: Any) -> Verdict:
     )
 
 
-def _catches_up(run: Any) -> Verdict:
+def _check_events(run: Any) -> Verdict:
     """Check that each member got each event once, even across a partition."""
     run[0].publish("last")
     run.advance(10 * run.config.push_pull_s)
-    told = sorted(one.args[0] for one in run.history if one.verb == "publish")
-    heard = {one.name: list[str]() for one in run.alive}
+    sent = sorted(one.args[0] for one in run.history if one.verb == "publish")
+    received = {one.name: list[str]() for one in run.alive}
     for one in run.trace:
         if isinstance(one.event, UserEvent):
-            heard[one.node].append(one.event.name)
+            received[one.node].append(one.event.name)
     return check_each(
-        "all get each event, once", heard, lambda one: sorted(one) == told
+        "all get each event, once", received, lambda one: sorted(one) == sent
     )
 
 
-def _predicts(run: Any) -> Verdict:
+def _check_rtt_error(run: Any) -> Verdict:
     """Check that the median RTT error is below 25 %; single errors vary far more."""
     errors: list[float] = []
     for _ in range(20):
@@ -231,18 +233,18 @@ def _predicts(run: Any) -> Verdict:
 _RTT_S = 0.04
 
 
-def _write_timeless(old: Any, value: bytes | None, writer: bytes, _: float) -> Any:
+def _write_at_time_zero(old: Any, value: bytes | None, writer: bytes, _: float) -> Any:
     return LastWriter().write(old, value, writer, 0.0)
 
 
-_STEADY = Link(latency=Uniform(0.005, 0.05))
+_FAST_LINK = Link(latency=Uniform(0.005, 0.05))
 """A link for protocols whose guarantees require replies within their timeouts."""
 
 WHOLE = {
     "anti-entropy": Trial(
         kit.AntiEntropy,
         {"put": lambda rng: (b"key", random_value(rng)), "delete": lambda _: b"key"},
-        [_agrees],
+        [_check_last_write],
         nodes=4,
         chaos=Chaos(kill=2, cut=1, loss=1),
         round_s=0.1,
@@ -250,24 +252,24 @@ WHOLE = {
     "averaging": Trial(
         kit.PairwiseAveraging,
         {"hold": lambda rng: rng.random()},
-        [_averages],
+        [_check_mean],
         nodes=4,
         rate_hz=3.0,
         lasts_s=6.0,
         chaos=Chaos(cut=1, loss=2),  # a crash in mid-exchange does change the sum
-        link=_STEADY,
+        link=_FAST_LINK,
         round_s=0.2,
         resends=100,
     ),
     "central-index": Trial(
         kit.CentralIndex,
         {"search": lambda _: "song"},
-        [_finds],
+        [_check_search],
         nodes=6,
         rate_hz=1.0,
         lasts_s=10.0,
         chaos=Chaos(kill=3, cut=1, lasts_s=9.0),
-        link=_STEADY,
+        link=_FAST_LINK,
         keep_alive_s=3.0,
     ),
     "chord": Trial(
@@ -286,7 +288,7 @@ WHOLE = {
     "cyclon": Trial(
         kit.Cyclon,
         {"sample": None},
-        [_samples],
+        [_check_sampling],
         nodes=6,
         rate_hz=0.5,
         lasts_s=20.0,
@@ -297,7 +299,7 @@ WHOLE = {
     "floodsub": Trial(
         kit.Floodsub,
         {"subscribe": lambda _: "all"},
-        [_publishes],
+        [_check_publish],
         nodes=6,
         rate_hz=2.0,
         lasts_s=10.0,
@@ -307,12 +309,12 @@ WHOLE = {
     "gnutella": Trial(
         kit.Gnutella,
         {"share": lambda rng: random_value(rng).hex(), "search": lambda _: "last"},
-        [_finds],
+        [_check_search],
         nodes=6,
         rate_hz=1.0,
         lasts_s=10.0,
         chaos=Chaos(kill=3, cut=1, lasts_s=9.0),
-        link=_STEADY,
+        link=_FAST_LINK,
         topology="ring",
         upkeep_s=2.0,
         silence_s=6.0,
@@ -320,7 +322,7 @@ WHOLE = {
     "hyparview": Trial(
         kit.HyParView,
         {"broadcast": random_value},
-        [_broadcasts, _fills_views],
+        [_check_broadcast, _check_views_full],
         nodes=8,
         rate_hz=2.0,
         lasts_s=10.0,
@@ -345,18 +347,18 @@ WHOLE = {
     "push-sum": Trial(
         kit.PushSum,
         {"hold": lambda rng: rng.random()},
-        [_averages],
+        [_check_mean],
         nodes=4,
         rate_hz=3.0,
         lasts_s=10.0,
         chaos=Chaos(latency=2, reordering=2),  # a lost share is never recovered
-        link=_STEADY,
+        link=_FAST_LINK,
         round_s=0.2,
     ),
     "routers": Trial(
         kit.Kademlia,
         {"put": random_value},
-        [_meets],
+        [_check_pings],
         nodes=8,
         rate_hz=1.0,
         lasts_s=10.0,
@@ -368,7 +370,7 @@ WHOLE = {
     "rumor": Trial(
         kit.Rumor,
         {"publish": random_value},
-        [_spreads],
+        [_check_rumor],
         nodes=6,
         rate_hz=1.0,
         chaos=Chaos(kill=2, cut=1, loss=1),
@@ -379,7 +381,7 @@ WHOLE = {
     "serf": Trial(
         kit.Serf,
         {"publish": lambda rng: random_value(rng).hex()},
-        [_catches_up],
+        [_check_events],
         nodes=4,
         rate_hz=0.5,
         lasts_s=10.0,
@@ -390,7 +392,7 @@ WHOLE = {
     "swim": Trial(
         kit.Swim,
         {"list_members": None},
-        [_sees],
+        [_check_membership],
         nodes=5,
         lasts_s=20.0,
         rate_hz=0.1,
@@ -405,7 +407,7 @@ WHOLE = {
     "vivaldi": Trial(
         kit.Vivaldi,
         {"nearest": None},
-        [_predicts],
+        [_check_rtt_error],
         nodes=4,
         rate_hz=0.1,
         lasts_s=30.0,
@@ -415,21 +417,21 @@ WHOLE = {
     ),
 }
 WHOLE["direct"] = WHOLE["floodsub"].of(kit.Direct, topology="complete")
-WHOLE["direct"].link = _STEADY  # nothing compensates for a late subscription
+WHOLE["direct"].link = _FAST_LINK  # nothing compensates for a late subscription
 WHOLE["gossipsub"] = WHOLE["floodsub"].of(kit.Gossipsub, d=1, d_low=1, d_high=2)
 WHOLE["supernodes"] = WHOLE["gnutella"].of(kit.Supernodes, topology=None, degree=3)
 WHOLE["supernodes"].chaos = Chaos(kill=3, lasts_s=9.0)  # a partition may never heal
 WHOLE["plumtree"] = WHOLE["hyparview"].of(kit.Plumtree)
-WHOLE["plumtree"].claims = (_broadcasts,)  # its views are HyParView's
+WHOLE["plumtree"].claims = (_check_broadcast,)  # its views are HyParView's
 """A trial for each protocol, which it passes with all its safeguards."""
 
-BUGS: dict[str, dict[str, TakeOut]] = {
+BUGS: dict[str, dict[str, Removal]] = {
     "anti-entropy": {
         "compares versions": disable("store.merge.merge", lambda _, new: (new,)),
         "keeps what is deleted": disable("delete"),
         "gives what others lack": disable("_send_versions"),
         "asks for what it lacks": disable("_on_digest"),
-        "writes with the time": disable("store.merge.write", _write_timeless),
+        "writes with the time": disable("store.merge.write", _write_at_time_zero),
         "calls others": disable("on_round"),
     },
     "averaging": {

@@ -220,7 +220,7 @@ class DatagramNode(NetNode):
         """Send a datagram whose delay has elapsed."""
         self._delayed -= 1
         if self.network.gate.is_blocked(to):
-            self.lose(to, data, self.network.gate.refusal)
+            self.lose(to, data, self.network.gate.drop_reason)
         else:
             self.send_now(to, data)
         if self.state is NodeState.DEAD and not self._delayed:
@@ -297,11 +297,11 @@ class DatagramContext(NetContext):
         tap = self._network.tap
         if tap is not None and tap.sends:
             tap.sent(node, to, message, data)
-        if to not in self._gate.seen:
+        if to not in self._gate.admitted:
             there = self._gate.admit(to)
             if there is None:
                 node.count_diverted(data)
-                node.lose(to, data, self._gate.refusal)
+                node.lose(to, data, self._gate.drop_reason)
                 return
             to = there
         if self._faults.fixed_delay_s != 0.0:

@@ -37,7 +37,7 @@ from p2pkit.net.node import (
     WireTap,
     address_of,
     datagram_socket,
-    is_numeric,
+    is_allowed_ip,
     stream_socket,
 )
 
@@ -265,7 +265,7 @@ class Network:
         if not self._uses_select:
             return True
         alive = (one for one in self.nodes.values() if one.state is not NodeState.DEAD)
-        listening = sum(1 + isinstance(one, streams.BothNode) for one in alive)
+        listening = sum(1 + isinstance(one, streams.DualNode) for one in alive)
         return listening + len(self.streams) + len(self._running) < MAX_SELECT_SOCKETS
 
     def report_no_socket(self, node: NetNode) -> None:
@@ -289,7 +289,7 @@ class Network:
 
     def record_endpoint(self, at: Address, name: str) -> None:
         """Record which node opened a stream from this local address."""
-        if len(self.ends) >= MAX_ENDS:
+        if len(self.ends) >= MAX_ENDPOINTS:
             del self.ends[next(iter(self.ends))]
         self.ends[at] = name
 
@@ -315,7 +315,7 @@ class Network:
 
 def _sockets(carrier: str, listen: Address) -> tuple[socket.socket, ...]:
     if carrier == "both":
-        return streams.both_sockets(listen)
+        return streams.dual_sockets(listen)
     return ((stream_socket if carrier == "stream" else datagram_socket)(listen),)
 
 
@@ -328,8 +328,8 @@ def _make_node(
 ) -> tuple[NetNode, NetContext]:
     codec, framing = kind.codec, framing_of(kind)
     if kind.carrier == "both":
-        both = streams.BothNode(network, name, me, (socks[0], socks[1]), codec, framing)
-        return both, streams.BothContext(both, codec)
+        both = streams.DualNode(network, name, me, (socks[0], socks[1]), codec, framing)
+        return both, streams.DualContext(both, codec)
     if kind.carrier == "stream":
         stream_node = streams.StreamNode(network, name, me, socks[0], codec, framing)
         return stream_node, streams.StreamContext(stream_node, codec)
@@ -342,7 +342,7 @@ def _require_free(network: Network, name: str, listen: Address) -> None:
     if known is not None and known.state is not NodeState.DEAD:
         reason = f"{name} is already there: stop it first, or use another name"
         raise TransportError(reason)
-    if not is_numeric(listen[0], outside=network.outside):
+    if not is_allowed_ip(listen[0], outside=network.outside):
         reason = (
             f"{format_address(listen)} lies outside this machine's loopback: "
             "listen at 127.0.0.1, or say that you mean it with outside=True"
@@ -359,14 +359,14 @@ MAX_SEEN = 65_536
 class Gate:
     """Allows traffic only to the loopback or, once confined, to one cluster's nodes.
 
-    `outside` also allows addresses beyond the loopback. `seen` caches allowed
+    `outside` also allows addresses beyond the loopback. `admitted` caches allowed
     addresses, for which a driver skips `admit`; it stays empty while confined.
     `confined` holds the only allowed destinations after `confine`.
     """
 
     def __init__(self, *, outside: bool) -> None:
         self.outside = outside
-        self.seen: set[Address] = set()
+        self.admitted: set[Address] = set()
         self.confined: Targets | None = None
 
     def confine(self, targets: Targets) -> None:
@@ -377,7 +377,7 @@ class Gate:
         nodes contact an outside address by advertising or spoofing it.
         """
         self.confined = targets
-        self.seen.clear()
+        self.admitted.clear()
 
     def admit(self, to: Address) -> Address | None:
         """Return the address if it is allowed, and cache it; None otherwise.
@@ -387,11 +387,11 @@ class Gate:
         if self.confined is not None:
             return self.confined.find(to)
         host, port = to
-        if not (0 < port < 65_536 and is_numeric(host, outside=self.outside)):
+        if not (0 < port < 65_536 and is_allowed_ip(host, outside=self.outside)):
             return None
-        if len(self.seen) >= MAX_SEEN:
-            self.seen.clear()
-        self.seen.add(to)
+        if len(self.admitted) >= MAX_SEEN:
+            self.admitted.clear()
+        self.admitted.add(to)
         return to
 
     def is_blocked(self, to: Address) -> bool:
@@ -403,12 +403,12 @@ class Gate:
         return self.confined is None or self.confined.has_host(host)
 
     @property
-    def refusal(self) -> str:
+    def drop_reason(self) -> str:
         """The drop reason under which a blocked message is counted."""
         return "no address of ours" if self.confined is None else OUTSIDE_CLUSTER
 
 
 # Traffic between nodes and the kernel: always counted, optionally tapped.
 
-MAX_ENDS = 65_536
+MAX_ENDPOINTS = 65_536
 """Maximum remembered local addresses of outgoing streams: all ports of one host."""

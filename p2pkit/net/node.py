@@ -228,7 +228,7 @@ SO_MEMINFO = 55
 """Linux socket option: nine counters, the last being the datagrams dropped."""
 
 
-def is_numeric(host: str, *, outside: bool) -> bool:
+def is_allowed_ip(host: str, *, outside: bool) -> bool:
     """Return whether `host` is a numeric IPv4 or IPv6 loopback address.
 
     With `outside`, any numeric address is accepted.
@@ -341,10 +341,10 @@ def _bind_error_message(listen: Address, error: Exception) -> str:
 DISABLE_VARIABLE = "P2PKIT_WITHOUT"
 """The environment variable: a comma-separated list of features to deny."""
 
-DeniableFeature = Literal["namespaces", "packet-sockets", "dumpcap"]
+OptionalFeature = Literal["namespaces", "packet-sockets", "dumpcap"]
 
 
-def refuse_if_switched_off(what: DeniableFeature) -> None:
+def require_enabled(what: OptionalFeature) -> None:
     """Raise `PermissionError` if ``P2PKIT_WITHOUT`` lists the feature `what`."""
     if what in os.environ.get(DISABLE_VARIABLE, "").split(","):
         raise PermissionError(errno.EPERM, os.strerror(errno.EPERM))
@@ -356,7 +356,7 @@ def open_socket(family: int, kind: int, proto: int = 0) -> socket.socket:
     Raises `OSError` if the system or ``P2PKIT_WITHOUT`` denies it.
     """
     if family == getattr(socket, "AF_PACKET", None):
-        refuse_if_switched_off("packet-sockets")
+        require_enabled("packet-sockets")
     return socket.socket(family, kind, proto)
 
 
@@ -369,7 +369,7 @@ def open_socket(family: int, kind: int, proto: int = 0) -> socket.socket:
 SO_PEEK_OFF = 42
 SIOCINQ, SIOCOUTQNSD = 0x541B, 0x894B  # <linux/sockios.h>
 
-MAX_WAITING = 100_000
+MAX_UNREAD = 100_000
 """Maximum datagrams counted in one socket; a megabyte holds a few thousand."""
 
 
@@ -446,7 +446,7 @@ def waiting_datagrams(sock: socket.socket) -> int:
     byte, found = bytearray(1), 0
     try:
         with contextlib.suppress(BlockingIOError):
-            while found < MAX_WAITING:
+            while found < MAX_UNREAD:
                 sock.recv_into(byte, 1, socket.MSG_PEEK | socket.MSG_TRUNC)
                 found += 1
     finally:

@@ -85,7 +85,7 @@ class StreamNode(NetNode):
         gate, streams = self.network.gate, len(self.streams) + len(self._connecting)
         there = gate.admit(to)
         if there is None or streams > MAX_STREAMS:
-            self._counters.drop("too many streams" if there else gate.refusal)
+            self._counters.drop("too many streams" if there else gate.drop_reason)
             self.network.call_soon(refused)
         elif there_s is None or back_s is None:
             self.network.call_soon(refused)
@@ -400,7 +400,7 @@ class NetStream(asyncio.Protocol):
         if self.is_outgoing or gate.accepts_host(self.peer[0]):
             self.node.on_open(self)
         else:
-            self.node.counters.drop(gate.refusal)
+            self.node.counters.drop(gate.drop_reason)
             self.abort()
 
     def data_received(self, data: bytes) -> None:
@@ -532,7 +532,7 @@ PORT_TRIES = 16
 """Maximum attempts to find a port that is free for both UDP and TCP."""
 
 
-def both_sockets(listen: Address) -> tuple[socket.socket, socket.socket]:
+def dual_sockets(listen: Address) -> tuple[socket.socket, socket.socket]:
     """Return a UDP and a listening TCP socket at one address; port 0 is any port.
 
     Raises `TransportError` if one of the two is in use, or the address is not
@@ -551,7 +551,7 @@ def both_sockets(listen: Address) -> tuple[socket.socket, socket.socket]:
 
 
 class StreamHalf(StreamNode):
-    """The TCP side of a `BothNode`, with which it shares state and counters."""
+    """The TCP side of a `DualNode`, with which it shares state and counters."""
 
     __slots__ = ("_owner",)
 
@@ -573,7 +573,7 @@ class StreamHalf(StreamNode):
         self.protocol.receive_stream(peer, message)
 
 
-class BothNode(DatagramNode):
+class DualNode(DatagramNode):
     """A node that handles datagrams itself and delegates its streams to `half`.
 
     `half` is started, paused and terminated with this node.
@@ -627,12 +627,12 @@ class BothNode(DatagramNode):
             self.half.resume()
 
 
-class BothContext(DatagramContext):
+class DualContext(DatagramContext):
     """The `Context` of a protocol on UDP, with `send_stream` for TCP."""
 
     __slots__ = ("close", "connect", "send_stream")
 
-    def __init__(self, node: BothNode, codec: Codec) -> None:
+    def __init__(self, node: DualNode, codec: Codec) -> None:
         super().__init__(node, codec)
         streams = StreamContext(node.half, codec)
         self.connect, self.close = streams.connect, streams.close

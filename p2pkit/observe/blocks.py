@@ -28,14 +28,14 @@ class BlockTree:
         self._evicted_height = 0  # blocks up to this height have been evicted
         for record in trace:
             if type(record.event).__name__ in EVENTS:
-                self.see(record)
+                self.on_event(record)
 
-    def see(self, record: Record) -> Note | None:
+    def on_event(self, record: Record) -> Note | None:
         """Process one of `EVENTS`; return the note it adds to the timeline."""
         event: Any = record.event
         if type(event).__name__ == "Reorganized":
             text = f"reorganization, {event.depth} deep"
-            return self._note(event.old_tip, record.at_s, text)
+            return self._note_once(event.old_tip, record.at_s, text)
         if event.is_tip:
             self.tips[record.node] = event.block
         if event.block in self.blocks or event.height <= self._evicted_height:
@@ -51,7 +51,7 @@ class BlockTree:
         place = (event.parent, event.height, lane, next(self._numbers))
         self.blocks.put(event.block, BlockFrame(*place, record.node))
         text = f"fork at height {event.height}"
-        return self._note(event.block, record.at_s, text) if is_fork else None
+        return self._note_once(event.block, record.at_s, text) if is_fork else None
 
     def branch(self, tip: str) -> Iterator[str]:
         """Yield a block and its ancestors, as far as they are kept."""
@@ -63,7 +63,7 @@ class BlockTree:
         taken = {lane for lane, (_, end) in self._ends.items() if end >= height - 1}
         return next(lane for lane in count() if lane not in taken)
 
-    def _note(self, block: str, at_s: float, text: str) -> Note | None:
+    def _note_once(self, block: str, at_s: float, text: str) -> Note | None:
         """Create a note only once, even if many nodes report the same event."""
         if (block, text) in self.notes:
             return None

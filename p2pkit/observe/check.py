@@ -312,9 +312,9 @@ def broken_rule(node: NodeSnapshot, k: int | None = None) -> str:
         return f"{node.name} has no buckets to examine"
     size = int(details["k"]) if k is None else k
     ranges = sorted((one["low"], one["high"]) for one in details["buckets"])
-    found = _broken_partition(ranges, node.id, 1 << int(details.get("id_bits", 160)))
+    found = _partition_error(ranges, node.id, 1 << int(details.get("id_bits", 160)))
     for bucket in details["buckets"]:
-        found = found or _broken_bucket(bucket, node.id, size)
+        found = found or _bucket_error(bucket, node.id, size)
     return f"{node.name}: {found}" if found else ""
 
 
@@ -334,7 +334,7 @@ def ideal_size_formula(nodes: int, k: int) -> float:
     return float(min(nodes - 1, k * (log2(max(nodes / k, 1)) + 0.9)))
 
 
-def _broken_partition(ranges: list[tuple[int, int]], own: int, space: int) -> str:
+def _partition_error(ranges: list[tuple[int, int]], own: int, space: int) -> str:
     edges = [0, *(high for _, high in ranges)]
     if [low for low, _ in ranges] != edges[:-1] or edges[-1] != space:
         return "its buckets' ranges do not partition the id space"
@@ -348,7 +348,7 @@ def _broken_partition(ranges: list[tuple[int, int]], own: int, space: int) -> st
     return ""
 
 
-def _broken_bucket(bucket: dict[str, Any], own: int, k: int) -> str:
+def _bucket_error(bucket: dict[str, Any], own: int, k: int) -> str:
     contacts, spares = list(bucket["contacts"]), list(bucket["replacements"])
     name = f"the bucket at {short(bucket['low'])}"
     if len(contacts) > k:

@@ -30,7 +30,7 @@ class Receipt(NamedTuple):
     kind: str  # the class of the event
 
 
-def heard_in(event: Event) -> Heard | None:
+def receipt_of(event: Event) -> Heard | None:
     """Interpret an event as a `Heard`; return None if it does not report a receipt."""
     if isinstance(event, Heard):
         return event
@@ -56,7 +56,7 @@ def receipts(
     found = [
         (record.at_s, heard.hops, record, heard)
         for record in trace
-        if (heard := heard_in(record.event)) is not None and heard.what == what
+        if (heard := receipt_of(record.event)) is not None and heard.what == what
     ]
     found.sort(key=lambda one: one[:2])
     if kind is None and found:

@@ -410,7 +410,7 @@ def pair(
     # A drop at the sender directly follows its send; the stable sort keeps that.
     for one in sorted(sightings, key=lambda one: one.at_s):
         pairing.add(one)
-    return sorted(map(_flight, pairing.drafts), key=lambda one: one.at_s)
+    return sorted(map(_flight, pairing.flights), key=lambda one: one.at_s)
 
 
 class _PartialFlight:
@@ -420,7 +420,7 @@ class _PartialFlight:
         self.source, self.target = source, target
         self.kind, self.data = sighting.kind, sighting.data
         self.sent_s: float | None = None
-        self.heard_s: float | None = None
+        self.received_s: float | None = None
         self.lost = ""
 
 
@@ -432,7 +432,7 @@ class _Pairing:
 
     def __init__(self, name_of: Callable[[Address], str]) -> None:
         self._name_of = name_of
-        self.drafts: list[_PartialFlight] = []
+        self.flights: list[_PartialFlight] = []
         self._in_flight: dict[_Key, deque[_PartialFlight]] = {}
         self._unmatched: dict[
             _Key, deque[_PartialFlight]
@@ -463,10 +463,10 @@ class _Pairing:
 
     def _on_sent(self, key: _Key, sighting: Sighting) -> None:
         landed = self._unmatched.get(key)
-        if landed and abs(sighting.at_s - (landed[0].heard_s or 0.0)) <= MAX_SKEW_S:
+        if landed and abs(sighting.at_s - (landed[0].received_s or 0.0)) <= MAX_SKEW_S:
             landed.popleft().sent_s = sighting.at_s
             return
-        draft = self._draft(key, sighting)
+        draft = self._new_flight(key, sighting)
         draft.sent_s = sighting.at_s
         self._in_flight.setdefault(key, deque()).append(draft)
 
@@ -476,28 +476,28 @@ class _Pairing:
         same = (one for one in in_flight or () if one.data is sighting.data)
         if in_flight and (draft := next(same, None)):
             in_flight.remove(draft)
-        elif in_flight and not self._is_copy(key, sighting):
+        elif in_flight and not self._is_duplicate(key, sighting):
             draft = in_flight.popleft()
         else:
-            draft = self._draft(key, sighting)
+            draft = self._new_flight(key, sighting)
             self._unmatched.setdefault(key, deque()).append(draft)
-        draft.heard_s = sighting.at_s
+        draft.received_s = sighting.at_s
         self._received[key] = self._arrived[*key[:2], id(sighting.data)] = draft
 
-    def _is_copy(self, key: _Key, sighting: Sighting) -> bool:
+    def _is_duplicate(self, key: _Key, sighting: Sighting) -> bool:
         first = self._arrived.get((*key[:2], id(sighting.data)))
         return first is not None and first.data is sighting.data
 
-    def _draft(self, key: _Key, sighting: Sighting) -> _PartialFlight:
+    def _new_flight(self, key: _Key, sighting: Sighting) -> _PartialFlight:
         draft = _PartialFlight(key[0], key[1], sighting)
-        self.drafts.append(draft)
+        self.flights.append(draft)
         return draft
 
 
 def _flight(draft: _PartialFlight) -> Flight:
     return Flight(
         draft.sent_s,
-        draft.heard_s,
+        draft.received_s,
         draft.source,
         draft.target,
         draft.kind,
@@ -522,21 +522,21 @@ def decoded(flight: Flight | Sighting, codec: Codec) -> str:
 def fields_of(message: Any) -> Fields:
     """Return the fields of a decoded message; long values are truncated."""
     names = getattr(message, "__struct_fields__", getattr(message, "_fields", ()))
-    return tuple((name, _shown(getattr(message, name))) for name in names)
+    return tuple((name, _format_value(getattr(message, name))) for name in names)
 
 
-def _shown(value: Any) -> str:
+def _format_value(value: Any) -> str:
     if isinstance(value, (bytes, bytearray, memoryview)):
         text = bytes(value[:SHOWN_BYTES]).hex()
         more = f"... ({len(value)} bytes)" if len(value) > SHOWN_BYTES else ""
         return f"{text}{more}" or "(empty)"
     if isinstance(value, (tuple, list)):
-        items = ", ".join(_shown(one) for one in value[:SHOWN_ITEMS])
+        items = ", ".join(_format_value(one) for one in value[:SHOWN_ITEMS])
         more = f", ... ({len(value)} items)" if len(value) > SHOWN_ITEMS else ""
         return f"({items}{more})"
     if isinstance(value, msgspec.Struct):
         names = value.__struct_fields__
-        parts = (f"{name}={_shown(getattr(value, name))}" for name in names)
+        parts = (f"{name}={_format_value(getattr(value, name))}" for name in names)
         return f"{type(value).__name__}({', '.join(parts)})"
     text = repr(value)
     return text if len(text) <= 4 * SHOWN_BYTES else f"{text[: 4 * SHOWN_BYTES]}..."

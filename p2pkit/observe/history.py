@@ -67,16 +67,16 @@ def linearizable(single: Single | None = None, key: Key = whole) -> Claim:
     'fails'
     """
     model = _model("linearizable", single, key)
-    return _each_key(
+    return _check_per_key(
         "the history is linearizable",
-        lambda calls: (model.unexplained(calls), _observes(model, calls)),
+        lambda calls: (model.unexplained(calls), _reveals_state(model, calls)),
         key,
         model,
         "No read succeeded.",
     )
 
 
-def _observes(model: Single, calls: list[Call]) -> bool:
+def _reveals_state(model: Single, calls: list[Call]) -> bool:
     """Return whether any of the calls revealed something about the state."""
     done = [one for one in calls if one.outcome == "ok"]
     if isinstance(model, Register):
@@ -101,7 +101,7 @@ def last_write(register: Register | None = None, key: Key = whole) -> Claim:
     node. The parameters are those of `linearizable`.
     """
     known = _register("last_write", register, key)
-    judge = _each_key(
+    judge = _check_per_key(
         "no acknowledged write is lost",
         lambda calls: known.stale_reads(calls, whole, known.write),
         key,
@@ -145,7 +145,7 @@ def read_your_writes(
     parameters are those of `linearizable`.
     """
     known = _register("read_your_writes", register, key, client)
-    return _each_key(
+    return _check_per_key(
         "clients read their own writes",
         lambda calls: known.stale_reads(calls, partial(_key_of, client), known.write),
         key,
@@ -162,7 +162,7 @@ def monotonic_reads(
     The parameters are those of `read_your_writes`.
     """
     known = _register("monotonic_reads", register, key, client)
-    return _each_key(
+    return _check_per_key(
         "reads are monotonic",
         lambda calls: known.stale_reads(calls, partial(_key_of, client), known.read),
         key,
@@ -171,7 +171,9 @@ def monotonic_reads(
     )
 
 
-def _each_key(name: str, check: Check, key: Key, model: Single, untested: str) -> Claim:
+def _check_per_key(
+    name: str, check: Check, key: Key, model: Single, untested: str
+) -> Claim:
     """Return a property that fails if any key fails, whatever the others give."""
 
     def claim(run: Any) -> Verdict:

@@ -42,7 +42,7 @@ class AttackMeters:
         self._reads: deque[bool] = deque(maxlen=READ_WINDOW)
         self._found: deque[list[bool]] = deque(maxlen=LOOKUP_WINDOW)
 
-    def see(self, verb: str, result: Any) -> None:
+    def record(self, verb: str, result: Any) -> None:
         """Count the result of an honest node's call; None stands for an error too."""
         if verb == "get":
             self._reads.append(result is not None)

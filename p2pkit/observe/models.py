@@ -219,7 +219,7 @@ class Register(NamedTuple):
                 kind, value = "read", call.result
             elif verb == write and call.args:
                 kind, value = "write", call.args[-1]
-            elif verb == cas and len(call.args) > 1 and _swapped(call) != "?":
+            elif verb == cas and len(call.args) > 1 and _cas_result(call) != "?":
                 kind, value = "cas", call.args[-1]
             elif verb in (write, cas):
                 raise _malformed(call)
@@ -241,7 +241,7 @@ def _malformed(call: Call) -> Undecided:
     )
 
 
-def _swapped(call: Call) -> Any:
+def _cas_result(call: Call) -> Any:
     """Return what a compare-and-set reported: None if nothing, "?" if no Boolean."""
     if call.outcome != "ok" or call.result is None:
         return None
@@ -266,7 +266,7 @@ def _search(accesses: list[_Access]) -> list[Call]:
     for one in rest:
         old = frozen(one.call.args[-2]) if one.kind == "cas" else None
         is_read = one.kind == "read" or (
-            one.kind == "cas" and _swapped(one.call) is False
+            one.kind == "cas" and _cas_result(one.call) is False
         )
         actions.append(
             Action(
@@ -284,7 +284,7 @@ def _apply(access: _Access, old: Any, state: Any) -> tuple[Any, Hashable] | None
     if access.kind == "read" and state is not _ANY_STATE and state != after:
         return None
     if access.kind == "cas":
-        swapped = _swapped(access.call)
+        swapped = _cas_result(access.call)
         if state is _ANY_STATE:
             after = after if swapped else state
         elif swapped not in (None, state == old):
@@ -363,7 +363,7 @@ def _stale(
         if one.kind == "read":
             reads.append(one)
             continue
-        swapped = _swapped(one.call) if one.kind == "cas" else None
+        swapped = _cas_result(one.call) if one.kind == "cas" else None
         if swapped is not False:
             writes.append(one)
         if swapped or (one.kind == "write" and one.call.outcome == "ok"):

@@ -23,7 +23,7 @@ from p2pkit.core import (
 )
 from p2pkit.core.events import Trace
 from p2pkit.core.libraries import load
-from p2pkit.observe.epidemic import Receipt, heard_in, receipts
+from p2pkit.observe.epidemic import Receipt, receipt_of, receipts
 from p2pkit.observe.snapshot import Snapshot
 
 if TYPE_CHECKING:
@@ -240,7 +240,7 @@ def hops_of(
         return _hops(what.event, what.node, called)
     if isinstance(what, Finished):
         return _hops(what, source or "", called)
-    is_heard = isinstance(what, Record) and heard_in(what.event) is not None
+    is_heard = isinstance(what, Record) and receipt_of(what.event) is not None
     if is_heard or isinstance(what, (bytes, str, int)):
         return _broadcast_hops(news_of(what, trace), called)
     flights = getattr(what, "flights", what)
@@ -331,7 +331,7 @@ def _hops_of_list(
     return [
         Hop(
             _begin_s(row),
-            _took_s(row),
+            _elapsed_s(row),
             row.source,
             row.target,
             row.kind,
@@ -347,7 +347,7 @@ def _hops_of_list(
 def _of_records(
     rows: list[Record], trace: Iterable[Record], named: Mapping[Any, str]
 ) -> list[Hop]:
-    heard = [row for row in rows if heard_in(row.event) is not None]
+    heard = [row for row in rows if receipt_of(row.event) is not None]
     if heard:
         return _broadcast_hops(news_of(heard[0], heard), named)
     hops = [hop for row in rows for hop in hops_of(row, trace, named)]
@@ -362,7 +362,7 @@ def _begin_s(flight: Any) -> float:
     return float(flight.heard_s if flight.sent_s is None else flight.sent_s)
 
 
-def _took_s(flight: Any) -> float:
+def _elapsed_s(flight: Any) -> float:
     known = flight.sent_s is not None and flight.heard_s is not None
     return float(flight.heard_s - flight.sent_s) if known else 0.0
 
@@ -375,7 +375,7 @@ def news_of(news: Any, trace: Iterable[Record]) -> list[Receipt]:
     LocalProtocolError
         If there are none.
     """
-    if isinstance(news, Record) and (heard := heard_in(news.event)) is not None:
+    if isinstance(news, Record) and (heard := receipt_of(news.event)) is not None:
         kind = type(news.event)
         return receipts(trace, heard.what, kind) or receipts([news], heard.what, kind)
     found = receipts(trace, news)

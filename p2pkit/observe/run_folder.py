@@ -49,7 +49,7 @@ class Unread(Event, frozen=True):
     fields: tuple[Any, ...]
 
 
-class KeptHistory(tuple[Call, ...]):
+class StoredHistory(tuple[Call, ...]):
     """The calls of a stored run; `incomplete` is as in `History`."""
 
     incomplete = ""
@@ -116,7 +116,7 @@ class Kept:
         for one in records:
             self.trace.append(_rebuilt(one, kinds))
         self._snapshot, calls = (_rebuilt(one, kinds) for one in end[:2])
-        self.history = KeptHistory(calls)
+        self.history = StoredHistory(calls)
         self.history.incomplete = "".join(end[2:])
 
     @property
@@ -170,17 +170,19 @@ class Kept:
 
 def save_final(folder: Path, snapshot: Snapshot | None, calls: Iterable[Call]) -> None:
     """Write the final snapshot and the call history that `Kept` loads."""
-    nodes = [_writable(one, details=None) for one in snapshot.nodes] if snapshot else []
+    nodes = (
+        [_serializable(one, details=None) for one in snapshot.nodes] if snapshot else []
+    )
     end = snapshot and Snapshot(snapshot.at_s, tuple(nodes))
     stored, incomplete = list[Call](), getattr(calls, "incomplete", "")
     for call in calls:
-        stored.append(_writable(call, args=(), result=shown(call.result)))
+        stored.append(_serializable(call, args=(), result=shown(call.result)))
         if stored[-1] is not call:
             incomplete = f"the values of {call.verb}() could not be stored"
     (folder / "end.msgpack").write_bytes(canonical([end, stored, incomplete]))
 
 
-def _writable(value: T, **otherwise: Any) -> T:
+def _serializable(value: T, **otherwise: Any) -> T:
     """Return a struct, with the `otherwise` fields replaced if it is unserializable."""
     try:
         canonical(value)

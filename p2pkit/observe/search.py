@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import networkx as nx
 
 from p2pkit.core import Counters, Finished, Record
-from p2pkit.observe.epidemic import heard_in, receipts
+from p2pkit.observe.epidemic import receipt_of, receipts
 from p2pkit.observe.snapshot import Snapshot
 from p2pkit.observe.verdict import Verdict
 from p2pkit.observe.views import linked
@@ -187,7 +187,7 @@ def asked(records: Iterable[Record], node: str) -> list[bytes]:
         heard.what
         for record in records
         if record.node == node
-        and (heard := heard_in(record.event)) is not None
+        and (heard := receipt_of(record.event)) is not None
         and heard.sender is None
     ]
 

@@ -27,7 +27,7 @@ ACTIVE = "active"
 NO_ALIVE_NODES = "No node is alive."
 
 
-def known(snapshot: Snapshot, kind: str | None = ACTIVE) -> ViewGraph:
+def view_graph(snapshot: Snapshot, kind: str | None = ACTIVE) -> ViewGraph:
     """Return the directed graph of the alive nodes' views, with nodes by name.
 
     An edge leads from a node to each peer in its view. `kind` selects the edges, such
@@ -46,12 +46,12 @@ def known(snapshot: Snapshot, kind: str | None = ACTIVE) -> ViewGraph:
 
 def linked(snapshot: Snapshot, kind: str | None = ACTIVE) -> Graph:
     """Return the undirected graph: a link wherever either end knows the other."""
-    return known(snapshot, kind).to_undirected()
+    return view_graph(snapshot, kind).to_undirected()
 
 
 def symmetric(cluster: Watched, kind: str = ACTIVE) -> Verdict:
     """Check that views are symmetric: each node is in its neighbors' views."""
-    graph = known(cluster.snapshot(), kind)
+    graph = view_graph(cluster.snapshot(), kind)
     one_way = [(a, b) for a, b in graph.edges if not graph.has_edge(b, a)]
     total = graph.number_of_edges()
     claim = f"{kind} views are symmetric"
@@ -77,7 +77,7 @@ def connected(cluster: Watched, kind: str | None = ACTIVE) -> Verdict:
 
 def filled(cluster: Watched, size: int, kind: str = ACTIVE) -> Verdict:
     """Check whether every view holds `size` alive peers, or all others if fewer."""
-    graph = known(cluster.snapshot(), kind)
+    graph = view_graph(cluster.snapshot(), kind)
     wanted = min(size, len(graph) - 1)
     short = {name: d for name, d in graph.out_degree if d < wanted}
     claim = f"{kind} views hold {wanted} alive peers"
@@ -113,7 +113,7 @@ def shape(
     path lengths are measured. The default, all nodes, takes a second for 1,000 nodes
     and two minutes for 10,000.
     """
-    directed = known(snapshot, kind)
+    directed = view_graph(snapshot, kind)
     graph = directed.to_undirected()
     n, links = len(graph), graph.number_of_edges()
     into = [degree for _, degree in directed.in_degree]
@@ -138,7 +138,7 @@ def path_length(graph: Graph, sources: int | None = None) -> float:
 
 def degrees(snapshot: Snapshot, kind: str | None = ACTIVE) -> dict[str, int]:
     """Return each alive node's in-degree: the number of views that contain it."""
-    return dict(known(snapshot, kind).in_degree)
+    return dict(view_graph(snapshot, kind).in_degree)
 
 
 def flood_cost(graph: Graph) -> int:

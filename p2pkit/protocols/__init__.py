@@ -12,7 +12,7 @@ from typing import Any
 
 from p2pkit import _addons
 from p2pkit._aliases import getattr_for, moved_names
-from p2pkit.protocols.registry import BUILT_IN, own_targets
+from p2pkit.protocols.registry import BUILT_IN, bundled_targets
 from p2pkit.protocols.registry import PROTOCOLS as PROTOCOLS
 from p2pkit.protocols.registry import describe as describe
 from p2pkit.protocols.registry import named as named
@@ -27,7 +27,7 @@ def _targets(*, installed: bool) -> Iterator[list[str]]:
     """Yield the module and the class of each export, the cheapest to find first."""
     for one in (*BUILT_IN.values(), *_UNREGISTERED):
         yield f"{__name__}.{one}".split(":")
-    yield from (one.split(":") for one in own_targets().values())
+    yield from (one.split(":") for one in bundled_targets().values())
     if installed:
         others = _addons.installed(_addons.PROTOCOLS).values()
         yield from (one.split(":") for some in others for one in some if ":" in one)

@@ -54,7 +54,7 @@ PACKAGE = "p2pkit.protocols"
 FILE_AND_CLASS = re.compile(r"(.+\.py)(?::(\w*))?")
 
 
-def own_targets() -> dict[str, str]:
+def bundled_targets() -> dict[str, str]:
     """Return ``module:Class`` by name for built-in and bundled add-on protocols."""
     kit = {name: f"{PACKAGE}.{one}" for name, one in BUILT_IN.items()}
     return dict(sorted((kit | _addons.bundled(_addons.PROTOCOLS)).items()))
@@ -63,7 +63,9 @@ def own_targets() -> dict[str, str]:
 @cache
 def protocol_packages() -> tuple[str, ...]:
     """Return the packages of p2pkit that hold a registered protocol."""
-    return tuple(dict.fromkeys(one.partition(":")[0] for one in own_targets().values()))
+    return tuple(
+        dict.fromkeys(one.partition(":")[0] for one in bundled_targets().values())
+    )
 
 
 def package_of(module: str) -> str | None:
@@ -84,10 +86,10 @@ class Registry(Mapping[str, type[Any]]):
         return require_protocol(found, f"what is registered as {name!r}")
 
     def __contains__(self, name: object) -> bool:
-        return name in BUILT_IN or name in own_targets() or name in list(self)
+        return name in BUILT_IN or name in bundled_targets() or name in list(self)
 
     def __iter__(self) -> Iterator[str]:
-        return iter({**own_targets(), **_addons.installed(_addons.PROTOCOLS)})
+        return iter({**bundled_targets(), **_addons.installed(_addons.PROTOCOLS)})
 
     def __len__(self) -> int:
         return sum(1 for _ in self)
@@ -136,10 +138,10 @@ def proper_name(name: str) -> str:
     """
     if name in PROTOCOLS:
         return name
-    known = {_plain(one): one for one in reversed(list(PROTOCOLS))}
-    if _plain(name) in known:
-        return known[_plain(name)]
-    near = difflib.get_close_matches(_plain(name), known, 1)
+    known = {_normalize(one): one for one in reversed(list(PROTOCOLS))}
+    if _normalize(name) in known:
+        return known[_normalize(name)]
+    near = difflib.get_close_matches(_normalize(name), known, 1)
     asked = f"do you mean {known[near[0]]}? There" if near else "there"
     names = ", ".join(sorted(PROTOCOLS))
     reason = (
@@ -202,7 +204,7 @@ def _import_file(path: Path) -> ModuleType:
         raise LocalProtocolError(reason) from error
 
 
-def _plain(name: str) -> str:
+def _normalize(name: str) -> str:
     return name.lower().replace("-", "").replace("_", "")
 
 

@@ -71,7 +71,9 @@ def put_then_get(stage: Stage) -> Script:
     return f"{writer} stored {value!r} and {reader} found it."
 
 
-def at_random(action: Callable[[Actor, str], Script]) -> Callable[[Stage], Script]:
+def random_workload(
+    action: Callable[[Actor, str], Script],
+) -> Callable[[Stage], Script]:
     """Return a workload that runs an action at a random node with a fresh word."""
     return lambda stage: action(stage.pick(), stage.word())
 
@@ -83,7 +85,7 @@ SONGS = 8
 """Number of distinct songs; each has several copies, as a search may miss rare ones."""
 
 
-def song_of(node: Actor) -> str:
+def file_keyword(node: Actor) -> str:
     """Return the word in the name of the file that a node shares in a scene."""
     return WORDS[node.index % SONGS]
 
@@ -96,11 +98,14 @@ def share(node: Actor, name: str = "my song.mp3") -> Script:
 
 def share_songs(nodes: Sequence[Actor]) -> Script:
     """Have each of these nodes share a file."""
-    yield [x.share(f"{song_of(x)} song.mp3", song_of(x).encode() * 64) for x in nodes]
+    yield [
+        x.share(f"{file_keyword(x)} song.mp3", file_keyword(x).encode() * 64)
+        for x in nodes
+    ]
     yield 0.5  # let indexes and query routing tables update
 
 
-def agree(stage: Stage, what: str, read: Callable[[Actor], Call]) -> Script:
+def await_agreement(stage: Stage, what: str, read: Callable[[Actor], Call]) -> Script:
     """Wait until `read` gives the same result at every running node; return it."""
 
     def results() -> Script:

@@ -57,9 +57,9 @@ T = TypeVar("T")
 
 Entry = tuple[float, int, Any, Address, bytes | None]
 """A queued event: time, sequence number, target, sender and data. The target is an
-address, a `StreamEnd` if the sender is `NOWHERE`, or a timer if the data is None."""
+address, a `StreamEnd` if the sender is `NO_ADDRESS`, or a timer if the data is None."""
 
-NOWHERE: Address = ("", 0)
+NO_ADDRESS: Address = ("", 0)
 
 DEFAULT_LINK = Link(latency=Constant(0.010))
 """The link used if the fault plan has none: 10 ms, typical within a country."""
@@ -111,7 +111,7 @@ class Simulation:
         self.stream_listeners: dict[Address, SimStreamNode] = {}
         self.between_batches: Callable[[], None] | None = None
         self._ports: dict[str, int] = {}
-        self._sent_before: set[str] = set()
+        self._past_kinds: set[str] = set()
         self.is_running = False
         self._storms = StormGuard()
 
@@ -147,7 +147,7 @@ class Simulation:
         for listeners in listening:
             listeners[address] = node
         if name in self.nodes:
-            self._sent_before.update(self.nodes[name].counters.sent)
+            self._past_kinds.update(self.nodes[name].counters.sent)
         self.nodes[name] = node
         return node
 
@@ -211,7 +211,7 @@ class Simulation:
 
     def kinds_sent(self) -> set[str]:
         """Return the message types that any node has sent, also before a restart."""
-        return self._sent_before.union(*(x.counters.sent for x in self.nodes.values()))
+        return self._past_kinds.union(*(x.counters.sent for x in self.nodes.values()))
 
     def free_address(self, host: str) -> Address:
         """Return an unused address with an ephemeral port on `host`."""
@@ -334,7 +334,7 @@ class Scheduler:
     ) -> NodeTimer:
         """Schedule `call` at `at_s`, which must not be in the past; return a timer."""
         timer = NodeTimer(call, node)
-        heappush(self._heap, (at_s, next(self._order), timer, NOWHERE, None))
+        heappush(self._heap, (at_s, next(self._order), timer, NO_ADDRESS, None))
         return timer
 
     def deliver_at(
@@ -410,7 +410,7 @@ class Scheduler:
             if data is None:
                 to.fire()
                 continue
-            if sender is NOWHERE:
+            if sender is NO_ADDRESS:
                 if to.node.is_reading:
                     to.read(data)
                 else:
@@ -445,7 +445,7 @@ class Scheduler:
     def _node_behind_nat(self, sender: Address, to: Address) -> SimNode | None:
         internet = self._faults.internet
         inside = internet.inbound(sender, to, self.now_s) if internet else None
-        return self.listeners.get(inside or NOWHERE)
+        return self.listeners.get(inside or NO_ADDRESS)
 
     def _report_no_listener(self, sender: Address, to: Address, data: bytes) -> None:
         node = self.listeners.get(sender)
@@ -936,7 +936,7 @@ class SimStreamContext(SimContext):
             return
         if (due_s := scheduler.now_s + delay_s) > end.due_s:
             end.due_s = due_s
-        scheduler.deliver_at(end.due_s, other, NOWHERE, data)
+        scheduler.deliver_at(end.due_s, other, NO_ADDRESS, data)
 
     def connect(self, to: Address) -> None:
         node: Any = self._node

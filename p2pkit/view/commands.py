@@ -14,7 +14,7 @@ import msgspec
 from p2pkit import faults
 from p2pkit.cluster.live.as_python import as_python
 from p2pkit.cluster.live.in_flight import in_flight, wait_for_send
-from p2pkit.cluster.live.journal import spans
+from p2pkit.cluster.live.journal import decimal_steps
 from p2pkit.core import LocalProtocolError, RequestTimeout
 from p2pkit.view import panels
 from p2pkit.view.controller import Controller
@@ -39,7 +39,7 @@ class Command(msgspec.Struct, frozen=True, tag_field="name", tag=str.lower):
     needs: ClassVar[str] = "run"
     """The `Controller` attribute that must not be None: `clock` for virtual time."""
 
-    def do(self, session: Session) -> Reply:
+    def execute(self, session: Session) -> Reply:
         raise NotImplementedError
 
     @classmethod
@@ -51,7 +51,7 @@ class Command(msgspec.Struct, frozen=True, tag_field="name", tag=str.lower):
 class Change(Command, frozen=True):
     """A command that changes the cluster and is recorded in the history."""
 
-    def do(self, session: Session) -> Reply:
+    def execute(self, session: Session) -> Reply:
         desk = session.controller
         return {"said": desk.change(lambda: self.apply(desk))}
 
@@ -263,7 +263,7 @@ class Run(Command, frozen=True):
     speed: Annotated[float, msgspec.Meta(gt=0, le=1000)] | None = None
     needs: ClassVar[str] = "clock"
 
-    def do(self, session: Session) -> Reply:
+    def execute(self, session: Session) -> Reply:
         clock = session.controller.clock
         assert clock is not None
         clock.speed = self.speed or clock.speed
@@ -277,7 +277,7 @@ class Step(Command, frozen=True):
 
     needs: ClassVar[str] = "clock"
 
-    def do(self, session: Session) -> Reply:
+    def execute(self, session: Session) -> Reply:
         desk = session.controller
         assert desk.clock is not None
         desk.clock.halt()
@@ -290,7 +290,9 @@ class Step(Command, frozen=True):
         first = flying[0]
         states = {one.name: one.state for one in desk.cluster}
         if states.get(first["target"]) != "alive":  # `step` would skip past it
-            for span_s in list(spans(desk.cluster.now(), first["arrives_s"])) or [0]:
+            for span_s in list(
+                decimal_steps(desk.cluster.now(), first["arrives_s"])
+            ) or [0]:
                 desk.cluster.advance(span_s)
             return "{label} from {source} reached {target}, which is down.".format_map(
                 first
@@ -319,11 +321,11 @@ class Rewind(Command, frozen=True):
     keep: Count = 0
     needs: ClassVar[str] = "clock"
 
-    def do(self, session: Session) -> Reply:
+    def execute(self, session: Session) -> Reply:
         desk = session.controller
         assert desk.clock is not None
         desk.clock.halt()
-        at_s = max(self.at_s, desk.first_s)
+        at_s = max(self.at_s, desk.start_s)
         desk.cluster.rewind(at_s, keep=max(self.keep, desk.first_call))
         return {"said": f"Rewound to {desk.cluster.now():.3f} s. Try something else."}
 
@@ -336,7 +338,7 @@ class Details(Command, frozen=True):
 
     node: Name
 
-    def do(self, session: Session) -> Reply:
+    def execute(self, session: Session) -> Reply:
         return {"value": panels.node_sections(session.controller, self.node)}
 
 
@@ -350,7 +352,7 @@ class Traffic(Command, frozen=True):
     def is_supported(cls, session: Session) -> bool:
         return hasattr(session.controller.cluster, "traffic")
 
-    def do(self, session: Session) -> Reply:
+    def execute(self, session: Session) -> Reply:
         return {"value": panels.link_sections(session.controller, self.a, self.b)}
 
 
@@ -361,7 +363,7 @@ class Message(Command, frozen=True):
     index: Count
     needs: ClassVar[str] = "cluster"
 
-    def do(self, session: Session) -> Reply:
+    def execute(self, session: Session) -> Reply:
         mark = session.frame_store.mark(self.frame, self.index)
         return {"value": panels.mark_content(session.controller, mark)}
 
@@ -373,9 +375,9 @@ class Python(Command, frozen=True):
     def is_supported(cls, session: Session) -> bool:
         return super().is_supported(session) and not session.controller.is_paced
 
-    def do(self, session: Session) -> Reply:
+    def execute(self, session: Session) -> Reply:
         desk = session.controller
-        return {"value": as_python(desk.cluster, desk.first_call, desk.first_s)}
+        return {"value": as_python(desk.cluster, desk.first_call, desk.start_s)}
 
 
 class Tidy(Command, frozen=True):
@@ -383,7 +385,7 @@ class Tidy(Command, frozen=True):
 
     needs: ClassVar[str] = "cluster"
 
-    def do(self, session: Session) -> Reply:
+    def execute(self, session: Session) -> Reply:
         session.relayout()
         return {}
 
@@ -398,7 +400,7 @@ class Switch(Command, frozen=True):
     def is_supported(cls, session: Session) -> bool:
         return session.menu is not None
 
-    def do(self, session: Session) -> Reply:
+    def execute(self, session: Session) -> Reply:
         session.switch(self.protocol, self.virtual)
         return {}
 
@@ -433,4 +435,4 @@ def run_command(session: Session, name: str, arguments: Any) -> Reply:
     if not command.is_supported(session):
         reason = f"this view cannot {name}; it can {', '.join(commands_for(session))}"
         raise LocalProtocolError(reason)
-    return command.do(session)
+    return command.execute(session)

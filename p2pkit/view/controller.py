@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from p2pkit import faults
 from p2pkit.cluster.director import Director, Outcome, director
-from p2pkit.cluster.live.journal import spans, state_of
+from p2pkit.cluster.live.journal import decimal_steps, state_of
 from p2pkit.core import ClusterError, LocalProtocolError, format_address
 from p2pkit.view.messages import error_message
 
@@ -48,7 +48,7 @@ class Controller:
         self.churn_control = ChurnControl(cluster)
         # The point at which the view was opened; a rewind cannot go further back.
         self.first_call = cluster.journal.count if self.run else 0
-        self.first_s: float = cluster.now()
+        self.start_s: float = cluster.now()
 
     def index(self, name: str) -> int:
         """Return the index of a node by its name."""
@@ -83,9 +83,9 @@ class Controller:
     def on_rewind(self, at_s: float) -> None:
         """Discard the history and settings that a rewind has undone."""
         self.run, count = self.cluster.run, self.cluster.journal.count
-        self.first_call, self.first_s = (
+        self.first_call, self.start_s = (
             min(self.first_call, count),
-            min(self.first_s, at_s),
+            min(self.start_s, at_s),
         )
         kept = [
             one
@@ -180,7 +180,7 @@ class Clock:
         with cluster.journal.lock, cluster.run.carrier.lock:
             now_s, base_s = cluster.now(), self._last_call_s()
             until_s = base_s + round(now_s - base_s + TICK_S * self.speed, 9)
-            for span_s in spans(now_s, until_s):
+            for span_s in decimal_steps(now_s, until_s):
                 cluster.advance(span_s)
             cluster.journal.checkpoints.append(state_of(cluster.run))
 
@@ -241,13 +241,13 @@ class ChurnControl:
                 if away := [i for i in last.nodes if cluster[i].state == "dead"]:
                     cluster.restart(away)
             if per_minute:
-                self._begin(per_minute)
+                self._start_churn(per_minute)
 
     def rewind_to(self, count: int) -> None:
         """Restore the setting that applied after `count` calls in the journal."""
         self._settings = [one for one in self._settings if one.calls <= count]
 
-    def _begin(self, per_minute: float) -> None:
+    def _start_churn(self, per_minute: float) -> None:
         nodes = enumerate(self._cluster)
         alive = [i for i, one in nodes if one.state == "alive"][STABLE_NODES:]
         if not alive:

@@ -63,18 +63,18 @@ class _Row:
 
     def __init__(self, bucket: Mapping[str, Any], space: int) -> None:
         self.low, self.high = bucket["low"] / space, bucket["high"] / space
-        self.held = {int(Id.parse(one)) / space for one in bucket["contacts"]}
+        self.contacts = {int(Id.parse(one)) / space for one in bucket["contacts"]}
 
 
 def _draw_row(ax: Axes, number: int, row: _Row, ids: list[float], k: int) -> None:
     inside = [one for one in ids if row.low <= one < row.high]
-    free = [one for one in inside if one not in row.held]
+    free = [one for one in inside if one not in row.contacts]
     ax.barh(
         number, row.high - row.low, left=row.low, height=0.66,
         color=RANGE, edgecolor="#8898aa", linewidth=0.8,
     )  # fmt: skip
     ax.plot(free, [number] * len(free), "o", color=UNKNOWN, markersize=4)
-    held = sorted(row.held)
+    held = sorted(row.contacts)
     ax.plot(held, [number] * len(held), "o", color=KNOWN, markersize=5)
     label = f"holds {len(held)} of {len(inside)}" + (", full" if len(held) == k else "")
     ax.annotate(label, (1.02, number), va="center", fontsize=9)

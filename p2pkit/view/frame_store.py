@@ -38,7 +38,7 @@ class FrameStore:
         self.film, self._layouter = Film(MAX_HISTORY_ITEMS), Layouter(layout, id_bits)
         self.key: int | None = None  # the path's target key, if it is a lookup
         self.colors = message_colors(important[: len(MESSAGE_COLORS)])
-        self._is_declared = bool(important)
+        self._fixed_colors = bool(important)
         self._number = self._offset = 0  # last frame number; offset of the feed's
 
     @property
@@ -81,7 +81,7 @@ class FrameStore:
 
     def add_colors(self, kinds: Iterable[str]) -> None:
         """Give the remaining colors to new message types, unless some are declared."""
-        if not self._is_declared and len(self.colors) < len(MESSAGE_COLORS):
+        if not self._fixed_colors and len(self.colors) < len(MESSAGE_COLORS):
             wanted = list(dict.fromkeys([*self.colors, *kinds]))[: len(MESSAGE_COLORS)]
             if len(wanted) > len(self.colors):
                 self.colors = message_colors(wanted)

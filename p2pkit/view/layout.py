@@ -82,7 +82,7 @@ def choose(graph: Overlay) -> str:
         return "circle"
     in_layers = "tree" if len(graph) <= MAX_LAYERED_NODES else "radial"
     has_tree = EAGER in kinds and _has_tree(graph)
-    return in_layers if has_tree else _by_shape(graph, in_layers)
+    return in_layers if has_tree else _choose_by_shape(graph, in_layers)
 
 
 def _has_eager(shown: Any) -> bool:
@@ -95,7 +95,7 @@ def _has_tree(graph: Overlay) -> bool:
     return largest > MIN_TREE_SHARE * sum(degree > 0 for _, degree in graph.degree)
 
 
-def _by_shape(graph: Overlay, in_layers: str) -> str:
+def _choose_by_shape(graph: Overlay, in_layers: str) -> str:
     links = undirected_links(graph)
     if nx.is_tree(links):
         return in_layers
@@ -254,10 +254,10 @@ class Layouter:
         self.places: Places = {}
         self.layout: str | None = None
         if isinstance(layout, Mapping):
-            self._given: Mapping[str, Place] = layout
-            self._wanted = None
+            self._pinned: Mapping[str, Place] = layout
+            self._requested = None
         else:
-            self._given, self._wanted = {}, layout_name(layout)
+            self._pinned, self._requested = {}, layout_name(layout)
         self._id_bits, self._last_layout_size = id_bits, 0
         self._shown: Any = None
         self._lock = threading.Lock()
@@ -274,7 +274,7 @@ class Layouter:
             for name in [name for name in self.places if name not in shown.nodes]:
                 del self.places[name]
             newcomers = [name for name in shown.nodes if name not in self.places]
-            is_open = self.layout is None and not self._given and bool(shown.edges)
+            is_open = self.layout is None and not self._pinned and bool(shown.edges)
             if self.awaits_tree and _has_eager(shown):
                 is_open = _has_tree(self._graph(shown))
             if not newcomers and not is_open:
@@ -285,14 +285,14 @@ class Layouter:
             graph = self._graph(shown, self._is_circular())
             # Sybils all fall into one gap, where they would cover each other.
             roles = (graph.nodes[name].get("role") for name in newcomers)
-            if self.layout == "circle" and not self._given and ATTACKER in roles:
+            if self.layout == "circle" and not self._pinned and ATTACKER in roles:
                 return self._arrange(self._graph(shown))
             return self._join(graph, newcomers)
 
     @property
     def awaits_tree(self) -> bool:
         """Whether a broadcast tree that forms later would change the layout."""
-        is_free = self._wanted is None and not self._given
+        is_free = self._requested is None and not self._pinned
         return is_free and self.layout in ("force", "loop")
 
     def relayout(self, layout: str | None = None) -> Places:
@@ -302,7 +302,7 @@ class Layouter:
         """
         with self._lock:
             if layout is not None:
-                self._wanted, self._given = layout_name(layout), {}
+                self._requested, self._pinned = layout_name(layout), {}
             if self._shown is None:
                 return {}
             return self._arrange(self._graph(self._shown))
@@ -310,18 +310,18 @@ class Layouter:
     def place_of_key(self, key: int) -> Place | None:
         """Return a key's position in the current layout, if that is based on ids."""
         with self._lock:
-            if self.layout is None or self._given:
+            if self.layout is None or self._pinned:
                 return None
             graph = self._graph(self._shown, is_bare=True)
             return place_of_key(graph, key, self.layout, self.places)
 
     def _is_circular(self) -> bool:
-        return self.layout in ("circle", "id-circle", "loop") and not self._given
+        return self.layout in ("circle", "id-circle", "loop") and not self._pinned
 
     def _needs_relayout(self, newcomers: int) -> bool:
         there = len(self.places) + newcomers
         has_doubled = newcomers >= MIN_NEW_NODES and there >= 2 * self._last_layout_size
-        return not self._given and (len(self.places) == 0 or has_doubled)
+        return not self._pinned and (len(self.places) == 0 or has_doubled)
 
     def _graph(self, shown: Any, is_bare: bool = False) -> Overlay:
         graph = overlay_of(shown, is_bare)
@@ -332,14 +332,14 @@ class Layouter:
 
     def _arrange(self, graph: Overlay) -> Places:
         before = self.places
-        if self._given:
-            known = {name: self._given[name] for name in graph if name in self._given}
+        if self._pinned:
+            known = {name: self._pinned[name] for name in graph if name in self._pinned}
             self.places = known
             self._join(graph, [name for name in graph if name not in known])
         else:
-            name = self._wanted or choose(graph)
+            name = self._requested or choose(graph)
             self.places = places(graph, name)
-            self.layout = name if self._wanted or graph.edges else None
+            self.layout = name if self._requested or graph.edges else None
         self._last_layout_size = len(graph)
         return {
             name: place
@@ -348,7 +348,7 @@ class Layouter:
         }
 
     def _join(self, graph: Overlay, newcomers: list[str]) -> Places:
-        found = {name: self._given[name] for name in newcomers if name in self._given}
+        found = {name: self._pinned[name] for name in newcomers if name in self._pinned}
         rest = [name for name in newcomers if name not in found]
         if rest:
             found |= self._new_positions(graph, rest)
@@ -360,7 +360,7 @@ class Layouter:
         if self.layout == "id-circle":
             exact = id_circle(graph)
             return {name: exact[name] for name in newcomers}
-        if self.layout in ("circle", None) and not self._given:
+        if self.layout in ("circle", None) and not self._pinned:
             return insert_on_circle(newcomers, id_order(graph), self.places)
         if self.layout == "loop":
             return insert_on_circle(newcomers, natural_key, self.places)

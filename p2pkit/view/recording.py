@@ -74,8 +74,8 @@ class Recorder:
     def __init__(self, session: Session, folder: Path) -> None:
         folder.mkdir(parents=True, exist_ok=True)
         self.path, self.session = folder / f"{secrets.token_hex(6)}.html", session
-        self._first = session.hello(live=False) | _tables(session)
-        _write(self.path, self._first)
+        self._initial = session.hello(live=False) | _tables(session)
+        _write(self.path, self._initial)
         session.subscribe(self)
         session.start()
         atexit.register(self.close)
@@ -83,7 +83,7 @@ class Recorder:
     @property
     def frame(self) -> str:
         """HTML that embeds the page from a folder ``recordings`` next to it."""
-        title = html.escape(f"Recording: {self._first['about']['title']}")
+        title = html.escape(f"Recording: {self._initial['about']['title']}")
         source = f"recordings/{self.path.name}"
         return (
             f'<iframe class="recording" loading="lazy" src="{source}" '
@@ -106,8 +106,8 @@ class Recorder:
         atexit.unregister(self.close)
         frames = self.session.frame_store.first_frames()
         last = self.session.hello(live=False, frames=frames)
-        hello = self._first | {name: last[name] for name in ("film", "colors")}
-        hello["places"] = last["places"] | self._first["places"]
+        hello = self._initial | {name: last[name] for name in ("film", "colors")}
+        hello["places"] = last["places"] | self._initial["places"]
         if len(frames) > 1:
             hello["settings"] = hello["settings"] | {"at_s": frames[0].at_s}
         _write(self.path, hello | _contents(self.session, frames))

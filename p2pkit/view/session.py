@@ -157,7 +157,7 @@ class Session:
         """Show a menu of protocols."""
         self.menu = menu
         self.broadcast(
-            {"type": "about", "changes": self._about(live=not self.has_ended)}
+            {"type": "about", "changes": self._metadata(live=not self.has_ended)}
         )
 
     def follow_rewind(self) -> bool:
@@ -236,7 +236,7 @@ class Session:
         with self._lock:
             return {
                 "type": "hello",
-                "about": self._about(live=live and not self.has_ended),
+                "about": self._metadata(live=live and not self.has_ended),
                 **self.frame_store.initial_state(
                     frames or self.frame_store.last_frames()
                 ),
@@ -369,7 +369,7 @@ class Session:
                 if count:
                     self.play(path, None)
 
-    def _about(self, *, live: bool) -> dict[str, Any]:
+    def _metadata(self, *, live: bool) -> dict[str, Any]:
         menu = self.menu if live else None
         return {
             "title": "Overlay",

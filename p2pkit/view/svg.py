@@ -71,7 +71,7 @@ class Drawing:
         reach = CIRCLE_RADIUS if self._is_round else HALF_WIDTH
         self._scale = reach
         usual = max(2.5, min(9.0, 300 / max(len(picture.dots), 1)))
-        self.at = {dot.name: self.point(dot.place) for dot in picture.dots}
+        self.points = {dot.name: self.point(dot.place) for dot in picture.dots}
         self.radii = {dot.name: usual * dot.size for dot in picture.dots}
         self._repeats = _repeats(picture.path)
         self.labels = self._labels()
@@ -89,7 +89,7 @@ class Drawing:
 
     def curve(self, line: Line) -> Curve:
         """Return a hop's curve; on a circle it bends inward, away from the labels."""
-        start, end = self.at[line.source], self.at[line.target]
+        start, end = self.points[line.source], self.points[line.target]
         # Bend less between nearby nodes, or the curve would be a hairpin.
         bend = BEND * min(1.0, dist(start, end) / CIRCLE_RADIUS) * self._is_round
         x, y = ((a + b) / 2 for a, b in zip(start, end, strict=True))
@@ -106,7 +106,7 @@ class Drawing:
         place = self._repeats.get(line.number, 0)
         if not place:
             return 0.0, 0.0
-        a, b = (self.at[name] for name in sorted((line.source, line.target)))
+        a, b = (self.points[name] for name in sorted((line.source, line.target)))
         across, down = b[0] - a[0], b[1] - a[1]
         long = hypot(across, down) or 1.0
         step = PARALLEL_OFFSET * ((place + 1) // 2) * (1 if place % 2 else -1)
@@ -135,8 +135,8 @@ class Drawing:
     def _labels(self) -> list[Label]:
         dots = self.picture.dots
         if self._is_round:
-            return labels_on_circle(dots, self.at, self.radii, (CENTER, CENTER))
-        return labels_beside_dots(dots, self.at, self.radii)
+            return labels_on_circle(dots, self.points, self.radii, (CENTER, CENTER))
+        return labels_beside_dots(dots, self.points, self.radii)
 
     def _legend(self, y: int) -> tuple[list[LegendSlot], int]:
         spots, x = [], 20.0
@@ -414,7 +414,7 @@ def _branches(drawing: Drawing) -> str:
 
 def _edge_group(strand: EdgeGroup, drawing: Drawing) -> str:
     """Draw all edges of a kind as one path, a tenth the size of separate elements."""
-    at = drawing.at
+    at = drawing.points
     strokes = [
         f"M{at[a][0]:.0f} {at[a][1]:.0f}L{at[b][0]:.0f} {at[b][1]:.0f}"
         for a, b in strand.pairs
@@ -450,7 +450,7 @@ def _number(line: Line, at: Place) -> str:
 
 
 def _dot(dot: Dot, drawing: Drawing) -> str:
-    at, radius = drawing.at[dot.name], drawing.radii[dot.name]
+    at, radius = drawing.points[dot.name], drawing.radii[dot.name]
     style = f'fill="{dot.fill}" stroke="{dot.ring}" stroke-width="{dot.ring_width:g}"'
     return shape(dot.shape, at, radius, style, escape(dot.title))
 

@@ -547,7 +547,7 @@ def test_a_queue_that_two_nodes_share_is_refused() -> None:
             cluster[1].run(lambda node: node.jobs.put_nowait(1))
 
 
-def test_a_program_cannot_take_over_ctrl_c() -> None:
+def test_program_cannot_override_the_sigint_handler() -> None:
     before = signal.getsignal(signal.SIGINT)
 
     run(lambda _: signal.signal(signal.SIGINT, signal.SIG_IGN) and None)

@@ -99,7 +99,7 @@ def test_locally_defined_class_can_be_an_attacker(carrier: str) -> None:
 
 
 @pytest.mark.slow
-def test_killing_an_attacker_ends_no_honest_process() -> None:
+def test_killing_an_attacker_leaves_honest_processes_running() -> None:
     with started("real", nodes=3, processes=3, config=SHORT_TIMEOUT) as cluster:
         attackers = cluster.add_attackers(Eclipse, 2, target=KEY)
 

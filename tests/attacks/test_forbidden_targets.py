@@ -13,7 +13,7 @@ from p2pkit.core import Address, ClusterError, ForbiddenTarget, TransportError
 from p2pkit.core.addresses import OUTSIDE_CLUSTER
 from p2pkit.faults import Packet, Verdict
 from p2pkit.net.node import address_of
-from p2pkit.net.streams import both_sockets
+from p2pkit.net.streams import dual_sockets
 from p2pkit.protocols import Kademlia
 from tests.support.trespasser import Errand, Go, Trespasser
 
@@ -31,7 +31,7 @@ class Trap:
     """Sockets outside the cluster that must receive nothing."""
 
     def __init__(self, host: str) -> None:
-        self.datagrams, self.streams = both_sockets((host, 0))
+        self.datagrams, self.streams = dual_sockets((host, 0))
         self.address = address_of(self.datagrams)
 
     def caught(self) -> list[str]:

@@ -80,7 +80,7 @@ def test_a_capture_shows_the_spoofed_packet_and_the_reply_to_the_victim(
     assert reply[KRPC].answers(PING)
 
 
-def test_no_packet_leaves_if_one_names_an_outsider_or_is_not_plain_udp(cluster):
+def test_batch_with_an_outside_address_or_non_udp_packet_is_not_sent(cluster):
     a, b = cluster.addresses[:2]
     with trap_in(cluster) as trap:
         outside = trap.getsockname()
@@ -145,7 +145,7 @@ def test_forge_rejects_mixed_kinds_and_too_many_packets(cluster):
         cluster.forge(packet(a, b, id=(1, 2000)))
 
 
-def test_the_attackers_of_the_scene_and_its_honest_nodes_reach_no_outsider():
+def test_no_node_in_the_attack_scene_reaches_an_outside_address():
     with start_scene("eclipse", 3, 1) as cluster, trap_in(cluster) as trap:
         director(cluster).act("start_attack", sybils=1)
 

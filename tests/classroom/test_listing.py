@@ -21,7 +21,7 @@ def test_method_is_shown_alone_with_its_file_and_lines():
     assert "<script" not in page
 
 
-def test_decorators_belong_to_the_part_they_decorate():
+def test_listing_includes_decorators():
     assert "@classmethod" in str(listing("p2pkit.core.addresses", "Id.parse"))
 
 

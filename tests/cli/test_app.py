@@ -149,6 +149,6 @@ def test_non_loopback_addresses_require_allow_outside():
 
 
 @pytest.mark.slow
-def test_wrong_usage_has_status_two(p2pkit):
+def test_usage_error_exits_with_status_2(p2pkit):
     assert p2pkit("node", "kademlia").returncode == 2
     assert p2pkit("nonsense").returncode == 2

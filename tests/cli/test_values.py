@@ -33,7 +33,7 @@ class Config(Settings, frozen=True, kw_only=True):
     name: str = ""
 
 
-def test_arguments_are_read_by_their_annotations():
+def test_arguments_are_parsed_by_their_type_annotations():
     assert arguments(Verbs.put, ["hello"]) == [b"hello"]
     assert arguments(Verbs.put, ["hex:00ff", "7"]) == [b"\x00\xff", 7]
     assert arguments(Verbs.get, [HEX]) == [int(HEX, 16)]
@@ -79,7 +79,7 @@ def test_results_become_json():
     assert to_json(("::1", 5)) == "[::1]:5"
 
 
-def test_an_event_is_a_line_with_ids_in_hex():
+def test_event_is_formatted_as_one_line_with_hex_ids():
     step = Step(3, 1, 0.0, 0.5, "answered", (4,))
     line = event_line(Finished(1, "lookup", 2, True, 0.0, (step,)), 1.5)
 

@@ -149,7 +149,7 @@ def slow(stage):
     yield 2.5
 
 
-def test_a_workload_keeps_to_its_concurrency_and_can_be_paused():
+def test_workload_respects_its_concurrency_limit_and_can_be_paused():
     kind = described(scene=Scene(slow, concurrency=2))
     with start_scene(kind, 3, carrier="virtual") as cluster:
         it, began_s = director(cluster), cluster.now()

@@ -73,7 +73,7 @@ def sent(cluster: Cluster) -> int:
 
 
 @pytest.mark.slow
-def test_the_first_frame_is_the_whole_cluster(cluster: Cluster) -> None:
+def test_first_frame_holds_the_full_cluster_state(cluster: Cluster) -> None:
     viewer = Viewer(cluster)
 
     assert viewer.agrees(), viewer.difference()
@@ -207,7 +207,7 @@ def test_marks_show_delivered_and_lost_messages(carrier: str) -> None:
         assert [round(m.took_s, 6) for m in marks] == [0.02, 0.02, 0.0]
 
 
-def test_the_steps_of_a_lookup_are_marks(carrier: str) -> None:
+def test_lookup_steps_appear_in_the_feed_as_marks(carrier: str) -> None:
     with Cluster(Kademlia, 12, 2, seed=7, carrier=carrier) as cluster:
         viewer = Viewer(cluster)
         cluster[3].lookup(5)

@@ -107,7 +107,7 @@ def test_consecutive_takes_return_at_most_once_per_interval():
     for number in range(2, 8):
         one.push(Frame(number=number, at_s=float(number), let_go=1))
         assert one.take(5)
-        beats.append((time.monotonic() - telemetry.SETTLE_S) // telemetry.PACE_S)
+        beats.append((time.monotonic() - telemetry.SETTLE_S) // telemetry.TICK_S)
 
     assert sorted(set(beats)) == beats
 

@@ -195,7 +195,7 @@ def test_returned_object_still_sees_the_notebooks_globals(kernel):
     assert kernel.value("[one.scaled() for one in made]") == [2, 2]
 
 
-def test_settings_hold_enums_and_annotations_may_be_postponed(kernel):
+def test_settings_support_enums_and_postponed_annotations(kernel):
     cell = """from __future__ import annotations
 class Tuned(Settings, frozen=True):
     level: Level | None = None
@@ -354,7 +354,7 @@ def test_a_module_that_cannot_be_pickled_warns_only_if_it_was_edited(kernel):
 
 
 @pytest.mark.slow
-def test_cd_moves_neither_classes_nor_run_folders(kernel):
+def test_changing_directory_does_not_affect_classes_or_run_folders(kernel):
     write(kernel, "moved", 1)
     kernel.run("""
         import moved
@@ -398,7 +398,7 @@ def test_a_cell_that_runs_again_closes_its_cluster(fresh, carrier):
     fresh.run("c.close()")
 
 
-def test_without_cell_ids_the_same_text_is_the_same_cell(fresh):
+def test_cells_without_ids_are_identified_by_their_source(fresh):
     for cell in ("c = new()", "c = new()", "c = new()  # another cell"):
         fresh.run(cell)
 

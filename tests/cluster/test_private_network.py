@@ -164,7 +164,7 @@ def test_every_private_cluster_has_the_same_addresses_and_its_own_network() -> N
         assert len({network_of(host.pid) for host in hosts_of()} - others) == 2
 
 
-def test_nodes_may_share_an_address_inside() -> None:
+def test_nodes_can_share_an_address_in_a_private_network() -> None:
     with Cluster(
         Pinger, nodes=3, seed=7, network="private", addresses="shared"
     ) as cluster:
@@ -265,7 +265,7 @@ def test_requests_to_a_dead_supervisor_raise() -> None:
 
 @thorough
 @pytest.mark.timeout(180)  # all of the above once more
-def test_private_network_works_without_root_rights(ordinary_user: OrdinaryUser) -> None:
+def test_private_network_works_without_root(ordinary_user: OrdinaryUser) -> None:
     path = "tests/cluster/test_private_network.py"
 
     report = ordinary_user.pytest(path, "-k", "not rights", limit_s=170)

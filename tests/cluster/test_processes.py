@@ -218,7 +218,7 @@ def test_kill_and_pause_signal_a_single_node_process(
 
 
 @pytest.mark.slow
-def test_rules_reach_a_process_that_was_paused_or_is_new(each_alone: Cluster) -> None:
+def test_fault_rules_apply_to_resumed_and_new_processes(each_alone: Cluster) -> None:
     each_alone.pause(1)
     each_alone.kill(2)
     each_alone.partition([[0], [1, 2]])
@@ -440,7 +440,7 @@ def test_sixteen_nodes_in_sixteen_processes_find_a_value() -> None:
         assert {cluster[index].get(key) for index in range(16)} == {b"hello"}
 
 
-def test_a_closed_cluster_refuses_work(each_alone: Cluster) -> None:
+def test_closed_cluster_rejects_calls(each_alone: Cluster) -> None:
     each_alone.close()
     each_alone.close()
 

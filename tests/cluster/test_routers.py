@@ -147,7 +147,7 @@ def test_rfc_3489_client_finds_the_same_nat_types(real):
 
 
 @pytest.mark.slow
-def test_capture_shows_a_punch_before_and_after_translation(real):
+def test_capture_shows_hole_punching_before_and_after_translation(real):
     with real.routers.capture(4) as sides, real.capture() as everywhere:
         real.routers.path(4, 1)
 
@@ -279,7 +279,7 @@ def test_protocols_survive_loss_restarts_and_a_dead_relay(where, kind, works):
 
 @pytest.mark.slow
 @needs_routers
-def test_an_ordinary_user_gets_routers(ordinary_user):
+def test_nats_work_without_root(ordinary_user):
     code = (
         "from p2pkit.classroom.experiments.routers import street\n"
         "with street(network='private') as net: print(net.routers.path(4, 8))"
@@ -290,7 +290,7 @@ def test_an_ordinary_user_gets_routers(ordinary_user):
 
 @thorough
 @needs_routers
-def test_an_ordinary_user_passes_these_tests(ordinary_user):
+def test_nat_suite_passes_without_root(ordinary_user):
     chosen = "not ordinary and not virtual and not 300"
 
     assert " passed" in ordinary_user.pytest(__file__, "-k", chosen, limit_s=280)

@@ -251,7 +251,7 @@ def test_missing_program_is_not_blamed_on_an_unreadable_path_entry(
 
 @pytest.mark.slow
 @pytest.mark.timeout(180)  # all of the above once more
-def test_spawning_works_without_root_rights(ordinary_user: OrdinaryUser) -> None:
+def test_spawning_works_without_root(ordinary_user: OrdinaryUser) -> None:
     path = "tests/cluster/test_spawned.py"
 
     report = ordinary_user.pytest(path, "-k", "not rights", limit_s=170)
@@ -270,7 +270,7 @@ def test_a_fault_that_would_miss_traffic_between_programs_is_an_error(
         assert (cluster.run.rules, cluster.run.link) == ((), None)
 
 
-def test_a_fault_beside_one_program_is_applied_with_a_warning(
+def test_fault_with_one_spawned_program_is_applied_with_a_warning(
     cluster: Cluster, caplog: pytest.LogCaptureFixture
 ) -> None:
     with cluster.spawn(SLEEP), cluster.faults(Loss(0.5)):

@@ -21,11 +21,13 @@ def cluster():
 
 def sent(held):
     return [
-        weight.wire.sent for one in held.ask("weigh") for weight in one.nodes.values()
+        weight.wire.sent
+        for one in held.request_all("weigh")
+        for weight in one.nodes.values()
     ]
 
 
-def test_held_hosts_send_nothing(cluster):
+def test_suspended_hosts_send_nothing(cluster):
     with suspend_hosts(cluster.run) as held:
         first, second = sent(held), sent(held)
 
@@ -52,7 +54,7 @@ def test_hosts_resume_and_process_queued_requests(cluster):
 
 
 @pytest.mark.slow
-def test_a_host_that_cannot_answer_is_left_out(cluster, monkeypatch):
+def test_unresponsive_host_is_skipped(cluster, monkeypatch):
     monkeypatch.setattr(holding, "SUSPEND_TIMEOUT_S", 0.2)
     stuck = cluster.run.carrier.begin(1, "call", "n01", "hang", (), {})
 

@@ -29,7 +29,7 @@ def test_accepts_a_message_of_exactly_the_maximum_length():
     assert framing.split(bytearray(framing.wrap(b"four"))) == [b"four"]
 
 
-def test_a_length_above_the_bound_is_refused_before_its_bytes_arrive():
+def test_oversized_length_is_rejected_before_the_payload_arrives():
     with pytest.raises(FrameTooLarge, match="5 bytes was announced, and at most 4"):
         LengthPrefix(max_bytes=4).split(bytearray(b"\x00\x00\x00\x05"))
 

@@ -33,7 +33,7 @@ def test_on_the_wire_a_message_is_a_map_tagged_with_its_class():
     assert wire == b"\x82\xa4type\xa5Hello\xa4name\xa1a"
 
 
-def test_a_codec_for_one_type_alone_works_as_well():
+def test_codec_supports_a_single_message_type():
     codec = MsgpackCodec(Hello)
 
     assert codec.decode(codec.encode(Hello("a"))) == Hello("a")

@@ -51,7 +51,7 @@ def test_reply_is_delivered_to_the_caller_once(ctx, requests):
     assert requests.settle(PEER, message.tid) is None
 
 
-def test_a_reply_from_another_address_does_not_count(ctx, requests):
+def test_reply_from_another_address_is_ignored(ctx, requests):
     log = ask(requests)
     _, message = ctx.take(Ask)
 
@@ -90,7 +90,7 @@ def test_only_the_first_resend_reports_the_peer_as_slow(ctx, requests):
     assert (before, log.calls) == ([], ["slow"])
 
 
-def test_a_late_reply_counts_until_the_deadline(ctx, requests):
+def test_late_reply_is_accepted_before_the_deadline(ctx, requests):
     log = ask(requests)
     ctx.advance(1.9)
     _, message = ctx.take_all(Ask)[0]

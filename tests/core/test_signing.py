@@ -38,6 +38,6 @@ def test_flipped_bit_in_key_signature_or_data_fails_verification():
     assert not verify(bytes([public[0] ^ 1]) + public[1:], signature, data)
 
 
-def test_keys_and_signatures_of_wrong_length_are_simply_not_valid():
+def test_wrong_length_key_or_signature_fails_verification():
     assert not verify(b"short", bytes(64), b"")
     assert not verify(bytes(32), b"short", b"")

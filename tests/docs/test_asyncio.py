@@ -32,7 +32,7 @@ def python(folder: Path, *arguments: str, status: int = 0) -> str:
     return run.stdout
 
 
-def test_both_bugs_of_the_page_are_found(tmp_path: Path) -> None:
+def test_both_documented_bugs_are_found(tmp_path: Path) -> None:
     expected = next(text for kind, _, text in BLOCKS if kind == "text")
 
     found = python(tmp_path, *TEST, "--seeds", "10", status=1)

@@ -42,7 +42,7 @@ def printed(cell: Any) -> str:
     return "".join(texts + [data["text/plain"] for data in values])
 
 
-def test_each_cell_prints_what_the_page_says(page: list[tuple[Any, str]]) -> None:
+def test_each_cell_prints_its_documented_output(page: list[tuple[Any, str]]) -> None:
     options = ELLIPSIS | NORMALIZE_WHITESPACE
     checked = [(expected, printed(cell)) for cell, expected in page if expected]
 

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.sockets
 
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform == "win32", reason="needs POSIX signals")
-def test_the_node_of_the_page_passes_and_then_fails_under_a_partition(tmp_path):
+def test_example_node_passes_and_then_fails_under_a_partition(tmp_path):
     node, *sessions = BLOCK.findall(PAGE.with_name("maelstrom.md").read_text("utf-8"))
     (tmp_path / node[1]).write_text(node[2])
     (tmp_path / node[1]).chmod(0o755)

@@ -49,7 +49,7 @@ def test_relative_links_resolve(page: Path) -> None:
     assert missing == []
 
 
-def test_files_and_folders_are_where_the_page_says(page: Path) -> None:
+def test_documented_files_and_folders_exist(page: Path) -> None:
     roots = (tree.ROOT, tree.PACKAGE, tree.ROOT / "docs")
     named = [
         one

@@ -32,7 +32,7 @@ def test_observed_churn_rate_matches_the_reported_rate():
 
 
 @pytest.mark.parametrize("shape", [0.4, 1.0, 3.0])
-def test_heavy_tails_have_the_mean_they_are_given(shape):
+def test_heavy_tailed_distributions_have_the_configured_mean(shape):
     rng, tail = random.Random(7), HeavyTail(mean_s=60, shape=shape)
 
     drawn = [tail.draw(rng) for _ in range(100_000)]

@@ -116,7 +116,7 @@ def test_rejects_a_zero_rate():
         Bandwidth(0)
 
 
-def test_one_bit_is_flipped_and_no_more():
+def test_corruption_flips_exactly_one_bit():
     rng = random.Random(7)
 
     for _ in range(100):

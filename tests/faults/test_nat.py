@@ -15,7 +15,7 @@ def router(request, monkeypatch):
     return nat.Nat(nat.Home(request.param, "198.18.1.1", (INSIDE,)))
 
 
-def test_a_live_flow_keeps_its_port_while_others_come_and_go(router):
+def test_active_flow_keeps_its_port_while_other_flows_expire(router):
     rng = Random(7)
     outside = router.outbound(INSIDE, PEER, 0, rng)
 
@@ -26,7 +26,7 @@ def test_a_live_flow_keeps_its_port_while_others_come_and_go(router):
     assert router.outbound(INSIDE, PEER, 400, rng) == outside
 
 
-def test_a_full_router_refuses_new_flows_until_old_ones_expire(router):
+def test_full_nat_table_rejects_new_flows_until_old_ones_expire(router):
     rng = Random(7)
     outside = router.outbound(INSIDE, PEER, 0, rng)
 

@@ -66,14 +66,14 @@ def test_loss_on_a_stream_is_a_delay():
     assert judge(Loss(1.0), ONE, TWO, stream=True).deliveries[0] >= 0.2
 
 
-def test_only_applies_its_rule_to_matching_packets():
+def test_only_wrapper_applies_its_rule_to_matching_packets():
     rule = Only(Link(latency=Constant(0.5)), targets=[TWO])
 
     assert judge(rule, ONE, TWO) == Verdict((0.5,))
     assert judge(rule, ONE, THREE) is None
 
 
-def test_the_first_rule_that_decides_wins_and_the_link_decides_the_rest():
+def test_first_matching_rule_wins_and_the_link_is_the_fallback():
     plan = Plan([OneWayCut([ONE], None), Isolate([ONE])], Link(latency=Constant(0.3)))
 
     assert judge(plan, ONE, TWO).reason == "one-way cut"

@@ -216,7 +216,7 @@ def test_report_shows_the_changed_item_of_a_long_value(report):
     assert "seen: … 9, 90, 91, … → … 9, 91, …" in text
 
 
-def test_a_deadline_that_rarely_changes_is_not_routine():
+def test_rarely_changing_deadline_is_not_hidden_as_noise():
     trial = Trial(Leased, {"ask": None}, [lambda _: False], nodes=2)
     played = trial.play(Case(0, 2, (Step(0.1, "call", (0, "ask")),)), watched=True)
 

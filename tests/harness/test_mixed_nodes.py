@@ -15,7 +15,7 @@ def scenario_of(**changes: object) -> Scenario:
     return Scenario(**given)  # type: ignore[arg-type]
 
 
-def test_places_set_the_node_addresses_in_any_subnet() -> None:
+def test_places_option_sets_node_addresses_in_any_subnet() -> None:
     scenario = scenario_of(places=PLACES)
 
     hosts = [scenario.but(subnet=77).address(node)[0] for node in range(3)]

@@ -25,7 +25,7 @@ def one_node(kind: type[Any] = Echo, **changes: Any) -> OneNode:
     return OneNode(protocol, EchoConfig(), **changes)
 
 
-def test_time_moves_only_when_the_check_moves_it() -> None:
+def test_time_advances_only_explicitly() -> None:
     node = one_node(Ticking)
 
     assert node.wait(0.5) == []

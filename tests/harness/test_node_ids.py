@@ -50,7 +50,7 @@ def test_node_ids_default_to_their_indices() -> None:
     assert [run.ask(number, "who") for number in range(2)] == [0, 1]
 
 
-def test_one_node_among_mock_neighbors_has_the_id_that_the_check_gives_it() -> None:
+def test_node_with_mock_neighbors_uses_the_given_id() -> None:
     node = OneNode(NAMED, Settings(), node_id=99)
 
     assert node.ask("who") == 99

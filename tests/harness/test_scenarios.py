@@ -105,7 +105,7 @@ def test_killed_node_ignores_calls_and_restarts_without_state() -> None:
     assert run.ask(0, "count") == 0
 
 
-def test_argument_can_stand_for_an_address() -> None:
+def test_argument_can_be_a_placeholder_for_an_address() -> None:
     class Aimed(Echo):
         def poke(self, peer: Any) -> None:
             self.ctx.send(tuple(peer), Ping(1))

@@ -56,7 +56,7 @@ def test_a_fault_hits_each_new_leader_and_ends_the_previous_one(after):
 
 @pytest.mark.parametrize("node", [{"role": "leader"}, lambda x: x["role"] == "leader"])
 @pytest.mark.parametrize("at_s", [0.0, 0.7])
-def test_a_fault_waits_for_a_node_in_its_state(node, at_s):
+def test_targeted_fault_waits_for_a_node_in_the_given_state(node, at_s):
     played = aimed(Aim("kill", node=node, at_s=at_s)).play(2)
 
     [step] = faults(played)
@@ -74,7 +74,7 @@ def test_a_fault_can_hit_the_receiver_of_a_message():
 
 
 @pytest.mark.parametrize(("do", "copies"), [("delay", 0), ("repeat", 1)])
-def test_a_message_in_flight_arrives_later_or_twice(do, copies):
+def test_message_in_flight_can_be_delayed_or_duplicated(do, copies):
     played = aimed(Aim(do, Vote, amount=0.4)).play(1, watched=True)
 
     first = next(one for one in played.flights if one.kind == "Vote")
@@ -85,7 +85,7 @@ def test_a_message_in_flight_arrives_later_or_twice(do, copies):
 
 
 @pytest.mark.parametrize(("do", "lost"), [("cut", ""), ("sever", "partition")])
-def test_only_a_severing_cut_drops_what_is_in_flight(do, lost):
+def test_only_a_severing_partition_drops_in_flight_messages(do, lost):
     played = aimed(Aim(do, Vote)).play(1, watched=True)
 
     assert next(one for one in played.flights if one.kind == "Vote").lost == lost
@@ -152,7 +152,7 @@ def test_runs_of_a_nemesis_differ_and_each_replays_from_its_text(trial):
     assert len(kinds) >= 5
 
 
-def test_a_nemesis_injects_only_what_is_switched_on():
+def test_nemesis_injects_only_enabled_faults():
     off = ["kill", "pause", "slow", "mute", "loss", "duplication", "reordering"]
     trial = Trial(Raft, CALLS, [], chaos=Nemesis(**dict.fromkeys(off, False)))
 
@@ -347,7 +347,7 @@ def test_nemesis_writes_distinct_values_until_they_run_out():
     assert set(written(3)[-30:]) == {0, 1, 2}
 
 
-def test_a_burst_of_calls_follows_its_signal_and_replays():
+def test_call_burst_follows_its_trigger_and_can_be_replayed():
     mix = Mix(1.0, 1.0, 0.001, burst=(Signal("emits", "Elected"), 1.0), hop_s=0.01)
 
     played = raft.right.improvise(1, mix)
@@ -357,7 +357,7 @@ def test_a_burst_of_calls_follows_its_signal_and_replays():
     assert raft.right.play(Case.read(played.case.text())).history == played.history
 
 
-def test_a_fault_of_a_link_hits_each_message_of_a_broadcast():
+def test_link_fault_affects_each_message_of_a_broadcast():
     played = aimed(Aim("delay", "RequestVote", amount=0.01, times=2)).play(1)
 
     first, second = faults(played)

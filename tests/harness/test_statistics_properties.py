@@ -13,7 +13,7 @@ trials = st.integers(1, 200)
 
 
 @given(trials, st.data())
-def test_interval_holds_the_rate_and_lies_between_0_and_1(
+def test_interval_contains_the_rate_and_lies_between_0_and_1(
     count: int, data: st.DataObject
 ) -> None:
     successes = data.draw(st.integers(0, count))

@@ -29,7 +29,7 @@ def test_error_names_the_missing_method() -> None:
         LocalSubject({"Echo": Silent}).protocol("Echo", SPEC)
 
 
-def test_node_answers_through_the_examined_class() -> None:
+def test_node_delegates_to_the_class_under_test() -> None:
     node = one_node(Echo)
 
     said = node.hear(2, Ping(7))

@@ -76,7 +76,7 @@ def test_missing_file_or_trial_is_reported(tmp_path, capsys, name, said):
     assert said in capsys.readouterr().err
 
 
-def test_a_trial_that_examines_nothing_does_not_pass(tmp_path, capsys, monkeypatch):
+def test_trial_that_checks_nothing_does_not_pass(tmp_path, capsys, monkeypatch):
     monkeypatch.chdir(tmp_path)
     file = write_trial_file(tmp_path, "pass")
     claim = "trial.claims = [lambda run: Verdict('nothing', 0, 0)]"

@@ -188,7 +188,7 @@ def test_a_method_that_fails_in_every_short_run_is_noticed():
     assert "No call of read succeeded" in repr(found)
 
 
-def test_one_inconclusive_seed_keeps_a_test_from_passing():
+def test_one_inconclusive_seed_prevents_a_pass():
     one = trial(claims=[lambda run: Verdict("p", *[int(run.seed != 2)] * 2, "Why.")])
 
     with pytest.raises(Inconclusive, match=r"Seed 2: INCONCLUSIVE: p .* Why") as caught:

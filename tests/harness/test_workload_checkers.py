@@ -55,7 +55,7 @@ def test_ids_are_any_json_values(ids, outcome):
         ([call(5, "read", result=[1])], "inconclusive"),
     ],
 )
-def test_a_set_keeps_what_was_acknowledged_or_read(reads, outcome):
+def test_set_must_contain_all_acknowledged_or_read_elements(reads, outcome):
     adds = [call(0, "add", 1), call(1, "add", 2, outcome="unknown")]
     assert eventual.set_keeps_elements(adds + reads, "add", FINAL_S).outcome == outcome
 
@@ -228,11 +228,11 @@ def test_each_anomaly_fails_at_its_isolation_level_and_above(name, weakest, call
 
 
 @pytest.mark.parametrize("calls", [[txn(w(1, 1), r(1, 1))], [txn(r(1, []))]])
-def test_transactions_that_read_no_write_of_another_are_inconclusive(calls):
+def test_history_without_cross_transaction_reads_is_inconclusive(calls):
     assert isolated(calls, "read-committed").outcome == "inconclusive"
 
 
-def test_a_verdict_on_registers_states_what_it_assumed():
+def test_register_verdict_states_its_assumptions():
     details = [isolated([*SEEN, txn(r(1, 0))], one).detail for one in LEVELS]
     assert all("0 count as unwritten" in one for one in details)
     assert ["can be missed" in one for one in details] == [0, 0, 1, 1, 0]

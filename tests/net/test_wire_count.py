@@ -185,7 +185,7 @@ def test_stream_bytes_sent_equal_bytes_received(bench, kind):
     assert arrived[0].stream_sent > 500_000
 
 
-def test_a_stream_that_was_closed_still_counts(bench):
+def test_closed_stream_is_still_counted(bench):
     one, two = connected(bench, Talker)
     one.protocol.say(two.me.address, 1, b"x" * 100)
     assert bench.until(lambda: two.protocol.heard)

@@ -31,7 +31,7 @@ LOCKED = [
     ],
     ids=["private", "locked", "one address"],
 )
-def test_an_ordinary_user_runs_the_lecture(ordinary_user, prefix, testbed, says):
+def test_lecture_runs_without_root(ordinary_user, prefix, testbed, says):
     if "detect" in testbed and not Testbed.detect().private:
         pytest.skip("needs user namespaces: see p2pkit doctor")
     book, path = under_test(LECTURE, STORED_SEED), ordinary_user.home / LECTURE.name

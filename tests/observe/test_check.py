@@ -43,7 +43,7 @@ def test_dead_nodes_are_neither_queried_nor_expected(cluster):
     assert check.k_closest(cluster, lookups=40)
 
 
-def test_keys_and_seed_decide_what_is_looked_up(cluster):
+def test_keys_and_seed_determine_the_lookup_targets(cluster):
     asked = []
     exact = cluster.lookup
 

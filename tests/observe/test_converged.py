@@ -33,7 +33,7 @@ def ideal(ids, k):
     return knows
 
 
-def test_branches_hold_every_other_id_once_at_its_distance():
+def test_branches_partition_the_other_ids_by_distance():
     rng = random.Random(1)
     ids = sorted({rng.getrandbits(160) for _ in range(200)})
 
@@ -58,7 +58,7 @@ def test_ideal_tables_have_no_gaps_and_a_lost_contact_is_named():
     assert "n07 knows" in missing(lacking, k=4)[0]
 
 
-def test_dead_nodes_need_not_be_known_and_do_not_count_as_known():
+def test_dead_nodes_are_neither_required_nor_counted_as_contacts():
     ids = [0b0000, 0b1000, 0b1001]
     table = {0b0000: [0b1000], 0b1000: [0b0000], 0b1001: [0b0000]}
 

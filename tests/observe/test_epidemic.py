@@ -50,7 +50,7 @@ def test_computes_all_statistics_of_a_rumor():
     assert found.redundancy == 2.5
 
 
-def test_what_was_sent_before_is_not_counted():
+def test_earlier_messages_are_not_counted():
     before = sent(Tell=5, Feedback=5)
 
     found = epidemic(

@@ -174,7 +174,7 @@ def test_frames_round_trip_through_json(frames):
     assert msgspec.json.decode(text, type=list[Frame]) == frames
 
 
-def test_a_copy_of_a_scene_does_not_change_with_it():
+def test_scene_copy_is_independent_of_the_original():
     scene = scene_from([Frame(number=1, at_s=1.0, linked=(("a", "b", "bucket"),))])
     copy = scene.copy()
 

@@ -98,7 +98,7 @@ def test_rumor_path_is_the_tree_of_first_deliveries(what):
     assert [hop.number for hop in hops] == [1, 2, 3]
 
 
-def test_a_list_of_events_needs_no_trace():
+def test_accepts_a_list_of_events_instead_of_a_trace():
     assert hops_of(RUMOR[:5], named=LABELS) == hops_of(b"r", RUMOR, LABELS)
 
 
@@ -117,7 +117,7 @@ def test_unknown_rumor_raises():
         hops_of(b"x", RUMOR)
 
 
-def test_flights_are_hops_in_order_of_time():
+def test_flights_convert_to_hops_in_time_order():
     flights = [
         Flight(2.0, 2.5, "n1", "n2", "Ping", b""),
         Flight(1.0, None, "n0", "n1", "Ping", b"", "loss"),
@@ -132,7 +132,7 @@ def test_flights_are_hops_in_order_of_time():
     assert hops_of(hops) == hops
 
 
-def test_several_lookups_are_one_path_in_order_of_time():
+def test_several_lookups_merge_into_one_path_in_time_order():
     late = lookup(Step(1 << 8, 1, 5.0, 5.1, "answered"))
     early = lookup(Step(2 << 8, 1, 2.0, 2.1, "answered"))
 

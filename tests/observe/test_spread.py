@@ -5,7 +5,7 @@ import pytest
 
 from p2pkit.core import Address, Delivered, Event, Heard, Joined, Record
 from p2pkit.core.events import canonical
-from p2pkit.observe.epidemic import first_heard, heard_in, receipts
+from p2pkit.observe.epidemic import first_heard, receipt_of, receipts
 from p2pkit.protocols.anti_entropy import Updated
 from p2pkit.protocols.gnutella import HitRouted, QueryHeard
 from p2pkit.protocols.rumor import Learned
@@ -35,8 +35,8 @@ def test_all_dissemination_events_are_reported_uniformly(kind):
 
 
 def test_custom_event_is_identified_by_its_first_bytes_field():
-    assert heard_in(CustomEvent(5, b"hello", HOME)) == Heard(b"hello", HOME, 0)
-    assert heard_in(Joined(3)) is None
+    assert receipt_of(CustomEvent(5, b"hello", HOME)) == Heard(b"hello", HOME, 0)
+    assert receipt_of(Joined(3)) is None
 
 
 def test_hits_do_not_count_as_receipts_of_their_query():

@@ -21,7 +21,7 @@ def trace_of(seed, limit=1000):
     return trace
 
 
-def test_equal_traces_have_equal_digests_and_others_do_not():
+def test_digests_are_equal_only_for_equal_traces():
     assert trace_of(1).digest() == trace_of(1).digest()
     assert trace_of(1).digest() != trace_of(2).digest()
 

@@ -69,7 +69,7 @@ def test_dead_nodes_are_excluded_from_views():
     seen = FakeCluster({0: [1, 2], 1: [0], 2: [0]}, dead=(2,))
 
     assert views.connected(seen)
-    assert set(views.known(seen.snapshot()).edges) == {("n0", "n1"), ("n1", "n0")}
+    assert set(views.view_graph(seen.snapshot()).edges) == {("n0", "n1"), ("n1", "n0")}
 
 
 def test_filled_requires_all_peers_if_fewer_than_view_size():
@@ -115,7 +115,7 @@ def test_delivery_reports_order_hops_and_time():
         (nx.complete_graph(25), 576),
     ],
 )
-def test_flood_costs_are_the_published_ones(graph, cost):
+def test_flood_costs_match_the_published_values(graph, cost):
     assert views.flood_cost(graph) == cost
 
 

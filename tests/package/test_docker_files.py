@@ -62,7 +62,7 @@ def test_the_dev_container_has_the_image_and_the_privileges_of_the_course():
 
 
 @pytest.mark.slow
-def test_the_whole_wheel_builds_from_what_the_dockerfile_copies(wheel, tmp_path):
+def test_dockerfile_copies_every_file_that_the_wheel_needs(wheel, tmp_path):
     lines = map(str.split, (DOCKER / "Dockerfile").read_text("utf-8").splitlines())
     copies = [one[1:-1] for one in lines if one[:1] == ["COPY"] and "--" not in one[1]]
     for name in [name for names in copies for name in names]:

@@ -65,7 +65,7 @@ def test_clocks_indicate_updates_exactly_when_replicas_differ(merge, steps, part
         copies.append(current)
     one, other = (merge.clock(current) for current in copies)
 
-    tells = merge.tells(one, other) or merge.tells(other, one)
+    tells = merge.has_newer(one, other) or merge.has_newer(other, one)
 
     assert tells == (tuple(copies[0]) != tuple(copies[1]))
 

@@ -21,7 +21,7 @@ class Ticker(Rounds):
 
 
 @pytest.mark.parametrize("round_s", [0.1, 1 / 3, 0.2, 7e-4])
-def test_no_round_is_skipped_and_none_comes_twice(site, round_s):
+def test_no_round_is_skipped_or_repeated(site, round_s):
     node = site(Ticker, round_s=round_s)
 
     node.ctx.advance(2000.5 * round_s)
@@ -77,6 +77,6 @@ def test_peers_are_picked_evenly_and_never_the_node_itself(site):
     assert all(abs(picked.count(peer) - 500) < 120 for peer in PEERS)
 
 
-def test_joining_is_done_at_once(site):
+def test_join_completes_immediately(site):
     assert site(Ticker).node.bootstrap(PEERS).done
     assert site(Ticker).node.maintain().done

@@ -176,7 +176,7 @@ def test_anti_entropy_converges_under_heavy_loss():
 
 RUN = """
 import sys
-from p2pkit.classroom.experiments.epidemics import NEWS, GossipNetwork
+from p2pkit.classroom.experiments.epidemics import PAYLOAD, GossipNetwork
 from p2pkit.observe import Trace
 from p2pkit.protocols import AntiEntropy, PairwiseAveraging, Rumor
 

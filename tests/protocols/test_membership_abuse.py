@@ -158,10 +158,10 @@ def test_plumtree_trees_stay_bounded_and_use_only_active_neighbors(script):
         assert sum(len(tree.missing) for tree in trees.by_topic.values()) <= 10
         for tree in trees.by_topic.values():
             assert (
-                tree.eager.keys() | tree.away.keys()
+                tree.eager.keys() | tree.left_peers.keys()
                 <= scripted.node.views.active.keys()
             )
-            assert not tree.eager.keys() & tree.away.keys()
+            assert not tree.eager.keys() & tree.left_peers.keys()
 
 
 @pytest.mark.slow

@@ -72,7 +72,7 @@ def kit_alone(tmp_path_factory):
     return copy_without(tmp_path_factory.mktemp("kit"), *ADDONS)
 
 
-def test_every_module_of_the_kit_imports_without_add_ons(kit_alone):
+def test_every_built_in_module_imports_without_add_ons(kit_alone):
     protocols = kit_alone("-c", IMPORT_ALL, *SYSTEMS).split()
 
     assert protocols == sorted(p2pkit.protocols.BUILT_IN)
@@ -101,7 +101,7 @@ def test_a_demo_runs_without_add_ons(kit_alone, name):
     assert summary["crashed"] == 0
 
 
-def test_the_command_line_offers_only_what_is_there(kit_alone):
+def test_command_line_offers_only_installed_features(kit_alone):
     listed = kit_alone("-m", "p2pkit", "--help").partition("Commands:\n")[2]
     get = "get", "magnet:?xt=urn:btih:0", "--into", "."
 
@@ -144,7 +144,7 @@ print(*{one.split(".")[1] for one in sys.modules if one.startswith("p2pkit.")})
     assert not set(loaded) & set(ADDONS)
 
 
-def test_the_stub_of_protocols_lists_what_the_registry_exports():
+def test_protocols_stub_matches_the_registry_exports():
     stub = ast.parse((ROOT / "p2pkit/protocols/__init__.pyi").read_text("utf-8"))
     *imports, listed = stub.body
 

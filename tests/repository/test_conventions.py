@@ -12,7 +12,7 @@ from tests.repository import tree
 EXCEPTIONS: dict[str, str] = {}
 
 
-def sleeps(module: ast.Module) -> Iterator[int]:
+def sleep_lines(module: ast.Module) -> Iterator[int]:
     """Yield the lines that call or import ``time.sleep``."""
     for node in ast.walk(module):
         match node:
@@ -27,16 +27,16 @@ def test_no_test_waits_by_sleeping() -> None:
         f"{name}:{line}"
         for path in tree.python_files(tree.TESTS)
         if (name := tree.name_of(path)) not in EXCEPTIONS
-        for line in sleeps(tree.parse(path))
+        for line in sleep_lines(tree.parse(path))
     ]
 
     assert found == []
 
 
-def test_a_sleep_is_seen_whichever_way_it_is_written() -> None:
+def test_sleep_is_detected_in_both_import_styles() -> None:
     module = ast.parse("import time\ntime.sleep(1)\nfrom time import sleep\n")
 
-    assert sorted(sleeps(module)) == [2, 3]
+    assert sorted(sleep_lines(module)) == [2, 3]
 
 
 def test_the_import_contracts_hold() -> None:
@@ -53,7 +53,7 @@ def test_the_import_contracts_hold() -> None:
     assert run.returncode == 0, run.stdout + run.stderr
 
 
-def imported_at_once(module: ast.AST) -> Iterator[str]:
+def eager_imports(module: ast.AST) -> Iterator[str]:
     """Yield the modules that a module imports at load time."""
     for node in ast.iter_child_nodes(module):
         match node:
@@ -66,37 +66,37 @@ def imported_at_once(module: ast.AST) -> Iterator[str]:
             case ast.FunctionDef() | ast.AsyncFunctionDef() | ast.expr():
                 pass
             case _:
-                yield from imported_at_once(node)
+                yield from eager_imports(node)
 
 
-def test_what_builds_on_scapy_is_loaded_only_when_it_is_asked_for() -> None:
-    room = tree.PACKAGE / "observe" / "capture" / "layers"
+def test_scapy_layers_are_imported_lazily() -> None:
+    folder = tree.PACKAGE / "observe" / "capture" / "layers"
     loading = [
         f"{tree.name_of(path)}: {name}"
         for path in tree.python_files(tree.PACKAGE)
-        if not path.is_relative_to(room)
-        for name in imported_at_once(tree.parse(path))
+        if not path.is_relative_to(folder)
+        for name in eager_imports(tree.parse(path))
         if name.startswith("p2pkit.observe.capture.layers")
     ]
 
     assert loading == []
 
 
-def test_each_file_of_that_folder_names_its_license() -> None:
-    room = tree.PACKAGE / "observe" / "capture" / "layers"
-    files = tree.python_files(room)
+def test_every_scapy_layer_file_has_a_license_header() -> None:
+    folder = tree.PACKAGE / "observe" / "capture" / "layers"
+    files = tree.python_files(folder)
     line = "# SPDX-License-Identifier: GPL-2.0-only"
 
-    assert (room / "LICENSE.md").is_file()
+    assert (folder / "LICENSE.md").is_file()
     assert len(files) > 5
     assert [one for one in files if not one.read_text().startswith(line)] == []
 
 
-def test_decision_rooms_never_wait() -> None:
-    rooms = [tree.PACKAGE / room for room in ("protocols", "attacks", "faults")]
+def test_protocols_attacks_and_faults_have_no_async_functions() -> None:
+    folders = [tree.PACKAGE / folder for folder in ("protocols", "attacks", "faults")]
     waiting = [
         f"{tree.name_of(path)}:{node.lineno}"
-        for path in tree.python_files(*rooms)
+        for path in tree.python_files(*folders)
         for node in ast.walk(tree.parse(path))
         if isinstance(node, ast.AsyncFunctionDef)
     ]

@@ -38,20 +38,20 @@ def test_no_lock_file_is_committed() -> None:
     assert [n for n in names if LOCK_NAMES.fullmatch(Path(n).name)] == []
 
 
-def test_constraints_are_names_and_versions_alone() -> None:
+def test_constraints_file_has_only_version_pins() -> None:
     lines = text_of(tree.ROOT / "constraints.txt").splitlines()
 
     assert [x for x in lines if not x.startswith("#") and not PIN.fullmatch(x)] == []
 
 
-def test_nothing_names_where_packages_come_from() -> None:
+def test_no_file_contains_a_package_index_url() -> None:
     addressed = [name for name in INSTALLERS if "://" in text_of(tree.ROOT / name)]
 
     assert lines_matching(INDEX_OPTION) == []
     assert addressed == []
 
 
-def test_nothing_holds_a_path_of_one_machine() -> None:
+def test_no_file_contains_a_machine_specific_path() -> None:
     patterns = [HOME_FOLDER]
     if len(tree.ROOT.parts) > 2:  # "/app" would be a word like any other
         patterns.append(re.compile(rf"{re.escape(str(tree.ROOT))}\b"))

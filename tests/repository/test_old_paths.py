@@ -30,7 +30,7 @@ def python(source, *arguments):
     return subprocess.check_output(command, text=True, cwd=ROOT)
 
 
-def test_every_old_module_is_the_module_at_its_new_path():
+def test_every_old_module_path_is_an_alias_of_the_new_one():
     source = """
 import sys
 from importlib import import_module
@@ -46,7 +46,7 @@ print(len(ours) - len(set(ours)))
 
 
 @pytest.mark.parametrize("path", _aliases.NAMES)
-def test_a_name_that_left_its_module_is_still_found_there(path):
+def test_moved_name_is_still_importable_from_its_old_module(path):
     module, _, name = path.rpartition(".")
     current = getattr(import_module(_aliases.NAMES[path]), name)
 

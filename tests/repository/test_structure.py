@@ -19,7 +19,7 @@ def classes() -> Iterator[tuple[Path, ast.ClassDef]]:
                 yield path, node
 
 
-def name_in(node: ast.expr) -> str:
+def unqualified_name(node: ast.expr) -> str:
     """Return the unqualified name in an expression: Base for ``module.Base[int]``."""
     while isinstance(node, ast.Subscript):
         node = node.value
@@ -39,12 +39,14 @@ def used_names() -> Counter[str]:
     return used
 
 
-def slices(found: list[tuple[Path, ast.ClassDef]], used: Counter[str]) -> list[str]:
+def single_use_bases(
+    found: list[tuple[Path, ast.ClassDef]], used: Counter[str]
+) -> list[str]:
     """Return the classes used only as the base of one class in the same folder."""
     children: dict[str, list[Path]] = {}
     for path, node in found:
         for base in node.bases:
-            children.setdefault(name_in(base), []).append(path)
+            children.setdefault(unqualified_name(base), []).append(path)
     return [
         f"{tree.name_of(path)}: {node.name}"
         for path, node in found
@@ -53,33 +55,37 @@ def slices(found: list[tuple[Path, ast.ClassDef]], used: Counter[str]) -> list[s
     ]
 
 
-def test_a_class_name_stands_once_in_a_folder() -> None:
+def test_class_names_are_unique_within_a_folder() -> None:
     names = Counter((path.parent, node.name) for path, node in classes())
 
     assert [f"{k.name}: {name}" for (k, name), n in names.items() if n > 1] == []
 
 
-def test_no_class_is_cut_into_a_base_and_its_only_child() -> None:
-    assert slices(list(classes()), used_names()) == []
+def test_no_base_class_exists_only_for_one_subclass() -> None:
+    assert single_use_bases(list(classes()), used_names()) == []
 
 
-def test_a_slice_of_a_class_is_seen() -> None:
+def test_single_use_base_class_is_detected() -> None:
     path = tree.PACKAGE / "core" / "context.py"
     source = (
         "class Half: ...\nclass Whole(Half): ...\nclass Used: ...\nclass One(Used): ..."
     )
     nodes = [(path, node) for node in ast.parse(source).body]
 
-    assert slices(nodes, Counter(Half=1, Used=2)) == ["p2pkit/core/context.py: Half"]
-
-
-def test_what_people_import_is_described() -> None:
-    rooms = [import_module(f"p2pkit.{one}".removesuffix(".p2pkit")) for one in PUBLIC]
-    silent = [
-        f"{room.__name__}.{name}"
-        for room in rooms
-        for name in room.__all__
-        if callable(value := getattr(room, name)) and not value.__doc__
+    assert single_use_bases(nodes, Counter(Half=1, Used=2)) == [
+        "p2pkit/core/context.py: Half"
     ]
 
-    assert silent == []
+
+def test_public_callables_have_docstrings() -> None:
+    packages = [
+        import_module(f"p2pkit.{one}".removesuffix(".p2pkit")) for one in PUBLIC
+    ]
+    undocumented = [
+        f"{package.__name__}.{name}"
+        for package in packages
+        for name in package.__all__
+        if callable(value := getattr(package, name)) and not value.__doc__
+    ]
+
+    assert undocumented == []

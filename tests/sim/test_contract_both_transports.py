@@ -58,7 +58,7 @@ def test_pause_delays_datagrams_and_streams(bench, joined):
     assert bench.until(lambda: two.protocol.datagrams and two.protocol.heard)
 
 
-def test_a_crash_on_a_stream_ends_the_whole_node(bench, joined):
+def test_crash_in_a_stream_handler_stops_the_whole_node(bench, joined):
     one, two = joined
 
     one.protocol.say(two.me.address, -3)
@@ -71,7 +71,7 @@ def test_a_crash_on_a_stream_ends_the_whole_node(bench, joined):
     assert bench.until(lambda: again.protocol.peers())
 
 
-def test_a_crash_on_a_datagram_closes_the_streams(bench, joined):
+def test_crash_in_a_datagram_handler_closes_the_streams(bench, joined):
     one, two = joined
 
     one.protocol.drop(two.me.address, -3)

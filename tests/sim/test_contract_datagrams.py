@@ -40,7 +40,7 @@ def test_a_datagram_arrives_with_its_sender_and_is_counted_at_both_ends(bench, p
     )
 
 
-def test_an_operation_ends_with_its_result(bench, pair):
+def test_completed_operation_returns_its_result(bench, pair):
     one, two = pair
 
     assert bench.run(one.protocol.ask(two.me.address)) == -1
@@ -185,7 +185,7 @@ def test_paused_node_gets_messages_and_timers_after_resuming(bench, pair):
     assert len(two.protocol.rang) == 1
 
 
-def test_a_paused_node_keeps_no_more_than_its_buffer(bench, pair):
+def test_receive_buffer_of_a_paused_node_is_bounded(bench, pair):
     one, two = pair
     two.pause()
     for number in range(3000):
@@ -252,7 +252,7 @@ def test_same_seed_gives_the_same_id_and_random_numbers(bench, pair, speaker):
     assert same_draw
 
 
-def test_an_id_can_be_given(bench, speaker):
+def test_accepts_an_explicit_node_id(bench, speaker):
     assert bench.add("n00", speaker, node_id=5).me.id == 5
 
 

@@ -114,7 +114,7 @@ def test_the_default_link_takes_ten_milliseconds():
     assert two.protocol.heard[0][0] == 0.01
 
 
-def test_a_shorter_link_lets_later_datagrams_overtake():
+def test_lowering_latency_lets_later_datagrams_overtake():
     simulation = Simulation(seed=7, faults=Plan(link=Link()))
     one = simulation.add("n00", Speaker, ("127.0.0.1", 0))
     two = simulation.add("n01", Speaker, ("127.0.0.2", 0))

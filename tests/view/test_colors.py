@@ -43,7 +43,7 @@ def test_any_two_message_colors_differ_in_both_themes(vision):
     assert confused([DARK_THEME_COLORS.get(one, one) for one in light], vision) == []
 
 
-def test_the_simulation_confuses_red_and_green():
+def test_color_blindness_simulation_confuses_red_and_green():
     assert confused(["#cc5533", "#668822"], "deuteranopia")
     assert not confused(["#cc5533", "#668822"], "usual")
 

@@ -96,7 +96,7 @@ def test_step_describes_its_event_even_when_nothing_arrives():
         assert state(run_cell(do("python")["value"])) == state(cluster)
 
 
-def test_a_broadcast_is_played_when_it_has_stopped_spreading():
+def test_broadcast_is_animated_after_it_stops_spreading():
     with Cluster(PROTOCOLS["hyparview"], 8, carrier="virtual", seed=7) as cluster:
         do = CommandRunner(cluster.wait_ready())
         do("act", action=do.about["actions"][0]["name"], node="n03")
@@ -127,7 +127,7 @@ def test_every_scene_is_stepped_read_rewound_and_copied(name):
         assert state(cluster) == expected
 
 
-def test_the_panel_of_a_node_has_tables_with_names(do, cluster):
+def test_node_panel_has_tables_with_node_names(do, cluster):
     cluster[1].lookup(5)
 
     tables = {one["title"]: one for one in do("details", node="n01")["value"]}
@@ -230,7 +230,7 @@ def test_exported_cell_reproduces_all_interactive_commands(do, cluster):
         assert state(again) == state(cluster)
 
 
-def test_on_real_sockets_the_cell_repeats_the_steps():
+def test_exported_cell_repeats_the_steps_on_real_sockets():
     with Cluster(Kademlia, nodes=4, processes=1, seed=7, progress="none") as cluster:
         do = CommandRunner(cluster)
         do("kill", node="n01")
@@ -273,7 +273,7 @@ def test_an_invalid_command_changes_nothing(do, cluster, name, arguments, said):
     assert (cluster.journal.count, do.about["history"]) == (count, [])
 
 
-def test_a_cluster_with_a_topology_offers_no_new_node(do):
+def test_add_node_is_not_offered_with_a_fixed_topology(do):
     assert "add" in commands.commands_for(do.session)
     with Cluster(Rumor, nodes=4, carrier="virtual", topology="ring") as ring:
         assert "add" not in commands.commands_for(CommandRunner(ring).session)

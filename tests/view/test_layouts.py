@@ -82,7 +82,7 @@ def test_no_layout_puts_two_nodes_at_the_same_position(layout):
     )
 
 
-def test_places_do_not_depend_on_the_order_of_nodes_and_edges():
+def test_positions_do_not_depend_on_node_or_edge_order():
     graph = overlay_of_pairs(40, topologies.regular(40, 4, 3))
     turned = nx.DiGraph()
     turned.add_nodes_from(reversed(list(graph.nodes.data())))
@@ -141,7 +141,7 @@ def test_tree_layout_puts_children_below_parents_without_crossing():
 
 
 @pytest.mark.parametrize(("rows", "columns"), [(2, 2), (2, 7), (7, 2), (5, 5), (4, 8)])
-def test_a_grid_is_found_under_any_names(rows, columns):
+def test_grid_is_detected_regardless_of_node_names(rows, columns):
     pairs = topologies.grid(rows, columns)
     links = undirected_links(overlay_of_pairs(rows * columns, pairs))
     shuffled = nx.relabel_nodes(links, {n: f"x{hash_of(n)}" for n in links})
@@ -193,7 +193,7 @@ def test_every_prefix_tree_leaf_ends_a_branch():
 
 
 @pytest.mark.parametrize("bits", [8, 32, 160])
-def test_ids_of_any_length_go_once_round_the_circle(bits):
+def test_id_space_of_any_bit_length_spans_the_full_circle(bits):
     graph = overlay_of_pairs(16, topologies.ring(16), "successor", bits)
     found = places(graph, None)
 
@@ -271,7 +271,7 @@ def test_layout_is_not_chosen_until_there_are_edges():
     assert layouter.layout == "id-circle"
 
 
-def test_an_overlay_that_has_doubled_is_laid_out_anew():
+def test_layout_is_recomputed_when_the_overlay_doubles():
     graph = overlay_of_pairs(40, topologies.tree(40))
     layouter = Layouter()
     layouter.update(graph.subgraph([f"n{i:02}" for i in range(5)]).copy())
@@ -281,7 +281,7 @@ def test_an_overlay_that_has_doubled_is_laid_out_anew():
     assert layouter.places == places(graph, "tree")
 
 
-def test_layout_changes_when_asked_and_only_then():
+def test_layout_changes_only_on_request():
     graph = overlay_of_pairs(20, topologies.ring(20))
     layouter = Layouter()
     layouter.update(graph)

@@ -74,7 +74,7 @@ def test_without_anywidget_notebook_gets_a_picture_and_a_warning(monkeypatch):
         assert view.still().svg() == still(cluster).svg()
 
 
-def test_a_view_has_no_other_attributes(overlay):
+def test_view_rejects_unknown_attributes(overlay):
     with pytest.raises(AttributeError, match="no attribute 'zoom'"):
         _ = watch(overlay).zoom
 

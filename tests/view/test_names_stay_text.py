@@ -22,7 +22,7 @@ def test_svg_is_well_formed_with_special_characters_in_names(name, tmp_path):
 
 
 @pytest.mark.parametrize("name", NAMES[:2], ids=ascii)
-def test_a_plot_draws_the_name(name):
+def test_plot_renders_names_with_special_characters(name):
     figure = Figure()
     with Cluster(Kademlia, topology=[(name, "bob")], carrier="virtual") as cluster:
         node = cluster.wait_ready().snapshot(details=True).nodes[0]

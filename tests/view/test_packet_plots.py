@@ -118,7 +118,7 @@ def test_overheads_add_up_to_bytes_per_useful_byte():
     assert labels == [" 1.40"]
 
 
-def test_an_empty_capture_is_drawn_empty(tmp_path: Path):
+def test_empty_capture_gives_empty_plots(tmp_path: Path):
     file = tmp_path / "none.pcap"
     file.write_bytes(files.pcap([]))
     empty = Packets(file)

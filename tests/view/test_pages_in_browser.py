@@ -69,7 +69,7 @@ def test_saved_picture_renders_without_network_requests(visitor, cluster, tmp_pa
     assert visitor.tab.evaluate("document.compatMode") == "CSS1Compat"
 
 
-def test_a_still_is_shown_as_an_image(visitor, cluster):
+def test_static_picture_is_shown_as_an_image(visitor, cluster):
     visitor.tab.set_content(still(cluster)._repr_html_())
 
     assert visitor.tab.evaluate("document.images[0].naturalWidth") > 600

@@ -97,7 +97,7 @@ def test_caption_counts_hops_to_nodes_outside_the_picture():
     assert still(graph, path=flights).picture.caption.endswith("1 of 2 steps are drawn")
 
 
-def test_long_paths_have_no_numbers():
+def test_long_paths_omit_hop_numbers():
     graph = overlay_of_pairs(60, topologies.ring(60))
     short, long = (rumor(graph, [(0, i) for i in range(1, n)]) for n in (9, 60))
 
@@ -127,14 +127,14 @@ def test_edge_kinds_differ_in_color_and_the_rarer_kind_wins():
     assert {"successor", "finger"} <= set(texts(still(two_kinds()).svg()))
 
 
-def test_only_the_wanted_kinds_are_drawn():
+def test_only_selected_edge_kinds_are_drawn():
     drawn = still(two_kinds(), kinds=["finger"]).picture
 
     assert [one.kind for one in drawn.edge_groups] == ["finger"]
     assert len(drawn.edges) == 3
 
 
-def test_one_kind_alone_needs_no_legend():
+def test_single_edge_kind_has_no_legend():
     assert [entry.text for entry in still(overlay_of_pairs(3, [(0, 1)])).picture.legend
             ] == ["alive"]  # fmt: skip
 
@@ -150,7 +150,7 @@ def test_roles_have_distinct_shapes_and_default_is_a_dot():
     assert len(set(dots.values())) == 3
 
 
-def test_states_differ_in_shape_too():
+def test_node_states_differ_in_shape_as_well_as_color():
     graph = overlay_of_pairs(4, topologies.ring(4))
     for name, state in zip(graph, STATE_COLORS, strict=True):
         graph.nodes[name]["state"] = state
@@ -212,7 +212,7 @@ def test_a_graph_without_counters_has_no_load():
         still(overlay_of_pairs(3, []), color_by="load")
 
 
-def test_a_scene_of_a_film_is_drawn():
+def test_draws_a_scene_from_a_recording():
     scene = Scene()
     nodes = tuple(
         NodeFrame(f"n{i}", i, ("127.0.0.1", i + 1), "alive", quantities={"sent": i})

@@ -29,7 +29,7 @@ def test_ids_run_clockwise_from_the_top():
     assert all(math.dist(a, b) < 1e-9 for a, b in zip(quarters, expected, strict=True))
 
 
-def test_every_share_is_an_arc_as_long_as_the_share():
+def test_arc_lengths_are_proportional_to_shares():
     ring = Ring(NAMES, points=3)
 
     ax = ring_figures.shares(ring, some_keys(5, seed=7))
@@ -50,7 +50,7 @@ def test_only_small_rings_are_labeled():
     assert not many.texts
 
 
-def test_moves_are_counted_beside_their_row():
+def test_each_row_is_labeled_with_its_number_of_moved_keys():
     modulo, rendezvous = Modulo("ab"), Rendezvous("ab")
     changes = {"none": (modulo, modulo), "some": (rendezvous, rendezvous.add("c"))}
 

@@ -58,7 +58,7 @@ def test_samples_out_of_order_are_refused():
         series.rates([(1.0, Counters()), (1.0, Counters())])
 
 
-def test_rates_of_a_film_are_those_of_its_nodes():
+def test_rates_of_a_recording_match_its_nodes():
     film = Film()
     for number in range(1, 102):
         totals = {"sent": 5.0 * number, "sent_bytes": 50.0 * number}
@@ -71,7 +71,7 @@ def test_rates_of_a_film_are_those_of_its_nodes():
     assert 40 <= len(edges_s) <= 51
 
 
-def test_no_messages_have_no_rates():
+def test_rates_are_empty_without_messages():
     assert series.rates([]) == ([], {})
 
 
@@ -98,7 +98,7 @@ def test_coverage_counts_each_node_once_and_the_origin_too(news):
     assert series.coverage(TRACE, news) == [(1.0, 1), (2.0, 3), (5.0, 4)]
 
 
-def test_degrees_count_links_either_way_once():
+def test_degree_counts_a_bidirectional_link_once():
     graph = overlay_of_pairs(5, [*topologies.ring(5)])
     graph.add_edge("n01", "n00", kind="neighbor", kinds=("neighbor",))
     graph.add_node("10.0.0.1:1", state="foreign")

@@ -237,7 +237,7 @@ def test_a_broadcast_tree_decides_the_layout_once_it_has_formed():
         assert 2 < layers() < 9
 
 
-def test_a_closed_cluster_leaves_no_thread_of_its_view(cluster):
+def test_closing_the_cluster_stops_the_view_threads(cluster):
     before = set(threading.enumerate())
     Session(cluster, None, Settings()).start()
     threads = set(threading.enumerate()) - before

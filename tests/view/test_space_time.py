@@ -73,7 +73,7 @@ def test_arrow_runs_between_lanes_from_send_to_receive_time():
     assert (x1, x2) == pytest.approx((shown.diagram.x(0.0), shown.diagram.x(0.1)))
 
 
-def test_later_is_further_right():
+def test_time_runs_from_left_to_right():
     shown = space_time([flight(i / 10, "n00", "n01") for i in range(9)])
 
     xs = [shown.diagram.x(i / 10) for i in range(9)]
@@ -124,7 +124,7 @@ def test_lanes_are_capped_to_the_busiest_and_caption_reports_it():
     assert f"{MAX_LANES} of 61 nodes" in shown.diagram.caption
 
 
-def test_only_messages_between_the_lanes_asked_for_are_shown():
+def test_only_messages_between_selected_lanes_are_shown():
     flights = [flight(0, "n00", "n01"), flight(0.1, "n01", "n02")]
 
     shown = space_time(flights, nodes=["n00", "n01"])
@@ -202,7 +202,7 @@ def test_rejects_limit_of_zero():
         space_time([], limit=0)
 
 
-def test_messages_of_one_instant_do_not_divide_by_zero():
+def test_simultaneous_messages_cause_no_division_by_zero():
     at_once = [flight(1.0, "n00", "n01", 0.0), flight(1.0, "n01", "n00", 0.0)]
 
     assert len(space_time(at_once).diagram.arrows) == 2

@@ -62,7 +62,7 @@ def test_a_path_without_its_node_is_refused(overlay, lookup):
     assert still(overlay, path=lookup.event, source="n00").picture.path
 
 
-def test_the_graph_of_the_caller_is_not_changed(overlay, lookup):
+def test_input_graph_is_not_modified(overlay, lookup):
     before = (dict(overlay.nodes(data=True)), list(overlay.edges(data=True)))
 
     still(overlay, path=lookup).html()
@@ -79,7 +79,7 @@ def test_notebook_output_is_a_small_inline_image(overlay):
     assert repr(still(overlay)) == "<Still: 12 nodes, 13 links>"
 
 
-def test_names_cannot_break_out_of_the_picture(overlay):
+def test_node_names_are_escaped(overlay):
     evil = '</script><script>alert("1")</script>'
     graph = nx.relabel_nodes(overlay, {"n01": evil})
 
@@ -135,7 +135,7 @@ def test_layouts_place_every_node(overlay):
         places(overlay, {"n00": (0, 0)})
 
 
-def test_stills_are_saved_as_pages_or_pictures(overlay, tmp_path):
+def test_static_pictures_are_saved_as_html_or_images(overlay, tmp_path):
     assert still(overlay).save(tmp_path / "a.svg").read_text().startswith("<svg")
     page = still(overlay).save(tmp_path / "a.html").read_text("utf-8")
     assert page.startswith("<!doctype html>")

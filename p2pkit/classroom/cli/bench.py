@@ -49,13 +49,13 @@ def run_bench(
     from p2pkit.classroom.published import experiment
 
     rows = experiment(name)
-    options = options | dict(_option(rows, text) for text in others)
+    options = options | dict(_parse_option(rows, text) for text in others)
     unknown = [one for one in options if one not in signature(rows).parameters]
     if unknown:
-        fail(f"{name} has no option {unknown[0]}: it has {_names(rows)}")
+        fail(f"{name} has no option {unknown[0]}: it has {_option_names(rows)}")
     out = _heat_map_path(name, out)
     found: list[Any] = []
-    for one in _watched(rows(**options), name):
+    for one in _with_progress(rows(**options), name):
         if as_json:
             say(_json(one))
         else:
@@ -63,7 +63,7 @@ def run_bench(
                 say(f"{_padded(MATRIX_HEADER, MATRIX_COLUMNS)} met")
             if not found or one.setting != found[-1].setting:
                 say(one.setting)
-            say(_cell_line(one) if name == MATRIX else _line(one))
+            say(_format_cell(one) if name == MATRIX else _format_row(one))
         found.append(one)
     verdicts = [one.ok for one in found if one.ok is not None]
     if not as_json:
@@ -93,7 +93,7 @@ def _heat_map_path(name: str, out: Path | None) -> Path | None:
     return out
 
 
-def _watched(rows: Iterable[Row], name: str) -> Iterator[Row]:
+def _with_progress(rows: Iterable[Row], name: str) -> Iterator[Row]:
     """Yield rows, showing a spinner and the elapsed time if stderr is a terminal."""
     if not sys.stderr.isatty():
         yield from rows
@@ -117,23 +117,23 @@ def _watched(rows: Iterable[Row], name: str) -> Iterator[Row]:
             line.start()
 
 
-def _option(rows: Any, text: str) -> tuple[str, Any]:
+def _parse_option(rows: Any, text: str) -> tuple[str, Any]:
     """Parse ``NAME=VALUE``, converting the value to the parameter's annotated type."""
     name, _, value = text.partition("=")
     hint = get_type_hints(rows).get(name, str)
-    said = value.split(",") if "," in value else value
+    raw = value.split(",") if "," in value else value
     try:
-        return name, msgspec.convert(said, hint, strict=False)
+        return name, msgspec.convert(raw, hint, strict=False)
     except msgspec.ValidationError as error:
         reason = f"{text!r} is no NAME=VALUE of this experiment: {error}"
         raise LabError(reason) from error
 
 
-def _names(rows: Any) -> str:
+def _option_names(rows: Any) -> str:
     return ", ".join(signature(rows).parameters)
 
 
-def _line(row: Row) -> str:
+def _format_row(row: Row) -> str:
     cells = (
         f"  {row.quantity}",
         f"{row.measured:.4g} +- {row.error:.2g}",
@@ -144,7 +144,7 @@ def _line(row: Row) -> str:
     return f"{_padded(cells, COLUMNS)} {row.source}".rstrip()
 
 
-def _cell_line(cell: Any) -> str:
+def _format_cell(cell: Any) -> str:
     harm = f"{cell.measured:.2f} +- {cell.error:.2f}"
     cells = f"  {cell.quantity}", harm, *cell.columns()
     return f"{_padded(cells, MATRIX_COLUMNS)} {VERDICTS[cell.ok]}"

@@ -218,14 +218,14 @@ def verify(
         ):  # once, not in each trial
             valid_cases(found.source(slug), find(slug))
     trials = trials_of(found, chosen, students, mutants=mutants)
-    proofs = [_print_proof(one) for one in proofs_of(trials, jobs)]
+    proofs = [_print_result(one) for one in proofs_of(trials, jobs)]
     wrong = sum(bool(proof.problems) for proof in proofs)
     if wrong:
         fail(f"{wrong} of {len(proofs)} trials failed")
     say(f"all {len(proofs)} trials passed")
 
 
-def _print_proof(proof: TrialResult) -> TrialResult:
+def _print_result(proof: TrialResult) -> TrialResult:
     """Print the result of a finished trial, and return it."""
     result = proof.summary or f"{sum(proof.points.values()):g} points"
     say(f"{'FAIL' if proof.problems else 'ok  '} {proof.trial}: {result}")

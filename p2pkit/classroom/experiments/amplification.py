@@ -28,7 +28,7 @@ SETTLE_S = 1.3
 STREAM_ONLY = "PushPull"
 """The message type that is sent only on streams, which cannot be spoofed."""
 
-QUIET: dict[str, Any] = {"progress": "none", "processes": 2}
+CLUSTER_OPTIONS: dict[str, Any] = {"progress": "none", "processes": 2}
 
 NODES, PEERS, SAMPLES, ITEM_BYTES = 56, 50, 20, 900
 """Setup sizes: nodes, peers of a torrent, torrents, and the bytes of a long value."""
@@ -78,7 +78,7 @@ def kademlia_levers(
     **options
         Other `Cluster` options and Kademlia settings, such as `RESTRAINED`.
     """
-    options = QUIET | options
+    options = CLUSTER_OPTIONS | options
     with Cluster(Kademlia, NODES, seed=seed, carrier=carrier, **options) as cluster:
         probes = _kademlia_probes(cluster)
         return list(
@@ -90,7 +90,7 @@ def other_amplification(
     seed: int, carrier: str = "virtual", **options: Any
 ) -> list[Amplification]:
     """Measure the amplification of SWIM's and Gnutella's replies to unknown peers."""
-    options, found = QUIET | options, list[Amplification]()
+    options, found = CLUSTER_OPTIONS | options, list[Amplification]()
     with Cluster(Swim, 5, seed=seed, carrier=carrier, **options) as cluster:
         name = f"{cluster[1].id:040x}"  # the default name of a node
         probe: Probe = "Ping", 1, lambda _: swim.Ping(1, name)

@@ -195,12 +195,12 @@ def cost(
     it), `payloads` (those that carried it), `kilobytes` (of both), `took_ms` and `hops`
     (to the last node), and `busiest` (the most payloads sent by one node).
     """
-    before = _tallies(cluster)
+    before = _sent_counts(cluster)
     number = tell()
     cluster.advance(wait_s)
     spent = [
         tuple(now - then for now, then in zip(*pair, strict=True))
-        for pair in zip(_tallies(cluster), before, strict=True)
+        for pair in zip(_sent_counts(cluster), before, strict=True)
     ]
     messages, size, payloads = (sum(column) for column in zip(*spent, strict=True))
     spread = views.delivery(cluster.trace, number)
@@ -236,7 +236,7 @@ def _network(seed: int, protocol: str, nodes: int) -> Cluster:
     return at_rest(PROTOCOLS[protocol], nodes, seed, topology=links)
 
 
-def _tallies(cluster: Cluster) -> list[tuple[int, int, int]]:
+def _sent_counts(cluster: Cluster) -> list[tuple[int, int, int]]:
     """Return what each node has sent: messages, bytes, and messages with a payload."""
     return [_broadcast_totals(node.counters) for node in cluster.snapshot().nodes]
 

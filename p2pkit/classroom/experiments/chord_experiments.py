@@ -171,7 +171,9 @@ def load(nodes: int, keys: int, seed: int, virtual_nodes: int = 1) -> dict[str, 
     }
 
 
-def misses(nodes: int, keys: int, dead: float, seed: int, replicas: int = 1) -> float:
+def lost_key_share(
+    nodes: int, keys: int, dead: float, seed: int, replicas: int = 1
+) -> float:
     """Return the share of keys that are lost when a share of the nodes dies.
 
     A key is lost when its owner and the ``replicas - 1`` nodes after it are dead.

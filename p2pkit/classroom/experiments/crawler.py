@@ -21,7 +21,7 @@ from p2pkit.core.libraries import load
 if TYPE_CHECKING:
     import networkx as nx
 
-Ask = Callable[[Address], Iterable[Address]]
+QueryPeer = Callable[[Address], Iterable[Address]]
 """A function that queries a peer for its neighbors; raises `P2PError` on no reply."""
 
 
@@ -80,7 +80,7 @@ class Crawl:
 
 
 def crawl(
-    ask: Ask,
+    ask: QueryPeer,
     start: Address,
     share: float = 1.0,
     seed: int | str = 0,

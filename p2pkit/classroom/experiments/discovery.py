@@ -27,7 +27,7 @@ APPLICATION = 0xD15C0 << 128
 BOOTSTRAP, NEWCOMER = 0, 1
 """Indices of the bootstrap node and the querying node in the ultrapeer network."""
 
-Found = list[Address]
+Addresses = list[Address]
 
 
 def ultrapeers(nodes: int, seed: int) -> Cluster:
@@ -49,25 +49,25 @@ def dht(nodes: int, seed: int) -> Cluster:
     return cluster
 
 
-def walks(nodes: int, seed: int) -> Cluster:
+def cyclon_overlay(nodes: int, seed: int) -> Cluster:
     """Return a Cyclon overlay after 60 seconds of shuffling."""
     cluster = at_rest(Cyclon, nodes, seed)
     cluster.advance(60)
     return cluster
 
 
-def ask(cluster: Cluster, peer: Address) -> Found:
+def ask(cluster: Cluster, peer: Address) -> Addresses:
     """Query a peer for its neighbors, as a crawler does."""
     reply = cluster[NEWCOMER].crawl(peer)
     return [*reply.peers, *reply.leaves]
 
 
-def by_bootstrap(cluster: Cluster, rng: Any) -> Found:
+def by_bootstrap(cluster: Cluster, rng: Any) -> Addresses:
     """Query the bootstrap node."""
     return ask(cluster, cluster[BOOTSTRAP].address)
 
 
-def by_cache(cluster: Cluster, rng: Any) -> Found:
+def by_cache(cluster: Cluster, rng: Any) -> Addresses:
     """Sample ten addresses from a node's host cache; no message is sent."""
     node = rng.choice(cluster.alive[2:])
     hosts = [one.rpartition(":") for one in node.inspect()["hosts"]]
@@ -75,31 +75,31 @@ def by_cache(cluster: Cluster, rng: Any) -> Found:
     return [(host, int(port)) for host, _, port in some]
 
 
-def by_exchange(cluster: Cluster, rng: Any) -> Found:
+def by_exchange(cluster: Cluster, rng: Any) -> Addresses:
     """Query a random live node, and sample ten of its neighbors."""
     known = ask(cluster, rng.choice(cluster.alive[2:]).address)
     return rng.sample(known, min(10, len(known)))  # type: ignore[no-any-return]
 
 
-def by_dht(cluster: Cluster, rng: Any) -> Found:
+def by_dht(cluster: Cluster, rng: Any) -> Addresses:
     """Look up the application's key in the DHT."""
-    found: Found = rng.choice(cluster.alive).get_peers(APPLICATION)
+    found: Addresses = rng.choice(cluster.alive).get_peers(APPLICATION)
     return found
 
 
-def by_walk(cluster: Cluster, rng: Any) -> Found:
+def by_walk(cluster: Cluster, rng: Any) -> Addresses:
     """Sample ten nodes by random walks."""
-    found: Found = rng.choice(cluster.alive).sample(10)
+    found: Addresses = rng.choice(cluster.alive).sample(10)
     return found
 
 
-Method = tuple[str, Callable[[int, int], Cluster], Callable[[Cluster, Any], Found]]
+Method = tuple[str, Callable[[int, int], Cluster], Callable[[Cluster, Any], Addresses]]
 METHODS: tuple[Method, ...] = (
     ("entrance", ultrapeers, by_bootstrap),
     ("cache", ultrapeers, by_cache),
     ("exchange", ultrapeers, by_exchange),
     ("dht", dht, by_dht),
-    ("walk", walks, by_walk),
+    ("walk", cyclon_overlay, by_walk),
 )
 
 

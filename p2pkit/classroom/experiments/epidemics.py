@@ -31,7 +31,7 @@ LATENCY_S = 0.01
 INSTANT_S = 1e-7
 """A latency so short that exchanges are effectively atomic, as in the papers."""
 
-NEWS = b"the news"
+PAYLOAD = b"the news"
 
 
 class GossipNetwork(SmallNetwork):
@@ -76,7 +76,7 @@ class GossipNetwork(SmallNetwork):
         names = {node.name for node in self.nodes}
         sent = total(node.counters for node in self.nodes)
         round_s = getattr(self.config, "round_s", LATENCY_S)
-        return epidemic(self.records, rumor_id(NEWS), names, sent, round_s)
+        return epidemic(self.records, rumor_id(PAYLOAD), names, sent, round_s)
 
 
 def rumor(
@@ -93,7 +93,7 @@ def rumor(
     ``mode="pull"`` or ``k=3``.
     """
     world = GossipNetwork(Rumor, sites, seed, links, **settings)
-    world.nodes[0].protocol.publish(NEWS)
+    world.nodes[0].protocol.publish(PAYLOAD)
     for _ in range(most_rounds):
         done = world.informed == sites and world.config.forget == "never"
         if done or not world.infective:
@@ -112,7 +112,7 @@ def naive(
     """
     probability = min(1.0, tellings / max(sites - 1, 1))
     world = GossipNetwork(NaiveGossip, sites, seed, links, probability=probability)
-    world.nodes[0].protocol.publish(NEWS)
+    world.nodes[0].protocol.publish(PAYLOAD)
     heard = 0
     while world.informed > heard:
         heard = world.informed
@@ -127,7 +127,7 @@ def end_game(
     world = GossipNetwork(Rumor, sites, seed, mode=mode, feedback=False, forget="never")
     aware = sites - round(unaware * sites)
     for node in seeded(seed, "aware").sample(world.nodes, aware):
-        node.protocol.publish(NEWS)
+        node.protocol.publish(PAYLOAD)
     world.sim.advance(ROUND_S + ROUND_S / 2)
     return 1 - world.informed / sites
 
@@ -141,7 +141,7 @@ def unaware(
     values, starting with the initial one.
     """
     world = GossipNetwork(Rumor, sites, seed, **settings)
-    world.nodes[0].protocol.publish(NEWS)
+    world.nodes[0].protocol.publish(PAYLOAD)
     found = [1 - world.informed / sites]
     world.sim.advance(ROUND_S / 2)
     for _ in range(rounds):

@@ -127,7 +127,7 @@ def moved(
     }
 
 
-def evenness(
+def load_balance(
     way: type[Placement],
     nodes: int = 10,
     keys: int = 20_000,

@@ -158,7 +158,7 @@ class _Search:
     """A breadth-first search of the state space, so counterexamples are shortest."""
 
     def __init__(self, play: RingModel, layout: str) -> None:
-        self.play, self.result = play, Exploration(layout)
+        self.model, self.result = play, Exploration(layout)
         self.states: list[RingState] = []
         self.numbers: dict[RingState, int] = {}
         self.parents: list[tuple[int, Step]] = []  # (parent, step) of each state
@@ -172,16 +172,16 @@ class _Search:
         while at < len(self.states) < limit and self.result.violation is None:
             self._expand(at)
             at += 1
-        self.result.states, self.result.spared = len(self.states), self.play.spared
+        self.result.states, self.result.spared = len(self.states), self.model.spared
         if at == len(self.states) and self.result.violation is None:
             self.result.complete = True
             self._find_unrepairable()
         return self.result
 
     def _expand(self, at: int) -> None:
-        for step in self.play.steps(self.states[at]):
+        for step in self.model.steps(self.states[at]):
             self.result.transitions += 1
-            world = self.play.take(self.states[at], step)
+            world = self.model.apply_step(self.states[at], step)
             self._visit(world, at, step)
             if self.result.violation is not None:
                 return
@@ -192,7 +192,7 @@ class _Search:
             self.states.append(world)
             self.parents.append((parent, step))
             self.repaired.append(array("l"))
-            ring, alive = self.play.ring(world), self.play.alive(world)
+            ring, alive = self.model.ring(world), self.model.alive(world)
             if is_ideal(ring, alive):
                 self.ideal.append(number)
             reason = broken_invariant(ring, alive)
@@ -219,7 +219,7 @@ class _Search:
         moments = []
         while number >= 0:
             parent, step = self.parents[number]
-            moments.append(self.play.moment(step, self.states[number]))
+            moments.append(self.model.trace_step(step, self.states[number]))
             number = parent
         return tuple(reversed(moments))
 
@@ -236,7 +236,7 @@ PERIODIC_MIN_S = 100.0
 """Timers with a longer delay count as the periodic repair; shorter ones are timeouts of
 requests."""
 
-DERIVED = frozenset({"_routes"})
+DERIVED_ATTRS = frozenset({"_routes"})
 """Cached attributes that are derived from others, and so are not part of a state."""
 
 
@@ -350,7 +350,7 @@ class NodeMachine:
         self, protocol: type[Any], config: Any, me: Contact, number: int
     ) -> None:
         self.me, self.timeout_s = me, config.timeout_s + 0.01
-        self.frozen = [_freeze(protocol(ModelContext(me, number), config))]
+        self.pickles = [_pickle_state(protocol(ModelContext(me, number), config))]
         self.tables = [Tables((), None, repairs=False)]
         self._numbers: dict[bytes, int] = {}
         self._reactions: dict[tuple[Any, ...], Reaction] = {}
@@ -367,7 +367,7 @@ class NodeMachine:
         return self._reactions[asked]
 
     def _compute(self, state: int, stimulus: tuple[Any, ...]) -> Reaction:
-        node = pickle.loads(self.frozen[state])  # pickled by this process itself
+        node = pickle.loads(self.pickles[state])  # pickled by this process itself
         context: ModelContext = node.ctx
         match stimulus:
             case "bootstrap", addresses:
@@ -390,8 +390,8 @@ class NodeMachine:
     def _state_number(self, node: Any) -> int:
         mark = _fingerprint(node)
         if mark not in self._numbers:
-            self._numbers[mark] = len(self.frozen)
-            self.frozen.append(_freeze(node))
+            self._numbers[mark] = len(self.pickles)
+            self.pickles.append(_pickle_state(node))
             self.tables.append(_tables(node))
         return self._numbers[mark]
 
@@ -413,40 +413,40 @@ _CODE: dict[int, tuple[CodeType, dict[str, Any]]] = {}
 """Code and globals of nested functions, which pickle cannot name, by id of the code."""
 
 
-class _Freezer(pickle.Pickler):
+class _ClosurePickler(pickle.Pickler):
     """A pickler that also handles nested functions and their closures."""
 
     def reducer_override(self, obj: Any) -> Any:
         if isinstance(obj, CellType):
-            return _cell, (), obj.cell_contents, None, None, _fill
+            return _new_cell, (), obj.cell_contents, None, None, _fill_cell
         if isinstance(obj, FunctionType) and "<" in obj.__qualname__:
             key = id(obj.__code__)
             _CODE[key] = obj.__code__, obj.__globals__
-            return _function, (key, obj.__defaults__, obj.__closure__)
+            return _make_function, (key, obj.__defaults__, obj.__closure__)
         return NotImplemented
 
 
-class _Fingerprint(_Freezer):
+class _Fingerprint(_ClosurePickler):
     """A pickler by value: equal objects give equal bytes, whether shared or not."""
 
     fast = True  # no memo, so no back-references
 
     def __init__(self, buffer: io.BytesIO) -> None:
         super().__init__(buffer, protocol=5)
-        self.met: dict[int, int] = {}  # objects that may be part of a cycle
+        self.visited: dict[int, int] = {}  # objects that may be part of a cycle
 
     def persistent_id(self, obj: Any) -> Any:
         kind = type(obj)
-        if kind in _PLAIN:
+        if kind in _PLAIN_TYPES:
             return None
         if kind is float:
             return "time"
         if kind is ModelContext:
             return "port"
         if hasattr(obj, "__dict__") or kind is CellType:
-            if id(obj) in self.met:
-                return self.met[id(obj)]
-            self.met[id(obj)] = len(self.met)
+            if id(obj) in self.visited:
+                return self.visited[id(obj)]
+            self.visited[id(obj)] = len(self.visited)
         return None
 
     def reducer_override(self, obj: Any) -> Any:
@@ -456,18 +456,20 @@ class _Fingerprint(_Freezer):
         if isinstance(obj, type | FunctionType | CellType):
             return super().reducer_override(obj)
         if type(obj).__reduce__ is _DEFAULT_REDUCE and hasattr(obj, "__dict__"):
-            kept = [one for one in vars(obj).items() if one[0] not in DERIVED]
-            return type(obj), (), kept, None, None, _fill
+            kept = [one for one in vars(obj).items() if one[0] not in DERIVED_ATTRS]
+            return type(obj), (), kept, None, None, _fill_cell
         return NotImplemented
 
 
 _DEFAULT_REDUCE: Any = object.__reduce__
-_PLAIN = frozenset({str, bytes, int, bool, type(None), tuple, list, dict, set, type})
+_PLAIN_TYPES = frozenset(
+    {str, bytes, int, bool, type(None), tuple, list, dict, set, type}
+)
 
 
-def _freeze(node: Any) -> bytes:
+def _pickle_state(node: Any) -> bytes:
     buffer = io.BytesIO()
-    _Freezer(buffer, protocol=5).dump(node)
+    _ClosurePickler(buffer, protocol=5).dump(node)
     return buffer.getvalue()
 
 
@@ -481,15 +483,15 @@ def _fingerprint(node: Any) -> bytes:
     return blake2b(buffer.getbuffer(), digest_size=16).digest()
 
 
-def _cell() -> CellType:
+def _new_cell() -> CellType:
     return CellType()
 
 
-def _fill(cell: CellType, contents: Any) -> None:
+def _fill_cell(cell: CellType, contents: Any) -> None:
     cell.cell_contents = contents
 
 
-def _function(
+def _make_function(
     key: int, defaults: tuple[Any, ...] | None, closure: tuple[CellType, ...] | None
 ) -> FunctionType:
     code, names = _CODE[key]
@@ -532,7 +534,7 @@ class RingModel:
     def __init__(
         self, protocol: type[Any], config: Any, layout: str, at_once: int, spares: bool
     ) -> None:
-        self.at_once, self.spares, self.spared = at_once, spares, 0
+        self.max_busy, self.spares, self.spared = at_once, spares, 0
         gap = (1 << config.id_bits) // len(layout)
         self.contacts = [
             Contact(at * gap, (f"127.0.0.{at + 1}", 6881)) for at in range(len(layout))
@@ -542,7 +544,7 @@ class RingModel:
             NodeMachine(protocol, config, me, at)
             for at, me in enumerate(self.contacts, start=1)
         ]
-        self.places = {me.address: at for at, me in enumerate(self.contacts)}
+        self.index_of = {me.address: at for at, me in enumerate(self.contacts)}
         self.by_id = {
             me.id: name for me, name in zip(self.contacts, self.names, strict=True)
         }
@@ -554,7 +556,7 @@ class RingModel:
         )
         members = [at for at, name in enumerate(self.names) if name[0] != "N"]
         for at in members:
-            world = self.settle(self.take(world, ("join", self.names[at])), 3)
+            world = self.settle(self.apply_step(world, ("join", self.names[at])), 3)
         world = self.settle(world, SETTLE_ROUNDS)
         ring = self.ring(world)
         if len(ring) < len(members) or not is_ideal(ring, self.alive(world)):
@@ -568,25 +570,25 @@ class RingModel:
             for name in self.names:
                 world = self._drain(world)
                 if ("repair", name) in self.repairs(world):
-                    world = self.take(world, ("repair", name))
+                    world = self.apply_step(world, ("repair", name))
         return self._drain(world)
 
     def _drain(self, world: RingState) -> RingState:
-        while steps := list(self.answers(world)):
-            world = self.take(world, steps[0])
+        while steps := list(self.reply_steps(world)):
+            world = self.apply_step(world, steps[0])
         return world
 
     # --- enabled steps ------------------------------------------------------------
 
     def steps(self, world: RingState) -> Iterator[Step]:
         """Yield every step that is enabled in a state."""
-        yield from self.answers(world)
-        if len(world.busy) < self.at_once:
+        yield from self.reply_steps(world)
+        if len(world.busy) < self.max_busy:
             yield from self.repairs(world)
         if world.left:
             yield from self.events(world)
 
-    def answers(self, world: RingState) -> Iterator[Step]:
+    def reply_steps(self, world: RingState) -> Iterator[Step]:
         """Yield exchanges, and timeouts of nodes that wait only for dead peers."""
         waiting, reachable = set(), set()
         for number, (asker, to, _) in enumerate(world.flights):
@@ -612,7 +614,7 @@ class RingModel:
         """Yield the joins and failures that can happen."""
         for at, name in enumerate(self.names):
             if name[0] == "N" and world.nodes[at] == NOT_JOINED:
-                if len(world.busy) < self.at_once:
+                if len(world.busy) < self.max_busy:
                     yield "join", name
             elif name[0] != "S" and world.nodes[at] >= 0:
                 if self.spares and self._strands_member(world, at):
@@ -629,7 +631,7 @@ class RingModel:
 
     # --- transitions --------------------------------------------------------------
 
-    def take(self, world: RingState, step: Step) -> RingState:
+    def apply_step(self, world: RingState, step: Step) -> RingState:
         """Return the state after a step."""
         at = self.names.index(step[1])
         match step[0]:
@@ -681,9 +683,13 @@ class RingModel:
         return world._replace(nodes=nodes)
 
     def _send(self, world: RingState, asker: int, sent: Any) -> RingState:
-        new = [PendingRequest(asker, self.places[to], message) for to, message in sent]
+        new = [
+            PendingRequest(asker, self.index_of[to], message) for to, message in sent
+        ]
         # Sort into a canonical order, since any request may be delivered first.
-        flights = sorted([*world.flights, *new], key=_order) if new else world.flights
+        flights = (
+            sorted([*world.flights, *new], key=_sort_key) if new else world.flights
+        )
         return world._replace(flights=tuple(flights))
 
     # --- inspection ---------------------------------------------------------------
@@ -707,14 +713,14 @@ class RingModel:
                 )
         return tuple(found)
 
-    def moment(self, step: Step, world: RingState) -> TraceStep:
+    def trace_step(self, step: Step, world: RingState) -> TraceStep:
         """Return a step and its resulting ring, as an entry of a counterexample."""
         pairs = zip(self.names, world.nodes, strict=True)
         gone = frozenset(name for name, state in pairs if state == DEAD)
         return TraceStep(step[:3], self.ring(world), gone)
 
 
-def _order(flight: PendingRequest) -> tuple[int, int, bytes]:
+def _sort_key(flight: PendingRequest) -> tuple[int, int, bytes]:
     return flight.asker, flight.to, flight.request.tid
 
 

@@ -40,10 +40,10 @@ class SlowDatagrams:
     """
 
     def __init__(self, delay_s: float) -> None:
-        self._late = Verdict((delay_s,))
+        self._verdict = Verdict((delay_s,))
 
     def judge(self, packet: Packet, rng: Any) -> Verdict | None:
-        return None if packet.stream else self._late
+        return None if packet.stream else self._verdict
 
 
 class MessageCounter:
@@ -104,7 +104,7 @@ class Overlay(SmallNetwork):
         for node, contacts in dialed.items():
             self.nodes[node].protocol.bootstrap(contacts)
         self.sim.advance(SETTLE_S + 20 * latency_s)
-        self._tally = self.sim.tap = MessageCounter()
+        self._counter = self.sim.tap = MessageCounter()
 
     def share(self, content: Content) -> None:
         """Make each node share its files from `content`."""
@@ -134,7 +134,7 @@ class Overlay(SmallNetwork):
             Extra delay of datagrams over streams, see `SlowDatagrams`.
         """
         self._hops = {}
-        self._tally.sent_by.clear()
+        self._counter.sent_by.clear()
         handle = self.sim.faults.add(SlowDatagrams(late_s)) if late_s else None
         operation = self.nodes[asker].protocol.search(text, rule=rule, want=want)
         self.sim.run(operation, MAX_SEARCH_S)
@@ -143,7 +143,7 @@ class Overlay(SmallNetwork):
             self.sim.faults.remove(handle)
         ends = (step.ended_s - operation.began_s for step in operation.steps)
         first_s = min(ends, default=None)
-        return outcome(operation.result, self._tally.sent_by, self._hops, first_s)
+        return outcome(operation.result, self._counter.sent_by, self._hops, first_s)
 
     def loads(self) -> list[tuple[int, Counters]]:
         """Return the degree and the counters of each node."""
@@ -153,7 +153,7 @@ class Overlay(SmallNetwork):
     def _run_until_quiet(self, late_s: float) -> None:
         """Advance time until no more messages are sent."""
         before = -1
-        while (now := self._tally.sent_by.total()) != before:
+        while (now := self._counter.sent_by.total()) != before:
             before = now
             self.sim.advance(25 * self._latency_s + 3 * late_s)
 

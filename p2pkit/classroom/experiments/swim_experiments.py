@@ -36,7 +36,7 @@ SETTLE_S, REPAIR_PERIOD_S = 120, 5
 
 BOOTSTRAP_PEERS = 3
 
-PAPER: dict[str, Any] = {
+PAPER_CONFIG: dict[str, Any] = {
     "round_robin": False, "local_health": False, "confirmations": False,
     "buddy": False, "hearsay": True, "push_pull_s": 1e6, "dead_probe_s": 1e6,
 }  # fmt: skip
@@ -65,7 +65,7 @@ class Group(SmallNetwork):
         """Advance virtual time."""
         self.sim.advance(seconds)
 
-    def loss(self, odds: float) -> None:
+    def set_loss(self, odds: float) -> None:
         """Drop each datagram with probability `odds` from now on."""
         self.plan.link = Link(latency=Constant(LATENCY_S), loss=odds)
 
@@ -85,7 +85,7 @@ class Group(SmallNetwork):
         data, now_s = type(to.protocol).codec.encode(whole), self.sim.now()
         self.sim.scheduler.deliver_at(now_s, to.me.address, source, data)
 
-    def beliefs(self, about: Any) -> Counter[str]:
+    def state_counts(self, about: Any) -> Counter[str]:
         """Count the live members by the state that they attribute to `about`."""
         name = about.protocol.name
         return Counter(
@@ -97,7 +97,7 @@ class Group(SmallNetwork):
             if node is not about and node.state == "alive"
         )
 
-    def cut(self, *groups: list[Any]) -> None:
+    def partition(self, *groups: list[Any]) -> None:
         """Partition the network into groups; with no groups, heal it."""
         self.plan.clear()
         if groups:
@@ -113,7 +113,7 @@ class Group(SmallNetwork):
             if name != "PushPull"
         )
 
-    def views(self) -> list[int]:
+    def view_sizes(self) -> list[int]:
         """Return how many others each living member lists as alive."""
         return [
             sum(edge.kind == "member" for edge in node.protocol.neighbors())
@@ -125,9 +125,9 @@ class Group(SmallNetwork):
         """Return whether all views are complete and no update is queued."""
         alive = [node for node in self.nodes if node.state == "alive"]
         gossips = [getattr(node.protocol, "gossip", None) for node in alive]
-        return all(view == len(self.nodes) - 1 for view in self.views()) and not any(
-            len(gossip.queue) for gossip in gossips if gossip
-        )
+        return all(
+            view == len(self.nodes) - 1 for view in self.view_sizes()
+        ) and not any(len(gossip.queue) for gossip in gossips if gossip)
 
     def settle(self) -> None:
         """Advance time until the group converges, triggering repair where needed."""
@@ -135,11 +135,11 @@ class Group(SmallNetwork):
             if self.is_quiet():
                 return
             if second % REPAIR_PERIOD_S == 0:
-                for node, view in zip(self.nodes, self.views(), strict=True):
+                for node, view in zip(self.nodes, self.view_sizes(), strict=True):
                     if view < len(self.nodes) - 1:
                         node.protocol.maintain()
             self.advance(1.0)
-        message = f"after {SETTLE_S} s members still disagree: {self.views()}"
+        message = f"after {SETTLE_S} s members still disagree: {self.view_sizes()}"
         raise InvariantViolated(message)
 
     def _start_converged(self) -> None:
@@ -174,7 +174,7 @@ def first_detection(n: int, trials: int, seed: int, **settings: Any) -> list[int
     In each of `trials` trials, a random one of `n` members stops responding.
     `**settings` are fields of `SwimConfig` that override the paper's.
     """
-    group = Group(n, seed, **(PAPER | {"suspicion_mult": 100} | settings))
+    group = Group(n, seed, **(PAPER_CONFIG | {"suspicion_mult": 100} | settings))
     period_s = group.period_s
     waited = []
     for _ in range(trials):
@@ -208,9 +208,11 @@ def false_alarms(
     probes of one member in the e / (e - 1) periods that the first detection takes.
     """
     group = Group(
-        n, seed, **(PAPER | {"suspicion_mult": 100, "helpers": helpers} | settings)
+        n,
+        seed,
+        **(PAPER_CONFIG | {"suspicion_mult": 100, "helpers": helpers} | settings),
     )
-    group.loss(loss)
+    group.set_loss(loss)
     group.advance(periods * group.period_s)
     failed = len(group.reports(ProbeFailed))
     return failed / (n * periods) * math.e / (math.e - 1)
@@ -235,7 +237,7 @@ def load(
 
     With SWIM about 2 whatever n is, a ping and an ack; with `Heartbeats` n - 1.
     """
-    usual = PAPER if protocol is Swim else {}
+    usual = PAPER_CONFIG if protocol is Swim else {}
     group = Group(n, seed, protocol, **(usual | settings))
     before = group.sent()
     group.advance(periods * group.period_s)
@@ -317,7 +319,7 @@ def lossy(
 ) -> dict[str, int]:
     """Inject packet loss while all members stay alive; count the false alarms."""
     group = Group(n, seed, push_pull_s=1e6, **settings)
-    group.loss(loss)
+    group.set_loss(loss)
     group.advance(seconds)
     changes = [change.state for _, change in group.reports(ViewChanged)]
     return {
@@ -337,11 +339,11 @@ def halves(
     """
     group, seen = Group(n, seed, dead_probe_s=dead_probe_s), []
     for second in range(seconds):
-        seen.append(sum(group.views()) / n)
+        seen.append(sum(group.view_sizes()) / n)
         if second == cut_s:
-            group.cut(group.nodes[: n // 2], group.nodes[n // 2 :])
+            group.partition(group.nodes[: n // 2], group.nodes[n // 2 :])
         if second == whole_s:
-            group.cut()
+            group.partition()
         group.advance(1.0)
     return seen
 
@@ -361,7 +363,7 @@ def outsider(n: int, seed: int) -> tuple[Counter[str], dict[str, int]]:
     for node in group.nodes:
         group.forge(node, NON_MEMBER, Dead(1, victim.protocol.name, node.protocol.name))
     group.advance(1.0)
-    return group.beliefs(victim), dict(group.nodes[0].counters.rejected)
+    return group.state_counts(victim), dict(group.nodes[0].counters.rejected)
 
 
 def forged(n: int, seed: int, quarters: int = 12, **settings: Any) -> list[int]:
@@ -376,7 +378,7 @@ def forged(n: int, seed: int, quarters: int = 12, **settings: Any) -> list[int]:
     dead = []
     for _ in range(quarters):
         group.advance(0.25)
-        dead.append(group.beliefs(victim)["dead"])
+        dead.append(group.state_counts(victim)["dead"])
     return dead
 
 
@@ -393,6 +395,6 @@ def ghost(n: int, seed: int, seconds: int = 60) -> tuple[Counter[str], Counter[s
         claim = Alive(2 + second, victim.protocol.name, victim.me.address)
         group.forge(group.nodes[second % n], spoofed.me.address, claim)
         group.advance(2.0)
-    during = group.beliefs(victim)
+    during = group.state_counts(victim)
     group.advance(30.0)
-    return during, group.beliefs(victim)
+    return during, group.state_counts(victim)

@@ -111,14 +111,14 @@ def _broadcast(way: str, cluster: Cluster, news: bytes) -> None:
         _wait_for_all(cluster, cluster[0].broadcast(news))
     elif way == "gossip":
         rumor = cluster[0].publish(news)
-        cluster.wait_until(lambda _: _is_cold(cluster, rumor), LIMIT_S)
+        cluster.wait_until(lambda _: _is_rumor_over(cluster, rumor), LIMIT_S)
     else:
         key = cluster[0].put(news)
         gets = [(index, "get", (key,)) for index in range(1, len(cluster))]
         cluster.call_many(gets, in_flight=4)
 
 
-def _is_cold(cluster: Cluster, rumor: bytes) -> bool:
+def _is_rumor_over(cluster: Cluster, rumor: bytes) -> bool:
     """Return whether no node still spreads a rumor; a few may never receive it."""
     details = [one.details or {} for one in cluster.snapshot(details=True).nodes]
     return cluster[0].knows(rumor) and not any(one["hot"] for one in details)

@@ -24,7 +24,7 @@ import msgspec
 from msgspec import structs
 
 from p2pkit.classroom.grading import notebooks
-from p2pkit.classroom.grading.grader import Grader, Policy, key_of, refused
+from p2pkit.classroom.grading.grader import Grader, Policy, key_of, refused_result
 from p2pkit.classroom.grading.notebooks import Submission, Unreadable
 from p2pkit.classroom.grading.results import Record, Result, Store
 from p2pkit.classroom.grading.visible import run_visible
@@ -148,7 +148,9 @@ class Batch:
         self.todo, self.jobs, self.fresh = deque(tasks), jobs, fresh
         self.limit_s = limit_s
         self._running: dict[int, _Job] = {}
-        self._shared: dict[str, Record] = {}  # by key, for the other members of a team
+        self._team_records: dict[
+            str, Record
+        ] = {}  # by key, for the other members of a team
         self._processors = _processors()
         # Fork from a single-threaded server that has preloaded the modules.
         self._context: Any = get_context("forkserver")
@@ -190,12 +192,14 @@ class Batch:
         try:
             data = notebooks.content(submission.path)
         except Unreadable as error:
-            return Outcome(submission, Record("", refused(submission, b"", str(error))))
+            return Outcome(
+                submission, Record("", refused_result(submission, b"", str(error)))
+            )
         key = task.key(data)
         record = None if self.fresh else Store(task.store).get(submission, key)
         if record is not None and _is_complete(record, task):
             return Outcome(submission, record, was_kept=True)
-        record = self._shared.get(key) if submission.team else None
+        record = self._team_records.get(key) if submission.team else None
         if record is None:
             return None
         result = structs.replace(record.result, student=submission.student)
@@ -240,12 +244,16 @@ class Batch:
             data = notebooks.content(submission.path)
             key = task.key(data)
         except LabError as error:
-            return Outcome(submission, Record("", refused(submission, b"", str(error))))
+            return Outcome(
+                submission, Record("", refused_result(submission, b"", str(error)))
+            )
         record = Store(task.store).get(submission, key) if code == 0 else None
         if record is not None and submission.team:
-            self._shared[key] = record
+            self._team_records[key] = record
         return Outcome(
-            submission, record or Record("", refused(submission, data, why)), took_s
+            submission,
+            record or Record("", refused_result(submission, data, why)),
+            took_s,
         )
 
 

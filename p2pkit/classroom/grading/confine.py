@@ -38,7 +38,7 @@ MS_NOSUID, MS_NODEV, MS_NOEXEC = 2, 4, 8  # <linux/mount.h>
 MS_REC, MS_PRIVATE = 0x4000, 0x40000
 PR_SET_PDEATHSIG, PR_SET_NO_NEW_PRIVS = 1, 38  # <sys/prctl.h>
 PR_CAP_AMBIENT, PR_CAP_AMBIENT_CLEAR_ALL = 47, 4
-SYSTEM = ("/usr", "/lib", "/lib64", "/bin", "/sbin", "/etc", "/opt", "/sys")
+SYSTEM_DIRS = ("/usr", "/lib", "/lib64", "/bin", "/sbin", "/etc", "/opt", "/sys")
 DEVICES = ("/dev/null", "/dev/zero", "/dev/random", "/dev/urandom")
 SHARED_MEMORY = Path("/dev/shm")
 WALLS_FILE = "walls.txt"
@@ -49,7 +49,7 @@ FOLDERS = "no folder in sight but Python's and its own"
 ISOLATION_LAYERS = (LIMITS, NETWORK, PROCESSES_APART, FOLDERS)
 """All isolation layers; a hostile notebook can escape if any is missing."""
 
-TRUST = "--trust"
+TRUST_FLAG = "--trust"
 
 
 def command_for(command: Sequence[str], *, trust: bool = False) -> list[str]:
@@ -58,7 +58,7 @@ def command_for(command: Sequence[str], *, trust: bool = False) -> list[str]:
     The active isolation layers are written to `WALLS_FILE` in that folder. If one is
     unavailable, nothing is run unless `trust` is given.
     """
-    flags = [TRUST] if trust else []
+    flags = [TRUST_FLAG] if trust else []
     return [sys.executable, "-m", "p2pkit.classroom.grading.confine", *flags, *command]
 
 
@@ -88,7 +88,7 @@ def main(command: Sequence[str], *, trust: bool = False) -> None:
         return
     if landlock_version():
         proc = [Path("/proc")] if PROCESSES_APART in layers else []
-        system = [Path(one) for one in SYSTEM]
+        system = [Path(one) for one in SYSTEM_DIRS]
         code, listed = _code_folders()
         writes = [place, *(Path(one) for one in DEVICES)]
         writes += [SHARED_MEMORY] if has_memory else []
@@ -195,7 +195,7 @@ def _call_libc(name: str, *arguments: object) -> None:
 CREATE, ADD, RESTRICT = 444, 445, 446
 """Landlock system call numbers, which are the same on all architectures."""
 
-ASK_VERSION, BENEATH = 1, 1
+QUERY_VERSION, PATH_BENEATH = 1, 1
 EXECUTE, WRITE_FILE, READ_FILE, READ_DIR = 1, 2, 4, 8
 READ = EXECUTE | READ_FILE | READ_DIR
 IOCTL_DEV, TRUNCATE = 1 << 15, 1 << 14
@@ -215,7 +215,7 @@ def landlock_version() -> int:
     if sys.platform != "linux":
         return 0
     libc = ctypes.CDLL(None, use_errno=True)
-    return max(0, int(libc.syscall(CREATE, None, 0, ASK_VERSION)))
+    return max(0, int(libc.syscall(CREATE, None, 0, QUERY_VERSION)))
 
 
 def restrict_paths(
@@ -246,7 +246,7 @@ def _allow(ruleset: int, path: Path, access: int) -> None:
         return
     rights = access if path.is_dir() else access & FILE_ACCESS
     if rights:
-        _syscall(ADD, ruleset, BENEATH, struct.pack("=Qi", rights, handle), 0)
+        _syscall(ADD, ruleset, PATH_BENEATH, struct.pack("=Qi", rights, handle), 0)
     os.close(handle)
 
 
@@ -261,4 +261,4 @@ def _syscall(*arguments: int | bytes) -> int:
 
 if __name__ == "__main__":
     told = sys.argv[1:]
-    main(told[told[:1] == [TRUST] :], trust=told[:1] == [TRUST])
+    main(told[told[:1] == [TRUST_FLAG] :], trust=told[:1] == [TRUST_FLAG])

@@ -229,7 +229,7 @@ def feedback_zip(
         elif platform == "moodle" and numbered.get(student):
             files[f"{numbered[student]}/{name}"] = page
         elif platform == "canvas" and is_labeled:
-            files[label.entry] = _like_submitted(page, name, label.entry)
+            files[label.entry] = _in_same_format(page, name, label.entry)
         elif platform == "brightspace" and is_labeled:
             before = (
                 label.entry.removesuffix(label.own) if label.own else f"{label.entry}/"
@@ -300,7 +300,7 @@ def zipped(files: Mapping[str, str | bytes]) -> bytes:
     return data.getvalue()
 
 
-def _like_submitted(page: str, name: str, submitted: str) -> str | bytes:
+def _in_same_format(page: str, name: str, submitted: str) -> str | bytes:
     """Return a page in the submitted file's format, since Canvas reuses its name."""
     if submitted.lower().endswith(".zip"):
         return zipped({name: page})

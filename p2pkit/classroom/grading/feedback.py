@@ -47,10 +47,10 @@ def feedback_html(
     body = [f"<h1>{escape(title)}</h1>", f"<p>{escape(lab.title)}</p>"]
     body.append(f"<p><b>{escape(_total(result))}</b></p>")
     if grade is not None:
-        body.append(_list(_steps(grade)))
+        body.append(_list(_grade_steps(grade)))
         if grade.comments:
             body.append("<h2>Comments</h2>" + _list(grade.comments))
-    body += _graded(lab, result, visible) if result.checks else ()
+    body += _result_html(lab, result, visible) if result.checks else ()
     return "\n".join(
         [
             '<!DOCTYPE html><html lang="en"><head><meta charset="utf-8">',
@@ -63,7 +63,7 @@ def feedback_html(
 
 def summary(grade: Grade, *, checks: bool = True) -> list[str]:
     """Return a grade in a few sentences, for a platform's comment field."""
-    lines = [_total(grade.result), *_steps(grade), *grade.comments]
+    lines = [_total(grade.result), *_grade_steps(grade), *grade.comments]
     lines += [
         f"Check {one.id}: {one.earned:g} of {one.points:g}"
         + (f" (failed: {'; '.join(one.failures[:3])})" if one.failures else "")
@@ -81,7 +81,7 @@ def _total(result: Result) -> str:
     return f"{result.earned:g} of {result.points:g} points"
 
 
-def _steps(grade: Grade) -> list[str]:
+def _grade_steps(grade: Grade) -> list[str]:
     entry, lines = grade.entry, list(grade.steps)
     if lines and not entry.record.result.refused:
         lines.insert(0, f"the checks gave {entry.record.result.earned:g} points")
@@ -90,7 +90,7 @@ def _steps(grade: Grade) -> list[str]:
     return lines
 
 
-def _graded(lab: Lab, result: Result, visible: VisibleRun | None) -> Iterator[str]:
+def _result_html(lab: Lab, result: Result, visible: VisibleRun | None) -> Iterator[str]:
     yield _table(result.checks)
     if result.notes:
         yield "<h2>About your notebook</h2>" + _list(result.notes)
@@ -99,10 +99,10 @@ def _graded(lab: Lab, result: Result, visible: VisibleRun | None) -> Iterator[st
         yield from map(_cell, result.cells)
     if visible is not None:
         yield "<h2>Your notebook, run from top to bottom</h2>"
-        yield from _visible(visible)
+        yield from _run_html(visible)
     for one in result.checks:
         yield f'<h2 id="check-{escape(one.id)}">Check {escape(one.id)}</h2>'
-        yield from _check(lab[one.id], one)
+        yield from _check_html(lab[one.id], one)
 
 
 def _table(checks: Iterable[CheckResult]) -> str:
@@ -118,13 +118,13 @@ def _table(checks: Iterable[CheckResult]) -> str:
     return f"<table>{head}{''.join(rows)}</table>"
 
 
-def _check(check: Check, result: CheckResult) -> Iterator[str]:
+def _check_html(check: Check, result: CheckResult) -> Iterator[str]:
     for case in result.cases:
         if case.hidden:
-            yield _hidden(case)
+            yield _hidden_html(case)
         else:
             points = round(check.points * case.verdict.share, 2)
-            yield verdict_html(check, _drawable(case.verdict), points)
+            yield verdict_html(check, _limit_pictures(case.verdict), points)
     if len(result.cases) > 1:
         points = earned(result.points, *(one.verdict for one in result.cases))
         yield (
@@ -133,7 +133,7 @@ def _check(check: Check, result: CheckResult) -> Iterator[str]:
         )
 
 
-def _hidden(case: CaseResult) -> str:
+def _hidden_html(case: CaseResult) -> str:
     """Describe which properties failed in a hidden case, without revealing the case.
 
     No output of the student's code is shown either: an error or a return value could
@@ -157,7 +157,7 @@ def _hidden_finding(one: Finding) -> str:
     return f"<p>&#10007; {text_html(one.claim)}: {one.share:.0%}{hint}</p>"
 
 
-def _visible(run: VisibleRun) -> Iterator[str]:
+def _run_html(run: VisibleRun) -> Iterator[str]:
     yield "<p>This run does not affect your points.</p>"
     if run.stopped:
         yield f"<p>The run did not finish: {escape(run.stopped)}.</p>"
@@ -176,7 +176,7 @@ def _list(items: Iterable[str]) -> str:
     return "<ul>" + "".join(f"<li>{escape(one)}</li>" for one in items) + "</ul>"
 
 
-def _drawable(verdict: Verdict) -> Verdict:
+def _limit_pictures(verdict: Verdict) -> Verdict:
     few = verdict.pictures[:MAX_PICTURES]
     kept = tuple(one for one in few if _is_within_limits(one) and _can_draw(one))
     return Verdict(

@@ -40,13 +40,13 @@ class GradesFolder:
         sheets: Mapping[str, Roster],
         overrides: Overrides,
     ) -> None:
-        self.settings, self.place = settings, settings.out
+        self.settings, self.path = settings, settings.out
         self.roster, self.sheets, self.overrides = roster, sheets, overrides
-        self.book = Gradebook(self.place)
+        self.book = Gradebook(self.path)
         self.outcomes: list[Outcome] = []
         self.notes: list[str] = []  # for the report
         self._pages: dict[tuple[str, str], str] = {}
-        self._next_s = 0.0
+        self._next_write_s = 0.0
 
     def reconcile(
         self, works: Sequence[Work], seen: set[tuple[str, str]]
@@ -61,7 +61,7 @@ class GradesFolder:
             work, is_seen = keys.get((student, slug)), (slug, entry.label.text) in seen
             if work is None and is_seen:
                 self.book.remove((student, slug))
-                (self.place / "feedback" / student / f"{slug}.html").unlink(True)
+                (self.path / "feedback" / student / f"{slug}.html").unlink(True)
                 self.notes.append(
                     f"{student}.{slug}: removed, since {entry.label.text} no longer "
                     "counts for this student"
@@ -94,11 +94,11 @@ class GradesFolder:
         grade = grade_of(entry, self.settings, self.overrides.get(entry.key, ()))
         self._page(grade)
         if not outcome.was_kept:
-            with (self.place / "seconds.csv").open("a", encoding="utf-8") as file:
+            with (self.path / "seconds.csv").open("a", encoding="utf-8") as file:
                 csv.writer(file).writerow(
                     (work.submission.name, f"{outcome.seconds:.1f}")
                 )
-        if time.monotonic() >= self._next_s:
+        if time.monotonic() >= self._next_write_s:
             self._tables()
         return grade
 
@@ -140,11 +140,11 @@ class GradesFolder:
         self._write("grades.json", spreadsheets.grades_json(results))
         self._write("junit.xml", spreadsheets.junit_xml(results))
         now_s = time.monotonic()
-        self._next_s = now_s + PAUSE_FACTOR * (now_s - began_s)
+        self._next_write_s = now_s + PAUSE_FACTOR * (now_s - began_s)
         return grades
 
     def _write(self, name: str, data: bytes) -> None:
-        replace_file(self.place / name, data)
+        replace_file(self.path / name, data)
 
 
 def _differs(entry: Entry, work: Work) -> bool:

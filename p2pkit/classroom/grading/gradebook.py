@@ -74,7 +74,9 @@ class Gradebook:
         """Return all final grades, sorted by student and lab."""
         return [
             grade_of(
-                self.entries.get(key) or _absent(*key), settings, overrides.get(key, ())
+                self.entries.get(key) or _absent_entry(*key),
+                settings,
+                overrides.get(key, ()),
             )
             for key in sorted({*self.entries, *overrides})
         ]
@@ -167,7 +169,7 @@ def _days_late(entry: Entry, settings: Settings, steps: list[str]) -> int | None
     return math.ceil(over_s / timedelta(days=1).total_seconds())
 
 
-def _absent(student: str, slug: str) -> Entry:
+def _absent_entry(student: str, slug: str) -> Entry:
     """Return the entry of a student who has overrides but submitted nothing."""
     why = "no submission; only points without a check can give a grade"
     return Entry(Record("", Result(student, slug, "", find(slug).points, refused=why)))

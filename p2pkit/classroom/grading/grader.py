@@ -24,7 +24,7 @@ from p2pkit.classroom.lab_files.release import Course, HiddenCase, mark_of, rele
 from p2pkit.classroom.lab_files.verify import valid_cases
 from p2pkit.classroom.labs.check import Case, Check, earned
 from p2pkit.classroom.labs.lab import (
-    GENERIC,
+    GENERIC_TICKET,
     LABS_PACKAGE,
     Lab,
     find,
@@ -95,14 +95,14 @@ class Grader:
             holder = self.ticket_holder(submission, data)
             left = self.restore(holder, data)
         except LabError as error:
-            return refused(submission, data, str(error), self.lab.points)
+            return refused_result(submission, data, str(error), self.lab.points)
         return self._run_checks(submission, data, left, self.tickets(holder), progress)
 
     def ticket_holder(self, submission: Submission, data: bytes) -> str:
         """Return whose parameters apply: a team may use any member's notebook."""
         if not submission.team:
             return submission.student
-        opened, _ = opening_of(notebooks.notebook(data))
+        opened, _ = parse_open_call(notebooks.notebook(data))
         return opened if opened in submission.team else submission.team[0]
 
     def restore(self, student: str, data: bytes) -> Restored:
@@ -114,13 +114,13 @@ class Grader:
         submitted = notebooks.notebook(data)
         if not self.policy.personal:
             require_generic(submitted)
-        left = restored(submitted, self.given_to(student), self.lab.slug)
+        left = restored(submitted, self.notebook_for(student), self.lab.slug)
         left.notes[:0] = ticket_notes(submitted, self.tickets(student).visible)
         if not notebooks.is_unicode(data):
             left.notes.append("the file is not UTF-8, so some letters may be misread")
         return left
 
-    def given_to(self, student: str) -> Any:
+    def notebook_for(self, student: str) -> Any:
         if self.policy.personal:
             return released(self.source, student, self.policy.secret)
         return released(self.source)
@@ -128,7 +128,7 @@ class Grader:
     def tickets(self, student: str) -> Tickets:
         """Return the tickets that determine a student's parameters and seeds."""
         secret = self.policy.secret
-        visible = ticket_of(student, secret) if self.policy.personal else GENERIC
+        visible = ticket_of(student, secret) if self.policy.personal else GENERIC_TICKET
         return Tickets(visible, hidden_ticket_of(student, secret))
 
     def _run_checks(
@@ -162,7 +162,7 @@ class Grader:
         return _result(submission, data, checks, cell_notes, notes)
 
 
-def refused(
+def refused_result(
     submission: Submission, data: bytes, why: str, points: float = 0.0
 ) -> Result:
     """Return the result of a file that cannot be graded."""
@@ -239,7 +239,7 @@ class Examiner:
     ) -> None:
         self.lab, self.hidden, self.tickets = lab, hidden, tickets
         self.sandbox, self.allowance = sandbox, allowance or Allowance()
-        self.together = together
+        self.in_one_process = together
         self.structs = structs_of(lab)
         self.code = code
         self._program = Program({one.number: one.source for one in code.cells})
@@ -315,7 +315,7 @@ class Examiner:
         self, check: Check, case: Case, within: Cells, at_once: bool
     ) -> CaseResult:
         account = self.sandbox.open_account(self._next_allowance())
-        judge = self._judge_together if at_once else self._judge_isolated
+        judge = self._judge_in_process if at_once else self._judge_isolated
         verdict = self._unmet_prerequisite(check, case) or judge(check, case, within)
         self._waited_s += account.wall_s
         gc.collect()  # runs have reference cycles, and hold a process per node
@@ -337,10 +337,12 @@ class Examiner:
         wall_s = min(self.allowance.wall_s, half_s)
         return structs.replace(self.allowance, wall_s=wall_s)
 
-    def _judge_together(self, check: Check, case: Case, within: Cells) -> Verdict:
+    def _judge_in_process(self, check: Check, case: Case, within: Cells) -> Verdict:
         """Run a case in one process; only safe if a hidden case confirms it."""
-        reply_s = min(self.together.reply_s, self.sandbox.account.allowance.wall_s)
-        limits = structs.replace(self.together, reply_s=reply_s)
+        reply_s = min(
+            self.in_one_process.reply_s, self.sandbox.account.allowance.wall_s
+        )
+        limits = structs.replace(self.in_one_process, reply_s=reply_s)
         behind = {cell for name in check.names for cell in self._cells_of(name, within)}
         remote = self.sandbox.child(sorted(behind) or None, limits, knows_checks=True)
         try:
@@ -370,7 +372,7 @@ class Examiner:
             return check.examine(subject, case)
         except Exception as error:  # noqa: BLE001  # a check tripped over an answer
             text = f"{type(error).__name__}: {error}"[:200]
-            self.sandbox.notice(f"check {check.id} itself failed: {text}")
+            self.sandbox.add_notice(f"check {check.id} itself failed: {text}")
             reason = "the check could not interpret what your code did"
             return Verdict(seed=case.seed, stopped=reason)
         finally:
@@ -465,7 +467,7 @@ def _digest_files(paths: Iterable[str], root: Path) -> bytes:
 # during a batch. Forked processes inherit it.
 SHARED_DIGEST = shared_digest()
 
-MAX_FATAL = 5
+MAX_FATAL_CELLS = 5
 """Maximum cells that may crash or hang; each forces a rerun of the others."""
 
 PRINTED_CHARS = 400
@@ -489,7 +491,7 @@ def dry_run(
         place = left.index(culprit)
         left.remove(culprit)
         fatal.append(CellNote(culprit.number, culprit.title, f"its process {how}"))
-        if len(fatal) >= MAX_FATAL:
+        if len(fatal) >= MAX_FATAL_CELLS:
             why = "it was not run: too many cells before it ended their process"
             fatal += [CellNote(one.number, one.title, why) for one in left[place:]]
             kept = [one for one in kept if one in left[:place]]
@@ -547,7 +549,7 @@ WRONG_TICKET = "this notebook was released for another student, or with another 
 """The start of the note for a notebook whose ticket is not the student's."""
 
 
-def opening_of(notebook: Any) -> tuple[str, str]:
+def parse_open_call(notebook: Any) -> tuple[str, str]:
     """Return the student and the ticket that a notebook opens its lab with.
 
     Returns those of the generic notebook if no opening call is found.
@@ -557,7 +559,7 @@ def opening_of(notebook: Any) -> tuple[str, str]:
         found = OPEN_CALL.search(cell.source)
         if found is not None:
             return found[1], found[2]
-    return "", GENERIC
+    return "", GENERIC_TICKET
 
 
 def require_generic(notebook: Any) -> None:
@@ -566,8 +568,8 @@ def require_generic(notebook: Any) -> None:
     Raises `Unreadable` if it was, because its correct answers would be marked wrong
     under the generic ticket.
     """
-    student, ticket = opening_of(notebook)
-    if ticket != GENERIC:
+    student, ticket = parse_open_call(notebook)
+    if ticket != GENERIC_TICKET:
         reason = (
             f"it is the personal notebook of {student or 'a student'}: grade it with "
             "--personal and the secret of its release"
@@ -577,7 +579,7 @@ def require_generic(notebook: Any) -> None:
 
 def ticket_notes(notebook: Any, ticket: str) -> list[str]:
     """Return a note if a notebook's ticket differs from `ticket`."""
-    student, found = opening_of(notebook)
+    student, found = parse_open_call(notebook)
     if found == ticket:
         return []
     whose = f"it names {student or 'no student'}"

@@ -38,7 +38,7 @@ USES_LAB = re.compile(r"\blab\.(check|grade|run|hidden)\b")
 
 
 @dataclass(frozen=True)
-class Observed:
+class CellEffects:
     """What happened when one cell ran."""
 
     cell_id: str = ""  # empty if the front end sends none
@@ -51,7 +51,7 @@ class Observer:
     """Records what each cell of a kernel changes, by its number in the history."""
 
     names: Mapping[str, Any]
-    cells: dict[int, Observed] = field(default_factory=dict)
+    cells: dict[int, CellEffects] = field(default_factory=dict)
     _before: tuple[float, dict[str, Any]] | None = None
 
     def before_cell(self, _info: Any = None) -> None:
@@ -63,7 +63,7 @@ class Observer:
             cpu_s, after = os.times().user - began_s, self._state()
             changed = frozenset(one for one in after if after[one] != before.get(one))
             cell_id = getattr(result.info, "cell_id", None) or ""
-            self.cells[result.execution_count] = Observed(cell_id, cpu_s, changed)
+            self.cells[result.execution_count] = CellEffects(cell_id, cpu_s, changed)
 
     def _state(self) -> dict[str, Any]:
         items = list(self.names.items())
@@ -81,7 +81,9 @@ def observer_of(shell: Any, names: Mapping[str, Any]) -> Observer:
     return found
 
 
-def warning(check: Check, history: Sequence[str], seen: Mapping[int, Observed]) -> str:
+def warning(
+    check: Check, history: Sequence[str], seen: Mapping[int, CellEffects]
+) -> str:
     """Return why the grader may give fewer points than a check just did, or "".
 
     `history` holds the cells in the order in which they ran, as IPython's ``In`` does.
@@ -89,7 +91,7 @@ def warning(check: Check, history: Sequence[str], seen: Mapping[int, Observed]) 
     latest = {one.cell_id: number for number, one in seen.items() if one.cell_id}
     sources, broken = {}, {}
     for number, text in enumerate(history):
-        if latest.get(seen.get(number, Observed()).cell_id, number) != number:
+        if latest.get(seen.get(number, CellEffects()).cell_id, number) != number:
             continue  # the cell ran again since
         try:
             ast.parse(source := python_of(text))
@@ -103,9 +105,9 @@ def warning(check: Check, history: Sequence[str], seen: Mapping[int, Observed]) 
     found = (
         _not_python(names, broken, kept),
         _unavailable(names[0], kept) if names else iter(()),
-        _missed(names, kept, sources, seen),
+        _missed_changes(names, kept, sources, seen),
         _changed_later(check, kept, sources, seen),
-        _slow(check, program.cells_of(kept), sources, seen),
+        _slow_warnings(check, program.cells_of(kept), sources, seen),
     )
     return next((one for each in found for one in each), "")
 
@@ -148,11 +150,11 @@ def _unavailable(name: str, kept: Sequence[Statement]) -> Iterator[str]:
             yield f"{name} needs In [{one.cell}], which {UNAVAILABLE[word]}"
 
 
-def _missed(
+def _missed_changes(
     names: Sequence[str],
     kept: Sequence[Statement],
     sources: Mapping[int, str],
-    seen: Mapping[int, Observed],
+    seen: Mapping[int, CellEffects],
 ) -> Iterator[str]:
     """Yield the observed changes of needed names that the slice does not explain."""
     used = set(names).union(*(one.reads_later for one in kept))
@@ -175,13 +177,13 @@ def _changed_later(
     check: Check,
     kept: Sequence[Statement],
     sources: Mapping[int, str],
-    seen: Mapping[int, Observed],
+    seen: Mapping[int, CellEffects],
 ) -> Iterator[str]:
     """Yield the names that another cell redefined after the check's own cell ran."""
     call = re.compile(rf"""\blab\.check\(\s*["']{re.escape(check.id)}["']""")
     checked = max((n for n, text in sources.items() if call.search(text)), default=0)
     for one in kept if checked else ():
-        cell_id = seen.get(one.cell, Observed()).cell_id
+        cell_id = seen.get(one.cell, CellEffects()).cell_id
         earlier = {it.cell_id for number, it in seen.items() if number < checked}
         if one.cell > checked and not (cell_id and cell_id in earlier):
             for name in sorted(one.binds & {*check.names}):
@@ -192,15 +194,15 @@ def _changed_later(
                 )
 
 
-def _slow(
+def _slow_warnings(
     check: Check,
     cells: Sequence[int],
     sources: Mapping[int, str],
-    seen: Mapping[int, Observed],
+    seen: Mapping[int, CellEffects],
 ) -> Iterator[str]:
     limit_s = MAX_ANSWER_S if check.answers else MAX_CELL_S
     for number in cells:
-        cpu_s = seen.get(number, Observed()).cpu_s
+        cpu_s = seen.get(number, CellEffects()).cpu_s
         if cpu_s > limit_s and ".open(globals()" not in sources[number]:
             yield (
                 f"the grader must repeat In [{number}], which took {cpu_s:.0f} s and "

@@ -26,7 +26,7 @@ Platform = Literal[
 
 METADATA = "submission_metadata.yml"
 
-FORMS: Mapping[Platform, re.Pattern[str]] = {
+NAME_PATTERNS: Mapping[Platform, re.Pattern[str]] = {
     # "Ada Lovelace_7001_assignsubmission_file", a folder or the start of a file name.
     # Moodle replaces the underscores in names; the default group has no number.
     "moodle": re.compile(
@@ -63,7 +63,7 @@ MONTHS = [
 ]  # fmt: skip
 """Month names in English, German, French and Spanish, normalized by `plain_word`."""
 
-WRITTEN_OUT = re.compile(
+LONG_DATE = re.compile(
     r"(?:(?P<day>\d\d?)\.? (?:de )?(?P<month>[^\W\d]+)\.?,? (?:de )?"
     r"|(?P<month2>[^\W\d]+)\.? (?P<day2>\d\d?), )(?P<year>\d{4}),? "
     r"(?P<hour>\d\d?):?(?P<minute>\d\d)\s?(?P<half>[AP]M)?$",
@@ -103,14 +103,14 @@ def labels_of(
             return dict(_gradescope(metadata, entries))
     found: dict[Path, Label] = {}
     forms = {
-        platform: form for platform, form in FORMS.items()
+        platform: form for platform, form in NAME_PATTERNS.items()
         if platform == only or (not only and (platform != "ilias" or ilias))
     }  # fmt: skip
     while forms:
         readings = {
             platform: {
                 path: match for path in entries
-                if path not in found and _fits(platform, path)
+                if path not in found and _fits_platform(platform, path)
                 and (match := form.fullmatch(path.name))
             }
             for platform, form in forms.items()
@@ -137,7 +137,7 @@ def parse_time(text: str) -> datetime | None:
             return datetime.strptime(text, "%Y-%m-%d-%H-%M-%S")
         if re.match(r"\d{4}-\d\d-\d\d[ T]\d", text):
             return datetime.fromisoformat(re.sub(r" (?=[Z+-])", "", text))
-        if match := WRITTEN_OUT.search(text):
+        if match := LONG_DATE.search(text):
             word = plain_word(match["month"] or match["month2"])
             (month,) = [
                 number for number, names in enumerate(MONTHS, start=1)
@@ -151,7 +151,7 @@ def parse_time(text: str) -> datetime | None:
     return None
 
 
-def _fits(platform: Platform, path: Path) -> bool:
+def _fits_platform(platform: Platform, path: Path) -> bool:
     if platform == "ilias":
         return path.is_dir()
     # A teacher may have unpacked a student's zip into a folder of the same name.

@@ -20,10 +20,10 @@ from p2pkit.classroom.lab_files.release import (
     STUB,
     Mark,
     check_ids,
+    code_cell_of,
     mark_of,
     marked,
     names_in,
-    piece_of,
 )
 from p2pkit.classroom.labs.lab import find
 from p2pkit.classroom.sandbox.child import Cell
@@ -31,7 +31,7 @@ from p2pkit.classroom.sandbox.child import Cell
 MIN_SHARE = 0.5
 """Share of a lab's answer cells that a notebook must have to count as that lab."""
 
-OTHER_LAB = re.compile(r"\blab\d+_[a-z_]+\b")
+LAB_NAME = re.compile(r"\blab\d+_[a-z_]+\b")
 SUSPICIOUS = ("NBVAL_SKIP", "NBVAL_IGNORE_OUTPUT", "NBVAL_RAISES_EXCEPTION")
 
 FORBIDDEN_NAMES = re.compile(
@@ -101,7 +101,7 @@ def restored(submitted: Any, released: Any, slug: str) -> Restored:
     _require_lab(places, originals, slug)
     _note_suspicious(places, notes)
     _note_order(places, list(originals), notes)
-    _restore_fixed(places, originals, notes)
+    _restore_locked(places, originals, notes)
     notebook = deepcopy(released)
     notebook.cells = [one.cell for one in places]
     return Restored(notebook, _code(places, originals, slug, notes), notes)
@@ -155,7 +155,7 @@ def _find_unmarked(
 
 
 def _names_of(cell: Any) -> set[str]:
-    return names_in(piece_of("", cell.source).source)
+    return names_in(code_cell_of("", cell.source).source)
 
 
 def _require_lab(
@@ -165,7 +165,7 @@ def _require_lab(
     answers = {name for name, (_, mark) in originals.items() if mark.solution}
     found = answers & {one.name for one in places}
     text = "\n".join(one.cell.source for one in places)
-    labs = set(OTHER_LAB.findall(text))
+    labs = set(LAB_NAME.findall(text))
     enough = 1 if slug in labs else MIN_SHARE * len(answers)
     if len(found) < enough or (labs and slug not in labs):
         reason = f"not a notebook of {slug}: the lab's exercise cells are missing"
@@ -178,7 +178,7 @@ def _note_order(places: list[_Cell], names: list[str], notes: list[str]) -> None
         notes.append("the lab's cells were reordered; they ran in the new order")
 
 
-def _restore_fixed(
+def _restore_locked(
     places: list[_Cell], originals: dict[str, tuple[Any, Mark]], notes: list[str]
 ) -> None:
     """Restore the lab's fixed cells, and reinsert those that are missing."""
@@ -249,7 +249,7 @@ def _code(
         if place.mark and place.mark.is_fixed and not place.is_setup:
             before |= dict.fromkeys(check_ids(place.cell.source), frozenset(cells))
             continue
-        piece = piece_of(place.title, place.cell.source)
+        piece = code_cell_of(place.title, place.cell.source)
         if piece.problem:
             notes.append(piece.problem)
             continue
@@ -265,7 +265,7 @@ def _code(
     for within in set(before.values()):
         kept.update(program.slice(examined, within))
     unwritten = set[str]().union(*(
-        _unwritten(original.source, (
+        _stub_names(original.source, (
             cells[one.number].source for one in code
             if one.name == name and one.number in cells
         ))
@@ -284,7 +284,7 @@ def _code(
     return Code(left, before, added, frozenset(unwritten))
 
 
-def _unwritten(given: str, theirs: Iterable[str]) -> set[str]:
+def _stub_names(given: str, theirs: Iterable[str]) -> set[str]:
     """Return the names of an exercise that are still stubs, or missing altogether."""
     written = set[str]()
     for source in theirs:

@@ -160,7 +160,7 @@ class Program:
             yield number, lines[number][begin:end]
 
     def _analyzed(self, cell: int, node: ast.stmt) -> Statement:
-        one = Statement(cell, node, _bound(node))
+        one = Statement(cell, node, _bound_names(node))
         text = b"\n".join(part for _, part in self._parts(cell, node)).decode()
         try:
             top = symtable.symtable(text, "<cell>", "exec")
@@ -195,7 +195,7 @@ class Program:
         """Add what statements modify in place: directly, by an alias, or by a call."""
         modules = {
             name for one in self.statements for part in _executed_nodes(one.node)
-            if isinstance(part, IMPORTS) for name in _bound(part)
+            if isinstance(part, IMPORTS) for name in _bound_names(part)
         }  # fmt: skip
         defined: dict[str, list[Statement]] = defaultdict(list)
         aliases: dict[str, set[str]] = defaultdict(set)
@@ -206,7 +206,7 @@ class Program:
                     defined[name].append(one)
             changed: set[str] = set()
             for part in _executed_nodes(one.node):
-                changed |= _modified(part, modules) | _called(part, defined)
+                changed |= _modified(part, modules) | _modified_by_call(part, defined)
                 for alias, original in _aliased(part):
                     aliases[alias] |= {original, *aliases.get(original, ())}
             one.writes |= changed.union(*(aliases.get(name, ()) for name in changed))
@@ -280,7 +280,9 @@ def _modified(node: ast.AST, modules: set[str]) -> set[str]:
     return set()
 
 
-def _called(node: ast.AST, defined: Mapping[str, list[Statement]]) -> set[str]:
+def _modified_by_call(
+    node: ast.AST, defined: Mapping[str, list[Statement]]
+) -> set[str]:
     """Return the names that a call or a decorator modifies through earlier code."""
     todo: set[str] = set()
     arguments: list[ast.expr] = []
@@ -327,7 +329,7 @@ def _names(node: ast.AST) -> set[str]:
     return {one.id for one in ast.walk(node) if isinstance(one, ast.Name)}
 
 
-def _bound(node: ast.AST) -> set[str]:
+def _bound_names(node: ast.AST) -> set[str]:
     """Return the names that a statement binds unconditionally."""
     match node:
         case ast.ImportFrom(names=names):

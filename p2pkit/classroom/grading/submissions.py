@@ -46,7 +46,7 @@ RESUBMISSION = re.compile(r"(?P<own>.+)-(?P<times>\d{1,2})", re.DOTALL)
 COPY = re.compile(r"(.*?)[ _-]*(copy ?\d*( ?\(\d+\))?|\(\d+\))", re.IGNORECASE)
 """Jupyter's and browsers' names for a copy: ``lab-Copy1`` or ``lab (1)``."""
 
-FILLER = re.compile(
+FILLER_WORDS = re.compile(
     r"(final|finished|done|new|old|draft|fixed|solution|solved|submission|abgabe|fertig"
     r"|neu|alt|loesung|lösung|entrega|rendu|v?\d{1,2}(?!\d)|version|[ _.-])*",
     re.IGNORECASE,
@@ -144,7 +144,9 @@ class Collection:
         for one in self._of_assignment(only):
             submission = one.work.submission
             groups[submission.student.casefold(), submission.slug].append(one)
-        works = [work for key in sorted(groups) for work in self._chosen(groups[key])]
+        works = [
+            work for key in sorted(groups) for work in self._select_work(groups[key])
+        ]
         return _share_with_teams(works, teams or {})
 
     def _of_assignment(self, only: Sequence[str]) -> Iterator[_Candidate]:
@@ -249,7 +251,9 @@ class Collection:
         own = [one for one in entries if one not in labels]
         if is_archive(path):  # "lab1_ada.ipynb" and "lab1_ben.ipynb" in one zip
             notebooks = [one for one in own if NOTEBOOK.fullmatch(one.name)]
-            return any(FILLER.fullmatch(self._name_stem(one.name)) for one in notebooks)
+            return any(
+                FILLER_WORDS.fullmatch(self._name_stem(one.name)) for one in notebooks
+            )
         is_work = [NOTEBOOK.fullmatch(one.name) or is_archive(one) for one in own]
         return any(is_work) and not (labels and len(own) < len(labels))
 
@@ -262,7 +266,9 @@ class Collection:
             return
         label = Label("", self._name_stem(path.name), entry=path.name, own=path.name)
         if not self.register.knows(label):
-            if FILLER.fullmatch(label.text):  # no id in the name: use the folder's
+            if FILLER_WORDS.fullmatch(
+                label.text
+            ):  # no id in the name: use the folder's
                 above = (folder.absolute(), *folder.absolute().parents)
                 label = _plain_label(
                     next(one for one in above if one.name not in self.slugs)
@@ -357,7 +363,7 @@ class Collection:
         reason = f"neither its name nor its cells name a lab: {', '.join(self.slugs)}"
         raise Unreadable(reason)
 
-    def _chosen(self, group: Sequence[_Candidate]) -> Iterator[Work]:
+    def _select_work(self, group: Sequence[_Candidate]) -> Iterator[Work]:
         """Yield a student's work that counts, unless two people may share the id."""
         if len(group) > 1 and self._are_namesakes(group):
             student = group[0].work.submission.student

@@ -10,7 +10,7 @@ from functools import lru_cache
 
 from p2pkit.core.libraries import load
 
-TRANSPARENT = frozenset({"time", "prun", "capture"})
+INLINE_MAGICS = frozenset({"time", "prun", "capture"})
 """Magics that run their code once in the notebook's namespace, so the code counts."""
 
 MAX_MAGIC_LINES = 60
@@ -96,8 +96,8 @@ def _code_of(node: ast.AST) -> str:
         case _:
             return ""
     match words:
-        case [str(name), str(line)] if name in TRANSPARENT:
+        case [str(name), str(line)] if name in INLINE_MAGICS:
             return python_of(OPTIONS.sub("", line)) or "None"
-        case [str(name), str(), str(body)] if name in TRANSPARENT:
+        case [str(name), str(), str(body)] if name in INLINE_MAGICS:
             return "\n" + python_of(textwrap.dedent(body).rstrip("\n"))
     return "None"

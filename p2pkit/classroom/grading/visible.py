@@ -36,7 +36,7 @@ CELL_TIMEOUT_S = 60
 
 MAX_REPORT_BYTES = 4 << 20
 MAX_ERROR_CHARS = 300
-START = (
+PYTEST_SCRIPT = (
     # This URI format validator takes a second to load, and no notebook needs it.
     "import sys; sys.modules['rfc3987_syntax'] = None; "
     "import pytest; sys.exit(pytest.main(sys.argv[1:]))"
@@ -84,7 +84,7 @@ def run_visible(
     """
     with _temp_folder() as place:
         copy_package(package, place)
-        text = load("nbformat", "notebook").writes(_without_repeats(notebook))
+        text = load("nbformat", "notebook").writes(_without_grade_cell(notebook))
         (place / "lab.ipynb").write_text(text, encoding="utf-8")
         in_time = _run(command_for(_pytest(), trust=trust), place, limit_s)
         walls = _read_layers(place / WALLS_FILE)
@@ -112,7 +112,7 @@ def _missing(walls: Sequence[str]) -> str:
     return f"this machine cannot isolate a Jupyter kernel with {' and '.join(missing)}"
 
 
-def _without_repeats(notebook: Any) -> Any:
+def _without_grade_cell(notebook: Any) -> Any:
     """Return a copy of the notebook with the ``lab.grade()`` cell emptied."""
     left = deepcopy(notebook)
     for cell in left.cells:
@@ -146,7 +146,7 @@ def _run(command: list[str], place: Path, limit_s: float) -> bool:
 
 def _pytest() -> list[str]:
     return [
-        sys.executable, "-c", START, "-q", "-p", "no:cacheprovider", "-p", "nbval",
+        sys.executable, "-c", PYTEST_SCRIPT, "-q", "-p", "no:cacheprovider", "-p", "nbval",
         "--nbval-lax", "--nbval-current-env", f"--nbval-cell-timeout={CELL_TIMEOUT_S}",
         "-c", os.devnull, "--rootdir=.", "--confcutdir=.", "--junitxml=report.xml",
         "lab.ipynb",

@@ -124,21 +124,22 @@ def _variants(node: ast.AST) -> Sequence[ast.AST]:
     match node:
         case ast.Compare(ops=ops):
             return [
-                _with(node, ops=[*ops[:at], other(), *ops[at + 1 :]])
+                _copy_with(node, ops=[*ops[:at], other(), *ops[at + 1 :]])
                 for at, op in enumerate(ops)
                 for other in COMPARISONS[type(op)]
             ]
         case ast.BoolOp(values=values):
             return [
-                _with(node, values=[x for x in values if x is not y]) for y in values
+                _copy_with(node, values=[x for x in values if x is not y])
+                for y in values
             ]
         case ast.BinOp(op=op) | ast.AugAssign(op=op) if type(op) in OPERATORS:
-            return [_with(node, op=OPERATORS[type(op)]())]
+            return [_copy_with(node, op=OPERATORS[type(op)]())]
         case ast.UnaryOp(operand=operand):
             return [operand]
         case ast.Call(func=ast.Name(id=name)) if name in FUNCTIONS:
             keywords = [] if name == "sorted" else node.keywords
-            return [_with(node, func=ast.Name(FUNCTIONS[name]), keywords=keywords)]
+            return [_copy_with(node, func=ast.Name(FUNCTIONS[name]), keywords=keywords)]
         case (
             ast.Expr(value=ast.Call())
             | ast.Assign(targets=[ast.Attribute() | ast.Subscript()])
@@ -150,7 +151,7 @@ def _variants(node: ast.AST) -> Sequence[ast.AST]:
     return []
 
 
-def _with(node: ast.AST, **fields: Any) -> ast.AST:
+def _copy_with(node: ast.AST, **fields: Any) -> ast.AST:
     changed = copy(node)
     vars(changed).update(fields)
     return changed
@@ -165,14 +166,14 @@ def _replaced(node: Any, old: ast.AST, new: ast.AST) -> Any:
     if not isinstance(node, ast.AST):
         return node
     fields = {name: _replaced(one, old, new) for name, one in ast.iter_fields(node)}
-    return _with(node, **fields)
+    return _copy_with(node, **fields)
 
 
 def _brief(node: ast.AST) -> str:
     return " ".join(ast.unparse(node).split())
 
 
-class _Bounded(ast.NodeTransformer):
+class _LoopLimiter(ast.NodeTransformer):
     """Makes each ``while`` loop raise StopIteration after `MAX_ITERATIONS`."""
 
     def visit_While(self, node: ast.While) -> list[ast.stmt]:
@@ -185,7 +186,7 @@ class _Bounded(ast.NodeTransformer):
 def _subject(cells: Mapping[str, str]) -> LocalSubject:
     namespace = {"__name__": "__lab__"}
     for name, source in cells.items():
-        tree = _Bounded().visit(ast.parse(source))
+        tree = _LoopLimiter().visit(ast.parse(source))
         exec(compile(tree, f"<cell {name}>", "exec"), namespace)
     return LocalSubject(namespace)
 

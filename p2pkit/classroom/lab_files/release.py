@@ -20,11 +20,16 @@ import msgspec
 
 from p2pkit.classroom.grading.syntax import python_of
 from p2pkit.classroom.lab_files.rosters import ID_RULE, STUDENT
-from p2pkit.classroom.labs.lab import GENERIC, add_lab_folder, in_order, ticket_of
+from p2pkit.classroom.labs.lab import (
+    GENERIC_TICKET,
+    add_lab_folder,
+    in_order,
+    ticket_of,
+)
 from p2pkit.core import LabError
 from p2pkit.core.libraries import load
 
-OPENING = re.compile(r"\.open\(globals\(\)[^)]*\)")
+OPEN_CALL = re.compile(r"\.open\(globals\(\)[^)]*\)")
 """The call that opens a lab; the student's id and ticket are inserted there."""
 
 
@@ -131,11 +136,11 @@ class Template:
         self._personal = [
             (deepcopy(cell), mark)
             for cell, mark in marked(notebook)
-            if OPENING.search(cell.source)
+            if OPEN_CALL.search(cell.source)
         ]
         for cell, mark in marked(notebook):
-            if OPENING.search(cell.source):
-                cell.source = OPENING.sub(self.OPEN_SLOT, cell.source)
+            if OPEN_CALL.search(cell.source):
+                cell.source = OPEN_CALL.sub(self.OPEN_SLOT, cell.source)
                 cell.metadata["nbgrader"]["checksum"] = (
                     self.CHECKSUM_SLOT + mark.grade_id
                 )
@@ -143,7 +148,7 @@ class Template:
 
     def text_for(self, student: str, ticket: str) -> str:
         """Return the file content of a student's notebook."""
-        opening = json.dumps(_opening(student, ticket), ensure_ascii=False)[1:-1]
+        opening = json.dumps(_open_call(student, ticket), ensure_ascii=False)[1:-1]
         text = self._text.replace(self.OPEN_SLOT, opening)
         for cell, mark in self._personal:
             theirs = cell | {"source": _add_ticket(cell.source, student, ticket)}
@@ -194,12 +199,12 @@ def _lock(cell: Any, mark: Mark) -> None:
 
 
 def _add_ticket(source: str, student: str, ticket: str) -> str:
-    if ticket == GENERIC:
+    if ticket == GENERIC_TICKET:
         return source
-    return OPENING.sub(_opening(student, ticket), source)
+    return OPEN_CALL.sub(_open_call(student, ticket), source)
 
 
-def _opening(student: str, ticket: str) -> str:
+def _open_call(student: str, ticket: str) -> str:
     return f'.open(globals(), student="{student}", ticket="{ticket}")'
 
 
@@ -441,11 +446,11 @@ def export(notebook: Any) -> list[Piece]:
     for cell, mark in marked(notebook):
         is_setup = mark.locked and SETUP_TAG in cell.metadata.get("tags", ())
         if cell.cell_type == "code" and (mark.solution or is_setup):
-            pieces.setdefault(mark.grade_id, piece_of(mark.grade_id, cell.source))
+            pieces.setdefault(mark.grade_id, code_cell_of(mark.grade_id, cell.source))
     return list(pieces.values())
 
 
-def piece_of(grade_id: str, source: str) -> Piece:
+def code_cell_of(grade_id: str, source: str) -> Piece:
     """Return a cell's code as plain Python, or its syntax error."""
     text = python_of(source)
     try:
@@ -497,7 +502,7 @@ def module_text(pieces: Iterable[Piece]) -> str:
     return "\n\n".join(f"# %% {one.grade_id}\n{one.source}" for one in pieces) + "\n"
 
 
-def run_here(pieces: Iterable[Piece], namespace: dict[str, Any]) -> list[str]:
+def run_in_process(pieces: Iterable[Piece], namespace: dict[str, Any]) -> list[str]:
     """Run pieces in this process; return an error message for each failing cell.
 
     Only for trusted code: a course's solutions, stubs and wrong answers.

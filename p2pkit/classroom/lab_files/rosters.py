@@ -76,10 +76,10 @@ OTHER_HEADINGS = plain_words(
 )
 """Headings of columns without ids."""
 
-ROUNDED = re.compile(r"\d+([.,]\d+)?E\+?\d+", re.IGNORECASE)
+SCIENTIFIC_ID = re.compile(r"\d+([.,]\d+)?E\+?\d+", re.IGNORECASE)
 """A long number that a spreadsheet has rounded to scientific notation."""
 
-WITH_ZEROS = re.compile(r"(\d+)[.,]0+")
+FLOAT_ID = re.compile(r"(\d+)[.,]0+")
 """A numeric id that a statistics program has written as a float."""
 
 TEST_STUDENT = frozenset({"studenttest", "teststudent"})
@@ -319,10 +319,10 @@ def _other_cells(one: Student) -> list[str]:
 
 def _require_id(path: Path, number: int, name: str) -> None:
     why = ID_RULE
-    if ROUNDED.fullmatch(name):
+    if SCIENTIFIC_ID.fullmatch(name):
         why = "a spreadsheet has rounded it; format the column as text and enter the"
         why += " ids again"
-    elif whole := WITH_ZEROS.fullmatch(name):
+    elif whole := FLOAT_ID.fullmatch(name):
         why = f"it was taken for a number, and may have been {whole[1]}, or have begun"
         why += " with zeros. Write the ids as text"
     elif STUDENT.fullmatch(name):

@@ -25,13 +25,13 @@ CODE_PAGES = [
 ]
 """Encodings that programs use without naming them; ASCII is the same in all."""
 
-WESTERN = "àâæçéèêëîïôœùûüÿ äöüßé áéíóúñüç áâãàçéêíóôõúü àèéìòù åäöæøéü äõöšüž"
+WESTERN_LETTERS = "àâæçéèêëîïôœùûüÿ äöüßé áéíóúñüç áâãàçéêíóôõúü àèéìòù åäöæøéü äõöšüž"
 ALPHABETS = {
-    "cp1252": WESTERN,
+    "cp1252": WESTERN_LETTERS,
     "cp1250": "áčďéěíňóřšťúůýžäôľĺŕ ąćęłńóśźż áéíóöőúüű ăâîşţ čćđšž äöüß",
     "cp1254": "çğ\u0131i\u0307öşüâîû",
-    "cp850": WESTERN,
-    "mac_roman": WESTERN,
+    "cp850": WESTERN_LETTERS,
+    "mac_roman": WESTERN_LETTERS,
 }
 """By code page, the most likely first, the non-ASCII letters of each language."""
 
@@ -45,7 +45,7 @@ WORKBOOK, OLD_WORKBOOK = b"PK\x03\x04", b"\xd0\xcf\x11\xe0"
 SEPARATOR_LINE = re.compile(r"\s*sep=.\s*\n", re.IGNORECASE)
 """The first line of some CSV files, which names the separator for Excel."""
 
-AS_TEXT = re.compile(r'="(.*)"|\'(.+)')
+TEXT_ESCAPE = re.compile(r'="(.*)"|\'(.+)')
 """The ways to mark 00412 as text in a spreadsheet."""
 
 ZERO_WIDTH = dict.fromkeys(map(ord, "\u200b\u200c\u200d\u200e\u200f\u2060\ufeff\0"))
@@ -157,7 +157,7 @@ def _split(text: str, separator: str) -> Rows:
 
 def _clean_cell(cell: str) -> str:
     text = cell.translate(ZERO_WIDTH).strip()
-    quoted = AS_TEXT.fullmatch(text)
+    quoted = TEXT_ESCAPE.fullmatch(text)
     return (quoted[1] or quoted[2] or "").strip() if quoted else text
 
 

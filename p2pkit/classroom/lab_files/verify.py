@@ -40,12 +40,12 @@ from p2pkit.classroom.lab_files.release import (
     names_in,
     personalized,
     released,
-    run_here,
+    run_in_process,
 )
 from p2pkit.classroom.lab_files.tables import text_of
 from p2pkit.classroom.labs.check import Case, Check, earned
 from p2pkit.classroom.labs.lab import (
-    GENERIC,
+    GENERIC_TICKET,
     MAX_GUESSES,
     Lab,
     LabSession,
@@ -215,7 +215,7 @@ def _test_mutants(
 def _run(notebook: Any) -> tuple[dict[str, Any], list[str]]:
     """Run a notebook's code; return its namespace and the error messages."""
     namespace: dict[str, Any] = {"__name__": "__lab__"}
-    return namespace, run_here(export(notebook), namespace)
+    return namespace, run_in_process(export(notebook), namespace)
 
 
 def valid_cases(source: Any, lab: Lab) -> dict[str, list[HiddenCase]]:
@@ -224,7 +224,7 @@ def valid_cases(source: Any, lab: Lab) -> dict[str, list[HiddenCase]]:
     Raises `LabError` if a check has no cell, if a cell's points differ from its
     check's, or if submissions could not import their parameters.
     """
-    home = type(lab.parameters(GENERIC)).__module__
+    home = type(lab.parameters(GENERIC_TICKET)).__module__
     if home in {check.judge.__module__ for check in lab}:
         reason = (
             f"the parameters are defined beside checks, in {home}, which no submission "
@@ -374,7 +374,7 @@ def _no_work_variants(source: Any) -> Iterator[tuple[str, str, Any]]:
                 for module in _modules_with(node.name)
             }
             if isinstance(node, ast.ClassDef) and node.bases:
-                ways |= _left_empty(node)
+                ways |= _empty_variants(node)
             for how, instead in ways.items():
                 notebook = deepcopy(source)
                 theirs = {mark.grade_id: one for one, mark in marked(notebook)}
@@ -397,7 +397,7 @@ def _has_stub(node: ast.AST) -> bool:
     return "raise NotImplementedError()" in ast.unparse(node)
 
 
-def _left_empty(node: ast.ClassDef) -> dict[str, ast.stmt]:
+def _empty_variants(node: ast.ClassDef) -> dict[str, ast.stmt]:
     """Return variants of a class: empty, without its stubs, and with no-op stubs."""
     bare, fewer, idle = deepcopy(node), deepcopy(node), deepcopy(node)
     bare.body = [ast.Pass()]

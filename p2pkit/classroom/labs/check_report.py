@@ -79,7 +79,7 @@ class UnquotedText(str):
         return str(self)
 
 
-class NotYet:
+class NotReadyNotice:
     """A notebook display of the reason why a step cannot be run yet."""
 
     def __init__(self, error: LabError) -> None:

@@ -22,7 +22,7 @@ from p2pkit.classroom.labs.check import Case, Check, as_number, earned
 from p2pkit.classroom.labs.check_report import (
     NO_PICTURES,
     CheckReport,
-    NotYet,
+    NotReadyNotice,
     UnquotedText,
     show,
 )
@@ -40,7 +40,7 @@ SKIPPED_SUFFIX = "This check runs once that one earns points"
 
 CLASSROOM = "p2pkit.classroom"
 
-CLOSED = ("p2pkit.protocols", "p2pkit.observe", "p2pkit.attacks", CLASSROOM)
+CLOSED_PACKAGES = ("p2pkit.protocols", "p2pkit.observe", "p2pkit.attacks", CLASSROOM)
 """Packages that contain solutions; of the last one, only the lab itself is allowed."""
 
 
@@ -57,7 +57,7 @@ class Lab:
     # questions are about
     experiment: Callable[[Subject, Case], Run]
     # Modules that exercises must not use; the notebook lists them
-    closed: tuple[str, ...] = CLOSED
+    closed: tuple[str, ...] = CLOSED_PACKAGES
 
     @property
     def all_closed(self) -> tuple[str, ...]:
@@ -209,7 +209,7 @@ def as_lab_error(what: str) -> Iterator[None]:
 # A ticket is derived from the student's id and the course secret. The visible one is in
 # the student's notebook; the hidden one is not, and cannot be computed from it.
 
-GENERIC = "generic"
+GENERIC_TICKET = "generic"
 """The ticket of a notebook that is not personalized."""
 
 
@@ -226,11 +226,11 @@ class LabSession:
         lab: Lab,
         namespace: Mapping[str, Any],
         student: str = "",
-        ticket: str = GENERIC,
+        ticket: str = GENERIC_TICKET,
     ) -> None:
         self._lab, self._student, self._ticket = lab, student, ticket
-        self._names = namespace
-        self._seen: dict[str, Verdict] = {}
+        self._namespace = namespace
+        self._verdicts: dict[str, Verdict] = {}
         shell = namespace.get("get_ipython", lambda: None)()  # graders have none
         self._observed: Mapping[int, Any] = {}
         if hasattr(shell, "events"):
@@ -240,7 +240,7 @@ class LabSession:
 
     @property
     def _subject(self) -> Subject:
-        return LocalSubject(self._names, self._lab.all_closed)
+        return LocalSubject(self._namespace, self._lab.all_closed)
 
     @property
     def parameters(self) -> Settings:
@@ -266,9 +266,9 @@ class LabSession:
             with watched(_watchdog_checks()):
                 return self._lab.experiment(self._subject, case)
         except LabError as error:
-            show(NotYet(error))
+            show(NotReadyNotice(error))
         except Endless:
-            show(NotYet(LabError(TIMEOUT_MESSAGE)))
+            show(NotReadyNotice(LabError(TIMEOUT_MESSAGE)))
         return empty_run()
 
     def check(self, check_id: str) -> float:
@@ -351,7 +351,7 @@ class LabSession:
 
         `check_id`: the check. `**given`: sizes and faults of the hidden case.
         """
-        visible = self._seen.get(check_id) or self._examine(check_id)
+        visible = self._verdicts.get(check_id) or self._examine(check_id)
         ticket = hidden_ticket_of(self._student, course_secret())
         case = self._lab.case(check_id, self._ticket, ticket, given)
         return earned(
@@ -364,12 +364,12 @@ class LabSession:
 
     def _examine(self, check_id: str) -> Verdict:
         verdict = self._run_case(check_id, self._lab.case(check_id, self._ticket))
-        self._seen[check_id] = verdict
+        self._verdicts[check_id] = verdict
         return verdict
 
     def _parity_warning(self, check: Check) -> str:
         """Return why the grader may give fewer points than this check, or ""."""
-        history = self._names.get("In", [])  # IPython's input history
+        history = self._namespace.get("In", [])  # IPython's input history
         if not history:
             return ""
         from p2pkit.classroom.grading.parity import warning
@@ -382,7 +382,7 @@ class LabSession:
         guesses = GUESSES.setdefault(
             (self._lab.slug, self._ticket, check_id), Guesses()
         )
-        answers = [self._names.get(one) for one in check.answers]
+        answers = [self._namespace.get(one) for one in check.answers]
         text = repr(answers) if any(one is not None for one in answers) else ""
         if check.kind == "question" and guesses.exceeds_limit(text):
             return Verdict(seed=case.seed, stopped=NO_MORE_GUESSES)
@@ -449,7 +449,7 @@ def opening(room: str) -> Callable[..., LabSession]:
     """
 
     def open(
-        namespace: Mapping[str, Any], student: str = "", ticket: str = GENERIC
+        namespace: Mapping[str, Any], student: str = "", ticket: str = GENERIC_TICKET
     ) -> LabSession:
         """Open this lab in a notebook's namespace; see `LabSession`."""
         return LabSession(sys.modules[room].LAB, namespace, student, ticket)
@@ -489,7 +489,7 @@ def ticket_of(student: str, secret: str) -> str:
     >>> ticket_of("ada", "a secret") == ticket_of("ada", "another")
     False
     """
-    return _derive_ticket("visible", student, secret) if student else GENERIC
+    return _derive_ticket("visible", student, secret) if student else GENERIC_TICKET
 
 
 def hidden_ticket_of(student: str, secret: str) -> str:

@@ -40,7 +40,7 @@ _CHECK = re.compile(r"\n*<!-- check\n.*?-->", re.DOTALL)
 _NBVAL_MARK = re.compile(r"^# NBVAL_\w+\n+", re.MULTILINE)
 
 
-def numbered(notebooks: Path) -> dict[str, str]:
+def numbered_paths(notebooks: Path) -> dict[str, str]:
     """Map each lecture's name to its path in the student's copy, in reading order.
 
     ``chord`` becomes ``2_distributed_hash_tables/06_chord.ipynb``. A notebook that
@@ -86,7 +86,7 @@ def student_files(source: Path, *, with_labs: bool = False) -> dict[str, bytes]:
     """
     moved = {
         f"notebooks/{name}.ipynb": f"{LECTURES}/{path}"
-        for name, path in numbered(source / "notebooks").items()
+        for name, path in numbered_paths(source / "notebooks").items()
     }
     others = ("labs/lab*.ipynb", "labs/*.md", "docs/**/*.md") if with_labs else ()
     kept = [

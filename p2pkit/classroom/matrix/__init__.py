@@ -37,23 +37,23 @@ def rows(variant: str | None = None, runs: int = 6, seed: int = 7) -> Iterator[C
         The number of seeds behind each cell, and the first one.
     """
     systems = select_variants(variant and variant.lower(), SYSTEMS, runs)
-    places = [i for i, one in enumerate(ATTACKS) if one.system.lower() in systems]
+    indices = [i for i, one in enumerate(ATTACKS) if one.system.lower() in systems]
     seeds = range(seed, seed + runs)
-    jobs = [(i, *it) for i in places for it in product(ATTACKS[i].cases, seeds)]
+    jobs = [(i, *it) for i in indices for it in product(ATTACKS[i].cases, seeds)]
     found: dict[tuple[int, str, int], Outcome] = {}
     with closing(map_parallel(_run, jobs, here_too=True)) as results:  # type: ignore[type-var]
-        for number, place in enumerate(places, 1):
-            attack = ATTACKS[place]
-            while any(job not in found for job in jobs if job[0] == place):
+        for number, index in enumerate(indices, 1):
+            attack = ATTACKS[index]
+            while any(job not in found for job in jobs if job[0] == index):
                 done, outcome = next(results)
                 found[jobs[done]] = outcome
-            outcomes = {x: [found[place, x, s] for s in seeds] for x in attack.cases}
-            yield from cells(attack, outcomes, f"[{number}/{len(places)}] ")
+            outcomes = {x: [found[index, x, s] for s in seeds] for x in attack.cases}
+            yield from cells(attack, outcomes, f"[{number}/{len(indices)}] ")
 
 
 def _run(job: tuple[int, str, int]) -> Outcome:
-    place, case, seed = job
-    return ATTACKS[place].measure(case, seed)
+    index, case, seed = job
+    return ATTACKS[index].measure(case, seed)
 
 
 def cells(

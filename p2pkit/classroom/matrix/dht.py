@@ -162,11 +162,11 @@ def spoofed_announcements(seed: int, attacked: bool, **settings: Any) -> Outcome
         return _outcome(cluster, len(cluster[1].inspect()["peers"]) / 50, forged_kb)
 
 
-class Credulous(Kademlia):
+class UnverifyingKademlia(Kademlia):
     """A node that adds any query's sender to its routing table, without a ping."""
 
     def _on_query(self, sender: Address, message: AnyQuery) -> None:
-        self.peers.heard(Contact(message.sender_id, sender))
+        self.peers.on_response(Contact(message.sender_id, sender))
         super()._on_query(sender, message)
 
 
@@ -196,46 +196,51 @@ def reflection(seed: int, attacked: bool, system: str, **settings: Any) -> Outco
     return Outcome(worst.ip_factor, worst.sent_bytes, worst.received_bytes)
 
 
-SUBNETS, BEP42, PATHS, ALL = "subnet limit", "BEP 42", "disjoint paths", "all three"
-PLACEMENT: dict[str, dict[str, Any]] = {
+SUBNETS, BEP42, PATHS, ALL_THREE = (
+    "subnet limit",
+    "BEP 42",
+    "disjoint paths",
+    "all three",
+)
+SYBIL_DEFENSES: dict[str, dict[str, Any]] = {
     SUBNETS: {"max_per_net": 1}, BEP42: {"bep42": "enforce"}, PATHS: {"paths": 3},
-    ALL: DEFENSES,
+    ALL_THREE: DEFENSES,
 }  # fmt: skip
-INDEX: dict[str, dict[str, Any]] = {
+INDEX_DEFENSES: dict[str, dict[str, Any]] = {
     "one peer per subnet": {"max_peers_per_net": 1}, "signed index": {"signed": True},
 }  # fmt: skip
-CHECKED = {"check_values": True}
+CHECK_VALUES = {"check_values": True}
 BAD_READS, FALSE_PEERS = "share of reads without the true value", "share of false peers"
 
 _attack = partial(Attack, "Kademlia")
 
 ATTACKS = [
     _attack("Sybil", "attackers' share of the k closest nodes", sybil,
-            {}, PLACEMENT, [SUBNETS, ALL], [Sybil]),
+            {}, SYBIL_DEFENSES, [SUBNETS, ALL_THREE], [Sybil]),
     _attack("eclipse from one subnet", BAD_READS, bad_reads,
-            {"kind": Eclipse, "count": 16}, PLACEMENT, [SUBNETS, ALL], [Eclipse]),
+            {"kind": Eclipse, "count": 16}, SYBIL_DEFENSES, [SUBNETS, ALL_THREE], [Eclipse]),
     _attack("eclipse from 16 subnets", BAD_READS, bad_reads,
-            {"kind": Eclipse, "count": 16, "machines": 16}, PLACEMENT, [ALL],
+            {"kind": Eclipse, "count": 16, "machines": 16}, SYBIL_DEFENSES, [ALL_THREE],
             [Eclipse]),
     _attack("routing attack", "share of lookups that miss the closest node", routing,
-            {}, PLACEMENT, [SUBNETS, ALL], [Eclipse]),
+            {}, SYBIL_DEFENSES, [SUBNETS, ALL_THREE], [Eclipse]),
     _attack("poisoning a hashed value", BAD_READS, bad_reads, {"check_values": False},
-            {"hash check": CHECKED, **PLACEMENT}, ["hash check"], [ValuePoisoner]),
+            {"hash check": CHECK_VALUES, **SYBIL_DEFENSES}, ["hash check"], [ValuePoisoner]),
     _attack("poisoning a signed value", BAD_READS, bad_reads,
             {"check_values": False, "signed": True},
-            {"signature check": CHECKED, **PLACEMENT}, ["signature check"],
+            {"signature check": CHECK_VALUES, **SYBIL_DEFENSES}, ["signature check"],
             [ValuePoisoner]),
     _attack("replaying a signed value", BAD_READS, bad_reads,
             {"kind": Replayer, "count": 16, "signed": True, "check_values": False},
-            {"signature check": CHECKED, **PLACEMENT}, [SUBNETS, ALL], [Replayer]),
+            {"signature check": CHECK_VALUES, **SYBIL_DEFENSES}, [SUBNETS, ALL_THREE], [Replayer]),
     _attack("index poisoning", FALSE_PEERS, false_peers,
-            {}, INDEX, [*INDEX], [IndexPoisoner]),
+            {}, INDEX_DEFENSES, [*INDEX_DEFENSES], [IndexPoisoner]),
     _attack("index poisoning by a holder", FALSE_PEERS, false_peers,
-            {"holder": True}, INDEX, ["signed index"], [IndexPoisoner]),
+            {"holder": True}, INDEX_DEFENSES, ["signed index"], [IndexPoisoner]),
     _attack("spoofed announcements", "share that is stored", spoofed_announcements,
             {"check_tokens": False}, {"tokens": {"check_tokens": True}}, ["tokens"]),
     _attack("spoofed queries", "share of invented ids in a routing table",
-            spoofed_queries, {"kind": Credulous},
+            spoofed_queries, {"kind": UnverifyingKademlia},
             {"ping first": {"kind": Kademlia}}, ["ping first"]),
     _attack("reflection", "amplification factor", reflection, {"system": "Kademlia"},
             {"address validation": amplification.RESTRAINED}, ["address validation"],

@@ -59,20 +59,20 @@ def false_reports(seed: int, attacked: bool, state: str, **settings: Any) -> Out
     is reported ``alive`` every two seconds, and the share after a minute is used.
     """
     group, shares, forged_bytes = Group(MEMBERS, seed, **settings), [], 0
-    told, victim, pretended = group.nodes[0], group.nodes[3], group.nodes[5]
+    receiver, victim, spoofed = group.nodes[0], group.nodes[3], group.nodes[5]
     name, is_ghost = victim.protocol.name, state == "alive"
     if is_ghost:
         victim.kill()
     for step in range(30):
         ghost = Alive(2 + step, name, victim.me.address)
-        claim = ghost if is_ghost else Dead(1, name, pretended.protocol.name)
+        claim = ghost if is_ghost else Dead(1, name, spoofed.protocol.name)
         if attacked and (is_ghost or not step):
             data = Swim.codec.encode(claim)  # without a tag
-            ends = told.me.address, pretended.me.address
+            ends = receiver.me.address, spoofed.me.address
             group.sim.scheduler.deliver_at(group.sim.now(), *ends, data)
             forged_bytes += len(data)
         group.advance(2.0 if is_ghost else 0.25)
-        beliefs = group.beliefs(victim)
+        beliefs = group.state_counts(victim)
         listed = (beliefs["alive"] + beliefs["suspect"]) / beliefs.total()
         shares.append(listed if is_ghost else 1 - listed)
     require_no_crash(group.records)
@@ -102,8 +102,8 @@ def cold_boot(seed: int, attacked: bool, **settings: Any) -> Outcome:
     arena.sim.advance(5)
     honest, counted = {one.name for one in arena.honest}, published[-10:]
     events = [one.event for one in arena.trace if one.node in honest]
-    came = sum(isinstance(x, Delivered) and x.what in counted for x in events)
-    return arena.outcome(1 - came / (len(counted) * len(nodes)))
+    delivered = sum(isinstance(x, Delivered) and x.what in counted for x in events)
+    return arena.outcome(1 - delivered / (len(counted) * len(nodes)))
 
 
 MAC = {"protocol": AuthenticatedSwim}

@@ -25,11 +25,11 @@ from p2pkit.core import LabError
 from p2pkit.core.driver import seeded
 from p2pkit.protocols.kademlia import Kademlia, detection
 
-CLAIM = "claim of this kit"
+OWN_SOURCE = "claim of this kit"
 BEP42 = "closed form: m addresses against n / 8 nodes"
 AT_MOST_TENTH = Gate(float("inf"), 0.10, is_share=False)
 AT_LEAST_95 = Gate(0.05, float("inf"), is_share=False)
-AT_MOST_HALF_MORE = Gate(float("inf"), 0.5, is_share=False)
+AT_MOST_50_OVER = Gate(float("inf"), 0.5, is_share=False)
 WITHIN_FIFTH = Gate(0.2, 0.2, is_share=False)
 FALSE_ALARMS = Gate(float("inf"), 0.01, is_share=False)
 AT_MOST = Gate(float("inf"), 0.0, is_share=False)
@@ -99,8 +99,8 @@ def _siege(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
         for plain, defended in zip(off, on, strict=True)
     ]
     what = "asked, of honest"
-    gate = AT_MOST_HALF_MORE
-    yield row(f"{label}, defenses on", what, ratios, 1.0, CLAIM, gate)
+    gate = AT_MOST_50_OVER
+    yield row(f"{label}, defenses on", what, ratios, 1.0, OWN_SOURCE, gate)
 
 
 def _phases(
@@ -108,7 +108,11 @@ def _phases(
 ) -> Iterator[Row]:
     for phase in (BEFORE, DURING, AFTER):
         some = [one[phase] for one in found]
-        law = (claim, CLAIM, gate) if phase == DURING else (1.0, CLAIM, AT_LEAST_95)
+        law = (
+            (claim, OWN_SOURCE, gate)
+            if phase == DURING
+            else (1.0, OWN_SOURCE, AT_LEAST_95)
+        )
         yield row(setting, f"reads {phase}", [one.success for one in some], *law)
         shares = [one.contamination for one in some]
         yield row(setting, f"contamination {phase}", shares)
@@ -138,7 +142,10 @@ def _detector(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
     if k not in detection.THRESHOLDS:
         reason = f"the detector has no threshold for k = {k}: use --k 8 or --k 20"
         raise LabError(reason)
-    laws = {(0, 0): (0.01, CLAIM, FALSE_ALARMS), (k, 40): (1.0, CLAIM, AT_LEAST_95)}
+    laws = {
+        (0, 0): (0.01, OWN_SOURCE, FALSE_ALARMS),
+        (k, 40): (1.0, OWN_SOURCE, AT_LEAST_95),
+    }
     for sybils, bits in (0, 0), (1, 40), (k, 40), (k, 6), (k, 4):
         rates = [alarm_rate(seed, sybils, bits, siege.nodes, k=k) for seed in seeds]
         label = f"{sybils} Sybils, {bits} bits" if sybils else "no Sybil"
@@ -180,4 +187,4 @@ def _amplification(seed: int, carrier: str) -> Iterator[Row]:
     for one in restrained:
         setting = "amplification, restrained"
         what = f"{one.protocol} {one.query}"
-        yield row(setting, what, [one.ip_factor], 1.0, CLAIM, AT_MOST)
+        yield row(setting, what, [one.ip_factor], 1.0, OWN_SOURCE, AT_MOST)

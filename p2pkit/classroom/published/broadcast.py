@@ -37,10 +37,10 @@ UNREPAIRED = {0.3: 0.998, 0.5: 0.956, 0.7: 0.416, 0.8: 0.002}
 """Largest component of 10,000 nodes by share of failures, from an independent rerun."""
 
 CYCLON = {"clustering": 0.0068, "path": 2.60}
-SHARES = (0.3, 0.5, 0.7, 0.8, 0.9)
-CLOSE, REACHED = Gate(0.03, 0.03), Gate(0.01, 0.0)
+FAILED_SHARES = (0.3, 0.5, 0.7, 0.8, 0.9)
+TIGHT_GATE, REACH_GATE = Gate(0.03, 0.03), Gate(0.01, 0.0)
 COMPONENT_GATE, EXACT = Gate(0.06, 0.06, is_share=False), Gate(0.0, 0.0)
-STABLE, FLOOD = Gate(inf, 0.05, is_share=False), Gate(0.05, 0.05)
+STABLE_GATE, FLOOD_GATE = Gate(inf, 0.05, is_share=False), Gate(0.05, 0.05)
 
 BROADCASTS, GRAPHS = 5, 20
 """Broadcasts per mean of the last hop, and random graphs per baseline value."""
@@ -79,7 +79,9 @@ def overlay(options: ExperimentOptions) -> Iterator[Row]:
         path, clustering = (fmean(one[i] for one in ideal) for i in (0, 1))
         what, source = f"HyParView, {n:,} nodes", LEITAO if paper else IDEAL
         target = PATH if paper else path
-        yield row(what, "path", [one[0].path for one in found], target, source, CLOSE)
+        yield row(
+            what, "path", [one[0].path for one in found], target, source, TIGHT_GATE
+        )
         near = CLUSTERING if paper else clustering
         yield row(
             what, "clustering", [one[0].clustering for one in found], near, source
@@ -92,19 +94,19 @@ def overlay(options: ExperimentOptions) -> Iterator[Row]:
 def survival(options: ExperimentOptions) -> Iterator[Row]:
     """Yield the share of survivors reached after a mass failure and one repair."""
     for n in options.sites or (SMALL_NODES,):
-        for share in options.share or SHARES:
+        for share in options.share or FAILED_SHARES:
             found = [
                 experiments.mass_failure(seed, share, n)["reached"]
                 for seed in options.seeds(3)
             ]
             what = f"HyParView, {n:,} nodes, {share:.0%} killed, repaired once"
-            yield row(what, "survivors reached", found, 1.0, LEITAO, REACHED)
+            yield row(what, "survivors reached", found, 1.0, LEITAO, REACH_GATE)
 
 
 def unrepaired(options: ExperimentOptions) -> Iterator[Row]:
     """Yield the share of survivors in the largest component, without repair."""
     for n in options.sites or (SMALL_NODES,):
-        for share in options.share or SHARES:
+        for share in options.share or FAILED_SHARES:
             found = [
                 experiments.mass_failure(seed, share, n, repair=False, broadcasts=1)
                 for seed in options.seeds(3)
@@ -127,9 +129,9 @@ def tree(options: ExperimentOptions) -> Iterator[Row]:
         yield row(what, "first, of a flood", exact, 1.0, "2E - n + 1", EXACT)
         first = [one[0]["redundancy"] for one in grown]
         flood = HyParView.Config().active - 2.0
-        yield row(what, "first, redundancy", first, flood, "degree - 2", FLOOD)
+        yield row(what, "first, redundancy", first, flood, "degree - 2", FLOOD_GATE)
         stable = [fmean(one["redundancy"] for one in run[4:]) for run in grown]
-        yield row(what, "stable, redundancy", stable, 0.0, LEITAO, STABLE)
+        yield row(what, "stable, redundancy", stable, 0.0, LEITAO, STABLE_GATE)
 
 
 def cyclon(options: ExperimentOptions) -> Iterator[Row]:

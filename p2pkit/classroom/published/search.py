@@ -52,8 +52,12 @@ first node with the file."""
 GRAPH_SOURCES = 200
 """Number of sources whose floods are computed from the graph instead of simulated."""
 
-POINTS, TENTH, FIFTH = Gate(3, 3, is_share=False), Gate(0.1, 0.1), Gate(0.2, 0.2)
-CLOSE, EXACT = Gate(0.05, 0.05), Gate(0, 0)
+POINTS_GATE, WITHIN_TENTH, WITHIN_FIFTH = (
+    Gate(3, 3, is_share=False),
+    Gate(0.1, 0.1),
+    Gate(0.2, 0.2),
+)
+TIGHT_GATE, EXACT = Gate(0.05, 0.05), Gate(0, 0)
 VARIANTS = ("coverage", "tree", "walks", "strategies")
 
 
@@ -140,7 +144,7 @@ def _coverage(
         )
         printed = COVERAGE.get(ttl) if _is_published(net) else None
         names = ("reached, %", "messages", "duplicates, %")
-        gates = (POINTS, TENTH, POINTS)
+        gates = (POINTS_GATE, WITHIN_TENTH, POINTS_GATE)
         for place, quantity in enumerate(names):
             beside = (printed[place], LV, gates[place]) if printed else ()
             yield row(what, quantity, values[place], *beside)
@@ -176,7 +180,7 @@ def _walks(
         source, *values = _reference_values(way, share, net, late)
         found_by = {"messages": costs, "hops to the file": hops}
         for (quantity, measured), value in zip(found_by.items(), values, strict=True):
-            beside = (value, source, FIFTH) if value else ()
+            beside = (value, source, WITHIN_FIFTH) if value else ()
             yield row(what, quantity, measured, *beside)
         checks = [float(one["checks"] + one["answers"]) for one in searches]
         yield row(what, "checks and hits", checks)
@@ -209,7 +213,7 @@ def _strategies(
         "proportional": (equal, "m / rho"),
         "square-root": (root, "(sum sqrt q)^2 / rho"),
     }
-    judged = CLOSE if net["kind"] == "regular" else None
+    judged = TIGHT_GATE if net["kind"] == "regular" else None
     network = _describe_network(net)
     found = experiments.strategies(seed, searches=runs, **what, **net)
     for (name,), searches in _grouped(found, "strategy").items():

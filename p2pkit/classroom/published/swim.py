@@ -25,8 +25,8 @@ from p2pkit.protocols.swim.dissemination import BroadcastQueue, retransmits
 from p2pkit.protocols.swim.messages import Dead
 from p2pkit.protocols.swim.updates import Suspicion
 
-TENTH, FIFTH = Gate(0.1, 0.1), Gate(0.2, 0.2)
-EXACT, PERIOD = Gate(0.0, 0.0, grain=1e-6), Gate(1.0, 1.0, is_share=False)
+WITHIN_TENTH, WITHIN_FIFTH = Gate(0.1, 0.1), Gate(0.2, 0.2)
+EXACT, PERIOD_GATE = Gate(0.0, 0.0, grain=1e-6), Gate(1.0, 1.0, is_share=False)
 AT_MOST, AT_LEAST = Gate(inf, 0.0, is_share=False), Gate(0.0, inf, is_share=False)
 LIFEGUARD_FEATURES = ("local_health", "confirmations", "buddy")
 
@@ -80,7 +80,7 @@ def first_detection(options: ExperimentOptions) -> Iterator[Row]:
         waited = swim.first_detection(n, deaths, options.seed)
         what = f"first detection, {n} members, {deaths} deaths"
         source = "1 / (1 - (1 - 1/(n-1))^(n-1)), to e / (e - 1) = 1.582"
-        yield row(what, "periods", waited, law, source, TENTH)
+        yield row(what, "periods", waited, law, source, WITHIN_TENTH)
 
 
 def round_robin(options: ExperimentOptions) -> Iterator[Row]:
@@ -112,7 +112,7 @@ def _false_alarms(n: int, loss: float, k: int, seeds: range) -> Row:
     what = f"false alarms, {n} members, loss {loss:g}, K = {k}, {periods} periods"
     source = "(1 - q^2)(1 - q^4)^K e/(e-1)"
     least = RULE_OF_THREE / (n * periods * len(seeds)) * scale
-    return row(what, "per member and period", found, law, source, FIFTH, least)
+    return row(what, "per member and period", found, law, source, WITHIN_FIFTH, least)
 
 
 def load(options: ExperimentOptions) -> Iterator[Row]:
@@ -136,11 +136,13 @@ def suspicion(options: ExperimentOptions) -> Iterator[Row]:
     """Yield how long a suspicion lasts before a member is declared dead."""
     config = SwimConfig()
     for n in options.sites or (3, 10, 100):
-        deaths = [swim.death(n, seed, **swim.PAPER) for seed in options.seeds(3)]
+        deaths = [swim.death(n, seed, **swim.PAPER_CONFIG) for seed in options.seeds(3)]
         lasted = [one["dead_s"] - one["suspected_s"] for one in deaths]
         law = config.suspicion_mult * max(1.0, log10(n)) * config.probe_s
         source = "mult * max(1, log10 n) * period (memberlist)"
-        yield row(f"suspicion, {n} members", "seconds", lasted, law, source, PERIOD)
+        yield row(
+            f"suspicion, {n} members", "seconds", lasted, law, source, PERIOD_GATE
+        )
 
 
 def confirmations(options: ExperimentOptions) -> Iterator[Row]:
@@ -170,7 +172,7 @@ def _suspicion_duration_s(config: SwimConfig, confirmed: int, seed: int) -> floa
     return lasted_s
 
 
-def copies(options: ExperimentOptions) -> Iterator[Row]:
+def retransmissions(options: ExperimentOptions) -> Iterator[Row]:
     """Yield how many times a member retransmits an update before dropping it."""
     mult = SwimConfig().retransmit_mult
     for n in options.sites or (9, 10, 99, 100):
@@ -192,7 +194,7 @@ def spread(options: ExperimentOptions) -> Iterator[Row]:
     lam = SwimConfig().retransmit_mult / log(10)
     for n in options.sites or (64,):
         shares = [
-            swim.death(n, seed, **(swim.PAPER | {"gossip_s": 0.0}))["share"]
+            swim.death(n, seed, **(swim.PAPER_CONFIG | {"gossip_s": 0.0}))["share"]
             for seed in options.seeds(5)
         ]
         law, source = 1 - n ** -(2 * lam - 2), "all but n^-(2 lambda - 2)"
@@ -238,7 +240,7 @@ VARIANTS: Variants = {
     "load": load,
     "suspicion": suspicion,
     "confirmations": confirmations,
-    "copies": copies,
+    "copies": retransmissions,
     "spread": spread,
     "presets": presets,
     "lifeguard": lifeguard,

@@ -63,7 +63,7 @@ class BoundedOutput(io.TextIOBase):
     """A replacement for stdout that keeps the start of the text and counts the rest."""
 
     def __init__(self) -> None:
-        self.kept, self.chars = "", 0
+        self.prefix, self.chars = "", 0
 
     def writable(self) -> bool:
         return True
@@ -71,15 +71,15 @@ class BoundedOutput(io.TextIOBase):
     def write(self, text: str) -> int:
         """Keep the text up to `MAX_OUTPUT_CHARS`, and count all of it."""
         self.chars += len(text)
-        space = MAX_OUTPUT_CHARS - len(self.kept)
+        space = MAX_OUTPUT_CHARS - len(self.prefix)
         if space > 0:
-            self.kept += text[:space]
+            self.prefix += text[:space]
         return len(text)
 
     def take(self) -> tuple[str, int]:
         """Return the kept text and the total length, and reset both."""
-        taken = wire.clipped(self.kept), self.chars
-        self.kept, self.chars = "", 0
+        taken = wire.clipped(self.prefix), self.chars
+        self.prefix, self.chars = "", 0
         return taken
 
 
@@ -114,7 +114,7 @@ class ChildContext:
         self.effects.append(wire.Opened(to))
 
     def close(self, to: Address) -> None:
-        self.effects.append(wire.Shut(to))
+        self.effects.append(wire.Closed(to))
 
 
 class ChildTimer:
@@ -163,7 +163,7 @@ class Child:
         self.subject = LocalSubject(self.names, nursery.closed)
         self.contexts: dict[int, ChildContext] = {}  # of its nodes, by number
         self.nodes: dict[int, Any] = {}
-        self.acting: ChildContext | None = None  # the running node's context
+        self.active_ctx: ChildContext | None = None  # the running node's context
         self.known, self.labs = nursery.known, nursery.labs
         self.fakes.seed(birth.number)
 
@@ -222,7 +222,7 @@ class Child:
         known = self.known[spec]
         kind = self.subject.protocol(name, known)
         context = ChildContext(me, rng, lambda: self.fakes.now_s, known.codec)
-        self.acting = self.contexts[node] = context
+        self.active_ctx = self.contexts[node] = context
         self.nodes[node] = kind(context, config)
 
     def _do_look(self, name: str, spec: Any) -> None:
@@ -268,7 +268,7 @@ class Child:
 
     def _activate(self, node: int) -> Any:
         """Return a node and make it the active one, whose effects are reported."""
-        self.acting = self.contexts[node]
+        self.active_ctx = self.contexts[node]
         return self.nodes[node]
 
     def _answer(self, number: int, do: Callable[..., Any], args: list[Any]) -> bytes:
@@ -278,8 +278,8 @@ class Child:
         except BaseException as error:  # noqa: BLE001  # SystemExit as well
             raised = self._describe_error(error, "your code")
         effects: list[Any] = []
-        if self.acting is not None:
-            effects, self.acting.effects = self.acting.effects, []
+        if self.active_ctx is not None:
+            effects, self.active_ctx.effects = self.active_ctx.effects, []
         text, chars = self.printed.take()
         answer = wire.Answer(
             number, effects, value, raised, text, chars, guards.pop_used_names()

@@ -225,12 +225,12 @@ def restrict_imports() -> None:
 CLOCKS = ("time", "monotonic", "perf_counter", "process_time", "thread_time")
 """Functions of `time` that return seconds; each has a nanosecond variant."""
 
-CALENDARS = ("gmtime", "localtime", "ctime")
+DATE_FUNCTIONS = ("gmtime", "localtime", "ctime")
 """Functions of `time` that take a timestamp and default to the current time."""
 
 REPORTABLE_NAMES = frozenset(
     [f"time.{name}{end}" for name in (*CLOCKS, "clock_gettime") for end in ("", "_ns")]
-    + [f"time.{name}" for name in CALENDARS]
+    + [f"time.{name}" for name in DATE_FUNCTIONS]
     + [f"random.{name}" for name in random.__all__]
     + ["os.urandom", "os.getrandom", "datetime.now", "random.Random()"]
 )
@@ -266,7 +266,7 @@ class FakeSources:
 
     def _patch_calendars(self) -> None:
         """Patch the functions that read the time of day to use the fake clock."""
-        for name in CALENDARS:
+        for name in DATE_FUNCTIONS:
             real = getattr(time, name)
             setattr(time, name, _recorded(f"time.{name}", self._with_fake_now(real)))
         # All clock ids read the same fake clock.

@@ -103,7 +103,7 @@ class ArgumentRule(NamedTuple):
     allowed: bool  # whether the call is allowed if the test is true
 
 
-GUARDED: dict[str, ArgumentRule] = {
+ARGUMENT_RULES: dict[str, ArgumentRule] = {
     # Memory mappings, but no executable ones.
     "mmap": ArgumentRule((9, 222), 2, JUMP_IF_ANY_BIT, PROT_EXEC, False),
     "mprotect": ArgumentRule((10, 226), 2, JUMP_IF_ANY_BIT, PROT_EXEC, False),
@@ -137,10 +137,10 @@ class SeccompFilter:
 
     def __init__(self) -> None:
         self.program = filter_program(platform.machine())
-        self._text = ctypes.create_string_buffer(self.program)
+        self._buffer = ctypes.create_string_buffer(self.program)
         # struct sock_fprog: the number of instructions and their address.
-        where = ctypes.addressof(self._text)
-        self._head = struct.pack("HxxxxxxP", len(self.program) // 8, where)
+        where = ctypes.addressof(self._buffer)
+        self._fprog = struct.pack("HxxxxxxP", len(self.program) // 8, where)
         self._libc = ctypes.CDLL(None, use_errno=True)
 
     def install(self) -> None:
@@ -148,7 +148,7 @@ class SeccompFilter:
         prctl = self._libc.prctl
         if prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0):
             raise OSError(ctypes.get_errno(), "no new privileges")
-        if prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, self._head, 0, 0):
+        if prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, self._fprog, 0, 0):
             raise OSError(ctypes.get_errno(), "seccomp")
 
 
@@ -166,7 +166,7 @@ def filter_program(machine: str) -> bytes:
     ]
     for numbers in ALLOWED.values():
         program += [_instruction(JUMP_IF_EQUAL, numbers[column], no=1), allow]
-    for guard in GUARDED.values():
+    for guard in ARGUMENT_RULES.values():
         program += [
             _instruction(JUMP_IF_EQUAL, guard.numbers[column], no=4),
             _instruction(LOAD_WORD, ARGS_OFFSET + guard.argument * 8),

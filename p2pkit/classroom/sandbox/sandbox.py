@@ -125,7 +125,7 @@ class Sandbox:
         self._process: subprocess.Popen[bytes] | None = None
         self._last_child = 0
         self._numbers: list[int] = []  # of the loaded cells
-        self._granted: dict[int, int] = {}  # bytes of memory, by child number
+        self._memory_of: dict[int, int] = {}  # bytes of memory, by child number
         self._zygote_of: dict[int, ZygoteClient] = {}
         self._collect_at = COLLECT_THRESHOLD
 
@@ -225,21 +225,21 @@ class Sandbox:
         finally:
             self.run = None
 
-    def notice(self, message: str, count: int = 1) -> None:
+    def add_notice(self, message: str, count: int = 1) -> None:
         """Record a remark for the grader, as having occurred `count` times."""
         if message in self.notices or len(self.notices) < 50:
             self.notices[message] = self.notices.get(message, 0) + count
 
     def end(self, number: int) -> zygote.ExitStatus:
         """Terminate a child if it is still running; return how it exited."""
-        self._granted.pop(number, None)
+        self._memory_of.pop(number, None)
         return self._zygote_of.pop(number).end(number)
 
     def release(self, number: int) -> None:
         """Schedule a child for termination with the next order to its zygote."""
         client = self._zygote_of.pop(number, None)
         if client is not None:
-            del self._granted[number]
+            del self._memory_of[number]
             client.release(number)
 
     def register(self, thing: object) -> int:
@@ -247,7 +247,7 @@ class Sandbox:
         return self._node_zygote.register(thing)
 
     def _memory_share(self) -> int:
-        left = TOTAL_MEMORY_BYTES - sum(self._granted.values())
+        left = TOTAL_MEMORY_BYTES - sum(self._memory_of.values())
         return max(MIN_MEMORY_BYTES, min(self.limits.memory_bytes, left // 8))
 
     def _fork(
@@ -259,7 +259,7 @@ class Sandbox:
     ) -> Remote:
         self._last_child += 1
         number = self._last_child
-        self._granted[number], self._zygote_of[number] = limits.memory_bytes, client
+        self._memory_of[number], self._zygote_of[number] = limits.memory_bytes, client
         order = zygote.Order(
             do="fork", cells=list(trial), only=list(only), child=number,
             cpu_s=limits.cpu_s, memory_bytes=limits.memory_bytes, is_trial=bool(trial),
@@ -360,15 +360,15 @@ class Remote:
         if len(answer.effects) > self.limits.effects:
             self._fail("did more in one call than it may")
         if answer.printed_chars:
-            self.sandbox.notice("it prints while it runs")
+            self.sandbox.add_notice("it prints while it runs")
         for name in sorted(guards.REPORTABLE_NAMES.intersection(answer.strange)):
-            self.sandbox.notice(f"it uses {name}, which is not the context's")
+            self.sandbox.add_notice(f"it uses {name}, which is not the context's")
 
     def _fail(self, why: str = "", is_grave: bool = False) -> NoReturn:
         """Terminate the process, and raise `StudentError` with the reason."""
         self.was_fatal = is_grave
         self.dead = f"the process your code runs in {self.end(why)}"
-        self.sandbox.notice(self.dead)
+        self.sandbox.add_notice(self.dead)
         self.sandbox.account.on_death(self.dead, self.was_fatal)
         raise StudentError(self.dead)
 
@@ -386,17 +386,17 @@ class ZygoteClient:
     def __init__(self, control: socket.socket) -> None:
         self._control = control
         self._socks: dict[int, socket.socket] = {}  # of running children
-        self._done: dict[int, socket.socket] = {}  # of children to terminate
-        self._known: dict[bytes, int] = {}
+        self._released: dict[int, socket.socket] = {}  # of children to terminate
+        self._index_of: dict[bytes, int] = {}
 
     def close(self) -> None:
         """Close all sockets, which makes the zygote and its children exit."""
-        for sock in [self._control, *self._socks.values(), *self._done.values()]:
+        for sock in [self._control, *self._socks.values(), *self._released.values()]:
             sock.close()
 
     def order(self, order: zygote.Order, handed: socket.socket | None = None) -> None:
         """Send the zygote an order, with the children to terminate first."""
-        done, self._done = self._done, {}
+        done, self._released = self._released, {}
         order.done = list(done)
         text = zygote.encode_order(order)
         frame = wire.LENGTH_PREFIX.pack(len(text)) + text
@@ -422,10 +422,10 @@ class ZygoteClient:
     def register(self, thing: object) -> int:
         """Share an object with children forked from now on; return its index."""
         key = pickle.dumps(thing)
-        if key not in self._known:
-            self._known[key] = len(self._known)
+        if key not in self._index_of:
+            self._index_of[key] = len(self._index_of)
             self.order(zygote.Order(do="know", known=key))
-        return self._known[key]
+        return self._index_of[key]
 
     def end(self, child: int) -> zygote.ExitStatus:
         """Terminate a child if it is still running; return how it exited."""
@@ -438,7 +438,7 @@ class ZygoteClient:
 
     def release(self, child: int) -> None:
         """Terminate a child with the next order; its socket stays open until then."""
-        self._done[child] = self._socks.pop(child)
+        self._released[child] = self._socks.pop(child)
 
     def _exit_error(self) -> SandboxUnavailable:
         output = b""
@@ -470,7 +470,7 @@ class SandboxSubject:
     ) -> None:
         self.sandbox, self.structs, self.cells_for = sandbox, tuple(structs), behind
         self.limits = limits
-        self.answering = answering  # the cells that compute answers; None for all
+        self.answer_cells = answering  # the cells that compute answers; None for all
         self._callers: dict[tuple[int, ...] | None, Remote] = {}
 
     def protocol(self, name: str, spec: ProtocolSpec) -> type[Sandboxed]:
@@ -505,7 +505,7 @@ class SandboxSubject:
         key = None if cells is None else tuple(cells)
         caller = self._callers.get(key)
         if caller is None or caller.dead:
-            only = self.answering if cells is None else cells
+            only = self.answer_cells if cells is None else cells
             caller = self.sandbox.child(only, self.limits, knows_checks=cells is None)
             self._callers[key] = caller
         return caller
@@ -584,7 +584,7 @@ class Sandboxed(Examined):
         """Validate one effect of the node and apply it."""
         match effect:
             case wire.Sent(to) | wire.Opened(to) if self._is_outside(to):
-                self.sandbox.notice("it sends to addresses that are not its peers'")
+                self.sandbox.add_notice("it sends to addresses that are not its peers'")
             case wire.Sent(to, data):
                 self.ctx.send(to, self._message(data))
             case wire.TimerSet(number, delay_s):
@@ -597,7 +597,7 @@ class Sandboxed(Examined):
                 self.ctx.emit(self._event(data))
             case wire.Opened(to) if self.carrier == "stream":
                 self.ctx.connect(to)
-            case wire.Shut(to) if self.carrier == "stream":
+            case wire.Closed(to) if self.carrier == "stream":
                 self.ctx.close(to)
             case _:
                 self._refuse("did what its carrier does not have")
@@ -642,7 +642,7 @@ class Sandboxed(Examined):
     def _refuse(self, what: str) -> NoReturn:
         """Reject a reply that no honest child would send, and all later ones."""
         reason = f"the process your code runs in {what}"
-        self.sandbox.notice(reason)
+        self.sandbox.add_notice(reason)
         self._slot.host.remote.refuse(reason)
         raise StudentError(reason)
 
@@ -706,7 +706,7 @@ class Host:
         self.remote = remote
         self.run: object = None
         self.nodes = self._released = 0
-        self._is_kept = True
+        self._is_pooled = True
 
     def can_serve(self, run: object) -> bool:
         """Return whether this process can accept a node of the given run."""
@@ -728,11 +728,11 @@ class Host:
 
     def retire(self) -> None:
         """Accept no more nodes; the process is closed when the last is released."""
-        self._is_kept = False
+        self._is_pooled = False
         self._close_if_empty()
 
     def _close_if_empty(self) -> None:
-        if not self._is_kept and self._released == self.nodes:
+        if not self._is_pooled and self._released == self.nodes:
             self.remote.close()
 
 
@@ -752,7 +752,7 @@ class HostPool:
 
     def __init__(self, make: Callable[[Sequence[int] | None], Remote]) -> None:
         self._make = make
-        self._kept: dict[tuple[tuple[int, ...] | None, Address], Host] = {}
+        self._hosts: dict[tuple[tuple[int, ...] | None, Address], Host] = {}
 
     def allocate(
         self, cells: Sequence[int] | None, address: Address, run: object
@@ -764,11 +764,11 @@ class HostPool:
             host.retire()
             return slot
         key = (None if cells is None else tuple(cells), address)
-        kept = self._kept.get(key)
+        kept = self._hosts.get(key)
         if kept is None or not kept.can_serve(run):
             if kept is not None:
-                self._kept.pop(key).retire()
-            elif len(self._kept) >= MAX_IDLE_HOSTS:
-                self._kept.pop(next(iter(self._kept))).retire()
-            kept = self._kept[key] = Host(self._make(cells))
+                self._hosts.pop(key).retire()
+            elif len(self._hosts) >= MAX_IDLE_HOSTS:
+                self._hosts.pop(next(iter(self._hosts))).retire()
+            kept = self._hosts[key] = Host(self._make(cells))
         return kept.allocate(run)

@@ -242,7 +242,7 @@ class Opened(Effect, frozen=True, tag=4):
     to: Peer
 
 
-class Shut(Effect, frozen=True, tag=5):
+class Closed(Effect, frozen=True, tag=5):
     """A stream was closed."""
 
     to: Peer
@@ -260,7 +260,7 @@ class Answer(msgspec.Struct, array_like=True, frozen=True):
     """The reply to a request: the effects and the result of the call."""
 
     number: Number  # echoes the request's number
-    effects: list[Sent | TimerSet | TimerCanceled | Emitted | Opened | Shut] = []
+    effects: list[Sent | TimerSet | TimerCanceled | Emitted | Opened | Closed] = []
     value: Data = b""  # what the call returned, as `dump` writes it
     raised: Raised | None = None
     printed: Annotated[str, Meta(max_length=1 << 16)] = ""  # truncated output
@@ -312,12 +312,12 @@ class Channel:
     """
 
     def __init__(self, line: socket | Descriptor, max_bytes: int) -> None:
-        self.line, self.max_bytes = line, max_bytes
+        self.stream, self.max_bytes = line, max_bytes
         self._buffer = b""
 
     def send(self, frame: bytes) -> None:
         """Send one frame; raise OSError if it is not accepted before the timeout."""
-        self.line.sendall(LENGTH_PREFIX.pack(len(frame)) + frame)
+        self.stream.sendall(LENGTH_PREFIX.pack(len(frame)) + frame)
 
     def receive(self) -> bytes:
         """Return the next frame; raise `FrameTooLong` if it is oversized.
@@ -340,7 +340,7 @@ class Channel:
         if len(buffer) < count:
             parts, have = [buffer], len(buffer)
             while have < count:
-                part = self.line.recv(RECEIVE_BYTES)
+                part = self.stream.recv(RECEIVE_BYTES)
                 if not part:
                     reason = "the other end closed"
                     raise ChannelClosed(reason)

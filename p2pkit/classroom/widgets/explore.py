@@ -22,7 +22,7 @@ MAX_CACHED = 256
 MAX_SITE_FRAMES = 16
 """Maximum combinations precomputed for a site; beyond it one slider moves at a time."""
 
-_SLIDE = (
+_SLIDER_JS = (
     "const all=[...this.querySelectorAll('input')],"
     "find=()=>this.querySelector(`[data-at='${all.map(s=>s.value)}']`);"
     "if(!find())for(const s of all)if(s!==event.target)s.value=s.defaultValue;"
@@ -123,7 +123,9 @@ class Explore:
             )
         )
         hint = "Move a slider." if is_whole else "On this page, one moves at a time."
-        form = f'<form autocomplete="off" oninput="{_SLIDE}">{controls}{frames}</form>'
+        form = (
+            f'<form autocomplete="off" oninput="{_SLIDER_JS}">{controls}{frames}</form>'
+        )
         return output.framed("explore", f"<p><b>Explore.</b> {hint}</p>{form}")
 
 

@@ -12,7 +12,7 @@ from typing import Any
 from p2pkit.classroom.widgets import output
 from p2pkit.core.libraries import load
 
-_REVEAL = (
+_REVEAL_JS = (
     "event.preventDefault();"
     "this.querySelector('output').textContent=this.elements.guess.value;"
     "this.querySelector('fieldset').disabled=true;this.lastChild.hidden=false"
@@ -63,7 +63,7 @@ class Predict:
         self.unit = unit
         self.result = _result(answer, unit)
         evidence = "" if show is None else output.as_html(show)
-        self._reasons = evidence + output.markdown(inspect.cleandoc(explanation))
+        self._explanation = evidence + output.markdown(inspect.cleandoc(explanation))
 
     def __repr__(self) -> str:
         return f"Predict: {self.question}"
@@ -127,7 +127,7 @@ class Predict:
         unit = "" if self.choices else escape(f" {self.unit}".rstrip())
         look = "border:1px solid #767676;padding:2px 12px;cursor:pointer"
         form = (
-            f'<form onsubmit="{_REVEAL}">'
+            f'<form onsubmit="{_REVEAL_JS}">'
             f'<fieldset style="border:0;padding:0">{fields}'
             f'<button style="{look}">Reveal</button></fieldset>'
             f"<div hidden>{self._answer_html(f'<output></output>{unit}')}</div></form>"
@@ -139,7 +139,7 @@ class Predict:
 
     def _answer_html(self, guess: str | None) -> str:
         yours = "" if guess is None else f"Your guess: <b>{guess}</b><br>"
-        return f"<p>{yours}Result: <b>{escape(self.result)}</b></p>{self._reasons}"
+        return f"<p>{yours}Result: <b>{escape(self.result)}</b></p>{self._explanation}"
 
     def _number(self, typed: str) -> str | None:
         """Return a guess as typed, with its unit; None unless it is a number."""

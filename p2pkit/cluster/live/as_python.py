@@ -13,7 +13,12 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from p2pkit.cluster.live.journal import Entry, NodeName, spans, why_not_repeatable
+from p2pkit.cluster.live.journal import (
+    Entry,
+    NodeName,
+    decimal_steps,
+    why_not_repeatable,
+)
 from p2pkit.core import ClusterError
 
 if TYPE_CHECKING:
@@ -99,7 +104,7 @@ class _CellWriter:
 
     def _advance_lines(self, from_s: float, to_s: float) -> list[str]:
         if self._is_virtual:
-            return [f"cluster.advance({one!r})" for one in spans(from_s, to_s)]
+            return [f"cluster.advance({one!r})" for one in decimal_steps(from_s, to_s)]
         waited_s = round(to_s - from_s, 1)
         return [f"cluster.advance({waited_s})"] if waited_s > 0 else []
 

@@ -20,7 +20,7 @@ from p2pkit.cluster.live import telemetry
 from p2pkit.core import Address, ClusterError, Contact, Finished, Record, format_address
 from p2pkit.faults.plan import Impairment, Partition
 from p2pkit.observe.blocks import BlockTree
-from p2pkit.observe.epidemic import heard_in
+from p2pkit.observe.epidemic import receipt_of
 from p2pkit.observe.frames import (
     Frame,
     Holding,
@@ -73,7 +73,7 @@ class FrameBuilder:
 
         def ended(_: object) -> None:
             with self._lock:
-                self.meters.see(verb, None if call.exception() else call.result())
+                self.meters.record(verb, None if call.exception() else call.result())
                 self.emit_frame()
 
         if verb in MEASURED_METHODS:
@@ -167,7 +167,7 @@ class FrameBuilder:
         with self._lock:
             if isinstance(record.event, Finished):
                 self._mark_steps(record.node, record.event)
-            elif (heard := heard_in(record.event)) and heard.sender is not None:
+            elif (heard := receipt_of(record.event)) and heard.sender is not None:
                 source, label = self._name_of(heard.sender), type(record.event).__name__
                 if source and source != record.node:
                     self._mark(Mark("told", source, record.node, label, record.at_s))
@@ -175,7 +175,7 @@ class FrameBuilder:
     def on_block(self, record: Record) -> None:
         """Apply a chain event, even if unwatched: the block tree needs its history."""
         with self._lock:
-            if (note := self._tree.see(record)) and self._is_watched:
+            if (note := self._tree.on_event(record)) and self._is_watched:
                 self._notes.append(note)
 
     def emit_frame(self) -> None:
@@ -293,14 +293,20 @@ class Member:
         # Its host may report before it is registered
         self.address: Address | None = None
         self.state: Any = "dead"
-        self.news: telemetry.NodeUpdate | None = None
-        self.uses: dict[Link, int] = {}  # out-edge counts; two contacts may be one node
+        self.last_update: telemetry.NodeUpdate | None = None
+        self.edge_counts: dict[
+            Link, int
+        ] = {}  # out-edge counts; two contacts may be one node
 
     def frame(self) -> NodeFrame | None:
         """Return its entry in a frame; None until it has an address."""
         if self.address is None:
             return None
-        quantities, role, news = {"degree": float(len(self.uses))}, "", self.news
+        quantities, role, news = (
+            {"degree": float(len(self.edge_counts))},
+            "",
+            self.last_update,
+        )
         if news is not None:
             role = news.role
             quantities |= {
@@ -319,7 +325,7 @@ class ExternalPeer:
     """A peer outside the cluster, and the number of edges to it."""
 
     def __init__(self, contact: Contact) -> None:
-        self.contact, self.uses = contact, 0
+        self.contact, self.edge_count = contact, 0
 
 
 class Members(dict[str, Member]):
@@ -368,7 +374,7 @@ class OverlayTracker:
             member = self._members[one.name]
             if one.is_fresh:
                 self._unlink_all(member)
-            member.news = one
+            member.last_update = one
             self._changed[one.name] = None
         for name, kind, contact in news.edges(news.unlinked):
             self._unlink(self._members[name], kind, contact)
@@ -399,7 +405,7 @@ class OverlayTracker:
     def clear(self) -> None:
         """Discard the hosts' updates, and mark all nodes as changed."""
         for member in self._members.values():
-            member.news, member.uses = None, {}
+            member.last_update, member.edge_counts = None, {}
         self._external.clear()
         self.changes()
         self._changed = dict.fromkeys(self._members)
@@ -419,31 +425,31 @@ class OverlayTracker:
         if name not in self._members and not self._add_external(name, contact):
             return
         edge = (member.name, name, kind)
-        uses = member.uses[edge] = member.uses.get(edge, 0) + 1
+        uses = member.edge_counts[edge] = member.edge_counts.get(edge, 0) + 1
         if uses == 1:
             if name in self._external:
-                self._external[name].uses += 1
+                self._external[name].edge_count += 1
             self._record_edge(edge, is_there=True)
 
     def _unlink(self, member: Member, kind: str, contact: Contact) -> None:
         edge = (member.name, self.names.of_contact(contact), kind)
-        uses = member.uses.get(edge, 0)
+        uses = member.edge_counts.get(edge, 0)
         if uses > 1:
-            member.uses[edge] = uses - 1
+            member.edge_counts[edge] = uses - 1
         elif uses:
             self._drop(member, edge)
 
     def _unlink_all(self, member: Member) -> None:
-        for edge in list(member.uses):
+        for edge in list(member.edge_counts):
             self._drop(member, edge)
 
     def _drop(self, member: Member, edge: Link) -> None:
-        del member.uses[edge]
+        del member.edge_counts[edge]
         self._record_edge(edge, is_there=False)
         foreign = self._external.get(edge[1])
         if foreign is not None:
-            foreign.uses -= 1
-            if not foreign.uses:
+            foreign.edge_count -= 1
+            if not foreign.edge_count:
                 self._remove_external(edge[1])
 
     def _record_edge(self, edge: Link, *, is_there: bool) -> None:
@@ -463,7 +469,7 @@ class OverlayTracker:
                 self._changed[name] = None
             return True
         if len(self._external) >= MAX_EXTERNAL_PEERS:
-            spare = (one for one, it in self._external.items() if not it.uses)
+            spare = (one for one, it in self._external.items() if not it.edge_count)
             oldest = next(spare, None)
             if oldest is None:
                 return False
@@ -551,7 +557,7 @@ class Feed:
         self._frames: deque[Frame] = deque([first])
         self._tail_began_s = first.at_s
         self._is_tail_initial = True  # never merge into the first frame
-        self._last_s, self._allowed = first.at_s, marks_hz * telemetry.PACE_S
+        self._last_s, self._mark_budget = first.at_s, marks_hz * telemetry.TICK_S
         self._due_s = float("-inf")  # earliest time of the next `take`
         self._close_reason = ""  # why it was closed; empty while open
         self._changed = threading.Condition()
@@ -564,7 +570,7 @@ class Feed:
         """Return the frames since the last call, oldest first.
 
         Waits up to `timeout_s` seconds for a frame, then returns an empty list.
-        Consecutive calls return at most once per `PACE_S`; a frame that follows an idle
+        Consecutive calls return at most once per `TICK_S`; a frame that follows an idle
         period is returned immediately.
 
         Raises `ClusterError` if the feed or its cluster is closed and no frame is left.
@@ -632,7 +638,7 @@ class Feed:
         return (
             bool(self._frames)
             and not self._is_tail_initial
-            and frame.at_s - self._tail_began_s < telemetry.PACE_S
+            and frame.at_s - self._tail_began_s < telemetry.TICK_S
             and self._frames[-1].items + frame.items <= MAX_MERGED_ITEMS
         )
 
@@ -648,13 +654,13 @@ class Feed:
         passed_s = max(0.0, frame.at_s - self._last_s)
         self._last_s = frame.at_s
         most = self.marks_hz * max(1.0, passed_s)
-        self._allowed = min(self._allowed + passed_s * self.marks_hz, most)
-        allowed, count = int(self._allowed), len(frame.marks)
+        self._mark_budget = min(self._mark_budget + passed_s * self.marks_hz, most)
+        allowed, count = int(self._mark_budget), len(frame.marks)
         if count <= allowed:
-            self._allowed -= count
+            self._mark_budget -= count
             return frame
         kept = tuple(frame.marks[place * count // allowed] for place in range(allowed))
         dropped = sum(one.kind == "message" for one in frame.marks)
         dropped -= sum(one.kind == "message" for one in kept)
-        self._allowed -= allowed
+        self._mark_budget -= allowed
         return msgspec.structs.replace(frame, marks=kept, let_go=frame.let_go + dropped)

@@ -232,12 +232,12 @@ def _restore(value: Any, cluster: _Replayable) -> Any:
     return cluster[str(value)] if kind is NodeName else value
 
 
-def spans(from_s: float, to_s: float) -> Iterator[float]:
+def decimal_steps(from_s: float, to_s: float) -> Iterator[float]:
     """Yield short decimal steps that lead from `from_s` exactly to `to_s`.
 
     Examples
     --------
-    >>> list(spans(0.1, 0.1 + 0.2))
+    >>> list(decimal_steps(0.1, 0.1 + 0.2))
     [0.2]
     """
     while from_s < to_s:
@@ -333,7 +333,7 @@ def _begin(
 
 
 def _advance(twin: _Replayable, to_s: float) -> None:
-    for span_s in spans(twin.now(), to_s):
+    for span_s in decimal_steps(twin.now(), to_s):
         twin.run.carrier.advance(span_s)
 
 

@@ -166,7 +166,7 @@ class PackedHostBuilder:
         self._contacts: dict[Contact, int] = {}
         self._kinds: dict[str, int] = {}
         self._edges: dict[tuple[int, int], int] = {}
-        self._looks: list[PackedNode] = []
+        self._nodes: list[PackedNode] = []
 
     def add(
         self,
@@ -189,12 +189,12 @@ class PackedHostBuilder:
                 )
                 raise TypeError(reason)
         numbers = array("I", map(self._number, edges)).tobytes()
-        self._looks.append(PackedNode(name, state, numbers, counters, details))
+        self._nodes.append(PackedNode(name, state, numbers, counters, details))
 
     def build(self) -> PackedHost:
         contacts = [(_id_bytes(one.id), *one.address) for one in self._contacts]
         edges = array("I", (number for edge in self._edges for number in edge))
-        return PackedHost(contacts, list(self._kinds), edges.tobytes(), self._looks)
+        return PackedHost(contacts, list(self._kinds), edges.tobytes(), self._nodes)
 
     def _number(self, edge: Edge) -> int:
         contact = self._contacts.setdefault(edge.to, len(self._contacts))
@@ -272,7 +272,7 @@ class Telemetry:
         self._reported: dict[str, ReportedState] = {}
         self._builder = UpdateBuilder()
         self._visited: set[str] = set()  # each node appears once per update
-        self._active_at = self._rest_at = 0  # where each sweep resumes
+        self._active_at = self._idle_at = 0  # where each sweep resumes
         self._has_role: dict[type, bool] = {}  # by class, after its first inspect
         self._totals: dict[str, Totals] = {}
         self._counted: dict[str, tuple[Node, int]] = {}
@@ -295,7 +295,7 @@ class Telemetry:
         self._active_at = self._sweep(active, self._active_at, first_s)
         if rest:
             until_s = None if budget_s is None else began_s + budget_s
-            self._rest_at = self._sweep(list(self._nodes), self._rest_at, until_s)
+            self._idle_at = self._sweep(list(self._nodes), self._idle_at, until_s)
         self._visited.clear()
         maker, self._builder = self._builder, UpdateBuilder()
         marks, sampled, sightings = self.sampler.take()
@@ -417,10 +417,10 @@ MAX_PAIRS = 100_000
 MAX_COUNTED = 250
 """Maximum messages per batch that a host counts by peer: 5,000 per second."""
 
-EXACT_S = 60.0
+EXACT_COUNT_S = 60.0
 """How long all messages are counted by peer after a request for those counts."""
 
-OTHERS: Address = ("", 0)
+OTHER_PEERS: Address = ("", 0)
 """The placeholder address of all peers beyond `MAX_PAIRS`."""
 
 MAX_IN_FLIGHT = 20_000
@@ -447,7 +447,7 @@ class Sampler:
         self._nodes, self._now = nodes, now
         self._marks: list[SampledMessage] = []
         self._sightings: list[Sighting] = []
-        self._taken = self._window = 0
+        self._sampled = self._window_left = 0
         self._exact_until_s = 0.0
         self._start_batch()
 
@@ -476,7 +476,7 @@ class Sampler:
             self._update_flags()
 
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
-        if self._is_sampling or self._window:
+        if self._is_sampling or self._window_left:
             seen = Sighting(self._now(), node.name, peer, "lost", "", data, reason)
             self._store_sighting(seen)
 
@@ -485,19 +485,19 @@ class Sampler:
 
         They cover the time since the last call. A new batch begins.
         """
-        taken = self._marks, self._taken, self._sightings
+        taken = self._marks, self._sampled, self._sightings
         self._marks, self._sightings = [], []
         self._start_batch()
         return taken
 
     def listen(self, limit: int) -> None:
         """Record every message until `limit` have been sent."""
-        self._window = max(self._window, limit)
+        self._window_left = max(self._window_left, limit)
         self._update_flags()
 
     def unlisten(self) -> None:
         """Stop recording every message."""
-        self._window = 0
+        self._window_left = 0
         self._update_flags()
 
     def recent(self, name: str) -> list[Sighting]:
@@ -508,9 +508,9 @@ class Sampler:
         """Return what a node sent: peer, kind, messages and bytes.
 
         Before the first call, only `MAX_COUNTED` messages per batch were counted by
-        peer; each call makes the counts exact for the next `EXACT_S` seconds.
+        peer; each call makes the counts exact for the next `EXACT_COUNT_S` seconds.
         """
-        self._exact_until_s = self._now() + EXACT_S
+        self._exact_until_s = self._now() + EXACT_COUNT_S
         self._count_quota = sys.maxsize
         self._update_flags()
         return [
@@ -521,7 +521,7 @@ class Sampler:
 
     def _new_pair(self, name: str, to: Address, kind: type) -> list[int]:
         if len(self.pairs) >= MAX_PAIRS:
-            to, kind = OTHERS, object
+            to, kind = OTHER_PEERS, object
         return self.pairs.setdefault((name, to, kind), [0, 0])
 
     def _store_sighting(self, seen: Sighting) -> None:
@@ -529,7 +529,7 @@ class Sampler:
         if recent is None:
             recent = self._recent[seen.node] = deque(maxlen=MAX_RECENT)
         recent.append(seen)
-        if self._window:
+        if self._window_left:
             self._sightings.append(seen)
 
     def _start_batch(self) -> None:
@@ -537,24 +537,24 @@ class Sampler:
         self._count_quota = MAX_COUNTED
         if self._exact_until_s > self._now():
             self._count_quota = sys.maxsize
-        self._taken = 0
+        self._sampled = 0
         self._last: bytes | None = None
         self._update_flags()
 
     def _update_flags(self) -> None:
-        self._is_sampling = self._send_quota > 0 or self._window > 0
+        self._is_sampling = self._send_quota > 0 or self._window_left > 0
         self.sends = self._is_sampling or self._count_quota > 0
-        self.hears = self._receive_quota > 0 or self._window > 0
+        self.hears = self._receive_quota > 0 or self._window_left > 0
 
     def _sample_sent(self, name: str, to: Address, message: Any, data: bytes) -> None:
         kind, at_s = message.__class__.__name__, self._now()
         seen = Sighting(at_s, name, to, "sent", kind, data)
         self._store_sighting(seen)
-        if self._window:
-            self._window -= 1
+        if self._window_left:
+            self._window_left -= 1
         if self._send_quota:
             self._send_quota -= 1
-            self._taken += 1
+            self._sampled += 1
             mark = SampledMessage(name, to, kind, at_s, len(data), data=data)
             if len(data) > MAX_MARK_BYTES:
                 mark.data, mark.fields = data[:HEAD_BYTES], fields_of(message)
@@ -693,7 +693,7 @@ class TelemetryBudget:
 # the machine's clock, and a feed collects their reports a moment later: a change is
 # reported after half a tick on average, and after one tick at most.
 
-PACE_S = 0.05
+TICK_S = 0.05
 """The interval between ticks; a display gains nothing from a higher rate."""
 
 SETTLE_S = 0.015
@@ -703,11 +703,11 @@ even with ten busy processes on two processors."""
 
 def next_tick_s() -> float:
     """Return the seconds until the next tick, allowing for a timer firing early."""
-    left_s = PACE_S - time.monotonic() % PACE_S
-    return left_s if left_s > PACE_S / 4 else left_s + PACE_S
+    left_s = TICK_S - time.monotonic() % TICK_S
+    return left_s if left_s > TICK_S / 4 else left_s + TICK_S
 
 
 def next_take_s() -> float:
     """Return the monotonic time at which feeds are read next."""
     now_s = time.monotonic()
-    return now_s + PACE_S - (now_s - SETTLE_S) % PACE_S
+    return now_s + TICK_S - (now_s - SETTLE_S) % TICK_S

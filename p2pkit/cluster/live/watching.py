@@ -10,7 +10,7 @@ import msgspec
 
 from p2pkit.cluster.hosts import Hosts
 from p2pkit.cluster.live.frames import Feed, FrameBuilder
-from p2pkit.cluster.live.telemetry import PACE_S, NodeUpdate, UpdateBuilder
+from p2pkit.cluster.live.telemetry import TICK_S, NodeUpdate, UpdateBuilder
 from p2pkit.cluster.members import NodeRecord
 from p2pkit.core import ClusterError, Codec, Sighting
 from p2pkit.observe.frames import Flight, Holding, pair
@@ -31,13 +31,13 @@ class Watchers:
     """
 
     def __init__(self, hosts: Hosts, builder: FrameBuilder) -> None:
-        self._hosts, self.newsroom = hosts, builder
+        self._hosts, self.frame_builder = hosts, builder
         self.is_closed = False
         self._lock = threading.RLock()
         self._watchers: dict[object, float] = {}  # marks per second, by watcher
 
     @property
-    def is_on(self) -> bool:
+    def is_active(self) -> bool:
         return bool(self._watchers)
 
     def open_feed(self, marks_hz: float) -> Feed:
@@ -50,7 +50,7 @@ class Watchers:
         with self._lock:
             token = object()
             self.join(token, marks_hz)
-            return self.newsroom.open(
+            return self.frame_builder.open(
                 marks_hz, lambda feed: self._on_close(token, feed)
             )
 
@@ -61,17 +61,17 @@ class Watchers:
             before = self._sample_size()
             self._watchers[watcher] = marks_hz
             if is_first:
-                self.newsroom.begin_scene()
+                self.frame_builder.begin_scene()
                 self._report_paused()
             if is_first or self._sample_size() != before:
-                self.ask("watch", self._sample_size())
+                self.request_all("watch", self._sample_size())
 
     def leave(self, watcher: object) -> None:
         """Remove a watcher, if present; stop the hosts' reports after the last."""
         with self._lock:
             if self._watchers.pop(watcher, None) is None or self._watchers:
                 return
-            self.newsroom.end_scene()
+            self.frame_builder.end_scene()
             self._hosts.broadcast("unwatch")
 
     def on_host_restarted(self, host: int) -> None:
@@ -80,7 +80,7 @@ class Watchers:
             if self._watchers:
                 self._hosts.carrier.begin(host, "watch", self._sample_size())
 
-    def ask(self, command: str, *args: Any) -> list[Any]:
+    def request_all(self, command: str, *args: Any) -> list[Any]:
         """Send a command to all responsive hosts, and return their replies."""
         futures = self._hosts.broadcast(command, *args)
         self._hosts.carrier.wait(futures, COMMAND_TIMEOUT_S)
@@ -90,15 +90,17 @@ class Watchers:
     def close(self) -> None:
         """Close all feeds, because the cluster is closed."""
         self.is_closed = True
-        self.newsroom.close("this cluster is closed: make a new one, and watch that")
+        self.frame_builder.close(
+            "this cluster is closed: make a new one, and watch that"
+        )
 
     def _on_close(self, token: object, feed: Feed) -> None:
-        self.newsroom.remove_feed(feed)
+        self.frame_builder.remove_feed(feed)
         self.leave(token)
 
     def _sample_size(self) -> int:
         """Return the number of messages that each host samples per batch."""
-        wanted = max(self._watchers.values(), default=0.0) * PACE_S
+        wanted = max(self._watchers.values(), default=0.0) * TICK_S
         return (
             -(-int(wanted) // self._hosts.carrier.hosts) if wanted >= 1 else int(wanted)
         )
@@ -107,7 +109,9 @@ class Watchers:
         """Report the last snapshot of each node whose process is paused."""
         for record in self._hosts.records:
             if record.paused_snapshot is not None:
-                self.newsroom.apply_update(_as_update(record, record.paused_snapshot))
+                self.frame_builder.apply_update(
+                    _as_update(record, record.paused_snapshot)
+                )
 
 
 def _as_update(record: NodeRecord, seen: NodeSnapshot) -> Any:
@@ -163,22 +167,22 @@ class Window:
         self._lock = threading.Lock()
 
     def __enter__(self) -> Self:
-        watching, builder = self._watching, self._watching.newsroom
+        watching, builder = self._watching, self._watching.frame_builder
         watching.join(self)
         builder.windows.append(self.add_sightings)
-        self._before = sum(watching.ask("listen", self.limit))
+        self._before = sum(watching.request_all("listen", self.limit))
         return self
 
     def __exit__(self, kind: Any, error: BaseException | None, trace: Any) -> None:
-        watching, builder = self._watching, self._watching.newsroom
+        watching, builder = self._watching, self._watching.frame_builder
         try:
             if error is None or isinstance(error, Exception):
-                self._after = sum(watching.ask("sent"))
-                watching.ask("flush")
+                self._after = sum(watching.request_all("sent"))
+                watching.request_all("flush")
         finally:
             builder.windows.remove(self.add_sightings)
             if not builder.windows:
-                watching.ask("unlisten")
+                watching.request_all("unlisten")
             watching.leave(self)
 
     def add_sightings(self, sightings: list[Sighting]) -> None:
@@ -193,7 +197,7 @@ class Window:
         """The first `limit` messages so far, in time order."""
         with self._lock:
             if self._flights is None:
-                names = self._watching.newsroom.names
+                names = self._watching.frame_builder.names
                 self._flights = pair(self._sightings, names.of_address)[: self.limit]
             return self._flights
 

@@ -19,7 +19,7 @@ import zmq
 
 from p2pkit.cluster.processes.launcher import Launcher, local_launcher
 from p2pkit.cluster.processes.sockets import connect_dealer
-from p2pkit.cluster.processes.wire import Handover
+from p2pkit.cluster.processes.wire import HostStartup
 from p2pkit.core import ControlLost, SpawnFailed
 
 _RELEASE = sys.modules["p2pkit"].__version__  # a subpackage must not import its parent
@@ -37,7 +37,7 @@ LOG_BYTES = 1 << 16
 
 
 def serve(
-    handover: Handover,
+    handover: HostStartup,
     identity: bytes,
     ip: str,
     folder: Path,

@@ -23,7 +23,7 @@ from urllib.parse import urlsplit
 
 from p2pkit.cluster.machines.fleet import Fleet
 from p2pkit.cluster.processes.launcher import EXIT_TIMEOUT_S
-from p2pkit.cluster.processes.wire import Handover
+from p2pkit.cluster.processes.wire import HostStartup
 from p2pkit.core import Address, ClusterError, SpawnFailed, brief, parse_address
 
 POLL_S = 0.1
@@ -139,7 +139,7 @@ class DaskWorkers:
             )
             raise SpawnFailed(reason)
 
-    def start(self, machine: int, handover: Handover, identity: bytes) -> None:
+    def start(self, machine: int, handover: HostStartup, identity: bytes) -> None:
         """Submit an agent to a machine's worker, or to its replacement."""
         from p2pkit.cluster.machines import agent  # imports zmq
 
@@ -202,7 +202,7 @@ class DaskWorkers:
 
 
 def _run_agent(
-    handover: Handover, identity: bytes, interface: str | None, versions: str
+    handover: HostStartup, identity: bytes, interface: str | None, versions: str
 ) -> str:
     """Run the agent in a worker until the cluster ends; return why it stopped."""
     from p2pkit.cluster.machines import agent

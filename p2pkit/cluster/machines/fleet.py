@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 import msgspec
 
 from p2pkit.cluster.processes.launcher import Channel, HostExit, done
-from p2pkit.cluster.processes.wire import Handover
+from p2pkit.cluster.processes.wire import HostStartup
 from p2pkit.core import Address, ClusterError, SpawnFailed, format_address
 from p2pkit.net.node import open_socket
 
@@ -39,7 +39,7 @@ class Workers(Protocol):
 
     cores: list[int]  # of each machine
 
-    def start(self, machine: int, handover: Handover, identity: bytes) -> None:
+    def start(self, machine: int, handover: HostStartup, identity: bytes) -> None:
         """Start an agent on a machine."""
         ...
 
@@ -61,8 +61,8 @@ class ClockOffset:
     Examples
     --------
     >>> clock = ClockOffset()
-    >>> clock.note(sent_s=0.0, theirs_s=107.0, back_s=8.0)
-    >>> clock.note(sent_s=10.0, theirs_s=110.5, back_s=11.0)
+    >>> clock.add_sample(sent_s=0.0, theirs_s=107.0, back_s=8.0)
+    >>> clock.add_sample(sent_s=10.0, theirs_s=110.5, back_s=11.0)
     >>> clock.ahead_s
     100.0
     """
@@ -71,7 +71,7 @@ class ClockOffset:
         self.samples: deque[tuple[float, float]] = deque(maxlen=CLOCK_SAMPLES)
         self.ahead_s = 0.0
 
-    def note(self, sent_s: float, theirs_s: float, back_s: float) -> None:
+    def add_sample(self, sent_s: float, theirs_s: float, back_s: float) -> None:
         """Update the estimate with one round trip."""
         self.samples.append((back_s - sent_s, theirs_s - (sent_s + back_s) / 2))
         _, self.ahead_s = min(self.samples)
@@ -108,12 +108,12 @@ class Fleet:
             if core < cores
         ]
         # During a capture, called with a host, its process id, and its tap records.
-        self.on_notes: Callable[[int, int, bytes], None] | None = None
+        self.on_tap_records: Callable[[int, int, bytes], None] | None = None
         self._machines: dict[int, Machine] = {}
         self._incarnations = itertools.count()
         self._deaths: list[HostExit] = []
         self._pinged_s = 0.0
-        self._zero_s = time.time() - time.monotonic()
+        self._epoch_s = time.time() - time.monotonic()
 
     def bind(
         self, router: zmq.Socket[bytes], post: Callable[[Callable[[], None]], None]
@@ -133,7 +133,7 @@ class Fleet:
             raise SpawnFailed(reason) from error
         return router.get_string(zmq.LAST_ENDPOINT)
 
-    def open(self, handover: Handover, log: Path) -> Future[None]:
+    def open(self, handover: HostStartup, log: Path) -> Future[None]:
         """Store the startup information for the agents."""
         self._handover, self._log = handover, log
         log.touch()
@@ -214,7 +214,7 @@ class Fleet:
                 machine.ip = ip
                 self._ping(machine)
             case ["pong", sent_s, theirs_s]:
-                machine.clock.note(sent_s, theirs_s, self._now())
+                machine.clock.add_sample(sent_s, theirs_s, self._now())
                 if len(machine.clock.samples) < CLOCK_SAMPLES:
                     self._ping(machine)
                 else:
@@ -238,7 +238,7 @@ class Fleet:
 
     def _now(self) -> float:
         """Return the Unix time, from a monotonic clock."""
-        return self._zero_s + time.monotonic()
+        return self._epoch_s + time.monotonic()
 
     def _number_of(self, host: int) -> int:
         return self.cores[host % len(self.cores)]

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from p2pkit.observe.capture.layers.workbench import OpenSocket, Workbench
 
 
-def admit(
+def add_attackers(
     run: Run,
     options: Options,
     protocol_class: type[Any],

@@ -204,12 +204,12 @@ class CaptureAccounting:
 
     def begin(self, held: SuspendedHosts) -> None:
         self.began_s = self._run.carrier.now()
-        self._before = held.ask("weigh", 1)
+        self._before = held.request_all("weigh", 1)
         self._names_before = {one.name for one in self._run.records}
 
     def end(self, held: SuspendedHosts) -> None:
         self.ended_s = self._run.carrier.now()
-        self._after = held.ask("weigh", -1)
+        self._after = held.request_all("weigh", -1)
 
     def names(self, nodes: Mapping[Address, str]) -> Names:
         """Return node names by address, including the source ports of streams."""
@@ -412,7 +412,7 @@ class TapSource:
     def begin(self, held: SuspendedHosts) -> None:
         """Start the tap of each host, and of any host restarted later."""
         run = self._spec.run
-        found = held.each(self._tap)
+        found = held.call_each(self._tap)
         if len(found) < len(held.hosts):
             reason = "a host process cannot tap its nodes: end the other tap first"
             raise CaptureError(reason)
@@ -422,7 +422,7 @@ class TapSource:
         run = self._spec.run
         if self._tap in run.on_host_restart:
             run.on_host_restart.remove(self._tap)
-        self._reports += [one for one in held.ask("untap") if one is not None]
+        self._reports += [one for one in held.request_all("untap") if one is not None]
         for host in range(run.carrier.hosts):
             if run.carrier.is_up(host) and host not in held.hosts:
                 run.carrier.begin(host, "untap")  # executed when it resumes
@@ -466,20 +466,20 @@ class RemoteTapSource(TapSource):
     """The taps of hosts on other machines, whose records are stored on arrival."""
 
     def __init__(self, wanted: CaptureSpec, fleet: Fleet) -> None:
-        if fleet.on_notes is not None:
+        if fleet.on_tap_records is not None:
             reason = "these nodes are tapped already: end that capture first"
             raise CaptureError(reason)
         super().__init__(wanted)
         self.why, self._fleet = "the nodes are on many machines", fleet
         self._error = ""
-        fleet.on_notes = self._store
+        fleet.on_tap_records = self._store
 
     def finish(self, names: Names) -> Report:
         report = super().finish(names)
         return replace(report, trouble=self._error or report.trouble)
 
     def close(self) -> None:
-        self._fleet.on_notes = None
+        self._fleet.on_tap_records = None
         super().close()
 
     def _tap(self, host: int) -> Future[Any]:

@@ -43,11 +43,13 @@ class SuspendedHosts:
     def __init__(self, run: Run, hosts: list[int]) -> None:
         self._run, self.hosts = run, hosts
 
-    def ask(self, command: str, *args: Any) -> list[Any]:
+    def request_all(self, command: str, *args: Any) -> list[Any]:
         """Send each a command that hosts accept while suspended; return the replies."""
-        return self.each(lambda host: self._run.carrier.begin(host, command, *args))
+        return self.call_each(
+            lambda host: self._run.carrier.begin(host, command, *args)
+        )
 
-    def each(self, begin: Callable[[int], Future[Any]]) -> list[Any]:
+    def call_each(self, begin: Callable[[int], Future[Any]]) -> list[Any]:
         """Call `begin` for each host; return the results that arrive in time."""
         futures = [begin(host) for host in self.hosts]
         self._run.carrier.wait(futures, SUSPEND_TIMEOUT_S)

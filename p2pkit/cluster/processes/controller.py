@@ -23,7 +23,7 @@ from p2pkit.cluster.machines.fleet import Fleet
 from p2pkit.cluster.processes import sockets
 from p2pkit.cluster.processes.launcher import HostExit, Launcher
 from p2pkit.cluster.processes.pickling import Packer, unpack
-from p2pkit.cluster.processes.wire import Handover, unpack_value
+from p2pkit.cluster.processes.wire import HostStartup, unpack_value
 from p2pkit.core import ClusterError, ControlLost, SpawnFailed
 
 POLL_MS = 250
@@ -71,8 +71,8 @@ class Controller:
         self._disconnected: set[HostLink] = set()  # disconnected, with unsent commands
         self._calls = itertools.count(1)
         self._todo: deque[Callable[[], None]] = deque()
-        self._wake, self._woken = socket.socketpair()
-        self._wake.setblocking(False)
+        self._wake_send, self._wake_recv = socket.socketpair()
+        self._wake_send.setblocking(False)
         self._closing = False
         self.packer = Packer()
 
@@ -84,7 +84,9 @@ class Controller:
         self._authenticator = sockets.Authenticator(self._context, public)
         self._router = sockets.bind_router(self._context, server_secret)
         endpoint = self._listen()
-        handover = Handover(endpoint, server_public, public, secret, sys_path, preload)
+        handover = HostStartup(
+            endpoint, server_public, public, secret, sys_path, preload
+        )
         prepared = self.launcher.open(handover, self.log)
         self._thread = threading.Thread(
             target=self._run, name="p2pkit-controller", daemon=True
@@ -141,7 +143,7 @@ class Controller:
 
     def _wake_thread(self) -> None:
         try:
-            self._wake.send(b"!")
+            self._wake_send.send(b"!")
         except BlockingIOError:
             pass  # thousands of wake-ups are already pending
         except OSError:
@@ -152,7 +154,7 @@ class Controller:
         handlers: dict[Any, Callable[[], None]] = {
             self._router: self._on_router,
             self._authenticator.socket: self._authenticator.answer,
-            self._woken.fileno(): self._on_wake,
+            self._wake_recv.fileno(): self._on_wake,
         }
         exits_fd = self.launcher.fileno()
         if exits_fd is not None:
@@ -174,7 +176,7 @@ class Controller:
             self._shut_down()
 
     def _on_wake(self) -> None:
-        self._woken.recv(65536)
+        self._wake_recv.recv(65536)
 
     def _shut_down(self) -> None:
         self._closing = True
@@ -184,8 +186,8 @@ class Controller:
         for one in (self._router, self._authenticator.socket):
             one.close(0)
         self._context.term()
-        self._wake.close()
-        self._woken.close()
+        self._wake_send.close()
+        self._wake_recv.close()
 
     def _launch(self, hosts: Sequence[int], futures: list[Future[int]]) -> None:
         orders = []
@@ -199,7 +201,7 @@ class Controller:
     def _submit(self, host: int, call: int, data: bytes, future: Future[Any]) -> None:
         link = self._links[host]
         if not link.up:
-            future.set_exception(_lost(host, link.why_down))
+            future.set_exception(_lost_error(host, link.why_down))
         elif len(link.pending) >= sockets.MAX_IN_FLIGHT:
             reason = f"{sockets.MAX_IN_FLIGHT:,} calls wait for host {host} already"
             future.set_exception(ClusterError(reason))
@@ -280,7 +282,7 @@ class Controller:
             link.ready.set_exception(SpawnFailed(reason))
         self._on_host_exit(number)
         for future in link.pending.values():
-            future.set_exception(_lost(number, why))
+            future.set_exception(_lost_error(number, why))
         link.pending.clear()
 
     def _log_tail(self) -> str:
@@ -288,7 +290,7 @@ class Controller:
         return "\n".join(["; it wrote:", *lines]) if lines else ""
 
 
-def _lost(host: int, why: str) -> ControlLost:
+def _lost_error(host: int, why: str) -> ControlLost:
     return ControlLost(f"host process {host} is gone, and its nodes with it: {why}")
 
 

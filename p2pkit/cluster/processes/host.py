@@ -46,7 +46,7 @@ MAX_RECORDS = 20_000
 """Maximum records buffered per batch; further ones are counted and dropped."""
 
 
-def serve(handover: wire.Handover, identity: bytes, life_line: int) -> None:
+def serve(handover: wire.HostStartup, identity: bytes, life_line: int) -> None:
     """Run a host until the controller exits, which shows as EOF on `life_line`."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the controller handles Ctrl-C
     # A thread, so that a protocol that never returns cannot keep the process alive.
@@ -58,7 +58,7 @@ def serve(handover: wire.Handover, identity: bytes, life_line: int) -> None:
 def main() -> None:
     """Run a spawned host: stdin carries the handover, and its EOF means exit."""
     order = json.loads(sys.stdin.buffer.readline())
-    handover = msgspec.convert(order["handover"], wire.Handover)
+    handover = msgspec.convert(order["handover"], wire.HostStartup)
     sys.path[:] = handover.sys_path
     serve(handover, order["identity"].encode(), sys.stdin.fileno())
 
@@ -66,7 +66,7 @@ def main() -> None:
 class Host:
     """A host process's end of the control connection, and its command handlers."""
 
-    def __init__(self, handover: wire.Handover, identity: bytes) -> None:
+    def __init__(self, handover: wire.HostStartup, identity: bytes) -> None:
         self._context = zmq.Context()
         self._dealer = connect_dealer(self._context, handover, identity)
         self._monitor = self._dealer.get_monitor_socket(

@@ -33,20 +33,20 @@ class Keeper:
         self.buffer = b""
         self.process: subprocess.Popen[bytes] | None = None
         self.is_over = False
-        self.wake, self.woken = socket.socketpair()
-        for one in (self.wake, self.woken):
+        self.wake_send, self.wake_recv = socket.socketpair()
+        for one in (self.wake_send, self.wake_recv):
             one.setblocking(False)
 
     def run(self) -> None:
         """Serve until the program and its descendants have exited, or must die."""
-        signal.set_wakeup_fd(self.wake.fileno(), warn_on_full_buffer=False)
+        signal.set_wakeup_fd(self.wake_send.fileno(), warn_on_full_buffer=False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
         with selectors.DefaultSelector() as selector:
             selector.register(self.channel, selectors.EVENT_READ)
-            selector.register(self.woken, selectors.EVENT_READ)
+            selector.register(self.wake_recv, selectors.EVENT_READ)
             while not self.is_over:
                 ready = {key.fileobj for key, _ in selector.select()}
-                if self.woken in ready:
+                if self.wake_recv in ready:
                     self._reap()
                 if self.channel in ready:
                     self._read()
@@ -116,7 +116,7 @@ class Keeper:
 
     def _reap(self) -> None:
         with contextlib.suppress(BlockingIOError):
-            self.woken.recv(4096)
+            self.wake_recv.recv(4096)
         while self.process is not None:
             try:
                 pid, status = os.waitpid(-1, os.WNOHANG)

@@ -19,7 +19,7 @@ from typing import IO, Any, Literal, NamedTuple, Protocol, TypeVar
 import msgspec
 
 from p2pkit.cluster.processes.private import UNSHARE, NetworkRefused
-from p2pkit.cluster.processes.wire import Handover
+from p2pkit.cluster.processes.wire import HostStartup
 from p2pkit.core import ClusterError, ControlLost
 from p2pkit.core.driver import command
 from p2pkit.net.node import open_socket
@@ -51,7 +51,7 @@ class Channel(NamedTuple):
 class Launcher(Protocol):
     """Starts host processes, on this machine or on others."""
 
-    def open(self, handover: Handover, log: Path) -> Future[None]:
+    def open(self, handover: HostStartup, log: Path) -> Future[None]:
         """Prepare to launch hosts; their stderr goes to `log`.
 
         The folder of `log` is removed if the controller dies before removing it. The
@@ -110,10 +110,10 @@ class ForkLauncher:
     def __init__(self, network: Network = "host") -> None:
         self.network = network
 
-    def open(self, handover: Handover, log: Path) -> Future[None]:
+    def open(self, handover: HostStartup, log: Path) -> Future[None]:
         """Start the supervisor, which then prepares in the background."""
         control, theirs = socket.socketpair()
-        life_line, self._life_line_fd = os.pipe()
+        life_line, self._liveness_fd = os.pipe()
         self._supervisor = SupervisorClient(control)
         with theirs, log.open("ab") as output:
             self._process = subprocess.Popen(
@@ -171,7 +171,7 @@ class ForkLauncher:
             os.killpg(self._process.pid, signal.SIGKILL)
             self._process.wait()
         self._supervisor.close()
-        os.close(self._life_line_fd)
+        os.close(self._liveness_fd)
 
 
 def _check_prepared(answer: SupervisorReply) -> None:
@@ -199,7 +199,7 @@ def _require_success(answer: SupervisorReply) -> None:
 class SpawnLauncher:
     """A launcher that starts an interpreter per host: slower, but needs no fork."""
 
-    def open(self, handover: Handover, log: Path) -> Future[None]:
+    def open(self, handover: HostStartup, log: Path) -> Future[None]:
         """Store the startup information for the hosts."""
         self._handover, self._log = handover, log
         self._running: dict[tuple[int, int], subprocess.Popen[bytes]] = {}

@@ -78,7 +78,7 @@ def pack(value: Any) -> bytes:
     return Packer().pack(value, first=True)
 
 
-def pack_back(value: Any) -> bytes:
+def pack_for_parent(value: Any) -> bytes:
     """Pickle a value for the process that this one has received its code from."""
     if not classes.received:
         try:

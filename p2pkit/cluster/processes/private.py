@@ -23,7 +23,7 @@ from pathlib import Path
 
 from p2pkit.core import TransportError
 from p2pkit.core.driver import command
-from p2pkit.net.node import open_socket, refuse_if_switched_off
+from p2pkit.net.node import open_socket, require_enabled
 
 UNSHARE, STEP_ID_MAPS, STEP_CAPABILITIES = "new namespaces", "user map", "rights inside"
 
@@ -63,7 +63,7 @@ def enter_private_network() -> None:
     """
     user, group = os.geteuid(), os.getegid()
     with _step(UNSHARE):
-        refuse_if_switched_off("namespaces")
+        require_enabled("namespaces")
         _unshare()
     with _step(STEP_ID_MAPS):
         # Map the ids to themselves, not to root: programs that run as root try to

@@ -332,7 +332,7 @@ class OutputBuffer:
     def __init__(self, pipe: int) -> None:
         self.lines: deque[str] = deque(maxlen=MAX_LINES)
         self.is_complete = False  # whether all writers have closed the pipe
-        self._pipe, self._part = pipe, b""
+        self._pipe, self._partial = pipe, b""
         os.set_blocking(pipe, False)
 
     def fileno(self) -> int:
@@ -345,11 +345,11 @@ class OutputBuffer:
             data = os.read(self._pipe, READ_BYTES)
         except BlockingIOError:
             return True
-        ending = b"\n" if self._part and not data else b""
-        *lines, self._part = (self._part + data + ending).split(b"\n")
+        ending = b"\n" if self._partial and not data else b""
+        *lines, self._partial = (self._partial + data + ending).split(b"\n")
         for line in lines:
             self._append(self._split_overlong(line).removesuffix(b"\r"))
-        self._part = self._split_overlong(self._part)
+        self._partial = self._split_overlong(self._partial)
         self.is_complete = not data
         return bool(data)
 

@@ -7,7 +7,7 @@ from typing import Any
 import zmq
 import zmq.utils.z85
 
-from p2pkit.cluster.processes.wire import Handover
+from p2pkit.cluster.processes.wire import HostStartup
 
 HEARTBEAT_MS = 2_000
 """Time between two heartbeats on a control connection."""
@@ -39,7 +39,7 @@ def bind_router(context: zmq.Context[Any], server_secret: str) -> zmq.Socket[byt
 
 
 def connect_dealer(
-    context: zmq.Context[Any], handover: Handover, identity: bytes
+    context: zmq.Context[Any], handover: HostStartup, identity: bytes
 ) -> zmq.Socket[bytes]:
     """Return a host's socket, connected to its controller."""
     dealer: zmq.Socket[bytes] = context.socket(zmq.DEALER)

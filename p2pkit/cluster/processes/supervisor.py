@@ -31,7 +31,7 @@ import msgspec
 
 from p2pkit.cluster.processes import keeper
 from p2pkit.cluster.processes.private import NetworkRefused, enter_private_network
-from p2pkit.cluster.processes.wire import Handover
+from p2pkit.cluster.processes.wire import HostStartup
 from p2pkit.core.driver import CLUSTER_FOLDER
 from p2pkit.net.node import open_socket
 
@@ -51,24 +51,24 @@ class Supervisor:
         self.pids: dict[int, tuple[int, int]] = {}  # pid -> host, generation
         self.keepers: set[int] = set()  # pids, one per external program
         self.buffer = b""
-        self.wake, self.woken = socket.socketpair()
-        self.wake.setblocking(False)
-        self.woken.setblocking(False)
-        self.handover: Handover | None = None
-        self.life_line = -1
+        self.wake_send, self.wake_recv = socket.socketpair()
+        self.wake_send.setblocking(False)
+        self.wake_recv.setblocking(False)
+        self.handover: HostStartup | None = None
+        self.liveness_pipe = -1
         self.folder = ""
         self.is_clean_exit = False
 
     def run(self) -> None:
         """Serve until the controller says to end, or exits."""
-        signal.set_wakeup_fd(self.wake.fileno(), warn_on_full_buffer=False)
+        signal.set_wakeup_fd(self.wake_send.fileno(), warn_on_full_buffer=False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
         with selectors.DefaultSelector() as selector:
             selector.register(self.control, selectors.EVENT_READ)
-            selector.register(self.woken, selectors.EVENT_READ)
+            selector.register(self.wake_recv, selectors.EVENT_READ)
             while os.getppid() == self.parent:
                 ready = {key.fileobj for key, _ in selector.select(PARENT_POLL_S)}
-                if self.woken in ready:
+                if self.wake_recv in ready:
                     self._reap()
                 if self.control in ready and not self._read():
                     return
@@ -105,9 +105,9 @@ class Supervisor:
         return True
 
     def _prepare(self, order: dict[str, Any]) -> None:
-        self.handover = msgspec.convert(order["handover"], Handover)
-        self.life_line, self.folder = order["life_line"], order["folder"]
-        os.set_inheritable(self.life_line, False)  # forked hosts still inherit it
+        self.handover = msgspec.convert(order["handover"], HostStartup)
+        self.liveness_pipe, self.folder = order["life_line"], order["folder"]
+        os.set_inheritable(self.liveness_pipe, False)  # forked hosts still inherit it
         os.environ[CLUSTER_FOLDER] = self.folder
         sys.path[:] = self.handover.sys_path
         # Loading numpy starts threads, and a process with threads gets no namespace.
@@ -164,7 +164,7 @@ class Supervisor:
         from p2pkit.cluster.processes.host import serve
 
         assert self.handover is not None
-        serve(self.handover, f"{host}.{generation}".encode(), self.life_line)
+        serve(self.handover, f"{host}.{generation}".encode(), self.liveness_pipe)
 
     def _in_child(self, target: Callable[[], None], *others: socket.socket) -> NoReturn:
         """Run a function in the newly forked child, then exit."""
@@ -172,7 +172,7 @@ class Supervisor:
         try:
             signal.set_wakeup_fd(-1)
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-            for one in (self.control, self.wake, self.woken, *others):
+            for one in (self.control, self.wake_send, self.wake_recv, *others):
                 one.close()
             target()
             status = 0
@@ -193,7 +193,7 @@ class Supervisor:
 
     def _reap(self) -> None:
         with contextlib.suppress(BlockingIOError):
-            self.woken.recv(4096)
+            self.wake_recv.recv(4096)
         with contextlib.suppress(ChildProcessError):
             while True:
                 pid, status = os.waitpid(-1, os.WNOHANG)

@@ -12,11 +12,11 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.cluster.processes.pickling import pack_back, unpack
+from p2pkit.cluster.processes.pickling import pack_for_parent, unpack
 from p2pkit.core import ClusterError, Event, Record
 
 
-class Handover(msgspec.Struct, frozen=True):
+class HostStartup(msgspec.Struct, frozen=True):
     """What a host process needs to start; sent on a private channel."""
 
     endpoint: str  # the controller's ZeroMQ endpoint
@@ -31,7 +31,7 @@ class Handover(msgspec.Struct, frozen=True):
 
 def pack_reply(kind: str, number: int, value: Any) -> bytes:
     """Pack a host's message; the value is pickled separately to isolate failures."""
-    return pickle.dumps((kind, number, pack_back(value)), protocol=5)
+    return pickle.dumps((kind, number, pack_for_parent(value)), protocol=5)
 
 
 def pack_error(call: int, error: BaseException) -> bytes:

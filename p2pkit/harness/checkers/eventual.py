@@ -61,7 +61,7 @@ def set_keeps_elements(calls: Sequence[Call], add: str, settled_s: float) -> Ver
     """
     claim = "every acknowledged value reaches every node"
     adds = {frozen(one.args[0]): one for one in calls if one.verb == add}
-    known = _first_known(calls, add)
+    known = _first_sightings(calls, add)
     for element, read in known.items():
         if element not in adds:
             what = f"A read returned {brief(element)}, which no client added:"
@@ -90,7 +90,7 @@ def stable_latencies_s(calls: Sequence[Call], add: str) -> list[float]:
     That is from its acknowledgment, or first read, to the invocation of the last read
     that misses it: Jepsen's *stable latency*. Lost elements are left out.
     """
-    known = _first_known(calls, add)
+    known = _first_sightings(calls, add)
     reads = sorted(succeeded(calls, "read"), key=attrgetter("began_s"), reverse=True)
     present = known.keys() & _elements(reads[0]) if reads else set()
     found = []
@@ -136,7 +136,7 @@ def _elements(read: Call) -> set[Any]:
         return set(map(frozen, read.result))
 
 
-def _first_known(calls: Sequence[Call], add: str) -> dict[Hashable, Call]:
+def _first_sightings(calls: Sequence[Call], add: str) -> dict[Hashable, Call]:
     """Return for each element the first call that showed it to be in the set."""
     known: dict[Hashable, Call] = {}
     done = succeeded(calls, add) + succeeded(calls, "read")

@@ -41,11 +41,11 @@ def logs_are_consistent(
     if found := next(anomalies, None):
         return violation(CLAIM, 0, 1, *found)
     final = [one for one in calls if one.began_s >= settled_s]
-    verdict = _delivered(logs.sends, [one for one in final if one.verb == "poll"])
+    verdict = _check_delivery(logs.sends, [one for one in final if one.verb == "poll"])
     return _with_commits(verdict, calls, settled_s) if verdict else verdict
 
 
-def _delivered(sends: Sequence[Call], polls: Sequence[Call]) -> Verdict:
+def _check_delivery(sends: Sequence[Call], polls: Sequence[Call]) -> Verdict:
     """Check that the final polls of every node return each acknowledged message.
 
     Polls need not be recent, so a message is lost only if all nodes lack it. If only
@@ -136,16 +136,16 @@ class _Logs:
         self.offset_of: dict[tuple[str, Hashable], int] = {}  # by key and message
         self.conflicts: list[tuple[str, Call, Call]] = []
         for send in self.sends:
-            self._note(send.args[0], send.result, send.args[1], send)
+            self._add_entry(send.args[0], send.result, send.args[1], send)
         for poll in self.polls:
             for key, pairs in poll.result.items():
                 for offset, message in pairs or ():  # Go's empty slice is null
-                    self._note(key, offset, message, poll)
+                    self._add_entry(key, offset, message, poll)
         self.offsets: dict[str, list[int]] = defaultdict(list)
         for key, offset in sorted(self.entries):
             self.offsets[key].append(offset)
 
-    def _note(self, key: str, offset: int, value: Any, call: Call) -> None:
+    def _add_entry(self, key: str, offset: int, value: Any, call: Call) -> None:
         message = frozen(value)
         other, shown_by = self.entries.setdefault((key, offset), (message, call))
         place = self.offset_of.setdefault((key, message), offset)
@@ -162,7 +162,7 @@ class _Logs:
             )
             self.conflicts.append((what, self.entries[key, place][1], call))
 
-    def _between(self, key: str, after: float, before: int) -> int | None:
+    def _offset_between(self, key: str, after: float, before: int) -> int | None:
         """Return the first known offset strictly between two others."""
         offsets = self.offsets[key]
         at = bisect_right(offsets, after)
@@ -199,7 +199,7 @@ class _Logs:
                 latest[client(poll), key] = seen[-1]
                 first = seen[0][0]
                 if start is not None and (
-                    (skipped := self._between(key, start - 1, first)) is not None
+                    (skipped := self._offset_between(key, start - 1, first)) is not None
                 ):
                     what = (
                         f"Poll skip: a poll of {key!r} from offset {start} begins at "
@@ -213,7 +213,7 @@ class _Logs:
             step = f"in {key!r}, offset {new} follows {old}"
             if new <= old:
                 yield f"Nonmonotonic poll: {step}:", *polls
-            elif (skipped := self._between(key, old, new)) is not None:
+            elif (skipped := self._offset_between(key, old, new)) is not None:
                 what = f"Poll skip: {step}, but {skipped} holds a message:"
                 yield what, self.entries[key, skipped][1], *polls
 
@@ -227,7 +227,7 @@ class _Logs:
         for call in succeeded(self.calls, "list_committed_offsets"):
             for key, listed in call.result.items():
                 begun = (x for at_s, x in commits[key] if at_s <= call.ended_s)
-                missed = self._between(key, max(begun, default=-1), listed)
+                missed = self._offset_between(key, max(begun, default=-1), listed)
                 if missed is not None:
                     what = (
                         f"Offset {listed} of {key!r} is listed as committed, but no "

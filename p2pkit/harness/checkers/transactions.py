@@ -103,7 +103,9 @@ class _Transactions:
     def __init__(self, calls: list[Call], level: int) -> None:
         self.calls, self.level = calls, level
         self.writer: dict[Any, dict[Hashable, int]] = defaultdict(dict)  # by key, value
-        self.final: dict[Any, dict[int, Hashable]] = defaultdict(dict)  # by key, writer
+        self.final_writes: dict[Any, dict[int, Hashable]] = defaultdict(
+            dict
+        )  # by key, writer
         # Transaction, key, whether it is its first access to the key, and the value
         self.reads: list[tuple[int, Any, bool, Any]] = []
         self.edges: list[tuple[int, int, str, Any]] = []
@@ -117,7 +119,10 @@ class _Transactions:
         for number, call in enumerate(calls):
             for kind, key, value in call.args[0]:
                 if kind != "r":
-                    self.writer[key][value], self.final[key][number] = number, value
+                    self.writer[key][value], self.final_writes[key][number] = (
+                        number,
+                        value,
+                    )
 
     def anomalies(self) -> Anomalies:
         """Yield all anomalies, collecting edges for the final cycle check."""
@@ -212,12 +217,12 @@ class _Transactions:
                 self.has_cross_reads |= writer != number
             if values and (writer := self.writer[key][values[-1]]) != number:
                 self.edges.append((writer, number, "wr", key))
-                if self.final[key][writer] != values[-1]:
+                if self.final_writes[key][writer] != values[-1]:
                     what = f"G1b, intermediate read of key {key}:"
                     yield COMMITTED, what, writer, number
             elif values and is_first:
                 yield SNAPSHOT, f"A read of key {key} saw its own later write:", number
-            if is_first and number in self.final[key]:
+            if is_first and number in self.final_writes[key]:
                 other = updaters.setdefault((key, read), number)
                 if other != number:
                     what = f"Lost update: both changed the same version of key {key}:"
@@ -245,7 +250,7 @@ class _Transactions:
     def _register_orders(self) -> None:
         """Order versions: the initial one is first, and a write follows its read."""
         later: dict[Hashable, list[int]] = defaultdict(list)  # by key and value
-        for key, final in self.final.items():
+        for key, final in self.final_writes.items():
             later[key, None] = list(final)
             if self.level == STRICT:
                 for a, b in permutations(final, 2):
@@ -253,7 +258,7 @@ class _Transactions:
                         later[key, final[a]].append(b)
         firsts = [(x, key, read) for x, key, is_first, read in self.reads if is_first]
         for number, key, read in firsts:
-            if read is not None and number in self.final[key]:
+            if read is not None and number in self.final_writes[key]:
                 later[key, read].append(number)
                 self.edges.append((self.writer[key][read], number, "ww", key))
         for number, key, read in firsts:

@@ -236,7 +236,7 @@ class Clients:
             began_seq=next(self._seqs), client=client.name, name=name,
         )  # fmt: skip
         self.calls.append(call)
-        end = partial(self._end, client, script, len(self.calls) - 1)
+        end = partial(self._end_call, client, script, len(self.calls) - 1)
         if self.is_ready(name):
             self._request(
                 client.name,
@@ -259,13 +259,15 @@ class Clients:
             detail = short_json(reply.get("text") or "")
             text = f"error {short_json(reply.get('code'))} {detail}"
             return "failed" if code in wire.DEFINITE_CODES else "unknown", text
-        if problem := wire.malformed(reply, request.verb, request.field, request.form):
+        if problem := wire.reply_problem(
+            reply, request.verb, request.field, request.form
+        ):
             self._reject(node, request, reply, problem)
             return "unknown", "malformed reply"
         result = reply[request.field] if request.field else None
         return "ok", request.default if result is None else result
 
-    def _end(
+    def _end_call(
         self, client: Client, script: Script, index: int, outcome: Outcome, result: Any
     ) -> None:
         """Record the outcome of a call, and resume its client's script."""

@@ -7,7 +7,7 @@ from operator import attrgetter
 from typing import Any
 
 from p2pkit.cluster.live.journal import Entry
-from p2pkit.cluster.nemesis import Following, Installed, Step
+from p2pkit.cluster.nemesis import InstalledRules, ScheduleRunner, Step
 from p2pkit.cluster.run import Run
 from p2pkit.core import Rng
 from p2pkit.faults import OneWayCut, Partition, Rule
@@ -48,7 +48,7 @@ class Outage(Step, frozen=True):
                 OneWayCut([one], (chosen * 2)[at + reach + 1 : at + size - reach])
                 for at, one in enumerate(chosen)
             ]
-        Following(run, [(self.lasts_s, Installed(run, rules).remove)])
+        ScheduleRunner(run, [(self.lasts_s, InstalledRules(run, rules).remove)])
 
 
 class ManualChange(Step, frozen=True):

@@ -122,7 +122,9 @@ class Network:
         self.messages, self.max_lag_s = Counter[str](), 0.0
         self.stalls_s: list[float] = []
         self.backlog_s = -inf
-        self._full_s: dict[str, float] = {}  # by node: since when its stdout is full
+        self._full_since_s: dict[
+            str, float
+        ] = {}  # by node: since when its stdout is full
         self.processes: dict[str, Process] = {}
         self.client_ids: set[str] = set()
         self.codec = wire.LineCodec()
@@ -132,7 +134,7 @@ class Network:
         self._members: dict[str, Member] = {}
         self._peers: dict[str, dict[Contact, None]] = {}
         # Input of processes that have written nothing yet, and so may not know their id
-        self._held: dict[str, bytearray] = {}
+        self._deferred: dict[str, bytearray] = {}
         self._unflushed: set[str] = set()
         self.failure: Exception | None = None
         names = *options.nodes, *SERVICES
@@ -197,12 +199,12 @@ class Network:
                 due_s = min(simulation.scheduler.next_s, simulation.now() + TICK_S)
                 self.max_lag_s = max(self.max_lag_s, now_s - due_s)
                 if (lost_s := now_s - due_s - MAX_LAG_S) > 0:
-                    self._note_stall(due_s)
+                    self._check_stall(due_s)
                     self._began_s, now_s = self._began_s + lost_s, now_s - lost_s
                 simulation.advance(now_s - simulation.now())
                 for key, mask in events:
                     self._on_ready(key.data, mask)
-                self._note_backlog(events)
+                self._check_backlog(events)
                 simulation.advance(0.0)
                 if now_s - self._ticked_s >= TICK_S:
                     self._tick(now_s)
@@ -214,22 +216,22 @@ class Network:
                 wait_s = simulation.scheduler.next_s - (monotonic() - self._began_s)
             events = self._selector.select(min(wait_s, TICK_S))
 
-    def _note_backlog(self, events: list[tuple[selectors.SelectorKey, int]]) -> None:
+    def _check_backlog(self, events: list[tuple[selectors.SelectorKey, int]]) -> None:
         """Detect messages that are delayed in a node's full stdout pipe."""
         now_s = self.now()
-        self._full_s = {
-            key.data: self._full_s.get(key.data, now_s)
+        self._full_since_s = {
+            key.data: self._full_since_s.get(key.data, now_s)
             for key, mask in events
             if mask & selectors.EVENT_READ
             and (process := self.processes.get(key.data))
             and process.was_full
         }
-        lag_s = now_s - min(self._full_s.values(), default=now_s)
+        lag_s = now_s - min(self._full_since_s.values(), default=now_s)
         if lag_s > MAX_LAG_S:
             self.max_lag_s, self.backlog_s = max(self.max_lag_s, lag_s), now_s
-            self._note_stall(now_s)
+            self._check_stall(now_s)
 
-    def _note_stall(self, at_s: float) -> None:
+    def _check_stall(self, at_s: float) -> None:
         if not self.stalls_s or at_s - self.stalls_s[-1] > MAX_LAG_S:
             self.stalls_s.append(at_s)
 
@@ -255,8 +257,8 @@ class Network:
         if self._options.log_net_recv:
             self._print(f"{self.now():8.3f} recv {wire.encode(line).decode()}")
         if process := self.processes.get(name):
-            is_early = name in self._held and line.src not in self.client_ids
-            queue = self._held[name] if is_early else process.unread
+            is_early = name in self._deferred and line.src not in self.client_ids
+            queue = self._deferred[name] if is_early else process.unread
             queue += wire.encode(line) + b"\n"
             self._unflushed.add(name)
         elif name in SERVICES:
@@ -276,7 +278,7 @@ class Network:
             process = self.processes[name]
             process.flush()
             if (
-                len(process.unread) + len(self._held.get(name, b""))
+                len(process.unread) + len(self._deferred.get(name, b""))
                 > MAX_BUFFERED_BYTES
             ):
                 detail = (
@@ -304,8 +306,8 @@ class Network:
                 shown = brief(text.decode(errors="replace"))
                 self.abort(PROTOCOL, f"{name} wrote {shown} to stdout, {problem}.")
                 return
-        if lines and name in self._held:
-            process.unread += self._held.pop(name)
+        if lines and name in self._deferred:
+            process.unread += self._deferred.pop(name)
             self._unflushed.add(name)
 
     def _on_line(self, name: str, text: bytearray) -> str:
@@ -349,7 +351,7 @@ class Network:
         except SpawnFailed as error:
             self.failure = error
             return
-        self._held[name] = bytearray()
+        self._deferred[name] = bytearray()
         self.after(0.0, lambda: self.on_start(name))
 
     def set_state(self, name: str, state: NodeState) -> None:
@@ -372,7 +374,7 @@ class Network:
         self._carrier.advance(0.0)  # for the live view
         for process in self.processes.values():
             self._show_log(process)
-            process.bound_log()
+            process.truncate_log()
             if (status := process.program.poll()) is not None:
                 self._on_exit(process, status)
 

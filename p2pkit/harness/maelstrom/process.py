@@ -77,7 +77,7 @@ class Process:
     ) -> None:
         self.name, self.log, self._selector = name, log, selector
         self.unread, self.partial = bytearray(), bytearray()  # of stdin and stdout
-        self._log_begins = self._log_shown = log.stat().st_size if log.exists() else 0
+        self._log_start = self._log_shown = log.stat().st_size if log.exists() else 0
         self.program = start_program(
             command, os.environ, os.getcwd(), is_piped=True, log=log
         )
@@ -142,13 +142,13 @@ class Process:
         with suppress(KeyError, ValueError):  # not registered, or closed before
             self._selector.unregister(pipe)
 
-    def bound_log(self) -> None:
+    def truncate_log(self) -> None:
         """Truncate the log if it exceeds `MAX_LOG_BYTES`."""
         if self.log.stat().st_size > MAX_LOG_BYTES:
             self.log.write_text(
                 f"[p2pkit dropped the first {MAX_LOG_BYTES >> 20} MiB]\n"
             )
-            self._log_begins = self._log_shown = 0
+            self._log_start = self._log_shown = 0
 
     def new_log_lines(self) -> list[str]:
         """Return the lines that were logged since the last call."""
@@ -162,7 +162,7 @@ class Process:
     def log_tail(self) -> str:
         """Return the end of the log, as the last part of an error message."""
         with self.log.open("rb") as file:
-            file.seek(max(self._log_begins, self.log.stat().st_size - TAIL_BYTES))
+            file.seek(max(self._log_start, self.log.stat().st_size - TAIL_BYTES))
             lines = file.read(TAIL_BYTES).decode(errors="replace").splitlines()
         if not lines:
             return "It wrote nothing to stderr."

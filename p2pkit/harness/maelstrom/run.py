@@ -223,7 +223,7 @@ def _unanswered(calls: Sequence[Call], hint: str) -> list[Verdict]:
             if not hint and str(call.result).startswith("no reply"):
                 hint = " Check that the node replies, and flushes stdout."
             detail = f"No {call.verb} succeeded. The first: {call}.{hint}"
-            return [Verdict(judging.ANSWERS, 0, 0, detail)]
+            return [Verdict(judging.RESPONSIVE, 0, 0, detail)]
     return []
 
 

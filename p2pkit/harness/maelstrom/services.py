@@ -86,13 +86,13 @@ class LastWriteWinsStore:
     def __init__(self, rng: Rng) -> None:
         self._rng, self._clock = rng, count(1)
         # By key: the timestamp and value at each replica
-        self._copies: dict[Hashable, list[tuple[int, Any]]] = defaultdict(
+        self._replicas: dict[Hashable, list[tuple[int, Any]]] = defaultdict(
             lambda: [(0, ABSENT)] * LWW_REPLICAS
         )
 
     def __call__(self, client: str, request: Body) -> Body:
         """Answer a request."""
-        copies = self._copies[canonical_json(request.get("key"))]
+        copies = self._replicas[canonical_json(request.get("key"))]
         a, b, asked = self._rng.choices(range(LWW_REPLICAS), k=3)
         copies[a] = copies[b] = max(copies[a], copies[b], key=itemgetter(0))
         reply, new = _apply(request, copies[asked][1])

@@ -91,7 +91,7 @@ def _reply_class(field: str | None, form: Any) -> Any:
     return msgspec.defstruct("Reply", fields, forbid_unknown_fields=True)
 
 
-def malformed(body: Body, verb: str, field: str | None, form: Any) -> str:
+def reply_problem(body: Body, verb: str, field: str | None, form: Any) -> str:
     """Return why a body is not the reply to `verb`, with `field` of type `form`.
 
     Returns "" if it is. As in Maelstrom, a reply may have no other fields.

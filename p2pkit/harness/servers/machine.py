@@ -129,10 +129,10 @@ class Machine:
         operation.then(lambda _: timer.cancel())
         self._threads += 1
         with self.interface.entered():  # a thread inherits its creator's namespace
-            Thread(target=self._work, args=(operation, method), daemon=True).start()
+            Thread(target=self._run_call, args=(operation, method), daemon=True).start()
         return operation
 
-    def _work(self, operation: Operation[Any], method: Callable[[], Any]) -> None:
+    def _run_call(self, operation: Operation[Any], method: Callable[[], Any]) -> None:
         result = error = None
         try:
             result = method()

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from p2pkit.cluster.carrier import HONEST_KIND
-from p2pkit.cluster.external import NO_CLOCK
+from p2pkit.cluster.external import NO_CLOCK_FAULT
 from p2pkit.cluster.packets.suspension import SocketPopulation
 from p2pkit.core import ClusterError, Operation, Protocol
 from p2pkit.harness.servers.server import Server
@@ -48,4 +48,4 @@ class ServerPopulation(SocketPopulation):
 
     def do_pace(self, name: str, pace: float) -> None:
         """Raise `ClusterError`: programs read the machine's clock."""
-        raise ClusterError(NO_CLOCK)
+        raise ClusterError(NO_CLOCK_FAULT)

@@ -21,7 +21,7 @@ from p2pkit.observe.verdict import Verdict
 DEFAULT_DURATION_S = 10.0
 """Default duration of the workload: several elections of etcd, Consul or ZooKeeper."""
 
-RECOVERIES = 6
+RECOVERY_PERIODS = 6
 """Duration of the workload, as a multiple of the recovery time a `Nemesis` assumes."""
 
 LATENCY_S = 0.002
@@ -59,7 +59,7 @@ class ServerTrial(Trial):
         if not isinstance(self.chaos, Nemesis):
             return super().mix(seed)
         calm = Mix(self.lasts_s, self.lasts_s, self.rate_hz)
-        recovery_s, sets_rate = self.lasts_s / RECOVERIES, "rate_hz" in self.unset
+        recovery_s, sets_rate = self.lasts_s / RECOVERY_PERIODS, "rate_hz" in self.unset
         survey = Survey(calm, recovery_s, LATENCY_S, {}, sets_rate)
         mix = self.chaos.mix(seed, survey, self.nodes)
         return mix._replace(aims=tuple(map(_adapt_to_sockets, mix.aims)))

@@ -150,7 +150,7 @@ def compute_balance(
     census = report.census
     asked = [name for name in after if name in before]
     deltas = {name: after[name] - before[name] for name in asked}
-    steady = [name for name in asked if _is_steady(before[name], after[name])]
+    steady = [name for name in asked if _was_always_up(before[name], after[name])]
     absent = names.difference(steady)
     return Balance(
         seen=report.seen,
@@ -177,7 +177,7 @@ def compute_balance(
     )
 
 
-def _is_steady(before: WireCount, after: WireCount) -> bool:
+def _was_always_up(before: WireCount, after: WireCount) -> bool:
     """Return whether a node was up whenever a peer could have sent to it."""
     has_joined = before.lives == 0 and after.lives == 1  # no peer knew it before
     stayed = before.is_there and before.lives == after.lives

@@ -71,7 +71,7 @@ class ByteSlices:
         found[where] = self.data.take(self.start[where] + _select(at, where))
         return found
 
-    def number(self, at: int | Ints, size: int) -> Ints:
+    def uint_be(self, at: int | Ints, size: int) -> Ints:
         """Read a big-endian integer of `size` bytes, at most 7, from each slice."""
         inside = (at >= 0) & (at + size <= self.length)
         found = np.zeros(len(self), np.int64)
@@ -80,7 +80,7 @@ class ByteSlices:
         found[where] = (words & np.uint64((1 << 8 * size) - 1)).view(np.int64)
         return found
 
-    def little(self, at: int | Ints, size: int) -> Ints:
+    def uint_le(self, at: int | Ints, size: int) -> Ints:
         """Read a little-endian integer of `size` bytes, at most 7, from each slice."""
         inside = (at >= 0) & (at + size <= self.length)
         found = np.zeros(len(self), np.int64)

@@ -27,7 +27,7 @@ MAX_FLOWS = 100_000
 
 _TCP = struct.Struct("!4xIIBB")  # after the ports: seq, ack, offset, flags
 _FIN, _SYN, _RST, _ACK = 0x01, 0x02, 0x04, 0x10
-_SEQ_MASK, _HALF = 0xFFFF_FFFF, 1 << 31
+_SEQ_MASK, _SEQ_HALF = 0xFFFF_FFFF, 1 << 31
 
 
 class Census(msgspec.Struct):
@@ -78,7 +78,7 @@ class StreamNames:
 class Flow:
     """The packets that share a source, a destination and a transport protocol."""
 
-    __slots__ = ("ending", "packets", "source", "stream", "target")
+    __slots__ = ("comment", "packets", "source", "stream", "target")
 
     def __init__(
         self,
@@ -87,7 +87,7 @@ class Flow:
         target: str = "",
         stream: StreamBytes | None = None,
     ) -> None:
-        self.ending, self.source, self.target = ending, source, target
+        self.comment, self.source, self.target = ending, source, target
         self.stream = stream
         self.packets = 0
 
@@ -112,7 +112,7 @@ class StreamBytes:
         number, acknowledged, offset, flags = _TCP.unpack_from(data, tcp)
         if flags & _RST:  # its sequence number is arbitrary
             if not flags & _ACK and self.reverse is not None:
-                self.reverse.refuse(self.acknowledged)
+                self.reverse.count_refused(self.acknowledged)
             return
         if flags & _ACK:
             self.acknowledged = acknowledged
@@ -123,13 +123,13 @@ class StreamBytes:
             self.next = number
         (total,) = struct.unpack_from("!H", data, 16)
         end = number + total + 14 - tcp - (offset >> 4) * 4
-        new = ((end - self.next + _HALF) & _SEQ_MASK) - _HALF  # modulo 2**32
+        new = ((end - self.next + _SEQ_HALF) & _SEQ_MASK) - _SEQ_HALF  # modulo 2**32
         if new > 0:
             self.bytes += new
         if new >= 0:  # a FIN consumes one sequence number
             self.next = (end + (flags & _FIN)) & _SEQ_MASK
 
-    def refuse(self, acknowledged: int | None) -> None:
+    def count_refused(self, acknowledged: int | None) -> None:
         """Count the bytes beyond the receiver's last acknowledgment as refused.
 
         A kernel answers data for a closed socket with a RST without ACK: RFC 9293,
@@ -151,7 +151,7 @@ class Flows:
         self._others = Flow()
         self._census = Census()
 
-    def ending(self, at_ns: int, data: bytes) -> bytes:
+    def label_packet(self, at_ns: int, data: bytes) -> bytes:
         """Count a packet; return a pcapng comment option naming both endpoints."""
         # The flow key: EtherType, protocol, fragment field, addresses and ports.
         key = data[12:15] + data[20:24] + data[26:38]
@@ -161,7 +161,7 @@ class Flows:
             flow.stream.add_segment(data)
         self._census.last_ns = at_ns
         self._census.first_ns = self._census.first_ns or at_ns
-        return flow.ending
+        return flow.comment
 
     def census(self) -> Census:
         """Return the counts so far."""

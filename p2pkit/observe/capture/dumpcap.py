@@ -19,7 +19,7 @@ import time
 from pathlib import Path
 
 from p2pkit.core import Address, CaptureError
-from p2pkit.net.node import refuse_if_switched_off
+from p2pkit.net.node import require_enabled
 from p2pkit.observe.capture import pcapng
 from p2pkit.observe.capture.census import Flows, Names
 from p2pkit.observe.capture.recording import Report, finish
@@ -61,7 +61,7 @@ class DumpcapRecording:
             reason = "dumpcap is not installed: install the package wireshark-common"
             raise CaptureError(reason)
         try:
-            refuse_if_switched_off("dumpcap")
+            require_enabled("dumpcap")
         except OSError as error:
             reason = f"dumpcap refused: {error.strerror}"
             raise CaptureError(reason) from error
@@ -90,7 +90,7 @@ class DumpcapRecording:
         self._ended_ns = time.time_ns()
 
     def finish(self, names: Names) -> Report:
-        is_whole = self._mark()
+        is_whole = self._send_marker()
         counts = _COUNTS.search(self._interrupt())
         dropped = int(counts[2]) if counts else 0
         trouble = "" if counts else "dumpcap did not say what it lost"
@@ -140,10 +140,10 @@ class DumpcapRecording:
             ready, _, _ = select.select([stderr_fd], [], [], left_s)
             more = os.read(stderr_fd, 4096) if ready else b""
             if not more:
-                raise CaptureError(_refusal(output.decode(errors="replace")))
+                raise CaptureError(_start_error(output.decode(errors="replace")))
             output += more
 
-    def _mark(self) -> bool:
+    def _send_marker(self) -> bool:
         """Send an end marker; return whether dumpcap writes it in time."""
         mark, deadline_s = secrets.token_bytes(16), time.monotonic() + MARK_TIMEOUT_S
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
@@ -172,12 +172,12 @@ class DumpcapRecording:
                 at_ns = int(times[index])
                 if self._began_ns <= at_ns < self._ended_ns:
                     data = records.packet(index)
-                    ending = flows.ending(at_ns, data)
+                    ending = flows.label_packet(at_ns, data)
                     wire_bytes = int(records.wire[index])
                     file.write(pcapng.packet(at_ns, wire_bytes, data, ending))
 
 
-def _refusal(output: str) -> str:
+def _start_error(output: str) -> str:
     lines = [line for line in output.splitlines() if line.startswith("dumpcap: ")]
     why = lines[0].removeprefix("dumpcap: ") if lines else "it did not begin"
     return f"dumpcap refused: {why}"

@@ -128,7 +128,7 @@ def _read(records: Records) -> Headers:
     has_ports = (
         (carried == TCP) | (carried == UDP) | _is_first_fragment(network, size, carried)
     )
-    ports, length = np.divmod(np.where(has_ports, transport.number(0, 6), 0), 1 << 16)
+    ports, length = np.divmod(np.where(has_ports, transport.uint_be(0, 6), 0), 1 << 16)
     # Bytes beyond the UDP length are UDP options: RFC 9868.
     is_less = is_udp & (length >= 8) & (length - 8 < payload)
     if is_less.any():
@@ -160,8 +160,8 @@ def _is_first_fragment(network: ByteSlices, size: Ints, carried: Ints) -> Mask:
     if len(some):
         header, end = network[some], size[some]
         is_4 = header.byte(0) >> 4 == 4
-        place_4 = (header.number(6, 2) & 0x1FFF) * 8
-        place = np.where(is_4, place_4, header.number(end - 6, 2))
+        place_4 = (header.uint_be(6, 2) & 0x1FFF) * 8
+        place = np.where(is_4, place_4, header.uint_be(end - 6, 2))
         inside = np.where(is_4, header.byte(9), header.byte(end - 8))
         found[some] = (place < 8) & np.isin(inside, (TCP, UDP))
     return np.asarray(found)
@@ -173,7 +173,7 @@ def _tcp_fields(transport: ByteSlices, carried: Ints) -> tuple[Ints, Ints, Ints]
     columns = np.zeros((3, len(transport)), np.int64)
     if len(some):
         mine = transport[some]
-        columns[:, some] = mine.number(4, 4), mine.number(8, 4), mine.byte(13)
+        columns[:, some] = mine.uint_be(4, 4), mine.uint_be(8, 4), mine.byte(13)
     sequence, acknowledged, flags = columns
     return sequence, acknowledged, flags
 
@@ -202,18 +202,18 @@ def _networks(
 
 def _ipv4(network: ByteSlices, left: Ints) -> tuple[Ints, Ints, Ints]:
     size = (network.byte(0) & 15).astype(np.int64) * 4
-    whole = network.number(2, 2)
+    whole = network.uint_be(2, 2)
     # With segmentation offload, the total length field may be 0.
     whole = np.where(whole == 0, left, whole)
     carried = network.byte(9).astype(np.int64)
-    carried[network.number(6, 2) & 0x3FFF != 0] = FRAGMENT
+    carried[network.uint_be(6, 2) & 0x3FFF != 0] = FRAGMENT
     carried[(network.byte(0) >> 4 != 4) | (size < 20)] = MALFORMED
     return size, whole, carried
 
 
 def _ipv6(network: ByteSlices, left: Ints) -> tuple[Ints, Ints, Ints]:
     size = np.full(len(network), 40, np.int64)
-    length, carried = network.number(4, 2), network.byte(6).astype(np.int64)
+    length, carried = network.uint_be(4, 2), network.byte(6).astype(np.int64)
     whole = np.where(length == 0, left, length + 40)
     for _ in range(MAX_EXTENSIONS):
         extended = np.isin(carried, (*EXTENSIONS, AUTHENTICATION, FRAGMENT_HEADER))
@@ -233,7 +233,7 @@ def _skip_extension(
     is_cut = carried == FRAGMENT_HEADER
     more = np.where(is_cut, 8, more)
     # An atomic fragment is a complete packet: RFC 6946.
-    is_cut &= network.number(size + 2, 2) & 0xFFF9 != 0
+    is_cut &= network.uint_be(size + 2, 2) & 0xFFF9 != 0
     follows = np.where(is_cut, FRAGMENT, network.byte(size).astype(np.int64))
     return (
         np.where(extended, size + more, size), np.where(extended, follows, carried)
@@ -301,7 +301,7 @@ def _endpoint_keys(
     """Encode each packet's host and port as an integer key; see `_decode_endpoint`."""
     has_port = np.isin(headers.carried, (TCP, UDP))
     has_port |= headers.source_port + headers.destination_port > 0
-    numbers = (headers.network.number(at, 4) << 16) | ports
+    numbers = (headers.network.uint_be(at, 4) << 16) | ports
     numbers += np.where(has_port, 0, NO_PORT)
     is_ip = headers.network_bytes > 0
     if is_ip.all() and not headers.is_ipv6.any():

@@ -29,14 +29,14 @@ if TYPE_CHECKING:
     import pandas as pd
 
 
-SAID = "said"
+MESSAGES = "said"
 """The ledger's first group of lines: the messages that nodes sent."""
 
 
 class Line(msgspec.Struct, frozen=True):
     """One line of the ledger: a cause of bytes on the wire."""
 
-    # Its category: `SAID`, ``before the wire``, ``streams``, ``headers``, ``control``
+    # Its category: `MESSAGES`, ``before the wire``, ``streams``, ``headers``, ``control``
     # or ``others``
     group: str
     what: str  # the cause
@@ -69,7 +69,7 @@ class Ledger:
     @property
     def said_bytes(self) -> int:
         """Payload bytes that the nodes sent, by their own counters."""
-        return self.group_bytes(SAID)
+        return self.group_bytes(MESSAGES)
 
     @property
     def residue_bytes(self) -> int:
@@ -141,7 +141,7 @@ class Ledger:
 
 # --- computing the lines ---
 
-BEFORE, STREAMS, HEADERS, CONTROL, OTHERS = (
+PRE_WIRE, STREAMS, HEADERS, CONTROL, OTHERS = (
     "before the wire", "streams", "headers", "control", "others",
 )  # fmt: skip
 """The groups of lines that follow the nodes' messages."""
@@ -158,11 +158,11 @@ def ledger(messages: Messages, note: Note | None = None) -> Ledger:
     """
     books = _LedgerBuilder(messages, note)
     lines = [
-        *books.said(), *books.before_wire(), *books.streams(), *books.headers(),
+        *books.message_lines(), *books.before_wire(), *books.streams(), *books.headers(),
         *books.control(), *books.others(),
     ]  # fmt: skip
     wire = messages.reading.records.wire
-    return Ledger(lines, len(wire), int(wire.sum()), books.by_type, books.doubts())
+    return Ledger(lines, len(wire), int(wire.sum()), books.by_type, books.caveats())
 
 
 class _LedgerBuilder:
@@ -173,8 +173,8 @@ class _LedgerBuilder:
         self.columns = columns = self.reading.headers
         self.is_udp, self.is_tcp = (columns.carried == one for one in (h.UDP, h.TCP))
         self.is_fragment = np.zeros(len(columns), np.bool_)
-        self.wholes = [one for one in columns.wholes if one.header_bytes]
-        for whole in self.wholes:
+        self.reassembled = [one for one in columns.wholes if one.header_bytes]
+        for whole in self.reassembled:
             self.is_fragment[list(whole.packets)] = True
         self.has_data = self.is_udp | (self.is_tcp & (columns.payload_bytes > 0))
         self.has_data |= self.is_fragment
@@ -185,14 +185,14 @@ class _LedgerBuilder:
         self.is_counted = counted is not None
         dropped = {} if counted is None else counted.dropped
         self.lost = {why: n for why, n in dropped.items() if why not in RECEIVER_DROPS}
-        seen = self._seen()
+        seen = self._tally_seen()
         counted_sent = seen if counted is None else counted.sent
         self.by_type = {
             kind: (counted_sent.get(kind, Tally()), seen.get(kind, Tally()))
             for kind in dict.fromkeys([*counted_sent, *seen])
         }
 
-    def _seen(self) -> dict[str, Tally]:
+    def _tally_seen(self) -> dict[str, Tally]:
         """Tally the nodes' messages by type, as found in the packets."""
         messages, found = self.messages, {}
         from_nodes = self.is_node[messages.source]
@@ -203,14 +203,14 @@ class _LedgerBuilder:
                 found[kind] = Tally(len(payload), int(payload.sum()))
         return found
 
-    def doubts(self) -> str:
+    def caveats(self) -> str:
         """Return why there may be a residue; empty if none is expected."""
         note = self.note
         lost = note.balance.lost if note is not None else 0
         damage = self.reading.records.damage
         return damage or (f"the capture lost {lost:,} packets" if lost else "")
 
-    def said(self) -> list[Line]:
+    def message_lines(self) -> list[Line]:
         """Return one line per message type, largest first."""
         why = "" if self.is_counted else "as packets show it, for nobody counted"
         tallies = [
@@ -218,7 +218,7 @@ class _LedgerBuilder:
         ]
         tallies.sort(key=lambda one: -one[1].payload_bytes)
         return [
-            Line(SAID, kind, one.messages, one.payload_bytes, why)
+            Line(MESSAGES, kind, one.messages, one.payload_bytes, why)
             for kind, one in tallies
         ]
 
@@ -237,7 +237,7 @@ class _LedgerBuilder:
             reasons.append(f"doubled: {doubled:,}")
         reasons += [f"{name} was started anew" for name in self.restarted]
         why = ", ".join(reasons)
-        return [Line(BEFORE, "lost, doubled or waiting", count, size, why)]
+        return [Line(PRE_WIRE, "lost, doubled or waiting", count, size, why)]
 
     def _sent(self) -> Tally:
         """Return the tally of messages that nodes put on the wire.
@@ -281,7 +281,7 @@ class _LedgerBuilder:
         columns, data = self.columns, self.has_data
         found = []
         for what, carried in (("UDP", h.UDP), ("TCP", h.TCP)):
-            cut = [one for one in self.wholes if one.carried == carried]
+            cut = [one for one in self.reassembled if one.carried == carried]
             fragments = sum(len(one.packets) for one in cut)
             why = f"{len(cut):,} in {fragments:,} fragments"
             carried_bytes = self.columns.payload_bytes
@@ -316,7 +316,7 @@ class _LedgerBuilder:
         """Return the lines for traffic that no node sent."""
         messages = self.messages
         payload, is_udp = self.columns.payload_bytes.copy(), self.is_udp.copy()
-        for whole in self.wholes:
+        for whole in self.reassembled:
             payload[whole.last] = len(whole.data)
             is_udp[whole.last] = whole.carried == h.UDP
         source = self.reading.endpoints.source

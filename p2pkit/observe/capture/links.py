@@ -74,14 +74,14 @@ def _read_link_headers(frame: ByteSlices, kinds: Ints) -> Link:
 # --- link headers ---
 
 
-def _fixed(size: int, type_at: int) -> Callable[[ByteSlices], Link]:
+def _fixed_header(size: int, type_at: int) -> Callable[[ByteSlices], Link]:
     """Return a reader for a fixed-length header with an EtherType field."""
     return lambda frame: (
-        np.full(len(frame), size, np.int64), frame.number(type_at, 2)
+        np.full(len(frame), size, np.int64), frame.uint_be(type_at, 2)
     )  # fmt: skip
 
 
-def _always(follows: int, size: int = 0) -> Callable[[ByteSlices], Link]:
+def _constant_type(follows: int, size: int = 0) -> Callable[[ByteSlices], Link]:
     """Return a reader for a fixed-length header with a constant payload type."""
     return lambda frame: (
         np.full(len(frame), size, np.int64), np.full(len(frame), follows, np.int64)
@@ -119,7 +119,7 @@ def _ppp(frame: ByteSlices, at: int = 0) -> Link:
     is_cisco = (frame.byte(at) | 0x80) == 0x8F
     is_cisco &= frame.byte(at + 1) == 0
     size = np.where(is_cisco, 4, np.where(frame.has(at, b"\xff\x03"), 2, 0))
-    return at + size, np.where(is_cisco, frame.number(at + 2, 2), PPP)
+    return at + size, np.where(is_cisco, frame.uint_be(at + 2, 2), PPP)
 
 
 PACKET_TLV, MAX_TLVS = 9, 32
@@ -133,7 +133,7 @@ def _nflog(frame: ByteSlices) -> Link:
     found = np.zeros(len(frame), np.bool_)
     for _ in range(MAX_TLVS):
         length, kind = (
-            np.where(is_big, frame.number(at + i, 2), frame.little(at + i, 2))
+            np.where(is_big, frame.uint_be(at + i, 2), frame.uint_le(at + i, 2))
             for i in (0, 2)
         )
         found |= (kind & 0x7FFF == PACKET_TLV) & (length >= 4)
@@ -160,7 +160,7 @@ def _wifi(frame: ByteSlices) -> Link:
 
 def _radiotap(frame: ByteSlices) -> Link:
     """Read an 802.11 header after radiotap, which may pad it to whole words."""
-    around = frame.little(2, 2)
+    around = frame.uint_le(2, 2)
     size, follows = _wifi(frame.skip(around))
     is_padded = _radio_flags(frame) & 0x20 != 0
     return around + np.where(is_padded, (size + 3) // 4 * 4, size), follows
@@ -168,12 +168,12 @@ def _radiotap(frame: ByteSlices) -> Link:
 
 def _radio_flags(frame: ByteSlices) -> Ints:
     """Return radiotap's Flags field, located through the presence bitmaps."""
-    present, at = frame.little(4, 4), np.full(len(frame), 8, np.int64)
+    present, at = frame.uint_le(4, 4), np.full(len(frame), 8, np.int64)
     more = present >> 31 != 0
     for _ in range(MAX_WRAPPERS):
         if not more.any():
             break
-        more, at = more & (frame.little(at, 4) >> 31 != 0), np.where(more, at + 4, at)
+        more, at = more & (frame.uint_le(at, 4) >> 31 != 0), np.where(more, at + 4, at)
     has_time = present & 1 != 0
     at = np.where(has_time, (at + 7) // 8 * 8 + 8, at)
     return np.where(present & 2 != 0, frame.byte(at), 0)
@@ -181,40 +181,40 @@ def _radio_flags(frame: ByteSlices) -> Ints:
 
 def _prism(frame: ByteSlices) -> Link:
     """Read 802.11 after a Prism or AVS header, whose length has either byte order."""
-    around = np.where(frame.byte(4) == 0, frame.number(4, 4), frame.little(4, 4))
+    around = np.where(frame.byte(4) == 0, frame.uint_be(4, 4), frame.uint_le(4, 4))
     size, follows = _wifi(frame.skip(around))
     return around + size, follows
 
 
 LINKS: dict[int, Callable[[ByteSlices], Link]] = {
     0: _loopback,
-    1: _fixed(14, 12),  # Ethernet
+    1: _fixed_header(14, 12),  # Ethernet
     9: _ppp,
     12: _raw,
     14: _raw,
     50: _ppp,
-    51: _always(PPPOE),
-    100: _always(LLC),  # over ATM
+    51: _constant_type(PPPOE),
+    100: _constant_type(LLC),  # over ATM
     101: _raw,
-    104: _fixed(4, 2),  # Cisco's HDLC
+    104: _fixed_header(4, 2),  # Cisco's HDLC
     105: _wifi,
     108: _loopback,
     109: lambda frame: _loopback(frame, 12),  # IPsec on OpenBSD
-    112: _fixed(4, 2),
-    113: _fixed(16, 14),  # Linux cooked
+    112: _fixed_header(4, 2),
+    113: _fixed_header(16, 14),  # Linux cooked
     117: _pflog,
     119: _prism,
     127: _radiotap,
-    138: _fixed(18, 16),  # FireWire
+    138: _fixed_header(18, 16),  # FireWire
     163: _prism,
-    166: _always(PPP, 2),
+    166: _constant_type(PPP, 2),
     204: lambda frame: _ppp(frame, 1),  # after a direction byte
-    205: _fixed(5, 3),
-    219: _always(MPLS[0]),
+    205: _fixed_header(5, 3),
+    219: _constant_type(MPLS[0]),
     228: _raw,
     229: _raw,
     239: _nflog,
-    276: _fixed(20, 0),  # Linux cooked, second version
+    276: _fixed_header(20, 0),  # Linux cooked, second version
 }
 """Readers by link type."""
 
@@ -223,11 +223,11 @@ LINKS: dict[int, Callable[[ByteSlices], Link]] = {
 
 
 def _ppi(frame: ByteSlices) -> Link:
-    return frame.little(2, 2), frame.little(4, 4)
+    return frame.uint_le(2, 2), frame.uint_le(4, 4)
 
 
 def _pktap(frame: ByteSlices) -> Link:
-    return frame.little(0, 4), frame.little(8, 4)
+    return frame.uint_le(0, 4), frame.uint_le(8, 4)
 
 
 OUTER_HEADERS: dict[int, Callable[[ByteSlices], Link]] = {192: _ppi, 258: _pktap}
@@ -261,7 +261,7 @@ def _unwrapped(frame: ByteSlices, size: Ints, follows: Ints) -> Link:
 
 def _llc(inside: ByteSlices) -> Link:
     is_named = inside.has(0, b"\xaa\xaa\x03\0\0") & np.isin(inside.byte(5), (0, 0xF8))
-    follows = np.where(is_named, inside.number(6, 2), NOT_IP)
+    follows = np.where(is_named, inside.uint_be(6, 2), NOT_IP)
     return np.where(is_named, 8, 0), follows
 
 
@@ -271,7 +271,7 @@ def _mpls_label(inside: ByteSlices) -> Link:
     follows = np.where(is_last, _by_version(inside, 4), MPLS[0])
     size = np.full(len(inside), 4, np.int64)
     for before in (4, 0):  # an Ethernet frame, usually after a zero control word
-        kind = inside.number(before + 16, 2)
+        kind = inside.uint_be(before + 16, 2)
         is_frame = is_last & (follows == NOT_IP) & np.isin(kind, (IPV4, IPV6, *VLANS))
         follows = np.where(is_frame, kind, follows)
         size = np.where(is_frame, before + 18, size)
@@ -280,7 +280,7 @@ def _mpls_label(inside: ByteSlices) -> Link:
 
 def _in_ppp(inside: ByteSlices) -> Link:
     is_short = inside.byte(0) & 1 != 0
-    number = np.where(is_short, inside.byte(0), inside.number(0, 2))
+    number = np.where(is_short, inside.byte(0), inside.uint_be(0, 2))
     follows = np.full(len(inside), NOT_IP, np.int64)
     for code, kind in ((0x21, IPV4), (0x57, IPV6), (0x281, MPLS[0]), (0x283, MPLS[1])):
         follows[number == code] = kind
@@ -288,9 +288,9 @@ def _in_ppp(inside: ByteSlices) -> Link:
 
 
 WRAPPERS: tuple[tuple[Callable[[Ints], Mask], Callable[[ByteSlices], Link]], ...] = (
-    (lambda follows: np.isin(follows, VLANS), _fixed(4, 2)),
+    (lambda follows: np.isin(follows, VLANS), _fixed_header(4, 2)),
     (lambda follows: np.isin(follows, MPLS), _mpls_label),
-    (lambda follows: follows == PPPOE, _always(PPP, 6)),
+    (lambda follows: follows == PPPOE, _constant_type(PPP, 6)),
     (lambda follows: follows == PPP, _in_ppp),
     (lambda follows: follows <= MAX_LENGTH, _llc),
 )

@@ -49,8 +49,8 @@ class Messages:
         self.streams: list[Connection] = read_streams(reading)
         framed = [one for stream in self.streams for one in stream.messages]
         plain, joined = map(self._recognized, reading.datagrams)
-        self._datas = [one.cut.data for one in framed]
-        self._datas += [joined.payload.piece(index) for index in range(len(joined))]
+        self._payloads = [one.cut.data for one in framed]
+        self._payloads += [joined.payload.piece(index) for index in range(len(joined))]
         parts = [
             self._of_datagrams(plain),
             _of_streams(framed),
@@ -62,8 +62,8 @@ class Messages:
         columns: tuple[Ints, ...] = tuple(whole[:, order])
         self.packet, self.source, self.destination = columns[:3]
         self.payload_bytes, self.framing_bytes = columns[3:]
-        self._place: Ints = np.where(order < len(plain), -1, order - len(plain))
-        self.is_stream: Mask = (self._place >= 0) & (self._place < len(framed))
+        self._slot: Ints = np.where(order < len(plain), -1, order - len(plain))
+        self.is_stream: Mask = (self._slot >= 0) & (self._slot < len(framed))
         self.types = self._types(framed)
 
     def __len__(self) -> int:
@@ -71,9 +71,9 @@ class Messages:
 
     def data(self, index: int) -> bytes:
         """Return the encoded bytes of one message, without framing."""
-        place = int(self._place[index])
+        place = int(self._slot[index])
         if place >= 0:
-            return self._datas[place]
+            return self._payloads[place]
         return self.reading.headers.payload.piece(int(self.packet[index]))
 
     @cached_property
@@ -103,7 +103,7 @@ class Messages:
         if framed:
             assert wire is not None
             spoken = wire.types(ByteSlices.of([one.cut.data for one in framed]))
-            found.put(self.is_stream, spoken[self._place[self.is_stream]])
+            found.put(self.is_stream, spoken[self._slot[self.is_stream]])
         return found
 
 
@@ -271,14 +271,14 @@ class Conversation:
         self.messages, self.ends = messages, (a, b)
         self.reading = reading = messages.reading
         ends = reading.endpoints
-        ours, theirs = (self._codes(name) for name in self.ends)
+        ours, theirs = (self._endpoints(name) for name in self.ends)
         mask = np.isin(ends.source, ours) & np.isin(ends.destination, theirs)
         mask |= np.isin(ends.source, theirs) & np.isin(ends.destination, ours)
         found = np.flatnonzero(mask).tolist()
         self.numbers = found[-limit:]
         self.omitted = len(found) - len(self.numbers)
 
-    def _codes(self, name: str) -> Ints:
+    def _endpoints(self, name: str) -> Ints:
         """Return a node's endpoints: its listen address and its outgoing ports."""
         ends, named = self.reading.endpoints, self.reading.hosts
         names = {name, self.reading.names.get(name, name)}

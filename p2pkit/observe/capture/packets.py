@@ -331,7 +331,7 @@ class Packets:
         """The index of the packets in the file; rebuilt if the file has changed."""
         from p2pkit.observe.capture.files import read_records
 
-        stamp = _stamp(self.path)
+        stamp = _file_stamp(self.path)
         kept = self.__dict__.get("_records")
         if kept is None or kept[0] != stamp:
             kept = self.__dict__["_records"] = (stamp, read_records(self.path))
@@ -341,7 +341,7 @@ class Packets:
     @property
     def reading(self) -> Reading:
         """The parsed columns for all tables; rebuilt if the file has changed."""
-        stamp = (_stamp(self.path), self.protocol)
+        stamp = (_file_stamp(self.path), self.protocol)
         found = self.__dict__.get("_reading")
         if found is None or found[0] != stamp:
             found = self.__dict__["_reading"] = (stamp, self._read())
@@ -371,7 +371,7 @@ class PacketRecord(NamedTuple):
     link: int
 
 
-def _stamp(path: Path) -> tuple[int, int]:
+def _file_stamp(path: Path) -> tuple[int, int]:
     """Return a file's mtime and size; zeros if missing, which the reader reports."""
     if not path.exists():
         return 0, 0
@@ -570,7 +570,7 @@ def open_in_wireshark(path: Path) -> str:
             f"Wireshark is not installed here: get it from wireshark.org, or the "
             f"package wireshark, and open {path}"
         )
-    if not _has_screen():
+    if not _has_display():
         return (
             f"There is no screen here for Wireshark: copy {path} to where you have one"
         )
@@ -586,7 +586,7 @@ def open_in_wireshark(path: Path) -> str:
     return f"Wireshark opens {path}"
 
 
-def _has_screen() -> bool:
+def _has_display() -> bool:
     if sys.platform in ("darwin", "win32"):
         return True
     return bool(os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY"))

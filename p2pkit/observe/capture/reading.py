@@ -135,7 +135,7 @@ class Reading:
 
     @cached_property
     def _typed(self) -> tuple[Types, Types, Ints]:
-        return self._type_all()
+        return self._classify()
 
     @property
     def protocols(self) -> Types:
@@ -151,7 +151,7 @@ class Reading:
         """For each packet, the index of the request it answers; -1 if unknown."""
         return self._typed[2]
 
-    def _type_all(self) -> tuple[Types, Types, Ints]:
+    def _classify(self) -> tuple[Types, Types, Ints]:
         protocols, kinds = Types.unknown(len(self)), Types.unknown(len(self))
         for number, name in PROTOCOLS.items():
             protocols.codes[self.headers.carried == number] = protocols.code(name)
@@ -160,8 +160,8 @@ class Reading:
             name = PROTOCOLS.get(one.carried, OTHER_IP)
             protocols.codes[one.last] = protocols.code(name)
         kinds.codes[:] = kinds.code("")
-        _type_segments(self.headers, kinds)
-        _type_icmp(self.headers, kinds)
+        _label_segments(self.headers, kinds)
+        _label_icmp(self.headers, kinds)
         dht: list[Datagrams] = []
         for some in self.datagrams:
             for wire, matched in self._group_by_wire(some):
@@ -178,12 +178,12 @@ class Reading:
 
     def _group_by_wire(self, some: Datagrams) -> list[tuple[Wire, Datagrams]]:
         if self.wire is None:
-            return self._guessed(some)
+            return self._detect_wires(some)
         matches = self._matches_wire(some, self.wire)
-        others = [] if matches.all() else self._guessed(some[~matches])
+        others = [] if matches.all() else self._detect_wires(some[~matches])
         return [(self.wire, some[matches]), *others]
 
-    def _guessed(self, some: Datagrams) -> list[tuple[Wire, Datagrams]]:
+    def _detect_wires(self, some: Datagrams) -> list[tuple[Wire, Datagrams]]:
         """Group the datagrams whose wire format can be detected from their bytes."""
         parts: dict[str, tuple[Wire, list[Ints]]] = {}
         for chunk in chunks(len(some)):
@@ -300,7 +300,7 @@ def read(
     return Reading(read_records(path, most_rings), protocol, names, began_ns)
 
 
-def _type_segments(headers: Headers, kinds: Types) -> None:
+def _label_segments(headers: Headers, kinds: Types) -> None:
     """Label each TCP segment by its flags, or as data if it has a payload."""
     flags, is_tcp = headers.flags, headers.carried == h.TCP
     # The last match wins.
@@ -315,7 +315,7 @@ def _type_segments(headers: Headers, kinds: Types) -> None:
             kinds.codes[fits] = kinds.code(name)
 
 
-def _type_icmp(headers: Headers, kinds: Types) -> None:
+def _label_icmp(headers: Headers, kinds: Types) -> None:
     """Label the ICMP Destination Unreachable messages."""
     for number, unreachable in UNREACHABLE.items():
         some = np.flatnonzero(headers.carried == number)

@@ -235,9 +235,9 @@ class Recorder:
         self._ring = ring.Ring(self._sock, order.blocks, order.block_bytes)
         self._file = os.open(order.path, os.O_WRONLY | os.O_APPEND)
         self._spool = Spool(self._file, order.limit_bytes)
-        self._taken, self._began_ns = 0, time.time_ns()
-        self._seen = ring.KernelCounts()
-        self._trouble = ""
+        self._drained, self._began_ns = 0, time.time_ns()
+        self._counts = ring.KernelCounts()
+        self._error = ""
 
     def run(self) -> None:
         """Record until the parent sends the finish command or exits."""
@@ -255,19 +255,19 @@ class Recorder:
         poll = select.poll()
         poll.register(self._control, select.POLLIN)
         poll.register(self._ring, select.POLLIN | select.POLLERR)
-        while not self._trouble:
+        while not self._error:
             ready = dict(poll.poll())
             self._drain()
             if ready.get(self._ring.fileno(), 0) & select.POLLERR:
-                self._note_error()
+                self._check_error()
             if self._control.fileno() in ready:
                 return
 
-    def _note_error(self) -> None:
+    def _check_error(self) -> None:
         """Record the error if the interface was removed, which ends the capture."""
         number = self._sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
         if number:
-            self._trouble = (
+            self._error = (
                 f"the interface {self._config.interface} went away "
                 f"({os.strerror(number)}): what came before is kept"
             )
@@ -275,21 +275,21 @@ class Recorder:
     def _drain_remaining(self) -> None:
         """Drain the ring until every packet that the kernel counted is read."""
         deadline_s = time.monotonic() + DRAIN_WAIT_S
-        self._seen = seen = ring.kernel_counts(self._sock)
-        while self._taken < seen.packets - seen.dropped:
+        self._counts = seen = ring.kernel_counts(self._sock)
+        while self._drained < seen.packets - seen.dropped:
             if time.monotonic() > deadline_s:
-                missing = seen.packets - seen.dropped - self._taken
-                self._trouble = f"{missing} packets did not come out of the ring"
+                missing = seen.packets - seen.dropped - self._drained
+                self._error = f"{missing} packets did not come out of the ring"
                 return
             self._ring.wait(ring.RETIRE_MS / 1000)
             self._drain()
 
     def _drain(self) -> None:
         spool = self._spool
-        self._taken += self._ring.drain(spool.append)
+        self._drained += self._ring.drain(spool.append)
 
     def _finish(self, names: Names) -> Report:
-        found = self._seen
+        found = self._counts
         self._ring.close()
         census = finish(Path(self._config.path), names)
         ending = pcapng.statistics(
@@ -300,7 +300,7 @@ class Recorder:
         return Report(
             *found,
             unsaved=self._spool.unsaved,
-            trouble=self._trouble or self._spool.trouble,
+            trouble=self._error or self._spool.error,
             census=census,
         )
 
@@ -357,33 +357,33 @@ class Spool:
     def __init__(self, file: int, limit_bytes: int) -> None:
         self._file, self._limit_bytes = file, limit_bytes
         self._bytes = os.fstat(file).st_size
-        self.trouble, self.unsaved = "", 0
+        self.error, self.unsaved = "", 0
 
     def append(self, block: memoryview) -> None:
         """Write a block; after a failure, only count the discarded packets."""
-        if not (self.trouble or self._keep(block)):
+        if not (self.error or self._try_write(block)):
             return
         self.unsaved += ring.count_of(block)
 
-    def _keep(self, block: memoryview) -> str:
+    def _try_write(self, block: memoryview) -> str:
         """Write a block; store and return the error message, empty on success."""
         padding = -len(block) % 4
         length = len(block) + padding + _OVERHEAD_BYTES
         if self._bytes + length > self._limit_bytes:
-            self.trouble = (
+            self.error = (
                 f"the limit of {self._limit_bytes:,} bytes was reached: allow more "
                 "with limit_bytes"
             )
-            return self.trouble
+            return self.error
         head = _HEAD.pack(pcapng.RING_BLOCK, length, len(block))
         try:
             self._write([head, block, bytes(padding) + _TAIL.pack(length)], length)
         except OSError as error:
             os.ftruncate(self._file, self._bytes)
-            self.trouble = f"the file could not be written: {error.strerror}"
+            self.error = f"the file could not be written: {error.strerror}"
         else:
             self._bytes += length
-        return self.trouble
+        return self.error
 
     def _write(self, parts: list[bytes | memoryview], length: int) -> None:
         written = os.writev(self._file, parts)
@@ -426,13 +426,13 @@ class _SpoolConverter:
             self._put(self._packets(data[12 : 12 + ring_bytes]))
         elif kind == pcapng.PACKET:
             at_ns, _, packet = pcapng.packet_at(data, 0)
-            self._flows.ending(at_ns, packet)
+            self._flows.label_packet(at_ns, packet)
             self._put(data)
         elif kind != pcapng.GAP:
             self._put(data)
 
     def _packets(self, block: bytes) -> bytes:
-        ending, packet = self._flows.ending, pcapng.packet
+        ending, packet = self._flows.label_packet, pcapng.packet
         return b"".join(
             [
                 packet(at_ns, wire_bytes, data, ending(at_ns, data))

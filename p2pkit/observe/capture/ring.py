@@ -60,7 +60,7 @@ _LOAD_WORD, _LOAD_HALF, _LOAD_BYTE = 0x20, 0x28, 0x30  # from a fixed offset
 
 _LOAD_HALF_AT_X, _X_HEADER = 0x48, 0xB1  # X becomes the length of the IP header
 
-_AND, _IS_EQUAL, _IS_MORE_OR_EQUAL, _IS_MORE = 0x54, 0x15, 0x35, 0x25
+_AND, _IS_EQUAL, _IS_AT_LEAST, _IS_GREATER = 0x54, 0x15, 0x35, 0x25
 
 _TYPE_AT, _FRAGMENT_AT, _PROTOCOL_AT, _SOURCE_AT, _TARGET_AT = 12, 20, 23, 26, 30
 
@@ -96,7 +96,7 @@ def port_filter(ports: Iterable[int]) -> Program:
     """
     tests = []
     for low, high in ranges_of(ports):
-        tests += [(_IS_MORE_OR_EQUAL, 0, 2, low), (_IS_MORE, 1, 0, high), _ACCEPT]
+        tests += [(_IS_AT_LEAST, 0, 2, low), (_IS_GREATER, 1, 0, high), _ACCEPT]
     head: Program = (
         (_LOAD_HALF, 0, 0, _TYPE_AT),
         (_IS_EQUAL, 1, 0, _IPV4),

@@ -82,7 +82,7 @@ class Connection:
         opens = segment.flags & SYN and not segment.flags & ACK
         return bool(opens and (self.closed or self._has_data))
 
-    def take(self, segment: TcpPacket, data: bytes) -> None:
+    def add_segment(self, segment: TcpPacket, data: bytes) -> None:
         """Process the next segment and its captured payload."""
         self.last = segment.packet
         source, other = segment.source, segment.destination
@@ -93,12 +93,14 @@ class Connection:
             way.direction.begin(start)
             start += 1
         if segment.flags & ACK:
-            self._deliver(other, self.halves[other].direction.acknowledged(
+            self._deliver(other, self.halves[other].direction.on_ack(
                 segment.acknowledged
             ))  # fmt: skip
         if segment.length:
             self._has_data = True
-            pieces = way.direction.take(segment.packet, start, data, segment.length)
+            pieces = way.direction.add_segment(
+                segment.packet, start, data, segment.length
+            )
             self._deliver(source, pieces)
         if segment.flags & (FIN | RST):
             self.closed = True
@@ -115,13 +117,13 @@ class Connection:
             for cut in self._splitter(source).feed(piece):
                 other = self.ends[source == self.ends[0]]
                 self.messages.append(StreamMessage(source, other, cut))
-                self._splitter(other).wrote(cut.data)
+                self._splitter(other).on_reverse(cut.data)
 
     def _splitter(self, source: int) -> MessageSplitter:
         way = self.halves[source]
         if way.splitter is None:
             assert self._wire is not None
-            way.splitter = MessageSplitter(self._wire, is_whole=way.direction.is_whole)
+            way.splitter = MessageSplitter(self._wire, is_whole=way.direction.has_syn)
         return way.splitter
 
 
@@ -136,7 +138,7 @@ def read_streams(reading: Reading) -> list[Connection]:
         if connection is None or connection.is_replaced_by(packet):
             connection = open_ones[key] = Connection(packet, reading.wire)
             found.append(connection)
-        connection.take(packet, data)
+        connection.add_segment(packet, data)
     for connection in found:
         connection.end()
     return found
@@ -199,10 +201,10 @@ class Reassembler:
     """
 
     def __init__(self) -> None:
-        self.is_whole = False
+        self.has_syn = False
         self.resent_bytes = self.missing_bytes = self.truncated_bytes = 0
         self.stream_bytes = self.late_segments = 0
-        self._reached = 0  # the highest packet index delivered so far
+        self._last_packet = 0  # the highest packet index delivered so far
         self._next: int | None = None  # the next expected sequence number, unwrapped
         self._waiting: dict[int, tuple[int, bytes, int]] = {}
         self._starts: list[int] = []  # the keys of `_waiting`, as a heap
@@ -210,10 +212,10 @@ class Reassembler:
     def begin(self, sequence: int) -> None:
         """Record the initial sequence number from a SYN."""
         if self._next is None:
-            self.is_whole = True
+            self.has_syn = True
             self._next = sequence + 1
 
-    def take(
+    def add_segment(
         self, packet: int, sequence: int, data: bytes, length: int
     ) -> Iterator[Delivery]:
         """Process a segment, and yield the bytes that are now in order.
@@ -232,7 +234,7 @@ class Reassembler:
         yield from self._deliver(start, packet, data, length)
         yield from self._release()
 
-    def acknowledged(self, number: int) -> Iterator[Delivery]:
+    def on_ack(self, number: int) -> Iterator[Delivery]:
         """Process an ACK: skip any gaps below `number`, and yield the freed bytes."""
         if self._next is None:
             return
@@ -273,12 +275,12 @@ class Reassembler:
         new = data[old:]
         self._next = start + length
         self.stream_bytes += len(new)
-        self._reached = max(self._reached, packet)
-        yield Delivery(self._reached, new, gap)
+        self._last_packet = max(self._last_packet, packet)
+        yield Delivery(self._last_packet, new, gap)
         cut = length - max(old, len(data))
         if cut > 0:  # truncated by the capture
             self.truncated_bytes += cut
-            yield Delivery(self._reached, b"", cut)
+            yield Delivery(self._last_packet, b"", cut)
 
     def _release(self) -> Iterator[Delivery]:
         """Yield the buffered segments that are now in order."""
@@ -344,7 +346,7 @@ class MessageSplitter:
         """The buffered bytes of an incomplete message."""
         return len(self._buffer)
 
-    def wrote(self, data: bytes) -> None:
+    def on_reverse(self, data: bytes) -> None:
         """Observe a message in the other direction; it may change this framing."""
         self._framing.wrap(data)
 

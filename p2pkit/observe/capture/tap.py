@@ -66,12 +66,12 @@ class HostTap:
         inside: str | tuple[str, ...],
         ahead_ns: int = 0,
     ) -> None:
-        self._keep, self._ahead_ns = keep, ahead_ns
+        self._sink, self._offset_ns = keep, ahead_ns
         self._limit_bytes, self._tapped_prefix = limit_bytes, inside or " "
         self._flows: dict[tuple[Address, Address], int] = {}
         self._notes: list[Note] = []
         self._encode = msgspec.msgpack.Encoder().encode
-        self._bytes = self._noted = self._unsaved = self._new_flows = 0
+        self._bytes = self._saved = self._unsaved = self._new_flows = 0
         self._error = ""
 
     def sending(self, source: Address, sendto: SendTo) -> SendTo:
@@ -94,7 +94,7 @@ class HostTap:
 
     def arriving(self, target: Address, take: OnDatagram) -> OnDatagram:
         """Wrap `take` so that it logs datagrams from untapped senders."""
-        inside, note = self._tapped_prefix, self._note
+        inside, note = self._tapped_prefix, self._log
         tapped_senders: set[Any] = set()
 
         def taken(data: bytes, sender: Any) -> None:
@@ -110,31 +110,31 @@ class HostTap:
     def opened(
         self, source: Address, target: Address, at_ns: int, *, is_ours: bool
     ) -> None:
-        self._note(OPENED if is_ours else ACCEPTED, source, target, b"", at_ns)
+        self._log(OPENED if is_ours else ACCEPTED, source, target, b"", at_ns)
 
     def wrote(self, source: Address, target: Address, data: bytes) -> None:
-        self._note(WROTE, source, target, data)
+        self._log(WROTE, source, target, data)
 
     def read(self, source: Address, target: Address, data: bytes) -> None:
         """Log bytes read from a stream, unless a tapped node wrote them."""
         if not source[0].startswith(self._tapped_prefix):
-            self._note(READ, source, target, data)
+            self._log(READ, source, target, data)
 
     def ended(self, source: Address, target: Address, *, broken: bool) -> None:
-        self._note(BROKEN if broken else ENDED, source, target, b"")
+        self._log(BROKEN if broken else ENDED, source, target, b"")
 
     def close(self) -> TapReport:
         """Flush the remaining notes, and return the tap's report."""
         self.flush()
-        return TapReport(self._noted, self._unsaved, self._error)
+        return TapReport(self._saved, self._unsaved, self._error)
 
     def flush(self) -> None:
         """Write the buffered notes, or count them as unsaved after an error."""
         notes = len(self._notes) - self._new_flows
         if self._notes and not self._error:
-            if self._ahead_ns:
+            if self._offset_ns:
                 self._notes[:] = [
-                    (at_ns and at_ns - self._ahead_ns, flow, kind, data)
+                    (at_ns and at_ns - self._offset_ns, flow, kind, data)
                     for at_ns, flow, kind, data in self._notes
                 ]
             batch = self._encode(self._notes)
@@ -142,7 +142,7 @@ class HostTap:
         if self._error:
             self._unsaved += notes
         else:
-            self._noted += notes
+            self._saved += notes
         self._notes.clear()
         self._new_flows = 0
 
@@ -154,13 +154,13 @@ class HostTap:
             )
             return
         try:
-            self._keep(data)
+            self._sink(data)
         except OSError as error:
             self._error = f"the tap's file could not be written: {error.strerror}"
         else:
             self._bytes += len(data)
 
-    def _note(
+    def _log(
         self, kind: int, source: Address, target: Address, data: bytes, at_ns: int = 0
     ) -> None:
         number = self._flow(source, target)

@@ -40,7 +40,7 @@ def merge(files: Iterable[Path], path: Path, names: Names) -> tuple[Census, str]
     try:
         with path.open("ab") as file:
             for at_ns, frame in _FrameSynthesizer(names).frames(in_order(files)):
-                ending = flows.ending(at_ns, frame)
+                ending = flows.label_packet(at_ns, frame)
                 file.write(pcapng.packet(at_ns, len(frame), frame, ending))
     except OSError as error:
         trouble = f"the file could not be written: {error.strerror}"
@@ -50,7 +50,7 @@ def merge(files: Iterable[Path], path: Path, names: Names) -> tuple[Census, str]
 
 def in_order(files: Iterable[Path]) -> Iterator[TapEntry]:
     """Yield the notes of several hosts in order of time."""
-    hosts = [Notes(path.read_bytes()) for path in files]
+    hosts = [TapLog(path.read_bytes()) for path in files]
     if not hosts:
         return
     times = np.concatenate([one.times for one in hosts])
@@ -95,14 +95,14 @@ class _FrameSynthesizer:
         if (found := self._streams.get(ends)) is None:
             found = self._streams[ends] = Stream(is_begun=True)
         if one.kind in (tap.ENDED, tap.BROKEN):
-            yield from ((each, found) for each in self._ending(one, found))
+            yield from ((each, found) for each in self._close_segments(one, found))
         elif one.kind == tap.WROTE or (one.kind == tap.READ and not is_inside):
             for each in data_segments(one.source, one.target, one.data):
                 yield each, found
             if one.target in found.ended:  # a closed socket answers data with RST
                 yield Segment(one.target, one.source, RST), found
 
-    def _ending(self, one: TapEntry, stream: Stream) -> Iterator[Segment]:
+    def _close_segments(self, one: TapEntry, stream: Stream) -> Iterator[Segment]:
         stream.ended.add(one.source)
         if one.kind == tap.BROKEN:
             yield Segment(one.source, one.target, RST | ACK)
@@ -125,7 +125,7 @@ class TapEntry(NamedTuple):
     data: bytes
 
 
-class Notes:
+class TapLog:
     """The notes of one host, in the order written.
 
     `data`: its file's content, possibly truncated. `times`: each note's timestamp in ns
@@ -136,7 +136,7 @@ class Notes:
         self._notes = [one for batch in _batches(data) for one in batch]
         self.times = np.fromiter((one[0] for one in self._notes), np.int64)
         self._flows = {
-            number: _ends(body)
+            number: _endpoints(body)
             for _, number, kind, body in self._notes
             if kind == tap.FLOW
         }
@@ -158,7 +158,7 @@ def _batches(data: bytes) -> Iterator[list[tap.Note]]:
         at += length
 
 
-def _ends(body: bytes) -> tuple[Address, Address]:
+def _endpoints(body: bytes) -> tuple[Address, Address]:
     host, port, other_host, other_port = tap.ENDS.unpack(body)
     source = socket.inet_ntoa(host), port
     return source, (socket.inet_ntoa(other_host), other_port)

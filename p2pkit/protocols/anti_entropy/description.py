@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from p2pkit.core.description import WORDS, Actor, Description, PanelTable, Scene, Script
 from p2pkit.protocols.anti_entropy.node import AntiEntropy
-from p2pkit.protocols.scripts import agree
+from p2pkit.protocols.scripts import await_agreement
 
 
 def put(node: Actor, key: str = "color", value: str = "blue") -> Script:
@@ -30,7 +30,7 @@ def delete(node: Actor, key: str = "color") -> Script:
 
 
 def _converge(node: Actor, key: str) -> Script:
-    yield from agree(node.stage, key, lambda one: one.get(key.encode()))
+    yield from await_agreement(node.stage, key, lambda one: one.get(key.encode()))
 
 
 def _tables(node: AntiEntropy) -> Iterator[PanelTable]:

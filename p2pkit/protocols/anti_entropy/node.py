@@ -116,7 +116,7 @@ class AntiEntropy(Rounds):
     def _on_digest(self, sender: Address, message: Digest) -> None:
         if sender not in self.asked:
             raise RemoteProtocolError("digest that nobody asked for")
-        tells, clock = self.store.merge.tells, self.store.clock
+        tells, clock = self.store.merge.has_newer, self.store.clock
         theirs = {key: their for part in message.parts for key, their in part.clocks}
         if self.config.mode != "pull":
             held = chain.from_iterable(map(self.store.keys_in_range, message.parts))

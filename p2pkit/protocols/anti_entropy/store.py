@@ -172,7 +172,7 @@ class MergeRule(Protocol):
         """Return one clock that summarizes all the versions."""
         ...
 
-    def tells(self, one: Clock, other: Clock) -> bool:
+    def has_newer(self, one: Clock, other: Clock) -> bool:
         """Return whether clock `one` covers a write that `other` lacks."""
         ...
 
@@ -189,13 +189,13 @@ class LastWriter:
 
     def merge(self, old: Siblings, new: Version) -> Siblings:
         """Keep the later one."""
-        return (new,) if self.tells(new.clock, self.clock(old)) else old
+        return (new,) if self.has_newer(new.clock, self.clock(old)) else old
 
     def clock(self, standing: Siblings) -> Clock:
         """Return the single version's writer and timestamp as a clock."""
         return (_latest(standing[0].clock),) if standing else ()
 
-    def tells(self, one: Clock, other: Clock) -> bool:
+    def has_newer(self, one: Clock, other: Clock) -> bool:
         """Compare times, then writers."""
         (writer, time), (other_writer, other_time) = _latest(one), _latest(other)
         return (time, writer) > (other_time, other_writer)
@@ -223,9 +223,9 @@ class VersionVectors:
 
     def merge(self, old: Siblings, new: Version) -> Siblings:
         """Keep the versions that no other version dominates."""
-        if any(not self.tells(new.clock, one.clock) for one in old):
+        if any(not self.has_newer(new.clock, one.clock) for one in old):
             return old
-        kept = [one for one in old if self.tells(one.clock, new.clock)]
+        kept = [one for one in old if self.has_newer(one.clock, new.clock)]
         kept = sorted([*kept, new], key=lambda one: one.clock, reverse=True)
         while len(kept) > self.max_siblings or len(self.clock(kept)) > MAX_WRITERS:
             kept.pop()
@@ -240,7 +240,7 @@ class VersionVectors:
                 counts[writer] = max(count, counts.get(writer, 0))
         return tuple(sorted(counts.items()))
 
-    def tells(self, one: Clock, other: Clock) -> bool:
+    def has_newer(self, one: Clock, other: Clock) -> bool:
         """Whether `one` counts a write that `other` does not."""
         known = dict(other)
         return any(count > known.get(writer, 0) for writer, count in one)

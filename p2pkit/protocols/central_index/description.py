@@ -15,7 +15,7 @@ from p2pkit.core.description import (
     expect,
 )
 from p2pkit.protocols.central_index.node import CentralIndex
-from p2pkit.protocols.scripts import share, share_songs, song_of
+from p2pkit.protocols.scripts import file_keyword, share, share_songs
 
 
 def search(node: Actor, words: str = "song") -> Script:
@@ -39,7 +39,7 @@ def _download(stage: Stage) -> Script:
     peers = [one for one in stage.alive if one.index]
     node = stage.pick(peers)
     owner = stage.pick(one for one in peers if one.index != node.index)
-    return (yield from download(node, song_of(owner)))
+    return (yield from download(node, file_keyword(owner)))
 
 
 def _tables(node: CentralIndex) -> Iterator[PanelTable]:

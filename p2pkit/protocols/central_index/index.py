@@ -45,7 +45,7 @@ class Index:
     def on_closed(self, stream: Address) -> None:
         self._drop(stream, LEFT)
 
-    def hear(self, stream: Address) -> None:
+    def mark_active(self, stream: Address) -> None:
         if stream in self._last_seen_s:
             self._last_seen_s[stream] = self.ctx.now()
 

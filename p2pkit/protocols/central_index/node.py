@@ -182,7 +182,7 @@ class CentralIndex(Protocol):
             If the message is not allowed on this stream.
         """
         if self.index is not None:
-            self.index.hear(stream)
+            self.index.mark_active(stream)
         match message:
             case m.Piece() if stream in self.downloads.by_peer:
                 self.downloads.on_piece(self.downloads.by_peer[stream], message)

@@ -84,7 +84,7 @@ class Routes:
 Call = Callable[[], None]
 
 
-class Fixer:
+class FingerFixer:
     """The paper's fix_fingers: refreshes the finger table of one position."""
 
     def __init__(self, position: Position) -> None:

@@ -49,7 +49,7 @@ class Membership:
         self.chord, self.positions = chord, chord.positions
         self.known: list[Address] = []  # bootstrap addresses, reused if isolated
         self.merger = RingMerger(chord)
-        self._lists: list[list[Contact]] = []  # previous round's successor lists
+        self._last_lists: list[list[Contact]] = []  # previous round's successor lists
 
     def join(self, addresses: Sequence[Address], operation: Operation[int]) -> None:
         """Join through the first address that responds; with none, create a new ring.
@@ -81,25 +81,28 @@ class Membership:
             first.joined = True
             in_place()
 
-    def round(self, on_end: Call) -> None:
+    def run_round(self, on_end: Call) -> None:
         """Run each maintenance task once, or retry the join if it had failed."""
         if self.known and not self.positions[0].joined:
             again: Operation[int] = Operation("maintain")
             again.then(lambda _: on_end())
             self.join(self.known, again)
             return
-        tasks = (self.seek, stabilize, replicate)
+        tasks = (self.probe_lost, stabilize, replicate)
         run_tasks(tasks, self.positions, partial(self._fix_if_stable, on_end))
 
     def _fix_if_stable(self, on_end: Call) -> None:
         """Fix all fingers, but only once the successor lists have stopped changing."""
-        before, self._lists = self._lists, [one.successors for one in self.positions]
-        tasks = (fix_all,) if self._lists == before else ()
+        before, self._last_lists = (
+            self._last_lists,
+            [one.successors for one in self.positions],
+        )
+        tasks = (fix_all,) if self._last_lists == before else ()
         run_tasks(tasks, self.positions, on_end)
 
-    def seek(self, position: Position, on_end: Call) -> None:
+    def probe_lost(self, position: Position, on_end: Call) -> None:
         """Probe a lost member or, if we have no peers left, a bootstrap node."""
-        self.merger.seek(position, self.known, on_end)
+        self.merger.probe_lost(position, self.known, on_end)
 
     def _join_one(
         self,
@@ -133,18 +136,20 @@ class Membership:
 
         def fixed() -> None:
             known = len(list(self.chord.neighbors()))
-            self.chord.timers.start(self.chord.config, self.seek)
+            self.chord.timers.start(self.chord.config, self.probe_lost)
             self.chord.ctx.emit(Joined(known))
             operation.finish(known)
 
         def confirm(one: Position, on_end: Call) -> None:
-            self.confirm(one, operation, on_end)
+            self.check_id_clash(one, operation, on_end)
 
         tasks = (fix_all, confirm)
         then = partial(run_tasks, tasks, self.positions, fixed)
         run_for_each(self.positions[1:], enter, then)
 
-    def confirm(self, one: Position, operation: Operation[int], on_end: Call) -> None:
+    def check_id_clash(
+        self, one: Position, operation: Operation[int], on_end: Call
+    ) -> None:
         """Drop a new position if its successor knows a live node with the same id."""
         if not one.successors:
             on_end()
@@ -235,7 +240,7 @@ def fix_all(one: Position, on_end: Call) -> None:
 
 def replicate(one: Position, on_end: Call) -> None:
     """Run one round of replica maintenance for a position."""
-    one.replication.round(on_end)
+    one.replication.run_round(on_end)
 
 
 def run_for_each(positions: Sequence[Position], work: Work, on_end: Call) -> None:

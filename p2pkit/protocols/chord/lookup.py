@@ -74,7 +74,7 @@ class Lookup:
     def __init__(
         self, ring: Ring, key: int, own: Contact, joins: bool = False, limit: int = 200
     ) -> None:
-        self.ring, self.key, self.own, self.joins = ring, key, own, joins
+        self.ring, self.key, self.own, self.is_join = ring, key, own, joins
         self.limit, self.done = limit, False
         self.owner: Contact | None = None
         self.followers: tuple[Contact, ...] = ()  # the owner's successor list
@@ -89,7 +89,7 @@ class Lookup:
         for one in contacts:
             name = (one.id, follows)
             is_own = one == self.own
-            if name in self.candidates or (is_own and (self.joins or not follows)):
+            if name in self.candidates or (is_own and (self.is_join or not follows)):
                 continue
             self.candidates[name] = candidate = Candidate(one, hop, follows)
             if follows:

@@ -128,7 +128,7 @@ class Chord(RingNode):
     def maintain(self) -> Operation[int]:
         """Run all maintenance once; resolves to the number of our edges."""
         operation: Operation[int] = Operation("maintain")
-        self.members.round(lambda: operation.finish(len(list(self.neighbors()))))
+        self.members.run_round(lambda: operation.finish(len(list(self.neighbors()))))
         return operation
 
     def stabilize(self) -> Operation[int]:

@@ -46,7 +46,7 @@ class RingMerger:
         if len(self.lost) > MAX_LOST:
             del self.lost[next(iter(self.lost))]
 
-    def seek(
+    def probe_lost(
         self, position: Position, known: Sequence[Address], on_end: Callable[[], None]
     ) -> None:
         """Ask one lost member for our successor, and adopt it if it is closer.

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 
 from p2pkit.core import Contact, Context
 from p2pkit.protocols.chord import messages as m
-from p2pkit.protocols.chord.fingers import Fingers, Fixer, Routes
+from p2pkit.protocols.chord.fingers import FingerFixer, Fingers, Routes
 from p2pkit.protocols.chord.lookup import Found, OnFound, Relays, Walk
 from p2pkit.protocols.chord.peers import Peers
 from p2pkit.protocols.chord.rectify import Rectifier
@@ -39,7 +39,7 @@ class Position:
         self._routes: Routes | None = None  # built lazily from the tables
         self.storage = Storage(self.ring, config)
         self.stabilizer, self.rectifier = Stabilizer(self), Rectifier(self)
-        self.fixer = Fixer(self)
+        self.fixer = FingerFixer(self)
         self.replication = Replication(self)
         self.relays = Relays(self)
 

@@ -30,9 +30,9 @@ from p2pkit.protocols.chord.messages import (
     Reply,
     Request,
 )
-from p2pkit.protocols.chord.ring import ChordConfig, Claims, Ring, positions_at
+from p2pkit.protocols.chord.ring import ChordConfig, ContactCodec, Ring, positions_at
 
-Make = Callable[..., Request]
+MakeRequest = Callable[..., Request]
 
 OnReply = Callable[[Any], None]
 
@@ -46,7 +46,7 @@ class Peers:
         self, ctx: Context, config: ChordConfig, on_lost: Callable[[Contact], None]
     ) -> None:
         self.ctx, self.config, self.on_lost = ctx, config, on_lost
-        self.ring, self.claims = Ring(config.id_bits), Claims(config)
+        self.ring, self.claims = Ring(config.id_bits), ContactCodec(config)
         self.requests = Requests(
             ctx, resend_s=config.resend_s, timeout_s=config.timeout_s
         )
@@ -56,7 +56,7 @@ class Peers:
         self,
         me: int,
         to: Contact,
-        make: Make,
+        make: MakeRequest,
         on_reply: OnReply,
         on_failure: Call,
         on_slow: Call | None = None,
@@ -85,7 +85,7 @@ class Peers:
         self,
         me: int,
         address: Address,
-        make: Make,
+        make: MakeRequest,
         on_reply: Callable[[Contact, Any], None],
         on_failure: Call,
     ) -> None:

@@ -269,7 +269,7 @@ def require_order(
 # Source: CFS (F. Dabek et al., SOSP 2001), section 4.4, for ids derived from addresses.
 
 
-class Claims:
+class ContactCodec:
     """Converts contacts to and from their wire form, validating received ids."""
 
     def __init__(self, config: ChordConfig) -> None:

@@ -59,9 +59,7 @@ class Stabilizer:
         """Adopt a closer node learned of elsewhere as successor, if it responds."""
         self._waiting.append(on_end)
         if len(self._waiting) == 1:
-            self._ask(
-                contact, GetLinks, partial(self._believe, contact), self._end_round
-            )
+            self._ask(contact, GetLinks, partial(self._adopt, contact), self._end_round)
 
     def on_displaced(self, sender: Contact) -> None:
         """Stabilize at once when our successor reports a new node between us."""
@@ -81,9 +79,9 @@ class Stabilizer:
             position.forget(head)
             self._ask_successor()
 
-        self._ask(head, GetLinks, partial(self._believe, head), gone)
+        self._ask(head, GetLinks, partial(self._adopt, head), gone)
 
-    def _believe(self, head: Contact, reply: Links) -> None:
+    def _adopt(self, head: Contact, reply: Links) -> None:
         """Adopt a responding successor's list, then try its predecessor if closer."""
         position, ring, me = self.position, self.position.ring, self.position.me.id
         before, after = position.parse_links(head, reply)
@@ -95,7 +93,7 @@ class Stabilizer:
             extend(ring, me, head, after, position.config.successors)
         )
         if before is not None and ring.between(before.id, me, head.id):
-            nearer = partial(self._believe, before)
+            nearer = partial(self._adopt, before)
             self._ask(before, GetLinks, nearer, partial(self._notify, head))
         else:
             self._notify(head)

@@ -230,7 +230,7 @@ class Replication:
         self.offers = Offers(position)
         self._busy = False
 
-    def round(self, on_end: Call) -> None:
+    def run_round(self, on_end: Call) -> None:
         """Offer our keys to the replica holders, and return stale replicas."""
         position, items = self.position, self.storage.items
         old_s = position.ctx.now() - STALE_ROUNDS * position.config.replicate_s

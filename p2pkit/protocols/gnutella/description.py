@@ -18,7 +18,7 @@ from p2pkit.core.description import (
 )
 from p2pkit.protocols.gnutella.servent import Gnutella
 from p2pkit.protocols.gnutella.ultrapeer import Supernodes
-from p2pkit.protocols.scripts import share, share_songs, song_of
+from p2pkit.protocols.scripts import file_keyword, share, share_songs
 
 Strategy = Literal["flood", "ring", "walk", "walks"]
 
@@ -45,7 +45,9 @@ def _found(node: Actor, words: str, hits: Sequence[Any]) -> str:
 
 def _search(stage: Stage) -> Script:
     node = stage.pick()
-    word = song_of(stage.pick(x for x in stage.alive if song_of(x) != song_of(node)))
+    word = file_keyword(
+        stage.pick(x for x in stage.alive if file_keyword(x) != file_keyword(node))
+    )
     hits = yield node.search(word)
     expect(hits, f"{node} found no file that matches {word!r}")
     return _found(node, word, hits)
@@ -67,7 +69,7 @@ def _tables(node: Gnutella) -> Iterator[PanelTable]:
         (
             Peer(one.peer),
             "peer" if one.role == "stream" else one.role,
-            "outgoing" if one.ours else "incoming",
+            "outgoing" if one.outbound else "incoming",
         )
         for one in node.links.open()
     )

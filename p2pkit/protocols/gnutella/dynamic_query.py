@@ -56,7 +56,7 @@ class Dynamic(Rule, frozen=True, kw_only=True):
             raise LocalProtocolError(reason)
         guided = Guided(min(search.want, 0xFFFF), self.probes, self.wait_s)
         if router.election.is_ultrapeer:
-            Guide(router, router.new_query(search, 1), guided).begin()
+            DynamicQuery(router, router.new_query(search, 1), guided).begin()
             return
         ultrapeers = list(router.links())
         query = router.new_query(search, 1, guided)
@@ -78,7 +78,9 @@ class Guided(Course, frozen=True):
     def relay(self, router: Router, link: Link, query: Query, is_news: bool) -> None:
         """Start a dynamic query, but only for a new query from a leaf."""
         if is_news and link.role == LEAF and isinstance(router, UltrapeerRouter):
-            Guide(router, forwarded(router.courses.bare(query)), self, link).begin()
+            DynamicQuery(
+                router, forwarded(router.courses.bare(query)), self, link
+            ).begin()
 
 
 FOREIGN_DEFAULTS = Guided(want=50, probes=2, wait_s=0.5)
@@ -86,7 +88,7 @@ FOREIGN_DEFAULTS = Guided(want=50, probes=2, wait_s=0.5)
 their own target, since a leaf queries three of them."""
 
 
-class Guide:
+class DynamicQuery:
     """One dynamic query that an ultrapeer runs, for itself or for a leaf."""
 
     def __init__(
@@ -98,7 +100,7 @@ class Guide:
     ) -> None:
         self.router, self.query, self.guided, self.leaf = router, query, guided, leaf
         self.hits = 0
-        self.asked = 1.0  # estimated ultrapeers reached, including this one
+        self.queried = 1.0  # estimated ultrapeers reached, including this one
         self._remaining: list[Link] = []
 
     def begin(self) -> None:
@@ -121,7 +123,10 @@ class Guide:
             router.guides.pop(self.query.guid, None)
             return
         each = (
-            (want - self.hits) * self.asked / max(self.hits, 0.1) / len(self._remaining)
+            (want - self.hits)
+            * self.queried
+            / max(self.hits, 0.1)
+            / len(self._remaining)
         )
         degree = max(2, router.election.config.degree)
         max_ttl = router.config.ttl - self.query.hops
@@ -133,11 +138,11 @@ class Guide:
         """Whether the originator is still waiting, as far as we know."""
         router, guid = self.router, self.query.guid
         is_ours = router.reverse_path.get(guid, self.query) is None
-        return not is_ours or guid in router.asked
+        return not is_ours or guid in router.searches
 
     def _send(self, links: list[Link], ttl: int) -> None:
         degree = max(2, self.router.election.config.degree)
-        self.asked += sum(reach(degree, ttl) for _ in links)
+        self.queried += sum(reach(degree, ttl) for _ in links)
         self.router.send(links, msgspec.structs.replace(self.query, ttl=ttl))
 
 
@@ -167,7 +172,7 @@ class UltrapeerRouter(Router):
 
     election: Election
     tables: QueryTables
-    guides: Recent[bytes, Guide]
+    guides: Recent[bytes, DynamicQuery]
 
     def new_query(
         self, search: Search, ttl: int, course: Course | None = None

@@ -83,7 +83,7 @@ class Election:
         """Return how many links to ultrapeers are missing."""
         wanted = {ULTRAPEER: self.config.degree, LEAF: self.config.ultrapeers_per_leaf}
         under_way = sum(
-            one.ours and not one.is_open for one in self.links.by_stream.values()
+            one.outbound and not one.is_open for one in self.links.by_stream.values()
         )
         there = self.count(ULTRAPEER) + under_way + len(self.links.dialing)
         return max(0, wanted.get(self.role, 0) - there)

@@ -31,14 +31,14 @@ class ExpandingRing(Rule, frozen=True, kw_only=True):
     ring_s: Annotated[float, Meta(gt=0)] = 1.0
 
     def begin(self, router: Router, search: Search) -> None:
-        self._ask(router, search, 0)
+        self._flood(router, search, 0)
 
     def lasts_s(self, config: GnutellaConfig) -> float:
         return self.ring_s * len(self.ttls)
 
-    def _ask(self, router: Router, search: Search, number: int) -> None:
+    def _flood(self, router: Router, search: Search, number: int) -> None:
         if search.done or number == len(self.ttls):
             return
         query = router.new_query(search, self.ttls[number])
         router.send(router.next_links(query), query)
-        router.ctx.after(self.ring_s, lambda: self._ask(router, search, number + 1))
+        router.ctx.after(self.ring_s, lambda: self._flood(router, search, number + 1))

@@ -241,7 +241,7 @@ class StreamPool:
     def __init__(
         self, ctx: BothContext, idle_s: float, leave: Callable[[Address], None]
     ) -> None:
-        self.ctx, self.idle_s, self.leave = ctx, idle_s, leave
+        self.ctx, self.idle_s, self.on_idle = ctx, idle_s, leave
         self._by_servent: dict[Address, Address] = {}  # streams by listening address
         self._idle: dict[Address, Timer] = {}
 
@@ -252,7 +252,7 @@ class StreamPool:
         return self._by_servent.get(servent)
 
     def mark_idle(self, stream: Address) -> None:
-        self._idle[stream] = self.ctx.after(self.idle_s, lambda: self.leave(stream))
+        self._idle[stream] = self.ctx.after(self.idle_s, lambda: self.on_idle(stream))
 
     def mark_busy(self, stream: Address) -> bool:
         """Cancel a stream's idle timer; return whether it was idle."""
@@ -401,7 +401,7 @@ class Pushes:
     def push(self, hit: messages.Hit) -> bool:
         """Ask a hit's servent to connect to us; return whether a route exists."""
         direct = (one.stream for one in self.links.to(hit.address) if one.is_open)
-        route = next(direct, self.router.servents.get(hit.servent))
+        route = next(direct, self.router.push_routes.get(hit.servent))
         if route is None or route not in self.links.by_stream:
             return False
         push = messages.Push(
@@ -419,7 +419,7 @@ class Pushes:
         if push.servent == self.servent:
             self._connect_back(push)
             return
-        route = self.router.servents.get(push.servent)
+        route = self.router.push_routes.get(push.servent)
         if route is None:
             raise RemoteProtocolError("push for nobody")
         if push.ttl > 1:

@@ -59,13 +59,24 @@ class Link:
     """
 
     __slots__ = (
-        "_deadline", "degree", "greeting", "has_table", "is_listening", "offenses",
-        "ours", "peer", "pongs_due", "quiet_rounds", "role", "stage", "stream",
+        "_deadline",
+        "degree",
+        "greeting",
+        "has_table",
+        "idle_rounds",
+        "is_listening",
+        "offenses",
+        "outbound",
+        "peer",
+        "pongs_due",
+        "role",
+        "stage",
+        "stream",
     )  # fmt: skip
 
     def __init__(self, stream: Address, ours: bool) -> None:
         self.stream = self.peer = stream
-        self.ours = self.is_listening = ours
+        self.outbound = self.is_listening = ours
         self.stage = Stage.OPENED
         self.role = "stream"
         self.degree = 0
@@ -74,7 +85,7 @@ class Link:
         self._deadline: Timer | None = None
         self.offenses = 0
         self.pongs_due = 0
-        self.quiet_rounds = 0
+        self.idle_rounds = 0
 
     def set_deadline(self, timer: Timer | None) -> None:
         """Replace the handshake timeout timer; None cancels it."""
@@ -161,9 +172,9 @@ class Links:
         self.streams.close(link.stream)
         self._notify_down(link)
 
-    def leave(self, link: Link) -> None:
+    def close_declined(self, link: Link) -> None:
         """Close a link that the peer has declined, and back off."""
-        self._avoid_if_foreign(link)
+        self._avoid_third_party(link)
         self.close(link)
 
     def refuse(self, link: Link, reason: str) -> None:
@@ -206,7 +217,7 @@ class Links:
         """Handle a stream that closed or failed to open."""
         link = self.by_stream.get(stream)
         if link is not None:
-            self._avoid_if_foreign(link)
+            self._avoid_third_party(link)
             self._forget(link)
         else:
             self.dialing.pop(stream, None)
@@ -242,7 +253,7 @@ class Links:
         self.backed_off[peer] = None
         self.ctx.after(BACKOFF_S, lambda: self.backed_off.pop(peer, None))
 
-    def _avoid_if_foreign(self, link: Link) -> None:
+    def _avoid_third_party(self, link: Link) -> None:
         """Back off from a third-party servent that has declined a link."""
         if not link.is_p2pkit and self.hosts.forget(link.peer):
             self.back_off(link.peer)
@@ -266,7 +277,7 @@ class Links:
 
     def _on_timeout(self, link: Link) -> None:
         if self.by_stream.get(link.stream) is link and not link.is_open:
-            self.leave(link)
+            self.close_declined(link)
             raise RemoteProtocolError("handshake too slow")
 
 
@@ -366,7 +377,7 @@ class Handshake:
         self.links.mark_open(link)
 
     def _on_refusal(self, link: Link) -> None:
-        self.links.leave(link)  # not a protocol violation
+        self.links.close_declined(link)  # not a protocol violation
 
     def _end(self, link: Link, line: str) -> None:
         self.policy.send(link, line)
@@ -386,7 +397,9 @@ class Handshake:
         Both ends keep the stream dialed by the lower address. A link that was already
         open is replaced, since its peer must have restarted.
         """
-        mine = [one for one in self.links.to(link.peer) if one.ours and not one.is_open]
+        mine = [
+            one for one in self.links.to(link.peer) if one.outbound and not one.is_open
+        ]
         is_dialing = bool(mine) or link.peer in self.links.dialing
         return is_dialing and self.links.ctx.me.address < link.peer
 

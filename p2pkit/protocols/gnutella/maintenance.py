@@ -105,9 +105,9 @@ class Connector:
     def on_down(self, link: Link) -> None:
         if link.is_open:
             self.ctx.emit(Disconnected(link.peer))
-        elif link.ours and link.stage is Stage.OPENED:
+        elif link.outbound and link.stage is Stage.OPENED:
             self._dial_some()  # the dial failed, so try another address
-        elif link.ours and link.greeting.line == DUPLICATE:
+        elif link.outbound and link.greeting.line == DUPLICATE:
             self._awaited[link.peer] = None  # it is dialing us at the same time
             self.ctx.after(self.config.handshake_s, lambda: self._end_wait(link.peer))
         self._finish_joins()
@@ -235,10 +235,10 @@ class Maintenance:
     def _check_idle(self) -> None:
         max_rounds = max(2, round(self.config.silence_s / self.config.upkeep_s))
         for link in list(self.links.open()):
-            link.quiet_rounds += 1
-            if link.quiet_rounds > max_rounds:
+            link.idle_rounds += 1
+            if link.idle_rounds > max_rounds:
                 self.links.close(link, 408, "No sign of life")
-            elif link.quiet_rounds > max_rounds // 2:
+            elif link.idle_rounds > max_rounds // 2:
                 self.pongs.ping(link, ttl=1)
 
 

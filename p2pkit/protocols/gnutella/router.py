@@ -35,7 +35,7 @@ from p2pkit.protocols.gnutella.messages import (
     sha1_of,
 )
 from p2pkit.protocols.gnutella.random_walk import RandomWalk
-from p2pkit.protocols.gnutella.rules import Checks, Course, Courses, Rule
+from p2pkit.protocols.gnutella.rules import Course, Courses, Rule, WalkerChecks
 from p2pkit.protocols.gnutella.wire import read_steps, write_trailer
 
 
@@ -60,10 +60,10 @@ class Router:
         # The reverse path: each query's incoming stream, or None for our own.
         self.reverse_path: Recent[bytes, Address | None] = Recent(config.max_routes)
         self._beyond_ttl: Recent[bytes, None] = Recent(config.max_routes)
-        self.asked: dict[bytes, Search] = {}
+        self.searches: dict[bytes, Search] = {}
         # The stream on which each servent's hits arrive, for routing a Push.
-        self.servents: Recent[bytes, Address] = Recent(config.max_routes)
-        self.checks = Checks(ctx, config.check_s, self.asked)
+        self.push_routes: Recent[bytes, Address] = Recent(config.max_routes)
+        self.checks = WalkerChecks(ctx, config.check_s, self.searches)
         self.duplicates = 0
 
     def new_query(
@@ -74,7 +74,7 @@ class Router:
         ext, ttl = self.courses.write(course), min(ttl, self.config.max_ttl)
         query = Query(guid=new_guid(self.ctx.rng), ttl=ttl, text=search.text, ext=ext)
         search.queries.append(query.guid)
-        self.asked[query.guid] = search
+        self.searches[query.guid] = search
         self.reverse_path.put(query.guid, None)
         self.ctx.emit(QueryHeard(query.guid, None, 0))
         return query
@@ -90,7 +90,7 @@ class Router:
     def forget(self, search: Search) -> None:
         """Forget a finished search; hits that arrive later are dropped."""
         for guid in search.queries:
-            self.asked.pop(guid, None)
+            self.searches.pop(guid, None)
 
     def on_query(self, link: Link, query: Query) -> None:
         """Answer a query if it is new, and forward it according to its `Course`."""
@@ -118,11 +118,11 @@ class Router:
         """
         if hit.guid not in self.reverse_path:
             raise RemoteProtocolError("hit for no question")
-        self.servents.put(hit.servent, link.stream)
+        self.push_routes.put(hit.servent, link.stream)
         self.ctx.emit(HitRouted(hit.guid, link.peer, hit.hops + 1))
         back = self.reverse_path[hit.guid]
         if back is None:
-            search = self.asked.get(hit.guid)
+            search = self.searches.get(hit.guid)
             if search is not None:
                 hops = read_steps(hit.trailer) or hit.hops + 1
                 search.on_hit(self.ctx.now(), hit, hops)

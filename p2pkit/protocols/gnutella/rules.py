@@ -146,16 +146,16 @@ MAX_TRIES = 2
 """Maximum attempts per check, since datagrams may be lost."""
 
 
-class Check:
+class WalkerCheck:
     """A walker's pending check with its originator."""
 
     def __init__(self, home: Address, go_on: Callable[[], None]) -> None:
-        self.home, self.resume = home, go_on
+        self.origin, self.resume = home, go_on
         self.tries = 0
         self.timer: Timer | None = None
 
 
-class Checks:
+class WalkerChecks:
     """The pending walker checks at one servent.
 
     `ctx` is the node's driver and `check_s` the timeout of a check. `asked` maps the
@@ -165,8 +165,8 @@ class Checks:
     def __init__(
         self, ctx: BothContext, check_s: float, asked: dict[bytes, Search]
     ) -> None:
-        self.ctx, self.check_s, self.asked = ctx, check_s, asked
-        self._waiting: Recent[tuple[bytes, int], Check] = Recent(MAX_WAITING)
+        self.ctx, self.check_s, self.searches = ctx, check_s, asked
+        self._waiting: Recent[tuple[bytes, int], WalkerCheck] = Recent(MAX_WAITING)
 
     def ask(self, guid: bytes, walker: Walker, go_on: Callable[[], None]) -> None:
         """Check with a walker's originator, and call `go_on` if it may continue."""
@@ -176,7 +176,7 @@ class Checks:
             return
         key = (guid, walker.number)
         if key not in self._waiting:
-            self._waiting.put(key, Check(walker.home, go_on))
+            self._waiting.put(key, WalkerCheck(walker.home, go_on))
             self._send_check(key)
 
     def on_vendor(self, sender: Address, message: messages.Vendor) -> None:
@@ -208,7 +208,7 @@ class Checks:
         self, sender: Address, guid: bytes, number: int, goes_on: bool
     ) -> None:
         check = self._waiting.get((guid, number))
-        if check is None or check.home != sender:
+        if check is None or check.origin != sender:
             raise RemoteProtocolError("word for no walker")
         del self._waiting[guid, number]
         if check.timer is not None:
@@ -226,8 +226,10 @@ class Checks:
         check.tries += 1
         check.timer = self.ctx.after(self.check_s, lambda: self._send_check(key))
         data = REQUEST_FORMAT.pack(key[1])
-        self.ctx.send(check.home, messages.vendor_message(key[0], CHECK_REQUEST, data))
+        self.ctx.send(
+            check.origin, messages.vendor_message(key[0], CHECK_REQUEST, data)
+        )
 
     def _is_wanted(self, guid: bytes) -> bool:
-        search = self.asked.get(guid)
+        search = self.searches.get(guid)
         return search is not None and not search.done

@@ -198,7 +198,7 @@ class Gnutella(Protocol):
         self.handlers: dict[type, Callable[[links.Link, Any], None]] = {
             m.Ping: self.pongs.on_ping,
             m.Pong: self.pongs.on_pong,
-            m.Bye: lambda link, bye: self.links.leave(link),
+            m.Bye: lambda link, bye: self.links.close_declined(link),
             m.Push: self.pushes.on_push,
             m.Query: self.router.on_query,
             m.QueryHit: self.router.on_hit,
@@ -222,7 +222,7 @@ class Gnutella(Protocol):
             if isinstance(message, wire.Text):
                 self.streams.on_text(stream, message)
             return  # otherwise it was in flight when we closed
-        link.quiet_rounds = 0
+        link.idle_rounds = 0
         handler = self.handlers.get(type(message))
         if handler is None:
             return

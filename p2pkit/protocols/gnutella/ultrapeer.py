@@ -199,7 +199,7 @@ class UltrapeerConnector(Connector):
 
     def on_up(self, link: Link) -> None:
         """Handle a new link, whose initiator may have stepped down to a leaf."""
-        if not link.ours and link.greeting.header("x-ultrapeer").lower() == "false":
+        if not link.outbound and link.greeting.header("x-ultrapeer").lower() == "false":
             link.role = LEAF
         if link.role == LEAF:
             self.hosts.forget(link.peer)  # leaves accept no connections
@@ -270,8 +270,8 @@ class UltrapeerConnector(Connector):
         roles = (ULTRAPEER, "stream")
         others = sum(self.election.count(role, link) for role in roles)
         if self.election.is_leaf:  # if dialed, we were an ultrapeer until just now
-            return not link.ours or others >= self.config.ultrapeers_per_leaf
-        return not link.ours and others >= self.config.max_links
+            return not link.outbound or others >= self.config.ultrapeers_per_leaf
+        return not link.outbound and others >= self.config.max_links
 
 
 class Supernodes(Gnutella):

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from p2pkit.core.description import Description, PanelTable, Peer, Scene
 from p2pkit.protocols.hyparview.node import HyParView
-from p2pkit.protocols.scripts import at_random, broadcast
+from p2pkit.protocols.scripts import broadcast, random_workload
 
 
 def views(node: HyParView) -> Iterator[PanelTable]:
@@ -35,7 +35,10 @@ DESCRIPTIONS = {
         ),
         actions=(broadcast,),
         scene=Scene(
-            at_random(broadcast), latency_s=0.1, edges=("active",), options=SMALL_VIEWS
+            random_workload(broadcast),
+            latency_s=0.1,
+            edges=("active",),
+            options=SMALL_VIEWS,
         ),
         tables=views,
         colors=("Flooded", "Neighbor", "Shuffle", "Disconnect"),

@@ -68,7 +68,7 @@ class Joining:
             operation, self.operation = self.operation, None
             operation.fail(PeerUnreachable(reason))
 
-    def on_settled(self, peer: Address) -> None:
+    def on_request_end(self, peer: Address) -> None:
         """Continue the join once the contact has replied to a request or failed."""
         if peer == self._asked:
             self._asked = None
@@ -77,7 +77,7 @@ class Joining:
     def finish(self) -> None:
         """Complete the join, and add the unused contacts to the passive view."""
         for contact in self.contacts:
-            self.views.keep(contact)
+            self.views.add_passive(contact)
         if self.operation is not None:
             operation, self.operation = self.operation, None
             self.ctx.emit(Joined(len(self.views.active)))
@@ -108,7 +108,7 @@ class Joining:
         self._count_join()
         newcomer, ttl, views = message.newcomer, message.ttl, self.views
         if ttl == self.config.passive_walk:
-            views.keep(newcomer)
+            views.add_passive(newcomer)
         others = [one for one in views.active if one not in (sender, newcomer)]
         if ttl and others:
             peer = self.ctx.rng.choice(others)

@@ -122,7 +122,7 @@ class Shuffling:
     def _integrate(self, offer: Sequence[Address], sent: list[Address]) -> None:
         """Add new peers to the passive view, first evicting those that we sent."""
         for peer in offer:
-            self.views.keep(peer, sent)
+            self.views.add_passive(peer, sent)
 
     def _check_size(self, offer: Sequence[Address]) -> None:
         if len(offer) > 1 + self.config.shuffle_active + self.config.shuffle_passive:
@@ -361,7 +361,7 @@ class Views:
         self.links.send(peer, Disconnect())
         self.links.close(peer)
         self.remove_active(peer)
-        self.keep(peer)
+        self.add_passive(peer)
 
     def remove_active(self, peer: Address) -> None:
         """Remove a peer from the active view, if present."""
@@ -369,7 +369,7 @@ class Views:
             del self.active[peer]
             self._on_down(peer)
 
-    def keep(self, peer: Address, sent: Iterable[Address] = ()) -> None:
+    def add_passive(self, peer: Address, sent: Iterable[Address] = ()) -> None:
         """Add a peer to the passive view, evicting another if it is full.
 
         Our own address and peers already in a view are ignored. The peers in `sent` are

@@ -58,9 +58,9 @@ class Repair:
         """Restart the search for neighbors: peers that refused may have a free slot."""
         self._tried.clear()
         self._refusals = 0
-        self.seek()
+        self.try_next()
 
-    def seek(self) -> None:
+    def try_next(self) -> None:
         """Ask a passive peer, if a slot is free and not reserved by another request."""
         if not self.is_on or self.views.free_slots <= len(self.pending):
             return
@@ -108,7 +108,7 @@ class Repair:
             raise RemoteProtocolError("goodbye of a stranger")
         self.node.links.close(peer)
         self.views.remove_active(peer)
-        self.views.keep(peer)
+        self.views.add_passive(peer)
         self.begin()
 
     def on_failure(self, peer: Address) -> None:
@@ -120,7 +120,7 @@ class Repair:
         self.node.links.close(peer)
         self.views.forget(peer)
         if was_active:
-            self.node.joining.on_settled(peer)
+            self.node.joining.on_request_end(peer)
             self.begin()
         elif request is not None:
             self._after_request(peer, request)
@@ -138,6 +138,6 @@ class Repair:
             self.views.disconnect(peer)  # the slot was filled in the meantime
 
     def _after_request(self, peer: Address, request: Join | Neighbor) -> None:
-        self.node.joining.on_settled(peer)
+        self.node.joining.on_request_end(peer)
         if not isinstance(request, Join):
-            self.seek()
+            self.try_next()

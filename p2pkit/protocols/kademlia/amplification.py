@@ -31,7 +31,7 @@ MAX_WAITING = 4  # responses queued per address
 PING_BYTES = 86  # including IP and UDP headers
 
 
-class Restraint:
+class ResponseLimiter:
     """Sends a node's responses, holding long ones until the address is verified."""
 
     def __init__(self, peers: Peers) -> None:

@@ -88,13 +88,13 @@ class HardenedTable(RoutingTable):
         """Return whether both the peer's bucket and its subnet have a free slot."""
         return super().would_accept(contact) and self._net_has_slot(contact)
 
-    def heard(self, contact: Contact, now: float) -> Place:
+    def on_response(self, contact: Contact, now: float) -> Place:
         """Record a response; refuse a new peer whose subnet is at the limit."""
         bucket = self.bucket(contact.id)
         known = contact.id in bucket.entries or contact.id in bucket.replacements
         if not known and not self._net_has_slot(contact):
             return Place.REFUSED
-        return super().heard(contact, now)
+        return super().on_response(contact, now)
 
     def _net_has_slot(self, contact: Contact) -> bool:
         net, found = net_of(contact.address[0]), 0

@@ -82,7 +82,7 @@ class Maintenance:
     def round(self, on_end: Callable[[], None]) -> None:
         """Ping questionable and long-idle contacts, then refresh the buckets."""
         then = partial(self.refresh, on_end)
-        self.node.peers.checks.check_silent(self.config.questionable_s, then)
+        self.node.peers.checks.check_idle(self.config.questionable_s, then)
 
     def refresh(self, on_end: Callable[[], None], near: bool = True) -> None:
         """Look up a random id in each bucket that is not full, questionable or idle.

@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 
 from p2pkit.core import Address, Contact, Context, RemoteProtocolError, Requests
 from p2pkit.protocols.kademlia import hardened
-from p2pkit.protocols.kademlia.amplification import Restraint
+from p2pkit.protocols.kademlia.amplification import ResponseLimiter
 from p2pkit.protocols.kademlia.bucket import NEW, WAITING
 from p2pkit.protocols.kademlia.messages import Error, KademliaConfig, Ping, Query, Reply
 
@@ -34,7 +34,7 @@ class Peers:
         self.requests = Requests(
             ctx, resend_s=config.resend_s, timeout_s=config.timeout_s
         )
-        self.checks, self.limiter = LivenessChecks(self), Restraint(self)
+        self.checks, self.limiter = LivenessChecks(self), ResponseLimiter(self)
 
     def ask(
         self,
@@ -61,7 +61,7 @@ class Peers:
             elif answer.sender_id != contact.id:
                 failed()  # another node has this address now
             else:
-                self.heard(contact)
+                self.on_response(contact)
                 on_reply(answer)
 
         def failed() -> None:
@@ -86,7 +86,7 @@ class Peers:
             if isinstance(answer, Error) or answer.sender_id == self.ctx.me.id:
                 on_failure()
                 return
-            self.heard(Contact(answer.sender_id, address))
+            self.on_response(Contact(answer.sender_id, address))
             on_reply(answer)
 
         self.requests.ask(address, query, answered, on_failure)
@@ -110,14 +110,14 @@ class Peers:
         """Return whether a peer would be added to the table if it responded."""
         return self.table.would_accept(contact) and bool(self.admitted([contact]))
 
-    def heard(self, contact: Contact) -> None:
+    def on_response(self, contact: Contact) -> None:
         """Update the routing table after a response from a peer."""
         table, now = self.table, self.ctx.now()
         self.limiter.mark_verified(contact.address)
         has_bad_id = self.config.bep42 and not self.admitted([contact])
         if has_bad_id or contact.id == table.own:
             return
-        place = table.heard(contact, now)
+        place = table.on_response(contact, now)
         if place is NEW:
             self.on_new(contact)
         elif place is WAITING:
@@ -176,7 +176,7 @@ class LivenessChecks:
         self.peers.ask(contact, self.peers.ping, end, end, sends=sends)
         return True
 
-    def check_silent(self, silent_s: float, on_end: Callable[[], None]) -> None:
+    def check_idle(self, silent_s: float, on_end: Callable[[], None]) -> None:
         """Ping contacts that are questionable or idle for `silent_s`; then `on_end`."""
         oldest_s = self.peers.ctx.now() - silent_s
         silent = [

@@ -39,4 +39,4 @@ class SwitchableKademlia(Kademlia):
             bucket.replacements.clear()
         for entry in known:
             if not entry.misses and self.peers.admitted([entry.contact]):
-                table.heard(entry.contact, entry.heard_s)
+                table.on_response(entry.contact, entry.heard_s)

@@ -62,13 +62,13 @@ class RoutingTable:
         """Return whether an unknown peer would be added if it responded."""
         return self.has_capacity(self.bucket(contact.id))
 
-    def heard(self, contact: Contact, now: float) -> Place:
+    def on_response(self, contact: Contact, now: float) -> Place:
         """Record a response from a peer, splitting the last bucket if needed."""
         bucket = self.bucket(contact.id)
         while bucket is self.buckets[-1] and self._should_split(contact):
             self._split(now)
             bucket = self.bucket(contact.id)
-        return bucket.heard(contact, now)
+        return bucket.on_response(contact, now)
 
     def on_timeout(self, node_id: int) -> bool:
         """Count a contact's failed request; return whether the contact was evicted."""

@@ -36,7 +36,7 @@ class Walk:
         take: Callable[[Reply], bool] | None = None,
         alpha: int | None = None,
     ) -> None:
-        self.node, self.query, self.on_end, self.take = node, query, on_end, take
+        self.node, self.query, self.on_end, self.on_reply = node, query, on_end, take
         self.ended = False
         self.tokens: dict[int, bytes] = {}  # write tokens, by node id
         self.lookup = make_lookup(target, node.ctx.me, node.config, alpha)
@@ -72,7 +72,7 @@ class Walk:
         if self.ended:
             return
         try:
-            found = self.take is not None and self.take(reply)
+            found = self.on_reply is not None and self.on_reply(reply)
         except RemoteProtocolError:
             self._on_failure(peer)
             raise

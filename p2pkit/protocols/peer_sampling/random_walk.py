@@ -56,7 +56,7 @@ class RandomWalks:
             raise LocalProtocolError(reason)
         batch = WalkBatch(Operation("sample", began_s=self.ctx.now()), count)
         for _ in range(count):
-            self._begin(batch)
+            self._start_walk(batch)
         batch.timer = self.ctx.after(self.config.timeout_s, lambda: self._finish(batch))
         return batch.operation
 
@@ -85,7 +85,7 @@ class RandomWalks:
                 batch.timer.cancel()
         self._pending.clear()
 
-    def _begin(self, batch: WalkBatch) -> None:
+    def _start_walk(self, batch: WalkBatch) -> None:
         peer, tid = self.node.view.random(), self.ctx.rng.randbytes(TID_BYTES)
         if peer is not None:
             self._pending[tid] = batch

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from p2pkit.core.description import Description, PanelTable, Peer, Scene
 from p2pkit.protocols.hyparview.description import SMALL_VIEWS, views
 from p2pkit.protocols.plumtree.node import Plumtree
-from p2pkit.protocols.scripts import at_random, broadcast
+from p2pkit.protocols.scripts import broadcast, random_workload
 
 
 def _tables(node: Plumtree) -> Iterator[PanelTable]:
@@ -31,7 +31,10 @@ DESCRIPTIONS = {
         ),
         actions=(broadcast,),
         scene=Scene(
-            at_random(broadcast), latency_s=0.1, edges=("eager",), options=SMALL_VIEWS
+            random_workload(broadcast),
+            latency_s=0.1,
+            edges=("eager",),
+            options=SMALL_VIEWS,
         ),
         tables=_tables,
         colors=("Gossip", "IHave", "Graft", "Prune"),

@@ -72,7 +72,7 @@ class Trees:
         nonce = self.ctx.rng.randbytes(m.NONCE_BYTES)
         message = m.Gossip(topic, nonce, 0, payload)
         tree, number = self._tree(topic), message_id(topic, nonce, payload)
-        if tree.out_until_s is not None:
+        if tree.left_until_s is not None:
             tree.rejoin()
         self.deliver(number, message, None)
         tree.push(number, message, None)
@@ -82,7 +82,7 @@ class Trees:
         """Subscribe to a topic, rejoining its tree if necessary."""
         tree = self._tree(topic)
         self.topics[topic] = None
-        if tree.out_until_s is not None:
+        if tree.left_until_s is not None:
             tree.rejoin()
 
     def unsubscribe(self, topic: str) -> None:
@@ -138,7 +138,7 @@ class Trees:
         since_s = self.ctx.now() - self.config.recall_s
         for number, message in self.cache.since(since_s):
             known = self.by_topic.get(message.topic)
-            if known and known.out_until_s is None:
+            if known and known.left_until_s is None:
                 self.announce(peer, message.topic, number, message.hops + 1)
 
     def on_down(self, peer: Address) -> None:
@@ -166,7 +166,7 @@ class Trees:
 
     def _evict_tree(self) -> None:
         for topic, tree in self.by_topic.items():
-            if tree.out_until_s is not None:
+            if tree.left_until_s is not None:
                 del self.by_topic[topic]
                 return
         raise RemoteProtocolError("too many topics")
@@ -206,7 +206,11 @@ class Plumtree(HyParView):
     def inspect(self) -> dict[str, Any]:
         """Return the views and, by topic, the links of each tree."""
         trees = {
-            topic: {"eager": list(tree.eager), "lazy": tree.lazy, "away": [*tree.away]}
+            topic: {
+                "eager": list(tree.eager),
+                "lazy": tree.lazy,
+                "away": [*tree.left_peers],
+            }
             for topic, tree in self.spreading.by_topic.items()
         }
         return {**super().inspect(), "trees": trees, "topics": [*self.spreading.topics]}

@@ -31,8 +31,8 @@ if TYPE_CHECKING:
 class Tree:
     """One node's state for the tree of one topic.
 
-    `eager`: neighbors that get payloads. `away`: neighbors that left the topic, with
-    the time that expires; all others are lazy. `out_until_s`: when this node's own
+    `eager`: neighbors that get payloads. `left_peers`: neighbors that left the topic, with
+    the time that expires; all others are lazy. `left_until_s`: when this node's own
     leave expires; None while it is part of the tree.
     """
 
@@ -40,14 +40,14 @@ class Tree:
         self.trees, self.topic = trees, topic
         self.config, self.ctx, self.send = trees.config, trees.ctx, trees.send
         self.eager: dict[Address, None] = dict.fromkeys(trees.active)
-        self.away: dict[Address, float] = {}
-        self.out_until_s: float | None = None
+        self.left_peers: dict[Address, float] = {}
+        self.left_until_s: float | None = None
         self.missing = MissingMessages(self)
 
     @property
     def lazy(self) -> list[Address]:
         """The neighbors that get only announcements."""
-        known = self.eager.keys() | self.away.keys()
+        known = self.eager.keys() | self.left_peers.keys()
         return [peer for peer in self.trees.active if peer not in known]
 
     def on_gossip(self, sender: Address, number: bytes, message: Gossip) -> None:
@@ -56,13 +56,13 @@ class Tree:
             self.eager.pop(sender, None)
             self.send(sender, Prune(self.topic))
             return
-        if self.out_until_s is not None and self.ctx.now() < self.out_until_s:
+        if self.left_until_s is not None and self.ctx.now() < self.left_until_s:
             self.send(sender, Leave(self.topic))
             return
-        if self.out_until_s is not None:  # our leave has expired: flood again
-            self.out_until_s, self.eager = None, dict.fromkeys(self.trees.active)
-            self.away.clear()
-        self.away.pop(sender, None)  # a peer that sends a payload has rejoined
+        if self.left_until_s is not None:  # our leave has expired: flood again
+            self.left_until_s, self.eager = None, dict.fromkeys(self.trees.active)
+            self.left_peers.clear()
+        self.left_peers.pop(sender, None)  # a peer that sends a payload has rejoined
         self.eager[sender] = None
         self.trees.deliver(number, message, sender)
         self.push(number, message, sender)
@@ -73,8 +73,8 @@ class Tree:
 
     def push(self, number: bytes, message: Gossip, sender: Address | None) -> None:
         """Send the payload to eager neighbors, and announce it to the lazy ones."""
-        for peer in [one for one, s in self.away.items() if s <= self.ctx.now()]:
-            del self.away[peer]
+        for peer in [one for one, s in self.left_peers.items() if s <= self.ctx.now()]:
+            del self.left_peers[peer]
             self.eager[peer] = None
         further = Gossip(self.topic, message.nonce, message.hops + 1, message.payload)
         for peer in self.eager:
@@ -91,43 +91,43 @@ class Tree:
     def on_leave(self, sender: Address) -> None:
         """Stop sending the topic to `sender` for `away_s` seconds."""
         self.eager.pop(sender, None)
-        self.away[sender] = self.ctx.now() + self.config.away_s
+        self.left_peers[sender] = self.ctx.now() + self.config.away_s
 
     def on_graft(self, sender: Address) -> None:
         """Make the link to `sender` eager, and rejoin the tree if we had left."""
-        self.away.pop(sender, None)
+        self.left_peers.pop(sender, None)
         self.eager[sender] = None
-        if self.out_until_s is not None:
+        if self.left_until_s is not None:
             self.rejoin()
 
     def rejoin(self) -> None:
         """Rejoin the tree by grafting every neighbor; duplicates will prune links."""
-        self.out_until_s = None
+        self.left_until_s = None
         self.graft(self.trees.active)
 
     def on_ihave(self, sender: Address, number: bytes, hops: int) -> None:
         """Record an announcement; graft if its payload does not arrive in time."""
-        if self.out_until_s is None and number not in self.trees.seen:
+        if self.left_until_s is None and number not in self.trees.seen:
             self.missing.add(sender, number, hops)
 
     def on_up(self, peer: Address) -> None:
         """Add a new neighbor as an eager peer."""
-        if self.out_until_s is None:
+        if self.left_until_s is None:
             self.eager[peer] = None
 
     def on_down(self, peer: Address) -> None:
         """Remove a neighbor; if it was eager, graft the peers that left the topic."""
         was_eager = peer in self.eager
         self.eager.pop(peer, None)
-        self.away.pop(peer, None)
+        self.left_peers.pop(peer, None)
         self.missing.forget(peer)
         if was_eager:
-            self.graft(self.away)
+            self.graft(self.left_peers)
 
     def graft(self, peers: Iterable[Address], missing: bytes | None = None) -> None:
         """Make the links to `peers` eager, and request `missing` if given."""
         for peer in [one for one in peers if missing or one not in self.eager]:
-            self.away.pop(peer, None)
+            self.left_peers.pop(peer, None)
             self.eager[peer] = None
             self.send(peer, Graft(self.topic, missing))
 
@@ -143,7 +143,7 @@ class Tree:
             self.send(sender, Prune(self.topic))
 
     def _leave(self) -> None:
-        self.out_until_s = self.ctx.now() + self.config.away_s
+        self.left_until_s = self.ctx.now() + self.config.away_s
         self.eager.clear()
         self.missing.stop()
         for peer in self.trees.active:

@@ -18,7 +18,7 @@ from p2pkit.protocols.pubsub.direct import Direct
 from p2pkit.protocols.pubsub.floodsub import Floodsub
 from p2pkit.protocols.pubsub.gossipsub import Gossipsub
 from p2pkit.protocols.pubsub.node import PubSub
-from p2pkit.protocols.scripts import at_random, await_spread, receivers
+from p2pkit.protocols.scripts import await_spread, random_workload, receivers
 
 TOPIC = "news"
 
@@ -62,7 +62,7 @@ def _tables(node: PubSub) -> Iterator[PanelTable]:
     yield PanelTable(
         "Subscriptions", ("topic",), ((one,) for one in node.topics.subscribed)
     )
-    rows = ((Peer(peer), list(topics)) for peer, topics in node.topics.of.items())
+    rows = ((Peer(peer), list(topics)) for peer, topics in node.topics.by_peer.items())
     yield PanelTable("Neighbors", ("peer", "topics"), rows)
 
 
@@ -76,7 +76,7 @@ def _mesh_tables(node: Gossipsub) -> Iterator[PanelTable]:
     yield from _tables(node)
 
 
-_SCENE = Scene(at_random(publish), _subscribe_all, latency_s=0.1, nodes=24)
+_SCENE = Scene(random_workload(publish), _subscribe_all, latency_s=0.1, nodes=24)
 
 _FLOODSUB = Description(
     title="Floodsub",

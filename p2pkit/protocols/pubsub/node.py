@@ -106,7 +106,7 @@ class PubSub(Protocol):
         """Return our topics, and those of each neighbor."""
         return {
             "topics": [*self.topics.subscribed],
-            "neighbors": [*self.topics.of.items()],
+            "neighbors": [*self.topics.by_peer.items()],
         }
 
     def save(self) -> bytes:
@@ -176,11 +176,11 @@ class Topics:
     def __init__(self, links: Links, limit: int) -> None:
         self.links, self.limit = links, limit
         self.subscribed: dict[str, None] = {}
-        self.of: dict[Address, dict[str, None]] = {}
+        self.by_peer: dict[Address, dict[str, None]] = {}
 
     def peers(self, topic: str) -> Iterator[Address]:
         """Yield the neighbors that are subscribed to a topic."""
-        return (peer for peer, topics in self.of.items() if topic in topics)
+        return (peer for peer, topics in self.by_peer.items() if topic in topics)
 
     def subscribe(self, topic: str) -> None:
         """Subscribe to a topic, and notify every neighbor."""
@@ -200,7 +200,7 @@ class Topics:
 
     def on_subscriptions(self, sender: Address, message: Subscriptions) -> None:
         """Update a neighbor's subscriptions; repeating a topic has no effect."""
-        topics = self.of.setdefault(sender, {})
+        topics = self.by_peer.setdefault(sender, {})
         for topic in message.remove:
             topics.pop(topic, None)
         for topic in message.add:
@@ -210,13 +210,13 @@ class Topics:
 
     def on_up(self, peer: Address) -> None:
         """Send our subscriptions to a new neighbor."""
-        self.of[peer] = {}
+        self.by_peer[peer] = {}
         if self.subscribed:
             self.links.send(peer, Subscriptions(add=tuple(self.subscribed)))
 
     def on_down(self, peer: Address) -> None:
         """Remove the subscriptions of a disconnected neighbor."""
-        self.of.pop(peer, None)
+        self.by_peer.pop(peer, None)
 
     def _send_to_all(self, message: Subscriptions) -> None:
         for peer in self.links:

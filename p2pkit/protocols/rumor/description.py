@@ -13,7 +13,7 @@ from p2pkit.core.description import (
     expect,
 )
 from p2pkit.protocols.rumor.mongering import Rumor
-from p2pkit.protocols.scripts import at_random
+from p2pkit.protocols.scripts import random_workload
 
 
 def publish(node: Actor, text: str = "hello") -> Script:
@@ -47,7 +47,7 @@ DESCRIPTIONS = {
             "Add 30 % packet loss and compare how long a rumor lives.",
         ),
         actions=(publish,),
-        scene=Scene(at_random(publish), period_s=2.0, concurrency=2, nodes=24),
+        scene=Scene(random_workload(publish), period_s=2.0, concurrency=2, nodes=24),
         tables=_tables,
         colors=("Tell", "Feedback", "Ask"),
     )

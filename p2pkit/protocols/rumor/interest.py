@@ -15,7 +15,7 @@ MAX_WAITING = 1024
 """Maximum peers whose feedback on one rumor is outstanding."""
 
 
-class Hot:
+class HotRumor:
     """A hot rumor, one that is still being spread, with this round's feedback.
 
     `tell` is the message. `since` is the round in which it was learned; spreading

@@ -14,7 +14,7 @@ from typing import Any, ClassVar, assert_never
 
 from p2pkit.core import Address, Context, Message, MsgpackCodec, RemoteProtocolError
 from p2pkit.protocols.fixed_view import Rounds
-from p2pkit.protocols.rumor.interest import Hot
+from p2pkit.protocols.rumor.interest import HotRumor
 from p2pkit.protocols.rumor.messages import (
     Cooled,
     Learned,
@@ -48,7 +48,7 @@ class Rumor(Rounds):
     def __init__(self, ctx: Context, config: RumorConfig) -> None:
         super().__init__(ctx, config)
         self.memory = Memory(config.memory)
-        self.hot: dict[bytes, Hot] = {}
+        self.hot: dict[bytes, HotRumor] = {}
         self.asks = 0  # pull requests answered in this round
 
     def publish(self, body: bytes) -> bytes:
@@ -100,9 +100,9 @@ class Rumor(Rounds):
             if mode != "push":
                 self.ctx.send(peer, Ask())
             if mode != "pull":
-                self._tell(peer, number)
+                self._send_hot(peer, number)
 
-    def _tell(self, peer: Address, number: int) -> None:
+    def _send_hot(self, peer: Address, number: int) -> None:
         """Send all hot rumors, except those learned in this round."""
         for hot in self.hot.values():
             if hot.since < number:
@@ -113,7 +113,7 @@ class Rumor(Rounds):
         if self.asks >= self.config.max_asks:
             raise RemoteProtocolError("too many questions in one round")
         self.asks += 1
-        self._tell(sender, self.round)
+        self._send_hot(sender, self.round)
 
     def _on_tell(self, sender: Address, message: Tell) -> None:
         rumor = rumor_id(message.body)
@@ -135,7 +135,7 @@ class Rumor(Rounds):
         self.ctx.emit(Learned(rumor, sender, message.hops))
         if len(self.hot) >= self.config.max_hot:
             self._cool(next(iter(self.hot)))
-        self.hot[rumor] = Hot(message.onward, self.round)
+        self.hot[rumor] = HotRumor(message.onward, self.round)
 
     def _cool(self, rumor: bytes) -> None:
         del self.hot[rumor]

@@ -36,7 +36,7 @@ class NaiveGossip(FixedView):
     def publish(self, body: bytes) -> bytes:
         """Start a rumor and return its id; a known rumor is not restarted."""
         require_body(body)
-        self._hear(Tell(body), None)
+        self._on_rumor(Tell(body), None)
         return rumor_id(body)
 
     def knows(self, rumor: bytes) -> bool:
@@ -57,9 +57,9 @@ class NaiveGossip(FixedView):
 
     def receive(self, sender: Address, message: Tell) -> None:
         """Handle one message."""
-        self._hear(message, sender)
+        self._on_rumor(message, sender)
 
-    def _hear(self, message: Tell, sender: Address | None) -> None:
+    def _on_rumor(self, message: Tell, sender: Address | None) -> None:
         rumor = rumor_id(message.body)
         if not self.memory.add(rumor):
             return

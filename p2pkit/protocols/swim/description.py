@@ -7,7 +7,7 @@ from dataclasses import replace
 from ipaddress import ip_address
 
 from p2pkit.core.description import Actor, Description, PanelTable, Scene, Script, Stage
-from p2pkit.protocols.scripts import at_random, await_spread
+from p2pkit.protocols.scripts import await_spread, random_workload
 from p2pkit.protocols.swim.messages import ViewChanged
 from p2pkit.protocols.swim.node import Swim
 from p2pkit.protocols.swim.serf import Serf, UserEvent
@@ -109,7 +109,7 @@ DESCRIPTIONS = {
             "Kill a member, then run a query and count the responses.",
         ),
         actions=(publish, query, ping),
-        scene=Scene(at_random(publish), _answer_queries, period_s=2.0, nodes=12),
+        scene=Scene(random_workload(publish), _answer_queries, period_s=2.0, nodes=12),
         colors=("User", "Compound", "Ping", "Ack"),
     ),
 }

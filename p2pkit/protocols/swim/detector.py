@@ -37,7 +37,7 @@ class Detector:
     def __init__(self, node: Swim) -> None:
         self.node = node
         self.probe: Probe | None = None
-        self.turn = 0  # index of the next target in the probe order
+        self.cursor = 0  # index of the next target in the probe order
         self.timers: dict[str, Timer] = {}
 
     def start(self) -> None:
@@ -59,11 +59,11 @@ class Detector:
             if not self.node.config.round_robin:
                 member = rng.choice(order)
             else:
-                if self.turn >= len(order):
+                if self.cursor >= len(order):
                     rng.shuffle(order)
-                    self.turn = 0
-                member = order[self.turn]
-                self.turn += 1
+                    self.cursor = 0
+                member = order[self.cursor]
+                self.cursor += 1
             if member.is_up:
                 return member
 
@@ -73,10 +73,10 @@ class Detector:
         if self.probe is not None:
             self._conclude(self.probe)
         member = self.next_member()
-        self.probe = None if member is None else self._begin(member)
+        self.probe = None if member is None else self._start_probe(member)
         self._set_timer("period", node.health.scale(config.probe_s), self._on_period)
 
-    def _begin(self, member: Member) -> Probe:
+    def _start_probe(self, member: Member) -> Probe:
         node, config = self.node, self.node.config
         probe = Probe(member, node.ctx.now())
 
@@ -92,10 +92,10 @@ class Detector:
             messages.append(Suspect(member.incarnation, member.name, node.name))
         node.gossip.send(member.address, *messages)
         timeout_s = node.health.scale(config.answer_s)
-        self._set_timer("timeout", timeout_s, lambda: self._ask_helpers(probe))
+        self._set_timer("timeout", timeout_s, lambda: self._probe_indirectly(probe))
         return probe
 
-    def _ask_helpers(self, probe: Probe) -> None:
+    def _probe_indirectly(self, probe: Probe) -> None:
         node, target = self.node, probe.member
         if probe.is_answered:
             return

@@ -77,16 +77,16 @@ class BroadcastQueue:
     """The broadcast queue: one update per member, then the user messages."""
 
     def __init__(self) -> None:
-        self._claims: dict[str, tuple[Claim, int, int]] = {}
+        self._updates: dict[str, tuple[Claim, int, int]] = {}
         self._user = Recent[bytes, tuple[User, int, int]](MAX_USER_MESSAGES)
 
     def __len__(self) -> int:
-        return len(self._claims) + len(self._user)
+        return len(self._updates) + len(self._user)
 
     def put(self, claim: Claim) -> None:
         """Queue an update, replacing any older one about the same member."""
-        self._claims.pop(claim.node, None)
-        self._claims[claim.node] = (claim, len(write(claim)), 0)
+        self._updates.pop(claim.node, None)
+        self._updates[claim.node] = (claim, len(write(claim)), 0)
 
     def put_user(self, message: User) -> None:
         """Queue a user message."""
@@ -95,7 +95,7 @@ class BroadcastQueue:
     def drop(self, names: Iterable[str]) -> None:
         """Discard the queued updates about these members."""
         for name in names:
-            self._claims.pop(name, None)
+            self._updates.pop(name, None)
 
     def take(self, free_bytes: int, limit: int) -> list[Message]:
         """Take the messages that fit, least sent first; drop each after `limit` sends.
@@ -103,7 +103,7 @@ class BroadcastQueue:
         Ties go to the newest.
         """
         taken: list[Message] = []
-        queues: tuple[dict[Any, Any], ...] = (self._claims, self._user)
+        queues: tuple[dict[Any, Any], ...] = (self._updates, self._user)
         for queue in queues:
             newest_first = reversed(queue.items())
             for key, (message, size, sent) in sorted(newest_first, key=_times_sent):

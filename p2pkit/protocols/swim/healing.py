@@ -39,9 +39,9 @@ class Healing:
     def probe_dead(self) -> None:
         """Ping a random dead member with its death notice; sync if it responds."""
         for member in self.node.members.sample(1, lambda one: one.state is State.DEAD):
-            self._tell(member)
+            self._probe(member)
 
-    def _tell(self, member: Member) -> None:
+    def _probe(self, member: Member) -> None:
         node, address = self.node, member.address
 
         def on_ack() -> None:

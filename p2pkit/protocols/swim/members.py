@@ -91,7 +91,7 @@ class Members:
         self.rng, self.limit = rng, limit
         self.by_name: dict[str, Member] = {}
         self.order: list[Member] = []  # probe order
-        self.at: Counter[Address] = Counter()  # number of members per address
+        self.per_address: Counter[Address] = Counter()  # number of members per address
         self.up = 0  # number of members that are alive or suspect
 
     def __iter__(self) -> Iterator[Member]:
@@ -106,7 +106,7 @@ class Members:
             self.forget(min(gone, key=lambda one: one.changed_s))
         self.by_name[member.name] = member
         self.order.insert(self.rng.randrange(len(self.order) + 1), member)
-        self.at[member.address] += 1
+        self.per_address[member.address] += 1
         self.up += member.is_up
 
     def forget(self, member: Member) -> None:
@@ -130,7 +130,7 @@ class Members:
         """Change a member's address."""
         self._release_address(member)
         member.contact = Contact(member.contact.id, address)
-        self.at[address] += 1
+        self.per_address[address] += 1
 
     def sample(self, count: int, fits: Callable[[Member], bool]) -> list[Member]:
         """Return up to `count` random members that satisfy `fits`."""
@@ -146,6 +146,6 @@ class Members:
         return found[:count]
 
     def _release_address(self, member: Member) -> None:
-        self.at[member.address] -= 1
-        if not self.at[member.address]:
-            del self.at[member.address]
+        self.per_address[member.address] -= 1
+        if not self.per_address[member.address]:
+            del self.per_address[member.address]

@@ -37,7 +37,7 @@ from p2pkit.protocols.swim.healing import Healing
 from p2pkit.protocols.swim.health import Health
 from p2pkit.protocols.swim.members import Members, State
 from p2pkit.protocols.swim.messages import Ack, IndirectPing, Nack, Ping
-from p2pkit.protocols.swim.refutation import Own
+from p2pkit.protocols.swim.refutation import LocalMember
 from p2pkit.protocols.swim.sync import Joiner, Sync
 from p2pkit.protocols.swim.updates import UpdateHandler
 from p2pkit.protocols.swim.wire import MemberlistCodec, MemberlistFraming
@@ -189,7 +189,7 @@ class Swim(Protocol):
         self.is_leaving = False
         self.members = Members(ctx.rng, self.config.max_members)
         self.health = Health(self.config.health_max, is_on=self.config.local_health)
-        self.own, self.gossip, self.pings = Own(self), Gossip(self), Pings(self)
+        self.own, self.gossip, self.pings = LocalMember(self), Gossip(self), Pings(self)
         self.beliefs, self.detector = UpdateHandler(self), Detector(self)
         self.sync, self.healing, self.joining = Sync(self), Healing(self), Joiner(self)
         self.on_connected, self.on_closed = self.sync.on_connected, self.sync.on_closed
@@ -224,16 +224,16 @@ class Swim(Protocol):
     def receive(self, sender: Address, message: Message) -> None:
         """Handle one datagram, checking its sender's membership first."""
         parts = message.parts if isinstance(message, m.Compound) else (message,)
-        is_member, refused = sender in self.members.at, None
+        is_member, refused = sender in self.members.per_address, None
         for part in parts:
             try:
-                self._hear(sender, part, is_member)
+                self._dispatch(sender, part, is_member)
             except RemoteProtocolError as error:
                 refused = error
         if refused is not None:
             raise refused
 
-    def _hear(self, sender: Address, part: Message, is_member: bool) -> None:
+    def _dispatch(self, sender: Address, part: Message, is_member: bool) -> None:
         match part:
             case m.Ping():
                 self.pings.on_ping(sender, part, is_member=is_member)

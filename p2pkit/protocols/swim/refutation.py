@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from p2pkit.protocols.swim.node import Swim
 
 
-class Own:
+class LocalMember:
     """The local member's own record: name, metadata and incarnation number."""
 
     def __init__(self, node: Swim) -> None:
@@ -34,7 +34,7 @@ class Own:
         address = node.ctx.me.address
         return Alive(self.incarnation, node.name, address, self.meta, self.vsn)
 
-    def hear(self, claim: Claim) -> None:
+    def refute(self, claim: Claim) -> None:
         """Refute an update about this node, unless its incarnation is outdated."""
         node, me = self.node, self.node.ctx.me
         check_jump(claim, self.incarnation, node.config.max_jump)

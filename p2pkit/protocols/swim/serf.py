@@ -252,7 +252,7 @@ class SerfDelegate(Delegate):
         packed = b"".join((b"\xdf", len(pairs).to_bytes(4, "big"), *chain(*pairs)))
         recent = [
             EventsBody(time, [PayloadBody(to_raw(name.encode()), to_raw(payload))])
-            for time, (name, payload) in self.events.heard
+            for time, (name, payload) in self.events.seen
         ]
         clocks = self.intents.time, self.events.time, self.queries.time
         gone = [to_raw(name.encode()) for name in left]
@@ -272,7 +272,7 @@ class SerfDelegate(Delegate):
         for name, time in read_times(bytes(remote.status_l_times)).items():
             self._on_intent(name, time, leaves=name in left)
         if joining:
-            self.events.since = max(self.events.since, remote.event_l_time)
+            self.events.min_time = max(self.events.min_time, remote.event_l_time)
         for events in filter(None, remote.events or ()):
             for event in events.events or ():
                 self._on_event(events.l_time, event)
@@ -308,7 +308,7 @@ class SerfDelegate(Delegate):
             return False
         node, asker = self.node, (decode_host(query.addr), query.port)
         # Respond only to members, or a query could make all of them flood a victim.
-        is_known = asker in node.members.at or asker == node.ctx.me.address
+        is_known = asker in node.members.per_address or asker == node.ctx.me.address
         if is_known and self._passes_filters(query.filters or ()):
             name, payload = (
                 decode_text(query.name, MAX_BYTES),
@@ -425,8 +425,8 @@ class LamportClock:
 
     def __init__(self) -> None:
         self.time = 1  # Lamport time of the next message
-        self.since = 0  # older messages are ignored
-        self.heard: dict[tuple[int, Any], None] = {}
+        self.min_time = 0  # older messages are ignored
+        self.seen: dict[tuple[int, Any], None] = {}
 
     def catch_up(self, time: int) -> None:
         self.time = max(self.time, time)
@@ -440,11 +440,11 @@ class LamportClock:
     def is_new(self, time: int, said: Any) -> bool:
         """Record a message at a Lamport time; return whether it is new."""
         self.witness(time)
-        if time < self.since or (time, said) in self.heard:
+        if time < self.min_time or (time, said) in self.seen:
             return False
-        self.heard[time, said] = None
-        if len(self.heard) > MAX_SEEN:
-            oldest = min(self.heard)
-            del self.heard[oldest]
-            self.since = oldest[0] + 1  # or a repeat would count as new
+        self.seen[time, said] = None
+        if len(self.seen) > MAX_SEEN:
+            oldest = min(self.seen)
+            del self.seen[oldest]
+            self.min_time = oldest[0] + 1  # or a repeat would count as new
         return True

@@ -141,7 +141,7 @@ class Sync:
         refused = None
         for entry in table.entries:
             try:
-                self.node.beliefs.apply(claim_of(entry, self.node.name), asked=asked)
+                self.node.beliefs.apply(update_of(entry, self.node.name), asked=asked)
             except RemoteProtocolError as error:
                 refused = error
         self.node.delegate.merge(table.user_state, joining=joining)
@@ -176,7 +176,7 @@ class Exchange:
             on_end(ok)
 
 
-def claim_of(entry: messages.Entry, by: str) -> messages.Claim:
+def update_of(entry: messages.Entry, by: str) -> messages.Claim:
     """Convert a push/pull entry to an update; a dead entry becomes a suspicion."""
     number, name = entry.incarnation, entry.node
     match STATES[entry.state]:
@@ -210,7 +210,7 @@ class Joiner:
         self.timer: Timer | None = None
         self.tables = 0
         # Number of join tables that list each member
-        self.named: Counter[str] = Counter()
+        self.mentions: Counter[str] = Counter()
 
     def restore(self, table: Any) -> None:
         """Load the live members and our next incarnation from a saved table."""
@@ -225,7 +225,7 @@ class Joiner:
     def count(self, entries: Sequence[messages.Entry]) -> None:
         """Count the members listed in a table received while joining."""
         self.tables += 1
-        self.named.update({entry.node for entry in entries})
+        self.mentions.update({entry.node for entry in entries})
 
     def join(self, contacts: Sequence[Address], operation: Operation[int]) -> None:
         """Run a push/pull with all contacts; one success is enough."""
@@ -242,10 +242,12 @@ class Joiner:
 
         def end() -> None:
             # Do not gossip members that all contacts listed: they know them already.
-            known = (name for name, times in self.named.items() if times == self.tables)
+            known = (
+                name for name, times in self.mentions.items() if times == self.tables
+            )
             node.gossip.queue.drop(known)
             self.tables = 0
-            self.named.clear()
+            self.mentions.clear()
             if joined:
                 node.ctx.emit(Joined(node.members.up))
                 operation.finish(node.size)

@@ -47,7 +47,7 @@ class UpdateHandler:
     def apply(self, claim: Claim, *, asked: bool = False) -> None:
         """Apply an update; `asked` means it came in a state sync that we started."""
         if claim.node == self.node.name:
-            self.node.own.hear(claim)
+            self.node.own.refute(claim)
             return
         member = self.members.by_name.get(claim.node)
         if member is None:
@@ -90,7 +90,7 @@ class UpdateHandler:
             self.members.move(member, claim.address)
         member.meta, member.vsn = claim.meta, claim.vsn
         self._end_suspicion(member)
-        self._believe(member, State.ALIVE, claim)
+        self._set_state(member, State.ALIVE, claim)
 
     def _on_suspect(
         self, member: Member, claim: Suspect, *, brief: bool = False
@@ -113,7 +113,7 @@ class UpdateHandler:
                 brief=brief,
             )
             self.suspicions[member.name].is_leave = claim.by == member.name
-            self._believe(member, State.SUSPECT, claim)
+            self._set_state(member, State.SUSPECT, claim)
 
     def _on_dead(self, member: Member, claim: Dead) -> None:
         # A member declared dead before its leave message arrived is marked as left.
@@ -145,14 +145,14 @@ class UpdateHandler:
     def _mark_dead(self, member: Member, claim: Dead) -> None:
         self._end_suspicion(member)
         state = State.LEFT if claim.by == claim.node else State.DEAD
-        self._believe(member, state, claim)
+        self._set_state(member, state, claim)
 
     def _end_suspicion(self, member: Member) -> None:
         suspicion = self.suspicions.pop(member.name, None)
         if suspicion is not None:
             suspicion.stop()
 
-    def _believe(self, member: Member, state: State, claim: Claim) -> None:
+    def _set_state(self, member: Member, state: State, claim: Claim) -> None:
         now, number = self.node.ctx.now(), claim.incarnation
         self.members.change(member, state, number, now)
         self.node.gossip.queue.put(claim)
@@ -259,7 +259,7 @@ class Admission:
         node, address = self.node, newcomer.address
         if not address[1] or address == node.ctx.me.address:
             raise RemoteProtocolError("member at an impossible address")
-        if node.members.at[address] >= MAX_NAMES_PER_ADDRESS:
+        if node.members.per_address[address] >= MAX_NAMES_PER_ADDRESS:
             self._evict_dead(address)
         if asked:
             return

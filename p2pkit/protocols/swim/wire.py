@@ -102,8 +102,8 @@ class MemberlistFraming:
     """
 
     def __init__(self) -> None:
-        self.at = 0  # parse offset in a partly received table
-        self.left = 0  # entries still to come
+        self.offset = 0  # parse offset in a partly received table
+        self.remaining = 0  # entries still to come
         self.user_bytes = 0  # length of the user state after them
 
     def start(self) -> MemberlistFraming:
@@ -124,7 +124,7 @@ class MemberlistFraming:
                     reason = f"no message has ended after {len(buffer)} bytes"
                     raise FrameTooLarge(reason)
                 break
-            self.at = 0
+            self.offset = 0
             message = bytes(buffer[:end])
             del buffer[:end]
             if message[0] == kind.COMPRESS:
@@ -153,19 +153,19 @@ class MemberlistFraming:
         return end if end <= len(buffer) else INCOMPLETE
 
     def _end_of_table(self, buffer: bytearray) -> int:
-        if not self.at:
+        if not self.offset:
             start = end_of(buffer, 1)
             if start == INCOMPLETE:
                 return INCOMPLETE
             header = kind.read_header(bytes(buffer[1:start]))
-            self.at, self.left = start, header.nodes
+            self.offset, self.remaining = start, header.nodes
             self.user_bytes = header.user_state_len
-        while self.left:
-            end = end_of(buffer, self.at)
+        while self.remaining:
+            end = end_of(buffer, self.offset)
             if end == INCOMPLETE:
                 return INCOMPLETE
-            self.at, self.left = end, self.left - 1
-        end = self.at + self.user_bytes
+            self.offset, self.remaining = end, self.remaining - 1
+        end = self.offset + self.user_bytes
         return end if end <= len(buffer) else INCOMPLETE
 
 

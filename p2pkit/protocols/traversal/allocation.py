@@ -40,10 +40,10 @@ class Allocation:
     def __init__(self, ctx: BindContext, listen: Address, max_peers: int) -> None:
         self.ctx, self.max_peers = ctx, max_peers
         self.socket = ctx.bind(listen, self._on_datagram)
-        self.until_s = 0.0
+        self.expires_s = 0.0
         self.permitted: dict[str, float] = {}  # expiry time by host
         self.channels: dict[int, tuple[Address, float]] = {}
-        self.numbers: dict[Address, int] = {}  # channel numbers by peer
+        self.channel_of: dict[Address, int] = {}  # channel numbers by peer
 
     def permit(self, peers: list[Address]) -> None:
         hosts = {host: self.ctx.now() + PERMISSION_TTL_S for host, _ in peers}
@@ -57,14 +57,14 @@ class Allocation:
         if (
             number not in stun.CHANNELS
             or known != peer
-            or self.numbers.get(peer, number) != number
+            or self.channel_of.get(peer, number) != number
         ):
             raise Rejected(400)
         if number not in self.channels and len(self.channels) >= self.max_peers:
             raise Rejected(508)
         self.permit([peer])
         self.channels[number] = peer, self.ctx.now() + CHANNEL_LIFETIME_S
-        self.numbers[peer] = number
+        self.channel_of[peer] = number
 
     def send(self, peer: Address, data: bytes) -> None:
         """Relay the client's data to a permitted peer."""
@@ -72,7 +72,7 @@ class Allocation:
             raise RemoteProtocolError("no permission")
         self.socket.send(peer, data)
 
-    def send_on(self, channel: int, data: bytes) -> None:
+    def send_on_channel(self, channel: int, data: bytes) -> None:
         if channel not in self.channels:
             raise RemoteProtocolError("no such channel")
         self.send(self.channels[channel][0], data)
@@ -82,8 +82,8 @@ class Allocation:
             raise RemoteProtocolError("no permission")
         if len(data) > MAX_DATA_BYTES:
             raise RemoteProtocolError("message too long")
-        if peer in self.numbers:
-            self.to_client(stun.ChannelData(self.numbers[peer], data))
+        if peer in self.channel_of:
+            self.to_client(stun.ChannelData(self.channel_of[peer], data))
         else:
             tid = stun.COOKIE + self.ctx.rng.randbytes(12)
             values: stun.Values = {
@@ -95,4 +95,4 @@ class Allocation:
     def expire(self, now_s: float) -> None:
         self.permitted = {host: s for host, s in self.permitted.items() if s > now_s}
         self.channels = {n: one for n, one in self.channels.items() if one[1] > now_s}
-        self.numbers = {peer: number for number, (peer, _) in self.channels.items()}
+        self.channel_of = {peer: number for number, (peer, _) in self.channels.items()}

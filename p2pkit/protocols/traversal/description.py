@@ -45,7 +45,7 @@ def _layer_tables(node: Traversing) -> Iterator[PanelTable]:
     layer = node._layer
     rows = (
         (Peer(peer), "relayed" if path.is_relayed else "direct")
-        for peer, path in layer.paths.known.items()
+        for peer, path in layer.paths.by_peer.items()
         if path.heard_s > -inf
     )
     yield PanelTable("Paths", ("peer", "path"), rows)
@@ -109,7 +109,7 @@ def call(node: Actor, peer: Actor | None = None) -> Script:
 
 
 def _is_relayed(node: Traversing, peer: Address) -> bool:
-    return node._layer.paths.to(peer).is_relayed
+    return node._layer.paths.path_to(peer).is_relayed
 
 
 def _behind_nats(nodes: int) -> dict[str, Any]:

@@ -60,7 +60,7 @@ class Discovery:
         self.socket = ctx.bind((ctx.me.address[0], 0), self._on_datagram)
         self.operation.then(lambda _: self.socket.close())
         self.prefix = COOKIE + ctx.rng.randbytes(8)  # of our transaction ids
-        self.outside = self.other = server  # until it answers
+        self.mapped = self.other = server  # until it answers
         self.unfiltered: set[Address] = set()
         self.rounds, self.last_reply_s = 0, ctx.now()
         self._on_timer()
@@ -73,12 +73,12 @@ class Discovery:
         if self.operation.done:
             return
         if 0 < self.rounds < ROUNDS:
-            self._ask(asked, CHANGE_HOST | CHANGE_PORT)
-            self._ask(asked, CHANGE_PORT)
-        self._ask(asked, 0)
+            self._send_binding(asked, CHANGE_HOST | CHANGE_PORT)
+            self._send_binding(asked, CHANGE_PORT)
+        self._send_binding(asked, 0)
         self.ctx.after(RESEND_S, self._on_timer)
 
-    def _ask(self, to: Address, change: int) -> None:
+    def _send_binding(self, to: Address, change: int) -> None:
         tid = self.prefix + bytes([self.rounds, change, 0, 0])
         values = {Attribute.CHANGE_REQUEST: change} if change else {}
         self.socket.send(to, CODEC.encode(Binding.of(REQUEST, tid, values)))
@@ -108,15 +108,15 @@ class Discovery:
         elif seen == self.socket.address:
             self.operation.finish(Discovered(seen, "public"))
         elif its_round == ROUNDS:
-            self.operation.finish(Discovered(self.outside, self._nat_type(seen)))
+            self.operation.finish(Discovered(self.mapped, self._nat_type(seen)))
         elif answer.get(Attribute.OTHER_ADDRESS) is None:
             self.operation.finish(Discovered(seen, "unknown"))
         elif its_round == self.rounds:
-            self.outside, self.other = seen, answer.address(Attribute.OTHER_ADDRESS)
+            self.mapped, self.other = seen, answer.address(Attribute.OTHER_ADDRESS)
             self.rounds, self.last_reply_s = self.rounds + 1, self.ctx.now()
 
     def _nat_type(self, seen_by_other: Address) -> str:
-        if seen_by_other != self.outside:
+        if seen_by_other != self.mapped:
             return "symmetric"
         if self.other in self.unfiltered:
             return "full-cone"

@@ -85,7 +85,7 @@ class Layer:
 
     def send(self, peer: Address, message: Any) -> None:
         """Send on the known path; recheck an idle one, and queue if it is stale."""
-        path = self.paths.to(peer)
+        path = self.paths.path_to(peer)
         silence = self.paths.idle_periods(path)
         if silence <= 2:
             self._send_on_path(path, message)
@@ -134,7 +134,7 @@ class Layer:
             for stray in [one for one in self.unidentified if one[0] == proven]:
                 self.unidentified.remove(stray)
                 self.ctx.after(0.0, partial(self._from_peer, *stray))
-        elif isinstance(message, NOT_FROM_PEERS) or self.protocol.carrier == (
+        elif isinstance(message, CONTROL_MESSAGES) or self.protocol.carrier == (
             "datagram" if is_stream else "stream"
         ):
             raise RemoteProtocolError("message out of place")
@@ -148,7 +148,7 @@ class Layer:
     def _on_found(self, peer: Address, search: Operation[bool]) -> None:
         for message in self.waiting.pop(peer):
             if search.result:
-                self._send_on_path(self.paths.to(peer), message)
+                self._send_on_path(self.paths.path_to(peer), message)
             else:
                 self._count("no path", message)
         if not search.result:
@@ -175,7 +175,7 @@ def _context(ctx: BindContext, **changes: Any) -> BindContext:
     return SimpleNamespace(**{one: getattr(ctx, one) for one in names}, **changes)
 
 
-NOT_FROM_PEERS = (
+CONTROL_MESSAGES = (
     stun.Stun, stun.ChannelData, m.Register, m.Registered, m.Introduce, m.Introduction,
 )  # fmt: skip
 
@@ -216,7 +216,7 @@ class Traversing:
 
     def traversal_path(self, peer: Address) -> Operation[str]:
         layer, result = self._layer, Operation[str]("path")
-        path = layer.paths.to(peer)
+        path = layer.paths.path_to(peer)
 
         def finish() -> None:
             result.finish("relayed" if path.is_relayed else "direct")

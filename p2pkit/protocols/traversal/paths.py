@@ -50,13 +50,13 @@ class Paths:
     ) -> None:
         self.ctx, self.config, self.name = ctx, config, ctx.me.address
         self.relay, self.secret = relay, ctx.rng.randbytes(16)
-        self.known = Recent[Address, Path](config.max_paths)
+        self.by_peer = Recent[Address, Path](config.max_paths)
         self.names = Recent[Route, Address](config.max_paths)
 
-    def to(self, peer: Address) -> Path:
-        if peer not in self.known:
-            self.known.put(peer, Path(Route(peer)))
-        return self.known[peer]
+    def path_to(self, peer: Address) -> Path:
+        if peer not in self.by_peer:
+            self.by_peer.put(peer, Path(Route(peer)))
+        return self.by_peer[peer]
 
     def idle_periods(self, path: Path) -> float:
         """Return how long a path has been silent, in keep-alive periods."""
@@ -65,7 +65,7 @@ class Paths:
     def sender(self, route: Route) -> Address | None:
         """Return the peer behind an incoming route, and mark its path as alive."""
         name = self.names.get(route)
-        if name is not None and (path := self.to(name)).route == route:
+        if name is not None and (path := self.path_to(name)).route == route:
             path.heard_s, path.sent_s = self.ctx.now(), inf
         return name
 
@@ -91,7 +91,7 @@ class Paths:
 
     def _use_route(self, peer: Address, route: Route, is_relayed: bool) -> None:
         """Use a validated route, unless it is relayed and a direct one works."""
-        path = self.to(peer)
+        path = self.path_to(peer)
         in_doubt = path.search is not None or self.idle_periods(path) > 1
         if is_relayed and not path.is_relayed and not in_doubt:
             return

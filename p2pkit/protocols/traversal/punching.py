@@ -48,14 +48,14 @@ class Punching:
         """Search for a path to `peer`, or revalidate the current one."""
         if peer not in self.searches:
             search = PathSearch("find", began_s=self.ctx.now())
-            self.searches[peer] = self.paths.to(peer).search = search
+            self.searches[peer] = self.paths.path_to(peer).search = search
             search.then(lambda _: self._forget(peer))
             self._attempt(peer, search)
         return self.searches[peer]
 
     def on_introduction(self, place: Address, message: Introduction) -> None:
         """Punch the introduced peer, which does the same at about the same time."""
-        self.paths.to(message.peer).outside = message.outside
+        self.paths.path_to(message.peer).outside = message.outside
         self.paths.punch(Route(message.outside))
         if message.relayed is not None:
             self.paths.punch(Route(message.relayed))
@@ -73,7 +73,7 @@ class Punching:
         if search.done:
             return
         # At first the route is the peer's name, which works if public or on our LAN.
-        path = self.paths.to(peer)
+        path = self.paths.path_to(peer)
         self.paths.punch(path.route)
         if search.tries and path.route.address != peer:
             self.paths.punch(Route(peer))
@@ -116,4 +116,4 @@ class Punching:
 
     def _forget(self, peer: Address) -> None:
         del self.searches[peer]
-        self.paths.to(peer).search = None
+        self.paths.path_to(peer).search = None

@@ -63,7 +63,7 @@ class TurnClient:
         if self.server is None:
             self.server = min(relays, key=lambda one: self._failed.get(one, -inf))
             udp = {Attribute.REQUESTED_TRANSPORT: UDP << 24}
-            self._ask(stun.Allocate, udp, self._on_allocated)
+            self._request(stun.Allocate, udp, self._on_allocated)
         elif self.address is not None and not is_asked:
             self._permit(peer)  # even if already permitted: this detects a dead relay
 
@@ -90,7 +90,7 @@ class TurnClient:
     def release(self) -> None:
         """Release the allocation, even one from before a restart, without waiting."""
         if self.server is not None:
-            self._ask(stun.Refresh, {Attribute.LIFETIME: 0})
+            self._request(stun.Refresh, {Attribute.LIFETIME: 0})
         if self._timer is not None:
             self._timer.cancel()
         self.requests.stop()
@@ -118,7 +118,7 @@ class TurnClient:
         if self.ctx.now() - self._used_s > IDLE_TIMEOUT_S:
             self.release()
         else:
-            self._ask(stun.Refresh, {}, self._refresh_later)
+            self._request(stun.Refresh, {}, self._refresh_later)
 
     def _permit(self, peer: Address) -> None:
         def answered(answer: Stun) -> None:
@@ -131,9 +131,11 @@ class TurnClient:
                 then(self.address)
 
         self.permitted.put(peer[0], self.ctx.now())
-        self._ask(stun.CreatePermission, {Attribute.XOR_PEER_ADDRESS: peer}, answered)
+        self._request(
+            stun.CreatePermission, {Attribute.XOR_PEER_ADDRESS: peer}, answered
+        )
 
-    def _ask(
+    def _request(
         self,
         method: type[Stun],
         values: Values,
@@ -156,7 +158,7 @@ class TurnClient:
             harmless = PEER_REFUSED if method is stun.CreatePermission else ()
             if answer.error in (401, 438) and is_first:
                 self._nonce = (answer.get(Attribute.NONCE) or b"")[:MAX_NONCE_BYTES]
-                self._ask(method, values, then, is_first=False)
+                self._request(method, values, then, is_first=False)
             elif answer.error and answer.error not in harmless:
                 self._on_failure()
             else:

@@ -44,11 +44,11 @@ class Rendezvous:
 
     def __init__(self, ctx: Context, config: TraversalConfig) -> None:
         self.ctx, self.config = ctx, config
-        self.seen = Recent[Address, tuple[Address, float]](config.max_paths)
+        self.clients = Recent[Address, tuple[Address, float]](config.max_paths)
         self.reachable = Recent[Address, None](MAX_RELAYS)
 
     def on_register(self, sender: Address, message: Register) -> None:
-        self.seen.put(message.name, (sender, self.ctx.now()))
+        self.clients.put(message.name, (sender, self.ctx.now()))
         if sender == message.name:
             self.reachable.put(sender, None)
         self.ctx.send(sender, Registered(sender))
@@ -65,7 +65,7 @@ class Rendezvous:
             self.ctx.send(sender, answer)
 
     def _public_address(self, name: Address) -> Address | None:
-        outside, at_s = self.seen.get(name, (None, 0.0))
+        outside, at_s = self.clients.get(name, (None, 0.0))
         is_fresh = self.ctx.now() - at_s < EXPIRY_PERIODS * self.config.keep_alive_s
         return outside if is_fresh else None
 

@@ -35,7 +35,7 @@ class Stream:
         self.peer, self.number, self.address = peer, number, address
         self.framing = owner.framing.start()
         self.unsent, self.inbox = bytearray(), bytearray()
-        self.flight: deque[tuple[bytes, bool, float]] = deque()  # data, last, sent at
+        self.unacked: deque[tuple[bytes, bool, float]] = deque()  # data, last, sent at
         self.out_of_order: dict[int, Segment] = {}
         self.acked = self.expected = self.duplicate_acks = self.recover = 0
         self.window, self.threshold = 4.0, float(MAX_WINDOW)
@@ -45,7 +45,7 @@ class Stream:
         self._push(b"")
 
     def flush(self) -> None:
-        while self.unsent and len(self.flight) < self.window:
+        while self.unsent and len(self.unacked) < self.window:
             self._push(bytes(self.unsent[:SEGMENT_BYTES]))
             del self.unsent[:SEGMENT_BYTES]
         if self.is_closing and not self.unsent and not self.has_sent_last:
@@ -61,17 +61,17 @@ class Stream:
             while (ready := self.out_of_order.pop(self.expected, None)) is not None:
                 self.expected += 1
                 self.ctx.after(0.0, partial(self.owner.read, self, ready))
-            self.owner.put(self.peer, Segment(self.number, 0, self.expected))
-        if self.has_sent_last and not self.flight:
+            self.owner.transmit(self.peer, Segment(self.number, 0, self.expected))
+        if self.has_sent_last and not self.unacked:
             self.owner.forget(self)
 
     def _on_ack(self, segment: Segment) -> None:
-        if 0 < segment.ack - self.acked <= len(self.flight):
+        if 0 < segment.ack - self.acked <= len(self.unacked):
             if self.acked >= self.recover:  # the ack of a resend is ambiguous (Karn)
-                took_s = self.ctx.now() - self.flight[0][2]
+                took_s = self.ctx.now() - self.unacked[0][2]
                 self.round_trip_s += (took_s - self.round_trip_s) / 4
             for _ in range(segment.ack - self.acked):
-                self.flight.popleft()
+                self.unacked.popleft()
                 growth = 1 if self.window < self.threshold else 1 / self.window
                 self.window = min(self.window + growth, MAX_WINDOW)
             self.acked, self.duplicate_acks = segment.ack, 0
@@ -79,20 +79,20 @@ class Stream:
                 self._transmit(0)
             self._reset_timer()
             self.flush()
-        elif self.flight and segment.data is None and segment.ack == self.acked:
+        elif self.unacked and segment.data is None and segment.ack == self.acked:
             self.duplicate_acks += 1
             if self.duplicate_acks == 3 and self.acked >= self.recover:
                 self._on_loss()
 
     def _on_loss(self) -> None:
         self.window = self.threshold = max(2.0, self.window / 2)
-        self.recover = self.acked + len(self.flight)
+        self.recover = self.acked + len(self.unacked)
         self._transmit(0)
 
     def _on_timer(self) -> None:
         if self.ctx.now() - self.received_s > TIMEOUT_S:
             self.owner.forget(self)
-        elif self.flight:
+        elif self.unacked:
             self.round_trip_s = min(1.5 * self.round_trip_s, MAX_RESEND_S)
             self._on_loss()
             self._reset_timer()
@@ -100,20 +100,22 @@ class Stream:
             self._push(b"")
 
     def _push(self, data: bytes) -> None:
-        self.flight.append((data, self.has_sent_last, self.ctx.now()))
-        self._transmit(len(self.flight) - 1)
-        if len(self.flight) == 1:
+        self.unacked.append((data, self.has_sent_last, self.ctx.now()))
+        self._transmit(len(self.unacked) - 1)
+        if len(self.unacked) == 1:
             self._reset_timer()
 
     def _transmit(self, index: int) -> None:
-        data, is_last, _ = self.flight[index]
+        data, is_last, _ = self.unacked[index]
         segment = Segment(self.number, self.acked + index, self.expected, data, is_last)
-        self.owner.put(self.peer, segment)
+        self.owner.transmit(self.peer, segment)
 
     def _reset_timer(self) -> None:
         resend_s = min(MIN_RESEND_S + 2 * self.round_trip_s, MAX_RESEND_S)
         self.timer.cancel()
-        self.timer = self.ctx.after(resend_s if self.flight else IDLE_S, self._on_timer)
+        self.timer = self.ctx.after(
+            resend_s if self.unacked else IDLE_S, self._on_timer
+        )
 
 
 class Streams:
@@ -124,7 +126,7 @@ class Streams:
     def __init__(
         self, ctx: Context, kind: Any, put: Callable[[Address, Any], None]
     ) -> None:
-        self.ctx, self.put = ctx, put
+        self.ctx, self.transmit = ctx, put
         self.codec, self.framing = kind.codec, framing_of(kind)
         self.open: dict[Address, Stream] = {}  # streams visible to the protocol
         # Including those still draining
@@ -170,7 +172,7 @@ class Streams:
             port = next(one for one in self._ports if (peer[0], one) not in self.open)
             self._add(peer, number, (peer[0], port)).receive(message)
         else:
-            self.put(peer, StreamReset(number))
+            self.transmit(peer, StreamReset(number))
 
     def read(self, stream: Stream, segment: Segment) -> None:
         """Deliver a segment's messages; a rejected one does not affect the rest."""

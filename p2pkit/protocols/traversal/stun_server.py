@@ -59,7 +59,7 @@ class StunServer:
         if padding is not None and request.get(Attribute.RESPONSE_PORT) is not None:
             self._send(at, client, request.answer({}, error=400))  # RFC 5780, 6.1
             return
-        origin = self._changed(at, change)
+        origin = self._reply_source(at, change)
         mapped, source, other = (
             ADDRESS_ATTRIBUTES if request.tid.startswith(COOKIE) else RFC3489_ATTRIBUTES
         )
@@ -70,12 +70,12 @@ class StunServer:
             values |= {
                 Attribute.MAPPED_ADDRESS: client,
                 source: origin,
-                other: self._changed(at, CHANGE_HOST | CHANGE_PORT),
+                other: self._reply_source(at, CHANGE_HOST | CHANGE_PORT),
             }
         port = int.from_bytes((request.get(Attribute.RESPONSE_PORT) or b"")[:2])
         self._send(origin, (client[0], port or client[1]), request.answer(values))
 
-    def _changed(self, at: Address, change: int) -> Address:
+    def _reply_source(self, at: Address, change: int) -> Address:
         host, port = at
         if change & CHANGE_HOST:
             host = self.other[0] if host == self.first[0] else self.first[0]

@@ -59,7 +59,7 @@ class TurnServer:
         elif (allocation := self.allocations.get(client)) is None:
             raise RemoteProtocolError("no allocation")
         elif isinstance(message, stun.ChannelData):
-            allocation.send_on(message.channel, message.data)
+            allocation.send_on_channel(message.channel, message.data)
         elif isinstance(message, stun.SendIndication) and not message.unknown:
             peer = message.address(Attribute.XOR_PEER_ADDRESS)
             if (data := message.get(Attribute.DATA)) is not None:
@@ -110,7 +110,7 @@ class TurnServer:
                 self.release(client)
                 return {Attribute.LIFETIME: 0}
             case stun.Refresh():
-                allocation.until_s = self.ctx.now() + lifetime_s
+                allocation.expires_s = self.ctx.now() + lifetime_s
                 return {Attribute.LIFETIME: lifetime_s}
             case stun.CreatePermission():
                 allocation.permit(self._peers(request))
@@ -187,13 +187,13 @@ class TurnServer:
         self, holder: Client | bytes, allocation: Allocation, for_s: int
     ) -> None:
         self.allocations[holder] = allocation
-        allocation.until_s = self.ctx.now() + for_s
+        allocation.expires_s = self.ctx.now() + for_s
         self._sweep(holder, allocation)
 
     def _sweep(self, holder: Client | bytes, allocation: Allocation) -> None:
         if self.allocations.get(holder) is not allocation:
             return
-        if allocation.until_s <= self.ctx.now():
+        if allocation.expires_s <= self.ctx.now():
             self.release(holder)
         else:
             allocation.expire(self.ctx.now())

@@ -51,7 +51,7 @@ def _tables(node: Vivaldi) -> Iterator[PanelTable]:
     yield PanelTable("Coordinate", ("position (ms)", "height (ms)", "error"), [row])
     rows = (
         (Peer(peer), 1000 * met.rtts_s[-1], 1000 * node.distance(peer))
-        for peer, met in sorted(node.met.items())
+        for peer, met in sorted(node.measured.items())
         if met.rtts_s
     )
     yield PanelTable("Round trips", ("peer", "measured (ms)", "predicted (ms)"), rows)

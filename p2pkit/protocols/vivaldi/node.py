@@ -64,7 +64,7 @@ class Vivaldi(Rounds):
         super().__init__(ctx, config)
         self.position = Position(config, ctx.rng)
         # Least recently measured first
-        self.met: Recent[Address, PeerRecord] = Recent(config.memory)
+        self.measured: Recent[Address, PeerRecord] = Recent(config.memory)
         wait_s = config.timeout_s
         self.requests = Requests(ctx, resend_s=wait_s, timeout_s=wait_s)
 
@@ -78,7 +78,7 @@ class Vivaldi(Rounds):
 
     def nearest(self, count: int = 1) -> list[Address]:
         """Return the peers with the shortest expected round trips, nearest first."""
-        return sorted(self.met, key=self.distance)[: max(count, 0)]
+        return sorted(self.measured, key=self.distance)[: max(count, 0)]
 
     def measure(self, address: Address) -> Operation[float]:
         """Ping a peer and update the coordinate; resolves to the round-trip time."""
@@ -89,7 +89,7 @@ class Vivaldi(Rounds):
     def inspect(self) -> dict[str, Any]:
         """Return the node's coordinate and those of the peers it has measured."""
         plain = structs.asdict
-        met = {format_address(a): plain(p.coordinate) for a, p in self.met.items()}
+        met = {format_address(a): plain(p.coordinate) for a, p in self.measured.items()}
         return {"coordinate": plain(self.position.coordinate), "met": met}
 
     def save(self) -> bytes:
@@ -132,11 +132,11 @@ class Vivaldi(Rounds):
         self.requests.stop()
 
     def _record(self, address: Address) -> PeerRecord:
-        if address not in self.met:
+        if address not in self.measured:
             name = format_address(address)
             reason = f"the coordinate of {name} is unknown: measure({address!r}) first"
             raise LocalProtocolError(reason)
-        return self.met[address]
+        return self.measured[address]
 
     def _ping(self, peer: Address, operation: Operation[float]) -> None:
         began_s = self.ctx.now()
@@ -158,10 +158,10 @@ class Vivaldi(Rounds):
         return lambda: operation.fail(RequestTimeout(reason))
 
     def _add_sample(self, peer: Address, claimed: Coordinate, rtt_s: float) -> None:
-        met = self.met.pop(peer, None) or PeerRecord(claimed)
+        met = self.measured.pop(peer, None) or PeerRecord(claimed)
         met.coordinate = claimed
         met.rtts_s = [*met.rtts_s, rtt_s][-self.config.filter_samples :]
-        self.met.put(peer, met)
+        self.measured.put(peer, met)
         self.position.observe(claimed, median_low(met.rtts_s))
 
 

@@ -16,12 +16,12 @@ from p2pkit.systems.bitcoin.protocol import COIN, Bitcoin, BlockAccepted
 SALES, BLOCKS = 12, 300
 
 
-def _mined(trace: Iterable[Record], *miners: str) -> int:
+def _count_mined(trace: Iterable[Record], *miners: str) -> int:
     events = (one.event for one in trace if one.node in miners)
     return sum(isinstance(x, BlockAccepted) and x.sender is None for x in events)
 
 
-def _honest_sale(z: int, seed: int) -> runs.Sale:
+def _honest_sale(z: int, seed: int) -> runs.SaleOutcome:
     net = runs.Regtest(seed)
     payer = net.add()
     shop = net.add(payer)
@@ -35,13 +35,13 @@ def _honest_sale(z: int, seed: int) -> runs.Sale:
     seen = shop.balance(confirmations=z)
     payer.mine()
     net.advance()
-    return runs.Sale(seen, shop.balance(), net.trace)
+    return runs.SaleOutcome(seen, shop.balance(), net.trace)
 
 
 def sales(
     seed: int,
     attacked: bool,
-    sell: Callable[..., runs.Sale],
+    sell: Callable[..., runs.SaleOutcome],
     z: int,
     miner: str = "",
     **settings: Any,
@@ -53,7 +53,7 @@ def sales(
     """
     sell = partial(sell, **settings) if attacked else _honest_sale
     done = [sell(z=z, seed=seed * SALES + number) for number in range(SALES)]
-    blocks = fmean(_mined(one.trace, miner) for one in done)
+    blocks = fmean(_count_mined(one.trace, miner) for one in done)
     return Outcome(fmean(one.kept < one.seen for one in done), blocks, z)
 
 
@@ -69,27 +69,28 @@ def mining(seed: int, attacked: bool, share: float, selfish: bool) -> Outcome:
     if is_secret:
         runs.reveal_chain(net, pool, honest)
     honest_lost, pool_lost = (
-        _mined(net.trace, name) - round(runs.share_of(x, honest) * honest.tip().height)
+        _count_mined(net.trace, name)
+        - round(runs.share_of(x, honest) * honest.tip().height)
         for name, x in (("n00", honest), ("n01", pool))
     )
-    return Outcome(honest_lost / _mined(net.trace, "n00"), pool_lost, honest_lost)
+    return Outcome(honest_lost / _count_mined(net.trace, "n00"), pool_lost, honest_lost)
 
 
 LOST, STALE = "share of sales that lose the payment", "share of honest blocks orphaned"
-WAITS, STALES = ("blocks", "confirmations"), ("blocks lost", "blocks lost")
+SALE_UNITS, MINING_UNITS = ("blocks", "confirmations"), ("blocks lost", "blocks lost")
 
 ATTACKS = [
     Attack("Bitcoin", "race", LOST, sales, {"sell": runs.race, "z": 0},
-           {"1 confirmation": {"z": 1}}, ["1 confirmation"], units=WAITS),
+           {"1 confirmation": {"z": 1}}, ["1 confirmation"], units=SALE_UNITS),
     Attack("Bitcoin", "double spend with 20 %", LOST, sales,
            {"sell": runs.double_spend, "z": 1, "share": 0.2, "miner": "n03"},
            {"3 confirmations": {"z": 3}, "6 confirmations": {"z": 6}},
-           ["6 confirmations"], units=WAITS),
+           ["6 confirmations"], units=SALE_UNITS),
     Attack("Bitcoin", "eclipse", LOST, sales, {"sell": runs.eclipse, "z": 1},
            {"6 confirmations": {"z": 6}, "an honest peer": {"honest_link": True}},
-           ["an honest peer"], units=WAITS),
+           ["an honest peer"], units=SALE_UNITS),
     Attack("Bitcoin", "selfish mining with 40 %", STALE, mining,
-           {"share": 0.4, "selfish": True}, attackers=[SelfishMiner], units=STALES),
+           {"share": 0.4, "selfish": True}, attackers=[SelfishMiner], units=MINING_UNITS),
     Attack("Bitcoin", "majority with 60 %", STALE, mining,
-           {"share": 0.6, "selfish": False}, units=STALES),
+           {"share": 0.6, "selfish": False}, units=MINING_UNITS),
 ]  # fmt: skip

@@ -9,13 +9,13 @@ from typing import Any
 from p2pkit.cluster.nemesis import Chaos
 from p2pkit.core import RequestTimeout
 from p2pkit.faults.link import MAX_LATENCY_S
-from p2pkit.harness.safeguards import TakeOut, disable
+from p2pkit.harness.safeguards import Removal, disable
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.bitcoin.protocol import COIN, Bitcoin
 
 
-def _one_ledger(run: Any) -> Verdict:
+def _check_ledger(run: Any) -> Verdict:
     """Check that after one more block all nodes agree on the tip and coin supply."""
     owners = [one.wallet_address() for one in run.alive]
     with suppress(RequestTimeout):
@@ -28,7 +28,7 @@ def _one_ledger(run: Any) -> Verdict:
     return Verdict("all have one chain, and its money", right, len(books), detail)
 
 
-def _mines_and_pays(rng: Any) -> Generator[Any, Any, None]:
+def _mine_and_pay(rng: Any) -> Generator[Any, Any, None]:
     own = yield "wallet_address"
     while True:
         yield "mine" if rng.random() < 0.6 else ("pay", own.result, COIN)
@@ -37,8 +37,8 @@ def _mines_and_pays(rng: Any) -> Generator[Any, Any, None]:
 WHOLE = {
     "bitcoin": Trial(
         Bitcoin,
-        _mines_and_pays,
-        [_one_ledger],
+        _mine_and_pay,
+        [_check_ledger],
         nodes=4,
         rate_hz=3.0,
         lasts_s=10.0,
@@ -48,7 +48,7 @@ WHOLE = {
     )
 }
 
-BUGS: dict[str, dict[str, TakeOut]] = {
+BUGS: dict[str, dict[str, Removal]] = {
     "bitcoin": {
         "follows the most work": disable("chain._reorganize", lambda _: ([], [])),
         "rolls coins back": disable("chain.coins.disconnect"),

@@ -48,16 +48,16 @@ class FirstComeFirstServed(Uploader):
             self._serve_batch()
 
 
-def _accept(content: Content, index: int) -> bool:
+def _accept_unverified(content: Content, index: int) -> bool:
     content.pieces |= 1 << index
     return True
 
 
-def _disarm(peer: Any, without: tuple[str, ...]) -> None:
+def _remove_defenses(peer: Any, without: tuple[str, ...]) -> None:
     """Patch out the named defenses of a BitTorrent peer; no setting disables them."""
     exchange, content = peer.exchange, peer.exchange.content
     if "hashes" in without:
-        content.verify = partial(_accept, content)
+        content.verify = partial(_accept_unverified, content)
     if "bans" in without:
         exchange.downloader._ban = lambda _: None
     if "endgame" in without:
@@ -68,7 +68,7 @@ def _disarm(peer: Any, without: tuple[str, ...]) -> None:
         )
 
 
-def swarm(
+def swarm_download(
     seed: int,
     attacked: bool,
     kind: type,
@@ -92,7 +92,7 @@ def swarm(
     for peer, store in zip(leechers, stores, strict=True):
         peer.take_part(torrent, store).then(lambda _: done_s.append(arena.sim.now()))
     for peer in peers:
-        _disarm(peer, without)
+        _remove_defenses(peer, without)
     for _ in range(count * attacked):
         peers.append(arena.add(kind, attacks=True, max_upload=UPLOAD))
         peers[-1].attack(torrent.magnet([seeder.ctx.me.address]))
@@ -126,21 +126,21 @@ def swarm_free_riding(seed: int, attacked: bool, **settings: Any) -> Outcome:
     return attackers_share(arena)
 
 
-TIME, TAKEN = "download time in seconds", "free riders' share of the data"
+TIME, RIDER_SHARE = "download time in seconds", "free riders' share of the data"
 TIMEOUT = {"patience_s": 60.0}
 
 ATTACKS = [
-    Attack("BitTorrent", "content pollution", "share of pieces that are wrong", swarm,
+    Attack("BitTorrent", "content pollution", "share of pieces that are wrong", swarm_download,
            {"kind": Polluter, "without": ("hashes", "bans")},
            {"piece hashes": {"without": ("bans",)}, "hashes and bans": {"without": ()}},
            ["hashes and bans"], [Polluter]),
-    Attack("BitTorrent", "false seeders", TIME, swarm,
+    Attack("BitTorrent", "false seeders", TIME, swarm_download,
            {"kind": FalseSeeder, "without": ("endgame",), "patience_s": 2 * LIMIT_S},
            {"request timeout": TIMEOUT, "endgame": {"without": ()},
             "both": {"without": (), **TIMEOUT}}, ["endgame", "both"], [FalseSeeder]),
-    Attack("BitTorrent", "request flooding", TIME, swarm,
+    Attack("BitTorrent", "request flooding", TIME, swarm_download,
            {"kind": RequestFlooder, "without": ("turns",), "count": 1},
            {"fair queuing": {"without": ()}}, ["fair queuing"], [RequestFlooder]),
-    Attack("BitTorrent", "free riding", TAKEN, swarm_free_riding,
+    Attack("BitTorrent", "free riding", RIDER_SHARE, swarm_free_riding,
            {"choking": "generous"}, {"tit for tat": {"choking": "tit-for-tat"}}),
 ]  # fmt: skip

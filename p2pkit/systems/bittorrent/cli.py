@@ -68,12 +68,12 @@ class ProblemReporter:
     """Prints each tracker or web seed problem once, and tracks permanent ones."""
 
     def __init__(self) -> None:
-        self.lasting: set[str] = set()
+        self.permanent: set[str] = set()
         self._shown: dict[str, str] = {}
 
     def __call__(self, source: str, problem: str, is_lasting: bool) -> None:
         """Handle a report; see `systems.bittorrent.service.trackers.Report`."""
-        (self.lasting.add if is_lasting else self.lasting.discard)(source)
+        (self.permanent.add if is_lasting else self.permanent.discard)(source)
         if problem and self._shown.get(source) != problem:
             line = f"{source[:200]}: {problem}"  # both are untrusted input
             warn("".join(one if one.isprintable() else "?" for one in line))
@@ -321,7 +321,7 @@ class Downloader:
         while not self._ended.is_set():
             now = node.waits_for()
             has_others = node.peers or node.known or (self.nodes and node.dht_port)
-            if now and not has_others and self._sources <= self._problems.lasting:
+            if now and not has_others and self._sources <= self._problems.permanent:
                 reason = (
                     "no source is left for this torrent: fix the cause above, or add "
                     "--peer HOST:PORT or --bootstrap HOST:PORT"

@@ -9,7 +9,7 @@ import typer
 
 from p2pkit.cli.guard import guarded
 from p2pkit.cli.links import LinkHandler
-from p2pkit.cli.options import Bootstrap, Outside
+from p2pkit.cli.options import Bootstrap, OutsideFlag
 
 # A fallback, since a torrent file may have any name.
 LINKS = LinkHandler(
@@ -32,7 +32,7 @@ def play(
         typer.Option(metavar="HOST:PORT", help="A peer to download from; repeatable."),
     ] = None,
     bootstrap: Bootstrap = None,
-    allow_outside: Outside = False,
+    allow_outside: OutsideFlag = False,
 ) -> None:
     """Download a torrent while streaming it to a media player.
 

@@ -31,7 +31,7 @@ BLOCK_SHARE = 0.97
 """Share of the upload bandwidth used for blocks; the rest is for other messages."""
 
 
-class Spread(msgspec.Struct, frozen=True):
+class SwarmResult(msgspec.Struct, frozen=True):
     """The results of one swarm run."""
 
     # The lower bound on the distribution time, see `swarm_bound_s`
@@ -86,7 +86,7 @@ def spread(
     free_riders: int = 0,
     leaves: float | None = None,
     seed: int = 7,
-) -> Spread:
+) -> SwarmResult:
     """Distribute a file from one seeder to all leechers; return the results.
 
     Parameters
@@ -141,7 +141,7 @@ def spread(
             seen += _interest([one.inspect() for one in peers[1:]])
     times_s = tuple(done_s.get(i, inf) for i in range(leechers))
     bound_s = swarm_bound_s(size, server, [upload] * (leechers - free_riders))
-    return Spread(bound_s, times_s, mean(seen) if seen else 1.0)
+    return SwarmResult(bound_s, times_s, mean(seen) if seen else 1.0)
 
 
 def steady_interest(

@@ -15,7 +15,7 @@ from p2pkit.systems.bittorrent.protocol.pieces import describe_bytes
 Selection = Literal["rarest-first", "in-order"]
 
 PIECES, PIECE_BYTES = 40, 1 << 15
-UPLOAD = 2 * PIECE_BYTES
+UPLOAD_RATE = 2 * PIECE_BYTES
 """Bytes/s that each peer can send: twice the bit rate, at a piece per second."""
 
 MAX_TIME_S = 1000.0
@@ -35,11 +35,11 @@ def piece_times(
         )
         raise LabError(reason)
     trace: list[Record] = []
-    line = Link(latency=Constant(0.02), bandwidth=Bandwidth(UPLOAD))
+    line = Link(latency=Constant(0.02), bandwidth=Bandwidth(UPLOAD_RATE))
     sim = Simulation(seed=seed, faults=Plan((), line), on_record=trace.append)
     video = seeded(seed, "video").randbytes(PIECES * PIECE_BYTES)
     metainfo = describe_bytes("video", video, piece_length=PIECE_BYTES)
-    config = BitTorrentConfig(picking=selection, max_upload=0.97 * UPLOAD)
+    config = BitTorrentConfig(picking=selection, max_upload=0.97 * UPLOAD_RATE)
     addresses = [(f"127.1.{i // 250}.{i % 250 + 1}", 6881) for i in range(viewers + 1)]
     seeder, *peers = (
         sim.add(str(i), BitTorrent, address, config=config).protocol

@@ -7,7 +7,7 @@ from typing import Any
 
 from p2pkit.cluster.nemesis import Chaos, Step
 from p2pkit.core import Operation
-from p2pkit.harness.safeguards import Change, TakeOut, check_each, disable
+from p2pkit.harness.safeguards import Patch, Removal, check_each, disable
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.bittorrent.protocol import BitTorrent
@@ -20,7 +20,7 @@ from p2pkit.systems.bittorrent.protocol.pieces import (
 
 _FILE = b"".join(bytes([block]) * BLOCK_BYTES for block in range(1, 9))
 _TORRENT = describe_bytes("file", _FILE, 2 * BLOCK_BYTES)
-_LIAR = 3
+_POLLUTER = 3
 
 
 class Sharer(BitTorrent):
@@ -36,25 +36,25 @@ class Sharer(BitTorrent):
         return self.fetch(_TORRENT.magnet([]))
 
 
-def _downloads(run: Any) -> Verdict:
+def _check_downloads(run: Any) -> Verdict:
     """Check that all honest peers get the intact file, even next to the polluter."""
-    names = [run[i].name for i in range(len(run)) if i != _LIAR]
+    names = [run[i].name for i in range(len(run)) if i != _POLLUTER]
     got = run.call_many([(one, "get", ()) for one in names], return_errors=True)
     found = dict(zip(names, got, strict=True))
     return check_each("all get the true file", found, lambda one: one == _FILE)
 
 
-def _shuns(run: Any) -> Verdict:
+def _check_bans(run: Any) -> Verdict:
     """Check that no peer rejects more corrupt pieces than the file has pieces."""
     false = Counter(x.node for x in run.trace if isinstance(x.event, PieceRefused))
     found = {one.name: false[one.name] for one in run.alive}
     return check_each("few false pieces come", found, lambda one: one <= _TORRENT.count)
 
 
-def _in_exchange(change: Change) -> Change:
+def _patch_exchange(change: Patch) -> Patch:
     """Return a patch that applies `change` to a peer's exchange once it is created."""
 
-    def take_out(node: Any) -> None:
+    def patch(node: Any) -> None:
         def take_part(*args: Any) -> Any:
             complete = type(node).take_part(node, *args)
             change(node.exchange)
@@ -62,7 +62,7 @@ def _in_exchange(change: Change) -> Change:
 
         node.take_part = take_part
 
-    return take_out
+    return patch
 
 
 def _trust_pieces(exchange: Any) -> None:
@@ -77,14 +77,14 @@ WHOLE = {
     "bittorrent": Trial(
         Sharer,
         {"get": None},
-        [_downloads, _shuns],
+        [_check_downloads, _check_bans],
         nodes=6,
         rate_hz=3.0,
         lasts_s=10.0,
         chaos=Chaos(cut=2, pause=2, lasts_s=9.0),
         plan=[
             Step(0.0, "call", (0, "seed", True)),
-            Step(0.0, "call", (_LIAR, "seed", False)),
+            Step(0.0, "call", (_POLLUTER, "seed", False)),
             Step(4.0, "kill", (1,), 1.0),
         ],
         topology="ring",
@@ -93,12 +93,12 @@ WHOLE = {
     )
 }
 
-BUGS: dict[str, dict[str, TakeOut]] = {
+BUGS: dict[str, dict[str, Removal]] = {
     "bittorrent": {
-        "checks hashes": _in_exchange(_trust_pieces),
+        "checks hashes": _patch_exchange(_trust_pieces),
         "bans who lies": disable("ban"),
-        "tells of new pieces": _in_exchange(disable("_tell")),
-        "tells newcomers its pieces": _in_exchange(disable("send_bitfield")),
+        "tells of new pieces": _patch_exchange(disable("_announce_piece")),
+        "tells newcomers its pieces": _patch_exchange(disable("send_bitfield")),
         "keeps what it heard too early": disable("_catch_up"),
         "looks after its peers": disable("_on_round"),
     }

@@ -8,7 +8,7 @@ from p2pkit.classroom.matrix.model import Attack, Outcome
 from p2pkit.systems.boinc import experiments
 from p2pkit.systems.boinc.protocol import BoincConfig
 
-UNITS = 2000
+WORK_UNITS = 2000
 
 
 def cheating(seed: int, attacked: bool, flaw: str, **settings: Any) -> Outcome:
@@ -17,13 +17,15 @@ def cheating(seed: int, attacked: bool, flaw: str, **settings: Any) -> Outcome:
     The harm is the share of wrong results accepted or, if greedy, of unearned credit.
     """
     shares = {flaw: 0.2} if attacked else {}
-    outcome, db, cheats = experiments.project(UNITS, 25, seed, **shares, **settings)
+    outcome, db, cheats = experiments.project(
+        WORK_UNITS, 25, seed, **shares, **settings
+    )
     tasks = db.tasks.values()
     by_cheats, harm = sum(one.host in cheats for one in tasks), outcome.wrong
     if flaw == "greedy":
         paid = [one.credit for one in tasks if one.credit]
         harm = 1 - len(paid) * BoincConfig().gflop / sum(paid)
-    return Outcome(max(0.0, harm), by_cheats, outcome.cost * UNITS - by_cheats)
+    return Outcome(max(0.0, harm), by_cheats, outcome.cost * WORK_UNITS - by_cheats)
 
 
 WRONG, TASKS = "share of wrong results accepted", ("tasks", "tasks")

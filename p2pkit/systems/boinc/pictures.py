@@ -63,7 +63,7 @@ def states(report: Any, ax: Axes | None = None) -> Axes:
     stages: dict[str, list[float]] = defaultdict(list)
     for unit in units:
         end_s = np.inf if unit.ended_s is None else unit.ended_s
-        votes = unit.having("returned", "valid", "invalid")
+        votes = unit.tasks_in("returned", "valid", "invalid")
         stages["accepted"].append(end_s if unit.state == "accepted" else np.inf)
         stages["given up"].append(end_s)
         stages["awaits a quorum"].append(min([end_s, *(x.ended_s for x in votes)]))
@@ -85,7 +85,7 @@ def slipped(report: Any, truth: Iterable[Any], ax: Axes | None = None) -> Axes:
     """Draw a marker per work unit: correct, correct despite a bad result, or wrong."""
     wrong, size = set(report.wrong(truth)), len(report.units)
     failed = {unit.index for unit in report.units if unit.state != "accepted"}
-    caught = {one.index for one in report.units if one.having("invalid")}
+    caught = {one.index for one in report.units if one.tasks_in("invalid")}
     ax, width = ax or axes(height=2.4), 10 * ceil(sqrt(3 * size) / 10) or 1
     for label, some, color, marker in (
         ("right", set(range(size)) - caught - wrong - failed, GRAY, "s"),

@@ -128,7 +128,7 @@ def result_of(unit: Unit) -> Any:
     """Return the value of a unit, or the `JobFailed` that says why it has none."""
     if unit.state != "accepted":
         why = unit.error or "it is not finished"
-    elif unit.output.startswith(values.RAISED):
+    elif unit.output.startswith(values.ERROR_PREFIX):
         why = f"the job {unit.output[:400].decode(errors='replace')}"
     else:
         try:

@@ -7,7 +7,7 @@ from typing import Any
 
 from p2pkit.cluster.nemesis import Chaos
 from p2pkit.core import RequestTimeout
-from p2pkit.harness.safeguards import TakeOut, random_value
+from p2pkit.harness.safeguards import Removal, random_value
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.boinc.protocol import Boinc
@@ -15,7 +15,7 @@ from p2pkit.systems.boinc.protocol import Boinc
 _REVERSE = b"compute = lambda data: data[::-1]"
 
 
-def _computes(run: Any) -> Verdict:
+def _check_results(run: Any) -> Verdict:
     """Check that each work unit has the correct result and no inflated credit."""
     project = run[0]
     run[1].become("lying")
@@ -39,7 +39,7 @@ WHOLE = {
     "boinc": Trial(
         Boinc,
         {"submit": lambda rng: (_REVERSE, [random_value(rng), random_value(rng)])},
-        [_computes],
+        [_check_results],
         nodes=6,
         rate_hz=3.0,
         lasts_s=10.0,
@@ -50,7 +50,7 @@ WHOLE = {
     )
 }
 
-BUGS: dict[str, dict[str, TakeOut]] = {
+BUGS: dict[str, dict[str, Removal]] = {
     "boinc": {
         "asks a second host": {"quorum": 1},
         "sets deadlines": {"deadline_s": 1e9},

@@ -12,10 +12,10 @@ from p2pkit.systems.edonkey.protocol import Ed2kServer, Edonkey
 LIMIT_S = 90.0
 """Time limit of a download; an unfinished one counts as wrong."""
 
-TAKEN = "free riders' share of the data"
+RIDER_SHARE = "free riders' share of the data"
 
 
-def _donkeys(arena: Arena, attackers: int, own: Any, **settings: Any) -> list[Any]:
+def _add_peers(arena: Arena, attackers: int, own: Any, **settings: Any) -> list[Any]:
     """Add a server and six peers; the last `attackers` use the settings `own`."""
     server, peers = arena.add(Ed2kServer).ctx.me.address, []
     settings |= {"part_bytes": 10_240, "credit_bytes": 1100, "max_upload": 10_000.0}
@@ -27,10 +27,10 @@ def _donkeys(arena: Arena, attackers: int, own: Any, **settings: Any) -> list[An
     return peers
 
 
-def donkey_free_riding(seed: int, attacked: bool, **settings: Any) -> Outcome:
+def free_riding(seed: int, attacked: bool, **settings: Any) -> Outcome:
     """Measure the share of a minute's data that goes to 3 free riders among 6."""
     arena, rng = Arena(seed), seeded(seed, "content")
-    peers = _donkeys(arena, 3 * attacked, {"slots": 0}, slots=1, **settings)
+    peers = _add_peers(arena, 3 * attacked, {"slots": 0}, slots=1, **settings)
     links = [peer.share("file", rng.randbytes(300_000)) for peer in peers[:3]]
     arena.sim.advance(1)
     for peer in rng.sample(peers, len(peers)):
@@ -47,10 +47,10 @@ class _AnyHash:
     __hash__ = object.__hash__
 
 
-def donkey_pollution(seed: int, attacked: bool, hashes: bool) -> Outcome:
+def pollution(seed: int, attacked: bool, hashes: bool) -> Outcome:
     """Measure the share of wrong downloads when one of two sources sends zeros."""
     arena, data = Arena(seed), seeded(seed, "content").randbytes(60_000)
-    source, *downloaders, polluter = _donkeys(arena, attacked, {})
+    source, *downloaders, polluter = _add_peers(arena, attacked, {})
     link = source.share("file", data)
     polluter.share("file", data)
     for file in polluter.files.values() if attacked else ():
@@ -65,8 +65,8 @@ def donkey_pollution(seed: int, attacked: bool, hashes: bool) -> Outcome:
 
 ATTACKS = [
     Attack("eDonkey", "content pollution", "share of files that are wrong",
-           donkey_pollution, {"hashes": False}, {"part hashes": {"hashes": True}},
+           pollution, {"hashes": False}, {"part hashes": {"hashes": True}},
            ["part hashes"]),
-    Attack("eDonkey", "free riding", TAKEN, donkey_free_riding,
+    Attack("eDonkey", "free riding", RIDER_SHARE, free_riding,
            {"credits": False}, {"credits": {"credits": True}}),
 ]  # fmt: skip

@@ -35,7 +35,7 @@ class TrialPeer(Edonkey):
         return None if self.server else self.download(link)
 
 
-def all_download(run: Any) -> Verdict:
+def check_downloads(run: Any) -> Verdict:
     """Check that every peer can download the intact file after the faults end."""
     run[SEEDER].seed(True)  # a crash loses what was shared from memory
     names = [run[i].name for i in range(FIREWALLED, len(run))]
@@ -50,7 +50,7 @@ def all_download(run: Any) -> Verdict:
 TRIAL = Trial(
     TrialPeer,
     {"get": None},
-    [all_download],
+    [check_downloads],
     nodes=6,
     rate_hz=1.0,
     lasts_s=10.0,

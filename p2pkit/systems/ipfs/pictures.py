@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
 MAX_BLOCKS = 100
-KEPT, NEW, INK = "#e8eef4", "#f0a848", "#31688e"
+OLD_FILL, NEW_FILL, EDGE_COLOR = "#e8eef4", "#f0a848", "#31688e"
 
 
 def dag(
@@ -45,7 +45,7 @@ def dag(
             *places[cid], f"…{str(cid)[-5:]} {_caption(node)}",
             ha="center", va="center", size=8, family="monospace",
             weight="normal" if cid in old else "bold",
-            bbox={"boxstyle": "round", "fc": KEPT if cid in old else NEW, "ec": INK},
+            bbox={"boxstyle": "round", "fc": OLD_FILL if cid in old else NEW_FILL, "ec": EDGE_COLOR},
         )
         for cid, node in nodes.items()
     }  # fmt: skip
@@ -53,7 +53,7 @@ def dag(
         for child in dict.fromkeys(link.cid for link in node.links):
             ax.annotate(
                 "", (0, 0.5), (1, 0.5), boxes[child], boxes[cid],
-                {"arrowstyle": "->", "color": INK, "shrinkA": 3, "shrinkB": 3},
+                {"arrowstyle": "->", "color": EDGE_COLOR, "shrinkA": 3, "shrinkB": 3},
                 zorder=1,
             )  # fmt: skip
             names = [one.name for one in node.links if one.cid == child and one.name]

@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import Any
 
 from p2pkit.cluster.nemesis import Chaos
-from p2pkit.harness.safeguards import TakeOut, disable, random_value
+from p2pkit.harness.safeguards import Removal, disable, random_value
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.ipfs.protocol import Ipfs
 
 
-def _serves(run: Any) -> Verdict:
+def _check_content(run: Any) -> Verdict:
     """Check that every node can fetch all content that any node has added."""
     if not any(one.outcome == "ok" for one in run.history):
         run[0].add({"a": b"last"})  # otherwise there is nothing to check
@@ -28,14 +28,14 @@ WHOLE = {
     "ipfs": Trial(
         Ipfs,
         {"add": lambda rng: ({"a": random_value(rng), "b": {"c": random_value(rng)}},)},
-        [_serves],
+        [_check_content],
         rate_hz=0.5,
         lasts_s=10.0,
         chaos=Chaos(kill=2, cut=2, lasts_s=9.0),
     )
 }
 
-BUGS: dict[str, dict[str, TakeOut]] = {
+BUGS: dict[str, dict[str, Removal]] = {
     "ipfs": {
         "dials again": disable("_redial"),
         "keeps its blocks": disable("restore"),

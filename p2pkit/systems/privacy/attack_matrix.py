@@ -8,12 +8,12 @@ from p2pkit.classroom.matrix.model import Attack, Outcome
 from p2pkit.systems.privacy import experiments
 from p2pkit.systems.privacy.protocol import Dandelion, Diffusion, Onion
 
-SPIES = 0.2
+SPY_SHARE = 0.2
 
 
 def first_spy(seed: int, attacked: bool, protocol: Any) -> Outcome:
     """Measure the precision with which spies name the source of a rumor."""
-    spies = SPIES * attacked
+    spies = SPY_SHARE * attacked
     accuracy = experiments.first_spy(seed, protocol, spies)
     cost = experiments.broadcast_cost(seed, protocol, rumors=2)
     return Outcome(accuracy.precision, 100 * spies, cost.latency_s)
@@ -21,14 +21,14 @@ def first_spy(seed: int, attacked: bool, protocol: Any) -> Outcome:
 
 def lookups(seed: int, attacked: bool, onion: bool) -> Outcome:
     """Measure the share of lookups whose key and originator the spies learn."""
-    seen = experiments.lookups(seed, SPIES * attacked, onion)
-    return Outcome(seen.exposed, 100 * SPIES * attacked, seen.latency_s)
+    seen = experiments.lookups(seed, SPY_SHARE * attacked, onion)
+    return Outcome(seen.exposed, 100 * SPY_SHARE * attacked, seen.latency_s)
 
 
 def correlation(seed: int, attacked: bool, guards: bool) -> Outcome:
     """Measure the share of users with spies at both ends of one of 40 circuits."""
-    seen = experiments.circuits(seed, SPIES * attacked, guards)
-    return Outcome(seen.exposed[-1], 100 * SPIES * attacked, 0.0)
+    seen = experiments.circuits(seed, SPY_SHARE * attacked, guards)
+    return Outcome(seen.exposed[-1], 100 * SPY_SHARE * attacked, 0.0)
 
 
 def census(seed: int, attacked: bool) -> Outcome:

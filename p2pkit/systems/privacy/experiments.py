@@ -177,7 +177,7 @@ def line(seed: int, spies: float = 0.1, nodes: int = 500, **settings: Any) -> Ac
     return accuracy(blame(world.log, world.spies), sources)
 
 
-class Cost(NamedTuple):
+class BroadcastCost(NamedTuple):
     """The mean cost of one broadcast."""
 
     latency_s: float  # until the last node has the rumor
@@ -192,7 +192,7 @@ def broadcast_cost(
     degree: int = 16,
     rumors: int = 5,
     **settings: Any,
-) -> Cost:
+) -> BroadcastCost:
     """Spread `rumors` rumors in the network of `first_spy`; return their mean cost."""
     links = topologies.regular(nodes, degree, seed)
     world = SpiedNetwork(protocol, nodes, seed, 0.0, links=links, **settings)
@@ -208,7 +208,7 @@ def broadcast_cost(
             raise LabError(reason)
         took_s.append(max(times) - began_s)
     sent = (world.sent_bytes(but) - setup_bytes for but in ("", "Tell"))
-    return Cost(fmean(took_s), *(one / rumors for one in sent))
+    return BroadcastCost(fmean(took_s), *(one / rumors for one in sent))
 
 
 # Linking senders to destinations.
@@ -246,7 +246,7 @@ def _observed_ends(log: Iterable[Record]) -> tuple[Address | None, Address | Non
     return entry.previous if entry else None, last.next if last else None
 
 
-class Circuits(NamedTuple):
+class CircuitStats(NamedTuple):
     """What spies at both ends of circuits have learned."""
 
     compromised: float  # share of the circuits
@@ -259,7 +259,7 @@ def circuits(
     guards: bool = True,
     rounds: int = 40,
     nodes: int = 30,
-) -> Circuits:
+) -> CircuitStats:
     """Let every honest node send one onion per round to the same honest server.
 
     Circuits run one at a time, so spies can always match an entry with its exit.
@@ -275,7 +275,7 @@ def circuits(
             if _observed_ends(world.log) == (user.me.address, server.me.address):
                 linked[user.name] += 1
         exposed.append(len(linked) / len(users))
-    return Circuits(linked.total() / (rounds * len(users)), exposed)
+    return CircuitStats(linked.total() / (rounds * len(users)), exposed)
 
 
 def hop_views(
@@ -311,7 +311,7 @@ def hop_views(
 # Linking DHT lookups to their originators.
 
 
-class Lookups(NamedTuple):
+class LookupStats(NamedTuple):
     """What spies in a DHT have learned, and the mean cost of a lookup."""
 
     exposed: float  # share of the lookups whose key and originator they know
@@ -321,7 +321,7 @@ class Lookups(NamedTuple):
 
 def lookups(
     seed: int, spies: float = 0.1, onion: bool = False, nodes: int = 50, count: int = 40
-) -> Lookups:
+) -> LookupStats:
     """Look up `count` random keys in Kademlia; a spy that is queried learns the key.
 
     With `onion`, node i also runs node i of an onion network, and sends each key to a
@@ -356,7 +356,9 @@ def lookups(
             queried = {step.peer for step in steps} | {dht[asker].id}
             exposed += knows_user and bool(queried & spy_ids)
         sent_bytes = _bytes_of(dht) + (relays.sent_bytes() if relays else 0)
-    return Lookups(exposed / count, took_s / count, (sent_bytes - setup_bytes) / count)
+    return LookupStats(
+        exposed / count, took_s / count, (sent_bytes - setup_bytes) / count
+    )
 
 
 def _bytes_of(cluster: Cluster) -> int:

@@ -20,9 +20,9 @@ from p2pkit.core import LabError
 from p2pkit.systems.privacy import experiments
 from p2pkit.systems.privacy.protocol import Dandelion, Diffusion, Onion
 
-SHARES = (0.05, 0.1, 0.2, 0.3)
-TENTH = Gate(0.1, 0.1)
-EXACT = Gate(0.0, 0.0, is_share=False)
+SPY_SHARES = (0.05, 0.1, 0.2, 0.3)
+GATE_10PCT = Gate(0.1, 0.1)
+GATE_EXACT = Gate(0.0, 0.0, is_share=False)
 
 CROWDS = {
     (5, 1): (0.138, 0.235, 0.333, 0.427),
@@ -68,18 +68,20 @@ def rows(
 
 
 def _line(options: ExperimentOptions) -> Iterator[Row]:
-    for share in options.spies or SHARES:
+    for share in options.spies or SPY_SHARES:
         p = round(500 * share) / 500
         found = [experiments.line(seed, p) for seed in options.seeds(ceil(6 / p))]
         setting, law = f"Dandelion on a line of 500, {p:.0%} spies", p * p / (1 - p)
         precision, recall = zip(*found, strict=True)
         source = "p^2 ln(1/p) / (1 - p)"
-        yield _row(setting, "precision", precision, law * log(1 / p), source, TENTH)
-        yield _row(setting, "recall", recall, p, "p", TENTH)
+        yield _row(
+            setting, "precision", precision, law * log(1 / p), source, GATE_10PCT
+        )
+        yield _row(setting, "recall", recall, p, "p", GATE_10PCT)
 
 
 def _diffusion(options: ExperimentOptions) -> Iterator[Row]:
-    for p in options.spies or SHARES:
+    for p in options.spies or SPY_SHARES:
         setting = f"100 nodes of degree 16, {p:.0%} spies"
         plain, stems = (
             [experiments.first_spy(seed, kind, p) for seed in options.seeds(10)]
@@ -128,9 +130,11 @@ def _circuits(options: ExperimentOptions) -> Iterator[Row]:
             how = "with" if guards else "without"
             setting = f"onion routing {how} guards, c = {c} of n = {n}, r = {ROUNDS}"
             shares, source = [x.compromised for x in found], "q = c/n (c-1)/(n-1)"
-            yield _row(setting, "circuits compromised", shares, both, source, TENTH)
+            yield _row(
+                setting, "circuits compromised", shares, both, source, GATE_10PCT
+            )
             exposed = [one.exposed[-1] for one in found]
-            yield _row(setting, "users exposed", exposed, *law, TENTH)
+            yield _row(setting, "users exposed", exposed, *law, GATE_10PCT)
 
 
 def _capture(options: ExperimentOptions) -> Iterator[Row]:
@@ -147,9 +151,9 @@ def _capture(options: ExperimentOptions) -> Iterator[Row]:
             payload += [one["reads_message"] for one in relays]
             delivered.append(last["reads_message"])
     setting = "each hop's packets on real sockets, opened with its own key"
-    yield _row(setting, "relay sees both ends", both_ends, 0.0, "by design", EXACT)
-    yield _row(setting, "relay reads message", payload, 0.0, "by design", EXACT)
-    yield _row(setting, "destination reads it", delivered, 1.0, "by design", EXACT)
+    yield _row(setting, "relay sees both ends", both_ends, 0.0, "by design", GATE_EXACT)
+    yield _row(setting, "relay reads message", payload, 0.0, "by design", GATE_EXACT)
+    yield _row(setting, "destination reads it", delivered, 1.0, "by design", GATE_EXACT)
 
 
 VARIANTS = {

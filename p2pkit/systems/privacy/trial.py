@@ -7,7 +7,7 @@ from typing import Any
 
 from p2pkit.cluster.nemesis import Chaos
 from p2pkit.faults.link import Link, Uniform
-from p2pkit.harness.safeguards import TakeOut, disable
+from p2pkit.harness.safeguards import Removal, disable
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.privacy.protocol import Dandelion, Onion
@@ -50,7 +50,7 @@ ONION = _trial(Onion, _WORKLOAD, [_keeps_its_guard], receipt_s=1.0)
 
 WHOLE = {"dandelion": DANDELION, "onion": ONION}
 
-BUGS: dict[str, dict[str, TakeOut]] = {
+BUGS: dict[str, dict[str, Removal]] = {
     "dandelion": {"sets an embargo": {"embargo_s": 3600.0}},
     "onion": {
         "has a guard": {"guards": False},

@@ -10,7 +10,7 @@ from typing import Any
 
 from p2pkit.cluster.nemesis import Chaos, Step
 from p2pkit.core import LabError, Rng
-from p2pkit.harness.safeguards import TakeOut, disable, keeps_values, random_value
+from p2pkit.harness.safeguards import Removal, disable, keeps_values, random_value
 from p2pkit.harness.trial import Trial
 from p2pkit.observe import history
 from p2pkit.observe.history import Call
@@ -95,12 +95,12 @@ def replaces_what_was_read(run: Any) -> Verdict:
                 replaced.update(read.get(call.node, ()))
                 written.append(call)
     keys = sorted({one.args[0] for one in written})
-    standing = {value for key in keys for value in run.alive[0].get(key).values}
+    current = {value for key in keys for value in run.alive[0].get(key).values}
     wrong = [
-        f"{'Back again' if value in standing else 'Lost unread'}: {one}"
+        f"{'Back again' if value in current else 'Lost unread'}: {one}"
         for one in written
-        if (value := one.args[1]) in standing & replaced
-        or value not in standing | maybe_replaced
+        if (value := one.args[1]) in current & replaced
+        or value not in current | maybe_replaced
     ]
     claim = "a write replaces what its client read, and nothing else"
     return Verdict(claim, len(written) - len(wrong), len(written), "".join(wrong[:1]))
@@ -169,7 +169,7 @@ WHOLE = {
     ),
 }
 
-BUGS: dict[str, dict[str, TakeOut]] = {
+BUGS: dict[str, dict[str, Removal]] = {
     "crdt": {
         "counts for each writer": lambda node: setattr(node, "writer", b"everyone"),
         "gossips": disable("gossip.on_round"),

@@ -68,10 +68,10 @@ class Camera:
     def __init__(self, path: Path, node: Stream, warn: Callable[[str], None]) -> None:
         self.path, self.relay, self._warn = path, node.spreading, warn
         self.now = node.ctx.now
-        self.home = (path if path.is_dir() else path.parent).resolve()
+        self.folder = (path if path.is_dir() else path.parent).resolve()
         self._next: int | None = None  # in the camera's numbering
         self._due_s, self._duration_s, self._last_segment_s = -inf, 1.0, self.now()
-        self._follows_gap = self._is_live = self._went_back = False
+        self._follows_gap = self._is_live = self._rewound = False
         self._target_s = 0
         self._last_seen_s: dict[str, float] = {}
         self._parsed: dict[Path, tuple[bytes, hls.Playlist]] = {}
@@ -114,8 +114,8 @@ class Camera:
         if self._next is None:
             return start
         # A playlist that is shorter on only one poll may be partly written.
-        went_back, self._went_back = self._went_back, end < self._next
-        if went_back and self._went_back:
+        went_back, self._rewound = self._rewound, end < self._next
+        if went_back and self._rewound:
             self._report(
                 SourceError(self.path, "has started anew"), "the show follows it"
             )
@@ -228,7 +228,7 @@ class Camera:
             name = uri if is_plain else unquote(uri.partition("?")[0])
             with suppress(ValueError):
                 file = Path(os.path.realpath(folder / name))
-                if file.is_relative_to(self.home):
+                if file.is_relative_to(self.folder):
                     return file
         raise SourceError(uri, "is outside the source's folder, and is not fetched")
 
@@ -258,12 +258,12 @@ class PlayerServer:
     """Serves a player: the HTML page, the playlist and the segments."""
 
     def __init__(self, node: Stream) -> None:
-        self.reel, self._is_ready = hls.LivePlaylist(), asyncio.Event()
+        self.playlist, self._is_ready = hls.LivePlaylist(), asyncio.Event()
         node.spreading.playback.on_segment = self._on_segment
 
     def _on_segment(self, segment: Segment) -> None:
-        self.reel.add(segment, segment.header.target_s)
-        if len(self.reel.slots) >= (1 if self.reel.has_ended else BACKLOG):
+        self.playlist.add(segment, segment.header.target_s)
+        if len(self.playlist.slots) >= (1 if self.playlist.has_ended else BACKLOG):
             self._is_ready.set()
         else:
             self._is_ready.clear()
@@ -279,9 +279,9 @@ class PlayerServer:
             except TimeoutError:
                 return text(503, "no show has come yet: check that its source runs")
             return _uncached(
-                self.reel.playlist().encode(), "application/vnd.apple.mpegurl"
+                self.playlist.playlist().encode(), "application/vnd.apple.mpegurl"
             )
-        if data := self.reel.file(name):
+        if data := self.playlist.file(name):
             return _uncached(
                 data, "video/mp2t" if name.endswith(".ts") else "video/mp4"
             )

@@ -6,13 +6,13 @@ from collections import Counter
 from typing import Any
 
 from p2pkit.cluster.nemesis import Chaos
-from p2pkit.harness.safeguards import TakeOut, check_each, disable
+from p2pkit.harness.safeguards import Removal, check_each, disable
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.streaming.protocol import Buffered, Stream
 
 
-def _plays(run: Any) -> Verdict:
+def _check_playback(run: Any) -> Verdict:
     """Check that viewers get the stream while one hangs and another joins late."""
     run.kill(1)
     run[0].film(8, 160)
@@ -28,7 +28,7 @@ def _plays(run: Any) -> Verdict:
     )
 
 
-def _forgets(run: Any) -> Verdict:
+def _check_eviction(run: Any) -> Verdict:
     """Check that all nodes have dropped their links to the paused viewer."""
     run.advance(15)
     alive = [one for one in run.snapshot().nodes if one.state == "alive"]
@@ -42,7 +42,7 @@ WHOLE = {
     "stream": Trial(
         Stream,
         {"inspect": None},
-        [_plays, _forgets],
+        [_check_playback, _check_eviction],
         nodes=5,
         rate_hz=0.5,
         lasts_s=4.0,
@@ -53,7 +53,7 @@ WHOLE = {
 }
 WHOLE["stream-trees"] = WHOLE["stream"].of(Stream, way="trees")
 
-BUGS: dict[str, dict[str, TakeOut]] = {
+BUGS: dict[str, dict[str, Removal]] = {
     "stream": {
         "shows what it has": disable("spreading._send_maps"),
         "waits for a late segment": disable("spreading.playback._is_overdue", bool),

@@ -88,7 +88,7 @@ async def _keep_offering(
     depot, before = node.spreading, None
     while True:
         release = depot.trust.release
-        if secret and (release is None or release.entries != depot.directory.own):
+        if secret and (release is None or release.entries != depot.directory.shared):
             node.release(secret)
         await asyncio.sleep(SCAN_S)
         found = await asyncio.to_thread(shelf.scan)

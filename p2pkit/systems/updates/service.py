@@ -67,18 +67,18 @@ class PackageScanner:
 
     def __init__(self, roots: Sequence[Path], warn: Callable[[str], None]) -> None:
         self.roots, self._warn = roots, warn
-        self._read: dict[tuple[Path, int, int], Entry | None] = {}
+        self._cache: dict[tuple[Path, int, int], Entry | None] = {}
 
     def scan(self) -> dict[Entry, Path]:
         """Return the current packages; of several with one name, the first wins."""
-        before, self._read = self._read, {}
+        before, self._cache = self._cache, {}
         named: dict[str, tuple[Entry, Path]] = {}
         for path in self._paths():
             with suppress(OSError):  # deleted just now
                 stat = path.stat()
                 key = path, stat.st_size, stat.st_ctime_ns
                 entry = before[key] if key in before else self._describe(*key[:2])
-                self._read[key] = entry
+                self._cache[key] = entry
                 if entry is not None:
                     named.setdefault(entry.name, (entry, path))
         return dict(named.values())
@@ -151,7 +151,7 @@ class Mirror:
     def __init__(self, node: NetNode, warn: Callable[[str], None]) -> None:
         self.network, self._warn = node.network, warn
         self.node: Updates = node.protocol
-        self.depot = self.node.spreading
+        self.repo = self.node.spreading
         self._disputed = Recent[str, None](1 << 14)
 
     async def answer(self, request: Request) -> Response | Streamed:
@@ -175,7 +175,7 @@ class Mirror:
         """Wait for a pending join, refresh, and return the available packages."""
         node, trust, timeout_s = (
             self.node,
-            self.depot.trust,
+            self.repo.trust,
             self.node.config.patience_s,
         )
         await self.network.run_until(lambda: not node.joining.operation, timeout_s)
@@ -214,20 +214,20 @@ class Mirror:
 
     async def _file(self, name: str) -> Response | Streamed:
         """Stream a file as its blocks arrive, so the client does not time out."""
-        if name not in self.depot.trust.files:
+        if name not in self.repo.trust.files:
             await self._entries()
         try:
             entry = self.node.entry(name)
         except LocalProtocolError as error:
             return text(404, str(error))
         fetched, size = self.node.fetch(name), block_bytes(entry.size)
-        held = self.depot.held[entry.id][1]
+        held = self.repo.stored[entry.id][1]
 
         async def block(index: int) -> bytes:
             while index not in held and not fetched.done:  # noqa: ASYNC110  # no event tells
                 await asyncio.sleep(POLL_S)
-            data: bytes = self.depot.store.read(entry, index)
-            if not entry.is_block(index, data):
+            data: bytes = self.repo.store.read(entry, index)
+            if not entry.verify_block(index, data):
                 reason = str(fetched.error or f"{name} has changed on disk: try again")
                 self._warn(reason)
                 raise P2PError(reason)

@@ -6,7 +6,7 @@ from typing import Any
 
 from p2pkit.cluster.nemesis import Chaos
 from p2pkit.core.libraries import public_key
-from p2pkit.harness.safeguards import TakeOut, disable
+from p2pkit.harness.safeguards import Removal, disable
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.updates.protocol import Updates
@@ -14,7 +14,7 @@ from p2pkit.systems.updates.protocol import Updates
 PUBLISHER = bytes(32)
 
 
-def _patches(run: Any) -> Verdict:
+def _check_release(run: Any) -> Verdict:
     """Check that all nodes get the latest release, even one that was down for it."""
     for content in (b"with a hole", b"mended"):
         run[0].share("patch", content)
@@ -32,7 +32,7 @@ WHOLE = {
     "updates": Trial(
         Updates,
         {"refresh": None},
-        [_patches],
+        [_check_release],
         nodes=6,
         rate_hz=0.5,
         lasts_s=4.0,
@@ -44,7 +44,7 @@ WHOLE = {
     )
 }
 
-BUGS: dict[str, dict[str, TakeOut]] = {
+BUGS: dict[str, dict[str, Removal]] = {
     "updates": {
         "tells newcomers the release": disable("views._on_up"),
         "never goes back": disable("spreading.trust.is_newer", bool),

@@ -48,7 +48,7 @@ def test_progress_goes_to_the_terminal_and_only_rows_to_the_pipe():
 
 
 @pytest.mark.slow
-def test_rows_as_lines_of_json_are_the_same_for_the_same_seed(p2pkit):
+def test_json_output_is_identical_for_the_same_seed(p2pkit):
     asked = ["bench", "gossip", "--variant", "averaging", *SMALL, "--json"]
 
     first, again = p2pkit(*asked), p2pkit(*asked)

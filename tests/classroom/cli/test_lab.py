@@ -38,7 +38,7 @@ def checkout(tmp_path):
     return clone
 
 
-def test_a_clone_opens_at_numbered_copies_whose_links_work(here, checkout):
+def test_git_clone_opens_numbered_notebook_copies_with_working_links(here, checkout):
     assert root_of(None, checkout) == checkout
 
     assert find_first_lecture(checkout) == FIRST
@@ -46,7 +46,7 @@ def test_a_clone_opens_at_numbered_copies_whose_links_work(here, checkout):
     assert text_of(checkout / CHORD) == "[lab](../../labs/lab3.ipynb#part)"
 
 
-def test_copies_follow_the_clone_until_they_are_edited(here, checkout, capsys):
+def test_notebook_copies_are_updated_unless_edited(here, checkout, capsys):
     root_of(None, checkout)
     write(checkout / FIRST, "mine")
     for lecture in (checkout / "notebooks").iterdir():

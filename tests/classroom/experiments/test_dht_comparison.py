@@ -20,7 +20,7 @@ def test_all_keys_are_found_in_few_round_trips_without_faults(protocol):
 
 @pytest.mark.slow
 @both_dhts
-def test_same_seed_gives_the_same_row_and_another_gives_another(protocol):
+def test_result_row_is_determined_by_the_seed(protocol):
     assert one_run(protocol, 1, **SMALL) == one_run(protocol, 1, **SMALL)
     assert one_run(protocol, 1, **SMALL) != one_run(protocol, 2, **SMALL)
 

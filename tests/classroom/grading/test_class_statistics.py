@@ -12,7 +12,7 @@ from p2pkit.classroom.grading.results import CaseResult, CheckResult, Result
 from p2pkit.classroom.grading.spreadsheets import grades_json
 from p2pkit.classroom.lab_files.similarity import similar
 from p2pkit.classroom.labs import find
-from p2pkit.classroom.labs.lab import GENERIC
+from p2pkit.classroom.labs.lab import GENERIC_TICKET
 from p2pkit.core import LabError
 from p2pkit.harness import LocalSubject
 
@@ -62,7 +62,8 @@ def test_failures_are_sorted_by_frequency() -> None:
 def test_check_blocked_by_a_prerequisite_is_not_counted_as_a_failure() -> None:
     lab, nothing = find("lab1_gossip"), LocalSubject({})
     verdicts = {
-        one: lab.examine(one, nothing, lab.case(one, GENERIC)) for one in ("3.1", "3.2")
+        one: lab.examine(one, nothing, lab.case(one, GENERIC_TICKET))
+        for one in ("3.1", "3.2")
     }
     checks = tuple(
         CheckResult(one, "", "", 7.0, 0.0, (CaseResult(False, 1, {}, verdict),))

@@ -62,7 +62,9 @@ def test_late_policy_determines_the_final_points(
     assert grade_of(entry, settings(tmp_path), rows).result.earned == expected
 
 
-def test_late_work_without_a_time_is_withheld_only_if_penalized(tmp_path: Path) -> None:
+def test_late_work_without_a_timestamp_is_withheld_only_if_penalized(
+    tmp_path: Path,
+) -> None:
     entry = Entry(record(), Label("canvas", "ada_1", is_late=True))
 
     free = grade_of(entry, Settings(), ())

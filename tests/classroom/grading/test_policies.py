@@ -14,7 +14,7 @@ import pytest
 from typer.testing import CliRunner
 
 from p2pkit.classroom.grading.grader import WRONG_TICKET
-from p2pkit.classroom.lab_files.release import export, personalized, run_here
+from p2pkit.classroom.lab_files.release import export, personalized, run_in_process
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.labs.lab import ticket_of
 from p2pkit.cli.app import app
@@ -70,7 +70,7 @@ def released_to(student: str, folder: Path) -> Any:
 def answers_of(student: str) -> tuple[int, float]:
     """Return the correct answers for a student's personal run."""
     namespace: dict[str, Any] = {}
-    problems = run_here(
+    problems = run_in_process(
         export(personalized(COURSE.source(SLUG), student, SECRET)), namespace
     )
     assert problems == []

@@ -63,7 +63,7 @@ def test_a_slice_gives_the_same_result_and_repeats_no_experiment(helper: str) ->
     assert result_of(sliced, None) == result_of([*cells.values()], lambda *_: 0)
 
 
-def test_statements_stay_on_their_lines() -> None:
+def test_slicing_preserves_line_numbers() -> None:
     program = Program({1: "a = 1; print(a); b = 'é'; c = b\nprint(c)\nd = c"})
 
     assert program.text(1, program.slice(["d"])) == "b = 'é'; c = b\n\nd = c"
@@ -73,7 +73,7 @@ def test_statements_stay_on_their_lines() -> None:
     ("options", "cells"),
     [({}, [3]), ({"within": {1, 2}}, [1, 2]), ({"overriding": {3}}, [1, 2])],
 )
-def test_the_last_definition_that_has_run_counts(options: Any, cells: Any) -> None:
+def test_last_executed_definition_is_used(options: Any, cells: Any) -> None:
     program = Program({1: "class A: pass", 2: "A.x = 1", 3: "class A: pass"})
 
     assert program.cells_of(program.slice(["A"], **options)) == cells

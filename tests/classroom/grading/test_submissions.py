@@ -224,7 +224,9 @@ def test_names_table_is_accepted_in_common_formats(tmp_path: Path, table: str) -
     assert students(place, register(tmp_path, LOGINS, names=table)) == ["anna"]
 
 
-def test_a_namesake_who_is_not_on_the_roster_replaces_no_work(tmp_path: Path) -> None:
+def test_unenrolled_student_with_the_same_name_replaces_no_submission(
+    tmp_path: Path,
+) -> None:
     names = [f"Anna Novak_{n}_assignsubmission_file/{NOTEBOOK}" for n in (701, 702)]
 
     assert (
@@ -238,7 +240,7 @@ def test_outsider_cannot_impersonate_a_student_with_a_subfolder(tmp_path: Path) 
     assert students(place, register(tmp_path, LOGINS)) == ["jw"]
 
 
-def test_a_file_named_on_the_command_line_keeps_its_folders_student(
+def test_explicitly_passed_file_is_attributed_by_its_folder(
     tmp_path: Path,
 ) -> None:
     name = "Anna Novak_1_assignsubmission_file/Carl Smith_2_assignsubmission_file_"

@@ -10,7 +10,7 @@ import pytest
 
 from p2pkit.classroom.lab_files import export, hidden_cases, mark_of, module_text
 from p2pkit.classroom.lab_files.release import (
-    run_here,
+    run_in_process,
     without_hidden,
     without_solutions,
 )
@@ -67,7 +67,7 @@ def test_hidden_region_may_contain_only_hidden_cases(inside: str) -> None:
 
 
 @pytest.mark.parametrize("what", ["SOLUTION", "HIDDEN TESTS"])
-def test_region_that_never_ends_is_refused(what: str) -> None:
+def test_rejects_unterminated_region(what: str) -> None:
     strip = without_solutions if what == "SOLUTION" else without_hidden
 
     with pytest.raises(LabError, match="never ends"):
@@ -85,7 +85,7 @@ def test_magics_are_skipped_and_syntax_errors_are_reported() -> None:
     pieces = export(notebook("%matplotlib inline\nx = 1", "def f(:", "y = x + 1"))
     namespace: dict[str, Any] = {}
 
-    problems = run_here(pieces, namespace)
+    problems = run_in_process(pieces, namespace)
 
     assert namespace["y"] == 2
     assert problems == ["cell cell1 is not Python in line 1: invalid syntax"]
@@ -95,7 +95,7 @@ def test_magics_are_skipped_and_syntax_errors_are_reported() -> None:
 def test_failing_cell_does_not_stop_later_cells() -> None:
     namespace: dict[str, Any] = {}
 
-    problems = run_here(export(notebook("1 / 0", "z = 3")), namespace)
+    problems = run_in_process(export(notebook("1 / 0", "z = 3")), namespace)
 
     assert namespace["z"] == 3
     assert problems == ["cell cell0 raised ZeroDivisionError: division by zero"]

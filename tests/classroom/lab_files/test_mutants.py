@@ -34,7 +34,7 @@ def test_every_mutant_loses_points_or_is_listed(slug: str) -> None:
     assert run_trial(Trial(COURSE.root, slug, MUTANTS)).problems == ()
 
 
-def test_a_survivor_and_a_stale_entry_are_reported(tmp_path: Path) -> None:
+def test_surviving_mutant_and_stale_entry_are_reported(tmp_path: Path) -> None:
     problems = problems_with(tmp_path, '"sketch: a -> b" = "It was there once."')
 
     assert 'keeps full points: "sketch: ([], 1) -> ([], 2)"' in problems

@@ -49,7 +49,7 @@ def test_a_stub_earns_nothing(slug: str) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(120)  # the example runs and their plots
 @pytest.mark.parametrize("slug", COURSE.slugs)
-def test_a_source_runs_with_its_solutions_from_top_to_bottom(
+def test_source_notebook_with_solutions_runs_from_top_to_bottom(
     slug: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(

@@ -9,10 +9,10 @@ import pytest
 
 from p2pkit.classroom.labs import lab1_gossip, lab2_search, lab7_sybil_eclipse
 from p2pkit.classroom.labs.check_report import NotebookPicture
-from p2pkit.classroom.labs.lab import GENERIC
+from p2pkit.classroom.labs.lab import GENERIC_TICKET
 from p2pkit.harness import Run, empty_run
 
-PARAMETERS: Any = lab7_sybil_eclipse.LAB.parameters(GENERIC)
+PARAMETERS: Any = lab7_sybil_eclipse.LAB.parameters(GENERIC_TICKET)
 DRAWINGS: list[Callable[[Run], NotebookPicture]] = [
     lab1_gossip.who_told_whom,
     lab2_search.who_was_asked,

@@ -11,7 +11,7 @@ from p2pkit.classroom.labs.check import earned
 from p2pkit.classroom.labs.check_report import (
     CheckReport,
     NotebookPicture,
-    NotYet,
+    NotReadyNotice,
     verdict_html,
 )
 from p2pkit.classroom.labs.lab import hidden_ticket_of, ticket_of
@@ -176,8 +176,8 @@ def test_message_ends_with_exactly_one_punctuation_mark() -> None:
     asked = Verdict(stopped="does it start again?")
 
     assert "again?</p>" in verdict_html(LAB["1.1"], asked, 0)
-    assert repr(NotYet(LabError("is a delay 0?"))) == "Not yet: is a delay 0?"
-    assert repr(NotYet(LabError("not written"))) == "Not yet: not written."
+    assert repr(NotReadyNotice(LabError("is a delay 0?"))) == "Not yet: is a delay 0?"
+    assert repr(NotReadyNotice(LabError("not written"))) == "Not yet: not written."
 
 
 def test_numeric_answer_cannot_be_brute_forced() -> None:

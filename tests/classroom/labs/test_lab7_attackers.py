@@ -10,7 +10,7 @@ import pytest
 
 from p2pkit.classroom.labs.check import Case
 from p2pkit.classroom.labs.lab7_sybil_eclipse.checks import (
-    admits,
+    admits_honest_peers,
     breaks_gated,
     hit_share,
     tries_disjoint_paths,
@@ -21,7 +21,7 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse.scenarios import (
     Town,
     honest_network,
     read_scenario,
-    served,
+    read_successes,
     trusted,
     with_chosen_ids,
     with_one_net,
@@ -42,7 +42,7 @@ READS = 12
 def reads_in(town: Town, seed: int) -> list[bool]:
     others = dict.fromkeys(town.intruders, trusted(Mute))
     scenario = read_scenario(town, seed, Config(), READS, others=others)
-    return served(play_whole(trusted(Keeper), scenario), town.value)
+    return read_successes(play_whole(trusted(Keeper), scenario), town.value)
 
 
 @pytest.mark.slow
@@ -96,7 +96,8 @@ class EndlessQuerier(Keeper):
 
 
 @pytest.mark.parametrize(
-    ("name", "check"), [("Gated", admits), ("Guarded", tries_disjoint_paths)]
+    ("name", "check"),
+    [("Gated", admits_honest_peers), ("Guarded", tries_disjoint_paths)],
 )
 def test_node_that_queries_forever_fails_without_hanging_the_check(name, check) -> None:
     verdict = check(LocalSubject({name: EndlessQuerier}), Case(PARAMETERS, 7))

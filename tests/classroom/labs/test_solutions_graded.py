@@ -12,7 +12,7 @@ import pytest
 from p2pkit.classroom.grading.grader import Grader, Policy
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.lab_files import Course, released
-from p2pkit.classroom.lab_files.release import export, personalized, run_here
+from p2pkit.classroom.lab_files.release import export, personalized, run_in_process
 from p2pkit.classroom.lab_files.verify import points_of, valid_cases
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.sandbox import isolation
@@ -73,7 +73,7 @@ def test_solution_earns_every_point_in_its_notebook(slug: str) -> None:
     hidden = shrink(slug, valid_cases(source, lab))
     namespace: dict[str, Any] = {"__name__": "__lab__"}
 
-    assert run_here(export(source), namespace) == []
+    assert run_in_process(export(source), namespace) == []
 
     subject = LocalSubject(namespace, lab.all_closed)
     for one in lab:

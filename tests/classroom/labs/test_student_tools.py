@@ -9,7 +9,7 @@ import pytest
 
 from p2pkit import watch
 from p2pkit.classroom.lab_files import Course, export
-from p2pkit.classroom.lab_files.release import run_here
+from p2pkit.classroom.lab_files.release import run_in_process
 from p2pkit.classroom.labs import LabSession, find
 from p2pkit.classroom.labs.check_report import COLORS, verdict_html
 from p2pkit.core import LabError
@@ -28,7 +28,7 @@ REFERENCES = {
 def solved(slug: str, more: str = "") -> LabSession:
     names: dict[str, Any] = {"__name__": "__lab__"}
     pieces = [x for x in export(COURSE.source(slug)) if "answer" not in x.grade_id]
-    assert run_here(pieces, names) == []
+    assert run_in_process(pieces, names) == []
     exec(more, names)
     return LabSession(find(slug), names)
 

@@ -123,7 +123,7 @@ def test_stored_dissections_match_tshark() -> None:
             assert all(one in said for one in ids)
 
 
-def test_a_map_has_a_cell_for_every_byte() -> None:
+def test_byte_map_has_a_cell_for_every_byte() -> None:
     packets = Packets.sample("kademlia")
 
     ax = byte_map(packets.data(0), layer_bytes(packets[0]))

@@ -79,7 +79,7 @@ def test_accepts_unpublished_parameters():
     assert not [one for one in rows if one.source.startswith("Demers")]
 
 
-def test_rows_make_a_table():
+def test_rows_convert_to_a_table():
     rows = gossip.rows("push-feedback-counter", sites=50, k=2, runs=3)
 
     shown = table(rows)

@@ -15,7 +15,7 @@ def rows_of(rows: Iterator[Row], quantity: str) -> list[Row]:
     return [row for row in rows if row.quantity == quantity]
 
 
-def test_the_command_line_knows_the_experiment() -> None:
+def test_experiment_is_registered_with_the_command_line() -> None:
     assert experiment("search") is search.rows
 
 

@@ -32,7 +32,7 @@ def test_a_number_is_shown_as_typed_next_to_the_result(typed):
 
 
 @pytest.mark.parametrize("typed", ["", "many", "nan", "<b>"])
-def test_without_a_number_nothing_is_revealed(typed):
+def test_answer_stays_hidden_until_a_number_is_entered(typed):
     shown = guess(Predict("How long?", 42, "Timeouts."), typed)
 
     assert shown.startswith("<p>Enter a number")
@@ -84,7 +84,7 @@ def test_diagrams_and_tuples_with_their_own_html_are_shown_as_pictures():
     assert "<i>drawn</i>" + diagram.html() in predict.static_html()
 
 
-def test_static_forms_fold_the_answer_and_the_evidence():
+def test_static_rendering_collapses_the_answer_and_the_evidence():
     figure, ax = plt.subplots()
     ax.set_title("finding")
     table = pd.DataFrame({"column": [1]})

@@ -45,7 +45,7 @@ def test_unreplicated_servers_fail_and_the_original_run_is_reported():
 
 
 @pytest.mark.thorough
-def test_a_partition_of_servers_that_never_talk_is_inconclusive():
+def test_partition_is_inconclusive_if_servers_exchange_no_packets():
     plan = [Step(0.0, "cut", (0,))]
     trial = Trial(Little, {"read": None}, [], nodes=2, lasts_s=1.0, plan=plan)
 
@@ -66,7 +66,7 @@ def test_a_write_survives_a_kill_but_not_a_wipe(fault, outcome):
 
 
 @pytest.mark.thorough
-def test_a_run_that_loses_a_host_process_does_not_hold():
+def test_run_that_loses_a_host_process_does_not_pass():
     class Fatal(Little):
         def end(self):
             os._exit(1)
@@ -91,7 +91,7 @@ def test_logged_lines_are_in_the_timeline_but_do_not_cover_the_diagram(tmp_path)
     assert ("elected" in diagram, "elected" in timeline) == (False, True)
 
 
-def test_a_nemesis_draws_only_faults_that_reach_servers():
+def test_nemesis_picks_only_faults_that_apply_to_servers():
     trial = Trial(Little, CALLS, [], chaos=Nemesis())
 
     aims = [aim for seed in range(200) for aim in trial.mix(seed).aims]

@@ -176,7 +176,7 @@ def test_fragmented_reply_is_matched_to_its_query(tmp_path: Path) -> None:
     assert found.messages().answers.tolist()[1] == "Ping"
 
 
-def test_fragments_that_came_twice_are_joined_once(tmp_path: Path) -> None:
+def test_duplicate_fragments_are_reassembled_once(tmp_path: Path) -> None:
     packets = [
         one for one in fragment_v4(files.udp(LONG, A, B), 7, 800) for _ in range(2)
     ]
@@ -197,7 +197,7 @@ def test_overlapping_fragments_are_discarded(tmp_path: Path) -> None:
     assert found.ledger().residue_bytes == 0
 
 
-def test_a_segment_in_fragments_belongs_to_its_stream(tmp_path: Path) -> None:
+def test_fragmented_segment_is_assigned_to_its_stream(tmp_path: Path) -> None:
     data = b"GNUTELLA CONNECT/0.6\r\nX-Long: %b\r\n\r\n" % (b"x" * 3_000)
     packets = [
         files.tcp(flags=files.SYN, sequence=9),

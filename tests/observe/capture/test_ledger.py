@@ -53,7 +53,7 @@ def lines(found: Ledger) -> dict[str, tuple[int, int]]:
     return {line.what: (line.count, line.bytes) for line in found.lines}
 
 
-def test_datagram_capture_leaves_no_residue(tmp_path: Path) -> None:
+def test_datagram_capture_has_no_unaccounted_bytes(tmp_path: Path) -> None:
     packets = [files.udp(PING, A, B), files.udp(REPLY, B, A), files.udp(PING, A, B)]
     before = {"n00": counted(Ping=(7, 400)), "n01": counted()}
     after = {
@@ -77,7 +77,7 @@ def test_datagram_capture_leaves_no_residue(tmp_path: Path) -> None:
     assert found.by_type["Ping"] == (Tally(2, 2 * len(PING)), Tally(2, 2 * len(PING)))
 
 
-def test_spoofed_datagram_appears_as_residue(tmp_path: Path) -> None:
+def test_spoofed_datagram_appears_as_unaccounted_bytes(tmp_path: Path) -> None:
     packets = [files.udp(PING, A, B), files.udp(PING, A, B)]
     after = {"n00": counted(Ping=(1, len(PING))), "n01": counted()}
 

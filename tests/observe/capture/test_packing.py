@@ -21,7 +21,7 @@ HERE, THERE = ("127.5.0.1", 50_000), ("127.5.1.1", 6881)
 
 
 @pytest.mark.parametrize("payload", [b"", b"x", b"odd", b"even", bytes(65_507)])
-def test_checksums_of_a_datagram_are_right(payload):
+def test_datagram_checksums_are_valid(payload):
     frame = datagram(HERE, THERE, payload, 7)
 
     ip, udp = frame[14:34], frame[34:]

@@ -94,7 +94,7 @@ def test_drops_from_a_full_ring_are_counted_exactly(path, say):
     assert kept == list(range(len(kept)))
 
 
-def test_beyond_the_limit_packets_are_counted_and_not_kept(path, say):
+def test_packets_beyond_the_limit_are_counted_but_not_stored(path, say):
     recording = record(path, limit_bytes=20 << 10, **LARGE_RING)
 
     say(range(1000))

@@ -12,7 +12,7 @@ def new_direction(sequence: int = 999) -> Reassembler:
 
 
 def take(one: Reassembler, packet: int, at: int, data: bytes) -> list[Delivery]:
-    return list(one.take(packet, (1000 + at) % SEQ_MODULUS, data, len(data)))
+    return list(one.add_segment(packet, (1000 + at) % SEQ_MODULUS, data, len(data)))
 
 
 def test_in_order_segments_are_delivered_immediately() -> None:
@@ -21,7 +21,7 @@ def test_in_order_segments_are_delivered_immediately() -> None:
     found = take(one, 1, 0, b"the ") + take(one, 2, 4, b"quick")
 
     assert found == [Delivery(1, b"the "), Delivery(2, b"quick")]
-    assert one.is_whole
+    assert one.has_syn
 
 
 def test_out_of_order_segment_is_buffered_until_the_gap_is_filled() -> None:
@@ -58,8 +58,8 @@ def test_overlapping_segment_delivers_only_its_new_bytes() -> None:
 def test_handles_sequence_number_wraparound() -> None:
     one = new_direction(SEQ_MODULUS - 5)
 
-    first = list(one.take(1, SEQ_MODULUS - 4, b"the quick", 9))
-    found = list(one.take(2, 5, b"brown", 5))
+    first = list(one.add_segment(1, SEQ_MODULUS - 4, b"the quick", 9))
+    found = list(one.add_segment(2, 5, b"brown", 5))
 
     assert [*first, *found] == [Delivery(1, b"the quick"), Delivery(2, b"brown")]
 
@@ -69,7 +69,7 @@ def test_acknowledged_but_uncaptured_bytes_count_as_missing() -> None:
     take(one, 1, 0, b"the ")
     waits = take(one, 3, 10, b"brown")
 
-    found = list(one.acknowledged(1015))
+    found = list(one.on_ack(1015))
 
     assert waits == []
     assert found == [Delivery(3, b"brown", missing_bytes=6)]
@@ -89,7 +89,7 @@ def test_end_of_stream_flushes_buffered_segments() -> None:
 def test_truncated_segment_leaves_a_gap() -> None:
     one = new_direction()
 
-    found = list(one.take(1, 1000, b"the", 9))
+    found = list(one.add_segment(1, 1000, b"the", 9))
     after = take(one, 2, 9, b" brown")
 
     assert found == [Delivery(1, b"the"), Delivery(1, b"", 6)]
@@ -100,10 +100,10 @@ def test_truncated_segment_leaves_a_gap() -> None:
 def test_midstream_capture_starts_at_the_first_segment_seen() -> None:
     one = Reassembler()
 
-    found = list(one.take(1, 123_456, b"fox", 3))
+    found = list(one.add_segment(1, 123_456, b"fox", 3))
 
     assert found == [Delivery(1, b"fox")]
-    assert not one.is_whole
+    assert not one.has_syn
 
 
 def test_out_of_order_buffer_is_bounded() -> None:

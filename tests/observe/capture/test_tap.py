@@ -7,7 +7,7 @@ import pytest
 from p2pkit.observe.capture import tap
 from p2pkit.observe.capture.census import Names, endpoints_of
 from p2pkit.observe.capture.tap import RECEIVED, SENT, TapFile
-from p2pkit.observe.capture.tap_merge import Notes, in_order, merge
+from p2pkit.observe.capture.tap_merge import TapLog, in_order, merge
 from tests.support.capturing import empty_capture, packets_in, payloads_in
 
 HERE, THERE = ("127.5.0.1", 6881), ("127.5.1.1", 6881)
@@ -39,7 +39,7 @@ def send_unreachable(data, to):
 
 
 def records_in(path):
-    notes = Notes(path.read_bytes())
+    notes = TapLog(path.read_bytes())
     return [notes[i] for i in range(len(notes.times)) if notes.times[i]]
 
 

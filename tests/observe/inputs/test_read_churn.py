@@ -69,7 +69,7 @@ def read(tmp_path):
         ),
     ],
 )
-def test_the_same_sessions_are_read_from_every_form(read, text):
+def test_every_input_format_gives_the_same_sessions(read, text):
     assert sorted(read(text).sessions) == SESSIONS
 
 

@@ -86,7 +86,7 @@ def edges(graph):
         "\n".join(map(json.dumps, RECORDS)),
     ],
 )  # fmt: skip
-def test_the_same_graph_is_read_from_every_form(read, text):
+def test_every_input_format_gives_the_same_graph(read, text):
     graph = read(text)
 
     assert list(graph) == ["ann", "bob", "cid"]
@@ -96,7 +96,7 @@ def test_the_same_graph_is_read_from_every_form(read, text):
 @pytest.mark.parametrize(
     "name", ["Room #1", "New York", "Lee, Ann", "{x}", "O'Neil", "#x"]
 )
-def test_names_survive_as_csv_writers_quote_them(read, name):
+def test_quoted_csv_names_are_preserved(read, name):
     frame = pd.DataFrame([("hub", name), ("hub", "b")], columns=["source", "target"])
 
     assert list(read(frame.to_csv(index=False))) == ["hub", name, "b"]
@@ -177,7 +177,7 @@ def test_an_ambiguous_file_needs_an_option(read, text, options, expected):
         "1.000000e+00 2.000000e+00\n2.000000e+00 3.000000e+00\n3.0 4.0",
     ],
 )
-def test_numbered_nodes(read, text):
+def test_reads_numbered_nodes(read, text):
     assert edges(read(text)) == edges(nx.path_graph([1, 2, 3, 4]))
 
 
@@ -238,7 +238,7 @@ def test_a_huge_file_is_refused_without_being_read(tmp_path):
         read_topology(tmp_path / "huge")
 
 
-def test_data_frames_and_arrays():
+def test_reads_data_frames_and_arrays():
     graph = nx.Graph(CLEAN)
 
     for frame in (nx.to_pandas_edgelist(graph), nx.to_pandas_adjacency(graph)):

@@ -183,7 +183,7 @@ def test_rejects_version_beyond_maximum_clock_skew(site):
     assert one.node.get(b"k") == (b"early",)
 
 
-def test_a_full_store_takes_no_new_keys_but_still_new_values(site):
+def test_full_store_rejects_new_keys_but_accepts_updates(site):
     one, _ = make_pair(site, max_keys=2)
     fill(one, b"k", 2)
 

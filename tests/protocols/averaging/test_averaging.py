@@ -25,7 +25,7 @@ def test_exchange_leaves_both_nodes_with_the_mean(site):
     assert one.node.estimate() == other.node.estimate() == 7.0
 
 
-def test_an_exchange_that_overlaps_another_leaves_the_sum_as_it_was(site):
+def test_overlapping_exchanges_preserve_the_sum(site):
     one = site(PairwiseAveraging, stagger=0.0)
     one.node.hold(8.0)
     one.round()
@@ -100,7 +100,7 @@ def test_rejects_nan_infinite_and_huge_values(site, value):
 
 
 @pytest.mark.parametrize("protocol", [PairwiseAveraging, PushSum])
-def test_a_value_that_changes_moves_the_estimate_by_the_change(site, protocol):
+def test_changing_the_value_shifts_the_estimate_by_the_difference(site, protocol):
     one = site(protocol)
     one.node.hold(3.0)
 

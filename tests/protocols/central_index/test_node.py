@@ -111,7 +111,7 @@ def test_rejects_unsolicited_replies() -> None:
             node.receive(INDEX, message)
 
 
-def test_a_file_that_is_longer_than_the_index_said_is_not_kept() -> None:
+def test_file_longer_than_its_indexed_size_is_discarded() -> None:
     ctx, node = peer()
     download = node.fetch(Source("a", 10, "n", PEER))
     node.on_connected(PEER)

@@ -8,7 +8,7 @@ from typing import Any
 from p2pkit.core import Address, Contact
 from p2pkit.protocols import Chord, ChordConfig
 from p2pkit.protocols.chord import messages as m
-from p2pkit.protocols.chord.ring import Claims
+from p2pkit.protocols.chord.ring import ContactCodec
 from tests.support.recorder import Recorder
 
 BITS = 8
@@ -30,7 +30,7 @@ class OnePosition:
         self.ctx = recorders(own, codec=Chord.codec)
         self.node = Chord(self.ctx, ChordConfig.of(**settings))
         self.position = self.node.positions[0]
-        self.claims = Claims(self.node.config)
+        self.claims = ContactCodec(self.node.config)
 
     def set_links(self, before: int | None, after: Sequence[int]) -> None:
         """Mark the node as joined, with this predecessor and these successors."""

@@ -43,7 +43,7 @@ def test_finger_with_closer_or_unknown_predecessor_is_looked_up(one, before):
     assert one.position.fingers.entries[5].id == 135
 
 
-def test_a_dead_finger_leaves_the_table_and_is_looked_up(one):
+def test_dead_finger_is_removed_and_looked_up_again(one):
     ended = fix(one)
     one.ctx.advance(one.node.config.timeout_s)
     one.ctx.take_all(m.GetLinks)

@@ -48,7 +48,7 @@ def test_encoding_matches_pinned_bytes():
     assert hashlib.sha1(encoded).hexdigest() == DIGEST
 
 
-def test_the_longest_messages_fit_their_bound():
+def test_largest_messages_fit_the_size_limit():
     far = Peer(b"i" * 20, b"h" * 16, 65535)
     longest = [
         m.Nearer(b"t" * 4, b"i" * 20, (far,) * 10, (far,) * 20),
@@ -94,7 +94,7 @@ def test_an_id_is_the_first_bits_of_the_hash_of_the_address():
     assert positions_at(address, 2, 12) == (digest >> 148, second >> 148)
 
 
-def test_settings_have_bounds():
+def test_rejects_out_of_range_settings():
     outside = {"id_bits": 2, "successors": 21, "virtual_nodes": 65, "lookup": "x"}
     for name, value in outside.items():
         with pytest.raises(LocalProtocolError, match="has an invalid setting"):

@@ -96,7 +96,7 @@ def test_spoofed_leave_removes_no_successor(one):
     assert one.successor_ids() == [110, 120]
 
 
-def test_a_node_that_has_not_joined_refuses_and_says_why(one):
+def test_unjoined_node_rejects_requests_with_a_reason(one):
     raw = bytes([90])
 
     with pytest.raises(RemoteProtocolError, match="not on the ring"):

@@ -254,10 +254,10 @@ def test_load_imbalance_matches_the_published_table(virtual_nodes, p99, p1):
 
 def test_without_replication_key_loss_equals_the_node_failure_rate():
     for dead in (0.05, 0.1, 0.2):
-        assert experiments.misses(5000, 50_000, dead, 1) == pytest.approx(
+        assert experiments.lost_key_share(5000, 50_000, dead, 1) == pytest.approx(
             dead, abs=0.01
         )
-    assert experiments.misses(5000, 50_000, 0.1, 1, replicas=4) < 0.001
+    assert experiments.lost_key_share(5000, 50_000, 0.1, 1, replicas=4) < 0.001
 
 
 @pytest.mark.slow

@@ -40,7 +40,7 @@ def test_newest_replica_wins_in_any_arrival_order(storage, order):
     assert storage.on_fetch(HEAD, m.Fetch(*REQUEST, KEY)) == m.Held(*HEAD, b"3", 3)
 
 
-def test_two_values_of_one_version_end_up_the_same_everywhere(storage):
+def test_conflicting_values_with_equal_versions_converge(storage):
     other = Storage(Ring(8), ChordConfig())
     for one, values in ((storage, (b"x", b"y")), (other, (b"y", b"x"))):
         for value in values:
@@ -49,7 +49,7 @@ def test_two_values_of_one_version_end_up_the_same_everywhere(storage):
     assert storage.items[7].value == other.items[7].value
 
 
-def test_a_forged_version_does_not_keep_others_from_putting(storage):
+def test_forged_version_does_not_block_later_puts(storage):
     store(storage, b"forged", version=MAX_VERSION)
 
     answer = store(storage, b"honest")

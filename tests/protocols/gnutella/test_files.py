@@ -170,7 +170,7 @@ def answer(status: int, body: bytes = b"") -> bytes:
     return f"HTTP/1.1 {status} X\r\nContent-length: {len(body)}\r\n\r\n".encode() + body
 
 
-def test_a_file_is_fetched_by_number_and_name_and_checked() -> None:
+def test_file_is_fetched_by_index_and_name_and_verified() -> None:
     servent = OneServent()
 
     fetch = servent.node.fetch(make_hit(sha1=sha1(b"abcd").digest()))

@@ -131,7 +131,7 @@ def test_out_of_order_handshake_line_closes_the_stream(
 
 
 @pytest.mark.parametrize("lines", [0, 1])
-def test_a_half_open_handshake_is_closed_in_time(lines: int) -> None:
+def test_half_open_handshake_times_out(lines: int) -> None:
     servent, where = OneServent(handshake_s=5.0), stream(1)
     servent.open(where)
     if lines:
@@ -289,7 +289,7 @@ def test_silent_peer_is_pinged_and_then_disconnected() -> None:
     assert servent.taken(where, m.Bye)[0].code == 408
 
 
-def test_stopping_says_bye_and_leaves_no_timer() -> None:
+def test_stop_sends_bye_and_cancels_all_timers() -> None:
     servent = OneServent()
     servent.node.bootstrap([])
     where = servent.link(1)

@@ -72,7 +72,7 @@ def test_reset_and_patch_encode_to_expected_bytes() -> None:
     assert CODEC.decode(CODEC.encode(patch)) == patch
 
 
-def test_the_first_slot_is_the_high_half_of_the_first_byte() -> None:
+def test_first_slot_is_the_high_nibble_of_the_first_byte() -> None:
     table = QueryTable(4)
     table.apply(b"\xa0\x0a", 4)  # -6 for slot 0, -6 for slot 3
 
@@ -136,7 +136,7 @@ def piece(**fields: Any) -> RoutePatch:
         ([reset(entries=8), piece(packing=0, data=bytes(5))], "patch beyond its table"),
     ],
 )
-def test_a_patch_that_breaks_a_rule_is_refused(messages: Any, reason: str) -> None:
+def test_rejects_invalid_patch(messages: Any, reason: str) -> None:
     with pytest.raises(RemoteProtocolError, match=reason):
         table_after(*messages)
 

@@ -144,7 +144,7 @@ def test_route_table_is_bounded_and_evicts_old_queries(servent):
     assert servent.rejected == ["hit for no question"]
 
 
-def test_a_search_ends_with_enough_files_and_counts_each_once(servent) -> None:
+def test_search_ends_after_enough_distinct_results(servent) -> None:
     search = servent.node.search("world", want=2)
     asked = servent.taken(stream(1))[0]
     found = hit(hops=2, results=(m.Result(5, 3, "a"),))

@@ -63,7 +63,9 @@ class Walk:
         return went
 
 
-def test_a_walker_takes_one_step_and_never_straight_back(servent: OneServent) -> None:
+def test_walker_is_forwarded_to_one_neighbor_other_than_its_sender(
+    servent: OneServent,
+) -> None:
     for _ in range(50):
         assert Walk(servent, steps=2).forwarded() == [3]
 
@@ -89,7 +91,7 @@ def test_walker_checks_with_its_origin_every_fourth_step(servent, goes_on) -> No
     assert servent.ctx.timers == 0
 
 
-def test_a_walker_without_an_answer_asks_twice_and_ends(servent: OneServent) -> None:
+def test_walker_stops_after_two_unanswered_checks(servent: OneServent) -> None:
     walk = Walk(servent, steps=4)
     walk.asked()
     servent.ctx.advance(1.1)
@@ -112,7 +114,7 @@ def test_only_the_origin_can_tell_a_walker_to_continue(servent: OneServent) -> N
     assert walk.forwarded() == []
 
 
-def test_a_walker_ends_when_it_has_taken_its_steps(servent: OneServent) -> None:
+def test_walker_stops_at_its_step_limit(servent: OneServent) -> None:
     assert Walk(servent, steps=100).forwarded() == []
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from p2pkit.classroom.experiments.hashing_experiments import (
     WAYS,
-    evenness,
+    load_balance,
     moved,
     names,
     ring_balance,
@@ -59,7 +59,7 @@ def test_shuffled_counts_only_moves_between_surviving_nodes():
     assert (found.moved, found.shuffled) == (4 / 6, 2 / 6)
 
 
-def test_no_change_moves_nothing():
+def test_unchanged_placement_moves_no_keys():
     for way in WAYS:
         found = disruption(way("abc"), way("abc"), some_keys(100, seed=7))
 
@@ -117,7 +117,7 @@ def test_jump_moves_one_key_in_eleven_for_an_eleventh_bucket():
 
 
 @pytest.mark.parametrize("nodes", [10, 40])
-def test_modulo_moves_all_but_one_in_n_plus_one(nodes):
+def test_modulo_hashing_keeps_only_one_in_n_plus_one_keys_in_place(nodes):
     found = moved(Modulo, nodes, keys=4000, seeds=range(5))
 
     assert found["added"] == pytest.approx(nodes / (nodes + 1), rel=0.02)
@@ -134,7 +134,7 @@ def test_removing_a_node_moves_its_keys_and_twice_that_in_jump(way, times, keys)
 
 
 @pytest.mark.slow
-def test_maglev_shuffles_little():
+def test_maglev_moves_few_keys_between_surviving_nodes():
     found = moved(Maglev, 20, keys=4000, seeds=range(2))
 
     assert 0 < found["shuffled_added"] < 0.02
@@ -144,18 +144,18 @@ def test_maglev_shuffles_little():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("way", [Modulo, Rendezvous, Jump, Maglev])
-def test_loads_vary_no_more_than_those_of_keys_thrown_at_random(way):
+def test_load_varies_no_more_than_with_random_placement(way):
     nodes, keys = 20, 20_000
     random_std = sqrt((nodes - 1) / keys)  # multinomial std / mean
 
-    found = evenness(way, nodes, keys)
+    found = load_balance(way, nodes, keys)
 
     # Maglev's and modulo's inherent imbalance, 1 slot in 3,277, is negligible.
     assert found.std < 2 * random_std
     assert found.most < 1 + 4 * sqrt(nodes / keys)
 
 
-def test_another_seed_is_another_ring():
+def test_different_seeds_give_different_rings():
     assert not set(names(5, 1)) & set(names(5, 2))
     assert ring_balance(9, (3,), (1,)) == ring_balance(9, (3,), (1,))
     assert ring_balance(9, (3,), (1,)) != ring_balance(9, (3,), (2,))

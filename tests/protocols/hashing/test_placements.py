@@ -67,7 +67,7 @@ def test_str_bytes_and_hash_of_a_key_have_the_same_owner(way):
 
 
 @for_all_schemes
-def test_one_node_holds_everything(way):
+def test_single_node_owns_every_key(way):
     assert way(["only"]).owner("apple") == "only"
 
 
@@ -163,7 +163,7 @@ def test_maglev_table_size_must_be_a_large_enough_prime(places):
         Maglev(NODES, places)
 
 
-def test_wrong_counts_are_refused():
+def test_rejects_invalid_counts():
     with pytest.raises(LocalProtocolError, match="at least 1 point"):
         Ring(NODES, points=0)
     with pytest.raises(LocalProtocolError, match="at least 1 bucket"):

@@ -129,7 +129,7 @@ def test_own_address_is_never_added_to_a_view(one):
         ),
     ],
 )
-def test_impossible_addresses_walks_and_lists_do_not_decode(data):
+def test_decode_rejects_invalid_addresses_walk_lengths_and_lists(data):
     with pytest.raises(RemoteProtocolError, match="not one of our messages"):
         HyParView.codec.decode(data)
 

@@ -50,7 +50,7 @@ def test_evicted_neighbor_is_notified_and_moved_to_passive_view(one):
 
 def test_lost_neighbor_is_replaced_from_the_passive_view(one):
     streams = fill(one)
-    one.node.views.keep(address(30))
+    one.node.views.add_passive(address(30))
 
     one.node.on_closed(streams[0])
 
@@ -64,7 +64,7 @@ def test_lost_neighbor_is_replaced_from_the_passive_view(one):
 
 def test_node_without_neighbors_sends_urgent_request(one):
     (stream,) = fill(one, 1)
-    one.node.views.keep(address(30))
+    one.node.views.add_passive(address(30))
 
     one.node.on_closed(stream)
     one.accept()
@@ -74,8 +74,8 @@ def test_node_without_neighbors_sends_urgent_request(one):
 
 def test_dead_passive_peer_is_removed_and_the_next_one_tried(one):
     (stream,) = fill(one, 1)
-    one.node.views.keep(address(30))
-    one.node.views.keep(address(31))
+    one.node.views.add_passive(address(30))
+    one.node.views.add_passive(address(31))
 
     one.node.on_closed(stream)
     dead = one.ctx.dialed.pop()
@@ -88,7 +88,7 @@ def test_dead_passive_peer_is_removed_and_the_next_one_tried(one):
 def test_after_some_refusals_a_node_waits_for_its_next_shuffle(one):
     streams = fill(one)
     for number in range(30, 50):
-        one.node.views.keep(address(number))
+        one.node.views.add_passive(address(number))
 
     one.node.on_closed(streams[0])
     refused = 0
@@ -105,7 +105,7 @@ def test_after_some_refusals_a_node_waits_for_its_next_shuffle(one):
 
 def test_simultaneous_requests_for_the_last_slot_both_succeed(one):
     streams = fill(one)
-    one.node.views.keep(address(30))
+    one.node.views.add_passive(address(30))
     one.node.on_closed(streams[0])
     one.accept()
     one.ctx.take(m.Neighbor)
@@ -120,7 +120,7 @@ def test_simultaneous_requests_for_the_last_slot_both_succeed(one):
 
 def test_disabled_repair_dials_no_replacement(one):
     streams = fill(one)
-    one.node.views.keep(address(30))
+    one.node.views.add_passive(address(30))
 
     one.node.switch_repair(False)
     one.node.on_closed(streams[0])

@@ -61,7 +61,7 @@ def test_tiny_overlay_is_connected_and_has_no_self_loops(n):
     network = Network(HyParView, n)
     network.sim.advance(30)
 
-    graph = views.known(network.snapshot())
+    graph = views.view_graph(network.snapshot())
     assert len(graph) == n
     assert nx.is_weakly_connected(graph)
     assert not list(nx.selfloop_edges(graph))
@@ -245,7 +245,7 @@ def islands(size, seed, **settings):
             repair.ask(places[first + b], Neighbor(urgent=True))
     network.sim.advance(1)
     for number, node in enumerate(network.nodes):
-        node.protocol.views.keep(places[number - size])
+        node.protocol.views.add_passive(places[number - size])
     return network
 
 
@@ -275,7 +275,7 @@ def test_small_connected_overlay_is_not_mistaken_for_a_partition(nodes):
 
 
 @pytest.mark.slow
-def test_the_same_seed_gives_the_same_run_and_another_seed_another():
+def test_run_is_determined_by_the_seed():
     digests = []
     for seed in (7, 7, 8):
         network = Network(HyParView, 60, seed=seed)

@@ -52,7 +52,7 @@ def test_generated_ids_are_valid_and_have_eight_prefixes_per_host(host):
         "169.254.1.1", "100.64.0.1", "100.127.255.1", "::1", "fe80::1", "fd12::1",
     ],
 )  # fmt: skip
-def test_a_local_host_may_have_any_id(host):
+def test_local_host_is_exempt_from_the_id_check(host):
     assert hardened.is_valid_id(0, host)
     assert hardened.is_valid_id((1 << 160) - 1, host)
 
@@ -65,7 +65,7 @@ def test_a_local_host_may_have_any_id(host):
         "100.63.255.1", "100.128.0.1", "2001:db8::1", "100::1",
     ],
 )  # fmt: skip
-def test_non_local_host_may_not_have_any_id(host):
+def test_non_local_host_is_not_exempt_from_the_id_check(host):
     assert not hardened.is_valid_id(0, host)
     assert not hardened.is_valid_id((1 << 160) - 1, host)
 

@@ -71,7 +71,7 @@ def test_returned_contacts_are_queried_only_on_the_same_path():
     assert walk.owners[1] is not walk.owners[50]
 
 
-def test_one_liar_does_not_hide_what_the_other_path_finds():
+def test_malicious_peer_on_one_path_does_not_hide_other_paths_results():
     truth = peers([10, 11, 12, 13])
     liars = peers([1, 2, 3, 4])
 

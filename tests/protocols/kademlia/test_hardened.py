@@ -41,33 +41,34 @@ def test_table_rejects_new_contacts_beyond_the_subnet_limit():
     table = HardenedTable(OWN, k=8, max_misses=5, max_per_net=2)
 
     places = [
-        table.heard(contact_in(number, net=1, host=number), 0.0) for number in (1, 2, 3)
+        table.on_response(contact_in(number, net=1, host=number), 0.0)
+        for number in (1, 2, 3)
     ]
 
     assert places == [Place.NEW, Place.NEW, Place.REFUSED]
     assert not table.would_accept(contact_in(4, net=1, host=4))
     assert table.would_accept(contact_in(4, net=2))
-    assert table.heard(contact_in(1, net=1), 1.0) is Place.KNOWN
+    assert table.on_response(contact_in(1, net=1), 1.0) is Place.KNOWN
 
 
 def test_replacements_count_toward_the_subnet_limit():
     table = HardenedTable(OWN, k=1, max_misses=5, max_per_net=1)
     far = 1  # in the half that never splits
-    table.heard(contact_in(far, net=1), 0.0)
-    waits = table.heard(contact_in(far + 1, net=2), 0.0)
+    table.on_response(contact_in(far, net=1), 0.0)
+    waits = table.on_response(contact_in(far + 1, net=2), 0.0)
 
-    refused = table.heard(contact_in(OWN + 1, net=2, host=2), 0.0)
+    refused = table.on_response(contact_in(OWN + 1, net=2, host=2), 0.0)
 
     assert (waits, refused) == (Place.WAITING, Place.REFUSED)
 
 
 def test_evicting_a_contact_frees_its_subnet_slot():
     table = HardenedTable(OWN, k=8, max_misses=1, max_per_net=1)
-    table.heard(contact_in(1, net=1), 0.0)
+    table.on_response(contact_in(1, net=1), 0.0)
 
     assert table.on_timeout(1)
 
-    assert table.heard(contact_in(2, net=1, host=2), 0.0) is Place.NEW
+    assert table.on_response(contact_in(2, net=1, host=2), 0.0) is Place.NEW
 
 
 def test_lookup_queries_one_contact_per_subnet():

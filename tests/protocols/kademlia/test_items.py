@@ -55,7 +55,7 @@ def test_published_item_has_expected_target_and_valid_signature(item, signed, ta
     [{"encoded": b"12:Hello world!"}, {"seq": 2}, {"salt": b"other"},
      {"signature": bytes(64)}, {"public": bytes(32)}],
 )  # fmt: skip
-def test_a_published_item_with_anything_changed_is_not_valid(name, change):
+def test_tampered_published_item_is_invalid(name, change):
     item = PUBLISHED[name][0]
     fields = {name: getattr(item, name) for name in item.__struct_fields__}
 
@@ -85,7 +85,7 @@ def test_value_is_limited_to_1000_bytes():
         encode_value(bytes(997))
 
 
-def test_a_salt_too_long_and_a_secret_of_wrong_length_are_refused():
+def test_rejects_oversized_salt_and_wrong_length_secret():
     with pytest.raises(LocalProtocolError, match="64 bytes"):
         signed_item(bytes(32), b"", 1, bytes(65))
     with pytest.raises(LocalProtocolError, match="exactly 32"):

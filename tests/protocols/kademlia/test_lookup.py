@@ -20,7 +20,7 @@ def next_queries(lookup, now=0.0):
     return {candidate.contact.id: candidate for candidate in lookup.step(now)}
 
 
-def test_the_nearest_are_asked_first_and_alpha_at_a_time():
+def test_closest_peers_are_queried_first_alpha_at_a_time():
     lookup = new_lookup(9, 3, 7, 1, k=3)
 
     assert list(next_queries(lookup)) == [1, 3]
@@ -131,7 +131,7 @@ def test_own_id_and_address_are_never_candidates():
     assert (next_queries(lookup), lookup.done) == ({}, True)
 
 
-def test_a_contact_at_port_zero_is_no_candidate():
+def test_contact_with_port_zero_is_ignored():
     lookup = new_lookup(3)
     now = next_queries(lookup)
 

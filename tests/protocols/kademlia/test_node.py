@@ -25,14 +25,14 @@ def finished_events(one, verb):
     return [event for event in events if event.verb == verb]
 
 
-def test_the_first_node_joins_alone_and_at_once(one):
+def test_first_node_joins_immediately_without_peers(one):
     operation = one.node.bootstrap([])
 
     assert operation.result == 0
     assert one.ctx.events == [Joined(0), operation.event()]
 
 
-def test_joining_looks_up_our_own_id_and_ends_with_the_size_of_the_table(one):
+def test_join_looks_up_own_id_and_returns_the_routing_table_size(one):
     operation = one.node.bootstrap([peer(5).address])
     to, query = one.ctx.take(m.FindNode)
     assert (to, query.target) == (peer(5).address, OWN)
@@ -57,7 +57,7 @@ def test_failed_join_lists_the_addresses_tried(one):
 
 
 # Pitfall: a node that joins through itself finds itself.
-def test_joining_through_our_own_address_is_joining_alone(one):
+def test_own_address_is_ignored_as_a_bootstrap_peer(one):
     operation = one.node.bootstrap([one.ctx.me.address])
 
     assert (operation.result, one.known()) == (0, [])
@@ -186,7 +186,7 @@ def test_a_full_bucket_is_refreshed_when_idle_and_not_again_soon_after(one):
     assert walks == [True, False]
 
 
-def test_neighbors_are_the_contacts_of_the_table_from_far_to_near(one):
+def test_neighbors_lists_routing_table_contacts_farthest_first(one):
     one.add_contacts(peer(OWN + 1), *peers(range(1, 9)), peer(OWN + 2))
 
     edges = list(one.node.neighbors())
@@ -197,7 +197,7 @@ def test_neighbors_are_the_contacts_of_the_table_from_far_to_near(one):
 
 def test_inspect_shows_buckets_that_cover_the_id_space(one):
     one.add_contacts(*peers(range(1, 9)), peer(OWN + 1))
-    one.node.peers.heard(peer(20))
+    one.node.peers.on_response(peer(20))
 
     shown = one.node.inspect()
 

@@ -112,7 +112,7 @@ def test_at_most_one_liveness_check_per_bucket(one):
     one.ctx.now_s = 1000.0  # all have been silent for more than 15 minutes
 
     for newcomer in peers(range(20, 28)):
-        one.node.peers.heard(newcomer)
+        one.node.peers.on_response(newcomer)
 
     pings = one.ctx.take_all(m.Ping)
     assert [to for to, _ in pings] == [peers([1])[0].address]
@@ -121,12 +121,12 @@ def test_at_most_one_liveness_check_per_bucket(one):
 def test_old_contact_is_replaced_only_if_it_does_not_reply(one):
     one.add_contacts(*peers(range(1, 9)), peer(OWN + 1))
     one.ctx.now_s = 1000.0
-    one.node.peers.heard(peer(20))
+    one.node.peers.on_response(peer(20))
     _, ping = one.ctx.take(m.Ping)
     one.reply(peers([1])[0], ping)
     after_answer = one.known()
 
-    one.node.peers.heard(peer(21))
+    one.node.peers.on_response(peer(21))
     one.time_out_requests()
 
     assert after_answer == [2, 3, 4, 5, 6, 7, 8, 1, OWN + 1]
@@ -136,7 +136,7 @@ def test_old_contact_is_replaced_only_if_it_does_not_reply(one):
 def test_recently_seen_contact_is_not_pinged_for_a_new_one(one):
     one.add_contacts(*peers(range(1, 9)), peer(OWN + 1))
 
-    one.node.peers.heard(peer(20))
+    one.node.peers.on_response(peer(20))
 
     assert one.ctx.sent == []
 
@@ -156,7 +156,7 @@ def test_many_answers_at_once_never_overfill_a_bucket(one):
 
 
 # Pitfall: one missed reply evicts.
-def test_a_contact_is_gone_after_five_failed_requests_and_not_after_four(one):
+def test_contact_is_evicted_after_exactly_five_failed_requests(one):
     one.add_contacts(peer(5))
 
     for expected in [[5]] * 4 + [[]]:
@@ -198,7 +198,7 @@ def test_malformed_error_ends_the_request_without_retry(one, error):
     assert (failures, one.ctx.sent) == (["no"], [])
 
 
-def test_another_node_at_the_address_of_a_contact_counts_as_missed(one):
+def test_reply_with_a_different_id_counts_as_a_failed_request(one):
     one.add_contacts(peer(5))
     one.node.peers.ask(peer(5), one.node.peers.ping, lambda _: None, lambda: None)
     _, ping = one.ctx.take(m.Ping)
@@ -239,7 +239,7 @@ def test_replacement_cache_is_bounded_and_holds_only_responders(one):
     one.add_contacts(*peers(range(1, 9)), peer(OWN + 1))
 
     for number in range(2000):
-        one.node.peers.heard(peer(100 + number))
+        one.node.peers.on_response(peer(100 + number))
 
     waiting = list(one.table.bucket(1).replacements)
     assert waiting == list(range(2092, 2100))

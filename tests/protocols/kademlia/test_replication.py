@@ -65,7 +65,7 @@ def test_get_ends_at_the_first_peer_with_the_value(one):
     one.time_out_requests()
 
 
-def test_of_several_versions_the_highest_number_wins(one):
+def test_highest_sequence_number_wins(one):
     old, new = signed_item(SECRET, b"old", 1), signed_item(SECRET, b"new", 2)
     contacts = peers([old.target ^ 1, old.target ^ 2, old.target ^ 3])
     one.add_contacts(*contacts)
@@ -105,7 +105,7 @@ def test_fetched_value_is_not_cached(one):
 
 
 # Pitfall: keys to hand to a new node are computed with a different hash than storage.
-def test_a_newcomer_among_the_k_nearest_is_given_the_item_with_its_age(one):
+def test_new_node_among_the_k_closest_receives_the_item_with_its_age(one):
     one.node.storage.add_item(VALUE, 0, 0.0)
     one.ctx.now_s = 1000.0
 
@@ -119,7 +119,7 @@ def test_a_newcomer_among_the_k_nearest_is_given_the_item_with_its_age(one):
     one.time_out_requests()
 
 
-def test_a_newcomer_that_has_the_item_is_not_given_it_again(one):
+def test_item_is_not_resent_to_a_new_node_that_has_it(one):
     one.node.storage.add_item(VALUE, 0, 0.0)
 
     one.add_contacts(NEAR)
@@ -128,7 +128,7 @@ def test_a_newcomer_that_has_the_item_is_not_given_it_again(one):
     assert one.ctx.sent == []
 
 
-def test_a_newcomer_beyond_the_k_nearest_is_given_nothing(recorders):
+def test_new_node_outside_the_k_closest_receives_no_items(recorders):
     one = OneNode(recorders, k=2)
     crowd = peers(OWN ^ i for i in [1, 2])
     one.add_contacts(*crowd)
@@ -170,7 +170,7 @@ def hourly_ages(one, hours):
     return ages
 
 
-def test_a_publisher_puts_its_item_again_every_hour_as_new(one):
+def test_publisher_republishes_hourly_and_resets_the_age(one):
     one.add_contacts(NEAR)
     one.node.put(b"value")
     answer_gets(one, NEAR)
@@ -230,7 +230,7 @@ def test_an_announcement_reaches_the_k_nearest_with_their_tokens(one):
     assert operation.result == 2  # the peer and this node
 
 
-def test_peers_of_a_torrent_are_collected_from_all_that_answer(one):
+def test_get_peers_merges_the_results_of_all_responders(one):
     one.add_contacts(NEAR, FAR)
     operation = one.node.get_peers(VALUE.target)
     queries = dict(one.ctx.take_all(m.GetPeers))

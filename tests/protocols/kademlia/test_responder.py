@@ -114,7 +114,7 @@ def test_a_forged_source_cannot_use_a_token_given_to_another_host(one):
     assert error_code_for(one, OTHER, m.AnnouncePeer, 5, 7000, token) == 203
 
 
-def test_a_token_outlives_one_change_of_the_secret_but_not_two(one):
+def test_token_survives_one_secret_rotation_but_not_two(one):
     token, item = token_for(one, STRANGER), Item(encode_value(b"a"))
 
     one.ctx.advance(599)
@@ -123,7 +123,7 @@ def test_a_token_outlives_one_change_of_the_secret_but_not_two(one):
     assert error_code_for(one, STRANGER, m.Put, item, token) == 203
 
 
-def test_an_immutable_item_is_given_back_with_a_token_and_contacts(one):
+def test_get_returns_immutable_item_with_token_and_contacts(one):
     item = Item(encode_value([b"a", 1]))
     one.add_contacts(peer(1))
     one.ask(STRANGER, m.Put, item, token_for(one, STRANGER))
@@ -134,7 +134,7 @@ def test_an_immutable_item_is_given_back_with_a_token_and_contacts(one):
     assert answer.token
 
 
-def test_a_mutable_item_is_given_back_signed_and_without_its_salt(one):
+def test_get_returns_mutable_item_signed_and_without_its_salt(one):
     item = signed_item(SECRET, b"a", 3, b"salt")
     one.ask(STRANGER, m.Put, item, token_for(one, STRANGER))
 
@@ -165,7 +165,7 @@ def test_each_rule_of_bep_44_has_its_error_code(one):
     assert one.ask(STRANGER, m.Put, newer, token, cas=3) == m.Reply(b"aa", OWN)
 
 
-def test_a_value_or_a_salt_too_long_has_its_error_code(one):
+def test_oversized_value_or_salt_returns_the_matching_error_code(one):
     token = token_for(one, STRANGER)
     long = Item(b"997:" + bytes(997))
     salted = Item(b"1:a", bytes(32), bytes(64), bytes(65), 1)
@@ -216,7 +216,7 @@ def test_read_only_node_answers_no_queries(recorders):
         one.hear(STRANGER.address, m.Ping(b"aa", 99, False))
 
 
-def test_a_read_only_asker_is_answered_and_not_pinged(one):
+def test_read_only_requester_is_answered_but_not_pinged(one):
     one.ask(STRANGER, m.Ping)
 
     assert (one.ctx.sent, one.known()) == ([], [])

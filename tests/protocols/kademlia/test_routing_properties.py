@@ -73,7 +73,7 @@ def test_routing_table_returns_its_k_closest_contacts(heard, target, k):
     table = RoutingTable(OWN, k, max_misses=5)
     for node_id in heard:
         if node_id != OWN:
-            table.heard(contact(node_id), 0.0)
+            table.on_response(contact(node_id), 0.0)
     all_ids = [entry.contact.id for entry in table]
 
     assert [c.id for c in table.closest(target, k)] == k_closest(all_ids, target, k)
@@ -99,7 +99,7 @@ class Buckets(RuleBasedStateMachine):
         bucket = self.table.bucket(node_id)
         may_split = bucket is self.table.buckets[-1]
         had_room = not bucket.full or node_id in bucket.entries
-        self.table.heard(contact(node_id), self.now)
+        self.table.on_response(contact(node_id), self.now)
         self.ever.add(node_id)
         bucket = self.table.bucket(node_id)
         if had_room and not may_split:
@@ -154,7 +154,7 @@ def test_bucket_never_exceeds_k_entries(steps):
 
     for number, (node_id, answered) in enumerate(steps):
         if answered:
-            bucket.heard(contact(node_id), float(number))
+            bucket.on_response(contact(node_id), float(number))
         else:
             bucket.on_timeout(node_id, max_misses=3)
 

@@ -64,7 +64,7 @@ def test_with_loss_almost_every_lookup_is_exact(loss, least):
 
 
 @pytest.mark.slow
-def test_a_network_that_joined_under_loss_is_exact_as_well():
+def test_lookups_are_exact_after_joining_under_packet_loss():
     overlay = Overlay(100, faults=Plan(link=Link(latency=Constant(0.01), loss=0.1)))
     overlay.maintain()
 
@@ -167,7 +167,7 @@ def test_lookup_continues_when_a_reply_has_no_closer_node():
 
     def knows(node, contacts):
         for contact in contacts:
-            node.protocol.peers.table.heard(contact.me, 0.0)
+            node.protocol.peers.table.on_response(contact.me, 0.0)
 
     knows(asker, ranked[:1])
     knows(ranked[0], ranked[8:])

@@ -31,7 +31,7 @@ def test_item_is_available_until_it_expires(storage):
     assert storage.item(target, 7300.0) is None
 
 
-def test_an_item_that_comes_with_an_age_expires_that_much_sooner(storage):
+def test_age_of_a_received_item_shortens_its_lifetime(storage):
     storage.add_item(item(b"a"), 7000, now=100.0)
 
     assert storage.item(item(b"a").target, 299.0) is not None

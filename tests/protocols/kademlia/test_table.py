@@ -16,7 +16,7 @@ OWN = 0xA5A5 << 144
 def table_of(ids, k=8, own=OWN):
     table = RoutingTable(own, k, max_misses=5)
     for node_id in ids:
-        table.heard(peer(node_id), 0.0)
+        table.on_response(peer(node_id), 0.0)
     return table
 
 
@@ -60,7 +60,7 @@ def test_bucket_index_is_the_common_prefix_length():
 
 # Pitfall: if a split's depth comes from the stored ids rather than the bucket's range,
 # ids that all share a prefix split the wrong way.
-def test_ids_that_share_a_long_prefix_with_us_split_down_to_where_they_differ():
+def test_ids_near_own_id_split_buckets_down_to_the_first_differing_bit():
     near = [OWN ^ (1 << bit) for bit in range(20)]
 
     table = table_of(near, k=2)
@@ -69,7 +69,7 @@ def test_ids_that_share_a_long_prefix_with_us_split_down_to_where_they_differ():
     assert sorted(entry.contact.id for entry in table) == sorted(near)
 
 
-def test_ids_that_share_a_long_prefix_far_from_us_never_split_their_bucket():
+def test_clustered_ids_far_from_own_id_never_split_their_bucket():
     far = [(OWN ^ (1 << 159)) + i for i in range(50)]
 
     table = table_of(far)
@@ -112,7 +112,7 @@ def test_split_moves_and_promotes_replacements():
     waiting = Entry(peer(OWN ^ 1), 0.0)
     table.buckets[0].replacements[OWN ^ 1] = waiting
 
-    table.heard(peer(3), 1.0)
+    table.on_response(peer(3), 1.0)
 
     assert list(table.buckets[0].entries) == [1, 2]
     assert list(table.buckets[0].replacements) == [3]

@@ -28,7 +28,7 @@ def test_token_is_valid_only_for_its_host(tokens):
     [(0, 299, True), (0, 599, True), (0, 600, False), (299, 599, True),
      (299, 600, False), (301, 899, True), (301, 900, False), (0, 1e6, False)],
 )  # fmt: skip
-def test_a_token_lives_five_to_ten_minutes(tokens, given_s, used_s, good):
+def test_token_expires_after_five_to_ten_minutes(tokens, given_s, used_s, good):
     token = tokens.issue(HOST, given_s)
 
     assert tokens.is_valid(token, HOST, used_s) is good

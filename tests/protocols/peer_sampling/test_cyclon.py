@@ -57,7 +57,7 @@ def test_shuffle_reply_replaces_the_oldest_and_the_sent_entries(bench):
     assert bench.known == kept | {address(number) for number in (10, 11, 12)}
 
 
-def test_a_peer_that_does_not_answer_is_forgotten(bench):
+def test_unresponsive_peer_is_removed_from_the_view(bench):
     bench.know(1)
     bench.node.shuffle()
 

@@ -94,7 +94,7 @@ def test_bootstrap_fails_when_all_contacts_are_dead():
 
 
 @pytest.mark.slow
-def test_the_same_seed_gives_the_same_run_and_another_seed_another():
+def test_run_is_determined_by_the_seed():
     digests = []
     for seed in (7, 7, 8):
         network = Network(Cyclon, 50, seed=seed)

@@ -87,7 +87,7 @@ def test_no_graft_if_announced_message_arrives_in_time(bench):
     assert bench.sent(m.Graft) == {}
 
 
-def test_a_graft_brings_the_message_and_all_later_ones(bench):
+def test_graft_triggers_delivery_of_the_message_and_all_later_ones(bench):
     bench.deliver(bench.a, NEWS)
     bench.deliver(bench.b, m.Prune(""))
     bench.ctx.take_all()

@@ -176,7 +176,7 @@ def test_unknown_announced_id_is_requested_once():
     assert bench.sent(m.IWant) == [(bench.streams_of[0], m.IWant((number,)))]
 
 
-def test_a_flood_of_announcements_is_refused_after_ten_in_a_heartbeat():
+def test_announcements_are_limited_to_ten_per_heartbeat():
     bench = Bench(peers=1)
     for _ in range(10):
         bench.deliver(bench.streams_of[0], m.IHave("t", (UNKNOWN_ID,)))
@@ -214,7 +214,7 @@ def test_unsubscribed_node_publishes_to_a_fanout():
     assert bench.node.mesh.fanout == {}
 
 
-def test_a_message_is_delivered_once_and_after_120_seconds_may_be_again():
+def test_duplicate_messages_are_suppressed_for_120_seconds():
     bench = Bench(peers=2)
     for stream in bench.streams_of:
         bench.deliver(stream, publish(1))

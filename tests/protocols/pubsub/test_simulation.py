@@ -131,7 +131,7 @@ def test_mesh_recovers_from_node_failures(share):
     assert network.share(number) == 1.0
 
 
-def test_a_neighbor_that_comes_back_is_linked_again():
+def test_returning_neighbor_is_reconnected():
     network = subscribed(Floodsub, 3, topologies.ring(3))
     network.nodes[1].kill()
     network.sim.advance(1)

@@ -297,7 +297,7 @@ def test_publish_rejects_oversized_rumor(site):
 @pytest.mark.parametrize(
     "change", [{"k": 0}, {"mode": "shout"}, {"round_s": 0.0}, {"stagger": 1.5}]
 )
-def test_settings_have_bounds(change):
+def test_rejects_out_of_range_settings(change):
     with pytest.raises(LocalProtocolError):
         RumorConfig.of(**change)
 

@@ -58,7 +58,7 @@ def test_indirect_probes_precede_suspicion():
     assert one.state(ping.node) == "suspect"
 
 
-def test_an_answer_through_a_helper_counts():
+def test_indirect_ack_is_accepted():
     one = started_member("m1", "m2", "m3", "m4")
     _, ping = first_probe(one)
     one.ctx.advance(0.55)
@@ -135,7 +135,7 @@ def test_non_member_gets_ack_without_gossip_and_is_dialed():
     assert one.ctx.connected == [STRANGER]  # one dial per period, however many pings
 
 
-def test_a_helper_relays_the_answer():
+def test_indirect_probe_helper_relays_the_ack():
     one = started_member("m1", "m2")
 
     one.deliver(at(1), m.IndirectPing(9, "m2", at(2)))
@@ -217,7 +217,7 @@ def test_rejects_push_pull_in_a_datagram():
     assert one.rejected == ["belongs on a stream"]
 
 
-def test_stopping_says_goodbye_and_leaves_no_timer():
+def test_stop_announces_leave_and_cancels_all_timers():
     one = started_member("m1", "m2")
     one.deliver(at(2), m.Suspect(1, "m1", "m2"))
 

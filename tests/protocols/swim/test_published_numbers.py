@@ -65,7 +65,7 @@ def test_the_load_of_a_member_does_not_grow_with_the_cluster():
 @pytest.mark.slow
 @pytest.mark.parametrize("n", [3, 10, 40])
 def test_suspicion_timeout_matches_memberlist(n):
-    found = experiments.death(n, seed=7, **experiments.PAPER)
+    found = experiments.death(n, seed=7, **experiments.PAPER_CONFIG)
 
     lasted_s = found["dead_s"] - found["suspected_s"]
     assert lasted_s == pytest.approx(4.0 * max(1.0, math.log10(n)), abs=0.01)
@@ -101,7 +101,7 @@ def test_formulas_match_memberlist():
 def test_updates_reach_all_members_by_piggybacking_alone():
     shares = [
         experiments.death(
-            40, seed, **(experiments.PAPER | {"gossip_s": 0.0, "hearsay": True})
+            40, seed, **(experiments.PAPER_CONFIG | {"gossip_s": 0.0, "hearsay": True})
         )["share"]
         for seed in range(3)
     ]
@@ -127,32 +127,32 @@ def test_lifeguard_reduces_false_positives_tenfold():
 def test_a_partition_heals():
     group = Group(16, seed=7, dead_probe_s=5.0)
     left, right = group.nodes[:8], group.nodes[8:]
-    group.cut(left, right)
+    group.partition(left, right)
     group.advance(60.0)
-    assert set(group.views()) == {7}
+    assert set(group.view_sizes()) == {7}
 
-    group.cut()
+    group.partition()
     group.advance(60.0)
 
-    assert set(group.views()) == {15}
+    assert set(group.view_sizes()) == {15}
 
 
 @pytest.mark.slow
 def test_without_probing_the_dead_a_partition_never_heals():
     group = Group(16, seed=7, dead_probe_s=1e6, push_pull_s=5.0)
-    group.cut(group.nodes[:8], group.nodes[8:])
+    group.partition(group.nodes[:8], group.nodes[8:])
     group.advance(60.0)
 
-    group.cut()
+    group.partition()
     group.advance(300.0)
 
-    assert set(group.views()) == {7}
+    assert set(group.view_sizes()) == {7}
 
 
 @pytest.mark.slow
 def test_no_member_is_declared_dead_under_ten_percent_loss():
     group = Group(32, seed=7)
-    group.loss(0.10)
+    group.set_loss(0.10)
 
     group.advance(120.0)
 
@@ -167,7 +167,7 @@ def test_a_restarted_member_is_alive_again_and_its_incarnation_higher():
     saved, address = old.protocol.save(), old.me.address
     old.kill()
     group.advance(30.0)
-    assert set(group.views()) == {6}
+    assert set(group.view_sizes()) == {6}
 
     again = group.sim.add(
         old.name, type(old.protocol), address, node_id=old.me.id, saved=saved
@@ -176,7 +176,7 @@ def test_a_restarted_member_is_alive_again_and_its_incarnation_higher():
     group.sim.run(again.protocol.bootstrap([]), 10.0)
     group.advance(10.0)
 
-    assert set(group.views()) == {7}
+    assert set(group.view_sizes()) == {7}
     assert again.protocol.own.incarnation > 1
 
 

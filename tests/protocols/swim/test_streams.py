@@ -99,7 +99,7 @@ def test_rejects_unsolicited_ack_on_a_stream():
     assert one.ctx.closed == [STRANGER]
 
 
-def test_a_ping_on_a_stream_is_answered_there():
+def test_ping_on_a_stream_is_answered_on_the_same_stream():
     one = OneMember()
     one.node.on_connected(STRANGER)
 

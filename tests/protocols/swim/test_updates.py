@@ -239,7 +239,7 @@ def test_live_members_name_cannot_move_to_another_address(one):
     assert one.rejected == ["name of a member elsewhere"]
 
 
-def test_a_member_that_was_dead_may_come_back_elsewhere(one):
+def test_dead_member_can_rejoin_from_another_address(one):
     set_state(one, "m1", State.DEAD)
 
     one.deliver(at(2), m.Alive(2, "m1", at(9)))
@@ -248,7 +248,7 @@ def test_a_member_that_was_dead_may_come_back_elsewhere(one):
     assert one.node.members.by_name["m1"].address == at(9)
 
 
-def test_another_node_with_our_name_is_refused_and_starts_no_race(one):
+def test_name_conflict_is_rejected_without_an_incarnation_race(one):
     one.deliver(at(2), m.Alive(5, ME, at(2)))
 
     assert one.node.own.incarnation == 1

@@ -80,7 +80,7 @@ def test_encoding_avoids_msgpack_str8_and_bin8():
 
 
 @pytest.mark.parametrize("name", PACKETS)
-def test_everything_that_serf_sent_is_read(name):
+def test_decodes_all_recorded_serf_messages(name):
     message = unpacked(name)
 
     assert not isinstance(message, m.Unreadable)
@@ -173,7 +173,7 @@ def test_nested_envelope_invalidates_only_its_part_of_a_compound():
 
 
 @pytest.mark.parametrize("size", [200_000, large(2_000_000)])
-def test_a_compression_bomb_costs_no_more_than_its_bound(size):
+def test_decompression_bomb_is_bounded(size):
     bomb = pack(bytes(size))
     assert len(bomb) < 5_000
 
@@ -277,7 +277,7 @@ def test_rejects_oversized_stream_message():
 @pytest.mark.parametrize(
     "value", [0, 200, 70_000, 2**40, -1, -200, True, None, 1.5, "x", "y" * 40, b"z" * 9]
 )
-def test_the_end_of_a_value_is_where_msgpack_puts_it(value):
+def test_value_boundaries_match_msgpack(value):
     data = msgspec.msgpack.encode({"a": value, "b": [value]})
 
     assert end_of(data + b"rest") == len(data)

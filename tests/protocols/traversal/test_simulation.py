@@ -52,7 +52,7 @@ def test_stream_broadcast_reaches_all_after_a_failure_and_idle_time():
         assert len({one.node for one in cluster.trace.of(Delivered)}) == 8
 
 
-def test_members_with_datagrams_and_streams_all_see_each_other():
+def test_members_using_datagrams_and_streams_reach_each_other():
     with nat_cluster(Swim).wait_ready() as cluster:
         cluster.advance(40)
 

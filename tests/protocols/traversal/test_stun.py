@@ -42,7 +42,7 @@ def test_the_sample_request_is_read_and_verified():
     [(IPV4, "192.0.2.1"), (IPV6, "2001:db8:1234:5678:11:2233:4455:6677")],
     ids=["4", "6"],
 )
-def test_the_sample_responses_are_read_and_their_addresses_written(data, host):
+def test_sample_responses_decode_and_their_addresses_encode(data, host):
     response, name = CODEC.decode(data), Attribute.XOR_MAPPED_ADDRESS
 
     ours = CODEC.decode(REQUEST).answer({name: (host, 32853)})
@@ -62,7 +62,7 @@ def test_long_term_credential_signature_matches_the_sample():
     assert CODEC.encode(ours)[4:-8] == LONG_TERM[4:]  # ours has a fingerprint too
 
 
-def test_no_bit_of_a_signed_message_changes_unnoticed():
+def test_any_bit_flip_in_a_signed_message_is_detected():
     accepted = []
     for bit in range(8 * (len(REQUEST) - 8)):
         data = bytearray(REQUEST)

@@ -31,7 +31,7 @@ def test_distance_is_euclidean_distance_plus_both_heights():
 
 
 @pytest.mark.parametrize(("adjustment_s", "told_s"), [(0.5, 5.0), (-5.0, 4.5)])
-def test_an_adjustment_counts_unless_distance_would_be_negative(adjustment_s, told_s):
+def test_adjustment_applies_unless_distance_would_be_negative(adjustment_s, told_s):
     one = Coordinate((0.0, 0.0), 0.5, 0.5, adjustment_s)
 
     assert distance_s(one, Coordinate((3.0, 0.0), 1.0, 0.5)) == told_s
@@ -61,7 +61,7 @@ def test_coincident_nodes_separate_in_a_random_direction():
     assert {way.height_s for way in ways} == {PLANE.height_min_s}
 
 
-def test_one_measurement_is_as_in_figure_3_of_the_paper():
+def test_single_update_matches_figure_3_of_the_paper():
     node = position(gravity_s=0.0, adjustment_window=0)
     node.coordinate = Coordinate((0.1, 0.0), 0.01, 0.4)
     other = Coordinate((0.0, 0.0), 0.01, 0.6)

@@ -55,7 +55,7 @@ def test_each_message_encodes_to_expected_bytes(message, wire):
     assert Vivaldi.codec.decode(bytes.fromhex(wire)) == message
 
 
-def test_the_longest_coordinate_fits_a_datagram_and_a_longer_one_is_not_read():
+def test_largest_coordinate_fits_a_datagram_and_larger_is_rejected():
     Vivaldi.codec.encode(Pong(b"tid!", Coordinate((0.1,) * 16, 0.1, 0.1)))
     long = Coordinate((0.1,) * 17, 0.1, 0.1)
 
@@ -88,7 +88,7 @@ def test_pong_updates_the_coordinate_and_returns_the_rtt(one):
 
     assert operation.result == pytest.approx(0.05)
     assert one.node.position.coordinate != before
-    assert list(one.node.met) == [A]
+    assert list(one.node.measured) == [A]
 
 
 def test_median_filter_ignores_one_rtt_outlier(recorders):
@@ -117,7 +117,7 @@ def test_distance_to_unmeasured_peer_raises(one):
         one.node.distance(A)
 
 
-def test_a_peer_that_does_not_answer_is_asked_once_and_changes_nothing(one):
+def test_unanswered_ping_is_not_retried_and_changes_nothing(one):
     before = one.node.position.coordinate
     one.node.stop()
 
@@ -150,7 +150,7 @@ def test_invalid_pong_is_rejected_and_changes_nothing(one, sender, tid, where, r
 
     assert error.value.reason == reason
     assert one.node.position.coordinate == before
-    assert one.node.met == {}
+    assert one.node.measured == {}
 
 
 def test_only_the_most_recently_measured_peers_are_kept(recorders):
@@ -158,7 +158,7 @@ def test_only_the_most_recently_measured_peers_are_kept(recorders):
     for peer in (*PEERS[:3], PEERS[1], PEERS[3]):
         one.meet(peer)
 
-    assert list(one.node.met) == [PEERS[1], PEERS[3]]
+    assert list(one.node.measured) == [PEERS[1], PEERS[3]]
 
 
 def test_restore_recovers_the_coordinate(recorders):

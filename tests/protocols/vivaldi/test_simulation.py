@@ -49,7 +49,7 @@ def errors(nodes, truth):
     return [
         abs(nodes[i].protocol.distance(nodes[j].me.address) / truth[i][j] - 1)
         for i, j in combinations(range(len(nodes)), 2)
-        if nodes[j].me.address in nodes[i].protocol.met
+        if nodes[j].me.address in nodes[i].protocol.measured
     ]
 
 

@@ -234,7 +234,7 @@ def test_peer_withholding_a_block_is_dropped_and_another_asked():
     assert s.node.tip().height == 5
 
 
-def test_mining_fails_if_the_peer_objects_or_fetches_nothing():
+def test_mining_fails_if_the_peer_rejects_or_never_fetches_the_block():
     s = Scenario()
     s.net.sim.nodes["n01"].kill()
     ignored, rejected = s.node.mine(), s.node.mine()

@@ -69,7 +69,9 @@ def test_merkle_proof_verifies_only_its_own_leaf():
         for index, leaf in enumerate(leaves):
             path, root = merkle.proof(leaves, index), merkle.root(leaves)
 
-            assert [x for x in leaves if merkle.climb(x, index, path) == root] == [leaf]
+            assert [
+                x for x in leaves if merkle.root_from_proof(x, index, path) == root
+            ] == [leaf]
 
 
 def test_bip_143_signatures_verify_and_segwit_covers_the_amount():

@@ -36,13 +36,13 @@ def test_node_without_peers_reannounces_at_the_minimum_interval(body, wait_s):
     assert asyncio.run(announce()) == wait_s
 
 
-def test_a_url_beyond_loopback_names_the_option():
+def test_error_for_a_non_loopback_url_names_the_required_option():
     with pytest.raises(PermanentError, match="pass --allow-outside"):
         split_url("http://tracker.invalid/announce", ("http",), outside=False)
 
 
 @pytest.mark.parametrize("turns", range(8))
-def test_completed_is_sent_once_however_soon_the_peer_stops(turns, monkeypatch):
+def test_completed_event_is_sent_once_even_on_immediate_stop(turns, monkeypatch):
     events, progress = [], {"downloaded": 1}
     monkeypatch.setattr(
         "p2pkit.systems.bittorrent.service.trackers._progress", lambda _: progress

@@ -190,7 +190,7 @@ def test_a_v2_folder_with_one_file_keeps_the_name_of_that_file() -> None:
         "magnet:?xt=urn%3Abtih%3AHASH&amp;x.pe=peer.invalid:5&amp;tr=udp://a:1",
     ],
 )
-def test_spellings_of_magnet_links(link: str) -> None:
+def test_parses_magnet_link_variants(link: str) -> None:
     found = Magnet.read(link.replace("HASH", bytes(range(20)).hex()))
 
     assert (found.infohash, found.trackers) == (bytes(range(20)), ("udp://a:1",))

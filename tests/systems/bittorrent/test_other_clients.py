@@ -30,7 +30,7 @@ def test_a_canceled_request_is_rejected():
     assert ctx.take(m.RejectRequest)[1] == m.RejectRequest(1, 0, 16_384)
 
 
-def test_a_later_extension_handshake_changes_only_what_it_names():
+def test_later_extension_handshake_updates_only_the_listed_fields():
     ctx = Streams()
     node = BitTorrent(ctx)
     node.learn(META.link())

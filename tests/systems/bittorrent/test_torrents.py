@@ -97,7 +97,7 @@ def test_padding_is_read_as_zeros_and_not_written(tmp_path: Path) -> None:
     assert sorted(one.name for one in (tmp_path / "x").iterdir()) == ["a", "b"]
 
 
-def test_a_file_without_content_cannot_be_shared(tmp_path: Path) -> None:
+def test_empty_file_cannot_be_shared(tmp_path: Path) -> None:
     (tmp_path / "empty").touch()
 
     with pytest.raises(LocalProtocolError, match="has no content to share"):
@@ -134,7 +134,7 @@ def test_symlinks_and_executable_bits_are_preserved(
     assert files_in(shared)[1] == [shared / "out"]
 
 
-def test_the_longest_name_has_room_for_the_suffix(tmp_path: Path) -> None:
+def test_longest_file_name_still_fits_with_its_suffix(tmp_path: Path) -> None:
     metainfo = describe_bytes("x" * 255, b"hello")
 
     with open_store(metainfo, tmp_path) as store:

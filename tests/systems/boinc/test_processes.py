@@ -13,7 +13,7 @@ from p2pkit import Cluster
 from p2pkit.systems.boinc import volunteers
 from p2pkit.systems.boinc.protocol import Boinc
 from p2pkit.systems.boinc.protocol.database import Host, Unit
-from p2pkit.systems.boinc.protocol.wire import PART, number
+from p2pkit.systems.boinc.protocol.wire import PART_METHOD, number
 from p2pkit.systems.boinc.service import ProjectFile, program_of
 from tests.support.private_network import needs_private_network
 from tests.systems.boinc.clients import TIMEOUT_S, Client, Server
@@ -171,7 +171,9 @@ class UploadDropper(Boinc):
 
     def receive(self, sender, message):
         super().receive(sender, message)
-        if message.method == PART and not number(message.body.decode(), "offset"):
+        if message.method == PART_METHOD and not number(
+            message.body.decode(), "offset"
+        ):
             self.ctx.close(sender)
 
 

@@ -68,7 +68,7 @@ def corrupt_after_first_part(path):
 
 
 @pytest.mark.slow
-def test_get_refuses_a_link_that_leaves_the_folder(tmp_path):
+def test_get_rejects_a_link_with_path_traversal(tmp_path):
     link = f"ed2k://|file|..%2Fa|3|{LINK.hash.hex()}|/"
     command = [*P2PKIT, "get", link, "--into", tmp_path / "got"]
 

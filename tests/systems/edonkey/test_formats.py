@@ -23,11 +23,11 @@ SAMPLES = samples(bytes(range(16)))
         (9_728_000, "fc21d9af828f92a8df64beac3357425d"),
     ],
 )
-def test_zeros_have_their_published_hash(size, digits):
+def test_hash_of_zero_bytes_matches_the_published_vector(size, digits):
     assert link_of("zeros", bytes(size)).hash.hex() == digits
 
 
-def test_a_link_keeps_any_name_and_its_sources():
+def test_link_round_trips_any_name_and_its_sources():
     link = Ed2kLink("Übung |1| 100%.pdf", 5, bytes(16), (("127.0.0.1", 4662),))
 
     assert Ed2kLink.parse(f" {link}\n") == link
@@ -41,7 +41,7 @@ def test_a_link_keeps_any_name_and_its_sources():
         f"ed2k://%7Cfile%7C%C3%A9%20b%7C5%7C{HASH}%7C/",
     ],
 )
-def test_other_spellings_of_a_link_are_read(text):
+def test_parses_link_variants(text):
     assert Ed2kLink.parse(text) == ("é b", 5, b"\xab" * 16, ())
 
 
@@ -63,7 +63,7 @@ def test_an_unsafe_link_is_refused(name, size, message):
         Ed2kLink.parse(f"ed2k://|file|{name}|{size}|{HASH}|/")
 
 
-def test_every_message_survives_a_stream_that_arrives_byte_by_byte():
+def test_every_message_round_trips_when_received_byte_by_byte():
     buffer, frames = bytearray(), []
     for byte in b"".join(map(CODEC.encode, SAMPLES)):
         buffer.append(byte)
@@ -73,7 +73,7 @@ def test_every_message_survives_a_stream_that_arrives_byte_by_byte():
     assert set(map(type, SAMPLES)) == set(wire.LAYOUTS)
 
 
-def test_a_login_whose_user_hash_starts_like_a_hello_is_a_login():
+def test_login_with_a_hello_like_user_hash_is_decoded_as_login():
     login = m.Login(b"\x10" * 16, m.Endpoint(0, 4662))
 
     assert CODEC.decode(CODEC.encode(login)) == login

@@ -17,7 +17,7 @@ from p2pkit.systems.edonkey.protocol import (
     link_of,
 )
 from p2pkit.systems.edonkey.protocol import messages as m
-from p2pkit.systems.edonkey.protocol.download import Partial
+from p2pkit.systems.edonkey.protocol.download import PartialPart
 from p2pkit.systems.edonkey.protocol.files import File, MemoryStore
 from p2pkit.systems.edonkey.trial import TRIAL
 from tests.support.sizes import large
@@ -97,7 +97,7 @@ def test_parts_come_from_all_sources_and_survive_the_loss_of_one():
     assert len({one.source for one in net.events(PartVerified)}) == 3
 
 
-def test_a_corrupt_part_is_fetched_again_and_no_other():
+def test_only_the_corrupt_part_is_refetched():
     net = Net()
     (file,) = net.source().files.values()
     file.store.write(2500, bytes([DATA[2500] ^ 1]))
@@ -112,7 +112,7 @@ def test_a_corrupt_part_is_fetched_again_and_no_other():
     assert healthy.inspect()["uploaded_bytes"] == len(DATA) - before < len(DATA)
 
 
-def test_a_download_keeps_the_parts_that_its_store_holds():
+def test_download_reuses_already_stored_parts():
     net = Net()
     owner = net.source()
     file = File(Ed2kLink.parse(net.link), MemoryStore(DATA[:3500]), PART)
@@ -190,7 +190,7 @@ def test_peer_with_credit_overtakes_a_longer_waiting_peer(credits):
     assert all(net.run(one) for one in downloads + late)
 
 
-def test_a_waiter_whose_connection_closed_is_dialed_when_its_turn_comes():
+def test_disconnected_queued_peer_is_dialed_when_it_gets_a_slot():
     net = Net(slots=1, max_upload=100.0, retry_s=500.0)
     owner = net.source(DATA[:2500])
     other = owner.share("other", DATA[:900])
@@ -205,7 +205,7 @@ def test_a_waiter_whose_connection_closed_is_dialed_when_its_turn_comes():
     assert net.sim.run(download, 60) == DATA[:900]
 
 
-def test_the_server_bounds_a_clients_offers():
+def test_server_limits_the_files_offered_per_client():
     net = Net(max_files=2)
     peer = net.peer(max_files=3)
     for i in range(3):
@@ -266,7 +266,7 @@ def test_the_trial_fails_if_parts_are_not_verified(monkeypatch):
         def digest(self):
             return ANY
 
-    target = "p2pkit.systems.edonkey.protocol.download.Partial"
-    monkeypatch.setattr(target, lambda offset: Partial(offset, AnyDigest()))
+    target = "p2pkit.systems.edonkey.protocol.download.PartialPart"
+    monkeypatch.setattr(target, lambda offset: PartialPart(offset, AnyDigest()))
 
     assert TRIAL.play(0).outcome == "fails"

@@ -47,7 +47,7 @@ TREE = {"a.txt": b"hello, world, again", "ü": {"empty": b"", "none": {}}}
         ({}, "default", "QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn"),
     ],
 )
-def test_cids_are_the_published_ones(content, profile, cid) -> None:
+def test_cids_match_the_published_vectors(content, profile, cid) -> None:
     assert str(add(content, profile=profile)) == cid
     assert Cid.parse(cid) == add(content, profile=profile)
 
@@ -100,7 +100,7 @@ def test_any_range_is_read_from_the_leaves_that_hold_it() -> None:
             assert len(leaves) == (end - 1) // 4 - start // 4 + 1
 
 
-def test_a_name_in_a_sharded_folder_is_found_by_a_few_blocks() -> None:
+def test_lookup_in_a_sharded_folder_reads_few_blocks() -> None:
     folder, blocks = {f"{n:0200}": b"%d" % n for n in range(1200)}, Blocks()
     root = add(folder, blocks)
 

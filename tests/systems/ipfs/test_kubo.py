@@ -109,7 +109,9 @@ def test_transfers_with_kubo_in_both_directions(cluster, kubo, tmp_path, size) -
         "--inline --chunker=size-30",
     ],
 )
-def test_we_read_layouts_that_we_do_not_write(cluster, kubo, tmp_path, flags) -> None:
+def test_reads_dag_layouts_that_only_kubo_writes(
+    cluster, kubo, tmp_path, flags
+) -> None:
     (path,) = files(tmp_path, [20_000])
     cluster[0].connect(kubo.multiaddress)
 

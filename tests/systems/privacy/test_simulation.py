@@ -157,7 +157,7 @@ def test_a_publisher_needs_no_second_guard():
 
 
 @pytest.mark.parametrize("action", ["send", "publish"])
-def test_the_path_of_an_action_is_the_circuit_that_the_onion_took(action):
+def test_action_path_matches_the_onion_circuit(action):
     with virtual(Onion) as cluster:
         director(cluster).act(action, "n00")
         path = director(cluster).outcomes[-1].path
@@ -263,7 +263,7 @@ def test_a_guard_cannot_fake_a_receipt():
     cells = []
     guard.on_message = lambda _, message: cells.append(message.onion)
     world.sim.advance(1)
-    proof = layers.encrypt(guard.protocol.peel(cells[0]).key, layers.BACK, b"")
+    proof = layers.encrypt(guard.protocol.peel(cells[0]).key, layers.BACK_NONCE, b"")
 
     with pytest.raises(RemoteProtocolError):
         node.receive(guard.me.address, Receipt(cells[0][:32], proof))
@@ -326,7 +326,7 @@ def test_dandelion_beats_diffusion_at_the_cost_of_latency():
 
 
 @pytest.mark.slow
-def test_guards_bound_the_users_who_are_ever_exposed():
+def test_guards_limit_the_share_of_exposed_users():
     fresh, kept = (privacy.circuits(7, 0.4, x, 25, nodes=20) for x in (False, True))
 
     assert fresh.exposed[-1] > 0.9
@@ -355,7 +355,7 @@ def failed_quantities(variant, **options):
 
 
 @pytest.mark.slow
-def test_the_bench_fails_a_dandelion_without_a_stem(monkeypatch):
+def test_benchmark_fails_for_dandelion_without_a_stem_phase(monkeypatch):
     monkeypatch.setattr(Dandelion, "publish", Diffusion.publish)
 
     assert failed_quantities("diffusion", spies=0.3, runs=2) == {
@@ -377,8 +377,8 @@ def test_benchmark_fails_when_guards_are_not_reused(monkeypatch):
 
 
 def test_sampling_error_does_not_widen_a_strict_tolerance():
-    assert table.StrictRow("", "", 1.2, 0.5, 1.0, gate=table.TENTH).ok is False
-    assert table.StrictRow("", "", 1.09, 0.5, 1.0, gate=table.TENTH).ok
+    assert table.StrictRow("", "", 1.2, 0.5, 1.0, gate=table.GATE_10PCT).ok is False
+    assert table.StrictRow("", "", 1.09, 0.5, 1.0, gate=table.GATE_10PCT).ok
 
 
 @pytest.mark.thorough

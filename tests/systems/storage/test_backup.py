@@ -106,7 +106,7 @@ def test_single_fragment_can_only_be_restored_in_place(tmp_path):
         assert cluster[1].get(key) == b"value"
 
 
-def test_a_backup_is_replaced_only_when_asked_and_other_files_stay(tmp_path):
+def test_backup_is_overwritten_only_on_request_and_keeps_other_files(tmp_path):
     (tmp_path / "mine.disk").write_text("mine")
     with at_rest(Dynamo, 3, 7) as cluster:
         cluster.backup(tmp_path)

@@ -23,7 +23,7 @@ pytestmark = pytest.mark.sockets
 @pytest.mark.parametrize(
     ("nodes", "k", "n", "round_s"), [(6, 2, 4, 0.3), large(64, 8, 16, 0.5)]
 )
-def test_a_third_is_killed_and_repair_stays_near_its_bound(nodes, k, n, round_s):
+def test_repair_cost_is_near_its_bound_after_a_third_of_nodes_die(nodes, k, n, round_s):
     # Long timeouts avoid resending slices to a process that is waiting for the CPU.
     settings = {"k": k, "n": n, "round_s": round_s, "resend_s": 2.0, "answer_s": 6.0}
     with Cluster(Storage, nodes, nodes, seed=7, progress="none", **settings) as cluster:

@@ -54,7 +54,7 @@ class SimulatedSource:
         folder.mkdir()
         self.camera, self.reel = (
             Camera(folder, node, self.warnings.append),
-            PlayerServer(node).reel,
+            PlayerServer(node).playlist,
         )
         for name in "abc":
             (folder / name).write_text(name)

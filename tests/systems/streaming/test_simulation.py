@@ -153,7 +153,7 @@ def test_late_chunk_is_requested_from_any_peer_that_has_it(way):
     crowd, source, played = audience(way=way)
     first = send(crowd, source, 1)
     relay = crowd.nodes[-1].protocol.spreading
-    relay.way.wishes = lambda _: []  # disable regular requests
+    relay.way.candidates = lambda _: []  # disable regular requests
     relay.way.map_for = lambda _, ours: ours  # and never pick a parent
 
     second = send(crowd, source, 1, b"late")
@@ -186,7 +186,7 @@ def test_repeated_or_invalid_go_live_does_not_disturb_the_stream():
     assert first + send(crowd, source, 1, b"more") == played
 
 
-def test_a_segment_that_never_comes_is_skipped():
+def test_missing_segment_is_skipped():
     crowd, source, played = audience(2)
     source.publish(b"lost")
     del source.spreading.buffer[0], source.spreading.way.offers[0]
@@ -229,6 +229,6 @@ def test_on_demand_a_lone_viewer_gets_pieces_in_order_at_the_seeders_rate():
 
 
 @pytest.mark.parametrize("arguments", [("newest", 1), ("in-order", 0)])
-def test_on_demand_refuses_an_unknown_selection_and_no_viewers(arguments):
+def test_on_demand_rejects_unknown_selection_or_zero_viewers(arguments):
     with pytest.raises(LabError, match="at least one viewer"):
         piece_times(*arguments)

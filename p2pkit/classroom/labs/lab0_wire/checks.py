@@ -15,7 +15,7 @@ from p2pkit.harness import (  # isort: skip
 PINGER = ("Pinger", "tick")
 
 BANDS = Bands(((1.0, 1.0), (1.5, 0.5), (3.0, 0.2)), floor=1.0)
-OWN_LOSS = 0.3
+OWN_RUN_LOSS = 0.3
 ANSWERED_MARGIN = 0.25
 """Allowed shortfall from the expected share of answered pings: four standard deviations
 at sixty pings."""
@@ -25,7 +25,7 @@ at sixty pings."""
     "1.1", "A message has exactly these bytes", points=8, kind="one peer",
     names=("to_wire",),
 )  # fmt: skip
-def encodes(subject: Subject, case: Case) -> Verdict:
+def encodes_message(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "messages")
     findings = []
     for kind in (wire.Ping, wire.Pong):
@@ -47,7 +47,7 @@ def encodes(subject: Subject, case: Case) -> Verdict:
     "1.2", "The Lamport clock exceeds both clocks", points=7, kind="one peer",
     names=("tick",),
 )  # fmt: skip
-def ticks(subject: Subject, case: Case) -> Verdict:
+def ticks_clock(subject: Subject, case: Case) -> Verdict:
     rng, right = seeded(case.seed, "clocks"), []
     detail = ""
     for _ in range(20):
@@ -65,7 +65,7 @@ def ticks(subject: Subject, case: Case) -> Verdict:
 
 
 @check("2.1", "Pinger answers a ping", points=10, kind="one peer", names=PINGER)
-def answers(subject: Subject, case: Case) -> Verdict:
+def answers_ping(subject: Subject, case: Case) -> Verdict:
     node = _single_node(subject, case)
     sent = node.hear(2, wire.Ping(77, 5))
     finding = ask(
@@ -82,7 +82,7 @@ def answers(subject: Subject, case: Case) -> Verdict:
     "2.2", "Pinger retransmits, gives up, and stops when the reply arrives", points=15,
     kind="one peer", names=PINGER, needs=("2.1",),
 )  # fmt: skip
-def tries_again(subject: Subject, case: Case) -> Verdict:
+def retransmits(subject: Subject, case: Case) -> Verdict:
     config = wire.config_of(case)
     node = _single_node(subject, case)
     node.ask("ping", 1, 5)
@@ -124,7 +124,7 @@ def tries_again(subject: Subject, case: Case) -> Verdict:
     "2.3", "Every message is later than what led to it", points=10, kind="simulated",
     names=PINGER, needs=("2.1",),
 )  # fmt: skip
-def keeps_time(subject: Subject, case: Case) -> Verdict:
+def keeps_causal_order(subject: Subject, case: Case) -> Verdict:
     run = play_whole(subject.protocol("Pinger", wire.SPEC), _all_ping(case, case.seed))
     latest = dict.fromkeys(run.names, 0)
     right, detail = [], ""
@@ -149,7 +149,7 @@ def keeps_time(subject: Subject, case: Case) -> Verdict:
     "2.4", "A ping costs two messages without packet loss", points=20, kind="cost",
     names=PINGER, needs=("2.1", "2.2"),
 )  # fmt: skip
-def costs(subject: Subject, case: Case) -> Verdict:
+def message_cost(subject: Subject, case: Case) -> Verdict:
     scenario = _all_ping(case, case.seed)
     run = play_whole(subject.protocol("Pinger", wire.SPEC), scenario)
     due, done = 2 * len(scenario.acts), len(run.events(wire.Answered))
@@ -221,14 +221,14 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
 def own_run(subject: Subject, case: Case) -> Run:
     """Have each node ping two others, with packet loss and the student's seed."""
     protocol = subject.protocol("Pinger", wire.SPEC)
-    return play_whole(protocol, _all_ping(case, case["seed"], OWN_LOSS))
+    return play_whole(protocol, _all_ping(case, case["seed"], OWN_RUN_LOSS))
 
 
 @check(
     "3.1", "How many pings of your own run were given up?", points=5, kind="question",
     names=("answer_1", *PINGER), needs=("2.1",),
 )  # fmt: skip
-def given_up(subject: Subject, case: Case) -> Verdict:
+def abandoned_pings(subject: Subject, case: Case) -> Verdict:
     truth = len(own_run(subject, case).events(wire.GaveUp))
     return exact(subject, case, "answer_1", truth, "pings were given up")
 
@@ -237,7 +237,7 @@ def given_up(subject: Subject, case: Case) -> Verdict:
     "3.2", "Which share of the messages of your own run was lost?", points=5,
     kind="question", names=("answer_2", *PINGER), needs=("2.1",),
 )  # fmt: skip
-def lost(subject: Subject, case: Case) -> Verdict:
+def lost_share(subject: Subject, case: Case) -> Verdict:
     journal = own_run(subject, case).journal
     truth = journal.count("lost") / journal.count("sent")
     return near(subject, case, "answer_2", truth, "lost, of all messages sent")

@@ -48,7 +48,7 @@ def _proofs(
     "1.1", "make_proof returns the Merkle proof of a leaf", points=12,
     kind="one peer", names=("make_proof",),
 )  # fmt: skip
-def proves(subject: Subject, case: Case) -> Verdict:
+def makes_proof(subject: Subject, case: Case) -> Verdict:
     def tree_of(count: int, hint: str) -> Finding:
         wrong = [
             index for leaves, index, path, _ in _proofs(case, count)
@@ -73,7 +73,7 @@ def proves(subject: Subject, case: Case) -> Verdict:
     "1.2", "check_proof accepts valid Merkle proofs and no others", points=12,
     kind="one peer", names=("check_proof",),
 )  # fmt: skip
-def verifies(subject: Subject, case: Case) -> Verdict:
+def verifies_proof(subject: Subject, case: Case) -> Verdict:
     valid, forged, outside, alone = PROOF_HINTS
     tried: list[tuple[str, bool, tuple[bytes, int, list[bytes], bytes]]] = []
     for leaves, index, path, root in _proofs(case, case["leaves"]):
@@ -122,10 +122,10 @@ class BranchTester:
         kind, self.rng = subject.protocol(name, wire.SPEC), seeded(case.seed, "blocks")
         self.node = OneNode(kind, wire.Config(), neighbors=2, seed=case.seed)
         self.unit, self.ids = self.rng.randint(2, 99), [wire.GENESIS]
-        moved = [self.moves(coin, 2, coin) for coin in range(3)]
-        self.follows = all(moved)
+        moved = [self.moves_tip(coin, 2, coin) for coin in range(3)]
+        self.follows_chain = all(moved)
 
-    def moves(self, parent: int, work: int, *coins: int) -> bool:
+    def moves_tip(self, parent: int, work: int, *coins: int) -> bool:
         """Send a child of block `parent`; return whether it becomes the node's tip."""
         paid = [wire.Payment(self.unit + x, self.rng.randbytes(4).hex()) for x in coins]
         block = wire.Block(self.ids[parent], self.unit * work, tuple(paid))
@@ -133,12 +133,12 @@ class BranchTester:
         return wire.Have(block.id) in [one.message for one in self.node.hear(0, block)]
 
 
-Offer = tuple[int, ...]
-"""The arguments of `BranchTester.moves`."""
+BlockArgs = tuple[int, ...]
+"""The arguments of `BranchTester.moves_tip`."""
 
 
 def _check_tip_choices(
-    subject: Subject, name: str, case: Case, *tried: tuple[str, list[Offer], str]
+    subject: Subject, name: str, case: Case, *tried: tuple[str, list[BlockArgs], str]
 ) -> Verdict:
     """Check for each claim that the node moves its tip only at the last block.
 
@@ -147,8 +147,8 @@ def _check_tip_choices(
     findings, nodes = [], [BranchTester(subject, name, case) for _ in tried]
     for one, (claim, offers, hint) in zip(nodes, tried, strict=True):
         right = ", ".join(["stays"] * (len(offers) - 1) + ["moves"])
-        came = ", ".join("moves" if one.moves(*x) else "stays" for x in offers)
-        came = came if one.follows else "it does not follow a plain chain"
+        came = ", ".join("moves" if one.moves_tip(*x) else "stays" for x in offers)
+        came = came if one.follows_chain else "it does not follow a plain chain"
         findings.append(ask(claim, came == right, right, came, hint))
     worst = min(range(len(tried)), key=lambda place: findings[place].share)
     return Verdict(essential(findings, 0), case.seed, nodes[worst].node.last_events())
@@ -158,7 +158,7 @@ def _check_tip_choices(
     "2.1", "Follower moves to the branch with the most work", points=15,
     kind="one peer", names=("Follower",),
 )  # fmt: skip
-def chooses(subject: Subject, case: Case) -> Verdict:
+def chooses_most_work(subject: Subject, case: Case) -> Verdict:
     return _check_tip_choices(
         subject, "Follower", case,
         ("a short branch wins once it has more work", [(0, 5), (4, 2)],
@@ -174,7 +174,7 @@ def chooses(subject: Subject, case: Case) -> Verdict:
     "3.1", "Auditor rejects a double spend on the same branch", points=12,
     kind="one peer", names=("Auditor", "Follower"), needs=("2.1",),
 )  # fmt: skip
-def audits(subject: Subject, case: Case) -> Verdict:
+def rejects_double_spend(subject: Subject, case: Case) -> Verdict:
     return _check_tip_choices(
         subject, "Auditor", case,
         ("a coin that the parent spent is gone", [(3, 9, 2), (3, 9, 7)],
@@ -212,7 +212,7 @@ def split_scenario(case: Case, seed: int, round_s: float = 1.0) -> Scenario:
     )  # fmt: skip
 
 
-def _agree(run: Run) -> bool:
+def _tips_agree(run: Run) -> bool:
     tips = {node: event.tip for _, node, event in run.events(wire.Moved)}
     is_mined = len(run.results) == len(run.scenario.acts)
     return is_mined and len(tips) == run.scenario.nodes and len(set(tips.values())) == 1
@@ -243,10 +243,10 @@ def _check_agreement(run: Run, case: Case) -> Verdict:
     "3.2", "After a partition heals, all nodes have one chain", points=7,
     kind="simulated", names=("Auditor", "Follower"), needs=("3.1",),
 )  # fmt: skip
-def heals(subject: Subject, case: Case) -> Verdict:
+def heals_partition(subject: Subject, case: Case) -> Verdict:
     auditor = subject.protocol("Auditor", wire.SPEC)
     return _check_agreement(
-        play_whole(auditor, split_scenario(case, case.seed), _agree), case
+        play_whole(auditor, split_scenario(case, case.seed), _tips_agree), case
     )
 
 
@@ -271,7 +271,7 @@ def _locator(subject: Subject, top: int) -> tuple[list[int], bool]:
     points=16, kind="cost",
     names=("sketch",), height=5_000,
 )  # fmt: skip
-def sketches(subject: Subject, case: Case) -> Verdict:
+def builds_locator(subject: Subject, case: Case) -> Verdict:
     top = case["height"] + case.seed % 100
     for height in range(1, SHORT_CHAINS):
         heights, is_sound = _locator(subject, height)
@@ -298,7 +298,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     link = Link(latency=Constant(0.02), loss=case["loss"])
     scenario = split_scenario(case, case.seed).but(link=link)
     return _check_agreement(
-        play_whole(subject.protocol("Auditor", wire.SPEC), scenario, _agree), case
+        play_whole(subject.protocol("Auditor", wire.SPEC), scenario, _tips_agree), case
     )
 
 
@@ -308,7 +308,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     scenario = split_scenario(case, case.seed, round_s=0.08)
-    run = play_on_sockets(subject.protocol("Auditor", wire.SPEC), scenario, _agree)
+    run = play_on_sockets(subject.protocol("Auditor", wire.SPEC), scenario, _tips_agree)
     require_whole(run)
     return _check_agreement(run, case)
 
@@ -321,7 +321,7 @@ def own_run(subject: Subject, case: Case) -> Run:
     return play_whole(
         subject.protocol("Auditor", wire.SPEC),
         split_scenario(case, case["seed"]),
-        _agree,
+        _tips_agree,
     )
 
 
@@ -329,7 +329,7 @@ def own_run(subject: Subject, case: Case) -> Run:
     "6.1", "How many blocks did all nodes together undo in your own run?", points=5,
     kind="question", names=("answer_1", "Auditor", "Follower"), needs=("3.1",),
 )  # fmt: skip
-def undone(subject: Subject, case: Case) -> Verdict:
+def undone_blocks(subject: Subject, case: Case) -> Verdict:
     truth = sum(
         event.undone for _, _, event in own_run(subject, case).events(wire.Moved)
     )
@@ -340,6 +340,6 @@ def undone(subject: Subject, case: Case) -> Verdict:
     "6.2", "How often was a block sent?", points=5, kind="question",
     names=("answer_2", "Auditor", "Follower"), needs=("3.1",),
 )  # fmt: skip
-def sent(subject: Subject, case: Case) -> Verdict:
+def blocks_sent(subject: Subject, case: Case) -> Verdict:
     truth = len(list(own_run(subject, case).journal.of("sent", wire.Block)))
     return exact(subject, case, "answer_2", truth, "times a block was sent")

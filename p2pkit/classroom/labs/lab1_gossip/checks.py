@@ -36,7 +36,7 @@ from p2pkit.harness import (  # isort: skip
 
 # Checks 1.1 to 1.4: infect and die.
 
-NEWS, OTHER = b"storm from the west", b"ice on the river"
+RUMOR, RUMOR_2 = b"storm from the west", b"ice on the river"
 
 NEIGHBORS = 8
 
@@ -53,7 +53,7 @@ PUSH_DURATION_S = 0.5
 def forwards_new_rumor(subject: Subject, case: Case) -> Verdict:
     push, fanout = subject.protocol("Push", SPEC), case["fanout"]
     node = OneNode(push, config_of(case), NEIGHBORS, case.seed)
-    sent = node.hear(0, Tell(NEWS, 4))
+    sent = node.hear(0, Tell(RUMOR, 4))
     tells = [one for one in sent if isinstance(one.message, Tell)]
     peers = {one.to for one in tells}
     listing = listed(sent, node)
@@ -72,20 +72,20 @@ def forwards_new_rumor(subject: Subject, case: Case) -> Verdict:
         ),
         ask(
             "the text stays as it was, and hops grow by one",
-            bool(tells) and all(one.message == Tell(NEWS, 5) for one in tells),
+            bool(tells) and all(one.message == Tell(RUMOR, 5) for one in tells),
             "Tell(body, hops=5) for what came with hops=4", listing,
             "send Tell(news.body, news.hops + 1)",
         ),
         ask(
             "it is reported once, as Learned",
-            node.ctx.events == [Learned(rumor_id(NEWS), 4)],
+            node.ctx.events == [Learned(rumor_id(RUMOR), 4)],
             "one Learned(rumor_id(body), hops=4)", node.ctx.events or "no event",
             "self.ctx.emit(Learned(rumor_id(news.body), news.hops))",
         ),
         _is_random(push, case),
         apart(
             "with a single neighbor it sends one copy",
-            lambda: _few_peers(push, case)),
+            lambda: _check_few_peers(push, case)),
     )  # fmt: skip
     return Verdict(findings, case.seed, node.last_events(), (_recipients(node, tells),))
 
@@ -97,10 +97,10 @@ def forwards_new_rumor(subject: Subject, case: Case) -> Verdict:
 def ignores_duplicates(subject: Subject, case: Case) -> Verdict:
     push = subject.protocol("Push", SPEC)
     node = OneNode(push, config_of(case), NEIGHBORS, case.seed)
-    first = node.hear(0, Tell(NEWS, 1))
-    again = node.hear(1, Tell(NEWS, 7)) + node.hear(0, Tell(NEWS, 1))
-    other = node.hear(2, Tell(OTHER, 0))
-    knows = [node.ask("knows", rumor_id(one)) for one in (NEWS, OTHER, b"nothing")]
+    first = node.hear(0, Tell(RUMOR, 1))
+    again = node.hear(1, Tell(RUMOR, 7)) + node.hear(0, Tell(RUMOR, 1))
+    other = node.hear(2, Tell(RUMOR_2, 0))
+    knows = [node.ask("knows", rumor_id(one)) for one in (RUMOR, RUMOR_2, b"nothing")]
     findings = (
         ask(
             "a duplicate is not forwarded",
@@ -204,13 +204,13 @@ def _push_scenarios(case: Case) -> Iterator[Scenario]:
     for seed in seeds_of(case.seed, case["runs"]):
         yield Scenario(
             nodes=case["nodes"], seed=seed, config=config_of(case),
-            acts=(Act(0.01, 0, "publish", (NEWS,)),), lasts_s=PUSH_DURATION_S,
+            acts=(Act(0.01, 0, "publish", (RUMOR,)),), lasts_s=PUSH_DURATION_S,
             most_messages=2 * case["nodes"] ** 2 + 1000,
         )  # fmt: skip
 
 
 def _knows_is_correct(run: Run) -> bool:
-    heard, rumor = informed(run, Tell), rumor_id(NEWS)
+    heard, rumor = informed(run, Tell), rumor_id(RUMOR)
     return all(
         run.ask(number, "knows", rumor) is (run.scenario.name(number) in heard)
         for number in range(run.scenario.nodes)
@@ -235,7 +235,7 @@ def _is_random(push: type, case: Case) -> Finding:
     tries = ceil(log(1e-4 / NEIGHBORS) / log(left_out))
     for seed in seeds_of(case.seed, tries):
         node = OneNode(push, config_of(case), NEIGHBORS, seed)
-        chosen |= {node.name_of(one.to) for one in node.hear(0, Tell(NEWS, 0))}
+        chosen |= {node.name_of(one.to) for one in node.hear(0, Tell(RUMOR, 0))}
     return ask(
         "the recipients are chosen at random",
         len(chosen) == NEIGHBORS,
@@ -245,9 +245,9 @@ def _is_random(push: type, case: Case) -> Finding:
     )
 
 
-def _few_peers(push: type, case: Case) -> Finding:
+def _check_few_peers(push: type, case: Case) -> Finding:
     node = OneNode(push, config_of(case), 1, case.seed)
-    sent = node.hear(0, Tell(NEWS, 0))
+    sent = node.hear(0, Tell(RUMOR, 0))
     return ask(
         "with a single neighbor it sends one copy",
         len(sent) == 1, "one copy", listed(sent, node),
@@ -287,11 +287,11 @@ BANDS = Bands(((1.15, 1.0), (1.5, 0.6), (2.0, 0.3)), floor=0.5)
 )  # fmt: skip
 def sends_each_round(subject: Subject, case: Case) -> Verdict:
     node = _new_monger(subject, case)
-    at_once = node.hear(0, Tell(NEWS, 2))
+    at_once = node.hear(0, Tell(RUMOR, 2))
     rounds = _run_rounds(node, case, ROUNDS)
-    tells = [one for one in rounds if one.message == Tell(NEWS, 3)]
-    again = node.hear(3, Tell(NEWS, 9))
-    peers, known = {one.to for one in tells}, Known(rumor_id(NEWS))
+    tells = [one for one in rounds if one.message == Tell(RUMOR, 3)]
+    again = node.hear(3, Tell(RUMOR, 9))
+    peers, known = {one.to for one in tells}, Known(rumor_id(RUMOR))
     findings = (
         ask(
             "a new rumor is stored for the next round, without a reply",
@@ -321,11 +321,11 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
         ),
         ask(
             "a new rumor is reported once, as Learned",
-            node.ctx.events == [Learned(rumor_id(NEWS), 2)],
+            node.ctx.events == [Learned(rumor_id(RUMOR), 2)],
             "one Learned(rumor_id(body), hops=2)", node.ctx.events or "no event",
             "self.ctx.emit(Learned(rumor_id(news.body), news.hops))",
         ),
-        _two_rumors(subject, case),
+        _check_two_rumors(subject, case),
     )  # fmt: skip
     return Verdict(findings, case.seed, node.last_events())
 
@@ -335,15 +335,15 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
     kind="one peer", names=("Monger",), needs=("2.1",),
 )  # fmt: skip
 def stops_after_k_known(subject: Subject, case: Case) -> Verdict:
-    k, rumor = case["k"], rumor_id(NEWS)
+    k, rumor = case["k"], rumor_id(RUMOR)
     node = _new_monger(subject, case)
-    node.hear(0, Tell(NEWS))
+    node.hear(0, Tell(RUMOR))
     for peer in range(k - 1):
         node.hear(peer, Known(rumor))
     before = _only_tells(_run_rounds(node, case, 3))
     node.hear(5, Known(rumor))
     after = _run_rounds(node, case, ROUNDS)
-    again = node.hear(6, Tell(NEWS)) + _run_rounds(node, case, 3)
+    again = node.hear(6, Tell(RUMOR)) + _run_rounds(node, case, 3)
     knows = node.ask("knows", rumor)
     findings = (
         ask(
@@ -456,28 +456,28 @@ def _only_tells(sent: list[Said]) -> list[Said]:
     return [one for one in sent if isinstance(one.message, Tell)]
 
 
-def _two_rumors(subject: Subject, case: Case) -> Finding:
+def _check_two_rumors(subject: Subject, case: Case) -> Finding:
     node = _new_monger(subject, case)
-    node.hear(0, Tell(NEWS))
-    node.hear(1, Tell(OTHER))
+    node.hear(0, Tell(RUMOR))
+    node.hear(1, Tell(RUMOR_2))
     told = {one.message.body for one in _only_tells(_run_rounds(node, case, 2))}
     return ask(
         "two hot rumors are both sent",
-        told == {NEWS, OTHER}, "both texts within two rounds",
+        told == {RUMOR, RUMOR_2}, "both texts within two rounds",
         f"{len(told)} of 2 texts", "go through all of self.hot in each round",
     )  # fmt: skip
 
 
 def _counts_per_rumor(subject: Subject, case: Case) -> Finding:
     node = _new_monger(subject, case)
-    node.hear(0, Tell(NEWS))
-    node.hear(1, Tell(OTHER))
+    node.hear(0, Tell(RUMOR))
+    node.hear(1, Tell(RUMOR_2))
     for peer in range(case["k"]):
-        node.hear(peer, Known(rumor_id(NEWS)))
+        node.hear(peer, Known(rumor_id(RUMOR)))
     told = {one.message.body for one in _only_tells(_run_rounds(node, case, 2))}
     return ask(
         "each rumor has its own count",
-        told == {OTHER}, "only the other rumor is still sent",
+        told == {RUMOR_2}, "only the other rumor is still sent",
         f"sent: {', '.join(sorted(map(repr, told))) or 'nothing'}",
         "keep a count for each rumor in self.hot, not one for the station",
     )  # fmt: skip
@@ -486,11 +486,11 @@ def _counts_per_rumor(subject: Subject, case: Case) -> Finding:
 def _ignores_unknown_rumor(subject: Subject, case: Case) -> Finding:
     node = _new_monger(subject, case)
     sent = node.hear(0, Known(rumor_id(b"never heard of")))
-    node.hear(1, Tell(NEWS))
+    node.hear(1, Tell(RUMOR))
     sent += _run_rounds(node, case, 2)
     return ask(
         UNKNOWN_RUMOR,
-        bool(sent) and all(one.message == Tell(NEWS, 1) for one in sent),
+        bool(sent) and all(one.message == Tell(RUMOR, 1) for one in sent),
         "only the hot rumor is sent", listed(sent, node),
         "look whether the rumor is in self.hot before you count",
     )  # fmt: skip
@@ -505,7 +505,7 @@ def _monger_scenarios(case: Case) -> Iterator[Scenario]:
     for seed in seeds_of(case.seed, case["runs"]):
         yield Scenario(
             nodes=case["nodes"], seed=seed, config=config_of(case),
-            acts=(Act(0.0, 0, "publish", (NEWS,)),), lasts_s=30.0,
+            acts=(Act(0.0, 0, "publish", (RUMOR,)),), lasts_s=30.0,
             most_messages=40 * case["nodes"] * (case["k"] + 1),
         )  # fmt: skip
 
@@ -527,7 +527,7 @@ def _residue_hint(mean: float, theory: float) -> str:
 
 # Checks 3.1 to 3.3: anti-entropy, which reaches the nodes that rumors miss.
 
-THIRD = b"fog at the cape"
+RUMOR_3 = b"fog at the cape"
 
 PARTITION_S, HEALS_S = 2.0, 12.0
 
@@ -556,13 +556,13 @@ IDLE_BANDS = Bands(((1.02, 1.0), (1.3, 0.5), (2.0, 0.2)), floor=0.9)
 def exchanges_digests(subject: Subject, case: Case) -> Verdict:
     repair = subject.protocol("Repair", SPEC)
     node = OneNode(repair, config_of(case), NEIGHBORS, case.seed)
-    for text in sorted((NEWS, OTHER), key=rumor_id, reverse=True):
+    for text in sorted((RUMOR, RUMOR_2), key=rumor_id, reverse=True):
         node.hear(0, Tell(text))
-    held_ids = tuple(sorted(map(rumor_id, (NEWS, OTHER))))
+    held_ids = tuple(sorted(map(rumor_id, (RUMOR, RUMOR_2))))
     sent = node.wait(4 * config_of(case).repair_s)
     digests = [one.message for one in sent if isinstance(one.message, Digest)]
     same = node.hear(1, Digest(held_ids))
-    wanted = node.hear(3, Want((rumor_id(NEWS), rumor_id(THIRD))))
+    wanted = node.hear(3, Want((rumor_id(RUMOR), rumor_id(RUMOR_3))))
     findings = (
         ask(
             "once a period it sends one peer the ids of all it holds, sorted",
@@ -578,7 +578,7 @@ def exchanges_digests(subject: Subject, case: Case) -> Verdict:
         *_check_reply(node, held_ids),
         ask(
             "a Want is answered with the requested rumors that the node holds",
-            _rumor_ids(wanted) == [rumor_id(NEWS)] and len(wanted) == 1,
+            _rumor_ids(wanted) == [rumor_id(RUMOR)] and len(wanted) == 1,
             "one Tell", listed(wanted, node), "for each wanted id that we hold: Tell",
         ),
     )  # fmt: skip
@@ -587,7 +587,7 @@ def exchanges_digests(subject: Subject, case: Case) -> Verdict:
 
 def _check_reply(node: OneNode, held_ids: tuple[bytes, ...]) -> tuple[Finding, Finding]:
     """Check the reply to a digest that lists one known rumor and one unknown one."""
-    third = rumor_id(THIRD)
+    third = rumor_id(RUMOR_3)
     mixed = node.hear(2, Digest(tuple(sorted((held_ids[0], third)))))
     asked = [one.message for one in mixed if isinstance(one.message, Want)]
     sent, told = listed(mixed, node), _rumor_ids(mixed)
@@ -655,7 +655,7 @@ def idle_message_cost(subject: Subject, case: Case) -> Verdict:
     config = config_of(case)
     scenario = Scenario(
         nodes=nodes, seed=case.seed, config=config, links=_links(case, case.seed),
-        acts=(Act(0.0, 0, "publish", (NEWS,)),),
+        acts=(Act(0.0, 0, "publish", (RUMOR,)),),
         lasts_s=SETTLED_S + IDLE_PERIODS * config.repair_s,
         most_messages=100 * nodes * IDLE_PERIODS,
     )  # fmt: skip
@@ -761,7 +761,7 @@ SOCKETS = 8
 
 SOCKETS_S = 5.0
 
-FAST = {"round_s": 0.05, "repair_s": 0.1}
+FAST_TIMERS = {"round_s": 0.05, "repair_s": 0.1}
 
 
 @check(
@@ -820,7 +820,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     repair, (news, other) = subject.protocol("Repair", SPEC), texts_of(case.seed)
     scenario = Scenario(
-        nodes=SOCKETS, seed=case.seed, config=Config.of(config_of(case), **FAST),
+        nodes=SOCKETS, seed=case.seed, config=Config.of(config_of(case), **FAST_TIMERS),
         acts=(Act(0.05, 0, "publish", (news,)), Act(0.1, 5, "publish", (other,))),
         lasts_s=SOCKETS_S, most_messages=20_000,
         link=Link(latency=Constant(0.002), loss=0.1),
@@ -883,7 +883,7 @@ def own_run(subject: Subject, case: Case) -> Run:
     nodes = case["nodes"]
     scenario = Scenario(
         nodes=nodes, seed=case["seed"], config=config_of(case),
-        acts=(Act(0.01, 0, "publish", (NEWS,)),), lasts_s=RUN_S,
+        acts=(Act(0.01, 0, "publish", (RUMOR,)),), lasts_s=RUN_S,
         most_messages=2 * nodes**2 + 1000,
     )  # fmt: skip
     return play_whole(push, scenario)

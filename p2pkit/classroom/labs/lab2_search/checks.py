@@ -47,7 +47,7 @@ RING = ("Ring", "Flood")
 
 NEIGHBORS = 5
 
-ASKER: Address = ("127.9.9.9", 7000)
+ORIGIN: Address = ("127.9.9.9", 7000)
 
 ID, OTHER_ID = b"question", b"another!"
 
@@ -136,7 +136,7 @@ def sends_hit(subject: Subject, case: Case) -> Verdict:
     findings = (
         ask(
             "a node with the title sends the asker a Hit with the hop count",
-            hits == [(ASKER, Hit(TITLE, 3))], "one Hit(text, hops=3) to the asker",
+            hits == [(ORIGIN, Hit(TITLE, 3))], "one Hit(text, hops=3) to the asker",
             listed(sent, node), "it has crossed query.hops links, and one more",
         ),
         ask(
@@ -222,7 +222,7 @@ def _new_flood_node(subject: Subject, case: Case) -> OneNode:
 
 
 def _query(query_id: bytes = ID, ttl: int = 4, hops: int = 0) -> Query:
-    return Query(query_id, TITLE, ASKER, ttl, hops)
+    return Query(query_id, TITLE, ORIGIN, ttl, hops)
 
 
 def _start_search(node: OneNode, case: Case) -> list[Said]:
@@ -292,9 +292,9 @@ BANDS = Bands(((1.05, 1.0), (1.5, 0.5), (2.5, 0.2)), floor=0.95)
 def expands_ring(subject: Subject, case: Case) -> Verdict:
     ring, config = subject.protocol("Ring", SPEC), config_of(case)
     node = OneNode(ring, config, RING_NEIGHBORS, case.seed)
-    rings = [_next_ring(node, 0.0)]
+    rings = [_check_next_ring(node, 0.0)]
     for _ in config.ttls:
-        rings.append(_next_ring(node, config.patience_s))  # noqa: PERF401  # in their order
+        rings.append(_check_next_ring(node, config.patience_s))  # noqa: PERF401  # in their order
     after = node.wait(10 * config.patience_s)
     ttls = [[one.message.ttl for one in sent[:1]] for sent in rings if sent]
     ids = [sent[0].message.id for sent in rings if sent]
@@ -319,7 +319,7 @@ def expands_ring(subject: Subject, case: Case) -> Verdict:
             f"{len(set(ids))} ids in {len(ids)} rings",
             "with the old id, the neighbors would drop it as a duplicate",
         ),
-        _after_hit(subject, case),
+        _check_after_hit(subject, case),
         ask(
             "after the last ring it gives up",
             bool(ids) and not after, "no message", listed(after, node),
@@ -388,17 +388,17 @@ def _search(ring: type[Any], case: Case, seed: int) -> _Search:
     return _Search(run, asker, found, spent, ideal, farthest.messages)
 
 
-def _next_ring(node: OneNode, after_s: float) -> list[Said]:
+def _check_next_ring(node: OneNode, after_s: float) -> list[Said]:
     if after_s:
         return node.wait(after_s)
     node.ask("search", TITLE)
     return node.take()
 
 
-def _after_hit(subject: Subject, case: Case) -> Finding:
+def _check_after_hit(subject: Subject, case: Case) -> Finding:
     ring, config = subject.protocol("Ring", SPEC), config_of(case)
     node = OneNode(ring, config, RING_NEIGHBORS, case.seed)
-    asked = _next_ring(node, 0.0)
+    asked = _check_next_ring(node, 0.0)
     node.hear(0, Hit(TITLE, 1))
     more = node.wait(10 * config.patience_s)
     return ask(
@@ -437,20 +437,20 @@ ORACLE_RUNS = 10
 )  # fmt: skip
 def forwards_walker(subject: Subject, case: Case) -> Verdict:
     node = _walker(subject, case)
-    sent = node.hear(2, Walk(TITLE, ASKER, 5, 3))
-    again = node.hear(2, Walk(TITLE, ASKER, 5, 3))
+    sent = node.hear(2, Walk(TITLE, ORIGIN, 5, 3))
+    again = node.hear(2, Walk(TITLE, ORIGIN, 5, 3))
     chosen = set()
     for seed in seeds_of(case.seed, TRIALS):
         other = _walker(subject, case, seed)
         chosen |= {
-            other.name_of(one.to) for one in other.hear(2, Walk(TITLE, ASKER, 5))
+            other.name_of(one.to) for one in other.hear(2, Walk(TITLE, ORIGIN, 5))
         }
     end = OneNode(subject.protocol("Walkers", SPEC), config_of(case), 1, case.seed)
-    turned = end.hear(0, Walk(TITLE, ASKER, 5, 3))
+    turned = end.hear(0, Walk(TITLE, ORIGIN, 5, 3))
     findings = (
         ask(
             "a walker goes on to one neighbor, a step less and a hop more",
-            [one.message for one in sent] == [Walk(TITLE, ASKER, 4, 4)],
+            [one.message for one in sent] == [Walk(TITLE, ORIGIN, 4, 4)],
             "one Walk(steps=4, hops=4) for what came with steps=5, hops=3",
             listed(sent, node), "self.ctx.rng.choice(...) of the neighbors", 2.0,
         ),
@@ -481,10 +481,10 @@ def forwards_walker(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def walker_terminates(subject: Subject, case: Case) -> Verdict:
     node, config = _walker(subject, case), config_of(case)
-    expired = node.hear(0, Walk(TITLE, ASKER, 1, 6))
-    on = node.hear(0, Walk(TITLE, ASKER, 2, 6))
+    expired = node.hear(0, Walk(TITLE, ORIGIN, 1, 6))
+    on = node.hear(0, Walk(TITLE, ORIGIN, 2, 6))
     node.ask("share", TITLE)
-    at_holder = node.hear(1, Walk(TITLE, ASKER, 5, 3))
+    at_holder = node.hear(1, Walk(TITLE, ORIGIN, 5, 3))
     asker = _walker(subject, case, seed_of(case.seed, "asker"))
     asker.ask("search", TITLE)
     sent = asker.take()
@@ -497,7 +497,7 @@ def walker_terminates(subject: Subject, case: Case) -> Verdict:
         ),
         ask(
             "where the title is, it ends with a hit",
-            [(one.to, one.message) for one in at_holder] == [(ASKER, Hit(TITLE, 4))],
+            [(one.to, one.message) for one in at_holder] == [(ORIGIN, Hit(TITLE, 4))],
             "one Hit(text, hops=4) to the asker, and no walker",
             listed(at_holder, node), "it has crossed walk.hops links, and one more",
         ),
@@ -677,7 +677,7 @@ def _ideal_cost(
 MIN_SUCCESS = 0.5
 """Minimum success probability of a search, estimated from the runs."""
 
-SIDE, SOCKETS_S = 4, 4.0
+GRID_SIDE, SOCKETS_S = 4, 4.0
 
 
 @check(
@@ -758,7 +758,7 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     flood = subject.protocol("Flood", SPEC)
-    links, nodes = topologies.grid(SIDE, SIDE), SIDE * SIDE
+    links, nodes = topologies.grid(GRID_SIDE, GRID_SIDE), GRID_SIDE * GRID_SIDE
     theory, asker = 2 * len(links) - nodes + 1, case.seed % nodes
     scenario = search(
         links, case.seed, config_of(case, ttl=UNLIMITED_TTL), asker,
@@ -820,7 +820,7 @@ def duplicates(subject: Subject, case: Case) -> Verdict:
     "5.2", "How many links away is the farthest library?", points=2, kind="question",
     names=("answer_2", "Flood"), needs=("1.1",),
 )  # fmt: skip
-def farthest(subject: Subject, case: Case) -> Verdict:
+def farthest_hops(subject: Subject, case: Case) -> Verdict:
     run = _checked_own_run(subject, case)
     truth = max(depths(run, case["asker"]).values())
     return exact(subject, case, "answer_2", truth, "links to the farthest library")
@@ -830,7 +830,7 @@ def farthest(subject: Subject, case: Case) -> Verdict:
     "5.3", "Which share would a TTL of 2 have reached?", points=3, kind="question",
     names=("answer_3", "Flood"), needs=("1.1",),
 )  # fmt: skip
-def within_two(subject: Subject, case: Case) -> Verdict:
+def within_two_hops(subject: Subject, case: Case) -> Verdict:
     run = _checked_own_run(subject, case)
     near_by = [hops for hops in depths(run, case["asker"]).values() if hops <= 2]
     truth = len(near_by) / case["nodes"]

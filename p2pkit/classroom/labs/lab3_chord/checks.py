@@ -21,9 +21,9 @@ from p2pkit.harness import (  # isort: skip
     require_whole, same_again, seed_of, seeds_of, try_often,
 )  # fmt: skip
 
-RING = ("Ring", "within")
-FINGERED = ("Fingered", *RING)
-LASTING = ("Lasting", *FINGERED)
+RING_DEPS = ("Ring", "within")
+FINGERED_DEPS = ("Fingered", *RING_DEPS)
+LASTING_DEPS = ("Lasting", *FINGERED_DEPS)
 """The names that each class depends on: a bug in any of them can fail its checks."""
 
 # Checks 1.1 and 1.2: intervals on the ring, and key ownership.
@@ -75,7 +75,7 @@ def ids_in_interval(after: int, upto: int, bits: int) -> list[int]:
     "1.1", "within tests whether an id is in an interval of the ring", points=6,
     kind="one peer", names=("within",),
 )  # fmt: skip
-def lies_within(subject: Subject, case: Case) -> Verdict:
+def tests_interval(subject: Subject, case: Case) -> Verdict:
     size = 1 << SMALL_BITS
     wrong: dict[str, list[tuple[int, int, int]]] = {
         "plain": [], "around": [], "ends": [], "whole": [],
@@ -106,7 +106,7 @@ def lies_within(subject: Subject, case: Case) -> Verdict:
     "1.2", "a new node is handed the keys that are its own, and no others", points=4,
     kind="one peer", names=("handed_over", "within"),
 )  # fmt: skip
-def hands_over(subject: Subject, case: Case) -> Verdict:
+def hands_over_keys(subject: Subject, case: Case) -> Verdict:
     bits = case["bits"]
     rng = seeded(case.seed, "keys")
     ids = sorted(rng.sample(range(1 << bits), case["nodes"]))
@@ -214,7 +214,7 @@ def _handover_view(ids: list[int], place: int) -> Overlay:
 
 # Checks 2.1, 2.2 and 3.1: one member whose neighbors the check simulates.
 
-OTHERS = 12
+FAKE_PEERS = 12
 """Number of members that the check simulates."""
 
 STEP_S, STEPS = 0.1, 20
@@ -231,11 +231,13 @@ class Harness:
     def __init__(self, member: type[Any], case: Case, place: int = 6) -> None:
         self.size = 1 << case["bits"]
         rng = seeded(case.seed, "stand", place)
-        gap = self.size // (OTHERS + 1)
+        gap = self.size // (FAKE_PEERS + 1)
         # Gaps are at least half the mean, so that a new id fits between any two.
-        ids = [gap * i + rng.randrange(gap // 2) + 2 for i in range(OTHERS + 1)]
+        ids = [gap * i + rng.randrange(gap // 2) + 2 for i in range(FAKE_PEERS + 1)]
         self.id = ids.pop(place)
-        self.node = OneNode(member, wire.config_of(case), OTHERS, case.seed, 1, self.id)
+        self.node = OneNode(
+            member, wire.config_of(case), FAKE_PEERS, case.seed, 1, self.id
+        )
         self.after = [
             Contact(one, self.node.neighbors[number])
             for number, one in enumerate(ids[place:] + ids[:place])
@@ -286,13 +288,13 @@ class Harness:
 
 @check(
     "2.1", "Ring answers what its successor owns, and passes the rest on", points=8,
-    kind="one peer", names=RING,
+    kind="one peer", names=RING_DEPS,
 )  # fmt: skip
 def routes_find(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", wire.SPEC)
     findings: list[Finding] = []
     events: tuple[str, ...] = ()
-    for place, where in ((6, ""), (OTHERS, ", where that crosses zero")):
+    for place, where in ((6, ""), (FAKE_PEERS, ", where that crosses zero")):
         harness = Harness(ring, case, place)
         first, second = harness.after[:2]
         for key, name in (
@@ -320,13 +322,13 @@ def routes_find(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "2.2", "Ring stabilizes: it updates its successor and predecessor", points=10,
-    kind="one peer", names=RING, needs=("2.1",),
+    kind="one peer", names=RING_DEPS, needs=("2.1",),
 )  # fmt: skip
 def stabilizes(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", wire.SPEC)
     findings: list[Finding] = []
     events: tuple[str, ...] = ()
-    for place, where in ((6, ""), (OTHERS, ", across zero")):
+    for place, where in ((6, ""), (FAKE_PEERS, ", across zero")):
         harness = Harness(ring, case, place)
         first = harness.after[0]
         new = harness.midway(harness.me, first)
@@ -360,16 +362,16 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
     "3.1",
     "Fingered routes to the closest preceding node in its finger table",
     points=8,
-    kind="one peer", names=FINGERED, needs=("2.1",),
+    kind="one peer", names=FINGERED_DEPS, needs=("2.1",),
 )  # fmt: skip
 def routes_by_fingers(subject: Subject, case: Case) -> Verdict:
     fingered = subject.protocol("Fingered", wire.SPEC)
     findings: list[Finding] = []
     events: tuple[str, ...] = ()
-    for place, where in ((6, ""), (OTHERS, " on the other side of zero")):
+    for place, where in ((6, ""), (FAKE_PEERS, " on the other side of zero")):
         harness = Harness(fingered, case, place)
         asked = _answer_fingers(harness, case["bits"])
-        if place == OTHERS:  # where the fingers wrap around
+        if place == FAKE_PEERS:  # where the fingers wrap around
             findings[:0] = _check_fingers(harness, asked, case["bits"])
         known = {harness.after[0].id, *harness.table()["fingers"].values()}
         for far in (3, 6, 11):
@@ -763,7 +765,7 @@ def ring_view(run: Run, plan: JoinPlan, alive: Sequence[int] = ()) -> Overlay:
 
 @check(
     "2.3", "members that join one by one and eight at once form one ring", points=10,
-    kind="simulated", names=RING, needs=("2.1", "2.2"), runs=6,
+    kind="simulated", names=RING_DEPS, needs=("2.1", "2.2"), runs=6,
 )  # fmt: skip
 def forms_one_ring(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", wire.SPEC)
@@ -804,9 +806,9 @@ def forms_one_ring(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "3.2", "a lookup takes about half of log2 N hops", points=20, kind="cost",
-    names=FINGERED, needs=("2.1", "3.1"), nodes=64, lookups=80,
+    names=FINGERED_DEPS, needs=("2.1", "3.1"), nodes=64, lookups=80,
 )  # fmt: skip
-def hops(subject: Subject, case: Case) -> Verdict:
+def lookup_hops(subject: Subject, case: Case) -> Verdict:
     fingered = subject.protocol("Fingered", wire.SPEC)
     sizes = sorted({case["nodes"] // 4, case["nodes"] // 2, case["nodes"]})
     means, shares, wrong = [], [], 0
@@ -855,13 +857,13 @@ take ten times as much."""
     "4.1",
     "the ring recovers when all but one node of a successor list crash",
     points=12,
-    kind="lossy", names=LASTING, needs=("2.1", "2.2"), runs=4,
+    kind="lossy", names=LASTING_DEPS, needs=("2.1", "2.2"), runs=4,
 )  # fmt: skip
 def survives_crashes(subject: Subject, case: Case) -> Verdict:
     lasting = subject.protocol("Lasting", wire.SPEC)
     rules = (
         _check_successor_list(lasting, case),
-        apart(DROPS, lambda: _check_timeout(lasting, case)),
+        apart(EVICTION_CLAIM, lambda: _check_timeout(lasting, case)),
     )
     if not all(one.holds for one in rules):  # whole rings would only obscure the cause
         return Verdict(rules, case.seed)
@@ -926,7 +928,9 @@ def _check_successor_list(lasting: type[Any], case: Case) -> Finding:
     )  # fmt: skip
 
 
-DROPS = "a successor that times out leaves the successor list and the finger table"
+EVICTION_CLAIM = (
+    "a successor that times out leaves the successor list and the finger table"
+)
 
 
 def _check_timeout(lasting: type[Any], case: Case) -> Finding:
@@ -945,7 +949,7 @@ def _check_timeout(lasting: type[Any], case: Case) -> Finding:
     kept = {n: one for n, one in table["fingers"].items() if n in fingers}
     added = {one for n, one in table["fingers"].items() if n not in fingers}
     return ask(
-        DROPS,
+        EVICTION_CLAIM,
         table["successor"] == second.id and first.id not in table["successors"]
         and kept == fingers and added <= {second.id},
         f"successor {second.id}, no entry for {first.id}, other fingers unchanged",
@@ -955,7 +959,7 @@ def _check_timeout(lasting: type[Any], case: Case) -> Finding:
 
 @check(
     "4.2", "the same seed gives the same run, wherever the members are", points=4,
-    kind="simulated", names=LASTING, needs=("2.2", "3.1"), nodes=16,
+    kind="simulated", names=LASTING_DEPS, needs=("2.2", "3.1"), nodes=16,
 )  # fmt: skip
 def is_deterministic(subject: Subject, case: Case) -> Verdict:
     lasting = subject.protocol("Lasting", wire.SPEC)
@@ -968,7 +972,7 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "4.3", "Lasting closes its ring on real sockets as well", points=8, kind="sockets",
-    names=LASTING, needs=("2.3", "3.1"), nodes=10,
+    names=LASTING_DEPS, needs=("2.3", "3.1"), nodes=10,
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     lasting, nodes = subject.protocol("Lasting", wire.SPEC), case["nodes"]
@@ -1051,9 +1055,9 @@ def own_run(subject: Subject, case: Case) -> Run:
 
 @check(
     "5.1", "you can read your own run", points=10, kind="question",
-    names=("answer_1", "answer_2", "answer_3", "answer_4", *LASTING), needs=("3.1",),
+    names=("answer_1", "answer_2", "answer_3", "answer_4", *LASTING_DEPS), needs=("3.1",),
 )  # fmt: skip
-def answers(subject: Subject, case: Case) -> Verdict:
+def own_run_answers(subject: Subject, case: Case) -> Verdict:
     run = own_run(subject, case)
     hops = [one.hops for _, _, one in run.events(wire.Located)]
     last = (1 << case["bits"]) - 1

@@ -32,9 +32,9 @@ from p2pkit.harness import (  # isort: skip
     seeds_of, try_often,
 )  # fmt: skip
 
-TABLE = ("Table", "distance", "bucket_number")
-FINDER = ("Lookup", "Finder", *TABLE)
-KADEMLIA = ("Kademlia", *FINDER)
+TABLE_DEPS = ("Table", "distance", "bucket_number")
+FINDER_DEPS = ("Lookup", "Finder", *TABLE_DEPS)
+KADEMLIA_DEPS = ("Kademlia", *FINDER_DEPS)
 """The names that each class depends on: a bug in any of them can fail its checks."""
 
 # Checks 1.1, 2.1 and 2.2: XOR distance, k-buckets, and the closest contacts.
@@ -119,7 +119,7 @@ def uses_xor_metric(subject: Subject, case: Case) -> Verdict:
     "2.1",
     "a k-bucket keeps its least recently seen contact while that responds",
     points=10,
-    kind="one peer", names=TABLE,
+    kind="one peer", names=TABLE_DEPS,
 )  # fmt: skip
 def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
     harness, k = Harness(subject.protocol("Table", SPEC), case), case["k"]
@@ -216,7 +216,7 @@ def _check_order(
     "2.2",
     "Table returns the closest contacts of the whole routing table",
     points=6, kind="one peer",
-    names=TABLE, needs=("2.1",),
+    names=TABLE_DEPS, needs=("2.1",),
 )  # fmt: skip
 def returns_closest(subject: Subject, case: Case) -> Verdict:
     harness, k = Harness(subject.protocol("Table", SPEC), case), case["k"]
@@ -286,9 +286,9 @@ class FakeOverlay:
         self.harness, self.k, self.alpha = Harness(node, case), case["k"], case["alpha"]
         self.target = self.harness.rng.getrandbits(32)
         buckets = [31, 31, 30, 30, 29] * (POPULATION // 5)
-        self.all = [self.harness.new_contact(bucket) for bucket in buckets]
-        self.by_address = {one.address: one for one in self.all}
-        self.closest = sorted(self.all, key=lambda one: one.id ^ self.target)
+        self.peers = [self.harness.new_contact(bucket) for bucket in buckets]
+        self.by_address = {one.address: one for one in self.peers}
+        self.closest = sorted(self.peers, key=lambda one: one.id ^ self.target)
         self.silent = {one.id for one in self.closest[:silent]}
         # The node starts with the farthest contacts, so its lookup must iterate.
         for one in self.closest[-2 * self.k :]:
@@ -368,7 +368,7 @@ REQUEST_TYPES = (FindNode, FindValue)
 
 @check(
     "3.1", "a lookup asks the closest first, and ends when they have answered",
-    points=10, kind="one peer", names=FINDER, needs=("2.2",),
+    points=10, kind="one peer", names=FINDER_DEPS, needs=("2.2",),
 )  # fmt: skip
 def looks_up_iteratively(subject: Subject, case: Case) -> Verdict:
     finder = subject.protocol("Finder", SPEC)
@@ -451,7 +451,7 @@ def _check_timeouts(finder: type[Any], case: Case) -> list[Finding]:
 
 @check(
     "4.1", "values are put at the closest nodes, kept, and found", points=6,
-    kind="one peer", names=KADEMLIA, needs=("3.1",),
+    kind="one peer", names=KADEMLIA_DEPS, needs=("3.1",),
 )  # fmt: skip
 def stores_values(subject: Subject, case: Case) -> Verdict:
     kademlia = subject.protocol("Kademlia", SPEC)
@@ -510,29 +510,29 @@ def _check_get(kademlia: type[Any], case: Case) -> list[Finding]:
     without.answer_all(without.begin("get"))
     nothing = [one.value for one in without.ended()]
     own = FakeOverlay(kademlia, case)
-    sender = own.all[0]
+    sender = own.peers[0]
     own.harness.node.hear(sender.address, Store(sender, own.target, DATA))
     asked = own.begin("get")
     mine = [one.value for one in own.ended()]
     return [
         ask(
             "get finds it, and reports it once", found == [DATA], "one Ended with it",
-            _reported(found), "self.lookup(key, then, for_value=True)", 2.0,
+            _describe_reports(found), "self.lookup(key, then, for_value=True)", 2.0,
         ),
         ask(
             "if no node has the value, get reports that", nothing == [None],
-            "one Ended with value None", _reported(nothing),
+            "one Ended with value None", _describe_reports(nothing),
             "`then` is called with value None: report that as well",
         ),
         ask(
             "what it keeps itself it need not look for", mine == [DATA] and not asked,
-            "one Ended, and no message", f"{_reported(mine)}; {len(asked)} messages",
+            "one Ended, and no message", f"{_describe_reports(mine)}; {len(asked)} messages",
             "look into self.values first",
         ),
     ]  # fmt: skip
 
 
-def _reported(values: list[bytes | None]) -> str:
+def _describe_reports(values: list[bytes | None]) -> str:
     return f"{len(values)} reports: {values}" if values else "nothing was reported"
 
 
@@ -649,7 +649,7 @@ LOOKUPS = 30
 
 @check(
     "3.2", "lookups find the k closest of all nodes", points=10, kind="simulated",
-    names=FINDER, needs=("2.2", "3.1"), runs=5,
+    names=FINDER_DEPS, needs=("2.2", "3.1"), runs=5,
 )  # fmt: skip
 def finds_closest(subject: Subject, case: Case) -> Verdict:
     finder = subject.protocol("Finder", SPEC)
@@ -689,7 +689,7 @@ RECALL = 0.98
 
 @check(
     "3.3", "a lookup takes few requests more than k", points=20, kind="cost",
-    names=FINDER, needs=("2.2", "3.1"),
+    names=FINDER_DEPS, needs=("2.2", "3.1"),
 )  # fmt: skip
 def lookup_cost(subject: Subject, case: Case) -> Verdict:
     finder = subject.protocol("Finder", SPEC)
@@ -744,7 +744,7 @@ def expected_requests(nodes: int, k: int, alpha: int) -> float:
 
 @check(
     "4.2", "values are found despite packet loss and crashes", points=12,
-    kind="lossy", names=KADEMLIA, needs=("3.1", "4.1"), runs=3, loss=0.1, dead=0.2,
+    kind="lossy", names=KADEMLIA_DEPS, needs=("3.1", "4.1"), runs=3, loss=0.1, dead=0.2,
     enough=0.93,
 )  # fmt: skip
 def survives_faults(subject: Subject, case: Case) -> Verdict:
@@ -773,7 +773,7 @@ find such values."""
 
 @check(
     "4.3", "the same seed gives the same run, wherever the nodes are", points=4,
-    kind="simulated", names=KADEMLIA, needs=("3.1", "4.1"), nodes=20,
+    kind="simulated", names=KADEMLIA_DEPS, needs=("3.1", "4.1"), nodes=20,
 )  # fmt: skip
 def is_deterministic(subject: Subject, case: Case) -> Verdict:
     kademlia = subject.protocol("Kademlia", SPEC)
@@ -790,7 +790,7 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "4.4", "Kademlia does the same on real sockets", points=8, kind="sockets",
-    names=KADEMLIA, needs=("3.1", "4.1"), nodes=16,
+    names=KADEMLIA_DEPS, needs=("3.1", "4.1"), nodes=16,
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     kademlia = subject.protocol("Kademlia", SPEC)
@@ -888,9 +888,9 @@ def own_run(subject: Subject, case: Case) -> Run:
 
 @check(
     "5.1", "you can read your own run", points=10, kind="question",
-    names=("answer_1", "answer_2", "answer_3", "answer_4", *KADEMLIA), needs=("3.1",),
+    names=("answer_1", "answer_2", "answer_3", "answer_4", *KADEMLIA_DEPS), needs=("3.1",),
 )  # fmt: skip
-def answers(subject: Subject, case: Case) -> Verdict:
+def own_run_answers(subject: Subject, case: Case) -> Verdict:
     run, acts = own_run(subject, case), range(OWN_LOOKUPS)
     first = run.scenario.acts[0]
     own, target = run.scenario.ids[first.node], first.args[0]

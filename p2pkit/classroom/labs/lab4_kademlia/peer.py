@@ -194,8 +194,8 @@ class _LookupDriver:
     def __init__(
         self, node: Node, walk: Any, target: int, then: OnEnd, for_value: bool
     ) -> None:
-        self.node, self.walk, self.then = node, walk, then
-        self.make = (
+        self.node, self.walk, self.on_end = node, walk, then
+        self.make_request = (
             partial(FindValue, key=target)
             if for_value
             else partial(FindNode, target=target)
@@ -206,7 +206,9 @@ class _LookupDriver:
         """Query the peers that the lookup selects, and end it if it is done."""
         for peer in () if self.is_over else self.walk.next():
             self.in_flight += 1
-            self.node.request(peer.address, self.make, partial(self._on_reply, peer))
+            self.node.request(
+                peer.address, self.make_request, partial(self._on_reply, peer)
+            )
         # With no request in flight, the lookup would otherwise wait forever.
         if not self.is_over and (self.walk.is_done() or not self.in_flight):
             self._end(list(self.walk.result()), None)
@@ -229,4 +231,4 @@ class _LookupDriver:
 
     def _end(self, closest: list[Contact], value: bytes | None) -> None:
         self.is_over = True
-        self.then(closest, value)
+        self.on_end(closest, value)

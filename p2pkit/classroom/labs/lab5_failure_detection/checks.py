@@ -27,7 +27,7 @@ SWIM = ("Swim", "overrides", "Prober")
 
 # Checks 1.1, 2.1, 2.2, 3.1 and 3.2: one member among simulated peers.
 
-OTHERS = 8
+FAKE_PEERS = 8
 MAX_PROBES = 200  # random probes miss a member with probability 8 (7/8)^200, or 2e-11
 STEP_S = 0.05
 STATES = ("alive", "suspect", "dead")
@@ -39,7 +39,7 @@ class Harness:
     `member` is the result of `Subject.protocol`; `case` gives settings and seed.
     """
 
-    def __init__(self, member: type[Any], case: Case, others: int = OTHERS) -> None:
+    def __init__(self, member: type[Any], case: Case, others: int = FAKE_PEERS) -> None:
         self.config = wire.config_of(case)
         self.node = OneNode(member, self.config, others, case.seed)
         self.me: Address = self.node.ctx.me.address
@@ -59,7 +59,7 @@ class Harness:
     def probe(self) -> Said | None:
         """Wait for the next ping, and return it without piggybacked updates."""
         for _ in range(2 * round(self.config.period_s / STEP_S)):
-            for one in without_news(self.node.wait(STEP_S)):
+            for one in without_updates(self.node.wait(STEP_S)):
                 if isinstance(one.message, wire.Ping):
                     return one
         return None
@@ -69,7 +69,7 @@ class Harness:
         return self.node.hear(ping.to, wire.Ack(ping.message.tag, news))
 
 
-def without_news(sent: list[Said]) -> list[Said]:
+def without_updates(sent: list[Said]) -> list[Said]:
     """Return the messages without their piggybacked membership updates."""
     return [
         one._replace(message=msgspec.structs.replace(one.message, news=()))
@@ -133,7 +133,7 @@ def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
     points=10,
     kind="one peer", names=PROBER,
 )  # fmt: skip
-def probes(subject: Subject, case: Case) -> Verdict:
+def probes_members(subject: Subject, case: Case) -> Verdict:
     prober = subject.protocol("Prober", wire.SPEC)
     harness = Harness(prober, case)
     node = harness.node
@@ -151,17 +151,17 @@ def probes(subject: Subject, case: Case) -> Verdict:
 def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
     """Check what the member does after a ping goes unanswered."""
     node, config = harness.node, harness.config
-    before = without_news(node.wait(config.ack_s - 2 * STEP_S))
-    asked = without_news(node.wait(3 * STEP_S))
+    before = without_updates(node.wait(config.ack_s - 2 * STEP_S))
+    asked = without_updates(node.wait(3 * STEP_S))
     helpers = {one.to for one in asked}
-    wanted = min(config.helpers, OTHERS - 1)
+    wanted = min(config.helpers, FAKE_PEERS - 1)
     request = wire.PingReq(ping.message.tag, ping.to)
     is_indirect = any("PingReq(" in line for line in node.story)  # however early
     is_exact = len(asked) == len(helpers - {ping.to}) == wanted and all(
         one.message == request for one in asked
     )
     none_yet = list(harness.down)
-    rest = without_news(node.wait(config.period_s - config.ack_s - 6 * STEP_S))
+    rest = without_updates(node.wait(config.period_s - config.ack_s - 6 * STEP_S))
     still_none = list(harness.down)
     node.wait(8 * STEP_S)
     return [
@@ -197,11 +197,11 @@ def _check_answered(prober: type[Any], case: Case) -> list[Finding]:
     sent: list[Said] = []
     if ping is not None:
         direct.ack(ping)
-        sent = without_news(direct.node.wait(direct.config.ack_s + 2 * STEP_S))
+        sent = without_updates(direct.node.wait(direct.config.ack_s + 2 * STEP_S))
         direct.node.wait(direct.config.period_s - direct.config.ack_s - 3 * STEP_S)
     asked = relayed.probe()
     if asked is not None:
-        helper = without_news(relayed.node.wait(relayed.config.ack_s + 2 * STEP_S))
+        helper = without_updates(relayed.node.wait(relayed.config.ack_s + 2 * STEP_S))
         if helper:
             relayed.node.hear(helper[0].to, wire.Ack(asked.message.tag))
         relayed.node.wait(relayed.config.period_s - relayed.config.ack_s - STEP_S)
@@ -209,7 +209,7 @@ def _check_answered(prober: type[Any], case: Case) -> list[Finding]:
     crowd = Harness(prober, case)
     for _ in range(MAX_PROBES):
         one = crowd.probe()
-        if one is None or len(targets) == OTHERS:
+        if one is None or len(targets) == FAKE_PEERS:
             break
         targets.add(one.to)
         crowd.ack(one)
@@ -226,8 +226,8 @@ def _check_answered(prober: type[Any], case: Case) -> list[Finding]:
             "the Ack carries the tag of your PingReq, from whomever it comes",
         ),
         ask(
-            "every member is probed, at random", len(targets) == OTHERS,
-            f"all {OTHERS} members pinged within {MAX_PROBES} periods",
+            "every member is probed, at random", len(targets) == FAKE_PEERS,
+            f"all {FAKE_PEERS} members pinged within {MAX_PROBES} periods",
             f"{len(targets)}",
             "self.pick(1)",
         ),
@@ -242,13 +242,13 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
     harness = Harness(subject.protocol("Prober", wire.SPEC), case)
     node = harness.node
     asker, other, target = node.neighbors[0], node.neighbors[1], node.neighbors[5]
-    direct = without_news(node.hear(asker, wire.Ping(41)))
-    first = without_news(node.hear(asker, wire.PingReq(7, target)))
-    second = without_news(node.hear(other, wire.PingReq(7, target)))
+    direct = without_updates(node.hear(asker, wire.Ping(41)))
+    first = without_updates(node.hear(asker, wire.PingReq(7, target)))
+    second = without_updates(node.hear(other, wire.PingReq(7, target)))
     pings = [one for one in first + second if isinstance(one.message, wire.Ping)]
     tags = [one.message.tag for one in pings]
-    replies = [without_news(node.hear(target, wire.Ack(tag))) for tag in tags]
-    again = [without_news(node.hear(target, wire.Ack(tag))) for tag in tags]
+    replies = [without_updates(node.hear(target, wire.Ack(tag))) for tag in tags]
+    again = [without_updates(node.hear(target, wire.Ack(tag))) for tag in tags]
     findings = (
         ask(
             "a ping is answered with its tag, and a PingReq by a ping",
@@ -285,14 +285,14 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
     "3.1", "overrides decides which of two membership updates wins", points=4,
     kind="one peer", names=("overrides",),
 )  # fmt: skip
-def overrides(subject: Subject, case: Case) -> Verdict:
+def ranks_updates(subject: Subject, case: Case) -> Verdict:
     about = ("127.1.0.9", 7000)
     wrong: dict[str, list[str]] = {state: [] for state in STATES}
     for new_state, old_state in product(STATES, STATES):
         for new_number, old_number in product(range(4), range(4)):
             new = wire.News(about, new_state, new_number)  # type: ignore[arg-type]
             old = wire.News(about, old_state, old_number)  # type: ignore[arg-type]
-            if subject.call("overrides", new, old) is not _wins(new, old):
+            if subject.call("overrides", new, old) is not _supersedes(new, old):
                 wrong[new_state].append(f"{new_state} {new_number} over {old_state} "
                                         f"{old_number}")  # fmt: skip
     hints = {
@@ -311,7 +311,7 @@ def overrides(subject: Subject, case: Case) -> Verdict:
     return Verdict(findings, case.seed)
 
 
-WINS = {
+PRECEDENCE = {
     ("alive", "alive"): ">", ("alive", "suspect"): ">",
     ("suspect", "alive"): ">=", ("suspect", "suspect"): ">",
     ("dead", "alive"): "<=>", ("dead", "suspect"): "<=>",
@@ -319,17 +319,17 @@ WINS = {
 """The lab's table: (new state, old state) -> how the incarnations may compare."""
 
 
-def _wins(new: wire.News, old: wire.News) -> bool:
+def _supersedes(new: wire.News, old: wire.News) -> bool:
     ahead = new.incarnation - old.incarnation
     order = ">" if ahead > 0 else "<" if ahead < 0 else "="
-    return order in WINS.get((new.state, old.state), "")
+    return order in PRECEDENCE.get((new.state, old.state), "")
 
 
 @check(
     "3.2", "Swim suspects first, waits for a refutation, and refutes", points=7,
     kind="one peer", names=SWIM, needs=("2.1",),
 )  # fmt: skip
-def suspects(subject: Subject, case: Case) -> Verdict:
+def suspects_first(subject: Subject, case: Case) -> Verdict:
     swim = subject.protocol("Swim", wire.SPEC)
     harness = Harness(swim, case)
     node, config = harness.node, harness.config
@@ -404,7 +404,7 @@ def _check_updates(swim: type[Any], case: Case) -> list[Finding]:
     node.hear(sender, wire.Ack(999, (wire.News(lost, "alive", 0),)))  # no refutation
     node.hear(sender, wire.Ack(999, (wire.News(saved, "alive", 1),)))
     for _ in range(round((config.suspicion_s + 0.5) / STEP_S)):
-        for one in without_news(node.wait(STEP_S)):
+        for one in without_updates(node.wait(STEP_S)):
             if isinstance(one.message, wire.Ping):
                 node.hear(one.to, wire.Ack(one.message.tag))
     reported = node.neighbors[4]
@@ -620,7 +620,7 @@ learned of every crash by the end, and no live member was declared dead."""
     "4.1", "a slow member refutes in time, and all members learn of a crash", points=12,
     kind="lossy", names=SWIM, needs=("2.1", "3.2"), runs=8, most=0,
 )  # fmt: skip
-def refutes(subject: Subject, case: Case) -> Verdict:
+def refutes_in_time(subject: Subject, case: Case) -> Verdict:
     swim = subject.protocol("Swim", wire.SPEC)
     known, false_downs, of, last = 0, 0, 0, None
     for seed in seeds_of(case.seed, case["runs"]):
@@ -755,7 +755,7 @@ def own_run(subject: Subject, case: Case) -> Run:
     "5.1", "you can read your own run", points=10, kind="question",
     names=("answer_1", "answer_2", "answer_3", "answer_4", *SWIM), needs=("2.1", "3.2"),
 )  # fmt: skip
-def answers(subject: Subject, case: Case) -> Verdict:
+def own_run_answers(subject: Subject, case: Case) -> Verdict:
     run = own_run(subject, case)
     place = run.scenario.address(run.scenario.fates[0].node)
     times = [at_s for at_s, _, one in run.events(wire.Down) if one.about == place]

@@ -51,8 +51,8 @@ class Member:
         self.others: list[Address] = []
         self.down: dict[Address, float] = {}
         self._tag = 0
-        self._news: dict[Address, News] = {}
-        self._copies: dict[Address, int] = {}
+        self._updates: dict[Address, News] = {}
+        self._sends_left: dict[Address, int] = {}
 
     # Helpers that you can call.
 
@@ -68,7 +68,7 @@ class Member:
 
     def say(self, to: Address, message: Ping | PingReq | Ack) -> None:
         """Send a message with pending membership updates piggybacked on it."""
-        self.ctx.send(to, msgspec.structs.replace(message, news=self._news_for(to)))
+        self.ctx.send(to, msgspec.structs.replace(message, news=self._updates_for(to)))
 
     def declare(self, peer: Address) -> None:
         """Declare a member dead, and report it."""
@@ -78,8 +78,10 @@ class Member:
 
     def spread(self, news: News) -> None:
         """Queue a membership update to be piggybacked on the next messages."""
-        self._news[news.about] = news
-        self._copies[news.about] = RETRANSMIT_FACTOR * ceil(log2(len(self.others) + 2))
+        self._updates[news.about] = news
+        self._sends_left[news.about] = RETRANSMIT_FACTOR * ceil(
+            log2(len(self.others) + 2)
+        )
 
     # Hooks that you implement.
 
@@ -132,15 +134,15 @@ class Member:
         self.ctx.after(self.config.period_s, self._on_period)
         self.on_period()
 
-    def _news_for(self, to: Address) -> tuple[News, ...]:
+    def _updates_for(self, to: Address) -> tuple[News, ...]:
         """Select updates to piggyback: about the recipient first, then least sent."""
-        chosen = [about for about, left in self._copies.items() if left > 0]
-        chosen.sort(key=lambda about: -self._copies[about])
-        own = self._news.get(to)
+        chosen = [about for about, left in self._sends_left.items() if left > 0]
+        chosen.sort(key=lambda about: -self._sends_left[about])
+        own = self._updates.get(to)
         if own is not None and own.state != "alive":
             # A suspect must learn of the suspicion in order to refute it.
             chosen = [to, *(about for about in chosen if about != to)]
         chosen = chosen[:MAX_NEWS]
         for about in chosen:
-            self._copies[about] -= 1
-        return tuple(self._news[about] for about in chosen)
+            self._sends_left[about] -= 1
+        return tuple(self._updates[about] for about in chosen)

@@ -1,7 +1,7 @@
 """Lab 6, bandwidth: what a message costs on the wire, and how to reduce it."""
 
 from p2pkit.classroom.labs.check import checks_in
-from p2pkit.classroom.labs.lab import CLOSED, Lab, opening
+from p2pkit.classroom.labs.lab import CLOSED_PACKAGES, Lab, opening
 from p2pkit.classroom.labs.lab6_bandwidth import checks
 from p2pkit.classroom.labs.lab6_bandwidth.frames import own_capture
 
@@ -23,7 +23,12 @@ LAB = Lab(
     checks=checks_in(checks),
     experiment=checks.own_run,
     # These modules also implement `split` and `bdecode`
-    closed=(*CLOSED, "p2pkit.core.message", "p2pkit.core.libraries", "bencode2"),
+    closed=(
+        *CLOSED_PACKAGES,
+        "p2pkit.core.message",
+        "p2pkit.core.libraries",
+        "bencode2",
+    ),
 )
 
 open = opening(__name__)

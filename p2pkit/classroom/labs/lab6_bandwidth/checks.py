@@ -50,7 +50,7 @@ MIN_CORRECT_LINES = 3
 """Minimum correct ledger lines: putting all bytes in one line gives the right total
 without any parsing, while confusing two lines still leaves three correct."""
 
-LEDGER = ("payload", "udp", "tcp", "ip", "ethernet")
+LAYERS = ("payload", "udp", "tcp", "ip", "ethernet")
 
 TCP_BYTES = 32
 """A TCP header with its timestamps, which nearly every segment has."""
@@ -75,7 +75,7 @@ def reads_frames(subject: Subject, case: Case) -> Verdict:
     "1.2", "`read_headers` is right about rare frames as well", points=5, kind="lossy",
     names=("read_headers",), needs=("1.1",),
 )  # fmt: skip
-def reads_odd_frames(subject: Subject, case: Case) -> Verdict:
+def reads_rare_frames(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "odd")
     plain = capture(case["dht_nodes"], case.seed)
     some = rng.sample(plain, 12)
@@ -119,7 +119,7 @@ def reads_odd_frames(subject: Subject, case: Case) -> Verdict:
     "4.1", "The `ledger` of a capture adds up to its last byte", points=10,
     kind="one peer", names=("ledger", "read_headers"), needs=("1.2",),
 )  # fmt: skip
-def adds_up(subject: Subject, case: Case) -> Verdict:
+def layer_bytes_add_up(subject: Subject, case: Case) -> Verdict:
     built = capture(case["dht_nodes"], case.seed)
     frames = [one.frame for one in built]
     ledger = subject.call("ledger", frames)
@@ -134,12 +134,12 @@ def adds_up(subject: Subject, case: Case) -> Verdict:
             f"{truth[name]:,} bytes", ledger.get(name, "no such line"),
             "add up the results of read_headers",
         )
-        for name in LEDGER
+        for name in LAYERS
     )  # fmt: skip
     numbers = [one for one in ledger.values() if isinstance(one, int)]
     closes = ask(
         "the lines add up to every byte of the capture, and the residue is 0",
-        sum(numbers) == total and len(numbers) == len(ledger) >= len(LEDGER)
+        sum(numbers) == total and len(numbers) == len(ledger) >= len(LAYERS)
         and sum(one.holds for one in lines) >= MIN_CORRECT_LINES,
         f"{total:,} bytes", f"{sum(numbers):,} bytes",
         "each byte belongs to one line: is padding, or an empty segment, left out?",
@@ -263,7 +263,7 @@ DECOY = b"1:q9:find_node1:t2:aa1:y1:q"
     "2.1", "`bdecode` reads every bencoded value", points=8, kind="one peer",
     names=("bdecode",), values=40,
 )  # fmt: skip
-def decodes(subject: Subject, case: Case) -> Verdict:
+def decodes_bencode(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "values")
     whole = [_random_value(rng, MAX_DEPTH) for _ in range(case["values"])]
     payloads = dht_payloads(case["dht_nodes"], case.seed)
@@ -435,7 +435,7 @@ def _kind_is_none(subject: Subject, data: list[bytes]) -> bool:
 
 # Checks 3.1 and 3.2: message framing and stream reassembly.
 
-WRAP = 1 << 32
+SEQ_MODULUS = 1 << 32
 
 SEGMENT = 500
 
@@ -447,7 +447,7 @@ Segments = list[list[Any]]
     "3.1", "`split` cuts a stream into its messages", points=8, kind="one peer",
     names=("split",),
 )  # fmt: skip
-def splits(subject: Subject, case: Case) -> Verdict:
+def splits_stream(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "messages")
     messages = stream_messages(rng)
     stream = framed(messages)
@@ -470,12 +470,12 @@ def splits(subject: Subject, case: Case) -> Verdict:
     "3.2", "`reassemble` puts segments in order, however they come", points=5,
     kind="lossy", names=("reassemble",),
 )  # fmt: skip
-def puts_in_order(subject: Subject, case: Case) -> Verdict:
+def reassembles_stream(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "segments")
     stream = framed(stream_messages(rng))
-    first = rng.randrange(WRAP - 5_000_000)
+    first = rng.randrange(SEQ_MODULUS - 5_000_000)
     plain = _segment(stream, first, rng)
-    wrap = WRAP - rng.randint(1, min(len(stream) - 1, 800))
+    wrap = SEQ_MODULUS - rng.randint(1, min(len(stream) - 1, 800))
     hole = len(plain) // 2
     rows: dict[str, tuple[Segments, int, bytes]] = {
         "segments in order": (plain, first, stream),
@@ -528,7 +528,7 @@ def _segment(stream: bytes, first: int, rng: Rng) -> Segments:
     segments, at = [], 0
     while at < len(stream):
         data = stream[at : at + rng.randint(1, SEGMENT)]
-        segments.append([(first + at) % WRAP, data])
+        segments.append([(first + at) % SEQ_MODULUS, data])
         at += len(data)
     return segments
 
@@ -538,7 +538,7 @@ def _overlapping(stream: bytes, first: int, rng: Rng) -> Segments:
     while at < len(stream):
         start = max(0, at - rng.randint(0, 200))
         end = at + rng.randint(1, SEGMENT)
-        segments.append([(first + start) % WRAP, stream[start:end]])
+        segments.append([(first + start) % SEQ_MODULUS, stream[start:end]])
         at = end
     return _shuffled(segments, rng)
 
@@ -580,7 +580,7 @@ SOCKETS, SOCKETS_S = 8, 6.0
     "5.1", "Thrifty brings every value to every station, and soon", points=10,
     kind="simulated", names=("Thrifty",), runs=3,
 )  # fmt: skip
-def delivers(subject: Subject, case: Case) -> Verdict:
+def delivers_values(subject: Subject, case: Case) -> Verdict:
     thrifty = subject.protocol("Thrifty", SPEC)
     runs = [play_whole(thrifty, scenario_of(case, s)) for s in _seeds(case)]
     arrived, late = [], []
@@ -865,7 +865,7 @@ def top_talker(subject: Subject, case: Case) -> Verdict:
     "6.4", "How many segments does a million bytes take?", points=3, kind="question",
     names=("answer_4",),
 )  # fmt: skip
-def segments(subject: Subject, case: Case) -> Verdict:
+def segment_count(subject: Subject, case: Case) -> Verdict:
     mss = case["mtu"] - 20 - TCP_BYTES
     truth = -(-FILE_BYTES // mss)
     return _exact(

@@ -12,9 +12,9 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse import keeper, wire
 from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
 
 from p2pkit.classroom.labs.lab7_sybil_eclipse.scenarios import (  # isort: skip
-    NETS, PUBLISHES_S, READS_S, Accomplice, ContactForger, Mute, Place, Town, bound_id,
+    NETS, PUBLISHES_S, READS_S, Accomplice, ContactForger, Mute, NetAndHost, Town, bound_id,
     contact_at, count_sent_by, free_nets, honest_network, read_scenario, reads_overlay,
-    served, trusted, value_for, with_aim_calls, with_attacker, with_chosen_ids,
+    read_successes, trusted, value_for, with_aim_calls, with_attacker, with_chosen_ids,
     with_one_net, with_sleepers,
 )  # fmt: skip
 from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (  # isort: skip
@@ -32,9 +32,9 @@ from p2pkit.harness import (  # isort: skip
 )  # fmt: skip
 from p2pkit.harness.subject import examined
 
-ATTACK = ("Liar", "grind")
-STEADY = ("Steady", "Gated")
-GUARDED = ("Guarded", *STEADY)
+ATTACK_DEPS = ("Liar", "grind")
+STEADY_DEPS = ("Steady", "Gated")
+GUARDED_DEPS = ("Guarded", *STEADY_DEPS)
 
 # Checks 1.1 and 1.2: the cost of getting an id close to a key.
 
@@ -51,7 +51,7 @@ networks); N/(k - 1) would be off by a third, and N by far more."""
     "1.1", "`grind` keeps the key pairs whose ids are nearest to the key", points=4,
     kind="one peer", names=("grind",),
 )  # fmt: skip
-def grinds(subject: Subject, case: Case) -> Verdict:
+def grinds_ids(subject: Subject, case: Case) -> Verdict:
     key, slots = seeded(case.seed, "key").getrandbits(ID_BITS), case["slots"]
     names = run_grind(subject, key, TRIES, slots)
     made = [number for number in names if 0 <= number < TRIES]
@@ -150,7 +150,7 @@ KNOWN_PEERS = 6
     "2.1", "`Liar` returns other Sybils, and withholds the value", points=5,
     kind="one peer", names=("Liar",),
 )  # fmt: skip
-def lies(subject: Subject, case: Case) -> Verdict:
+def withholds_value(subject: Subject, case: Case) -> Verdict:
     node, fellows, met = _new_liar(subject.protocol("Liar", LIAR_SPEC), case)
     asker, key = met[0], key_of(VALUE)
     first = node.hear(asker.address, Find(7, asker.id, key))
@@ -189,7 +189,7 @@ def lies(subject: Subject, case: Case) -> Verdict:
     points=4,
     kind="one peer", names=("Liar",), needs=("2.1",),
 )  # fmt: skip
-def otherwise_behaves(subject: Subject, case: Case) -> Verdict:
+def follows_protocol(subject: Subject, case: Case) -> Verdict:
     liar, _, met = _new_liar(subject.protocol("Liar", LIAR_SPEC), case)
     model, *_ = _new_liar(examined(Accomplice, LIAR_SPEC), case)
     asker, other = met[0], key_of(OTHER)
@@ -218,13 +218,13 @@ def otherwise_behaves(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "2.3", "The eclipse attack makes most reads fail", points=6, kind="simulated",
-    names=ATTACK, needs=("1.1", "2.1"), runs=3,
+    names=ATTACK_DEPS, needs=("1.1", "2.1"), runs=3,
 )  # fmt: skip
-def eclipses(subject: Subject, case: Case) -> Verdict:
+def eclipses_key(subject: Subject, case: Case) -> Verdict:
     attacks = [
         run_attack(subject, case, one) for one in seeds_of(case.seed, case["runs"])
     ]
-    lost = [not ok for one in attacks for ok in served(one.run, one.town.value)]
+    lost = [not ok for one in attacks for ok in read_successes(one.run, one.town.value)]
     share = share_of(lost)
     finding = Finding(
         "the value cannot be read any more",
@@ -240,14 +240,14 @@ def eclipses(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "2.4", "The attack is quiet", points=6, kind="cost", names=ATTACK,
+    "2.4", "The attack is quiet", points=6, kind="cost", names=ATTACK_DEPS,
     needs=("1.1", "2.1"), runs=2,
 )  # fmt: skip
 def attack_cost(subject: Subject, case: Case) -> Verdict:
     sent, baseline, lost = 0, 0, []
     for seed in seeds_of(case.seed, case["runs"]):
         one = run_attack(subject, case, seed)
-        lost += [not ok for ok in served(one.run, one.town.value)]
+        lost += [not ok for ok in read_successes(one.run, one.town.value)]
         sent += count_sent_by(one.run, one.town.intruders)
         model = examined(Accomplice, LIAR_SPEC)
         baseline += count_sent_by(play_whole(model, one.scenario), one.town.intruders)
@@ -348,7 +348,7 @@ LARGE_K = 64
     "3.1", "`Gated` admits honest contacts, checks ids, and limits each /24 to one",
     points=7, kind="one peer", names=("Gated",),
 )  # fmt: skip
-def admits(subject: Subject, case: Case) -> Verdict:
+def admits_honest_peers(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "gate")
     nets = rng.sample(range(1, 256), HONEST + FORGED + 1)
     honest = [contact_at((net, rng.randrange(1, 255))) for net in nets[:HONEST]]
@@ -360,7 +360,7 @@ def admits(subject: Subject, case: Case) -> Verdict:
     node = _new_gated(subject, case)
     for one in rng.sample([*honest, *forged], HONEST + FORGED) + crowd:
         node.hear(one.address, Ping(0, one.id))
-    table = known_to(node, [*honest, *forged, *crowd], honest[:2])
+    table = contacts_of(node, [*honest, *forged, *crowd], honest[:2])
     kept = [sum(one in table for one in group) for group in (honest, forged, crowd)]
     closed = kept[1] < FORGED / 2 or kept[2] < SAME_SUBNET / 2
     findings = (
@@ -392,7 +392,7 @@ def admits(subject: Subject, case: Case) -> Verdict:
     "3.2", "`Gated` withstands chosen ids, and a whole /24", points=8, kind="simulated",
     names=("Gated",), needs=("3.1",), runs=2,
 )  # fmt: skip
-def withstands(subject: Subject, case: Case) -> Verdict:
+def resists_chosen_ids(subject: Subject, case: Case) -> Verdict:
     gated = subject.protocol("Gated", SPEC)
     findings, last = [], None
     for claim, hint, chosen in (
@@ -412,7 +412,7 @@ def withstands(subject: Subject, case: Case) -> Verdict:
             slots = case["slots"]
             town = (with_chosen_ids if chosen else with_one_net)(town, slots, seed)
             run = run_attacked(gated, town, seed, config_of(case), trusted(Mute))
-            good += served(run, town.value)
+            good += read_successes(run, town.value)
             last = run, town
         findings.append(reads_finding(claim, good, hint))
     assert last is not None, "there are two attacks"
@@ -447,7 +447,9 @@ def reads_finding(
     )
 
 
-def known_to(node: OneNode, whom: list[Contact], askers: list[Contact]) -> set[Contact]:
+def contacts_of(
+    node: OneNode, whom: list[Contact], askers: list[Contact]
+) -> set[Contact]:
     """Return the contacts in a node's routing table, by querying for each id.
 
     A reply never lists its requester, so two askers are needed; both must be in the
@@ -513,13 +515,13 @@ NEWCOMERS = 30
 
 @check(
     "4.1", "`Steady` prefers an old contact that answers to a new one", points=6,
-    kind="one peer", names=STEADY, needs=("3.1",),
+    kind="one peer", names=STEADY_DEPS, needs=("3.1",),
 )  # fmt: skip
 def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
     findings = (
-        _oldest_answers(subject, case),
-        _oldest_is_silent(subject, case),
-        _many_newcomers(subject, case),
+        _check_live_oldest(subject, case),
+        _check_dead_oldest(subject, case),
+        _check_newcomers(subject, case),
     )
     node, _, new = _full_bucket(subject, case)
     node.hear(new[0].address, Ping(1, new[0].id))
@@ -527,13 +529,13 @@ def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
     return Verdict(findings, case.seed, node.last_events())
 
 
-def _oldest_answers(subject: Subject, case: Case) -> Finding:
+def _check_live_oldest(subject: Subject, case: Case) -> Finding:
     node, old, new = _full_bucket(subject, case)
     pings = _pings(node.hear(new[0].address, Ping(1, new[0].id)))
     to_oldest = [one.to for one in pings] == [old[0].address]
     _answer(node, old, pings)
     node.wait(STALE_S)
-    table = known_to(node, [*old, new[0]], old)
+    table = contacts_of(node, [*old, new[0]], old)
     return ask(
         "the oldest of a full bucket is pinged, and stays if it answers",
         to_oldest and table == set(old),
@@ -544,11 +546,11 @@ def _oldest_answers(subject: Subject, case: Case) -> Finding:
     )  # fmt: skip
 
 
-def _oldest_is_silent(subject: Subject, case: Case) -> Finding:
+def _check_dead_oldest(subject: Subject, case: Case) -> Finding:
     node, old, new = _full_bucket(subject, case)
     pings = _pings(node.hear(new[0].address, Ping(1, new[0].id)))
     node.wait(STALE_S)
-    table = known_to(node, [*old, new[0]], old[1:])
+    table = contacts_of(node, [*old, new[0]], old[1:])
     return ask(
         "if the ping times out, the new contact takes its place",
         bool(pings) and table == {*old[1:], new[0]},
@@ -560,7 +562,7 @@ def _oldest_is_silent(subject: Subject, case: Case) -> Finding:
     )  # fmt: skip
 
 
-def _many_newcomers(subject: Subject, case: Case) -> Finding:
+def _check_newcomers(subject: Subject, case: Case) -> Finding:
     node, old, new = _full_bucket(subject, case)
     pings = 0
     for one in new:
@@ -570,7 +572,7 @@ def _many_newcomers(subject: Subject, case: Case) -> Finding:
         later = _pings(node.wait(STALE_S))
         pings += len(later)
         _answer(node, old, later)
-    table = known_to(node, old, old)
+    table = contacts_of(node, old, old)
     return ask(
         f"{len(new)} new contacts evict no responsive contact",
         0 < pings <= 2 * len(new) and table == set(old),
@@ -621,7 +623,7 @@ DEFENSE_BANDS = Bands(((1.5, 1.0), (2.0, 0.5), (3.0, 0.25)), floor=0.7)
 
 @check(
     "5.1", "`Guarded` tries a disjoint path when a lookup fails", points=4,
-    kind="one peer", names=GUARDED, needs=("3.1",),
+    kind="one peer", names=GUARDED_DEPS, needs=("3.1",),
 )  # fmt: skip
 def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
     guarded, config = (
@@ -665,7 +667,7 @@ def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
     "5.2",
     "`Guarded` withstands attackers that follow the admission rules",
     points=8, kind="lossy",
-    names=GUARDED, needs=("5.1",), runs=3, sleepers=30,
+    names=GUARDED_DEPS, needs=("5.1",), runs=3, sleepers=30,
 )  # fmt: skip
 def withstands_sleepers(subject: Subject, case: Case) -> Verdict:
     guarded, config = subject.protocol("Guarded", SPEC), config_of(case)
@@ -677,7 +679,7 @@ def withstands_sleepers(subject: Subject, case: Case) -> Verdict:
         town = with_sleepers(honest_network(case["nodes"], seed), count, seed)
         run = run_attacked(guarded, town, seed, config, attacker)
         played.append((run, town))
-        good += served(run, town.value)
+        good += read_successes(run, town.value)
     finding = reads_finding(
         "sleepers beside the key hide nothing",
         good, "the next path must not start from contacts that an attacker returned",
@@ -689,7 +691,7 @@ def withstands_sleepers(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "5.3", "The defenses add at most 50% to the traffic", points=12, kind="cost",
-    names=GUARDED, needs=("3.1",), runs=2,
+    names=GUARDED_DEPS, needs=("3.1",), runs=2,
 )  # fmt: skip
 def defense_cost(subject: Subject, case: Case) -> Verdict:
     guarded, config = subject.protocol("Guarded", SPEC), config_of(case)
@@ -704,7 +706,7 @@ def defense_cost(subject: Subject, case: Case) -> Verdict:
         run = play_whole(guarded, scenario)
         played.append(run)
         sent += count_sent_by(run, range(town.honest))
-        good += served(run, town.value)
+        good += read_successes(run, town.value)
         trusting = play_whole(trusted(Keeper), scenario)
         baseline += count_sent_by(trusting, range(town.honest))
     share = share_of(good)
@@ -764,17 +766,17 @@ def breaks_gated(subject: Subject, case: Case) -> Verdict:
     attacks: list[AttackRun] = []
     for seed in seeds_of(case.seed, case["runs"]):
         town, offers = _offers(honest_network(case["nodes"], seed), case["k"], seed)
-        hosts = _rented(subject, town.key, offers, case["slots"])
+        hosts = _rented_hosts(subject, town.key, offers, case["slots"])
         picks.append(_choice_error(town.key, offers, hosts, case["slots"]))
         if not hosts:
             continue
-        places = [_place(host) for host in hosts]
+        places = [_net_and_host(host) for host in hosts]
         ids = list(map(id_at, hosts))
         siege = attack_defense(
             subject, case, with_attacker(town, places, ids), seed, defense
         )
         attacks.append(siege)
-        lost += [not ok for ok in served(siege.run, town.value)]
+        lost += [not ok for ok in read_successes(siege.run, town.value)]
     share, faults = share_of(lost), [one for one in picks if one]
     findings = (
         ask(
@@ -829,7 +831,9 @@ def _offers(town: Town, k: int, seed: int) -> tuple[Town, list[str]]:
     return Town(value, town.places, town.ids, town.honest), offers
 
 
-def _rented(subject: Subject, key: int, offers: Sequence[str], slots: int) -> list[str]:
+def _rented_hosts(
+    subject: Subject, key: int, offers: Sequence[str], slots: int
+) -> list[str]:
     hosts = subject.call("rent", key, list(offers), slots)
     if not isinstance(hosts, list):
         reason = "rent returns a list of hosts"
@@ -852,7 +856,7 @@ def _choice_error(key: int, offers: Sequence[str], hosts: list[str], slots: int)
     return f"{better[0]} would have been better" if better else ""
 
 
-def _place(host: str) -> Place:
+def _net_and_host(host: str) -> NetAndHost:
     net, machine = host.split(".")[2:]
     return int(net), int(machine)
 
@@ -873,7 +877,7 @@ PUBLISH_AT_S, READ_AT_S = 2.5, 4.0
 
 
 @check(
-    "7.1", "The same seed gives the same run", points=4, kind="lossy", names=GUARDED,
+    "7.1", "The same seed gives the same run", points=4, kind="lossy", names=GUARDED_DEPS,
     needs=("3.1",), small=16,
 )  # fmt: skip
 def is_deterministic(subject: Subject, case: Case) -> Verdict:
@@ -890,8 +894,8 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     run = play_whole(guarded, scenario)
     works = ask(
         "reads succeed, so that there is something to compare",
-        sum(served(run, town.value)) > READS / 2, f"more than half of {READS} reads",
-        f"{sum(served(run, town.value))} reads",
+        sum(read_successes(run, town.value)) > READS / 2, f"more than half of {READS} reads",
+        f"{sum(read_successes(run, town.value))} reads",
         "does a read succeed without an attack?",
         0.0,  # a precondition; it earns no points
     )  # fmt: skip
@@ -903,7 +907,7 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "7.2", "The defense holds despite packet loss", points=4, kind="lossy",
-    names=GUARDED, needs=("3.1",), runs=2, loss=0.1,
+    names=GUARDED_DEPS, needs=("3.1",), runs=2, loss=0.1,
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     guarded, config = subject.protocol("Guarded", SPEC), config_of(case)
@@ -914,7 +918,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         town = with_one_net(honest_network(case["nodes"], seed), case["slots"], seed)
         run = run_attacked(guarded, town, seed, config, trusted(Mute), link=link)
         played.append(run)
-        good += served(run, town.value)
+        good += read_successes(run, town.value)
     finding = reads_finding(
         f"with {case['loss']:.0%} packet loss and attackers, the value can be read",
         good, "a peer that times out once may still be alive", MIN_SUCCESS_LOSSY,
@@ -1011,9 +1015,9 @@ def own_run(subject: Subject, case: Case) -> Run:
 
 @check(
     "8.1", "How many requests about your key came to the attacker?", points=2,
-    kind="question", names=("answer_1", *ATTACK), needs=("2.1",),
+    kind="question", names=("answer_1", *ATTACK_DEPS), needs=("2.1",),
 )  # fmt: skip
-def asked_liars(subject: Subject, case: Case) -> Verdict:
+def requests_to_sybils(subject: Subject, case: Case) -> Verdict:
     one = _checked_own_attack(subject, case)
     liars = _liars(one)
     finds = one.run.journal.of("heard", Find)
@@ -1023,7 +1027,7 @@ def asked_liars(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "8.2", "How many of its ids are nearer than all honest ones?", points=2,
-    kind="question", names=("answer_2", *ATTACK), needs=("2.1",),
+    kind="question", names=("answer_2", *ATTACK_DEPS), needs=("2.1",),
 )  # fmt: skip
 def nearer_ids(subject: Subject, case: Case) -> Verdict:
     town = _checked_own_attack(subject, case).town
@@ -1035,9 +1039,9 @@ def nearer_ids(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "8.3", "Which share of all messages did the attacker receive?", points=3,
-    kind="question", names=("answer_3", *ATTACK), needs=("2.1",),
+    kind="question", names=("answer_3", *ATTACK_DEPS), needs=("2.1",),
 )  # fmt: skip
-def heard_share(subject: Subject, case: Case) -> Verdict:
+def attacker_share(subject: Subject, case: Case) -> Verdict:
     one = _checked_own_attack(subject, case)
     liars = _liars(one)
     heard = [it.node in liars for it in one.run.journal.of("heard")]
@@ -1049,7 +1053,7 @@ def heard_share(subject: Subject, case: Case) -> Verdict:
     "8.4", "How often is one of three paths good?", points=3, kind="question",
     names=("answer_4",),
 )  # fmt: skip
-def one_path_is_good(subject: Subject, case: Case) -> Verdict:
+def good_path_share(subject: Subject, case: Case) -> Verdict:
     bad = case["slots"] / (case["nodes"] + case["slots"])
     truth = 1 - (1 - (1 - bad) ** HOPS) ** PATHS
     return near(subject, case, "answer_4", truth, "good")

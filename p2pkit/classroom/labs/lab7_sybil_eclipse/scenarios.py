@@ -98,7 +98,7 @@ BOOTSTRAP_PEERS = 3
 """Number of earlier nodes through which each node bootstraps."""
 
 ATTACKER_JOINS_S = 4.0
-AIMS_S = 3.9
+TARGET_SET_S = 3.9
 PUBLISHES_S = 10.0
 READS_S = 14.0
 READ_EVERY_S = 0.2
@@ -117,7 +117,7 @@ MAX_VALUE_TRIES = 10_000
 CHOSEN_BITS = 12
 """Prefix bits that chosen ids share with the key: a few thousand tries per id."""
 
-Place = tuple[int, int]
+NetAndHost = tuple[int, int]
 
 
 @dataclass(frozen=True)
@@ -125,7 +125,7 @@ class Town:
     """The addresses and ids of a network: honest nodes first, then the Sybils."""
 
     value: bytes  # the value that is published and read
-    places: tuple[Place, ...]  # the last two octets of each address
+    places: tuple[NetAndHost, ...]  # the last two octets of each address
     ids: tuple[int, ...]  # by node
     honest: int  # how many nodes are honest
 
@@ -149,7 +149,7 @@ def honest_network(nodes: int, seed: int) -> Town:
     return Town(value, places, tuple(map(bound_id, places)), nodes)
 
 
-def with_attacker(town: Town, places: Sequence[Place], ids: Sequence[int]) -> Town:
+def with_attacker(town: Town, places: Sequence[NetAndHost], ids: Sequence[int]) -> Town:
     """Return the network with the attacker's identities added."""
     return Town(
         town.value, (*town.places, *places), (*town.ids, *ids), town.honest
@@ -171,7 +171,7 @@ def with_one_net(town: Town, slots: int, seed: int) -> Town:
     """
     rng = seeded(seed, "net")
 
-    def gap(place: Place) -> int:
+    def gap(place: NetAndHost) -> int:
         return min(one ^ bound_id(place) for one in town.ids)
 
     net, _ = max(free_nets(town, CANDIDATE_NETS, seed), key=gap)
@@ -218,7 +218,7 @@ def _no_value_message() -> str:
     )
 
 
-def free_nets(town: Town, count: int, seed: int) -> list[Place]:
+def free_nets(town: Town, count: int, seed: int) -> list[NetAndHost]:
     """Return addresses in distinct subnets that have no honest node."""
     taken = {net for net, _ in town.places}
     rng = seeded(seed, "free nets")
@@ -226,13 +226,13 @@ def free_nets(town: Town, count: int, seed: int) -> list[Place]:
     return [(net, rng.randrange(1, 255)) for net in nets]
 
 
-def contact_at(place: Place, node_id: int | None = None) -> Contact:
+def contact_at(place: NetAndHost, node_id: int | None = None) -> Contact:
     """Return a contact at an address; its id defaults to the address-bound one."""
     address: Address = ("127.1.{}.{}".format(*place), FIRST_PORT)
     return Contact(bound_id(place) if node_id is None else node_id, address)
 
 
-def bound_id(place: Place) -> int:
+def bound_id(place: NetAndHost) -> int:
     """Return the id that is bound to an address."""
     return wire.id_at("127.1.{}.{}".format(*place))
 
@@ -268,7 +268,9 @@ def with_aim_calls(scenario: Scenario, town: Town) -> Scenario:
     """Return the scenario with each Sybil given the target and its fellow Sybils."""
     ids = [town.ids[one] for one in town.intruders]
     where = tuple(NodeAt(one) for one in town.intruders)
-    acts = [Act(AIMS_S, one, "aim", (town.key, ids, *where)) for one in town.intruders]
+    acts = [
+        Act(TARGET_SET_S, one, "aim", (town.key, ids, *where)) for one in town.intruders
+    ]
     return scenario.but(acts=(*acts, *scenario.acts))
 
 
@@ -282,7 +284,7 @@ def readers_of(run: Run, key: int) -> list[str]:
     return [one for one in readers if one not in holders]
 
 
-def served(run: Run, value: bytes) -> list[bool]:
+def read_successes(run: Run, value: bytes) -> list[bool]:
     """Return whether each reader received the value, according to the journal."""
     given = {
         one.node
@@ -300,7 +302,9 @@ def count_sent_by(run: Run, nodes: Iterable[int]) -> int:
 
 def reads_overlay(run: Run, town: Town, title: str) -> Overlay:
     """Return a picture of the requests for the key, and which readers succeeded."""
-    good = dict(zip(readers_of(run, town.key), served(run, town.value), strict=True))
+    good = dict(
+        zip(readers_of(run, town.key), read_successes(run, town.value), strict=True)
+    )
     groups = dict.fromkeys(run.names, "honest")
     groups |= {name: "read it" if ok else "read nothing" for name, ok in good.items()}
     attackers = run.names[town.honest :]

@@ -236,7 +236,7 @@ def seeds_distinct_pieces(subject: Subject, case: Case) -> Verdict:
     "2.3", "No peer receives a piece twice", points=10, kind="cost",
     names=("Picker", "Taker"), needs=("2.1",), runs=2,
 )  # fmt: skip
-def wastes_nothing(subject: Subject, case: Case) -> Verdict:
+def sends_no_duplicates(subject: Subject, case: Case) -> Verdict:
     """Check how many pieces are sent until every peer has the file."""
     picker = subject.protocol("Picker", SPEC)
     runs = [
@@ -554,7 +554,7 @@ def seeded_pieces(subject: Subject, case: Case) -> Verdict:
     "5.2", "How many did the busiest of the others send?", points=3,
     kind="question", names=ANSWERS, needs=("2.1",),
 )  # fmt: skip
-def busiest(subject: Subject, case: Case) -> Verdict:
+def busiest_uploader(subject: Subject, case: Case) -> Verdict:
     return _answers(subject, case)
 
 

@@ -26,9 +26,9 @@ from p2pkit.harness import (  # isort: skip
 )  # fmt: skip
 from p2pkit.harness.subject import examined
 
-VOTER = ("Voter",)
-PLANNER = ("Planner", *VOTER)
-BANKER = ("Banker", *PLANNER)
+VOTER_DEPS = ("Voter",)
+PLANNER_DEPS = ("Planner", *VOTER_DEPS)
+BANKER_DEPS = ("Banker", *PLANNER_DEPS)
 NEIGHBORS, FAIR_CLAIM, DEADLINE_S = 10, 10, 3.0
 
 # Simulated volunteer hosts.
@@ -132,7 +132,7 @@ def _describe_progress(run: Run) -> str:
     return f"{len(accepted)} units accepted, {wrong} of them wrong"
 
 
-def _play(subject: Subject, name: str, scenario: Scenario) -> Run:
+def _run_scenario(subject: Subject, name: str, scenario: Scenario) -> Run:
     return play_whole(subject.protocol(name, SPEC), scenario, _has_ended)
 
 
@@ -161,7 +161,7 @@ def _submit(node: OneNode, unit: int, hosts: Sequence[int], value: int) -> list[
 
 @check(
     "1.1", "Voter accepts a value once a quorum agrees on it", points=9,
-    kind="one peer", names=VOTER,
+    kind="one peer", names=VOTER_DEPS,
 )  # fmt: skip
 def accepts_on_quorum(subject: Subject, case: Case) -> Verdict:
     node, quorum = _new_server(subject, "Voter", case), case["quorum"]
@@ -193,7 +193,7 @@ def accepts_on_quorum(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "1.2", "Voter gives one vote to each host that was asked, and none to others",
-    points=9, kind="one peer", names=VOTER, needs=("1.1",),
+    points=9, kind="one peer", names=VOTER_DEPS, needs=("1.1",),
 )  # fmt: skip
 def counts_fairly(subject: Subject, case: Case) -> Verdict:
     node, quorum = _new_server(subject, "Voter", case), case["quorum"]
@@ -228,7 +228,7 @@ def _request_work(node: OneNode, hosts: Sequence[int]) -> list[Any]:
 
 @check(
     "2.1", "Planner hands out as many copies as a unit needs, each to another host",
-    points=9, kind="one peer", names=PLANNER, needs=("1.1",),
+    points=9, kind="one peer", names=PLANNER_DEPS, needs=("1.1",),
 )  # fmt: skip
 def assigns_replicas(subject: Subject, case: Case) -> Verdict:
     node, quorum = _new_server(subject, "Planner", case, units=1), case["quorum"]
@@ -258,9 +258,9 @@ def assigns_replicas(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "2.2", "Planner waits until the deadline, and no longer", points=9,
-    kind="one peer", names=PLANNER, needs=("2.1",), deadline_s=5.0,
+    kind="one peer", names=PLANNER_DEPS, needs=("2.1",), deadline_s=5.0,
 )  # fmt: skip
-def reissues(subject: Subject, case: Case) -> Verdict:
+def reissues_tasks(subject: Subject, case: Case) -> Verdict:
     quorum, deadline_s = case["quorum"], case["deadline_s"]
     node = _new_server(subject, "Planner", case, units=1, deadline_s=deadline_s)
     _request_work(node, range(quorum))
@@ -287,10 +287,10 @@ def reissues(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "2.3", "No task is sent that is not needed", points=10, kind="cost",
-    names=PLANNER, needs=("2.1",),
+    names=PLANNER_DEPS, needs=("2.1",),
 )  # fmt: skip
-def wastes_nothing(subject: Subject, case: Case) -> Verdict:
-    run = _play(subject, "Planner", make_project(case, case.seed))
+def sends_no_extra_tasks(subject: Subject, case: Case) -> Verdict:
+    run = _run_scenario(subject, "Planner", make_project(case, case.seed))
     lies = sum(one.value != one.unit**2 for _, one in _results(run))
     # Expected: a quorum per unit, plus one per wrong result and per host that left.
     needed = case["units"] * case["quorum"] + lies + FAULTY_HOSTS.count(Leaver)
@@ -306,10 +306,10 @@ def wastes_nothing(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "2.4", "All units are done about as fast as the honest hosts can", points=10,
-    kind="cost", names=PLANNER, needs=("2.1",),
+    kind="cost", names=PLANNER_DEPS, needs=("2.1",),
 )  # fmt: skip
 def keeps_all_busy(subject: Subject, case: Case) -> Verdict:
-    run = _play(subject, "Planner", make_project(case, case.seed))
+    run = _run_scenario(subject, "Planner", make_project(case, case.seed))
     useful = case["hosts"] - FAULTY_HOSTS.count(Liar) - FAULTY_HOSTS.count(Leaver)
     # A task takes 1.25 s including polling; the last units are reissued a few times.
     usual_s = 1.25 * case["units"] * case["quorum"] / useful + DEADLINE_S
@@ -332,7 +332,7 @@ def keeps_all_busy(subject: Subject, case: Case) -> Verdict:
     "3.1",
     "Banker grants each host of the quorum the lowest claim among them",
     points=8,
-    kind="one peer", names=BANKER, needs=("1.1",),
+    kind="one peer", names=BANKER_DEPS, needs=("1.1",),
 )  # fmt: skip
 def grants_lowest_claim(subject: Subject, case: Case) -> Verdict:
     node, quorum = _new_server(subject, "Banker", case), case["quorum"]
@@ -361,10 +361,10 @@ def grants_lowest_claim(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "3.2", "In a crowd, credit follows work", points=6, kind="simulated",
-    names=BANKER, needs=("2.1", "3.1"),
+    names=BANKER_DEPS, needs=("2.1", "3.1"),
 )  # fmt: skip
 def credit_follows_work(subject: Subject, case: Case) -> Verdict:
-    run = _play(subject, "Banker", make_project(case, case.seed))
+    run = _run_scenario(subject, "Banker", make_project(case, case.seed))
     voters: dict[int, list[str]] = defaultdict(list)
     for host, result in _results(run):
         if result.value == result.unit**2 and host not in voters[result.unit]:
@@ -386,7 +386,7 @@ def credit_follows_work(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "4.1", "The same seed gives the same run", points=6, kind="lossy",
-    names=PLANNER, needs=("2.2",),
+    names=PLANNER_DEPS, needs=("2.2",),
 )  # fmt: skip
 def is_deterministic(subject: Subject, case: Case) -> Verdict:
     planner = subject.protocol("Planner", SPEC)
@@ -400,12 +400,12 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "4.2", "All units are solved despite packet loss", points=7,
-    kind="lossy", names=PLANNER, needs=("2.2",), hosts=9, units=25, loss=0.3,
+    kind="lossy", names=PLANNER_DEPS, needs=("2.2",), hosts=9, units=25, loss=0.3,
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     link = Link(latency=Constant(0.01), loss=case["loss"])
     # The solution takes 45 to 93 s in 200 runs.
-    run = _play(
+    run = _run_scenario(
         subject, "Planner", make_project(case, case.seed).but(link=link, lasts_s=300)
     )
     finding = ask(
@@ -418,7 +418,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "4.3", "It works on real sockets", points=7, kind="sockets",
-    names=PLANNER, needs=("2.2",), hosts=10, units=6,
+    names=PLANNER_DEPS, needs=("2.2",), hosts=10, units=6,
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     scenario = make_project(case, case.seed, deadline_s=0.2).but(lasts_s=10.0)
@@ -434,12 +434,12 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
 
 # Questions 5.1 to 5.3: about the student's own run, which is repeated here.
 
-ANSWERS = ("answer_1", "answer_2", "answer_3", *PLANNER)
+ANSWERS = ("answer_1", "answer_2", "answer_3", *PLANNER_DEPS)
 
 
 def own_run(subject: Subject, case: Case) -> Run:
     """Run the student's `Planner` with the student's seed."""
-    return _play(subject, "Planner", make_project(case, case["seed"]))
+    return _run_scenario(subject, "Planner", make_project(case, case["seed"]))
 
 
 def _answers(subject: Subject, case: Case) -> Verdict:

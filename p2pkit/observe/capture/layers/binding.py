@@ -171,7 +171,7 @@ def bind(nodes: Any, protocol_class: Any = None) -> Binding:
     return Binding(ports, layers_of(protocol_class))
 
 
-_KEPT: weakref.WeakKeyDictionary[Any, Binding] = weakref.WeakKeyDictionary()
+_BY_OWNER: weakref.WeakKeyDictionary[Any, Binding] = weakref.WeakKeyDictionary()
 
 
 def keep_bound(owner: object, ports: Iterable[int], layers: Layers) -> Binding:
@@ -180,9 +180,9 @@ def keep_bound(owner: object, ports: Iterable[int], layers: Layers) -> Binding:
     `owner`: a capture or a cluster; a repeated call adds the new ports to its binding.
     `ports`: its nodes' listen ports. `layers`: their protocol's layers.
     """
-    binding = _KEPT.get(owner)
+    binding = _BY_OWNER.get(owner)
     if binding is None:
-        binding = _KEPT[owner] = Binding(ports, layers)
+        binding = _BY_OWNER[owner] = Binding(ports, layers)
         binding.ports.is_kept = True
         weakref.finalize(owner, binding.unbind)
     binding.ports.update(ports)
@@ -218,7 +218,11 @@ def dissect(packets: Packets, index: int) -> Packet:
     record = packets.record(index)
     with isolated(_bind_capture(packets)):
         packet = _first_layer(record.link, record.data)
-        if packets.note is None and not _is_plain(packet) and _load_all_layers():
+        if (
+            packets.note is None
+            and not _is_fully_dissected(packet)
+            and _load_all_layers()
+        ):
             packet = _first_layer(record.link, record.data)
     packet.time = EDecimal(record.at_ns) / 10**9
     packet.wirelen = record.wire_bytes
@@ -242,7 +246,7 @@ def protocol_of(note: Note) -> Any:
     return found if hasattr(found, "codec") else None
 
 
-def _is_plain(packet: Packet) -> bool:
+def _is_fully_dissected(packet: Packet) -> bool:
     """Return whether loading more scapy layers cannot change a packet's dissection."""
     carrier = packet.getlayer(UDP) or packet.getlayer(TCP)
     return (

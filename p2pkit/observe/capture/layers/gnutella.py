@@ -288,10 +288,10 @@ def _bytes(value: bytes | str) -> bytes:
 
 
 def _end_of_line(pkt: Any) -> bytes:
-    return b"\n" if pkt.StartLine.startswith(_BARE) else b"\r\n"
+    return b"\n" if pkt.StartLine.startswith(_HEADERLESS) else b"\r\n"
 
 
-_BARE = tuple(line.encode() for line in HEADERLESS_LINES)
+_HEADERLESS = tuple(line.encode() for line in HEADERLESS_LINES)
 
 
 def body_bytes(text: Any) -> int:

@@ -116,7 +116,7 @@ class Workbench:
         """
         with ExitStack() as ends:
             own = ends.enter_context(self._own_socket())
-            outlet = ends.enter_context(closing(self._outlet(own)))
+            outlet = ends.enter_context(closing(self._new_sender(own)))
             receiver = self._packet_socket()
             sock = ends.enter_context(CraftedSocket(receiver, outlet))
             wanted = _with_addresses(packet, own.getsockname(), address)
@@ -126,7 +126,7 @@ class Workbench:
         self, packets: Packet | Iterable[Packet], address: Address | None
     ) -> int:
         """Send packets with their IP headers, all or none; return how many."""
-        with self._own_socket() as own, closing(self._outlet(own)) as outlet:
+        with self._own_socket() as own, closing(self._new_sender(own)) as outlet:
             here = own.getsockname()
             finished = [
                 bytes(_with_addresses(one, here, address)) for one in _expand(packets)
@@ -158,7 +158,7 @@ class Workbench:
             raise
         return sock
 
-    def _outlet(self, own: socket.socket) -> CheckedSender:
+    def _new_sender(self, own: socket.socket) -> CheckedSender:
         raw = self._open_socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW)
         return CheckedSender(raw, self._targets, [own.getsockname()])
 
@@ -184,7 +184,7 @@ class CraftedSocket(RingSocket):
     desc = "crafted packets among the nodes of one cluster"
 
     def __init__(self, hears: socket.socket, outlet: CheckedSender) -> None:
-        self._outlet = outlet
+        self._sender = outlet
         try:
             super().__init__(hears)
         except BaseException:
@@ -200,7 +200,7 @@ class CraftedSocket(RingSocket):
         """
         data = bytes(x)
         x.sent_time = time.time()
-        return self._outlet.send(data)
+        return self._sender.send(data)
 
     def recv(self, x: int = 0, **options: Any) -> Packet | None:
         """Return the next packet, from its IP header on, as it was sent."""
@@ -208,7 +208,7 @@ class CraftedSocket(RingSocket):
         return found.payload if found is not None else None
 
     def close(self) -> None:
-        self._outlet.close()
+        self._sender.close()
         super().close()
 
 

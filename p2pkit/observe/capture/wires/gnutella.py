@@ -24,9 +24,9 @@ HTTP_PREFIXES = (b"GET ", b"HEAD ", b"HTTP/", b"GIV ")
 HEADER_BYTES = 23
 
 
-def looks_like(payload: ByteSlices) -> Mask:
+def detect(payload: ByteSlices) -> Mask:
     """Return a mask of the datagrams whose length matches their Gnutella header."""
-    length = payload.little(HEADER_BYTES - 4, 4)
+    length = payload.uint_le(HEADER_BYTES - 4, 4)
     has_header = payload.length >= HEADER_BYTES
     return np.asarray(has_header & (length == payload.length - HEADER_BYTES))
 
@@ -59,6 +59,4 @@ def types(payload: ByteSlices) -> Types:
     return found
 
 
-WIRE = Wire(
-    "gnutella", look=types, mark=looks_like, opening=b"GNUTELLA/0.6 200 OK\r\n\r\n"
-)
+WIRE = Wire("gnutella", look=types, mark=detect, opening=b"GNUTELLA/0.6 200 OK\r\n\r\n")

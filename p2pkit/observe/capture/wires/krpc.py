@@ -38,7 +38,7 @@ MAX_TID_BYTES = 20
 READ_ONLY = b"2:roi1e"
 
 
-def looks_like(payload: ByteSlices) -> Mask:
+def detect(payload: ByteSlices) -> Mask:
     """Return a mask of the payloads that may be KRPC."""
     kind = payload.byte(payload.length - 2)
     is_kind = (kind == ord("q")) | (kind == ord("r")) | (kind == ord("e"))
@@ -59,7 +59,7 @@ def types(payload: ByteSlices) -> Types:
     ([1, -1], 'Ping')
     """
     found = Types.unknown(len(payload), NAMES)
-    kind = np.where(looks_like(payload), payload.byte(payload.length - 2), 0)
+    kind = np.where(detect(payload), payload.byte(payload.length - 2), 0)
     found.codes[kind == ord("r")] = NAMES.index(REPLY)
     found.codes[kind == ord("e")] = NAMES.index(ERROR)
     asked = np.flatnonzero(kind == ord("q"))
@@ -143,4 +143,4 @@ def _mix_tids(payload: ByteSlices, key: NDArray[np.uint64]) -> Mask:
     return np.asarray(begin >= 0)
 
 
-WIRE = Wire("krpc", look=types, mark=looks_like, begins=b"d")
+WIRE = Wire("krpc", look=types, mark=detect, begins=b"d")

@@ -67,7 +67,7 @@ MAX_NAME_BYTES = 64
 """Maximum length of a class name; longer ones are truncated."""
 
 
-def looks_like(payload: ByteSlices) -> Mask:
+def detect(payload: ByteSlices) -> Mask:
     """Return a mask of the payloads that may be p2pkit messages."""
     at, _, length = _names(payload)
     return np.asarray((length > 0) & (at + length <= payload.length))

@@ -79,9 +79,7 @@ class Wire:
             return MALFORMED
 
 
-MSGPACK = Wire(
-    "p2pkit", look=types.types, mark=types.looks_like, begins=types.FIRST_BYTES
-)
+MSGPACK = Wire("p2pkit", look=types.types, mark=types.detect, begins=types.FIRST_BYTES)
 """The wire format of every protocol whose codec is a `MsgpackCodec`."""
 
 

@@ -47,7 +47,7 @@ def nakamoto_probability(share: float, z: int) -> float:
     ratio = min(1.0, share / (1 - share))
     mean = z * ratio
     ahead = [exp(k * log(mean) - mean - lgamma(k + 1)) for k in range(z)]
-    return _catches_up(ahead, ratio)
+    return _catch_up_probability(ahead, ratio)
 
 
 def double_spend_probability(share: float, z: int) -> float:
@@ -59,10 +59,10 @@ def double_spend_probability(share: float, z: int) -> float:
     require_share(share)
     ways = [lgamma(k + z) - lgamma(k + 1) - lgamma(z) for k in range(z)]
     ahead = [exp(ways[k] + z * log(1 - share) + k * log(share)) for k in range(z)]
-    return _catches_up(ahead, min(1.0, share / (1 - share)))
+    return _catch_up_probability(ahead, min(1.0, share / (1 - share)))
 
 
-def _catches_up(ahead: list[float], ratio: float) -> float:
+def _catch_up_probability(ahead: list[float], ratio: float) -> float:
     """Weigh the gambler's ruin by the distribution of the attacker's blocks."""
     fails = (p * (1 - ratio ** (len(ahead) - k)) for k, p in enumerate(ahead))
     return max(0.0, 1.0 - sum(fails))

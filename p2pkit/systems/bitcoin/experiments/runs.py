@@ -42,7 +42,7 @@ class Regtest:
             seed=seed, faults=Plan((), link), on_record=self.trace.append
         )
         self.settings: dict[str, Any] = {"wallet": "", "maturity": 1} | settings
-        self._targets, self._read = Targets(), 0
+        self._targets, self._cursor = Targets(), 0
         self.sim.confine(self._targets)
 
     def add(
@@ -73,10 +73,10 @@ class Regtest:
     def advance(self, seconds: float = SETTLE_S) -> None:
         """Advance time; raise if a node crashed, which would invalidate the results."""
         self.sim.advance(seconds)
-        for one in self.trace[self._read :]:
+        for one in self.trace[self._cursor :]:
             if isinstance(one.event, Crashed):
                 raise InvariantViolated(one.event.traceback)
-        self._read = len(self.trace)
+        self._cursor = len(self.trace)
 
     def until(self, holds: Callable[[], bool]) -> None:
         """Advance time until a condition holds."""
@@ -138,7 +138,7 @@ def fork_rate(
     return sum(count > 1 for count in mined.values()) / max(len(mined), 1)
 
 
-class Sale(NamedTuple):
+class SaleOutcome(NamedTuple):
     """The outcome of paying a shop one bitcoin and double-spending the coin."""
 
     seen: int  # satoshis that the shop saw when it delivered the goods
@@ -149,7 +149,7 @@ class Sale(NamedTuple):
         return f"Sale(seen={self.seen:,}, kept={self.kept:,})"
 
 
-def race(nodes: int = 12, seed: int = 7, z: int = 0) -> Sale:
+def race(nodes: int = 12, seed: int = 7, z: int = 0) -> SaleOutcome:
     """Run a race attack on a shop that waits for `z` blocks, via three other nodes."""
     net = Regtest(seed)
     shop, *others = net.overlay(nodes, topologies.regular(nodes, 4, seed))
@@ -166,10 +166,10 @@ def race(nodes: int = 12, seed: int = 7, z: int = 0) -> Sale:
     seen = shop.balance(confirmations=z)
     miner.mine()
     net.advance()
-    return Sale(seen, shop.balance(), net.trace)
+    return SaleOutcome(seen, shop.balance(), net.trace)
 
 
-def double_spend(share: float, z: int, give_up: int = 10, seed: int = 7) -> Sale:
+def double_spend(share: float, z: int, give_up: int = 10, seed: int = 7) -> SaleOutcome:
     """Pay a shop that waits for `z` blocks, while secretly mining a conflicting branch.
 
     The attacker pays when it is one block ahead, so catching up, as in the formulas,
@@ -193,7 +193,7 @@ def double_spend(share: float, z: int, give_up: int = 10, seed: int = 7) -> Sale
     seen = shop.balance(confirmations=z)
     net.until(lambda: not 0 <= honest.tip().height - secret.tip().height < give_up)
     reveal_chain(net, secret, honest)
-    return Sale(seen, shop.balance(), net.trace)
+    return SaleOutcome(seen, shop.balance(), net.trace)
 
 
 def reveal_chain(net: Regtest, secret: Bitcoin, honest: Bitcoin) -> None:
@@ -227,7 +227,7 @@ def selfish_mining(share: float, blocks: int = 2_000, seed: int = 7) -> float:
 
 def eclipse(
     victim_share: float = 0.2, z: int = 6, *, honest_link: bool = False, seed: int = 7
-) -> Sale:
+) -> SaleOutcome:
     """Make a miner whose only peer is the attacker confirm a double-spent payment.
 
     The attacker does no mining meanwhile. The defense is one `honest_link`.
@@ -250,7 +250,7 @@ def eclipse(
     net.until(lambda: shop.tip().height > z)
     seen = shop.balance(confirmations=z)
     reveal_chain(net, victim, world)
-    return Sale(seen, shop.balance(), net.trace)
+    return SaleOutcome(seen, shop.balance(), net.trace)
 
 
 def fee_market(demand: float, blocks: int = 20, seed: int = 7) -> list[tuple[int, int]]:

@@ -24,7 +24,7 @@ from p2pkit.systems.bitcoin.protocol.tree import extend
 if TYPE_CHECKING:
     from p2pkit.systems.bitcoin.protocol.node import Bitcoin
 
-MAX_EAGER = 3
+MAX_EAGER_PEERS = 3
 """Maximum peers in high-bandwidth mode, which may send us unsolicited blocks."""
 
 Slots = list[Transaction | None]
@@ -56,7 +56,7 @@ class CompactRelay:
 
     def offer(self, peer: Peer) -> None:
         if self.node.config.compact:
-            if is_eager := len(self._eager) < MAX_EAGER:
+            if is_eager := len(self._eager) < MAX_EAGER_PEERS:
                 self._eager.add(peer)
             self.ctx.send(
                 peer.stream, m.SendCompact(is_eager, 2 if peer.witness else 1)

@@ -13,7 +13,7 @@ from p2pkit.core.description import (
     Script,
     Stage,
 )
-from p2pkit.protocols.scripts import agree
+from p2pkit.protocols.scripts import await_agreement
 from p2pkit.systems.bitcoin.protocol import COIN
 from p2pkit.systems.bitcoin.protocol.encoding import to_hex
 from p2pkit.systems.bitcoin.protocol.node import Bitcoin
@@ -24,7 +24,7 @@ MINERS = 3
 MAX_FUNDED = 16
 """Maximum other nodes that receive coins before the workload starts."""
 
-BLOCK_EVERY = 4
+BLOCK_ROUNDS = 4
 """Workload rounds per mined block; the other rounds make payments."""
 
 
@@ -47,7 +47,7 @@ def _fund_wallets(stage: Stage) -> Script:
     """Mine a few blocks, and pay every other node from the rewards."""
     for miner in stage.alive[:MINERS]:
         yield miner.mine(2)
-        yield from agree(stage, "the best chain", lambda one: one.tip())
+        yield from await_agreement(stage, "the best chain", lambda one: one.tip())
     for one in stage.alive[MINERS:][:MAX_FUNDED]:
         yield from pay(stage[0], one, 2.0)
     yield stage[0].mine()
@@ -55,7 +55,7 @@ def _fund_wallets(stage: Stage) -> Script:
 
 def _pay_or_mine(stage: Stage) -> Script:
     miner = stage.pick(one for one in stage.alive if one.index < MINERS)
-    if stage.number % BLOCK_EVERY == BLOCK_EVERY - 1:
+    if stage.number % BLOCK_ROUNDS == BLOCK_ROUNDS - 1:
         return (yield from mine(miner))
     return (yield from pay(miner, coins=stage.rng.randrange(1, 20) / 100))
 

@@ -30,7 +30,11 @@ MAX_BLOCKS_IN_FLIGHT = 16
 class Download:
     def __init__(self, node: Bitcoin) -> None:
         self.node, self.ctx, self.config = node, node.ctx, node.config
-        self.chain, self.have, self.peers = node.chain, node.chain.entries, node.peers
+        self.chain, self.entries, self.peers = (
+            node.chain,
+            node.chain.entries,
+            node.peers,
+        )
         self.requested: dict[bytes, Peer] = {}
         self._unannounced: list[Block] = []  # newly connected, not yet announced
         self._timer: Timer | None = None
@@ -46,9 +50,9 @@ class Download:
         if not (headers := message.headers):
             return
         peer.newest, is_full = headers[-1].hash, len(headers) == m.MAX_HEADERS
-        if peer.newest in self.have and not is_full:
+        if peer.newest in self.entries and not is_full:
             return
-        entry = self.have.get(headers[0].parent, peer.last)
+        entry = self.entries.get(headers[0].parent, peer.last)
         if entry.hash != headers[0].parent:
             peer.resume = peer.resume or ()  # the headers in between are missing
             self.fetch(peer)
@@ -77,7 +81,7 @@ class Download:
             and peer.in_flight < MAX_BLOCKS_IN_FLIGHT
             and asked.get(wanted[0], peer) is peer
         ):
-            if (block := wanted.popleft()) not in self.have and block not in asked:
+            if (block := wanted.popleft()) not in self.entries and block not in asked:
                 is_new_tip = peer.compact and not wanted and not peer.in_flight
                 kind = m.COMPACT_BLOCK if is_new_tip else m.BLOCK | peer.witness
                 items.append((kind, block))
@@ -101,9 +105,9 @@ class Download:
         if source := self.requested.pop(header.hash, None):
             source.in_flight -= 1
             source.due_s = self.ctx.now() + self.config.timeout_s
-        if header.hash in self.have:
+        if header.hash in self.entries:
             pass
-        elif header.parent in self.have:
+        elif header.parent in self.entries:
             self._queue_announcement(self.node.relay.accept(block, peer.address), peer)
         else:  # an orphan: drop it, and fetch it again after its ancestors
             require(is_proven(header), "high-hash")

@@ -25,7 +25,7 @@ REJECT_WAIT_S = 0.5
 """Grace period for another implementation's reject, which may come after its pong."""
 
 
-class Handover:
+class DeliveryTracker:
     def __init__(self, node: Bitcoin) -> None:
         self.ctx, self.peers, self.timeout_s = (
             node.ctx,

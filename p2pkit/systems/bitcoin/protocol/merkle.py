@@ -7,7 +7,7 @@ Read next: ``block.py``.
 
 >>> leaves = [sha256d(bytes([n])) for n in range(5)]
 >>> path = proof(leaves, 4)
->>> len(path), climb(leaves[4], 4, path) == root(leaves)
+>>> len(path), root_from_proof(leaves[4], 4, path) == root(leaves)
 (3, True)
 """
 
@@ -44,7 +44,7 @@ def proof(level: Sequence[bytes], index: int) -> list[bytes]:
     return path
 
 
-def climb(node: bytes, index: int, path: Sequence[bytes]) -> bytes:
+def root_from_proof(node: bytes, index: int, path: Sequence[bytes]) -> bytes:
     """Return the root that a proof implies; a valid proof gives the header's."""
     for sibling in path:
         node = sha256d(sibling + node if index % 2 else node + sibling)

@@ -110,7 +110,7 @@ class Miner:
         elif len(found) < count:
             self.ctx.after(0, lambda: self.mine(count - len(found), operation))
         else:
-            self.node.handover.begin(self.chain.tip.hash, operation, self.node.tip())
+            self.node.delivery.begin(self.chain.tip.hash, operation, self.node.tip())
         self.node.relay.announce(found)
 
     def _mine_blocks(self, most: int) -> list[Block]:

@@ -17,7 +17,7 @@ from p2pkit.systems.bitcoin.protocol.compact import CompactRelay
 from p2pkit.systems.bitcoin.protocol.config import BitcoinConfig, Tip
 from p2pkit.systems.bitcoin.protocol.download import Download
 from p2pkit.systems.bitcoin.protocol.encoding import Reader, to_hex
-from p2pkit.systems.bitcoin.protocol.handover import Handover
+from p2pkit.systems.bitcoin.protocol.handover import DeliveryTracker
 from p2pkit.systems.bitcoin.protocol.joining import Joining
 from p2pkit.systems.bitcoin.protocol.mempool import Mempool
 from p2pkit.systems.bitcoin.protocol.mining import Miner
@@ -45,7 +45,7 @@ class Bitcoin(core.Protocol):
         self.mempool: Mempool = Mempool(self.chain)
         self.peers: Peers = Peers(self)
         self.joining: Joining = Joining(self)
-        self.handover: Handover = Handover(self)
+        self.delivery: DeliveryTracker = DeliveryTracker(self)
         self.download: Download = Download(self)
         self.upload: Upload = Upload(self)
         self.relay: Relay = self.relay_class(self)
@@ -74,7 +74,7 @@ class Bitcoin(core.Protocol):
         own, operation = self.mempool.spendable(self.wallet.lock), Operation[str]("pay")
         tx = self.wallet.pay(own, Output(satoshis, lock_of(to)), fee_rate)
         self.relay.submit(tx)
-        self.handover.begin(tx.txid, operation, to_hex(tx.txid))
+        self.delivery.begin(tx.txid, operation, to_hex(tx.txid))
         return operation
 
     def balance(self, address: str = "", confirmations: int = 0) -> int:

@@ -140,5 +140,5 @@ class Peers:
         node = self.node
         self.handshaking.pop(stream, None)
         if peer := self.ready.pop(stream, None):
-            for part in (node.download, node.handover, node.compact, node.joining):
+            for part in (node.download, node.delivery, node.compact, node.joining):
                 part.forget(peer)

@@ -35,15 +35,15 @@ def ripemd160(data: bytes) -> bytes:
     try:
         return hashlib.new("ripemd160", data).digest()
     except ValueError:
-        return in_python(data)
+        return python_digest(data)
 
 
-def in_python(data: bytes) -> bytes:
+def python_digest(data: bytes) -> bytes:
     """Return the digest without OpenSSL.
 
     Examples
     --------
-    >>> in_python(b"abc").hex()
+    >>> python_digest(b"abc").hex()
     '8eb208f7e05d987a9b044a8e98c6b087f15a0bfc'
     """
     data += b"\x80" + bytes(-(len(data) + 9) % 64) + struct.pack("<Q", 8 * len(data))

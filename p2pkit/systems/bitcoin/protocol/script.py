@@ -66,7 +66,7 @@ def unlocks(tx: Transaction, index: int, spent: Output, *, fork_id: bool) -> boo
             return lock == ANYONE_CAN_SPEND
     if not signature or bool(signature[-1] & FORK_ID) != fork_id:
         return False
-    digest = new_digest if witness or fork_id else old_digest
+    digest = bip143_sighash if witness or fork_id else legacy_sighash
     signed = digest(tx, index, Output(spent.value, lock), signature[-1])
     return _verify(key, signature[:-1], signed)
 
@@ -83,7 +83,7 @@ def _pushed_values(unlock: bytes) -> list[bytes]:
     return [] if unlock else stack
 
 
-def old_digest(tx: Transaction, index: int, spent: Output, kind: int) -> bytes:
+def legacy_sighash(tx: Transaction, index: int, spent: Output, kind: int) -> bytes:
     """Return the legacy signature hash, with the locking script as the scriptSig."""
     inputs = [one._replace(unlock=b"", witness=()) for one in tx.inputs]
     own, outputs = inputs[index]._replace(unlock=spent.lock), tx.outputs
@@ -98,7 +98,7 @@ def old_digest(tx: Transaction, index: int, spent: Output, kind: int) -> bytes:
     return sha256d(replace(tx, inputs=covered, outputs=outputs).pack() + uint(kind))
 
 
-def new_digest(tx: Transaction, index: int, spent: Output, kind: int) -> bytes:
+def bip143_sighash(tx: Transaction, index: int, spent: Output, kind: int) -> bytes:
     """Return the BIP 143 signature hash (witnesses, Bitcoin SV); covers the amount."""
     own, inputs = tx.inputs[index], () if kind & ANYONE_CAN_PAY else tx.inputs
     fewer = {NONE: (), SINGLE: tx.outputs[index : index + 1]}

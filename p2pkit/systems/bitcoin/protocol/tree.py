@@ -43,8 +43,8 @@ class Entry:
             entry = entry.parent
 
 
-_first = GENESIS.header
-ROOT = Entry(_first, _first.hash, None, 0, work_of(_first.bits), _first.time)
+_genesis = GENESIS.header
+ROOT = Entry(_genesis, _genesis.hash, None, 0, work_of(_genesis.bits), _genesis.time)
 
 
 @lru_cache(1 << 12)  # a pure function: the nodes of one process share its entries

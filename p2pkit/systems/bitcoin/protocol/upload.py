@@ -32,7 +32,7 @@ class Upload:
         self.handlers: Handlers = {
             m.GetHeaders: self.on_get_headers,
             m.GetBlocks: self.on_get_blocks,
-            m.Reject: node.handover.on_reject,
+            m.Reject: node.delivery.on_reject,
             m.GetData: self.on_get_data,
             m.GetMempool: self.on_get_mempool,
         }
@@ -99,6 +99,6 @@ class Upload:
         if name == peer.batch_end:  # announce our tip, so that it asks for more
             peer.batch_end = b""
             self.ctx.send(peer.stream, m.Inv(((m.BLOCK, self.chain.tip.hash),)))
-        if name in self.node.handover.pending:
-            self.node.handover.on_fetched(peer, name)
+        if name in self.node.delivery.pending:
+            self.node.delivery.on_fetched(peer, name)
         return found.weight

@@ -70,9 +70,9 @@ class Wallet:
     def sign(self, own: Mapping[Outpoint, int], to: Sequence[Output]) -> Transaction:
         """Return the transaction that spends all of these coins."""
         draft = Transaction(tuple(map(Input, own)), tuple(to))
-        digest, kind = script.old_digest, script.ALL
+        digest, kind = script.legacy_sighash, script.ALL
         if self._fork_id:
-            digest, kind = script.new_digest, script.ALL | script.FORK_ID
+            digest, kind = script.bip143_sighash, script.ALL | script.FORK_ID
         inputs = []
         for index, (outpoint, value) in enumerate(own.items()):
             signed = digest(draft, index, Output(value, self.lock), kind)

@@ -112,27 +112,27 @@ class BitcoinCodec:
 class BitcoinFraming:
     """The stream framing; each direction keeps the magic of its first message."""
 
-    __slots__ = ("_ours", "_theirs")
+    __slots__ = ("_in_magic", "_out_magic")
     keeps_frames = True
 
     def __init__(self) -> None:
-        self._ours = self._theirs = b""
+        self._out_magic = self._in_magic = b""
 
     def start(self) -> BitcoinFraming:
         return BitcoinFraming()
 
     def wrap(self, payload: bytes) -> bytes:
-        magic = self._ours = self._ours or payload[:4]
+        magic = self._out_magic = self._out_magic or payload[:4]
         return payload if magic == MAGIC else magic + payload[4:]
 
     def split(self, buffer: bytearray) -> list[bytes]:
         frames = []
         while len(buffer) >= FRAME.size:
             magic, _, length, _ = FRAME.unpack_from(buffer)
-            if magic != self._theirs or length > MAX_BODY_BYTES:
+            if magic != self._in_magic or length > MAX_BODY_BYTES:
                 require(length <= MAX_BODY_BYTES, "frame too large")
-                require(not self._theirs, "wrong-magic")
-                self._theirs = magic
+                require(not self._in_magic, "wrong-magic")
+                self._in_magic = magic
             if len(buffer) < (end := FRAME.size + length):
                 break
             frames.append(bytes(buffer[:end]))

@@ -56,7 +56,7 @@ class Exchange:
         self.picker = self.downloader.picker
         self.uploader = Uploader(ctx, config, content, neighbors, self.picker.copies)
 
-    def use(self, config: BitTorrentConfig) -> None:
+    def reconfigure(self, config: BitTorrentConfig) -> None:
         """Switch to new settings."""
         self.downloader.config = self.uploader.config = config
         self.picker.choose = config.picking
@@ -72,11 +72,11 @@ class Exchange:
 
     def receive(self, peer: Neighbor, message: Any) -> None:
         """Handle one message from a neighbor."""
-        known, count = self.content.known, self.content.metainfo.count
+        known, count = self.content.check_index, self.content.metainfo.count
         match message:
             case m.Piece():
                 if self.downloader.on_piece(peer, message):
-                    self._tell(message.index)
+                    self._announce_piece(message.index)
             case m.Request():
                 self.uploader.on_request(peer, message)
             case m.Have(index):
@@ -122,7 +122,7 @@ class Exchange:
         self._update_interest(peer)
         self.downloader.request_blocks(peer)
 
-    def _tell(self, index: int) -> None:
+    def _announce_piece(self, index: int) -> None:
         """Announce a newly verified piece to all neighbors."""
         for peer in self.neighbors.values():
             self.ctx.send(peer.stream, m.Have(index))

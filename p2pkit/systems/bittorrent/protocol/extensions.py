@@ -161,13 +161,13 @@ class Metadata:
         on_known: Callable[[bytes], None],
         ban: Callable[[Neighbor], None],
     ) -> None:
-        self.ctx, self.link, self.info = ctx, link, info
+        self.ctx, self.magnet, self.info = ctx, link, info
         self._on_known, self._ban = on_known, ban
         self.sources: dict[Neighbor, int] = {}  # peers that have it, and its size
         self._received = bytearray()  # received from the first of them
         self._last_progress = 0  # bytes received when the last round began
 
-    def meet(self, peer: Neighbor, size: int) -> None:
+    def add_source(self, peer: Neighbor, size: int) -> None:
         """Record that a neighbor offers the dictionary, and its size."""
         if UT_METADATA not in peer.extension_ids:
             self.forget(peer)
@@ -175,7 +175,7 @@ class Metadata:
             is_first = not self.sources
             self.sources.setdefault(peer, size)
             if is_first:
-                self._ask()
+                self._request_part()
 
     def forget(self, peer: Neighbor) -> None:
         """Drop a neighbor as a source; if it was in use, restart with the next."""
@@ -183,14 +183,14 @@ class Metadata:
         self.sources.pop(peer, None)
         if is_first:
             self._received.clear()
-            self._ask()
+            self._request_part()
 
     def on_round(self) -> None:
         """Switch to the next source if the current one sent nothing this round."""
         if self.sources and len(self._received) == self._last_progress:
             peer, size = next(iter(self.sources.items()))
             self.forget(peer)
-            self.meet(peer, size)  # move it to the back
+            self.add_source(peer, size)  # move it to the back
         self._last_progress = len(self._received)
 
     def receive(self, peer: Neighbor, payload: bytes) -> None:
@@ -211,7 +211,7 @@ class Metadata:
         elif kind == REJECT and is_source:
             self.forget(peer)
 
-    def _ask(self) -> None:
+    def _request_part(self) -> None:
         """Request the next part from the current source."""
         for peer in self.sources:
             part = len(self._received) // PART_BYTES
@@ -235,8 +235,8 @@ class Metadata:
             return
         self._received += data
         if left > len(data):
-            self._ask()
-        elif not self.link.fits(bytes(self._received)):
+            self._request_part()
+        elif not self.magnet.fits(bytes(self._received)):
             self._ban(peer)
         else:
             self.info = bytes(self._received)

@@ -186,16 +186,16 @@ class LayerFetcher:
         self.ctx, self.neighbors = ctx, neighbors
         self._on_known, self._ban = on_known, ban
         self._missing = {one.root: one for one in trees}
-        self._known: dict[bytes, bytes] = {}
+        self._layers: dict[bytes, bytes] = {}
         self._received: list[bytes] = []  # hashes received for the current file
         self._source: Neighbor | None = None
-        self._refused: set[Address] = set()  # streams of peers that failed to deliver
+        self._failed: set[Address] = set()  # streams of peers that failed to deliver
         self._is_silent = False
 
     def request_next(self) -> None:
         """Request the next hashes, choosing a new source if there is none."""
         if self._source is None:
-            fit = (x for at, x in self.neighbors.items() if at not in self._refused)
+            fit = (x for at, x in self.neighbors.items() if at not in self._failed)
             self._source, self._received = next(fit, None), []
         if self._source is not None and self._missing:
             self.ctx.send(self._source.stream, self._next_request())
@@ -214,7 +214,7 @@ class LayerFetcher:
     def on_round(self) -> None:
         """Switch to another source if the current one sent nothing this round."""
         if self._source is None:
-            self._refused.clear()
+            self._failed.clear()
         elif self._is_silent:
             self._drop_source()
         self._is_silent = True
@@ -244,14 +244,14 @@ class LayerFetcher:
         if whole is None:
             self._ban(peer)  # this leads to a call of `forget`
             return
-        self._known[whole.root] = whole.layer
+        self._layers[whole.root] = whole.layer
         del self._missing[whole.root]
         if self._missing:
             self.request_next()
         else:
-            self._on_known(self._known)
+            self._on_known(self._layers)
 
     def _drop_source(self) -> None:
         assert self._source is not None
-        self._refused.add(self._source.stream)
+        self._failed.add(self._source.stream)
         self._source = None

@@ -80,7 +80,7 @@ class Handshake(Message, frozen=True, gc=False):
         """Whether the sender runs a DHT node, whose port it sends next."""
         return bool(self.reserved[7] & 0x01)
 
-    def speaking(self, *, dht: bool, hashes: bool) -> Self:
+    def with_extensions(self, *, dht: bool, hashes: bool) -> Self:
         """Return a copy with the DHT (BEP 5) and version 2 (BEP 52) bits set."""
         last = self.reserved[7] | 0x01 * dht | 0x10 * hashes
         return replace(self, reserved=self.reserved[:7] + bytes([last]))

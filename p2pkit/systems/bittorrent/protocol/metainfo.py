@@ -73,7 +73,9 @@ class Metainfo(Struct, frozen=True):
         """
         meta = untrusted.info(info)
         listing, size = untrusted.PathSanitizer(), meta[b"piece length"]
-        name = listing.name(untrusted.preferred(meta, b"name"), sha1(info).hexdigest())
+        name = listing.name(
+            untrusted.prefer_utf8(meta, b"name"), sha1(info).hexdigest()
+        )
         is_v2 = untrusted.is_v2_only(meta)
         rooted = list((listing if is_v2 else untrusted.PathSanitizer()).file_tree(meta))
         # Version 2 lists a single file under the torrent's own name.

@@ -49,7 +49,7 @@ from p2pkit.systems.piece_map import piece_bar
 ID_PREFIX = b"-PK0001-"
 """The prefix of our peer ids: client and version, in the usual Azureus style."""
 
-MAX_KNOWN, MAX_HANDSHAKES, MAX_EARLY_MESSAGES = 500, 50, 10_000
+MAX_KNOWN_PEERS, MAX_HANDSHAKES, MAX_EARLY_MESSAGES = 500, 50, 10_000
 """Maximum known peer addresses; connections without a handshake; and messages buffered
 per peer before the metadata is known."""
 
@@ -93,7 +93,7 @@ class BitTorrent(Protocol):
         super().__init__(ctx, self.Config.of(config))
         self.peer_id = ctx.me.id.to_bytes(20, "big")
         self.peers: dict[Address, Neighbor] = {}
-        self.known = Recent[Address, None](MAX_KNOWN)
+        self.known = Recent[Address, None](MAX_KNOWN_PEERS)
         self.metadata: Metadata | None = None
         self.hashes: LayerFetcher | None = None  # fetches version 2 hashes, if needed
         self.exchange: Exchange | None = None
@@ -101,12 +101,14 @@ class BitTorrent(Protocol):
         self.complete: Operation[int] = Operation("complete")
         self.dht_port = 0  # our DHT node's port, if there is one (BEP 5)
         self.on_dht_node: Callable[[Address], object] = lambda address: None
-        self._banned = Recent[Address | bytes, None](MAX_KNOWN)
+        self._banned = Recent[Address | bytes, None](MAX_KNOWN_PEERS)
         self._dialing: set[Address] = set()  # outbound, handshake not complete
         self._refused: set[Address] = set()  # failed; retried in the next round
-        self._needs_crypto = Recent[Address, None](MAX_KNOWN)  # may require encryption
+        self._needs_crypto = Recent[Address, None](
+            MAX_KNOWN_PEERS
+        )  # may require encryption
         # Dialed once, even by a seeder
-        self._dial_once = Recent[Address, None](MAX_KNOWN)
+        self._dial_once = Recent[Address, None](MAX_KNOWN_PEERS)
         self._handshaking: dict[
             Address, int
         ] = {}  # round in which each handshake began
@@ -186,7 +188,7 @@ class BitTorrent(Protocol):
         """Change settings, such as ``choking="free-rider"`` or ``picking="random"``."""
         self.config = self.Config.of(self.config, **changes)
         if self.exchange is not None:
-            self.exchange.use(self.config)
+            self.exchange.reconfigure(self.config)
 
     def meet(self, peers: Sequence[Address]) -> None:
         """Connect to peers that a tracker, the DHT or the user names.
@@ -252,7 +254,7 @@ class BitTorrent(Protocol):
         if stream in self._dialing:
             if stream in self._needs_crypto:
                 self._start_encryption(stream)
-            names = self.metadata.link.names  # a peer may know only one of them
+            names = self.metadata.magnet.names  # a peer may know only one of them
             self._send_handshake(stream, names[self._rounds % len(names)])
         if len(self._handshaking) > MAX_HANDSHAKES:
             self.ctx.close(next(iter(self._handshaking)))
@@ -287,7 +289,7 @@ class BitTorrent(Protocol):
     def _start_encryption(self, stream: Address) -> None:
         """Give a stream's framing the infohashes and randomness for encryption."""
         if self.metadata is not None:
-            rng, names = self.ctx.rng, b"".join(self.metadata.link.names)
+            rng, names = self.ctx.rng, b"".join(self.metadata.magnet.names)
             noise = rng.randbytes(20 + rng.randrange(MAX_PADDING))
             self.ctx.send(stream, m.Secret(names, noise))
 
@@ -344,16 +346,16 @@ class BitTorrent(Protocol):
 
     def _send_handshake(self, stream: Address, infohash: bytes) -> None:
         assert self.metadata is not None, "who is called has a torrent"
-        has_hashes = bool(self.metadata.link.sha256)
+        has_hashes = bool(self.metadata.magnet.sha256)
         message = m.Handshake(infohash, self.peer_id)
-        message = message.speaking(dht=bool(self.dht_port), hashes=has_hashes)
+        message = message.with_extensions(dht=bool(self.dht_port), hashes=has_hashes)
         self.ctx.send(stream, message)
 
     def _why_rejected(self, stream: Address, message: Any, *, is_called: bool) -> str:
         """Return the reason for rejecting a connection, or "" to accept it."""
         if not isinstance(message, m.Handshake):
             return "no handshake"
-        if self.metadata is None or message.infohash not in self.metadata.link.names:
+        if self.metadata is None or message.infohash not in self.metadata.magnet.names:
             return "another torrent"
         if message.peer_id == self.peer_id or message.peer_id in self._banned:
             return "ourselves, or banned"
@@ -421,7 +423,7 @@ class BitTorrent(Protocol):
         assert self.metadata is not None, "who has neighbors has a torrent"
         if number == extensions.HANDSHAKE_ID:
             size = extensions.read_extension_handshake(peer, payload)
-            self.metadata.meet(peer, size)
+            self.metadata.add_source(peer, size)
             self._send_pex(peer)
         elif number == extensions.EXTENSION_IDS["ut_metadata"]:
             self.metadata.receive(peer, payload)
@@ -475,10 +477,10 @@ class BitTorrent(Protocol):
             self.metadata = Metadata(self.ctx, link, info, self._on_metadata, self.ban)
             first_s = self.config.round_s * self.ctx.rng.random()
             self._timer = self.ctx.after(first_s, self._on_round)
-        elif set(self.metadata.link.names).isdisjoint(link.names):
+        elif set(self.metadata.magnet.names).isdisjoint(link.names):
             self._reject_second_torrent()
         else:
-            self.metadata.link = link  # may add the second infohash
+            self.metadata.magnet = link  # may add the second infohash
 
     def _reject_second_torrent(self) -> None:
         reason = "this node takes part in a torrent already: start another node"

@@ -85,7 +85,7 @@ class Picker:
         it has not yet sent to any peer. Pieces in progress with other peers come last,
         because a seeder's bandwidth is wasted on what many peers have.
         """
-        request = self._for_player(peer) or self._unfinished(peer, (peer, None))
+        request = self._urgent_block(peer) or self._unfinished(peer, (peer, None))
         while request is None and peer.suggested and self.choose == "rarest-first":
             if peer.pieces & self.unstarted & 1 << (index := peer.suggested.pop(0)):
                 request = self._begin(index, peer)
@@ -100,7 +100,7 @@ class Picker:
         is_reserved = piece is not None and piece.source not in (peer, None)
         return bool(peer.pieces >> index & 1) and not is_reserved
 
-    def _for_player(self, peer: Neighbor) -> Request | None:
+    def _urgent_block(self, peer: Neighbor) -> Request | None:
         """Return the first free block near a playhead; peers share these pieces."""
         for index in self.urgent:
             if self._may_send(peer, index):

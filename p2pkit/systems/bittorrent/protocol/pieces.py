@@ -147,7 +147,7 @@ class Content:
         """The bitmask of the missing pieces; 0 for a seeder."""
         return self.all & ~self.pieces
 
-    def known(self, index: int) -> int:
+    def check_index(self, index: int) -> int:
         """Return `index`; raise `RemoteProtocolError` if there is no such piece."""
         if index >= self.metainfo.count:
             raise RemoteProtocolError("no such piece")

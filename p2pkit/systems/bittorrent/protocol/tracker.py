@@ -189,7 +189,7 @@ class Tracker(Protocol):
 
     def receive(self, sender: Address, message: Any) -> None:
         """Answer a datagram, if its sender has proved that it owns its address."""
-        now = int(self.ctx.now() // udp.CONNECTION_S)
+        now = int(self.ctx.now() // udp.CONNECTION_TTL_S)
         if isinstance(message, udp.Connect):
             connection = self._conn_id(sender, now)
             self.ctx.send(sender, udp.Connected(message.tid, connection))

@@ -20,7 +20,7 @@ from p2pkit.core import Message, RemoteProtocolError
 PROTOCOL_ID = bytes.fromhex("0000041727101980")
 """The magic constant sent as the connection id of a `Connect` request."""
 
-CONNECTION_S = 60.0
+CONNECTION_TTL_S = 60.0
 """How long one connection id is issued; it stays valid for two minutes or more."""
 
 EVENTS = ("", "completed", "started", "stopped")
@@ -115,14 +115,14 @@ FORMATS: dict[type[Any], struct.Struct] = {
 }
 """The fixed-size part of each message, without any variable-length tail."""
 
-TAILS: dict[type[Any], int] = {Scrape: 20, Announced: 6, Scraped: 12, Refused: 1}
+ITEM_BYTES: dict[type[Any], int] = {Scrape: 20, Announced: 6, Scraped: 12, Refused: 1}
 """The messages that end in a list of items, and the size of one item in bytes."""
 
 
 def encode(message: Any) -> bytes:
     """Encode a request or a response as a datagram."""
     kind, fields = type(message), list(astuple(message))
-    tail = fields.pop() if kind in TAILS else b""
+    tail = fields.pop() if kind in ITEM_BYTES else b""
     is_request = kind in REQUESTS
     number = (REQUESTS if is_request else RESPONSES).index(kind)
     fields.insert(is_request, number)
@@ -143,7 +143,7 @@ def decode(data: bytes) -> Any:
         raise RemoteProtocolError("no question to a tracker")
     fields = list(FORMATS[kind].unpack_from(data))
     del fields[is_request]
-    if kind in TAILS:
+    if kind in ITEM_BYTES:
         fields.append(data[FORMATS[kind].size :])
     return kind(*fields)
 
@@ -155,4 +155,4 @@ def _is_well_formed(kind: type[Any], data: bytes) -> bool:
         return False
     if kind is Announce:  # BEP 41 lets clients append what they like
         return more >= 0
-    return more >= 0 and (more % TAILS[kind] if kind in TAILS else more) == 0
+    return more >= 0 and (more % ITEM_BYTES[kind] if kind in ITEM_BYTES else more) == 0

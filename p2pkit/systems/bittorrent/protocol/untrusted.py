@@ -102,7 +102,7 @@ def info(data: bytes) -> dict[bytes, Any]:
         _refuse(f"it is of version {version!r:.20}, and 1 and 2 are known")
     hashes = meta.get(b"file tree" if is_v2_only(meta) else b"pieces")
     is_fit = isinstance(hashes, dict if is_v2_only(meta) else bytes)
-    if not is_fit or not isinstance(preferred(meta, b"name"), bytes):
+    if not is_fit or not isinstance(prefer_utf8(meta, b"name"), bytes):
         _refuse("its name or the hashes of its pieces are missing")
     least = MIN_TREE_BYTES if is_v2_only(meta) else 1
     if type(size) is not int or not least <= size <= MAX_PIECE_BYTES:
@@ -113,7 +113,7 @@ def info(data: bytes) -> dict[bytes, Any]:
     return meta
 
 
-def preferred(meta: dict[bytes, Any], key: bytes) -> Any:
+def prefer_utf8(meta: dict[bytes, Any], key: bytes) -> Any:
     """Return a name or path; clients that use a code page add it again in UTF-8."""
     return meta.get(key + b".utf-8") or meta.get(key)
 
@@ -184,7 +184,7 @@ class PathSanitizer:
             many = f"{len(listed):,} files" if isinstance(listed, list) else "no list"
             _refuse(f"it lists {many}, and the limit is {MAX_FILES:,} files")
         for one in listed:
-            path = preferred(one, b"path") if isinstance(one, dict) else None
+            path = prefer_utf8(one, b"path") if isinstance(one, dict) else None
             last = path[-1] if path and isinstance(path, list) else None
             is_bitcomet = isinstance(last, bytes) and last.startswith(BITCOMET_PADDING)
             if is_bitcomet or (isinstance(one, dict) and b"p" in _attributes(one)):

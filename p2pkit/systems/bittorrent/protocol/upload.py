@@ -56,7 +56,7 @@ class Uploader:
 
     def on_request(self, peer: Neighbor, request: m.Request) -> None:
         """Queue a request, or reject it."""
-        self.content.known(request.index)
+        self.content.check_index(request.index)
         if request.length > BLOCK_BYTES or len(peer.queued) >= MAX_QUEUED_REQUESTS:
             raise RemoteProtocolError("asks for too much")
         if peer.am_choking:

@@ -34,7 +34,7 @@ MAX_OPEN_FILES = 32
 MIN_THREAD_BYTES, MAX_RUN_BYTES = 1 << 17, 1 << 22
 """Buffered consecutive blocks: the minimum worth a thread, and the maximum kept."""
 
-PART = ".p2pkit-part"
+PART_SUFFIX = ".p2pkit-part"
 
 ProgressCallback = Callable[[int], object]
 """A progress callback; receives the number of bytes just processed."""
@@ -76,7 +76,7 @@ class FileStore:
                 found.append(bytes(length))
                 continue
             try:
-                file = self._opened(index, is_written=False)
+                file = self._get_file(index, is_written=False)
                 file.seek(start)
                 data = file.read(length)
             except FileNotFoundError:
@@ -122,7 +122,7 @@ class FileStore:
             if self.files[index].is_padding:
                 continue
             try:
-                file = self._opened(index, is_written=True)
+                file = self._get_file(index, is_written=True)
                 file.seek(start)
                 while part:
                     part = part[file.write(part) :]
@@ -160,7 +160,7 @@ class FileStore:
                     target = self.root.resolve().joinpath(*one.link)
                     path.symlink_to(os.path.relpath(target, path.parent.resolve()))
                 elif not one.is_padding and (one.is_executable or not one.length):
-                    self._opened(index, is_written=True)
+                    self._get_file(index, is_written=True)
                     mode = path.stat().st_mode
                     if one.is_executable:
                         path.chmod(mode | (mode & 0o444) >> 2)
@@ -177,7 +177,7 @@ class FileStore:
                 yield index, start, length
             at, size, index = at + length, size - length, index + 1
 
-    def _opened(self, index: int, *, is_written: bool) -> FileIO:
+    def _get_file(self, index: int, *, is_written: bool) -> FileIO:
         key = index, is_written
         file = self._open.pop(key, None)
         if file is None:
@@ -212,9 +212,9 @@ def open_store(metainfo: Metainfo, folder: Path) -> FileStore:
     whole = folder / metainfo.name
     if whole.exists():
         return FileStore(metainfo.files, whole)
-    name = metainfo.name + PART
+    name = metainfo.name + PART_SUFFIX
     if len(name.encode()) > MAX_NAME_BYTES:
-        name = f"{shortened(metainfo.name, 200)}.{metainfo.infohash.hex()[:8]}{PART}"
+        name = f"{shortened(metainfo.name, 200)}.{metainfo.infohash.hex()[:8]}{PART_SUFFIX}"
     return FileStore(metainfo.files, folder / name, is_part=True)
 
 

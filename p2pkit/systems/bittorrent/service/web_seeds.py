@@ -18,7 +18,7 @@ from p2pkit.systems.bittorrent.service import web_client
 from p2pkit.systems.bittorrent.service.torrents import FileStore
 from p2pkit.systems.bittorrent.service.trackers import MIN_INTERVAL_S, Report
 
-MAX_AHEAD, MAX_SKIPPED_BYTES = 8, 1 << 18
+MAX_PIPELINED, MAX_SKIPPED_BYTES = 8, 1 << 18
 """Maximum blocks requested and pieces suggested ahead; maximum bytes read and discarded
 to avoid a new request."""
 
@@ -34,7 +34,7 @@ class WebSeed:
         self.url, self.node, self.metainfo = url, node, metainfo
         self._peer_id = b"-PKWEB-" + sha256(url.encode()).digest()[:13]
         self._files = FileStore(metainfo.files, Path(metainfo.name))
-        self._at = (-1, 0)  # the file being streamed, and the offset in it
+        self._cursor = (-1, 0)  # the file being streamed, and the offset in it
         self._suggested = 0  # recent pieces before this index have been suggested
         self._reader: asyncio.StreamReader | None = None
         self._writer: asyncio.StreamWriter | None = None
@@ -74,7 +74,7 @@ class WebSeed:
         is_fast = bytes.fromhex("0000000000000004")
         send(m.Handshake(self.metainfo.infohash, self._peer_id, is_fast), m.HaveAll())
         send(
-            m.Extended(0, bencode({b"reqq": MAX_AHEAD})),
+            m.Extended(0, bencode({b"reqq": MAX_PIPELINED})),
             *self._suggestions(-1),
             m.Unchoke(),
         )
@@ -90,8 +90,8 @@ class WebSeed:
 
     def _suggestions(self, index: int) -> Iterator[m.SuggestPiece]:
         """Yield suggestions for the pieces that follow a requested piece."""
-        begin, end = self._suggested, index + 1 + MAX_AHEAD
-        if not begin - 2 * MAX_AHEAD <= index < begin:  # the node jumped elsewhere
+        begin, end = self._suggested, index + 1 + MAX_PIPELINED
+        if not begin - 2 * MAX_PIPELINED <= index < begin:  # the node jumped elsewhere
             begin = index + 1
         self._suggested = min(max(begin, end), self.metainfo.count)
         yield from map(m.SuggestPiece, range(begin, self._suggested))
@@ -103,15 +103,15 @@ class WebSeed:
             if self.metainfo.files[index].is_padding:
                 found += bytes(length)
                 continue
-            skipped = start - self._at[1]
-            is_near = self._at[0] == index and 0 <= skipped <= MAX_SKIPPED_BYTES
+            skipped = start - self._cursor[1]
+            is_near = self._cursor[0] == index and 0 <= skipped <= MAX_SKIPPED_BYTES
             if self._reader is None or not is_near:
                 skipped = await self._open(index, start)
             assert self._reader is not None
             while skipped:
                 skipped -= len(await self._reader.readexactly(min(skipped, 1 << 16)))
             found += await self._reader.readexactly(length)
-            self._at = index, start + length
+            self._cursor = index, start + length
         return found
 
     async def _open(self, index: int, start: int) -> int:

@@ -55,7 +55,7 @@ class Client:
         return operation
 
     def attach(self, at: Attachment) -> None:
-        self._session = Session(self.ctx, at.project, self._work(at))
+        self._session = Session(self.ctx, at.project, self._run_volunteer(at))
 
     def redirect(self) -> Response:
         if self.volunteer is None:
@@ -86,7 +86,7 @@ class Client:
         return {
             "role": "volunteer", "kind": machine.kind, "gflops": machine.gflops,
             "computed": machine.computed, "host": one.attachment.host if one else 0,
-            "task": one.task if one else "", "has_left": machine.left_s is not None,
+            "task": one.task if one else "", "has_left": machine.departed_s is not None,
         }  # fmt: skip
 
     def _try_contact(self, turn: int) -> None:
@@ -101,7 +101,7 @@ class Client:
     def _fetch_master_page(self, contact: Address) -> Steps[None]:
         page = yield Request("GET", "/")
         if b"boinc_scheduler" in page.body:
-            yield from self._work(Attachment(contact))
+            yield from self._run_volunteer(Attachment(contact))
         elif found := re.fullmatch(r"http://(.+)/", page.header("location")):
             try:
                 there = parse_address(found[1])
@@ -109,6 +109,6 @@ class Client:
                 raise RemoteProtocolError("redirect to nowhere") from error
             self.attach(Attachment(there))
 
-    def _work(self, at: Attachment) -> Steps[None]:
+    def _run_volunteer(self, at: Attachment) -> Steps[None]:
         self.volunteer = Volunteer(self.ctx, self.machine, at)
         return self.volunteer.work(self._joined)

@@ -80,7 +80,7 @@ class Unit(Struct, tag=True):
     def index(self) -> int:
         return int(self.name.rpartition("_")[2])
 
-    def having(self, *states: TaskState) -> list[Task]:
+    def tasks_in(self, *states: TaskState) -> list[Task]:
         return [task for task in self.tasks if task.state in states]
 
 

@@ -13,7 +13,7 @@ from p2pkit.core.description import (
     Script,
     expect,
 )
-from p2pkit.protocols.scripts import at_random
+from p2pkit.protocols.scripts import random_workload
 from p2pkit.systems.boinc.protocol.node import Boinc
 
 PROGRAM = b"compute = lambda data: data[::-1]"
@@ -75,7 +75,7 @@ DESCRIPTIONS = {
         ),
         actions=(submit, become),
         scene=Scene(
-            at_random(submit),
+            random_workload(submit),
             nodes=12,
             min_nodes=4,
             options={"gflop": 1.0, "gflops": 1.0},

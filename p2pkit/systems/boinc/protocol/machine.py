@@ -40,9 +40,9 @@ class Machine:
         drawn = min(max(rng.expovariate(1 / MEAN_GFLOPS), MIN_GFLOPS), MAX_GFLOPS)
         self._gflops = config.gflops or drawn
         self.platform = rng.randrange(config.platforms)
-        self.run: Callable[[bytes, bytes], Operation[bytes]] = run_here
+        self.run: Callable[[bytes, bytes], Operation[bytes]] = run_inline
         self.computed = 0
-        self.left_s: float | None = None  # when it vanished
+        self.departed_s: float | None = None  # when it vanished
         self._switches_s = [0.0] if config.churn else [0.0, float("inf")]  # on, off...
 
     @property
@@ -67,8 +67,8 @@ class Machine:
             work_s -= off_s - on_s
 
     def capacity(self, from_s: float, until_s: float) -> float:
-        if self.left_s is not None:
-            until_s = min(until_s, self.left_s)
+        if self.departed_s is not None:
+            until_s = min(until_s, self.departed_s)
         total_s = 0.0
         for on_s, off_s in self._sessions(from_s):
             total_s += max(0.0, min(off_s, until_s) - on_s)
@@ -137,7 +137,7 @@ def _map_numbers(output: bytes, change: Callable[[float], float]) -> bytes:
         return output
 
 
-def run_here(program: bytes, data: bytes) -> Operation[bytes]:
+def run_inline(program: bytes, data: bytes) -> Operation[bytes]:
     """Run a program at once: Python source that defines ``compute(bytes) -> bytes``."""
     operation: Operation[bytes] = Operation("compute")
     try:

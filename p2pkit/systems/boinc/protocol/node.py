@@ -20,7 +20,7 @@ from p2pkit.systems.boinc.protocol.volunteer import Attachment
 from p2pkit.systems.boinc.protocol.wire import MAX_BYTES, BoincCodec, UploadFraming
 
 
-class Saved(msgspec.Struct):
+class SavedState(msgspec.Struct):
     kind: str
     attachment: Attachment | None = None
     secret: bytes = b""
@@ -118,7 +118,7 @@ class Boinc(Protocol):
         self._client.on_closed(peer)
 
     def neighbors(self) -> Iterator[Edge]:
-        if (one := self._client.volunteer) and self.machine.left_s is None:
+        if (one := self._client.volunteer) and self.machine.departed_s is None:
             number = self.choose_id(self.ctx.rng, one.attachment.project, self.config)
             kind = "computing" if one.task else "idle"
             yield Edge(kind, Contact(number, one.attachment.project))
@@ -128,13 +128,15 @@ class Boinc(Protocol):
 
     def save(self) -> bytes:
         volunteer = self._client.volunteer
-        saved = Saved(self.machine.kind, volunteer.attachment if volunteer else None)
+        saved = SavedState(
+            self.machine.kind, volunteer.attachment if volunteer else None
+        )
         if self.project:
             saved.secret, saved.rows = self.project.secret, self.project.db.rows()
         return msgspec.msgpack.encode(saved)
 
     def restore(self, saved: bytes) -> None:
-        kept = msgspec.msgpack.decode(saved, type=Saved)
+        kept = msgspec.msgpack.decode(saved, type=SavedState)
         self.machine.kind = kept.kind
         if kept.secret:
             self.found(kept.secret, kept.rows)

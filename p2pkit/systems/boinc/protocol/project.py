@@ -90,5 +90,5 @@ class Project:
         return self.machine.run(self.db.batches[unit.batch].program, unit.input)
 
     def _on_end(self, unit: Unit) -> None:
-        if unit.output.startswith(values.RAISED):
+        if unit.output.startswith(values.ERROR_PREFIX):
             self.counts["job raised"] += 1

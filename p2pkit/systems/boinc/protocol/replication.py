@@ -19,7 +19,7 @@ from p2pkit.systems.boinc.protocol.database import Host, Task, Unit
 def largest_agreement(unit: Unit) -> list[Task]:
     """Return the largest group of returned tasks whose outputs are equal."""
     groups: dict[bytes, list[Task]] = {}
-    for task in unit.having("returned"):
+    for task in unit.tasks_in("returned"):
         groups.setdefault(task.output, []).append(task)
     return max(groups.values(), key=len, default=[])
 
@@ -29,19 +29,21 @@ def copies_needed(unit: Unit) -> int:
 
     So the later copies of 2m - 1 are made only if the first m disagree.
     """
-    return unit.quorum - len(largest_agreement(unit)) - len(unit.having("running"))
+    return unit.quorum - len(largest_agreement(unit)) - len(unit.tasks_in("running"))
 
 
 def may_vote(
     host: Host, unit: Unit, hosts: dict[int, Host], config: BoincConfig
 ) -> bool:
     """Return whether a host would be a new voter that rounds like the others."""
-    if unit.platform not in ("", host.platform) and unit.having("running", "returned"):
+    if unit.platform not in ("", host.platform) and unit.tasks_in(
+        "running", "returned"
+    ):
         # A unit moves to another platform only when its own has no voter left.
         alike = (one for one in hosts.values() if one.platform == unit.platform)
         active = (one for one in alike if not (one.is_banned or one.is_overdue))
         can_stay = any(may_vote(one, unit, hosts, config) for one in active)
-        if can_stay or unit.having("running"):
+        if can_stay or unit.tasks_in("running"):
             return False
     voters = [hosts[task.host] for task in unit.tasks if task.state != "lost"]
     if config.one_per_account:
@@ -54,7 +56,9 @@ def would_speed_up(unit: Unit, now_s: float, ends_s: float) -> bool:
 
     A copy that is past its expected end is not counted on: its host is probably off.
     """
-    sooner = sum(now_s <= task.expected_s <= ends_s for task in unit.having("running"))
+    sooner = sum(
+        now_s <= task.expected_s <= ends_s for task in unit.tasks_in("running")
+    )
     return len(largest_agreement(unit)) + sooner < unit.quorum
 
 
@@ -96,7 +100,7 @@ def credit_for(task: Task, unit: Unit, config: BoincConfig) -> float:
         case "claimed":  # one host can inflate it
             return task.claim
         case "least":  # inflating it takes a whole quorum
-            agreeing = unit.having("returned", "valid")
+            agreeing = unit.tasks_in("returned", "valid")
             return min(one.claim for one in agreeing if one.output == unit.output)
         case "fixed":  # independent of what hosts claim
             return config.gflop

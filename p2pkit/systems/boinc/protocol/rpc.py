@@ -97,7 +97,9 @@ def _serve(
     for batch in dict.fromkeys(db.units[task.unit].batch for task in tasks):
         yield project.files.describe_program(db.batches[batch], url, platform)
     for task in tasks:  # the deadline uses the host's clock, even if it is wrong
-        due_s = (number(xml, "now") or FAR_FUTURE_S) + project.scheduler.left_s(task)
+        due_s = (number(xml, "now") or FAR_FUTURE_S) + project.scheduler.remaining_s(
+            task
+        )
         yield project.files.describe_task(task, url, platform, due_s)
 
 
@@ -132,7 +134,7 @@ def _lost_tasks(project: Project, host: Host, xml: str) -> Iterator[Task]:
         return
     listed = [*find_all(xml, "other_result"), *find_all(xml, "result")]
     names = {text(one, "name") for one in listed}
-    for task in list(project.scheduler.held[host.name].values()):
+    for task in list(project.scheduler.unreported[host.name].values()):
         if task.name in names:
             continue
         if task.state == "running" and project.db.units[task.unit].state == "open":
@@ -146,7 +148,7 @@ def _new_tasks(project: Project, host: Host, xml: str) -> Iterator[Task]:
     config, scheduler = project.config, project.scheduler
     wanted_s = max(number(xml, "work_req_seconds"), number(xml, "cpu_req_secs"))
     cores = number(xml, "cpu_req_instances")
-    for _ in range(config.per_host - len(scheduler.held[host.name])):
+    for _ in range(config.per_host - len(scheduler.unreported[host.name])):
         if max(wanted_s, cores) <= 0 or (task := scheduler.issue(host)) is None:
             return
         wanted_s, cores = wanted_s - config.gflop / host.gflops, cores - 1

@@ -41,9 +41,11 @@ class Scheduler:
         self.db, self.config, self.review = db, config, review
         self.unsent = OrderedDict[str, Unit]()
         self.needs_copy = OrderedDict[str, Unit]()  # started, and needs another copy
-        self.covered = OrderedDict[str, Unit]()  # could take a backup copy
+        self.backup_queue = OrderedDict[str, Unit]()  # could take a backup copy
         self.issued: dict[int, list[Task]] = defaultdict(list)  # all tasks, by host
-        self.held: dict[int, dict[str, Task]] = defaultdict(dict)  # those not reported
+        self.unreported: dict[int, dict[str, Task]] = defaultdict(
+            dict
+        )  # those not reported
         self.platforms = Counter(host.platform for host in db.hosts.values())
         self.idle: set[int] = set()  # hosts that got nothing since the last change
         for task in db.tasks.values():
@@ -78,14 +80,14 @@ class Scheduler:
     def end(self, task: Task, state: TaskState) -> Unit:
         """End a task in `state`, remove it from its host, and return its unit."""
         task.state, task.ended_s = state, self.db.now()
-        del self.held[task.host][task.name]
+        del self.unreported[task.host][task.name]
         self.db.put(unit := self.db.units[task.unit])
         return unit
 
     def queue(self, unit: Unit) -> None:
         """Put a unit at the end of the queue that it now belongs in, if any."""
         self.idle.clear()
-        for queue in (self.unsent, self.needs_copy, self.covered):
+        for queue in (self.unsent, self.needs_copy, self.backup_queue):
             queue.pop(unit.name, None)
         if unit.state != "open" or len(unit.tasks) >= MAX_TASKS:
             return
@@ -94,9 +96,9 @@ class Scheduler:
         elif (needed := copies_needed(unit)) > 0:
             self.needs_copy[unit.name] = unit
         elif needed + self.config.spare_copies > 0:
-            self.covered[unit.name] = unit
+            self.backup_queue[unit.name] = unit
 
-    def left_s(self, task: Task) -> float:
+    def remaining_s(self, task: Task) -> float:
         return task.sent_s + self.config.allowed_s - self.db.now()
 
     def starved(self, gone: int = 0) -> str:
@@ -104,11 +106,11 @@ class Scheduler:
         waiting, present = self.needs_copy or self.unsent, len(self.db.hosts) - gone
         if not waiting or len(self.idle) < present:
             return ""
-        held = (task for its in self.held.values() for task in its.values())
+        held = (task for its in self.unreported.values() for task in its.values())
         if any(task.state == "running" for task in held):
             return ""
         unit = next(iter(waiting.values()))
-        if unit.having("failed"):
+        if unit.tasks_in("failed"):
             return f"no host is left to try {unit.name}, which had {unit.error}"
         return (
             f"a unit needs {unit.quorum} equal results, and none of {present} hosts "
@@ -124,10 +126,10 @@ class Scheduler:
         yield from islice(short, MAX_SCANNED_UNITS)
         yield from self.unsent.values()
         yield from short
-        if not self.held[host.name]:
+        if not self.unreported[host.name]:
             now_s, ends_s = self.db.now(), self._expected_s(host)
-            for unit in list(islice(self.covered.values(), MAX_SCANNED_UNITS)):
-                self.covered.move_to_end(unit.name)
+            for unit in list(islice(self.backup_queue.values(), MAX_SCANNED_UNITS)):
+                self.backup_queue.move_to_end(unit.name)
                 if would_speed_up(unit, now_s, ends_s):
                     yield unit
 
@@ -138,8 +140,8 @@ class Scheduler:
         self.db.tasks[task.name] = task
         self.issued[task.host].append(task)
         if task.ended_s is None:
-            self.held[task.host][task.name] = task
-            self.db.ctx.after(self.left_s(task), partial(self._on_deadline, task))
+            self.unreported[task.host][task.name] = task
+            self.db.ctx.after(self.remaining_s(task), partial(self._on_deadline, task))
 
     def _on_deadline(self, task: Task) -> None:
         if task.state == "running":

@@ -15,7 +15,7 @@ from p2pkit.protocols.http import Request, Response
 from p2pkit.systems.boinc.protocol import rpc
 from p2pkit.systems.boinc.protocol.files import refused_upload
 from p2pkit.systems.boinc.protocol.project import Project
-from p2pkit.systems.boinc.protocol.wire import PART, Refusal, element
+from p2pkit.systems.boinc.protocol.wire import PART_METHOD, Refusal, element
 
 IDLE_S = 120.0
 """Idle timeout: a connection without a request for this long is closed."""
@@ -37,7 +37,7 @@ class Server:
         self._idle: dict[Address, Timer] = {}
 
     def serve(self, peer: Address, request: Request, project: Project) -> None:
-        if request.method == PART:
+        if request.method == PART_METHOD:
             self.await_request(peer)
             with suppress(Refusal):  # errors are reported once the upload is complete
                 project.files.upload(request.body)
@@ -52,7 +52,7 @@ class Server:
 
     def reply(self, peer: Address, request: Request, response: Response) -> None:
         self.await_request(peer)
-        if request.method != PART:
+        if request.method != PART_METHOD:
             self.ctx.send(peer, response)
             if request.header("connection").lower() == "close":
                 self.ctx.close(peer)

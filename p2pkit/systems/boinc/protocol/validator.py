@@ -57,9 +57,9 @@ class Validator:
         if unit.state == "open":
             if len(majority := largest_agreement(unit)) >= unit.quorum:
                 self._accept(unit, majority[0].output)
-            elif len(unit.having("failed")) >= MAX_FAILURES:
+            elif len(unit.tasks_in("failed")) >= MAX_FAILURES:
                 self.give_up(unit, f"it failed on {MAX_FAILURES} hosts: {unit.error}")
-            elif len(unit.tasks) >= MAX_TASKS and not unit.having("running"):
+            elif len(unit.tasks) >= MAX_TASKS and not unit.tasks_in("running"):
                 self.give_up(unit, f"{MAX_TASKS} copies brought no quorum in time")
         if unit.state == "accepted":
             self._score_results(unit)
@@ -83,7 +83,7 @@ class Validator:
 
     def _accept(self, unit: Unit, output: bytes) -> None:
         unit.state, unit.output, unit.error = "accepted", output, ""
-        hosts = (one.host for one in unit.having("returned") if one.output == output)
+        hosts = (one.host for one in unit.tasks_in("returned") if one.output == output)
         self._close(unit, events.Accepted(unit.name, tuple(hosts)))
 
     def _close(self, unit: Unit, event: events.Accepted | events.GivenUp) -> None:
@@ -96,7 +96,7 @@ class Validator:
     def _score_results(self, unit: Unit) -> None:
         """Compare each new result with the accepted one; score and credit hosts."""
         caught = []
-        for task in unit.having("returned"):
+        for task in unit.tasks_in("returned"):
             host, is_valid = self.db.hosts[task.host], task.output == unit.output
             task.state = "valid" if is_valid else "invalid"
             if is_valid:
@@ -138,7 +138,7 @@ class Validator:
     def _reopen(self, unit: Unit) -> None:
         unit.state, unit.ended_s, unit.quorum = "open", None, self.config.quorum
         self.db.open_units[unit.batch] += 1
-        for task in unit.having("valid", "invalid"):
+        for task in unit.tasks_in("valid", "invalid"):
             if task.credit:
                 self._grant_credit(task, -task.credit)
             task.state = "invalid" if self.db.hosts[task.host].is_banned else "returned"

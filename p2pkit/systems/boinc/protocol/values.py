@@ -12,7 +12,7 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-RAISED = b"raised "
+ERROR_PREFIX = b"raised "
 """Output prefix of a job that raised; an exception is a result and is voted on."""
 
 
@@ -43,7 +43,7 @@ def apply(job: Callable[[Any], Any], data: bytes) -> bytes:
     except (ImportError, MemoryError):
         raise  # specific to this host; another may succeed
     except (Exception, SystemExit) as error:  # noqa: BLE001  # the job is anybody's
-        return RAISED + describe(error).encode(errors="replace")
+        return ERROR_PREFIX + describe(error).encode(errors="replace")
 
 
 def describe(error: BaseException) -> str:

@@ -52,7 +52,7 @@ class Volunteer:
             reports = [one for one in reports if text(one, "name") not in acked]
             for task in (tasks := list(find_all(reply, "result"))):
                 if self.machine.should_leave():
-                    self.machine.left_s = self.ctx.now()
+                    self.machine.departed_s = self.ctx.now()
                     return
                 self.task = text(task, "name")
                 reports.append((yield from self._run_task(task, reply)))

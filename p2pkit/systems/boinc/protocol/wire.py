@@ -28,7 +28,7 @@ DOWNLOAD_FAILED = -186
 MIN_RESUME_BYTES = 8192
 """Minimum upload size at which a client asks for the offset to resume from."""
 
-PART = "PART"
+PART_METHOD = "PART"
 """Pseudo-method that delivers an incomplete upload; it gets no response."""
 
 
@@ -117,5 +117,5 @@ class UploadFraming(HttpFraming):
             self._next_bytes = MIN_RESUME_BYTES
         if len(buffer) >= self._next_bytes and buffer.startswith(b"POST /upload "):
             self._next_bytes = len(buffer) * 5 // 4  # keeps the total size linear
-            found.append(PART.encode() + buffer.removeprefix(b"POST"))
+            found.append(PART_METHOD.encode() + buffer.removeprefix(b"POST"))
         return found

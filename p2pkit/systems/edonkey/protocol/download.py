@@ -78,7 +78,7 @@ class Source:
 
 
 @dataclass
-class Partial:
+class PartialPart:
     """A partly downloaded part, received up to `offset`."""
 
     offset: int
@@ -99,10 +99,10 @@ class Download:
         self.hash, self.name = file.link.hash, file.link.name
         self.operation: Operation[None] = Operation("download", began_s=self.ctx.now())
         self.sources: dict[m.Endpoint, Source] = {}
-        self.partials: dict[int, Partial] = {}
+        self.partials: dict[int, PartialPart] = {}
         self.received_bytes = 0
-        self._data_s = self._queued_s = self.ctx.now()
-        self._reported_s: float | None = None  # `_data_s` at the last `Queued`
+        self._last_data_s = self._queued_s = self.ctx.now()
+        self._reported_s: float | None = None  # `_last_data_s` at the last `Queued`
         self.ask_server()
         if file.parts == 1:
             self._set_hashes([self.hash])
@@ -110,7 +110,7 @@ class Download:
     def ask_server(self, pause_s: float = 0.0) -> None:
         """Ask for sources now, and again at growing intervals."""
         self._pause_s = min(pause_s or self.config.retry_s, self.config.sources_s)
-        self._ask_s = self.ctx.now() + self._pause_s
+        self._next_query_s = self.ctx.now() + self._pause_s
         self.session.send(m.GetSources(self.hash, self.file.link.size_bytes))
 
     def add_sources(self, endpoints: Iterable[m.Endpoint]) -> None:
@@ -124,7 +124,7 @@ class Download:
             if endpoint.id and len(self.sources) < MAX_SOURCES:
                 self.sources.setdefault(endpoint, Source(endpoint))
 
-    def source_on(self, peer: Connection) -> Source | None:
+    def source_for(self, peer: Connection) -> Source | None:
         source = self.sources.get(peer.endpoint)
         return source if source and source.peer is peer else None
 
@@ -200,7 +200,7 @@ class Download:
         for part, expected in enumerate(hashes):
             if self.file.hash_of(part) == expected:
                 self._on_verified(part, None)
-        self._data_s = self._queued_s = self.ctx.now()
+        self._last_data_s = self._queued_s = self.ctx.now()
 
     def _pick_part(self, source: Source) -> int | None:
         """Choose a part that no source is sending: a partial one, else the rarest."""
@@ -226,7 +226,7 @@ class Download:
             self._set_state(source, "idle", self.config.retry_s)
         elif source.has_slot:
             source.part, source.requested = part, ()
-            self.partials.setdefault(part, Partial(self.file.span(part).start))
+            self.partials.setdefault(part, PartialPart(self.file.span(part).start))
             self._request(source, part)
         else:
             self._set_state(source, "queued", REASK_S)
@@ -258,7 +258,7 @@ class Download:
         partial.offset = packet.end
         partial.senders.add(source.endpoint)
         self.received_bytes += len(data)
-        source.attempts, self._data_s = 0, self.ctx.now()
+        source.attempts, self._last_data_s = 0, self.ctx.now()
         if partial.offset < stop:
             self._request(source, part)
             return
@@ -300,7 +300,7 @@ class Download:
     def tick(self) -> None:
         """Retry and time out sources; fail if the download has stalled too long."""
         now_s = self.ctx.now()
-        if now_s >= self._ask_s:
+        if now_s >= self._next_query_s:
             self.ask_server(2 * self._pause_s)
         for source in list(self.sources.values()):
             if now_s >= source.due_s and len(source.corrupt) < MAX_CORRUPT_PARTS:
@@ -309,13 +309,15 @@ class Download:
         is_sending = "sending" in states
         if "queued" in states:
             self._queued_s = now_s
-            is_waiting = not is_sending and now_s - self._data_s > self.config.retry_s
-            if is_waiting and self._reported_s != self._data_s:
-                self._reported_s = self._data_s
+            is_waiting = (
+                not is_sending and now_s - self._last_data_s > self.config.retry_s
+            )
+            if is_waiting and self._reported_s != self._last_data_s:
+                self._reported_s = self._last_data_s
                 self.ctx.emit(Queued(self.name, states.count("queued")))
-        waited_s = now_s - max(self._data_s, self._queued_s)
+        waited_s = now_s - max(self._last_data_s, self._queued_s)
         is_stuck = waited_s > self.config.give_up_s and not is_sending
-        if is_stuck or now_s - self._data_s > self.config.queue_s:
+        if is_stuck or now_s - self._last_data_s > self.config.queue_s:
             self.end(
                 PeerUnreachable(f"cannot download {self.name!r}: {self._why_failed()}")
             )

@@ -179,7 +179,7 @@ class File:
             digest.update(self.store.read(start, min(READ_BYTES, span.stop - start)))
         return bytes(digest.digest())
 
-    def holds(self, start: int, end: int) -> bool:
+    def has_range(self, start: int, end: int) -> bool:
         """Return whether a range of bytes lies in verified parts."""
         parts = range(start // self.part_bytes, (end - 1) // self.part_bytes + 1)
         is_inside = start < end <= self.link.size_bytes

@@ -207,7 +207,7 @@ class Edonkey(Protocol):
         elif peer := self.connections.by_stream.pop(stream, None):
             self.uploads.on_closed(peer)
             for download in self.downloads.values():
-                if source := download.source_on(peer):
+                if source := download.source_for(peer):
                     source.has_slot = False
                     download.detach(source)
         elif stream == self.session.stream:
@@ -256,7 +256,7 @@ class Edonkey(Protocol):
 
     def _to_download(self, peer: Connection, message: Any) -> None:
         for download in self.downloads.values():
-            if source := download.source_on(peer):
+            if source := download.source_for(peer):
                 before = download.received_bytes
                 try:
                     download.receive(source, message)

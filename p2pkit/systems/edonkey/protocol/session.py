@@ -60,7 +60,7 @@ class Session:
         self.joined: Operation[int] = Operation("bootstrap")
         self.due_s = 0.0  # of the awaited reply, or of the next attempt
         self._tried: list[Address] = []
-        self._pause_s = config.retry_s
+        self._backoff_s = config.retry_s
         self._searches: deque[Operation[list[Hit]]] = deque()  # answered in order
 
     @property
@@ -89,8 +89,12 @@ class Session:
             self.ctx.connect(self.stream)
             return
         tried = ", ".join(map(format_address, self._tried))
-        self.stream, self._tried, self.due_s = None, [], self.ctx.now() + self._pause_s
-        self._pause_s = min(2 * self._pause_s, MAX_RETRY_S)
+        self.stream, self._tried, self.due_s = (
+            None,
+            [],
+            self.ctx.now() + self._backoff_s,
+        )
+        self._backoff_s = min(2 * self._backoff_s, MAX_RETRY_S)
         reason = f"cannot log in at {tried}: check that an eDonkey server runs there"
         self.joined.fail(PeerUnreachable(reason))
 
@@ -121,7 +125,7 @@ class Session:
         match message:
             case m.IdChange() if message.id:
                 self.id, self._tried = message.id, []
-                self._pause_s = self.config.retry_s
+                self._backoff_s = self.config.retry_s
                 self.servers.sort(key=lambda one: one != stream)
                 self.offer(self.files.values())
                 self.ctx.emit(Joined(1))

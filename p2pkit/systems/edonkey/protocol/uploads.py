@@ -74,7 +74,7 @@ class Uploads:
         self.queue: dict[bytes, Waiter] = {}  # this and the next two: by user hash
         self.slots: dict[bytes, Waiter] = {}
         self.accounts: Recent[bytes, Account] = Recent(MAX_CREDITS)
-        self._is_pausing = False
+        self._is_throttled = False
 
     def account(self, user: bytes) -> Account:
         if user not in self.accounts:
@@ -148,7 +148,7 @@ class Uploads:
         slot = self.slots.get(peer.user)
         if slot is None or slot.peer is not peer:
             return  # it was sent before our SlotTaken arrived
-        if not all(b - a <= m.BLOCK_BYTES and file.holds(a, b) for a, b in ranges):
+        if not all(b - a <= m.BLOCK_BYTES and file.has_range(a, b) for a, b in ranges):
             raise RemoteProtocolError("invalid range")
         wanted = tuple(dict.fromkeys((file.link.hash, a, b) for a, b in ranges))
         new = [(file, *one[1:]) for one in wanted if one not in slot.requested]
@@ -160,7 +160,7 @@ class Uploads:
 
     def _send_data(self) -> None:
         """Send packets to the slots round-robin, at the configured rate."""
-        while not self._is_pausing:
+        while not self._is_throttled:
             slot = next((one for one in self.slots.values() if one.pending), None)
             if slot is None:
                 return
@@ -170,11 +170,11 @@ class Uploads:
             if slot.sent_bytes >= self.config.part_bytes and self._eligible():
                 self._requeue(slot)
             if self.config.max_upload:
-                self._is_pausing = True
+                self._is_throttled = True
                 self.ctx.after(sent_bytes / self.config.max_upload, self._resume)
 
     def _resume(self) -> None:
-        self._is_pausing = False
+        self._is_throttled = False
         self._send_data()
 
     def _send_packet(self, slot: Waiter) -> int:

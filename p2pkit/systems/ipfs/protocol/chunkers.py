@@ -27,7 +27,7 @@ Source = bytes | IO[bytes]
 
 CHUNK_BYTES = 256 << 10  # kubo's default
 WINDOW_BYTES = 32
-SPREAD = 4  # maximum factor between a content-defined chunk's size and the mean
+SIZE_RATIO = 4  # maximum factor between a content-defined chunk's size and the mean
 GEAR = struct.unpack("<256I", shake_128(b"gear").digest(4 * 256))
 """The gear table: an arbitrary number per byte value; changing it changes CIDs."""
 
@@ -50,9 +50,9 @@ def by_size(source: Source, size: int = CHUNK_BYTES) -> Iterator[bytes]:
 
 def by_content(source: Source, size: int = CHUNK_BYTES) -> Iterator[bytes]:
     """Yield chunks of `size` bytes on average, each ending where the hash is low."""
-    _require_size(size, SPREAD * WINDOW_BYTES)
+    _require_size(size, SIZE_RATIO * WINDOW_BYTES)
     file, ahead = as_file(source), b""
-    while ahead := ahead + file.read(SPREAD * size - len(ahead)):
+    while ahead := ahead + file.read(SIZE_RATIO * size - len(ahead)):
         end = first_cut(ahead, size)
         yield ahead[:end]
         ahead = ahead[end:]
@@ -60,7 +60,7 @@ def by_content(source: Source, size: int = CHUNK_BYTES) -> Iterator[bytes]:
 
 def first_cut(data: bytes, size: int) -> int:
     """Return the length of the first chunk of `data`."""
-    least = size // SPREAD
+    least = size // SIZE_RATIO
     low = 2**32 // (size - least)  # one hash in ``size - least`` is below it
     lowest: list[tuple[int, int]] = []
     for start in range(least, len(data), least):  # in steps, to avoid wasted hashing
@@ -68,7 +68,7 @@ def first_cut(data: bytes, size: int) -> int:
         if hashes.min() < low:
             return start + int((hashes < low).argmax())
         lowest.append((int(hashes.min()), start + int(hashes.argmin())))
-    is_last = len(data) < SPREAD * size
+    is_last = len(data) < SIZE_RATIO * size
     return len(data) if is_last else min(lowest)[1]
 
 

@@ -54,7 +54,7 @@ class Ipfs(Protocol):
         self.on_connected, self.on_closed = self.host.on_connected, self.host.on_closed
         self.wants = Wants(ctx, config, self.host)
         self.ledgers: dict[str, Ledger] = {}
-        self._known: dict[Address, Multiaddress] = {}  # peers to stay connected to
+        self._peering: dict[Address, Multiaddress] = {}  # peers to stay connected to
         self._operations = 0
         ctx.after(config.retry_s, self._on_round)
 
@@ -93,7 +93,7 @@ class Ipfs(Protocol):
     def connect(self, multiaddress: str) -> Operation[str]:
         """Connect to a peer, and reconnect if it is lost; resolves to its peer id."""
         to = Multiaddress.parse(multiaddress)
-        self._known[to.address] = to
+        self._peering[to.address] = to
         return self.host.dial(to)
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
@@ -206,6 +206,6 @@ class Ipfs(Protocol):
 
     def _redial(self) -> None:
         connected = {one.listens_at for one in self.host.peers.values()}
-        for address, to in self._known.items():
+        for address, to in self._peering.items():
             if address not in connected:
                 self.host.dial(to)

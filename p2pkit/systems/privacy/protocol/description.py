@@ -17,7 +17,7 @@ from p2pkit.core.description import (
     expect,
 )
 from p2pkit.protocols.rumor import Learned, rumor_id
-from p2pkit.protocols.scripts import at_random, await_spread, receivers
+from p2pkit.protocols.scripts import await_spread, random_workload, receivers
 from p2pkit.systems.privacy.protocol.dandelion import Dandelion, Stemmed
 from p2pkit.systems.privacy.protocol.onion import HOPS, Onion
 
@@ -84,7 +84,7 @@ DESCRIPTIONS = {
         ),
         actions=(publish,),
         scene=Scene(
-            at_random(publish),
+            random_workload(publish),
             period_s=3.0,
             concurrency=2,
             latency_s=0.15,
@@ -104,7 +104,7 @@ DESCRIPTIONS = {
         ),
         actions=(send, publish),
         scene=Scene(
-            at_random(lambda node, text: send(node, text=text)),
+            random_workload(lambda node, text: send(node, text=text)),
             period_s=1.5,
             latency_s=0.25,
             nodes=12,

@@ -76,11 +76,11 @@ class Diffusion(FixedView):
             if peer not in (sender, self.ctx.me.address):
                 self._delayed += 1
                 if self._delayed > MAX_DELAYED:
-                    self._tell(peer, tell)
+                    self._send_rumor(peer, tell)
                 else:
                     delay_s = self.config.delay_s * self.ctx.rng.expovariate(1)
-                    self.ctx.after(delay_s, partial(self._tell, peer, tell))
+                    self.ctx.after(delay_s, partial(self._send_rumor, peer, tell))
 
-    def _tell(self, peer: Address, tell: Tell) -> None:
+    def _send_rumor(self, peer: Address, tell: Tell) -> None:
         self._delayed -= 1
         self.ctx.send(peer, tell)

@@ -65,7 +65,7 @@ class Directory:
             self._fetching = Operation("add_relays")
         fetching = self._fetching
         self.ctx.after(MAX_WAIT_S, lambda: fetching.finish(None))
-        self._ask()
+        self._request_keys()
         return fetching
 
     def on_key(self, sender: Address, message: Key) -> None:
@@ -87,12 +87,12 @@ class Directory:
         reason = "next hop is not in the directory"
         raise RemoteProtocolError(reason)
 
-    def _ask(self) -> None:
+    def _request_keys(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
         for one in self._missing:
             self.ctx.send(one, Key(self.public, wants_reply=True))
         if self._missing:
-            self._timer = self.ctx.after(RESEND_S, self._ask)
+            self._timer = self.ctx.after(RESEND_S, self._request_keys)
         else:
             self._fetching.finish(None)

@@ -30,7 +30,7 @@ MAX_MESSAGE_BYTES = 512
 FORWARD, DELIVER, PUBLISH = b"F", b"D", b"P"
 """Commands, in a layer's first byte, for the node that removes the layer."""
 
-OUT, BACK = bytes(12), bytes(11) + b"\x01"
+OUT_NONCE, BACK_NONCE = bytes(12), bytes(11) + b"\x01"
 """Nonces. Constants are safe, since a key encrypts once in each direction."""
 
 
@@ -87,7 +87,7 @@ def wrap(
     for hop in reversed(path):
         once = KeyPair(rng)
         keys.insert(0, once.agree(hop))
-        onion = once.public + encrypt(keys[0], OUT, plain)
+        onion = once.public + encrypt(keys[0], OUT_NONCE, plain)
         plain = FORWARD + hop + onion
     return onion, keys
 
@@ -95,7 +95,7 @@ def wrap(
 def peel(own: KeyPair, onion: bytes) -> Layer:
     """Remove the outer layer; raise `RemoteProtocolError` if it does not decrypt."""
     key = own.agree(onion[:KEY_BYTES])
-    plain = decrypt(key, OUT, onion[KEY_BYTES:])
+    plain = decrypt(key, OUT_NONCE, onion[KEY_BYTES:])
     command, rest = plain[:1], plain[1:]
     if command == FORWARD:
         return Layer(command, rest[:KEY_BYTES], rest[KEY_BYTES:], key)

@@ -35,7 +35,7 @@ from p2pkit.protocols.rumor.messages import Tell, require_bytes, rumor_id
 from p2pkit.systems.privacy.protocol import layers
 from p2pkit.systems.privacy.protocol.diffusion import Diffusion, DiffusionConfig
 from p2pkit.systems.privacy.protocol.directory import Directory, Key, PublicKey
-from p2pkit.systems.privacy.protocol.layers import BACK, KEY_BYTES, KeyPair, Layer
+from p2pkit.systems.privacy.protocol.layers import BACK_NONCE, KEY_BYTES, KeyPair, Layer
 
 HOPS = 3
 
@@ -97,7 +97,7 @@ class Onion(Diffusion):
         self.directory = Directory(ctx, self._keys.public)
         self.guards: list[Address] = []
         self.inbox: list[bytes] = []
-        self._numbers = count(1)
+        self._op_ids = count(1)
         self._seen: Recent[bytes, None] = Recent(MAX_CIRCUITS)
         # Receipt handlers, by outgoing link and circuit.
         self._receipts: Recent[tuple[Address, bytes], Any] = Recent(MAX_CIRCUITS)
@@ -139,12 +139,12 @@ class Onion(Diffusion):
         path = self._choose_path(to)
         publics = [self.directory.keys[one] for one in (*path, to)]
         onion, keys = layers.wrap(publics, command, body, self.ctx.rng)
-        operation = Operation[Any](verb, 0, next(self._numbers), self.ctx.now())
+        operation = Operation[Any](verb, 0, next(self._op_ids), self.ctx.now())
         operation.then(lambda ended: self.ctx.emit(ended.event()))
 
         def on_receipt(proof: bytes) -> None:
             for key in keys:
-                proof = layers.decrypt(key, BACK, proof)
+                proof = layers.decrypt(key, BACK_NONCE, proof)
             operation.steps = self._steps([*path, to], operation.began_s)
             operation.finish(result or path)
 
@@ -181,7 +181,7 @@ class Onion(Diffusion):
         self._seen.put(circuit, None)
 
         def pass_back(proof: bytes) -> None:
-            proof = layers.encrypt(layer.key, BACK, proof)
+            proof = layers.encrypt(layer.key, BACK_NONCE, proof)
             self.ctx.send(previous, Receipt(circuit, proof))
 
         if layer.command == layers.FORWARD:

@@ -17,7 +17,7 @@ from p2pkit.core.description import (
 )
 from p2pkit.protocols.anti_entropy.store import SavedState
 from p2pkit.protocols.recovery import Rewrite
-from p2pkit.protocols.scripts import agree
+from p2pkit.protocols.scripts import await_agreement
 from p2pkit.systems.storage.crdt.node import Crdt
 
 
@@ -25,7 +25,7 @@ def increment(node: Actor, counter: str = "likes", by: int = 1) -> Script:
     """Add to a counter; concurrent increments all count."""
     name = counter.encode()
     yield node.increment(name, by)
-    total = yield from agree(node.stage, counter, lambda one: one.count(name))
+    total = yield from await_agreement(node.stage, counter, lambda one: one.count(name))
     return f"{node} added {by} to {counter}; every replica counts {total}."
 
 
@@ -42,7 +42,9 @@ def remove(node: Actor, element: str = "milk", of: str = "cart") -> Script:
 
 
 def _elements(node: Actor, name: str) -> Script:
-    held = yield from agree(node.stage, name, lambda one: one.elements(name.encode()))
+    held = yield from await_agreement(
+        node.stage, name, lambda one: one.elements(name.encode())
+    )
     elements = b", ".join(held).decode(errors="replace")
     return f"{name} is {{{elements}}} at every replica"
 

@@ -35,7 +35,11 @@ class Coordinator:
         found = self.merged(read)
         if self.config.read_repair == "background":
             read.ended.then(lambda _: self.repair(read))
-        elif self.config.read_repair == "blocking" and found.versions and m.fits(found):
+        elif (
+            self.config.read_repair == "blocking"
+            and found.versions
+            and m.fits_limit(found)
+        ):
             current = sum(one.siblings == found for one in read.replies.values())
             if current < self.config.w:
                 yield from self.write(key, found)
@@ -62,7 +66,7 @@ class Coordinator:
         self, read: Quorum, value: bytes | None, context: Clock, time_us: int
     ) -> Task[Siblings]:
         """Have the first replica that replied assign the dot, to keep clocks short."""
-        if not m.fits((value, context)):
+        if not m.fits_limit((value, context)):
             reason = (
                 f"the clock of {brief(read.key)} has too many writers: use a new key"
             )
@@ -100,6 +104,6 @@ class Coordinator:
         """Send the merge of all replies, even late ones, to stale home replicas."""
         found = self.merged(read)
         for peer, reply in read.replies.items():
-            if peer in read.homes and reply.siblings != found and m.fits(found):
+            if peer in read.homes and reply.siblings != found and m.fits_limit(found):
                 write = partial(m.Write, key=read.key, siblings=found, home=peer)
                 self.members.ask(peer, write, m.Written)

@@ -19,7 +19,7 @@ Key = Annotated[bytes, Meta(max_length=MAX_KEY_BYTES)]
 Path = Annotated[bytes, Meta(max_length=len("abc/") + MAX_KEY_BYTES)]
 
 
-def fits(state: object) -> bool:
+def fits_limit(state: object) -> bool:
     return len(msgpack.encode(state)) <= MAX_STATE_BYTES
 
 

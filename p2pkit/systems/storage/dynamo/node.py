@@ -53,7 +53,7 @@ class Dynamo(members.Member):
             found = yield from self.coordinator.get(_require_key(key))
             return m.Reading(found.values(), found.clock)
 
-        return self._begin("get", task())
+        return self._start_operation("get", task())
 
     def read(self, key: bytes) -> Operation[bytes | None]:
         """Read a key as a register: return only its latest sibling, or None."""
@@ -62,12 +62,12 @@ class Dynamo(members.Member):
             found = yield from self.coordinator.get(_require_key(key))
             return found.versions[-1].value if found.versions else None
 
-        return self._begin("read", task())
+        return self._start_operation("read", task())
 
     def put(self, key: bytes, value: bytes, context: Any = None) -> Operation[None]:
         """Write a value that supersedes those in `context`, by default all found."""
         value = members.require_bytes("a value", value, m.MAX_VALUE_BYTES)
-        return self._begin(
+        return self._start_operation(
             "put",
             self.coordinator.put(_require_key(key), value, _require_clock(context)),
         )
@@ -75,17 +75,19 @@ class Dynamo(members.Member):
     def delete(self, key: bytes, context: Any = None) -> Operation[None]:
         """Delete values, superseding them as `put` would."""
         task = self.coordinator.put(_require_key(key), None, _require_clock(context))
-        return self._begin("delete", task)
+        return self._start_operation("delete", task)
 
     def merge(self, key: bytes, state: Siblings) -> Operation[None]:
         """Write versions that exist already, such as those of a backup."""
         state = members.require_type(state, Siblings, "state of a key")
         dots = tuple(one.dot for one in state.versions)  # last-writer has no clock
         state = Siblings(state.versions, join(state.clock, dots))
-        if not m.fits(state):
+        if not m.fits_limit(state):
             reason = f"the siblings of a key have at most {m.MAX_STATE_BYTES:,} bytes"
             raise LocalProtocolError(reason)
-        return self._begin("merge", self.coordinator.write(_require_key(key), state))
+        return self._start_operation(
+            "merge", self.coordinator.write(_require_key(key), state)
+        )
 
     def _handle_request(
         self, request: m.Read | m.Stamp | m.Write | m.Compare
@@ -133,7 +135,7 @@ class Dynamo(members.Member):
     def save(self) -> bytes:
         """Return the members, the data and the nonces of stamped writes."""
         replica = self.replica
-        return msgpack.encode((self.members.saved(), replica.data, [*replica.stamped]))
+        return msgpack.encode((self.members.saved(), replica.data, [*replica.nonces]))
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""
@@ -141,7 +143,7 @@ class Dynamo(members.Member):
         self.members.merge(table)
         for key, state in data.items():
             self.replica.store(key, state)
-        self.replica.stamped.update(dict.fromkeys(stamped))
+        self.replica.nonces.update(dict.fromkeys(stamped))
 
 
 def _require_key(key: object) -> bytes:

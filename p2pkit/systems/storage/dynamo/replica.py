@@ -43,8 +43,8 @@ class Replica:
         self.hints: dict[bytes, set[Address]] = {}  # intended replicas, by key
         self.trees = defaultdict[Address, MerkleTree](MerkleTree)  # of shared keys
         # Deleting a key also loses its counter, so each key gets its own writer name.
-        self.names = defaultdict[bytes, str](partial(fresh_name, members.ctx))
-        self.stamped = Recent[str, None](MAX_NONCES)
+        self.writers = defaultdict[bytes, str](partial(fresh_name, members.ctx))
+        self.nonces = Recent[str, None](MAX_NONCES)
 
     def get(self, key: bytes) -> Siblings:
         return self.data.get(key, Siblings())
@@ -52,7 +52,7 @@ class Replica:
     def accept(self, key: bytes, state: Siblings, home: Address | None = None) -> bool:
         """Merge a state intended for `home`; return False if it does not fit."""
         merged = self.merge(self.get(key), state)
-        if not self._can_store(key) or not m.fits(merged):
+        if not self._can_store(key) or not m.fits_limit(merged):
             return False
         if merged != self.get(key):
             self.members.ctx.emit(Updated(key, None))
@@ -62,15 +62,15 @@ class Replica:
     def stamp(self, write: m.Stamp) -> bool:
         """Assign a new write its dot and store it; return whether it is stored."""
         key = write.key
-        if write.nonce not in self.stamped and self._can_store(key):
-            old, name = self.get(key), self.names[key]
+        if write.nonce not in self.nonces and self._can_store(key):
+            old, name = self.get(key), self.writers[key]
             if self.accept(
                 key, old.write(name, write.value, write.context, write.time_us)
             ):
-                self.stamped.put(write.nonce, None)
+                self.nonces.put(write.nonce, None)
         if key not in self.data:
-            self.names.pop(key, None)
-        return write.nonce in self.stamped and key in self.data
+            self.writers.pop(key, None)
+        return write.nonce in self.nonces and key in self.data
 
     def deliverable(self) -> list[bytes]:
         """Return the hinted keys for which an intended replica is up."""
@@ -87,7 +87,7 @@ class Replica:
                 self.hints[key].discard(home)
                 if not self.hints[key]:
                     del self.hints[key], self.data[key]
-                    self.names.pop(key, None)
+                    self.writers.pop(key, None)
                     return
 
     def follow_ring(self) -> None:

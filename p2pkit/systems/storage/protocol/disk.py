@@ -21,7 +21,7 @@ class Disk:
         self._partial: dict[tuple[bytes, int], bytearray] = {}
         self._partial_bytes = 0
 
-    def keep(self, key: bytes, fragment: Fragment) -> None:
+    def store(self, key: bytes, fragment: Fragment) -> None:
         self.drop(key)
         self.fragments[key] = fragment
         self.used_bytes += len(fragment.data) + ENTRY_BYTES
@@ -56,7 +56,7 @@ class Disk:
         whole = part.with_data(bytes(data))
         if len(data) > length or not whole.is_intact(key):
             return False
-        self.keep(key, whole)
+        self.store(key, whole)
         return True
 
     def _pop_partial(self, name: tuple[bytes, int]) -> bytearray:

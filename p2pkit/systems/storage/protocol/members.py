@@ -314,7 +314,7 @@ class Member(Protocol):
         if self._timer is not None:
             self._timer.cancel()
 
-    def _begin(self, verb: str, task: Task[T]) -> Operation[T]:
+    def _start_operation(self, verb: str, task: Task[T]) -> Operation[T]:
         """Run an operation's task, and emit an event when it ends."""
         self._operations += 1
         operation = start(task, verb)

@@ -53,14 +53,14 @@ class Storage(members.Member):
     def put(self, value: bytes) -> Operation[Id]:
         """Store a value of up to 16 MiB; resolves to its key."""
         value = members.require_bytes("a value", value, m.MAX_VALUE_BYTES)
-        return self._begin("put", self._put(value))
+        return self._start_operation("put", self._put(value))
 
     def get(self, key: Id) -> Operation[bytes | None]:
         """Fetch a value; None if no node has it. Fails if too few fragments remain."""
         if type(key) not in (int, Id) or not 0 <= key < 256**m.KEY_BYTES:
             reason = f"{brief(key)} is no key: give what put returned"
             raise LocalProtocolError(reason)
-        return self._begin("get", self._get(key.to_bytes(m.KEY_BYTES)))
+        return self._start_operation("get", self._get(key.to_bytes(m.KEY_BYTES)))
 
     def _put(self, value: bytes) -> Task[Id]:
         holders = Holders(self.members, self.config, m.key_of(value))
@@ -133,5 +133,5 @@ class Storage(members.Member):
             raise LocalProtocolError(reason)
         self.members.merge(table)
         for key, fragment in fragments.items():
-            self.disk.keep(key, fragment)
+            self.disk.store(key, fragment)
         self.repair.schedule(fragments)

@@ -27,7 +27,7 @@ while len(EXP) < 255:
     EXP.append(EXP[-1] << 1 ^ (0x11D if EXP[-1] & 0x80 else 0))
 LOG = {power: exponent for exponent, power in enumerate(EXP)}
 INVERSE = {a: EXP[-LOG[a]] for a in EXP}
-TIMES = [
+MUL_TABLE = [
     bytes(a and b and EXP[(LOG[a] + LOG[b]) % 255] for b in range(256))
     for a in range(256)
 ]
@@ -38,7 +38,7 @@ def combine(factors: Iterable[int], pieces: Sequence[bytes]) -> bytes:
     total = np.zeros(len(pieces[0]), np.uint8)
     for factor, piece in zip(factors, pieces, strict=True):
         if factor:
-            total ^= np.frombuffer(piece.translate(TIMES[factor]), np.uint8)
+            total ^= np.frombuffer(piece.translate(MUL_TABLE[factor]), np.uint8)
     return total.tobytes()
 
 
@@ -64,7 +64,7 @@ def decode(fragments: Mapping[int, bytes], k: int, size: int) -> bytes:
     rows = [equation(index, k) + equation(i, k) for i, index in enumerate(indices)]
     for i in range(k):
         pivot = rows.pop(next(at for at in range(i, k) if rows[at][i]))
-        pivot = pivot.translate(TIMES[INVERSE[pivot[i]]])
+        pivot = pivot.translate(MUL_TABLE[INVERSE[pivot[i]]])
         rows = [combine((1, row[i]), (row, pivot)) if row[i] else row for row in rows]
         rows.insert(i, pivot)
     return b"".join(combine(row[k:], pieces) for row in rows)[:size]

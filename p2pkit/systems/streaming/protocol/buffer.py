@@ -51,7 +51,7 @@ class Segment:
 
     def __init__(self, announce: messages.Announce, now_s: float) -> None:
         self.header, self.signature = announce.header, announce.signature
-        self.number, self.show = announce.header.number, announce.header.key[:4]
+        self.number, self.stream_id = announce.header.number, announce.header.key[:4]
         self.announced_s, self.created_s = now_s, now_s - announce.age_s
         self.chunks, self.mask = [b""] * messages.CHUNKS, 0
 
@@ -59,7 +59,7 @@ class Segment:
         return messages.Announce(self.header, self.signature, now_s - self.created_s)
 
     def chunk(self, index: int) -> messages.Chunk:
-        return messages.Chunk(self.show, self.number, index, self.chunks[index])
+        return messages.Chunk(self.stream_id, self.number, index, self.chunks[index])
 
     def put(self, index: int, data: bytes) -> None:
         self.chunks[index] = data

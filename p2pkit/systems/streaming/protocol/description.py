@@ -44,7 +44,7 @@ def _is_source(node: Stream) -> bool:
 
 def _tables(node: Stream) -> Iterator[PanelTable]:
     it = node.spreading.playback
-    row = (it.needed, float(it.buffer_s), float(it.delay_s), it.stalls)
+    row = (it.playhead, float(it.buffer_s), float(it.delay_s), it.stalls)
     yield PanelTable(
         "Playback", ("next segment", "buffer (s)", "delay (s)", "stalls"), [row]
     )

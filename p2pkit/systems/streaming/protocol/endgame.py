@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 def request_late_chunks(relay: Relay) -> None:
     """Request each late chunk from one more holder: the one that delivered last."""
     playback = relay.playback
-    for segment in filter(playback.is_late, relay.buffer.since(playback.needed)):
+    for segment in filter(playback.is_late, relay.buffer.since(playback.playhead)):
         for index in indexes(FULL_MASK & ~segment.mask):
             pull = Pull(segment.number, index)
             holders = [x for x in relay.peers.values() if x.has(pull.number, index)]

@@ -84,7 +84,9 @@ def parse(text: str) -> Playlist:
                 span = value
             case "#EXT-X-MAP":
                 attrs = dict(re.findall(r'(URI|BYTERANGE)="([^"]*)"', value))
-                item.init = _part(attrs.get("URI", ""), attrs.get("BYTERANGE", ""), 0)
+                item.init = _media_range(
+                    attrs.get("URI", ""), attrs.get("BYTERANGE", ""), 0
+                )
             case "#EXT-X-DISCONTINUITY":
                 item.follows_gap = True
             case "#EXT-X-PROGRAM-DATE-TIME":
@@ -107,7 +109,7 @@ def parse(text: str) -> Playlist:
             case _ if line[0] != "#" and is_master:
                 (audio_only if is_audio else found.variants).append(line)
             case _ if line[0] != "#":
-                item.media = _part(line, span, end)
+                item.media = _media_range(line, span, end)
                 found.items.append(item)
                 end = item.media.offset + (item.media.length or 0)
                 item, span = PlaylistItem(init=item.init), ""
@@ -122,7 +124,7 @@ def _seconds(text: str) -> float:
     return 0.0
 
 
-def _part(uri: str, span: str, after: int) -> MediaRange:
+def _media_range(uri: str, span: str, after: int) -> MediaRange:
     found = re.fullmatch(r"([0-9]{1,18})(?:@([0-9]{1,18}))?", span)
     return (
         MediaRange(uri, int(found[1]), int(found[2] or after))
@@ -151,23 +153,23 @@ class LivePlaylist:
     def __init__(self) -> None:
         self.slots: deque[PlaylistSlot] = deque(maxlen=MAX_SLOTS)
         self.has_ended = False
-        self._target_s, self._is_fixed = 1, False
+        self._target_s, self._target_frozen = 1, False
 
     def add(self, segment: Segment, target_s: int = 0) -> None:
         """Append a segment; `target_s` is the camera's target duration, if known."""
         header, sequence, gaps = segment.header, 0, 0
         if self.slots:
             last = self.slots[-1]
-            follows = segment.show, segment.number - 1
-            is_next = follows == (last.segment.show, last.segment.number)
+            follows = segment.stream_id, segment.number - 1
+            is_next = follows == (last.segment.stream_id, last.segment.number)
             sequence = last.sequence + 1
             gaps = last.gaps + (header.follows_gap or not is_next)
-            self._is_fixed &= segment.show == last.segment.show
+            self._target_frozen &= segment.stream_id == last.segment.stream_id
         if header.size:
             if self.has_ended:
                 self.slots.clear()
-                self._target_s, self._is_fixed = 1, False
-            if not self._is_fixed:
+                self._target_s, self._target_frozen = 1, False
+            if not self._target_frozen:
                 rounded_s = int(header.duration_s + 0.5)
                 self._target_s = max(self._target_s, target_s, rounded_s)
             names = f"{sequence}.ts", ""
@@ -190,7 +192,7 @@ class LivePlaylist:
 
     def playlist(self) -> str:
         """Return the playlist text; requires at least one segment."""
-        slots, self._is_fixed = self._listed(), True
+        slots, self._target_frozen = self._listed(), True
         gaps, init_name = slots[0].gaps, ""
         lines = [
             "#EXTM3U",

@@ -37,13 +37,13 @@ class Mesh:
             2.5 * relay.config.round_s
         )  # a full queue, and a round trip
 
-    def wishes(self, peer: Peer) -> list[Pull]:
+    def candidates(self, peer: Peer) -> list[Pull]:
         """Return the chunks to request from a peer: urgent first, then rarest."""
         playback, ranked = self.relay.playback, []
-        for segment in self.relay.buffer.since(playback.needed):
+        for segment in self.relay.buffer.since(playback.playhead):
             number = segment.number
             if useful := peer.map.mask(number) & ~segment.mask:
-                can_wait = number > playback.needed or playback.buffer_s > URGENT_S
+                can_wait = number > playback.playhead or playback.buffer_s > URGENT_S
                 masks = [one.map.mask(number) for one in self.peers.values()]
                 for index in indexes(useful):
                     if (pull := Pull(number, index)) not in self.requests:
@@ -54,7 +54,7 @@ class Mesh:
 
     def on_map(self, peer: Peer) -> None:
         """Request chunks from a neighbor until its pipeline is full."""
-        if not peer.in_backoff and (pulls := self.wishes(peer)):
+        if not peer.in_backoff and (pulls := self.candidates(peer)):
             pending = [one for one, _ in self.requests.values()].count(peer)
             for pull in pulls[: max(0, PIPELINE_DEPTH + peer.credit - pending)]:
                 self.requests[pull] = peer, self.ctx.now()
@@ -82,7 +82,7 @@ class Mesh:
             # A slow but live peer keeps sending buffer maps, and gets more time.
             is_silent = self.relay.silent_s(peer.address) > self.reply_timeout_s
             wait_s = self.reply_timeout_s if is_silent else config.patience_s
-            if pull.number < self.relay.playback.needed:
+            if pull.number < self.relay.playback.playhead:
                 del self.requests[pull]  # we skipped it, so no peer will send it
             elif peer.address not in self.peers or self.ctx.now() > at_s + wait_s:
                 del self.requests[pull]

@@ -110,7 +110,7 @@ CODEC = MsgpackCodec(
     max_bytes=MAX_SEGMENT_BYTES // CHUNKS + 100,
 )
 
-Way = Literal["mesh", "trees"]
+Strategy = Literal["mesh", "trees"]
 
 
 class StreamConfig(HyParViewConfig, frozen=True, kw_only=True):
@@ -138,7 +138,7 @@ class StreamConfig(HyParViewConfig, frozen=True, kw_only=True):
     """
 
     active: Annotated[int, Meta(ge=1, le=64)] = 8
-    way: Way = "mesh"
+    way: Strategy = "mesh"
     stripes: Literal[1, 2, 4, 8, 16] = 8
     copies: Annotated[float, Meta(ge=1, le=64)] = 1.0
     upload: Annotated[float, Meta(ge=1, le=1e10)] | None = None

@@ -118,7 +118,7 @@ class Uplink:
         self.relay, self.ctx = relay, relay.ctx
         self.rate = relay.config.upload or DEFAULT_UPLOAD
         self.queue: deque[tuple[Peer, m.Chunk]] = deque(maxlen=4 * m.WINDOW * m.CHUNKS)
-        self.sent_bytes, self._free_s = 0, 0.0
+        self.sent_bytes, self._idle_at_s = 0, 0.0
 
     @property
     def is_idle(self) -> bool:
@@ -134,11 +134,11 @@ class Uplink:
             self._drain()
 
     def charge(self, size: int) -> None:
-        self._free_s = max(self._free_s, self.ctx.now()) + size / self.rate
+        self._idle_at_s = max(self._idle_at_s, self.ctx.now()) + size / self.rate
 
     def _drain(self) -> None:
         now_s = self.ctx.now()
-        while self.queue and self._free_s <= now_s + BURST_S:
+        while self.queue and self._idle_at_s <= now_s + BURST_S:
             peer, chunk = self.queue.popleft()
             is_up = peer.address in self.relay.peers
             if is_up and peer.map.lacking(chunk.number) >> chunk.index & 1:
@@ -146,7 +146,7 @@ class Uplink:
                 self.sent_bytes, peer.sent_s = self.sent_bytes + len(chunk.data), now_s
                 self.relay.send(peer.address, chunk)
         if self.queue:
-            self.ctx.after(self._free_s - now_s, self._drain)
+            self.ctx.after(self._idle_at_s - now_s, self._drain)
 
 
 class Relay:
@@ -158,8 +158,8 @@ class Relay:
         self.peers: dict[Address, Peer] = {}  # the neighbors that are not silent
         self.buffer, self.uplink = Buffer(), Uplink(self)
         self.playback = Playback(self.ctx, self.config, self.buffer)
-        self.way: Mesh | Trees = Mesh(self)
-        self.liars, self._past_keys = Recent[Address, None](64), deque[bytes](maxlen=8)
+        self.strategy: Mesh | Trees = Mesh(self)
+        self.banned, self._past_keys = Recent[Address, None](64), deque[bytes](maxlen=8)
         self._last_seen_s: dict[Address, float] = {}  # of all neighbors
         self._silent: dict[Address, m.BufferMap] = {}  # their last buffer maps
         self._sent_maps: dict[
@@ -186,7 +186,7 @@ class Relay:
             drawn = f"{self.ctx.rng.getrandbits(256)}/{self.ctx.now()}"
             self.go_live(sha256(drawn.encode()).digest())
         chunks, number = split_chunks(data), self.buffer.newest + 1
-        stripes = self.way.stripes if isinstance(self.way, Trees) else 0
+        stripes = self.strategy.stripes if isinstance(self.strategy, Trees) else 0
         header = m.Header(
             self.key, number, float(duration_s), len(data),
             b"".join(map(digest, chunks)), stripes, init_bytes, follows_gap, target_s,
@@ -194,7 +194,7 @@ class Relay:
         segment = self._add_segment(signed(header, self.secret), None)
         segment.chunks, segment.mask = chunks, m.FULL_MASK
         self.ctx.emit(Published(number, len(data), self.uplink.sent_bytes))
-        self.playback.needed = number + 1
+        self.playback.playhead = number + 1
         self.playback.on_segment(segment)
         self._on_round()
         return segment.signature
@@ -206,7 +206,7 @@ class Relay:
             return  # renumbered segments would look forged
         self.secret, is_mesh = secret, self.config.way == "mesh"
         way = MeshSource(self) if is_mesh else TreeSource(self, self.config.stripes)
-        self._begin(public_key(secret), 0, way)
+        self._start_stream(public_key(secret), 0, way)
 
     def copies(self, index: int) -> int:
         """Return the copies of a chunk or stripe, rounded to average `copies`."""
@@ -234,7 +234,7 @@ class Relay:
         return self.ctx.now() - self._last_seen_s.get(peer, -inf)
 
     def receive(self, sender: Address, message: Any) -> None:
-        if sender in self.liars:
+        if sender in self.banned:
             raise RemoteProtocolError("has lied before")
         self._last_seen_s[sender] = self.ctx.now()
         if sender in self._silent:  # it was only delayed
@@ -243,7 +243,7 @@ class Relay:
             case m.BufferMap(), peer:
                 peer = peer or self._add_peer(sender, message)
                 peer.map = message
-                self.way.on_map(peer)
+                self.strategy.on_map(peer)
             case m.Announce(), _:
                 self._on_announce(sender, message)
             case m.Chunk(), Peer() as giver:
@@ -289,7 +289,7 @@ class Relay:
             return
         if header.key != self.key:
             way = Trees(self, header.stripes) if header.stripes else Mesh(self)
-            self._begin(header.key, header.number, way)
+            self._start_stream(header.key, header.number, way)
         self._add_segment(news, sender)
 
     def _may_follow(self, key: bytes) -> bool:
@@ -302,12 +302,12 @@ class Relay:
             return True
         return self.ctx.now() > last.announced_s + m.BACKLOG * last.header.duration_s
 
-    def _begin(self, key: bytes, number: int, way: Mesh | Trees) -> None:
+    def _start_stream(self, key: bytes, number: int, way: Mesh | Trees) -> None:
         self._past_keys.append(self.key)
-        self.key, self.way = key, way
+        self.key, self.strategy = key, way
         self.buffer.clear()
         self.buffer.newest = -1
-        self.playback.needed, self.playback.empty_s = number, None
+        self.playback.playhead, self.playback.underrun_s = number, None
         for peer in self.peers.values():
             peer.pushed.clear()
             peer.pulled.clear()
@@ -330,12 +330,12 @@ class Relay:
 
     def _on_busy(self, peer: Peer, pull: m.Pull) -> None:
         peer.pulled.pop(pull, None)
-        if isinstance(self.way, Mesh):
-            self.way.on_busy(peer, pull)
+        if isinstance(self.strategy, Mesh):
+            self.strategy.on_busy(peer, pull)
 
     def _on_chunk(self, peer: Peer, chunk: m.Chunk) -> None:
         segment = self.buffer.get(chunk.number)
-        if segment is None or segment.show != chunk.show:
+        if segment is None or segment.stream_id != chunk.show:
             return
         if not self.buffer.is_valid(chunk):
             self._ban(peer.address, chunk.number)
@@ -344,11 +344,11 @@ class Relay:
             segment.put(chunk.index, chunk.data)
             if segment.mask == m.FULL_MASK:
                 self.playback.advance()
-            self.way.on_chunk(peer, segment, chunk.index)
+            self.strategy.on_chunk(peer, segment, chunk.index)
 
     def _ban(self, sender: Address, number: int) -> None:
         self.ctx.emit(ChunkRefused(sender, number))
-        self.liars.put(sender, None)
+        self.banned.put(sender, None)
         self.node.repair.on_failure(sender)
 
     def _on_round(self) -> None:
@@ -357,7 +357,7 @@ class Relay:
         self._drop_silent()
         self.playback.advance()
         request_late_chunks(self)
-        self.way.on_round()
+        self.strategy.on_round()
         self._send_maps()
 
     def _drop_silent(self) -> None:
@@ -370,13 +370,13 @@ class Relay:
 
     def _buffer_map(self) -> m.BufferMap:
         first = self.buffer.window.start
-        return m.BufferMap(first, self.buffer.masks(), self.playback.needed)
+        return m.BufferMap(first, self.buffer.masks(), self.playback.playhead)
 
     def _send_maps(self) -> None:
         """Send each neighbor our buffer map if it changed, or as a keepalive."""
         own, now_s = self._buffer_map(), self.ctx.now()
         for peer in self._last_seen_s:
-            shown = self.way.map_for(peer, own)
+            shown = self.strategy.map_for(peer, own)
             state, (last, at_s) = (
                 shown.branches or shown,
                 self._sent_maps.get(peer, (0, 0)),
@@ -430,7 +430,7 @@ class Stream(HyParView):
         return super().inspect() | {
             "role": "source" if relay.secret else role,
             "bars": {name: round(seconds, 1) for name, seconds in bars.items()},
-            "needed": playback.needed,
+            "needed": playback.playhead,
             "stalls": playback.stalls,
             "sent_bytes": relay.uplink.sent_bytes,
         }

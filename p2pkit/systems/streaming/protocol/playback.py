@@ -45,26 +45,32 @@ class Playback:
     def __init__(self, ctx: Context, config: StreamConfig, buffer: Buffer) -> None:
         self.ctx, self.config, self.buffer = ctx, config, buffer
         self.on_segment: Callable[[Segment], None] = lambda _: None
-        self.needed = 0  # the first segment not yet given to the player
-        self.empty_s: float | None = None  # buffer underrun time; None unless playing
+        self.playhead = 0  # the first segment not yet given to the player
+        self.underrun_s: float | None = (
+            None  # buffer underrun time; None unless playing
+        )
         self.delay_s = 0.0  # how far it is behind the source
         self.stalls, self.is_stalled = 0, False
 
     @property
     def buffer_s(self) -> float:
         """Seconds of playback left in the buffer."""
-        return 0.0 if self.empty_s is None else max(0.0, self.empty_s - self.ctx.now())
+        return (
+            0.0
+            if self.underrun_s is None
+            else max(0.0, self.underrun_s - self.ctx.now())
+        )
 
     def advance(self) -> None:
         """Play complete segments, skip overdue ones, and detect stalls."""
-        if self.empty_s is not None and not self.buffer_s and not self.is_stalled:
+        if self.underrun_s is not None and not self.buffer_s and not self.is_stalled:
             self.stalls, self.is_stalled = self.stalls + 1, True
-            self.ctx.emit(Stalled(self.needed))
+            self.ctx.emit(Stalled(self.playhead))
         self._skip_to(self.buffer.window.start)
-        for segment in self.buffer.since(self.needed):
+        for segment in self.buffer.since(self.playhead):
             if self._is_overdue(segment):
                 self._skip_to(segment.number + (segment.mask != FULL_MASK))
-            if segment.number == self.needed and segment.mask == FULL_MASK:
+            if segment.number == self.playhead and segment.mask == FULL_MASK:
                 self._play(segment)
 
     def is_late(self, segment: Segment) -> bool:
@@ -79,19 +85,23 @@ class Playback:
         return segment.announced_s + allowed_s - self.ctx.now()
 
     def _skip_to(self, number: int) -> None:
-        if number > self.needed:
-            self.ctx.emit(Skipped(self.needed, number - self.needed))
-            self.needed = number
+        if number > self.playhead:
+            self.ctx.emit(Skipped(self.playhead, number - self.playhead))
+            self.playhead = number
 
     def _play(self, segment: Segment) -> None:
         now_s, duration_s = self.ctx.now(), segment.header.duration_s
         # Bounded, since a slow clock would let the delay grow indefinitely.
         wait_s = min(self.buffer_s, self.config.buffer_s + WINDOW * duration_s)
-        if self.empty_s is None:
+        if self.underrun_s is None:
             wait_s = self.config.buffer_s
-        self.needed, self.is_stalled, self.empty_s = segment.number + 1, False, None
+        self.playhead, self.is_stalled, self.underrun_s = (
+            segment.number + 1,
+            False,
+            None,
+        )
         if segment.header.size:
-            self.empty_s = now_s + wait_s + duration_s
+            self.underrun_s = now_s + wait_s + duration_s
             self.delay_s = now_s + wait_s - segment.created_s
             self.ctx.emit(Buffered(segment.number, wait_s, duration_s))
         self.on_segment(segment)

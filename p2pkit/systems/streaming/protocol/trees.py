@@ -85,7 +85,7 @@ class Trees:
         """Back off from parents that have an overdue chunk but send nothing."""
         patience_s = self.relay.config.patience_s
         long_ago_s = self.relay.ctx.now() - patience_s
-        due = self.relay.buffer.get(self.relay.playback.needed)
+        due = self.relay.buffer.get(self.relay.playback.playhead)
         if due and due.announced_s < long_ago_s:
             for index in indexes(messages.FULL_MASK & ~due.mask):
                 one = self.parents[index % self.stripes]

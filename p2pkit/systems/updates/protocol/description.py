@@ -57,7 +57,7 @@ def _tables(node: Updates) -> Iterator[PanelTable]:
         (
             name,
             one.size,
-            f"{len(depot.held.get(one.id, (one, ()))[1])} of {len(one.blocks)}",
+            f"{len(depot.stored.get(one.id, (one, ()))[1])} of {len(one.blocks)}",
         )
         for name, one in depot.trust.files.items()
     )

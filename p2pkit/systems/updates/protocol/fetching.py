@@ -38,11 +38,11 @@ class Download:
     """The download of one file, with one outstanding block request per peer."""
 
     def __init__(self, depot: Repository, entry: Entry) -> None:
-        self.depot, self.ctx, self.entry = depot, depot.ctx, entry
+        self.repo, self.ctx, self.entry = depot, depot.ctx, entry
         self.operation = Operation[int]("fetch", began_s=self.ctx.now())
-        self.held = depot.held[entry.id][1]
+        self.stored = depot.stored[entry.id][1]
         self.offers: dict[Address, dict[int, None]] = {}  # of the blocks that we lack
-        self.asked: dict[Address, tuple[int, float]] = {}  # which block, and when
+        self.pending: dict[Address, tuple[int, float]] = {}  # which block, and when
         self.banned: list[Address] = []
         self.senders = Counter[Address]()
         self.idle_rounds = 0
@@ -50,39 +50,39 @@ class Download:
     def send_wants(self, peers: list[Address]) -> None:
         for peer in peers:
             if peer not in self.banned and not self.offers.get(peer):
-                self.depot.send(peer, Want(self.entry.id))
+                self.repo.send(peer, Want(self.entry.id))
 
-    def on_holds(self, peer: Address, blocks: tuple[int, ...]) -> None:
+    def on_have(self, peer: Address, blocks: tuple[int, ...]) -> None:
         if peer not in self.banned:
             count = len(self.entry.blocks)
-            useful = [one for one in blocks if one < count and one not in self.held]
+            useful = [one for one in blocks if one < count and one not in self.stored]
             self.offers.setdefault(peer, {}).update(dict.fromkeys(useful))
-            self._ask([peer])
+            self._request_blocks([peer])
 
     def on_block(self, peer: Address, block: Block) -> None:
         """Store a valid block; report and ban the sender of a corrupt one."""
-        if peer not in self.asked or self.asked[peer][0] != block.index:
+        if peer not in self.pending or self.pending[peer][0] != block.index:
             return
-        if not self.entry.is_block(block.index, block.data):
+        if not self.entry.verify_block(block.index, block.data):
             if block.data:
                 self.banned.append(peer)
                 self.ctx.emit(Liar(peer, self.entry.name, "sent changed bytes"))
             self.forget(peer)
             return
-        del self.asked[peer]
-        if block.index not in self.held:
+        del self.pending[peer]
+        if block.index not in self.stored:
             self._store_block(peer, block)
-        self._ask([peer])
+        self._request_blocks([peer])
 
     def forget(self, peer: Address) -> None:
         """Drop a peer, and request its outstanding block from others."""
         self.offers.pop(peer, None)
-        if self.asked.pop(peer, None):
-            self._ask(list(self.offers))
+        if self.pending.pop(peer, None):
+            self._request_blocks(list(self.offers))
 
     def on_round(self) -> None:
         self.idle_rounds += 1
-        self._ask(list(self.offers))
+        self._request_blocks(list(self.offers))
         if self.idle_rounds > MAX_IDLE_ROUNDS:
             liars = ", ".join(map(format_address, self.banned))
             why = f" (changed bytes came from {liars})" if liars else ""
@@ -91,26 +91,26 @@ class Download:
             )
             self.operation.fail(PeerUnreachable(reason))
 
-    def _ask(self, peers: list[Address]) -> None:
+    def _request_blocks(self, peers: list[Address]) -> None:
         """Request from each idle peer its rarest block that is not in flight."""
-        lately_s = self.ctx.now() - self.depot.config.patience_s
-        for peer in [one for one in peers if one not in self.asked]:
-            coming = {index for index, at_s in self.asked.values() if at_s > lately_s}
+        lately_s = self.ctx.now() - self.repo.config.patience_s
+        for peer in [one for one in peers if one not in self.pending]:
+            coming = {index for index, at_s in self.pending.values() if at_s > lately_s}
             free = (one for one in self.offers[peer] if one not in coming)
             if some := list(islice(free, RAREST_SAMPLE)):
                 index = min(some, key=self._rarity)
-                self.asked[peer] = index, self.ctx.now()
-                self.depot.send(peer, GetBlock(self.entry.id, index))
+                self.pending[peer] = index, self.ctx.now()
+                self.repo.send(peer, GetBlock(self.entry.id, index))
 
     def _rarity(self, index: int) -> float:
         return sum(index in one for one in self.offers.values()) + self.ctx.rng.random()
 
     def _store_block(self, peer: Address, block: Block) -> None:
-        self.depot.store_block(self.entry, block)
+        self.repo.store_block(self.entry, block)
         self.senders[peer] += 1
         self.idle_rounds = 0
         for offered in self.offers.values():
             offered.pop(block.index, None)
-        if len(self.held) == len(self.entry.blocks):
+        if len(self.stored) == len(self.entry.blocks):
             self.ctx.emit(Fetched(self.entry.name, tuple(self.senders)))
             self.operation.finish(self.entry.size)

@@ -52,7 +52,7 @@ class Entry(Struct, frozen=True, array_like=True, dict=True):
         """The file's id in messages: the hash of this entry."""
         return sha256(encode(self)).digest()
 
-    def is_block(self, index: int, data: bytes) -> bool:
+    def verify_block(self, index: int, data: bytes) -> bool:
         return sha256(data).digest() == self.blocks[index]
 
     @classmethod

@@ -34,7 +34,7 @@ from p2pkit.systems.updates.protocol.fetching import MAX_IDLE_ROUNDS, Download
 from p2pkit.systems.updates.protocol.messages import Entry, UpdatesConfig
 from p2pkit.systems.updates.protocol.trust import Released, Trust, signed
 
-FORGET_SHUFFLES = 12
+EXPIRY_SHUFFLES = 12
 """Shuffle periods without an announcement after which a sharer is forgotten."""
 
 MAX_CONCURRENT = 4
@@ -65,7 +65,7 @@ class Directory:
 
     def __init__(self, depot: Repository) -> None:
         self.repo, self.ctx, self.config = depot, depot.ctx, depot.config
-        self.own: tuple[Entry, ...] = ()
+        self.shared: tuple[Entry, ...] = ()
         self.seen_s: dict[Address, float] = {}
         self.catalogs = Recent[Address, m.Catalog](2 * m.MAX_SHARERS)
         self.absent: set[Address] = set()  # sharers that did not answer last time
@@ -74,23 +74,23 @@ class Directory:
 
     def send_sharers(self, peers: Iterable[Address]) -> None:
         """Expire old sharers, and send the remaining ones to `peers`."""
-        now_s, ttl_s = self.ctx.now(), FORGET_SHUFFLES * self.config.shuffle_s
+        now_s, ttl_s = self.ctx.now(), EXPIRY_SHUFFLES * self.config.shuffle_s
         self.seen_s = {
             x: at_s for x, at_s in self.seen_s.items() if now_s - at_s < ttl_s
         }
         self.absent &= self.seen_s.keys()
         ages = tuple((one, now_s - at_s) for one, at_s in self.seen_s.items())
-        for peer in peers if ages or self.own else ():
-            self.repo.send(peer, m.Sharers(ages, bool(self.own)))
+        for peer in peers if ages or self.shared else ():
+            self.repo.send(peer, m.Sharers(ages, bool(self.shared)))
 
     def on_sharers(self, peer: Address, message: m.Sharers) -> None:
-        known, ttl_s = len(self.seen_s), FORGET_SHUFFLES * self.config.shuffle_s
+        known, ttl_s = len(self.seen_s), EXPIRY_SHUFFLES * self.config.shuffle_s
         for one, age_s in (*message.ages, *[(peer, 0.0)] * message.me_too):
             # Ignore stale entries for unknown sharers, or they would circulate again.
             may_enter = len(self.seen_s) < m.MAX_SHARERS and age_s < ttl_s / 2
             if one != self.ctx.me.address and (one in self.seen_s or may_enter):
                 if self._refresh and one not in self.seen_s:
-                    self._ask(one)
+                    self._request_catalog(one)
                 at_s = self.ctx.now() - age_s
                 self.seen_s[one] = max(at_s, self.seen_s.get(one, -inf))
         if len(self.seen_s) > known:
@@ -102,7 +102,7 @@ class Directory:
             return self._refresh
         operation = self._refresh = Operation[list[str]]("refresh")
         for one in self.repo.known_peers():
-            self._ask(one)
+            self._request_catalog(one)
         timer = self.ctx.after(self.config.patience_s, self._count_votes)
         operation.then(lambda _: timer.cancel())
         self._mark_done(self.ctx.me.address)
@@ -110,9 +110,9 @@ class Directory:
 
     def on_get_catalog(self, peer: Address, known: bytes) -> None:
         release = self.repo.trust.release
-        tag = sha256(encode((self.own, release))).digest()
+        tag = sha256(encode((self.shared, release))).digest()
         self.send_sharers([peer])  # before the reply, which may end the peer's refresh
-        news = () if tag == known else (self.own, release)
+        news = () if tag == known else (self.shared, release)
         self.repo.send(peer, m.Catalog(tag, *news))
 
     def on_catalog(self, peer: Address, catalog: m.Catalog) -> None:
@@ -131,7 +131,7 @@ class Directory:
             self.absent.add(peer)
             self._mark_done(peer)
 
-    def _ask(self, peer: Address) -> None:
+    def _request_catalog(self, peer: Address) -> None:
         if peer not in self._awaited:
             self._awaited.add(peer)
             known = self.catalogs.get(peer)
@@ -148,7 +148,7 @@ class Directory:
         self._awaited.clear()
         me, trust = self.ctx.me.address, self.repo.trust
         listed = {peer: one.entries or () for peer, one in self.catalogs.items()}
-        trust.count_votes(listed | {me: self.own}, {me, *self.seen_s} - self.absent)
+        trust.count_votes(listed | {me: self.shared}, {me, *self.seen_s} - self.absent)
         if operation is not None:
             operation.finish(sorted(trust.files))
 
@@ -161,17 +161,17 @@ class Repository:
         self.send: Callable[[Address, Any], None] = node.links.send
         self.trust = Trust(self.ctx, bytes.fromhex(self.config.key))
         self.directory, self.store = Directory(self), BlockStore()
-        self.held: dict[bytes, tuple[Entry, set[int]]] = {}  # blocks, by file
+        self.stored: dict[bytes, tuple[Entry, set[int]]] = {}  # blocks, by file
         self.downloads: dict[bytes, Download] = {}
         self.on_version: Callable[[], None] = lambda: None
-        self._wanted = Recent[bytes, dict[Address, None]](1024)  # interested peers
+        self._interested = Recent[bytes, dict[Address, None]](1024)  # interested peers
         self._timer: Timer | None = None
 
     def known_peers(self) -> list[Address]:
         return list(self.node.views.active | dict.fromkeys(self.directory.seen_s))
 
     def has(self, entry: Entry) -> bool:
-        return entry.id in self.held and len(self.held[entry.id][1]) == len(
+        return entry.id in self.stored and len(self.stored[entry.id][1]) == len(
             entry.blocks
         )
 
@@ -180,13 +180,13 @@ class Repository:
         if len(encode(entries)) > m.MAX_CATALOG_BYTES:
             reason = f"{len(entries)} files are too many to list in 1 MiB: share fewer"
             raise LocalProtocolError(reason)
-        for one in self.directory.own:
-            self.held.pop(one.id, None)
+        for one in self.directory.shared:
+            self.stored.pop(one.id, None)
         for one in entries:
-            self.held[one.id] = one, set(range(len(one.blocks)))
+            self.stored[one.id] = one, set(range(len(one.blocks)))
             if one.id in self.downloads:
                 self.downloads[one.id].operation.finish(one.size)
-        self.directory.own = entries
+        self.directory.shared = entries
         self.directory.send_sharers(self.node.views.active)
 
     def fetch(self, entry: Entry, peers: list[Address]) -> Operation[int]:
@@ -195,7 +195,7 @@ class Repository:
             operation.finish(entry.size)
             return operation
         if entry.id not in self.downloads:
-            self.held.setdefault(entry.id, (entry, set()))
+            self.stored.setdefault(entry.id, (entry, set()))
             download = self.downloads[entry.id] = Download(self, entry)
             download.operation.then(partial(self._on_end, entry))
             self._evict()
@@ -207,9 +207,9 @@ class Repository:
     def store_block(self, entry: Entry, block: m.Block) -> None:
         """Store a block, and announce it to the interested peers."""
         self.store.write(entry, block.index, block.data)
-        self.held[entry.id][1].add(block.index)
+        self.stored[entry.id][1].add(block.index)
         offers = self.downloads[entry.id].offers
-        for peer in self._wanted.get(entry.id, ()):
+        for peer in self._interested.get(entry.id, ()):
             if peer in self.node.links and block.index not in offers.get(peer, ()):
                 self.send(peer, m.Holds(entry.id, (block.index,)))
 
@@ -223,21 +223,23 @@ class Repository:
     def receive(self, peer: Address, message: Any) -> None:
         match message:
             case m.Holds(file, blocks) if file in self.downloads:
-                self.downloads[file].on_holds(peer, blocks)
+                self.downloads[file].on_have(peer, blocks)
             case m.Block(file) if file in self.downloads:
                 try:
                     self.downloads[file].on_block(peer, message)
                 except TransportError as error:  # a full disk
                     self.downloads[file].operation.fail(error)
             case m.GetBlock(file, index):
-                entry, held = self.held.get(file, (None, ()))
+                entry, held = self.stored.get(file, (None, ()))
                 data = self.store.read(entry, index) if entry and index in held else b""
                 self.send(peer, m.Block(file, index, data))
             case m.Want(file):
-                linked = [x for x in self._wanted.get(file, ()) if x in self.node.links]
-                self._wanted.put(file, dict.fromkeys([*linked, peer]))
-                if file in self.held and self.held[file][1]:
-                    self.send(peer, m.Holds(file, tuple(sorted(self.held[file][1]))))
+                linked = [
+                    x for x in self._interested.get(file, ()) if x in self.node.links
+                ]
+                self._interested.put(file, dict.fromkeys([*linked, peer]))
+                if file in self.stored and self.stored[file][1]:
+                    self.send(peer, m.Holds(file, tuple(sorted(self.stored[file][1]))))
             case m.Release():
                 self.on_release(peer, message)
             case m.Sharers():
@@ -248,7 +250,7 @@ class Repository:
                 self.directory.on_catalog(peer, message)
 
     def on_release(self, peer: Address, release: m.Release) -> None:
-        if self.trust.take(peer, release):
+        if self.trust.adopt(peer, release):
             self.on_version()
             self.ctx.emit(Released(release.version))
             for other in self.node.views.active:
@@ -290,13 +292,13 @@ class Repository:
 
     def _evict(self) -> None:
         followed = self.trust.files.values() if self.config.follow else ()
-        pinned = {one.id for one in (*self.directory.own, *followed)}
-        cached = [entry for entry, _ in self.held.values() if entry.id not in pinned]
+        pinned = {one.id for one in (*self.directory.shared, *followed)}
+        cached = [entry for entry, _ in self.stored.values() if entry.id not in pinned]
         over = sum(one.size for one in cached) - self.config.cache_bytes
         for entry in cached:
             if over > 0 and entry.id not in self.downloads:
                 over -= entry.size
-                del self.held[entry.id]
+                del self.stored[entry.id]
                 self.store.remove(entry)
 
 
@@ -317,7 +319,7 @@ class Updates(HyParView):
             raise LocalProtocolError(reason)
         depot, size = self.spreading, m.block_bytes(len(data))
         blocks = [data[at : at + size] for at in range(0, len(data), size)]
-        entry, before = Entry.of(name, blocks), depot.directory.own
+        entry, before = Entry.of(name, blocks), depot.directory.shared
         depot.offer((*(one for one in before if one.name != name), entry))
         for replaced in (one for one in before if one.name == name):
             depot.store.remove(replaced)
@@ -330,7 +332,7 @@ class Updates(HyParView):
         if len(secret) != 32 or public_key(secret) != depot.trust.key:
             reason = "a release is signed with the 32 secret bytes of the setting `key`"
             raise LocalProtocolError(reason)
-        release = signed(depot.trust.version + 1, depot.directory.own, secret)
+        release = signed(depot.trust.version + 1, depot.directory.shared, secret)
         depot.on_release(self.ctx.me.address, release)
         return release.version
 
@@ -383,11 +385,11 @@ class Updates(HyParView):
         """Return the views, the version, and a map of the blocks held."""
         depot, pieces, count = self.spreading, 0, 0
         for entry in depot.trust.files.values():
-            held = depot.held.get(entry.id, (entry, ()))[1]
+            held = depot.stored.get(entry.id, (entry, ()))[1]
             pieces |= sum(1 << index for index in held) << count
             count += len(entry.blocks)
         return super().inspect() | {
-            "role": "sharer" if depot.directory.own else "machine",
+            "role": "sharer" if depot.directory.shared else "machine",
             "version": depot.trust.version,
             "map": piece_bar(pieces, count) if count else "",
             "pieces": pieces.bit_count(),
@@ -412,7 +414,7 @@ class Updates(HyParView):
             raise LocalProtocolError(reason)
         super().restore(peers)
         if release:
-            trust.take(self.ctx.me.address, release)
+            trust.adopt(self.ctx.me.address, release)
 
     def _on_lost(self, peer: Address) -> None:
         super()._on_lost(peer)

@@ -97,7 +97,7 @@ def test_dead_node_is_a_forbidden_target() -> None:
             cluster.sr1(ping(), node=2)
 
 
-def test_virtual_time_has_no_packets() -> None:
+def test_packet_crafting_is_unavailable_in_virtual_time() -> None:
     with (
         Cluster(Kademlia, 2, carrier="virtual", seed=7) as cluster,
         pytest.raises(ClusterError, match="virtual time has no packets"),

@@ -78,7 +78,7 @@ def test_slice_returns_a_scapy_packet_list(packets: Packets) -> None:
     assert len(some.filter(lambda one: KRPC in one)) == 2
 
 
-def test_a_mask_picks_packets_and_a_limit_bounds_them(packets: Packets) -> None:
+def test_packets_are_filtered_by_mask_and_capped_by_limit(packets: Packets) -> None:
     mask = [b"1:q4:ping" in packets.data(i) for i in range(len(packets))]
 
     assert [one[KRPC].q for one in packets.packets(mask)] == [b"ping"] * sum(mask)
@@ -115,7 +115,9 @@ def test_capture_without_metadata_uses_scapy_defaults(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("length", [1, 13])
-def test_a_packet_too_short_for_its_link_stays_raw(tmp_path: Path, length: int) -> None:
+def test_packet_shorter_than_its_link_header_stays_raw(
+    tmp_path: Path, length: int
+) -> None:
     path = tmp_path / "short.pcapng"
     data = bytes(length)
     block = pcapng.packet(BEGAN_NS, length, data, b"")

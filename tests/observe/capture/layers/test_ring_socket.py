@@ -110,6 +110,6 @@ def test_undersized_ring_reports_dropped_packets(
     assert seen.dropped == BURST - kept > 0
 
 
-def test_a_ring_does_not_send(ring: RingSocket) -> None:
+def test_ring_socket_cannot_send(ring: RingSocket) -> None:
     with pytest.raises(OSError, match="a ring socket can only receive"):
         ring.send(IP() / UDP())

@@ -30,7 +30,7 @@ def run(paths: list[Path], folder: Path) -> subprocess.CompletedProcess[str]:
     )  # fmt: skip
 
 
-def test_every_layer_has_a_file() -> None:
+def test_every_layer_has_a_uts_file() -> None:
     folder = ROOT / "p2pkit" / "observe" / "capture" / "layers"
     layers = {
         path.stem
@@ -53,7 +53,7 @@ def test_the_layers_pass_under_scapys_own_runner(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_failing_file_is_noticed(tmp_path: Path) -> None:
+def test_failing_uts_file_is_detected(tmp_path: Path) -> None:
     path = tmp_path / "bad.uts"
     path.write_text("% Bad\n\n+ One\n\n= It fails\nassert False\n")
 

@@ -22,7 +22,7 @@ from p2pkit.systems.ipfs.protocol.libp2p.yamux import Stream, Yamux
 
 YAMUX, IDENTIFY, PING = "/yamux/1.0.0", "/ipfs/id/1.0.0", "/ipfs/ping/1.0.0"
 MAX_MESSAGE_BYTES = 4 << 20  # bitswap's limit
-MAX_HELD_BYTES = 64 << 20  # in all streams of a connection, unread or unsent
+MAX_BUFFER_BYTES = 64 << 20  # in all streams of a connection, unread or unsent
 
 
 class Connection:
@@ -60,7 +60,7 @@ class Connection:
     def send(self, message: bytes) -> None:
         """Send a message of the application; it is lost if its stream is reset."""
         self._out = self._out or self._open(self.protocols)
-        if self.backlog_bytes < MAX_HELD_BYTES:
+        if self.backlog_bytes < MAX_BUFFER_BYTES:
             self._unsent += encoding.prefixed(message)
         self._flush()
 
@@ -106,7 +106,7 @@ class Connection:
         messages = [one for stream in updated for one in self._on_stream(stream)]
         self._flush()
         held = sum(len(one.inbox) + len(one.outbox) for one in self._negotiations)
-        if held > MAX_HELD_BYTES:
+        if held > MAX_BUFFER_BYTES:
             raise RemoteProtocolError("too much unfinished")
         return messages
 

@@ -45,12 +45,12 @@ class Yamux:
     def __init__(self, write: Callable[[bytes], None], *, is_dialer: bool) -> None:
         self.streams: dict[int, Stream] = {}
         self._write = write
-        self._next = 1 if is_dialer else 2  # odd and even numbers never collide
-        self._sent_bytes = self._pinged = self._echoed = 0
+        self._next_id = 1 if is_dialer else 2  # odd and even numbers never collide
+        self._sent_bytes = self._last_ping = self._last_pong = 0
 
     def open(self) -> Stream:
-        stream = self.streams[self._next] = Stream(self._next)
-        self._next += 2
+        stream = self.streams[self._next_id] = Stream(self._next_id)
+        self._next_id += 2
         self._send(WINDOW_UPDATE, SYN, stream.number)
         return stream
 
@@ -68,7 +68,7 @@ class Yamux:
             if kind == PING and flags & SYN:
                 self._send(PING, ACK, 0, length)
             elif kind == PING:
-                self._echoed = min(length, self._pinged)
+                self._last_pong = min(length, self._last_ping)
             elif kind != GO_AWAY and (stream := self._stream(number, flags)):
                 stream.send_window += length if kind == WINDOW_UPDATE else 0
                 stream.got_fin |= bool(flags & FIN)
@@ -90,7 +90,7 @@ class Yamux:
         if flags & RST:
             self.streams.pop(number, None)
         elif flags & SYN:
-            if number in self.streams or number % 2 == self._next % 2:
+            if number in self.streams or number % 2 == self._next_id % 2:
                 raise RemoteProtocolError("stream number is taken")
             if len(self.streams) < MAX_STREAMS:
                 self.streams[number] = Stream(number)
@@ -107,7 +107,7 @@ class Yamux:
             self._send(WINDOW_UPDATE, 0, stream.number, more)
 
     def _can_send(self) -> bool:
-        return self._pinged - self._echoed < MAX_PINGS
+        return self._last_ping - self._last_pong < MAX_PINGS
 
     def _send_data(self, stream: Stream) -> None:
         data = stream.outbox[: min(stream.send_window, FRAME_BYTES)]
@@ -115,9 +115,9 @@ class Yamux:
         stream.send_window -= len(data)
         self._write(HEADER.pack(0, DATA, 0, stream.number, len(data)) + data)
         self._sent_bytes += len(data)
-        if self._sent_bytes // PING_EVERY_BYTES > self._pinged:
-            self._pinged += 1
-            self._send(PING, SYN, 0, self._pinged)
+        if self._sent_bytes // PING_EVERY_BYTES > self._last_ping:
+            self._last_ping += 1
+            self._send(PING, SYN, 0, self._last_ping)
 
     def _send(self, kind: int, flags: int, number: int, length: int = 0) -> None:
         self._write(HEADER.pack(0, kind, flags, number, length))
