@@ -45,7 +45,8 @@ MODULES = _qualified({
     "classroom.epidemics": "classroom.experiments.epidemics",
     "classroom.gossip_tables": "classroom.published.gossip",
     "classroom.hashing_experiments": "classroom.experiments.hashing_experiments",
-    "classroom.labs.lab7_sybil_eclipse.worlds": "classroom.labs.lab7_sybil_eclipse.scenarios",
+    "classroom.labs.lab7_sybil_eclipse.worlds":
+        "classroom.labs.lab7_sybil_eclipse.scenarios",
     "classroom.labs.telling": "classroom.labs.check_report",
     "classroom.matrix.sharing": "systems.bittorrent.attack_matrix",
     "classroom.matrix.spying": "systems.privacy.attack_matrix",
@@ -119,6 +120,7 @@ MODULES = _qualified({
     "observe.logs": "harness.checkers.logs",
     "observe.transactions": "harness.checkers.transactions",
     "protocols.bitcoin": "systems.bitcoin.protocol",
+    "protocols.bitcoin.handover": "systems.bitcoin.protocol.delivery",
     "protocols.bittorrent": "systems.bittorrent.protocol",
     "protocols.bittorrent.getting": "systems.bittorrent.protocol.download",
     "protocols.bittorrent.giving": "systems.bittorrent.protocol.upload",

@@ -110,6 +110,6 @@ REFUSED_EVENTS = {
 
 
 def audit(event: str, _arguments: tuple[Any, ...]) -> None:
-    """Refuse the events in `REFUSED_EVENTS` inside a node; a hook for `sys.addaudithook`."""
+    """Refuse `REFUSED_EVENTS` inside a node; a hook for `sys.addaudithook`."""
     if event in REFUSED_EVENTS and program_loop() is not None:
         refuse(*REFUSED_EVENTS[event])

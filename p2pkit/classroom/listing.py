@@ -6,6 +6,7 @@ import ast
 import html
 import inspect
 import tokenize
+from collections.abc import Iterator
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -94,14 +95,27 @@ def listing(name: str, part: str | None = None) -> Listing:
     if part is None:
         return Listing(name, path, 1, source)
     parts = _parts(ast.parse(source))
-    if part not in parts and f"{whole}.{part}" in parts:
-        part = f"{whole}.{part}"
+    spellings = _spellings(path, part, f"{whole}.{part}")
+    part = next((one for one in spellings if one in parts), part)
     if part not in parts:
         reason = f"{name} has no {part!r}; it has {', '.join(parts) or 'no parts'}"
         raise LabError(reason)
     first, last = _span(parts[part])
     lines = source.splitlines()[first - 1 : last]
     return Listing(f"{name}: {part}", path, first, "\n".join(lines) + "\n")
+
+
+def _spellings(path: Path, *parts: str) -> Iterator[str]:
+    """Yield `parts`, and then their current names in case they were renamed."""
+    yield from parts
+    import tomllib
+
+    text = Path(__file__).with_name("renamed_parts.toml").read_text("utf-8")
+    for module, renamed in tomllib.loads(text).items():
+        if path.match(f"{module.replace('.', '/')}.py"):
+            for owner, dot, name in (one.rpartition(".") for one in parts):
+                member = renamed.get(owner + dot + name, name)
+                yield renamed.get(owner, owner) + dot + member
 
 
 def _path_of(name: str) -> Path | None:

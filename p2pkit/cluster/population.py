@@ -206,11 +206,11 @@ class Population:
         """Resume a paused node."""
         self.nodes[name].resume()
 
-    def do_pace(self, name: str, pace: float) -> None:
+    def do_clock_rate(self, name: str, pace: float) -> None:
         """Set the rate of a node's clock."""
         self.nodes[name].set_pace(pace)
 
-    def do_look(self, details: bool, names: list[str] | None = None) -> PackedHost:
+    def do_snapshot(self, details: bool, names: list[str] | None = None) -> PackedHost:
         """Return a snapshot of these nodes, or of all.
 
         A node whose `inspect` or `neighbors` raises is crashed, and appears as dead.
@@ -389,7 +389,7 @@ class Population:
 
     # Attackers: additional node classes, and confinement.
 
-    def do_enlist(self, number: int, kind: NodeKind) -> None:
+    def do_register(self, number: int, kind: NodeKind) -> None:
         """Register another kind of node."""
         self.kinds[number] = kind
 
@@ -397,7 +397,7 @@ class Population:
         """Restrict all further traffic of these nodes to the given addresses."""
         self.driver.confine(Targets(addresses))
 
-    def do_conspire(self, orders: tuple[list[str], list[Contact]]) -> None:
+    def do_introduce(self, orders: tuple[list[str], list[Contact]]) -> None:
         """Give the attackers each other's contacts, as a single operator would."""
         names, fellows = orders
         for name in names:

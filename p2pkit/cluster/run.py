@@ -259,7 +259,7 @@ class Run:
         at_s = self.carrier.now()
         found = {}
         contacts = {one.name: (one.id, one.address) for one in self.records}
-        for reply in self.hosts.request_all("look", details):
+        for reply in self.hosts.request_all("snapshot", details):
             found.update(unpack_host(reply, contacts))
         nodes = [found.get(one.name) or one.snapshot() for one in self.records]
         for seat in self.records if self.has_attackers else ():
@@ -420,7 +420,7 @@ class Run:
 
     def set_clock_rate(self, seat: NodeRecord, pace: float) -> None:
         """Make a node's clock run `pace` times as fast."""
-        self.hosts.request(seat.host, "pace", seat.name, pace)
+        self.hosts.request(seat.host, "clock_rate", seat.name, pace)
 
     def details(self, seat: NodeRecord) -> dict[str, Any]:
         """Return the result of a node's `inspect`; cached if its process is paused."""
@@ -431,7 +431,7 @@ class Run:
         return self._snapshot_of(seat, [seat.name]).details or {}
 
     def _snapshot_of(self, seat: NodeRecord, *only: list[str]) -> NodeSnapshot:
-        reply = self.hosts.request(seat.host, "look", True, *only)
+        reply = self.hosts.request(seat.host, "snapshot", True, *only)
         return unpack_host(reply, {seat.name: (seat.id, seat.address)})[seat.name]
 
     # Attackers, and confining nodes to the cluster.
@@ -444,16 +444,16 @@ class Run:
             host: ([one.name for one in some], contacts)
             for host, some in group_by_host(live).items()
         }
-        self.hosts.request_each("conspire", arguments)
+        self.hosts.request_each("introduce", arguments)
 
     def register_kinds(self, pairs: list[tuple[int, int]]) -> None:
         """Register kinds of nodes with hosts, given as (host, index in `kinds`)."""
         futures = [
-            self.carrier.begin(host, "enlist", number, self.kinds[number])
+            self.carrier.begin(host, "register", number, self.kinds[number])
             for host, number in pairs
         ]
         for one in futures:
-            self.hosts.result(one, "enlist", COMMAND_TIMEOUT_S)
+            self.hosts.result(one, "register", COMMAND_TIMEOUT_S)
 
     def _send_targets(self) -> list[Future[Any]]:
         if not self.is_confined:

@@ -43,7 +43,7 @@ IDLE_POLL_S = 1.0
 """Virtual time between two inspections of idle nodes."""
 
 MUTATING_COMMANDS = frozenset(
-    {"add", "join", "maintain", "call", "kill", "stop", "pause", "resume", "pace"}
+    {"add", "join", "maintain", "call", "kill", "stop", "pause", "resume", "clock_rate"}
     | {"plan", "forge"}
 )
 """Commands that modify the run; all others are read-only."""

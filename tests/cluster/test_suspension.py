@@ -22,7 +22,7 @@ def cluster():
 def sent(held):
     return [
         weight.wire.sent
-        for one in held.request_all("weigh")
+        for one in held.request_all("count")
         for weight in one.nodes.values()
     ]
 
@@ -40,12 +40,12 @@ def test_hosts_resume_and_process_queued_requests(cluster):
 
     with suspend_hosts(run) as held:
         before = sent(held)
-        asked = run.carrier.begin(0, "look", False)
+        asked = run.carrier.begin(0, "snapshot", False)
         assert sent(held) == before
         assert not asked.done()
 
     def have_gone_on(cluster):
-        weighed = [run.carrier.begin(host, "weigh").result(10) for host in range(2)]
+        weighed = [run.carrier.begin(host, "count").result(10) for host in range(2)]
         after = [one.wire.sent for host in weighed for one in host.nodes.values()]
         return all(x > y for x, y in zip(after, before, strict=True))
 

@@ -181,7 +181,7 @@ def test_gossipsub_keeps_its_mesh_bounded_and_among_subscribers(scoring, script)
         assert list(node.mesh.links) == ["t"]
         assert len(node.mesh.links["t"]) <= 3
         assert all(peer in node.links for peer in node.mesh.links["t"])
-        assert all(len(topics) <= 3 for topics in node.topics.of.values())
+        assert all(len(topics) <= 3 for topics in node.topics.by_peer.values())
         assert len(node.seen) <= 8
 
 

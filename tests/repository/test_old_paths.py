@@ -4,6 +4,7 @@ import pickle
 import re
 import subprocess
 import sys
+import tomllib
 import zipfile
 from importlib import import_module
 from pathlib import Path
@@ -108,6 +109,15 @@ def test_every_old_listing_name_shows_its_module():
     for old in OLD_PROTOCOLS:
         shown = listing(old.removeprefix("p2pkit.protocols."))
         assert shown.path == Path(import_module(old).__file__), old
+
+
+def test_a_renamed_class_or_method_is_listed_by_its_old_name():
+    table = tomllib.loads((ROOT / "p2pkit/classroom/renamed_parts.toml").read_text())
+
+    assert "def refute(" in str(listing("swim.own", "Own.hear"))
+    for module, renamed in table.items():
+        for old, new in renamed.items():
+            assert re.search(rf"(def|class) {new}\b", str(listing(module, old))), old
 
 
 def test_an_unknown_listing_offers_the_modules_of_every_protocol():

@@ -146,7 +146,8 @@ def _run(command: list[str], place: Path, limit_s: float) -> bool:
 
 def _pytest() -> list[str]:
     return [
-        sys.executable, "-c", PYTEST_SCRIPT, "-q", "-p", "no:cacheprovider", "-p", "nbval",
+        sys.executable, "-c", PYTEST_SCRIPT, "-q", "-p", "no:cacheprovider", "-p",
+        "nbval",
         "--nbval-lax", "--nbval-current-env", f"--nbval-cell-timeout={CELL_TIMEOUT_S}",
         "-c", os.devnull, "--rootdir=.", "--confcutdir=.", "--junitxml=report.xml",
         "lab.ipynb",

@@ -225,21 +225,21 @@ class Child:
         self.active_ctx = self.contexts[node] = context
         self.nodes[node] = kind(context, config)
 
-    def _do_look(self, name: str, spec: Any) -> None:
+    def _do_check_class(self, name: str, spec: Any) -> None:
         """Check that the class exists and has the required methods."""
         self.subject.protocol(name, spec)
 
-    def _do_hear(self, node: int, sender: Address, data: bytes) -> None:
+    def _do_receive(self, node: int, sender: Address, data: bytes) -> None:
         one = self._activate(node)
         one.receive(sender, one.codec.decode(data))
 
-    def _do_ring(self, node: int, timer: int) -> None:
+    def _do_fire_timer(self, node: int, timer: int) -> None:
         self._activate(node)
         call = self.contexts[node].timers.pop(timer, None)
         if call is not None:
             call()
 
-    def _do_tell(self, node: int, method: str, *args: Any) -> None:
+    def _do_notify(self, node: int, method: str, *args: Any) -> None:
         getattr(self._activate(node), method)(*args)
 
     def _do_ask(self, node: int, verb: str, *args: Any) -> Any:
@@ -248,7 +248,7 @@ class Child:
     def _do_call(self, name: str, *args: Any) -> Any:
         return self.subject.call(name, *args)
 
-    def _do_own(self, _name: str, names: Sequence[str]) -> None:
+    def _do_check_origin(self, _name: str, names: Sequence[str]) -> None:
         self.subject.require_own(names)
 
     def _do_value(self, name: str) -> Any:

@@ -424,7 +424,7 @@ class ZygoteClient:
         key = pickle.dumps(thing)
         if key not in self._index_of:
             self._index_of[key] = len(self._index_of)
-            self.order(zygote.Order(do="know", known=key))
+            self.order(zygote.Order(do="register", known=key))
         return self._index_of[key]
 
     def end(self, child: int) -> zygote.ExitStatus:
@@ -474,7 +474,7 @@ class SandboxSubject:
         self._callers: dict[tuple[int, ...] | None, Remote] = {}
 
     def protocol(self, name: str, spec: ProtocolSpec) -> type[Sandboxed]:
-        self._ask("look", name, spec)
+        self._ask("check_class", name, spec)
         return sandboxed(self.sandbox, name, spec, self.cells_for(name))
 
     def call(self, name: str, *args: Any) -> Any:
@@ -484,7 +484,7 @@ class SandboxSubject:
         return self._ask("value", name)
 
     def require_own(self, names: Sequence[str]) -> None:
-        self._ask("own", names[0], names)
+        self._ask("check_origin", names[0], names)
 
     def close(self) -> None:
         """Release the processes that ran function calls."""
@@ -551,7 +551,7 @@ class Sandboxed(Examined):
         return cls.sandbox.running()
 
     def receive(self, sender: Address, message: Any) -> None:
-        self._request("hear", sender, self.codec.encode(message))
+        self._request("receive", sender, self.codec.encode(message))
 
     def _call_plain(self, verb: str, *args: Any) -> Any:
         value = self._request("ask", verb, *args)
@@ -563,7 +563,7 @@ class Sandboxed(Examined):
         self._call_wrapped("stop")
 
     def _call_wrapped(self, method: str, *args: Any) -> bytes:
-        return self._request("tell", method, *args)
+        return self._request("notify", method, *args)
 
     def _request(self, task: str, *args: Any) -> bytes:
         try:
@@ -637,7 +637,7 @@ class Sandboxed(Examined):
 
     def _fire_timer(self, number: int) -> None:
         del self._timers[number]
-        self._request("ring", number)
+        self._request("fire_timer", number)
 
     def _refuse(self, what: str) -> NoReturn:
         """Reject a reply that no honest child would send, and all later ones."""

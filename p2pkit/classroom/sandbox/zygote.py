@@ -57,7 +57,7 @@ CONTROL_FD = 3
 class Order(msgspec.Struct, kw_only=True):
     """A command from the grader to a zygote."""
 
-    do: str  # "load" cells, "know" an object, "fork" a child, or "end" a child
+    do: str  # "load" cells, "register" an object, "fork" a child, or "end" a child
     cells: list[Cell] = []  # to load for all children, or to test in a trial
     only: list[int] = []  # numbers of the cells that this child runs
     child: int = 0  # its number, chosen by the grader
@@ -114,7 +114,7 @@ class Zygote:
                 self._kill(child)
             getattr(self, f"_do_{order.do}")(order, handed)
 
-    def _do_know(self, order: Order, _handed: Sequence[int]) -> None:
+    def _do_register(self, order: Order, _handed: Sequence[int]) -> None:
         """Store an object that later requests to children refer to by index."""
         self.shared.known.append(pickle.loads(order.known))
 

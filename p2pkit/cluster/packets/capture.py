@@ -204,12 +204,12 @@ class CaptureAccounting:
 
     def begin(self, held: SuspendedHosts) -> None:
         self.began_s = self._run.carrier.now()
-        self._before = held.request_all("weigh", 1)
+        self._before = held.request_all("count", 1)
         self._names_before = {one.name for one in self._run.records}
 
     def end(self, held: SuspendedHosts) -> None:
         self.ended_s = self._run.carrier.now()
-        self._after = held.request_all("weigh", -1)
+        self._after = held.request_all("count", -1)
 
     def names(self, nodes: Mapping[Address, str]) -> Names:
         """Return node names by address, including the source ports of streams."""

@@ -118,7 +118,7 @@ class SocketPopulation(Population):
             at: partial(in_namespace, one) for at, one in namespaces.items()
         }
 
-    def do_weigh(self, captures: int = 0) -> HostCounts:
+    def do_count(self, captures: int = 0) -> HostCounts:
         """Return each node's counts, as a capture begins (1) or ends (-1)."""
         self.driver.captures = max(0, self.driver.captures + captures)
         nodes = {

@@ -37,7 +37,7 @@ DISCONNECT_GRACE_S = 5.0
 BATCH_S = 0.05
 """How long records are collected before they are sent."""
 
-SUSPENDED_COMMANDS = frozenset({"weigh", "tap", "tap_remotely", "untap"})
+SUSPENDED_COMMANDS = frozenset({"count", "tap", "tap_remotely", "untap"})
 """Commands that a host executes while it is suspended for a capture."""
 
 MAX_PRINTED = 65_536

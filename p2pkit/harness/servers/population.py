@@ -46,6 +46,6 @@ class ServerPopulation(SocketPopulation):
         exited.then(lambda _: stopped.finish(stop(name)))
         return stopped
 
-    def do_pace(self, name: str, pace: float) -> None:
+    def do_clock_rate(self, name: str, pace: float) -> None:
         """Raise `ClusterError`: programs read the machine's clock."""
         raise ClusterError(NO_CLOCK_FAULT)

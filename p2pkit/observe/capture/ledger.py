@@ -36,8 +36,8 @@ MESSAGES = "said"
 class Line(msgspec.Struct, frozen=True):
     """One line of the ledger: a cause of bytes on the wire."""
 
-    # Its category: `MESSAGES`, ``before the wire``, ``streams``, ``headers``, ``control``
-    # or ``others``
+    # Its category: `MESSAGES`, ``before the wire``, ``streams``, ``headers``,
+    # ``control`` or ``others``
     group: str
     what: str  # the cause
     count: int  # number of messages or packets
@@ -158,7 +158,8 @@ def ledger(messages: Messages, note: Note | None = None) -> Ledger:
     """
     books = _LedgerBuilder(messages, note)
     lines = [
-        *books.message_lines(), *books.before_wire(), *books.streams(), *books.headers(),
+        *books.message_lines(), *books.before_wire(), *books.streams(),
+        *books.headers(),
         *books.control(), *books.others(),
     ]  # fmt: skip
     wire = messages.reading.records.wire

@@ -31,9 +31,9 @@ if TYPE_CHECKING:
 class Tree:
     """One node's state for the tree of one topic.
 
-    `eager`: neighbors that get payloads. `left_peers`: neighbors that left the topic, with
-    the time that expires; all others are lazy. `left_until_s`: when this node's own
-    leave expires; None while it is part of the tree.
+    `eager`: neighbors that get payloads. `left_peers`: neighbors that left the topic,
+    with the time that expires; all others are lazy. `left_until_s`: when this node's
+    own leave expires; None while it is part of the tree.
     """
 
     def __init__(self, trees: Trees, topic: str) -> None:

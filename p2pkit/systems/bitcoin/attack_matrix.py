@@ -90,7 +90,8 @@ ATTACKS = [
            {"6 confirmations": {"z": 6}, "an honest peer": {"honest_link": True}},
            ["an honest peer"], units=SALE_UNITS),
     Attack("Bitcoin", "selfish mining with 40 %", STALE, mining,
-           {"share": 0.4, "selfish": True}, attackers=[SelfishMiner], units=MINING_UNITS),
+           {"share": 0.4, "selfish": True}, attackers=[SelfishMiner],
+           units=MINING_UNITS),
     Attack("Bitcoin", "majority with 60 %", STALE, mining,
            {"share": 0.6, "selfish": False}, units=MINING_UNITS),
 ]  # fmt: skip

@@ -130,8 +130,8 @@ TIME, RIDER_SHARE = "download time in seconds", "free riders' share of the data"
 TIMEOUT = {"patience_s": 60.0}
 
 ATTACKS = [
-    Attack("BitTorrent", "content pollution", "share of pieces that are wrong", swarm_download,
-           {"kind": Polluter, "without": ("hashes", "bans")},
+    Attack("BitTorrent", "content pollution", "share of pieces that are wrong",
+           swarm_download, {"kind": Polluter, "without": ("hashes", "bans")},
            {"piece hashes": {"without": ("bans",)}, "hashes and bans": {"without": ()}},
            ["hashes and bans"], [Polluter]),
     Attack("BitTorrent", "false seeders", TIME, swarm_download,

@@ -45,7 +45,8 @@ def dag(
             *places[cid], f"…{str(cid)[-5:]} {_caption(node)}",
             ha="center", va="center", size=8, family="monospace",
             weight="normal" if cid in old else "bold",
-            bbox={"boxstyle": "round", "fc": OLD_FILL if cid in old else NEW_FILL, "ec": EDGE_COLOR},
+            bbox={"boxstyle": "round", "fc": OLD_FILL if cid in old else NEW_FILL,
+                  "ec": EDGE_COLOR},
         )
         for cid, node in nodes.items()
     }  # fmt: skip

@@ -100,9 +100,9 @@ def show(
     camera, *audience = crowd.nodes
 
     def until_the_end() -> None:
-        end = camera.protocol.spreading.playback.needed
+        end = camera.protocol.spreading.playback.playhead
         for _ in range(int(configs[0].deadline_s) + 3):
-            if any(one.protocol.spreading.playback.needed < end for one in audience):
+            if any(one.protocol.spreading.playback.playhead < end for one in audience):
                 crowd.advance(1)
 
     camera.protocol.film(WARM_UP_S, rate)

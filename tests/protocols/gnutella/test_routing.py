@@ -157,7 +157,7 @@ def test_search_ends_after_enough_distinct_results(servent) -> None:
 
     assert [(one.name, one.hops) for one in search.result] == [("a", 3), ("a", 3)]
     assert [one.hop for one in search.steps] == [3, 3, 3]
-    assert servent.node.router.asked == {}
+    assert servent.node.router.searches == {}
     assert servent.ctx.timers == 0
     servent.ctx.stream_messages.clear()
 

@@ -234,7 +234,7 @@ def test_topics_of_a_peer_are_bounded_and_repeats_change_nothing():
     with pytest.raises(RemoteProtocolError, match="too many topics"):
         bench.deliver(stream, m.Subscriptions(add=("w",)))
 
-    assert bench.node.topics.of[address(1)] == dict.fromkeys(("t", "u", "v"))
+    assert bench.node.topics.by_peer[address(1)] == dict.fromkeys(("t", "u", "v"))
 
 
 def test_rejects_message_for_unsubscribed_topic():

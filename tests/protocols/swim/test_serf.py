@@ -214,7 +214,7 @@ def test_events_are_not_redelivered_after_the_buffer_wraps(member):
     hear_all()
 
     assert len(events_of(member, s.UserEvent)) == s.MAX_SEEN + 9
-    assert len(member.node.delegate.events.heard) == s.MAX_SEEN
+    assert len(member.node.delegate.events.seen) == s.MAX_SEEN
 
 
 @pytest.mark.parametrize(

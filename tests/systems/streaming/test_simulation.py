@@ -153,8 +153,8 @@ def test_late_chunk_is_requested_from_any_peer_that_has_it(way):
     crowd, source, played = audience(way=way)
     first = send(crowd, source, 1)
     relay = crowd.nodes[-1].protocol.spreading
-    relay.way.candidates = lambda _: []  # disable regular requests
-    relay.way.map_for = lambda _, ours: ours  # and never pick a parent
+    relay.strategy.candidates = lambda _: []  # disable regular requests
+    relay.strategy.map_for = lambda _, ours: ours  # and never pick a parent
 
     second = send(crowd, source, 1, b"late")
     crowd.advance(2)
@@ -189,7 +189,7 @@ def test_repeated_or_invalid_go_live_does_not_disturb_the_stream():
 def test_missing_segment_is_skipped():
     crowd, source, played = audience(2)
     source.publish(b"lost")
-    del source.spreading.buffer[0], source.spreading.way.offers[0]
+    del source.spreading.buffer[0], source.spreading.strategy.offers[0]
 
     assert send(crowd, source, 5) == played
     assert [event for *_, event in crowd.events(Skipped)] == [Skipped(0, 1)]

@@ -1055,7 +1055,8 @@ def own_run(subject: Subject, case: Case) -> Run:
 
 @check(
     "5.1", "you can read your own run", points=10, kind="question",
-    names=("answer_1", "answer_2", "answer_3", "answer_4", *LASTING_DEPS), needs=("3.1",),
+    names=("answer_1", "answer_2", "answer_3", "answer_4", *LASTING_DEPS),
+    needs=("3.1",),
 )  # fmt: skip
 def own_run_answers(subject: Subject, case: Case) -> Verdict:
     run = own_run(subject, case)

@@ -526,7 +526,8 @@ def _check_get(kademlia: type[Any], case: Case) -> list[Finding]:
         ),
         ask(
             "what it keeps itself it need not look for", mine == [DATA] and not asked,
-            "one Ended, and no message", f"{_describe_reports(mine)}; {len(asked)} messages",
+            "one Ended, and no message",
+            f"{_describe_reports(mine)}; {len(asked)} messages",
             "look into self.values first",
         ),
     ]  # fmt: skip
@@ -888,7 +889,8 @@ def own_run(subject: Subject, case: Case) -> Run:
 
 @check(
     "5.1", "you can read your own run", points=10, kind="question",
-    names=("answer_1", "answer_2", "answer_3", "answer_4", *KADEMLIA_DEPS), needs=("3.1",),
+    names=("answer_1", "answer_2", "answer_3", "answer_4", *KADEMLIA_DEPS),
+    needs=("3.1",),
 )  # fmt: skip
 def own_run_answers(subject: Subject, case: Case) -> Verdict:
     run, acts = own_run(subject, case), range(OWN_LOOKUPS)

@@ -12,7 +12,8 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse import keeper, wire
 from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
 
 from p2pkit.classroom.labs.lab7_sybil_eclipse.scenarios import (  # isort: skip
-    NETS, PUBLISHES_S, READS_S, Accomplice, ContactForger, Mute, NetAndHost, Town, bound_id,
+    NETS, PUBLISHES_S, READS_S, Accomplice, ContactForger, Mute, NetAndHost, Town,
+    bound_id,
     contact_at, count_sent_by, free_nets, honest_network, read_scenario, reads_overlay,
     read_successes, trusted, value_for, with_aim_calls, with_attacker, with_chosen_ids,
     with_one_net, with_sleepers,
@@ -877,8 +878,8 @@ PUBLISH_AT_S, READ_AT_S = 2.5, 4.0
 
 
 @check(
-    "7.1", "The same seed gives the same run", points=4, kind="lossy", names=GUARDED_DEPS,
-    needs=("3.1",), small=16,
+    "7.1", "The same seed gives the same run", points=4, kind="lossy",
+    names=GUARDED_DEPS, needs=("3.1",), small=16,
 )  # fmt: skip
 def is_deterministic(subject: Subject, case: Case) -> Verdict:
     guarded, config = subject.protocol("Guarded", SPEC), config_of(case)
@@ -894,7 +895,8 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     run = play_whole(guarded, scenario)
     works = ask(
         "reads succeed, so that there is something to compare",
-        sum(read_successes(run, town.value)) > READS / 2, f"more than half of {READS} reads",
+        sum(read_successes(run, town.value)) > READS / 2,
+        f"more than half of {READS} reads",
         f"{sum(read_successes(run, town.value))} reads",
         "does a read succeed without an attack?",
         0.0,  # a precondition; it earns no points

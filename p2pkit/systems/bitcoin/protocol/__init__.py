@@ -8,7 +8,7 @@ Read in this order:
 - Adding blocks: ``mempool``, ``mining``.
 - Propagation: ``messages``, ``peers``, ``download``, ``upload``, ``relay``,
   ``compact``, ``joining``. ``node`` combines all of these.
-- For reference: ``config``, ``crypto``, ``encoding``, ``handover``, ``wire``.
+- For reference: ``config``, ``crypto``, ``encoding``, ``delivery``, ``wire``.
 """
 
 from p2pkit.systems.bitcoin.protocol.block import GENESIS, Block, Header

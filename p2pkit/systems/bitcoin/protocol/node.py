@@ -15,9 +15,9 @@ from p2pkit.systems.bitcoin.protocol.block import Block
 from p2pkit.systems.bitcoin.protocol.chain import Chain
 from p2pkit.systems.bitcoin.protocol.compact import CompactRelay
 from p2pkit.systems.bitcoin.protocol.config import BitcoinConfig, Tip
+from p2pkit.systems.bitcoin.protocol.delivery import DeliveryTracker
 from p2pkit.systems.bitcoin.protocol.download import Download
 from p2pkit.systems.bitcoin.protocol.encoding import Reader, to_hex
-from p2pkit.systems.bitcoin.protocol.handover import DeliveryTracker
 from p2pkit.systems.bitcoin.protocol.joining import Joining
 from p2pkit.systems.bitcoin.protocol.mempool import Mempool
 from p2pkit.systems.bitcoin.protocol.mining import Miner

@@ -214,7 +214,8 @@ def open_store(metainfo: Metainfo, folder: Path) -> FileStore:
         return FileStore(metainfo.files, whole)
     name = metainfo.name + PART_SUFFIX
     if len(name.encode()) > MAX_NAME_BYTES:
-        name = f"{shortened(metainfo.name, 200)}.{metainfo.infohash.hex()[:8]}{PART_SUFFIX}"
+        name = f"{shortened(metainfo.name, 200)}.{metainfo.infohash.hex()[:8]}"
+        name += PART_SUFFIX
     return FileStore(metainfo.files, folder / name, is_part=True)
 
 

@@ -125,7 +125,7 @@ class Announcer:
         """Announce the torrent; return the delay until the next, or 0 on failure."""
         was_complete, replies, errors = self.peer.complete.done, [], []
         self._idle.clear()
-        for name in self.peer.metadata.link.names:
+        for name in self.peer.metadata.magnet.names:
             try:
                 async with asyncio.timeout(web_client.TIMEOUT_S):
                     replies.append(await self._request(name, event))
@@ -273,7 +273,7 @@ async def _keep_searching(node: NetNode, dht: Kademlia, joined: Operation[int]) 
         await run(joined, web_client.TIMEOUT_S)
     while not peer.is_private:  # a magnet link's torrent may turn out to be private
         stored = 0
-        for name in peer.metadata.link.names:
+        for name in peer.metadata.magnet.names:
             infohash = Id(int.from_bytes(name, "big"))
             with suppress(P2PError):  # the routing table is still empty
                 peer.meet(await run(dht.get_peers(infohash), web_client.TIMEOUT_S))

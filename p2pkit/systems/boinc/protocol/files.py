@@ -57,7 +57,8 @@ class Files:
             _file_info(url, unit.name, unit.input),
             element(
                 "workunit", _file_ref(unit.name, "in"), name=unit.name,
-                app_name=unit.batch, rsc_fpops_est=self.config.gflop * 1e9, **RESOURCE_BOUNDS,
+                app_name=unit.batch, rsc_fpops_est=self.config.gflop * 1e9,
+                **RESOURCE_BOUNDS,
             ),
             element(
                 "file_info", element("xml_signature", self._certificate(task) + "\n"),
