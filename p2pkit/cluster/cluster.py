@@ -527,20 +527,23 @@ class Cluster:
             if why:
                 reason = f"cannot rewind to {at_s:g} s: {why}"
                 raise ClusterError(reason)
+            # Read these now: the replay gives every object that a call returned the
+            # replica's attributes, and `wait_ready` returns this cluster.
+            options, finalizer = self._options, self._finalizer
             replica: Any = copy.copy(self)
             replica.journal = Journal(self.journal.arguments)
             replica._run, replica._state = None, "not started"
             replica._is_topology_checked = True
             replica._options = msgspec.structs.replace(
-                self._options, folder=None, progress="none"
+                options, folder=None, progress="none"
             )
             replay(self, replica.start(), at_s, keep)
-            finalizers: list[Any] = [self._finalizer, replica._finalizer]
+            finalizers: list[Any] = [finalizer, replica._finalizer]
             for one in finalizers:
                 one.detach()
-            replica._options = self._options
+            replica._options = options
             replica._finalizer = weakref.finalize(
-                self, shut_down, replica._run, None, self._options.folder, os.getpid()
+                self, shut_down, replica._run, None, options.folder, os.getpid()
             )
             self.__dict__ = replica.__dict__  # replayed objects refer to the replica
             old.close()
@@ -826,7 +829,11 @@ class Cluster:
         recovery, run = recovery_of(self.protocol_class), self.run
         if recovery is not None and not in_place:
             alive = [s.index for s in run.records if s.state == "alive"]
-            replay(recovery([one.data for one in disks]), alive, self.call_many)
+            try:
+                replay(recovery([one.data for one in disks]), alive, self.call_many)
+            except msgspec.DecodeError as error:
+                reason = f"a disk in {folder} is damaged ({error}): use another backup"
+                raise ClusterError(reason) from error
             return
         for disk in disks:
             seat = run.by_name.get(disk.node)

@@ -40,7 +40,6 @@ from p2pkit.core import (
     parse_address,
     topologies,
 )
-from p2pkit.core.events import canonical
 from p2pkit.faults import Link, Rule
 from p2pkit.observe import Snapshot, Trace
 from p2pkit.observe.history import Call
@@ -555,6 +554,8 @@ def write_run_start(folder: Path, task: HostConfig, facts: dict[str, Any]) -> No
     }
     with _writing_to(folder):
         folder.mkdir(parents=True, exist_ok=True)
+        for name in ("trace.msgpack", "end.msgpack"):  # those of an earlier run
+            (folder / name).unlink(missing_ok=True)
         (folder / "run.json").write_text(json.dumps(note, indent=2) + "\n")
 
 
@@ -567,9 +568,7 @@ def write_run_end(
 ) -> None:
     """Write the final state, the trace (``trace.msgpack``) and the hosts' log."""
     with _writing_to(folder):
-        save_final(folder, snapshot, calls)
-        with (folder / "trace.msgpack").open("wb") as file:
-            file.writelines(canonical(record) for record in trace)
+        save_final(folder, trace, snapshot, calls)
         if log is not None and log.exists():
             shutil.copyfile(log, folder / "hosts.log")
 

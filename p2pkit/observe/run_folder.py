@@ -3,50 +3,33 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
-from importlib import import_module
+import sys
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from p2pkit.core import (
-    ClusterError,
-    Contact,
-    Counters,
-    Edge,
-    Event,
-    Joined,
-    Record,
-    Tally,
-)
-from p2pkit.core.events import Step, Trace, canonical, decode_big_int
-from p2pkit.observe.calls import Call, shown
+from p2pkit.core import ClusterError, Counters, Event, Record
+from p2pkit.core.driver import infrequent_gc
+from p2pkit.core.events import Trace
+from p2pkit.observe._old_runs import OldReader, decode, split_records
+from p2pkit.observe._stored_values import Unread as Unread
+from p2pkit.observe._stored_values import dump, has_unread, load
+from p2pkit.observe.calls import Call
 from p2pkit.observe.snapshot import NodeSnapshot, Snapshot
+from p2pkit.protocols.registry import named
 
 if TYPE_CHECKING:
     import networkx as nx
 
-T = TypeVar("T")
-
-FORMAT = 3
+FORMAT = 4
 """Version of run folders. 1 has no overlay, no calls and no version number; 2 has no
-sequence numbers in its calls, and abbreviates long values."""
+sequence numbers in its calls, and abbreviates long values; up to 3, values have neither
+qualified type names nor field names."""
 
 MAX_FILE_BYTES, MAX_META_BYTES = 256 << 20, 16 << 20
 """Maximum size of a stored trace or final state, and of ``run.json``."""
-
-STORED_STRUCTS: tuple[type[msgspec.Struct], ...] = (
-    Call, Contact, Counters, Edge, NodeSnapshot, Record, Snapshot, Step, Tally,
-)  # fmt: skip
-
-
-class Unread(Event, frozen=True):
-    """A stored event whose class no longer exists or has changed."""
-
-    kind: str
-    fields: tuple[Any, ...]
 
 
 class StoredHistory(tuple[Call, ...]):
@@ -60,6 +43,9 @@ class Kept:
 
     It can replace a cluster wherever that is only read: in ``watch`` and ``still``, in
     checks of histories, in oracles that call no node, and in plots.
+
+    Classes are found among registered protocols and imported modules, so import your
+    own first. A value of any other class is `Unread`.
 
     Parameters
     ----------
@@ -100,6 +86,7 @@ class Kept:
             reason = f"cannot open the run in {path}: its files are damaged ({error!r})"
             raise ClusterError(reason) from error
 
+    @infrequent_gc()
     def _load(self, path: Path, max_bytes: int) -> None:
         about = _read(path / "run.json", min(max_bytes, MAX_META_BYTES))
         self.about: dict[str, Any] = json.loads(about)
@@ -107,17 +94,39 @@ class Kept:
         if version > FORMAT:
             reason = f"{path} was kept by a newer p2pkit: upgrade to open it"
             raise ClusterError(reason)
-        end: list[Any] = [None, []]
-        if version > 1:
-            end = _decode(_read(path / "end.msgpack", max_bytes))
-        records = _records(_read(path / "trace.msgpack", max_bytes))
-        kinds = _struct_classes(self.about["protocol"])
+        # Not for its class alone: this also imports the protocol's events.
+        protocol = named(self.about["protocol"])
+        trace = _read(path / "trace.msgpack", max_bytes)
+        end = _read(path / "end.msgpack", max_bytes) if version > 1 else b""
+        if version == FORMAT:
+            let_go, records = _loaded(trace, "trace.msgpack")
+            self._snapshot, calls, incomplete = _loaded(end, "end.msgpack")
+        else:
+            module, _, name = self.about["protocol"].rpartition(".")
+            home = getattr(sys.modules.get(module), "__dict__", {})
+            protocol = protocol or home.get(name)
+            if self.about.get("routers"):
+                named("turn")  # the events of NAT traversal
+            old = OldReader(version, protocol, module)
+            let_go, records = 0, [old.read(one, Record) for one in split_records(trace)]
+            snapshot, calls, *rest = decode(end) if end else (None, [])
+            self._snapshot, incomplete = old.read(snapshot, Snapshot), "".join(rest)
+            calls = [old.read(one, Call) for one in calls]
+        if not (
+            all(type(x) is Record and isinstance(x.event, Event) for x in records)
+            and all(type(one) is Call for one in calls)
+            and isinstance(self._snapshot, Snapshot | None)
+        ):
+            reason = "a record, a call or the overlay is of another type"
+            raise TypeError(reason)
         self.trace = Trace(limit=max(1, len(records)))
         for one in records:
-            self.trace.append(_rebuilt(one, kinds))
-        self._snapshot, calls = (_rebuilt(one, kinds) for one in end[:2])
+            self.trace.append(one)
+        self.trace.let_go = let_go
         self.history = StoredHistory(calls)
-        self.history.incomplete = "".join(end[2:])
+        lost = next((one.verb for one in calls if has_unread(one)), None)
+        unread = lost and f"the values of {lost}() could not be stored or read"
+        self.history.incomplete = incomplete or unread or ""
 
     @property
     def seed(self) -> int:
@@ -155,7 +164,7 @@ class Kept:
         return self.snapshot().alive
 
     def __len__(self) -> int:
-        return int(self.about["nodes"])
+        return len(self._snapshot.nodes) if self._snapshot else int(self.about["nodes"])
 
     def __getitem__(self, index: int) -> NodeSnapshot:
         return self.snapshot().nodes[index]
@@ -168,31 +177,13 @@ class Kept:
         return f"<Kept run of {len(self)} {protocol} nodes, seed {self.seed}>"
 
 
-def save_final(folder: Path, snapshot: Snapshot | None, calls: Iterable[Call]) -> None:
-    """Write the final snapshot and the call history that `Kept` loads."""
-    nodes = (
-        [_serializable(one, details=None) for one in snapshot.nodes] if snapshot else []
-    )
-    end = snapshot and Snapshot(snapshot.at_s, tuple(nodes))
-    stored, incomplete = list[Call](), getattr(calls, "incomplete", "")
-    for call in calls:
-        stored.append(_serializable(call, args=(), result=shown(call.result)))
-        if stored[-1] is not call:
-            incomplete = f"the values of {call.verb}() could not be stored"
-    (folder / "end.msgpack").write_bytes(canonical([end, stored, incomplete]))
-
-
-def _serializable(value: T, **otherwise: Any) -> T:
-    """Return a struct, with the `otherwise` fields replaced if it is unserializable."""
-    try:
-        canonical(value)
-    except TypeError:
-        return msgspec.structs.replace(value, **otherwise)  # type: ignore[type-var]
-    return value
-
-
-_RECORD_PREFIX = canonical(Record(0.0, "", Joined(0)))[:9]
-"""The bytes that every encoded record starts with, up to its timestamp."""
+def save_final(
+    folder: Path, trace: Trace, snapshot: Snapshot | None, calls: Iterable[Call]
+) -> None:
+    """Write the trace, the final snapshot and the call history that `Kept` loads."""
+    end = snapshot, tuple(calls), getattr(calls, "incomplete", "")
+    (folder / "end.msgpack").write_bytes(dump(end))
+    (folder / "trace.msgpack").write_bytes(dump((trace.let_go, tuple(trace))))
 
 
 def _read(path: Path, max_bytes: int) -> bytes:
@@ -200,62 +191,15 @@ def _read(path: Path, max_bytes: int) -> bytes:
         hint = "; pass a larger max_bytes= to open it" * (path.suffix != ".json")
         reason = f"{path} has {size:,} bytes, and the limit is {max_bytes:,}{hint}"
         raise ClusterError(reason)
+    if not path.is_file():  # reading a pipe could block forever
+        reason = f"{path.name} is not a regular file"
+        raise ValueError(reason)
     return path.read_bytes()
 
 
-def _records(data: bytes) -> list[Any]:
-    """Decode the concatenated msgpack values of a trace.
-
-    They are decoded as one array. Its length is at most the number of record prefixes,
-    which a payload may contain too, and is found by bisection.
-    """
-    low = 0
-    count = high = data.count(_RECORD_PREFIX)
-    while low <= high:
-        array = b"\xdd" + count.to_bytes(4, "big") + data
-        try:
-            msgspec.msgpack.decode(array, type=msgspec.Raw)  # checks, builds nothing
-        except msgspec.DecodeError as error:
-            is_short = "trailing" in str(error)
-            low, high = (count + 1, high) if is_short else (low, count - 1)
-            count = (low + high) // 2
-        else:
-            found: list[Any] = _decode(array)
-            return found
-    message = "trace.msgpack is truncated or damaged"
-    raise ValueError(message)
-
-
-def _decode(data: bytes) -> Any:
-    return msgspec.msgpack.decode(data, ext_hook=decode_big_int, strict=False)
-
-
-def _struct_classes(protocol: str) -> dict[str, type[msgspec.Struct]]:
-    """Return the struct classes that stored values may belong to, by name."""
-    module, _, name = protocol.rpartition(".")
-    with suppress(ImportError):  # its events then load as `Unread`
-        import_module(module)
-    with suppress(ImportError, AttributeError):
-        getattr(import_module("p2pkit.protocols"), name)  # in case it has moved
-    events = list[type[msgspec.Struct]]([Event])
-    for one in events:
-        events += one.__subclasses__()
-    return {one.__name__: one for one in (*events, *STORED_STRUCTS)}
-
-
-def _rebuilt(value: Any, kinds: Mapping[str, type[msgspec.Struct]]) -> Any:
-    """Decode what `canonical` wrote; an event that cannot be rebuilt is `Unread`."""
-    if isinstance(value, dict):
-        return {key: _rebuilt(one, kinds) for key, one in value.items()}
-    if not isinstance(value, list):
-        return value
-    kind = kinds.get(value[0]) if value and isinstance(value[0], str) else None
-    if kind is None:
-        return tuple(_rebuilt(one, kinds) for one in value)
-    fields = [_rebuilt(one, kinds) for one in value[1:]]
-    if kind is Record and not isinstance(fields[2], Event):
-        fields[2] = Unread(fields[2][0], fields[2][1:])
+def _loaded(data: bytes, name: str) -> Any:
     try:
-        return kind(*fields)
-    except TypeError:
-        return Unread(value[0], tuple(fields))
+        return load(data)
+    except msgspec.DecodeError as error:
+        reason = f"{name} is truncated or damaged"
+        raise ValueError(reason) from error

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
 
 from p2pkit import Cluster, check
+from p2pkit.cluster.scenes import start_scene
 from p2pkit.core import ClusterError, Finished, Joined, Record
 from p2pkit.core.events import canonical
 from p2pkit.observe import Kept
+from p2pkit.observe._old_runs import _RECORD_PREFIX, split_records
 from p2pkit.observe.history import Register, linearizable
-from p2pkit.observe.run_folder import _RECORD_PREFIX, Unread, _records
-from p2pkit.protocols import Kademlia
+from p2pkit.observe.run_folder import Unread, save_final
+from p2pkit.protocols import PROTOCOLS, Kademlia
 from p2pkit.view import still
 from tests.harness.quorum import Quorum
 
@@ -92,6 +95,74 @@ def test_a_payload_that_looks_like_records_is_kept_whole():
         Record(float(n), "n0", Unread("x", (_RECORD_PREFIX * n,))) for n in range(9)
     ]
 
-    found = _records(b"".join(map(canonical, records)))
+    found = split_records(b"".join(map(canonical, records)))
 
     assert [one[3][2] for one in found] == [[_RECORD_PREFIX * n] for n in range(9)]
+
+
+@pytest.mark.parametrize("rewinds", [1, 2])
+def test_a_rewound_run_is_stored_without_the_undone_branch(tmp_path, rewinds):
+    with Cluster(
+        Kademlia, 4, carrier="virtual", seed=7, run_folder=tmp_path
+    ) as cluster:
+        key = cluster.wait_ready()[0].put(b"hello")
+        cluster.advance(1)
+        moment_s = cluster.now()
+        for _ in range(rewinds):
+            cluster[1].put(b"undone")
+            cluster.kill(3)
+            cluster.rewind(moment_s)
+        cluster[3].get(key)
+        cluster.add(1)
+
+    kept = Kept(tmp_path)
+
+    assert len(kept) == len(kept.alive) == 5
+    assert [one.verb for one in kept.history] == ["put", "get"]
+    assert list(kept.trace) == list(cluster.trace)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", PROTOCOLS)
+def test_a_folder_of_every_protocol_returns_its_run(tmp_path, name):
+    with start_scene(name, carrier="virtual") as cluster:
+        cluster.advance(6)
+        run = cluster.trace, cluster.snapshot(details=True), cluster.history
+        save_final(tmp_path, *run)
+        live = list(run[0]), run[1], list(run[2])
+    (tmp_path / "run.json").write_text('{"format": 4, "protocol": "unknown.Class"}')
+
+    kept = Kept(tmp_path)
+
+    assert (list(kept.trace), kept.snapshot(), list(kept.history)) == live
+
+
+@pytest.mark.parametrize("name", ["chord", "kademlia", "rumor"])
+def test_a_run_is_at_most_a_fifth_larger_than_in_format_3(tmp_path, name):
+    kind = PROTOCOLS[name]
+    with Cluster(kind, 8, carrier="virtual", seed=1, run_folder=tmp_path) as cluster:
+        before = canonical(
+            [cluster.wait_ready().snapshot(details=False), *cluster.trace]
+        )
+
+    size = sum(one.stat().st_size for one in tmp_path.glob("*.msgpack"))
+
+    assert size <= 1.2 * len(before)
+
+
+def test_a_reused_folder_does_not_show_the_earlier_run(tmp_path):
+    with Cluster(Kademlia, 2, carrier="virtual", run_folder=tmp_path):
+        pass
+
+    with (
+        Cluster(Quorum, 3, carrier="virtual", run_folder=tmp_path),
+        pytest.raises(ClusterError, match="holds no run that has ended"),
+    ):
+        Kept(tmp_path)
+
+
+def test_a_pipe_in_place_of_a_file_is_refused(tmp_path):
+    os.mkfifo(tmp_path / "run.json")
+
+    with pytest.raises(ClusterError, match="not a regular file"):
+        Kept(tmp_path)

@@ -1,0 +1,199 @@
+"""The values in run folders of formats 1 to 3, which `canonical` wrote.
+
+There a struct is an array of its bare class name and its fields, just like a list that
+starts with a string. Type annotations tell the two apart; without one, what could be
+either is `Unread`. A collection without an annotation is read as a tuple.
+"""
+
+from __future__ import annotations
+
+import sys
+from enum import Enum
+from functools import cache
+from inspect import getattr_static, isfunction, signature
+from types import NoneType, UnionType
+from typing import Any, Union, get_args, get_origin, get_type_hints
+
+import msgspec
+
+from p2pkit.core import Delivered, Event, Joined, Operation, Record
+from p2pkit.core.events import canonical, decode_big_int
+from p2pkit.observe._stored_values import (
+    COLLECTIONS,
+    Unread,
+    build,
+    field_names,
+    subclasses,
+)
+from p2pkit.observe.calls import Call
+from p2pkit.protocols.registry import package_of
+
+_RECORD_PREFIX = canonical(Record(0.0, "", Joined(0)))[:9]
+"""The bytes that every encoded record starts with, up to its timestamp."""
+
+_SCALARS = (NoneType, bool, int, float, str, bytes)
+
+_GROWN = {
+    ("Call", 7), ("Crashed", 2), ("File", 4), ("Magnet", 6), ("Metainfo", 11),
+    ("NodeSnapshot", 7), ("Updated", 2),
+}  # fmt: skip
+"""Our structs that have gained fields at the end, with their earlier field counts."""
+
+
+def decode(data: bytes) -> Any:
+    """Decode msgpack, with integers of any size."""
+    return msgspec.msgpack.decode(data, ext_hook=decode_big_int)
+
+
+def split_records(data: bytes) -> list[Any]:
+    """Decode the concatenated msgpack values of a trace.
+
+    They are decoded as one array. Its length is at most the number of record prefixes,
+    which a payload may contain too, and is found by bisection.
+    """
+    low = 0
+    count = high = data.count(_RECORD_PREFIX)
+    while low <= high:
+        array = b"\xdd" + count.to_bytes(4, "big") + data
+        try:
+            msgspec.msgpack.decode(array, type=msgspec.Raw)  # checks, builds nothing
+        except msgspec.DecodeError as error:
+            is_short = "trailing" in str(error)
+            low, high = (count + 1, high) if is_short else (low, count - 1)
+            count = (low + high) // 2
+        else:
+            found: list[Any] = decode(array)
+            return found
+    message = "trace.msgpack is truncated or damaged"
+    raise ValueError(message)
+
+
+class OldReader:
+    """Revives the values of one run; `protocol` is None if its class is unknown."""
+
+    def __init__(self, version: int, protocol: Any, module: str) -> None:
+        self._version, self._protocol = version, protocol
+        homes = {module, *(one.__module__ for one in getattr(protocol, "__mro__", ()))}
+        homes |= {"p2pkit.core.events", "p2pkit.core.addresses"}
+        packages = set(map(package_of, homes)) - {None}
+        seen = [vars(sys.modules[one]) for one in homes if one in sys.modules]
+        used = {id(one) for names in seen for one in names.values()}
+        self._own: dict[str, list[Any]] = {}  # structs that the protocol's code sees
+        self._others: dict[str, list[Any]] = {}  # events of attackers, NATs, parts
+        for kind in subclasses(msgspec.Struct):
+            home = sys.modules.get(kind.__module__)
+            if getattr(home, "__dict__", {}).get(kind.__qualname__, kind) is not kind:
+                continue  # defined again since
+            is_near = kind.__module__ in homes or {id(kind), id(home)} & used
+            if is_near or package_of(kind.__module__) in packages:
+                self._own.setdefault(kind.__name__, []).append(kind)
+            elif protocol is not None and issubclass(kind, Event):
+                self._others.setdefault(kind.__name__, []).append(kind)
+
+    def read(self, value: Any, hint: Any = Any) -> Any:
+        """Return a decoded value as the type that `hint` names, if it fits."""
+        if type(value) is hint and hint in _SCALARS:
+            return value
+        fitting = [one for one in _choices(hint) if _fits(value, one)]
+        hint = fitting[0] if len(fitting) == 1 else Any
+        kind, args = get_origin(hint) or hint, get_args(hint)
+        if _is_a(kind, Enum):
+            return build(kind, kind.__name__, ["value"], [self.read(value)])
+        if isinstance(value, dict):
+            if names := _is_a(kind, object) and field_names(kind):  # a dataclass
+                return self._made(kind, names, [value.get(one) for one in names])
+            keys, items = args if len(args) == 2 else (Any, Any)
+            return {self.read(k, keys): self.read(x, items) for k, x in value.items()}
+        if not isinstance(value, (list, tuple)):
+            return value
+        if _is_a(kind, msgspec.Struct):
+            return self._struct(value, kind)
+        if _is_a(kind, tuple) and (names := field_names(kind)):
+            return self._made(kind, names, value)
+        name = value[0] if kind is Any and value and isinstance(value[0], str) else ""
+        if any(self._layout(value, one) for one in self._own.get(name, ())):
+            return self._unread(value)
+        if kind is not tuple or ... in args or len(args) != len(value):
+            args = (args[:1] if kind is not tuple or ... in args else ()) or (Any,)
+            args *= len(value)
+        return (kind if kind in COLLECTIONS else tuple)(map(self.read, value, args))
+
+    def _struct(self, value: Any, base: Any) -> Any:
+        kinds = [base] if base.__name__ == value[0] else []
+        for table in (self._own, self._others):
+            kinds = kinds or [x for x in table.get(value[0], ()) if issubclass(x, base)]
+        found = [(one, names) for one in kinds if (names := self._layout(value, one))]
+        if len(found) != 1:
+            return self._unread(value)
+        kind, (_, *names) = found[0]
+        return self._made(kind, names, value[1:])
+
+    def _layout(self, value: Any, kind: Any) -> tuple[str, ...]:
+        """Return the class name and stored fields; empty if `value` is no `kind`."""
+        names, is_ours = kind.__struct_fields__, kind.__module__.startswith("p2pkit.")
+        if self._version == 1 and issubclass(kind, Delivered):
+            names = ("topic", "what", "sender", "hops", *names[4:])
+        if is_ours and (value[0], len(value) - 1) in _GROWN:
+            names = names[: len(value) - 1]
+        fits = len(names) == len(value) - 1 and all(
+            any(_fits(one, hint) for hint in _choices(_hints(kind).get(name, Any)))
+            for name, one in zip(names, value[1:], strict=True)
+            if is_ours  # nothing enforces the annotations of a user's class
+        )
+        return (value[0], *names) if fits else ()
+
+    def _made(self, kind: Any, names: Any, items: Any) -> Any:
+        hints = _hints(kind)
+        if kind is Call:
+            hints = hints | _call_hints(self._protocol, items[1], len(items[2]))
+        items = list(map(self.read, items, [hints.get(one, Any) for one in names]))
+        return build(kind, kind.__name__, names, items)
+
+    def _unread(self, value: Any) -> Unread:
+        return Unread(value[0], tuple(map(self.read, value[1:])))
+
+
+def _is_a(kind: Any, base: type) -> bool:
+    return kind is not Any and isinstance(kind, type) and issubclass(kind, base)
+
+
+@cache
+def _choices(hint: Any) -> tuple[Any, ...]:
+    return get_args(hint) if get_origin(hint) in (Union, UnionType) else (hint,)
+
+
+def _fits(value: Any, hint: Any) -> bool:
+    """Return whether a type could have been stored as `value`, ignoring its items."""
+    if type(value) is hint:
+        return True
+    kind, is_array = get_origin(hint) or hint, isinstance(value, (list, tuple))
+    if kind in _SCALARS:
+        return isinstance(value, (int, float) if kind is float else kind)
+    if _is_a(kind, msgspec.Struct):
+        return is_array and bool(value) and isinstance(value[0], str)
+    if _is_a(kind, object) and not _is_a(kind, Enum) and (names := field_names(kind)):
+        is_map = isinstance(value, dict) and set(value) == set(names)
+        return is_array and len(value) == len(names) if _is_a(kind, tuple) else is_map
+    return is_array or kind not in COLLECTIONS
+
+
+@cache
+def _hints(owner: Any) -> dict[str, Any]:
+    try:
+        return get_type_hints(owner)
+    except (NameError, TypeError, AttributeError, SyntaxError):  # for checkers only
+        return {}
+
+
+def _call_hints(protocol: Any, verb: str, count: int) -> dict[str, Any]:
+    """Return the types of a call's arguments and result, as its method declares."""
+    method = getattr_static(protocol, verb, None)
+    if not isfunction(method):
+        return {}
+    hints, names = _hints(method), list(signature(method).parameters)[1 : count + 1]
+    result = hints.get("return", Any)
+    for base in (result, *getattr(result, "__orig_bases__", ())):
+        if get_origin(base) is Operation:
+            (result,) = get_args(base)
+    args: Any = tuple(hints.get(one, Any) for one in names)
+    return {"args": tuple[args], "result": result}

@@ -1,0 +1,223 @@
+"""The encoding of values in run folders, since format 4.
+
+A file is the msgpack array ``[types, numbers, value]``. Each type is ``[module,
+qualified name, field names]``, and an array that starts with ``-1 - n`` holds a value
+of type ``n``, counting from the first of `_COMMON`. Any other array is a tuple. Ids and
+integers beyond 64 bits recur, so they are indexes into `numbers`, which holds their
+signed big-endian bytes.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import fields, is_dataclass
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from functools import cache
+from typing import Any
+from uuid import UUID
+
+import msgspec
+
+from p2pkit._aliases import resolve
+from p2pkit.core import Event, Id, brief
+from p2pkit.protocols.registry import named
+
+MAX_DEPTH = 100
+"""Maximum nesting of a stored value, so that Python's stack suffices to read it."""
+
+MAX_SHARED_BYTES = 64
+"""Longer integers are stored in place, so that reading takes linear time."""
+
+COLLECTIONS = (tuple, list, set, frozenset)
+_AS_TEXT = (date, datetime, time, timedelta, Decimal, UUID)
+_COMMON = [("builtins", one.__name__, ()) for one in (*COLLECTIONS, int)] + [
+    (f"p2pkit.{module}", name, tuple(names.split()))
+    for module, name, names in (
+        ("core.events", "Record", "at_s node event"),
+        ("core.addresses", "Id", ""),
+        ("core.addresses", "Contact", "id address"),
+        ("core.addresses", "Edge", "kind to"),
+        ("core.driver", "Tally", "messages payload_bytes"),
+        ("core.driver", "Counters", "sent received rejected dropped events"),
+        ("observe.snapshot", "Snapshot", "at_s nodes"),
+        ("observe.snapshot", "NodeSnapshot",
+         "name id address state edges counters details is_attacker"),
+        ("observe.calls", "Call",
+         "node verb args began_s ended_s outcome result began_seq ended_seq"),
+    )
+]  # fmt: skip
+"""Types that files do not list. This is part of the format: never change it."""
+
+
+class Unread(Event, frozen=True):
+    """A stored value whose class is not imported, has changed or is ambiguous.
+
+    A value that could not be stored has its abbreviated ``repr`` as the only field.
+    """
+
+    kind: str
+    fields: tuple[Any, ...]
+
+
+def field_names(kind: Any) -> tuple[str, ...] | None:
+    """Return the fields of a struct, named tuple, dataclass or enum; else None."""
+    if issubclass(kind, msgspec.Struct):
+        return tuple(kind.__struct_fields__)
+    if issubclass(kind, Enum) or kind in _AS_TEXT:
+        return ("value",)
+    if is_dataclass(kind):
+        return tuple(one.name for one in fields(kind))
+    return getattr(kind, "_fields", None) if issubclass(kind, tuple) else None
+
+
+def dump(whole: Any) -> bytes:
+    """Encode a value; a part that is not data is stored as `Unread`."""
+    types = {one: number for number, one in enumerate(_COMMON)}
+    numbers: dict[bytes, int] = {}
+    parents: set[int] = set()
+
+    @cache
+    def layout(kind: type) -> tuple[int, tuple[str, ...] | None]:
+        names = field_names(kind)
+        if names is None and kind not in (int, Id):
+            kind = next((one for one in COLLECTIONS if issubclass(kind, one)), tuple)
+        key = kind.__module__, kind.__qualname__, names or ()
+        return ~types.setdefault(key, len(types)), names
+
+    def plain(value: Any) -> Any:
+        if value is None or type(value) in (bool, float, bytes):
+            return value
+        if type(value) is int and -(2**63) <= value < 2**64:
+            return value
+        if type(value) in (int, Id):
+            data = value.to_bytes(value.bit_length() // 8 + 1, signed=True)
+            is_shared = len(data) <= MAX_SHARED_BYTES
+            item = numbers.setdefault(data, len(numbers)) if is_shared else data
+            return layout(type(value))[0], item
+        if id(value) not in parents and len(parents) < MAX_DEPTH:
+            parents.add(id(value))
+            try:
+                with suppress(TypeError, AttributeError, UnicodeError):
+                    return compound(value)
+            finally:
+                parents.remove(id(value))
+        text = brief(value).encode(errors="replace").decode()
+        return layout(Unread)[0], type(value).__qualname__, (text,)
+
+    def compound(value: Any) -> Any:
+        tag, names = layout(type(value))
+        if type(value) in _AS_TEXT:
+            return tag, msgspec.to_builtins(value)
+        if names is not None:
+            return tag, *[plain(getattr(value, one)) for one in names]
+        if isinstance(value, str):
+            return value.encode().decode()  # msgpack has no lone surrogates
+        if isinstance(value, dict):
+            return {plain(key): plain(one) for key, one in value.items()}
+        for base in (int, float, bytes):
+            if isinstance(value, (bytearray, bytes) if base is bytes else base):
+                return plain(base(value))
+        if not isinstance(value, COLLECTIONS):
+            raise TypeError(type(value))
+        items = [plain(one) for one in value]
+        if isinstance(value, (set, frozenset)):
+            items.sort(key=msgspec.msgpack.encode)
+        is_bare = isinstance(value, tuple) and not _is_tagged(items)
+        return tuple(items) if is_bare else (tag, *items)
+
+    body = plain(whole)
+    return msgspec.msgpack.encode((list(types)[len(_COMMON) :], list(numbers), body))
+
+
+def _is_tagged(array: Sequence[Any]) -> bool:
+    return bool(array) and type(array[0]) is int and array[0] < 0
+
+
+def load(data: bytes) -> Any:
+    """Decode what `dump` wrote."""
+    listed, numbers, body = msgspec.msgpack.decode(data)
+    if any(len(one) > MAX_SHARED_BYTES for one in numbers):
+        reason = "a shared number is too long"
+        raise msgspec.DecodeError(reason)
+    events = [x for x in subclasses(Event) if "<locals>" in x.__qualname__]
+    types = [
+        (_find(module, name, events), name, names)
+        for module, name, names in (*_COMMON, *listed)
+    ]
+
+    def revive(value: Any) -> Any:
+        if type(value) is dict:
+            return {revive(key): revive(one) for key, one in value.items()}
+        if type(value) not in (list, tuple):
+            return value
+        if not _is_tagged(value):
+            return tuple(map(revive, value))
+        kind, name, names = types[~value[0]]
+        if kind in (int, Id):
+            item = numbers[value[1]] if type(value[1]) is int else value[1]
+            return kind.from_bytes(item, signed=True)
+        return build(kind, name, names, tuple(map(revive, value[1:])))
+
+    return revive(body)
+
+
+def has_unread(value: Any) -> bool:
+    """Return whether a loaded value is or contains an `Unread`."""
+    if value is None or type(value) in (int, Id, float, str, bytes, *_AS_TEXT):
+        return False
+    if isinstance(value, (dict, *COLLECTIONS)):
+        return any(map(has_unread, value.items() if type(value) is dict else value))
+    parts = (getattr(value, one) for one in field_names(type(value)) or ())
+    return type(value) is Unread or any(map(has_unread, parts))
+
+
+def build(kind: Any, name: str, names: Sequence[str], items: Sequence[Any]) -> Any:
+    """Return the instance of a data class that has these fields, or else `Unread`."""
+    with suppress(Exception):  # a class may reject its fields with any error
+        if kind in COLLECTIONS:
+            return kind(items)
+        values = dict(zip(names, items, strict=True))
+        if issubclass(kind, msgspec.Struct):
+            found = kind(**values)
+            if hasattr(kind, "__post_init__"):  # it must not convert the fields twice
+                for one in values.items():
+                    msgspec.structs.force_setattr(found, *one)
+            return found
+        own = field_names(kind)
+        if own is not None and set(own) == set(names) and not hasattr(kind, "__del__"):
+            if issubclass(kind, Enum) or kind in _AS_TEXT:
+                is_text = kind in _AS_TEXT
+                return msgspec.convert(items[0], kind) if is_text else kind(*items)
+            if issubclass(kind, tuple):
+                return tuple.__new__(kind, map(values.get, own))
+            found = object.__new__(kind)  # a dataclass; its __init__ is not run
+            for one in values.items():
+                object.__setattr__(found, *one)
+            return found
+    return Unread(name, tuple(items))
+
+
+def subclasses(base: type) -> list[Any]:
+    """Return a class and all classes that derive from it."""
+    kinds = [base]
+    for one in kinds:
+        kinds += one.__subclasses__()
+    return list(dict.fromkeys(kinds))
+
+
+def _find(module: str, name: str, local_events: list[type]) -> Any:
+    """Return a class of a registered protocol or an imported module, or else None."""
+    module = resolve(module) if len(module) < 1000 else ""  # its time is quadratic
+    if module and module not in sys.modules:
+        named(f"{module}.{name}")  # imports its package, if that is registered
+    found: Any = sys.modules.get(module)
+    for part in name.split("."):  # not getattr, which may import
+        found = getattr(found, "__dict__", {}).get(part)
+    if isinstance(found, type):
+        return found
+    same = [x for x in local_events if (x.__module__, x.__qualname__) == (module, name)]
+    return same[0] if len(same) == 1 else None

@@ -1,0 +1,160 @@
+"""Values come back from a run folder with their types, or are marked as unread."""
+
+from __future__ import annotations
+
+import json
+import threading
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from decimal import Decimal
+from enum import Enum
+from importlib import import_module
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+import pytest
+
+import p2pkit
+from p2pkit.core import Contact, Delivered, Event, Id, Joined, Operation, Record
+from p2pkit.core.events import canonical
+from p2pkit.observe import Kept
+from p2pkit.observe._stored_values import Unread, dump, load, subclasses
+from p2pkit.observe.calls import Call
+from p2pkit.protocols import rumor
+
+CONTACT = Contact(2**150, ("127.0.0.1", 4000))
+
+
+class Learned(Event, frozen=True):
+    text: str
+
+
+class Doubled(Event, frozen=True):
+    number: int
+
+    def __post_init__(self):
+        msgspec.structs.force_setattr(self, "number", 2 * self.number)
+
+
+class Color(Enum):
+    RED = "red"
+
+
+class Pair(NamedTuple):
+    left: int
+    right: list[int]
+
+
+@dataclass(frozen=True)
+class Box:
+    item: Pair
+
+
+class Mine:
+    def names(self) -> list[str]: ...
+    def closest(self) -> Operation[list[Contact]]: ...
+    def box(self) -> Box | None: ...
+    def anything(self): ...
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        ["Joined", 3], ("Joined", "ann"), Joined(3), (-1, 2), [-1], (), [], {1}, "é",
+        frozenset({(1, 2)}), {2**160: 1, -(2**70): 2, (1, 2): [3], CONTACT: None},
+        Id(5),
+        -(2**600), Color.RED, Box(Pair(1, [2])), Doubled(2),
+        Decimal("1.10"), float("inf"),
+        datetime(2024, 1, 2, tzinfo=UTC), Learned("a"), rumor.Learned(b"a", None, 1),
+    ],
+    ids=repr,
+)  # fmt: skip
+def test_a_value_comes_back_with_its_type(value):
+    found = load(dump(value))
+
+    assert (found, type(found), repr(found)) == (value, type(value), repr(value))
+
+
+@pytest.mark.slow
+def test_every_event_class_comes_back():
+    root = Path(p2pkit.__file__).parent
+    for file in root.rglob("*.py"):
+        if any(f"({base}, " in file.read_text("utf-8") for base in ("Event", "Heard")):
+            import_module(".".join(file.relative_to(root.parent).with_suffix("").parts))
+    kinds = [x for x in subclasses(Event) if x.__module__.startswith("p2pkit.")]
+    events = [kind(**{x: x for x in kind.__struct_fields__}) for kind in kinds]
+
+    assert {Delivered, rumor.Learned} <= set(kinds)
+    assert load(dump(events)) == events
+
+
+def test_fields_are_matched_by_name():
+    def stored(*names):
+        types = [["p2pkit.core.events", "Heard", names]]
+        tag = msgspec.msgpack.decode(dump(Joined(1)))[2][0]
+        return load(msgspec.msgpack.encode([types, [], [tag, 2, b"id", None]]))
+
+    assert stored("hops", "what", "sender") == p2pkit.core.Heard(b"id", None, 2)
+    assert stored("hops", "gone", "sender") == Unread("Heard", (2, b"id", None))
+
+
+def test_only_the_part_that_is_not_data_is_unread():
+    cycle = [1, threading.Lock(), "\ud800"]
+    cycle.append(cycle)
+
+    first, *others = load(dump(cycle))
+
+    assert first == 1
+    assert [one.kind for one in others] == ["lock", "str", "list"]
+
+
+def old_run(folder, protocol, events=(), calls=(), version=3):
+    """Open a folder in an earlier format, where a struct is a list after its name."""
+    about = {"format": version, "protocol": protocol, "seed": 1, "nodes": 1}
+    (folder / "run.json").write_text(json.dumps(about))
+    records = (canonical(Record(0.0, "n00", one)) for one in events)
+    (folder / "trace.msgpack").write_bytes(b"".join(records))
+    (folder / "end.msgpack").write_bytes(canonical([None, calls]))
+    return Kept(folder)
+
+
+@pytest.mark.parametrize(
+    ("protocol", "version", "stored", "event"),
+    [
+        (f"{__name__}.Mine", 3, ["Learned", "a"], Learned("a")),
+        ("p2pkit.protocols.rumor.node.Rumor", 3, ["Learned", b"a", None, 1],
+         rumor.Learned(b"a", None, 1)),
+        ("other.Mine", 3, ["Learned", b"a", None, 1],
+         Unread("Learned", (b"a", None, 1))),
+        ("other.Mine", 3, ["Joined", "ann"], Unread("Joined", ("ann",))),
+        ("p2pkit.protocols.plumtree.node.Plumtree", 1,
+         ["Delivered", "t", b"a", None, 1],
+         Delivered(b"a", None, 1, "t")),
+    ],
+)  # fmt: skip
+def test_an_old_event_gets_the_class_of_its_protocol(
+    tmp_path, protocol, version, stored, event
+):
+    assert (
+        old_run(tmp_path, protocol, [stored], version=version).trace[0].event == event
+    )
+
+
+@pytest.mark.parametrize(
+    ("verb", "result", "found"),
+    [
+        ("names", ["Learned", "ann"], ["Learned", "ann"]),
+        ("closest", [CONTACT], [CONTACT]),
+        ("box", Box(Pair(1, [2])), Box(Pair(1, [2]))),
+        ("anything", ["Joined", "ann"], ("Joined", "ann")),
+        ("anything", ["Joined", 3], Unread("Joined", (3,))),
+    ],
+)
+def test_an_old_result_is_read_by_its_annotation(tmp_path, verb, result, found):
+    call = Call(0, verb, (), 0.0, 1.0, "ok", result)
+
+    history = old_run(tmp_path, f"{__name__}.Mine", calls=[call]).history
+
+    assert history[0].result == found
+    assert bool(history.incomplete) == isinstance(found, Unread)
