@@ -165,6 +165,13 @@ class AsyncioNode(Protocol):
     def restore(self, saved: bytes) -> None:
         """Load the state that `save` returned; called before `start`."""
         for name, data in (msgspec.msgpack.decode(saved) if saved else {}).items():
+            # A backup may come from others, and a file written elsewhere may be run.
+            if not (self.folder / name).resolve().is_relative_to(self.folder.resolve()):
+                reason = (
+                    f"cannot restore {name!r}, which is outside the node's folder: "
+                    "use another backup"
+                )
+                raise LocalProtocolError(reason)
             if data is None:
                 (self.folder / name).mkdir(exist_ok=True)
             elif isinstance(data, str):

@@ -1,0 +1,155 @@
+"""No reader of stored files imports or runs what a file names."""
+
+from __future__ import annotations
+
+import json
+import pickle
+import shutil
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from p2pkit import Cluster
+from p2pkit.aio import AsyncioNode
+from p2pkit.classroom import class_statistics
+from p2pkit.cluster.backup import BackupError, Disk, write_backup
+from p2pkit.core import LabError, P2PError
+from p2pkit.harness import Trial, evidence
+from p2pkit.observe import Kept
+from p2pkit.observe._stored_values import Unread
+from p2pkit.observe.capture import Packets
+from p2pkit.observe.history import Register, linearizable
+from p2pkit.protocols import PROTOCOLS, Kademlia
+from tests.harness.quorum import Quorum
+
+STORED = Path(__file__).parent / "data" / "stored-0.1.0"
+NAMES = pytest.mark.parametrize(
+    "name", ["planted.Thing", "planted:Thing", "planted.py"]
+)
+PICKLE = b"cplanted\nThing\n(tR."
+
+
+@pytest.fixture(autouse=True)
+def marker(tmp_path, monkeypatch):
+    """Plant an importable module, and fail the test if it has run."""
+    ran = tmp_path / "ran"
+    source = f"open({str(ran)!r}, 'w').close()\nclass Thing: pass\n"
+    (tmp_path / "planted.py").write_text(source)
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.chdir(tmp_path)
+    yield ran
+    sys.modules.pop("planted", None)
+    assert not ran.exists()
+
+
+def edit(path, **changes):
+    path.write_text(json.dumps(json.loads(path.read_text()) | changes))
+
+
+def test_the_planted_module_is_noticed_when_it_runs(marker):
+    pickle.loads(PICKLE)
+
+    assert marker.exists()
+    marker.unlink()
+
+
+@NAMES
+def test_old_run_folder(tmp_path, name):
+    run = shutil.copytree(STORED / "run-virtual", tmp_path / "run")
+    edit(run / "run.json", protocol=name)
+
+    assert len(Kept(run).trace) == len(Kept(STORED / "run-virtual").trace)
+
+
+@pytest.mark.parametrize(
+    "kind",
+    [("planted", "Thing", ["x"]), ("pathlib", "Path.touch", ["self"]),
+     ("io", "FileIO", ["file"]), ("builtins", "exec", ["source"])],
+)  # fmt: skip
+def test_run_folder(tmp_path, kind):
+    with Cluster(Kademlia, 2, carrier="virtual", run_folder="run"):
+        pass
+    edit(tmp_path / "run/run.json", protocol="planted.Thing")
+    trace = tmp_path / "run/trace.msgpack"
+    _, _, (let_go, records) = msgspec.msgpack.decode(trace.read_bytes())
+    records[0][3][1:] = ["import planted"]
+    trace.write_bytes(msgspec.msgpack.encode([[kind], [], [let_go, records[:1]]]))
+
+    assert Kept("run").trace[0].event == Unread(kind[1], ("import planted",))
+
+
+@NAMES
+def test_capture(tmp_path, name):
+    for file in STORED.glob("capture.*"):
+        shutil.copy(file, tmp_path)
+    edit(tmp_path / "capture.json", protocol=name)
+
+    packets = Packets.open("capture.pcapng")
+
+    assert len(packets.table()) == len(list(packets.packets())) == 28
+
+
+@NAMES
+def test_backup(tmp_path, name):
+    with Cluster(Kademlia, 2, carrier="virtual") as cluster:
+        cluster.wait_ready()[0].put(b"value")
+        cluster.backup("backup")
+        edit(tmp_path / "backup/backup.json", protocol=name)
+
+        with pytest.raises(BackupError, match="holds data of planted"):
+            cluster.restore("backup")
+
+
+def restore(kind, saved, in_place=True):
+    with Cluster(kind, 1, carrier="virtual", seed=1) as cluster:
+        disks = [Disk(cluster[0].name, cluster[0].address, saved)]
+        write_backup(Path("state"), kind, disks, overwrite=True)
+        cluster.restore("state", in_place=in_place)
+
+
+@pytest.mark.parametrize("name", PROTOCOLS)
+def test_node_state(name):
+    for saved in (PICKLE, b"__import__('planted')", msgspec.msgpack.encode(PICKLE)):
+        for in_place in (True, False):
+            with suppress(P2PError):  # a protocol without state ignores it
+                restore(PROTOCOLS[name], saved, in_place)
+
+    assert "planted" not in sys.modules
+
+
+@pytest.mark.parametrize("through_link", [False, True])
+def test_node_state_writes_no_file_outside_its_folder(marker, through_link):
+    files = {"link": str(marker.parent), "link/ran": b""}
+    saved = msgspec.msgpack.encode(files if through_link else {str(marker): b""})
+
+    class Idle(AsyncioNode):
+        async def start(self, peers): ...
+
+    with pytest.raises(P2PError, match="outside the node's folder"):
+        restore(Idle, saved)
+
+
+def test_evidence(tmp_path):
+    def read(case):
+        (tmp_path / "page.html").write_text(evidence.BEGIN + case + evidence.END)
+        return evidence.read(tmp_path / "page.html")
+
+    with pytest.raises(LabError, match="cannot parse the case"):
+        read("(1, 3, [(0.1, 'write', (0, __import__('planted')))])")
+    case = read("(1, 3, [(0.1, 'planted.Thing', (0,))])")
+    with pytest.raises(P2PError, match="planted"):
+        Trial(Quorum, {"read": None}, linearizable(Register(0))).play(case)
+
+
+@NAMES
+def test_grades(tmp_path, name):
+    result = {"student": name, "lab": name, "content": name, "points": 1, "earned": 1}
+    (tmp_path / "grades.json").write_text(json.dumps([result | {"checks": []}]))
+
+    results = class_statistics.grades("grades.json")
+
+    assert [one.lab for one in class_statistics.of_lab(results, name)] == [name]
+    assert len(class_statistics.points(results)) == 1
