@@ -350,7 +350,7 @@ class Spool:
     loses nothing already on disk: any process may call `finish` later.
 
     `file`: a descriptor open for writing, positioned at the end. `limit_bytes`: the
-    maximum file size. `trouble`: the error that stopped the writing; empty if there is
+    maximum file size. `error`: the error that stopped the writing; empty if there is
     none. `unsaved`: the number of packets received since that error.
     """
 

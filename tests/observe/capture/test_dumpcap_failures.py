@@ -18,15 +18,15 @@ from tests.support.leaks import until
 pytestmark = pytest.mark.sockets
 
 
-HERE, THERE, UNUSED_ADDRESS = (("127.213.0.1", 7003), ("127.213.0.2", 7003),
-                       ("127.213.255.253", 7003))  # fmt: skip
+HERE, THERE, UNUSED_ADDRESS = (("127.255.213.1", 7003), ("127.255.213.2", 7003),
+                       ("127.255.213.253", 7003))  # fmt: skip
 NAMES = Names({HERE: "n00", THERE: "n01"})
 
 
 def record(path: Path) -> DumpcapRecording:
     try:
         return DumpcapRecording(
-            empty_capture(path), "net 127.213.0.0/16", UNUSED_ADDRESS, 1 << 20
+            empty_capture(path), "net 127.255.213.0/24", UNUSED_ADDRESS, 1 << 20
         )
     except CaptureError as error:
         pytest.skip(f"dumpcap may not capture here: {error}")

@@ -12,7 +12,7 @@ from tests.support.capturing import empty_capture, packet_socket, payloads_in
 pytestmark = pytest.mark.sockets
 
 
-HERE, THERE = ("127.211.0.1", 7001), ("127.211.0.2", 7001)
+HERE, THERE = ("127.252.0.1", 7001), ("127.252.0.2", 7001)
 NODES = {HERE: "n00", THERE: "n01"}
 NAMES = Names(NODES)
 LIMIT_BYTES = 1 << 28
@@ -31,7 +31,7 @@ def ends():
 
 def record(path, limit_bytes=LIMIT_BYTES, **ring):
     sock = packet_socket()
-    filters.attach(sock, filters.network_filter("127.211.0.0/16"))
+    filters.attach(sock, filters.network_filter("127.252.0.0/16"))
     return Recording(sock, empty_capture(path), "lo", NODES, limit_bytes, **ring)
 
 

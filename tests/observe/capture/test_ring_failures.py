@@ -21,7 +21,7 @@ from tests.support.leaks import until
 pytestmark = pytest.mark.sockets
 
 
-HERE, THERE = ("127.212.0.1", 7002), ("127.212.0.2", 7002)
+HERE, THERE = ("127.253.0.1", 7002), ("127.253.0.2", 7002)
 NODES = {HERE: "n00", THERE: "n01"}
 NAMES = Names(NODES)
 TINY_RING = {"blocks": 2, "block_bytes": 1 << 12}
@@ -53,7 +53,7 @@ def path(tmp_path):
 
 def record(path, limit_bytes=1 << 28, **ring):
     sock = packet_socket()
-    attach(sock, network_filter("127.212.0.0/16"))
+    attach(sock, network_filter("127.253.0.0/16"))
     recording = Recording(sock, empty_capture(path), "lo", NODES, limit_bytes, **ring)
     recording.begin()
     return recording
@@ -196,8 +196,8 @@ from p2pkit.observe.capture.ring import attach, network_filter
 from p2pkit.observe.capture.recording import Recording
 
 sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
-attach(sock, network_filter("127.212.0.0/16"))
-nodes = {("127.212.0.1", 7002): "n00"}
+attach(sock, network_filter("127.253.0.0/16"))
+nodes = {("127.253.0.1", 7002): "n00"}
 recording = Recording(sock, Path(sys.argv[1]), "lo", nodes, 1 << 20)
 recording.begin()
 print("begun", flush=True)
@@ -221,7 +221,7 @@ def test_recorder_finalizes_its_file_and_exits_when_its_parent_dies(path, say):
 
     until(lambda: not process.is_running(), 10)
     assert numbers_in(path) == list(range(10))
-    assert b"n00 > 127.212.0.2:7002" in path.read_bytes()
+    assert b"n00 > 127.253.0.2:7002" in path.read_bytes()
 
 
 DOWN = """

@@ -102,5 +102,5 @@ def test_packets_beyond_the_size_limit_are_counted_and_reported(path):
     found = spool(path, size + 2 * block_bytes)
 
     assert found.unsaved == 60
-    assert "limit_bytes" in found.trouble
+    assert "limit_bytes" in found.error
     assert finish(path, NAMES).packets == 40

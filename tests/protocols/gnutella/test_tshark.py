@@ -27,7 +27,7 @@ pytestmark = [
 
 TIMEOUT_S = 20.0
 PORT = 6346
-NET = "127.43.0.0/16"
+NET = "127.255.43.0/24"
 NODES = 12
 KINDS = {
     0x00: "Ping", 0x01: "Pong", 0x02: "Bye", 0x31: "Vendor", 0x40: "Push",
@@ -43,7 +43,7 @@ async def traffic(path: Path) -> dict[str, int]:
     """Exercise every servent feature; return the number of messages sent by type."""
     config = GnutellaConfig(degree=3, one_hop=True)
     async with Network(seed=7) as network:
-        hosts = [f"127.43.0.{i + 1}" for i in range(NODES)]
+        hosts = [f"127.255.43.{i + 1}" for i in range(NODES)]
         nodes = [
             network.add(f"n{i:02}", Gnutella, (hosts[i], PORT), config=config)
             for i in range(NODES)

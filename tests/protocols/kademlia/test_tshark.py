@@ -45,7 +45,7 @@ async def traffic(path: Path) -> None:
     """Exercise every operation on a small overlay, then wait for the capture."""
     async with Network(seed=7) as network:
         nodes = [
-            network.add(f"n{i:02}", Kademlia, (f"127.41.0.{i + 1}", 0))
+            network.add(f"n{i:02}", Kademlia, (f"127.255.41.{i + 1}", 0))
             for i in range(NODES)
         ]
         for i, node in enumerate(nodes):
@@ -74,7 +74,7 @@ async def traffic(path: Path) -> None:
 
 def trigger_errors(node: Address) -> None:
     """Trigger each KRPC error on a node, then send the end-of-capture sentinel."""
-    asker, signer = KrpcClient(node, "127.41.9.9"), Signer()
+    asker, signer = KrpcClient(node, "127.255.41.209"), Signer()
     token = asker.ask(b"get", target=signer.target)[b"token"]
     fields = signer.signed(b"x", 3) | {"token": token}
     assert asker.refused(b"vote") == 204
@@ -87,7 +87,7 @@ def trigger_errors(node: Address) -> None:
     assert asker.refused(b"put", **older) == 302
     asker.close()
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as last:
-        last.bind(("127.41.9.8", 0))
+        last.bind(("127.255.41.208", 0))
         last.connect(last.getsockname())
         last.send(b"d1:ad2:id20:" + SENTINEL + b"e1:q4:ping1:t2:zz1:y1:qe")
 
@@ -102,7 +102,7 @@ def tshark(path: Path, *options: str) -> list[str]:
 @pytest.fixture(scope="module")
 def captured(tmp_path_factory: pytest.TempPathFactory) -> Path:
     path = tmp_path_factory.mktemp("tshark") / "overlay.pcap"
-    with capture(path, "udp and net 127.41.0.0/16"):
+    with capture(path, "udp and net 127.255.41.0/24"):
         asyncio.run(traffic(path))
     return path
 

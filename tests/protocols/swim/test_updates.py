@@ -135,7 +135,7 @@ def test_many_unknown_senders_cause_one_dial_per_period(one):
 def test_names_per_address_are_limited(one):
     one.deliver(at(1), *(m.Alive(1, f"m1{letter}", at(1)) for letter in "abcdef"))
 
-    assert one.node.members.at[at(1)] == MAX_NAMES_PER_ADDRESS
+    assert one.node.members.per_address[at(1)] == MAX_NAMES_PER_ADDRESS
     assert one.rejected == ["too many names at one address"]
 
 

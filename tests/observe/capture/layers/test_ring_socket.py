@@ -21,7 +21,7 @@ from p2pkit.observe.capture.layers.ring_socket import RingSocket, Sniffer
 pytestmark = pytest.mark.sockets
 
 
-NET = "127.77.0.0/16"
+NET = "127.255.77.0/24"
 BURST = 2000
 
 
@@ -36,7 +36,7 @@ def ring() -> Iterator[RingSocket]:
 @pytest.fixture
 def sender() -> Iterator[socket.socket]:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
-        sender.bind(("127.77.0.1", 0))
+        sender.bind(("127.255.77.1", 0))
         yield sender
 
 
@@ -44,7 +44,7 @@ def sender() -> Iterator[socket.socket]:
 def there() -> Iterator[Address]:
     """The address of a bound UDP socket that is never read."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sink:
-        sink.bind(("127.77.0.2", 0))
+        sink.bind(("127.255.77.2", 0))
         yield sink.getsockname()
 
 
@@ -58,7 +58,7 @@ def test_scapy_sniff_captures_each_packet_once(
     found = sniff(opened_socket=ring, count=20, timeout=10, started_callback=send)
 
     assert [one[UDP].load for one in found] == [b"%d" % n for n in range(20)]
-    assert found[0][IP].src == "127.77.0.1"
+    assert found[0][IP].src == "127.255.77.1"
     assert found[0].time <= found[1].time
 
 
