@@ -13,11 +13,19 @@ from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
+FALLBACK = "__getattr__ = getattr_for(__name__)\n"
 
-def stubs(root: Path) -> Iterator[tuple[str, str]]:
+
+def stubs(root: Path, *, is_editable: bool) -> Iterator[tuple[str, str]]:
     """Yield the path below ``p2pkit/`` and the text of each stub."""
     aliases = runpy.run_path(str(root / "p2pkit" / "_aliases.py"))
     modules: dict[str, str] = aliases["MODULES"]
+    moved_out: dict[str, str] = {}  # import statements, by the module that names left
+    for path, home in aliases["NAMES"].items():
+        module, _, name = path.rpartition(".")
+        line = f"from {home} import {name} as {name}\n"
+        moved_out[module] = moved_out.get(module, "") + line
+
     paths = dict(modules)
     for old, new in modules.items():
         folder = root.joinpath(*new.split("."))
@@ -26,14 +34,21 @@ def stubs(root: Path) -> Iterator[tuple[str, str]]:
             below = f".{below}".removesuffix(".__init__")
             paths.setdefault(old + below, new + below)
     for old, new in paths.items():
-        lines = [f"from {new} import *\n"] if new else []
-        lines += (
-            f"from {aliases['NAMES'][f'{old}.{name}']} import {name} as {name}\n"
-            for name in aliases["moved_names"](old)
-        )
+        text = f"from {new} import *\n" * bool(new) + moved_out.get(new or old, "")
         is_package = not new or any(one.startswith(f"{old}.") for one in paths)
-        name = old.removeprefix("p2pkit.").replace(".", "/")
-        yield name + ("/__init__.pyi" if is_package else ".pyi"), "".join(lines)
+        yield _stub_path(f"{old}.__init__" if is_package else old), text
+
+    # A module that lost names gets a copy of itself that imports them. In an editable
+    # install the copy would go stale, so there the moved names have the type `Any`.
+    for module, imports in moved_out.items():
+        file = root.joinpath(*module.split(".")).with_suffix(".py")
+        if file.is_file() and not is_editable:
+            source = file.read_text("utf-8")
+            yield _stub_path(module), source.replace(FALLBACK, "") + imports
+
+
+def _stub_path(module: str) -> str:
+    return module.removeprefix("p2pkit.").replace(".", "/") + ".pyi"
 
 
 class StubsHook(BuildHookInterface[Any]):
@@ -42,9 +57,10 @@ class StubsHook(BuildHookInterface[Any]):
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         """Write the stubs; an editable install gets a partial stub package."""
         self._folder = TemporaryDirectory()
-        files, package = dict(stubs(Path(self.root))), "p2pkit"
+        is_editable, package = version == "editable", "p2pkit"
+        files = dict(stubs(Path(self.root), is_editable=is_editable))
         included = build_data["force_include"]
-        if version == "editable":
+        if is_editable:
             files["py.typed"], package = "partial\n", "p2pkit-stubs"
             included = build_data["force_include_editable"]
         for name, text in files.items():

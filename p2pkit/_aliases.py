@@ -219,11 +219,14 @@ def with_moved(packages: Iterable[str]) -> tuple[str, ...]:
 
 
 def getattr_for(
-    module: str, current: Callable[[str], Any] | None = None
+    module: str,
+    current: Callable[[str], Any] | None = None,
+    exports: Iterable[str] = (),
 ) -> Callable[[str], Any]:
     """Return a module's ``__getattr__``, which finds what has moved out of it.
 
     `current` is the ``__getattr__`` for all other names, such as lazy imports.
+    `exports` stands in for ``__all__``, to which ``import *`` adds the moved names.
     """
 
     def find(name: str) -> Any:
@@ -232,10 +235,19 @@ def getattr_for(
             return getattr(import_module(NAMES[path]), name)
         if path in MODULES:
             return import_module(path)
+        if name == "__all__" and (exports or current is None):
+            own = exports or (x for x in vars(sys.modules[module]) if x[0] != "_")
+            return [*own, *filter(is_available, moved_names(module))]
         if current is not None:
             return current(name)
         reason = f"module {module!r} has no attribute {name!r}"
         raise AttributeError(reason)
+
+    def is_available(name: str) -> bool:
+        try:
+            return find(name) is not None
+        except ModuleNotFoundError:  # its add-on was removed
+            return False
 
     return find
 
@@ -266,7 +278,6 @@ class AliasFinder:
         old = module.__name__
         if MODULES.get(old) == "":
             vars(module)["__getattr__"] = getattr_for(old)
-            vars(module)["__all__"] = moved_names(old)
             return
         moved = sys.modules[old] = import_module(resolve(old))
         # Importing a submodule binds it in its package, which would hide a function

@@ -5,17 +5,9 @@ cluster (`Cluster.add_attackers`). They can send to that cluster's nodes only; s
 `core.addresses`. A system has its own attackers in ``systems/NAME/attacks.py``.
 """
 
+import lazy_loader
+
 from p2pkit._aliases import getattr_for
-from p2pkit.attacks.eclipse import Eclipse, EclipseConfig
-from p2pkit.attacks.poisoning import IndexPoisoner, Replayer, ValuePoisoner
-from p2pkit.attacks.relaying import BlackHole
-from p2pkit.attacks.spoofing import Forged
-from p2pkit.attacks.sybil import Budgeted, Sybil, SybilConfig
 
-__all__ = [
-    "BlackHole", "Budgeted", "Eclipse", "EclipseConfig", "Forged", "IndexPoisoner",
-    "Replayer", "Sybil", "SybilConfig", "ValuePoisoner",
-]  # fmt: skip
-
-
-__getattr__ = getattr_for(__name__)
+_lazy, __dir__, _exports = lazy_loader.attach_stub(__name__, __file__)
+__getattr__ = getattr_for(__name__, _lazy, _exports)

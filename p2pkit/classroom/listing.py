@@ -7,6 +7,8 @@ import html
 import inspect
 import tokenize
 from collections.abc import Iterator
+from contextlib import suppress
+from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -87,6 +89,8 @@ def listing(name: str, part: str | None = None) -> Listing:
     from p2pkit.core import LabError  # this module loads with `p2pkit --help`
 
     path, whole = _path_of(name), ""
+    if part and name.startswith("p2pkit."):
+        path = _defined_in(name, part.partition(".")[0]) or path
     if path is None:
         path, whole = _class_of(name)
         part = part or whole
@@ -116,6 +120,15 @@ def _spellings(path: Path, *parts: str) -> Iterator[str]:
             for owner, dot, name in (one.rpartition(".") for one in parts):
                 member = renamed.get(owner + dot + name, name)
                 yield renamed.get(owner, owner) + dot + member
+
+
+def _defined_in(module: str, name: str) -> Path | None:
+    """Return the file of a class or function that a module only passes on."""
+    with suppress(ImportError, AttributeError, TypeError):
+        found = inspect.unwrap(getattr(import_module(module), name))
+        if found.__name__ == name and found.__module__.startswith("p2pkit."):
+            return Path(inspect.getfile(found))
+    return None
 
 
 def _path_of(name: str) -> Path | None:

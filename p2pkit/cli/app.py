@@ -54,6 +54,7 @@ def build(chosen: str | None = None) -> typer.Typer:
     for name, command in _commands(chosen).items():
         is_group = isinstance(command, typer.Typer)
         text = command.info.help if is_group else inspect.getdoc(command)
+        text = text if isinstance(text, str) else ""  # typer's placeholder for no help
         if chosen not in (None, name):
             app.command(name, help=text)(lambda: None)
         elif is_group:

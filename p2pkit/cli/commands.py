@@ -156,7 +156,10 @@ def node(
     plan = NodePlan.of(protocol, listen, bootstrap, settings, k, allow_outside)
     for name, declared in loaded(NODE_OPTIONS).items():
         if ADDRESS in (getattr(one, "metavar", "") for one in get_args(declared)):
-            registered[name] = plan.address(registered[name])
+            given = registered[name]
+            is_list = isinstance(given, list | tuple)
+            parse = plan.address
+            registered[name] = [*map(parse, given)] if is_list else parse(given)
     options = {"share": share, "http": plan.address(http), "state": state}
     run_node(plan, node_id, seed, **options, **registered)
 

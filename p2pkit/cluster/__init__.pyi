@@ -1,11 +1,11 @@
-import typing
+import p2pkit.harness
 
 from .cluster import Cluster, Node
 from .machines.dask import DaskLauncher
 from .routers.layout import Router
 
 __all__ = [
-    "Cluster", "DaskLauncher", "Node", "Router",
+    "Cluster", "DaskLauncher", "Node", "Router", "Server",
 ]  # fmt: skip
 
-def __getattr__(name: str) -> typing.Any: ...  # names that moved to an add-on
+Server = p2pkit.harness.Server  # at run time an old name, see `_aliases`

@@ -6,6 +6,7 @@ import subprocess
 import sys
 import tomllib
 import zipfile
+from dataclasses import replace
 from importlib import import_module
 from pathlib import Path
 
@@ -51,7 +52,12 @@ def test_moved_name_is_still_importable_from_its_old_module(path):
     module, _, name = path.rpartition(".")
     current = getattr(import_module(_aliases.NAMES[path]), name)
 
+    starred = {}
+    exec(f"from {module} import *", starred)
+
     assert getattr(import_module(module), name) is current
+    assert starred[name] is current
+    assert re.search(rf"(def|class) {name}\b", str(listing(module, name)))
 
 
 def test_an_old_package_is_an_attribute_of_its_parent():
@@ -153,6 +159,15 @@ def test_an_answer_from_a_moved_module_is_refused(path, closed):
         LocalSubject(namespace, closed).call("pick")
 
 
+def test_closing_the_classroom_closes_the_experiments_that_left_it():
+    lab = replace(find("lab10_chain"), closed=("p2pkit.classroom",))
+    namespace = {"__name__": "solution"}
+    exec("from p2pkit.classroom.chain import fork_probability as answer", namespace)
+
+    with pytest.raises(LabError, match="which this lab closes"):
+        LocalSubject(namespace, lab.all_closed).call("answer", 1.0, 1.0)
+
+
 @pytest.mark.timeout(240)
 @pytest.mark.slow
 def test_type_checkers_see_old_paths_in_the_wheel(tmp_path):
@@ -161,12 +176,25 @@ def test_type_checkers_see_old_paths_in_the_wheel(tmp_path):
     zipfile.ZipFile(next(tmp_path.glob("*.whl"))).extractall(tmp_path)
     (tmp_path / "old.py").write_text(
         "from p2pkit.protocols.bitcoin.rules import subsidy\n"
-        "from p2pkit.protocols.kademlia.restraint import Restraint\n"
-        "reveal_type(subsidy(1, 1))\n"
+        "from p2pkit.protocols.kademlia.restraint import ResponseLimiter\n"
+        "from p2pkit.view.systems.delivery import patched\n"
+        "from p2pkit.core.topologies import read_links\n"
+        "from p2pkit.attacks import Polluter\n"
+        "from p2pkit.cluster import Server\n"
+        "class Mine(Server): ...\n"
+        "reveal_type((subsidy(1, 1), read_links(''), patched, Polluter))\n"
     )
-    check = [sys.executable, "-m", "mypy", "--follow-imports=silent", "old.py"]
+    check = [
+        sys.executable,
+        "-m",
+        "mypy",
+        "--strict",
+        "--follow-imports=silent",
+        "old.py",
+    ]
 
     found = subprocess.run(check, cwd=tmp_path, capture_output=True, text=True)
 
     assert found.returncode == 0, found.stdout
-    assert re.search(r'Revealed type is "(builtins\.)?int"', found.stdout)
+    assert "Revealed type" in found.stdout
+    assert not re.search(r"[\[ ]Any[,\]]", found.stdout), found.stdout
