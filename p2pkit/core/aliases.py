@@ -1,52 +1,79 @@
-"""Settings whose ``*probability`` fields accept ``*odds`` as an alias."""
+"""Settings whose ``*probability`` fields accept ``*odds`` as an alias.
+
+msgspec decodes and replaces only real fields, so a class declares each alias as a field
+that defaults to None. A value that arrives there moves to the ``*probability`` field.
+"""
 
 from __future__ import annotations
 
-from inspect import Signature
-from typing import TYPE_CHECKING, Any, Self
+from operator import attrgetter
+from typing import Any, ClassVar, Self
 
 import msgspec
+from msgspec.structs import asdict, force_setattr
 
 from p2pkit.core.errors import LocalProtocolError
 from p2pkit.core.message import Settings
 
 
-def _aliases(kind: Any) -> dict[str, str]:
-    """Map each alias to its field name."""
-    names = [name for name in kind.__struct_fields__ if name.endswith("probability")]
-    return {name.removesuffix("probability") + "odds": name for name in names}
-
-
-def _resolve_aliases(kind: Any, given: dict[str, Any]) -> dict[str, Any]:
-    aliases = _aliases(kind)
+def _resolve_aliases(aliases: dict[str, str], given: dict[str, Any]) -> dict[str, Any]:
+    given = {k: v for k, v in given.items() if k not in aliases or v is not None}
     for alias, name in aliases.items():
-        if alias in given and name in given:
+        if alias in given and name in given and given[alias] != given[name]:
             reason = f"{alias} is an alias of {name}, and both were given: keep {name}"
             raise LocalProtocolError(reason)
     return {aliases.get(name, name): value for name, value in given.items()}
 
 
 class _AcceptsAliases(msgspec.StructMeta):
+    _aliases: dict[str, str]
+
+    def __new__(mcs, title: str, bases: Any, body: dict[str, Any], **flags: Any) -> Any:
+        aliases = {k: v for x in bases for k, v in getattr(x, "_aliases", {}).items()}
+        hints = body.get("__annotations__", {})
+        if aliases.keys() & {*body, *hints}:  # a subclass redefines one by its alias
+            hints = hints or body.get("__annotate_func__", lambda _: {})(1)  # in 3.14
+            hints = {aliases.get(name, name): hint for name, hint in hints.items()}
+            body = _resolve_aliases(aliases, body) | {"__annotations__": hints}
+        check = body.get("__post_init__")
+
+        def post_init(self: Any) -> None:  # a subclass's own need not call `super`
+            for alias, value in asdict(self).items():
+                if alias in self._aliases and value is not None:
+                    force_setattr(self, self._aliases[alias], value)
+                    force_setattr(self, alias, None)
+            if check is not None:
+                check(self)
+            elif inherited := getattr(super(kind, self), "__post_init__", None):
+                inherited()
+
+        body = body | {"__post_init__": post_init}
+        kind: Any = super().__new__(mcs, title, bases, body, **flags)
+        if any(getattr(one, "_aliases", None) == {} for one in bases):  # declares them
+            names = [one for one in kind.__struct_fields__ if one.endswith("odds")]
+            kind._aliases = {x: x.removesuffix("odds") + "probability" for x in names}
+            for alias, name in kind._aliases.items():
+                slot = getattr(kind, alias)
+                setattr(kind, alias, property(attrgetter(name), slot.__set__))
+        return kind
+
     # A struct cannot define __init__, so its metaclass translates the keywords.
     def __call__(cls, *args: Any, **given: Any) -> Any:
-        return super().__call__(*args, **_resolve_aliases(cls, given))
-
-    @property
-    def __signature__(cls) -> Signature:
-        own = super().__signature__.parameters
-        more = [own[name].replace(name=alias) for alias, name in _aliases(cls).items()]
-        return Signature([*own.values(), *more])
+        return super().__call__(*args, **_resolve_aliases(cls._aliases, given))
 
 
 class OddsAliases(Settings, metaclass=_AcceptsAliases, frozen=True, kw_only=True):
-    """Settings that accept the aliases in the constructor, `of` and attributes."""
+    """Settings that accept an alias wherever they accept the name of its field."""
+
+    _aliases: ClassVar[dict[str, str]] = {}  # the field that each alias stands for
 
     @classmethod
     def of(cls, config: Self | None = None, **changes: Any) -> Self:
         """Resolve aliases, then delegate to `Settings.of`."""
-        return super().of(config, **_resolve_aliases(cls, changes))
+        return super().of(config, **_resolve_aliases(cls._aliases, changes))
 
-    if not TYPE_CHECKING:  # or mypy would accept every misspelled attribute
-
-        def __getattr__(self, name: str) -> Any:
-            return object.__getattribute__(self, _aliases(self).get(name, name))
+    def __repr__(self) -> str:
+        shown = (
+            f"{k}={v!r}" for k, v in asdict(self).items() if k not in self._aliases
+        )
+        return f"{type(self).__name__}({', '.join(shown)})"

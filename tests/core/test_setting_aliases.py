@@ -1,6 +1,10 @@
 """A ``*probability`` setting is the same setting under its alias ``*odds``."""
 
+import pickle
+
+import msgspec
 import pytest
+from msgspec.structs import asdict, replace
 from p2pkit.protocols.boinc import BoincConfig
 
 from p2pkit import Cluster
@@ -33,13 +37,48 @@ def test_giving_both_names_is_refused(kind, alias, name):
             make(**{alias: 0.25, name: 0.5})
 
 
+@pytest.mark.parametrize(("kind", "alias", "name"), ALIASES)
+def test_alias_is_decoded_and_replaced(kind, alias, name):
+    expected = kind(**{name: 0.25})
+    replaced = replace(kind(**{name: 0.5}), **{alias: 0.25})
+
+    assert msgspec.json.decode(f'{{"{alias}": 0.25}}', type=kind) == expected
+    assert replaced == expected == kind(**asdict(replaced))
+    assert getattr(replace(replaced, **{name: 0.0}), alias) == 0.0
+    assert msgspec.json.decode(msgspec.json.encode(replaced), type=kind) == expected
+    assert pickle.loads(pickle.dumps(replaced)) == expected
+    assert "odds" not in repr(replaced)
+    with pytest.raises(msgspec.ValidationError, match=alias):
+        msgspec.convert({alias: 2.0}, kind)
+
+
+@pytest.mark.parametrize(("kind", "alias", "name"), ALIASES)
+def test_subclass_changes_the_default_by_the_alias(kind, alias, name):
+    body = {"__annotations__": {alias: float}, alias: 0.25}
+    body["__post_init__"] = lambda self: None  # without `super`
+    child = type(kind)("Child", (kind,), body, frozen=True, kw_only=True)
+
+    assert getattr(child(), name) == getattr(child.of(), alias) == 0.25
+    for given in alias, name:
+        assert getattr(msgspec.convert({given: 0.5}, child), name) == 0.5
+        assert getattr(replace(child(), **{given: 0.5}), name) == 0.5
+
+
+def test_a_value_given_by_the_alias_is_checked_against_other_settings():
+    with pytest.raises(LocalProtocolError, match="choose homogeneous or"):
+        replace(BoincConfig(homogeneous=True), spot_odds=0.5)
+
+
 def test_local_subclass_with_aliases_reaches_a_host_process():
     class Local(NaiveGossip):
         class Config(NaiveGossip.Config, frozen=True, kw_only=True):
             extra: int = 1
+            odds: float = 0.75
 
         def settings(self):
             return [self.config.odds, self.config.extra]
 
     with Cluster(Local, 1, odds=0.25, extra=2, progress="none") as cluster:
         assert list(cluster[0].settings()) == [0.25, 2]
+    with Cluster(Local, 1, progress="none") as cluster:
+        assert list(cluster[0].settings()) == [0.75, 1]

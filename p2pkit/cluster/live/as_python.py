@@ -161,10 +161,11 @@ class _CellWriter:
     def _compound(self, value: Any) -> str:
         kind = type(value)
         if isinstance(value, msgspec.Struct):
+            stored = msgspec.structs.asdict(value)  # without what an alias reads
             fields = {
-                one.name: getattr(value, one.name)
+                one.name: stored[one.name]
                 for one in msgspec.structs.fields(value)
-                if not _is_same(getattr(value, one.name), one.default)
+                if not _is_same(stored[one.name], one.default)
             }
             return self._call(self._import_name(kind), (), fields)
         if isinstance(value, tuple) and hasattr(value, "_fields"):

@@ -57,6 +57,7 @@ class Flood(Rule, OddsAliases, frozen=True, kw_only=True):
     ttl: Annotated[int, Meta(ge=0, le=255)] = 0
     # Probability of forwarding to each neighbor; the origin sends to all
     probability: Probability = 1.0
+    odds: Probability | None = None  # alias of `probability`
 
     def begin(self, router: Router, search: Search) -> None:
         course = Everybody() if self.probability == 1.0 else Coin(self.probability)

@@ -185,3 +185,4 @@ class NaiveConfig(OddsAliases, frozen=True, kw_only=True):
 
     probability: Annotated[float, Meta(ge=0.0, le=1.0)] = 0.05
     memory: Annotated[int, Meta(ge=1, le=1_000_000)] = 10_000
+    odds: Annotated[float, Meta(ge=0.0, le=1.0)] | None = None  # alias of `probability`

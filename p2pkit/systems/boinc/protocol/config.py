@@ -61,6 +61,10 @@ class BoincConfig(OddsAliases, frozen=True, kw_only=True):
     gflops: PositiveFloat | None = None  # speed of every host; random if not given
     churn: bool = False  # whether machines are switched off and on
 
+    audit_odds: Probability | None = None  # aliases of the `*_probability` settings
+    spot_odds: Probability | None = None
+    lie_odds: Probability | None = None
+
     def __post_init__(self) -> None:
         if round(sum(getattr(self, flaw) for flaw in FAULTY_KINDS), 9) > 1:
             reason = (
