@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence, Sized
 from dataclasses import replace
 from inspect import iscoroutine
+from numbers import Number
 from typing import Any
 
 from p2pkit.cluster import Cluster
@@ -17,8 +18,8 @@ from p2pkit.harness.asserts import failure_of
 from p2pkit.observe.calls import Call
 from p2pkit.observe.verdict import Verdict
 
-Claim = Callable[[Any], Verdict | bool | None]
-"""A property: takes the `Cluster`, and returns a `Verdict` or a bool, or asserts."""
+Claim = Callable[[Any], Verdict | float | None]
+"""A property: takes the `Cluster`; returns a `Verdict`, bool or number, or asserts."""
 
 NO_STORM = "no message storm or timer loop"
 RESPONSIVE = "the system answers its clients"
@@ -55,8 +56,10 @@ def judge(claim: Claim, cluster: Cluster) -> Verdict:
         found = found.holds
     elif getattr(found, "shape", None) == ():  # a NumPy scalar
         found = found.item()
-    if isinstance(found, bool):
-        return Verdict(name, int(found), 1)
+    elif isinstance(found, Sized) and not len(found):  # `items and len(others)`
+        found = False
+    if isinstance(found, Number) and found == found:
+        return Verdict(name, int(bool(found)), 1)
     reason = (
         f"the property {name!r} returned {brief(found)}, which is not True, False or "
         f"a Verdict: {_fix_hint(found)}"

@@ -218,13 +218,28 @@ async def coroutine(run):
         lambda run: (False for _ in run),
         lambda run: linearizable(),
         lambda run: "two leaders",
-        lambda run: 3,
+        lambda run: float("nan"),
         coroutine,
     ],
 )
 def test_a_property_that_returns_no_truth_value_is_an_error(where, claim):
     with pytest.raises(LabError, match="not True, False or a Verdict"):
         trial(**{where: [claim]}).play(0)
+
+
+@pytest.mark.parametrize("where", ["claims", "always"])
+@pytest.mark.parametrize(
+    ("number", "holds"), [(3, True), (0, False), (0.5, True), (0.0, False), (-1, True)]
+)
+def test_a_number_holds_unless_it_is_zero(where, number, holds):
+    played = trial(**{where: [lambda run: len(run) and number]}).play(0)
+
+    assert (played.holds, bool(played.wrong)) == (holds, not holds)
+
+
+@pytest.mark.parametrize("empty", [[], set(), {}, ""])
+def test_an_empty_collection_before_and_fails_the_property(empty):
+    assert trial(claims=[lambda run: empty and len(run)]).play(0).wrong
 
 
 def test_finding_and_wait_result_are_accepted_as_truth_values():
