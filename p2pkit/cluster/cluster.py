@@ -1178,8 +1178,9 @@ class Cluster:
     def forge(self, forged: Iterable[Forged | Packet]) -> Level:
         """Deliver datagrams with a spoofed source, all or none.
 
-        From then on nodes send only to each other and to the sockets of `dial` and
-        `sr1`. `Forged` queries to `Kademlia` are exempt: they name no address.
+        From then on nodes send only to each other, to the sockets of `dial` and `sr1`,
+        and to the addresses of ``bootstrap=``, which must be on the loopback. `Forged`
+        queries to `Kademlia` are exempt: they name no address.
 
         Parameters
         ----------
@@ -1254,14 +1255,12 @@ class Cluster:
         cwd : path, optional
             Its working directory. Default: this process's.
         exempt : bool
-            Accept that its packets escape network faults, with no warning or error.
+            Accept that its packets escape network faults, with no warning.
 
         Raises
         ------
         SpawnFailed
             If the program cannot be started.
-        ClusterError
-            If a network fault is in effect and another program runs, neither exempt.
         """
         if isinstance(argv, str) or not argv:
             reason = f'spawn takes a list such as ["serf", "agent"], not {brief(argv)}'
@@ -1269,10 +1268,10 @@ class Cluster:
         folder = os.fspath(cwd) if cwd is not None else os.getcwd()
         run, command = self.run, [os.fspath(one) for one in argv]
         with run.carrier.lock:
-            if not exempt and not run.is_virtual:
-                run.require_faults_apply(command[0])
             program = run.carrier.spawn(command, env, folder)
-            run.spawned += [] if exempt else [program]
+            if not exempt:
+                run.spawned.append(program)
+                run.warn_of_missed_programs()
         return program
 
     def _workbench(self) -> Workbench:

@@ -90,7 +90,7 @@ class Run:
         self.by_name: dict[str, NodeRecord] = {}
         self.members = JoinedNodes()
         self._honest_count = 0  # number of nodes that are not attackers
-        self.rules, self.link = self._applied_plan = task.rules, task.link
+        self.rules, self.link = task.rules, task.link
         self.spawned: list[Spawned] = []  # programs that are not exempt from faults
         # Each node's neighbors and name, if a topology is given
         self.adjacency: Adjacency | None = None
@@ -103,6 +103,7 @@ class Run:
         self.wire_class = task.protocol_class  # with the NAT traversal layer, if any
         self.targets = Targets()  # the addresses of the running nodes
         self.is_confined = False  # to `targets`; set by attackers and by spoofing
+        self.external_peers: Sequence[Address] = ()  # reachable after spoofing too
         self.has_attackers = False
         self._dialed: list[tuple[socket.socket, Address]] = []
         self._name_width = max(2, len(str(size - 1)))
@@ -223,24 +224,18 @@ class Run:
         return self.task._replace(rules=self.rules, link=self.link)
 
     def apply_fault_plan(self) -> None:
-        """Apply `rules` and `link` to every node; revert both if they cannot apply."""
-        try:
-            self.require_faults_apply()
-        except ClusterError:
-            self.rules, self.link = self._applied_plan
-            raise
-        self._applied_plan = self.rules, self.link
+        """Apply `rules` and `link` to every node."""
+        self.warn_of_missed_programs()
         self.hosts.wait_for(self.hosts.broadcast("plan", self.rules, self.link))
 
-    def require_faults_apply(self, *starting: str) -> None:
-        """Report network faults that miss spawned programs, running or `starting`.
+    def warn_of_missed_programs(self) -> None:
+        """Log a warning if network faults miss what spawned programs send.
 
-        Traffic between two programs escapes them entirely, which raises `ClusterError`.
-        They still apply to what nodes send to a single program, so that is only logged.
+        They still apply to what nodes send, also to these programs.
         A partition never applies: it names nodes, and a program is in no group.
         """
         self.spawned = [one for one in self.spawned if not one.is_gone]
-        programs = [*(one.argv[0] for one in self.spawned), *starting]
+        programs = [one.argv[0] for one in self.spawned]
         rules = [one.rule if isinstance(one, Flapping) else one for one in self.rules]
         if self.link in (None, Link()) and all(isinstance(x, Partition) for x in rules):
             return
@@ -249,8 +244,6 @@ class Run:
             f"({', '.join(programs)}): run them as nodes with p2pkit.harness.Server, "
             "or pass exempt=True to spawn to apply faults only to what nodes send"
         )
-        if len(programs) > 1:
-            raise ClusterError(reason)
         if programs:
             logging.getLogger("p2pkit").warning(reason)
 
@@ -458,9 +451,9 @@ class Run:
     def _send_targets(self) -> list[Future[Any]]:
         if not self.is_confined:
             return []
-        dialed = () if self.has_attackers else self._dialed
-        sockets = [address for sock, address in dialed if sock.fileno() >= 0]
-        return self.hosts.broadcast("confine", [*self.targets, *sockets])
+        sockets = [address for sock, address in self._dialed if sock.fileno() >= 0]
+        others = () if self.has_attackers else (*sockets, *self.external_peers)
+        return self.hosts.broadcast("confine", [*self.targets, *others])
 
     def _retarget_nowait(self) -> None:
         """Retarget from the control thread, which cannot wait and may be stopping."""

@@ -1,9 +1,11 @@
 """Scapy packets in `Cluster.forge`, and the eclipse scene, stay among the nodes.
 
-Every outside address here is that of a socket which the test has opened itself.
+Every outside address here is that of a socket which the test has opened itself, or
+exists only in virtual time.
 """
 
 import socket
+from itertools import permutations
 
 import pytest
 from scapy.layers.inet import IP, TCP, UDP, IPOption_NOP
@@ -161,18 +163,50 @@ def test_no_node_in_the_attack_scene_reaches_an_outside_address():
 
 
 @pytest.mark.slow
-def test_cluster_with_an_outside_peer_refuses_spoofing_and_attacks():
+def test_cluster_with_an_outside_peer_refuses_attacks_and_spoofing_that_peer():
     with (
         Cluster(Kademlia, 1, 1) as outside,
         Cluster(EclipseScene, 2, 1, bootstrap=outside.addresses) as cluster,
     ):
         director(cluster).start()
 
-        with pytest.raises(ClusterError, match="without bootstrap="):
-            cluster.forge(packet(*cluster.addresses))
+        cluster.forge(packet(*cluster.addresses))
+        for pair in permutations([cluster[0].address, outside[0].address]):
+            with pytest.raises(ForbiddenTarget):
+                cluster.forge(packet(*pair))
         with pytest.raises(P2PError, match="without bootstrap="):
             director(cluster).act("start_attack")
         assert cluster.attackers == []
+
+
+@pytest.mark.slow
+def test_after_forging_nodes_reach_their_bootstrap_address_and_no_other_port():
+    with socket.socket(type=socket.SOCK_DGRAM) as peer:
+        peer.bind(("127.0.0.1", 0))
+        peer.settimeout(10)
+        given = peer.getsockname()
+        with (
+            Cluster(Errand, 2, 1, bootstrap=[given]) as cluster,
+            socket.socket(type=socket.SOCK_DGRAM) as trap,
+        ):
+            trap.bind((given[0], 0))
+            trap.setblocking(False)
+            peer.recv(2048)  # the first node's bootstrap
+
+            cluster.forge([Forged(*cluster.addresses, Go(*trap.getsockname()))])
+            cluster.wait_until(lambda it: refused(it) == 2)  # a datagram and a stream
+            cluster[1].go(given)
+
+            assert peer.recvfrom(2048)[1] == cluster[1].address
+            assert is_empty(trap)
+
+
+def test_forge_refuses_a_bootstrap_address_beyond_the_loopback():
+    beyond = [("127.9.9.9", 1), ("192.0.2.1", 1)]  # in virtual time: there is no socket
+    with Cluster(Errand, 2, carrier="virtual", bootstrap=beyond) as cluster:
+        with pytest.raises(ClusterError, match=r"192\.0\.2\.1:1, which is no loopback"):
+            cluster.forge([Forged(*cluster.addresses, Go("", 0))])
+        assert not cluster.run.is_confined
 
 
 def test_testbed_falls_back_to_virtual_time_without_subnets():

@@ -259,15 +259,18 @@ def test_spawning_works_without_root(ordinary_user: OrdinaryUser) -> None:
     assert "passed" in report
 
 
-def test_a_fault_that_would_miss_traffic_between_programs_is_an_error(
-    cluster: Cluster,
+def test_a_fault_that_misses_two_programs_is_applied_with_a_warning(
+    cluster: Cluster, caplog: pytest.LogCaptureFixture
 ) -> None:
     with cluster.spawn(SLEEP), cluster.spawn(SLEEP):
-        with pytest.raises(ClusterError, match=r"send \(sleep, sleep\)"):
-            cluster.link(loss=1.0)
-        with pytest.raises(ClusterError, match="exempt=True"):
-            cluster.faults(Loss(0.5))
-        assert (cluster.run.rules, cluster.run.link) == ((), None)
+        with cluster.faults(Loss(0.5)):
+            assert [type(one) for one in cluster.run.rules] == [Loss]
+            assert "send (sleep, sleep)" in caplog.text
+        caplog.clear()
+        cluster.link(loss=1.0)
+        assert cluster.run.link.loss == 1.0
+        assert "exempt=True" in caplog.text
+        cluster.link(loss=0.0)
 
 
 def test_fault_with_one_spawned_program_is_applied_with_a_warning(
@@ -276,6 +279,8 @@ def test_fault_with_one_spawned_program_is_applied_with_a_warning(
     with cluster.spawn(SLEEP), cluster.faults(Loss(0.5)):
         assert [type(one) for one in cluster.run.rules] == [Loss]
         assert "what spawned programs send (sleep)" in caplog.text
-        with pytest.raises(ClusterError, match="cannot be applied"):
-            cluster.spawn(SLEEP)
+        with cluster.spawn(SLEEP):
+            assert "send (sleep, sleep)" in caplog.text
+        caplog.clear()
         assert cluster.spawn(["true"], exempt=True).wait(30) == 0
+        assert not caplog.text

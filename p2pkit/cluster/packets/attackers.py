@@ -11,7 +11,7 @@ import socket
 import struct
 from collections.abc import Iterable
 from contextlib import closing
-from ipaddress import IPv4Address
+from ipaddress import IPv4Address, ip_address
 from typing import TYPE_CHECKING, Any, Literal
 
 import msgspec
@@ -20,7 +20,7 @@ from p2pkit.cluster.carrier import NodeKind
 from p2pkit.cluster.members import NodeRecord
 from p2pkit.cluster.options import Options, require_int
 from p2pkit.cluster.run import Run
-from p2pkit.core import Address, ClusterError, Settings, Targets, brief
+from p2pkit.core import Address, ClusterError, Settings, Targets, brief, format_address
 from p2pkit.observe.capture import ring
 from p2pkit.observe.capture.packets import import_layers
 
@@ -48,7 +48,12 @@ def add_attackers(
             "added: leave out topology="
         )
         raise ClusterError(reason)
-    _require_no_external_peers(options)
+    if options.outside:
+        reason = (
+            "this cluster was joined to peers outside, and attackers run only in a "
+            "cluster of its own: make one without bootstrap="
+        )
+        raise ClusterError(reason)
     count, machines = require_int("count", count), require_int("machines", machines)
     processes = require_int("processes", processes)
     if count < 1 or not 1 <= processes <= count:
@@ -57,15 +62,6 @@ def add_attackers(
     kind = NodeKind(protocol_class, _settings(run, protocol_class, config, settings))
     with run.carrier.lock:
         return start_attackers(run, kind, count, machines, processes)
-
-
-def _require_no_external_peers(options: Options) -> None:
-    if options.outside:
-        reason = (
-            "this cluster was joined to peers outside, and attackers run only in a "
-            "cluster of its own: make one without bootstrap="
-        )
-        raise ClusterError(reason)
 
 
 def _settings(
@@ -158,8 +154,14 @@ def forge(run: Run, options: Options, forged: Iterable[Any]) -> Level:
         )
         raise ClusterError(reason)
     if not run.is_confined and (crafted or _may_redirect(run, given)):
-        _require_no_external_peers(options)
-        run.is_confined = True
+        for peer in options.outside:
+            if not ip_address(peer[0]).is_loopback:
+                reason = (
+                    f"bootstrap= names {format_address(peer)}, which is no loopback "
+                    "address, so nothing was forged: make a cluster without it"
+                )
+                raise ClusterError(reason)
+        run.is_confined, run.external_peers = True, options.outside
     run.update_targets()  # also withdraws the dialed sockets that have been closed
     if options.network != "private":
         _inject(run, datagrams)
