@@ -8,12 +8,16 @@ import inspect
 import tokenize
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import cache
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
+from pkgutil import resolve_name
+from typing import Any
 
 from p2pkit._aliases import resolve
 
+ROOT = Path(__file__).parents[2]
 CODE_STYLE = (
     "font-family: monospace; color: #222; background: #f8f8f8; padding: 4px 8px"
 )
@@ -99,9 +103,11 @@ def listing(name: str, part: str | None = None) -> Listing:
     if part is None:
         return Listing(name, path, 1, source)
     parts = _parts(ast.parse(source))
-    spellings = _spellings(path, part, f"{whole}.{part}")
+    spellings = list(_spellings(path, part, f"{whole}.{part}"))
     part = next((one for one in spellings if one in parts), part)
     if part not in parts:
+        for module, moved in _definitions(path, spellings):
+            return listing(module, moved)
         reason = f"{name} has no {part!r}; it has {', '.join(parts) or 'no parts'}"
         raise LabError(reason)
     first, last = _span(parts[part])
@@ -109,17 +115,41 @@ def listing(name: str, part: str | None = None) -> Listing:
     return Listing(f"{name}: {part}", path, first, "\n".join(lines) + "\n")
 
 
+@cache
+def _renamed() -> dict[str, dict[str, Any]]:
+    import tomllib
+
+    path = Path(__file__).with_name("renamed_parts.toml")
+    return tomllib.loads(path.read_text("utf-8"))
+
+
+def _module_of(path: Path) -> str:
+    """Return the name of one of p2pkit's modules; "" for any other file."""
+    if not path.is_relative_to(ROOT / "p2pkit"):
+        return ""
+    pieces = path.relative_to(ROOT).with_suffix("").parts
+    return ".".join(pieces).removesuffix(".__init__")
+
+
 def _spellings(path: Path, *parts: str) -> Iterator[str]:
     """Yield `parts`, and then their current names in case they were renamed."""
     yield from parts
-    import tomllib
+    renamed = _renamed().get(_module_of(path), {})
+    for owner, dot, name in (one.rpartition(".") for one in parts):
+        now = renamed.get(owner, owner) + dot
+        yield now + renamed.get(owner + dot + name, renamed.get(now + name, name))
 
-    text = Path(__file__).with_name("renamed_parts.toml").read_text("utf-8")
-    for module, renamed in tomllib.loads(text).items():
-        if path.match(f"{module.replace('.', '/')}.py"):
-            for owner, dot, name in (one.rpartition(".") for one in parts):
-                member = renamed.get(owner + dot + name, name)
-                yield renamed.get(owner, owner) + dot + member
+
+def _definitions(path: Path, spellings: list[str]) -> Iterator[tuple[str, str]]:
+    """Yield the module and name of a part that was moved, or is now inherited."""
+    here = _module_of(path)
+    for one in spellings if here and path.stem != "__main__" else ():  # it would run
+        with suppress(AttributeError, ImportError, ValueError):  # no such part
+            found = resolve_name(one if one.startswith("p2pkit.") else f"{here}:{one}")
+            found = getattr(found, "fget", found)
+            module, name = found.__module__, found.__qualname__
+            if module.startswith("p2pkit.") and (module, name) != (here, one):
+                yield module, name
 
 
 def _defined_in(module: str, name: str) -> Path | None:
@@ -134,6 +164,9 @@ def _defined_in(module: str, name: str) -> Path | None:
 def _path_of(name: str) -> Path | None:
     full = resolve(name if name.startswith("p2pkit.") else f"p2pkit.protocols.{name}")
     first, dot, rest = name.partition(".")
+    for package, modules in _renamed()["merged"].items():
+        if merged := modules.get(full.removeprefix(f"{package}.")):
+            return _path_of(f"{package}.{merged}")
     if full.startswith("p2pkit.protocols.") and first in (packages := _packages()):
         full = packages[first] + dot + rest
     is_dotted_name = all(piece.isidentifier() for piece in full.split("."))
@@ -166,9 +199,9 @@ def _packages() -> dict[str, str]:
 
 def _known() -> list[str]:
     """Return the name of every module of a protocol, as `listing` takes it."""
-    root, names = Path(__file__).parents[2], set[str]()
+    names = set[str]()
     for short, package in {"": "p2pkit.protocols", **_packages()}.items():
-        folder = root.joinpath(*package.split("."))
+        folder = ROOT.joinpath(*package.split("."))
         for path in folder.rglob("*.py"):
             parts = short, *path.relative_to(folder).with_suffix("").parts
             names.add(".".join(one for one in parts if one not in ("", "__init__")))

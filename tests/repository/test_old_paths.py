@@ -121,9 +121,44 @@ def test_a_renamed_class_or_method_is_listed_by_its_old_name():
     table = tomllib.loads((ROOT / "p2pkit/classroom/renamed_parts.toml").read_text())
 
     assert "def refute(" in str(listing("swim.own", "Own.hear"))
+    for package, merged in table.pop("merged").items():
+        for old, new in merged.items():
+            assert listing(f"{package}.{old}").path.stem == new
     for module, renamed in table.items():
         for old, new in renamed.items():
-            assert re.search(rf"(def|class) {new}\b", str(listing(module, old))), old
+            name = re.split("[.:]", new)[-1]
+            assert re.search(rf"(def|class) {name}\b", str(listing(module, old))), old
+
+
+@pytest.mark.parametrize(
+    ("old", "now"),
+    [
+        (
+            ("hashing.jump", "Jump.with_nodes"),
+            ("hashing.placement", "Placement.with_nodes"),
+        ),
+        (("gnutella.library", "words"), ("keywords", "words")),
+        (
+            ("chord.member", "ChordMember.stabilize"),
+            ("chord.member", "Chord.stabilize"),
+        ),
+        (("kademlia.dht", "Kademlia.put"), ("kademlia.node", "Kademlia.put")),
+        (
+            ("p2pkit.attacks.relaying", "PollutingRelay.send"),
+            ("p2pkit.systems.streaming.attacks", "PollutingRelay.send"),
+        ),
+    ],
+)
+def test_a_moved_or_inherited_part_is_listed_from_its_present_file(old, now):
+    shown, expected = listing(*old), listing(*now)
+
+    assert (shown.path, shown.source) == (expected.path, expected.source)
+
+
+def test_a_units_tasks_are_selected_by_the_old_method_name():
+    unit = import_module("p2pkit.protocols.boinc.database").Unit
+
+    assert unit.having is unit.tasks_in
 
 
 def test_an_unknown_listing_offers_the_modules_of_every_protocol():

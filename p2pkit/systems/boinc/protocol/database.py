@@ -83,6 +83,8 @@ class Unit(Struct, tag=True):
     def tasks_in(self, *states: TaskState) -> list[Task]:
         return [task for task in self.tasks if task.state in states]
 
+    having = tasks_in  # the name that earlier lectures use
+
 
 Row = Account | Host | Batch | Unit
 
