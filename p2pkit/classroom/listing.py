@@ -9,13 +9,12 @@ import tokenize
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import cache
-from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
 from pkgutil import resolve_name
 from typing import Any
 
-from p2pkit._aliases import resolve
+from p2pkit._aliases import NAMES, resolve
 
 ROOT = Path(__file__).parents[2]
 CODE_STYLE = (
@@ -92,9 +91,9 @@ def listing(name: str, part: str | None = None) -> Listing:
     """
     from p2pkit.core import LabError  # this module loads with `p2pkit --help`
 
+    if part and (home := NAMES.get(f"{name}.{part.partition('.')[0]}")):
+        return listing(home, part)
     path, whole = _path_of(name), ""
-    if part and name.startswith("p2pkit."):
-        path = _defined_in(name, part.partition(".")[0]) or path
     if path is None:
         path, whole = _class_of(name)
         part = part or whole
@@ -150,15 +149,6 @@ def _definitions(path: Path, spellings: list[str]) -> Iterator[tuple[str, str]]:
             module, name = found.__module__, found.__qualname__
             if module.startswith("p2pkit.") and (module, name) != (here, one):
                 yield module, name
-
-
-def _defined_in(module: str, name: str) -> Path | None:
-    """Return the file of a class or function that a module only passes on."""
-    with suppress(ImportError, AttributeError, TypeError):
-        found = inspect.unwrap(getattr(import_module(module), name))
-        if found.__name__ == name and found.__module__.startswith("p2pkit."):
-            return Path(inspect.getfile(found))
-    return None
 
 
 def _path_of(name: str) -> Path | None:
