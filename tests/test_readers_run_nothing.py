@@ -8,6 +8,7 @@ import shutil
 import sys
 from contextlib import suppress
 from pathlib import Path
+from zlib import crc32
 
 import msgspec
 import pytest
@@ -77,6 +78,8 @@ def test_run_folder(tmp_path, kind):
     _, _, (let_go, records) = msgspec.msgpack.decode(trace.read_bytes())
     records[0][3][1:] = ["import planted"]
     trace.write_bytes(msgspec.msgpack.encode([[kind], [], [let_go, records[:1]]]))
+    sums = [crc32(one.read_bytes()) for one in (trace, trace.with_stem("end"))]
+    edit(tmp_path / "run/run.json", crc32=sums)
 
     assert Kept("run").trace[0].event == Unread(kind[1], ("import planted",))
 

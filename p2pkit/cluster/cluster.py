@@ -170,7 +170,8 @@ class Cluster:
         argument the class's own `topology` applies; if it has none, nodes join in
         waves, each through three others.
     run_folder : path, optional
-        Folder for the settings, seed, versions, trace and host log.
+        Folder for the settings, seed, versions, trace and host log. A run that is
+        already there is replaced once this cluster has started.
     progress : {"auto", "none"}
         Whether to show startup progress in a notebook or terminal.
     timeout_s : float, optional
@@ -269,9 +270,7 @@ class Cluster:
         run, folder = make_run(self._task, self._options)
         self._run, self._state = run, "running"
         # Not a bound method, which would keep an unreferenced cluster alive.
-        self._finalizer = weakref.finalize(
-            self, shut_down, run, folder, self._options.folder, os.getpid()
-        )
+        self._finalizer = weakref.finalize(self, shut_down, run, folder, os.getpid())
         try:
             if self._layout is not None:
                 from p2pkit.cluster.routers.routers import Routers
@@ -280,6 +279,8 @@ class Cluster:
             self._join(run.open(self._options.nodes))
             if getattr(self.protocol_class, "topology", None) is None:
                 self._check_topology()  # its links are final after joining
+            if run.results is not None:
+                run.results.claim()
         except BaseException:
             self.close()
             raise
@@ -541,9 +542,9 @@ class Cluster:
             finalizers: list[Any] = [finalizer, replica._finalizer]
             for one in finalizers:
                 one.detach()
-            replica._options = options
+            replica._options, replica._run.results = options, old.results
             replica._finalizer = weakref.finalize(
-                self, shut_down, replica._run, None, options.folder, os.getpid()
+                self, shut_down, replica._run, None, os.getpid()
             )
             self.__dict__ = replica.__dict__  # replayed objects refer to the replica
             old.close()

@@ -13,12 +13,7 @@ from p2pkit.cluster.carrier import Carrier, HostConfig
 from p2pkit.cluster.external import is_external
 from p2pkit.cluster.machines.dask import DaskLauncher
 from p2pkit.cluster.machines.fleet import Fleet
-from p2pkit.cluster.options import (
-    Options,
-    private_folder,
-    write_run_end,
-    write_run_start,
-)
+from p2pkit.cluster.options import Options, RunFolder, private_folder
 from p2pkit.cluster.processes.addresses import Addresses
 from p2pkit.cluster.processes.descriptors import require_descriptors
 from p2pkit.cluster.processes.launcher import Launcher, local_launcher
@@ -61,10 +56,11 @@ def _make_run(
 ) -> tuple[Run, Path | None]:
     if options.carrier == "real":
         require_descriptors(options.processes)
+    results = None
     if options.folder is not None:
         names = ("nodes", "processes", "carrier", "network")
         facts = {name: getattr(options, name) for name in names}
-        write_run_start(options.folder, task, facts | (options.routers or {}))
+        results = RunFolder(options.folder, task, facts | (options.routers or {}))
     virtual = options.carrier == "virtual"
     isolated = virtual or options.network == "private"
     addresses = Addresses(options.addresses, options.port, alone=isolated)
@@ -82,20 +78,22 @@ def _make_run(
         return RealCarrier(task, options.processes, one_each, launcher, folder, on_exit)
 
     run = Run(task, options.nodes, addresses, make_carrier)
+    run.results = results
     run.fleet = given if isinstance(given, Fleet) else None
     if options.overlay is not None:
         run.names, run.adjacency = options.overlay
     return run, folder
 
 
-def shut_down(run: Run, folder: Path | None, results: Path | None, owner: int) -> None:
-    """Close a run, save its results to `results`, and remove its temporary folder.
+def shut_down(run: Run, folder: Path | None, owner: int) -> None:
+    """Close a run, save its results, and remove its temporary folder.
 
     Acts only in the process `owner`: a forked child that exits must not close the run.
     """
     if os.getpid() != owner:
         return
     snapshot = None
+    results = run.results if run.results and run.results.is_claimed else None
     try:
         if results is not None:
             with suppress(P2PError):  # its hosts may have exited
@@ -103,7 +101,7 @@ def shut_down(run: Run, folder: Path | None, results: Path | None, owner: int) -
         run.close()
         if results is not None:
             log = folder and folder / "hosts.log"
-            write_run_end(results, run.trace, log, snapshot, run.history)
+            results.save(run.trace, log, snapshot, run.history)
     finally:
         if folder is not None:
             shutil.rmtree(folder, ignore_errors=True)

@@ -11,6 +11,7 @@ import secrets
 import shutil
 import sys
 import tempfile
+import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from importlib.metadata import PackageNotFoundError, version
@@ -539,38 +540,58 @@ def private_folder() -> Path:
     return Path(tempfile.mkdtemp(prefix=prefix, dir=base if fits else "/tmp"))
 
 
-def write_run_start(folder: Path, task: HostConfig, facts: dict[str, Any]) -> None:
-    """Write ``run.json``, which holds what is needed to reproduce the run."""
-    kind = task.protocol_class
-    note = {
-        "format": FORMAT,
-        "protocol": f"{kind.__module__}.{kind.__qualname__}",
-        "settings": msgspec.to_builtins(task.config, enc_hook=repr),
-        "seed": task.seed,
-        "rules": [repr(rule) for rule in task.rules],
-        "link": repr(task.link),
-        **facts,
-        "versions": _versions(),
-    }
-    with _writing_to(folder):
-        folder.mkdir(parents=True, exist_ok=True)
-        for name in ("trace.msgpack", "end.msgpack"):  # those of an earlier run
-            (folder / name).unlink(missing_ok=True)
-        (folder / "run.json").write_text(json.dumps(note, indent=2) + "\n")
+class RunFolder:
+    """The folder of one run, which is this run's while ``run.json`` has its token."""
 
+    def __init__(self, path: Path, task: HostConfig, facts: dict[str, Any]) -> None:
+        kind = task.protocol_class
+        self._path, self._token, self.is_claimed = path, secrets.token_hex(8), False
+        self._note = {
+            "format": FORMAT,
+            "protocol": f"{kind.__module__}.{kind.__qualname__}",
+            "settings": msgspec.to_builtins(task.config, enc_hook=repr),
+            "seed": task.seed,
+            "rules": [repr(rule) for rule in task.rules],
+            "link": repr(task.link),
+            **facts,
+            "versions": _versions(),
+        }
+        if not os.path.exists(path / "run.json"):  # else only after a successful start
+            self.claim()
 
-def write_run_end(
-    folder: Path,
-    trace: Trace,
-    log: Path | None,
-    snapshot: Snapshot | None,
-    calls: Iterable[Call],
-) -> None:
-    """Write the final state, the trace (``trace.msgpack``) and the hosts' log."""
-    with _writing_to(folder):
-        save_final(folder, trace, snapshot, calls)
-        if log is not None and log.exists():
-            shutil.copyfile(log, folder / "hosts.log")
+    def claim(self) -> None:
+        """Replace any earlier run by what is needed to reproduce this one."""
+        with _writing_to(self._path):
+            self._path.mkdir(parents=True, exist_ok=True)
+            self._write_note(running=self._token)
+            for name in ("trace.msgpack", "end.msgpack", "hosts.log"):
+                (self._path / name).unlink(missing_ok=True)
+        self.is_claimed = True
+
+    def save(
+        self,
+        trace: Trace,
+        log: Path | None,
+        end: Snapshot | None,
+        calls: Iterable[Call],
+    ) -> None:
+        """Write the results, or warn if another run has claimed the folder since."""
+        note = self._path / "run.json"
+        with _writing_to(self._path):
+            if note.exists() and self._token.encode() not in note.read_bytes():
+                reason = (
+                    f"the run with seed {self._note['seed']} was not saved, because a "
+                    f"later run has taken {self._path}: give each its own run_folder="
+                )
+                warnings.warn(reason, stacklevel=1)
+                return
+            self._write_note(crc32=save_final(self._path, trace, end, calls))
+            if log is not None and log.exists():
+                shutil.copyfile(log, self._path / "hosts.log")
+
+    def _write_note(self, **state: Any) -> None:
+        text = json.dumps(self._note | state, indent=2)
+        (self._path / "run.json").write_text(text + "\n")
 
 
 @contextmanager

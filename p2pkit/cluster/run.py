@@ -56,6 +56,7 @@ from p2pkit.observe.snapshot import total
 
 if TYPE_CHECKING:
     from p2pkit.cluster.machines.fleet import Fleet
+    from p2pkit.cluster.options import RunFolder
     from p2pkit.observe.capture.packets import Packets
 
 # Cells from Copy as Python may import the two errors from here.
@@ -96,6 +97,7 @@ class Run:
         self.adjacency: Adjacency | None = None
         self.names: Sequence[str] = ()
         self.fleet: Fleet | None = None  # its machines, unless it runs locally
+        self.results: RunFolder | None = None
         self.captured: Callable[[], Packets | None] = lambda: None  # the latest
         self.on_host_restart: list[Callable[[int], object]] = []  # called with the host
         self.kinds = [NodeKind(task.protocol_class, task.config)]

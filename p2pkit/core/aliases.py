@@ -16,9 +16,13 @@ from p2pkit.core.errors import LocalProtocolError
 from p2pkit.core.message import Settings
 
 
-def _resolve_aliases(aliases: dict[str, str], given: dict[str, Any]) -> dict[str, Any]:
+def _resolve_aliases(kind: Any, given: dict[str, Any]) -> dict[str, Any]:
+    aliases = kind._aliases
+    is_copy = tuple(given) == kind.__struct_fields__  # of `asdict`; its alias is newer
     given = {k: v for k, v in given.items() if k not in aliases or v is not None}
     for alias, name in aliases.items():
+        if alias in given and is_copy:
+            given[name] = given[alias]
         if alias in given and name in given and given[alias] != given[name]:
             reason = f"{alias} is an alias of {name}, and both were given: keep {name}"
             raise LocalProtocolError(reason)
@@ -30,11 +34,26 @@ class _AcceptsAliases(msgspec.StructMeta):
 
     def __new__(mcs, title: str, bases: Any, body: dict[str, Any], **flags: Any) -> Any:
         aliases = {k: v for x in bases for k, v in getattr(x, "_aliases", {}).items()}
-        hints = body.get("__annotations__", {})
+        hints = body.get("__annotations__") or {}
+        hints = hints or body.get("__annotate_func__", lambda _: {})(1)  # in 3.14
+        # msgspec.defstruct passes slots, and then sets the fields and options itself.
+        slots = body.get("__slots__")
+        if slots is not None:
+            body = {k: v for k, v in body.items() if k != "__slots__"}
+            flags = {x: True for x in ("dict", "weakref") if f"__{x}__" in slots}
+            flags["kw_only"] = True
+        for alias, name in () if "__rebuilt__" in body else aliases.items():
+            if name in {*body, *hints} or (slots is not None and alias in hints):
+                reason = (
+                    f"{title} cannot define {alias if alias in hints else name} here, "
+                    f"because {alias} and {name} are one setting: rename a setting of "
+                    f"your own, or change the default as {alias} in a class statement"
+                )
+                raise LocalProtocolError(reason)
         if aliases.keys() & {*body, *hints}:  # a subclass redefines one by its alias
-            hints = hints or body.get("__annotate_func__", lambda _: {})(1)  # in 3.14
             hints = {aliases.get(name, name): hint for name, hint in hints.items()}
-            body = _resolve_aliases(aliases, body) | {"__annotations__": hints}
+            body = {aliases.get(name, name): one for name, one in body.items()}
+            body["__annotations__"] = hints
         check = body.get("__post_init__")
 
         def post_init(self: Any) -> None:  # a subclass's own need not call `super`
@@ -59,7 +78,7 @@ class _AcceptsAliases(msgspec.StructMeta):
 
     # A struct cannot define __init__, so its metaclass translates the keywords.
     def __call__(cls, *args: Any, **given: Any) -> Any:
-        return super().__call__(*args, **_resolve_aliases(cls._aliases, given))
+        return super().__call__(*args, **_resolve_aliases(cls, given))
 
 
 class OddsAliases(Settings, metaclass=_AcceptsAliases, frozen=True, kw_only=True):
@@ -70,7 +89,7 @@ class OddsAliases(Settings, metaclass=_AcceptsAliases, frozen=True, kw_only=True
     @classmethod
     def of(cls, config: Self | None = None, **changes: Any) -> Self:
         """Resolve aliases, then delegate to `Settings.of`."""
-        return super().of(config, **_resolve_aliases(cls._aliases, changes))
+        return super().of(config, **_resolve_aliases(cls, changes))
 
     def __repr__(self) -> str:
         shown = (

@@ -16,10 +16,11 @@ from typing import Any, Union, get_args, get_origin, get_type_hints
 
 import msgspec
 
-from p2pkit.core import Delivered, Event, Joined, Operation, Record
+from p2pkit.core import Delivered, Event, Id, Joined, Operation, Record
 from p2pkit.core.events import canonical, decode_big_int
 from p2pkit.observe._stored_values import (
     COLLECTIONS,
+    GROWN,
     Unread,
     build,
     field_names,
@@ -32,12 +33,6 @@ _RECORD_PREFIX = canonical(Record(0.0, "", Joined(0)))[:9]
 """The bytes that every encoded record starts with, up to its timestamp."""
 
 _SCALARS = (NoneType, bool, int, float, str, bytes)
-
-_GROWN = {
-    ("Call", 7), ("Crashed", 2), ("File", 4), ("Magnet", 6), ("Metainfo", 11),
-    ("NodeSnapshot", 7), ("Updated", 2),
-}  # fmt: skip
-"""Our structs that have gained fields at the end, with their earlier field counts."""
 
 
 def decode(data: bytes) -> Any:
@@ -97,6 +92,8 @@ class OldReader:
         fitting = [one for one in _choices(hint) if _fits(value, one)]
         hint = fitting[0] if len(fitting) == 1 else Any
         kind, args = get_origin(hint) or hint, get_args(hint)
+        if kind is Id and type(value) is int:
+            return Id(value)
         if _is_a(kind, Enum):
             return build(kind, kind.__name__, ["value"], [self.read(value)])
         if isinstance(value, dict):
@@ -133,7 +130,7 @@ class OldReader:
         names, is_ours = kind.__struct_fields__, kind.__module__.startswith("p2pkit.")
         if self._version == 1 and issubclass(kind, Delivered):
             names = ("topic", "what", "sender", "hops", *names[4:])
-        if is_ours and (value[0], len(value) - 1) in _GROWN:
+        if is_ours and (value[0], len(value) - 1) in GROWN:
             names = names[: len(value) - 1]
         fits = len(names) == len(value) - 1 and all(
             any(_fits(one, hint) for hint in _choices(_hints(kind).get(name, Any)))
@@ -167,6 +164,7 @@ def _fits(value: Any, hint: Any) -> bool:
     if type(value) is hint:
         return True
     kind, is_array = get_origin(hint) or hint, isinstance(value, (list, tuple))
+    kind = int if kind is Id else kind
     if kind in _SCALARS:
         return isinstance(value, (int, float) if kind is float else kind)
     if _is_a(kind, msgspec.Struct):

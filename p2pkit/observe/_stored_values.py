@@ -10,13 +10,14 @@ signed big-endian bytes.
 from __future__ import annotations
 
 import sys
+from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
-from functools import cache
+from functools import cache, cached_property
 from typing import Any
 from uuid import UUID
 
@@ -33,6 +34,8 @@ MAX_SHARED_BYTES = 64
 """Longer integers are stored in place, so that reading takes linear time."""
 
 COLLECTIONS = (tuple, list, set, frozenset)
+_MAPS = (dict, Counter, OrderedDict, defaultdict)
+_FACTORIES = {x.__name__: x for x in (*COLLECTIONS, dict, Counter, int, float, str)}
 _AS_TEXT = (date, datetime, time, timedelta, Decimal, UUID)
 _COMMON = [("builtins", one.__name__, ()) for one in (*COLLECTIONS, int)] + [
     (f"p2pkit.{module}", name, tuple(names.split()))
@@ -52,11 +55,18 @@ _COMMON = [("builtins", one.__name__, ()) for one in (*COLLECTIONS, int)] + [
 ]  # fmt: skip
 """Types that files do not list. This is part of the format: never change it."""
 
+GROWN = {
+    ("Call", 7), ("Crashed", 2), ("File", 4), ("Magnet", 6), ("Metainfo", 11),
+    ("NodeSnapshot", 7), ("Updated", 2),
+}  # fmt: skip
+"""Our structs that have gained fields at the end, with their earlier field counts."""
+
 
 class Unread(Event, frozen=True):
     """A stored value whose class is not imported, has changed or is ambiguous.
 
-    A value that could not be stored has its abbreviated ``repr`` as the only field.
+    A value that could not be stored has one field: its content if its class derives
+    from a built-in type, else its abbreviated ``repr``.
     """
 
     kind: str
@@ -74,6 +84,18 @@ def field_names(kind: Any) -> tuple[str, ...] | None:
     return getattr(kind, "_fields", None) if issubclass(kind, tuple) else None
 
 
+def _has_other_state(value: Any, names: Sequence[str]) -> bool:
+    """Return whether an instance has attributes beyond `names`, other than caches."""
+    kind = type(value)
+    state: Any = is_dataclass(kind) and object.__getstate__(value)
+    slots = state[1] if type(state) is tuple else ()
+    return not isinstance(value, (Enum, *_AS_TEXT)) and any(
+        one not in (*names, "__orig_class__")
+        and not isinstance(getattr(kind, one, None), cached_property)
+        for one in (*getattr(value, "__dict__", ()), *slots)
+    )
+
+
 def dump(whole: Any) -> bytes:
     """Encode a value; a part that is not data is stored as `Unread`."""
     types = {one: number for number, one in enumerate(_COMMON)}
@@ -83,8 +105,6 @@ def dump(whole: Any) -> bytes:
     @cache
     def layout(kind: type) -> tuple[int, tuple[str, ...] | None]:
         names = field_names(kind)
-        if names is None and kind not in (int, Id):
-            kind = next((one for one in COLLECTIONS if issubclass(kind, one)), tuple)
         key = kind.__module__, kind.__qualname__, names or ()
         return ~types.setdefault(key, len(types)), names
 
@@ -109,25 +129,43 @@ def dump(whole: Any) -> bytes:
         return layout(Unread)[0], type(value).__qualname__, (text,)
 
     def compound(value: Any) -> Any:
-        tag, names = layout(type(value))
-        if type(value) in _AS_TEXT:
-            return tag, msgspec.to_builtins(value)
+        kind: Any = type(value)
+        if kind is str:
+            return value.encode().decode()  # msgpack has no lone surrogates
+        tag, names = layout(kind)
+        if names is None and kind not in (*COLLECTIONS, *_MAPS, bytearray):
+            base: Any
+            for base in (*COLLECTIONS, dict, int, float, str, bytes, bytearray):
+                if isinstance(value, base):
+                    inner = plain(str.__str__(value) if base is str else base(value))
+                    unread = layout(Unread)[0], kind.__qualname__, (inner,)
+                    return inner if kind.__module__ == "numpy" else unread
+            raise TypeError(kind)
+        if (kind.__dictoffset__ or is_dataclass(kind)) and _has_other_state(
+            value, names or ()
+        ):
+            raise TypeError(kind)
+        if kind in _AS_TEXT:
+            text = msgspec.to_builtins(value)
+            if repr(msgspec.convert(text, kind)) != repr(value):  # a named time zone
+                raise TypeError(kind)
+            return tag, text
         if names is not None:
             return tag, *[plain(getattr(value, one)) for one in names]
-        if isinstance(value, str):
-            return value.encode().decode()  # msgpack has no lone surrogates
-        if isinstance(value, dict):
-            return {plain(key): plain(one) for key, one in value.items()}
-        for base in (int, float, bytes):
-            if isinstance(value, (bytearray, bytes) if base is bytes else base):
-                return plain(base(value))
-        if not isinstance(value, COLLECTIONS):
-            raise TypeError(type(value))
+        if kind is bytearray:
+            return tag, bytes(value)
+        if kind in _MAPS:
+            pairs = [(plain(key), plain(one)) for key, one in value.items()]
+            if kind is dict and len(found := dict(pairs)) == len(pairs):
+                return found
+            factory = getattr(value, "default_factory", None)
+            if factory is not None and _FACTORIES.get(factory.__name__) is not factory:
+                raise TypeError(kind)
+            return tag, factory and factory.__name__, *map(_as_tuple, pairs)
         items = [plain(one) for one in value]
         if isinstance(value, (set, frozenset)):
             items.sort(key=msgspec.msgpack.encode)
-        is_bare = isinstance(value, tuple) and not _is_tagged(items)
-        return tuple(items) if is_bare else (tag, *items)
+        return _as_tuple(items) if kind is tuple else (tag, *items)
 
     body = plain(whole)
     return msgspec.msgpack.encode((list(types)[len(_COMMON) :], list(numbers), body))
@@ -135,6 +173,10 @@ def dump(whole: Any) -> bytes:
 
 def _is_tagged(array: Sequence[Any]) -> bool:
     return bool(array) and type(array[0]) is int and array[0] < 0
+
+
+def _as_tuple(items: Sequence[Any]) -> tuple[Any, ...]:
+    return (-1, *items) if _is_tagged(items) else tuple(items)
 
 
 def load(data: bytes) -> Any:
@@ -151,7 +193,8 @@ def load(data: bytes) -> Any:
 
     def revive(value: Any) -> Any:
         if type(value) is dict:
-            return {revive(key): revive(one) for key, one in value.items()}
+            pairs = [(revive(key), revive(one)) for key, one in value.items()]
+            return build(dict, "dict", (), (None, *pairs))
         if type(value) not in (list, tuple):
             return value
         if not _is_tagged(value):
@@ -170,7 +213,7 @@ def has_unread(value: Any) -> bool:
     if value is None or type(value) in (int, Id, float, str, bytes, *_AS_TEXT):
         return False
     if isinstance(value, (dict, *COLLECTIONS)):
-        return any(map(has_unread, value.items() if type(value) is dict else value))
+        return any(map(has_unread, value.items() if isinstance(value, dict) else value))
     parts = (getattr(value, one) for one in field_names(type(value)) or ())
     return type(value) is Unread or any(map(has_unread, parts))
 
@@ -178,17 +221,29 @@ def has_unread(value: Any) -> bool:
 def build(kind: Any, name: str, names: Sequence[str], items: Sequence[Any]) -> Any:
     """Return the instance of a data class that has these fields, or else `Unread`."""
     with suppress(Exception):  # a class may reject its fields with any error
-        if kind in COLLECTIONS:
-            return kind(items)
-        values = dict(zip(names, items, strict=True))
+        if kind is bytearray:
+            return bytearray(memoryview(items[0]))
+        if kind in (*COLLECTIONS, *_MAPS):
+            parts = items[1:] if kind in _MAPS else items  # after a default factory
+            first = [items[0] and _FACTORIES[items[0]]] if kind is defaultdict else []
+            found = kind(*first, dict(parts) if kind in _MAPS else parts)
+            return found if len(found) == len(parts) else Unread(name, tuple(parts))
+        values, own = dict(zip(names, items, strict=True)), field_names(kind)
+        if (
+            own
+            and kind.__module__.startswith("p2pkit.")
+            and (name, len(names)) in GROWN
+        ):
+            own = own[: len(names)]
+        if own is None or set(own) != set(names):
+            return Unread(name, tuple(items))
         if issubclass(kind, msgspec.Struct):
             found = kind(**values)
             if hasattr(kind, "__post_init__"):  # it must not convert the fields twice
                 for one in values.items():
                     msgspec.structs.force_setattr(found, *one)
             return found
-        own = field_names(kind)
-        if own is not None and set(own) == set(names) and not hasattr(kind, "__del__"):
+        if not hasattr(kind, "__del__"):
             if issubclass(kind, Enum) or kind in _AS_TEXT:
                 is_text = kind in _AS_TEXT
                 return msgspec.convert(items[0], kind) if is_text else kind(*items)

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from zlib import crc32
 
 import msgspec
 
@@ -36,6 +37,19 @@ class StoredHistory(tuple[Call, ...]):
     """The calls of a stored run; `incomplete` is as in `History`."""
 
     incomplete = ""
+
+
+class _StoredTrace(Trace):
+    def digest(self) -> str:
+        """Return the run's digest; raise `ClusterError` if a record is missing."""
+        if self.let_go or any(map(has_unread, self)):
+            cause = f"lacks {self.let_go:,} records" if self.let_go else "has an Unread"
+            reason = (
+                f"cannot compute the run's digest: the stored trace {cause}; "
+                "use cluster.trace.digest(), or compare the records"
+            )
+            raise ClusterError(reason)
+        return super().digest()
 
 
 class Kept:
@@ -101,6 +115,10 @@ class Kept:
         if version == FORMAT:
             let_go, records = _loaded(trace, "trace.msgpack")
             self._snapshot, calls, incomplete = _loaded(end, "end.msgpack")
+            sums = [crc32(trace), crc32(end)]
+            if "running" in self.about or self.about.get("crc32", sums) != sums:
+                reason = "its .msgpack files are damaged, or those of another run"
+                raise ValueError(reason)
         else:
             module, _, name = self.about["protocol"].rpartition(".")
             home = getattr(sys.modules.get(module), "__dict__", {})
@@ -119,7 +137,7 @@ class Kept:
         ):
             reason = "a record, a call or the overlay is of another type"
             raise TypeError(reason)
-        self.trace = Trace(limit=max(1, len(records)))
+        self.trace: Trace = _StoredTrace(limit=max(1, len(records)))
         for one in records:
             self.trace.append(one)
         self.trace.let_go = let_go
@@ -179,11 +197,13 @@ class Kept:
 
 def save_final(
     folder: Path, trace: Trace, snapshot: Snapshot | None, calls: Iterable[Call]
-) -> None:
-    """Write the trace, the final snapshot and the call history that `Kept` loads."""
-    end = snapshot, tuple(calls), getattr(calls, "incomplete", "")
-    (folder / "end.msgpack").write_bytes(dump(end))
-    (folder / "trace.msgpack").write_bytes(dump((trace.let_go, tuple(trace))))
+) -> list[int]:
+    """Write the trace and the final state for `Kept`; return the files' CRC-32s."""
+    records = dump((trace.let_go, tuple(trace)))
+    end = dump((snapshot, tuple(calls), getattr(calls, "incomplete", "")))
+    (folder / "end.msgpack").write_bytes(end)
+    (folder / "trace.msgpack").write_bytes(records)
+    return [crc32(records), crc32(end)]
 
 
 def _read(path: Path, max_bytes: int) -> bytes:

@@ -64,6 +64,31 @@ def test_subclass_changes_the_default_by_the_alias(kind, alias, name):
         assert getattr(replace(child(), **{given: 0.5}), name) == 0.5
 
 
+@pytest.mark.parametrize(("kind", "alias", "name"), ALIASES)
+def test_alias_changes_a_copy_made_with_asdict(kind, alias, name):
+    assert kind(**asdict(kind()) | {alias: 0.25}) == kind(**{name: 0.25})
+
+
+@pytest.mark.parametrize(("kind", "alias", "name"), ALIASES)
+def test_defstruct_adds_settings(kind, alias, name):
+    fields = [("z", int, 1), "a"]
+    child = msgspec.defstruct("Child", fields, bases=(kind,), kw_only=True, dict=True)
+
+    for one in (
+        child(a=2, **{alias: 0.25}),
+        msgspec.convert({"a": 2, alias: 0.25}, child),
+    ):
+        assert (one.z, one.a, getattr(one, name), vars(one)) == (1, 2, 0.25, {})
+
+
+@pytest.mark.parametrize(("kind", "alias", "name"), ALIASES)
+def test_a_definition_that_would_merge_two_settings_is_refused(kind, alias, name):
+    with pytest.raises(LocalProtocolError, match=f"cannot define {name}"):
+        type(kind)("Child", (kind,), {"__annotations__": {name: float}, name: 0.9})
+    with pytest.raises(LocalProtocolError, match=f"cannot define {alias}"):
+        msgspec.defstruct("Child", [(alias, float, 0.9)], bases=(kind,), kw_only=True)
+
+
 def test_a_value_given_by_the_alias_is_checked_against_other_settings():
     with pytest.raises(LocalProtocolError, match="choose homogeneous or"):
         replace(BoincConfig(homogeneous=True), spot_odds=0.5)

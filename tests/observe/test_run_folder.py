@@ -58,9 +58,12 @@ def test_a_folder_without_a_run_is_refused(tmp_path: Path) -> None:
 def test_events_of_unknown_class_are_preserved(tmp_path: Path) -> None:
     with Cluster(Kademlia, 2, carrier="virtual", run_folder=tmp_path):
         pass
-    trace = tmp_path / "trace.msgpack"
+    trace, note = tmp_path / "trace.msgpack", tmp_path / "run.json"
     trace.write_bytes(trace.read_bytes().replace(b"\xa6Joined", b"\xa6Moined"))
+    note.write_text(note.read_text().replace('"crc32"', '"unchecked"'))
 
+    with pytest.raises(ClusterError, match="has an Unread"):
+        Kept(tmp_path).trace.digest()
     assert Kept(tmp_path).trace.of(Unread)[0].event.kind == "Moined"
 
 
@@ -159,6 +162,57 @@ def test_a_reused_folder_does_not_show_the_earlier_run(tmp_path):
         pytest.raises(ClusterError, match="holds no run that has ended"),
     ):
         Kept(tmp_path)
+
+
+@pytest.mark.parametrize("closes_first", [True, False])
+def test_a_cluster_that_lost_its_folder_warns_and_leaves_it(tmp_path, closes_first):
+    old = Cluster(Kademlia, 2, seed=1, carrier="virtual", run_folder=tmp_path).start()
+    new = Cluster(Kademlia, 3, seed=1, carrier="virtual", run_folder=tmp_path).start()
+    if not closes_first:
+        new.close()
+    with pytest.warns(UserWarning, match="seed 1 was not saved"):
+        old.close()
+    new.close()
+
+    kept = Kept(tmp_path)
+    assert len(kept) == kept.about["nodes"] == 3
+    assert kept.trace.digest() == new.trace.digest()
+
+
+@pytest.mark.parametrize("name", ["trace.msgpack", "end.msgpack", "run.json"])
+def test_a_file_of_another_run_is_refused(tmp_path, name):
+    for seed in 1, 2:
+        folder = tmp_path / str(seed)
+        Cluster(
+            Kademlia, 1 + seed, seed=seed, carrier="virtual", run_folder=folder
+        ).start().close()
+    (tmp_path / "1" / name).replace(folder / name)
+
+    with pytest.raises(ClusterError, match="of another run"):
+        Kept(folder)
+
+
+def test_a_failed_start_leaves_the_earlier_run(tmp_path):
+    class Broken(Kademlia):
+        def __init__(self, *args, **kwargs):
+            raise ZeroDivisionError
+
+    Cluster(Kademlia, 2, carrier="virtual", run_folder=tmp_path).start().close()
+    before = {one: one.read_bytes() for one in tmp_path.iterdir()}
+
+    with pytest.raises(ClusterError, match="ZeroDivisionError"):
+        Cluster(Broken, 3, carrier="virtual", run_folder=tmp_path).start()
+
+    assert {one: one.read_bytes() for one in tmp_path.iterdir()} == before
+
+
+def test_a_trace_that_dropped_records_has_no_digest(tmp_path):
+    with Cluster(Kademlia, 2, carrier="virtual", run_folder=tmp_path) as cluster:
+        cluster.trace.limit = 1
+        cluster.add(1)
+
+    with pytest.raises(ClusterError, match=f"lacks {cluster.trace.let_go} records"):
+        Kept(tmp_path).trace.digest()
 
 
 def test_a_pipe_in_place_of_a_file_is_refused(tmp_path):

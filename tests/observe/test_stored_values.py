@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import threading
+from collections import Counter, OrderedDict, defaultdict
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from decimal import Decimal
@@ -16,10 +17,10 @@ import msgspec
 import pytest
 
 import p2pkit
-from p2pkit.core import Contact, Delivered, Event, Id, Joined, Operation, Record
+from p2pkit.core import Contact, Delivered, Event, Id, Joined, Operation, Record, brief
 from p2pkit.core.events import canonical
 from p2pkit.observe import Kept
-from p2pkit.observe._stored_values import Unread, dump, load, subclasses
+from p2pkit.observe._stored_values import Unread, dump, has_unread, load, subclasses
 from p2pkit.observe.calls import Call
 from p2pkit.protocols import rumor
 
@@ -55,6 +56,7 @@ class Mine:
     def names(self) -> list[str]: ...
     def closest(self) -> Operation[list[Contact]]: ...
     def box(self) -> Box | None: ...
+    def ident(self) -> Id | None: ...
     def anything(self): ...
 
 
@@ -63,7 +65,8 @@ class Mine:
     [
         ["Joined", 3], ("Joined", "ann"), Joined(3), (-1, 2), [-1], (), [], {1}, "é",
         frozenset({(1, 2)}), {2**160: 1, -(2**70): 2, (1, 2): [3], CONTACT: None},
-        Id(5),
+        Id(5), Counter("aab"), OrderedDict([(-1, 2), (0, [1])]), bytearray(b"a"),
+        defaultdict(list, a=[1]), defaultdict(None, a=1), Counter(),
         -(2**600), Color.RED, Box(Pair(1, [2])), Doubled(2),
         Decimal("1.10"), float("inf"),
         datetime(2024, 1, 2, tzinfo=UTC), Learned("a"), rumor.Learned(b"a", None, 1),
@@ -97,6 +100,46 @@ def test_fields_are_matched_by_name():
 
     assert stored("hops", "what", "sender") == p2pkit.core.Heard(b"id", None, 2)
     assert stored("hops", "gone", "sender") == Unread("Heard", (2, b"id", None))
+
+
+def test_a_struct_that_has_gained_a_field_is_unread(monkeypatch):
+    data = dump(Learned("a"))
+    grown = msgspec.defstruct("Learned", ["text", ("votes", int, 0)], module=__name__)
+    monkeypatch.setitem(globals(), "Learned", grown)
+
+    assert load(data) == Unread("Learned", ("a",))
+
+
+@pytest.mark.parametrize("value", [{1: 2}, [1], (1,), {1}, b"a", "a", 1, 1.5], ids=repr)
+def test_a_subclass_of_a_builtin_is_unread_with_its_content(value):
+    kind = type("Own", (type(value),), {})
+
+    assert load(dump(kind(value))) == Unread("Own", (value,))
+
+
+def test_state_beyond_the_fields_is_unread():
+    class Slotted(Box):
+        __slots__ = ("extra",)
+
+    values = [Box(1), Slotted(1), Counter()]
+    for one in values:
+        object.__setattr__(one, "extra", 1)
+    found = load(dump([*values, defaultdict(lambda: 1)]))
+
+    assert [one.fields for one in found[:3]] == [(brief(one),) for one in values]
+    assert found[3].kind == "defaultdict"
+
+
+def test_keys_that_are_unread_alike_do_not_collapse():
+    class Peer:
+        def __repr__(self):
+            return "Peer"
+
+    peer = Unread(Peer.__qualname__, ("Peer",))
+
+    assert load(dump({Peer(): 1, Peer(): 2})) == Unread("dict", ((peer, 1), (peer, 2)))
+    assert load(dump({Peer(), Peer()})) == Unread("set", (peer, peer))
+    assert has_unread(load(dump(OrderedDict(a=Peer()))))
 
 
 def test_only_the_part_that_is_not_data_is_unread():
@@ -146,6 +189,7 @@ def test_an_old_event_gets_the_class_of_its_protocol(
     [
         ("names", ["Learned", "ann"], ["Learned", "ann"]),
         ("closest", [CONTACT], [CONTACT]),
+        ("ident", 5, Id(5)),
         ("box", Box(Pair(1, [2])), Box(Pair(1, [2]))),
         ("anything", ["Joined", "ann"], ("Joined", "ann")),
         ("anything", ["Joined", 3], Unread("Joined", (3,))),
@@ -157,4 +201,5 @@ def test_an_old_result_is_read_by_its_annotation(tmp_path, verb, result, found):
     history = old_run(tmp_path, f"{__name__}.Mine", calls=[call]).history
 
     assert history[0].result == found
+    assert type(history[0].result) is type(found)
     assert bool(history.incomplete) == isinstance(found, Unread)
