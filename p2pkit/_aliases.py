@@ -231,23 +231,24 @@ def getattr_for(
 
     def find(name: str) -> Any:
         path = f"{module}.{name}"
-        if path in NAMES:
-            return getattr(import_module(NAMES[path]), name)
-        if path in MODULES:
-            return import_module(path)
+        try:
+            if path in NAMES:
+                return getattr(import_module(NAMES[path]), name)
+            if path in MODULES:
+                return import_module(path)
+        except ModuleNotFoundError as error:
+            if not (error.name or "").startswith("p2pkit."):
+                raise
+            reason = f"{path} needs {error.name}, which was removed from this p2pkit"
+            raise AttributeError(reason) from error
         if name == "__all__" and (exports or current is None):
             own = exports or (x for x in vars(sys.modules[module]) if x[0] != "_")
-            return [*own, *filter(is_available, moved_names(module))]
+            moved = (x for x in moved_names(module) if hasattr(sys.modules[module], x))
+            return [*own, *moved]
         if current is not None:
             return current(name)
         reason = f"module {module!r} has no attribute {name!r}"
         raise AttributeError(reason)
-
-    def is_available(name: str) -> bool:
-        try:
-            return find(name) is not None
-        except ModuleNotFoundError:  # its add-on was removed
-            return False
 
     return find
 

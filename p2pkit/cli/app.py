@@ -7,6 +7,7 @@ when it runs, and typer runs without rich, which alone would double the startup 
 from __future__ import annotations
 
 import inspect
+import keyword
 import sys
 from collections.abc import Callable
 from typing import Annotated, Any
@@ -16,6 +17,7 @@ import typer
 from p2pkit import __version__, _addons
 from p2pkit.cli import commands
 from p2pkit.cli.guard import INTERRUPTED, loaded, say, warn
+from p2pkit.cli.links import handlers
 
 CORE_COMMANDS = ("demo", "node", "call", "get", "capture", "rack", "doctor")
 
@@ -63,7 +65,7 @@ def build(chosen: str | None = None) -> typer.Typer:
             if name == "node":
                 command = _with_options(command, loaded(_addons.NODE_OPTIONS))
             elif name == "get":
-                kinds = "; ".join(one.kinds for one in loaded(_addons.LINKS).values())
+                kinds = "; ".join(one.kinds for one in handlers())
                 text = f"{text}\n\nIt accepts {kinds or 'nothing without an add-on'}."
             settings = getattr(command, "context_settings", None)
             app.command(name, help=text, context_settings=settings)(command)
@@ -85,8 +87,9 @@ def _with_options(
 ) -> Callable[..., None]:
     """Return `command` with a signature that has `options` in place of ``**kwargs``."""
     *own, _ = inspect.signature(command, eval_str=True).parameters.values()
+    taken = {one.name for one in own} | {"id", "set", "help", "plan", *keyword.kwlist}
     for name, declared in list(options.items()):
-        if name.isidentifier() and all(name != one.name for one in own):
+        if name.isidentifier() and name not in taken:
             kind = inspect.Parameter.KEYWORD_ONLY
             own.append(inspect.Parameter(name, kind, default=None, annotation=declared))
         else:

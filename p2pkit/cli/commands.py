@@ -8,8 +8,9 @@ from typing import Annotated, Any, get_args
 
 import typer
 
-from p2pkit._addons import LINKS, NODE_OPTIONS
+from p2pkit._addons import NODE_OPTIONS
 from p2pkit.cli.guard import fail, guarded, loaded
+from p2pkit.cli.links import handlers
 from p2pkit.cli.options import (
     ADDRESS,
     Bootstrap,
@@ -190,10 +191,9 @@ def get(
 
     Existing data is verified and kept, so the same command resumes a download.
     """
-    handlers = sorted(loaded(LINKS).values(), key=lambda one: one.is_fallback)
-    handler = next((one for one in handlers if one.accepts(what)), None)
+    handler = next((one for one in handlers() if one.accepts(what)), None)
     if handler is None:
-        kinds = "; ".join(one.kinds for one in handlers)
+        kinds = "; ".join(one.kinds for one in handlers())
         remedy = f"give {kinds}" if kinds else "install one, such as BitTorrent"
         fail(f"no add-on downloads {what!r}: {remedy}")
     from p2pkit.protocols.registry import load

@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import cache
 from typing import NamedTuple
+
+from p2pkit._addons import LINKS
+from p2pkit.cli.guard import loaded, warn
 
 
 class LinkHandler(NamedTuple):
@@ -14,3 +18,15 @@ class LinkHandler(NamedTuple):
     # "module:function", called as (link, folder, peers, bootstrap, outside=...)
     download: str
     is_fallback: bool = False  # whether it is tried after all others
+
+
+@cache
+def handlers() -> list[LinkHandler]:
+    """Return the registered handlers, in the order in which they are tried."""
+    found = []
+    for name, one in loaded(LINKS).items():
+        if isinstance(one, LinkHandler):
+            found.append(one)
+        else:
+            warn(f"an add-on's link {name!r} is ignored: register a LinkHandler for it")
+    return sorted(found, key=lambda one: one.is_fallback)

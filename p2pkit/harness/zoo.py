@@ -445,10 +445,12 @@ BUGS: dict[str, dict[str, Removal]] = {
     },
     "chord": {
         "has several successors": {"successors": 1},
-        "copies again": disable("positions.0.replication.round", lambda end: end()),
+        "copies again": disable("positions.0.replication.run_round", lambda end: end()),
         "hears of a new predecessor": disable("positions.0.rectifier.on_notify"),
         "forgets who is gone": disable("positions.0.forget"),
-        "seeks who was lost": disable("members.merger.seek", lambda *args: args[-1]()),
+        "seeks who was lost": disable(
+            "members.merger.probe_lost", lambda *args: args[-1]()
+        ),
     },
     "cyclon": {
         "shuffles": disable("_on_period"),

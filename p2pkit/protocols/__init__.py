@@ -49,7 +49,7 @@ def _exported(name: str) -> Any:
 def _exists(name: str) -> bool:
     try:
         __getattr__(name)
-    except (AttributeError, ModuleNotFoundError):  # the latter if its add-on is gone
+    except AttributeError:
         return False
     return True
 

@@ -14,6 +14,10 @@ group = extension:group
 broken = nowhere:command
 [p2pkit.node_options]
 friend = extension:Friends
+from = extension:Friends
+set = extension:Friends
+[p2pkit.links]
+wrong = extension:prepare
 """
 
 EXTENSION = """
@@ -67,3 +71,12 @@ def test_each_value_of_a_repeated_address_option_is_parsed_and_confined(run):
 
     assert run(f"{node} 127.0.0.2:2").stdout == "[('127.0.0.1', 1), ('127.0.0.2', 2)]\n"
     assert "not on this machine's loopback" in run(f"{node} 192.0.2.1:2").stderr
+
+
+def test_an_entry_that_is_taken_or_of_the_wrong_kind_is_ignored_with_a_warning(run):
+    node, get = run("node friendly --listen 127.0.0.1:0 --set k=3"), run("get --help")
+
+    assert (node.returncode, get.returncode) == (0, 0)
+    assert "option 'from' is ignored" in node.stderr
+    assert "option 'set' is ignored" in node.stderr
+    assert "link 'wrong' is ignored" in get.stderr

@@ -268,7 +268,7 @@ def test_requests_to_a_dead_supervisor_raise() -> None:
 def test_private_network_works_without_root(ordinary_user: OrdinaryUser) -> None:
     path = "tests/cluster/test_private_network.py"
 
-    report = ordinary_user.pytest(path, "-k", "not rights", limit_s=170)
+    report = ordinary_user.pytest(path, "-k", "not without_root", limit_s=170)
 
     assert "passed" in report
     assert "skipped" not in report, report

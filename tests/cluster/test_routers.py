@@ -291,6 +291,6 @@ def test_nats_work_without_root(ordinary_user):
 @thorough
 @needs_routers
 def test_nat_suite_passes_without_root(ordinary_user):
-    chosen = "not ordinary and not virtual and not 300"
+    chosen = "not without_root and not virtual and not 300"
 
     assert " passed" in ordinary_user.pytest(__file__, "-k", chosen, limit_s=280)

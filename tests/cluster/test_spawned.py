@@ -254,7 +254,7 @@ def test_missing_program_is_not_blamed_on_an_unreadable_path_entry(
 def test_spawning_works_without_root(ordinary_user: OrdinaryUser) -> None:
     path = "tests/cluster/test_spawned.py"
 
-    report = ordinary_user.pytest(path, "-k", "not rights", limit_s=170)
+    report = ordinary_user.pytest(path, "-k", "not without_root", limit_s=170)
 
     assert "passed" in report
 

@@ -42,6 +42,18 @@ def test_duplicate_delivery_of_an_earlier_message_is_detected() -> None:
     assert "came twice" in forgetful.play(1).verdicts[-1].detail
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("protocol", "safeguard"), [x for x in SAFEGUARDS if callable(BUGS[x[0]][x[1]])]
+)
+def test_a_safeguard_names_a_method_that_exists(protocol: str, safeguard: str) -> None:
+    trial = without(protocol, safeguard)
+    trial.claims, trial.lasts_s = (), 1.0
+
+    # A crash would also fail the trial, and so pass for the seeded bug.
+    assert "AttributeError" not in repr(trial.play(1))
+
+
 @pytest.mark.thorough
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("protocol", WHOLE)

@@ -120,7 +120,7 @@ def test_every_old_listing_name_shows_its_module():
 def test_a_renamed_class_or_method_is_listed_by_its_old_name():
     table = tomllib.loads((ROOT / "p2pkit/classroom/renamed_parts.toml").read_text())
 
-    assert "def refute(" in str(listing("swim.own", "Own.hear"))
+    assert "def _probe(" in str(listing("swim.healing", "Healing._tell"))
     for package, merged in table.pop("merged").items():
         for old, new in merged.items():
             assert listing(f"{package}.{old}").path.stem == new

@@ -33,6 +33,7 @@ from p2pkit.harness import LocalSubject, Run, Subject, Verdict, empty_run, seed_
 from p2pkit.harness.playback import Playback
 from p2pkit.harness.run import collect_runs
 from p2pkit.harness.subject import CALL_MONITOR, MAX_STUCK_CHECKS, Endless, watched
+from p2pkit.protocols.registry import protocol_packages
 
 LABS_PACKAGE = "p2pkit.classroom.labs"
 
@@ -65,7 +66,7 @@ class Lab:
         """All modules that exercises must not use, including the lab's checks."""
         found = [one for one in self.closed if one != CLASSROOM]
         if "p2pkit.protocols" in self.closed:  # it exports the systems' protocols too
-            found.append("p2pkit.systems")
+            found += protocol_packages()
         if CLASSROOM in self.closed:
             packages = {
                 one.name for one in iter_modules(import_module(CLASSROOM).__path__)

@@ -1,8 +1,8 @@
 """The in-process tap: a host process logs its nodes' socket I/O.
 
 This yields the same packets without capture privileges. Each log entry, or note, adds
-only a few bytes to the payload, to keep the cost per datagram low; `tapped` turns the
-notes of all hosts into packets after the capture. Read next: ``tap_merge.py``.
+only a few bytes to the payload, to keep the cost per datagram low; `tap_merge` turns
+the notes of all hosts into packets after the capture. Read next: ``tap_merge.py``.
 """
 
 from __future__ import annotations

@@ -58,9 +58,9 @@ class Repair:
         """Restart the search for neighbors: peers that refused may have a free slot."""
         self._tried.clear()
         self._refusals = 0
-        self.try_next()
+        self.seek()
 
-    def try_next(self) -> None:
+    def seek(self) -> None:
         """Ask a passive peer, if a slot is free and not reserved by another request."""
         if not self.is_on or self.views.free_slots <= len(self.pending):
             return
@@ -140,4 +140,4 @@ class Repair:
     def _after_request(self, peer: Address, request: Join | Neighbor) -> None:
         self.node.joining.on_request_end(peer)
         if not isinstance(request, Join):
-            self.try_next()
+            self.seek()

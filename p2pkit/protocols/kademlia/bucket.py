@@ -61,7 +61,7 @@ class KBucket:
         """Whether no contact has failed a request since its last response."""
         return not any(entry.misses for entry in self.entries.values())
 
-    def on_response(self, contact: Contact, now: float) -> Place:
+    def heard(self, contact: Contact, now: float) -> Place:
         """Record a response from a peer.
 
         A known contact becomes the most recently seen. The same id from another

@@ -68,7 +68,7 @@ class RoutingTable:
         while bucket is self.buckets[-1] and self._should_split(contact):
             self._split(now)
             bucket = self.bucket(contact.id)
-        return bucket.on_response(contact, now)
+        return bucket.heard(contact, now)
 
     def on_timeout(self, node_id: int) -> bool:
         """Count a contact's failed request; return whether the contact was evicted."""

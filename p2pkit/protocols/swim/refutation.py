@@ -34,7 +34,7 @@ class LocalMember:
         address = node.ctx.me.address
         return Alive(self.incarnation, node.name, address, self.meta, self.vsn)
 
-    def refute(self, claim: Claim) -> None:
+    def hear(self, claim: Claim) -> None:
         """Refute an update about this node, unless its incarnation is outdated."""
         node, me = self.node, self.node.ctx.me
         check_jump(claim, self.incarnation, node.config.max_jump)
@@ -56,3 +56,6 @@ def check_jump(claim: Claim, known: int, max_jump: int) -> None:
     """Reject an update whose incarnation is too far ahead of the known one."""
     if claim.incarnation - known > max_jump:
         raise RemoteProtocolError("incarnation jumps too far")
+
+
+Own = LocalMember  # its earlier name

@@ -47,7 +47,7 @@ class UpdateHandler:
     def apply(self, claim: Claim, *, asked: bool = False) -> None:
         """Apply an update; `asked` means it came in a state sync that we started."""
         if claim.node == self.node.name:
-            self.node.own.refute(claim)
+            self.node.own.hear(claim)
             return
         member = self.members.by_name.get(claim.node)
         if member is None:

@@ -12,14 +12,14 @@ def bucket():
     """Return a full bucket with contacts 1, 2 and 3, seen in that order."""
     bucket = KBucket(3, 0.0)
     for at, contact in enumerate(peers([1, 2, 3])):
-        bucket.on_response(contact, float(at))
+        bucket.heard(contact, float(at))
     return bucket
 
 
 # Pitfall: if a known contact is not moved to the tail, "least recently seen" degrades
 # to "first in".
 def test_contact_seen_again_moves_to_the_tail(bucket):
-    place = bucket.on_response(bucket.oldest().contact, 10.0)
+    place = bucket.heard(bucket.oldest().contact, 10.0)
 
     assert place is Place.KNOWN
     assert list(bucket.entries) == [2, 3, 1]
@@ -38,13 +38,13 @@ def test_query_moves_contact_to_the_tail_but_keeps_its_misses(bucket):
 def test_reply_resets_the_miss_count(bucket):
     bucket.on_timeout(1, max_misses=5)
 
-    bucket.on_response(bucket.entries[1].contact, 10.0)
+    bucket.heard(bucket.entries[1].contact, 10.0)
 
     assert bucket.entries[1].misses == 0
 
 
 def test_full_bucket_does_not_evict_for_a_new_contact(bucket):
-    place = bucket.on_response(peer(4), 10.0)
+    place = bucket.heard(peer(4), 10.0)
 
     assert place is Place.WAITING
     assert (list(bucket.entries), list(bucket.replacements)) == ([1, 2, 3], [4])
@@ -53,7 +53,7 @@ def test_full_bucket_does_not_evict_for_a_new_contact(bucket):
 # Pitfall: an unbounded replacement cache.
 def test_replacement_cache_keeps_the_k_most_recent(bucket):
     for node_id in [4, 5, 6, 7, 5]:
-        bucket.on_response(peer(node_id), 10.0)
+        bucket.heard(peer(node_id), 10.0)
 
     assert list(bucket.replacements) == [6, 7, 5]
 
@@ -67,15 +67,15 @@ def test_without_replacement_contact_is_evicted_on_fifth_miss(bucket):
 
 
 def test_failed_contact_is_replaced_by_the_newest_replacement(bucket):
-    bucket.on_response(peer(4), 10.0)
-    bucket.on_response(peer(5), 11.0)
+    bucket.heard(peer(4), 10.0)
+    bucket.heard(peer(5), 11.0)
 
     assert bucket.on_timeout(2, max_misses=5)
     assert (list(bucket.entries), list(bucket.replacements)) == ([1, 3, 5], [4])
 
 
 def test_failed_replacement_is_removed_from_the_cache(bucket):
-    bucket.on_response(peer(4), 10.0)
+    bucket.heard(peer(4), 10.0)
 
     assert not bucket.on_timeout(4, max_misses=5)
     assert list(bucket.replacements) == []
@@ -95,7 +95,7 @@ def test_contact_with_a_missed_request_is_not_in_good_state(bucket):
 def test_known_id_at_another_address_is_ignored(bucket):
     known = bucket.entries[1]
 
-    place = bucket.on_response(Contact(1, ("127.66.6.6", 6)), 10.0)
+    place = bucket.heard(Contact(1, ("127.66.6.6", 6)), 10.0)
 
     assert place is Place.KNOWN
     assert bucket.entries[1] is known

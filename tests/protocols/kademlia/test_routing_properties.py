@@ -154,7 +154,7 @@ def test_bucket_never_exceeds_k_entries(steps):
 
     for number, (node_id, answered) in enumerate(steps):
         if answered:
-            bucket.on_response(contact(node_id), float(number))
+            bucket.heard(contact(node_id), float(number))
         else:
             bucket.on_timeout(node_id, max_misses=3)
 

@@ -37,7 +37,7 @@ class Mesh:
             2.5 * relay.config.round_s
         )  # a full queue, and a round trip
 
-    def candidates(self, peer: Peer) -> list[Pull]:
+    def wishes(self, peer: Peer) -> list[Pull]:
         """Return the chunks to request from a peer: urgent first, then rarest."""
         playback, ranked = self.relay.playback, []
         for segment in self.relay.buffer.since(playback.playhead):
@@ -54,7 +54,7 @@ class Mesh:
 
     def on_map(self, peer: Peer) -> None:
         """Request chunks from a neighbor until its pipeline is full."""
-        if not peer.in_backoff and (pulls := self.candidates(peer)):
+        if not peer.in_backoff and (pulls := self.wishes(peer)):
             pending = [one for one, _ in self.requests.values()].count(peer)
             for pull in pulls[: max(0, PIPELINE_DEPTH + peer.credit - pending)]:
                 self.requests[pull] = peer, self.ctx.now()

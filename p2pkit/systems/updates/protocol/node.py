@@ -250,7 +250,7 @@ class Repository:
                 self.directory.on_catalog(peer, message)
 
     def on_release(self, peer: Address, release: m.Release) -> None:
-        if self.trust.adopt(peer, release):
+        if self.trust.take(peer, release):
             self.on_version()
             self.ctx.emit(Released(release.version))
             for other in self.node.views.active:
@@ -414,7 +414,7 @@ class Updates(HyParView):
             raise LocalProtocolError(reason)
         super().restore(peers)
         if release:
-            trust.adopt(self.ctx.me.address, release)
+            trust.take(self.ctx.me.address, release)
 
     def _on_lost(self, peer: Address) -> None:
         super()._on_lost(peer)

@@ -57,7 +57,7 @@ class Trust:
     def version(self) -> int:
         return self.release.version if self.release else 0
 
-    def adopt(self, peer: Address, release: Release) -> bool:
+    def take(self, peer: Address, release: Release) -> bool:
         """Adopt a newer release signed by the publisher; return whether we did."""
         if not self.key or release == self.release:
             return False
