@@ -42,12 +42,10 @@ class _AcceptsAliases(msgspec.StructMeta):
             body = {k: v for k, v in body.items() if k != "__slots__"}
             flags = {x: True for x in ("dict", "weakref") if f"__{x}__" in slots}
             flags["kw_only"] = True
-        for alias, name in () if "__rebuilt__" in body else aliases.items():
-            if name in {*body, *hints} or (slots is not None and alias in hints):
+            for alias in aliases.keys() & hints:
                 reason = (
-                    f"{title} cannot define {alias if alias in hints else name} here, "
-                    f"because {alias} and {name} are one setting: rename a setting of "
-                    f"your own, or change the default as {alias} in a class statement"
+                    f"{title} cannot define {alias} with defstruct: write "
+                    f"{aliases[alias]}, or use a class statement"
                 )
                 raise LocalProtocolError(reason)
         if aliases.keys() & {*body, *hints}:  # a subclass redefines one by its alias

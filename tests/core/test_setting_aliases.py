@@ -82,9 +82,18 @@ def test_defstruct_adds_settings(kind, alias, name):
 
 
 @pytest.mark.parametrize(("kind", "alias", "name"), ALIASES)
-def test_a_definition_that_would_merge_two_settings_is_refused(kind, alias, name):
-    with pytest.raises(LocalProtocolError, match=f"cannot define {name}"):
-        type(kind)("Child", (kind,), {"__annotations__": {name: float}, name: 0.9})
+def test_subclass_changes_the_default_by_the_current_name(kind, alias, name):
+    body = {"__annotations__": {name: float}, name: 0.25}
+    by_class = type(kind)("Child", (kind,), body, kw_only=True)
+    fields = [(name, float, 0.25)]
+    by_call = msgspec.defstruct("Child", fields, bases=(kind,), kw_only=True)
+
+    for child in (by_class(), by_call()):
+        assert getattr(child, name) == getattr(child, alias) == 0.25
+
+
+@pytest.mark.parametrize(("kind", "alias", "name"), ALIASES)
+def test_defstruct_refuses_the_alias(kind, alias, name):
     with pytest.raises(LocalProtocolError, match=f"cannot define {alias}"):
         msgspec.defstruct("Child", [(alias, float, 0.9)], bases=(kind,), kw_only=True)
 

@@ -104,7 +104,6 @@ def _struct_shape(kind: Any) -> tuple[Any, ...]:
     options["kw_only"] = any(one not in kind.__match_args__ for one in own)
     options["metaclass"] = type(kind)
     body = {"__module__": kind.__module__, "__annotations__": dict.fromkeys(own, Any)}
-    body["__rebuilt__"] = True  # its fields have been checked, see `core.aliases`
     factories = {}
     for name, default in zip(reversed(names), reversed(defaults), strict=False):
         if name not in own or default is msgspec.NODEFAULT:
