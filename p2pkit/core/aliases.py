@@ -18,7 +18,7 @@ from p2pkit.core.message import Settings
 
 def _resolve_aliases(kind: Any, given: dict[str, Any]) -> dict[str, Any]:
     aliases = kind._aliases
-    is_copy = tuple(given) == kind.__struct_fields__  # of `asdict`; its alias is newer
+    is_copy = given.keys() >= kind._base_fields  # of `asdict`; its alias is newer
     given = {k: v for k, v in given.items() if k not in aliases or v is not None}
     for alias, name in aliases.items():
         if alias in given and is_copy:
@@ -27,6 +27,13 @@ def _resolve_aliases(kind: Any, given: dict[str, Any]) -> dict[str, Any]:
             reason = f"{alias} is an alias of {name}, and both were given: keep {name}"
             raise LocalProtocolError(reason)
     return {aliases.get(name, name): value for name, value in given.items()}
+
+
+def _move_aliases(settings: Any) -> None:
+    for alias, value in asdict(settings).items():
+        if alias in settings._aliases and value is not None:
+            force_setattr(settings, settings._aliases[alias], value)
+            force_setattr(settings, alias, None)
 
 
 class _AcceptsAliases(msgspec.StructMeta):
@@ -55,12 +62,10 @@ class _AcceptsAliases(msgspec.StructMeta):
         check = body.get("__post_init__")
 
         def post_init(self: Any) -> None:  # a subclass's own need not call `super`
-            for alias, value in asdict(self).items():
-                if alias in self._aliases and value is not None:
-                    force_setattr(self, self._aliases[alias], value)
-                    force_setattr(self, alias, None)
+            _move_aliases(self)
             if check is not None:
                 check(self)
+                _move_aliases(self)  # it may have set one
             elif inherited := getattr(super(kind, self), "__post_init__", None):
                 inherited()
 
@@ -69,6 +74,7 @@ class _AcceptsAliases(msgspec.StructMeta):
         if any(getattr(one, "_aliases", None) == {} for one in bases):  # declares them
             names = [one for one in kind.__struct_fields__ if one.endswith("odds")]
             kind._aliases = {x: x.removesuffix("odds") + "probability" for x in names}
+            kind._base_fields = frozenset(kind.__struct_fields__)
             for alias, name in kind._aliases.items():
                 slot = getattr(kind, alias)
                 setattr(kind, alias, property(attrgetter(name), slot.__set__))
@@ -83,6 +89,7 @@ class OddsAliases(Settings, metaclass=_AcceptsAliases, frozen=True, kw_only=True
     """Settings that accept an alias wherever they accept the name of its field."""
 
     _aliases: ClassVar[dict[str, str]] = {}  # the field that each alias stands for
+    _base_fields: ClassVar[frozenset[str]] = frozenset()  # before any subclass
 
     @classmethod
     def of(cls, config: Self | None = None, **changes: Any) -> Self:

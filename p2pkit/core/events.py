@@ -497,6 +497,8 @@ def _plain(value: Any) -> Any:
     if isinstance(value, (list, tuple)):
         return [_plain(item) for item in value]
     if isinstance(value, dict):
+        if not all(isinstance(key, str) for key in value):  # msgspec sorts only text
+            return ["dict", *sorted(map(_plain, value.items()), key=_encode)]
         return {_plain(key): _plain(item) for key, item in value.items()}
     if isinstance(value, (set, frozenset)):
         return sorted(_plain(item) for item in value)

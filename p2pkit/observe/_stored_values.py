@@ -35,7 +35,9 @@ MAX_SHARED_BYTES = 64
 
 COLLECTIONS = (tuple, list, set, frozenset)
 _MAPS = (dict, Counter, OrderedDict, defaultdict)
-_FACTORIES = {x.__name__: x for x in (*COLLECTIONS, dict, Counter, int, float, str)}
+_FACTORIES = {
+    x.__name__: x for x in (*COLLECTIONS, dict, Counter, bool, int, float, str, bytes)
+}
 _AS_TEXT = (date, datetime, time, timedelta, Decimal, UUID)
 _COMMON = [("builtins", one.__name__, ()) for one in (*COLLECTIONS, int)] + [
     (f"p2pkit.{module}", name, tuple(names.split()))
@@ -77,7 +79,9 @@ def field_names(kind: Any) -> tuple[str, ...] | None:
     """Return the fields of a struct, named tuple, dataclass or enum; else None."""
     if issubclass(kind, msgspec.Struct):
         return tuple(kind.__struct_fields__)
-    if issubclass(kind, Enum) or kind in _AS_TEXT:
+    if issubclass(kind, Enum):
+        return ("value", "name")  # the name shows whether members were renumbered
+    if kind in _AS_TEXT:
         return ("value",)
     if is_dataclass(kind):
         return tuple(one.name for one in fields(kind))
@@ -235,6 +239,10 @@ def build(kind: Any, name: str, names: Sequence[str], items: Sequence[Any]) -> A
             and (name, len(names)) in GROWN
         ):
             own = own[: len(names)]
+        if issubclass(kind, Enum):
+            found = kind(values["value"])
+            is_same = values.get("name", found.name) == found.name  # old runs have none
+            return found if is_same else Unread(name, tuple(items))
         if own is None or set(own) != set(names):
             return Unread(name, tuple(items))
         if issubclass(kind, msgspec.Struct):
@@ -244,9 +252,8 @@ def build(kind: Any, name: str, names: Sequence[str], items: Sequence[Any]) -> A
                     msgspec.structs.force_setattr(found, *one)
             return found
         if not hasattr(kind, "__del__"):
-            if issubclass(kind, Enum) or kind in _AS_TEXT:
-                is_text = kind in _AS_TEXT
-                return msgspec.convert(items[0], kind) if is_text else kind(*items)
+            if kind in _AS_TEXT:
+                return msgspec.convert(items[0], kind)
             if issubclass(kind, tuple):
                 return tuple.__new__(kind, map(values.get, own))
             found = object.__new__(kind)  # a dataclass; its __init__ is not run

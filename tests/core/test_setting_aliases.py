@@ -116,3 +116,20 @@ def test_local_subclass_with_aliases_reaches_a_host_process():
         assert list(cluster[0].settings()) == [0.25, 2]
     with Cluster(Local, 1, progress="none") as cluster:
         assert list(cluster[0].settings()) == [0.75, 1]
+
+
+@pytest.mark.parametrize(("kind", "alias", "name"), ALIASES)
+def test_alias_changes_a_copy_in_any_order_and_for_a_subclass(kind, alias, name):
+    child = msgspec.defstruct("Child", [("z", int, 1)], bases=(kind,), kw_only=True)
+    given = dict(sorted((asdict(kind()) | {alias: 0.25}).items()))
+
+    assert getattr(kind(**given), name) == getattr(child(**given), name) == 0.25
+
+
+@pytest.mark.parametrize(("kind", "alias", "name"), ALIASES)
+def test_a_subclass_may_set_the_alias_after_construction(kind, alias, name):
+    class Child(kind):
+        def __post_init__(self):
+            msgspec.structs.force_setattr(self, alias, 0.25)
+
+    assert getattr(Child(), name) == getattr(Child(), alias) == 0.25

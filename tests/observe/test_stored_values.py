@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 import threading
 from collections import Counter, OrderedDict, defaultdict
 from dataclasses import dataclass
@@ -40,6 +41,7 @@ class Doubled(Event, frozen=True):
 
 class Color(Enum):
     RED = "red"
+    BLUE = "blue"
 
 
 class Pair(NamedTuple):
@@ -203,3 +205,19 @@ def test_an_old_result_is_read_by_its_annotation(tmp_path, verb, result, found):
     assert history[0].result == found
     assert type(history[0].result) is type(found)
     assert bool(history.incomplete) == isinstance(found, Unread)
+
+
+def test_a_renumbered_enum_member_is_unread(monkeypatch):
+    first, second = Color
+    data = dump([first, second])
+    swapped = Enum("Color", {second.name: first.value, first.name: second.value})
+    monkeypatch.setattr(sys.modules[Color.__module__], "Color", swapped)
+
+    assert load(data) == [Unread("Color", (x.value, x.name)) for x in (first, second)]
+
+
+def test_the_digest_of_a_dict_with_any_keys_ignores_their_order():
+    items = [(2, "b"), (("127.0.0.1", 7), "c"), (1 << 100, "d"), (b"k", "e")]
+
+    assert canonical(dict(items)) == canonical(dict(reversed(items)))
+    assert canonical(dict(items)) != canonical(dict(items[1:]))
