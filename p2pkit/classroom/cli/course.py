@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -13,7 +13,7 @@ import typer
 if TYPE_CHECKING:
     from p2pkit.classroom.grading.downloads import Remark
     from p2pkit.classroom.grading.settings import Settings
-    from p2pkit.classroom.grading.submissions import Collection, Work
+    from p2pkit.classroom.grading.submissions import Collection
 
 
 def path_option(name: str, metavar: str, text: str) -> Any:
@@ -79,22 +79,15 @@ class Classroom:
             column = headings[self.roster.column] if headings else ""
             self.sheets[slug] = roster_in(lab.gradebook, column)
 
-    def collect(
-        self, paths: Sequence[Path], unpack_into: Path, only: Sequence[str] = ()
-    ) -> tuple[list[Work], Collection]:
-        """Return the submissions in the downloads, and the collection's remarks."""
+    def collection(self) -> Collection:
+        """Return the reader of this class's downloads."""
         from p2pkit.classroom.grading.submissions import Collection, Register, names_in
 
         settings = self.settings
-        for slug in only:
-            self.course.source(slug)  # raises for an unknown lab
         names = names_in(settings.names, self.roster) if settings.names else {}
-        collection = Collection(
-            self.slugs, Register(self.roster, names, self.sheets), unpack_into,
-            settings.platform, settings.zone,
-        )  # fmt: skip
-        teams = {slug: settings.lab(slug).pairs or () for slug in self.slugs}
-        return collection.collect(paths, teams, only), collection
+        register = Register(self.roster, names, self.sheets)
+        unpack_into = settings.out / "unpacked"
+        return Collection(self.slugs, register, unpack_into, settings.platform)
 
 
 def format_remark(remark: Remark) -> str:

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from p2pkit.classroom.grading.folder import GradesFolder
     from p2pkit.classroom.grading.gradebook import Grade
     from p2pkit.classroom.grading.grader import Policy
-    from p2pkit.classroom.grading.submissions import Work
+    from p2pkit.classroom.grading.overrides import Overrides
 
 MAX_NAMES = 20
 """Maximum number of students listed on one line of the report."""
@@ -63,7 +63,7 @@ def grade(
         typer.Option(
             "--nbval/--no-nbval", help="Also run each notebook, for no points."
         ),
-    ] = True,
+    ] = False,
     trust: Annotated[
         bool,
         typer.Option(
@@ -83,12 +83,15 @@ def grade(
         Path | None,
         path_option("--overrides", "FILE", "Table of points and comments set by hand."),
     ] = None,
+    explain: Annotated[
+        str, typer.Option(metavar="ID", help="Only show how a student's grades arose.")
+    ] = "",
 ) -> None:
     """Grade submissions; write grades and feedback pages.
 
     Reads downloads from Moodle, Canvas, Blackboard, Brightspace, Gradescope and ILIAS.
-    Results are added to those already in the output folder, and an interrupted run
-    resumes. Without submissions, it applies changed overrides and due dates.
+    Every attempt is kept in the output folder's ledger, and an interrupted run resumes.
+    Without submissions, it applies changed settings, names and overrides.
     """
     from p2pkit.classroom.grading.batch import Batch, Task
     from p2pkit.classroom.grading.folder import GradesFolder
@@ -104,54 +107,76 @@ def grade(
     policy = Policy(secret_of(settings.secret_file), settings.personal, trust)
     caveats = _caveats(policy) if submissions else []
     group = Classroom(settings)
-    if not submissions and not (out / "grades.json").is_file():
+    if explain and submissions:
+        fail("--explain grades nothing: grade the submissions first")
+    known = (out / "ledger", out / "entries", out / "grades.json")
+    if not submissions and not any(one.exists() for one in known):
         fail(f"{out} holds no grades yet: name the submissions to grade")
-    by_hand_path = _overrides_path(settings.overrides, out)
-    by_hand = overrides_in(by_hand_path, group.slugs, group.ids) if by_hand_path else {}
-    works, found = group.collect(submissions or (), out / "unpacked", lab or ())
-    if submissions and not works and not found.remarks:
+    by_hand: Overrides = {}
+    if path := _overrides_path(settings.overrides, out):
+        by_hand = overrides_in(path, group.slugs, group.ids, group.course.written)
+    for slug in lab or ():
+        group.course.source(slug)  # raises for an unknown lab
+    found = group.collection()
+    folder = GradesFolder(settings, found.register, by_hand)
+    if explain:
+        _explain(folder, explain, lab or ())
+        return
+    attempts = found.collect(submissions or (), lab or ())
+    if submissions and not attempts and not found.remarks:
         places = printable(", ".join(map(str, submissions)))
         wanted = " or ".join(lab or ["any lab"])
         fail(f"nothing to grade in {places}: found no notebook of {wanted}")
-    if works and visible and not trust and (why := why_not_visible()):
-        caveats.append(f"notebooks are graded, but not run from top to bottom: {why}")
-        visible = False
+    remarks = {
+        printable(str(path.absolute())): [*map(format_remark, of_path)]
+        for path, of_path in found.remarks_of.items()
+    }
+    folder.take(attempts, remarks)
+    todo = [one for one in folder.todo(attempts) if not lab or one[0].slug in lab]
+    caveats = _caveats(policy) if todo else caveats
     for line in caveats:
         warn(line)
-    folder = GradesFolder(settings, group.roster, group.sheets, by_hand)
-    left_out = {one.path for one in found.remarks} - {
-        one.submission.path for one in works
-    }
-    works = folder.reconcile(works, found.seen)
-    lines = [*group.notes, *map(format_remark, found.remarks)]
-    folder.report([*caveats, *lines])
-    slugs = {one.submission.slug for one in works}
-    rules = {slug: key_of(b"", slug, group.course, policy) for slug in slugs}
-    tasks = [
-        Task(one.submission, settings.course, out / "journal", policy, visible)
-        for one in works
-    ]
+    if todo and visible and not trust and (why := why_not_visible()):
+        warn(f"notebooks are graded, but not run from top to bottom: {why}")
+        visible = False
+    rules = {slug: key_of(b"", slug, group.course, policy) for slug in group.slugs}
+    tasks = [Task(it, settings.course, store, policy, visible) for it, store in todo]
+    folder.report(["grading has not finished: run the same command again"])
     try:
-        _grade_all(Batch(tasks, jobs, fresh=fresh), works, rules, folder)
+        _grade_all(Batch(tasks, jobs, fresh=fresh), rules, caveats, folder)
     finally:
-        grades = folder.finish()
-        lines = [
-            *_findings(grades, group, rules, {slug for slug, _ in found.seen}),
-            *lines,
-            *folder.notes,
-        ]
-        folder.report([*caveats, *map(printable, lines)])
-    for line in lines:
-        warn(printable(line))
+        lines = _report(folder.finish(), folder, group, rules, remarks)
+        folder.report(lines)
+    for line in (one for one in lines if one not in caveats):
+        warn(line)
     if not submissions:
-        say(f"{pluralize(len(grades), 'grade')} written: see {out}")
+        say(f"{pluralize(len(folder.grades()), 'grade')} written: see {out}")
         return
     graded = [one for one in folder.outcomes if not one.record.result.refused]
     kept = sum(one.was_kept for one in graded)
-    others = len(left_out) + len(folder.outcomes) - len(graded)
+    histories = folder.histories.values()
+    open_ids = {it.id for one in histories if not one.counts for it in one.attempts}
+    others = len({one.id for one in attempts} & {*folder.chooser.unsettled, *open_ids})
+    others += len({one.path for one in found.remarks})
+    others += len(folder.outcomes) - len(graded)
     say(f"{len(graded)} graded ({kept} unchanged), {others} not graded: see {out}")
     if others and not graded:
         raise SystemExit(1)
+
+
+def _explain(folder: GradesFolder, student: str, only: Sequence[str]) -> None:
+    from p2pkit.classroom.grading.feedback import explanation
+
+    keys = sorted({*folder.histories, *folder.overrides})
+    keys = [one for one in keys if one[0].casefold() == student.casefold()]
+    keys = [one for one in keys if not only or one[1] in only]
+    if not keys:
+        fail(f"{folder.path} has no such grade of {student!r}: see its report.txt")
+    for key in keys:
+        final = folder.grade(*key)
+        say(f"{key[1]}: {key[0]}")
+        for line in [*explanation(final), *final.comments]:
+            say(f"  {printable(line)}")
 
 
 def _overrides_path(named: Path | None, out: Path) -> Path | None:
@@ -195,16 +220,17 @@ def _caveats(policy: Policy) -> list[str]:
 
 
 def _grade_all(
-    batch: Batch, works: Sequence[Work], rules: Mapping[str, str], folder: GradesFolder
+    batch: Batch, rules: Mapping[str, str], caveats: Sequence[str], folder: GradesFolder
 ) -> None:
     """Grade a batch, and report each submission as soon as it is done."""
-    by_name = {one.submission.name: one for one in works}
-    with progress("grading", len(works)) as advance:
+    total = len(batch.todo)
+    with progress("grading", total) as advance:
         try:
             for one in batch.run(lambda _: None):
                 name = one.submission.name
-                final = folder.add(one, by_name[name], rules[one.submission.slug])
-                result, text = final.result, "not graded"
+                final = folder.add(one, rules[one.submission.slug], caveats)
+                result = final.result
+                text = "written answers pending" if final.pending else "not graded"
                 if not result.refused:
                     text = f"{result.earned:g} of {result.points:g} points"
                     text += f", late ({final.late})" if final.late else ""
@@ -214,18 +240,43 @@ def _grade_all(
                 advance(name)
                 sys.stderr.write(f"{name}: {text}\n")  # rich puts it above the bar
         except KeyboardInterrupt:
-            done = f"interrupted, {len(folder.outcomes)} of {len(works)} graded"
+            done = f"interrupted, {len(folder.outcomes)} of {total} graded"
             warn(f"{done}; run the same command to resume")
             raise
 
 
+def _report(
+    grades: Sequence[Grade],
+    folder: GradesFolder,
+    group: Classroom,
+    rules: Mapping[str, str],
+    remarks: Mapping[str, list[str]],
+) -> list[str]:
+    """Return the lines of the report; `remarks` adds this run's missing paths."""
+    attempts, unsettled = folder.ledger.attempts, folder.chooser.unsettled
+    remarks = {**folder.ledger.index.remarks, **remarks}
+    lines = [
+        *sorted({one for grade in grades for one in grade.entry.record.caveats}),
+        *_findings(grades, folder, group, rules),
+        *group.notes,
+        *sorted(f"{attempts[it].path} ({it}): {why}" for it, why in unsettled.items()),
+        *sorted({one for of_path in remarks.values() for one in of_path}),
+        *folder.notes,
+    ]
+    return [*map(printable, lines)]
+
+
 def _findings(
-    grades: Sequence[Grade], group: Classroom, rules: Mapping[str, str], seen: set[str]
+    grades: Sequence[Grade],
+    folder: GradesFolder,
+    group: Classroom,
+    rules: Mapping[str, str],
 ) -> Iterator[str]:
     """Yield what the teacher should check before publishing the grades of each lab."""
     from p2pkit.classroom.grading.grader import WRONG_TICKET
     from p2pkit.classroom.labs.lab import in_order
 
+    seen = {one.lab for one in folder.ledger.attempts.values() if not one.students}
     for slug in in_order(seen | {one.result.lab for one in grades}):
         of_lab = {one.result.student: one for one in grades if one.result.lab == slug}
         due, ids = group.settings.lab(slug).due, group.ids
@@ -254,17 +305,34 @@ def _findings(
                 }) > 1
             ],
             "graded with an earlier version of the lab, kit or secret; name their "
-            "files to regrade: {}": [
+            "downloads to regrade: {}": [
                 student for student, one in entries.items()
-                if one.record.result.checks and one.rules != rules.get(slug, one.rules)
+                if one.record.result.checks and slug in rules
+                and one.record.rules != rules[slug]
+            ],
+            f"written answers are pending, see review/{slug}.html: {{}}": [
+                student for student, one in of_lab.items() if one.pending
             ],
         }  # fmt: skip
         for text, students in lists.items():
             if students:
                 yield f"{slug}: {text.format(_format_names(students))}"
         for student, one in of_lab.items():
-            if one.result.refused:
-                yield f"{student}.{slug}: {one.result.refused}"
+            history, where = folder.histories.get((student, slug)), f"{student}.{slug}"
+            if history and history.doubt:
+                ids_text = ", ".join(it.id for it in history.attempts)
+                yield f"{where}: {history.doubt} (attempts: {ids_text})"
+            if (
+                one.result.refused not in ("", history and history.doubt)
+                and not one.pending
+            ):
+                yield f"{where}: {one.result.refused}"
+            for row in one.lapsed if one.entry.attempt else ():
+                yield (
+                    f"{where}: the override ({row}) was made for another attempt and "
+                    "is not applied; remove it, or set its attempt to "
+                    f"{one.entry.attempt}"
+                )
 
 
 def _format_names(names: list[str]) -> str:

@@ -163,9 +163,10 @@ def similar(
         settings_file, course=course, out=out, roster=roster, column=column, names=names
     )
     group = Classroom(settings)
-    works, found = group.collect(submissions, settings.out / "unpacked")
+    found = group.collection()
+    works = found.latest(submissions, settings)
     for slug in group.slugs:
-        if of_lab := [one.submission for one in works if one.submission.slug == slug]:
+        if of_lab := [one for one in works if one.slug == slug]:
             given = released(group.course.source(slug))
             pairs, page = compare(of_lab, given, threshold, found.remarks)
             path = settings.out / "similarity" / f"{slug}.html"

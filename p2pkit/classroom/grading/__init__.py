@@ -1,9 +1,11 @@
 """Grading: from a platform's download to grades and feedback.
 
 - Identifying students: ``downloads``, ``platforms``, ``register``, ``submissions``.
+- Keeping and choosing attempts: ``attempts``, ``ledger``.
 - Extracting code: ``notebooks``, ``syntax``, ``restoring``, ``slicing``; ``parity`` is
   their counterpart in the student's kernel.
 - Automatic points: ``grader``, ``results``, ``batch``; ``visible`` and ``confine``.
 - Final points: ``settings``, ``overrides``, ``gradebook``.
-- Output: ``folder``, ``feedback``, ``spreadsheets``, ``exports``, ``comparison``.
+- Output: ``folder``, ``feedback``, ``review``, ``spreadsheets``, ``exports``,
+  ``comparison``.
 """

@@ -48,7 +48,7 @@ class Task(msgspec.Struct, frozen=True):
     course: Path  # the course folder
     store: Path  # the folder of stored results
     policy: Policy  # how to grade
-    visible: bool = True  # whether to run its notebook with nbval as well
+    visible: bool = False  # whether to run its notebook with nbval as well
 
     def key(self, data: bytes) -> str:
         """Return a digest of everything that a file's grade depends on."""

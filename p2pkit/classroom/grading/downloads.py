@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shutil
+import time
 import zipfile
 import zlib
 from collections.abc import Iterator
@@ -149,3 +150,5 @@ def _extract(file: zipfile.ZipFile, member: zipfile.ZipInfo, folder: Path) -> No
         if _is_wanted(member):
             with file.open(member) as source:
                 shutil.copyfileobj(source, target)
+    date = time.mktime((*member.date_time, 0, 0, -1))  # it can order attempts
+    os.utime(path, (date, date))

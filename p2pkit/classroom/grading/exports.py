@@ -30,6 +30,19 @@ COLUMNS = {
 """Headings of assignments: ``Lab 1 (77)``, ``Lab 1 [Total Pts: 20 Score] |1344236``
 and ``Lab 1 Points Grade <Numeric MaxPoints:20>``."""
 
+ENGLISH_DATE = re.compile(r"-?|(Mon|Tues|Wednes|Thurs|Fri|Satur|Sun)day, .*")
+"""A date that Moodle reads back, or none; it parses dates as English."""
+
+CANVAS_PEOPLE = plain_words(
+    "student lastname firstname id sisuserid sisloginid section"
+)
+"""The columns that Canvas does not take for an assignment."""
+
+CANVAS_TOTAL = re.compile(
+    r"(Current|Final) (Score|Points|Grade)|Override (Score|Grade)"
+)
+"""Canvas drops every column whose heading contains such words."""
+
 BLACKBOARD_NOTES = [
     "Grading Notes",
     "Notes Format",
@@ -81,6 +94,7 @@ def import_table(
     table += [[*people.cells(one.id), _scaled(grade, maximum)] for one, grade in rows]
     if platform == "Canvas":
         possible = f"{maximum or grades[0].result.points:g}"
+        table = _for_canvas(table, slug, notes)
         table.insert(1, ["Points Possible", *[""] * (len(table[0]) - 2), possible])
     elif platform == "Brightspace":
         table = [[*table[0], END_OF_LINE], *([*row, "#"] for row in table[1:])]
@@ -90,6 +104,25 @@ def import_table(
             text = " ".join(summary(grade)).replace("<", "&lt;")
             row += ["", "SMART_TEXT", text, "SMART_TEXT"]
     return table
+
+
+def _for_canvas(table: Table, slug: str, notes: list[str]) -> Table:
+    """Return a table without the columns that Canvas would take for assignments."""
+    words = [plain_word(one) for one in table[0][:-1]]
+    kept = [n for n, one in enumerate(words) if one in CANVAS_PEOPLE]
+    order = " ".join(words[n] for n in kept)
+    form = r"(student|lastname firstname) id ((sisuserid )?sisloginid )?section"
+    if not re.fullmatch(form, order):
+        notes.append(
+            f"import/{slug}.csv: Canvas will reject its headings; use the gradebook as "
+            "Canvas exported it, with the columns from Student to Section"
+        )
+    if total := CANVAS_TOTAL.search(table[0][-1]):
+        notes.append(
+            f"import/{slug}.csv: Canvas will skip a column with {total[0]!r} in its "
+            "name; rename the assignment, or set another grade_column"
+        )
+    return [[row[n] for n in (*kept, -1)] for row in table]
 
 
 def _worksheet(
@@ -126,17 +159,38 @@ def _worksheet(
         }
     )
     table = [[headings[n] for n in kept]]
+    capped, undated = [], []
     for student, grade in rows:
         cells = [*student.row, *[""] * len(headings)]
         for number, word in enumerate(words):
             if word in MOODLE_GRADE:
                 maximum = _number(sheet.cell(student, MOODLE_MAXIMUM))
                 cells[number] = _scaled(grade, maximum)
+                if maximum and float(cells[number]) > maximum:
+                    cells[number] = f"{maximum:g}"
+                    capped.append(student.id)
             elif word in MOODLE_MODIFIED:
                 cells[number] = cells[number] or "-"
+                if not ENGLISH_DATE.fullmatch(cells[number]):
+                    undated.append(cells[number])
             elif word in MOODLE_COMMENTS:
                 cells[number] = " ".join(summary(grade)).replace("<", "&lt;")
         table.append([cells[n] for n in kept])
+    if capped:
+        notes.append(
+            f"import/{slug}.csv gives {', '.join(capped)} only the maximum, since "
+            "Moodle skips a grade above it; term.csv has the bonus"
+        )
+    if undated:
+        notes.append(
+            f"import/{slug}.csv: Moodle skips rows with a date such as {undated[0]!r}; "
+            'tick "Allow updating records that have been modified more recently"'
+        )
+    if not MOODLE_MAXIMUM & {*words}:
+        notes.append(
+            f"import/{slug}.csv: the worksheet has no maximum grade, so points are not "
+            "scaled; Moodle skips them if the assignment has a scale or a lower maximum"
+        )
     return table
 
 

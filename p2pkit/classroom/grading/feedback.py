@@ -6,10 +6,10 @@ submission is escaped, and pictures are embedded as images.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from html import escape
 
-from p2pkit.classroom.grading.gradebook import Grade
+from p2pkit.classroom.grading.gradebook import WRITTEN, Grade
 from p2pkit.classroom.grading.results import CaseResult, CellNote, CheckResult, Result
 from p2pkit.classroom.grading.visible import VisibleRun
 from p2pkit.classroom.labs.check import Check, earned
@@ -44,21 +44,34 @@ def feedback_html(
     the teacher's changes and comments.
     """
     title = f"{lab.slug}: {result.student}"
-    body = [f"<h1>{escape(title)}</h1>", f"<p>{escape(lab.title)}</p>"]
+    body = [f"<p>{escape(lab.title)}</p>"]
     body.append(f"<p><b>{escape(_total(result))}</b></p>")
     if grade is not None:
-        body.append(_list(_grade_steps(grade)))
+        body.append("<h2>How this grade came about</h2>" + _list(explanation(grade)))
         if grade.comments:
             body.append("<h2>Comments</h2>" + _list(grade.comments))
-    body += _result_html(lab, result, visible) if result.checks else ()
+    pending = grade.pending if grade else ()
+    body += _result_html(lab, result, visible, pending) if result.checks else ()
+    return page_html(title, body)
+
+
+def page_html(title: str, body: Iterable[str], style: str = "") -> str:
+    """Return a whole page."""
     return "\n".join(
         [
             '<!DOCTYPE html><html lang="en"><head><meta charset="utf-8">',
-            f"<title>{escape(title)}</title><style>{STYLE}</style></head><body>",
+            f"<title>{escape(title)}</title><style>{STYLE}{style}</style></head><body>",
+            f"<h1>{escape(title)}</h1>",
             *body,
             "</body></html>\n",
         ]
     )
+
+
+def explanation(grade: Grade) -> list[str]:
+    """Return a student's attempts, each penalty and override, and the outcome."""
+    lapsed = [f"not applied, made for another attempt: {one}" for one in grade.lapsed]
+    return [*grade.attempts, *_grade_steps(grade), *lapsed, _total(grade.result)]
 
 
 def summary(grade: Grade, *, checks: bool = True) -> list[str]:
@@ -68,7 +81,7 @@ def summary(grade: Grade, *, checks: bool = True) -> list[str]:
         f"Check {one.id}: {one.earned:g} of {one.points:g}"
         + (f" (failed: {'; '.join(one.failures[:3])})" if one.failures else "")
         for one in grade.result.checks
-        if checks and one.earned < one.points
+        if checks and one.earned < one.points and one.id not in grade.pending
     ]
     return [
         f"{one[:1].upper()}{one[1:]}{'.' * (one[-1] not in '.!?')}" for one in lines
@@ -83,15 +96,17 @@ def _total(result: Result) -> str:
 
 def _grade_steps(grade: Grade) -> list[str]:
     entry, lines = grade.entry, list(grade.steps)
-    if lines and not entry.record.result.refused:
+    if (lines or grade.pending) and not entry.record.result.refused:
         lines.insert(0, f"the checks gave {entry.record.result.earned:g} points")
     if entry.team:
         lines.insert(0, f"joint work of {' and '.join(entry.team)}")
     return lines
 
 
-def _result_html(lab: Lab, result: Result, visible: VisibleRun | None) -> Iterator[str]:
-    yield _table(result.checks)
+def _result_html(
+    lab: Lab, result: Result, visible: VisibleRun | None, pending: Sequence[str]
+) -> Iterator[str]:
+    yield _table(result.checks, pending)
     if result.notes:
         yield "<h2>About your notebook</h2>" + _list(result.notes)
     if result.cells:
@@ -100,16 +115,18 @@ def _result_html(lab: Lab, result: Result, visible: VisibleRun | None) -> Iterat
     if visible is not None:
         yield "<h2>Your notebook, run from top to bottom</h2>"
         yield from _run_html(visible)
-    for one in result.checks:
+    for one in (it for it in result.checks if it.group != WRITTEN):
         yield f'<h2 id="check-{escape(one.id)}">Check {escape(one.id)}</h2>'
         yield from _check_html(lab[one.id], one)
 
 
-def _table(checks: Iterable[CheckResult]) -> str:
+def _table(checks: Sequence[CheckResult], pending: Sequence[str]) -> str:
+    earned = {one.id: f"{one.earned:g}" for one in checks}
+    earned |= dict.fromkeys(pending, "pending")
     rows = [
         f'<tr><td><a href="#check-{escape(one.id)}">{escape(one.id)}</a></td>'
         f"<td>{text_html(one.sentence)}</td><td>{escape(one.group)}</td>"
-        f'<td class="number">{one.earned:g}</td>'
+        f'<td class="number">{earned[one.id]}</td>'
         f'<td class="number">{one.points:g}</td></tr>'
         for one in checks
     ]

@@ -1,4 +1,4 @@
-"""The output folder of `p2pkit grade`, which is consistent at every moment of a batch.
+"""The output folder of `p2pkit grade`: tables and pages, computed from the ledger.
 
 A page is written as soon as its submission is graded. The tables hold all students, so
 they are rewritten repeatedly, but for no more than a small share of the time.
@@ -8,134 +8,233 @@ from __future__ import annotations
 
 import csv
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from msgspec import structs
 
 from p2pkit.classroom.grading import exports, spreadsheets
+from p2pkit.classroom.grading.attempts import Attempt, Chooser, History, assigned
 from p2pkit.classroom.grading.batch import Outcome
 from p2pkit.classroom.grading.feedback import feedback_html
-from p2pkit.classroom.grading.gradebook import Entry, Grade, Gradebook, grade_of
-from p2pkit.classroom.grading.notebooks import Unreadable, content, digest
-from p2pkit.classroom.grading.overrides import Overrides
-from p2pkit.classroom.grading.results import replace_file
-from p2pkit.classroom.grading.settings import Settings
-from p2pkit.classroom.grading.submissions import Work
-from p2pkit.classroom.lab_files.rosters import Roster
+from p2pkit.classroom.grading.gradebook import Entry, Grade, grade_of
+from p2pkit.classroom.grading.ledger import Ledger
+from p2pkit.classroom.grading.notebooks import Submission
+from p2pkit.classroom.grading.overrides import EVERY_ATTEMPT, Override, Overrides
+from p2pkit.classroom.grading.register import Register
+from p2pkit.classroom.grading.results import Record, Result, encode_result, replace_file
+from p2pkit.classroom.grading.review import review_html
+from p2pkit.classroom.grading.settings import Pairs, Settings
+from p2pkit.classroom.lab_files.release import Course
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.labs.lab import in_order
 
 PAUSE_FACTOR = 20
 """Pause between rewrites of the tables, as a multiple of the last write's time."""
 
+UNGRADED = "not graded yet: run p2pkit grade with its download"
+
+OUTPUTS = (
+    "feedback/*/{}.html", "journal/*.{}.json", "import/{}.csv",
+    "import/{}-feedback.zip", "review/{}.html",
+)  # fmt: skip
+"""The files that are written for a lab, and removed when their grades are gone."""
+
 
 class GradesFolder:
-    """Adds the outcomes of a batch to those of earlier ones, and writes all files.
-
-    `sheets` holds, by lab, the platform's table where that is not the roster.
-    """
+    """Computes all grades from the ledger and the settings, and writes all files."""
 
     def __init__(
-        self,
-        settings: Settings,
-        roster: Roster | None,
-        sheets: Mapping[str, Roster],
-        overrides: Overrides,
+        self, settings: Settings, register: Register, overrides: Overrides
     ) -> None:
         self.settings, self.path = settings, settings.out
-        self.roster, self.sheets, self.overrides = roster, sheets, overrides
-        self.book = Gradebook(self.path)
+        self.register, self.overrides = register, overrides
+        self.course, self.ledger = Course(settings.course), Ledger(self.path)
         self.outcomes: list[Outcome] = []
         self.notes: list[str] = []  # for the report
         self._pages: dict[tuple[str, str], str] = {}
+        self._written: set[Path] = set()
         self._next_write_s = 0.0
+        self._choose()
+        # A new row is about the attempt that the teacher has seen so far.
+        self._made_for = dict(self.ledger.index.overrides)
+        for key, rows in overrides.items():
+            counts = self.histories.get(key, History((), None)).counts
+            for name in (one.key(*key) for one in rows):
+                self._made_for.setdefault(name, counts.content if counts else "")
 
-    def reconcile(
-        self, works: Sequence[Work], seen: set[tuple[str, str]]
-    ) -> list[Work]:
-        """Compare a download with earlier ones; return the submissions that count.
+    def take(self, attempts: Sequence[Attempt], remarks: dict[str, list[str]]) -> None:
+        """Add the attempts and remarks of some downloads to the ledger."""
+        ledger = self.ledger
+        remarks = ledger.index.remarks | remarks
+        remarks = {it: one for it, one in remarks.items() if one and Path(it).exists()}
+        pairs = {one.lab: self.settings.pairs for one in attempts} | self._pairs()
+        ledger.save_index(overrides=self._made_for, pairs=pairs, remarks=remarks)
+        for one in attempts:
+            ledger.add(one)
+        if unknown := sorted(self.settings.attempts.keys() - ledger.attempts.keys()):
+            self.notes.append(f"[attempts] names unknown ids: {', '.join(unknown)}")
+        for one in self._choose():
+            ledger.put(one)
+        for slug, stored in sorted(self._pairs().items()):
+            now = self.settings.lab(slug).pairs or ()
+            changed = {*map(frozenset, stored)} ^ {*map(frozenset, now)}
+            if any((it, slug) in self.histories for pair in changed for it in pair):
+                self.notes.append(
+                    f"{slug}: its pairs stay as they were when it was first graded; to "
+                    f"confirm or change them, set pairs under [labs.{slug}]"
+                )
 
-        An earlier entry is dropped if its label is in the download again (`seen`) but
-        no longer names that student. It stays if it is the student's later or own work.
-        """
-        keys = {(one.submission.student, one.submission.slug): one for one in works}
-        for (student, slug), entry in list(self.book.entries.items()):
-            work, is_seen = keys.get((student, slug)), (slug, entry.label.text) in seen
-            if work is None and is_seen:
-                self.book.remove((student, slug))
-                (self.path / "feedback" / student / f"{slug}.html").unlink(True)
-                self.notes.append(
-                    f"{student}.{slug}: removed, since {entry.label.text} no longer "
-                    "counts for this student"
-                )
-            elif work is not None and work.is_mixed and _differs(entry, work):
-                del keys[student, slug]
-                self.notes.append(
-                    f"{student}.{slug}: kept the earlier grade, since this download "
-                    f"holds several labs; to replace it, pass --lab {slug}"
-                )
-            elif work is not None and _is_preferred(entry, work, is_seen):
-                del keys[student, slug]
-                self.notes.append(
-                    f"{student}.{slug}: kept the grade of {entry.label.entry}, which "
-                    f"takes precedence over {work.label.entry}"
-                )
-        return list(keys.values())
+    def todo(self, named: Sequence[Attempt]) -> Iterator[tuple[Submission, Path]]:
+        """Yield the work that is named or has no result, and its results' folder."""
+        ids, slugs = {one.id for one in named}, self.course.slugs
+        for (student, slug), history in sorted(self.histories.items()):
+            counts = history.counts
+            path = counts and self.ledger.file(counts)
+            if counts and path and slug in slugs:
+                work = history.submission(student, path)
+                is_named = any(one.id in ids for one in history.attempts)
+                if is_named or not self.ledger.record(counts, work):
+                    yield work, self.ledger.results(counts, work.team).folder
 
-    def add(self, outcome: Outcome, work: Work, rules: str) -> Grade:
+    def add(self, outcome: Outcome, rules: str, caveats: Sequence[str]) -> Grade:
         """Store an outcome, write its page, and rewrite the tables if due."""
         self.outcomes.append(outcome)
-        entry = Entry(
-            outcome.record, work.label, work.submitted, work.submission.team,
-            work.is_own, rules,
-        )  # fmt: skip
-        before = self.book.entries.get(entry.key)
-        if before and before.record.result.content != entry.record.result.content:
-            self.notes.append(f"{work.submission.name}: replaces an earlier submission")
-        self.book.put(entry)
-        grade = grade_of(entry, self.settings, self.overrides.get(entry.key, ()))
+        work = outcome.submission
+        counts = self.histories[work.student, work.slug].counts
+        assert counts is not None
+        record = structs.replace(outcome.record, rules=rules, caveats=tuple(caveats))
+        if record != outcome.record:
+            self.ledger.results(counts, work.team).put(work, record)
+        grade = self.grade(work.student, work.slug)
         self._page(grade)
         if not outcome.was_kept:
             with (self.path / "seconds.csv").open("a", encoding="utf-8") as file:
-                csv.writer(file).writerow(
-                    (work.submission.name, f"{outcome.seconds:.1f}")
-                )
+                csv.writer(file).writerow((work.name, f"{outcome.seconds:.1f}"))
         if time.monotonic() >= self._next_write_s:
             self._tables()
         return grade
 
+    def grades(self) -> list[Grade]:
+        """Return all final grades, sorted by student and lab."""
+        return [self.grade(*key) for key in sorted({*self.histories, *self.overrides})]
+
+    def grade(self, student: str, slug: str) -> Grade:
+        """Return a final grade: that of the attempt that counts, with its overrides."""
+        history = self.histories.get((student, slug), History((), None))
+        counts, rows = history.counts, self.overrides.get((student, slug), ())
+        why = "no submission; only points without a check can give a grade"
+        why = UNGRADED if counts else history.doubt or why
+        record = counts and self.ledger.record(
+            counts, history.submission(student, Path())
+        )
+        blank = Result(student, slug, "", find(slug).points, refused=why)
+        entry = Entry(
+            record or Record("", blank),
+            submitted=history.submitted, team=history.team, is_own=history.is_own,
+        )  # fmt: skip
+        if counts:
+            entry = structs.replace(entry, label=counts.label, attempt=counts.id)
+        valid = [one for one in rows if self._applies(one, student, slug, history)]
+        grade = grade_of(entry, self.settings, valid, self.course.written(slug))
+        return structs.replace(
+            grade,
+            attempts=tuple(self._describe(one, history) for one in history.attempts),
+            lapsed=tuple(one for one in rows if one not in valid),
+        )
+
     def finish(self) -> list[Grade]:
         """Write the tables, all pages and the files for the platform."""
-        grades = self._tables()
-        table = spreadsheets.grades_table(grades, self.roster)
-        self._write("grades.xlsx", spreadsheets.workbook_of(table))
-        for slug in in_order({one.result.lab for one in grades}):
-            of_lab = [one for one in grades if one.result.lab == slug]
-            sheet = self.sheets.get(slug, self.roster)
-            pages = {one.result.student: self._page(one) for one in of_lab}
-            data = exports.feedback_zip(of_lab, pages, sheet, self.notes)
-            self._write(f"import/{slug}-feedback.zip", data)
-            if sheet is not None and sheet.headings:
-                column = self.settings.lab(slug).grade_column
-                table = exports.import_table(of_lab, sheet, column, self.notes)
-                self._write(f"import/{slug}.csv", spreadsheets.csv_of(table).encode())
+        grades, roster = self._tables(), self.register.roster
+        for name, table in {
+            "grades": spreadsheets.grades_table(_listed(grades), roster),
+            "term": spreadsheets.term_table(grades, roster, self.settings),
+        }.items():
+            self._write(f"{name}.csv", spreadsheets.csv_of(table).encode())
+            self._write(f"{name}.xlsx", spreadsheets.workbook_of(table))
+        for slug in in_order({one.result.lab for one in _listed(grades)}):
+            self._write_lab(
+                slug, [it for it in _listed(grades) if it.result.lab == slug]
+            )
+        for slug in self.course.slugs:
+            found = {one for it in OUTPUTS for one in self.path.glob(it.format(slug))}
+            for path in found - self._written:
+                path.unlink()
         return grades
 
     def report(self, lines: Sequence[str]) -> None:
         self._write("report.txt", "".join(f"{one}\n" for one in lines).encode())
 
+    def _pairs(self) -> dict[str, Pairs]:
+        """Return the pairs by lab; the course's may be those of a later lab by now."""
+        labs = self.settings.labs.items()
+        own = {slug: lab.pairs for slug, lab in labs if lab.pairs is not None}
+        return self.ledger.index.pairs | own
+
+    def _choose(self) -> list[Attempt]:
+        attempts = assigned(list(self.ledger.attempts.values()), self.register)
+        self.chooser = Chooser(attempts, self.register, self.settings, self._pairs())
+        self.histories = self.chooser.histories
+        return attempts
+
+    def _applies(
+        self, row: Override, student: str, slug: str, history: History
+    ) -> bool:
+        """Return whether an override was made for the file that counts."""
+        contents = {one.id: one.content for one in history.attempts}
+        if row.attempt == EVERY_ATTEMPT or not (row.attempt or contents):
+            return True
+        # A row that was there before any attempt is about the first one.
+        made_for = self._made_for[row.key(student, slug)] or next(
+            (it for id_, it in contents.items() if id_ not in self.chooser.unsettled),
+            "",
+        )
+        made_for = contents.get(row.attempt, "none") if row.attempt else made_for
+        return history.counts is not None and made_for == history.counts.content
+
+    def _describe(self, attempt: Attempt, history: History) -> str:
+        counts = attempt == history.counts
+        times = [history.submitted] if counts else self.chooser.times(attempt)
+        when = f"at {times[0]:%Y-%m-%d %H:%M}" if any(times) else "at an unknown time"
+        state = "it counts" if counts else "it does not count"
+        if attempt.id in self.chooser.unsettled:
+            state += ", since it came with another assignment"
+        who = " and ".join(attempt.students)
+        return f"attempt {attempt.id}, submitted by {who} {when}: {state}"
+
+    def _write_lab(self, slug: str, grades: Sequence[Grade]) -> None:
+        sheet = self.register.sheets.get(slug, self.register.roster)
+        pages = {one.result.student: self._page(one) for one in grades}
+        data = exports.feedback_zip(grades, pages, sheet, self.notes)
+        self._write(f"import/{slug}-feedback.zip", data)
+        if sheet is not None and sheet.headings:
+            column = self.settings.lab(slug).grade_column
+            table = exports.import_table(grades, sheet, column, self.notes)
+            self._write(f"import/{slug}.csv", spreadsheets.csv_of(table).encode())
+        if slug in self.course.slugs:
+            attempts = [self.ledger.attempts.get(one.entry.attempt) for one in grades]
+            files = [self.ledger.file(one) if one else None for one in attempts]
+            works = list(zip(grades, files, strict=True))
+            page = review_html(self.course.source(slug), works)
+            self._write(f"review/{slug}.html", page.encode())
+
     def _page(self, grade: Grade) -> str:
         """Write a student's page, only once per run, because drawing is slow."""
         student, slug = key = grade.entry.key
         if key not in self._pages:
-            visible = grade.entry.record.visible
-            self._pages[key] = feedback_html(find(slug), grade.result, visible, grade)
-            self._write(f"feedback/{student}/{slug}.html", self._pages[key].encode())
+            record = grade.entry.record
+            page = feedback_html(find(slug), grade.result, record.visible, grade)
+            self._pages[key] = page
+            self._write(f"feedback/{student}/{slug}.html", page.encode())
+            if grade.entry.attempt:
+                self._write(f"journal/{student}.{slug}.json", encode_result(record))
         return self._pages[key]
 
     def _tables(self) -> list[Grade]:
         began_s = time.monotonic()
-        grades = self.book.grades(self.settings, self.overrides)
-        results = [one.result for one in grades]
-        table = spreadsheets.grades_table(grades, self.roster)
+        grades = self.grades()
+        results = [one.result for one in _listed(grades)]
+        table = spreadsheets.grades_table(_listed(grades), self.register.roster)
         self._write("grades.csv", spreadsheets.csv_of(table).encode())
         self._write("grades.json", spreadsheets.grades_json(results))
         self._write("junit.xml", spreadsheets.junit_xml(results))
@@ -144,22 +243,9 @@ class GradesFolder:
         return grades
 
     def _write(self, name: str, data: bytes) -> None:
+        self._written.add(self.path / name)
         replace_file(self.path / name, data)
 
 
-def _differs(entry: Entry, work: Work) -> bool:
-    try:
-        return digest(content(work.submission.path)) != entry.record.result.content
-    except Unreadable:
-        return True
-
-
-def _is_preferred(entry: Entry, work: Work, is_seen: bool) -> bool:
-    """Return whether an earlier entry takes precedence over a new submission."""
-    if is_seen and entry.label.text != work.label.text:
-        return False  # both are in this download, which has chosen between them
-    if entry.is_own != work.is_own and not is_seen:
-        return entry.is_own and bool(entry.label.text)
-    if entry.submitted and work.submitted and entry.label.entry != work.label.entry:
-        return entry.submitted > work.submitted
-    return False
+def _listed(grades: Sequence[Grade]) -> list[Grade]:
+    return [one for one in grades if one.result.refused != UNGRADED]

@@ -4,15 +4,33 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from p2pkit.classroom.lab_files.tables import plain_word, plain_words, tables_in
+from p2pkit.classroom.lab_files.tables import (
+    WORKBOOK,
+    Rows,
+    plain_word,
+    plain_words,
+    tables_in,
+)
 from p2pkit.classroom.labs import find
 from p2pkit.core import LabError
 
-COLUMNS = ("student", "lab", "check", "points", "adjust", "late_days", "comment")
+COLUMNS = (
+    "student",
+    "lab",
+    "check",
+    "attempt",
+    "points",
+    "adjust",
+    "late_days",
+    "comment",
+)
+
+EVERY_ATTEMPT = "all"
+"""In the column ``attempt``: the row holds for whichever attempt counts."""
 
 IGNORED = "ignored"
 """Marks the teacher's own columns. Unknown ones are rejected as possible typos."""
@@ -36,6 +54,20 @@ class Override(NamedTuple):
     adjust: float = 0.0  # added after the late penalty
     late_days: int | None = None  # replaces the value from the platform's time
     comment: str = ""
+    attempt: str = ""  # the id of the attempt that it was made for, if the row has one
+
+    def key(self, student: str, slug: str) -> str:
+        """Identify the row by its values, so that a comment may be reworded."""
+        text = f"{student} {slug} {self}"
+        return f"{text} {self.comment}" if text.endswith("a comment") else text
+
+    def __str__(self) -> str:
+        values = self._asdict() | {"adjust": self.adjust or None}
+        given = [it for it in COLUMNS[2:-1] if values[it] not in ("", None)]
+        return (
+            ", ".join(f"{it} {values[it]}".removesuffix(".0") for it in given)
+            or "a comment"
+        )
 
 
 Overrides = Mapping[tuple[str, str], Sequence[Override]]
@@ -43,54 +75,89 @@ Overrides = Mapping[tuple[str, str], Sequence[Override]]
 
 
 def overrides_in(
-    path: Path, slugs: Sequence[str], students: Sequence[str] | None = None
+    path: Path,
+    slugs: Sequence[str],
+    students: Sequence[str] | None = None,
+    written: Callable[[str], Mapping[str, float]] = lambda _: {},
 ) -> Overrides:
     """Read a table with the headings in `COLUMNS`; student and lab are required.
 
+    All sheets of a workbook are read. `written` gives a lab's manually graded cells.
     Raises `LabError`, naming the row, for anything that it cannot apply for certain.
     """
-    tables = [
-        (rows, at)
-        for rows in tables_in(path)
-        for at, row in enumerate(rows)
-        if {"student", "lab"} <= {HEADINGS.get(plain_word(one)) for one in row}
-    ]
-    if not tables:
-        reason = f"{path} needs the headings student, lab and any of " + ", ".join(
-            COLUMNS[2:]
+    is_workbook = path.read_bytes().startswith(WORKBOOK)
+    needed = "needs the headings student, lab and any of " + ", ".join(COLUMNS[2:])
+    tables, labs = [], {one.casefold() for one in slugs}
+    for sheet, rows in enumerate(tables_in(path), start=1):
+        where = f"{path}, sheet {sheet}" if is_workbook else str(path)
+        headings = [{HEADINGS.get(plain_word(one)) for one in row} for row in rows]
+        at = next(
+            (n for n, it in enumerate(headings) if {"student", "lab"} <= it), None
         )
+        if at is not None:
+            tables.append((where, rows, at))
+        elif is_workbook and any(one.casefold() in labs for row in rows for one in row):
+            reason = f"{where} names a lab, so it {needed}"
+            raise LabError(reason)
+    if not tables:
+        reason = f"{path} {needed}"
         raise LabError(reason)
-    rows, at = tables[0]
+    found: dict[tuple[str, str], list[Override]] = {}
+    for where, rows, at in tables if is_workbook else tables[:1]:
+        for number, cells in _rows(where, rows, at, labs):
+            try:
+                student = _match_known(cells.get("student", ""), students, "student")
+                slug = _match_known(cells.get("lab", ""), slugs, "lab")
+                earlier = found.setdefault((student, slug), [])
+                earlier.append(_override(cells, slug, earlier, written(slug)))
+            except LabError as error:
+                reason = f"{where}, row {number}: {error}"
+                raise LabError(reason) from None
+    return found
+
+
+def _rows(
+    where: str, rows: Rows, at: int, labs: set[str]
+) -> Iterator[tuple[int, dict[str, str]]]:
+    """Yield the number and the cells of each row below the headings."""
     columns = [HEADINGS.get(plain_word(one), "") for one in rows[at]]
     for heading, column in zip(rows[at], columns, strict=True):
         if heading and column != IGNORED and (not column or columns.count(column) > 1):
             reason = (
-                f"{path}: the heading {heading!r} is unknown or repeated; use "
+                f"{where}: the heading {heading!r} is unknown or repeated; use "
                 f"{', '.join(COLUMNS)}"
             )
             raise LabError(reason)
-    found: dict[tuple[str, str], list[Override]] = {}
     for number, row in enumerate(rows[at + 1 :], start=at + 2):
-        if not any(row) or row == rows[at] or row[0].startswith("#"):
+        cells, problem = dict(zip(columns, row, strict=False)), ""
+        if not any(row) or row == rows[at]:
             continue
-        try:
-            cells = dict(zip(columns, row, strict=False))
-            if cells.get("") or any(row[len(columns) :]):
-                reason = "it has more cells than headings; put a comment in quotes"
-                raise LabError(reason)  # noqa: TRY301  # to add the row's number
-            student = _match_known(cells.get("student", ""), students, "student")
-            slug = _match_known(cells.get("lab", ""), slugs, "lab")
-            earlier = found.setdefault((student, slug), [])
-            earlier.append(_override(cells, slug, earlier))
-        except LabError as error:
-            reason = f"{path}, row {number}: {error}"
-            raise LabError(reason) from None
-    return found
+        if row[0].startswith("#"):
+            if cells.get("lab", "").lstrip("# ").casefold() not in labs:
+                continue
+            problem = f"{row[0]!r} may be an id or a comment; remove the # or the row"
+        elif cells.get("") or any(row[len(columns) :]):
+            problem = "it has more cells than headings; put a comment in quotes"
+        if problem:
+            reason = f"{where}, row {number}: {problem}"
+            raise LabError(reason)
+        yield number, cells
 
 
-def _override(cells: Mapping[str, str], slug: str, earlier: list[Override]) -> Override:
+def _override(
+    cells: Mapping[str, str],
+    slug: str,
+    earlier: list[Override],
+    written: Mapping[str, float],
+) -> Override:
     lab, check = find(slug), cells.get("check", "").replace(",", ".")
-    maximum = lab[check].points if check else lab.points
+    total, attempt = (
+        lab.points + sum(written.values()),
+        cells.get("attempt", "").lower(),
+    )
+    maximum = (
+        written[check] if check in written else lab[check].points if check else total
+    )
     if cells.get("points", "").startswith(("+", "-")):
         reason = f"points {cells['points']!r} has a sign; to add points, use adjust"
         raise LabError(reason)
@@ -101,14 +168,14 @@ def _override(cells: Mapping[str, str], slug: str, earlier: list[Override]) -> O
     if days is not None and (days < 0 or not days.is_integer()):
         reason = f"late_days must be a whole number, 0 or more, not {days:g}"
         raise LabError(reason)
-    for one in earlier:
+    for one in (it for it in earlier if it.attempt == attempt):
         is_twice = points is not None and one.points is not None and one.check == check
         if is_twice or (days is not None and one.late_days is not None):
             reason = "an earlier row sets the same value; remove one of them"
             raise LabError(reason)
     return Override(
-        check, points, _number(cells, "adjust", lab.points) or 0.0,
-        None if days is None else int(days), cells.get("comment", ""),
+        check, points, _number(cells, "adjust", total) or 0.0,
+        None if days is None else int(days), cells.get("comment", ""), attempt,
     )  # fmt: skip
 
 

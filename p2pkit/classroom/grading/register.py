@@ -44,7 +44,11 @@ FAMILY_NAMES = plain_words(
 GROUPS = plain_words("group groups groupname team gruppe gruppen groupe grupo groep")
 SUBMITTED = plain_words("lastmodifiedsubmission zuletztgeandertabgabe")
 
-GROUP_NAME = re.compile(r"\b(team|group|pair|gruppe|groupe|grupo|groep)(\b|\d)", re.I)
+MOODLE_DROPS = str.maketrans("_", " ", "&<>\"`|':\\/")
+"""How Moodle rewrites a name for a file."""
+
+ANONYMOUS = re.compile(r"Participant|Teilnehmer(/in|:?in)?|Deelnemer")
+"""What Moodle writes in place of a name when submissions are anonymous."""
 
 UMLAUTS = str.maketrans({"ä": "ae", "ö": "oe", "ü": "ue"})
 
@@ -75,19 +79,28 @@ class Register:
         names: Names | None = None,
         sheets: Mapping[str, Roster] | None = None,
     ) -> None:
-        self.roster, self._names = roster, names or {}
+        self.roster, self.names, self.sheets = roster, names or {}, sheets or {}
         self._index: dict[tuple[str, str], set[str]] = defaultdict(set)
-        self._sheets = sheets or {}
-        for table in [roster, *self._sheets.values()] if roster else ():
+        # Groups and Moodle's numbers hold for one assignment; "" is the roster's.
+        self._groups: dict[str, dict[str, set[str]]] = defaultdict(dict)
+        self._times: dict[tuple[str, str], str] = {}
+        for slug, table in {"": roster, **self.sheets}.items() if roster else ():
             for one in table.students:
                 for key in self._keys(table, one):
                     self._index[key].add(one.id)
+                if number := participant_in(table, one):
+                    self._index[f"moodle {slug}", number].add(one.id)
+                if group := table.cell(one, GROUPS):
+                    self._groups[slug].setdefault(group, set()).add(one.id)
+                self._times[slug, one.id] = table.cell(one, SUBMITTED)
         self._kinds = {kind for kind, _ in self._index}
 
-    def students(self, label: Label, others: Sequence[Label] = ()) -> list[str]:
-        """Return the students that a label names: one, or the members of a group.
+    def students(
+        self, label: Label, slug: str, others: Sequence[Label] = ()
+    ) -> list[str]:
+        """Return the students that a label names in a lab: one, or a group's members.
 
-        `others` are the labels of the same download. Raises `Unassigned`.
+        `others` are the other labels of that lab. Raises `Unassigned`.
         """
         if listed := self.listed(label):
             return list(listed)
@@ -102,57 +115,99 @@ class Register:
                 for sid, mail in label.people
             ]
         name = label.logins[-1] if label.logins else label.name
-        found = self._matches(label, others)
-        is_uncertain = not found or (
-            label.platform == "moodle" and not self._by_name(name)
-        )
-        has_groups = label.platform in ("moodle", "blackboard", "brightspace")
-        if has_groups and is_uncertain and (group := self._lookup("group", name)):
-            return sorted(group)
+        found = self._matches(label, slug, others)
+        if not found and (groups := self._groups_named(label, name, slug)):
+            _require_one({*groups}, name)
+            return sorted(*groups.values())
         return [_require_one(found, name or label.text)]
+
+    def is_group(self, label: Label, slug: str) -> bool:
+        """Return whether a label names a group, even one with a single member."""
+        name = label.logins[-1] if label.logins else label.name
+        return not self._matches(label, slug, ()) and bool(
+            self._groups_named(label, name, slug)
+        )
+
+    def has_groups(self, slug: str) -> bool:
+        """Return whether a lab's own table lists groups."""
+        return bool(self._groups.get(slug))
+
+    def assignments(self, label: Label) -> set[str]:
+        """Return the labs whose own worksheet has a Moodle label's name and number."""
+        named = self._by_name(label.name) if label.platform == "moodle" else set()
+        return {it for it in self.sheets if self._numbered(label, it) & named}
 
     def knows(self, label: Label) -> bool:
         """Return whether a label matches anyone in the roster or the names table."""
         is_listed = self.listed(label._replace(name=""))
-        return bool(is_listed or self._matches(label, ()))
+        return bool(is_listed or self._matches(label, "", ()))
 
     def listed(self, label: Label) -> tuple[str, ...]:
         """Return the students that the table of names has for a label."""
         entry = label.entry
         texts = (entry, entry.removesuffix(".ipynb"), label.text, label.name)
-        found = (self._names.get(key_of(text)) for text in texts)
+        found = (self.names.get(key_of(text)) for text in texts)
         return next(filter(None, found), ())
 
     def time_of(self, label: Label, students: Sequence[str], slug: str) -> str:
         """Return the time of a Moodle submission, if we have this lab's worksheet."""
-        table = self._sheets.get(slug, self.roster)
-        if label.platform != "moodle" or table is None:
+        is_theirs = len(students) > 1 or self._numbered(label, slug) & {*students}
+        if label.platform != "moodle" or not (
+            is_theirs or self._groups_named(label, label.name, slug)
+        ):
             return ""
-        for one in table.students:
-            is_same = participant_in(table, one) == label.number
-            is_group = key_of(table.cell(one, GROUPS)) == key_of(label.name)
-            if one.id in students and (is_same or is_group):
-                return table.cell(one, SUBMITTED)
-        return ""
+        table = slug if slug in self.sheets else ""
+        times = (self._times.get((table, one), "") for one in students)
+        return next((one for one in times if one not in ("", "-")), "")
 
-    def _matches(self, label: Label, others: Sequence[Label]) -> set[str]:
+    def _numbered(self, label: Label, slug: str) -> set[str]:
+        table = slug if slug in self.sheets else ""
+        return self._lookup(f"moodle {table}", label.number)
+
+    def _groups_named(self, label: Label, name: str, slug: str) -> dict[str, set[str]]:
+        """Return the groups of a lab for which a platform would write a name."""
+        if label.platform not in ("moodle", "canvas", "blackboard", "brightspace"):
+            return {}
+
+        def written(text: str) -> str:
+            if label.platform == "moodle":
+                text = text.replace("amp;", "").translate(MOODLE_DROPS)
+            return plain_word(text) if label.platform == "canvas" else key_of(text)
+
+        groups = self._groups.get(slug) or self._groups[""]
+        return {it: one for it, one in groups.items() if written(it) == written(name)}
+
+    def _matches(self, label: Label, slug: str, others: Sequence[Label]) -> set[str]:
         name = label.name
         match label.platform:
             case "moodle":
-                if GROUP_NAME.search(name) and not self._by_name(name):
-                    return set()  # the number is the group's, not a participant's
+                # Beside any other name, the number may be a group's.
+                named, numbered = self._by_name(name), self._numbered(label, slug)
+                if ANONYMOUS.fullmatch(name):
+                    return numbered
+                if named & numbered or self.assignments(label):
+                    tables = (slug, *self.sheets)
+                    return next(
+                        filter(
+                            None, (named & self._numbered(label, it) for it in tables)
+                        )
+                    )
                 # Numbers differ between assignments; another's worksheet has none.
-                if any(self._lookup("moodle", one.number) for one in (label, *others)):
-                    return self._lookup("moodle", label.number)
-                return self._by_name(name)
-            case "canvas":
-                if "canvas" in self._kinds:
-                    return self._lookup("canvas", label.number)
-                named = self._lookup("squeezed", plain_word(name))
-                numbered = self._lookup("id", label.number)
-                return (
-                    (named & numbered or named) if "name" in self._kinds else numbered
+                is_known = (
+                    f"moodle {slug if slug in self.sheets else ''}" in self._kinds
+                    and any(
+                        self._numbered(one, slug) & self._by_name(one.name)
+                        for one in others
+                    )
                 )
+                return set() if is_known else named
+            case "canvas":
+                named = self._lookup("squeezed", plain_word(name))
+                kind = "canvas" if "canvas" in self._kinds else "id"
+                numbered = self._lookup(kind, label.number)
+                if "name" not in self._kinds:
+                    return numbered
+                return named & numbered or (set() if kind == "canvas" else named)
             case "blackboard":
                 readings = (self._lookup("login", one) for one in label.logins)
                 return next(filter(None, readings), set())
@@ -193,10 +248,6 @@ class Register:
                 yield "canvas", cell
             elif heading in ID_HEADINGS | MAIL_HEADINGS and cell:
                 yield "login", key_of(cell.removeprefix("#"))
-            elif heading in GROUPS and cell:
-                yield "group", key_of(cell)
-        if number := participant_in(table, one):
-            yield "moodle", number
         for name in _spellings(full_name(table, one), table.encoding):
             words = _words(name)
             yield "name", " ".join(sorted(words))

@@ -95,6 +95,8 @@ class Record(msgspec.Struct, frozen=True):
     result: Result  # the grade
     # Result of running the notebook from top to bottom; not part of the grade
     visible: VisibleRun | None = None
+    rules: str = ""  # digest of the lab, p2pkit and the policy that graded it
+    caveats: tuple[str, ...] = ()  # of that policy, for the report
 
 
 class Store:
@@ -105,7 +107,6 @@ class Store:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        folder.mkdir(parents=True, exist_ok=True)
 
     def path(self, name: str) -> Path:
         return self.folder / f"{name}.json"

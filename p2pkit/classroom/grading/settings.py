@@ -7,7 +7,7 @@ import tomllib
 from collections.abc import Iterable, Sequence
 from datetime import date, datetime, time, tzinfo
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 import msgspec
@@ -45,6 +45,8 @@ class LabSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     pairs: Pairs | None = None  # replaces the course's
     gradebook: Path | None = None  # the platform's table for this lab; else the roster
     grade_column: str = ""  # the column of that table that takes the points
+    late: Late | None = None  # the course's policy, with this lab's changes
+    weight: Annotated[float, Meta(ge=0, le=1e6)] = 1  # in the term's total
 
 
 class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -63,6 +65,7 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     pairs: Pairs = ()
     late: Late = Late()
     labs: dict[str, LabSettings] = {}
+    attempts: dict[str, Literal["counts", "ignore"]] = {}  # the teacher's choice, by id
 
     @property
     def zone(self) -> tzinfo | None:
@@ -129,6 +132,11 @@ def settings_in(path: Path | None = None) -> Settings:
     try:
         data = {"course": "labs", "out": "grades"} | tomllib.loads(text_of(path))
         settings = msgspec.convert(_with_times(data), Settings, dec_hook=decode)
+        for slug, lab in settings.labs.items():
+            if lab.late:
+                given = data["labs"][slug]["late"]
+                late = structs.replace(settings.late, **given)
+                settings.labs[slug] = structs.replace(lab, late=late)
     except (ValueError, msgspec.ValidationError) as error:
         reason = f"{path} is invalid: {error}; docs/teachers.md lists the settings"
         raise LabError(reason) from error

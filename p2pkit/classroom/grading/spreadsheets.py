@@ -9,7 +9,9 @@ from collections.abc import Iterable, Sequence
 from xml.etree import ElementTree
 
 from p2pkit.classroom.grading.gradebook import Grade
+from p2pkit.classroom.grading.register import full_name
 from p2pkit.classroom.grading.results import CheckResult, Result, encode_result
+from p2pkit.classroom.grading.settings import Settings
 from p2pkit.classroom.lab_files.rosters import (
     ID_HEADINGS,
     MAIL_HEADINGS,
@@ -17,6 +19,7 @@ from p2pkit.classroom.lab_files.rosters import (
     Roster,
 )
 from p2pkit.classroom.lab_files.tables import plain_word
+from p2pkit.classroom.labs.lab import in_order
 from p2pkit.core.libraries import load
 
 FORMULA = ("=", "+", "-", "@", "\t", "\r")
@@ -37,17 +40,22 @@ def grades_table(grades: Sequence[Grade], roster: Roster | None = None) -> Table
     columns follow the notes; then, if any grade has them, lateness and overrides.
     """
     ids = sorted(
-        {check.id for one in grades for check in one.result.checks}, key=_numbers
+        {check.id for one in grades for check in one.result.checks}, key=_check_order
     )
     people = IdentityColumns(roster)
     is_adjusted = any(
-        one.late or one.steps or one.comments or one.entry.team for one in grades
+        one.late or one.steps or one.comments or one.entry.team or one.pending
+        for one in grades
     )
     more = ["automatic", "late", "team", "changes", "comments"] if is_adjusted else []
     table = [["student", "lab", "points", "of", *ids, "notes", *people.headings, *more]]
     for grade in grades:
         one = grade.result
-        earned = {check.id: f"{check.earned:g}" for check in one.checks}
+        earned = {
+            check.id: f"{check.earned:g}"
+            for check in one.checks
+            if check.id not in grade.pending
+        }
         row = [one.student, one.lab, _points(one), f"{one.points:g}"]
         row += [earned.get(check_id, "") for check_id in ids]
         row += [one.refused or f"{len(one.notes)}", *people.cells(one.student)]
@@ -56,6 +64,37 @@ def grades_table(grades: Sequence[Grade], roster: Roster | None = None) -> Table
             row += [" ".join(grade.entry.team), "; ".join(grade.steps)]
             row.append(" ".join(grade.comments))
         table.append(row)
+    return table
+
+
+def term_table(
+    grades: Sequence[Grade], roster: Roster | None, settings: Settings
+) -> Table:
+    """Return a row for each student: points by lab, and the weighted total in percent.
+
+    A missing submission counts as 0. While a grade is open, there is no total.
+    """
+    results = {one.entry.key: one.result for one in grades}
+    weights = {
+        it: settings.lab(it).weight for it in in_order({it for _, it in results})
+    }
+    names = {it.id: full_name(roster, it) for it in roster.students} if roster else {}
+    table = [["student", "name", *weights, "total", "notes"]]
+    for student in sorted({*names, *(one for one, _ in results)}):
+        own = {it: results[student, it] for it in weights if (student, it) in results}
+        counted = [one for one in own.values() if weights[one.lab]]
+        total = ""
+        if any(weights.values()) and not any(one.refused for one in counted):
+            shares = sum(
+                weights[it.lab] * it.earned / (it.points or 1) for it in counted
+            )
+            total = f"{round(100 * shares / sum(weights.values()), 2):g}"
+        notes = [f"{it}: no submission" for it in weights if it not in own]
+        notes += [f"{it}: {one.refused}" for it, one in own.items() if one.refused]
+        points = [_points(own[it]) if it in own else "" for it in weights]
+        table.append(
+            [student, names.get(student, ""), *points, total, "; ".join(notes)]
+        )
     return table
 
 
@@ -143,8 +182,10 @@ def _add_case(suite: ElementTree.Element, check: CheckResult, of: Result) -> Non
         ElementTree.SubElement(case, "failure", message=_xml(message))
 
 
-def _numbers(check_id: str) -> tuple[int, ...]:
-    return tuple(int(one) for one in re.findall(r"\d+", check_id))
+def _check_order(check_id: str) -> tuple[bool, list[int], str]:
+    """Sort checks by their numbers, and written answers after them."""
+    numbers = [int(one) for one in re.findall(r"\d+", check_id)]
+    return not check_id[:1].isdigit(), numbers, check_id
 
 
 def _escape_formula(cell: str) -> str:

@@ -6,16 +6,24 @@ Everything below that name belongs to that student, whatever it is called.
 
 from __future__ import annotations
 
-import csv
-import io
+import json
 import os
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
-from datetime import UTC, datetime, tzinfo
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+import msgspec
+
+from p2pkit.classroom.grading.attempts import (
+    Attempt,
+    Chooser,
+    Fit,
+    Sighting,
+    assigned,
+    merged,
+)
 from p2pkit.classroom.grading.downloads import (
     NOTEBOOK,
     Files,
@@ -27,6 +35,7 @@ from p2pkit.classroom.grading.notebooks import (
     Submission,
     Unreadable,
     content,
+    digest,
     file_type_error,
 )
 from p2pkit.classroom.grading.platforms import (
@@ -34,11 +43,11 @@ from p2pkit.classroom.grading.platforms import (
     Label,
     Platform,
     labels_of,
-    parse_time,
 )
 from p2pkit.classroom.grading.register import Register, Unassigned, names_in
+from p2pkit.classroom.grading.settings import Settings
 
-__all__ = ["Collection", "Register", "Remark", "Work", "found", "names_in"]
+__all__ = ["Collection", "Register", "Remark", "found", "names_in"]
 
 RESUBMISSION = re.compile(r"(?P<own>.+)-(?P<times>\d{1,2})", re.DOTALL)
 """Canvas's name for the second and later uploads of one file."""
@@ -59,24 +68,17 @@ ILIAS_FOLDER = re.compile(r"Submissions|Abgaben|Team \d+")
 MAX_DEPTH = 8
 """Maximum nesting of folders and archives above a student's folder."""
 
-Teams = Mapping[str, Sequence[Sequence[str]]]
-"""The teams of students who work together, by lab."""
-
-
-class Work(NamedTuple):
-    """A notebook that counts for a student, and how it arrived."""
-
-    submission: Submission
-    label: Label
-    submitted: datetime | None = None
-    is_own: bool = True  # false if it counts through a partner or a group
-    is_mixed: bool = False  # from an assignment to which many submitted several labs
-
 
 class _Candidate(NamedTuple):
-    work: Work
+    """A notebook, and the label above it."""
+
+    file: Path
+    slug: str
+    label: Label
     folder: Path  # the folder that contains its label
-    rank: tuple[int, bool, int, int, bool]  # tie-breaker for equal times; highest wins
+    download: Path  # the path on the command line
+    rank: tuple[bool, int, int, bool]  # among the files of one submission; highest wins
+    problem: str = ""  # why the label is not taken for an id
 
 
 def found(
@@ -85,13 +87,13 @@ def found(
     register: Register | None = None,
     unpack_into: Path | None = None,
 ) -> tuple[list[Submission], list[Remark]]:
-    """Return the submissions in some paths, and remarks; see `Collection`."""
+    """Return the submissions that count in some paths, and remarks."""
     collection = Collection(slugs, register, unpack_into)
-    return [one.submission for one in collection.collect(paths)], collection.remarks
+    return collection.latest(paths, Settings()), collection.remarks
 
 
 class Collection:
-    """Collects the one notebook that counts for each student and lab.
+    """Collects the attempts in downloads.
 
     Parameters
     ----------
@@ -103,8 +105,6 @@ class Collection:
         The folder for the contents of archives; without it they are not unpacked.
     platform
         The only platform whose names are parsed; by default it is detected.
-    zone
-        The time zone for naive times; by default the computer's.
     """
 
     def __init__(
@@ -113,65 +113,101 @@ class Collection:
         register: Register | None = None,
         unpack_into: Path | None = None,
         platform: Platform = "",
-        zone: tzinfo | None = None,
     ) -> None:
         self.slugs, self.register = slugs, register or Register()
-        self.platform, self.zone = platform, zone
+        self.platform = platform
         self._files = Files(unpack_into)
         self.remarks = self._files.remarks
-        self.seen: set[tuple[str, str]] = set()  # lab and label, assigned or not
-        self._labs: dict[Path | None, dict[str, set[str]]] = {}  # labels, by download
-        self._candidates: dict[Path, list[_Candidate]] = {}
-        self._order = 0  # index of the path that is being read
+        self.remarks_of: dict[Path, list[Remark]] = {}  # the same, by download
+        self._candidates: dict[Path, _Candidate] = {}
+        self._download = Path()  # the path that is being read
 
-    def collect(
-        self,
-        paths: Sequence[Path],
-        teams: Teams | None = None,
-        only: Sequence[str] = (),
-    ) -> list[Work]:
-        """Return the work in notebooks, archives and folders, sorted by student.
+    def collect(self, paths: Sequence[Path], only: Sequence[str] = ()) -> list[Attempt]:
+        """Return the attempts in notebooks, archives and folders, assigned or not.
 
         `only` names the labs to collect; by default each download's own.
         """
         parents = Counter(one.absolute().parent for one in paths)
-        for self._order, path in enumerate(paths):
+        for path in sorted({*paths}):
+            self._download, before = path, len(self.remarks)
             if os.path.lexists(path):
                 self._read_path(path, has_siblings=parents[path.absolute().parent] > 1)
             else:
                 self._remark(path, "there is no such file or folder")
-        groups: dict[tuple[str, str], list[_Candidate]] = defaultdict(list)
-        for one in self._of_assignment(only):
-            submission = one.work.submission
-            groups[submission.student.casefold(), submission.slug].append(one)
-        works = [
-            work for key in sorted(groups) for work in self._select_work(groups[key])
-        ]
-        return _share_with_teams(works, teams or {})
+            self.remarks_of[path] = self.remarks[before:]
+        attempts: dict[str, Attempt] = {}
+        for one in self._attempts(only):
+            attempts[one.id] = merged(attempts.get(one.id), one)
+        return list(attempts.values())
 
-    def _of_assignment(self, only: Sequence[str]) -> Iterator[_Candidate]:
-        """Yield the candidates, except for labs that only a few students submitted.
+    def latest(self, paths: Sequence[Path], settings: Settings) -> list[Submission]:
+        """Return the submissions that count in some paths, without a ledger."""
+        attempts = assigned(self.collect(paths), self.register)
+        pairs = {it: settings.lab(it).pairs or () for it in self.slugs}
+        chooser = Chooser(attempts, self.register, settings, pairs)
+        why, works = chooser.unsettled, []
+        for (student, _), history in sorted(chooser.histories.items()):
+            counts = history.counts
+            works += [history.submission(student, counts.path)] if counts else []
+            text = counts and f"superseded; {counts.path} counts for {student}"
+            for one in (it for it in history.attempts if it != counts):
+                why.setdefault(one.id, text or history.doubt)
+        for one in attempts:
+            text = why.get(one.id, f"superseded; {one.path} has the same content")
+            files = one.sightings if one.id in why else one.sightings[:-1]
+            self.remarks += [Remark(Path(it.path), text) for it in files]
+        return works
 
-        Otherwise an old or future lab in a student's zip would change that lab's grade.
-        """
-        wanted: dict[Path | None, set[str]] = {}
-        for folder, labs in self._labs.items():
-            least = max(map(len, labs.values())) / 2 if folder else 0
-            common = {slug for slug, labels in labs.items() if len(labels) > least}
-            wanted[folder] = {*only} or common
-            self.seen |= {
-                (it, one) for it in wanted[folder] for one in labs.get(it, ())
-            }
-        for path, candidates in self._candidates.items():
-            work, slug = candidates[0].work, candidates[0].work.submission.slug
-            folder = candidates[0].folder if work.label.platform else None
-            is_mixed = bool(folder and not only and len(wanted[folder]) > 1)
-            if slug in wanted[folder]:
-                for one in candidates:
-                    yield one._replace(work=one.work._replace(is_mixed=is_mixed))
-            elif not only:
-                why = f"this download is for {', '.join(sorted(wanted[folder]))}"
-                self._remark(path, f"left out: {why}; to grade it, pass --lab {slug}")
+    def _attempts(self, only: Sequence[str]) -> Iterator[Attempt]:
+        """Yield an attempt for each submission, and remark on its other files."""
+        labs: dict[Path, dict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
+        submissions, places = defaultdict(list), defaultdict(set)
+        for _, one in sorted(self._candidates.items()):
+            label = one.label
+            if label.platform:
+                labs[one.folder][one.slug].add(label.text)
+            elif one.rank[0]:
+                places[one.download, one.slug, label.text.casefold()].add(one.folder)
+            if not only or one.slug in only:
+                submissions[one.folder, one.slug, label.text, label.when].append(one)
+        for files in submissions.values():
+            best = max(files, key=lambda one: one.rank)
+            label, fit = best.label, Fit.YES
+            if label.platform and not only:
+                # An old or future lab in a student's zip must not change that grade.
+                counts = {it: len(one) for it, one in labs[best.folder].items()}
+                common = [it for it in counts if counts[it] > max(counts.values()) / 2]
+                fit = Fit.YES if len(common) == 1 else Fit.UNKNOWN
+                fit = fit if best.slug in common else Fit.NO
+            # Without a roster, "ada/mine" and "ben/mine" both give the id "mine".
+            if len(places[best.download, best.slug, label.text.casefold()]) > 1:
+                why = f"several different submitters match {label.text}"
+                best = best._replace(problem=why)
+            attempt = self._attempt(best, fit)
+            yield attempt
+            for one in (it for it in files if it.file != best.file):
+                how = "submitted twice" if one.rank == best.rank else "superseded"
+                how = how if one.rank[-1] else "a copy"
+                who = " and ".join(attempt.students) or label.text
+                self._remark(one.file, f"{how}; {best.file} counts for {who}")
+                self.remarks_of[one.download].append(self.remarks[-1])
+
+    def _attempt(self, one: _Candidate, fit: Fit) -> Attempt:
+        label, students, problem = one.label, list[str](), one.problem
+        try:
+            students = [] if problem else self.register.students(label, one.slug)
+        except Unassigned as error:
+            problem = str(error)
+        when = label.when or self.register.time_of(label, students, one.slug)
+        try:
+            hashed = digest(content(one.file))
+        except Unreadable:
+            hashed = ""  # grading it reports why
+        seen = Sighting(one.file.lstat().st_mtime, when, label, str(one.file), fit)
+        is_listed = bool(self.register.listed(label))
+        # With a roster, `assigned` decides: it sees the labels of the whole lab.
+        kept = () if self.register.roster else tuple(students)
+        return Attempt(one.slug, hashed, (_encodable(seen),), kept, is_listed, problem)
 
     def _read_path(self, path: Path, *, has_siblings: bool) -> None:
         """Read a path from the command line: a whole download, or one submission."""
@@ -212,12 +248,11 @@ class Collection:
     def _scan(self, folder: Path, entries: Sequence[Path], depth: int) -> None:
         """Read a folder whose entries were named by a platform or by the teacher."""
         labels = self._labels(entries)
-        download = list(labels.values())
         rest = [one for one in entries if one not in labels]
         inner = [one for one in rest if is_folder(one) or is_archive(one)]
         students = [one for one in inner if self._is_student_folder(one)]
         for path, label in labels.items():
-            self._add_candidates(path, label, folder, download)
+            self._add_candidates(path, label, folder)
         for path in rest:
             if path not in inner:
                 if not (labels and path.name in (METADATA, "index.html")):
@@ -282,7 +317,6 @@ class Collection:
         path: Path,
         label: Label,
         folder: Path,
-        download: Sequence[Label] = (),
         *,
         is_stranger: bool = False,
     ) -> None:
@@ -303,39 +337,17 @@ class Collection:
                     self._remark(
                         file, file_type_error(file) or "not a notebook (.ipynb)"
                     )
-        if not notebooks:
-            return
-        labs = self._labs.setdefault(folder.absolute() if label.platform else None, {})
-        for _, slug in notebooks.values():
-            labs.setdefault(slug, set()).add(label.text)
-        if is_stranger and not self.register.roster:
-            self._unassign(path, label, "its notebooks are in subfolders")
-            return
-        try:
-            students = self.register.students(label, download)
-        except Unassigned as error:
-            self._unassign(path, label, str(error))
-            return
-        team = tuple(sorted(students)) if len(students) > 1 else ()
+        problem = "its notebooks are in subfolders" if is_stranger else ""
         for file, (stem, slug) in notebooks.items():
-            submitted = parse_time(
-                label.when or self.register.time_of(label, students, slug)
-            )
-            if submitted and submitted.tzinfo is None:
-                submitted = submitted.replace(tzinfo=self.zone).astimezone(self.zone)
             again = RESUBMISSION.fullmatch(stem)
-            is_filed = bool(label.platform) or label.entry != file.name
             rank = (
-                self._order if is_filed else -1, is_filed, int(label.attempt or 0),
-                int(again["times"]) if again else 0, not COPY.fullmatch(stem),
+                bool(label.platform) or label.entry != file.name,
+                int(label.attempt or 0), int(again["times"]) if again else 0,
+                not COPY.fullmatch(stem),
             )  # fmt: skip
-            self._candidates[file.absolute()] = [
-                _Candidate(
-                    Work(Submission(file, one, slug, team), label, submitted, not team),
-                    folder.absolute(), rank,
-                )
-                for one in students
-            ]  # fmt: skip
+            self._candidates[file.absolute()] = _Candidate(
+                file, slug, label, folder.absolute(), self._download, rank, problem
+            )
 
     def _name_stem(self, name: str) -> str:
         """Return a notebook's name without the lab's slug and any copy suffix."""
@@ -363,57 +375,6 @@ class Collection:
         reason = f"neither its name nor its cells name a lab: {', '.join(self.slugs)}"
         raise Unreadable(reason)
 
-    def _select_work(self, group: Sequence[_Candidate]) -> Iterator[Work]:
-        """Yield a student's work that counts, unless two people may share the id."""
-        if len(group) > 1 and self._are_namesakes(group):
-            student = group[0].work.submission.student
-            for one in group:
-                why = f"several different submitters match {student}"
-                self._unassign(one.work.submission.path, one.work.label, why)
-            return
-        is_timed = all(one.work.submitted for one in group)
-        never = datetime.min.replace(tzinfo=UTC)
-
-        def order(one: _Candidate) -> tuple[bool, datetime, tuple[int, ...]]:
-            when = one.work.submitted if is_timed else None
-            return one.work.is_own, when or never, one.rank
-
-        best = max(group, key=order)
-        yield best.work
-        counts = best.work.submission
-        for one in group:
-            if one is not best:
-                how = "submitted twice" if order(one) == order(best) else "superseded"
-                how = how if one.rank[-1] else "a copy"
-                message = f"{how}; {counts.path} counts for {counts.student}"
-                self._remark(one.work.submission.path, message)
-
-    def _are_namesakes(self, group: Sequence[_Candidate]) -> bool:
-        """Return whether one id was inferred for what may be different people."""
-        inferred = [
-            one for one in group
-            if one.work.is_own
-            and not self.register.listed(one.work.label._replace(name=""))
-        ]  # fmt: skip
-        numbers = {
-            (one.work.label.platform, one.work.label.number) for one in inferred
-            if one.work.label.platform not in ("", "gradescope", "blackboard")
-        }  # fmt: skip
-        if len(numbers) > len({platform for platform, _ in numbers}):
-            return True
-        # Without a roster, "ada/mine" and "ben/mine" both give the id "mine".
-        places = {
-            (one.rank[0], one.folder) for one in inferred
-            if not one.work.label.platform and one.rank[1]
-        }  # fmt: skip
-        is_split = len(places) > len({order for order, _ in places})
-        return is_split and not self.register.roster
-
-    def _unassign(self, path: Path, label: Label, why: str) -> None:
-        line = io.StringIO()
-        csv.writer(line, lineterminator="").writerow([label.text, "ID"])
-        self._remark(path, f"unassigned: {why}; add to --names: {line.getvalue()}")
-
     def _remark(self, path: Path, message: str) -> None:
         self.remarks.append(Remark(path, message))
 
@@ -422,14 +383,7 @@ def _plain_label(path: Path) -> Label:
     return Label("", path.stem if is_archive(path) else path.name, entry=path.name)
 
 
-def _share_with_teams(works: Sequence[Work], teams: Teams) -> list[Work]:
-    """Give a team's work to each member who submitted none."""
-    by_student = {(one.submission.student, one.submission.slug): one for one in works}
-    for slug, members in [(lab, one) for lab in teams for one in teams[lab]]:
-        handed = [by_student[one, slug] for one in members if (one, slug) in by_student]
-        for student in members if handed else ():
-            work = by_student.get((student, slug)) or handed[0]._replace(is_own=False)
-            team = tuple(sorted({*members, *work.submission.team}))
-            submission = Submission(work.submission.path, student, slug, team)
-            by_student[student, slug] = work._replace(submission=submission)
-    return [by_student[key] for key in sorted(by_student)]
+def _encodable(seen: Sighting) -> Sighting:
+    """Replace the bytes of file names that are not Unicode, which JSON cannot hold."""
+    text = json.dumps(msgspec.to_builtins(seen), ensure_ascii=False)
+    return msgspec.json.decode(text.encode("utf-8", "replace"), type=Sighting)

@@ -180,6 +180,10 @@ def _release(cell: Any, student: str, ticket: str) -> None:
             raise LabError(reason)
         return
     source = without_hidden(without_solutions(cell.source)).strip("\n")
+    if mark.is_written and f"{BEGIN} {SOLUTION}" not in cell.source:
+        source = ""  # all of it is the model answer
+    elif mark.is_written and cell.cell_type != "code":
+        source = "\n".join(it for it in source.split("\n") if it.strip() not in STUB)
     if "lab.hidden(" in source:
         reason = (
             f"cell {mark.grade_id} has a hidden case outside of ### {BEGIN} {HIDDEN}"
@@ -374,6 +378,11 @@ class Mark(msgspec.Struct, frozen=True):
         """Whether the cell must be as it was released."""
         return not self.solution and (self.grade or self.locked)
 
+    @property
+    def is_written(self) -> bool:
+        """Whether the cell is an answer that the teacher grades by hand."""
+        return self.grade and self.solution
+
     def metadata(self) -> dict[str, Any]:
         """Return the mark as nbgrader's cell metadata."""
         found: dict[str, Any] = {
@@ -542,6 +551,7 @@ class Course:
 
     def __init__(self, root: str | Path) -> None:
         self.root = Path(root)
+        self._written: dict[str, dict[str, float]] = {}
         for slug in self.slugs:
             if package := self.package(slug):
                 add_lab_folder(package.parent)
@@ -577,6 +587,15 @@ class Course:
             reason = f"there is no lab {slug!r} in {self.root}; there are {known}"
             raise LabError(reason)
         return read(path)
+
+    def written(self, slug: str) -> dict[str, float]:
+        """Return the points of a lab's manually graded cells, by name."""
+        if slug not in self._written:
+            cells = marked(self.source(slug)) if slug in self.slugs else ()
+            self._written[slug] = {
+                mark.grade_id: mark.points for _, mark in cells if mark.is_written
+            }
+        return self._written[slug]
 
     def source_path(self, slug: str) -> Path:
         """Return the path of a lab's source notebook."""

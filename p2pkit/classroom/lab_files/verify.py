@@ -233,7 +233,7 @@ def valid_cases(source: Any, lab: Lab) -> dict[str, list[HiddenCase]]:
         raise LabError(reason)
     found: dict[str, list[HiddenCase]] = {}
     for cell, mark in marked(source):
-        if not mark.grade:
+        if not mark.grade or mark.is_written:
             continue
         ids = check_ids(cell.source)
         if len(ids) != 1:

@@ -144,9 +144,11 @@ def test_report_lists_missing_submissions_and_unknown_students(
     )
 
     report = (tmp_path / "out" / "report.txt").read_text("utf-8").splitlines()
+    (attempt,) = (tmp_path / "out" / "ledger" / "attempts").iterdir()
     assert report == [
         "lab0_wire: no submission from ada, bob",
-        f"{place}: unassigned: 'eve' is not on the roster; add to --names: eve,ID",
+        f"{place} ({attempt.stem}): unassigned: 'eve' is not on the roster; "
+        "add to --names: eve,ID",
     ]
     assert all(f"p2pkit: {line}\n" in run.stderr for line in report)
     assert "0 graded (0 unchanged), 1 not graded" in run.stdout

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import csv
 import io
-from collections.abc import Sequence
-from datetime import datetime
+import re
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from datetime import datetime, timedelta
 from typing import NamedTuple
 
 PLATFORMS = ("moodle", "canvas", "blackboard", "gradescope", "brightspace", "ilias")
@@ -98,3 +100,55 @@ def _row(platform: str, one: Person) -> dict[str, str]:
             "End-of-Line Indicator": "#",
         }
     return names | {"Username": one.login}
+
+
+def moodle_prefix(name: str, number: int) -> str:
+    """Return the folder of a participant or a group, as Moodle names it."""
+    cleaned = re.sub(r"""[&<>"`|':\\/]""", "", name.replace("_", " "))
+    return f"{cleaned}_{number}_assignsubmission_file"
+
+
+def canvas_prefix(name: str, number: int, upload: int, *, late: bool = False) -> str:
+    """Return the start of a file name, as Canvas's zipper writes it."""
+    name = re.sub(r"_(\d+)_", r"\1", name).lower()
+    return re.sub(r"\W", "", f"{name}{'_LATE' * late}_{number}") + f"_{upload}_"
+
+
+def moodle_import(
+    text: str, maximum: float, records: Mapping[int, datetime], *, tick: bool = False
+) -> dict[int, float]:
+    """Return the grades that Moodle takes from a worksheet, by participant number.
+
+    `records` says when each existing grade record was last changed, and `tick` allows
+    updating those that are newer than the row. An unreadable date counts as 1970.
+    """
+    headings, *rows = csv.reader(io.StringIO(text))
+    german = "Bewertung" in headings
+    grade = headings.index("Bewertung" if german else "Grade")
+    date = headings.index(
+        "Zuletzt geändert (Bewertung)" if german else "Last modified (grade)"
+    )
+    taken = {}
+    for row in rows:
+        number, modified = int(re.sub(r"\D", "", row[0])), datetime(1970, 1, 1)
+        with suppress(ValueError):
+            modified = datetime.strptime(row[date], "%A, %d %B %Y, %I:%M %p")
+        is_stale = records.get(number, modified) > modified + timedelta(minutes=1)
+        if row[grade] and 0 <= float(row[grade]) <= maximum and (tick or not is_stale):
+            taken[number] = float(row[grade])
+    return taken
+
+
+def canvas_import(text: str) -> dict[str, dict[int, float]]:
+    """Return the grades that Canvas takes, by assignment's heading and user id."""
+    headings, *rows = csv.reader(io.StringIO(text))
+    form = r"Student,ID,((SIS User ID,)?SIS Login ID,)?Section,"
+    people = re.match(form, ",".join(headings))
+    assert people, "Invalid header row"
+    total = r"(Current|Final) (Score|Points|Grade)|Override (Score|Grade)"
+    rows = [row for row in rows if "Points Possible" not in row[0]]
+    return {
+        heading: {int(row[1]): float(row[at]) for row in rows}
+        for at, heading in enumerate(headings)
+        if at >= people[0].count(",") and not re.search(total, heading)
+    }

@@ -2,21 +2,15 @@
 
 from __future__ import annotations
 
-import shutil
-from datetime import datetime
 from pathlib import Path
 
 import pytest
 
-from p2pkit.classroom.grading.batch import Outcome
-from p2pkit.classroom.grading.folder import GradesFolder
-from p2pkit.classroom.grading.gradebook import Entry, Gradebook, grade_of
-from p2pkit.classroom.grading.notebooks import Submission
+from p2pkit.classroom.grading.gradebook import Entry, grade_of
 from p2pkit.classroom.grading.overrides import Override, overrides_in
 from p2pkit.classroom.grading.platforms import Label, parse_time
 from p2pkit.classroom.grading.results import Record, Result
 from p2pkit.classroom.grading.settings import Settings, settings_in
-from p2pkit.classroom.grading.submissions import Work
 from p2pkit.core import LabError
 
 SLUG = "lab0_wire"
@@ -102,6 +96,7 @@ def test_invalid_settings_are_refused(tmp_path: Path, text: str, message: str) -
         (f"ada,{SLUG},,+5", "to add points, use adjust"),
         (f"ada,{SLUG},,50%", "must be a number"),
         (f"ada,{SLUG},,7,5", "more cells than headings"),
+        (f"#ada,{SLUG},,5", "row 2: '#ada' may be an id or a comment"),
         (f"ada,{SLUG},,5\nADA,{SLUG},,6", "row 3: an earlier row sets the same"),
     ],
 )
@@ -110,53 +105,3 @@ def test_rejects_invalid_or_ambiguous_overrides(tmp_path: Path, rows, message) -
 
     with pytest.raises(LabError, match=message):
         overrides_in(tmp_path / "o.csv", [SLUG], ["ada"])
-
-
-def graded(out: Path, *works: tuple[str, str, int, float]) -> dict[str, float]:
-    """Record ``(student, label, day, points)`` submissions; return the final grades."""
-    folder = GradesFolder(Settings(out=out), None, {}, {})
-    points = {student: earned for student, _, _, earned in works}
-    found = [
-        Work(
-            Submission(Path(), student, SLUG),
-            Label("blackboard", text, entry=f"{text} {day}"),
-            datetime(2026, 11, day).astimezone(),
-        )
-        for student, text, day, _ in works
-    ]
-    for work in folder.reconcile(found, {(SLUG, one.label.text) for one in found}):
-        student = work.submission.student
-        folder.add(Outcome(work.submission, record(student, points[student])), work, "")
-    return {one.result.student: one.result.earned for one in folder.finish()}
-
-
-def test_reassigning_a_submission_moves_its_grade(tmp_path: Path) -> None:
-    graded(tmp_path, ("ada", "x", 1, 90), ("cy", "y", 1, 10))
-
-    assert graded(tmp_path, ("ben", "x", 1, 90)) == {"ben": 90, "cy": 10}
-
-
-def test_an_old_download_does_not_replace_a_later_attempt(tmp_path: Path) -> None:
-    graded(tmp_path, ("ada", "x", 2, 90))
-
-    assert graded(tmp_path, ("ada", "x", 1, 10)) == {"ada": 90}
-
-
-def test_a_download_with_several_labs_replaces_no_grade(tmp_path: Path) -> None:
-    graded(tmp_path, ("ada", "x", 1, 90))
-    (tmp_path / "new").write_text("{}")
-    label = Label("canvas", "x")
-    work = Work(Submission(tmp_path / "new", "ada", SLUG), label, is_mixed=True)
-    folder = GradesFolder(Settings(out=tmp_path), None, {}, {})
-
-    assert folder.reconcile([work], {(SLUG, "x")}) == []
-    assert folder.reconcile([work._replace(is_mixed=False)], {(SLUG, "x")}) != []
-
-
-@pytest.mark.slow
-def test_grades_of_the_first_release_are_kept(tmp_path: Path) -> None:
-    stored = Path(__file__).parents[3] / "labs/source/stored-0.1.0/grades/grades.json"
-    shutil.copy(stored, tmp_path)
-
-    assert graded(tmp_path, ("ben", "x", 1, 50)) == {"ada": 100, "ben": 50}
-    assert len(Gradebook(tmp_path).entries) == 2

@@ -1,0 +1,133 @@
+"""The ledger: every attempt that was ever read, and its automatic results.
+
+Each file is replaced atomically, and a notebook is stored before the attempt that names
+it, so an interrupted run leaves a valid ledger.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from msgspec import structs
+
+from p2pkit.classroom.grading.attempts import Attempt, Sighting, merged
+from p2pkit.classroom.grading.gradebook import Entry
+from p2pkit.classroom.grading.notebooks import Submission, Unreadable, content, digest
+from p2pkit.classroom.grading.results import Record, Result, Store, replace_file
+from p2pkit.classroom.grading.settings import Pairs
+from p2pkit.core import LabError
+
+VERSION = 1
+
+
+class Index(msgspec.Struct):
+    """The part of the ledger that is not an attempt."""
+
+    version: int = VERSION
+    # By `Override.key`, the hash of the file that counted when the row was first read
+    overrides: dict[str, str] = {}
+    pairs: dict[str, Pairs] = {}  # by lab, as they were when it was first graded
+    remarks: dict[str, list[str]] = {}  # by download, the files that are no attempts
+
+
+class Ledger:
+    """The ledger of an output folder; an older folder is migrated on first use."""
+
+    def __init__(self, out: Path) -> None:
+        self.folder = out / "ledger"
+        self.index, self.attempts = Index(), dict[str, Attempt]()
+        if not (self.folder / "index.json").is_file():
+            self._migrate(out)
+            return
+        self.index = _read(self.folder / "index.json", Index)
+        if self.index.version > VERSION:
+            reason = f"{self.folder} was written by a newer p2pkit: upgrade this one"
+            raise LabError(reason)
+        stored = sorted(self.folder.glob("attempts/*.json"))
+        self.attempts = {one.id: one for one in (_read(it, Attempt) for it in stored)}
+
+    def add(self, attempt: Attempt) -> None:
+        """Store an attempt from a download, with its file."""
+        if not self._copy(attempt).is_file():
+            with suppress(Unreadable):  # grading it reports why
+                data = content(attempt.path)
+                if digest(data) != attempt.content:
+                    reason = f"{attempt.path} changed while it was read: grade it again"
+                    raise LabError(reason)
+                replace_file(self._copy(attempt), data)
+        self.put(merged(self.attempts.get(attempt.id), attempt))
+
+    def put(self, attempt: Attempt) -> None:
+        if self.attempts.get(attempt.id) != attempt:
+            self.attempts[attempt.id] = attempt
+            path = self.folder / "attempts" / f"{attempt.id}.json"
+            replace_file(path, msgspec.json.encode(attempt))
+
+    def save_index(self, **changes: Mapping[str, Any]) -> None:
+        self.index = structs.replace(self.index, **changes)
+        data = msgspec.json.encode(self.index, order="sorted")
+        replace_file(self.folder / "index.json", data)
+
+    def file(self, attempt: Attempt) -> Path | None:
+        """Return the path to grade; None if only a migrated result is known."""
+        if self._copy(attempt).is_file():
+            return self._copy(attempt)
+        return (
+            attempt.path if attempt.sightings[-1].path and not attempt.content else None
+        )
+
+    def results(self, attempt: Attempt, team: Sequence[str]) -> Store:
+        """Return the results of a file; its team determines the parameters."""
+        name = digest(" ".join([attempt.content, *team]).encode())[:32]
+        return Store(self.folder / "results" / name)
+
+    def record(self, attempt: Attempt, submission: Submission) -> Record | None:
+        path = self.results(attempt, submission.team).path(submission.name)
+        return _read(path, Record) if path.is_file() else None
+
+    def _copy(self, attempt: Attempt) -> Path:
+        return self.folder / "files" / f"{attempt.content}.ipynb"
+
+    def _migrate(self, out: Path) -> None:
+        """Read ``entries/``, or else ``grades.json``; both are left as they are."""
+        old = [(it, _read(it, Entry)) for it in sorted(out.glob("entries/*.json"))]
+        path = out / "grades.json"
+        if not (out / "entries").is_dir() and path.is_file():
+            old = [(path, Entry(Record("", it))) for it in _read(path, list[Result])]
+        for path, entry in sorted(old, key=lambda one: one[1].is_own):
+            (student, slug), when = entry.key, entry.submitted
+            if when and entry.label.platform != "gradescope":
+                when = when.replace(tzinfo=None)  # the platform named no zone
+            seen = Sighting(path.stat().st_mtime, str(when or ""), entry.label)
+            students = (student,) if entry.is_own else entry.team
+            attempt = Attempt(
+                slug,
+                entry.record.result.content,
+                (seen,),
+                students,
+                is_group=not entry.is_own,
+            )
+            self.results(attempt, entry.team).put(
+                Submission(path, student, slug), entry.record
+            )
+            self.put(attempt)
+            pairs = self.index.pairs.setdefault(slug, ())
+            if entry.is_own and entry.team and entry.team not in pairs:
+                self.index.pairs[slug] = (*pairs, entry.team)
+        if old:
+            self.save_index()  # last, so that an interrupted migration starts again
+
+
+def _read(path: Path, kind: Any) -> Any:
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=kind)
+    except msgspec.MsgspecError as error:
+        reason = (
+            f"{path} is damaged ({error}): restore it from a backup, or grade all "
+            "downloads into a new folder"
+        )
+        raise LabError(reason) from error

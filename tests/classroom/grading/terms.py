@@ -1,0 +1,101 @@
+"""A course folder in which `p2pkit grade` runs with a fake grader."""
+
+from __future__ import annotations
+
+import csv
+import json
+import zipfile
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from p2pkit.classroom.grading import notebooks
+from p2pkit.classroom.grading.batch import Batch, Outcome
+from p2pkit.classroom.grading.results import Record, Result, Store
+from p2pkit.cli.app import app
+
+LABS = ("lab0_wire", "lab1_gossip", "lab2_search")
+ENGLISH = "%A, %d %B %Y, %I:%M %p"
+
+
+def notebook(points: float, salt: object = "") -> str:
+    """Return a notebook to which the fake grader gives some points."""
+    metadata = {"points": points, "salt": str(salt)}
+    return json.dumps(
+        {"nbformat": 4, "nbformat_minor": 5, "cells": [], "metadata": metadata}
+    )
+
+
+class Term:
+    """A teacher's folder; `runs` counts the notebooks that were graded."""
+
+    def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.folder, self.runs = folder, 0
+        monkeypatch.chdir(folder)
+        monkeypatch.setattr(Batch, "run", lambda batch, _: self._run(batch))
+        for slug in LABS:
+            self.write(f"labs/source/{slug}/{slug}.ipynb", notebook(100))
+
+    def _run(self, batch: Batch) -> Iterator[Outcome]:
+        for task in batch.todo:
+            if known := batch._cached_outcome(task):
+                yield known
+                continue
+            self.runs += 1
+            work, data = task.submission, task.submission.path.read_bytes()
+            points = json.loads(data)["metadata"]["points"]
+            result = Result(
+                work.student, work.slug, notebooks.digest(data), 100, points
+            )
+            Store(task.store).put(work, record := Record(task.key(data), result))
+            yield Outcome(work, record)
+
+    def write(self, name: str, text: str) -> None:
+        (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (self.folder / name).write_text(text, "utf-8")
+
+    def table(self, name: str, rows: Sequence[Sequence[object]]) -> None:
+        with (self.folder / name).open("w", encoding="utf-8", newline="") as file:
+            csv.writer(file).writerows(rows)
+
+    def worksheet(
+        self, name: str, first: int, rows: Mapping[str, tuple[str, datetime | None]]
+    ) -> None:
+        """Write Moodle's worksheet from each student's group and submission time."""
+        self.table(name, [
+            ["Identifier", "Full name", "ID number", "Group", "Grade", "Maximum grade",
+             "Last modified (submission)", "Last modified (grade)"],
+            *([f"Participant {number}", f"{one.title()} Li", one, group, "", "100.00",
+               f"{when:{ENGLISH}}" if when else "-", "-"]
+              for number, (one, (group, when)) in enumerate(rows.items(), first)),
+        ])  # fmt: skip
+
+    def download(self, name: str, files: Mapping[str, str], day: int = 1) -> str:
+        """Write a zip whose files are dated on a day of December."""
+        with zipfile.ZipFile(self.folder / name, "w") as archive:
+            for path, text in files.items():
+                archive.writestr(zipfile.ZipInfo(path, (2026, 12, day, 0, 0, 0)), text)
+        return name
+
+    def grade(self, *words: str, status: int = 0) -> str:
+        environment = {"P2PKIT_COURSE_SECRET": "words"}
+        run = CliRunner().invoke(
+            app, ["grade", "--trust", *words], env=environment, catch_exceptions=False
+        )
+        assert run.exit_code == status, run.output
+        return run.output
+
+    def read(self, name: str, out: str = "grades") -> str:
+        return (self.folder / out / name).read_text("utf-8")
+
+    def rows(self, name: str, out: str = "grades") -> list[dict[str, str]]:
+        return list(csv.DictReader(self.read(name, out).splitlines()))
+
+    def points(self, slug: str = LABS[0]) -> dict[str, float | None]:
+        return {
+            one["student"]: float(one["points"]) if one["points"] else None
+            for one in self.rows("grades.csv") if one["lab"] == slug
+        }  # fmt: skip

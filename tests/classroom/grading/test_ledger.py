@@ -1,0 +1,284 @@
+"""What a teacher does in a term, and the grades that the ledger gives for it."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+from datetime import datetime
+from pathlib import Path
+
+import openpyxl
+import pytest
+
+from p2pkit.classroom.grading import ledger
+from tests.classroom.grading.platforms import (
+    canvas_import,
+    canvas_prefix,
+    moodle_import,
+    moodle_prefix,
+)
+from tests.classroom.grading.terms import LABS, Term, notebook
+
+SLUG, NEXT = LABS[:2]
+FILE = f"{SLUG}.ipynb"
+ADA = f"{moodle_prefix('Ada Li', 11)}/{FILE}"
+ON_TIME, LATE = datetime(2026, 11, 5, 21), datetime(2026, 11, 6, 8)
+SETTINGS = f"""\
+roster = "sheet.csv"
+column = "ID number"
+late.percent_per_day = 10
+labs.{SLUG}.due = 2026-11-05
+"""
+
+
+@pytest.fixture
+def term(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Term:
+    term = Term(tmp_path, monkeypatch)
+    term.write("course.toml", SETTINGS)
+    term.worksheet("sheet.csv", 11, {"ada": ("", ON_TIME), "ben": ("", ON_TIME)})
+    return term
+
+
+def resubmit(term: Term, day: int = 2) -> str:
+    term.worksheet("sheet.csv", 11, {"ada": ("", LATE), "ben": ("", ON_TIME)})
+    return term.download("new.zip", {ADA: notebook(100)}, day)
+
+
+@pytest.mark.parametrize("day", [1, 2])
+def test_an_old_download_does_not_replace_a_later_attempt(term: Term, day: int) -> None:
+    term.grade(term.download("old.zip", {ADA: notebook(10)}))
+    term.grade(resubmit(term, day))
+
+    for words in (["old.zip"], ["new.zip", "old.zip"]):
+        term.grade(*words)
+        assert (term.points(), term.runs) == ({"ada": 90}, 2)
+    said = term.grade("--explain", "ada")
+    assert "at 2026-11-05 21:00: it does not count" in said
+    assert "at 2026-11-06 08:00: it counts" in said
+    assert "1 day late: -10 points" in said
+    assert "08:00: it counts" in term.read(f"feedback/ada/{SLUG}.html")
+
+
+def test_attempts_without_an_order_wait_for_the_teacher(term: Term) -> None:
+    term.download("a.zip", {ADA: notebook(10)})
+    term.grade("a.zip", term.download("b.zip", {ADA: notebook(20)}), status=1)
+    assert term.points() == {"ada": None}
+
+    found = set()
+    for one in re.findall(r"a[0-9a-f]{11}\b", term.read("report.txt").split("(")[-1]):
+        term.write("course.toml", f'{SETTINGS}attempts.{one} = "counts"')
+        term.grade()
+        found.add(term.points()["ada"])
+        assert "unknown" not in term.read("report.txt")
+    assert found == {10, 20}
+
+
+def test_a_worksheet_that_is_newer_than_the_download_is_reported(term: Term) -> None:
+    term.grade(term.download("old.zip", {ADA: notebook(10)}))
+    resubmit(term)
+
+    assert "the worksheet has a later submission" in term.grade("old.zip")
+    assert term.points() == {"ada": 10}
+
+
+def test_reassigning_a_submission_moves_its_grade(term: Term) -> None:
+    term.grade(term.download("a.zip", {ADA: notebook(90)}))
+    term.write("names.csv", "Ada Li_11,ben\n")
+
+    term.grade("--names", "names.csv")
+    term.grade()
+
+    assert term.points() == {"ben": 90}
+    assert not (term.folder / f"grades/feedback/ada/{SLUG}.html").exists()
+
+
+def test_unassigned_work_stays_in_the_report_until_it_is_settled(term: Term) -> None:
+    stranger = moodle_prefix("Bo Other", 12)  # with Ben's number
+    files = {ADA: notebook(1), f"{stranger}/{FILE}": notebook(70), "x.pdf": ""}
+    term.grade(term.download("a.zip", files))
+    before = term.read("report.txt")
+
+    term.grade()
+    assert term.read("report.txt") == before
+    assert "'Bo Other' is not on the roster" in before
+    assert "x.pdf" in before
+
+    term.write("names.csv", "Bo Other_12,ben\n")
+    assert "unassigned" not in term.grade("--names", "names.csv")
+    assert term.points() == {"ada": 1, "ben": 70}
+
+
+def test_a_download_with_several_labs_replaces_no_grade(term: Term) -> None:
+    mixed = {ADA: notebook(100), ADA.replace(SLUG, NEXT): notebook(50)}
+    term.grade(term.download("mixed.zip", mixed, 2))
+    term.grade(term.download("a.zip", {ADA: notebook(10)}))
+    assert (term.points(), term.points(NEXT)) == ({"ada": 10}, {"ada": 50})
+
+    term.grade("mixed.zip", "--lab", SLUG)
+    assert term.points() == {"ada": 100}
+
+
+def test_a_file_in_another_assignment_replaces_no_grade(term: Term) -> None:
+    term.write("course.toml", f'{SETTINGS}labs.{NEXT}.gradebook = "next.csv"')
+    term.worksheet("next.csv", 21, {"ada": ("", LATE)})
+    term.download("next.zip", {ADA.replace("11", "21"): notebook(100)}, 2)
+
+    said = term.grade("next.zip", term.download("a.zip", {ADA: notebook(10)}))
+
+    assert term.points() == {"ada": 10}
+    assert "left out" in said
+
+
+@pytest.mark.parametrize("group", ["G_01", "A/B: it's", "Rot & Blau"])
+@pytest.mark.parametrize("partner", [True, False])
+def test_a_team_stays_when_groups_are_mixed_anew(term: Term, group, partner) -> None:
+    rows = {"ada": group, "ben": group * partner, "cem": "other"}
+    term.worksheet("sheet.csv", 11, {it: (one, ON_TIME) for it, one in rows.items()})
+    term.grade(
+        term.download("a.zip", {f"{moodle_prefix(group, 13)}/{FILE}": notebook(8)})
+    )
+    term.worksheet("sheet.csv", 21, dict.fromkeys(rows, (group, LATE)))
+
+    assert "the team stays" in term.grade("a.zip")
+    assert term.points() == dict.fromkeys(["ada", "ben"][: 1 + partner], 8)
+
+
+def test_pairs_of_a_later_lab_do_not_change_an_earlier_one(term: Term) -> None:
+    everyone = dict.fromkeys(["ada", "ben", "cem"], ("", ON_TIME))
+    term.worksheet("sheet.csv", 11, everyone)
+    term.write("course.toml", f'{SETTINGS}pairs = [["ada", "ben"]]')
+    term.grade(term.download("a.zip", {ADA: notebook(8)}))
+
+    term.write("course.toml", f'{SETTINGS}pairs = [["ada", "cem"]]')
+    assert "its pairs stay" in term.grade("a.zip")
+    assert term.points() == {"ada": 8, "ben": 8}
+
+    term.write("course.toml", f'{SETTINGS}labs.{SLUG}.pairs = [["ada", "cem"]]')
+    assert "its pairs stay" not in term.grade()
+    assert term.points() == {"ada": 8, "cem": 8}
+
+
+def test_an_override_holds_for_the_attempt_that_it_was_made_for(term: Term) -> None:
+    term.grade(term.download("old.zip", {ADA: notebook(10)}))
+    term.write("hand.csv", f"student,lab,points\nada,{SLUG},60\n")
+    term.grade("--overrides", "hand.csv")
+    assert term.points() == {"ada": 60}
+
+    assert "(points 60) was made for another attempt" in term.grade(resubmit(term))
+    assert term.points() == {"ada": 90}
+
+    term.write("hand.csv", f"student,lab,points\nada,{SLUG},95\n")
+    assert "another attempt" not in term.grade()
+    assert term.points() == {"ada": 95}
+
+
+def test_overrides_are_read_from_every_sheet(term: Term) -> None:
+    book = openpyxl.Workbook()
+    for sheet, student in (book.active, "ada"), (book.create_sheet(), "ben"):
+        sheet.append(["student", "lab", "points"])
+        sheet.append([student, SLUG, 80])
+    book.save("hand.xlsx")
+    term.grade(term.download("a.zip", {ADA: notebook(1)}), "--overrides", "hand.xlsx")
+    assert term.points() == {"ada": 80, "ben": 80}
+
+    book.create_sheet().append(["ada", NEXT, 5])
+    book.save("hand.xlsx")
+    assert "sheet 3 names a lab" in term.grade(status=1)
+
+
+@pytest.mark.parametrize("zone", ["Asia/Singapore", "America/Los_Angeles"])
+def test_a_time_zone_that_is_set_later_changes_no_grade(term: Term, zone: str) -> None:
+    term.grade(resubmit(term), term.download("b.zip", {
+        f"{moodle_prefix('Ben Li', 12)}/{FILE}": notebook(100)
+    }))  # fmt: skip
+    term.write("course.toml", f'{SETTINGS}timezone = "{zone}"')
+
+    term.grade()
+
+    assert term.points() == {"ada": 90, "ben": 100}
+
+
+def test_moodle_takes_every_row_or_the_teacher_is_warned(term: Term) -> None:
+    term.table("sheet.csv", [
+        ["ID", "Vollständiger Name", "ID number", "Bewertung", "Bestwertung",
+         "Zuletzt geändert (Bewertung)"],
+        ["Teilnehmer/in11", "Ada Li", "ada", "", "20,00",
+         "Montag, 26. Oktober 2026, 09:00"],
+    ])  # fmt: skip
+    term.write("hand.csv", f"student,lab,adjust\nada,{SLUG},5\n")
+
+    said = term.grade(
+        term.download("a.zip", {ADA: notebook(100)}), "--overrides", "hand.csv"
+    )
+
+    text, records = term.read(f"import/{SLUG}.csv"), {11: datetime(2026, 10, 26, 9)}
+    assert moodle_import(text, 20, records) == {}
+    assert moodle_import(text, 20, records, tick=True) == {11: 20}
+    assert "Allow updating" in said
+    assert "gives ada only the maximum" in said
+    assert term.points() == {"ada": 105}
+
+
+@pytest.mark.parametrize("title", ["Lab (7)", "Final Grade (7)"])
+def test_canvas_takes_every_row_or_the_teacher_is_warned(
+    term: Term, title: str
+) -> None:
+    term.table("sheet.csv", [
+        ["Student", "ID", "SIS Login ID", "Section", "Group", title],
+        ["Li, Ada", 11, "ada", "A", "Team_1_x", ""],
+        ["Li, Ben", 12, "ben", "A", "Team_1_x", ""],
+        ["Li, Cem", 13, "cem", "A", "", ""],
+    ])  # fmt: skip
+    settings = SETTINGS.replace("ID number", "SIS Login ID")
+    term.write("course.toml", f'{settings}labs.{SLUG}.grade_column = "{title}"')
+    names = canvas_prefix("Team_1_x", 11, 1), canvas_prefix("Nobody", 13, 2)
+
+    said = term.grade(term.download("a.zip", {it + FILE: notebook(9) for it in names}))
+
+    taken = canvas_import(term.read(f"import/{SLUG}.csv"))
+    assert taken == ({} if "Canvas will skip" in said else {"Lab (7)": {11: 9, 12: 9}})
+    assert bool(taken) == (title == "Lab (7)")
+    assert "'nobody' is not on the roster" in said
+
+
+@pytest.mark.parametrize("writes", range(7))
+def test_an_interrupted_migration_or_write_loses_nothing(
+    term: Term, monkeypatch: pytest.MonkeyPatch, writes: int
+) -> None:
+    for student in ("ben", "cem"):
+        result = {
+            "student": student,
+            "lab": SLUG,
+            "content": "0",
+            "points": 100,
+            "earned": 70,
+        }
+        term.write(f"grades/entries/{student}.{SLUG}.json", json.dumps({
+            "record": {"key": "", "result": result}, "version": 1,
+            "label": ["", student], "submitted": "2026-11-06T00:30:00+14:00",
+        }))  # fmt: skip
+    left, replace = iter(range(writes)), ledger.replace_file
+
+    def interrupted(path: Path, data: bytes) -> None:
+        if next(left, None) is None:
+            raise SystemExit(137)
+        replace(path, data)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(ledger, "replace_file", interrupted)
+        term.grade(term.download("a.zip", {ADA: notebook(10)}), status=137)
+    term.grade("a.zip")
+
+    assert term.points() == {"ada": 10, "ben": 60, "cem": 60}
+
+
+@pytest.mark.slow
+def test_grades_of_the_first_release_are_kept(term: Term) -> None:
+    stored = Path(__file__).parents[3] / "labs/source/stored-0.1.0/grades/grades.json"
+    (term.folder / "grades").mkdir()
+    shutil.copy(stored, term.folder / "grades")
+
+    term.grade(term.download("a.zip", {f"ben/{FILE}": notebook(50)}))
+
+    assert (term.points(NEXT), term.points()) == ({"ada": 100}, {"ben": 50})
