@@ -81,6 +81,7 @@ def _grade(folder: Path, jobs: int) -> int:
     """Run ``p2pkit grade`` and return its exit status."""
     secret = os.environ | {"P2PKIT_COURSE_SECRET": "of the benchmark"}
     command = [sys.executable, "-m", "p2pkit.cli", "grade", str(folder / "download")]
+    command.append("--nbval")
     command += ["--roster", str(folder / "class.csv"), "--jobs", str(jobs)]
     command += ["--out", str(folder / "grades")]
     return subprocess.run(command, env=secret, check=False).returncode

@@ -123,8 +123,13 @@ def _result_html(
 def _table(checks: Sequence[CheckResult], pending: Sequence[str]) -> str:
     earned = {one.id: f"{one.earned:g}" for one in checks}
     earned |= dict.fromkeys(pending, "pending")
+    link = '<a href="#check-{0}">{0}</a>'
+    names = {
+        one.id: ("{}" if one.group == WRITTEN else link).format(escape(one.id))
+        for one in checks
+    }
     rows = [
-        f'<tr><td><a href="#check-{escape(one.id)}">{escape(one.id)}</a></td>'
+        f"<tr><td>{names[one.id]}</td>"
         f"<td>{text_html(one.sentence)}</td><td>{escape(one.group)}</td>"
         f'<td class="number">{earned[one.id]}</td>'
         f'<td class="number">{one.points:g}</td></tr>'

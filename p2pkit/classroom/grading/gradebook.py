@@ -61,7 +61,10 @@ def grade_of(
     `written` has the maximum points of the lab's manually graded cells.
     """
     result, steps, written = entry.record.result, list[str](), written or {}
-    answers = [CheckResult(it, it, WRITTEN, most, 0) for it, most in written.items()]
+    answers = [
+        CheckResult(it, "Graded by hand", WRITTEN, most, 0)
+        for it, most in written.items()
+    ]
     result = structs.replace(
         result,
         points=result.points + sum(written.values()),
@@ -122,7 +125,8 @@ def _with_checks(
     for one in result.checks:
         earned = points.get(one.id, one.earned)
         if one.id in points:
-            steps.append(f"check {one.id} set by the teacher: {earned:g} points")
+            kind = WRITTEN if one.group == WRITTEN else "check"
+            steps.append(f"{kind} {one.id} set by the teacher: {earned:g} points")
         checks.append(structs.replace(one, earned=earned))
     change = sum(one.earned for one in checks) - sum(
         one.earned for one in result.checks
