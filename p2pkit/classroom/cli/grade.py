@@ -34,9 +34,16 @@ if TYPE_CHECKING:
     from p2pkit.classroom.grading.gradebook import Grade
     from p2pkit.classroom.grading.grader import Policy
     from p2pkit.classroom.grading.overrides import Overrides
+    from p2pkit.classroom.grading.settings import Settings
 
 MAX_NAMES = 20
 """Maximum number of students listed on one line of the report."""
+
+MEMOS = {
+    "roster": "roster-path.txt", "column": "roster-column.txt",
+    "names": "names-path.txt", "overrides": "overrides-path.txt",
+}  # fmt: skip
+"""The files in which the output folder remembers the options for tables."""
 
 
 @guarded
@@ -100,9 +107,16 @@ def grade(
     from p2pkit.classroom.grading.visible import why_not_visible
 
     settings = settings_of(
-        settings_file, course=course, out=out, secret_file=secret_file, roster=roster,
-        personal=personal, column=column, names=names, overrides=overrides,
-    )  # fmt: skip
+        settings_file,
+        course=course,
+        out=out,
+        secret_file=secret_file,
+        personal=personal,
+    )
+    options = _table_options(
+        settings, roster=roster, column=column, names=names, overrides=overrides
+    )
+    settings = settings.overridden(**options)
     out = settings.out
     policy = Policy(secret_of(settings.secret_file), settings.personal, trust)
     caveats = _caveats(policy) if submissions else []
@@ -113,7 +127,7 @@ def grade(
     if not submissions and not any(one.exists() for one in known):
         fail(f"{out} holds no grades yet: name the submissions to grade")
     by_hand: Overrides = {}
-    if path := _overrides_path(settings.overrides, out):
+    if path := settings.overrides:
         by_hand = overrides_in(path, group.slugs, group.ids, group.course.written)
     for slug in lab or ():
         group.course.source(slug)  # raises for an unknown lab
@@ -131,6 +145,7 @@ def grade(
         printable(str(path.absolute())): [*map(format_remark, of_path)]
         for path, of_path in found.remarks_of.items()
     }
+    _remember(options, out)
     folder.take(attempts, remarks)
     todo = [one for one in folder.todo(attempts) if not lab or one[0].slug in lab]
     caveats = _caveats(policy) if todo else caveats
@@ -147,6 +162,10 @@ def grade(
     finally:
         lines = _report(folder.finish(), folder, group, rules, remarks)
         folder.report(lines)
+        if gone := [printable(str(one)) for one in folder.removed]:
+            warn(
+                f"removed, since their grades or roster are gone: {_format_names(gone)}"
+            )
     for line in (one for one in lines if one not in caveats):
         warn(line)
     if not submissions:
@@ -179,23 +198,42 @@ def _explain(folder: GradesFolder, student: str, only: Sequence[str]) -> None:
             say(f"  {printable(line)}")
 
 
-def _overrides_path(named: Path | None, out: Path) -> Path | None:
-    """Return the path of the overrides table: the given one, or the last one used.
+def _table_options(
+    settings: Settings, **given: Path | str | None
+) -> dict[str, Path | str]:
+    """Return the given options for tables, and earlier ones that the settings lack.
 
-    A regrade that omits the option must not silently undo the teacher's changes.
+    A regrade that omits an option must not silently undo the teacher's changes.
     """
-    memo = out / "overrides-path.txt"
-    if named is not None and named.is_file():
-        out.mkdir(parents=True, exist_ok=True)
-        memo.write_text(str(named.resolve()), "utf-8")
-    elif named is None and memo.is_file():
-        named = Path(memo.read_text("utf-8"))
-        if not named.is_file():
+    memos = {name: settings.out / file for name, file in MEMOS.items()}
+    last = {it: one.read_text("utf-8") for it, one in memos.items() if one.is_file()}
+    roster = given["roster"] or (settings.roster if "roster" in last else None)
+    if roster and str(Path(roster).resolve()) != last.get("roster"):
+        last.pop("column", None)  # it was another table's
+    options = {name: one for name, one in given.items() if one}
+    for name, text in last.items():
+        if name in options or getattr(settings, name):
+            continue
+        options[name] = text if name == "column" else Path(text)
+        if name != "column" and not Path(text).is_file():
             fail(
-                f"earlier grades used the overrides in {named}, which is missing: pass "
-                f"--overrides FILE, or delete {memo} to drop them"
+                f"earlier grades used the {name} in {text}, which is missing: pass "
+                f"--{name} FILE, or delete {memos[name]} to do without"
             )
-    return named
+    return options
+
+
+def _remember(options: Mapping[str, Path | str], out: Path) -> None:
+    """Store the options for tables; what the settings name is never remembered."""
+    from p2pkit.classroom.grading.results import replace_file
+
+    for name, file in MEMOS.items():
+        if value := options.get(name):
+            text = value.resolve() if isinstance(value, Path) else value
+            replace_file(out / file, str(text).encode())
+        elif (out / file).is_file():
+            warn(f"the earlier --{name} is no longer used")
+            (out / file).unlink()
 
 
 def _caveats(policy: Policy) -> list[str]:
@@ -297,6 +335,11 @@ def _findings(
                 if due and one.label.text and not one.submitted
                 and one.label.platform != "canvas" and not of_lab[student].late
             ],
+            "the worksheet has no time for {}; download the worksheet again": [
+                student for student, one in entries.items()
+                if due and one.label.platform == "moodle" and not one.submitted
+                and slug in group.sheets
+            ],
             "partners with different submissions, each graded separately: {}": [
                 student for student, one in entries.items()
                 if len({
@@ -327,12 +370,12 @@ def _findings(
                 and not one.pending
             ):
                 yield f"{where}: {one.result.refused}"
-            for row in one.lapsed if one.entry.attempt else ():
-                yield (
-                    f"{where}: the override ({row}) was made for another attempt and "
-                    "is not applied; remove it, or set its attempt to "
-                    f"{one.entry.attempt}"
-                )
+            for row, why in one.lapsed:
+                line = f"{where}: not applied: the override ({row}) {why}"
+                if why.startswith("was made for"):
+                    line += "; remove it, or set its attempt to "
+                    line += one.entry.attempt or "all"
+                yield line
 
 
 def _format_names(names: list[str]) -> str:

@@ -47,11 +47,12 @@ def list_labs(course: CourseFolder = None, settings_file: SettingsFile = None) -
     from p2pkit.classroom.lab_files import Course
     from p2pkit.classroom.labs import find
 
-    for slug in Course(settings_of(settings_file, course=course).course).require_labs():
-        lab = find(slug)
-        say(
-            f"{slug:24} {lab.points:4g} points, {len(lab.checks):2} checks: {lab.title}"
-        )
+    source = Course(settings_of(settings_file, course=course).course)
+    for slug in source.require_labs():
+        lab, written = find(slug), sum(source.written(slug).values())
+        parts = f"{lab.points + written:4g} points, {len(lab.checks):2} checks"
+        parts += f" and {written:g} points for written answers" if written else ""
+        say(f"{slug:24} {parts}: {lab.title}")
 
 
 @labs.command()

@@ -22,6 +22,14 @@ from p2pkit.classroom.grading.settings import Pairs, Settings
 
 UNDECIDED = "it is unknown which attempt is the latest; choose one under [attempts]"
 
+STALE = (
+    "the worksheet has the same time for an earlier attempt; if it is older than the "
+    "download, download the worksheet again and run p2pkit grade"
+)
+
+SAME_TIME_S = 120
+"""How far a file's date may be from its submission time, which has whole minutes."""
+
 OTHER_TEAM = (
     "the team stays as it was first read, but the roster now has another; to confirm "
     "or change it, set the lab's gradebook to a table with its groups"
@@ -39,7 +47,7 @@ class Fit(IntEnum):
 class Sighting(msgspec.Struct, frozen=True, order=True):
     """One occurrence of an attempt in a download."""
 
-    file_time: float  # the file's date in the archive or folder, in Unix time
+    file_time: float  # the file's date in Unix time; 0 if it is unknown
     when: str  # the submission time, as the platform wrote it
     label: Label
     path: str = ""  # empty if it was migrated from an older output folder
@@ -53,7 +61,7 @@ class Attempt(msgspec.Struct, frozen=True):
     content: str  # SHA-256 of the file; empty if it cannot be read
     sightings: tuple[Sighting, ...]  # sorted
     students: tuple[str, ...] = ()  # one student, or the team of this assignment
-    is_listed: bool = False  # whether the table of names gave the students
+    is_listed: bool = False  # whether the table of names gave them; never stored
     problem: str = ""  # why it has no students, or others than the roster gives
     is_group: bool = False  # whether its label names a group
 
@@ -89,6 +97,7 @@ class History(NamedTuple):
     doubt: str = ""  # what the teacher should check
     team: tuple[str, ...] = ()
     is_own: bool = True  # false if it counts through a partner or a group
+    candidates: tuple[Attempt, ...] = ()  # the one that counts, or those that may
 
     def submission(self, student: str, path: Path) -> Submission:
         return Submission(path, student, self.attempts[0].lab, self.team)
@@ -102,7 +111,7 @@ def merged(old: Attempt | None, new: Attempt) -> Attempt:
     """Return an attempt with the sightings of both; it keeps its students."""
     if old is None:
         return new
-    file_time = new.sightings[0].file_time  # a migrated sighting only estimates it
+    file_time = new.sightings[0].file_time  # a migrated sighting has none
     found = {"file_time": file_time, "path": str(new.path)}
     known = [
         one if one.path else structs.replace(one, **found) for one in old.sightings
@@ -124,15 +133,13 @@ def assigned(attempts: Sequence[Attempt], register: Register) -> list[Attempt]:
     def assign(one: Attempt) -> Attempt:
         label = one.label
         if listed := register.listed(label):
-            return structs.replace(one, students=listed, is_listed=True, problem="")
-        if not (register.roster and label.text) or (
-            one.is_listed and not register.names
-        ):
+            return Attempt(one.lab, one.content, one.sightings, listed, is_listed=True)
+        if not (register.roster and label.text):
             return one
         try:
             students = tuple(register.students(label, one.lab, labels[one.lab]))
         except Unassigned as error:
-            if one.students and not one.is_listed:
+            if one.students:
                 return one
             return Attempt(one.lab, one.content, one.sightings, problem=str(error))
         if one.is_group and not register.has_groups(one.lab):
@@ -149,7 +156,8 @@ class Chooser:
     """Decides which attempt counts for each student and lab.
 
     `histories` has the decisions, and `unsettled` says by id why an attempt counts for
-    nobody although no later one replaces it. `pairs` has the partners by lab.
+    nobody although no later one replaces it. `unassigned` has the labs with work of
+    an unknown student, and `pairs` the partners by lab.
     """
 
     def __init__(
@@ -161,6 +169,7 @@ class Chooser:
     ) -> None:
         self.register, self.settings = register, settings
         self.unsettled: dict[str, str] = {}
+        self.unassigned: set[str] = set()
         groups, spellings = defaultdict(list), dict[str, str]()
         for one in sorted(attempts, key=self._age):
             if settings.attempts.get(one.id) == "ignore":
@@ -189,12 +198,38 @@ class Chooser:
                 by_copy[one.file_time, one.label.when].append(when)
         return sorted(map(min, by_copy.values()))
 
+    def last_date(self, attempts: Iterable[Attempt]) -> float:
+        """Return the latest date in some attempts as Unix time: it has passed."""
+        seen = [one for attempt in attempts for one in attempt.sightings]
+        times = [when.timestamp() for one in seen if (when := self._parse(one.when))]
+        return max([0.0, *times, *(one.file_time for one in seen)])
+
+    def _uploads(self, attempt: Attempt) -> Attempt:
+        """Return an attempt without the sightings that may be copies of its first.
+
+        A later one is an upload only if the platform dated it: in its name, or with a
+        file date that is the worksheet's time.
+        """
+        first = attempt.sightings[0].file_time
+        return structs.replace(attempt, sightings=tuple(
+            one for one in attempt.sightings
+            if one.file_time == first or one.label.when or (
+                (when := parse_time(one.when))
+                and abs(when.timestamp() - one.file_time) <= SAME_TIME_S
+            )
+        ))  # fmt: skip
+
+    def _date(self, attempt: Attempt) -> float:
+        """Return the date of an attempt's file; a repeated download leaves it as is."""
+        seen = self._uploads(attempt).sightings
+        return seen[0 if seen[-1].label.when else -1].file_time
+
     def _parse(self, text: str) -> datetime | None:
         when = parse_time(text)
         return when and self.settings.local(when)
 
     def _age(self, one: Attempt) -> tuple[Any, ...]:
-        return self.times(one)[:1], _upload(one), one.sightings[-1].file_time, one.id
+        return self.times(one)[:1], _upload(one), self._date(one), one.id
 
     def _fit(self, attempt: Attempt) -> Fit:
         labs = self.register.assignments(attempt.label)
@@ -211,11 +246,8 @@ class Chooser:
             for one in group:
                 if self._fit(one) < best:
                     self.unsettled[one.id] = (
-                        f"left out: its download is not for {one.lab} alone; decide on "
-                        f"{one.id} under [attempts]"
-                        if self._fit(one) or self.register.assignments(one.label)
-                        else "left out: this download is for another lab; to grade it, "
-                        f"pass --lab {one.lab}"
+                        "left out: its download is for another lab, or several; to "
+                        f'grade it, set {one.id} = "counts" under [attempts]'
                     )
             left = [one for one in group if self._fit(one) == best]
         left = [one for one in left if one.is_own] or left
@@ -225,10 +257,18 @@ class Chooser:
             return None
         if not left:
             return None
-        counts, doubt = self._latest(left)
-        if counts is None:
-            return History(tuple(group), None, doubt=UNDECIDED)
+        candidates, doubt = self._latest(left)
+        if len({one.content for one in candidates}) > 1:
+            is_undated = not all(map(self._date, candidates))
+            doubt = UNDECIDED + ", or grade the earlier download again" * is_undated
+            return History(tuple(group), None, doubt=doubt, candidates=candidates)
+        counts = candidates[-1]
         submitted, is_outdated = self._submitted(counts, left)
+        if counts.label.platform == "moodle" and any(
+            submitted in self.times(one)[:1] for one in left
+            if one.content != counts.content
+        ):  # fmt: skip
+            doubt = f"{doubt}; {STALE}" if doubt else STALE
         if is_outdated and counts.id not in self.settings.attempts:
             doubt = "the worksheet has a later submission; grade a new download"
         team = tuple(sorted(counts.students)) if len(counts.students) > 1 else ()
@@ -239,23 +279,25 @@ class Chooser:
             doubt or counts.problem,
             team,
             counts.is_own,
+            candidates,
         )
 
-    def _latest(self, attempts: list[Attempt]) -> tuple[Attempt | None, str]:
-        """Return the latest attempt by time, then by upload number and file date."""
-        left = _highest(_highest(attempts, lambda it: self.times(it)[-1:]), _upload)
-        doubt = ""
+    def _latest(self, attempts: list[Attempt]) -> tuple[tuple[Attempt, ...], str]:
+        """Return what may be the latest: by time, then upload number and file date."""
+        left = _highest(attempts, lambda it: self.times(self._uploads(it))[-1:])
+        left, doubt = _highest(left, _upload), ""
         if len({one.content for one in left}) > 1:
             doubt = "submission times are missing or equal, so the newest file counts"
-            left = _highest(left, lambda it: it.sightings[-1].file_time)
-        counts = left[-1]
-        is_contradicted = counts.label.platform == "moodle" and any(
-            one.label.platform == "moodle" and one.sightings[0].path
-            and one.sightings[0].file_time > counts.sightings[-1].file_time
-            for one in attempts
-        )  # fmt: skip
-        is_unknown = is_contradicted or len({one.content for one in left}) > 1
-        return None if is_unknown else counts, doubt
+            left = _highest(left, self._date)
+        best = left[-1]
+        # Moodle's times are the worksheet's, so they may belong to another file.
+        rivals = [
+            one for one in attempts
+            if one not in left and one.label.platform == best.label.platform == "moodle"
+            and (0 < self._date(best) < self._date(one)
+                 or [] < self.times(best)[-1:] < self.times(one)[-1:])
+        ]  # fmt: skip
+        return (*rivals, *left), doubt
 
     def _submitted(
         self, counts: Attempt, attempts: list[Attempt]
@@ -288,6 +330,7 @@ class Chooser:
             found[student, slug] = history._replace(team=team)
 
     def _unassign(self, attempt: Attempt, why: str) -> None:
+        self.unassigned.add(attempt.lab)
         text = attempt.label.text
         if {*text} & {*',"'}:
             text = '"' + text.replace('"', '""') + '"'

@@ -70,7 +70,7 @@ def page_html(title: str, body: Iterable[str], style: str = "") -> str:
 
 def explanation(grade: Grade) -> list[str]:
     """Return a student's attempts, each penalty and override, and the outcome."""
-    lapsed = [f"not applied, made for another attempt: {one}" for one in grade.lapsed]
+    lapsed = [f"not applied: the override ({row}) {why}" for row, why in grade.lapsed]
     return [*grade.attempts, *_grade_steps(grade), *lapsed, _total(grade.result)]
 
 

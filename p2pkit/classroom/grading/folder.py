@@ -28,6 +28,7 @@ from p2pkit.classroom.grading.settings import Pairs, Settings
 from p2pkit.classroom.lab_files.release import Course
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.labs.lab import in_order
+from p2pkit.core import LabError
 
 PAUSE_FACTOR = 20
 """Pause between rewrites of the tables, as a multiple of the last write's time."""
@@ -52,31 +53,37 @@ class GradesFolder:
         self.course, self.ledger = Course(settings.course), Ledger(self.path)
         self.outcomes: list[Outcome] = []
         self.notes: list[str] = []  # for the report
+        self.removed: list[Path] = []  # outputs of earlier runs that no longer hold
         self._pages: dict[tuple[str, str], str] = {}
         self._written: set[Path] = set()
         self._next_write_s = 0.0
         self._choose()
         # A new row is about the attempt that the teacher has seen so far.
-        self._made_for = dict(self.ledger.index.overrides)
+        self._made_for: dict[str, tuple[str, ...]] = {}
         for key, rows in overrides.items():
-            counts = self.histories.get(key, History((), None)).counts
+            history = self.histories.get(key, History((), None))
+            now = tuple(one.content for one in history.candidates)
             for name in (one.key(*key) for one in rows):
-                self._made_for.setdefault(name, counts.content if counts else "")
+                self._made_for[name] = self.ledger.index.overrides.get(name, now)
 
     def take(self, attempts: Sequence[Attempt], remarks: dict[str, list[str]]) -> None:
         """Add the attempts and remarks of some downloads to the ledger."""
         ledger = self.ledger
         remarks = ledger.index.remarks | remarks
         remarks = {it: one for it, one in remarks.items() if one and Path(it).exists()}
-        pairs = {one.lab: self.settings.pairs for one in attempts} | self._pairs()
-        ledger.save_index(overrides=self._made_for, pairs=pairs, remarks=remarks)
+        ledger.save_index(overrides=self._made_for, remarks=remarks)
         for one in attempts:
             ledger.add(one)
         if unknown := sorted(self.settings.attempts.keys() - ledger.attempts.keys()):
             self.notes.append(f"[attempts] names unknown ids: {', '.join(unknown)}")
         for one in self._choose():
-            ledger.put(one)
-        for slug, stored in sorted(self._pairs().items()):
+            if not one.is_listed:  # so that removing its row undoes the assignment
+                ledger.put(one)
+        graded = {slug for _, slug in self.histories}
+        pairs = {it: one for it, one in self._pairs().items() if it in graded}
+        ledger.save_index(pairs=pairs)
+        self._require_known_attempts()
+        for slug, stored in sorted(pairs.items()):
             now = self.settings.lab(slug).pairs or ()
             changed = {*map(frozenset, stored)} ^ {*map(frozenset, now)}
             if any((it, slug) in self.histories for pair in changed for it in pair):
@@ -135,20 +142,24 @@ class GradesFolder:
         )  # fmt: skip
         if counts:
             entry = structs.replace(entry, label=counts.label, attempt=counts.id)
-        valid = [one for one in rows if self._applies(one, student, slug, history)]
+        reasons = [(one, self._why_lapsed(one, entry, history)) for one in rows]
+        valid = [one for one, reason in reasons if not reason]
         grade = grade_of(entry, self.settings, valid, self.course.written(slug))
         return structs.replace(
             grade,
             attempts=tuple(self._describe(one, history) for one in history.attempts),
-            lapsed=tuple(one for one in rows if one not in valid),
+            lapsed=tuple(one for one in reasons if one[1]),
         )
 
     def finish(self) -> list[Grade]:
         """Write the tables, all pages and the files for the platform."""
         grades, roster = self._tables(), self.register.roster
+        last_date = self.chooser.last_date(self.ledger.attempts.values())
         for name, table in {
             "grades": spreadsheets.grades_table(_listed(grades), roster),
-            "term": spreadsheets.term_table(grades, roster, self.settings),
+            "term": spreadsheets.term_table(
+                grades, roster, self.settings, self.chooser.unassigned, last_date
+            ),
         }.items():
             self._write(f"{name}.csv", spreadsheets.csv_of(table).encode())
             self._write(f"{name}.xlsx", spreadsheets.workbook_of(table))
@@ -158,8 +169,9 @@ class GradesFolder:
             )
         for slug in self.course.slugs:
             found = {one for it in OUTPUTS for one in self.path.glob(it.format(slug))}
-            for path in found - self._written:
+            for path in sorted(found - self._written):
                 path.unlink()
+                self.removed.append(path)
         return grades
 
     def report(self, lines: Sequence[str]) -> None:
@@ -169,7 +181,8 @@ class GradesFolder:
         """Return the pairs by lab; the course's may be those of a later lab by now."""
         labs = self.settings.labs.items()
         own = {slug: lab.pairs for slug, lab in labs if lab.pairs is not None}
-        return self.ledger.index.pairs | own
+        new = {one.lab: self.settings.pairs for one in self.ledger.attempts.values()}
+        return new | self.ledger.index.pairs | own
 
     def _choose(self) -> list[Attempt]:
         attempts = assigned(list(self.ledger.attempts.values()), self.register)
@@ -177,20 +190,50 @@ class GradesFolder:
         self.histories = self.chooser.histories
         return attempts
 
-    def _applies(
-        self, row: Override, student: str, slug: str, history: History
-    ) -> bool:
-        """Return whether an override was made for the file that counts."""
+    def _require_known_attempts(self) -> None:
+        """Refuse an override whose id is unknown, once its lab has attempts."""
+        attempts = self.ledger.attempts
+        labs = {one.lab for one in attempts.values()}
+        for (student, slug), rows in self.overrides.items():
+            for id_ in (one.attempt for one in rows if slug in labs):
+                if id_ not in attempts and id_ not in ("", EVERY_ATTEMPT):
+                    reason = (
+                        f"an override of {student}.{slug} names the unknown attempt "
+                        f"{id_}: correct the id, or grade the download that has it"
+                    )
+                    raise LabError(reason)
+
+    def _why_lapsed(self, row: Override, entry: Entry, history: History) -> str:
+        """Return why an override is not applied; empty if it is."""
         contents = {one.id: one.content for one in history.attempts}
-        if row.attempt == EVERY_ATTEMPT or not (row.attempt or contents):
-            return True
         # A row that was there before any attempt is about the first one.
-        made_for = self._made_for[row.key(student, slug)] or next(
-            (it for id_, it in contents.items() if id_ not in self.chooser.unsettled),
+        first = [
+            it for id_, it in contents.items() if id_ not in self.chooser.unsettled
+        ]
+        made_for = {*(self._made_for[row.key(*entry.key)] or first[:1])}
+        if row.attempt:
+            made_for = {contents.get(row.attempt, row.attempt)}
+        if made_for and row.attempt != EVERY_ATTEMPT:
+            if not made_for & {*contents.values()}:
+                is_ignored = any(
+                    self.settings.attempts.get(one.id) == "ignore"
+                    and made_for & {one.id, one.content}
+                    for one in self.ledger.attempts.values()
+                )
+                if is_ignored:
+                    return "was made for an attempt that is ignored"
+                return "was made for an attempt that is not this student's in this lab"
+            if not made_for & {one.content for one in history.candidates}:
+                return "was made for another attempt"
+        if history.attempts and not history.counts and not row.is_final:
+            return "waits until it is decided which attempt counts"
+        is_refused = history.counts and entry.record.result.refused not in (
             "",
+            UNGRADED,
         )
-        made_for = contents.get(row.attempt, "none") if row.attempt else made_for
-        return history.counts is not None and made_for == history.counts.content
+        if is_refused and row.check and row.points is not None:
+            return "is for a check, but the attempt could not be graded"
+        return ""
 
     def _describe(self, attempt: Attempt, history: History) -> str:
         counts = attempt == history.counts

@@ -47,7 +47,7 @@ class Grade(msgspec.Struct, frozen=True):
     comments: tuple[str, ...] = ()
     pending: tuple[str, ...] = ()  # the written answers that have no points yet
     attempts: tuple[str, ...] = ()  # a sentence on each
-    lapsed: tuple[Override, ...] = ()  # made for another attempt
+    lapsed: tuple[tuple[Override, str], ...] = ()  # rows that are not applied, and why
 
 
 def grade_of(

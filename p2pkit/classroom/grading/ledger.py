@@ -17,7 +17,13 @@ from msgspec import structs
 from p2pkit.classroom.grading.attempts import Attempt, Sighting, merged
 from p2pkit.classroom.grading.gradebook import Entry
 from p2pkit.classroom.grading.notebooks import Submission, Unreadable, content, digest
-from p2pkit.classroom.grading.results import Record, Result, Store, replace_file
+from p2pkit.classroom.grading.results import (
+    Record,
+    Result,
+    Store,
+    encode_result,
+    replace_file,
+)
 from p2pkit.classroom.grading.settings import Pairs
 from p2pkit.core import LabError
 
@@ -28,18 +34,19 @@ class Index(msgspec.Struct):
     """The part of the ledger that is not an attempt."""
 
     version: int = VERSION
-    # By `Override.key`, the hash of the file that counted when the row was first read
-    overrides: dict[str, str] = {}
+    # By `Override.key`, the hashes of the files that could count when the row was added
+    overrides: dict[str, tuple[str, ...]] = {}
     pairs: dict[str, Pairs] = {}  # by lab, as they were when it was first graded
     remarks: dict[str, list[str]] = {}  # by download, the files that are no attempts
 
 
 class Ledger:
-    """The ledger of an output folder; an older folder is migrated on first use."""
+    """The ledger of an output folder; an older folder migrates when it is saved."""
 
     def __init__(self, out: Path) -> None:
         self.folder = out / "ledger"
         self.index, self.attempts = Index(), dict[str, Attempt]()
+        self._migrated: dict[Path, Record] = {}  # by the path that it will have
         if not (self.folder / "index.json").is_file():
             self._migrate(out)
             return
@@ -64,10 +71,15 @@ class Ledger:
     def put(self, attempt: Attempt) -> None:
         if self.attempts.get(attempt.id) != attempt:
             self.attempts[attempt.id] = attempt
-            path = self.folder / "attempts" / f"{attempt.id}.json"
-            replace_file(path, msgspec.json.encode(attempt))
+            self._write(attempt)
 
     def save_index(self, **changes: Mapping[str, Any]) -> None:
+        # The index comes last, so that an interrupted migration starts again.
+        for path, record in self._migrated.items():
+            replace_file(path, encode_result(record))
+        for one in self.attempts.values() if self._migrated else ():
+            self._write(one)
+        self._migrated = {}
         self.index = structs.replace(self.index, **changes)
         data = msgspec.json.encode(self.index, order="sorted")
         replace_file(self.folder / "index.json", data)
@@ -87,7 +99,11 @@ class Ledger:
 
     def record(self, attempt: Attempt, submission: Submission) -> Record | None:
         path = self.results(attempt, submission.team).path(submission.name)
-        return _read(path, Record) if path.is_file() else None
+        return _read(path, Record) if path.is_file() else self._migrated.get(path)
+
+    def _write(self, attempt: Attempt) -> None:
+        path = self.folder / "attempts" / f"{attempt.id}.json"
+        replace_file(path, msgspec.json.encode(attempt))
 
     def _copy(self, attempt: Attempt) -> Path:
         return self.folder / "files" / f"{attempt.content}.ipynb"
@@ -98,11 +114,11 @@ class Ledger:
         path = out / "grades.json"
         if not (out / "entries").is_dir() and path.is_file():
             old = [(path, Entry(Record("", it))) for it in _read(path, list[Result])]
-        for path, entry in sorted(old, key=lambda one: one[1].is_own):
+        for _, entry in sorted(old, key=lambda one: one[1].is_own):
             (student, slug), when = entry.key, entry.submitted
             if when and entry.label.platform != "gradescope":
                 when = when.replace(tzinfo=None)  # the platform named no zone
-            seen = Sighting(path.stat().st_mtime, str(when or ""), entry.label)
+            seen = Sighting(0.0, str(when or ""), entry.label)
             students = (student,) if entry.is_own else entry.team
             attempt = Attempt(
                 slug,
@@ -111,15 +127,12 @@ class Ledger:
                 students,
                 is_group=not entry.is_own,
             )
-            self.results(attempt, entry.team).put(
-                Submission(path, student, slug), entry.record
-            )
-            self.put(attempt)
+            name = Submission(path, student, slug).name
+            self._migrated[self.results(attempt, entry.team).path(name)] = entry.record
+            self.attempts[attempt.id] = attempt
             pairs = self.index.pairs.setdefault(slug, ())
             if entry.is_own and entry.team and entry.team not in pairs:
                 self.index.pairs[slug] = (*pairs, entry.team)
-        if old:
-            self.save_index()  # last, so that an interrupted migration starts again
 
 
 def _read(path: Path, kind: Any) -> Any:

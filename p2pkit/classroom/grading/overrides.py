@@ -32,6 +32,8 @@ COLUMNS = (
 EVERY_ATTEMPT = "all"
 """In the column ``attempt``: the row holds for whichever attempt counts."""
 
+ATTEMPT = re.compile(rf"a[0-9a-f]{{11}}|{EVERY_ATTEMPT}|")
+
 IGNORED = "ignored"
 """Marks the teacher's own columns. Unknown ones are rejected as possible typos."""
 
@@ -55,6 +57,11 @@ class Override(NamedTuple):
     late_days: int | None = None  # replaces the value from the platform's time
     comment: str = ""
     attempt: str = ""  # the id of the attempt that it was made for, if the row has one
+
+    @property
+    def is_final(self) -> bool:
+        """Whether the row sets the whole grade."""
+        return self.points is not None and not self.check
 
     def key(self, student: str, slug: str) -> str:
         """Identify the row by its values, so that a comment may be reworded."""
@@ -155,6 +162,12 @@ def _override(
         lab.points + sum(written.values()),
         cells.get("attempt", "").lower(),
     )
+    if not ATTEMPT.fullmatch(attempt):
+        reason = (
+            f"the attempt {attempt!r} is neither {EVERY_ATTEMPT} nor an id; copy the "
+            "id from the report or from --explain"
+        )
+        raise LabError(reason)
     maximum = (
         written[check] if check in written else lab[check].points if check else total
     )

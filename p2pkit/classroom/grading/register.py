@@ -100,10 +100,9 @@ class Register:
     ) -> list[str]:
         """Return the students that a label names in a lab: one, or a group's members.
 
-        `others` are the other labels of that lab. Raises `Unassigned`.
+        `others` are the other labels of that lab. The table of names is left to
+        `listed`. Raises `Unassigned`.
         """
-        if listed := self.listed(label):
-            return list(listed)
         if self.roster is None:
             return _ids_from_label(label)
         if label.platform == "gradescope" and label.people:

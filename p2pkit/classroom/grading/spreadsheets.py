@@ -5,7 +5,7 @@ from __future__ import annotations
 import csv
 import io
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from xml.etree import ElementTree
 
 from p2pkit.classroom.grading.gradebook import Grade
@@ -68,29 +68,41 @@ def grades_table(grades: Sequence[Grade], roster: Roster | None = None) -> Table
 
 
 def term_table(
-    grades: Sequence[Grade], roster: Roster | None, settings: Settings
+    grades: Sequence[Grade],
+    roster: Roster | None,
+    settings: Settings,
+    unassigned: Collection[str],
+    last_date: float,
 ) -> Table:
     """Return a row for each student: points by lab, and the weighted total in percent.
 
-    A missing submission counts as 0. While a grade is open, there is no total.
+    A missing submission counts as 0, unless its lab is among the `unassigned` or is due
+    after `last_date`, a Unix time. While a grade is open, there is no total.
     """
     results = {one.entry.key: one.result for one in grades}
-    weights = {
-        it: settings.lab(it).weight for it in in_order({it for _, it in results})
-    }
+    slugs = in_order({*unassigned, *(it for _, it in results)})
+    weights = {it: settings.lab(it).weight for it in slugs}
     names = {it.id: full_name(roster, it) for it in roster.students} if roster else {}
     table = [["student", "name", *weights, "total", "notes"]]
     for student in sorted({*names, *(one for one, _ in results)}):
         own = {it: results[student, it] for it in weights if (student, it) in results}
-        counted = [one for one in own.values() if weights[one.lab]]
+        why = {it: one.refused for it, one in own.items() if one.refused}
+        for slug in (it for it in weights if it not in own):
+            due = settings.due(slug, [student])
+            if slug in unassigned:
+                why[slug] = "no submission, but there is unassigned work"
+            elif due and due.timestamp() > last_date:
+                why[slug] = "no submission, and it may not be due yet"
         total = ""
-        if any(weights.values()) and not any(one.refused for one in counted):
+        if any(weights.values()) and not any(weights[it] for it in why):
             shares = sum(
-                weights[it.lab] * it.earned / (it.points or 1) for it in counted
+                weights[it] * one.earned / (one.points or 1) for it, one in own.items()
             )
             total = f"{round(100 * shares / sum(weights.values()), 2):g}"
-        notes = [f"{it}: no submission" for it in weights if it not in own]
-        notes += [f"{it}: {one.refused}" for it, one in own.items() if one.refused]
+        notes = [
+            f"{it}: {why.get(it, 'no submission')}"
+            for it in weights if it in why or it not in own
+        ]  # fmt: skip
         points = [_points(own[it]) if it in own else "" for it in weights]
         table.append(
             [student, names.get(student, ""), *points, total, "; ".join(notes)]

@@ -125,7 +125,7 @@ class Collection:
     def collect(self, paths: Sequence[Path], only: Sequence[str] = ()) -> list[Attempt]:
         """Return the attempts in notebooks, archives and folders, assigned or not.
 
-        `only` names the labs to collect; by default each download's own.
+        `only` names the labs to collect; it never changes a download's lab.
         """
         parents = Counter(one.absolute().parent for one in paths)
         for path in sorted({*paths}):
@@ -173,7 +173,7 @@ class Collection:
         for files in submissions.values():
             best = max(files, key=lambda one: one.rank)
             label, fit = best.label, Fit.YES
-            if label.platform and not only:
+            if label.platform:
                 # An old or future lab in a student's zip must not change that grade.
                 counts = {it: len(one) for it, one in labs[best.folder].items()}
                 common = [it for it in counts if counts[it] > max(counts.values()) / 2]
@@ -188,7 +188,8 @@ class Collection:
             for one in (it for it in files if it.file != best.file):
                 how = "submitted twice" if one.rank == best.rank else "superseded"
                 how = how if one.rank[-1] else "a copy"
-                who = " and ".join(attempt.students) or label.text
+                who = " and ".join(self.register.listed(label) or attempt.students)
+                who = who or label.text
                 self._remark(one.file, f"{how}; {best.file} counts for {who}")
                 self.remarks_of[one.download].append(self.remarks[-1])
 
@@ -198,16 +199,16 @@ class Collection:
             students = [] if problem else self.register.students(label, one.slug)
         except Unassigned as error:
             problem = str(error)
-        when = label.when or self.register.time_of(label, students, one.slug)
+        owners = self.register.listed(label) or students
+        when = label.when or self.register.time_of(label, owners, one.slug)
         try:
             hashed = digest(content(one.file))
         except Unreadable:
             hashed = ""  # grading it reports why
         seen = Sighting(one.file.lstat().st_mtime, when, label, str(one.file), fit)
-        is_listed = bool(self.register.listed(label))
         # With a roster, `assigned` decides: it sees the labels of the whole lab.
         kept = () if self.register.roster else tuple(students)
-        return Attempt(one.slug, hashed, (_encodable(seen),), kept, is_listed, problem)
+        return Attempt(one.slug, hashed, (_encodable(seen),), kept, problem=problem)
 
     def _read_path(self, path: Path, *, has_siblings: bool) -> None:
         """Read a path from the command line: a whole download, or one submission."""

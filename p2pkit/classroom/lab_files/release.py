@@ -15,6 +15,7 @@ from hashlib import md5
 from pathlib import Path
 from shutil import copytree, ignore_patterns
 from typing import Any
+from urllib.parse import unquote
 
 import msgspec
 
@@ -179,8 +180,10 @@ def _release(cell: Any, student: str, ticket: str) -> None:
             )
             raise LabError(reason)
         return
-    source = without_hidden(without_solutions(cell.source)).strip("\n")
-    if mark.is_written and f"{BEGIN} {SOLUTION}" not in cell.source:
+    kept = (line for line, region in _lines(cell.source, SCHEME) if region == "outside")
+    text = "\n".join(kept)
+    source = without_hidden(without_solutions(text)).strip("\n")
+    if mark.is_written and f"{BEGIN} {SOLUTION}" not in text:
         source = ""  # all of it is the model answer
     elif mark.is_written and cell.cell_type != "code":
         source = "\n".join(it for it in source.split("\n") if it.strip() not in STUB)
@@ -189,6 +192,9 @@ def _release(cell: Any, student: str, ticket: str) -> None:
             f"cell {mark.grade_id} has a hidden case outside of ### {BEGIN} {HIDDEN}"
         )
         raise LabError(reason)
+    for name in [*cell.get("attachments", ())]:
+        if f"attachment:{name}" not in unquote(source):  # a picture of a removed part
+            del cell.attachments[name]
     cell.source = _add_ticket(source, student, ticket)
     _lock(cell, mark)
 
@@ -212,11 +218,13 @@ def _open_call(student: str, ticket: str) -> str:
     return f'.open(globals(), student="{student}", ticket="{ticket}")'
 
 
-# Cell regions: solutions, which become stubs, and hidden tests, which are removed.
+# Cell regions: solutions become stubs; hidden tests and mark schemes are removed.
 
-SOLUTION, HIDDEN = "SOLUTION", "HIDDEN TESTS"
+SOLUTION, HIDDEN, SCHEME = "SOLUTION", "HIDDEN TESTS", "MARK SCHEME"
 BEGIN, END = "BEGIN", "END"
-MARKERS = [f"{edge} {what}" for what in (SOLUTION, HIDDEN) for edge in (BEGIN, END)]
+MARKERS = [
+    f"{edge} {what}" for what in (SOLUTION, HIDDEN, SCHEME) for edge in (BEGIN, END)
+]
 
 TYPO_SIMILARITY = 0.8
 """Similarity, 0 to 1, from which a comment is a misspelled marker: 1 letter in 5."""
@@ -345,10 +353,11 @@ def _lines(source: str, what: str) -> Iterator[tuple[str, str]]:
 def _require_no_typo(line: str) -> None:
     """Reject a misspelled marker, which would leak its region to students."""
     text = line.strip()
-    if not text.startswith("#") or any(one in text for one in MARKERS):
+    if not text.startswith(("#", "=")) or any(one in text for one in MARKERS):
         return
-    meant = get_close_matches(text.strip("# ").upper(), MARKERS, 1, TYPO_SIMILARITY)
-    if meant:
+    words = text.strip("#= ").upper()
+    meant = get_close_matches(words, MARKERS, 1, TYPO_SIMILARITY)
+    if meant and words != SCHEME:  # that is an ordinary heading
         reason = f"{text!r} is no marker: write ### {meant[0]}"
         raise LabError(reason)
 

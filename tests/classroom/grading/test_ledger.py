@@ -12,6 +12,7 @@ import openpyxl
 import pytest
 
 from p2pkit.classroom.grading import ledger
+from p2pkit.classroom.grading.notebooks import digest
 from tests.classroom.grading.platforms import (
     canvas_import,
     canvas_prefix,
@@ -23,6 +24,7 @@ from tests.classroom.grading.terms import LABS, Term, notebook
 SLUG, NEXT = LABS[:2]
 FILE = f"{SLUG}.ipynb"
 ADA = f"{moodle_prefix('Ada Li', 11)}/{FILE}"
+BEN = f"{moodle_prefix('Ben Li', 12)}/{FILE}"
 ON_TIME, LATE = datetime(2026, 11, 5, 21), datetime(2026, 11, 6, 8)
 SETTINGS = f"""\
 roster = "sheet.csv"
@@ -116,6 +118,11 @@ def test_a_download_with_several_labs_replaces_no_grade(term: Term) -> None:
     assert (term.points(), term.points(NEXT)) == ({"ada": 10}, {"ada": 50})
 
     term.grade("mixed.zip", "--lab", SLUG)
+    assert term.points() == {"ada": 10}
+
+    choice = re.findall(r'set (\w+ = "counts")', term.read("report.txt"))[0]
+    term.write("course.toml", f"{SETTINGS}attempts.{choice}")
+    term.grade()
     assert term.points() == {"ada": 100}
 
 
@@ -282,3 +289,170 @@ def test_grades_of_the_first_release_are_kept(term: Term) -> None:
     term.grade(term.download("a.zip", {f"ben/{FILE}": notebook(50)}))
 
     assert (term.points(NEXT), term.points()) == ({"ada": 100}, {"ben": 50})
+
+
+def totals(term: Term) -> dict[str, str]:
+    return {one["student"]: one["total"] for one in term.rows("term.csv")}
+
+
+def write_old_grades(term: Term) -> None:
+    result = {"student": "ada", "lab": SLUG, "points": 100, "earned": 70}
+    result["content"] = digest(notebook(70).encode())
+    entry = {"record": {"key": "", "result": result}, "label": ["", "ada"]}
+    term.write(f"grades/entries/ada.{SLUG}.json", json.dumps(entry))
+
+
+def test_a_stray_notebook_gets_no_grade_and_fixes_no_pairs(term: Term) -> None:
+    term.write("course.toml", f'{SETTINGS}pairs = [["ada", "ben"]]')
+    files = dict.fromkeys([ADA, BEN, BEN.replace(SLUG, NEXT)], notebook(1))
+    term.grade(term.download("a.zip", files))
+    term.grade("a.zip", "--lab", NEXT, status=1)
+    assert term.points(NEXT) == {}
+
+    term.write("course.toml", SETTINGS)
+    term.grade(term.download("b.zip", {ADA.replace(SLUG, NEXT): notebook(9)}))
+    assert term.points(NEXT) == {"ada": 9}
+
+
+@pytest.mark.parametrize(("setting", "rows"), [("names", ""), ("# names", "x,ben")])
+@pytest.mark.parametrize(
+    ("roster", "owner"), [(SETTINGS, "ada"), ("", "adali_11")], ids=["roster", "none"]
+)
+def test_removing_names_undoes_them(term: Term, setting, rows, roster, owner) -> None:
+    term.write("course.toml", f'{roster}names = "names.csv"')
+    term.write("names.csv", "Ada Li_11,ben\n")
+    term.grade(term.download("a.zip", {ADA: notebook(90)}))
+    assert term.points() == {"ben": 90}
+
+    term.write("course.toml", f'{roster}{setting} = "names.csv"')
+    term.write("names.csv", f"name,id\n{rows}")
+    assert f"feedback/ben/{SLUG}.html" in term.grade()  # named as removed
+    assert term.points() == {owner: 90}
+
+
+@pytest.mark.parametrize("is_migrated", [False, True])
+def test_explain_writes_nothing(term: Term, is_migrated: bool) -> None:
+    def files() -> dict[Path, bytes]:
+        return {it: it.read_bytes() for it in term.folder.rglob("*") if it.is_file()}
+
+    write_old_grades(term)
+    if is_migrated:
+        term.grade()
+    term.write("if.csv", f"student,lab,adjust\nada,{SLUG},5\n")
+    before = files()
+
+    assert "75 of 100" in term.grade("--explain", "ada", "--overrides", "if.csv")
+    assert files() == before
+
+
+def test_options_for_tables_are_remembered(term: Term) -> None:
+    term.write("course.toml", "")
+    term.write("names.csv", "Ada Li_11,ben\n")
+    options = "--roster", "sheet.csv", "--column", "ID number", "--names", "names.csv"
+    term.grade(term.download("a.zip", {ADA: notebook(9)}), *options)
+    before = term.read(f"import/{SLUG}.csv")
+
+    term.grade()
+    assert term.read(f"import/{SLUG}.csv") == before
+    assert totals(term) == {"ada": "0", "ben": "9"}
+
+    (term.folder / "sheet.csv").unlink()
+    assert "pass --roster FILE" in term.grade(status=1)
+
+
+@pytest.mark.parametrize(
+    ("when", "day", "points"),
+    [(LATE, 9, 90), (datetime(2026, 12, 8), 9, None), (datetime(2026, 12, 9), 9, 10)],
+    ids=["copy", "copy or upload", "upload"],
+)
+def test_a_known_file_is_newer_only_with_proof(term: Term, when, day, points) -> None:
+    term.write("course.toml", SETTINGS.replace("= 10", "= 0"))
+    term.grade(term.download("old.zip", {ADA: notebook(10)}))
+    resubmit(term)
+    term.grade(term.download("new.zip", {ADA: notebook(90)}, 2))
+    term.worksheet("sheet.csv", 11, {"ada": ("", when)})
+
+    term.grade(term.download("c.zip", {ADA: notebook(10)}, day), status=points is None)
+
+    assert term.points() == {"ada": points}
+
+
+def test_a_stale_worksheet_is_reported(term: Term) -> None:
+    term.grade(term.download("old.zip", {ADA: notebook(10)}))
+    said = term.grade(term.download("new.zip", {ADA: notebook(100)}, 2))
+    assert "download the worksheet again" in said
+
+    resubmit(term)
+    assert "download the worksheet again" not in term.grade()
+    assert term.points() == {"ada": 90}
+
+
+@pytest.mark.parametrize(("day", "points"), [(1, 100), (3, 70)])
+def test_a_migrated_attempt_has_no_file_date(term: Term, day: int, points: int) -> None:
+    write_old_grades(term)
+    new = term.download("new.zip", {f"ada/{FILE}": notebook(100)}, 2)
+    assert "grade the earlier download again" in term.grade(new, status=1)
+    assert term.points() == {"ada": None}
+
+    term.grade(term.download("old.zip", {f"ada/{FILE}": notebook(70)}, day))
+    assert term.points() == {"ada": points}
+
+
+def test_a_missing_submission_is_zero_only_when_that_is_certain(term: Term) -> None:
+    term.write("course.toml", f"{SETTINGS}labs.{NEXT}.due = 2026-12-05")
+    stranger = f"{moodle_prefix('Bo Other', 13)}/{FILE}"
+    term.grade(term.download("a.zip", {ADA: notebook(80), stranger: notebook(60)}))
+    assert totals(term) == {"ada": "80", "ben": ""}
+    assert "unassigned work" in term.rows("term.csv")[1]["notes"]
+
+    term.write("names.csv", "Bo Other_13,ben\n")
+    early = {f"ben/{NEXT}.ipynb": notebook(40)}
+    term.grade(term.download("b.zip", early), "--names", "names.csv")
+    assert totals(term) == {"ada": "", "ben": "50"}
+    assert "may not be due yet" in term.rows("term.csv")[0]["notes"]
+
+    term.grade(term.download("b.zip", early, 7))
+    assert totals(term) == {"ada": "40", "ben": "50"}
+
+
+def test_a_final_grade_applies_while_the_attempt_is_undecided(term: Term) -> None:
+    term.download("a.zip", {ADA: notebook(10)})
+    term.grade("a.zip", term.download("b.zip", {ADA: notebook(20)}), status=1)
+    term.write("hand.csv", f"student,lab,points,adjust\nada,{SLUG},7,\nada,{SLUG},,1")
+
+    assert "(adjust 1) waits until" in term.grade("--overrides", "hand.csv")
+    assert term.points() == {"ada": 7}
+
+    assert "(points 7) was made for another" in term.grade(resubmit(term))
+    assert term.points() == {"ada": 90}
+
+
+def test_an_override_for_a_wrong_attempt_is_refused_or_reported(term: Term) -> None:
+    def grade(student: str, attempt: str, status: int = 0) -> str:
+        row = f"{student},{SLUG},80,{attempt}"
+        term.write("hand.csv", f"student,lab,points,attempt\n{row}")
+        return term.grade("--overrides", "hand.csv", status=status)
+
+    term.grade(term.download("a.zip", {ADA: notebook(10)}))
+    (known,) = ledger.Ledger(term.folder / "grades").attempts
+
+    assert "row 2: the attempt 'al'" in grade("ben", "al", status=1)
+    assert "unknown attempt a00000000000" in grade("ada", "a00000000000", status=1)
+    assert "not this student's" in grade("ben", known)
+    assert term.points() == {"ada": 10, "ben": None}
+    term.write("course.toml", f'{SETTINGS}attempts.{known} = "ignore"')
+    assert "an attempt that is ignored" in grade("ada", known)
+    assert term.points() == {"ada": None}
+
+
+def test_an_override_that_is_added_again_binds_anew(term: Term) -> None:
+    table = f"student,lab,adjust\nada,{SLUG},5\n"
+    term.write("hand.csv", table)
+    term.grade(term.download("a.zip", {ADA: notebook(10)}), "--overrides", "hand.csv")
+    term.write("hand.csv", "student,lab,adjust\n")
+    term.grade(resubmit(term))
+
+    term.write("hand.csv", table)
+    term.grade()
+
+    assert term.points() == {"ada": 95}

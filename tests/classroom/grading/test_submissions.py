@@ -211,7 +211,7 @@ def test_another_lab_in_one_submission_is_left_out(tmp_path: Path) -> None:
     works, remarks = found([write_submissions(tmp_path, *names)], SLUGS)
 
     assert [one.slug for one in works] == ["lab1_gossip"] * 2
-    assert remarks[0].sentence.endswith("to grade it, pass --lab lab0_wire")
+    assert remarks[0].sentence.startswith("left out: its download is for another lab")
 
 
 @pytest.mark.parametrize(
