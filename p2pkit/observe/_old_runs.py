@@ -122,8 +122,8 @@ class OldReader:
         found = [(one, names) for one in kinds if (names := self._layout(value, one))]
         if len(found) != 1:
             return self._unread(value)
-        kind, (_, *names) = found[0]
-        return self._made(kind, names, value[1:])
+        kind, names = found[0]
+        return self._made(kind, names[1:], value[1:])
 
     def _layout(self, value: Any, kind: Any) -> tuple[str, ...]:
         """Return the class name and stored fields; empty if `value` is no `kind`."""

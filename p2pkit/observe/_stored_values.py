@@ -121,7 +121,7 @@ def dump(whole: Any) -> bytes:
             data = value.to_bytes(value.bit_length() // 8 + 1, signed=True)
             is_shared = len(data) <= MAX_SHARED_BYTES
             item = numbers.setdefault(data, len(numbers)) if is_shared else data
-            return layout(type(value))[0], item
+            return layout(int if type(value) is int else Id)[0], item
         if id(value) not in parents and len(parents) < MAX_DEPTH:
             parents.add(id(value))
             try:
