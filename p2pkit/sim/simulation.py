@@ -90,7 +90,7 @@ class Simulation:
     ----------
     nodes : dict of str to SimNode
         All nodes by name; a dead node stays until its name is reused.
-    breathe : callable or None
+    between_batches : callable or None
         Called after every batch of up to `BATCH_EVENTS` events. This is the only point
         at which other code may use the simulation while it runs.
     """

@@ -128,7 +128,7 @@ class Zygote:
         gc.freeze()  # so that a child's collector does not touch, and copy, our pages
 
     def _do_fork(self, order: Order, handed: Sequence[int]) -> None:
-        """Fork a child that serves the socket passed with the order."""
+        """Fork a child that serves the socket passed with the request."""
         pid = os.fork()
         if pid == 0:
             self._run_as_child(order, handed[0])

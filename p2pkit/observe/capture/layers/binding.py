@@ -94,7 +94,7 @@ class Ports(set[int]):
     __hash__ = None
 
 
-_ONLY_PORTS: ContextVar[Ports | None] = ContextVar("_ALONE", default=None)
+_ONLY_PORTS: ContextVar[Ports | None] = ContextVar("_ONLY_PORTS", default=None)
 
 
 @contextmanager

@@ -23,7 +23,7 @@ class Neighbor:
         The driver's handle for the connection.
     peer_id : bytes
         The id from its handshake.
-    is_called : bool
+    is_outbound : bool
         Whether we opened the connection.
     address : Address or None
         Its listening address, once known.
@@ -31,15 +31,15 @@ class Neighbor:
         The four flags of BEP 3, which control who may send requests.
     pieces : int
         A bitmask of the pieces that it has.
-    owed : dict of Request to float
+    outstanding : dict of Request to float
         Our outstanding requests to it, and when each was sent.
-    asked : dict of Request to None
+    queued : dict of Request to None
         Its requests that we have not served yet.
     depth : int
         The number of requests that we keep outstanding with it.
-    got, got_before : int
+    received, last_received : int
         Bytes received from it in this round and in the previous one.
-    heard_s, unchoked_s : float
+    last_block_s, unchoked_s : float
         When it last sent a block, and when we last unchoked it.
     """
 
