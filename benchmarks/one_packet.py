@@ -69,7 +69,7 @@ def main() -> int:
         large = Path(folder, "large.pcapng")
         many.PACKETS = LARGE
         many.write_file(large)
-        for path in [*map(packets.path_of, packets.names()), large]:
+        for path in [*map(packets.sample_path, packets.names()), large]:
             found = in_a_fresh_process(path)
             line({"benchmark": "one_packet", "capture": path.stem, **found})
             slowest = max(slowest, found["first"], found["slowest_shown"])

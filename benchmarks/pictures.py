@@ -16,7 +16,7 @@ import networkx as nx
 
 from benchmarks.report import figure, line
 from p2pkit.core import topologies
-from p2pkit.observe.frames import Flight
+from p2pkit.observe.frames import MessageTransit
 from p2pkit.view import space_time, still
 from p2pkit.view.layout import LAYOUTS, Layouter, places
 
@@ -79,7 +79,9 @@ def main() -> None:
     )
     names = list(graph)[:40]
     flights = [
-        Flight(i / 1000, i / 1000 + 0.01, names[i % 40], names[i * 7 % 40], "P", b"")
+        MessageTransit(
+            i / 1000, i / 1000 + 0.01, names[i % 40], names[i * 7 % 40], "P", b""
+        )
         for i in range(MESSAGES)
     ]
     report_time(

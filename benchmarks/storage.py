@@ -10,7 +10,7 @@ from functools import partial
 
 from benchmarks.report import figure, line
 from p2pkit import Cluster
-from p2pkit.classroom.experiments import at_rest
+from p2pkit.classroom.experiments import settled_cluster
 from p2pkit.protocols import Storage
 from p2pkit.systems.storage import experiments
 from p2pkit.systems.storage.protocol import isal, reed_solomon
@@ -50,7 +50,7 @@ def coding() -> None:
 def availability() -> None:
     """Sample a million outages of 10 % of 64 nodes, which hold 100 values."""
     for k, n in ((1, 2), (8, 16)):
-        with at_rest(Storage, 64, 7, k=k, n=n) as cluster:
+        with settled_cluster(Storage, 64, 7, k=k, n=n) as cluster:
             experiments.fill(cluster, 100, 64)
             share, error = experiments.sampled_unavailability(cluster, 0.1, 1_000_000)
         exact = experiments.unavailability(k, n, 0.1)

@@ -40,7 +40,7 @@ def _installed_entry_points() -> list[Any]:
     return [one for group in groups for one in found.select(group=group)]
 
 
-def bundled(group: str) -> dict[str, str]:
+def bundled_targets(group: str) -> dict[str, str]:
     """Return the ``module:name`` targets of the add-ons inside p2pkit, by name."""
     return {k: v for one in _manifests() for k, v in one.get(group, {}).items()}
 
@@ -48,19 +48,20 @@ def bundled(group: str) -> dict[str, str]:
 def installed(group: str) -> dict[str, list[str]]:
     """Return the targets of other packages, by name; several if packages disagree.
 
-    This takes some 30 ms, so look in `bundled` first. Its names cannot be replaced.
+    This takes some 30 ms,
+    so look in `bundled_targets` first. Its names cannot be replaced.
     """
     found: dict[str, list[str]] = {}
     for one in _installed_entry_points():
         is_new = one.group == group and one.value not in found.get(one.name, ())
-        if is_new and one.name not in bundled(group):
+        if is_new and one.name not in bundled_targets(group):
             found.setdefault(one.name, []).append(one.value)
     return dict(sorted(found.items()))
 
 
 def names(group: str) -> list[str]:
     """Return every name that is registered in a group."""
-    return [*bundled(group), *installed(group)]
+    return [*bundled_targets(group), *installed(group)]
 
 
 def load(group: str, name: str) -> Any:
@@ -68,7 +69,7 @@ def load(group: str, name: str) -> Any:
 
     Raises `LocalProtocolError` if the name is ambiguous or the import fails.
     """
-    own = bundled(group).get(name)
+    own = bundled_targets(group).get(name)
     if own is not None:
         return resolve_name(own)
     from p2pkit.core.errors import LocalProtocolError

@@ -16,11 +16,11 @@ from types import CodeType, ModuleType
 from typing import Any
 
 
-def _qualified(table: dict[str, str]) -> dict[str, str]:
+def _qualify_paths(table: dict[str, str]) -> dict[str, str]:
     return {f"p2pkit.{old}": new and f"p2pkit.{new}" for old, new in table.items()}
 
 
-MODULES = _qualified({
+MODULES = _qualify_paths({
     "attacks.selfish": "systems.bitcoin.attacks",
     "attacks.swarm": "systems.bittorrent.attacks",
     "classroom.amplification": "classroom.experiments.amplification",
@@ -170,7 +170,7 @@ MODULES = _qualified({
 })  # fmt: skip
 """The new path of each moved module or package; empty if its contents were split up."""
 
-NAMES = _qualified({
+NAMES = _qualify_paths({
     "attacks.FalseSeeder": "systems.bittorrent.attacks",
     "attacks.Polluter": "systems.bittorrent.attacks",
     "attacks.RequestFlooder": "systems.bittorrent.attacks",
@@ -210,7 +210,7 @@ def resolve(path: str) -> str:
     return MODULES[prefix] + path[len(prefix) :] if prefix else path
 
 
-def with_moved(packages: Iterable[str]) -> tuple[str, ...]:
+def with_moved_modules(packages: Iterable[str]) -> tuple[str, ...]:
     """Return `packages`, and the current path of every module that was below them."""
     packages = tuple(packages)
     prefixes = tuple(f"{one}." for one in packages)

@@ -16,7 +16,7 @@ import pytest
 from p2pkit import Cluster
 from p2pkit.aio import AsyncioNode
 from p2pkit.classroom import class_statistics
-from p2pkit.cluster.backup import BackupError, Disk, write_backup
+from p2pkit.cluster.backup import BackupError, SavedState, write_backup
 from p2pkit.core import LabError, P2PError
 from p2pkit.harness import Trial, evidence
 from p2pkit.observe import Kept
@@ -108,7 +108,7 @@ def test_backup(tmp_path, name):
 
 def restore(kind, saved, in_place=True):
     with Cluster(kind, 1, carrier="virtual", seed=1) as cluster:
-        disks = [Disk(cluster[0].name, cluster[0].address, saved)]
+        disks = [SavedState(cluster[0].name, cluster[0].address, saved)]
         write_backup(Path("state"), kind, disks, overwrite=True)
         cluster.restore("state", in_place=in_place)
 

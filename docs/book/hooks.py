@@ -14,7 +14,7 @@ sys.path.insert(0, str(Path(__file__).parents[2]))
 
 from docs.book import BUILT, ROOT, reference
 from docs.book.notebooks import Page
-from p2pkit.classroom.lectures.course import PARTS, numbered_paths, relinked
+from p2pkit.classroom.lectures.course import PARTS, numbered_paths, rewrite_links
 from p2pkit.cluster.scenes import SCENES, find_scene
 from p2pkit.protocols import PROTOCOLS, describe
 
@@ -58,18 +58,22 @@ def on_files(files: Files, config: Any) -> None:
         files.append(File.generated(config, path, content=content))
 
     texts = {
-        one.src_uri: relinked(one.content_string, *[f"docs/{one.src_uri}"] * 2, MOVED)
+        one.src_uri: rewrite_links(
+            one.content_string, *[f"docs/{one.src_uri}"] * 2, MOVED
+        )
         for one in files.documentation_pages()
     }
     for old, new in MOVED.items():
         path = new.removeprefix("docs/")
         if old.endswith(".ipynb"):
             page = _notebooks[path] = Page.of(_read(old))
-            texts[path] = relinked(page.markdown, old, new, MOVED)
+            texts[path] = rewrite_links(page.markdown, old, new, MOVED)
             for name, data in page.pictures.items():
                 add(f"{Path(path).parent}/{name}", data)
         elif path not in texts:
-            texts[path] = relinked((ROOT / old).read_text("utf-8"), old, new, MOVED)
+            texts[path] = rewrite_links(
+                (ROOT / old).read_text("utf-8"), old, new, MOVED
+            )
     texts["gallery.md"] += "".join(map(_gallery_entry, [*PROTOCOLS, *SCENES]))
     texts["reference/commands.md"] = "\n\n".join(reference.command_line())
     for path, text in reference.filled(texts).items():

@@ -84,17 +84,20 @@ def refuse(what: str, remedy: str) -> NoReturn:
     raise error
 
 
-USE_ASYNCIO = "use asyncio's streams or endpoints, or a non-blocking socket"
+USE_ASYNCIO_HINT = "use asyncio's streams or endpoints, or a non-blocking socket"
 _PROCESS = "a subprocess", "replace it with a fake in the adapter"
 _SOCKET = "a real socket", "create the socket inside the node, such as in start()"
-THREAD = "a thread", "use a task, asyncio.to_thread or loop.run_in_executor"
-SIGNAL = "a signal", "use asyncio.timeout, or raise an exception to crash the node"
+THREAD_REFUSAL = "a thread", "use a task, asyncio.to_thread or loop.run_in_executor"
+SIGNAL_REFUSAL = (
+    "a signal",
+    "use asyncio.timeout, or raise an exception to crash the node",
+)
 _DNS = "a DNS query", "use socket.getaddrinfo, and list the name in self.hosts"
 
 REFUSED_EVENTS = {
-    "socket.__new__": ("a real socket", USE_ASYNCIO),
+    "socket.__new__": ("a real socket", USE_ASYNCIO_HINT),
     "os.chdir": ("os.chdir", "all nodes share one directory; use paths in self.folder"),
-    **dict.fromkeys(["os.kill", "os.killpg", "signal.pthread_kill"], SIGNAL),
+    **dict.fromkeys(["os.kill", "os.killpg", "signal.pthread_kill"], SIGNAL_REFUSAL),
     "builtins.input": ("input()", "pass the value to a method of the adapter"),
     **dict.fromkeys(["socket.bind", "socket.connect"], _SOCKET),
     **dict.fromkeys(["socket.sendto", "socket.sendmsg"], _SOCKET),
@@ -103,7 +106,7 @@ REFUSED_EVENTS = {
     **dict.fromkeys(["subprocess.Popen", "os.system", "os.exec", "os.spawn"], _PROCESS),
     **dict.fromkeys(["os.fork", "os.forkpty", "os.posix_spawn"], _PROCESS),
     **dict.fromkeys(
-        ["_thread.start_new_thread", "_thread.start_joinable_thread"], THREAD
+        ["_thread.start_new_thread", "_thread.start_joinable_thread"], THREAD_REFUSAL
     ),
 }
 """Audit events that would escape the simulation, with a description and a remedy."""

@@ -10,9 +10,9 @@ from itertools import count
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
-from p2pkit.aio.escapes import USE_ASYNCIO, escape_error, refuse
+from p2pkit.aio.escapes import USE_ASYNCIO_HINT, escape_error, refuse
 from p2pkit.aio.sockets import (
-    ANY,
+    ANY_HOST,
     LOCALHOST,
     SimSocket,
     UdpSocket,
@@ -77,7 +77,7 @@ class Host:
     def resolve(self, name: str | bytes) -> str:
         """Return the IPv4 address of a name or address; raise `socket.gaierror`."""
         name = name.decode() if isinstance(name, bytes) else name
-        found = self.names.get(name) or self.names.get(name.lower(), name) or ANY
+        found = self.names.get(name) or self.names.get(name.lower(), name) or ANY_HOST
         if _parse_ipv4(found) is None:
             reason = (
                 f"cannot resolve {name!r} in a simulated node: use an IPv4 address, or "
@@ -95,7 +95,7 @@ class Host:
         ip, port = self.resolve(ip), require_port(address[1])
         if _parse_ipv4(ip) >= 224 << 24:  # type: ignore[operator]
             refuse("broadcast or multicast", "send to each of the node's peers")
-        if ip == ANY:
+        if ip == ANY_HOST:
             return LOCALHOST, port
         if len(self._peers) < MAX_PEERS:
             self._peers.add(ip)
@@ -110,7 +110,9 @@ class Host:
             raise socket.gaierror(socket.EAI_FAMILY, "a simulated node has only IPv4")
         if flags & socket.AI_NUMERICHOST and host in self.names:
             raise socket.gaierror(socket.EAI_NONAME, f"{host!r} is not an IP address")
-        ip = self.resolve(host or (ANY if flags & socket.AI_PASSIVE else LOCALHOST))
+        ip = self.resolve(
+            host or (ANY_HOST if flags & socket.AI_PASSIVE else LOCALHOST)
+        )
         if isinstance(port, str | bytes) and not port.isdigit():
             port = socket.getservbyname(
                 port if isinstance(port, str) else port.decode()
@@ -145,7 +147,7 @@ class Host:
         """Pass the packets of a turn to the driver."""
         if self.blocking:
             line = next(iter(self.blocking.values()))
-            self.loop.fail(escape_error("a blocking socket", USE_ASYNCIO, line))
+            self.loop.fail(escape_error("a blocking socket", USE_ASYNCIO_HINT, line))
         while self.unflushed:
             sockets, self.unflushed = self.unflushed, {}
             for sock in sockets:

@@ -28,7 +28,13 @@ from math import inf
 from random import Random
 from typing import Any, NoReturn
 
-from p2pkit.aio.escapes import THREAD, calling_line, escape_error, refuse, running
+from p2pkit.aio.escapes import (
+    THREAD_REFUSAL,
+    calling_line,
+    escape_error,
+    refuse,
+    running,
+)
 from p2pkit.aio.host import FIRST_FD, Host
 from p2pkit.aio.sockets import SimSocket, os_error
 from p2pkit.aio.standins import stable_hash
@@ -387,7 +393,9 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
 
     def call_soon_threadsafe(self, callback: Any, *args: Any, **options: Any) -> Any:
         if running.loop is None and threading.get_ident() != self._thread:
-            self.fail(escape_error(*THREAD))  # a thread started outside the node
+            self.fail(
+                escape_error(*THREAD_REFUSAL)
+            )  # a thread started outside the node
         return self.call_soon(callback, *args, **options)
 
     def call_later(

@@ -79,7 +79,8 @@ class Process:
 
         def time_out(task: Any) -> None:
             reason = (
-                f"start() has not returned after {limit_s:g} s{_waiting_at(task)}: run "
+                f"start() has not returned after {limit_s:g} s{_waiting_line(task)}: "
+                "run "
                 "endless work with asyncio.create_task, or raise start_timeout_s"
             )
             loop.fail(TimeoutError(reason))
@@ -129,7 +130,7 @@ class Process:
         if name in ("inspect", "save"):
             return loop.enter(call)
         operation: Operation[Any] = Operation(name)
-        loop.call_soon(loop.create_task, self._perform(call, operation))
+        loop.call_soon(loop.create_task, self._run_method(call, operation))
         loop.turn()
         return operation
 
@@ -143,7 +144,7 @@ class Process:
         reason = f"cannot call {name}: the node's start() has not returned yet"
         raise LocalProtocolError(reason)
 
-    async def _perform(
+    async def _run_method(
         self, call: Callable[[], Any], operation: Operation[Any]
     ) -> None:
         loop = self.loop
@@ -177,7 +178,7 @@ class Process:
         return Edge("contact", Contact(number, address))
 
 
-def _waiting_at(task: Any) -> str:
+def _waiting_line(task: Any) -> str:
     """Return the line at which the adapter's `start` is waiting."""
     frame = task.get_coro().cr_await.cr_frame
     line = linecache.getline(frame.f_code.co_filename, frame.f_lineno).strip()
@@ -191,12 +192,12 @@ class OutsideContext:
         self._ctx, self.me, self.rng = ctx, ctx.me, ctx.rng
 
     def now(self) -> Any:
-        return self._outside(self._ctx.now)
+        return self._call_driver(self._ctx.now)
 
     def emit(self, event: Any) -> None:
-        self._outside(self._ctx.emit, event)
+        self._call_driver(self._ctx.emit, event)
 
-    def _outside(self, call: Callable[..., Any], *args: Any) -> Any:
+    def _call_driver(self, call: Callable[..., Any], *args: Any) -> Any:
         loop, running.loop = running.loop, None
         try:
             return call(*args)

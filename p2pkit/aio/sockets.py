@@ -14,12 +14,12 @@ from collections import deque
 from operator import index
 from typing import Any, NoReturn
 
-from p2pkit.aio.escapes import USE_ASYNCIO, calling_line, refuse, running
+from p2pkit.aio.escapes import USE_ASYNCIO_HINT, calling_line, refuse, running
 from p2pkit.aio.wire import Datagram
 from p2pkit.core import Address
 from p2pkit.core.driver import MAX_DATAGRAM_BYTES
 
-LOCALHOST, ANY = "127.0.0.1", "0.0.0.0"
+LOCALHOST, ANY_HOST = "127.0.0.1", "0.0.0.0"
 
 MAX_UNREAD_DATAGRAMS = 1024
 """Maximum datagrams in the receive buffer of a socket; further ones are dropped."""
@@ -27,7 +27,7 @@ MAX_UNREAD_DATAGRAMS = 1024
 WINDOW_BYTES = 256 * 1024
 """Maximum unacknowledged bytes of a stream, and the size of its buffers."""
 
-_BUFFERS = {socket.SO_SNDBUF: WINDOW_BYTES, socket.SO_RCVBUF: WINDOW_BYTES}
+_BUFFER_SIZES = {socket.SO_SNDBUF: WINDOW_BYTES, socket.SO_RCVBUF: WINDOW_BYTES}
 
 
 def os_error(number: int, detail: str = "") -> OSError:
@@ -61,7 +61,7 @@ class SimSocket(socket.socket):
         if fileno is not None or not (is_own_type and is_ip):
             refuse("a real socket", "a simulated node has only TCP and UDP")
         self.host = running.loop.host
-        self.local: Address = ANY, 0
+        self.local: Address = ANY_HOST, 0
         self.peer: Address | None = None
         self.handles: list[Any] = [None, None]  # the loop's reader and writer
         self.error = 0
@@ -107,7 +107,7 @@ class SimSocket(socket.socket):
     def check(self, *, keeps_error: bool = False) -> None:
         """Raise any error that prevents this socket from sending or receiving."""
         if self._timeout_s != 0:
-            refuse("a blocking socket", USE_ASYNCIO)
+            refuse("a blocking socket", USE_ASYNCIO_HINT)
         if self._fd not in self.host.sockets:
             raise os_error(errno.EBADF)
         if self.error and not keeps_error:
@@ -119,7 +119,7 @@ class SimSocket(socket.socket):
         self._require_ipv4()
         found = self.host.destination(address)
         if not self.local[1]:
-            self.local = ANY, self.host.bind(self, 0)
+            self.local = ANY_HOST, self.host.bind(self, 0)
         return found
 
     def set_peer(self, peer: Address) -> None:
@@ -138,7 +138,7 @@ class SimSocket(socket.socket):
         host, ip = self.host, self.host.resolve(address[0])
         if self.local[1]:
             raise os_error(errno.EINVAL, "the socket is already bound")
-        if ip not in (ANY, LOCALHOST, host.ip):
+        if ip not in (ANY_HOST, LOCALHOST, host.ip):
             raise os_error(errno.EADDRNOTAVAIL, f"this node's address is {host.ip}")
         self.local = ip, host.bind(self, require_port(address[1]))
 
@@ -194,7 +194,7 @@ class SimSocket(socket.socket):
         if (level, option) == (socket.SOL_SOCKET, socket.SO_ERROR):
             number, self.error = self.error, 0
             return number
-        usual = {socket.SO_TYPE: self.type} | _BUFFERS
+        usual = {socket.SO_TYPE: self.type} | _BUFFER_SIZES
         value = usual.get(option, 0) if level == socket.SOL_SOCKET else 0
         return self.options.get((level, option), bytes(size) if size else value)
 
@@ -218,7 +218,7 @@ class SimSocket(socket.socket):
             raise os_error(errno.EAGAIN)
 
     def _unsupported(self, *_: Any, **__: Any) -> NoReturn:
-        refuse("this method of a socket", USE_ASYNCIO)
+        refuse("this method of a socket", USE_ASYNCIO_HINT)
 
     detach = dup = makefile = recvmsg = recvmsg_into = sendfile = _unsupported
 

@@ -28,8 +28,8 @@ from types import BuiltinFunctionType, CellType, FunctionType
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.aio.escapes import (
-    SIGNAL,
-    THREAD,
+    SIGNAL_REFUSAL,
+    THREAD_REFUSAL,
     audit,
     escape_error,
     program_loop,
@@ -92,12 +92,12 @@ _OTHER_LOOP = "another event loop", "use asyncio.get_running_loop() in start()"
 _SELECTOR = "a selector", "use asyncio.get_running_loop().add_reader"
 _THREAD_WAIT = "waiting for a thread", "use asyncio's Event, Queue or Future"
 
-_installing = threading.Lock()
+_install_lock = threading.Lock()
 
 
 def install() -> None:
     """Install the stand-ins, once per process."""
-    with _installing:
+    with _install_lock:
         _install()
 
 
@@ -184,7 +184,7 @@ def _system_fakes() -> Iterator[tuple[Any, Fake]]:
     yield signal.signal, lambda loop, number, handler: signal.getsignal(number)
     for name in ("alarm", "pause", "raise_signal", "setitimer"):
         if hasattr(signal, name):
-            yield getattr(signal, name), lambda *_: refuse(*SIGNAL)
+            yield getattr(signal, name), lambda *_: refuse(*SIGNAL_REFUSAL)
     yield os._exit, lambda loop, status: sys.exit(status)
     yield asyncio.new_event_loop, lambda _: refuse(*_OTHER_LOOP)
     yield asyncio.all_tasks, partial(_all_tasks, asyncio.all_tasks)
@@ -387,8 +387,10 @@ def _patch_classes() -> None:
         (socket.socket, "__new__", staticmethod(new_socket)),
         (random.Random, "seed", seed),
         refusing(threading.Condition, "wait", *_THREAD_WAIT),
-        refusing(threading.Thread, "start", *THREAD),  # before it is registered
-        refusing(ThreadPoolExecutor, "submit", *THREAD),  # it may reuse a thread
+        refusing(threading.Thread, "start", *THREAD_REFUSAL),  # before it is registered
+        refusing(
+            ThreadPoolExecutor, "submit", *THREAD_REFUSAL
+        ),  # it may reuse a thread
         refusing(vars(selectors)["_BaseSelectorImpl"], "__init__", *_SELECTOR),
         (asyncio.BaseEventLoop, "_check_closed", check_loop),
         (asyncio.StreamWriter, "__del__", finalize),

@@ -73,7 +73,7 @@ class Reset(Segment, gc=False):
 
 
 _KINDS = (Datagram, Data, Syn, SynAck, Ack, Fin, Reset)
-_NUMBERS: dict[Any, int] = {kind: number for number, kind in enumerate(_KINDS)}
+_KIND_CODES: dict[Any, int] = {kind: number for number, kind in enumerate(_KINDS)}
 _UDP = struct.Struct("!4sBHH")
 _TCP = struct.Struct("!4sBHHIIQQ?")
 _CRC_BYTES = 4
@@ -89,7 +89,7 @@ class WireCodec:
     def __init__(self, name_of: Callable[[bytes], str | None] | None = None) -> None:
         self._name_of = name_of
         self._subclasses: dict[tuple[type, str], type] = {}
-        self._numbers = dict(_NUMBERS)
+        self._numbers = dict(_KIND_CODES)
 
     def __reduce__(self) -> tuple[Any, ...]:
         return type(self), (self._name_of,)
@@ -112,7 +112,10 @@ class WireCodec:
                 name = "Other"
             if (base, name) not in self._subclasses:
                 kind = msgspec.defstruct(name, [], bases=(base,), gc=False)
-                self._subclasses[base, name], self._numbers[kind] = kind, _NUMBERS[base]
+                self._subclasses[base, name], self._numbers[kind] = (
+                    kind,
+                    _KIND_CODES[base],
+                )
         return self._subclasses[base, name]
 
     def encode(self, message: Any) -> bytes:

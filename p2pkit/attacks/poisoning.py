@@ -24,7 +24,7 @@ FALSE_PEERS = 50
 """The number of false peers: as many as fit in one response."""
 
 
-def tampered(item: m.Item) -> m.Item:
+def tampered_item(item: m.Item) -> m.Item:
     """Return an item with another value, and the next sequence number if it has one."""
     seq = item.seq + 1 if item.public else 0
     return replace(item, encoded=m.encode_value(POISON), seq=seq)
@@ -37,7 +37,7 @@ class ValuePoisoner(Sybil):
         answer = self.responder.answer(sender, message)
         is_target = isinstance(message, m.Get) and message.target == self.plan.target
         if is_target and isinstance(answer, m.Reply) and answer.item:
-            self.ctx.send(sender, replace(answer, item=tampered(answer.item)))
+            self.ctx.send(sender, replace(answer, item=tampered_item(answer.item)))
         else:
             super()._on_query(sender, message)
 

@@ -51,7 +51,7 @@ def setup(stage: Stage) -> Script:
 def workload(stage: Stage) -> Script:
     """Read the value at some honest nodes, and look up its key at one."""
     yield from _apply_defenses(stage)
-    readers = [stage.pick(_honest(stage)) for _ in range(READS)]
+    readers = [stage.pick(_honest_nodes(stage)) for _ in range(READS)]
     calls = [readers[0].lookup(KEY), *(one.get(KEY) for one in readers)]
     _, *values = yield calls
     found = values.count(PAGE)
@@ -126,7 +126,7 @@ def read(node: Actor) -> Script:
     return f"{node} found {'the' if found == PAGE else 'no'} value under {short(KEY)}."
 
 
-def _honest(stage: Stage) -> list[Actor]:
+def _honest_nodes(stage: Stage) -> list[Actor]:
     return [one for one in stage.alive if not stage.seats[one.index].is_attacker]
 
 
@@ -139,7 +139,9 @@ def _apply_defenses(stage: Stage) -> Script:
     """Give the defenses to the nodes that lack them, such as new or restarted ones."""
     wanted = stage.memory.get("defenses")
     defended = stage.memory.setdefault("defended", {})
-    due = {x.index: (stage.seats[x.index].restarts, wanted) for x in _honest(stage)}
+    due = {
+        x.index: (stage.seats[x.index].restarts, wanted) for x in _honest_nodes(stage)
+    }
     due = {index: one for index, one in due.items() if defended.get(index) != one}
     if wanted and due:
         yield [stage[index].configure(**wanted) for index in due]

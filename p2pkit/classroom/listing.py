@@ -54,10 +54,10 @@ class Listing:
         where = f"{self.path.name}, lines {self.first_line} to {last}"
         return (
             f'<div style="font-size:90%"><b>{html.escape(self.title)}</b> '
-            f"<small>({html.escape(where)})</small>{self._highlighted()}</div>"
+            f"<small>({html.escape(where)})</small>{self._highlight()}</div>"
         )
 
-    def _highlighted(self) -> str:
+    def _highlight(self) -> str:
         try:
             from pygments import highlight  # type: ignore[import-untyped]
             from pygments.formatters import HtmlFormatter  # type: ignore[import-untyped]
@@ -102,20 +102,20 @@ def listing(name: str, part: str | None = None) -> Listing:
     if part is None:
         return Listing(name, path, 1, source)
     parts = _parts(ast.parse(source))
-    spellings = list(_spellings(path, part, f"{whole}.{part}"))
+    spellings = list(_name_variants(path, part, f"{whole}.{part}"))
     part = next((one for one in spellings if one in parts), part)
     if part not in parts:
         for module, moved in _definitions(path, spellings):
             return listing(module, moved)
         reason = f"{name} has no {part!r}; it has {', '.join(parts) or 'no parts'}"
         raise LabError(reason)
-    first, last = _span(parts[part])
+    first, last = _line_range(parts[part])
     lines = source.splitlines()[first - 1 : last]
     return Listing(f"{name}: {part}", path, first, "\n".join(lines) + "\n")
 
 
 @cache
-def _renamed() -> dict[str, dict[str, Any]]:
+def _load_renames() -> dict[str, dict[str, Any]]:
     import tomllib
 
     path = Path(__file__).with_name("renamed_parts.toml")
@@ -130,10 +130,10 @@ def _module_of(path: Path) -> str:
     return ".".join(pieces).removesuffix(".__init__")
 
 
-def _spellings(path: Path, *parts: str) -> Iterator[str]:
+def _name_variants(path: Path, *parts: str) -> Iterator[str]:
     """Yield `parts`, and then their current names in case they were renamed."""
     yield from parts
-    renamed = _renamed().get(_module_of(path), {})
+    renamed = _load_renames().get(_module_of(path), {})
     for owner, dot, name in (one.rpartition(".") for one in parts):
         now = renamed.get(owner, owner) + dot
         yield now + renamed.get(owner + dot + name, renamed.get(now + name, name))
@@ -154,7 +154,7 @@ def _definitions(path: Path, spellings: list[str]) -> Iterator[tuple[str, str]]:
 def _path_of(name: str) -> Path | None:
     full = resolve(name if name.startswith("p2pkit.") else f"p2pkit.protocols.{name}")
     first, dot, rest = name.partition(".")
-    for package, modules in _renamed()["merged"].items():
+    for package, modules in _load_renames()["merged"].items():
         if merged := modules.get(full.removeprefix(f"{package}.")):
             return _path_of(f"{package}.{merged}")
     if full.startswith("p2pkit.protocols.") and first in (packages := _packages()):
@@ -211,7 +211,7 @@ def _parts(tree: ast.AST, prefix: str = "") -> dict[str, Part]:
     return found
 
 
-def _span(node: Part) -> tuple[int, int]:
+def _line_range(node: Part) -> tuple[int, int]:
     """Return the first and last line, decorators included."""
     first = min([node.lineno, *(one.lineno for one in node.decorator_list)])
     return first, node.end_lineno or first

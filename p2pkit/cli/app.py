@@ -16,7 +16,7 @@ import typer
 
 from p2pkit import __version__, _addons
 from p2pkit.cli import commands
-from p2pkit.cli.guard import INTERRUPTED, loaded, say, warn
+from p2pkit.cli.guard import EXIT_INTERRUPTED, loaded, say, warn
 from p2pkit.cli.links import handlers
 
 CORE_COMMANDS = ("demo", "node", "call", "get", "capture", "rack", "doctor")
@@ -77,7 +77,7 @@ def _commands(chosen: str | None) -> dict[str, Any]:
     kit = {name: getattr(commands, name) for name in CORE_COMMANDS}
     if chosen in kit:
         return {chosen: kit[chosen]}
-    if chosen in _addons.bundled(_addons.COMMANDS):
+    if chosen in _addons.bundled_targets(_addons.COMMANDS):
         return {chosen: _addons.load(_addons.COMMANDS, chosen)}
     return kit | loaded(_addons.COMMANDS) | kit
 
@@ -119,4 +119,4 @@ def main() -> None:
     try:
         build(next((one for one in sys.argv[1:] if one[:1] != "-"), ""))()
     except KeyboardInterrupt:
-        raise SystemExit(INTERRUPTED) from None
+        raise SystemExit(EXIT_INTERRUPTED) from None

@@ -141,9 +141,9 @@ def _wait(seconds: float | None) -> None:
 
 
 def _print_summary(packets: Any) -> None:
-    from p2pkit.observe.capture.packets import path_of_note
+    from p2pkit.observe.capture.packets import metadata_path
 
-    path, note = packets.path, path_of_note(packets.path)
+    path, note = packets.path, metadata_path(packets.path)
     say(f"{len(packets):,} packets in {path}, their balance in {note}")
     say(f"wireshark {path} opens it; and in Python:")
     say(f'from p2pkit.observe.capture import Packets; Packets.open("{path}")')

@@ -50,7 +50,7 @@ def run_demo(
     """Run until `seconds` are over or a signal arrives."""
     ended = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: ended.set())
-    scenes = Scenes(protocol, nodes, processes, seed)
+    scenes = SceneSwitcher(protocol, nodes, processes, seed)
     try:
         view = scenes.open(virtual=virtual)
         if browser and view.url and has_display():
@@ -77,7 +77,7 @@ def _wait(ended: threading.Event, seconds: float | None) -> None:
         timer.cancel()
 
 
-class Scenes:
+class SceneSwitcher:
     """The demo page and its current scene, which the page's menu can switch.
 
     `counts` are `Director.counts`, summed over the scenes that have ended.

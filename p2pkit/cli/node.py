@@ -38,8 +38,8 @@ from p2pkit.core import (
     parse_address,
 )
 from p2pkit.core.context import is_public_method, public_methods
+from p2pkit.protocols.registry import canonical_name as canonical_name
 from p2pkit.protocols.registry import describe, find, load
-from p2pkit.protocols.registry import proper_name as proper_name
 
 if TYPE_CHECKING:
     from p2pkit.net.node import NetNode
@@ -74,7 +74,7 @@ class NodePlan:
         outside: bool,
     ) -> NodePlan:
         """Parse the options; raise `LocalProtocolError` if any is invalid."""
-        kind = protocol_named(protocol)
+        kind = find_protocol(protocol)
         given = [*(pairs or ()), *([f"k={k}"] if k is not None else [])]
         contacts = tuple(parse_address(text) for text in bootstrap or ())
         at = parse_address(listen) if listen is not None else loopback_for(contacts)
@@ -92,7 +92,7 @@ class NodePlan:
         return address
 
 
-def protocol_named(name: str) -> type[Any]:
+def find_protocol(name: str) -> type[Any]:
     """Return the class for a registered name or ``FILE.py:Class``."""
     return find(name)[1]
 
@@ -298,9 +298,9 @@ def run_call(
         if not plan.outside:
             require_loopback(address)
     if addresses and plan.listen[0] in ("0.0.0.0", "::"):
-        plan = replace(plan, listen=(_source_for(addresses[0]), plan.listen[1]))
+        plan = replace(plan, listen=(_source_address(addresses[0]), plan.listen[1]))
     elif addresses and plan.listen == ANY_PORT and not plan.bootstrap:
-        plan = replace(plan, listen=(_source_for(addresses[0]), 0))
+        plan = replace(plan, listen=(_source_address(addresses[0]), 0))
     shown = " ".join([verb, *texts])
     try:
         result = run_loop(lambda: _call(plan, verb, args, timeout_s, stay_s))
@@ -318,7 +318,7 @@ def run_call(
     say(json.dumps(to_json(result)))
 
 
-def _source_for(address: Address) -> str:
+def _source_address(address: Address) -> str:
     """Return our own address on the route to another; no packet is sent.
 
     A node must know it to compare it with what a STUN server reports.
@@ -372,7 +372,7 @@ async def _call(
 ) -> Any:
     from p2pkit.net import Network
 
-    config = _read_only(plan.config)
+    config = _set_read_only(plan.config)
     async with Network(seed=secrets.randbits(64), outside=plan.outside) as network:
         node = network.add(NAME, plan.protocol_class, plan.listen, config=config)
         if plan.bootstrap:
@@ -397,7 +397,7 @@ async def _call(
     return began
 
 
-def _read_only(config: Any) -> Any:
+def _set_read_only(config: Any) -> Any:
     """Set `read_only` if supported, so that peers do not route to this brief node."""
     if hasattr(config, "read_only"):
         return msgspec.structs.replace(config, read_only=True)
@@ -420,7 +420,7 @@ def _require_neighbors(protocol: Any, plan: NodePlan) -> None:
 ID_FIELDS = frozenset({"id", "target", "peer", "returned", "key", "infohash"})
 """Event fields that hold ids; they are plain integers, so the type does not show it."""
 
-JSON_SAFE = 2**53
+JSON_INT_LIMIT = 2**53
 """Integers from here up are printed as ids: many JSON readers would round them."""
 
 TIME_DECIMALS = 6
@@ -445,7 +445,7 @@ def to_json(value: Any) -> Any:
     >>> to_json(("127.0.0.1", 6881))
     '127.0.0.1:6881'
     """
-    if isinstance(value, Id) or (type(value) is int and abs(value) >= JSON_SAFE):
+    if isinstance(value, Id) or (type(value) is int and abs(value) >= JSON_INT_LIMIT):
         return Id(value).hex()
     if isinstance(value, float) and not math.isfinite(value):
         return json.dumps(value)  # as a string: JSON has no Infinity or NaN
@@ -521,14 +521,14 @@ def arguments(verb: Callable[..., Any], texts: Sequence[str]) -> list[Any]:
         name = getattr(verb, "__name__", "the verb")
         reason = f"{name} takes {words or 'no arguments'}, not {len(texts)} arguments"
         raise LocalProtocolError(reason)
-    hints = _hints(verb)
+    hints = _type_hints(verb)
     return [
         _parse_argument(one.name, hints.get(one.name, str), text)
         for one, text in zip(parameters, texts, strict=False)
     ]
 
 
-def _hints(verb: Callable[..., Any]) -> dict[str, Any]:
+def _type_hints(verb: Callable[..., Any]) -> dict[str, Any]:
     try:
         return typing.get_type_hints(verb)
     except NameError as error:
@@ -543,13 +543,13 @@ def _parse_argument(name: str, hint: Any, text: str) -> Any:
     if typing.get_origin(hint) in (typing.Union, types.UnionType):
         choices = [one for one in typing.get_args(hint) if one is not type(None)]
     try:
-        return _as_one_of(choices, text)
+        return _parse_union(choices, text)
     except (ValueError, LocalProtocolError) as error:
         reason = f"{text!r} is no {name}: {error}"
         raise LocalProtocolError(reason) from error
 
 
-def _as_one_of(choices: Sequence[Any], text: str) -> Any:
+def _parse_union(choices: Sequence[Any], text: str) -> Any:
     if Id in choices or (int in choices and len(text) == 40):
         return _parse_key(text)
     if int in choices:

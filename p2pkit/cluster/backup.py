@@ -19,12 +19,12 @@ import msgspec
 from p2pkit.core import Address, P2PError
 
 if TYPE_CHECKING:
-    from p2pkit.protocols.recovery import Rewrite
+    from p2pkit.protocols.recovery import RestoreCall
 
 MANIFEST = "backup.json"
 VERSION = 1
 
-BATCH = 16
+BATCH_SIZE = 16
 """Number of values restored concurrently."""
 
 
@@ -32,7 +32,7 @@ class BackupError(P2PError):
     """A backup could not be written, read or restored."""
 
 
-class Disk(NamedTuple):
+class SavedState(NamedTuple):
     """The saved state of one node, as returned by its `save`."""
 
     node: str
@@ -50,17 +50,17 @@ class _Entry(msgspec.Struct):
         return f"{self.sha256}.disk"
 
 
-class _Versioned(msgspec.Struct):
+class _VersionHeader(msgspec.Struct):
     version: int
 
 
-class _Manifest(_Versioned):
+class _Manifest(_VersionHeader):
     protocol: str
     disks: list[_Entry]
 
 
 def write_backup(
-    folder: Path, protocol: type, disks: Sequence[Disk], *, overwrite: bool
+    folder: Path, protocol: type, disks: Sequence[SavedState], *, overwrite: bool
 ) -> None:
     """Save disks to a folder, leaving unrelated files in it untouched."""
     if not any(one.data for one in disks):
@@ -96,7 +96,7 @@ def _replace(path: Path, data: bytes) -> None:
     draft.replace(path)
 
 
-def read_backup(folder: Path, protocol: type) -> list[Disk]:
+def read_backup(folder: Path, protocol: type) -> list[SavedState]:
     """Return the disks of a backup, each checked against its hash."""
     manifest = _manifest(folder / MANIFEST)
     if manifest.protocol not in (one.__name__ for one in protocol.__mro__):
@@ -112,7 +112,7 @@ def read_backup(folder: Path, protocol: type) -> list[Disk]:
         if sha256(data).hexdigest() != entry.sha256:
             reason = f"{folder / entry.file} is damaged: {remedy}"
             raise BackupError(reason)
-        disks.append(Disk(entry.node, entry.address, data))
+        disks.append(SavedState(entry.node, entry.address, data))
     return disks
 
 
@@ -120,7 +120,7 @@ def _manifest(path: Path) -> _Manifest:
     data = _read(path, "name the folder of a backup")
     try:
         text = data.decode("utf-8-sig")
-        version = msgspec.json.decode(text, type=_Versioned).version
+        version = msgspec.json.decode(text, type=_VersionHeader).version
         if version != VERSION:
             reason = f"{path} has version {version}, not {VERSION}: update p2pkit"
             raise BackupError(reason)
@@ -142,7 +142,7 @@ def _read(path: Path, remedy: str) -> bytes:
 
 
 def replay(
-    rewrites: Iterable[Rewrite | str],
+    rewrites: Iterable[RestoreCall | str],
     nodes: Sequence[int],
     call_many: Callable[..., list[Any]],
 ) -> None:
@@ -151,7 +151,7 @@ def replay(
         reason = "no node is alive to take the backup: restart some first"
         raise BackupError(reason)
     todo, turns, lost, restored = iter(rewrites), cycle(nodes), list[str](), 0
-    while batch := list(islice(todo, BATCH)):
+    while batch := list(islice(todo, BATCH_SIZE)):
         calls: list[tuple[int, str, tuple[Any, ...]]] = []
         for one in batch:
             if isinstance(one, str):

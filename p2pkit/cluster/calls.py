@@ -8,14 +8,14 @@ from concurrent.futures import Future
 from functools import lru_cache, partial
 from typing import Any
 
-from p2pkit.cluster.carrier import Carrier
+from p2pkit.cluster.carrier import HostRunner
 from p2pkit.core import ClusterError, P2PError, RequestTimeout, brief
 from p2pkit.core.context import is_public_method, public_methods
 
 Call = tuple[int, str, tuple[Any, ...]]
 """Node index, method name and arguments."""
 
-READ_ONLY = frozenset({"inspect", "neighbors", "save"})
+READ_ONLY_METHODS = frozenset({"inspect", "neighbors", "save"})
 """Methods that change and send nothing; histories leave them out."""
 
 
@@ -78,7 +78,7 @@ class CallBatch:
         self._lock = threading.Lock()
 
     def run(
-        self, carrier: Carrier, in_flight: int, timeout_s: float
+        self, carrier: HostRunner, in_flight: int, timeout_s: float
     ) -> list[Future[Any]]:
         """Make the calls, `in_flight` at a time; return their finished futures."""
         if in_flight < 1:

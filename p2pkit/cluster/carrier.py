@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager
 from typing import Any, NamedTuple, Protocol
 
 from p2pkit.cluster.live.telemetry import HostUpdate
-from p2pkit.cluster.processes.programs import Spawned
+from p2pkit.cluster.processes.programs import SpawnedProgram
 from p2pkit.core import ClusterError, Crashed, Record, Timer
 from p2pkit.faults import Link, Rule
 
@@ -45,7 +45,7 @@ class NodeCrashed(ClusterError):
     event: Crashed
 
 
-class Carrier(Protocol):
+class HostRunner(Protocol):
     """Runs the hosts of one cluster and passes commands to them."""
 
     hosts: int  # number of hosts, each with one `Population`
@@ -98,7 +98,7 @@ class Carrier(Protocol):
 
     def spawn(
         self, argv: Sequence[str], env: Mapping[str, str] | None, cwd: str
-    ) -> Spawned:
+    ) -> SpawnedProgram:
         """Start an external program in the nodes' network."""
 
     def is_up(self, host: int) -> bool:

@@ -22,9 +22,9 @@ from p2pkit.cluster.processes.modules import is_user_module
 MAX_OBJECTS = 1_000_000
 """Maximum number of objects searched after a cell; beyond it clusters stay open."""
 
-_ATOMS = frozenset({bool, int, float, str, bytes})
+_SCALAR_TYPES = frozenset({bool, int, float, str, bytes})
 
-_HISTORY = re.compile(r"_{1,3}|_\d+|_oh|Out")
+_HISTORY_NAME = re.compile(r"_{1,3}|_\d+|_oh|Out")
 """The variables in which IPython keeps the results of cells."""
 
 
@@ -55,7 +55,7 @@ class ClusterTracker:
         self._replaced |= {one for one, its in self._cells.items() if its == cell}
         self._cells.update(dict.fromkeys(self.new, cell))
         self.new.clear()
-        for one in self._unreachable(self._replaced):
+        for one in self._find_unreachable(self._replaced):
             self.forget(one)
             one.close()
 
@@ -65,7 +65,7 @@ class ClusterTracker:
         self._replaced.discard(cluster)
         self._cells.pop(cluster, None)
 
-    def _unreachable(self, clusters: Iterable[Closable]) -> list[Closable]:
+    def _find_unreachable(self, clusters: Iterable[Closable]) -> list[Closable]:
         left, shell = {id(one): one for one in clusters}, self._shell
         if not left:
             return []
@@ -80,7 +80,7 @@ class ClusterTracker:
             left.pop(id(one), None)
             if id(one) not in seen:
                 seen.add(id(one))
-                todo += (x for x in _referents(one) if type(x) not in _ATOMS)
+                todo += (x for x in _referents(one) if type(x) not in _SCALAR_TYPES)
                 if len(seen) > MAX_OBJECTS:
                     return []
         return list(left.values())
@@ -88,7 +88,7 @@ class ClusterTracker:
     def _roots(self) -> Iterator[Any]:
         """Yield the user's global variables, and the local ones of their threads."""
         space = self._shell.user_ns
-        yield from (v for k, v in list(space.items()) if not _HISTORY.fullmatch(k))
+        yield from (v for k, v in list(space.items()) if not _HISTORY_NAME.fullmatch(k))
         frame: FrameType | None
         for thread, frame in sys._current_frames().items():
             while frame is not None and thread != threading.get_ident():

@@ -25,8 +25,13 @@ from p2pkit.cluster.joining import join, settle, topology_error
 from p2pkit.cluster.launch import make_run, require_server_options, shut_down
 from p2pkit.cluster.live import in_flight
 from p2pkit.cluster.live.frames import MARKS_HZ, Feed
-from p2pkit.cluster.live.journal import Journal, recorded, replay, why_not_repeatable
-from p2pkit.cluster.live.watching import DEFAULT_LIMIT, Window
+from p2pkit.cluster.live.journal import (
+    Journal,
+    record_calls,
+    replay,
+    why_not_repeatable,
+)
+from p2pkit.cluster.live.watching import DEFAULT_LIMIT, MessageWindow
 from p2pkit.cluster.machines.dask import DaskLauncher
 from p2pkit.cluster.members import NodeRecord
 from p2pkit.cluster.nemesis import (
@@ -38,8 +43,8 @@ from p2pkit.cluster.nemesis import (
     follow,
     heal,
     load_trace,
-    note_link,
     partition,
+    show_link,
 )
 from p2pkit.cluster.node import Node
 from p2pkit.cluster.options import (
@@ -68,7 +73,7 @@ from p2pkit.cluster.packets.attackers import (
 from p2pkit.cluster.packets.capture import DEFAULT_LIMIT_BYTES, Capture, open_capture
 from p2pkit.cluster.processes.addresses import require_size
 from p2pkit.cluster.processes.launcher import Launcher, Network
-from p2pkit.cluster.processes.programs import Spawned
+from p2pkit.cluster.processes.programs import SpawnedProgram
 from p2pkit.cluster.routers.layout import Layout, Placement
 from p2pkit.cluster.run import Run
 from p2pkit.core import (
@@ -308,7 +313,7 @@ class Cluster:
                 raise
             error.add_note(str(close_error))  # the block's own error takes precedence
 
-    @recorded
+    @record_calls
     @infrequent_gc()
     def wait_ready(self, timeout_s: float | None = None) -> Self:
         """Wait until the overlay has converged, running maintenance where needed.
@@ -331,7 +336,7 @@ class Cluster:
         run.report()
         return self
 
-    @recorded
+    @record_calls
     def add(self, nodes: int = 1) -> list[Node]:
         """Add nodes to the cluster and return them.
 
@@ -418,7 +423,7 @@ class Cluster:
 
     # Calls and time.
 
-    @recorded
+    @record_calls
     def call(
         self,
         index: int,
@@ -443,7 +448,7 @@ class Cluster:
         run.report()
         return result
 
-    @recorded
+    @record_calls
     def begin(
         self, node: int | str, verb: str, /, *args: Any, **kwargs: Any
     ) -> Future[Any]:
@@ -453,7 +458,7 @@ class Cluster:
         """
         return self.run.call(self.run.record_of(node).index, verb, args, kwargs)
 
-    @recorded
+    @record_calls
     def call_many(
         self,
         calls: Iterable[Call],
@@ -492,7 +497,7 @@ class Cluster:
             self._advance_zero()
         self.run.report()
 
-    @recorded
+    @record_calls
     def _advance_zero(self) -> None:
         """Run the events due now; recorded, since it leaves no gap in the journal."""
         self.run.carrier.advance(0.0)
@@ -549,7 +554,7 @@ class Cluster:
             self.__dict__ = replica.__dict__  # replayed objects refer to the replica
             old.close()
 
-    @recorded
+    @record_calls
     def step(self, messages: int = 1) -> None:
         """Advance virtual time until the given number of messages has arrived.
 
@@ -584,7 +589,7 @@ class Cluster:
 
     # Faults and recovery.
 
-    @recorded
+    @record_calls
     def kill(self, index: NodeSelector) -> None:
         """Crash nodes without notice; a node with its own process gets SIGKILL.
 
@@ -593,12 +598,12 @@ class Cluster:
         """
         self._apply(index, Run.kill)
 
-    @recorded
+    @record_calls
     def stop(self, index: NodeSelector) -> None:
         """Stop nodes gracefully; their disks are kept."""
         self._apply(index, Run.stop)
 
-    @recorded
+    @record_calls
     def restart(self, index: NodeSelector, keep_state: bool = True) -> None:
         """Restart nodes with the same name, id and address, and let them rejoin.
 
@@ -615,17 +620,17 @@ class Cluster:
         """
         self._join(self._apply(index, lambda run, seat: run.restart(seat, keep_state)))
 
-    @recorded
+    @record_calls
     def pause(self, index: NodeSelector) -> None:
         """Pause nodes: they keep their state, but handle no messages or timers."""
         self._apply(index, Run.pause)
 
-    @recorded
+    @record_calls
     def resume(self, index: NodeSelector) -> None:
         """Resume paused nodes."""
         self._apply(index, Run.resume)
 
-    @recorded
+    @record_calls
     def link(self, link: Link | None = None, **fields: Any) -> None:
         """Set the link model for all packets, as in ``link(loss=0.1)``.
 
@@ -644,14 +649,14 @@ class Cluster:
             link = msgspec.structs.replace(base, **fields)
         run.link = link or self._task.link
         run.apply_fault_plan()
-        note_link(run, run.link, self._task.link)
+        show_link(run, run.link, self._task.link)
 
-    @recorded
+    @record_calls
     def faults(self, *rules: Rule) -> InstalledRules:
         """Apply fault rules to every node; used with ``with``, until the block ends."""
         return InstalledRules(self.run, rules)
 
-    @recorded
+    @record_calls
     def partition(self, groups: Sequence[Iterable[int]]) -> InstalledRules:
         """Partition the network into groups of nodes, given by index.
 
@@ -662,19 +667,19 @@ class Cluster:
         """
         return partition(self.run, groups)
 
-    @recorded
+    @record_calls
     def cut_link(self, a: int | str, b: int | str) -> InstalledRules:
         """Drop everything between two nodes, both ways, until `heal`."""
         return partition(self.run, [[self.run.record_of(one).index] for one in (a, b)])
 
-    @recorded
+    @record_calls
     def slow_link(self, a: int | str, b: int | str, latency_s: float) -> InstalledRules:
         """Set the latency between two nodes, both ways, until `heal`."""
         ends = (self.run.record_of(one).address for one in (a, b))
         rule = Impairment("latency", duration("latency_s", latency_s), *ends)
         return InstalledRules(self.run, [rule])
 
-    @recorded
+    @record_calls
     def drop(self, source: int | str, target: int | str, skip: int = 0) -> None:
         """Drop the next message in flight from one node to another, in virtual time.
 
@@ -695,12 +700,12 @@ class Cluster:
         names = (self.run.record_of(one).name for one in (source, target))
         in_flight.drop(self.run, next(names), next(names), require_int("skip", skip))
 
-    @recorded
+    @record_calls
     def heal(self) -> None:
         """Remove every rule added by `faults` and `partition`; the link model stays."""
         heal(self.run)
 
-    @recorded
+    @record_calls
     def at(self, at_s: float, do: str, *args: Any, lasts_s: float = inf) -> None:
         """Schedule a call or a fault.
 
@@ -733,12 +738,12 @@ class Cluster:
         """
         self.follow([Step(at_s, do, args, lasts_s)])
 
-    @recorded
+    @record_calls
     def follow(self, steps: Iterable[Step]) -> ScheduleRunner:
         """Run a schedule of faults, such as that of a `Chaos`, until its `stop`."""
         return follow(self.run, steps)
 
-    @recorded
+    @record_calls
     def churn(
         self,
         model: Model | str | os.PathLike[str],
@@ -787,7 +792,7 @@ class Cluster:
         overwrite : bool
             Replace an existing backup, once the new one is complete.
         """
-        from p2pkit.cluster.backup import Disk, write_backup
+        from p2pkit.cluster.backup import SavedState, write_backup
 
         if is_external(self.protocol_class):
             reason = (
@@ -797,10 +802,12 @@ class Cluster:
             raise ClusterError(reason)
         alive = (one.name for one in self.alive if not one.is_attacker)
         seats = self._apply(alive if nodes is None else nodes, lambda *_: None)
-        disks = [Disk(s.name, s.address, self.call(s.index, "save")) for s in seats]
+        disks = [
+            SavedState(s.name, s.address, self.call(s.index, "save")) for s in seats
+        ]
         write_backup(Path(folder), self.protocol_class, disks, overwrite=overwrite)
 
-    @recorded
+    @record_calls
     def restore(
         self, folder: str | os.PathLike[str], *, in_place: bool = False
     ) -> None:
@@ -903,7 +910,7 @@ class Cluster:
         """
         return self.run.watching.open_feed(marks_hz)
 
-    def messages(self, limit: int = DEFAULT_LIMIT) -> Window:
+    def messages(self, limit: int = DEFAULT_LIMIT) -> MessageWindow:
         """Return a window that records every message inside its ``with`` block.
 
         Parameters
@@ -911,7 +918,7 @@ class Cluster:
         limit : int
             Maximum messages recorded, at least 1; the rest are only counted.
         """
-        return Window(self.run.watching, self.run.wire_class, limit)
+        return MessageWindow(self.run.watching, self.run.wire_class, limit)
 
     def traffic(self, a: int, b: int) -> dict[str, Tally]:
         """Return the traffic between two nodes, by message type.
@@ -1108,7 +1115,7 @@ class Cluster:
 
     # Attackers, sockets and external programs.
 
-    @recorded
+    @record_calls
     def add_attackers(
         self,
         protocol_class: type[Any],
@@ -1175,7 +1182,7 @@ class Cluster:
         """The running nodes, which attack code and crafted packets may target."""
         return self.run.targets
 
-    @recorded
+    @record_calls
     def forge(self, forged: Iterable[Forged | Packet]) -> Level:
         """Deliver datagrams with a spoofed source, all or none.
 
@@ -1240,7 +1247,7 @@ class Cluster:
         env: Mapping[str, str] | None = None,
         cwd: str | os.PathLike[str] | None = None,
         exempt: bool = False,
-    ) -> Spawned:
+    ) -> SpawnedProgram:
         """Start an external program in the cluster's network.
 
         The program and its children end with the cluster, even if this process is

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from weakref import WeakKeyDictionary
 
 from p2pkit.cluster.actions import actions_of
-from p2pkit.cluster.live.journal import recorded
+from p2pkit.cluster.live.journal import record_calls
 from p2pkit.cluster.scripts import CALL_TIMEOUT_S, ScriptRunner
 from p2pkit.cluster.tables import with_names
 from p2pkit.core import (
@@ -121,7 +121,7 @@ class Director:
         names = {key: one.name for one in run.records for key in (one.id, one.address)}
         return [with_names(table, more, names) for table, more in found]
 
-    @recorded
+    @record_calls
     def begin(
         self, action: str, node: int | str, values: Mapping[str, Any] | None = None
     ) -> Future[Outcome]:
@@ -142,12 +142,12 @@ class Director:
             name = stage[index].name if self.is_at_node(action) else ""
             return self._run_script("action", action, stage, script, name)
 
-    @recorded
+    @record_calls
     def act(self, action: str, node: int | str = 0, /, **values: Any) -> str:
         """Run an action at a node and return its message; raise if it fails."""
         return self._wait(self.begin(action, node, values), action)
 
-    @recorded
+    @record_calls
     def start(self) -> None:
         """Set up the scene, which may take time, then start its workload."""
         scene, carrier = self.description.scene, self._run.carrier
@@ -163,12 +163,12 @@ class Director:
             self.has_workload = True
             self._tick(scene.workload)
 
-    @recorded
+    @record_calls
     def pause(self) -> None:
         """Start no more operations of the workload; those in progress finish."""
         self.is_paused = True
 
-    @recorded
+    @record_calls
     def resume(self) -> None:
         """Let the workload start operations again."""
         self.is_paused = False

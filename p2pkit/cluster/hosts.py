@@ -4,7 +4,7 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any
 
-from p2pkit.cluster.carrier import Carrier
+from p2pkit.cluster.carrier import HostRunner
 from p2pkit.cluster.members import NodeRecord
 from p2pkit.core import ClusterError, RequestTimeout
 
@@ -21,7 +21,7 @@ class Hosts:
 
     def __init__(
         self,
-        carrier: Carrier,
+        carrier: HostRunner,
         seats: list[NodeRecord],
         on_error: Callable[[Exception], None],
     ) -> None:

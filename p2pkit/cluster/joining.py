@@ -140,7 +140,7 @@ def settle(
         except RequestTimeout:
             pass  # reported below, with what is missing
         messages = list(lacking.values())
-        raise ClusterError(_not_converged(messages, len(alive), timeout_s, k))
+        raise ClusterError(_convergence_error(messages, len(alive), timeout_s, k))
     bar.total = bar.n  # an unfinished bar would stay in the cell's output
     _raise_crash(run, alive_once, "as the overlay converged")
 
@@ -226,7 +226,9 @@ def _repair(run: Run, records: Sequence[NodeRecord], timeout_s: float) -> None:
     run.hosts.request_each("maintain", names, timeout_s)
 
 
-def _not_converged(messages: list[str], total: int, timeout_s: float, k: int) -> str:
+def _convergence_error(
+    messages: list[str], total: int, timeout_s: float, k: int
+) -> str:
     shown = "; ".join(messages[:MAX_LISTED])
     more = (
         f"; and {len(messages) - MAX_LISTED} more" if len(messages) > MAX_LISTED else ""

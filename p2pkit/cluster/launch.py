@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.cluster.carrier import Carrier, HostConfig
+from p2pkit.cluster.carrier import HostConfig, HostRunner
 from p2pkit.cluster.external import is_external
 from p2pkit.cluster.machines.dask import DaskLauncher
 from p2pkit.cluster.machines.fleet import Fleet
@@ -66,7 +66,7 @@ def _make_run(
     addresses = Addresses(options.addresses, options.port, alone=isolated)
     folder = None if virtual else private_folder()
 
-    def make_carrier(on_exit: Callable[[int], None]) -> Carrier:
+    def make_carrier(on_exit: Callable[[int], None]) -> HostRunner:
         if folder is None:
             return VirtualCarrier(task)
         from p2pkit.cluster.real import RealCarrier  # imports zmq

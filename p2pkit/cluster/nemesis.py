@@ -18,7 +18,7 @@ import msgspec
 
 from p2pkit.cluster.carrier import NodeCrashed
 from p2pkit.cluster.external import NO_CLOCK_FAULT, is_external
-from p2pkit.cluster.live.journal import recorded
+from p2pkit.cluster.live.journal import record_calls
 from p2pkit.cluster.options import require_rules
 from p2pkit.cluster.run import Run
 from p2pkit.core import Address, ClusterError, P2PError, Rng, Timer, brief
@@ -40,7 +40,7 @@ class InstalledRules:
             self, ", ".join(type(one).__name__ for one in self.rules)
         )
 
-    @recorded
+    @record_calls
     def remove(self) -> None:
         """Remove these rules from all nodes; does nothing if already removed."""
         ours = {id(rule) for rule in self.rules}
@@ -95,7 +95,7 @@ def heal(run: Run) -> None:
     run.frame_builder.end_notes(InstalledRules)
 
 
-def note_link(run: Run, link: Link | None, usual: Link | None) -> None:
+def show_link(run: Run, link: Link | None, usual: Link | None) -> None:
     """Show the link model in the live view, unless it is the initial one."""
     if link is None or link == usual:
         run.frame_builder.end_note("link")
@@ -276,7 +276,7 @@ def _pause(run: Run, node: int) -> EndFault | None:
     return lambda: run.resume(record) if record.state == "paused" else None
 
 
-def _clock(run: Run, node: int, pace: float) -> EndFault:
+def _skew_clock(run: Run, node: int, pace: float) -> EndFault:
     record = run.record_of(node)
     if run.carrier.is_up(record.host):  # a new process has a new clock
         run.set_clock_rate(record, pace)
@@ -285,19 +285,21 @@ def _clock(run: Run, node: int, pace: float) -> EndFault:
     )
 
 
-def _two_sides(run: Run, nodes: Iterable[int]) -> tuple[set[Address], set[Address]]:
+def _split_addresses(
+    run: Run, nodes: Iterable[int]
+) -> tuple[set[Address], set[Address]]:
     """Return the addresses of some nodes, and those of all others."""
     ours = {run.record_of(one).address for one in nodes}
     return ours, {one.address for one in run.records} - ours
 
 
 def _partition(run: Run, *nodes: int) -> EndFault:
-    return InstalledRules(run, [Partition(_two_sides(run, nodes))]).remove
+    return InstalledRules(run, [Partition(_split_addresses(run, nodes))]).remove
 
 
 def _sever(run: Run, *nodes: int) -> EndFault:
     if run.is_virtual:  # on loopback, almost nothing is in flight
-        ours, theirs = _two_sides(run, nodes)
+        ours, theirs = _split_addresses(run, nodes)
         for sources, targets in (ours, theirs), (theirs, ours):
             for entry in _in_flight(run, sources, targets):
                 _scheduler(run).withdraw(entry, "partition")
@@ -334,16 +336,16 @@ def _scheduler(run: Run) -> Any:
 
 
 def _drop_outgoing(run: Run, *nodes: int) -> EndFault:
-    return InstalledRules(run, [OneWayCut(*_two_sides(run, nodes))]).remove
+    return InstalledRules(run, [OneWayCut(*_split_addresses(run, nodes))]).remove
 
 
 def _flap(run: Run, *nodes: int) -> EndFault:
     return InstalledRules(
-        run, [Flapping(Partition(_two_sides(run, nodes)), FLAP_S)]
+        run, [Flapping(Partition(_split_addresses(run, nodes)), FLAP_S)]
     ).remove
 
 
-def _slow(run: Run, node: int, by_s: float) -> EndFault:
+def _slow_down(run: Run, node: int, by_s: float) -> EndFault:
     slow = Impairment("latency", by_s, run.record_of(node).address)
     return InstalledRules(run, [slow]).remove
 
@@ -368,8 +370,12 @@ FAULTS = {
     "wipe": Fault("kill {0} and lose its disk", _wipe, 1, stops_node=True),
     "restart": Fault("restart {0}", _restart, 1),
     "pause": Fault("pause {0}", _pause, 1, stops_node=True),
-    "slow": Fault("delay messages from and to {0} by {1:g} s", _slow, 1, SECONDS_RANGE),
-    "clock": Fault("the clock of {0} runs {1:g} times as fast", _clock, 1, PACE_RANGE),
+    "slow": Fault(
+        "delay messages from and to {0} by {1:g} s", _slow_down, 1, SECONDS_RANGE
+    ),
+    "clock": Fault(
+        "the clock of {0} runs {1:g} times as fast", _skew_clock, 1, PACE_RANGE
+    ),
     "cut": Fault("cut {0} off", _partition, None),
     "mute": Fault("drop messages from {0} to the others", _drop_outgoing, None),
     "flap": Fault("cut {0} off intermittently", _flap, None),
@@ -511,7 +517,7 @@ class ScheduleRunner:
         self._due_s = self._began_s
         self._schedule_next(carrier)
 
-    @recorded
+    @record_calls
     def stop(self) -> None:
         """Cancel the remaining calls."""
         with self._run.carrier.lock:
@@ -627,7 +633,7 @@ class ChurnRunner:
         self._nodes = nodes
         self._changes = model.changes(seeded(run.task.seed, "churn"), nodes, inf)
 
-    @recorded
+    @record_calls
     def __enter__(self) -> Self:
         self._run.frame_builder.begin_note(self, f"churn of {len(self._nodes)} nodes")
         calls = ((one.at_s, partial(self._apply, one)) for one in self._changes)
@@ -637,7 +643,7 @@ class ChurnRunner:
     def __exit__(self, *error: object) -> None:
         self.stop()
 
-    @recorded
+    @record_calls
     def stop(self) -> None:
         """End the churn; nodes that are down stay down."""
         self._runner.stop()

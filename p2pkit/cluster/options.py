@@ -25,7 +25,7 @@ from p2pkit.cluster.carrier import Adjacency, HostConfig
 from p2pkit.cluster.machines.dask import DaskLauncher
 from p2pkit.cluster.processes.addresses import (
     MAX_PORT,
-    Kind,
+    AddressMode,
     default_kind,
     require_size,
 )
@@ -44,7 +44,7 @@ from p2pkit.core import (
 from p2pkit.faults import Link, Rule
 from p2pkit.observe import Snapshot, Trace
 from p2pkit.observe.history import Call
-from p2pkit.observe.run_folder import FORMAT, save_final
+from p2pkit.observe.run_folder import FORMAT_VERSION, save_final
 
 if TYPE_CHECKING:
     from tqdm import tqdm
@@ -67,7 +67,7 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     processes: int
     fills_cores: bool  # whether to run one process per core of all machines instead
     carrier: CarrierName
-    addresses: Kind
+    addresses: AddressMode
     port: int | None
     outside: tuple[Address, ...]
     overlay: Overlay | None
@@ -105,7 +105,7 @@ def make_options(
     is_given = topology is not None
     if topology is None and not bootstrap:
         topology = usual
-    overlay = _given_overlay(topology, bootstrap, nodes)
+    overlay = _optional_overlay(topology, bootstrap, nodes)
     if nodes is None:
         nodes = DEFAULT_NODES if overlay is None else len(overlay.names)
         require_size(nodes, virtual=carrier == "virtual")
@@ -113,18 +113,18 @@ def make_options(
     fills_cores = is_remote and processes is None
     if is_remote:
         what = "addresses over many machines"
-        addresses = _one_of(what, addresses or "shared", "shared")
+        addresses = _require_choice(what, addresses or "shared", "shared")
     if processes is None:
         processes = min(nodes, DEFAULT_PROCESSES)
     processes = require_int("processes", processes)
     if not 1 <= processes <= nodes:
         reason = f"{nodes} nodes run in 1 to {nodes} processes, not in {processes}"
         raise ClusterError(reason)
-    runs_on: CarrierName = _one_of("carrier", carrier, "real", "virtual")
+    runs_on: CarrierName = _require_choice("carrier", carrier, "real", "virtual")
     # Virtual time binds no sockets, so its addresses are the same on every system.
     one_each = "own" if runs_on == "virtual" else default_kind()
-    kind = _one_of("addresses", addresses or one_each, "own", "shared")
-    where: Network = _one_of("network", network, "host", "private")
+    kind = _require_choice("addresses", addresses or one_each, "own", "shared")
+    where: Network = _require_choice("network", network, "host", "private")
     if where == "private":
         _require_private(runs_on, bootstrap, rest)
     _require_launcher(rest.get("launcher"))
@@ -285,7 +285,7 @@ def _require_private(carrier: str, bootstrap: Sequence[Any], rest: Any) -> None:
     raise ClusterError(reason)
 
 
-def _given_overlay(
+def _optional_overlay(
     topology: Topology | None, bootstrap: Sequence[Any], nodes: int | None
 ) -> Overlay | None:
     if topology is None:
@@ -345,7 +345,7 @@ def require_int(what: str, value: Any) -> int:
         raise ClusterError(reason) from None
 
 
-def _require_port(port: Any, kind: Kind, nodes: int) -> int:
+def _require_port(port: Any, kind: AddressMode, nodes: int) -> int:
     number = require_int("port", port)
     if not 0 <= number <= MAX_PORT:
         reason = f"a port is from 0 to {MAX_PORT}, not {number}"
@@ -360,7 +360,7 @@ def _require_port(port: Any, kind: Kind, nodes: int) -> int:
     return number
 
 
-def _one_of(what: str, value: str, *allowed: str) -> Any:
+def _require_choice(what: str, value: str, *allowed: str) -> Any:
     if value not in allowed:
         reason = f"{what} is one of {', '.join(allowed)}, not {brief(value)}"
         raise ClusterError(reason)
@@ -412,7 +412,7 @@ def make_overlay(topology: Topology, nodes: int | None) -> Overlay:
     """
     if isinstance(topology, str) and topology in NAMED_TOPOLOGIES:
         size = DEFAULT_NODES if nodes is None else nodes
-        return _overlay(range(size), NAMED_TOPOLOGIES[topology](size))
+        return _build_overlay(range(size), NAMED_TOPOLOGIES[topology](size))
     graph: Any = topology
     is_document = isinstance(topology, Mapping) and any(
         key in topology for key in ("topology", "elements", "edges", "links", "source")
@@ -430,7 +430,7 @@ def make_overlay(topology: Topology, nodes: int | None) -> Overlay:
             "nodes=, and it has as many"
         )
         raise ClusterError(reason)
-    return _overlay(list(graph), graph.edges())
+    return _build_overlay(list(graph), graph.edges())
 
 
 def _read_graph(source: Any) -> Any:
@@ -452,8 +452,8 @@ def _read_graph(source: Any) -> Any:
 def _overlay_from_pairs(topology: Any, nodes: int | None) -> Overlay:
     try:
         if isinstance(topology, Mapping):  # adjacency lists
-            topology = [(a, b) for a, xs in topology.items() for b in _pair(xs)]
-        pairs = [(a, b) for a, b in map(_pair, topology)]
+            topology = [(a, b) for a, xs in topology.items() for b in _parse_pair(xs)]
+        pairs = [(a, b) for a, b in map(_parse_pair, topology)]
         labels = list(dict.fromkeys(itertools.chain.from_iterable(pairs)))
         if not all(isinstance(one, str) for one in labels):
             labels, pairs = (
@@ -466,7 +466,7 @@ def _overlay_from_pairs(topology: Any, nodes: int | None) -> Overlay:
             f"[(0, 1), (1, 2)], not {brief(topology)}"
         )
         raise ClusterError(reason) from None
-    numbers = [_number(one) for one in labels]
+    numbers = [_label_as_int(one) for one in labels]
     if nodes is not None and all(one is not None and one < nodes for one in numbers):
         kind = type(labels[0]) if labels else int
         labels = list(map(kind, range(nodes)))  # include nodes without links
@@ -479,21 +479,21 @@ def _overlay_from_pairs(topology: Any, nodes: int | None) -> Overlay:
                 "leave out nodes="
             )
             raise ClusterError(reason)
-    return _overlay(labels, pairs)
+    return _build_overlay(labels, pairs)
 
 
-def _pair(one: Any) -> Any:
+def _parse_pair(one: Any) -> Any:
     if isinstance(one, str):  # a two-letter string is not a pair of nodes
         raise TypeError(one)
     return one
 
 
-def _number(label: Any) -> int | None:
+def _label_as_int(label: Any) -> int | None:
     """Return a node label as an integer, if it is one or spells one; else None.
 
     Examples
     --------
-    >>> _number(7), _number("7"), _number("07"), _number((0, 7))
+    >>> _label_as_int(7), _label_as_int("7"), _label_as_int("07"), _label_as_int((0, 7))
     (7, 7, None, None)
     """
     if isinstance(label, str):
@@ -502,9 +502,9 @@ def _number(label: Any) -> int | None:
     return label if isinstance(label, int) and label >= 0 else None
 
 
-def _overlay(labels: Sequence[Any], pairs: Iterable[tuple[Any, Any]]) -> Overlay:
+def _build_overlay(labels: Sequence[Any], pairs: Iterable[tuple[Any, Any]]) -> Overlay:
     """Name and order the nodes: numbers ascending, names in order of appearance."""
-    numbers = [one for one in map(_number, labels) if one is not None]
+    numbers = [one for one in map(_label_as_int, labels) if one is not None]
     if len(set(numbers)) == len(labels):
         labels = [label for _, label in sorted(zip(numbers, labels, strict=True))]
     elif all(isinstance(one, str) for one in labels):
@@ -547,7 +547,7 @@ class RunFolder:
         kind = task.protocol_class
         self._path, self._token, self.is_claimed = path, secrets.token_hex(8), False
         self._note = {
-            "format": FORMAT,
+            "format": FORMAT_VERSION,
             "protocol": f"{kind.__module__}.{kind.__qualname__}",
             "settings": msgspec.to_builtins(task.config, enc_hook=repr),
             "seed": task.seed,
@@ -561,9 +561,9 @@ class RunFolder:
 
     def claim(self) -> None:
         """Replace any earlier run by what is needed to reproduce this one."""
-        with _writing_to(self._path):
+        with _wrap_write_errors(self._path):
             self._path.mkdir(parents=True, exist_ok=True)
-            self._write_note(running=self._token)
+            self._write_metadata(running=self._token)
             for name in ("trace.msgpack", "end.msgpack", "hosts.log"):
                 (self._path / name).unlink(missing_ok=True)
         self.is_claimed = True
@@ -577,7 +577,7 @@ class RunFolder:
     ) -> None:
         """Write the results, or warn if another run has claimed the folder since."""
         note = self._path / "run.json"
-        with _writing_to(self._path):
+        with _wrap_write_errors(self._path):
             if note.exists() and self._token.encode() not in note.read_bytes():
                 reason = (
                     f"the run with seed {self._note['seed']} was not saved, because a "
@@ -585,17 +585,17 @@ class RunFolder:
                 )
                 warnings.warn(reason, stacklevel=1)
                 return
-            self._write_note(crc32=save_final(self._path, trace, end, calls))
+            self._write_metadata(crc32=save_final(self._path, trace, end, calls))
             if log is not None and log.exists():
                 shutil.copyfile(log, self._path / "hosts.log")
 
-    def _write_note(self, **state: Any) -> None:
+    def _write_metadata(self, **state: Any) -> None:
         text = json.dumps(self._note | state, indent=2)
         (self._path / "run.json").write_text(text + "\n")
 
 
 @contextmanager
-def _writing_to(folder: Path) -> Iterator[None]:
+def _wrap_write_errors(folder: Path) -> Iterator[None]:
     """Convert an `OSError` from writing the run folder into a `ClusterError`."""
     try:
         yield

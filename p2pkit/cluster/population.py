@@ -147,7 +147,9 @@ class Population:
     ) -> Any:
         """Call a public method of a node; arguments and result pass by value."""
         call, copy = getattr(self._protocol(name), verb), self._copy
-        value = self._guarded(name, call, args and copy(args), kwargs and copy(kwargs))
+        value = self._call_guarded(
+            name, call, args and copy(args), kwargs and copy(kwargs)
+        )
         if not isinstance(value, Operation):
             return copy(tuple(value) if hasattr(value, "__next__") else value)
         if value.done and value.error is None:
@@ -195,7 +197,7 @@ class Population:
         """Return a node's persistent state; None if it is dead."""
         if self.nodes[name].state == "dead":
             return None
-        saved: bytes = self._guarded(name, self._protocol(name).save)
+        saved: bytes = self._call_guarded(name, self._protocol(name).save)
         return saved
 
     def do_pause(self, name: str) -> None:
@@ -280,7 +282,7 @@ class Population:
         return node.me.id, node.me.address
 
     def _maintain(self, name: str) -> Operation[Any]:
-        return _operation("maintain", self._protocol(name).maintain())
+        return _as_operation("maintain", self._protocol(name).maintain())
 
     def _protocol(self, name: str) -> Any:
         node = self.nodes[name]
@@ -289,7 +291,7 @@ class Population:
             raise ClusterError(reason)
         return node.protocol
 
-    def _guarded(
+    def _call_guarded(
         self,
         name: str,
         call: Callable[..., Any],
@@ -401,7 +403,7 @@ class Population:
         """Give the attackers each other's contacts, as a single operator would."""
         names, fellows = orders
         for name in names:
-            self._guarded(name, partial(self._share_contacts, name, fellows))
+            self._call_guarded(name, partial(self._share_contacts, name, fellows))
 
     def do_forge(self, letters: list[tuple[Address, Address, bytes]]) -> None:
         """Inject datagrams into local nodes, as if their sources had sent them."""
@@ -422,7 +424,7 @@ class Population:
         confined: Targets | None = self.driver.confined
         if confined is not None:
             via = [confined.require(one) for one in via]
-        return _operation("bootstrap", self._protocol(name).bootstrap(via))
+        return _as_operation("bootstrap", self._protocol(name).bootstrap(via))
 
 
 @cache
@@ -430,7 +432,7 @@ def _method_of(command: str) -> str:
     return intern(f"do_{command}")  # speeds up getattr
 
 
-def _operation(verb: str, value: Any) -> Operation[Any]:
+def _as_operation(verb: str, value: Any) -> Operation[Any]:
     """Return `value` if it is an operation, otherwise a finished operation."""
     return value if isinstance(value, Operation) else done(verb)
 
@@ -471,7 +473,7 @@ class Batch:
 
         population = self.population
         try:
-            operation = population._guarded(name, call)
+            operation = population._call_guarded(name, call)
         except P2PError as error:
             operation = Operation("batch")
             operation.fail(error)

@@ -17,8 +17,12 @@ from p2pkit.cluster.carrier import HostConfig, OnUpdate
 from p2pkit.cluster.live import telemetry
 from p2pkit.cluster.processes.controller import Controller
 from p2pkit.cluster.processes.launcher import Launcher
-from p2pkit.cluster.processes.private import socket_refused
-from p2pkit.cluster.processes.programs import SUPERVISOR_TIMEOUT_S, Programs, Spawned
+from p2pkit.cluster.processes.private import socket_denied_error
+from p2pkit.cluster.processes.programs import (
+    SUPERVISOR_TIMEOUT_S,
+    ProgramManager,
+    SpawnedProgram,
+)
 from p2pkit.core import ClusterError, P2PError, Record, SpawnFailed
 from p2pkit.faults import Link
 from p2pkit.net.node import is_allowed_ip
@@ -67,7 +71,7 @@ class RealCarrier:
         self._is_open = False
         self._printed: list[str] = []
         self._warned: dict[str, bool] = {}  # whether each warning was shown
-        self._programs = Programs(launcher)
+        self._programs = ProgramManager(launcher)
         self._controller = Controller(
             launcher, folder, self._on_report, self._on_host_exit
         )
@@ -162,11 +166,11 @@ class RealCarrier:
             opened = self._controller.launcher.open_socket(family, kind, proto)
             return opened.result(SUPERVISOR_TIMEOUT_S)
         except OSError as error:
-            raise socket_refused(family, error) from error
+            raise socket_denied_error(family, error) from error
 
     def spawn(
         self, argv: Sequence[str], env: Mapping[str, str] | None, cwd: str
-    ) -> Spawned:
+    ) -> SpawnedProgram:
         return self._programs.start(argv, env, cwd)
 
     def is_up(self, host: int) -> bool:

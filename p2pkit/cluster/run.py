@@ -18,12 +18,17 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import msgspec
 
-from p2pkit.cluster.calls import READ_ONLY, UnknownVerb, after_callbacks, parameters
+from p2pkit.cluster.calls import (
+    READ_ONLY_METHODS,
+    UnknownVerb,
+    after_callbacks,
+    parameters,
+)
 from p2pkit.cluster.carrier import (
     HONEST_KIND,
     Adjacency,
-    Carrier,
     HostConfig,
+    HostRunner,
     NodeCrashed,
     NodeKind,
 )
@@ -33,7 +38,7 @@ from p2pkit.cluster.live.telemetry import HostUpdate, unpack_host
 from p2pkit.cluster.live.watching import Watchers
 from p2pkit.cluster.members import JoinedNodes, NodeRecord, group_by_host
 from p2pkit.cluster.processes.addresses import Addresses
-from p2pkit.cluster.processes.programs import Spawned
+from p2pkit.cluster.processes.programs import SpawnedProgram
 from p2pkit.core import (
     Address,
     ClusterError,
@@ -82,7 +87,7 @@ class Run:
         task: HostConfig,
         size: int,
         addresses: Addresses,
-        make_carrier: Callable[[Callable[[int], None]], Carrier],
+        make_carrier: Callable[[Callable[[int], None]], HostRunner],
     ) -> None:
         self.task, self.addresses = task, addresses
         self.trace = Trace()
@@ -92,7 +97,9 @@ class Run:
         self.members = JoinedNodes()
         self._honest_count = 0  # number of nodes that are not attackers
         self.rules, self.link = task.rules, task.link
-        self.spawned: list[Spawned] = []  # programs that are not exempt from faults
+        self.spawned: list[
+            SpawnedProgram
+        ] = []  # programs that are not exempt from faults
         # Each node's neighbors and name, if a topology is given
         self.adjacency: Adjacency | None = None
         self.names: Sequence[str] = ()
@@ -391,10 +398,10 @@ class Run:
             reason = (
                 f"{seat.name} is {seat.state} and cannot {verb}: {fix}({index}) first"
             )
-            if verb not in READ_ONLY:
+            if verb not in READ_ONLY_METHODS:
                 self.history.refuse(seat.index, verb, bound, reason)
             raise ClusterError(reason)
-        if verb in READ_ONLY:
+        if verb in READ_ONLY_METHODS:
             return self.carrier.begin(seat.host, "call", seat.name, verb, args, kwargs)
         call = self.history.invoke(seat.index, verb, bound, self.carrier.now())
         reply = self.carrier.begin(seat.host, "call", seat.name, verb, args, kwargs)

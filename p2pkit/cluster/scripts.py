@@ -14,8 +14,8 @@ from p2pkit.core.description import (
     Attack,
     Call,
     Fault,
-    Latencies,
     Script,
+    SetLatencies,
     Stage,
     Status,
 )
@@ -88,7 +88,7 @@ class ScriptRunner:
 
     def _wait_for(self, request: Any) -> None:
         if isinstance(request, (int, float)):
-            self._timer = self._later(request, lambda: None)
+            self._timer = self._resume_later(request, lambda: None)
             return
         many = request if isinstance(request, list) else [request]
         futures = [self._begin(one) for one in many]
@@ -111,15 +111,15 @@ class ScriptRunner:
             while waiting and waiting[-1].done():
                 del waiting[-1:]
             if not waiting:
-                self._later(0, results, step)
+                self._resume_later(0, results, step)
 
-        self._timer = self._later(CALL_TIMEOUT_S, results)
+        self._timer = self._resume_later(CALL_TIMEOUT_S, results)
         for one in futures:
             one.add_done_callback(on_done)
         if not futures:
             on_done()
 
-    def _later(
+    def _resume_later(
         self, delay_s: float, result: Callable[[], Any], step: int | None = None
     ) -> Any:
         carrier, due = self._run.carrier, self._step if step is None else step
@@ -152,7 +152,7 @@ class ScriptRunner:
                         run.begin_join(seat, self._stage.rng)
                 case Status(label, text):
                     run.frame_builder.set_status(label, text)
-                case Latencies(between):
+                case SetLatencies(between):
                     places = {one.address: one.index for one in run.records}
                     run.link = _PairwiseLatencyLink(places=places, between=between)
                     run.apply_fault_plan()

@@ -20,7 +20,7 @@ MAX_TEXT = 60
 
 def read_tables(node: Any) -> list[tuple[PanelTable, int]]:
     """Return a protocol object's tables, each with the number of rows left out."""
-    return [_truncated(table) for table in tables_of(node)]
+    return [_truncate_table(table) for table in tables_of(node)]
 
 
 def nat_tables(
@@ -42,10 +42,10 @@ def nat_tables(
     )
     title = f"NAT table ({nat.home.kind}, {nat.home.outside})"
     columns = ("inside", "outside port", "open for", "expires in (s)")
-    return [_truncated(PanelTable(title, columns, rows))]
+    return [_truncate_table(PanelTable(title, columns, rows))]
 
 
-def _truncated(table: PanelTable) -> tuple[PanelTable, int]:
+def _truncate_table(table: PanelTable) -> tuple[PanelTable, int]:
     rows = iter(table.rows)
     shown = [tuple(row) for row in islice(rows, MAX_ROWS)]
     return table._replace(rows=shown), sum(1 for _ in rows)
@@ -58,13 +58,13 @@ def with_names(
     rows = []
     for row in table.rows:
         nodes: list[str] = []
-        cells = [_text(cell, names, nodes) for cell in row]
+        cells = [_cell_text(cell, names, nodes) for cell in row]
         rows.append({"cells": cells, "nodes": list(dict.fromkeys(nodes))})
     columns = list(table.columns)
     return {"title": table.title, "columns": columns, "rows": rows, "more": more}
 
 
-def _text(cell: Any, names: Mapping[Any, str], nodes: list[str]) -> str:
+def _cell_text(cell: Any, names: Mapping[Any, str], nodes: list[str]) -> str:
     """Return the text of a cell, and add the nodes that it refers to to `nodes`."""
     match cell:
         case Contact(address=key) | Peer(key=key):
@@ -73,7 +73,7 @@ def _text(cell: Any, names: Mapping[Any, str], nodes: list[str]) -> str:
                 return names[key]
             return short(key) if isinstance(key, int) else format_address(key)
         case list() | tuple():
-            return ", ".join(_text(one, names, nodes) for one in cell)
+            return ", ".join(_cell_text(one, names, nodes) for one in cell)
         case None:
             return ""
         case bool():

@@ -10,9 +10,9 @@ from threading import Lock, get_ident
 from typing import Any, Self
 
 from p2pkit.cluster.carrier import HostConfig, OnUpdate
-from p2pkit.cluster.live.telemetry import FlightSampler
+from p2pkit.cluster.live.telemetry import ArrivalSampler
 from p2pkit.cluster.population import Population
-from p2pkit.cluster.processes.programs import Spawned
+from p2pkit.cluster.processes.programs import SpawnedProgram
 from p2pkit.core import (
     Address,
     ClusterError,
@@ -91,7 +91,7 @@ class VirtualCarrier:
         scheduler = self._simulation.scheduler
         return scheduler.now_s, scheduler.digest
 
-    def _note_change(self) -> None:
+    def _mark_changed(self) -> None:
         self.changes += 1
         if not self.is_recorded and not self._simulation.is_running:
             self.unrecorded_s = min(self.unrecorded_s, self.now())
@@ -113,14 +113,14 @@ class VirtualCarrier:
             task.config,
             plan,
             MAX_CONCURRENT_NODES,
-            FlightSampler,
+            ArrivalSampler,
             copied,
         )
 
     def begin(self, host: int, command: str, *args: Any) -> Future[Any]:
         with self.lock:
             if command in MUTATING_COMMANDS:
-                self._note_change()
+                self._mark_changed()
             operation = self._population.do(command, *args)
             if command in ("watch", "flush"):
                 self._publish(rest=True)
@@ -157,7 +157,7 @@ class VirtualCarrier:
 
     def spawn(
         self, argv: Sequence[str], env: Mapping[str, str] | None, cwd: str
-    ) -> Spawned:
+    ) -> SpawnedProgram:
         """Raise `ClusterError`: external programs cannot run in virtual time."""
         raise ClusterError(_NO_NETWORK)
 
@@ -170,7 +170,7 @@ class VirtualCarrier:
         with self.lock, self.lock:  # nested, so no other thread can interleave
             self._restart_ticker()
             driver = self._simulation
-            count = Countdown(messages, driver.tap)
+            count = DeliveryCounter(messages, driver.tap)
             next_tap, driver.tap = driver.tap, count
             try:
                 driver.run(count.ended, limit_s)
@@ -206,7 +206,7 @@ class VirtualCarrier:
 
     def call_at(self, at_s: float, call: Callable[[], None]) -> NodeTimer:
         with self.lock:
-            self._note_change()
+            self._mark_changed()
             scheduler = self._simulation.scheduler
             return scheduler.call_at(max(at_s, scheduler.now_s), call)
 
@@ -358,7 +358,7 @@ class FairRLock:
                 self._hand_off()
 
 
-class Countdown:
+class DeliveryCounter:
     """A tap that finishes an operation after a number of messages has arrived.
 
     `messages`: the number to wait for. `behind`: the tap to forward all calls to.

@@ -91,7 +91,7 @@ class BindContext(Context, Interface):
         ...
 
 
-class DatedContext(StreamContext, Interface):
+class WallClockContext(StreamContext, Interface):
     """The context of a protocol that needs wall-clock timestamps in its messages."""
 
     @property

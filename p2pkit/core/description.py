@@ -32,7 +32,7 @@ Script = Generator[Any, Any, Any]
 POLL_S = 0.25
 """Seconds between two checks of a condition that a script waits for."""
 
-WORDS = (
+SAMPLE_WORDS = (
     "amber", "birch", "cedar", "delta", "ember", "fjord", "grove", "heron", "iris",
     "jade", "kelp", "lotus", "maple", "nova", "otter", "pearl",
 )  # fmt: skip
@@ -55,7 +55,7 @@ class Fault(NamedTuple):
     kind: str
 
 
-class Latencies(NamedTuple):
+class SetLatencies(NamedTuple):
     """A request to set the latency of every link; a script yields it."""
 
     between: Callable[[int, int], float]  # one-way seconds, by two node indexes
@@ -164,7 +164,7 @@ class Stage:
 
     def word(self) -> str:
         """Return a sample value that no other round uses, such as ``otter-3``."""
-        return f"{self.rng.choice(WORDS)}-{self.number}"
+        return f"{self.rng.choice(SAMPLE_WORDS)}-{self.number}"
 
     def name_of(self, peer: int | Address) -> str:
         """Return the name of the node with this id or address, or ``an outsider``."""

@@ -487,21 +487,23 @@ def canonical(value: Any) -> bytes:
     A struct becomes an array of its class name and fields. An integer beyond 64 bits,
     which msgpack lacks, becomes an extension that holds its big-endian bytes.
     """
-    return _encode(_plain(value))
+    return _encode(_to_plain_data(value))
 
 
-def _plain(value: Any) -> Any:
+def _to_plain_data(value: Any) -> Any:
     if isinstance(value, msgspec.Struct):
         fields = (getattr(value, name) for name in value.__struct_fields__)
-        return [type(value).__name__, *(_plain(field) for field in fields)]
+        return [type(value).__name__, *(_to_plain_data(field) for field in fields)]
     if isinstance(value, (list, tuple)):
-        return [_plain(item) for item in value]
+        return [_to_plain_data(item) for item in value]
     if isinstance(value, dict):
         if not all(isinstance(key, str) for key in value):  # msgspec sorts only text
-            return ["dict", *sorted(map(_plain, value.items()), key=_encode)]
-        return {_plain(key): _plain(item) for key, item in value.items()}
+            return ["dict", *sorted(map(_to_plain_data, value.items()), key=_encode)]
+        return {
+            _to_plain_data(key): _to_plain_data(item) for key, item in value.items()
+        }
     if isinstance(value, (set, frozenset)):
-        return sorted(_plain(item) for item in value)
+        return sorted(_to_plain_data(item) for item in value)
     if isinstance(value, int) and not isinstance(value, bool):
         return _encode_int(int(value))
     return value

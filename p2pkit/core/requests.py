@@ -18,7 +18,7 @@ from p2pkit.core.addresses import Address
 from p2pkit.core.context import Context, Timer
 
 
-class Pending(Struct):
+class PendingRequest(Struct):
     """A request awaiting its reply."""
 
     to: Address
@@ -48,7 +48,7 @@ class Requests:
     ) -> None:
         self.ctx, self.limit = ctx, limit
         self.resend_s, self.timeout_s = resend_s, timeout_s
-        self._pending: dict[bytes, Pending] = {}
+        self._pending: dict[bytes, PendingRequest] = {}
         # All requests share one retransmission interval, so a FIFO queue stays sorted
         # by time and needs only one timer, for its head.
         self._due: deque[tuple[float, bytes]] = deque()
@@ -93,7 +93,7 @@ class Requests:
         while tid in self._pending:
             tid = ctx.rng.getrandbits(32).to_bytes(4, "big")
         message = make(tid)
-        self._pending[tid] = Pending(
+        self._pending[tid] = PendingRequest(
             to, message, now + self.timeout_s, on_reply, on_failure, on_slow, sends
         )
         first_s = self.resend_s if self.resend_s < self.timeout_s else self.timeout_s
@@ -102,7 +102,7 @@ class Requests:
             self._timer = ctx.after(first_s, self._on_due)
         ctx.send(to, message)
 
-    def settle(self, sender: Address, tid: bytes) -> Pending | None:
+    def settle(self, sender: Address, tid: bytes) -> PendingRequest | None:
         """Remove the pending request that `tid` from `sender` answers, if any."""
         pending = self._pending.get(tid)
         if pending is None or pending.to != sender:
@@ -129,7 +129,7 @@ class Requests:
         if due and self._timer is None:
             self._timer = self.ctx.after(due[0][0] - now, self._on_due)
 
-    def _resend_or_fail(self, tid: bytes, pending: Pending, now: float) -> None:
+    def _resend_or_fail(self, tid: bytes, pending: PendingRequest, now: float) -> None:
         if now + 1e-3 >= pending.deadline_s:
             del self._pending[tid]
             pending.on_failure()

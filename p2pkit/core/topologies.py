@@ -84,7 +84,9 @@ def erdos_renyi(n: int, odds: float, seed: int | str) -> Links:
         message = f"odds must be a probability from 0 to 1, not {odds}"
         raise ValueError(message)
     rng = random.Random(f"{seed}/erdos-renyi")
-    return sorted(_pair(number) for number in _sample_pairs(_check_size(n), odds, rng))
+    return sorted(
+        _pair_at_index(number) for number in _sample_pairs(_check_size(n), odds, rng)
+    )
 
 
 def regular(n: int, degree: int, seed: int | str) -> Links:
@@ -107,7 +109,7 @@ def regular(n: int, degree: int, seed: int | str) -> Links:
     links = _ring_lattice(n, degree)
     present = set(links)
     for _ in range(10 * len(links) if len(links) > 1 else 0):
-        _swap(links, present, rng)
+        _swap_links(links, present, rng)
     return sorted(links)
 
 
@@ -275,7 +277,7 @@ def _sample_pairs(n: int, odds: float, rng: random.Random) -> Iterator[int]:
         yield at
 
 
-def _pair(number: int) -> tuple[int, int]:
+def _pair_at_index(number: int) -> tuple[int, int]:
     """Return the pair with this index in the order (0, 1), (0, 2), (1, 2), (0, 3)."""
     b = (1 + isqrt(8 * number + 1)) // 2
     return number - b * (b - 1) // 2, b
@@ -298,7 +300,9 @@ def _ring_lattice(n: int, degree: int) -> Links:
     return _normalize(pairs)
 
 
-def _swap(links: Links, present: set[tuple[int, int]], rng: random.Random) -> None:
+def _swap_links(
+    links: Links, present: set[tuple[int, int]], rng: random.Random
+) -> None:
     """Turn links a-b and c-d into a-d and c-b, unless that repeats a link."""
     i, j = rng.sample(range(len(links)), 2)
     (a, b), (c, d) = links[i], links[j]

@@ -126,7 +126,7 @@ class Plan:
                 return verdict
         link = self._link or _DIRECT
         if self._impairments:
-            link = _impaired(link, self._impairments, packet)
+            link = _impair_link(link, self._impairments, packet)
         return link.judge(packet, rng)
 
     def _refresh(self) -> None:
@@ -170,7 +170,7 @@ class OneWayCut:
     """An asymmetric partition: drops packets from `sources` to `targets` only."""
 
     def __init__(self, sources: Addresses, targets: Addresses) -> None:
-        self._sources, self._targets = _set_of(sources), _set_of(targets)
+        self._sources, self._targets = _address_set(sources), _address_set(targets)
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
         """Drop packets in the blocked direction."""
@@ -208,7 +208,7 @@ class Loss:
     ) -> None:
         require_odds("loss", odds)
         self.odds = odds
-        self._sources, self._targets = _set_of(sources), _set_of(targets)
+        self._sources, self._targets = _address_set(sources), _address_set(targets)
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
         """Drop a packet with the rule's probability."""
@@ -258,7 +258,7 @@ class Only:
         self, rule: Rule, sources: Addresses = None, targets: Addresses = None
     ) -> None:
         self.rule = rule
-        self._sources, self._targets = _set_of(sources), _set_of(targets)
+        self._sources, self._targets = _address_set(sources), _address_set(targets)
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
         """Apply the other rule to matching packets."""
@@ -296,7 +296,7 @@ class Impairment:
         """Defer to the next rule: an impairment is applied at the link."""
 
 
-def _impaired(link: Link, impairments: list[Impairment], packet: Packet) -> Link:
+def _impair_link(link: Link, impairments: list[Impairment], packet: Packet) -> Link:
     delay_s = 0.0
     for one in impairments:
         ends = (None, packet.source, packet.to)
@@ -311,7 +311,7 @@ def _impaired(link: Link, impairments: list[Impairment], packet: Packet) -> Link
     return link
 
 
-def _set_of(addresses: Addresses) -> frozenset[Address] | None:
+def _address_set(addresses: Addresses) -> frozenset[Address] | None:
     return None if addresses is None else frozenset(addresses)
 
 

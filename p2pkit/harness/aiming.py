@@ -130,7 +130,7 @@ class Aim(msgspec.Struct, frozen=True):
         return f"{self.do}{victim}{'' if after is None else f' after {after}'}"
 
 
-class _Active:
+class _ActiveFault:
     """A fault that is in effect."""
 
     def __init__(self, place: int, began_s: float, end: EndFault) -> None:
@@ -159,7 +159,10 @@ class Injector:
         self.steps, self.hits = list[Step](), [0] * len(aims)
         self._began_s = run.carrier.now()
         self._armed: dict[Signal, list[int]] = {}
-        self._pending, self._active = ([set[Any]() for _ in aims], dict[int, _Active]())
+        self._pending, self._active = (
+            [set[Any]() for _ in aims],
+            dict[int, _ActiveFault](),
+        )
         for number, aim in enumerate(aims):
             if is_integer(aim.node):
                 Step(0.0, "kill", (aim.node,)).require(run)
@@ -194,7 +197,7 @@ class Injector:
         now_s = self.run.carrier.now() - self._began_s
         if now_s >= aim.until_s or rng.random() >= aim.probability:
             return
-        victim = self._victim(aim, node, peer)
+        victim = self._choose_victim(aim, node, peer)
         if victim is None:
             if aim.after is None:
                 self._schedule(
@@ -221,7 +224,9 @@ class Injector:
     def _draw_seconds(self, seconds: Seconds) -> float:
         return self.rng.choice(seconds) if isinstance(seconds, tuple) else seconds
 
-    def _victim(self, aim: Aim, node: int | None, peer: int | None) -> int | None:
+    def _choose_victim(
+        self, aim: Aim, node: int | None, peer: int | None
+    ) -> int | None:
         if is_integer(aim.node):
             return self.run.record_of(aim.node).index
         if aim.node is None and node is not None:
@@ -278,12 +283,12 @@ class Injector:
         self.steps.append(step)
         if (end := fault.begin(self.run, *step.args)) is None:
             return
-        hit = _Active(len(self.steps) - 1, self.run.carrier.now(), end)
+        hit = _ActiveFault(len(self.steps) - 1, self.run.carrier.now(), end)
         self._active[number] = hit
         left_s = aim.until_s - step.at_s - INSTANT_S * self.rng.random()
         self._end_after(number, hit, min(self._draw_seconds(aim.lasts_s), left_s))
 
-    def _end_after(self, number: int, hit: _Active, lasts_s: float) -> None:
+    def _end_after(self, number: int, hit: _ActiveFault, lasts_s: float) -> None:
         def end() -> None:
             del self._active[number]
             hit.end()

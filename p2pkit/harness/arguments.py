@@ -82,7 +82,7 @@ def properties(name: str, given: Any) -> tuple[Claim, ...]:
     return found
 
 
-def planned_steps(plan: Any, ends_s: float, but: type) -> tuple[Step, ...]:
+def validate_steps(plan: Any, ends_s: float, but: type) -> tuple[Step, ...]:
     """Validate the type and time of each step; the cluster checks the rest.
 
     Items of the class `but` are left out.

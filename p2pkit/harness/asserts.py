@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 from p2pkit.core import Address, Record
 from p2pkit.core.events import LIBRARY_DIRS
-from p2pkit.harness.states import clipped, text_of
+from p2pkit.harness.states import stable_text, truncate
 
 MAX_VALUES = 12
 """Maximum number of values that are shown for one statement."""
@@ -47,8 +47,8 @@ def failure_of(error: BaseException, names: Mapping[Address, str]) -> Failure | 
         return None
     frame, line = own[-1]
     file = frame.f_code.co_filename
-    source, tree = _statement(tuple(linecache.getlines(file)), line)
-    found = dict(_values(tree, frame))
+    source, tree = _statement_at(tuple(linecache.getlines(file)), line)
+    found = dict(_variable_values(tree, frame))
     # locals, such as a loop variable, identify the case
     if isinstance(tree, ast.Assert):
         found |= {
@@ -67,11 +67,11 @@ def _text(value: Any, names: Mapping[Address, str]) -> str:
     # Its timestamp uses a different clock than the report
     if isinstance(value, Record):
         return f"{value.node} emitted {_text(value.event, names)}"
-    return clipped(text_of(value, names), MAX_VALUE_CHARS)
+    return truncate(stable_text(value, names), MAX_VALUE_CHARS)
 
 
 @lru_cache(maxsize=16)  # shrinking hits the same failure repeatedly
-def _statement(lines: tuple[str, ...], line: int) -> tuple[str, ast.AST | None]:
+def _statement_at(lines: tuple[str, ...], line: int) -> tuple[str, ast.AST | None]:
     """Return the simple statement at a line, or the condition of a compound one."""
     found: ast.AST | None = None
     source = "".join(lines[line - 1 : line])
@@ -87,7 +87,9 @@ def _statement(lines: tuple[str, ...], line: int) -> tuple[str, ast.AST | None]:
     return dedent(source).rstrip(), found
 
 
-def _values(node: ast.AST | None, frame: FrameType) -> Iterator[tuple[str, Any]]:
+def _variable_values(
+    node: ast.AST | None, frame: FrameType
+) -> Iterator[tuple[str, Any]]:
     """Yield a statement's variables, and its attribute and index lookups."""
     if node is None:
         return
@@ -106,4 +108,4 @@ def _values(node: ast.AST | None, frame: FrameType) -> Iterator[tuple[str, Any]]
     if isinstance(node, ast.Name) and node.id in frame.f_locals:
         yield node.id, frame.f_locals[node.id]
     for child in ast.iter_child_nodes(node):
-        yield from _values(child, frame)
+        yield from _variable_values(child, frame)

@@ -16,7 +16,7 @@ from p2pkit.cluster.run import Run
 from p2pkit.core import LabError, P2PError, Rng, brief
 from p2pkit.harness.aiming import INSTANT_S
 from p2pkit.harness.signals import Signals
-from p2pkit.harness.survey import Mix
+from p2pkit.harness.survey import FaultMix
 from p2pkit.observe.calls import Call
 from p2pkit.observe.values import copied
 
@@ -28,7 +28,7 @@ MAX_BURSTS = 40
 """Maximum bursts of calls per run, since a call may trigger the signal again."""
 
 
-class Pace(NamedTuple):
+class ClientPacing(NamedTuple):
     """The call rate, timeout and stop condition of a run's clients."""
 
     rate_hz: Callable[[float], float]  # of all clients together, at that time
@@ -38,7 +38,7 @@ class Pace(NamedTuple):
 
 def plan_bursts(
     run: Run,
-    mix: Mix,
+    mix: FaultMix,
     rng: Rng,
     verbs: Sequence[str],
     draw: Callable[[Rng, str], tuple[Any, ...]],
@@ -74,7 +74,7 @@ class ClosedLoopClient:
     """
 
     def __init__(
-        self, pace: Pace, cluster: Cluster, node: int, client: Client, rng: Rng
+        self, pace: ClientPacing, cluster: Cluster, node: int, client: Client, rng: Rng
     ) -> None:
         script: Any = client(rng)
         if not isinstance(script, Generator):

@@ -224,7 +224,7 @@ def _rule(
     return add
 
 
-_must, _should = partial(_rule, KRPC), partial(_rule, KRPC, is_must=False)
+_must_rule, _should_rule = partial(_rule, KRPC), partial(_rule, KRPC, is_must=False)
 
 
 def _require(holds: object, otherwise: str) -> None:
@@ -241,25 +241,25 @@ def _split_field(values: Fields, key: bytes, size: int) -> list[bytes]:
     return [raw[at : at + size] for at in range(0, len(raw), size)]
 
 
-@_must("BEP 5, ping", "a ping returns the same 20-byte node id each time")
+@_must_rule("BEP 5, ping", "a ping returns the same 20-byte node id each time")
 def _ping(peer: KrpcPeer) -> None:
     ids = [peer.reply(b"ping").get(b"id") for _ in range(2)]
     _require(type(ids[0]) is bytes and len(ids[0]) == 20, f"the id is {ids[0]!r}")
     _require(ids[0] == ids[1], "the id changes")
 
 
-@_must("BEP 5, KRPC Protocol", "a response echoes a transaction id of any length")
+@_must_rule("BEP 5, KRPC Protocol", "a response echoes a transaction id of any length")
 def _echoes_tid(peer: KrpcPeer) -> None:
     for tid in (b"a", b"aa", b"\0\xff\0\xff", b"12345678"):
         peer.ask(b"ping", tid=tid)
 
 
-@_must("BEP 5, find_node", "find_node returns 26-byte contacts")
+@_must_rule("BEP 5, find_node", "find_node returns 26-byte contacts")
 def _find_node(peer: KrpcPeer) -> None:
     _split_field(peer.reply(b"find_node", target=_hash_id("node")), b"nodes", 26)
 
 
-@_must(
+@_must_rule(
     "BEP 5, get_peers", "get_peers returns a token, and contacts if no peer is known"
 )
 def _get_peers(peer: KrpcPeer) -> None:
@@ -268,20 +268,22 @@ def _get_peers(peer: KrpcPeer) -> None:
     _split_field(values, b"nodes", 26)
 
 
-@_must(
+@_must_rule(
     "BEP 5, announce_peer", "an announcement with a valid token is stored with its port"
 )
 def _announce(peer: KrpcPeer) -> None:
     _require((found := _stored_port(peer, "port", port=7777)) == 7777, f"port {found}")
 
 
-@_must("BEP 5, announce_peer", "with implied_port, the source port is stored")
+@_must_rule("BEP 5, announce_peer", "with implied_port, the source port is stored")
 def _implied_port(peer: KrpcPeer) -> None:
     found = _stored_port(peer, "implied", port=7777, implied_port=1)
     _require(found == peer.port, f"port {found}, not {peer.port}")
 
 
-@_must("BEP 5, announce_peer", "an announcement with an invalid token is not stored")
+@_must_rule(
+    "BEP 5, announce_peer", "an announcement with an invalid token is not stored"
+)
 def _ignores_bad_token(peer: KrpcPeer) -> None:
     torrent = _hash_id("thief")
     peer.ask(b"announce_peer", info_hash=torrent, port=7777, token=b"guess")
@@ -289,7 +291,7 @@ def _ignores_bad_token(peer: KrpcPeer) -> None:
     _require(not values, f"get_peers returns {values!r}")
 
 
-@_should(
+@_should_rule(
     "BEP 5, Routing Table", "a peer that never responds is not returned as a contact"
 )
 def _omits_silent_peer(peer: KrpcPeer) -> None:
@@ -297,7 +299,7 @@ def _omits_silent_peer(peer: KrpcPeer) -> None:
     _require(all(one[:20] != OUR_ID for one in known), "it was returned")
 
 
-@_must("BEP 5, KRPC Protocol", "the node survives malformed datagrams")
+@_must_rule("BEP 5, KRPC Protocol", "the node survives malformed datagrams")
 def _survives_garbage(peer: KrpcPeer) -> None:
     ping = bencode({b"t": b"on", b"y": b"q", b"q": b"ping", b"a": {b"id": OUR_ID}})
     for data in (b"", b"GET / HTTP/1.1", b"d1:t2:aa1:y1:q", b"l" * 900, b"i7e"):
@@ -305,35 +307,35 @@ def _survives_garbage(peer: KrpcPeer) -> None:
     peer.send(ping, b"on")
 
 
-@_should("BEP 5, Errors", "an invalid token gets error 203")
-def _bad_token(peer: KrpcPeer) -> None:
+@_should_rule("BEP 5, Errors", "an invalid token gets error 203")
+def _rejects_bad_token(peer: KrpcPeer) -> None:
     given = {"info_hash": _hash_id("thief"), "port": 7777, "token": b"guess"}
     peer.refusal(b"announce_peer", 203, **given)
 
 
-@_should("BEP 5, Errors", "a missing argument gets error 203")
-def _missing_target(peer: KrpcPeer) -> None:
+@_should_rule("BEP 5, Errors", "a missing argument gets error 203")
+def _rejects_no_target(peer: KrpcPeer) -> None:
     peer.refusal(b"find_node", 203)
 
 
-@_should("BEP 5, Errors", "an unknown method gets error 204")
-def _unknown_method(peer: KrpcPeer) -> None:
+@_should_rule("BEP 5, Errors", "an unknown method gets error 204")
+def _rejects_unknown_method(peer: KrpcPeer) -> None:
     peer.refusal(b"vote", 204, target=_hash_id("vote"))
 
 
-@_should("BEP 32", "want=n6 returns 38-byte IPv6 contacts")
+@_should_rule("BEP 32", "want=n6 returns 38-byte IPv6 contacts")
 def _honors_want(peer: KrpcPeer) -> None:
     want = peer.reply(b"find_node", target=_hash_id("node"), want=[b"n6"])
     _split_field(want, b"nodes6", 38)
 
 
-@_should("BEP 42", "a response contains the requester's address")
+@_should_rule("BEP 42", "a response contains the requester's address")
 def _reports_ip(peer: KrpcPeer) -> None:
     reported = peer.ask(b"ping").get(b"ip")
     _require(type(reported) is bytes and len(reported) in (6, 18), "no valid ip field")
 
 
-@_should("BEP 44, immutable items", "a stored value is returned under its hash")
+@_should_rule("BEP 44, immutable items", "a stored value is returned under its hash")
 def _stores_item(peer: KrpcPeer) -> None:
     key = sha1(bencode(b"conform")).digest()
     token = peer.reply(b"get", target=key).get(b"token")
@@ -342,13 +344,13 @@ def _stores_item(peer: KrpcPeer) -> None:
     _require(found == b"conform", f"get returns {found!r}")
 
 
-@_should("BEP 44, messages", "a value of more than 1000 bytes gets error 205")
+@_should_rule("BEP 44, messages", "a value of more than 1000 bytes gets error 205")
 def _rejects_big_item(peer: KrpcPeer) -> None:
     token = peer.reply(b"get", target=_hash_id("big")).get(b"token")
     peer.refusal(b"put", 205, v=b"x" * 1001, token=token or b"")
 
 
-@_should("BEP 51", "sample_infohashes returns a sample")
+@_should_rule("BEP 51", "sample_infohashes returns a sample")
 def _samples_infohashes(peer: KrpcPeer) -> None:
     sampled = peer.reply(b"sample_infohashes", target=_hash_id("sample"))
     _split_field(sampled, b"samples", 20)
@@ -408,7 +410,7 @@ def _encode(kind: int, **body: Any) -> bytes:
 
 # Bodies are searched, not decoded: old msgpack marks bytes as text. The first byte of a
 # value determines how many more hold its length, or the value itself.
-_SIZES = {
+_MSGPACK_SIZES = {
     0xC4: 1, 0xC5: 2, 0xC6: 4, 0xCC: 1, 0xCD: 2, 0xCE: 4, 0xCF: 8, 0xD9: 1, 0xDA: 2,
     0xDB: 4,
 }  # fmt: skip
@@ -421,7 +423,7 @@ def _parse_probes(data: bytes) -> Iterator[tuple[int, int]]:
         yield from _parse_probes(data[5:])
     elif kind == COMPRESSED:
         start = data.index(b"\xa3Buf") + 4
-        codes = data[start + 1 + _SIZES.get(data[start], 0) :]
+        codes = data[start + 1 + _MSGPACK_SIZES.get(data[start], 0) :]
         yield from _parse_probes(lzw_decompress(codes, 65_536))
     elif kind == COMPOUND:
         at = 2 + 2 * data[1]
@@ -431,12 +433,12 @@ def _parse_probes(data: bytes) -> Iterator[tuple[int, int]]:
             at += length
     elif kind in (PING, ACK, NACK):
         start = data.index(b"\xa5SeqNo") + 6
-        size = _SIZES.get(data[start], 0)
+        size = _MSGPACK_SIZES.get(data[start], 0)
         yield kind, int.from_bytes(data[start + bool(size) :][: size or 1], "big")
 
 
 @_rule(SWIM, "memberlist, ping", "an ack carries the ping's sequence number")
-def _acknowledges(peer: SwimPeer) -> None:
+def _acks_ping(peer: SwimPeer) -> None:
     peer.acknowledged(number=1)
 
 
@@ -603,7 +605,9 @@ class Neighbor:
         return self.last(Kind.PONG, self.say(Kind.PING, data, ttl=1))[3]
 
 
-def _forwarded(one: Neighbor, other: Neighbor, guid: bytes) -> list[GnutellaMessage]:
+def _forwarded_messages(
+    one: Neighbor, other: Neighbor, guid: bytes
+) -> list[GnutellaMessage]:
     """Return the messages with this id that reach `other` before a final query."""
     received = _await_query(other, one.ask("conform last"))
     return [message for its, message in received if its == guid]
@@ -617,10 +621,10 @@ def _await_query(other: Neighbor, guid: bytes) -> list[tuple[bytes, GnutellaMess
         raise NotObserved(reason) from None
 
 
-_servent = partial(_rule, GNUTELLA)
+_servent_rule = partial(_rule, GNUTELLA)
 
 
-@_servent("Gnutella 0.6, 2.1", "a 0.6 handshake gets a status line")
+@_servent_rule("Gnutella 0.6, 2.1", "a 0.6 handshake gets a status line")
 def _answers_handshake(peer: ServentPeer) -> None:
     with peer.stream() as stream:
         data_in = _handshake(stream, b"GNUTELLA CONNECT/0.6\r\n" + HEADERS)
@@ -628,46 +632,53 @@ def _answers_handshake(peer: ServentPeer) -> None:
     _require(is_status, f"the response is {data_in[:60]!r}")
 
 
-@_servent("Gnutella 0.6, 2.2.4", "a pong carries the ping's id and the node's port")
+@_servent_rule(
+    "Gnutella 0.6, 2.2.4", "a pong carries the ping's id and the node's port"
+)
 def _answers_ping(peer: ServentPeer) -> None:
     with peer.neighbors(1) as (one,):
         port = int.from_bytes(one.ping()[:2], "little")
     _require(port == peer.line.address[1], f"it carries port {port}")
 
 
-@_servent("Gnutella 0.6, 2.2.7.1", "a query is forwarded with TTL - 1 and hops + 1")
-def _floods(peer: ServentPeer) -> None:
+@_servent_rule(
+    "Gnutella 0.6, 2.2.7.1", "a query is forwarded with TTL - 1 and hops + 1"
+)
+def _floods_query(peer: ServentPeer) -> None:
     with peer.neighbors(2) as (one, other):
         _, ttl, hops, _ = other.last(Kind.QUERY, one.ask("conform"))
     _require((ttl, hops) == (2, 2), f"TTL 3 and hops 1 become {ttl} and {hops}")
 
 
-@_servent("Gnutella 0.6, 2.2.7.1", "a query whose TTL has expired is dropped")
+@_servent_rule("Gnutella 0.6, 2.2.7.1", "a query whose TTL has expired is dropped")
 def _drops_expired(peer: ServentPeer) -> None:
     with peer.neighbors(2) as (one, other):
         _require(
-            not _forwarded(one, other, one.ask("conform", ttl=1)), "it was forwarded"
+            not _forwarded_messages(one, other, one.ask("conform", ttl=1)),
+            "it was forwarded",
         )
 
 
-@_servent("Gnutella 0.6, 2.2.7.1", "a duplicate query is dropped")
+@_servent_rule("Gnutella 0.6, 2.2.7.1", "a duplicate query is dropped")
 def _drops_duplicate(peer: ServentPeer) -> None:
     with peer.neighbors(2) as (one, other):
         guid = one.ask("conform")
         one.ask("conform", guid)
-        times = len(_forwarded(one, other, guid))
+        times = len(_forwarded_messages(one, other, guid))
     _require(times == 1, f"it was forwarded {times} times")
 
 
-@_servent("Gnutella 0.6, 2.2.7.1", "a hit is routed back to the requester only")
+@_servent_rule("Gnutella 0.6, 2.2.7.1", "a hit is routed back to the requester only")
 def _routes_hit(peer: ServentPeer) -> None:
     with peer.neighbors(3) as (asks, has, other):
         guid = _query_hit(asks, has)
-        to_others = [one for one in _forwarded(asks, other, guid) if one[0] == Kind.HIT]
+        to_others = [
+            one for one in _forwarded_messages(asks, other, guid) if one[0] == Kind.HIT
+        ]
     _require(not to_others, "another neighbor received it too")
 
 
-@_servent("Gnutella 0.6, 2.2.8", "a push is routed to the source of the hit")
+@_servent_rule("Gnutella 0.6, 2.2.8", "a push is routed to the source of the hit")
 def _routes_push(peer: ServentPeer) -> None:
     with peer.neighbors(2) as (asks, has):
         _query_hit(asks, has)
@@ -687,35 +698,35 @@ def _query_hit(asks: Neighbor, has: Neighbor) -> bytes:
     return guid
 
 
-@_servent("Gnutella 0.6, 2.2.1", "the node survives an unknown message type")
+@_servent_rule("Gnutella 0.6, 2.2.1", "the node survives an unknown message type")
 def _survives_unknown_type(peer: ServentPeer) -> None:
     with peer.neighbors(1) as (one,):
         one.say(Kind.UNKNOWN, b"conform")
         one.ping()
 
 
-_may = partial(_servent, is_must=False)
+_may_rule = partial(_servent_rule, is_must=False)
 
 
-@_may("Gnutella 0.6, 2.2.1", "a query is limited to 7 hops")
+@_may_rule("Gnutella 0.6, 2.2.1", "a query is limited to 7 hops")
 def _limits_hops(peer: ServentPeer) -> None:
     with peer.neighbors(2) as (one, other):
-        data_in = _forwarded(one, other, one.ask("conform", ttl=9))
+        data_in = _forwarded_messages(one, other, one.ask("conform", ttl=9))
     _require(
         all(ttl + hops <= 7 for _, ttl, hops, _ in data_in), f"forwarded: {data_in}"
     )
 
 
-@_may("Gnutella 0.6, 2.2.7.1", "a hit without a matching query is dropped")
+@_may_rule("Gnutella 0.6, 2.2.7.1", "a hit without a matching query is dropped")
 def _drops_orphan_hit(peer: ServentPeer) -> None:
     with peer.neighbors(2) as (one, other):
         _require(
-            not _forwarded(one, other, one.say(Kind.HIT, b"\0" * 27)),
+            not _forwarded_messages(one, other, one.say(Kind.HIT, b"\0" * 27)),
             "it was forwarded",
         )
 
 
-@_may("Gnutella 0.6, 2.2.9", "Bye closes the connection")
+@_may_rule("Gnutella 0.6, 2.2.9", "Bye closes the connection")
 def _closes_on_bye(peer: ServentPeer) -> None:
     with peer.neighbors(1) as (one,):
         one.say(Kind.BYE, b"\xc8\0conform\0", ttl=1)
@@ -723,13 +734,13 @@ def _closes_on_bye(peer: ServentPeer) -> None:
             pass
 
 
-@_may("Gnutella 0.6, 2.3", "a ping with an extension is answered")
+@_may_rule("Gnutella 0.6, 2.3", "a ping with an extension is answered")
 def _accepts_extension(peer: ServentPeer) -> None:
     with peer.neighbors(1) as (one,):
         one.ping(GGEP)
 
 
-@_may("Gnutella 0.4", "a 0.4 handshake is accepted")
+@_may_rule("Gnutella 0.4", "a 0.4 handshake is accepted")
 def _accepts_v04(peer: ServentPeer) -> None:
     with peer.stream() as stream:
         data_in = _handshake(stream, b"GNUTELLA CONNECT/0.4\n\n")

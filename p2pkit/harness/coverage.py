@@ -12,13 +12,13 @@ from p2pkit.core import Event, Protocol
 from p2pkit.harness.aiming import Aim
 from p2pkit.harness.signals import simulation_of
 
-Reached = frozenset[tuple[str, str]]
+CoverageSet = frozenset[tuple[str, str]]
 """Pairs of a group, such as ``events``, and a name."""
 
 GROUPS = "events", "messages", "faults", "aims"
 
 
-def reached(cluster: Cluster, steps: Iterable[Step], hit: Iterable[Aim]) -> Reached:
+def reached(cluster: Cluster, steps: Iterable[Step], hit: Iterable[Aim]) -> CoverageSet:
     """Return what happened in one run; `hit` are the aims that injected a fault."""
     run = cluster.run
     names = (
@@ -33,7 +33,7 @@ def reached(cluster: Cluster, steps: Iterable[Step], hit: Iterable[Aim]) -> Reac
 
 
 def count(
-    protocol: type[Any], aims: Iterable[Aim], runs: Sequence[Reached]
+    protocol: type[Any], aims: Iterable[Aim], runs: Sequence[CoverageSet]
 ) -> dict[str, dict[str, int]]:
     """Count the runs that reached each item, including items with a count of zero."""
     counts = Counter[tuple[str, str]]()

@@ -23,7 +23,7 @@ from p2pkit.cluster.processes.pickling import pack, unpack
 from p2pkit.core import Codec, LabError, Protocol
 from p2pkit.core.events import canonical
 from p2pkit.harness.overview import Overview
-from p2pkit.harness.page import page_of, section
+from p2pkit.harness.page import render_page, section
 from p2pkit.harness.parallel import map_parallel
 from p2pkit.harness.timeline import Timeline
 from p2pkit.harness.trial import Case, Played, Trial
@@ -68,7 +68,7 @@ def save(trial: Trial, played: Played, path: Path, command: str) -> None:
         more.append(section(title, _executed_source(trial, played.case)))
     more.append(section("To replay this run", command + replay_advice(trial.protocol)))
     more.append(f"{BEGIN}{escape(played.case.text())}{END}")
-    html = page_of(Timeline(played, trial.protocol.codec), more)
+    html = render_page(Timeline(played, trial.protocol.codec), more)
     Path(path).write_text(html, encoding="utf-8")
 
 
@@ -84,7 +84,7 @@ def write(
     `codec` decodes its messages, and `sections` are further titles and texts.
     """
     more = [section(*one) for one in (*sections, ("To run this test again", command))]
-    Path(path).write_text(page_of(Timeline(played, codec), more), encoding="utf-8")
+    Path(path).write_text(render_page(Timeline(played, codec), more), encoding="utf-8")
 
 
 def _is_complete(overlay: Snapshot) -> bool:
@@ -113,7 +113,7 @@ def overlay_at_violation(trial: Trial, played: Played) -> Snapshot | None:
     return seen[0] if seen else None
 
 
-def command_of(file: Path, name: str, page: Path) -> str:
+def replay_command(file: Path, name: str, page: Path) -> str:
     """Return the command that replays a report with the trial `name` of `file`."""
     return shlex.join(
         ["p2pkit", "test", str(file), "--only", name, "--again", str(page)]

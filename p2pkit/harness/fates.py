@@ -20,7 +20,7 @@ from p2pkit.core.hashing import stable_hash
 from p2pkit.faults import Chance, Link, Packet
 from p2pkit.faults import Verdict as Fate
 
-FateOverride = tuple[Address, Address, int, tuple[float, ...], bool]
+DeliveryOverride = tuple[Address, Address, int, tuple[float, ...], bool]
 """A message with an explicit fate: source, destination, number on that link (from 1),
 each copy's delay in seconds, and whether a bit is flipped."""
 
@@ -56,7 +56,7 @@ class LinkLog:
         self.at_s, self.index = 0.0, 0  # last send time, and index at that time
 
 
-class FateLog:
+class DeliveryLog:
     """The source and record of every message's fate (delay, loss) in a run.
 
     A fate depends only on the message's sender, receiver and send time, so removing a
@@ -70,7 +70,7 @@ class FateLog:
         self,
         seed: str,
         usual_s: float | None = None,
-        overrides: Iterable[FateOverride] = (),
+        overrides: Iterable[DeliveryOverride] = (),
     ) -> None:
         self.seed, self.rng = crc32(seed.encode()), FastRandom()
         self.default = None if usual_s is None else Fate((usual_s,))
@@ -93,9 +93,9 @@ class FateLog:
 
 
 class LoggedLink(Link, frozen=True, kw_only=True):
-    """A link whose message fates are decided by a `FateLog`."""
+    """A link whose message fates are decided by a `DeliveryLog`."""
 
-    book: FateLog
+    book: DeliveryLog
 
     @property
     def fixed_delay_s(self) -> float | None:

@@ -21,8 +21,8 @@ from p2pkit.observe.verdict import Verdict
 Claim = Callable[[Any], Verdict | float | None]
 """A property: takes the `Cluster`; returns a `Verdict`, bool or number, or asserts."""
 
-NO_STORM = "no message storm or timer loop"
-RESPONSIVE = "the system answers its clients"
+NO_STORM_CLAIM = "no message storm or timer loop"
+RESPONSIVE_CLAIM = "the system answers its clients"
 
 MIN_ATTEMPTS = 10
 """Minimum calls of one method, all unsuccessful, that count as unresponsive."""
@@ -96,12 +96,12 @@ def no_crash(cluster: Cluster, error: Exception | None = None) -> Verdict:
     return Verdict(claim, 1, 1)
 
 
-def attempts_of(history: Iterable[Call]) -> Attempts:
+def count_attempts(history: Iterable[Call]) -> Attempts:
     """Count calls by method and outcome."""
     return Counter([(one.verb, one.outcome) for one in history])
 
 
-def never_succeeds(attempts: Attempts, min_calls: int = 1) -> str:
+def describe_no_success(attempts: Attempts, min_calls: int = 1) -> str:
     """Describe the calls that show an unresponsive system; return "" if none do.
 
     Those are `MIN_ATTEMPTS` calls of one method without a success, or `min_calls` calls
@@ -124,8 +124,10 @@ def unanswered(history: Sequence[Call], steps: Sequence[Step]) -> list[Verdict]:
     if {x.verb for x in history} == {x.verb for x in history if x.outcome == "ok"}:
         return []
     has_faults = any(one.do != "call" for one in steps)  # they may hit a few calls
-    detail = never_succeeds(attempts_of(history), MIN_ATTEMPTS if has_faults else 1)
-    return [Verdict(RESPONSIVE, 0, 0, detail)] if detail else []
+    detail = describe_no_success(
+        count_attempts(history), MIN_ATTEMPTS if has_faults else 1
+    )
+    return [Verdict(RESPONSIVE_CLAIM, 0, 0, detail)] if detail else []
 
 
 class Invariants:

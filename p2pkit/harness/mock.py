@@ -16,7 +16,7 @@ from p2pkit.harness.playback import MAX_MESSAGES, Playback, mark_of
 from p2pkit.harness.run import COLLECTORS, shown
 from p2pkit.observe.frames import Mark, NodeFrame
 
-ME: Address = ("127.1.0.0", 7000)
+OWN_ADDRESS: Address = ("127.1.0.0", 7000)
 
 
 class Said(NamedTuple):
@@ -34,7 +34,7 @@ class MockContext:
     """
 
     def __init__(self, seed: int, codec: Any, node_id: int) -> None:
-        self.me = Contact(node_id, ME)
+        self.me = Contact(node_id, OWN_ADDRESS)
         self.rng = seeded(seed, "n0")
         self.codec = codec
         self.said: list[Said] = []
@@ -126,7 +126,7 @@ class OneNode:
         """
         who = self.neighbors[sender] if isinstance(sender, int) else sender
         self._tell(f"{self.name_of(who)} -> node: {shown(message)}")
-        self._messages.append((self.ctx.now_s, who, ME, message))
+        self._messages.append((self.ctx.now_s, who, OWN_ADDRESS, message))
         try:
             self.node.receive(who, self.codec.decode(self.codec.encode(message)))
         except RemoteProtocolError as error:
@@ -147,7 +147,7 @@ class OneNode:
         """Return and clear the messages that the node has sent."""
         sent, self.ctx.said = self.ctx.said, []
         for one in sent:
-            self._messages.append((one.at_s, ME, one.to, one.message))
+            self._messages.append((one.at_s, OWN_ADDRESS, one.to, one.message))
             self._tell(
                 f"node -> {self.name_of(one.to)}: {shown(one.message)}", one.at_s
             )
@@ -157,7 +157,7 @@ class OneNode:
         """Return the display name of an address."""
         if address in self.neighbors:
             return f"neighbor {self.neighbors.index(address)}"
-        return "itself" if address == ME else f"stranger {address[0]}"
+        return "itself" if address == OWN_ADDRESS else f"stranger {address[0]}"
 
     def last_events(self, most: int = 10) -> tuple[str, ...]:
         """Return the most recent events, as text."""
@@ -171,9 +171,9 @@ class OneNode:
         """
         self.take()
         messages = self._messages[-MAX_MESSAGES:]
-        names = {one: self.name_of(one) for one in (ME, *self.neighbors)}
+        names = {one: self.name_of(one) for one in (OWN_ADDRESS, *self.neighbors)}
         names |= {x: self.name_of(x) for one in messages for x in one[1:3]}
-        names[ME] = "your node"
+        names[OWN_ADDRESS] = "your node"
         marks: list[Mark] = []
         for at_s, source, target, message in messages:
             shown_s = max(at_s, (marks[-1].at_s if marks else 0.0) + 0.001)
@@ -183,7 +183,7 @@ class OneNode:
             NodeFrame(name, number, address, "alive")
             for number, (address, name) in enumerate(names.items())
         ]
-        links = [(names[ME], one.name) for one in nodes[1:]]
+        links = [(names[OWN_ADDRESS], one.name) for one in nodes[1:]]
         return Playback(nodes, marks, links)
 
     def _tell(self, text: str, at_s: float | None = None) -> None:

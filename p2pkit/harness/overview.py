@@ -9,13 +9,13 @@ from itertools import accumulate, pairwise
 from math import inf
 
 from p2pkit.core import Finished, Joined
-from p2pkit.harness.states import clipped, text_of
+from p2pkit.harness.states import stable_text, truncate
 from p2pkit.harness.timeline import MAX_MARKS, Timeline
 from p2pkit.view.lamport import (
     CHAR_WIDTH,
     FAULT_COLOR,
     MAX_LANES,
-    RIGHT,
+    RIGHT_MARGIN,
     WIDTH,
     Arrow,
     Box,
@@ -76,7 +76,9 @@ class Overview(Chart):
         here_s = shown_s[at - 1] + (shown_s[at] - shown_s[at - 1]) * min(
             max(share, 0), 1
         )
-        return self._left + here_s / (shown_s[-1] or 1.0) * (WIDTH - self._left - RIGHT)
+        return self._left + here_s / (shown_s[-1] or 1.0) * (
+            WIDTH - self._left - RIGHT_MARGIN
+        )
 
     def _y(self, name: str) -> float:
         return self._top + self._lane * (self.lanes.index(name) + 0.5)
@@ -88,14 +90,21 @@ class Overview(Chart):
     def shapes(self) -> tuple[list[Shape], int]:
         """Return all shapes of the diagram, and its height."""
         rest, height = super().shapes()
-        below = [*self._faults(), *self._roles(), *self._highlights()]
-        return [*below, *rest, *self._events(), *self._violation(self._bottom)], height
+        below = [*self._faults(), *self._draw_roles(), *self._draw_highlights()]
+        return [
+            *below,
+            *rest,
+            *self._draw_events(),
+            *self._draw_violation(self._bottom),
+        ], height
 
-    def _axis(self) -> list[Shape]:
+    def _draw_axis(self) -> list[Shape]:
         floor, shapes, free = self._bottom, list[Shape](), 0.0
         for name in self.lanes:
             y = self._y(name)
-            shapes.append(Stroke(((self._left, y), (WIDTH - RIGHT, y)), "#d3d8df"))
+            shapes.append(
+                Stroke(((self._left, y), (WIDTH - RIGHT_MARGIN, y)), "#d3d8df")
+            )
             shapes.append(Text(self._left - 6, y + 4, name, anchor="end"))
         for at_s, next_s in pairwise(self._times_s):
             x, dashes = self.x(at_s), "2 2" if next_s - at_s > self._idle_s else ""
@@ -124,7 +133,7 @@ class Overview(Chart):
                 yield Box(x, y, max(far - x, 3.0), high, FAULT_COLOR, 0.55, str(step))
                 yield Text(x + 3, y + 10, f"{number}. {step.do}", 10, color="#6b4c12")
 
-    def _roles(self) -> Iterator[Shape]:
+    def _draw_roles(self) -> Iterator[Shape]:
         """Color each lane by the most role-like attribute: one with few word values."""
         states = self.timeline.played.states
         values = defaultdict[str, Counter[str]](Counter)
@@ -156,7 +165,7 @@ class Overview(Chart):
             yield Text(x + 22, 14, label := f"{name}: {role}")
             x += 40 + CHAR_WIDTH * len(label)
 
-    def _highlights(self) -> Iterator[Shape]:
+    def _draw_highlights(self) -> Iterator[Shape]:
         marked = [one for one in self.arrows if self._marks[one]]
         for arrow in marked[-MAX_MARKS:]:
             sent_s, heard_s = self._end_times(arrow)
@@ -168,7 +177,7 @@ class Overview(Chart):
             anchor = "end" if x > WIDTH / 2 else "start"
             yield Text(x, y - 6, label, 11, anchor, ORANGE)
 
-    def _events(self) -> Iterator[Shape]:
+    def _draw_events(self) -> Iterator[Shape]:
         """Mark every event, and label as many as fit, the rare ones first."""
         timeline, played = self.timeline, self.timeline.played
         records = [
@@ -187,7 +196,7 @@ class Overview(Chart):
             yield Polygon(((x - 4, y), (x, y - 5), (x + 4, y), (x, y + 5)), color)
             if not getattr(record.event, "is_labeled", True):
                 continue
-            label = clipped(text_of(record.event, played.names), 40)
+            label = truncate(stable_text(record.event, played.names), 40)
             wide = 5.4 * len(label)
             left = min(max(x - wide / 2, self._left), WIDTH - wide)
             for below in (17, -9, 28) if self._lane > 30 else (12,):
@@ -197,7 +206,7 @@ class Overview(Chart):
                     yield Text(left, y + below, label, 10, color=color)
                     break
 
-    def _violation(self, bottom: float) -> Iterator[Shape]:
+    def _draw_violation(self, bottom: float) -> Iterator[Shape]:
         if self.timeline.broke_s < inf:
             x = self.x(self.timeline.broke_s)
             yield Stroke(((x, 18), (x, bottom)), RED, 1.5, "5 3")
@@ -211,7 +220,7 @@ class Overview(Chart):
             if not (timeline.in_window(call.began_s) or is_blamed):
                 continue
             x, far = self.x(call.began_s), self.x(min(call.ended_s, self._times_s[-1]))
-            label = clipped(call.said(), 60)
+            label = truncate(call.said(), 60)
             wide = CHAR_WIDTH * len(label) + 6
             left = x + 4 if x + wide < WIDTH else x - wide + 2
             row = next(

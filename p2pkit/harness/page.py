@@ -8,7 +8,7 @@ from itertools import groupby
 from math import inf
 
 from p2pkit.harness.overview import Overview
-from p2pkit.harness.states import clipped
+from p2pkit.harness.states import truncate
 from p2pkit.harness.timeline import Timeline, TimelineLine, Turn, format_value
 from p2pkit.view.lamport import WIDTH, SpaceTime, to_svg, write_page
 
@@ -54,10 +54,12 @@ td, th { border: 1px solid #ddd; padding: 3px 6px; text-align: left;
 def section(title: str, text: str, *, is_open: bool = True) -> str:
     """Return a heading and a text as HTML; a long text may be folded."""
     body = f"<pre>{escape(text)}</pre>"
-    return f"<h2>{escape(title)}</h2>\n{body if is_open else _folded('Show', body)}"
+    return (
+        f"<h2>{escape(title)}</h2>\n{body if is_open else _collapsible('Show', body)}"
+    )
 
 
-def page_of(timeline: Timeline, more: Iterable[str]) -> str:
+def render_page(timeline: Timeline, more: Iterable[str]) -> str:
     """Return the HTML page of a run, with the fragments in `more` appended."""
     played, overview = timeline.played, Overview(timeline)
     shapes, height = overview.shapes()
@@ -75,25 +77,25 @@ def page_of(timeline: Timeline, more: Iterable[str]) -> str:
         *(f"<pre>{escape(str(one))}</pre>" for one in played.failures),
         f"<p>Operations: {played.operations}.</p>",
         section("Steps", steps, is_open=steps.count("\n") <= MAX_STEPS),
-        *_anomalies(timeline),
+        *_anomalies_html(timeline),
         "<h2>Operation history and messages</h2>",
         overview.calls(),
     ]
-    below = [*_timeline(timeline), *_states(timeline), *more, ""]
+    below = [*_timeline_html(timeline), *_states_html(timeline), *more, ""]
     return write_page(svg, texts, title, "\n".join([*above, ""]), "\n".join(below))
 
 
-def _folded(summary: str, html: str) -> str:
+def _collapsible(summary: str, html: str) -> str:
     return f"<details><summary>{escape(summary)}</summary>{html}</details>"
 
 
-def _anomalies(timeline: Timeline) -> Iterator[str]:
+def _anomalies_html(timeline: Timeline) -> Iterator[str]:
     lines = []
     for flight, _, text, mark in timeline.hops:
         if mark and (mark == "lost" or timeline.in_window(flight.heard_s)):
             end = f"arrives at {flight.heard_s or 0:.3f} s"
             lines.append(
-                f"{mark}: {clipped(text)} from {flight.source} to {flight.target}, "
+                f"{mark}: {truncate(text)} from {flight.source} to {flight.target}, "
                 f"sent at {flight.at_s:.3f} s, {flight.lost or end}"
             )
     if lines:
@@ -101,7 +103,7 @@ def _anomalies(timeline: Timeline) -> Iterator[str]:
         yield section(title, "\n".join(lines), is_open=len(lines) <= MAX_STEPS / 4)
 
 
-def _timeline(timeline: Timeline) -> Iterator[str]:
+def _timeline_html(timeline: Timeline) -> Iterator[str]:
     nodes = timeline.nodes if len(timeline.nodes) <= MAX_COLUMNS else []
     yield "<h2>Timeline</h2>"
     if timeline.first_s:
@@ -117,13 +119,13 @@ def _timeline(timeline: Timeline) -> Iterator[str]:
     for is_routine, group in groupby(turns, lambda one: folds and one.is_routine):
         rows = [_row(one, nodes) for one in group]
         if is_routine:
-            parts.append(_folded(f"{len(rows):,} routine", "".join(rows)))
+            parts.append(_collapsible(f"{len(rows):,} routine", "".join(rows)))
         else:
             shown += range(len(parts), len(parts) + len(rows))
             parts += rows
     if len(shown) > MAX_OPEN:
         first = shown[-MAX_OPEN]
-        parts[:first] = [_folded("Earlier entries", "".join(parts[:first]))]
+        parts[:first] = [_collapsible("Earlier entries", "".join(parts[:first]))]
     yield from parts
     if timeline.broke_s < inf:
         yield _row(
@@ -143,7 +145,7 @@ def _row(turn: Turn, nodes: list[str]) -> str:
     return f'<div class="row"><div>{turn.at_s:.3f}</div>{cell}</div>'
 
 
-def _states(timeline: Timeline) -> Iterator[str]:
+def _states_html(timeline: Timeline) -> Iterator[str]:
     states = timeline.states_at_end()
     names = list({name: None for state in states for name in state.values})
     if not names:
@@ -155,11 +157,11 @@ def _states(timeline: Timeline) -> Iterator[str]:
     rows = [
         f"<tr><th>{escape(name)}</th>"
         + "".join(
-            f"<td>{escape(clipped(format_value(state.values.get(name)), 1000))}</td>"
+            f"<td>{escape(truncate(format_value(state.values.get(name)), 1000))}</td>"
             for state in states
         )
         + "</tr>"
         for name in names
     ]
     table = f"<table><tr>{heads}</tr>{''.join(rows)}</table>"
-    yield table if len(states) <= MAX_COLUMNS else _folded("Show", table)
+    yield table if len(states) <= MAX_COLUMNS else _collapsible("Show", table)

@@ -27,7 +27,7 @@ def extend(
         called = next((key for key, one in known if one is error.trial), None)
         again = f"pytest {shlex.quote(item.nodeid)}"  # a trial within a test
         if called is not None:
-            again = evidence.command_of(item.path, called, page)
+            again = evidence.replay_command(item.path, called, page)
         evidence.save(error.trial, error.played, page, again)
         item.user_properties.append(("evidence", str(page)))
         report.sections.append(("evidence", f"Open {page}\n{again}"))

@@ -11,7 +11,7 @@ from p2pkit.cluster.run import Run
 from p2pkit.core import Address, Crashed, Node, Record
 from p2pkit.harness.asserts import Failure, failure_of
 from p2pkit.harness.signals import Observer
-from p2pkit.harness.states import state_of, text_of
+from p2pkit.harness.states import stable_text, state_of
 
 MAX_CHARACTERS = 6_000_000
 """Maximum characters of state compared in one run, which takes a few seconds."""
@@ -95,8 +95,10 @@ class Recording(Observer):
     def _value(self, value: Any) -> Value:
         names = self._names
         if isinstance(value, Mapping):
-            return {text_of(a, names): text_of(b, names) for a, b in value.items()}
-        text = text_of(value, names)
+            return {
+                stable_text(a, names): stable_text(b, names) for a, b in value.items()
+            }
+        text = stable_text(value, names)
         if isinstance(value, (list, deque)) and text.startswith("["):  # not an address
-            return [text_of(one, names) for one in value]
+            return [stable_text(one, names) for one in value]
         return text

@@ -13,12 +13,12 @@ import msgspec
 from p2pkit.cluster.nemesis import Step
 from p2pkit.core import Address, Counters, Finished, LabError, Tally, format_address
 from p2pkit.harness.asserts import Failure
-from p2pkit.harness.fates import FateLog, FateOverride
-from p2pkit.harness.judging import NO_STORM
+from p2pkit.harness.fates import DeliveryLog, DeliveryOverride
+from p2pkit.harness.judging import NO_STORM_CLAIM
 from p2pkit.harness.recording import State
 from p2pkit.observe import Snapshot, Trace
 from p2pkit.observe.calls import Call, Operations
-from p2pkit.observe.frames import Flight
+from p2pkit.observe.frames import MessageTransit
 from p2pkit.observe.verdict import Outcome, Verdict
 
 MAX_CALLS = 60
@@ -52,7 +52,7 @@ class Case(msgspec.Struct, frozen=True):
     steps: tuple[Step, ...]
     luck: int = 0
     usual_s: float | None = None
-    odd: tuple[FateOverride, ...] = ()
+    odd: tuple[DeliveryOverride, ...] = ()
     ends_s: float | None = None
 
     def text(self) -> str:
@@ -115,10 +115,10 @@ class Played(NamedTuple):
     history: tuple[Call, ...]
     trace: Trace
     verdicts: tuple[Verdict, ...]
-    book: FateLog
+    book: DeliveryLog
     names: dict[Address, str]
     counters: Counters
-    flights: tuple[Flight, ...] = ()
+    flights: tuple[MessageTransit, ...] = ()
     overlay: Snapshot | None = None
     began_s: float = 0.0
     reached: frozenset[tuple[str, str]] = frozenset()
@@ -148,7 +148,7 @@ class Played(NamedTuple):
     @property
     def is_storm(self) -> bool:
         """Whether the run was stopped because it exceeded its event limit."""
-        return any(one.claim == NO_STORM for one in self.verdicts)
+        return any(one.claim == NO_STORM_CLAIM for one in self.verdicts)
 
     @property
     def operations(self) -> Operations:
@@ -186,7 +186,7 @@ class Played(NamedTuple):
             lines += ["", usual, *map(self._format_delays, case.odd)]
         return "\n".join(lines)
 
-    def _format_delays(self, odd: FateOverride) -> str:
+    def _format_delays(self, odd: DeliveryOverride) -> str:
         source, to, number, arrive_s, corrupt = odd
         ways = [self.names.get(one) or format_address(one) for one in (source, to)]
         at_s, place = self.book.sent.get((source, to, number), (inf, 0))

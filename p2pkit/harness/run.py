@@ -32,7 +32,7 @@ from p2pkit.harness.scenario import Act, Cut, NodeAt, Scenario
 from p2pkit.harness.subject import Examined, StudentError
 from p2pkit.harness.verdict import Finding
 from p2pkit.net import Network
-from p2pkit.observe.frames import Flight, NodeFrame, Note, State, pair
+from p2pkit.observe.frames import MessageTransit, NodeFrame, Note, State, pair
 from p2pkit.observe.values import copied
 from p2pkit.sim import Simulation
 from p2pkit.sim.simulation import BATCH_EVENTS
@@ -251,14 +251,16 @@ def _format_counts(counts: Mapping[str, int]) -> str:
 STEP_S = 0.25
 """Interval between evaluations of `until`, in seconds of run time."""
 
-Until = Callable[[Run], bool]
+StopCondition = Callable[[Run], bool]
 
 
 class _RunAborted(Exception):  # internal: aborts a run and never reaches the caller
     """The journal is full, or virtual time has stopped advancing."""
 
 
-def play(protocol: type[Any], scenario: Scenario, until: Until | None = None) -> Run:
+def play(
+    protocol: type[Any], scenario: Scenario, until: StopCondition | None = None
+) -> Run:
     """Run a scenario in virtual time.
 
     Parameters
@@ -290,7 +292,7 @@ def play(protocol: type[Any], scenario: Scenario, until: Until | None = None) ->
 
 
 def play_whole(
-    protocol: type[Any], scenario: Scenario, until: Until | None = None
+    protocol: type[Any], scenario: Scenario, until: StopCondition | None = None
 ) -> Run:
     """Run a scenario in virtual time, and require that it completes.
 
@@ -304,7 +306,7 @@ def play_whole(
     return run
 
 
-def _advance(sim: Simulation, run: Run, until: Until | None) -> None:
+def _advance(sim: Simulation, run: Run, until: StopCondition | None) -> None:
     ends_s = run.scenario.lasts_s
     while (left_s := ends_s - sim.now()) > 0:
         if until is not None and until(run):
@@ -337,7 +339,7 @@ HOST = "127.0.0.1"
 
 
 def play_on_sockets(
-    protocol: type[Any], scenario: Scenario, until: Until | None = None
+    protocol: type[Any], scenario: Scenario, until: StopCondition | None = None
 ) -> Run:
     """Run a scenario like `play`, but on real sockets and in real time.
 
@@ -345,10 +347,14 @@ def play_on_sockets(
     """
     # A notebook already runs an event loop, so run ours in a separate thread.
     with ThreadPoolExecutor(1, "sockets") as thread:
-        return thread.submit(asyncio.run, _play(protocol, scenario, until)).result()
+        return thread.submit(
+            asyncio.run, _run_scenario(protocol, scenario, until)
+        ).result()
 
 
-async def _play(protocol: type[Any], scenario: Scenario, until: Until | None) -> Run:
+async def _run_scenario(
+    protocol: type[Any], scenario: Scenario, until: StopCondition | None
+) -> Run:
     network = Network(seed=scenario.seed, faults=Plan(link=scenario.link))
     run = Run(scenario, Journal({}, network.now, scenario.most_messages))
     network.on_record, network.tap = run.records.append, run.journal
@@ -363,7 +369,7 @@ async def _play(protocol: type[Any], scenario: Scenario, until: Until | None) ->
 
 
 async def _wait_until(
-    network: Network, run: Run, until: Until | None, at_s: float
+    network: Network, run: Run, until: StopCondition | None, at_s: float
 ) -> None:
     """Wait until run time `at_s`, or until the run ends if that is earlier."""
     if at_s > network.now():
@@ -410,7 +416,7 @@ class Stage:
             entries.append((cut.from_s, partial(self._partition, cut, handles)))
             entries.append((cut.until_s, partial(self._heal, handles)))
         entries += [
-            (act.at_s, partial(self._act, place))
+            (act.at_s, partial(self._perform_act, place))
             for place, act in enumerate(scenario.acts)
         ]
         entries += [
@@ -461,7 +467,7 @@ class Stage:
         known = [self._address(one) for one in self.scenario.known_by(number)]
         node.guard(node.protocol.bootstrap, known)
 
-    def _act(self, place: int) -> None:
+    def _perform_act(self, place: int) -> None:
         args = tuple(
             self._address(one.number) if isinstance(one, NodeAt) else one
             for one in self.scenario.acts[place].args
@@ -588,7 +594,7 @@ class Journal:
             first.setdefault(entry.node, entry)
         return first
 
-    def flights(self) -> list[Flight]:
+    def flights(self) -> list[MessageTransit]:
         """Pair each send with its receipt, for a space-time diagram."""
         back = {name: address for address, name in self.names.items()}
         sightings = [
@@ -661,10 +667,10 @@ def same_again(
     for subnet in REPEAT_SUBNETS:
         run = play_whole(protocol, scenario.but(subnet=subnet))
         if (differ := first_difference(first.journal, run.journal)) is not None:
-            return _finding(False, f"they differ first in: {differ}")
+            return _determinism_finding(False, f"they differ first in: {differ}")
     if first.journal.messages_sent < scenario.nodes // 2:
-        return _finding(False, "there was nothing to compare")
-    return _finding(
+        return _determinism_finding(False, "there was nothing to compare")
+    return _determinism_finding(
         True, f"{1 + len(REPEAT_SUBNETS)} runs were equal, message by message"
     )
 
@@ -686,7 +692,7 @@ def _key(entry: Entry) -> tuple[Any, ...]:
     return entry.at_s, entry.node, entry.peer, entry.way, type(entry.message)
 
 
-def _finding(holds: bool, measured: str) -> Finding:
+def _determinism_finding(holds: bool, measured: str) -> Finding:
     claim = "the same seed gives the same run, wherever the nodes are"
     expected = f"{1 + len(REPEAT_SUBNETS)} equal runs"
     return Finding(

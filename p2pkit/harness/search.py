@@ -23,7 +23,7 @@ from p2pkit.faults.link import MAX_LATENCY_S
 from p2pkit.harness.aiming import Aim
 from p2pkit.harness.arguments import is_integer, require
 from p2pkit.harness.signals import Signal
-from p2pkit.harness.survey import Mix, Survey
+from p2pkit.harness.survey import FaultMix, ProtocolProfile
 
 MAX_HITS = 100
 """Maximum times that one `Aim` fires in a run; a fault may retrigger itself."""
@@ -100,10 +100,10 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         is_right = most is None or (is_integer(most) and most >= 1)
         require(is_right, "at_once must be an integer above 0", most)
 
-    def mix(self, seed: int, survey: Survey, nodes: int) -> Mix:
+    def mix(self, seed: int, survey: ProtocolProfile, nodes: int) -> FaultMix:
         """Draw the faults of one seed."""
         rng, aims = seeded(seed, "nemesis"), list[Aim]()
-        survey = _slowed_down(survey, seeded(seed, "nemesis", "time"))
+        survey = _apply_slowdown(survey, seeded(seed, "nemesis", "time"))
         mix = survey.mix
         if self.slow and rng.random() < SLOW_SHARE:
             # Messages that take almost as long as timeouts make nodes act concurrently.
@@ -141,7 +141,7 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
     def _draw_aim(
         self,
         rng: Rng,
-        survey: Survey,
+        survey: ProtocolProfile,
         nodes: int,
         weights: dict[str, int],
         signals: Mapping[Signal, float],
@@ -188,7 +188,7 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         return [aim]
 
 
-def _slowed_down(survey: Survey, rng: Rng) -> Survey:
+def _apply_slowdown(survey: ProtocolProfile, rng: Rng) -> ProtocolProfile:
     """Slow some runs down, so that their faults outlast the longest timer."""
     factor = survey.timer_s / (2 * survey.recovery_s)
     # Long runs are costly
@@ -196,7 +196,7 @@ def _slowed_down(survey: Survey, rng: Rng) -> Survey:
         return survey
     lasts_s, settles_s, rate_hz, *_ = survey.mix
     rate_hz /= factor if survey.sets_rate else 1
-    mix = Mix(round(lasts_s * factor, 1), round(settles_s * factor, 1), rate_hz)
+    mix = FaultMix(round(lasts_s * factor, 1), round(settles_s * factor, 1), rate_hz)
     return survey._replace(mix=mix, recovery_s=survey.recovery_s * factor)
 
 

@@ -21,7 +21,7 @@ from p2pkit.cluster.nemesis import Step
 from p2pkit.harness.aiming import Aim
 from p2pkit.harness.results import Case, Played
 from p2pkit.harness.search import Nemesis
-from p2pkit.harness.survey import Mix
+from p2pkit.harness.survey import FaultMix
 
 if TYPE_CHECKING:
     from p2pkit.harness.trial import Trial
@@ -63,7 +63,7 @@ class Shrinker:
         """Run every pass, and return the smallest case."""
         if isinstance(self.trial.chaos, Nemesis) and not self.played.is_storm:
             first, self._play = self.played, self.trial._replay
-            if self._same_failure(self.trial.play(case := self._minimize_aimed())):
+            if self._is_same_failure(self.trial.play(case := self._minimize_aimed())):
                 return case
             # The shrunk case merely settles slowly: restart, letting each run settle.
             self.played, self._play = first, self.trial.play
@@ -113,7 +113,7 @@ class Shrinker:
 
         _shrink(self.played.case.steps, enough)
 
-    def _simpler_mixes(self, mix: Mix) -> Iterator[Played]:
+    def _simpler_mixes(self, mix: FaultMix) -> Iterator[Played]:
         """Yield failing runs of ever simpler fault mixes, retargeting the faults."""
         slow = [x.amount for x in mix.aims if x.do == "latency" and x.amount]
         delays_s = [
@@ -126,31 +126,33 @@ class Shrinker:
             yield played
         else:
             usual_s = None
-        changes: list[Callable[[Mix], Mix]] = [_shorter, _shorter]
-        changes += [partial(_without, aim) for aim in reversed(mix.aims)]
+        changes: list[Callable[[FaultMix], FaultMix]] = [_shorten_mix, _shorten_mix]
+        changes += [partial(_without_aim, aim) for aim in reversed(mix.aims)]
         changes += [_without_bursts] if mix.burst else []
-        changes += [_shorter, _fewer_calls] * 3
+        changes += [_shorten_mix, _fewer_calls] * 3
         for change in changes:
             if played := self._reproduce(change(mix), usual_s, TRIES):
                 mix = change(mix)
                 yield played
 
-    def _reproduce(self, mix: Mix, usual_s: float | None, tries: int) -> Played | None:
+    def _reproduce(
+        self, mix: FaultMix, usual_s: float | None, tries: int
+    ) -> Played | None:
         """Search for a run of a mix that fails in the same way."""
         hurried = mix._replace(settles_s=mix.settles_s / 4)  # most runs pass
         for luck in self._seeds_in_budget(tries):
             played = self.trial.improvise(self.played.case.seed, hurried, luck, usual_s)
-            if self._same_failure(played):
+            if self._is_same_failure(played):
                 ends_s = mix.lasts_s + mix.settles_s
                 played = self._play(msgspec.structs.replace(played.case, ends_s=ends_s))
-                if self._same_failure(played):
+                if self._is_same_failure(played):
                     return played
         return None
 
     def _seeds_in_budget(self, tries: int) -> Iterator[int]:
         return takewhile(lambda _: self._budget > 0, range(tries))
 
-    def _same_failure(self, played: Played) -> bool:
+    def _is_same_failure(self, played: Played) -> bool:
         """Return whether a run fails in the same way, and charge it to the budget."""
         self._budget -= (100 + played.book.count()) * (4 if self.trial.always else 1)
         return bool(self.failure_keys & self._failure_keys(played))
@@ -160,7 +162,7 @@ class Shrinker:
         for luck in dict.fromkeys(lucks) if self._budget > 0 else ():
             case = msgspec.structs.replace(self.played.case, luck=luck, **changes)
             again = self._play(case)
-            if self._same_failure(again):
+            if self._is_same_failure(again):
                 self.played = again
                 return True
         return False
@@ -236,24 +238,24 @@ class Shrinker:
             self._fewer_steps([case.luck])
 
 
-def _shorter(mix: Mix) -> Mix:
+def _shorten_mix(mix: FaultMix) -> FaultMix:
     lasts_s = round(0.6 * mix.lasts_s, 3)
     aims = (msgspec.structs.replace(one, until_s=lasts_s) for one in mix.aims)
     return mix._replace(lasts_s=lasts_s, aims=tuple(aims))
 
 
-def _without(aim: Aim, mix: Mix) -> Mix:
+def _without_aim(aim: Aim, mix: FaultMix) -> FaultMix:
     others = (
         x for x in mix.aims if x != msgspec.structs.replace(aim, until_s=x.until_s)
     )
     return mix._replace(aims=tuple(others))
 
 
-def _without_bursts(mix: Mix) -> Mix:
+def _without_bursts(mix: FaultMix) -> FaultMix:
     return mix._replace(burst=None)
 
 
-def _fewer_calls(mix: Mix) -> Mix:
+def _fewer_calls(mix: FaultMix) -> FaultMix:
     return mix._replace(rate_hz=mix.rate_hz / 2)
 
 

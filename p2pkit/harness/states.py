@@ -74,13 +74,15 @@ def _attributes(value: Any) -> Iterable[tuple[str, Any]]:
     return getattr(value, "__dict__", {}).items()
 
 
-def text_of(value: Any, names: Mapping[Address, str], depth: int = MAX_DEPTH) -> str:
+def stable_text(
+    value: Any, names: Mapping[Address, str], depth: int = MAX_DEPTH
+) -> str:
     """Return a value as text that is the same in every process.
 
     Examples
     --------
     >>> peer = "127.0.0.1", 9000
-    >>> text_of({"votes": {peer}, "t": 0.1 + 0.2}, {peer: "n00"})
+    >>> stable_text({"votes": {peer}, "t": 0.1 + 0.2}, {peer: "n00"})
     "{'votes': {n00}, 't': 0.3}"
     """
     if isinstance(value, Enum):
@@ -98,16 +100,16 @@ def text_of(value: Any, names: Mapping[Address, str], depth: int = MAX_DEPTH) ->
         return "..."
 
     def inner(part: Any) -> str:
-        return text_of(part, names, depth - 1)
+        return stable_text(part, names, depth - 1)
 
     if isinstance(value, Mapping):
         pairs = (f"{inner(key)}: {inner(part)}" for key, part in value.items())
-        return _joined("{}", pairs, len(value))
+        return _join_items("{}", pairs, len(value))
     if isinstance(value, Set):
-        return _joined("{}", sorted(map(inner, value)), len(value))
+        return _join_items("{}", sorted(map(inner, value)), len(value))
     if isinstance(value, (tuple, list, deque)):
         brackets = "()" if isinstance(value, tuple) else "[]"
-        return _joined(brackets, map(inner, value), len(value))
+        return _join_items(brackets, map(inner, value), len(value))
     kind = type(value).__name__
     is_struct = isinstance(value, msgspec.Struct) and not isinstance(value, NodeTimer)
     if is_struct or is_dataclass(value):
@@ -116,12 +118,12 @@ def text_of(value: Any, names: Mapping[Address, str], depth: int = MAX_DEPTH) ->
     return f"<{kind}>"
 
 
-def _joined(brackets: str, items: Iterable[str], count: int) -> str:
+def _join_items(brackets: str, items: Iterable[str], count: int) -> str:
     more = f", ... {count:,} items" if count > MAX_ITEMS else ""
     return f"{brackets[0]}{', '.join(islice(items, MAX_ITEMS))}{more}{brackets[1]}"
 
 
-def clipped(text: str, most: int = 160) -> str:
+def truncate(text: str, most: int = 160) -> str:
     """Truncate a text to at most `most` characters."""
     return text if len(text) <= most else f"{text[: most - 1]}…"
 
@@ -139,16 +141,16 @@ def message_text(kind: str, message: Any, names: Mapping[Address, str]) -> str:
 
     def content(value: Any) -> str:
         if not isinstance(value, bytes):
-            return text_of(value, names)
+            return stable_text(value, names)
         with suppress(UnicodeDecodeError):
             if (text := value.decode().rstrip("\r\n")).isprintable():
-                return clipped(text, MAX_BYTES)
+                return truncate(text, MAX_BYTES)
         with suppress(msgspec.DecodeError, RecursionError, TypeError, ValueError):
             if isinstance(parsed := msgspec.msgpack.decode(value), (list, dict)):
-                return text_of(parsed, names)
+                return stable_text(parsed, names)
         value = value[:MAX_BYTES]
         is_text = sum(32 <= one < 127 for one in value) >= 0.75 * len(value)
-        return clipped(repr(value)[2:-1] if is_text else value.hex(), MAX_BYTES)
+        return truncate(repr(value)[2:-1] if is_text else value.hex(), MAX_BYTES)
 
     if any(one.__module__ == "p2pkit.aio.wire" for one in type(message).__mro__):
         # The other fields are a simulated header, which the program never sees.

@@ -20,7 +20,7 @@ from typing import Protocol as Interface
 
 import msgspec
 
-from p2pkit._aliases import with_moved
+from p2pkit._aliases import with_moved_modules
 from p2pkit.core import (
     Address,
     Context,
@@ -86,7 +86,7 @@ class LocalSubject:
     def __init__(
         self, namespace: Mapping[str, Any], closed: Sequence[str] = ()
     ) -> None:
-        self._namespace, self._forbidden = namespace, with_moved(closed)
+        self._namespace, self._forbidden = namespace, with_moved_modules(closed)
         self._verified: dict[
             str, Any
         ] = {}  # objects verified as the student's, by name
@@ -246,7 +246,7 @@ def homes(found: Any, own: str) -> Iterator[str]:
         elif isinstance(one, type):
             todo += [*one.__bases__, *(it for it in vars(one).values() if _is_code(it))]
         elif isinstance(one, FunctionType):
-            todo += _used_by(one)
+            todo += _dependencies(one)
         else:
             todo += [type(one), *(getattr(one, name, None) for name in WRAPPER_ATTRS)]
 
@@ -255,7 +255,7 @@ def _is_code(value: Any) -> bool:
     return callable(value) or isinstance(value, (property, staticmethod, classmethod))
 
 
-def _used_by(function: FunctionType) -> list[Any]:
+def _dependencies(function: FunctionType) -> list[Any]:
     """Return the globals, closure values and imports that a function refers to."""
     names = dict.fromkeys(_names_in(function.__code__))
     found = [function.__globals__[one] for one in names if one in function.__globals__]
@@ -288,7 +288,7 @@ MAX_ITEMS = 100_000
 """Maximum number of values in one answer, which is a number or a small table."""
 
 MAX_DEPTH = 16
-_ATOMS: tuple[type[Any], ...] = (bool, int, float, str, bytes)
+_ATOMIC_TYPES: tuple[type[Any], ...] = (bool, int, float, str, bytes)
 
 
 def plain(value: Any) -> Any:
@@ -324,7 +324,7 @@ class _PlainConverter:
             raise LabError(reason)
         if value is None or isinstance(value, msgspec.Struct):
             return value
-        for atom in _ATOMS:
+        for atom in _ATOMIC_TYPES:
             if isinstance(value, atom):
                 return atom(value)
         if isinstance(value, (list, tuple)):
@@ -333,7 +333,7 @@ class _PlainConverter:
             return sorted((self.convert(one, depth + 1) for one in value), key=repr)
         if isinstance(value, Mapping):
             return {
-                _hashable(self.convert(key, depth + 1)): self.convert(one, depth + 1)
+                _to_hashable(self.convert(key, depth + 1)): self.convert(one, depth + 1)
                 for key, one in value.items()
             }
         if hasattr(value, "item") and not hasattr(value, "__len__"):
@@ -345,8 +345,8 @@ class _PlainConverter:
         raise LabError(reason)
 
 
-def _hashable(key: Any) -> Any:
-    return tuple(map(_hashable, key)) if isinstance(key, list) else key
+def _to_hashable(key: Any) -> Any:
+    return tuple(map(_to_hashable, key)) if isinstance(key, list) else key
 
 
 # Wrapped classes: a student's class behind the interface that drivers need.
@@ -683,7 +683,7 @@ def student_error(error: BaseException, where: str) -> StudentError:
         CALL_MONITOR.ended = message, lines
         return NeverEnds(*CALL_MONITOR.ended)
     if isinstance(error, NotImplementedError):
-        message = f"{_innermost(error, where)} is not written yet"
+        message = f"{_innermost_function(error, where)} is not written yet"
         detail = cut(str(error))
         return NotWritten(f"{message}: {detail}" if detail else message, lines)
     instead = HINTS.get(error.name or "") if isinstance(error, NameError) else None
@@ -691,7 +691,7 @@ def student_error(error: BaseException, where: str) -> StudentError:
     return StudentError(f"{where} raised {named(error)}{more}", lines)
 
 
-def _innermost(error: BaseException, where: str) -> str:
+def _innermost_function(error: BaseException, where: str) -> str:
     """Return the qualified name of the innermost function that raised an error."""
     frames = traceback.extract_tb(error.__traceback__)
     owner = where.partition(".")[0]

@@ -35,7 +35,7 @@ PROBE_CALLS = 50
 MIN_RECOVERY_S = 0.1
 """Minimum recovery time, assumed for a protocol that recovers instantly."""
 
-RECOVERIES, SETTLING = 16, 8
+FAULT_RECOVERIES, SETTLE_RECOVERIES = 16, 8
 """Default duration of a run's fault phase and settling phase, in recovery times."""
 
 CALLS_PER_RECOVERY = 2
@@ -54,7 +54,7 @@ MAX_VALUES = 6
 """Maximum number of distinct values of an attribute for each to count as a signal."""
 
 
-class Mix(NamedTuple):
+class FaultMix(NamedTuple):
     """The parameters of one seed's run: durations, call rate and faults."""
 
     lasts_s: float  # of the workload and the faults
@@ -66,10 +66,10 @@ class Mix(NamedTuple):
     hop_s: float = 0.0  # the typical latency, which spaces the calls of a burst
 
 
-class Survey(NamedTuple):
+class ProtocolProfile(NamedTuple):
     """The measurements of a protocol from the survey runs."""
 
-    mix: Mix  # without aims
+    mix: FaultMix  # without aims
     recovery_s: float  # from the start, or the loss of the busiest node, to a success
     latency_s: float  # median message latency
     signals: dict[Signal, float]  # occurrences per run
@@ -78,13 +78,13 @@ class Survey(NamedTuple):
     methods: tuple[str, ...] = ()  # of a dictionary workload
 
 
-def survey(trial: Trial) -> Survey:
+def profile_protocol(trial: Trial) -> ProtocolProfile:
     """Measure the protocol of a trial."""
     recovery_s, latency_s = _measure_recovery(trial)
     lasts_s, settles_s, rate_hz = trial.lasts_s, trial.lasts_s, trial.rate_hz
     if "lasts_s" in trial.unset:
-        lasts_s = max(lasts_s, round(RECOVERIES * recovery_s, 1))
-        settles_s = max(settles_s, round(SETTLING * recovery_s, 1))
+        lasts_s = max(lasts_s, round(FAULT_RECOVERIES * recovery_s, 1))
+        settles_s = max(settles_s, round(SETTLE_RECOVERIES * recovery_s, 1))
     if "rate_hz" in trial.unset:
         rate_hz = CALLS_PER_RECOVERY * min(trial.nodes, 10) / recovery_s
 
@@ -107,14 +107,16 @@ def survey(trial: Trial) -> Survey:
             Aim(do, node=node % trial.nodes, at_s=at_s, lasts_s=2 * recovery_s)
             for node, at_s in enumerate(times_s, 5 * seed)
         )
-        mix = Mix(lasts_s, 0.0, rate_hz, tuple(turns))
+        mix = FaultMix(lasts_s, 0.0, rate_hz, tuple(turns))
         if trial.improvise(seed, mix, probe=probe).is_storm:
             break
     del seen[Signal("emits", "Joined")]  # the faults cause it themselves
-    mix, sets_rate = Mix(lasts_s, settles_s, rate_hz), "rate_hz" in trial.unset
+    mix, sets_rate = FaultMix(lasts_s, settles_s, rate_hz), "rate_hz" in trial.unset
     signals, methods = _useful_signals(seen), tuple(sorted(trial.calls))
     timer_s = max(x for x in timers_s if x <= MAX_TIMER_RATIO * recovery_s)
-    return Survey(mix, recovery_s, latency_s, signals, sets_rate, timer_s, methods)
+    return ProtocolProfile(
+        mix, recovery_s, latency_s, signals, sets_rate, timer_s, methods
+    )
 
 
 def _sample_timers(run: Run, found_s: list[float]) -> None:
@@ -147,7 +149,7 @@ def _measure_recovery(trial: Trial) -> tuple[float, float]:
     trial, latency_s, took_s = copy(trial), 0.01, [inf] * 4
     for lasts_s in PROBES_S:
         trial.patience_s = lasts_s / 20  # waiting clients must not hide the recovery
-        mix = Mix(lasts_s, 0.0, PROBE_CALLS * min(trial.nodes, 10) / lasts_s)
+        mix = FaultMix(lasts_s, 0.0, PROBE_CALLS * min(trial.nodes, 10) / lasts_s)
         calm, found_s = _measure_reaction(trial, mix, 0.0, -1)
         fates = calm.book.fates()
         delays_s = [one for fate in fates.values() for one in fate.deliveries]
@@ -168,7 +170,7 @@ def _measure_recovery(trial: Trial) -> tuple[float, float]:
 
 
 def _measure_reaction(
-    trial: Trial, mix: Mix, since_s: float, but: int
+    trial: Trial, mix: FaultMix, since_s: float, but: int
 ) -> tuple[Played, list[float]]:
     """Run a mix; time the first successes and messages of nodes other than `but`."""
     sent_s = [inf]

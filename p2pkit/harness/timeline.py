@@ -22,9 +22,9 @@ from p2pkit.core import Codec, Finished, Joined, RemoteProtocolError
 from p2pkit.harness.recording import State, Value
 from p2pkit.harness.results import Played
 from p2pkit.harness.signals import kind_of
-from p2pkit.harness.states import clipped, message_text, text_of
+from p2pkit.harness.states import message_text, stable_text, truncate
 from p2pkit.observe.calls import Call
-from p2pkit.observe.frames import Flight
+from p2pkit.observe.frames import MessageTransit
 
 MAX_CALLS = 100
 """Maximum number of calls in the part of a run that is shown."""
@@ -41,7 +41,7 @@ MAX_MARKS = 8
 MAX_DEADLINES = 10
 """Maximum number of changes of a float, such as a lease expiry, to highlight."""
 
-MAX_CHANGE = 60
+MAX_CHANGE_CHARS = 60
 """Maximum length of a changed value that is shown in full, not as a diff."""
 
 LATE_FACTOR = 10
@@ -54,7 +54,7 @@ EXPECTED_LOSSES = "partition", "one-way cut", "nobody listens", "sender is dead"
 class Hop(NamedTuple):
     """A message; `mark` says what is unusual about its delivery."""
 
-    flight: Flight
+    flight: MessageTransit
     kind: str
     text: str
     mark: str
@@ -138,7 +138,7 @@ class Timeline:
             if is_even
             else LATE_FACTOR * max(self.latency_s, 1e-3)
         )
-        originals, found = dict[Any, Flight](), []
+        originals, found = dict[Any, MessageTransit](), []
         for flight in flights:
             key = flight.source, flight.target, flight.data
             mark, took = "", _latency_s(flight)
@@ -166,7 +166,7 @@ class Timeline:
             for x in found
         ]
 
-    def _describe(self, flight: Flight) -> tuple[str, str]:
+    def _describe(self, flight: MessageTransit) -> tuple[str, str]:
         """Return the type of a message, and its content."""
         message: Any = flight.data
         with suppress(RemoteProtocolError):  # then it is shown as bytes
@@ -224,11 +224,11 @@ class Timeline:
                     TimelineLine(style, label),
                     True,
                 )
-        yield from self._receipts()
+        yield from self._receive_lines()
         for record in played.trace:
             if not isinstance(record.event, (Finished, Joined)):
                 style = "blamed" if record in self.records else "event"
-                label = f"emits {clipped(text_of(record.event, played.names))}"
+                label = f"emits {truncate(stable_text(record.event, played.names))}"
                 yield (
                     record.at_s - played.began_s,
                     record.node,
@@ -238,11 +238,11 @@ class Timeline:
         for call in played.history:
             if call.ended_s < inf:
                 style = "blamed" if self.is_in_witness(call) else "call"
-                line = TimelineLine(style, clipped(call.said().partition(".")[2]))
+                line = TimelineLine(style, truncate(call.said().partition(".")[2]))
                 yield call.ended_s, self.nodes[call.node], line, call.outcome == "ok"
-        yield from self._sends()
+        yield from self._send_lines()
 
-    def _sends(self) -> Iterator[tuple[float, str, TimelineLine, bool]]:
+    def _send_lines(self) -> Iterator[tuple[float, str, TimelineLine, bool]]:
         alike = defaultdict[tuple[float, str, str, bool], list[str]](list)
         for flight, _, text, mark in self.hops:
             if flight.sent_s is not None and mark != "duplicate":
@@ -250,16 +250,16 @@ class Timeline:
                 target = f"{flight.target} ({fate})" if fate else flight.target
                 alike[flight.sent_s, flight.source, text, bool(mark)].append(target)
         for (at_s, node, text, is_odd), targets in alike.items():
-            label = f"to {', '.join(targets)}: {clipped(text)}"
+            label = f"to {', '.join(targets)}: {truncate(text)}"
             yield at_s, node, TimelineLine("odd" if is_odd else "out", label), is_odd
 
-    def _receipts(self) -> Iterator[tuple[float, str, TimelineLine, bool]]:
+    def _receive_lines(self) -> Iterator[tuple[float, str, TimelineLine, bool]]:
         """Yield each change of state, right after the message that caused it."""
         waiting = defaultdict[Any, list[tuple[float, str, TimelineLine, bool]]](list)
         for flight, _, text, mark in self.hops:
             if flight.heard_s is not None:
                 when = f" ({mark}: sent at {flight.at_s:.3f} s)" if mark else ""
-                label = f"from {flight.source}{when}: {clipped(text)}"
+                label = f"from {flight.source}{when}: {truncate(text)}"
                 remark = TimelineLine("odd" if mark else "in", label)
                 key = flight.heard_s, flight.target
                 waiting[*key, flight.data].append((*key, remark, bool(mark)))
@@ -288,7 +288,9 @@ class Timeline:
         most, found = max(20, messages // 4), []
         for state, old, changed in pairs:
             new, style = state.values, "reset" if state.is_new else "state"
-            texts = (y for x in changed for y in _difference(x, old.get(x), new.get(x)))
+            texts = (
+                y for x in changed for y in _describe_change(x, old.get(x), new.get(x))
+            )
             remarks = [TimelineLine(style, one) for one in texts]
             if state.is_new:
                 kept = ", ".join(x for x in new if x not in changed and new[x])
@@ -314,7 +316,7 @@ def format_value(value: Value | None) -> str:
     return f"[{', '.join(value)}]" if isinstance(value, list) else value or "(unset)"
 
 
-def _difference(name: str, old: Value | None, new: Value | None) -> Iterator[str]:
+def _describe_change(name: str, old: Value | None, new: Value | None) -> Iterator[str]:
     """Describe a change; of a list or a dictionary, the items that changed."""
     if (
         type(old) is not type(new)
@@ -331,7 +333,7 @@ def _difference(name: str, old: Value | None, new: Value | None) -> Iterator[str
         if key in before:
             yield f"{name}[{key}]: {_format_change(before[key], now)}"
         else:
-            yield f"{name}[{key}] = {clipped(now)}"
+            yield f"{name}[{key}] = {truncate(now)}"
     if len(keys) > MAX_ITEMS:
         yield f"{name}: {len(keys) - MAX_ITEMS:,} more items change"
 
@@ -344,7 +346,7 @@ def _format_change(old: str, new: str) -> str:
     >>> _format_change(str(set(range(50))), str(set(range(50)) - {30}))
     '… 29, 30, 31, … → … 29, 31, …'
     """
-    if max(len(old), len(new)) > MAX_CHANGE:
+    if max(len(old), len(new)) > MAX_CHANGE_CHARS:
         a, b = old.split(", "), new.split(", ")
         head = len(list(takewhile(bool, map(eq, a, b))))
         tail = len(list(takewhile(bool, map(eq, a[head:][::-1], b[head:][::-1]))))
@@ -353,7 +355,7 @@ def _format_change(old: str, new: str) -> str:
             "… " * bool(head) + ", ".join(x[head : len(x) - tail]) + ", …" * bool(tail)
             for x in (a, b)
         )
-    return f"{clipped(old)} → {clipped(new)}"
+    return f"{truncate(old)} → {truncate(new)}"
 
 
 def _items(value: Any) -> dict[Any, str]:
@@ -364,7 +366,7 @@ def _is_float(value: Value | None) -> bool:
     return isinstance(value, str) and "." in value and value.replace(".", "").isdigit()
 
 
-def _latency_s(flight: Flight) -> float | None:
+def _latency_s(flight: MessageTransit) -> float | None:
     if flight.sent_s is None or flight.heard_s is None:
         return None
     return flight.heard_s - flight.sent_s

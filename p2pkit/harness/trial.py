@@ -37,15 +37,15 @@ from p2pkit.faults.link import MAX_LATENCY_S, Constant, Pareto
 from p2pkit.harness import arguments, coverage, judging, unmodified
 from p2pkit.harness.aiming import Aim, Injector
 from p2pkit.harness.arguments import require
-from p2pkit.harness.clients import Client, ClosedLoopClient, Pace, plan_bursts
-from p2pkit.harness.fates import FateLog, LoggedLink
+from p2pkit.harness.clients import Client, ClientPacing, ClosedLoopClient, plan_bursts
+from p2pkit.harness.fates import DeliveryLog, LoggedLink
 from p2pkit.harness.judging import Attempts, Claim
 from p2pkit.harness.parallel import map_parallel
 from p2pkit.harness.recording import Recording
 from p2pkit.harness.results import Both, Case, Played, Seeds
 from p2pkit.harness.search import Nemesis
 from p2pkit.harness.shrinking import Shrinker
-from p2pkit.harness.survey import Mix, Survey, survey
+from p2pkit.harness.survey import FaultMix, ProtocolProfile, profile_protocol
 from p2pkit.harness.verdict import Rate, try_often, wilson
 from p2pkit.observe.calls import Call, Operations
 from p2pkit.observe.values import frozen
@@ -202,7 +202,7 @@ class Trial:
         self.chaos = chaos or Chaos()
         plan = tuple(plan) if isinstance(plan, Iterator) else plan
         is_open = isinstance(chaos, Nemesis) and "lasts_s" in self.unset
-        self.plan = arguments.planned_steps(plan, inf if is_open else 2 * lasts_s, Aim)
+        self.plan = arguments.validate_steps(plan, inf if is_open else 2 * lasts_s, Aim)
         self.aims = tuple(one for one in plan if isinstance(one, Aim))
         # By default, every message sent during the workload arrives before the end.
         most_s = min(lasts_s, MAX_LATENCY_S)
@@ -232,7 +232,7 @@ class Trial:
         self.protocol, self.settings = protocol, settings
         claims = self.claims if isinstance(self.chaos, Nemesis) else ()
         self._writes = {x.verbs[1] for x in claims if hasattr(x, "verbs")}
-        self._survey: Survey | None = None
+        self._survey: ProtocolProfile | None = None
 
     def of(self, protocol: type[Any], **settings: Any) -> Self:
         """Return the same trial for another protocol, or with other settings."""
@@ -240,12 +240,12 @@ class Trial:
         other._set_protocol(protocol, self.settings | settings)
         return other
 
-    def mix(self, seed: int) -> Mix:
+    def mix(self, seed: int) -> FaultMix:
         """Return the duration, the call rate and the aimed faults of a seed."""
         require(arguments.is_integer(seed), "a seed must be an integer", seed)
         if not isinstance(self.chaos, Nemesis):
-            return Mix(self.lasts_s, self.lasts_s, self.rate_hz)
-        self._survey = self._survey or survey(self)
+            return FaultMix(self.lasts_s, self.lasts_s, self.rate_hz)
+        self._survey = self._survey or profile_protocol(self)
         return self.chaos.mix(seed, self._survey, self.nodes)
 
     def case(self, seed: int) -> Case:
@@ -255,18 +255,18 @@ class Trial:
         """
         return self._case(Case(seed, self.nodes, ()), self.mix(seed))
 
-    def _case(self, empty: Case, mix: Mix) -> Case:
+    def _case(self, empty: Case, mix: FaultMix) -> Case:
         steps, ends_s, rng = list(self.plan), None, _rng(empty, "trial")
         if isinstance(self.chaos, Nemesis):
             ends_s = mix.lasts_s + mix.settles_s
         else:
             steps += self.chaos.steps(rng, self.nodes, mix.lasts_s)
-        steps += self._calls(
+        steps += self._draw_calls(
             rng, mix.rate_hz, 0.0, partial(gt, mix.lasts_s), mix.favorite, set()
         )
-        return msgspec.structs.replace(empty, steps=_in_order(steps), ends_s=ends_s)
+        return msgspec.structs.replace(empty, steps=_sort_steps(steps), ends_s=ends_s)
 
-    def _calls(
+    def _draw_calls(
         self,
         rng: Rng,
         rate_hz: float,
@@ -281,11 +281,11 @@ class Trial:
         nodes = range(self.nodes)
         while verbs and goes_on(at_s):
             verb, node = rng.choice(verbs), rng.choice(nodes)
-            args = self._arguments(rng, verb, written)
+            args = self._draw_arguments(rng, verb, written)
             yield Step(round(at_s, 6), "call", (node, verb, *args))
             at_s += rng.expovariate(rate_hz)
 
-    def _arguments(
+    def _draw_arguments(
         self, rng: Rng, verb: str, written: set[Hashable]
     ) -> tuple[Any, ...]:
         """Draw the arguments of a call; under a `Nemesis`, distinct ones for a write.
@@ -357,7 +357,7 @@ class Trial:
     def improvise(
         self,
         seed: int,
-        mix: Mix,
+        mix: FaultMix,
         luck: int = 0,
         usual_s: float | None = None,
         probe: Callable[[Run], object] | None = None,
@@ -377,7 +377,7 @@ class Trial:
     def _run(
         self,
         case: Case,
-        mix: Mix | None,
+        mix: FaultMix | None,
         carrier: str,
         watched: bool,
         probe: Callable[[Run], object] | None = None,
@@ -387,7 +387,7 @@ class Trial:
         if case.ends_s and usual_s is not None and not case.odd:
             # Unlike fixed per-message delays, a link lets faults such as `slow` act.
             link, usual_s = Link(latency=Constant(usual_s)), None
-        book = FateLog(f"{case.seed}/{case.luck}", usual_s, case.odd)
+        book = DeliveryLog(f"{case.seed}/{case.luck}", usual_s, case.odd)
         if carrier == "virtual":
             link = LoggedLink(**msgspec.structs.asdict(link), book=book)
         options: dict[str, Any] = {"progress": "none", "carrier": carrier, "link": link}
@@ -414,8 +414,8 @@ class Trial:
         self,
         cluster: Cluster,
         case: Case,
-        book: FateLog,
-        mix: Mix | None,
+        book: DeliveryLog,
+        mix: FaultMix | None,
         watched: bool,
     ) -> Played:
         began_s = cluster.now()
@@ -431,8 +431,8 @@ class Trial:
                 if watched and cluster.run.is_virtual:
                     recording = Recording(cluster.run)
                 if mix is not None:
-                    clients = self._clients(cluster, case, mix, added)
-                    aiming = self._start_aiming(cluster, case, mix)
+                    clients = self._start_clients(cluster, case, mix, added)
+                    aiming = self._start_injector(cluster, case, mix)
                 invariants.advance(case.ends_s or 2 * self.lasts_s)
                 if overtime_s := unmodified.overtime_s(self.protocol, cluster):
                     invariants.advance(overtime_s)
@@ -447,9 +447,9 @@ class Trial:
         verdicts.insert(0, judging.no_crash(cluster))  # properties call nodes too
         history = _relative_to(began_s, cluster.history)
         if began_s:
-            verdicts = [_retimed(x, cluster.history, history) for x in verdicts]
+            verdicts = [_retime_verdict(x, cluster.history, history) for x in verdicts]
         added += (step for one in clients for step in one.steps)
-        steps = _in_order([*case.steps, *added, *(aiming.steps if aiming else ())])
+        steps = _sort_steps([*case.steps, *added, *(aiming.steps if aiming else ())])
         if all(verdicts):
             verdicts += judging.unanswered(history, steps)
         hit = compress(self.aims, aiming.hits if aiming else ())
@@ -469,15 +469,17 @@ class Trial:
             recording.failure if recording else None,
         )
 
-    def _clients(
-        self, cluster: Cluster, case: Case, mix: Mix, added: list[Step]
+    def _start_clients(
+        self, cluster: Cluster, case: Case, mix: FaultMix, added: list[Step]
     ) -> list[ClosedLoopClient]:
         """Start the clients and reactive calls; the latter are appended to `added`."""
-        pace = Pace(lambda _: mix.rate_hz, self.patience_s, partial(gt, mix.lasts_s))
+        pace = ClientPacing(
+            lambda _: mix.rate_hz, self.patience_s, partial(gt, mix.lasts_s)
+        )
         if isinstance(self.chaos, Nemesis):
             calls = MAX_FINAL_CALLS * min(case.nodes, 10) * (len(self.calls) or 2)
             final_hz = max(mix.rate_hz, calls / (mix.settles_s or inf))
-            pace = Pace(
+            pace = ClientPacing(
                 lambda at_s: mix.rate_hz if at_s < mix.lasts_s else final_hz,
                 self.patience_s,
                 partial(_is_recovering, cluster, cluster.now(), mix),
@@ -494,10 +496,12 @@ class Trial:
                 if x.do == "call" and x.args[1] in self._writes
             }
             if mix.burst and cluster.run.is_virtual:
-                draw = partial(self._arguments, written=written)
+                draw = partial(self._draw_arguments, written=written)
                 verbs = sorted(self.calls)
                 plan_bursts(cluster.run, mix, _rng(case, "bursts"), verbs, draw, call)
-            more = self._calls(rng, final_hz, mix.lasts_s, pace.goes_on, None, written)
+            more = self._draw_calls(
+                rng, final_hz, mix.lasts_s, pace.goes_on, None, written
+            )
             ScheduleRunner(
                 cluster.run, ((one.at_s, partial(call, one)) for one in more)
             )
@@ -509,7 +513,9 @@ class Trial:
             if self.client
         ]
 
-    def _start_aiming(self, cluster: Cluster, case: Case, mix: Mix) -> Injector | None:
+    def _start_injector(
+        self, cluster: Cluster, case: Case, mix: FaultMix
+    ) -> Injector | None:
         if not (self.aims or mix.aims):
             return None
         at_once, max_copies = case.nodes, inf
@@ -595,7 +601,7 @@ class Trial:
         for seed in seeds:
             played = self.play(seed)
             holds = played.holds or (False if played.wrong else None)
-            attempts = judging.attempts_of(played.history)
+            attempts = judging.count_attempts(played.history)
             reason = (
                 f"Seed {seed}: {played.undecided[0].line()}" if holds is None else ""
             )
@@ -742,7 +748,9 @@ def _combine_runs(trial: Trial, planned: int, done: list[_Summary]) -> Seeds:
     for one in done:
         attempts.update(one.attempts)
     reached = coverage.count(trial.protocol, trial.aims, [x.reached for x in done])
-    never = judging.never_succeeds(attempts) or coverage.describe_missed_aim(reached)
+    never = judging.describe_no_success(attempts) or coverage.describe_missed_aim(
+        reached
+    )
     tried = {x.seed: None if never and x.holds else x.holds for x in done}
     operations = Operations(
         *(
@@ -758,7 +766,9 @@ def _rng(case: Case, *purpose: object) -> Rng:
     return seeded(case.seed, *purpose, *([case.luck] if case.luck else []))
 
 
-def _is_recovering(cluster: Cluster, began_s: float, mix: Mix, at_s: float) -> bool:
+def _is_recovering(
+    cluster: Cluster, began_s: float, mix: FaultMix, at_s: float
+) -> bool:
     """Return whether to make a call: until each method succeeds after the faults."""
     if not mix.lasts_s <= at_s < mix.lasts_s + 0.6 * mix.settles_s:
         return at_s < mix.lasts_s
@@ -778,7 +788,7 @@ def _lacks_success(calls: Sequence[Call], since_s: float = -inf) -> bool:
 
 def _storm_verdict(storm: Storm) -> Verdict:
     detail = f"{storm} If this load is intended, raise max_events_hz."
-    return Verdict(judging.NO_STORM, 0, 1, detail)
+    return Verdict(judging.NO_STORM_CLAIM, 0, 1, detail)
 
 
 def _relative_to(began_s: float, some: Iterable[T]) -> tuple[T, ...]:
@@ -793,7 +803,9 @@ def _shift_times(began_s: float, one: T) -> T:
     return msgspec.structs.replace(one, **moved)  # type: ignore[type-var]
 
 
-def _retimed(verdict: Verdict, old: Iterable[Call], new: Iterable[Call]) -> Verdict:
+def _retime_verdict(
+    verdict: Verdict, old: Iterable[Call], new: Iterable[Call]
+) -> Verdict:
     """Return a verdict whose text gives the times of calls as the history does."""
     if verdict.outcome != "fails":
         return verdict
@@ -818,7 +830,7 @@ def _with_node_indices(case: Case, cluster: Cluster) -> Case:
     return msgspec.structs.replace(case, steps=steps)
 
 
-def _in_order(steps: Iterable[Step]) -> tuple[Step, ...]:
+def _sort_steps(steps: Iterable[Step]) -> tuple[Step, ...]:
     return tuple(sorted(steps, key=attrgetter("at_s")))
 
 

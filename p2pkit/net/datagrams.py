@@ -29,8 +29,8 @@ from p2pkit.net.node import (
     OnDatagram,
     SendTo,
     WireCount,
+    count_unread,
     kernel_drops,
-    waiting_datagrams,
 )
 
 if TYPE_CHECKING:
@@ -128,7 +128,7 @@ class DatagramNode(NetNode):
             sent_bytes=sum(one.payload_bytes for one in sent) + self._extra_bytes,
             received=sum(one.messages for one in received) + self._undecoded,
             socket_drops=self.counters.dropped.get("receive buffer full", 0),
-            waiting=waiting_datagrams(self.sock),
+            waiting=count_unread(self.sock),
             is_there=self.state is not NodeState.DEAD,
         )
 

@@ -98,7 +98,7 @@ class Network:
         self.faults = Plan() if faults is None else faults
         self.nodes: dict[str, NetNode] = {}
         self.tap: Tap | None = None
-        self.gate = Gate(outside=outside)
+        self.gate = TrafficFilter(outside=outside)
         age_s = 0.0 if epoch_s is None else time.time() - epoch_s
         self._began_s = time.monotonic() - age_s
         self.loop = asyncio.get_running_loop()
@@ -225,7 +225,7 @@ class Network:
         return operation.result
 
     def confine(self, targets: Targets) -> None:
-        """Restrict all further traffic to these addresses; see `Gate`."""
+        """Restrict all further traffic to these addresses; see `TrafficFilter`."""
         self.gate.confine(targets)
         for stream in [
             s for s in self.streams if not self.gate.accepts_host(s.peer[0])
@@ -356,7 +356,7 @@ MAX_SEEN = 65_536
 """Maximum cached allowed addresses; the cache is cleared when full."""
 
 
-class Gate:
+class TrafficFilter:
     """Allows traffic only to the loopback or, once confined, to one cluster's nodes.
 
     `outside` also allows addresses beyond the loopback. `admitted` caches allowed

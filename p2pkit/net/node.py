@@ -431,7 +431,7 @@ class StreamTotals:
         return found
 
 
-def waiting_datagrams(sock: socket.socket) -> int:
+def count_unread(sock: socket.socket) -> int:
     """Return the number of unread datagrams in a socket, without consuming them.
 
     Only Linux reports this; elsewhere, and for a closed socket, it is 0. Empty

@@ -20,7 +20,7 @@ from p2pkit.core import Delivered, Event, Id, Joined, Operation, Record
 from p2pkit.core.events import canonical, decode_big_int
 from p2pkit.observe._stored_values import (
     COLLECTIONS,
-    GROWN,
+    OLD_FIELD_COUNTS,
     Unread,
     build,
     field_names,
@@ -63,7 +63,7 @@ def split_records(data: bytes) -> list[Any]:
     raise ValueError(message)
 
 
-class OldReader:
+class LegacyReader:
     """Revives the values of one run; `protocol` is None if its class is unknown."""
 
     def __init__(self, version: int, protocol: Any, module: str) -> None:
@@ -89,27 +89,29 @@ class OldReader:
         """Return a decoded value as the type that `hint` names, if it fits."""
         if type(value) is hint and hint in _SCALARS:
             return value
-        fitting = [one for one in _choices(hint) if _fits(value, one)]
+        fitting = [one for one in _union_members(hint) if _matches_type(value, one)]
         hint = fitting[0] if len(fitting) == 1 else Any
         kind, args = get_origin(hint) or hint, get_args(hint)
         if kind is Id and type(value) is int:
             return Id(value)
-        if _is_a(kind, Enum):
+        if _is_subclass(kind, Enum):
             return build(kind, kind.__name__, ["value"], [self.read(value)])
         if isinstance(value, dict):
-            if names := _is_a(kind, object) and field_names(kind):  # a dataclass
-                return self._made(kind, names, [value.get(one) for one in names])
+            if names := _is_subclass(kind, object) and field_names(kind):  # a dataclass
+                return self._build_struct(
+                    kind, names, [value.get(one) for one in names]
+                )
             keys, items = args if len(args) == 2 else (Any, Any)
             return {self.read(k, keys): self.read(x, items) for k, x in value.items()}
         if not isinstance(value, (list, tuple)):
             return value
-        if _is_a(kind, msgspec.Struct):
+        if _is_subclass(kind, msgspec.Struct):
             return self._struct(value, kind)
-        if _is_a(kind, tuple) and (names := field_names(kind)):
-            return self._made(kind, names, value)
+        if _is_subclass(kind, tuple) and (names := field_names(kind)):
+            return self._build_struct(kind, names, value)
         name = value[0] if kind is Any and value and isinstance(value[0], str) else ""
         if any(self._layout(value, one) for one in self._own.get(name, ())):
-            return self._unread(value)
+            return self._as_unread(value)
         if kind is not tuple or ... in args or len(args) != len(value):
             args = (args[:1] if kind is not tuple or ... in args else ()) or (Any,)
             args *= len(value)
@@ -121,45 +123,48 @@ class OldReader:
             kinds = kinds or [x for x in table.get(value[0], ()) if issubclass(x, base)]
         found = [(one, names) for one in kinds if (names := self._layout(value, one))]
         if len(found) != 1:
-            return self._unread(value)
+            return self._as_unread(value)
         kind, names = found[0]
-        return self._made(kind, names[1:], value[1:])
+        return self._build_struct(kind, names[1:], value[1:])
 
     def _layout(self, value: Any, kind: Any) -> tuple[str, ...]:
         """Return the class name and stored fields; empty if `value` is no `kind`."""
         names, is_ours = kind.__struct_fields__, kind.__module__.startswith("p2pkit.")
         if self._version == 1 and issubclass(kind, Delivered):
             names = ("topic", "what", "sender", "hops", *names[4:])
-        if is_ours and (value[0], len(value) - 1) in GROWN:
+        if is_ours and (value[0], len(value) - 1) in OLD_FIELD_COUNTS:
             names = names[: len(value) - 1]
         fits = len(names) == len(value) - 1 and all(
-            any(_fits(one, hint) for hint in _choices(_hints(kind).get(name, Any)))
+            any(
+                _matches_type(one, hint)
+                for hint in _union_members(_hints(kind).get(name, Any))
+            )
             for name, one in zip(names, value[1:], strict=True)
             if is_ours  # nothing enforces the annotations of a user's class
         )
         return (value[0], *names) if fits else ()
 
-    def _made(self, kind: Any, names: Any, items: Any) -> Any:
+    def _build_struct(self, kind: Any, names: Any, items: Any) -> Any:
         hints = _hints(kind)
         if kind is Call:
             hints = hints | _call_hints(self._protocol, items[1], len(items[2]))
         items = list(map(self.read, items, [hints.get(one, Any) for one in names]))
         return build(kind, kind.__name__, names, items)
 
-    def _unread(self, value: Any) -> Unread:
+    def _as_unread(self, value: Any) -> Unread:
         return Unread(value[0], tuple(map(self.read, value[1:])))
 
 
-def _is_a(kind: Any, base: type) -> bool:
+def _is_subclass(kind: Any, base: type) -> bool:
     return kind is not Any and isinstance(kind, type) and issubclass(kind, base)
 
 
 @cache
-def _choices(hint: Any) -> tuple[Any, ...]:
+def _union_members(hint: Any) -> tuple[Any, ...]:
     return get_args(hint) if get_origin(hint) in (Union, UnionType) else (hint,)
 
 
-def _fits(value: Any, hint: Any) -> bool:
+def _matches_type(value: Any, hint: Any) -> bool:
     """Return whether a type could have been stored as `value`, ignoring its items."""
     if type(value) is hint:
         return True
@@ -167,11 +172,19 @@ def _fits(value: Any, hint: Any) -> bool:
     kind = int if kind is Id else kind
     if kind in _SCALARS:
         return isinstance(value, (int, float) if kind is float else kind)
-    if _is_a(kind, msgspec.Struct):
+    if _is_subclass(kind, msgspec.Struct):
         return is_array and bool(value) and isinstance(value[0], str)
-    if _is_a(kind, object) and not _is_a(kind, Enum) and (names := field_names(kind)):
+    if (
+        _is_subclass(kind, object)
+        and not _is_subclass(kind, Enum)
+        and (names := field_names(kind))
+    ):
         is_map = isinstance(value, dict) and set(value) == set(names)
-        return is_array and len(value) == len(names) if _is_a(kind, tuple) else is_map
+        return (
+            is_array and len(value) == len(names)
+            if _is_subclass(kind, tuple)
+            else is_map
+        )
     return is_array or kind not in COLLECTIONS
 
 

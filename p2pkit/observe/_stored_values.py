@@ -2,7 +2,8 @@
 
 A file is the msgpack array ``[types, numbers, value]``. Each type is ``[module,
 qualified name, field names]``, and an array that starts with ``-1 - n`` holds a value
-of type ``n``, counting from the first of `_COMMON`. Any other array is a tuple. Ids and
+of type ``n``,
+counting from the first of `_COMMON_TYPES`. Any other array is a tuple. Ids and
 integers beyond 64 bits recur, so they are indexes into `numbers`, which holds their
 signed big-endian bytes.
 """
@@ -38,8 +39,8 @@ _MAPS = (dict, Counter, OrderedDict, defaultdict)
 _FACTORIES = {
     x.__name__: x for x in (*COLLECTIONS, dict, Counter, bool, int, float, str, bytes)
 }
-_AS_TEXT = (date, datetime, time, timedelta, Decimal, UUID)
-_COMMON = [("builtins", one.__name__, ()) for one in (*COLLECTIONS, int)] + [
+_TEXT_TYPES = (date, datetime, time, timedelta, Decimal, UUID)
+_COMMON_TYPES = [("builtins", one.__name__, ()) for one in (*COLLECTIONS, int)] + [
     (f"p2pkit.{module}", name, tuple(names.split()))
     for module, name, names in (
         ("core.events", "Record", "at_s node event"),
@@ -57,7 +58,7 @@ _COMMON = [("builtins", one.__name__, ()) for one in (*COLLECTIONS, int)] + [
 ]  # fmt: skip
 """Types that files do not list. This is part of the format: never change it."""
 
-GROWN = {
+OLD_FIELD_COUNTS = {
     ("Call", 7), ("Crashed", 2), ("File", 4), ("Magnet", 6), ("Metainfo", 11),
     ("NodeSnapshot", 7), ("Updated", 2),
 }  # fmt: skip
@@ -81,7 +82,7 @@ def field_names(kind: Any) -> tuple[str, ...] | None:
         return tuple(kind.__struct_fields__)
     if issubclass(kind, Enum):
         return ("value", "name")  # the name shows whether members were renumbered
-    if kind in _AS_TEXT:
+    if kind in _TEXT_TYPES:
         return ("value",)
     if is_dataclass(kind):
         return tuple(one.name for one in fields(kind))
@@ -93,7 +94,7 @@ def _has_other_state(value: Any, names: Sequence[str]) -> bool:
     kind = type(value)
     state: Any = is_dataclass(kind) and object.__getstate__(value)
     slots = state[1] if type(state) is tuple else ()
-    return not isinstance(value, (Enum, *_AS_TEXT)) and any(
+    return not isinstance(value, (Enum, *_TEXT_TYPES)) and any(
         one not in (*names, "__orig_class__")
         and not isinstance(getattr(kind, one, None), cached_property)
         for one in (*getattr(value, "__dict__", ()), *slots)
@@ -102,7 +103,7 @@ def _has_other_state(value: Any, names: Sequence[str]) -> bool:
 
 def dump(whole: Any) -> bytes:
     """Encode a value; a part that is not data is stored as `Unread`."""
-    types = {one: number for number, one in enumerate(_COMMON)}
+    types = {one: number for number, one in enumerate(_COMMON_TYPES)}
     numbers: dict[bytes, int] = {}
     parents: set[int] = set()
 
@@ -149,7 +150,7 @@ def dump(whole: Any) -> bytes:
             value, names or ()
         ):
             raise TypeError(kind)
-        if kind in _AS_TEXT:
+        if kind in _TEXT_TYPES:
             text = msgspec.to_builtins(value)
             if repr(msgspec.convert(text, kind)) != repr(value):  # a named time zone
                 raise TypeError(kind)
@@ -172,7 +173,9 @@ def dump(whole: Any) -> bytes:
         return _as_tuple(items) if kind is tuple else (tag, *items)
 
     body = plain(whole)
-    return msgspec.msgpack.encode((list(types)[len(_COMMON) :], list(numbers), body))
+    return msgspec.msgpack.encode(
+        (list(types)[len(_COMMON_TYPES) :], list(numbers), body)
+    )
 
 
 def _is_tagged(array: Sequence[Any]) -> bool:
@@ -191,8 +194,8 @@ def load(data: bytes) -> Any:
         raise msgspec.DecodeError(reason)
     events = [x for x in subclasses(Event) if "<locals>" in x.__qualname__]
     types = [
-        (_find(module, name, events), name, names)
-        for module, name, names in (*_COMMON, *listed)
+        (_find_class(module, name, events), name, names)
+        for module, name, names in (*_COMMON_TYPES, *listed)
     ]
 
     def revive(value: Any) -> Any:
@@ -214,7 +217,7 @@ def load(data: bytes) -> Any:
 
 def has_unread(value: Any) -> bool:
     """Return whether a loaded value is or contains an `Unread`."""
-    if value is None or type(value) in (int, Id, float, str, bytes, *_AS_TEXT):
+    if value is None or type(value) in (int, Id, float, str, bytes, *_TEXT_TYPES):
         return False
     if isinstance(value, (dict, *COLLECTIONS)):
         return any(map(has_unread, value.items() if isinstance(value, dict) else value))
@@ -236,7 +239,7 @@ def build(kind: Any, name: str, names: Sequence[str], items: Sequence[Any]) -> A
         if (
             own
             and kind.__module__.startswith("p2pkit.")
-            and (name, len(names)) in GROWN
+            and (name, len(names)) in OLD_FIELD_COUNTS
         ):
             own = own[: len(names)]
         if issubclass(kind, Enum):
@@ -252,7 +255,7 @@ def build(kind: Any, name: str, names: Sequence[str], items: Sequence[Any]) -> A
                     msgspec.structs.force_setattr(found, *one)
             return found
         if not hasattr(kind, "__del__"):
-            if kind in _AS_TEXT:
+            if kind in _TEXT_TYPES:
                 return msgspec.convert(items[0], kind)
             if issubclass(kind, tuple):
                 return tuple.__new__(kind, map(values.get, own))
@@ -271,7 +274,7 @@ def subclasses(base: type) -> list[Any]:
     return list(dict.fromkeys(kinds))
 
 
-def _find(module: str, name: str, local_events: list[type]) -> Any:
+def _find_class(module: str, name: str, local_events: list[type]) -> Any:
     """Return a class of a registered protocol or an imported module, or else None."""
     module = resolve(module) if len(module) < 1000 else ""  # its time is quadratic
     if module and module not in sys.modules:

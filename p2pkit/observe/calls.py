@@ -15,7 +15,7 @@ import msgspec
 from p2pkit.core import LocalProtocolError, Recent
 from p2pkit.observe.values import copied
 
-MAX_SHOWN = 256
+MAX_VALUE_LENGTH = 256
 """Maximum length of a string or bytes value that a report prints in full."""
 
 MAX_LONG_BYTES = 128 * 2**20
@@ -58,10 +58,10 @@ class Call(msgspec.Struct, frozen=True):
         """Return this call, completed at `at_s` with the outcome of `answer`."""
         error = answer.exception()
         if error is None:
-            return self._with(at_s, "ok", answer.result(), 0)
+            return self._with_outcome(at_s, "ok", answer.result(), 0)
         return self._with_error(at_s, error, 0)
 
-    def _with(self, at_s: float, outcome: Any, result: Any, seq: int) -> Call:
+    def _with_outcome(self, at_s: float, outcome: Any, result: Any, seq: int) -> Call:
         return Call(
             self.node, self.verb, self.args, self.began_s, at_s, outcome, result,
             self.began_seq, seq,
@@ -69,9 +69,9 @@ class Call(msgspec.Struct, frozen=True):
 
     def _with_error(self, at_s: float, error: BaseException, seq: int) -> Call:
         if isinstance(error, LocalProtocolError):
-            return self._with(at_s, "failed", str(error), seq)
+            return self._with_outcome(at_s, "failed", str(error), seq)
         # A node that timed out or was killed may still have applied the operation.
-        return self._with(inf, "unknown", str(error), 0)
+        return self._with_outcome(inf, "unknown", str(error), 0)
 
     def said(self) -> str:
         """Return the call and its result as text, without the times."""
@@ -94,7 +94,7 @@ def brief(value: Any) -> Any:
     >>> brief(b"short"), brief(b"long " * 1000)
     (b'short', "b'long long long l'... 5,000 long, df905fff")
     """
-    if not isinstance(value, (bytes, str)) or len(value) <= MAX_SHOWN:
+    if not isinstance(value, (bytes, str)) or len(value) <= MAX_VALUE_LENGTH:
         return value
     data = value.encode(errors="replace") if isinstance(value, str) else value
     return f"{value[:16]!r}... {len(value):,} long, {crc32(data):x}"
@@ -158,7 +158,7 @@ class History:
         self, node: int, verb: str, args: tuple[Any, ...], began_s: float
     ) -> Call:
         """Return a new call with its sequence number, before the node executes it."""
-        args = tuple(map(self._stored, args)) if args else ()
+        args = tuple(map(self._store_value, args)) if args else ()
         return Call(
             node, verb, args, began_s, inf, "unknown", None, next(self._numbers)
         )
@@ -166,7 +166,7 @@ class History:
     def record(self, call: Call, answer: Future[Any]) -> None:
         """Store an invoked call, and its outcome when `answer` completes."""
         if answer.done():
-            self._put(self._completed(call, answer))
+            self._put(self._complete_call(call, answer))
         else:
             self._put(call)
             answer.add_done_callback(partial(self._on_end, call))
@@ -185,7 +185,7 @@ class History:
     def refuse(self, node: int, verb: str, args: tuple[Any, ...], reason: str) -> None:
         """Store a call that failed because its node was not running."""
         call = self.invoke(node, verb, args, self._now())
-        self._put(call._with(call.began_s, "failed", reason, call.began_seq))
+        self._put(call._with_outcome(call.began_s, "failed", reason, call.began_seq))
 
     def _put(self, call: Call) -> None:
         calls = self._calls
@@ -196,24 +196,24 @@ class History:
 
     def _on_end(self, call: Call, answer: Future[Any]) -> None:
         if call.began_seq in self._calls:
-            self._calls[call.began_seq] = self._completed(call, answer)
+            self._calls[call.began_seq] = self._complete_call(call, answer)
 
-    def _completed(self, call: Call, answer: Future[Any]) -> Call:
+    def _complete_call(self, call: Call, answer: Future[Any]) -> Call:
         at_s, seq, error = self._now(), next(self._numbers), answer.exception()
         if error is not None:
             return call._with_error(at_s, error, seq)
         result = answer.result()
         if result is not None and type(result) is not int:  # these need no copy
-            result = self._stored(result)
+            result = self._store_value(result)
         return Call(
             call.node, call.verb, call.args, call.began_s, at_s, "ok", result,
             call.began_seq, seq,
         )  # fmt: skip
 
-    def _stored(self, value: Any) -> Any:
+    def _store_value(self, value: Any) -> Any:
         if type(value) is int:
             return value
-        if isinstance(value, (bytes, str)) and len(value) > MAX_SHOWN:
+        if isinstance(value, (bytes, str)) and len(value) > MAX_VALUE_LENGTH:
             if self._long_bytes + len(value) > MAX_LONG_BYTES:
                 self.incomplete = f"its values exceed {MAX_LONG_BYTES >> 20} MiB"
                 return brief(value)

@@ -94,7 +94,7 @@ def k_closest(
     chosen = _random_keys(seed, lookups) if keys is None else [int(key) for key in keys]
     if not alive:
         return Verdict("lookups find the closest nodes", 0, 0, NO_LIVE_NODES)
-    size = _k_of(cluster, alive[0][0]) if k is None else k
+    size = _bucket_size(cluster, alive[0][0]) if k is None else k
     exact, first = 0, None
     for number, key in enumerate(chosen):
         index, node = alive[_pick(f"{seed}/from/{number}", len(alive))]
@@ -156,7 +156,7 @@ def table_size(
         return Verdict(claim, 0, 0, NO_LIVE_NODES)
     if len(nodes) == 1:
         return Verdict(claim, 1, 1, "There is one node.")
-    size = k if k is not None else _k_of(cluster, snapshot.nodes.index(nodes[0]))
+    size = k if k is not None else _bucket_size(cluster, snapshot.nodes.index(nodes[0]))
     ids = sorted({node.id for node in nodes})
     known = frozenset(ids)
     mean = sum(len({e.to.id for e in n.edges} & known) for n in nodes) / len(nodes)
@@ -191,7 +191,7 @@ def holders(cluster: Watched, key: int | bytes | str, k: int | None = None) -> V
         return Verdict("the closest nodes hold it", 0, 0, NO_LIVE_NODES)
     size = int((nodes[0].details or {}).get("k", 8)) if k is None else k
     nearest = sorted(nodes, key=lambda node: node.id ^ number)
-    held = [node.name for node in nearest if _holds(node, number)]
+    held = [node.name for node in nearest if _holds_key(node, number)]
     want = [node.name for node in nearest[:size]]
     missing = [name for name in want if name not in held]
     extra = [name for name in held if name not in want]
@@ -211,7 +211,7 @@ def converged(cluster: Watched, k: int | None = None) -> Verdict:
     snapshot = cluster.snapshot()
     nodes = snapshot.alive
     if k is None and nodes and any(e.kind == rule.BUCKET for e in nodes[0].edges):
-        k = _k_of(cluster, snapshot.nodes.index(nodes[0]))
+        k = _bucket_size(cluster, snapshot.nodes.index(nodes[0]))
     found = rule.gaps(snapshot, k or 8)
     return _by_node("every node knows enough of the overlay", nodes, found)
 
@@ -271,13 +271,13 @@ def _counter_example(
     }
 
 
-def _holds(node: NodeSnapshot, key: int) -> bool:
+def _holds_key(node: NodeSnapshot, key: int) -> bool:
     details = node.details or {}
     kept = [*details.get("items", ()), *details.get("peers", ())]
     return any(int(Id.parse(one)) == key for one in kept)
 
 
-def _k_of(cluster: Watched, index: int) -> int:
+def _bucket_size(cluster: Watched, index: int) -> int:
     return int(cluster[index].inspect().get("k", 8))
 
 

@@ -47,7 +47,7 @@ def gaps(snapshot: Snapshot, k: int = 8, id_bits: int = 0) -> dict[str, str]:
     if len(nodes) < 2:
         return {}
     kinds = {edge.kind for node in nodes for edge in node.edges}
-    for kind, rule in RULES.items():
+    for kind, rule in GAP_FINDERS.items():
         if kind in kinds:
             return rule(nodes, k, id_bits)
     return disconnected_nodes(nodes)
@@ -157,7 +157,7 @@ def _components(nodes: Sequence[NodeSnapshot]) -> list[list[NodeSnapshot]]:
     return list(groups.values())
 
 
-RULES: dict[str, Callable[[Sequence[NodeSnapshot], int, int], dict[str, str]]] = {
+GAP_FINDERS: dict[str, Callable[[Sequence[NodeSnapshot], int, int], dict[str, str]]] = {
     BUCKET: _bucket_gaps,
     MEMBER: _member_gaps,
     SUCCESSOR: ring_gaps,

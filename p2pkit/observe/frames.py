@@ -52,7 +52,7 @@ class NodeFrame(msgspec.Struct, frozen=True):
     quantities: dict[str, float] = {}
 
 
-class Holding(msgspec.Struct, frozen=True, array_like=True):
+class DownloadProgress(msgspec.Struct, frozen=True, array_like=True):
     """A node's download progress for a file or live stream, from its ``inspect()``."""
 
     map: str  # one character per range of pieces, from ``·`` through ``░▒▓`` to ``█``
@@ -130,7 +130,7 @@ class Frame(msgspec.Struct, frozen=True, kw_only=True):
     unlinked: tuple[Link, ...] = ()
     marks: tuple[Mark, ...] = ()  # traffic between nodes; messages are sampled
     notes: tuple[Note, ...] = ()  # notes that began or ended
-    holdings: dict[str, Holding] = {}  # by node, those that are new or changed
+    holdings: dict[str, DownloadProgress] = {}  # by node, those that are new or changed
     blocks: dict[str, BlockFrame] = {}  # by hash, those that are new
     tips: dict[str, str] = {}  # the new chain tip of each node whose tip changed
     # Exact number of messages since the previous frame that `marks` omits
@@ -162,7 +162,7 @@ class Scene:
         self.nodes: dict[str, NodeFrame] = {}
         self.edges: dict[Link, None] = {}
         self.notes: dict[tuple[float, str], Note] = {}
-        self.holdings: dict[str, Holding] = {}
+        self.holdings: dict[str, DownloadProgress] = {}
         self.blocks: dict[str, BlockFrame] = {}
         self.tips: dict[str, str] = {}
         self.meters: tuple[Meter, ...] = ()
@@ -365,14 +365,14 @@ class Film:
 MAX_SKEW_S = 0.005
 """Maximum clock skew between processes, by which a receipt may precede its send."""
 
-SHOWN_BYTES = 24
+PREVIEW_BYTES = 24
 """Maximum bytes of a field that `decoded` shows."""
 
-SHOWN_ITEMS = 8
+PREVIEW_ITEMS = 8
 """Maximum items of a sequence that `decoded` shows."""
 
 
-class Flight(msgspec.Struct, frozen=True):
+class MessageTransit(msgspec.Struct, frozen=True):
     """One message, from one node to another."""
 
     # Send and receive times, in seconds of the run; None if unobserved, because the
@@ -395,7 +395,7 @@ class Flight(msgspec.Struct, frozen=True):
 
 def pair(
     sightings: Iterable[Sighting], name_of: Callable[[Address], str]
-) -> list[Flight]:
+) -> list[MessageTransit]:
     """Pair send and receive observations into flights, in time order.
 
     `sightings`: from any number of nodes, interleaved in any order, but each node's in
@@ -406,14 +406,14 @@ def pair(
     Equal payloads between the same two nodes, such as retransmitted requests, are
     paired in order: the first to arrive with the first sent and not dropped at once.
     """
-    pairing = _Pairing(name_of)
+    pairing = _TransitMatcher(name_of)
     # A drop at the sender directly follows its send; the stable sort keeps that.
     for one in sorted(sightings, key=lambda one: one.at_s):
         pairing.add(one)
-    return sorted(map(_flight, pairing.flights), key=lambda one: one.at_s)
+    return sorted(map(_build_transit, pairing.flights), key=lambda one: one.at_s)
 
 
-class _PartialFlight:
+class _PartialTransit:
     """A mutable flight under construction."""
 
     def __init__(self, source: str, target: str, sighting: Sighting) -> None:
@@ -427,19 +427,19 @@ class _PartialFlight:
 _Key = tuple[str, str, bytes]
 
 
-class _Pairing:
+class _TransitMatcher:
     """Consumes sightings in time order, and matches those of the same message."""
 
     def __init__(self, name_of: Callable[[Address], str]) -> None:
         self._name_of = name_of
-        self.flights: list[_PartialFlight] = []
-        self._in_flight: dict[_Key, deque[_PartialFlight]] = {}
+        self.flights: list[_PartialTransit] = []
+        self._in_flight: dict[_Key, deque[_PartialTransit]] = {}
         self._unmatched: dict[
-            _Key, deque[_PartialFlight]
+            _Key, deque[_PartialTransit]
         ] = {}  # received, send not seen yet
-        self._received: dict[_Key, _PartialFlight] = {}  # the last one received
+        self._received: dict[_Key, _PartialTransit] = {}  # the last one received
         self._arrived: dict[
-            tuple[str, str, int], _PartialFlight
+            tuple[str, str, int], _PartialTransit
         ] = {}  # by payload object
 
     def add(self, sighting: Sighting) -> None:
@@ -466,7 +466,7 @@ class _Pairing:
         if landed and abs(sighting.at_s - (landed[0].received_s or 0.0)) <= MAX_SKEW_S:
             landed.popleft().sent_s = sighting.at_s
             return
-        draft = self._new_flight(key, sighting)
+        draft = self._new_transit(key, sighting)
         draft.sent_s = sighting.at_s
         self._in_flight.setdefault(key, deque()).append(draft)
 
@@ -479,7 +479,7 @@ class _Pairing:
         elif in_flight and not self._is_duplicate(key, sighting):
             draft = in_flight.popleft()
         else:
-            draft = self._new_flight(key, sighting)
+            draft = self._new_transit(key, sighting)
             self._unmatched.setdefault(key, deque()).append(draft)
         draft.received_s = sighting.at_s
         self._received[key] = self._arrived[*key[:2], id(sighting.data)] = draft
@@ -488,14 +488,14 @@ class _Pairing:
         first = self._arrived.get((*key[:2], id(sighting.data)))
         return first is not None and first.data is sighting.data
 
-    def _new_flight(self, key: _Key, sighting: Sighting) -> _PartialFlight:
-        draft = _PartialFlight(key[0], key[1], sighting)
+    def _new_transit(self, key: _Key, sighting: Sighting) -> _PartialTransit:
+        draft = _PartialTransit(key[0], key[1], sighting)
         self.flights.append(draft)
         return draft
 
 
-def _flight(draft: _PartialFlight) -> Flight:
-    return Flight(
+def _build_transit(draft: _PartialTransit) -> MessageTransit:
+    return MessageTransit(
         draft.sent_s,
         draft.received_s,
         draft.source,
@@ -506,7 +506,7 @@ def _flight(draft: _PartialFlight) -> Flight:
     )
 
 
-def decoded(flight: Flight | Sighting, codec: Codec) -> str:
+def decoded(flight: MessageTransit | Sighting, codec: Codec) -> str:
     """Format a message as readable text: its class, then its fields.
 
     An undecodable message gives an error text; long values are visibly truncated.
@@ -527,16 +527,16 @@ def fields_of(message: Any) -> Fields:
 
 def _format_value(value: Any) -> str:
     if isinstance(value, (bytes, bytearray, memoryview)):
-        text = bytes(value[:SHOWN_BYTES]).hex()
-        more = f"... ({len(value)} bytes)" if len(value) > SHOWN_BYTES else ""
+        text = bytes(value[:PREVIEW_BYTES]).hex()
+        more = f"... ({len(value)} bytes)" if len(value) > PREVIEW_BYTES else ""
         return f"{text}{more}" or "(empty)"
     if isinstance(value, (tuple, list)):
-        items = ", ".join(_format_value(one) for one in value[:SHOWN_ITEMS])
-        more = f", ... ({len(value)} items)" if len(value) > SHOWN_ITEMS else ""
+        items = ", ".join(_format_value(one) for one in value[:PREVIEW_ITEMS])
+        more = f", ... ({len(value)} items)" if len(value) > PREVIEW_ITEMS else ""
         return f"({items}{more})"
     if isinstance(value, msgspec.Struct):
         names = value.__struct_fields__
         parts = (f"{name}={_format_value(getattr(value, name))}" for name in names)
         return f"{type(value).__name__}({', '.join(parts)})"
     text = repr(value)
-    return text if len(text) <= 4 * SHOWN_BYTES else f"{text[: 4 * SHOWN_BYTES]}..."
+    return text if len(text) <= 4 * PREVIEW_BYTES else f"{text[: 4 * PREVIEW_BYTES]}..."

@@ -83,7 +83,7 @@ def search(actions: Sequence[Action], first: Any, key: Hashable) -> list[Call]:
 
     Raises `Undecided` after `MAX_STATES` states.
     """
-    order = _Order(actions)
+    order = _PartialOrder(actions)
     required = order.required
     # A state reached with fewer unknown calls subsumes one reached with more.
     seen: dict[tuple[int, Hashable], list[int]] = {(0, key): [0]}
@@ -118,7 +118,7 @@ def search(actions: Sequence[Action], first: Any, key: Hashable) -> list[Call]:
     return [*calls, stuck.call][-MAX_WITNESS:]
 
 
-class _Order:
+class _PartialOrder:
     """Decides which actions may come next; sets of actions are bit masks."""
 
     def __init__(self, actions: Sequence[Action]) -> None:

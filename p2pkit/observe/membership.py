@@ -16,7 +16,7 @@ from p2pkit.observe.verdict import Verdict
 from p2pkit.protocols.swim.messages import ViewChanged
 
 
-class Detection(NamedTuple):
+class DetectionTimes(NamedTuple):
     """Seconds until a node suspected a victim and declared it dead; None for never."""
 
     node: str
@@ -47,7 +47,7 @@ def agreement(snapshot: Snapshot) -> Verdict:
 
 def detections(
     records: Iterable[Record], snapshot: Snapshot, deaths: Mapping[str, float]
-) -> list[Detection]:
+) -> list[DetectionTimes]:
     """Return when each live node suspected each dead one, and declared it dead.
 
     `records` is a cluster's trace. `snapshot` is any snapshot of that cluster, which
@@ -64,7 +64,7 @@ def detections(
                 after_s = record.at_s - deaths[victim]
                 first.setdefault((record.node, victim, event.state), after_s)
     return [
-        Detection(
+        DetectionTimes(
             node.name,
             victim,
             first.get((node.name, victim, "suspect")),

@@ -40,7 +40,7 @@ class Single(Protocol):
         ...
 
 
-class _Anything:
+class _Wildcard:
     """A value that was not observed, and so equals every value."""
 
     def __eq__(self, other: object) -> bool:
@@ -50,7 +50,7 @@ class _Anything:
         return 0
 
 
-_ANY_RESULT, _ANY_STATE = _Anything(), object()
+_ANY_RESULT, _ANY_STATE = _Wildcard(), object()
 
 
 class Model(NamedTuple):
@@ -169,7 +169,7 @@ class Register(NamedTuple):
         else:
             witness = _search(known)
         if witness and others and not _search(known + others):
-            raise _unmodeled(others)
+            raise _unmodeled_error(others)
         return witness
 
     def stale(self, calls: list[Call], client: Key, teacher: str) -> list[Call]:
@@ -199,9 +199,13 @@ class Register(NamedTuple):
         """
         known, others = self._accesses(calls)
         by_reading = teacher == self.read
-        witness, is_tested = _stale(known, client, by_reading)
-        if witness and others and not _stale(known + others, client, by_reading)[0]:
-            raise _unmodeled(others)
+        witness, is_tested = _stale_read(known, client, by_reading)
+        if (
+            witness
+            and others
+            and not _stale_read(known + others, client, by_reading)[0]
+        ):
+            raise _unmodeled_error(others)
         return witness, is_tested
 
     def _accesses(self, calls: list[Call]) -> tuple[list[_Access], list[_Access]]:
@@ -222,7 +226,7 @@ class Register(NamedTuple):
             elif verb == cas and len(call.args) > 1 and _cas_result(call) != "?":
                 kind, value = "cas", call.args[-1]
             elif verb in (write, cas):
-                raise _malformed(call)
+                raise _malformed_error(call)
             else:
                 if verb not in ignored:
                     others.append(
@@ -234,7 +238,7 @@ class Register(NamedTuple):
         return known, others
 
 
-def _malformed(call: Call) -> Undecided:
+def _malformed_error(call: Call) -> Undecided:
     return Undecided(
         f"A Register cannot interpret {call.said()}: it expects write(value), and "
         "cas(old, new) that returns True, False or None. Write a Model instead."
@@ -248,7 +252,7 @@ def _cas_result(call: Call) -> Any:
     return call.result if isinstance(call.result, bool) else "?"
 
 
-def _unmodeled(others: list[_Access]) -> Undecided:
+def _unmodeled_error(others: list[_Access]) -> Undecided:
     verbs = sorted({one.call.verb for one in others})
     return Undecided(
         f"The reads are wrong unless {' or '.join(verbs)} changes the value: write a "
@@ -327,7 +331,7 @@ def _overlapping_zones(accesses: list[_Access]) -> list[Call]:
     return []
 
 
-class _Sources:
+class _WriteIndex:
     """The calls that may have written each value."""
 
     def __init__(self, writes: list[_Access]) -> None:
@@ -355,7 +359,7 @@ class _Sources:
         return first, last_end
 
 
-def _stale(
+def _stale_read(
     accesses: list[_Access], client: Key, by_reading: bool
 ) -> tuple[list[Call], bool]:
     reads, writes, acknowledged = list[_Access](), list[_Access](), list[_Access]()
@@ -368,7 +372,7 @@ def _stale(
             writes.append(one)
         if swapped or (one.kind == "write" and one.call.outcome == "ok"):
             acknowledged.append(one)
-    sources = _Sources(writes)
+    sources = _WriteIndex(writes)
     # No client made the first write, which stands for the initial value.
     observations = deque(sorted(reads if by_reading else acknowledged[1:], key=_end_of))
     # By client: the newest write that it knows of, and the call that showed it

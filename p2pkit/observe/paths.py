@@ -324,7 +324,7 @@ def _hops_of_list(
     if all(isinstance(row, Hop) for row in rows):
         return rows
     if all(isinstance(row, Record) for row in rows):
-        return _of_records(rows, trace, named)
+        return _from_records(rows, trace, named)
     if not all(hasattr(row, "sent_s") for row in rows):
         raise LocalProtocolError(_NO_PATH.format(f"list of {type(rows[0]).__name__}"))
     timed = sorted(rows, key=_begin_s)
@@ -344,7 +344,7 @@ def _hops_of_list(
     ]
 
 
-def _of_records(
+def _from_records(
     rows: list[Record], trace: Iterable[Record], named: Mapping[Any, str]
 ) -> list[Hop]:
     heard = [row for row in rows if receipt_of(row.event) is not None]

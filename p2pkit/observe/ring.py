@@ -62,7 +62,9 @@ def symmetry(cluster: Watched) -> Verdict:
 
 def successor_lists(cluster: Watched) -> Verdict:
     """Check that each successor list holds exactly the next r positions."""
-    return _check_positions(cluster, "successor lists name the next ones", _wrong_list)
+    return _check_positions(
+        cluster, "successor lists name the next ones", _wrong_successors
+    )
 
 
 def fingers(cluster: Watched) -> Verdict:
@@ -210,7 +212,7 @@ def _wrong_successor(places: Sequence[Position], index: int, shared: RingSpec) -
     return f"is followed by {_list_ids(got, shared)}, not by {_list_ids(want, shared)}"
 
 
-def _wrong_list(places: Sequence[Position], index: int, shared: RingSpec) -> str:
+def _wrong_successors(places: Sequence[Position], index: int, shared: RingSpec) -> str:
     want = next_ids(places, index, shared.successors)
     got = list(places[index].successors)
     if got == want:

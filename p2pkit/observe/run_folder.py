@@ -14,7 +14,7 @@ import msgspec
 from p2pkit.core import ClusterError, Counters, Event, Record
 from p2pkit.core.driver import infrequent_gc
 from p2pkit.core.events import Trace
-from p2pkit.observe._old_runs import OldReader, decode, split_records
+from p2pkit.observe._old_runs import LegacyReader, decode, split_records
 from p2pkit.observe._stored_values import Unread as Unread
 from p2pkit.observe._stored_values import dump, has_unread, load
 from p2pkit.observe.calls import Call
@@ -24,7 +24,7 @@ from p2pkit.protocols.registry import named
 if TYPE_CHECKING:
     import networkx as nx
 
-FORMAT = 4
+FORMAT_VERSION = 4
 """Version of run folders. 1 has no overlay, no calls and no version number; 2 has no
 sequence numbers in its calls, and abbreviates long values; up to 3, values have neither
 qualified type names nor field names."""
@@ -105,16 +105,16 @@ class Kept:
         about = _read(path / "run.json", min(max_bytes, MAX_META_BYTES))
         self.about: dict[str, Any] = json.loads(about)
         version = self.about.get("format", 1)
-        if version > FORMAT:
+        if version > FORMAT_VERSION:
             reason = f"{path} was kept by a newer p2pkit: upgrade to open it"
             raise ClusterError(reason)
         # Not for its class alone: this also imports the protocol's events.
         protocol = named(self.about["protocol"])
         trace = _read(path / "trace.msgpack", max_bytes)
         end = _read(path / "end.msgpack", max_bytes) if version > 1 else b""
-        if version == FORMAT:
-            let_go, records = _loaded(trace, "trace.msgpack")
-            self._snapshot, calls, incomplete = _loaded(end, "end.msgpack")
+        if version == FORMAT_VERSION:
+            let_go, records = _decode_file(trace, "trace.msgpack")
+            self._snapshot, calls, incomplete = _decode_file(end, "end.msgpack")
             sums = [crc32(trace), crc32(end)]
             if "running" in self.about or self.about.get("crc32", sums) != sums:
                 reason = "its .msgpack files are damaged, or those of another run"
@@ -125,7 +125,7 @@ class Kept:
             protocol = protocol or home.get(name)
             if self.about.get("routers"):
                 named("turn")  # the events of NAT traversal
-            old = OldReader(version, protocol, module)
+            old = LegacyReader(version, protocol, module)
             let_go, records = 0, [old.read(one, Record) for one in split_records(trace)]
             snapshot, calls, *rest = decode(end) if end else (None, [])
             self._snapshot, incomplete = old.read(snapshot, Snapshot), "".join(rest)
@@ -217,7 +217,7 @@ def _read(path: Path, max_bytes: int) -> bytes:
     return path.read_bytes()
 
 
-def _loaded(data: bytes, name: str) -> Any:
+def _decode_file(data: bytes, name: str) -> Any:
     try:
         return load(data)
     except msgspec.DecodeError as error:

@@ -32,10 +32,10 @@ __all__ = [
     "recall", "sharing", "tree_reach", "truth",
 ]  # fmt: skip
 
-LINK = "stream"
+LINK_KIND = "stream"
 """The edge kind of the links that carry queries."""
 
-KINDS = QUERIES, CHECK_BACKS, QUERY_HITS = "Query", "Vendor", "QueryHit"
+KINDS = QUERIES, WALKER_CHECKS, QUERY_HITS = "Query", "Vendor", "QueryHit"
 """The message classes for queries, random walkers' check-backs, and hits."""
 
 QUIET_S = 0.25
@@ -143,7 +143,7 @@ def tree_reach(degree: int, ttl: int) -> int:
 
 def overlay(snapshot: Snapshot) -> Graph:
     """Return the graph of the links that carry queries, nodes by name."""
-    return linked(snapshot, LINK)
+    return linked(snapshot, LINK_KIND)
 
 
 def heard(records: Iterable[Record], query: bytes) -> dict[str, int]:

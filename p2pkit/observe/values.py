@@ -14,7 +14,7 @@ import msgspec
 
 from p2pkit.core import ClusterError, brief
 
-ATOMS = frozenset({type(None), bool, int, float, str, bytes})
+ATOMIC_TYPES = frozenset({type(None), bool, int, float, str, bytes})
 """Immutable scalar types, whose values need no copy."""
 
 
@@ -32,7 +32,9 @@ def copied(value: Any) -> Any:
     [[1]]
     """
     kind = type(value)
-    if kind in ATOMS or (kind is tuple and ATOMS.issuperset(map(type, value))):
+    if kind in ATOMIC_TYPES or (
+        kind is tuple and ATOMIC_TYPES.issuperset(map(type, value))
+    ):
         return value
     # Pickling runs user code, which may raise anything.
     with suppress(Exception):
@@ -66,7 +68,7 @@ def frozen(value: Any) -> Hashable:
     False
     """
     kind = type(value)
-    if kind in ATOMS:
+    if kind in ATOMIC_TYPES:
         return value if value == value else (float, "nan")
     if isinstance(value, (list, tuple)):
         return tuple(map(frozen, value))
@@ -74,10 +76,10 @@ def frozen(value: Any) -> Hashable:
         return dict, frozenset(map(frozen, value.items()))
     if isinstance(value, Set):
         return frozenset(map(frozen, value))
-    return _frozen_object(value)
+    return _object_key(value)
 
 
-def _frozen_object(value: Any) -> Hashable:
+def _object_key(value: Any) -> Hashable:
     kind: Any = type(value)
     if isinstance(value, (bytearray, memoryview)):
         return bytes(value)
@@ -94,10 +96,10 @@ def _frozen_object(value: Any) -> Hashable:
         return kind, frozen(
             [getattr(value, f.name) for f in fields(value) if f.compare]
         )
-    return frozen(value.tolist()) if hasattr(value, "tolist") else _ByEquality(value)
+    return frozen(value.tolist()) if hasattr(value, "tolist") else _EqualityKey(value)
 
 
-class _ByEquality:
+class _EqualityKey:
     """A wrapper that makes any value a dict key, at the cost of a linear search."""
 
     def __init__(self, value: Any) -> None:
@@ -107,4 +109,4 @@ class _ByEquality:
         return 0
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, _ByEquality) and bool(self.value == other.value)
+        return isinstance(other, _EqualityKey) and bool(self.value == other.value)

@@ -89,7 +89,7 @@ def filled(cluster: Watched, size: int, kind: str = ACTIVE) -> Verdict:
     return Verdict(claim, total - len(short), total, detail, {"short": short})
 
 
-class Shape(NamedTuple):
+class OverlayStats(NamedTuple):
     """Summary statistics of an overlay graph."""
 
     # Number of alive nodes, and of undirected links between them
@@ -106,7 +106,7 @@ class Shape(NamedTuple):
 
 def shape(
     snapshot: Snapshot, kind: str | None = ACTIVE, sources: int | None = None
-) -> Shape:
+) -> OverlayStats:
     """Return summary statistics of an overlay with at least one alive node.
 
     `kind` selects the links. `sources` is the number of evenly spread nodes from which
@@ -117,7 +117,7 @@ def shape(
     graph = directed.to_undirected()
     n, links = len(graph), graph.number_of_edges()
     into = [degree for _, degree in directed.in_degree]
-    return Shape(
+    return OverlayStats(
         n, links, 2 * links / n, mean(into), pstdev(into),
         nx.average_clustering(graph), path_length(graph, sources),
     )  # fmt: skip
@@ -173,7 +173,7 @@ def redundancy(messages: int, nodes: int) -> float:
     return messages / (nodes - 1) - 1
 
 
-class Delivery(NamedTuple):
+class DeliveryStats(NamedTuple):
     """Statistics on the spread of one broadcast message."""
 
     # Names of the nodes that received it, in time order, starting with the origin
@@ -183,12 +183,12 @@ class Delivery(NamedTuple):
     took_s: float  # seconds from the first delivery to the last
 
 
-def delivery(records: Iterable[Record], number: bytes) -> Delivery:
+def delivery(records: Iterable[Record], number: bytes) -> DeliveryStats:
     """Return a message's spread from a trace; empty if the trace does not have it."""
     found = receipts(records, number)
     hops = max((one.hops for one in found), default=0)
     took_s = found[-1].at_s - found[0].at_s if found else 0.0
-    return Delivery(tuple(one.node for one in found), hops, took_s)
+    return DeliveryStats(tuple(one.node for one in found), hops, took_s)
 
 
 def delivered(

@@ -23,7 +23,7 @@ _UNREGISTERED = (
 )  # fmt: skip
 
 
-def _targets(*, installed: bool) -> Iterator[list[str]]:
+def _export_targets(*, installed: bool) -> Iterator[list[str]]:
     """Yield the module and the class of each export, the cheapest to find first."""
     for one in (*BUILT_IN.values(), *_UNREGISTERED):
         yield f"{__name__}.{one}".split(":")
@@ -33,13 +33,13 @@ def _targets(*, installed: bool) -> Iterator[list[str]]:
         yield from (one.split(":") for some in others for one in some if ":" in one)
 
 
-def _exported(name: str) -> Any:
+def _find_export(name: str) -> Any:
     if name == "__all__":
-        kinds = [kind for _, kind in _targets(installed=False)]
+        kinds = [kind for _, kind in _export_targets(installed=False)]
         configs = [f"{kind}Config" for kind in kinds]
         found = filter(_exists, {*kinds, *configs, *moved_names(__name__)})
         return sorted([*found, "PROTOCOLS", "describe", "named"])
-    for module, kind in _targets(installed=True) if name[:1].isupper() else ():
+    for module, kind in _export_targets(installed=True) if name[:1].isupper() else ():
         if name in (kind, f"{kind}Config") and hasattr(import_module(module), name):
             return globals().setdefault(name, getattr(import_module(module), name))
     reason = f"module {__name__!r} has no attribute {name!r}"
@@ -58,4 +58,4 @@ def __dir__() -> list[str]:
     return list(__getattr__("__all__"))
 
 
-__getattr__ = getattr_for(__name__, _exported)
+__getattr__ = getattr_for(__name__, _find_export)

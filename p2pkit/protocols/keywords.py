@@ -12,7 +12,7 @@ from bisect import bisect_right
 from itertools import groupby
 from unicodedata import category, combining, normalize
 
-BLOCKS = (
+UNICODE_BLOCKS = (
     0x80, 0x100, 0x180, 0x250, 0x2B0, 0x300, 0x370, 0x400, 0x500, 0x530, 0x590, 0x600,
     0x700, 0x750, 0x780, 0x7C0, *range(0x900, 0xF80, 0x80), 0x1000, 0x10A0, 0x1100,
     0x1200, 0x1380, 0x13A0, 0x1400, 0x1780, 0x1800, 0x1E00, 0x1F00, 0x2000, 0x3000,
@@ -37,7 +37,7 @@ def words(text: str) -> frozenset[str]:
         return frozenset(re.findall(r"[a-z0-9]+", text.lower()))
     folded = normalize("NFKD", normalize("NFKD", text).casefold())
     kept = normalize("NFC", "".join(map(_filter_character, folded)))
-    runs = groupby(kept, lambda letter: bisect_right(BLOCKS, ord(letter)))
+    runs = groupby(kept, lambda letter: bisect_right(UNICODE_BLOCKS, ord(letter)))
     return frozenset(word for _, run in runs for word in "".join(run).split())
 
 

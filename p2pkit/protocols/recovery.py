@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
-from p2pkit.protocols.registry import declared, load
+from p2pkit.protocols.registry import find_description, load
 
 
-class Rewrite(NamedTuple):
+class RestoreCall(NamedTuple):
     """A method call that restores data, made at any one node or at all of them."""
 
     verb: str
@@ -20,13 +20,13 @@ class Rewrite(NamedTuple):
     at_all: bool = False
 
 
-Recovery = Callable[[Sequence[bytes]], Iterator[Rewrite | str]]
+Recovery = Callable[[Sequence[bytes]], Iterator[RestoreCall | str]]
 """A function from disks to restoring calls, and an error message per lost value."""
 
 
 def recovery_of(protocol: type) -> Recovery | None:
     """Return the recovery function for a protocol's saved disks, or None."""
     saver = next((one for one in protocol.__mro__ if "save" in vars(one)), protocol)
-    owner, description = declared(saver)
+    owner, description = find_description(saver)
     found: Recovery | None = load(description.recovery, "the recovery")
     return found if owner is saver else None

@@ -57,7 +57,7 @@ FILE_AND_CLASS = re.compile(r"(.+\.py)(?::(\w*))?")
 def bundled_targets() -> dict[str, str]:
     """Return ``module:Class`` by name for built-in and bundled add-on protocols."""
     kit = {name: f"{PACKAGE}.{one}" for name, one in BUILT_IN.items()}
-    return dict(sorted((kit | _addons.bundled(_addons.PROTOCOLS)).items()))
+    return dict(sorted((kit | _addons.bundled_targets(_addons.PROTOCOLS)).items()))
 
 
 @cache
@@ -126,14 +126,14 @@ def require_protocol(found: Any, where: str) -> type[Any]:
     return kind
 
 
-def proper_name(name: str) -> str:
+def canonical_name(name: str) -> str:
     """Return a protocol's registered name, ignoring case, ``-`` and ``_``.
 
     Raises `LocalProtocolError` if there is no such protocol.
 
     Examples
     --------
-    >>> proper_name("AntiEntropy")
+    >>> canonical_name("AntiEntropy")
     'anti-entropy'
     """
     if name in PROTOCOLS:
@@ -157,7 +157,7 @@ def find(name: str) -> tuple[str, type[Any]]:
     Raises `LocalProtocolError` if there is no such protocol.
     """
     if not (in_file := FILE_AND_CLASS.fullmatch(name)):
-        name = proper_name(name)
+        name = canonical_name(name)
         return name, PROTOCOLS[name]
     file, kind = in_file.groups()
     module = _import_file(Path(file).expanduser())
@@ -238,7 +238,7 @@ def _registered_package(module: str) -> str | None:
     return package if is_kit or (package and package in protocol_packages()) else None
 
 
-def described_in(module: str) -> Mapping[type, Description]:
+def descriptions_in(module: str) -> Mapping[type, Description]:
     """Return the descriptions of the protocol package of p2pkit that holds a module.
 
     They are the ``DESCRIPTIONS`` of its ``description.py``, outside the listings.
@@ -247,7 +247,7 @@ def described_in(module: str) -> Mapping[type, Description]:
     return import_module(f"{package}.description").DESCRIPTIONS if package else {}
 
 
-def declared(kind: type[Any]) -> tuple[type[Any] | None, Description]:
+def find_description(kind: type[Any]) -> tuple[type[Any] | None, Description]:
     """Return the nearest base class that has a description, and that description."""
     from p2pkit.core.description import Description
 
@@ -256,7 +256,7 @@ def declared(kind: type[Any]) -> tuple[type[Any] | None, Description]:
         if isinstance(own, str) and re.fullmatch(r"[\w.]+:[\w.]+", own):
             own = load(own, f"the description of {owner.__name__}")
         if not isinstance(own, Description):
-            own = described_in(owner.__module__).get(owner)
+            own = descriptions_in(owner.__module__).get(owner)
         if own is not None:
             return owner, own
     return None, Description()
@@ -272,7 +272,7 @@ def describe(kind: type[Any]) -> Description:
     >>> describe(PROTOCOLS["kademlia"]).title
     'Kademlia'
     """
-    owner, found = declared(kind)
+    owner, found = find_description(kind)
     title = found.title if owner is kind else ""
     first_line = inspect.cleandoc(kind.__doc__ or "").partition("\n")[0]
     return replace(
@@ -280,7 +280,7 @@ def describe(kind: type[Any]) -> Description:
     )
 
 
-def for_codec(kind: type[Any], field: Literal["wire", "layers"]) -> Any:
+def codec_declaration(kind: type[Any], field: Literal["wire", "layers"]) -> Any:
     """Return the wire format or layers declared for a class's codec, or None.
 
     A class that reuses the codec of a built-in protocol gets that protocol's.
@@ -288,8 +288,10 @@ def for_codec(kind: type[Any], field: Literal["wire", "layers"]) -> Any:
     codec = type(kind.codec)
     # A derived codec may name types differently, but its bytes have the same layers.
     codecs = codec.__mro__ if field == "layers" else (codec,)
-    candidates = [declared(kind)]
-    candidates += (it for one in codecs for it in described_in(one.__module__).items())
+    candidates = [find_description(kind)]
+    candidates += (
+        it for one in codecs for it in descriptions_in(one.__module__).items()
+    )
     for owner, description in candidates:
         value = getattr(description, field)
         if value is not None and type(getattr(owner, "codec", None)) in codecs:
@@ -301,7 +303,7 @@ def tables_of(node: Any) -> Iterator[PanelTable]:
     """Yield the tables that a protocol object declares, or its neighbors and state."""
     from p2pkit.core.description import PanelTable
 
-    if tables := declared(type(node))[1].tables:
+    if tables := find_description(type(node))[1].tables:
         yield from tables(node)
         return
     rows = ((edge.to, edge.kind) for edge in node.neighbors())

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 
 from p2pkit.core import Heard, RequestTimeout, short
-from p2pkit.core.description import WORDS, Actor, Call, Script, Stage, expect
+from p2pkit.core.description import SAMPLE_WORDS, Actor, Call, Script, Stage, expect
 
 SPREAD_TIMEOUT_S = 20.0
 """Maximum seconds that a broadcast may take to reach every node."""
@@ -81,13 +81,13 @@ def random_workload(
 # File sharing: every node shares one song, and searches ask for that of another node.
 
 
-SONGS = 8
+SONG_COUNT = 8
 """Number of distinct songs; each has several copies, as a search may miss rare ones."""
 
 
 def file_keyword(node: Actor) -> str:
     """Return the word in the name of the file that a node shares in a scene."""
-    return WORDS[node.index % SONGS]
+    return SAMPLE_WORDS[node.index % SONG_COUNT]
 
 
 def share(node: Actor, name: str = "my song.mp3") -> Script:

@@ -18,7 +18,7 @@ Strategy = Literal["uniform", "proportional", "square-root"]
 POWERS: dict[str, float] = {"uniform": 0.0, "square-root": 0.5, "proportional": 1.0}
 """By strategy, the exponent p in: copies proportional to popularity ** p."""
 
-WORDS = (
+NAME_WORDS = (
     "amber", "birch", "cedar", "delta", "ember", "fjord", "grove", "heron", "inlet",
     "jasper", "kelp", "larch", "meadow", "north", "opal", "pine", "quartz", "river",
     "slate", "tundra", "umber", "violet", "willow", "yarrow", "zephyr",
@@ -209,8 +209,8 @@ def file_name(number: int) -> str:
     >>> file_name(27)
     'birch cedar 027.txt'
     """
-    first, second = divmod(number, len(WORDS))
-    return f"{WORDS[first % len(WORDS)]} {WORDS[second]} {number:03}.txt"
+    first, second = divmod(number, len(NAME_WORDS))
+    return f"{NAME_WORDS[first % len(NAME_WORDS)]} {NAME_WORDS[second]} {number:03}.txt"
 
 
 def _bounded_shares(weights: Sequence[float], budget: int, most: int) -> list[float]:

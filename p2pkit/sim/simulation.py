@@ -481,7 +481,7 @@ def _make_node(
     encode, decode = kind.codec.encode, kind.codec.decode
     if kind.carrier in ("stream", "both"):
         on_streams = SimStreamNode(sim, name, me, decode, framing_of(kind))
-        context_class = SimBothContext if kind.carrier == "both" else SimStreamContext
+        context_class = SimDualContext if kind.carrier == "both" else SimStreamContext
         return on_streams, context_class(on_streams, encode)
     node = SimNode(sim, name, me, decode)
     return node, SimContext(node, encode)
@@ -952,7 +952,7 @@ class SimStreamContext(SimContext):
 # Datagrams and streams at one address, in virtual time.
 
 
-class SimBothContext(SimContext):
+class SimDualContext(SimContext):
     """The `Context` of a protocol with datagrams and streams, in virtual time."""
 
     __slots__ = ("close", "connect", "send_stream")

@@ -49,11 +49,13 @@ class StormGuard:
             excess = f"more than {self._limit:,} messages and timers pending"
         else:
             return
-        reason = f"At {now_s:.3f} s: {excess}. {_cause(simulation, self._limit)}"
+        reason = (
+            f"At {now_s:.3f} s: {excess}. {_describe_cause(simulation, self._limit)}"
+        )
         raise Storm(reason)
 
 
-def _cause(simulation: Simulation, limit: int) -> str:
+def _describe_cause(simulation: Simulation, limit: int) -> str:
     sent = Counter[str]()
     for node in simulation.nodes.values():
         sent.update({kind: one.messages for kind, one in node.counters.sent.items()})

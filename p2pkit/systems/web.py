@@ -29,7 +29,7 @@ LOCAL_ORIGIN = re.compile(r"https?://(localhost|127(\.\d+){3}|\[::1\])(:\d+)?")
 
 
 @dataclass(frozen=True)
-class Streamed:
+class StreamedResponse:
     """A response whose body is generated while it is sent.
 
     ``read(start, end)`` yields the bytes of that range. If `size` is unknown, ranges
@@ -43,7 +43,7 @@ class Streamed:
     status: int = 200
 
 
-Handler = Callable[[Request], Awaitable[Response | Streamed]]
+Handler = Callable[[Request], Awaitable[Response | StreamedResponse]]
 
 
 def text(status: int, sentence: str) -> Response:
@@ -91,8 +91,8 @@ async def _serve(
     http = h11.Connection(h11.SERVER)
     with suppress(ConnectionError, TimeoutError, P2PError, h11.RemoteProtocolError):
         while request := await _next_request(http, reader):
-            response = await _answer(request, answer)
-            async with aclosing(_events(request, response)) as events:
+            response = await _handle_request(request, answer)
+            async with aclosing(_response_events(request, response)) as events:
                 async for event in events:
                     if writer.is_closing():
                         return
@@ -119,7 +119,9 @@ async def _next_request(
                     return request
 
 
-async def _answer(request: Request, answer: Handler) -> Response | Streamed:
+async def _handle_request(
+    request: Request, answer: Handler
+) -> Response | StreamedResponse:
     if request.method == "OPTIONS" and _cors(request):
         asked = request.header("access-control-request-headers")
         allowed = ("Access-Control-Allow-Headers", asked or "Range")
@@ -143,15 +145,15 @@ def _cors(request: Request) -> Headers:
     )
 
 
-def _is_cached(request: Request, response: Response | Streamed) -> bool:
+def _is_cached(request: Request, response: Response | StreamedResponse) -> bool:
     """Return whether If-None-Match names the response's entity tag."""
     tags = re.findall(r'"[^"]*"|\*', request.header("if-none-match"))
     own = [value for name, value in response.headers if name.lower() == "etag"]
     return bool(own) and (own[0] in tags or "*" in tags)
 
 
-async def _events(
-    request: Request, response: Response | Streamed
+async def _response_events(
+    request: Request, response: Response | StreamedResponse
 ) -> AsyncGenerator[h11.Event, None]:
     """Yield the h11 events of a response: its head and the requested body range."""
     size = len(response.body) if isinstance(response, Response) else response.size

@@ -19,8 +19,15 @@ from typing import Any
 from p2pkit.core import short
 from p2pkit.core.libraries import load
 from p2pkit.observe.frames import Scene
-from p2pkit.view.layout import Place
-from p2pkit.view.picture import ATTACKER_COLOR, EDGE_COLOR, POISONED, Dot, Line, Picture
+from p2pkit.view.layout import Position
+from p2pkit.view.picture import (
+    ATTACKER_COLOR,
+    EDGE_COLOR,
+    POISONED_LABEL,
+    Line,
+    NodeMarker,
+    Picture,
+)
 
 STATIC = Path(__file__).parent / "static"
 
@@ -76,7 +83,7 @@ def page(
     return re.sub(r"@([A-Z]+)@", lambda mark: parts[mark[1]], text)
 
 
-def policy(nonce: str, connect: str) -> str:
+def csp_header(nonce: str, connect: str) -> str:
     """Return a Content-Security-Policy that allows only our scripts and no other host.
 
     Blobs are allowed because vis-network is decompressed in the page and imported as
@@ -92,7 +99,7 @@ def policy(nonce: str, connect: str) -> str:
 def write_page(model: dict[str, Any]) -> str:
     """Return a self-contained HTML page that shows a picture."""
     nonce = "p2pkit"
-    rules = policy(nonce, connect="'none'")
+    rules = csp_header(nonce, connect="'none'")
     start = "showPicture(document.body, opening)"
     return page(start, rules, nonce, json.dumps(model), *PICTURE_FILES)
 
@@ -126,7 +133,10 @@ def vis_model(picture: Picture) -> dict[str, Any]:
     for dot in picture.dots:
         network.add_node(dot.name, **_node_options(dot, size))
     poisoned = {
-        x for one in picture.edge_groups if one.kind == POISONED for x in one.pairs
+        x
+        for one in picture.edge_groups
+        if one.kind == POISONED_LABEL
+        for x in one.pairs
     }
     for a, b in picture.edges:
         color = ATTACKER_COLOR if (a, b) in poisoned else EDGE_COLOR
@@ -143,7 +153,7 @@ def vis_model(picture: Picture) -> dict[str, Any]:
     }
 
 
-def _node_options(dot: Dot, size: float) -> dict[str, Any]:
+def _node_options(dot: NodeMarker, size: float) -> dict[str, Any]:
     return {
         "label": dot.label or " ",  # pyvis shows the name if the label is empty
         "title": dot.title,
@@ -178,7 +188,7 @@ def _target_nodes(picture: Picture) -> list[dict[str, Any]]:
     return [{"id": "the key", "label": "key", "x": x, "y": y, **look}]
 
 
-def overlay_model(scene: Scene, places: Mapping[str, Place]) -> dict[str, Any]:
+def overlay_model(scene: Scene, places: Mapping[str, Position]) -> dict[str, Any]:
     """Return a live view's initial nodes, edges and options, in pyvis format.
 
     The view itself sets colors and sizes and applies later changes.

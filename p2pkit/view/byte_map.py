@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 COLORS = ("#e8eef4", "#b5cde1", "#6f9fc8", "#1f4e79")
 """Layer colors, darkening from the outermost layer to the message."""
 
-DARK = COLORS[-1]
+DARKEST_COLOR = COLORS[-1]
 BYTES_PER_ROW = 16
 """Bytes per row, as in a hex dump."""
 
@@ -33,13 +33,15 @@ def byte_map(data: bytes, layers: Mapping[str, int]) -> Axes:
 
     owners = [name for name, size in layers.items() for _ in range(size)]
     lighter = list(layers)[:-1]
-    colors = dict(zip(lighter, COLORS, strict=False)) | {list(layers)[-1]: DARK}
+    colors = dict(zip(lighter, COLORS, strict=False)) | {
+        list(layers)[-1]: DARKEST_COLOR
+    }
     rows = -(-len(data) // BYTES_PER_ROW)
     ax = axes(height=0.7 + 0.24 * rows)
     for at, (byte, owner) in enumerate(zip(data, owners, strict=True)):
         y, x = divmod(at, BYTES_PER_ROW)
         ax.add_patch(Rectangle((x, y), 1, 1, facecolor=colors[owner], edgecolor="w"))
-        ink = "white" if colors[owner] == DARK else "black"
+        ink = "white" if colors[owner] == DARKEST_COLOR else "black"
         place = {"ha": "center", "va": "center", "fontsize": 7, "family": "monospace"}
         ax.text(x + 0.5, y + 0.5, f"{byte:02x}", color=ink, **place)  # type: ignore[arg-type]
     ax.set_xlim(0, BYTES_PER_ROW)

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from p2pkit import faults
 from p2pkit.cluster.director import Director, Outcome, director
-from p2pkit.cluster.live.journal import decimal_steps, state_of
+from p2pkit.cluster.live.journal import decimal_steps, fingerprint_of
 from p2pkit.core import ClusterError, LocalProtocolError, format_address
 from p2pkit.view.messages import error_message
 
@@ -182,7 +182,7 @@ class Clock:
             until_s = base_s + round(now_s - base_s + TICK_S * self.speed, 9)
             for span_s in decimal_steps(now_s, until_s):
                 cluster.advance(span_s)
-            cluster.journal.checkpoints.append(state_of(cluster.run))
+            cluster.journal.checkpoints.append(fingerprint_of(cluster.run))
 
     def _last_call_s(self) -> float:
         journal = self.cluster.journal

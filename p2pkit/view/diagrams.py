@@ -200,7 +200,7 @@ def fields(
     leaves out the box. Sizes are relative (1 by default), on one scale for all rows.
     The longest row is `width` pixels wide, or wider if a label needs it.
     """
-    table = [[_field(one) for one in row] for row in rows]
+    table = [[_parse_field(one) for one in row] for row in rows]
     unit = width / max(sum(size for _, size, _ in row) for row in table)
     unit = max(
         unit, *((_text_size(t)[0] + 6) / size for row in table for t, size, _ in row)
@@ -335,7 +335,7 @@ def _border_distance(half: Point, dx: float, dy: float) -> float:
     return 2 + 1 / max(abs(dx) / half[0], abs(dy) / half[1])
 
 
-def _field(field: str | Sequence[Any]) -> tuple[str, float, str | None]:
+def _parse_field(field: str | Sequence[Any]) -> tuple[str, float, str | None]:
     parts: Sequence[Any] = [field] if isinstance(field, str) else field
     text, *rest = parts
     return str(text), rest[0] if rest else 1, rest[1] if rest[1:] else "gray"

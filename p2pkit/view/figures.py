@@ -16,13 +16,13 @@ from p2pkit.core.libraries import load
 from p2pkit.observe.paths import ANSWERED
 from p2pkit.observe.snapshot import NodeSnapshot
 from p2pkit.view.picture import FAILED_COLOR, HOP_COLORS
-from p2pkit.view.text import literal
+from p2pkit.view.text import escape_mathtext
 
 if TYPE_CHECKING:
     import pandas as pd
     from matplotlib.axes import Axes
 
-KNOWN, UNKNOWN, RANGE = "#31688e", "#c2c7cf", "#e8eef4"
+KNOWN_COLOR, UNKNOWN_COLOR, RANGE_COLOR = "#31688e", "#c2c7cf", "#e8eef4"
 LINES = (("#31688e", "o", "-"), ("#c46a00", "s", "--"), ("#000000", "^", ":"))
 """Color, marker and dashes of the curves on one pair of axes, in order."""
 MIN_BAR_FRACTION = 0.006
@@ -38,7 +38,7 @@ def buckets(node: NodeSnapshot, others: Iterable[int], ax: Axes | None = None) -
     """
     details = node.details or {}
     space = 2 ** int(details["id_bits"])
-    rows = [_Row(one, space) for one in details["buckets"]]
+    rows = [_BucketRow(one, space) for one in details["buckets"]]
     rows.sort(key=lambda row: -abs(row.high - row.low))
     ids = [one / space for one in others if one != node.id]
     ax = ax or axes(height=0.9 + 0.42 * len(rows))
@@ -51,14 +51,16 @@ def buckets(node: NodeSnapshot, others: Iterable[int], ax: Axes | None = None) -
     ax.set_xticks([0, 0.25, 0.5, 0.75, 1], ["0", "¼", "½", "¾", "1"])
     ax.set_xlabel("place in the id space, as a fraction of it")
     ax.annotate(
-        f" {literal(node.name)} is here", (node.id / space, -0.6), color="#cc3311"
+        f" {escape_mathtext(node.name)} is here",
+        (node.id / space, -0.6),
+        color="#cc3311",
     )
     ax.spines[["top", "right", "left"]].set_visible(False)
     ax.tick_params(left=False)
     return ax
 
 
-class _Row:
+class _BucketRow:
     """A bucket, in fractions of the id space."""
 
     def __init__(self, bucket: Mapping[str, Any], space: int) -> None:
@@ -66,16 +68,16 @@ class _Row:
         self.contacts = {int(Id.parse(one)) / space for one in bucket["contacts"]}
 
 
-def _draw_row(ax: Axes, number: int, row: _Row, ids: list[float], k: int) -> None:
+def _draw_row(ax: Axes, number: int, row: _BucketRow, ids: list[float], k: int) -> None:
     inside = [one for one in ids if row.low <= one < row.high]
     free = [one for one in inside if one not in row.contacts]
     ax.barh(
         number, row.high - row.low, left=row.low, height=0.66,
-        color=RANGE, edgecolor="#8898aa", linewidth=0.8,
+        color=RANGE_COLOR, edgecolor="#8898aa", linewidth=0.8,
     )  # fmt: skip
-    ax.plot(free, [number] * len(free), "o", color=UNKNOWN, markersize=4)
+    ax.plot(free, [number] * len(free), "o", color=UNKNOWN_COLOR, markersize=4)
     held = sorted(row.contacts)
-    ax.plot(held, [number] * len(held), "o", color=KNOWN, markersize=5)
+    ax.plot(held, [number] * len(held), "o", color=KNOWN_COLOR, markersize=5)
     label = f"holds {len(held)} of {len(inside)}" + (", full" if len(held) == k else "")
     ax.annotate(label, (1.02, number), va="center", fontsize=9)
 
@@ -119,7 +121,7 @@ def _draw_step(
     ax.barh(number, took_ms, left=begin_ms, height=0.62, **_bar_style(step))
     bits = (step.peer ^ finished.target).bit_length()
     name = named.get(step.peer, short(step.peer))
-    label = f"  {literal(name)}, hop {step.hop}, {bits} bits"
+    label = f"  {escape_mathtext(name)}, hop {step.hop}, {bits} bits"
     ax.annotate(label, (begin_ms + took_ms, number), va="center", fontsize=8)
 
 

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from p2pkit.core import LocalProtocolError
 from p2pkit.observe.frames import Film, Frame, Mark
 from p2pkit.view.browser import overlay_model
-from p2pkit.view.layout import EAGER, Layouter, Place
+from p2pkit.view.layout import EAGER, Layouter, Position
 from p2pkit.view.messages import plain_frame
 from p2pkit.view.picture import KEY_MARKER, MESSAGE_COLORS, message_colors
 
@@ -31,7 +31,7 @@ class FrameStore:
 
     def __init__(
         self,
-        layout: str | Mapping[str, Place] | None,
+        layout: str | Mapping[str, Position] | None,
         id_bits: int | None = None,
         important: Sequence[str] = (),
     ) -> None:
@@ -42,15 +42,15 @@ class FrameStore:
         self._number = self._offset = 0  # last frame number; offset of the feed's
 
     @property
-    def places(self) -> dict[str, Place | None]:
+    def places(self) -> dict[str, Position | None]:
         """The position of each node and of the target key."""
-        return {**self._layouter.places, **self.place_of_key()}
+        return {**self._layouter.places, **self.key_position()}
 
-    def place_of_key(self) -> dict[str, Place | None]:
+    def key_position(self) -> dict[str, Position | None]:
         """Return the key's position by name; None if the layout has no place for it."""
         if self.key is None:
             return {}
-        return {KEY_MARKER: self._layouter.place_of_key(self.key)}
+        return {KEY_MARKER: self._layouter.key_position(self.key)}
 
     def append(self, frames: Sequence[Frame], now_s: float) -> dict[str, Any]:
         """Add frames; return the message that sends them to views.
@@ -65,9 +65,9 @@ class FrameStore:
             self._number = frame.number
         # Update the layout only if needed: copying the scene for every batch is costly.
         is_due = any(self._needs_layout(frame) for frame in frames)
-        places: dict[str, Place | None] = {}
+        places: dict[str, Position | None] = {}
         if is_due and (moved := self._layouter.update(self.film.scene())):
-            places = {**moved, **self.place_of_key()}
+            places = {**moved, **self.key_position()}
         marks = (mark for frame in frames for mark in frame.marks)
         self.add_colors(mark.label for mark in marks if mark.kind == "message")
         return {
@@ -131,7 +131,7 @@ class FrameStore:
     def relayout(self, layout: str | None) -> dict[str, Any]:
         """Lay the overlay out again; return the message that sends the new places."""
         moved = self._layouter.relayout(layout)
-        return {"type": "places", "places": {**moved, **self.place_of_key()}}
+        return {"type": "places", "places": {**moved, **self.key_position()}}
 
     def initial_state(self, frames: Sequence[Frame]) -> dict[str, Any]:
         """Return a view's initial state: frames, positions and the pyvis model."""

@@ -17,7 +17,7 @@ from statistics import median
 from typing import Any, NamedTuple
 
 from p2pkit.core import Codec, Finished, LocalProtocolError, Record
-from p2pkit.observe.frames import Flight, Note, decoded
+from p2pkit.observe.frames import MessageTransit, Note, decoded
 from p2pkit.observe.paths import ANSWERED, hops_of, labels, name_of
 from p2pkit.view.layout import natural_key
 from p2pkit.view.picture import KEY_COLOR, message_colors
@@ -172,11 +172,11 @@ def arrows_of(
     """Return the messages of a window or a path as arrows, in time order."""
     flights = getattr(what, "flights", what)
     if isinstance(flights, (list, tuple)) and all(
-        isinstance(one, Flight) for one in flights
+        isinstance(one, MessageTransit) for one in flights
     ):
-        found = [_flight_arrow(one, codec) for one in flights]
+        found = [_message_arrow(one, codec) for one in flights]
     elif isinstance(what, Record) and isinstance(what.event, Finished):
-        found = _arrows(what.event, what.node, named)
+        found = _step_arrows(what.event, what.node, named)
     else:
         found = [
             Arrow(
@@ -188,7 +188,7 @@ def arrows_of(
     return sorted(found, key=lambda one: one.at_s)
 
 
-def _flight_arrow(flight: Flight, codec: Codec | None) -> Arrow:
+def _message_arrow(flight: MessageTransit, codec: Codec | None) -> Arrow:
     label = f"{len(flight.data):,} bytes of payload"
     if codec is not None:
         label += "\n\n" + decoded(flight, codec)
@@ -198,7 +198,9 @@ def _flight_arrow(flight: Flight, codec: Codec | None) -> Arrow:
     )  # fmt: skip
 
 
-def _arrows(finished: Finished, asker: str, named: Mapping[Any, str]) -> list[Arrow]:
+def _step_arrows(
+    finished: Finished, asker: str, named: Mapping[Any, str]
+) -> list[Arrow]:
     """Return a request and a response arrow per step; arrival times are estimated."""
     found = []
     guess = "When the question arrived is not known: half-way is assumed."
@@ -215,7 +217,7 @@ def _arrows(finished: Finished, asker: str, named: Mapping[Any, str]) -> list[Ar
     return found
 
 
-class Selection(NamedTuple):
+class ArrowSelection(NamedTuple):
     """The arrows and lanes to draw, and a caption that counts them."""
 
     arrows: list[Arrow]
@@ -225,7 +227,7 @@ class Selection(NamedTuple):
 
 def choose_arrows(
     arrows: Sequence[Arrow], nodes: Sequence[str] | None, limit: int, let_go: int = 0
-) -> Selection:
+) -> ArrowSelection:
     """Choose the lanes, then the first `limit` messages between them.
 
     Lanes follow the order of `nodes`, or else of first appearance, so that a broadcast
@@ -245,7 +247,7 @@ def choose_arrows(
     if nodes is None:
         taking_part = {one for arrow in drawn for one in (arrow.source, arrow.target)}
         lanes = [name for name in lanes if name in taking_part]
-    return Selection(
+    return ArrowSelection(
         drawn, lanes, _caption(drawn, len(arrows) + let_go, lanes, all_nodes)
     )
 
@@ -277,16 +279,16 @@ def _by_first_appearance(arrows: Iterable[Arrow]) -> list[str]:
 
 # The drawing: positions of lanes, arrows and bars.
 
-WIDTH, LANE_HEIGHT, TOP, RIGHT = 960, 26, 34, 26
+WIDTH, LANE_HEIGHT, TOP_MARGIN, RIGHT_MARGIN = 960, 26, 34, 26
 """Pixels: total width, lane spacing, top margin and right margin."""
 
 CHAR_WIDTH = 6.4
 """Maximum width of one character of a lane's name, in pixels."""
 
-NOTE_LINE = 13
+NOTE_HEIGHT = 13
 """Line height of the notes above the lanes, in pixels."""
 
-_NODE = re.compile(r"n\d+ ")
+_NODE_PREFIX = re.compile(r"n\d+ ")
 
 MAX_LOSS_LABELS = 12
 """Maximum lost messages labeled with their reason; beyond it, reasons show on
@@ -327,7 +329,7 @@ class Chart:
             (len(name) for name in self.lanes), default=1
         )
         self._levels = self._note_levels()
-        self._top = TOP + NOTE_LINE * max(self._levels.values(), default=0)
+        self._top = TOP_MARGIN + NOTE_HEIGHT * max(self._levels.values(), default=0)
         self.colors = message_colors(arrow.kind for arrow in self.arrows)
 
     # --- coordinates ---------------------------------------------------------------
@@ -340,7 +342,9 @@ class Chart:
     def x(self, at_s: float) -> float:
         """Return the x coordinate of a time, given in seconds of the run."""
         share = (at_s - self._begin_s) / self._span_s
-        return self._left + min(max(share, 0.0), 1.0) * (WIDTH - self._left - RIGHT)
+        return self._left + min(max(share, 0.0), 1.0) * (
+            WIDTH - self._left - RIGHT_MARGIN
+        )
 
     def _y(self, name: str) -> float:
         return self._top + LANE_HEIGHT * self.lanes.index(name) + LANE_HEIGHT / 2
@@ -352,15 +356,17 @@ class Chart:
     def shapes(self) -> tuple[list[Shape], int]:
         """Return all shapes to draw, and the total height in pixels."""
         legend, height = self._legend(self._bottom + 52)
-        bars = [shape for note in self.notes for shape in self._note(note)]
+        bars = [shape for note in self.notes for shape in self._fault_bar(note)]
         bars.sort(key=lambda one: not isinstance(one, Box))  # draw text on top of bars
-        groups = [self._group(i, one) for i, one in enumerate(self.arrows, start=1)]
-        return [*bars, *self._axis(), *groups, *legend], height
+        groups = [
+            self._arrow_group(i, one) for i, one in enumerate(self.arrows, start=1)
+        ]
+        return [*bars, *self._draw_axis(), *groups, *legend], height
 
     # --- parts ---------------------------------------------------------------------
 
-    def _axis(self) -> list[Shape]:
-        end = WIDTH - RIGHT
+    def _draw_axis(self) -> list[Shape]:
+        end = WIDTH - RIGHT_MARGIN
         shapes: list[Shape] = []
         for name in self.lanes:
             y = self._y(name)
@@ -379,7 +385,7 @@ class Chart:
         label = f"time in {unit}; 0 is {self._begin_s:.3f} s of the run"
         return [*shapes, Text(self._left, bottom + 33, label, color="#555555")]
 
-    def _note(self, note: Note) -> list[Shape]:
+    def _fault_bar(self, note: Note) -> list[Shape]:
         """Return a fault's bar, over the lane of the node it names or over all lanes.
 
         If that node has no lane, a vertical line marks the start of the fault.
@@ -396,10 +402,10 @@ class Chart:
                 words,
             ]
         y = self._top - 4.0
-        words = Text(x + 3, y - 3 - NOTE_LINE * self._levels[note], note.text, 10)
+        words = Text(x + 3, y - 3 - NOTE_HEIGHT * self._levels[note], note.text, 10)
         if self._overflows(note):
             words = words._replace(x=WIDTH - 8, anchor="end")
-        if _NODE.match(note.text):
+        if _NODE_PREFIX.match(note.text):
             line = Stroke(((x, y), (x, self._bottom)), "#b08a4e", 1.2, "3 3")
             return [line, words]
         high = self._bottom - self._top + 4
@@ -432,14 +438,14 @@ class Chart:
         long = CHAR_WIDTH * len(note.text)
         return WIDTH - 8 - long if self._overflows(note) else self.x(note.at_s)
 
-    def _group(self, number: int, arrow: Arrow) -> Group:
+    def _arrow_group(self, number: int, arrow: Arrow) -> Group:
         color = self.colors[arrow.kind]
         sent_s, heard_s = self._end_times(arrow)
         begin = (self.x(sent_s), self._y(arrow.source))
         end = (self.x(heard_s), self._y(arrow.target))
         title = self.title(number)
         if arrow.lost or arrow.heard_s is None:
-            end = _towards(begin, end, 0.6)
+            end = _interpolate(begin, end, 0.6)
         dashes = "" if arrow.sent_s is not None and arrow.heard_s is not None else "4 3"
         line = Stroke((begin, end), color, 1.3, dashes)
         if arrow.lost:
@@ -465,7 +471,7 @@ class Chart:
         x = 14.0
         for kind, color in self.colors.items():
             wide = 40 + CHAR_WIDTH * len(kind)
-            if x + wide > WIDTH - RIGHT:
+            if x + wide > WIDTH - RIGHT_MARGIN:
                 x, y = 14.0, y + 18
             shapes.append(Stroke(((x, y), (x + 18, y)), color, 2.5))
             shapes.append(Text(x + 23, y + 4, kind))
@@ -504,7 +510,7 @@ def _latency_s(arrow: Arrow) -> float | None:
     return arrow.heard_s - arrow.sent_s
 
 
-def _towards(begin: Point, end: Point, share: float) -> Point:
+def _interpolate(begin: Point, end: Point, share: float) -> Point:
     across, down = end[0] - begin[0], end[1] - begin[1]
     return begin[0] + across * share, begin[1] + down * share
 
@@ -585,10 +591,10 @@ def to_svg(
     head = f'<svg xmlns="http://www.w3.org/2000/svg" {size} font-family="sans-serif"'
     paper = f'<rect width="{width}" height="{height}" fill="#ffffff"/>'
     parts = [f'{head} role="{role}">', f"<title>{escape(title)}</title>", paper]
-    return "\n".join([*parts, *(_svg(one, live) for one in shapes), "</svg>"])
+    return "\n".join([*parts, *(_shape_svg(one, live) for one in shapes), "</svg>"])
 
 
-def _svg(shape: Shape, live: bool = False) -> str:
+def _shape_svg(shape: Shape, live: bool = False) -> str:
     match shape:
         case Box():
             title = f"<title>{escape(shape.title)}</title>" if shape.title else ""
@@ -600,11 +606,12 @@ def _svg(shape: Shape, live: bool = False) -> str:
         case Stroke():
             dash = f' stroke-dasharray="{shape.dashes}"' if shape.dashes else ""
             return (
-                f'<path d="{_path(shape.points)}" fill="none" stroke="{shape.color}" '
+                f'<path d="{_path_data(shape.points)}" fill="none" '
+                f'stroke="{shape.color}" '
                 f'stroke-width="{shape.width:g}"{dash}/>'
             )
         case Polygon():
-            return f'<path d="{_path(shape.points)}Z" fill="{shape.color}"/>'
+            return f'<path d="{_path_data(shape.points)}Z" fill="{shape.color}"/>'
         case Text():
             return (
                 f'<text x="{shape.x:.1f}" y="{shape.y:.1f}" font-size="{shape.size:g}" '
@@ -612,21 +619,21 @@ def _svg(shape: Shape, live: bool = False) -> str:
                 f"{escape(shape.text)}</text>"
             )
         case Group():
-            return _group(shape, live)
+            return _group_svg(shape, live)
 
 
-def _group(group: Group, live: bool) -> str:
-    inside = "".join(_svg(one) for one in group.shapes)
+def _group_svg(group: Group, live: bool) -> str:
+    inside = "".join(_shape_svg(one) for one in group.shapes)
     title = escape(group.title, quote=True)
     if not live:
         return f"<g><title>{title}</title>{inside}</g>"
     lines = [one for one in group.shapes if isinstance(one, Stroke)][:1]
-    hits = (f'<path class="hit" d="{_path(one.points)}"/>' for one in lines)
+    hits = (f'<path class="hit" d="{_path_data(one.points)}"/>' for one in lines)
     reach = f'class="m" role="button" tabindex="-1" data-number="{group.number}"'
     return f'<g {reach} aria-label="{title}">{inside}{"".join(hits)}</g>'
 
 
-def _path(points: Sequence[Point]) -> str:
+def _path_data(points: Sequence[Point]) -> str:
     return "M" + "L".join(f"{x:.1f} {y:.1f}" for x, y in points)
 
 
@@ -647,10 +654,10 @@ def write_page(
     parts = {"@TITLE@": escape(title), "@SVG@": svg, "@TEXTS@": data}
     parts |= {"@ABOVE@": above, "@BELOW@": below}
     # Substitute in one pass, so that a name that looks like a placeholder is kept.
-    return re.sub("@[A-Z]+@", lambda found: parts[found[0]], _PAGE)
+    return re.sub("@[A-Z]+@", lambda found: parts[found[0]], _PAGE_TEMPLATE)
 
 
-_PAGE = """<!doctype html>
+_PAGE_TEMPLATE = """<!doctype html>
 <html lang="en">
 <head>
 <meta charset="utf-8">

@@ -30,10 +30,10 @@ if TYPE_CHECKING:
     Links = nx.Graph[str]
     Overlay = nx.DiGraph[str]
 
-Place = tuple[float, float]
+Position = tuple[float, float]
 """A position (x to the right, y down), each from -1 to 1."""
 
-Places = dict[str, Place]
+Positions = dict[str, Position]
 
 MAX_LAYERED_NODES = 40
 """Maximum nodes for a layered tree; larger trees use the narrower radial layout."""
@@ -46,13 +46,14 @@ MIN_LOOP_SHARE = 0.7
 small-world graph keeps most of these links; a random graph has hardly any."""
 
 
-def places(graph: Overlay, layout: str | Mapping[str, Place] | None) -> Places:
+def places(graph: Overlay, layout: str | Mapping[str, Position] | None) -> Positions:
     """Return the position of each node.
 
     `layout` is ``circle`` (by rank of id), ``id-circle`` or ``ring`` (by id), ``loop``
     (by name), ``prefix-tree``, ``tree``, ``radial``, ``grid``, ``force``, or a mapping
-    from name to position. By default `choose` picks one. Raises `LocalProtocolError` if
-    there is no such layout, or a node is missing from the mapping.
+    from name to position. By default `choose_layout` picks one. Raises
+    `LocalProtocolError` if there is no such layout, or a node is missing from the
+    mapping.
     """
     if isinstance(layout, Mapping):
         lost = [name for name in graph if name not in layout]
@@ -60,7 +61,7 @@ def places(graph: Overlay, layout: str | Mapping[str, Place] | None) -> Places:
             reason = f"the layout has no place for {lost[0]}: give one for every node"
             raise LocalProtocolError(reason)
         return {name: layout[name] for name in graph}
-    return LAYOUTS[layout_name(layout) or choose(graph)](graph)
+    return LAYOUTS[layout_name(layout) or choose_layout(graph)](graph)
 
 
 def layout_name(layout: str | None) -> str | None:
@@ -73,7 +74,7 @@ def layout_name(layout: str | None) -> str | None:
     return name
 
 
-def choose(graph: Overlay) -> str:
+def choose_layout(graph: Overlay) -> str:
     """Return the name of the layout that best shows an overlay's structure."""
     kinds = {kind for *_, data in graph.edges.data() for kind in data.get("kinds", ())}
     if kinds & {"successor", "finger"}:
@@ -85,7 +86,7 @@ def choose(graph: Overlay) -> str:
     return in_layers if has_tree else _choose_by_shape(graph, in_layers)
 
 
-def _has_eager(shown: Any) -> bool:
+def _has_eager_edges(shown: Any) -> bool:
     return isinstance(shown, Scene) and any(edge[2] == EAGER for edge in shown.edges)
 
 
@@ -107,21 +108,23 @@ def _choose_by_shape(graph: Overlay, in_layers: str) -> str:
     return "loop" if linked >= MIN_LOOP_SHARE * len(names) else "force"
 
 
-def place_of_key(
-    graph: Overlay, key: int, layout: str | None, where: Mapping[str, Place]
-) -> Place | None:
+def key_position(
+    graph: Overlay, key: int, layout: str | None, where: Mapping[str, Position]
+) -> Position | None:
     """Return a key's position next to the nodes; None if the layout ignores ids.
 
     It lies just outside a circle, or below the leaves of a prefix tree. `where` holds
     the positions of the nodes.
     """
-    name = layout_name(layout) or choose(graph)
+    name = layout_name(layout) or choose_layout(graph)
     if name == "prefix-tree":
-        return prefix_place(graph, key)
+        return prefix_position(graph, key)
     if name == "id-circle":
         turn = key / (1 << id_bits(graph))
     elif name == "circle" and len(graph):
-        there = sorted((id_of(graph, name), turns_of(where[name])) for name in graph)
+        there = sorted(
+            (id_of(graph, name), angle_in_turns(where[name])) for name in graph
+        )
         turn = _gap_midpoint(there, bisect_left(there, (key, -1.0)))
     else:
         return None
@@ -136,23 +139,23 @@ def place_of_key(
 # Chord node's fingers span a half, a quarter, an eighth of it.
 
 
-def circle(graph: Overlay) -> Places:
+def circle(graph: Overlay) -> Positions:
     """Space nodes evenly on a circle in id order, starting at the top."""
     return _space_evenly(sorted(graph, key=id_order(graph)))
 
 
-def id_circle(graph: Overlay) -> Places:
+def id_circle(graph: Overlay) -> Positions:
     """Place nodes on a circle exactly where their ids lie in the id space."""
     space = 1 << id_bits(graph)
     return {name: on_circle(id_of(graph, name) / space) for name in graph}
 
 
-def loop(graph: Overlay) -> Places:
+def loop(graph: Overlay) -> Positions:
     """Space nodes evenly on a circle in name order."""
     return _space_evenly(sorted(graph, key=natural_key))
 
 
-def tree(graph: Overlay) -> Places:
+def tree(graph: Overlay) -> Positions:
     """Place nodes in layers, with the tree's center as the root."""
     across, depths = _tree_positions(graph)
     deepest = max(depths.values(), default=0) or 1
@@ -163,7 +166,7 @@ def tree(graph: Overlay) -> Places:
     }
 
 
-def radial(graph: Overlay) -> Places:
+def radial(graph: Overlay) -> Positions:
     """Place nodes on concentric circles around the tree's center."""
     across, depths = _tree_positions(graph)
     deepest = max(depths.values(), default=0) or 1
@@ -175,7 +178,7 @@ def radial(graph: Overlay) -> Places:
     return places
 
 
-def prefix_tree(graph: Overlay) -> Places:
+def prefix_tree(graph: Overlay) -> Positions:
     """Place nodes as leaves of the binary trie of their ids, 0 on the left.
 
     A node's depth is the length of its shortest unique prefix.
@@ -187,7 +190,7 @@ def prefix_tree(graph: Overlay) -> Places:
     return {name: spot(i, depth) for i, (name, depth) in rows}
 
 
-def grid(graph: Overlay) -> Places:
+def grid(graph: Overlay) -> Positions:
     """Place the nodes of a grid in rows and columns; others in rows by name."""
     cells = find_grid(undirected_links(graph))
     if cells is None:
@@ -203,19 +206,19 @@ def grid(graph: Overlay) -> Places:
     }
 
 
-def force(graph: Overlay) -> Places:
+def force(graph: Overlay) -> Positions:
     """Return a force-directed layout, for unstructured overlays; see `view.forces`."""
     names = sorted(graph, key=natural_key)
     found = force_layout(len(names), edge_indices(graph, names))
-    return dict(zip(names, map(rounded, found), strict=True))
+    return dict(zip(names, map(round_point, found), strict=True))
 
 
-def rounded(point: Any) -> Place:
+def round_point(point: Any) -> Position:
     """Round a point to plain floats, since CPUs differ in the last digits."""
     return round(float(point[0]), 4), round(float(point[1]), 4)
 
 
-LAYOUTS: dict[str, Callable[[Overlay], Places]] = {
+LAYOUTS: dict[str, Callable[[Overlay], Positions]] = {
     "circle": circle,
     "id-circle": id_circle,
     "loop": loop,
@@ -248,13 +251,13 @@ class Layouter:
 
     def __init__(
         self,
-        layout: str | Mapping[str, Place] | None = None,
+        layout: str | Mapping[str, Position] | None = None,
         id_bits: int | None = None,
     ) -> None:
-        self.places: Places = {}
+        self.places: Positions = {}
         self.layout: str | None = None
         if isinstance(layout, Mapping):
-            self._pinned: Mapping[str, Place] = layout
+            self._pinned: Mapping[str, Position] = layout
             self._requested = None
         else:
             self._pinned, self._requested = {}, layout_name(layout)
@@ -262,7 +265,7 @@ class Layouter:
         self._shown: Any = None
         self._lock = threading.Lock()
 
-    def update(self, shown: Any) -> Places:
+    def update(self, shown: Any) -> Positions:
         """Update the layout from the overlay `shown`; return new or changed positions.
 
         Takes one pass over the names if no node joined. Nodes that left are removed.
@@ -275,7 +278,7 @@ class Layouter:
                 del self.places[name]
             newcomers = [name for name in shown.nodes if name not in self.places]
             is_open = self.layout is None and not self._pinned and bool(shown.edges)
-            if self.awaits_tree and _has_eager(shown):
+            if self.awaits_tree and _has_eager_edges(shown):
                 is_open = _has_tree(self._graph(shown))
             if not newcomers and not is_open:
                 return {}
@@ -287,7 +290,7 @@ class Layouter:
             roles = (graph.nodes[name].get("role") for name in newcomers)
             if self.layout == "circle" and not self._pinned and ATTACKER in roles:
                 return self._arrange(self._graph(shown))
-            return self._join(graph, newcomers)
+            return self._add_nodes(graph, newcomers)
 
     @property
     def awaits_tree(self) -> bool:
@@ -295,7 +298,7 @@ class Layouter:
         is_free = self._requested is None and not self._pinned
         return is_free and self.layout in ("force", "loop")
 
-    def relayout(self, layout: str | None = None) -> Places:
+    def relayout(self, layout: str | None = None) -> Positions:
         """Recompute all positions, switching to `layout` if it is given.
 
         Raises `LocalProtocolError` if there is no such layout.
@@ -307,13 +310,13 @@ class Layouter:
                 return {}
             return self._arrange(self._graph(self._shown))
 
-    def place_of_key(self, key: int) -> Place | None:
+    def key_position(self, key: int) -> Position | None:
         """Return a key's position in the current layout, if that is based on ids."""
         with self._lock:
             if self.layout is None or self._pinned:
                 return None
             graph = self._graph(self._shown, is_bare=True)
-            return place_of_key(graph, key, self.layout, self.places)
+            return key_position(graph, key, self.layout, self.places)
 
     def _is_circular(self) -> bool:
         return self.layout in ("circle", "id-circle", "loop") and not self._pinned
@@ -330,14 +333,14 @@ class Layouter:
             graph.graph["id_bits"] = self._id_bits
         return graph
 
-    def _arrange(self, graph: Overlay) -> Places:
+    def _arrange(self, graph: Overlay) -> Positions:
         before = self.places
         if self._pinned:
             known = {name: self._pinned[name] for name in graph if name in self._pinned}
             self.places = known
-            self._join(graph, [name for name in graph if name not in known])
+            self._add_nodes(graph, [name for name in graph if name not in known])
         else:
-            name = self._requested or choose(graph)
+            name = self._requested or choose_layout(graph)
             self.places = places(graph, name)
             self.layout = name if self._requested or graph.edges else None
         self._last_layout_size = len(graph)
@@ -347,7 +350,7 @@ class Layouter:
             if before.get(name) != place
         }
 
-    def _join(self, graph: Overlay, newcomers: list[str]) -> Places:
+    def _add_nodes(self, graph: Overlay, newcomers: list[str]) -> Positions:
         found = {name: self._pinned[name] for name in newcomers if name in self._pinned}
         rest = [name for name in newcomers if name not in found]
         if rest:
@@ -355,7 +358,7 @@ class Layouter:
         self.places |= found
         return found
 
-    def _new_positions(self, graph: Overlay, newcomers: list[str]) -> Places:
+    def _new_positions(self, graph: Overlay, newcomers: list[str]) -> Positions:
         """Return positions for new nodes that suit the current layout."""
         if self.layout == "id-circle":
             exact = id_circle(graph)
@@ -369,10 +372,10 @@ class Layouter:
         numbers = np.array([i for i, name in enumerate(names) if name in is_new])
         points = as_points(names, self.places)
         moved = place_new(points, numbers, edge_indices(graph, names))
-        return {names[i]: rounded(moved[i]) for i in numbers}
+        return {names[i]: round_point(moved[i]) for i in numbers}
 
 
-def as_points(names: list[str], where: Mapping[str, Place]) -> Any:
+def as_points(names: list[str], where: Mapping[str, Position]) -> Any:
     """Return the positions of `names` as an array; unknown nodes get the center."""
     return np.array([where.get(name, (0, 0)) for name in names], np.float32)
 
@@ -386,14 +389,14 @@ def id_order(graph: Overlay) -> Callable[[str], Any]:
 
 
 def insert_on_circle(
-    names: Iterable[str], key: Callable[[str], Any], places: Places
-) -> Places:
+    names: Iterable[str], key: Callable[[str], Any], places: Positions
+) -> Positions:
     """Return positions for new nodes, each halfway between its neighbors on the circle.
 
     `names` are the new nodes, `key` sorts nodes around the circle, and `places` holds
     the positions of the existing nodes.
     """
-    there = sorted((key(name), turns_of(place)) for name, place in places.items())
+    there = sorted((key(name), angle_in_turns(place)) for name, place in places.items())
     found = {}
     for name in sorted(names, key=key):
         at = bisect_left(there, (key(name), 0.0))
@@ -410,18 +413,18 @@ def _gap_midpoint(there: list[tuple[Any, float]], at: int) -> float:
     return (before + ((after - before) % 1 or 1.0) / 2) % 1
 
 
-def on_circle(turn: float) -> Place:
+def on_circle(turn: float) -> Position:
     """Return the point at an angle in turns, clockwise from the top; y is down."""
     angle = 2 * pi * turn
     return sin(angle), -cos(angle)
 
 
-def turns_of(place: Place) -> float:
+def angle_in_turns(place: Position) -> float:
     """Return the angle of a position in turns, clockwise from the top."""
     return atan2(place[0], -place[1]) / (2 * pi) % 1
 
 
-def _space_evenly(names: list[str]) -> Places:
+def _space_evenly(names: list[str]) -> Positions:
     return {name: on_circle(i / len(names)) for i, name in enumerate(names)}
 
 
@@ -437,7 +440,7 @@ KEY_Y = 1.07
 """The y coordinate of a key: the deepest leaves are at 1, the legend begins at 1.1."""
 
 
-def prefix_place(graph: Overlay, key: int) -> Place | None:
+def prefix_position(graph: Overlay, key: int) -> Position | None:
     """Return where a key belongs among the leaves of `prefix_tree`, below them all."""
     ids = sorted(id_of(graph, name) for name in graph)
     if not ids:
@@ -447,7 +450,7 @@ def prefix_place(graph: Overlay, key: int) -> Place | None:
     return x, KEY_Y
 
 
-def prefix_branches(graph: Overlay) -> tuple[tuple[Place, Place], ...]:
+def prefix_branches(graph: Overlay) -> tuple[tuple[Position, Position], ...]:
     """Return the branches of the tree whose leaves `prefix_tree` places.
 
     Branches lead from each shared prefix to the two longer prefixes that it splits
@@ -459,7 +462,7 @@ def prefix_branches(graph: Overlay) -> tuple[tuple[Place, Place], ...]:
     depths = prefix_depths(ids, bits)
     spot = _tree_coordinates(len(ids), max(depths))
     found = []
-    parts: list[tuple[int, int, Place | None]] = [(0, len(ids), None)]
+    parts: list[tuple[int, int, Position | None]] = [(0, len(ids), None)]
     while parts:
         first, end, above = parts.pop()
         depth, across = depths[first], float(first)
@@ -478,7 +481,7 @@ def prefix_branches(graph: Overlay) -> tuple[tuple[Place, Place], ...]:
     return tuple(found)
 
 
-def _tree_coordinates(count: int, deepest: int) -> Callable[[float, int], Place]:
+def _tree_coordinates(count: int, deepest: int) -> Callable[[float, int], Position]:
     last = max(count - 1, 1)
     return lambda i, depth: (2 * i / last - 1, 2 * depth / max(deepest, 1) - 1)
 
@@ -603,10 +606,10 @@ def _tree_positions(graph: Overlay) -> tuple[dict[str, float], dict[str, int]]:
 
 
 def _bfs_edges(links: Links, root: str) -> list[tuple[str, str]]:
-    return list(nx.bfs_edges(links, root, sort_neighbors=_sorted))
+    return list(nx.bfs_edges(links, root, sort_neighbors=_natural_sort))
 
 
-def _sorted(names: Iterable[str]) -> list[str]:
+def _natural_sort(names: Iterable[str]) -> list[str]:
     return sorted(names, key=natural_key)
 
 
@@ -646,7 +649,7 @@ def overlay_of(shown: Any, is_bare: bool = False) -> Overlay:
     if hasattr(shown, "snapshot"):
         graph = _snapshot_graph(shown.snapshot())
         bits = getattr(getattr(shown, "config", None), "id_bits", None)
-        return graph if bits is None else _with_bits(graph, int(bits))
+        return graph if bits is None else _set_id_bits(graph, int(bits))
     found: Overlay = shown.graph() if callable(shown.graph) else shown
     return found
 
@@ -681,7 +684,7 @@ def _scene_graph(scene: Scene, edges: Iterable[Link]) -> Overlay:
     return graph
 
 
-def _with_bits(graph: Overlay, bits: int) -> Overlay:
+def _set_id_bits(graph: Overlay, bits: int) -> Overlay:
     graph.graph["id_bits"] = bits
     return graph
 

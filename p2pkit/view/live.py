@@ -20,22 +20,22 @@ from p2pkit.core import LocalProtocolError
 from p2pkit.core.libraries import load
 from p2pkit.view import recording
 from p2pkit.view.autosave import StillSaver
-from p2pkit.view.layout import Place, layout_name
+from p2pkit.view.layout import Position, layout_name
 from p2pkit.view.messages import DEFAULTS, Settings
 from p2pkit.view.page import Page
-from p2pkit.view.session import Menu, Session
+from p2pkit.view.session import ProtocolMenu, Session
 from p2pkit.view.stills import Still, notebook_shell, still
 
-Where = Literal["auto", "cell", "browser", "still"]
+DisplayTarget = Literal["auto", "cell", "browser", "still"]
 
 
 def watch(
     cluster: Any,
     path: Any = None,
-    layout: str | Mapping[str, Place] | None = None,
+    layout: str | Mapping[str, Position] | None = None,
     color_by: str = "state",
     size_by: str | None = None,
-    where: Where = "auto",
+    where: DisplayTarget = "auto",
     port: int = 0,
     speed: float = 1.0,
     show: bool = True,
@@ -129,7 +129,7 @@ class LiveView:
     def __init__(
         self,
         cluster: Any,
-        layout: str | Mapping[str, Place] | None,
+        layout: str | Mapping[str, Position] | None,
         settings: Settings,
         form: str,
         port: int,
@@ -213,7 +213,7 @@ class LiveView:
             starts a cluster and calls `attach`; any exception is shown in the view.
         """
         if self._session is not None:
-            self._session.offer(Menu(dict(titles), current, switch))
+            self._session.offer(ProtocolMenu(dict(titles), current, switch))
 
     @property
     def widget(self) -> Any:
@@ -354,7 +354,7 @@ class LiveView:
         return f"<LiveView of {len(self._cluster)} {name} nodes, {place[self._where]}>"
 
     def _repr_mimebundle_(self, **_: Any) -> dict[str, Any]:
-        return self._cell.bundle()
+        return self._cell.mime_bundle()
 
     def _ipython_display_(self) -> None:
         self._cell.show_value()
@@ -403,20 +403,20 @@ class CellOutput:
         """Display the view in the current cell."""
         shell = notebook_shell()
         if shell is not None:
-            self._display(self.bundle())
+            self._display(self.mime_bundle())
             self._shown_in = shell.execution_count
 
     def show_value(self) -> None:
         """Display the view as a cell's value, unless that cell already shows it."""
         shell = notebook_shell()
         if shell is None or self._shown_in != shell.execution_count:
-            self._display(self.bundle())
+            self._display(self.mime_bundle())
 
     def freeze(self) -> None:
         """Replace the displayed view with its still."""
         self._display(self._still(), update=True)
 
-    def bundle(self) -> dict[str, Any]:
+    def mime_bundle(self) -> dict[str, Any]:
         """Return the MIME bundle: the widget, the still, and plain text."""
         bundle = self._still()
         if self.widget is not None:

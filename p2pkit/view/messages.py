@@ -19,7 +19,7 @@ from p2pkit.view import picture
 
 COLORS: dict[str, Any] = {
     "states": picture.STATE_COLORS,
-    "ramp": picture.RAMP,
+    "ramp": picture.COLOR_RAMP,
     "hops": picture.HOP_COLORS,
     "wave": picture.SPREAD_RAMP,
     "blocks": picture.BLOCK_COLORS,

@@ -24,7 +24,7 @@ from p2pkit.view.plots import (
     legend_beside,
 )
 from p2pkit.view.series import DEFAULT_BINS, Rates
-from p2pkit.view.text import literal
+from p2pkit.view.text import escape_mathtext
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -92,7 +92,7 @@ def node_traffic(packets: Any, ax: Axes | None = None) -> Axes:
         [row + 0.2 for row in rows], down, width=0.38, color=RECEIVED_COLOR,
         edgecolor="#333333", hatch="//", label="received",
     )  # fmt: skip
-    _name_ticks(ax.set_xticks, list(found), rotation=90)
+    _set_node_ticks(ax.set_xticks, list(found), rotation=90)
     ax.set_ylabel("kB on the wire")
     ax.set_title(f"Upload and download by node (n = {len(found):,})")
     legend_beside(ax)
@@ -119,7 +119,8 @@ def talkers(packets: Any, most: int = 10, ax: Axes | None = None) -> Axes:
     rows = range(len(found))
     ax.barh(rows, [size / 1000 for *_, size in found], color=SENT_COLOR, height=0.7)
     ax.set_yticks(
-        list(rows), [literal(f"{first} and {second}") for first, second, *_ in found]
+        list(rows),
+        [escape_mathtext(f"{first} and {second}") for first, second, *_ in found],
     )
     for row, (_, _, count, size) in zip(rows, found, strict=True):
         ax.annotate(f" {count:,}", (size / 1000, row), va="center", fontsize=8)
@@ -139,20 +140,23 @@ def matrix(packets: Any, ax: Axes | None = None) -> Axes:
         return ax
     image = ax.imshow(found.to_numpy() / 1000, cmap="Blues", aspect="equal")
     names = [str(name) for name in found.index]
-    _name_ticks(ax.set_xticks, names, rotation=90)
-    _name_ticks(ax.set_yticks, names)
+    _set_node_ticks(ax.set_xticks, names, rotation=90)
+    _set_node_ticks(ax.set_yticks, names)
     ax.figure.colorbar(image, ax=ax, label="kB on the wire")
     ax.set_xlabel("to")
     ax.set_ylabel("from")
     return ax
 
 
-def _name_ticks(set_ticks: Any, names: list[str], rotation: int = 0) -> None:
+def _set_node_ticks(set_ticks: Any, names: list[str], rotation: int = 0) -> None:
     """Label an axis with node names, skipping some if there are too many."""
     step = -(-len(names) // MAX_TICK_LABELS) or 1
     places = list(range(0, len(names), step))
     set_ticks(
-        places, [literal(names[i]) for i in places], rotation=rotation, fontsize=7
+        places,
+        [escape_mathtext(names[i]) for i in places],
+        rotation=rotation,
+        fontsize=7,
     )
 
 

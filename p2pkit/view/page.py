@@ -22,7 +22,7 @@ from urllib.parse import urlsplit
 
 from p2pkit.core import TransportError
 from p2pkit.core.libraries import load
-from p2pkit.view.browser import page, policy
+from p2pkit.view.browser import csp_header, page
 from p2pkit.view.session import Session
 
 if TYPE_CHECKING:
@@ -111,7 +111,7 @@ class Page:
     def __enter__(self) -> Self:
         listener = self._listen()
         started = threading.Event()
-        self._server = _server(self._application(), started)
+        self._server = _make_server(self._application(), started)
         self._thread = threading.Thread(
             target=self._server.run, args=([listener],), name="page", daemon=True
         )
@@ -152,20 +152,20 @@ class Page:
     def _application(self) -> Starlette:
         routing = load("starlette.routing", "view")
         routes = [
-            routing.Route("/", self._guarded(self._on_page), methods=["GET"]),
-            routing.Route("/events", self._guarded(self._on_events), methods=["GET"]),
-            routing.Route("/say", self._guarded(self._on_post), methods=["POST"]),
+            routing.Route("/", self._with_auth(self._on_page), methods=["GET"]),
+            routing.Route("/events", self._with_auth(self._on_events), methods=["GET"]),
+            routing.Route("/say", self._with_auth(self._on_post), methods=["POST"]),
         ]
         application: Starlette = load("starlette.applications", "view").Starlette(
             routes=routes
         )
         return application
 
-    def _guarded(
+    def _with_auth(
         self, handle: Callable[[Request], Awaitable[Response]]
     ) -> Callable[[Request], Awaitable[Response]]:
         async def guarded(request: Request) -> Response:
-            refused = self._why_rejected(request)
+            refused = self._rejection_reason(request)
             return _forbidden(refused) if refused else await handle(request)
 
         return guarded
@@ -174,7 +174,7 @@ class Page:
         from starlette.responses import HTMLResponse
 
         nonce = secrets.token_urlsafe(16)
-        rules = policy(nonce, connect="'self'")
+        rules = csp_header(nonce, connect="'self'")
         start = f"mount(document.body, pagePort({json.dumps(self.token)}))"
         return HTMLResponse(page(start, rules, nonce), headers=HEADERS)
 
@@ -214,7 +214,7 @@ class Page:
         self.session.handle_message(message, self.session.broadcast_text)
         return Empty(status_code=204, headers=HEADERS)
 
-    def _why_rejected(self, request: Request) -> str:
+    def _rejection_reason(self, request: Request) -> str:
         """Return the reason for rejecting a request, or "" to accept it."""
         token = request.query_params.get("token", "")
         if not secrets.compare_digest(token.encode(), self.token.encode()):
@@ -271,7 +271,7 @@ def _forbidden(why: str) -> Response:
     return PlainTextResponse(f"{why}\n", status_code=403, headers=HEADERS)
 
 
-def _server(application: Starlette, started: threading.Event) -> Any:
+def _make_server(application: Starlette, started: threading.Event) -> Any:
     uvicorn = load("uvicorn", "view")
 
     class Server(uvicorn.Server):  # type: ignore[misc, name-defined]

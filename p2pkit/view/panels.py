@@ -20,10 +20,10 @@ Section = dict[str, Any]
 MAX_BYTES_SHOWN = 512
 """Maximum bytes of a message in its hex dump."""
 
-MAX_RECENT = 12
+MAX_RECENT_MESSAGES = 12
 """Maximum messages listed for a node."""
 
-MAX_FLIGHTS = 300
+MAX_IN_FLIGHT = 300
 """Maximum in-flight messages drawn; those that arrive first are chosen."""
 
 MIN_ID = 1 << 48
@@ -36,7 +36,7 @@ def node_sections(desk: Controller, name: str) -> list[Section]:
     if desk.director is None:
         return []
     names, rows = desk.run.frame_builder.names, []
-    for one in desk.cluster.recent(index)[: -MAX_RECENT - 1 : -1]:
+    for one in desk.cluster.recent(index)[: -MAX_RECENT_MESSAGES - 1 : -1]:
         peer = names.of_address(one.peer)
         way = {"sent": "to", "heard": "from", "lost": "lost:"}[one.way]
         ends = (peer, name) if one.way == "heard" else (name, peer)
@@ -150,5 +150,5 @@ def messages_in_flight(desk: Controller) -> list[dict[str, Any]]:
             "is_stream": one.stream is not None,
             **message_content(desk, one.payload, len(one.payload)),
         }
-        for one in in_flight(desk.run)[:MAX_FLIGHTS]
+        for one in in_flight(desk.run)[:MAX_IN_FLIGHT]
     ]

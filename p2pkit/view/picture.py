@@ -22,11 +22,11 @@ from p2pkit.core import (
 from p2pkit.observe.meters import ATTACKER
 from p2pkit.observe.paths import Hop, hops_of
 from p2pkit.view.layout import (
-    Place,
-    choose,
+    Position,
+    choose_layout,
     id_bits,
+    key_position,
     layout_name,
-    place_of_key,
     places,
     prefix_branches,
 )
@@ -45,14 +45,14 @@ MAX_LABELS = 80
 KEY_MARKER = "the key"
 """The name under which a mapping of positions holds that of a path's target key."""
 
-POISONED = "poisoned entry"
+POISONED_LABEL = "poisoned entry"
 """The edge kind used to draw an edge from an honest node to an attacker."""
 
 ColorBy = str | Mapping[str, float]
 """``in-degree``, ``degree``, ``load``, ``traffic``, or a number for each name."""
 
 
-class Dot(NamedTuple):
+class NodeMarker(NamedTuple):
     """A node as drawn: its position, style and tooltip.
 
     `shape` is dot, square, diamond, cross, triangle, triangleDown, hexagon or star;
@@ -60,7 +60,7 @@ class Dot(NamedTuple):
     """
 
     name: str
-    place: Place
+    place: Position
     fill: str
     shape: str
     title: str
@@ -111,15 +111,15 @@ class Picture(NamedTuple):
     `backdrop` holds the branches of a prefix tree.
     """
 
-    dots: tuple[Dot, ...]
+    dots: tuple[NodeMarker, ...]
     edges: tuple[tuple[str, str], ...]
     path: tuple[Line, ...]
-    target: Place | None
+    target: Position | None
     legend: tuple[Swatch, ...]
     caption: str
     edge_groups: tuple[EdgeGroup, ...] = ()
     layout: str = "circle"
-    backdrop: tuple[tuple[Place, Place], ...] = ()
+    backdrop: tuple[tuple[Position, Position], ...] = ()
 
     @property
     def is_circular(self) -> bool:
@@ -130,7 +130,7 @@ class Picture(NamedTuple):
 def picture(
     graph: Overlay,
     path: Any = None,
-    layout: str | Mapping[str, Place] | None = None,
+    layout: str | Mapping[str, Position] | None = None,
     color_by: ColorBy = "state",
     source: str | None = None,
     size_by: ColorBy | None = None,
@@ -139,10 +139,10 @@ def picture(
 ) -> Picture:
     """Compose the picture of an overlay; the parameters are those of `still`."""
     if not isinstance(layout, Mapping):
-        layout = layout_name(layout) or choose(graph)
+        layout = layout_name(layout) or choose_layout(graph)
     where = places(graph, layout)
     hops = [] if path is None else path_hops(graph, path, trace, source)
-    lines = lines_of(graph, hops)
+    lines = hop_lines(graph, hops)
     strands, edge_caption = _edge_groups(graph, kinds)
     key = key_of(path)
     target = None
@@ -150,9 +150,11 @@ def picture(
         target = (
             layout.get(KEY_MARKER)
             if isinstance(layout, Mapping)
-            else place_of_key(graph, key, layout, where)
+            else key_position(graph, key, layout, where)
         )
-    dots, legend = _dots(graph, where, color_by, size_by, _node_borders(hops, lines))
+    dots, legend = _node_markers(
+        graph, where, color_by, size_by, _node_borders(hops, lines)
+    )
     legend += _edge_legend(strands) + path_legend(hops, lines)
     if key is not None and target is not None:
         legend += (Swatch("cross", KEY_COLOR, f"key {short(key, id_bits(graph))}"),)
@@ -181,14 +183,14 @@ def _node_borders(
     return rings | dict.fromkeys(begins[:1], ("#000000", 3.5))
 
 
-def _dots(
+def _node_markers(
     graph: Overlay,
-    where: Mapping[str, Place],
+    where: Mapping[str, Position],
     color_by: ColorBy,
     size_by: ColorBy | None,
     rings: Mapping[str, tuple[str, float]],
-) -> tuple[tuple[Dot, ...], tuple[Swatch, ...]]:
-    fills, legend = _fills(graph, color_by)
+) -> tuple[tuple[NodeMarker, ...], tuple[Swatch, ...]]:
+    fills, legend = _fill_colors(graph, color_by)
     shapes, roles = _shapes(graph)
     if color_by == "state":
         alive = (x for x in _attackers(graph) if graph.nodes[x]["state"] == "alive")
@@ -196,7 +198,7 @@ def _dots(
     sizes: Mapping[str, float] = {}
     if size_by is not None:
         values, label = measure_nodes(graph, size_by)
-        sizes = normalized(values)
+        sizes = normalize(values)
         legend += (
             Swatch("sizes", FAILED_COLOR, _range_label(values, label or "size")),
         )
@@ -204,9 +206,10 @@ def _dots(
     names_fit = len(graph) <= MAX_LABELS
     marked = rings if len(rings) <= MAX_LABELS else {}
     dots = tuple(
-        Dot(
+        NodeMarker(
             name, where[name], fills[name], shapes[name],
-            _title(name, graph.nodes[name], bits), *rings.get(name, ("#333333", 1.0)),
+            _node_tooltip(name, graph.nodes[name], bits),
+            *rings.get(name, ("#333333", 1.0)),
             str(name) if names_fit or name in marked else "",
             0.6 + 1.8 * sizes[name] if name in sizes else 1.0,
         )
@@ -215,7 +218,7 @@ def _dots(
     return dots, legend + roles
 
 
-def _title(name: str, data: Mapping[str, Any], bits: int) -> str:
+def _node_tooltip(name: str, data: Mapping[str, Any], bits: int) -> str:
     state, role = data.get("state", "alive"), data.get("role", "")
     number = short(data.get("id", 0), bits)
     title = f"{name} {number} at {data.get('address', '?')}, {state}"
@@ -248,7 +251,7 @@ def _attackers(graph: Overlay) -> set[str]:
     return {name for name, data in graph.nodes.data() if data.get("role") == ATTACKER}
 
 
-def _fills(
+def _fill_colors(
     graph: Overlay, color_by: ColorBy
 ) -> tuple[dict[str, str], tuple[Swatch, ...]]:
     """Return each node's color, and the legend that explains them."""
@@ -281,9 +284,9 @@ def _ramp_fills(
     graph: Overlay, by: ColorBy
 ) -> tuple[dict[str, str], tuple[Swatch, ...]]:
     values, label = measure_nodes(graph, by)
-    found = {name: ramp_color(share) for name, share in normalized(values).items()}
+    found = {name: ramp_color(share) for name, share in normalize(values).items()}
     fills = {name: found.get(name, "#ffffff") for name in graph}
-    return fills, (Swatch("ramp", ",".join(RAMP), _range_label(values, label)),)
+    return fills, (Swatch("ramp", ",".join(COLOR_RAMP), _range_label(values, label)),)
 
 
 def _range_label(values: Mapping[str, float], label: str) -> str:
@@ -297,7 +300,7 @@ def _edge_groups(
     """Return the undirected edges to draw, grouped by kind, and a caption.
 
     An edge of several kinds is drawn as the rarest, which is the most informative. One
-    from an honest node to an attacker is drawn as `POISONED`.
+    from an honest node to an attacker is drawn as `POISONED_LABEL`.
     """
     # Count by set of kinds: there are few such sets, but up to a million edges.
     sets = Counter(data.get("kinds", ("",)) for *_, data in graph.edges.data())
@@ -329,7 +332,7 @@ def _edge_groups(
     looks = [(kind, *_edge_style(i, len(order))) for i, kind in enumerate(order)]
     found = [
         EdgeGroup(*look, tuple(pair for pair in drawn if pairs[pair] == i))
-        for i, look in enumerate([*looks, (POISONED, ATTACKER_COLOR, "")])
+        for i, look in enumerate([*looks, (POISONED_LABEL, ATTACKER_COLOR, "")])
     ]
     return tuple(strand for strand in found if strand.pairs), label
 
@@ -342,7 +345,7 @@ def _edge_style(number: int, kinds: int) -> tuple[str, str]:
 
 def _edge_legend(strands: Sequence[EdgeGroup]) -> tuple[Swatch, ...]:
     """Return legend entries for the edge kinds, if there are several."""
-    if len(strands) < 2 and all(one.kind != POISONED for one in strands):
+    if len(strands) < 2 and all(one.kind != POISONED_LABEL for one in strands):
         return ()
     return tuple(
         Swatch("edge", f"{one.color},{one.dashes}", one.kind or "edge")
@@ -364,11 +367,11 @@ MEASURES: dict[str, tuple[str, Callable[[Overlay, str], float]]] = {
     "degree": ("neighbors", lambda graph, name: graph.out_degree(name)),
     "load": (
         "messages so far",
-        lambda graph, name: _total(graph, name, "sent", "received"),
+        lambda graph, name: _sum_counters(graph, name, "sent", "received"),
     ),
     "traffic": (
         "payload bytes so far",
-        lambda graph, name: _total(graph, name, "sent_bytes", "received_bytes"),
+        lambda graph, name: _sum_counters(graph, name, "sent_bytes", "received_bytes"),
     ),
 }
 """Each measure by name: its legend label and the function that computes it."""
@@ -392,7 +395,7 @@ def measure_nodes(graph: Overlay, by: ColorBy) -> tuple[dict[str, float], str]:
     return {name: float(measure(graph, name)) for name in members}, label
 
 
-def normalized(values: Mapping[str, float]) -> dict[str, float]:
+def normalize(values: Mapping[str, float]) -> dict[str, float]:
     """Return the values rescaled to the range 0 (lowest) to 1 (highest)."""
     low, high = min(values.values(), default=0.0), max(values.values(), default=0.0)
     wide = high - low
@@ -401,7 +404,7 @@ def normalized(values: Mapping[str, float]) -> dict[str, float]:
     }
 
 
-def _total(graph: Overlay, name: str, *quantities: str) -> float:
+def _sum_counters(graph: Overlay, name: str, *quantities: str) -> float:
     counted = graph.nodes[name].get("quantities")
     if counted is None:
         reason = (
@@ -461,10 +464,10 @@ def _names_by_id(graph: Overlay) -> dict[Any, str]:
     return named
 
 
-def lines_of(graph: Overlay, hops: Sequence[Hop]) -> tuple[Line, ...]:
+def hop_lines(graph: Overlay, hops: Sequence[Hop]) -> tuple[Line, ...]:
     """Return lines for the first `MAX_LINES` hops between nodes of the graph."""
     known = [hop for hop in hops if hop.source in graph and hop.target in graph]
-    colors = _colors(known)
+    colors = _hop_colors(known)
     thin = width_factor(len(known))
     return tuple(
         Line(
@@ -493,7 +496,7 @@ def _hop_title(hop: Hop) -> str:
     return f"{begin} at {hop.at_s:.3f} s{outcome}{took}"
 
 
-def _colors(hops: Sequence[Hop]) -> list[str]:
+def _hop_colors(hops: Sequence[Hop]) -> list[str]:
     """Return the color of each hop: by depth, or by time where that is not known."""
     deepest = max((hop.depth for hop in hops), default=0)
     if deepest and deepest <= len(HOP_COLORS):
@@ -557,7 +560,7 @@ HOP_COLORS = ("#440154", "#31688e", "#35b779", "#e0a100")
 SPREAD_RAMP = ("#440154", "#433e85", "#2d708e", "#1e9b8a", "#52c569", "#c2a800")
 """A color ramp from early to late, for spreading over many hops or over time."""
 
-RAMP = ("#f7fbff", "#c6dbef", "#6baed6", "#2171b5", "#08306b")
+COLOR_RAMP = ("#f7fbff", "#c6dbef", "#6baed6", "#2171b5", "#08306b")
 """A color ramp from low to high, for numeric values."""
 
 BLOCK_COLORS = (
@@ -596,8 +599,8 @@ DARK_THEME_COLORS = {
 OTHER_COLOR = "#777777"
 """The color of message types once the palette is used up."""
 
-_DHT = ("Reply", "FindNode", "Ping", "Get", "Put", "GetPeers", "AnnouncePeer")
-_message_colors = dict(zip(_DHT, MESSAGE_COLORS, strict=False))
+_DHT_MESSAGES = ("Reply", "FindNode", "Ping", "Get", "Put", "GetPeers", "AnnouncePeer")
+_message_colors = dict(zip(_DHT_MESSAGES, MESSAGE_COLORS, strict=False))
 
 
 def message_colors(kinds: Iterable[str]) -> dict[str, str]:
@@ -623,6 +626,6 @@ ROLE_SHAPES = ("dot", "triangle", "star", "triangleDown", "hexagon")
 """Node shapes, assigned to the roles of alive nodes if there are roles."""
 
 
-def ramp_color(share: float, ramp: Sequence[str] = RAMP) -> str:
+def ramp_color(share: float, ramp: Sequence[str] = COLOR_RAMP) -> str:
     """Return the ramp's color for a value from 0 to 1."""
     return ramp[min(max(int(share * len(ramp)), 0), len(ramp) - 1)]

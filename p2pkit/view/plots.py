@@ -17,7 +17,7 @@ from p2pkit.core.libraries import load as load_module
 from p2pkit.observe.paths import operations
 from p2pkit.view import series
 from p2pkit.view.picture import MESSAGE_COLORS, message_colors
-from p2pkit.view.text import literal
+from p2pkit.view.text import escape_mathtext
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -89,7 +89,7 @@ def bytes_by_message(counters: Counters, ax: Axes | None = None) -> Axes:
         hatch="//",
         label="received",
     )
-    ax.set_yticks(list(rows), list(map(literal, names)))
+    ax.set_yticks(list(rows), list(map(escape_mathtext, names)))
     ax.set_xlabel("payload in kB (headers not counted)")
     ax.set_title("Bytes by type of message")
     legend_beside(ax)
@@ -113,11 +113,11 @@ def traffic(
 def draw_rates(rates: series.Rates, ax: Axes) -> Axes:
     """Plot rates over time, as one step curve per type."""
     edges_s, by_kind = rates
-    curves = _curves(by_kind)
+    curves = _limit_curves(by_kind)
     colors = message_colors(curves)
     for number, (kind, row) in enumerate(curves.items()):
         ax.stairs(
-            row, edges_s, baseline=None, label=literal(kind), linewidth=1.6,
+            row, edges_s, baseline=None, label=escape_mathtext(kind), linewidth=1.6,
             color=colors[kind],
             linestyle=DASHES[number % len(DASHES)],
         )  # fmt: skip
@@ -129,7 +129,7 @@ def draw_rates(rates: series.Rates, ax: Axes) -> Axes:
     return ax
 
 
-def _curves(by_kind: dict[str, list[float]]) -> dict[str, list[float]]:
+def _limit_curves(by_kind: dict[str, list[float]]) -> dict[str, list[float]]:
     if len(by_kind) <= MAX_CURVES:
         return by_kind
     rows = list(by_kind.items())

@@ -11,7 +11,7 @@ from typing import Any
 
 from p2pkit.observe.frames import Frame
 from p2pkit.view import panels
-from p2pkit.view.browser import page, policy
+from p2pkit.view.browser import csp_header, page
 from p2pkit.view.frame_store import MAX_INITIAL_ITEMS
 from p2pkit.view.messages import encode_json
 from p2pkit.view.session import Session
@@ -32,17 +32,19 @@ def save(session: Session, path: Path, *, autoplay: bool) -> None:
     hello = session.hello(live=False, frames=frames)
     hello["about"]["autoplay"] = autoplay
     nearest_first = frames if autoplay else frames[::-1]
-    _write(path, hello | _tables(session) | _contents(session, nearest_first))
+    _write(
+        path, hello | _node_tables(session) | _message_contents(session, nearest_first)
+    )
 
 
 def _write(path: Path, hello: dict[str, Any]) -> None:
     hello["about"] = hello["about"] | {"flights": None, "ticker": None}
-    rules = policy("p2pkit", connect="'none'")
+    rules = csp_header("p2pkit", connect="'none'")
     start = "mount(document.body, filePort(opening))"
     path.write_text(page(start, rules, "p2pkit", encode_json(hello)), "utf-8")
 
 
-def _tables(session: Session) -> dict[str, Any]:
+def _node_tables(session: Session) -> dict[str, Any]:
     desk = session.controller
     if session.has_ended or desk.director is None or len(desk.cluster) > MAX_NODES:
         return {}
@@ -52,7 +54,7 @@ def _tables(session: Session) -> dict[str, Any]:
     return {"tables": {"at_s": desk.cluster.now(), "nodes": nodes}}
 
 
-def _contents(session: Session, frames: Sequence[Frame]) -> dict[str, Any]:
+def _message_contents(session: Session, frames: Sequence[Frame]) -> dict[str, Any]:
     """Return the content of as many messages as fit, by frame number and index."""
     found, left_bytes = {}, MAX_CONTENT_BYTES
     for frame in frames:
@@ -74,7 +76,7 @@ class Recorder:
     def __init__(self, session: Session, folder: Path) -> None:
         folder.mkdir(parents=True, exist_ok=True)
         self.path, self.session = folder / f"{secrets.token_hex(6)}.html", session
-        self._initial = session.hello(live=False) | _tables(session)
+        self._initial = session.hello(live=False) | _node_tables(session)
         _write(self.path, self._initial)
         session.subscribe(self)
         session.start()
@@ -110,4 +112,4 @@ class Recorder:
         hello["places"] = last["places"] | self._initial["places"]
         if len(frames) > 1:
             hello["settings"] = hello["settings"] | {"at_s": frames[0].at_s}
-        _write(self.path, hello | _contents(self.session, frames))
+        _write(self.path, hello | _message_contents(self.session, frames))

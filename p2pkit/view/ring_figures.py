@@ -16,7 +16,7 @@ from p2pkit.observe.snapshot import NodeSnapshot
 from p2pkit.protocols.hashing import Key, Placement, Ring
 from p2pkit.protocols.hashing.placement import HASH_SPACE, hash_of
 from p2pkit.view.figures import axes
-from p2pkit.view.text import literal
+from p2pkit.view.text import escape_mathtext
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -48,9 +48,23 @@ if TYPE_CHECKING:
             """The names of the members that have failed."""
 
 
-SHADES = ("#1f3a5f", "#e8a33d", "#5a9bd4", "#8c2d04", "#b8c9d6", "#3b7a57", "#d9d2c5")
+ARC_COLORS = (
+    "#1f3a5f",
+    "#e8a33d",
+    "#5a9bd4",
+    "#8c2d04",
+    "#b8c9d6",
+    "#3b7a57",
+    "#d9d2c5",
+)
 """Colors of arcs; neighbors in this order differ in lightness."""
-MOVED, STAYED, DARK, RED, FAINT = "#c4380d", "#d5dbe2", "#31688e", "#cc3311", "#98a2ae"
+MOVED_COLOR, UNMOVED_COLOR, DARK_BLUE, RED, LIGHT_GRAY = (
+    "#c4380d",
+    "#d5dbe2",
+    "#31688e",
+    "#cc3311",
+    "#98a2ae",
+)
 
 Point = tuple[float, float]
 
@@ -94,7 +108,7 @@ def shares(ring: Ring, keys: Iterable[Key] = (), ax: Axes | None = None) -> Axes
             _label_position(ax, position / HASH_SPACE, node, color[node])
         before = position
     dots = [place(hash_of(key) / HASH_SPACE, 0.8) for key in keys]
-    ax.plot(*_columns(dots), "o", color="#333333", markersize=3)
+    ax.plot(*_split_xy(dots), "o", color="#333333", markersize=3)
     return ax
 
 
@@ -116,14 +130,14 @@ def moves(
     ax = ax or axes(7.0, 0.9 + 0.5 * len(changes))
     for row, (before, after) in enumerate(changes.values()):
         moved = [before.owner(key) != after.owner(key) for key in ordered]
-        colors = [MOVED if one else STAYED for one in moved]
+        colors = [MOVED_COLOR if one else UNMOVED_COLOR for one in moved]
         tall = [0.74 if one else 0.4 for one in moved]
         ax.bar(
             range(len(ordered)), tall, 1.0, [row - t / 2 for t in tall], color=colors
         )
         label = f" {sum(moved) / len(moved):.0%} move"
         ax.annotate(label, (len(ordered), row), va="center", fontsize=9)
-    ax.set_yticks(range(len(changes)), list(map(literal, changes)))
+    ax.set_yticks(range(len(changes)), list(map(escape_mathtext, changes)))
     ax.set_ylim(len(changes) - 0.45, -0.55)
     ax.set_xlim(0, len(ordered) * 1.14)
     ax.set_xticks([])
@@ -134,10 +148,10 @@ def moves(
 
 
 def _cycle_colors(count: int) -> list[str]:
-    return [SHADES[number % len(SHADES)] for number in range(count)]
+    return [ARC_COLORS[number % len(ARC_COLORS)] for number in range(count)]
 
 
-def _columns(points: Sequence[Point]) -> tuple[list[float], list[float]]:
+def _split_xy(points: Sequence[Point]) -> tuple[list[float], list[float]]:
     return [x for x, _ in points], [y for _, y in points]
 
 
@@ -145,11 +159,11 @@ def _label_position(
     ax: Axes, position: float, text: str, color: str = "#000000"
 ) -> None:
     """Draw a label just outside a position on the ring."""
-    ax.plot(*_columns([place(position, 0.9), place(position, 1.09)]), color=color)
+    ax.plot(*_split_xy([place(position, 0.9), place(position, 1.09)]), color=color)
     x, y = place(position, 1.13)
     side = "left" if x > 0.2 else "right" if x < -0.2 else "center"
     up = "bottom" if y > 0.9 else "top" if y < -0.9 else "center"
-    ax.annotate(literal(text), (x, y), ha=side, va=up, fontsize=9)
+    ax.annotate(escape_mathtext(text), (x, y), ha=side, va=up, fontsize=9)
 
 
 def fingers(node: NodeSnapshot, others: Iterable[int], ax: Axes | None = None) -> Axes:
@@ -169,8 +183,8 @@ def fingers(node: NodeSnapshot, others: Iterable[int], ax: Axes | None = None) -
     known = dict.fromkeys(own["fingers"])
     for to in known:
         if to is not None and to != own["id"]:
-            _arrow(ax, own["id"] / whole, to / whole, DARK)
-            ax.plot(*_columns([place(to / whole)]), "o", color=DARK, markersize=6)
+            _arrow(ax, own["id"] / whole, to / whole, DARK_BLUE)
+            ax.plot(*_split_xy([place(to / whole)]), "o", color=DARK_BLUE, markersize=6)
     return ax
 
 
@@ -196,12 +210,12 @@ def lookup(
     _circle(ax, [one / whole for one in others], start / whole, "start")
     at = start
     for number, step in enumerate(finished.steps, start=1):
-        _arrow(ax, at / whole, step.peer / whole, DARK)
+        _arrow(ax, at / whole, step.peer / whole, DARK_BLUE)
         x, y = place(step.peer / whole, 1.1)
         ax.annotate(str(number), (x, y), ha="center", va="center", fontsize=10)
         at = step.peer
     key = place(finished.target / whole)
-    ax.plot(*_columns([key]), "x", color=RED, markersize=11, markeredgewidth=2.5)
+    ax.plot(*_split_xy([key]), "x", color=RED, markersize=11, markeredgewidth=2.5)
     return ax
 
 
@@ -218,18 +232,20 @@ def story(moments: Sequence[RingStep], last: int = 4) -> list[Axes]:
     last : int
         Maximum number of moments.
     """
-    shown = _changes(moments)[-last:]
+    shown = _changed_steps(moments)[-last:]
     pyplot = load("matplotlib.pyplot", "view")
     size = (2.7 * len(shown), 3.1)
     _, drawn = pyplot.subplots(1, len(shown), figsize=size, dpi=110, squeeze=False)
-    names = sorted({name for one in moments for name in _names(one)}, key=_node_number)
+    names = sorted(
+        {name for one in moments for name in _node_names(one)}, key=_node_number
+    )
     positions = {name: at / len(names) for at, name in enumerate(names)}
     for ax, moment in zip(drawn[0], shown, strict=True):
         _draw_step(blank(ax), moment, positions)
     return list(drawn[0])
 
 
-def _changes(story: Sequence[RingStep]) -> list[RingStep]:
+def _changed_steps(story: Sequence[RingStep]) -> list[RingStep]:
     """Return the first step, and those in which a table changed or a node failed."""
     found = [story[0]]
     for one in story[1:]:
@@ -238,7 +254,7 @@ def _changes(story: Sequence[RingStep]) -> list[RingStep]:
     return found
 
 
-def _names(moment: RingStep) -> list[str]:
+def _node_names(moment: RingStep) -> list[str]:
     names = [name for one in moment.ring for name in (one.name, *one.successors)]
     return [*names, *moment.gone]
 
@@ -251,31 +267,35 @@ def _draw_step(ax: Axes, moment: RingStep, positions: Mapping[str, float]) -> No
     members = {one.name for one in moment.ring}
     for name, at in positions.items():
         if name in moment.gone:
-            ax.plot(*_columns([place(at)]), "x", color=RED, markersize=11, mew=3)
+            ax.plot(*_split_xy([place(at)]), "x", color=RED, markersize=11, mew=3)
         elif name in members:
-            ax.plot(*_columns([place(at)]), "o", color=DARK, markersize=9)
+            ax.plot(*_split_xy([place(at)]), "o", color=DARK_BLUE, markersize=9)
         if name in members or name in moment.gone:
             x, y = place(at, 1.36)  # beyond the cross
-            ax.annotate(literal(name), (x, y), ha="center", va="center", fontsize=9)
+            ax.annotate(
+                escape_mathtext(name), (x, y), ha="center", va="center", fontsize=9
+            )
     for one in moment.ring:
         after, before = one.successors[0], one.predecessor
         _arrow(
             ax,
             positions[one.name],
             positions[after],
-            RED if after in moment.gone else DARK,
+            RED if after in moment.gone else DARK_BLUE,
         )
         if before is not None:
-            _arrow(ax, positions[one.name], positions[before], FAINT, dashed=True)
+            _arrow(ax, positions[one.name], positions[before], LIGHT_GRAY, dashed=True)
     ax.set_ylim(-1.0, 1.5)  # leave space for the top label
-    ax.set_title(literal(moment), fontsize=10)
+    ax.set_title(escape_mathtext(moment), fontsize=10)
 
 
 def _circle(ax: Axes, places: Iterable[float], own: float, name: str) -> None:
     around = [place(step / 200) for step in range(201)]
-    ax.plot(*_columns(around), color=STAYED, linewidth=1, zorder=0)
-    ax.plot(*_columns([place(at) for at in places]), "o", color=FAINT, markersize=4)
-    ax.plot(*_columns([place(own)]), "o", color="#000000", markersize=8)
+    ax.plot(*_split_xy(around), color=UNMOVED_COLOR, linewidth=1, zorder=0)
+    ax.plot(
+        *_split_xy([place(at) for at in places]), "o", color=LIGHT_GRAY, markersize=4
+    )
+    ax.plot(*_split_xy([place(own)]), "o", color="#000000", markersize=8)
     _label_position(ax, own, name)
 
 

@@ -15,7 +15,7 @@ from p2pkit.view.layout import overlay_of
 from p2pkit.view.picture import MEASURES, measure_nodes
 
 if TYPE_CHECKING:
-    from p2pkit.observe.frames import Flight
+    from p2pkit.observe.frames import MessageTransit
 
 DEFAULT_BINS = 50
 """Default number of time bins in a curve."""
@@ -67,10 +67,12 @@ def rates(source: Any, what: str = "messages", step_s: float | None = None) -> R
         raise LocalProtocolError(reason)
     if flights and isinstance(flights[0], tuple):
         return _sample_rates([(at_s, _totals(one, what)) for at_s, one in flights])
-    return _flight_rates(flights, what, step_s)
+    return _message_rates(flights, what, step_s)
 
 
-def _flight_rates(flights: Sequence[Flight], what: str, step_s: float | None) -> Rates:
+def _message_rates(
+    flights: Sequence[MessageTransit], what: str, step_s: float | None
+) -> Rates:
     if not flights:
         return Rates([], {})
     times = [one.at_s for one in flights]

@@ -16,7 +16,7 @@ from p2pkit.observe.paths import Hop, hops_of
 from p2pkit.view import commands, messages, panels
 from p2pkit.view.controller import Controller, HistoryLine
 from p2pkit.view.frame_store import FrameStore
-from p2pkit.view.layout import Place
+from p2pkit.view.layout import Position
 from p2pkit.view.picture import key_of
 from p2pkit.view.workers import QUERY_COMMANDS, Workers
 
@@ -54,7 +54,7 @@ class ViewConnection(Protocol):
         ...
 
 
-class Menu(NamedTuple):
+class ProtocolMenu(NamedTuple):
     """The protocols that a page can switch to, see `LiveView.offer`."""
 
     titles: dict[str, str]
@@ -72,12 +72,12 @@ class Session:
     def __init__(
         self,
         cluster: Any,
-        layout: str | Mapping[str, Place] | None,
+        layout: str | Mapping[str, Position] | None,
         settings: messages.Settings,
         speed: float = 1.0,
     ) -> None:
         self.settings, self.has_ended = settings, False
-        self.menu: Menu | None = None
+        self.menu: ProtocolMenu | None = None
         self.listeners: list[Callable[[dict[str, Any]], object]] = []
         self._layout, self._speed = layout, speed
         self._ports: list[ViewConnection] = []
@@ -153,7 +153,7 @@ class Session:
         menu.switch(name, virtual)
         self.offer(menu._replace(current=name))
 
-    def offer(self, menu: Menu) -> None:
+    def offer(self, menu: ProtocolMenu) -> None:
         """Show a menu of protocols."""
         self.menu = menu
         self.broadcast(
@@ -306,7 +306,7 @@ class Session:
             label = "" if key is None else f"key {short(key, self._id_bits)}"
             self._playing = {**message, "number": number, "key": label}
             self.broadcast(
-                {"type": "places", "places": self.frame_store.place_of_key()}
+                {"type": "places", "places": self.frame_store.key_position()}
             )
             self.broadcast(self._playing)
 
@@ -330,14 +330,14 @@ class Session:
             self.follow_rewind()
             desk = self.controller
             self._show_outcomes()
-            state = desk.state() | self._flights()
+            state = desk.state() | self._in_flight_state()
             with self._lock:
                 changes = {k: x for k, x in state.items() if self._state.get(k) != x}
                 self._state |= changes
                 if changes:
                     self.broadcast({"type": "about", "changes": changes})
 
-    def _flights(self) -> dict[str, Any]:
+    def _in_flight_state(self) -> dict[str, Any]:
         desk = self.controller
         if desk.clock is None or len(desk.cluster) > MAX_NODES_IN_FLIGHT:
             return {}

@@ -18,7 +18,7 @@ from p2pkit.observe.blocks import BlockTree
 from p2pkit.observe.frames import Scene
 from p2pkit.observe.meters import Meter
 from p2pkit.view.browser import vis_model, write_page
-from p2pkit.view.layout import Place, overlay_of
+from p2pkit.view.layout import Position, overlay_of
 from p2pkit.view.picture import ColorBy, Picture, picture
 from p2pkit.view.svg import save, svg_image, write_svg
 
@@ -26,7 +26,7 @@ from p2pkit.view.svg import save, svg_image, write_svg
 def still(
     overlay: Any,
     path: Any = None,
-    layout: str | Mapping[str, Place] | None = None,
+    layout: str | Mapping[str, Position] | None = None,
     color_by: ColorBy = "state",
     source: str | None = None,
     size_by: ColorBy | None = None,
@@ -78,13 +78,13 @@ def still(
     )  # fmt: skip
     meter_labels = (
         f"{x.label.lower()} {x.share:.0%}"
-        for x in _meters(overlay)
+        for x in _attack_meters(overlay)
         if x.share is not None
     )
     return Still(drawn._replace(caption="; ".join([drawn.caption, *meter_labels])))
 
 
-def _meters(overlay: Any) -> tuple[Meter, ...]:
+def _attack_meters(overlay: Any) -> tuple[Meter, ...]:
     """Return the meters of an attack, which only a scene or a cluster has."""
     if isinstance(overlay, Scene):
         return overlay.meters

@@ -11,8 +11,8 @@ from typing import Any, NamedTuple
 
 from p2pkit.core import LocalProtocolError
 from p2pkit.core.libraries import load
-from p2pkit.view.layout import Place, turns_of
-from p2pkit.view.picture import KEY_COLOR, Dot, EdgeGroup, Line, Picture, Swatch
+from p2pkit.view.layout import Position, angle_in_turns
+from p2pkit.view.picture import KEY_COLOR, EdgeGroup, Line, NodeMarker, Picture, Swatch
 from p2pkit.view.text import escape
 
 # Geometry: the pixel positions of dots, lines, labels and the legend.
@@ -33,7 +33,7 @@ MAX_NUMBERED_HOPS = 40
 NUMBER_POSITIONS = (0.7, 0.6, 0.8, 0.5, 0.4, 0.3)
 """Candidate positions of a hop's number along its curve, best first."""
 
-BEND = 0.45
+CURVE_BEND = 0.45
 """How far a hop curves toward the center of a circular layout, as a fraction."""
 
 PARALLEL_OFFSET, MAX_PARALLEL_HOPS = 18, 7
@@ -45,7 +45,7 @@ LEGEND_ROW, LEGEND_GAP = 20, 34
 EXTRA_WIDTH = {"ramp": 56, "wave": 70, "sizes": 22}
 """Extra width of some legend symbols, in pixels."""
 
-Curve = tuple[Place, Place, Place]
+Curve = tuple[Position, Position, Position]
 """Begin, control point and end of a quadratic curve."""
 
 
@@ -73,9 +73,9 @@ class Drawing:
         usual = max(2.5, min(9.0, 300 / max(len(picture.dots), 1)))
         self.points = {dot.name: self.point(dot.place) for dot in picture.dots}
         self.radii = {dot.name: usual * dot.size for dot in picture.dots}
-        self._repeats = _repeats(picture.path)
+        self._repeats = _repeat_counts(picture.path)
         self.labels = self._labels()
-        boxes = [box_of(label) for label in self.labels] or [(0.0, 0.0, 0.0, 0.0)]
+        boxes = [label_bounds(label) for label in self.labels] or [(0.0, 0.0, 0.0, 0.0)]
         self.left = -ceil(max(0.0, *(-box[0] + 4 for box in boxes)))
         self.top = -ceil(max(0.0, *(-box[1] + 4 for box in boxes)))
         right = ceil(max(SIZE, *(box[2] + 4 for box in boxes)))
@@ -84,21 +84,21 @@ class Drawing:
         self.width = right - self.left
         self.height = self.caption_y + 12 - self.top
 
-    def point(self, place: Place) -> Place:
+    def point(self, place: Position) -> Position:
         return CENTER + place[0] * self._scale, CENTER + place[1] * self._scale
 
     def curve(self, line: Line) -> Curve:
         """Return a hop's curve; on a circle it bends inward, away from the labels."""
         start, end = self.points[line.source], self.points[line.target]
         # Bend less between nearby nodes, or the curve would be a hairpin.
-        bend = BEND * min(1.0, dist(start, end) / CIRCLE_RADIUS) * self._is_round
+        bend = CURVE_BEND * min(1.0, dist(start, end) / CIRCLE_RADIUS) * self._is_round
         x, y = ((a + b) / 2 for a, b in zip(start, end, strict=True))
         aside_x, aside_y = self._parallel_offset(line)
         x = CENTER + (x - CENTER) * (1 - bend) + aside_x
         y = CENTER + (y - CENTER) * (1 - bend) + aside_y
         return start, (x, y), end
 
-    def _parallel_offset(self, line: Line) -> Place:
+    def _parallel_offset(self, line: Line) -> Position:
         """Return a hop's sideways offset from earlier hops between the same nodes.
 
         The first has no offset; later ones alternate between the two sides.
@@ -112,10 +112,10 @@ class Drawing:
         step = PARALLEL_OFFSET * ((place + 1) // 2) * (1 if place % 2 else -1)
         return -down / long * step, across / long * step
 
-    def numbers(self) -> list[tuple[Line, Place]]:
+    def numbers(self) -> list[tuple[Line, Position]]:
         """Return the hops that show their number, each with the number's position."""
         path = self.picture.path
-        found: list[tuple[Line, Place]] = []
+        found: list[tuple[Line, Position]] = []
         for line in path if len(path) <= MAX_NUMBERED_HOPS else ():
             curve = self.curve(line)
             spots = (_point_on_curve(curve, share) for share in NUMBER_POSITIONS)
@@ -150,7 +150,7 @@ class Drawing:
         return spots, y + (28 if spots else 4)
 
 
-def _repeats(path: Sequence[Line]) -> dict[int, int]:
+def _repeat_counts(path: Sequence[Line]) -> dict[int, int]:
     """Return, by hop number, how many earlier hops join the same two nodes."""
     seen: Counter[frozenset[str]] = Counter()
     found = {}
@@ -166,11 +166,11 @@ def text_x(spot: LegendSlot) -> float:
     return spot.x + 16 + EXTRA_WIDTH.get(spot.entry.mark, 0)
 
 
-def _is_apart(a: Place, b: Place) -> bool:
+def _is_apart(a: Position, b: Position) -> bool:
     return (a[0] - b[0]) ** 2 + (a[1] - b[1]) ** 2 > 16**2
 
 
-def _point_on_curve(curve: Curve, t: float) -> Place:
+def _point_on_curve(curve: Curve, t: float) -> Position:
     (x1, y1), (xc, yc), (x2, y2) = curve
     near, far = (1 - t) ** 2, t**2
     x = near * x1 + 2 * t * (1 - t) * xc + far * x2
@@ -218,7 +218,7 @@ class _Box(NamedTuple):
         )
 
 
-def box_of(label: Label) -> tuple[float, float, float, float]:
+def label_bounds(label: Label) -> tuple[float, float, float, float]:
     """Return the pixels that a label covers: left, top, right, bottom."""
     long = CHAR_WIDTH * len(label.text)
     before = {"start": 0.0, "middle": long / 2, "end": long}[label.anchor]
@@ -227,7 +227,10 @@ def box_of(label: Label) -> tuple[float, float, float, float]:
 
 
 def labels_on_circle(
-    dots: Sequence[Dot], at: dict[str, Point], radii: dict[str, float], center: Point
+    dots: Sequence[NodeMarker],
+    at: dict[str, Point],
+    radii: dict[str, float],
+    center: Point,
 ) -> list[Label]:
     """Return the labels of dots on a circle, or none if they do not all fit."""
     named = sorted((dot for dot in dots if dot.label), key=_dot_angle)
@@ -317,7 +320,7 @@ def _label_angle(turn: float, text: str, radius: float) -> float:
 
 
 def labels_beside_dots(
-    dots: Sequence[Dot], at: dict[str, Point], radii: dict[str, float]
+    dots: Sequence[NodeMarker], at: dict[str, Point], radii: dict[str, float]
 ) -> list[Label]:
     """Return the labels that fit next to their dots without overlapping."""
     taken = [_dot_box(at[dot.name], radii[dot.name]) for dot in dots]
@@ -327,7 +330,7 @@ def labels_beside_dots(
         if not dot.label:
             continue
         for label in _label_candidates(dot.label, at[dot.name], radii[dot.name] + 3):
-            box = _Box(*box_of(label))
+            box = _Box(*label_bounds(label))
             if not any(box.overlaps(other) for other in taken):
                 taken.append(box)
                 found.append(label)
@@ -354,8 +357,8 @@ def _label_candidates(text: str, at: Point, away: float) -> list[Label]:
     ]
 
 
-def _dot_angle(dot: Dot) -> float:
-    return turns_of(dot.place)
+def _dot_angle(dot: NodeMarker) -> float:
+    return angle_in_turns(dot.place)
 
 
 def _polar(turn: float, radius: float, center: Point) -> Point:
@@ -363,7 +366,7 @@ def _polar(turn: float, radius: float, center: Point) -> Point:
     return center[0] + radius * sin(angle), center[1] - radius * cos(angle)
 
 
-CORNERS = {
+SHAPE_POLYGONS = {
     "diamond": (4, 0.0, 1.25),
     "triangle": (3, 0.0, 1.3),
     "triangleDown": (3, 0.5, 1.3),
@@ -371,7 +374,7 @@ CORNERS = {
 }
 """Each polygon shape's number of corners, rotation in turns, and radius factor."""
 
-HALO = 'paint-order="stroke" stroke="#fff" stroke-width="3"'
+TEXT_HALO = 'paint-order="stroke" stroke="#fff" stroke-width="3"'
 """A white outline that keeps a label legible on top of edges."""
 
 
@@ -386,15 +389,15 @@ def write_svg(picture: Picture) -> str:
         f"<title>{escape(picture.caption)}</title>",
         f'<rect x="{left}" y="{top}" width="{width}" height="{drawing.height}" '
         'fill="#ffffff"/>',
-        _branches(drawing),
+        _branches_svg(drawing),
         *(_edge_group(strand, drawing) for strand in picture.edge_groups),
-        *(_line(line, drawing) for line in picture.path),
-        *(_leader(label) for label in drawing.labels),
-        *(_dot(dot, drawing) for dot in picture.dots),
-        *(_number(line, at) for line, at in drawing.numbers()),
+        *(_hop_svg(line, drawing) for line in picture.path),
+        *(_leader_line(label) for label in drawing.labels),
+        *(_node_svg(dot, drawing) for dot in picture.dots),
+        *(_hop_number_svg(line, at) for line, at in drawing.numbers()),
         "" if picture.target is None
-        else _cross(drawing.point(picture.target), 7, KEY_COLOR, 3),
-        *(_label(label) for label in drawing.labels),
+        else _cross_svg(drawing.point(picture.target), 7, KEY_COLOR, 3),
+        *(_label_svg(label) for label in drawing.labels),
         *(_legend_entry(spot) for spot in drawing.legend),
         f'<text x="14" y="{drawing.caption_y}" font-size="12" fill="#555">'
         f"{escape(picture.caption)}</text>",
@@ -403,7 +406,7 @@ def write_svg(picture: Picture) -> str:
     return "\n".join(part for part in parts if part)
 
 
-def _branches(drawing: Drawing) -> str:
+def _branches_svg(drawing: Drawing) -> str:
     strokes = []
     for begin, end in drawing.picture.backdrop:
         (x1, y1), (x2, y2) = drawing.point(begin), drawing.point(end)
@@ -430,7 +433,7 @@ def _dashes(dashes: str) -> str:
     return f' stroke-dasharray="{dashes}"' if dashes else ""
 
 
-def _line(line: Line, drawing: Drawing) -> str:
+def _hop_svg(line: Line, drawing: Drawing) -> str:
     (x1, y1), (xc, yc), (x2, y2) = drawing.curve(line)
     dash = _dashes("5 4" if line.dashed else "")
     return (
@@ -440,7 +443,7 @@ def _line(line: Line, drawing: Drawing) -> str:
     )
 
 
-def _number(line: Line, at: Place) -> str:
+def _hop_number_svg(line: Line, at: Position) -> str:
     x, y = at
     return (
         f'<circle cx="{x:.1f}" cy="{y:.1f}" r="8" fill="#fff" stroke="{line.color}"/>'
@@ -449,13 +452,13 @@ def _number(line: Line, at: Place) -> str:
     )
 
 
-def _dot(dot: Dot, drawing: Drawing) -> str:
+def _node_svg(dot: NodeMarker, drawing: Drawing) -> str:
     at, radius = drawing.points[dot.name], drawing.radii[dot.name]
     style = f'fill="{dot.fill}" stroke="{dot.ring}" stroke-width="{dot.ring_width:g}"'
     return shape(dot.shape, at, radius, style, escape(dot.title))
 
 
-def shape(kind: str, at: Place, radius: float, style: str, title: str = "") -> str:
+def shape(kind: str, at: Position, radius: float, style: str, title: str = "") -> str:
     """Return the SVG element for a node's shape; `title` is its tooltip."""
     x, y = at
     inside = f"><title>{title}</title></" if title else "></"
@@ -463,20 +466,22 @@ def shape(kind: str, at: Place, radius: float, style: str, title: str = "") -> s
         corner = f'x="{x - radius:.1f}" y="{y - radius:.1f}"'
         side = f'width="{2 * radius:g}" height="{2 * radius:g}"'
         return f"<rect {corner} {side} {style}{inside}rect>"
-    if kind in CORNERS or kind == "star":
-        points = " ".join(f"{a:.1f},{b:.1f}" for a, b in corners(kind, at, radius))
+    if kind in SHAPE_POLYGONS or kind == "star":
+        points = " ".join(
+            f"{a:.1f},{b:.1f}" for a, b in shape_corners(kind, at, radius)
+        )
         return f'<polygon points="{points}" {style}{inside}polygon>'
     style += _dashes("3 3" if kind == "ghost" else "")
     return f'<circle cx="{x:.1f}" cy="{y:.1f}" r="{radius:g}" {style}{inside}circle>'
 
 
-def corners(kind: str, at: Place, radius: float) -> list[Place]:
+def shape_corners(kind: str, at: Position, radius: float) -> list[Position]:
     """Return the corners of a node's mark."""
     if kind == "star":
         radii: Sequence[float] = (1.4, 0.6) * 5
         turned = 0.0
     else:
-        count, turned, out = CORNERS[kind]
+        count, turned, out = SHAPE_POLYGONS[kind]
         radii = (out,) * count
     angles = [2 * pi * (i / len(radii) + turned) for i in range(len(radii))]
     return [
@@ -485,21 +490,21 @@ def corners(kind: str, at: Place, radius: float) -> list[Place]:
     ]
 
 
-def _label(label: Label) -> str:
+def _label_svg(label: Label) -> str:
     return (
         f'<text x="{label.x:.1f}" y="{label.y:.1f}" font-size="11" '
-        f'text-anchor="{label.anchor}" {HALO}>{escape(label.text)}</text>'
+        f'text-anchor="{label.anchor}" {TEXT_HALO}>{escape(label.text)}</text>'
     )
 
 
-def _leader(label: Label) -> str:
+def _leader_line(label: Label) -> str:
     if label.leader is None:
         return ""
     (x1, y1), (x2, y2) = label.leader
     return f'<path d="M{x1:.1f} {y1:.1f}L{x2:.1f} {y2:.1f}" stroke="#aaaaaa"/>'
 
 
-def _cross(at: Place, arm: float, color: str, width: float) -> str:
+def _cross_svg(at: Position, arm: float, color: str, width: float) -> str:
     x, y = at
     return (
         f'<path d="M{x - arm:.1f} {y - arm:.1f}l{2 * arm:.1f} {2 * arm:.1f}'
@@ -519,14 +524,14 @@ def _legend_entry(spot: LegendSlot) -> str:
 def _legend_symbol(spot: LegendSlot) -> str:
     (mark, color, _), at = spot.entry, (spot.x, spot.y)
     if mark in ("line", "dash"):
-        return _stroke(at, color, 3, "5 4" if mark == "dash" else "")
+        return _legend_line(at, color, 3, "5 4" if mark == "dash" else "")
     if mark == "edge":
         color, _, dashes = color.partition(",")
-        return _stroke(at, color, 1.5, dashes)
+        return _legend_line(at, color, 1.5, dashes)
     if mark == "cross":
-        return _cross(at, 5, color, 3)
+        return _cross_svg(at, 5, color, 3)
     if mark in ("ramp", "wave"):
-        return _ramp(at, color.split(","))
+        return _ramp_svg(at, color.split(","))
     if mark == "sizes":
         return "".join(
             shape("dot", (at[0] + 12 * i, at[1]), 3 + 2 * i, f'fill="{color}"')
@@ -535,14 +540,14 @@ def _legend_symbol(spot: LegendSlot) -> str:
     return shape(mark, at, 6, f'fill="{color}" stroke="#333"')
 
 
-def _stroke(at: Place, color: str, width: float, dashes: str) -> str:
+def _legend_line(at: Position, color: str, width: float, dashes: str) -> str:
     ends = (
         f'x1="{at[0] - 10:.0f}" y1="{at[1]:.0f}" x2="{at[0] + 10:.0f}" y2="{at[1]:.0f}"'
     )
     return f'<line {ends} stroke="{color}" stroke-width="{width:g}"{_dashes(dashes)}/>'
 
 
-def _ramp(at: Place, colors: list[str]) -> str:
+def _ramp_svg(at: Position, colors: list[str]) -> str:
     x, y = at[0] - 6, at[1] - 6
     return "".join(
         f'<rect x="{x + 14 * i:.0f}" y="{y:.0f}" width="14" height="12" '
@@ -561,7 +566,7 @@ PNG_SCALE = 2
 """PNG pixels per SVG pixel: enough for print and high-density displays."""
 
 
-def png_of(svg: str) -> bytes:
+def svg_to_png(svg: str) -> bytes:
     """Render one of our SVGs as a PNG, independently of the installed fonts.
 
     Raises `ModuleNotFoundError`, with installation instructions, if resvg-py or
@@ -579,7 +584,7 @@ def png_of(svg: str) -> bytes:
 def save(picture: Any, path: Path) -> Path:
     """Save an object with `svg` and `html` methods in the format of the file suffix."""
     if path.suffix == ".png":
-        path.write_bytes(png_of(picture.svg()))
+        path.write_bytes(svg_to_png(picture.svg()))
     elif path.suffix in (".html", ".svg"):
         text = picture.html() if path.suffix == ".html" else picture.svg()
         path.write_text(text, encoding="utf-8")

@@ -57,7 +57,7 @@ class OverlayWidget(anywidget.AnyWidget):
         self.on_msg(self._on_message)
         self.observe(self._on_trait, list(DEFAULTS))
         session.listeners.append(self._on_settings)
-        self._port = _Port(self)
+        self._port = _WidgetConnection(self)
         session.subscribe(self._port)
 
     def _on_message(self, _: Any, content: Any, __: Any) -> None:
@@ -94,7 +94,7 @@ class OverlayWidget(anywidget.AnyWidget):
         return "<OverlayWidget>"
 
 
-class _Port:
+class _WidgetConnection:
     """An adapter for `Port`, since ipywidgets already defines the widget's `send`."""
 
     def __init__(self, widget: OverlayWidget) -> None:

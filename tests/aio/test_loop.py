@@ -264,6 +264,7 @@ def test_ctrl_c_during_a_garbage_collection_is_not_lost(
             self.own = self
 
     run(draw)
+    gc.collect()  # the finalizers of other tests' garbage would swallow it too
 
     with pytest.raises(KeyboardInterrupt):
         _ = Cycle() is None, gc.collect(), len(str(Cycle))

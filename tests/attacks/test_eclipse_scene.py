@@ -13,7 +13,7 @@ from p2pkit.protocols import Kademlia
 from p2pkit.protocols.kademlia.hardened import net_of
 from p2pkit.view import still
 from p2pkit.view.layout import Layouter
-from p2pkit.view.picture import ATTACKER_COLOR, POISONED
+from p2pkit.view.picture import ATTACKER_COLOR, POISONED_LABEL
 from tests.support.sizes import large, thorough
 
 SETTLE_S = 25
@@ -151,7 +151,7 @@ def test_any_cluster_shows_its_attackers_poisoned_entries_and_meters():
     for one in pictures:
         red = {(x.name, x.shape) for x in one.dots if x.fill == ATTACKER_COLOR}
         assert red == {(name, "star") for name in attackers}
-        assert [set(x.pairs) for x in one.edge_groups if x.kind == POISONED] == [
+        assert [set(x.pairs) for x in one.edge_groups if x.kind == POISONED_LABEL] == [
             poisoned
         ]
         assert one.caption == (

@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from p2pkit._addons import EXPERIMENTS, bundled
-from p2pkit.cli.node import protocol_named, require_loopback
+from p2pkit._addons import EXPERIMENTS, bundled_targets
+from p2pkit.cli.node import find_protocol, require_loopback
 from p2pkit.core import LocalProtocolError
 from p2pkit.protocols import PROTOCOLS
 
@@ -48,14 +48,14 @@ def test_command_summaries_are_not_truncated(p2pkit):
 def test_the_help_of_bench_names_every_experiment(p2pkit):
     words = re.findall(r"[\w-]+", p2pkit("bench", "--help").stdout)
 
-    assert set(bundled(EXPERIMENTS)) <= set(words)
+    assert set(bundled_targets(EXPERIMENTS)) <= set(words)
 
 
 @pytest.mark.parametrize("name", ["Kademlia", "kademlia", "KADEMLIA"])
 def test_protocol_names_ignore_case_and_separators(name):
-    assert protocol_named(name) is PROTOCOLS["kademlia"]
-    assert protocol_named("anti_entropy") is PROTOCOLS["anti-entropy"]
-    assert protocol_named("AntiEntropy") is PROTOCOLS["anti-entropy"]
+    assert find_protocol(name) is PROTOCOLS["kademlia"]
+    assert find_protocol("anti_entropy") is PROTOCOLS["anti-entropy"]
+    assert find_protocol("AntiEntropy") is PROTOCOLS["anti-entropy"]
 
 
 def test_help_imports_no_heavy_modules():

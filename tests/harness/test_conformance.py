@@ -14,7 +14,7 @@ from p2pkit.harness.cli.trials import run_conform
 from p2pkit.harness.conformance import Found, conform
 from p2pkit.protocols import Gnutella, Kademlia, Swim
 from p2pkit.protocols.gnutella.flooding import Coin, Everybody
-from p2pkit.protocols.gnutella.messages import forwarded
+from p2pkit.protocols.gnutella.messages import next_hop_copy
 from p2pkit.protocols.gnutella.random_walk import Walker
 from p2pkit.protocols.gnutella.rules import Courses
 from p2pkit.protocols.kademlia.krpc import KrpcCodec, write
@@ -49,7 +49,7 @@ class RelayDuplicates(Everybody, frozen=True):
 class RelayIgnoringTtl(Everybody, frozen=True):
     def relay(self, router: Any, link: Any, query: Any, is_news: bool) -> None:
         if is_news:
-            router.send(router.next_links(query, link), forwarded(query))
+            router.send(router.next_links(query, link), next_hop_copy(query))
 
 
 class GnutellaRelayingDuplicates(Gnutella):

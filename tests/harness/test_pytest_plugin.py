@@ -56,7 +56,7 @@ def test_plugin_runs_a_users_test_file(pytester, monkeypatch):
     result.assert_outcomes(passed=3, failed=3)  # two seeds send 4, crashing a node
     result.stdout.fnmatch_lines(["FAILED *test_cluster?seed3?*"])
     again = next(one for one in result.outlines if one.startswith("p2pkit test"))
-    assert evidence.command_of(file, "trial", Path("pages")) in again
+    assert evidence.replay_command(file, "trial", Path("pages")) in again
     monkeypatch.setattr("sys.argv", split(again))
     with pytest.raises(SystemExit, match="1"):
         main()

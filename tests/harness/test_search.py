@@ -26,7 +26,7 @@ from p2pkit.harness import (
     last_write,
 )
 from p2pkit.harness.signals import Signal
-from p2pkit.harness.survey import Mix, Survey
+from p2pkit.harness.survey import FaultMix, ProtocolProfile
 from tests.harness import paxos, raft
 from tests.harness.raft import Elected, Raft, RaftConfig, Vote
 from tests.repository import tree
@@ -319,7 +319,7 @@ def test_workload_is_extended_if_a_method_has_not_succeeded():
                 raise LocalProtocolError(reason)
 
     trial = Trial(Late, {"add": lambda _: 1}, [], chaos=Nemesis())
-    trial._survey = Survey(Mix(2.0, 2.0, 10.0), 0.1, 0.01, {}, False)
+    trial._survey = ProtocolProfile(FaultMix(2.0, 2.0, 10.0), 0.1, 0.01, {}, False)
 
     assert trial.play(0).holds
 
@@ -340,7 +340,7 @@ def test_nemesis_writes_distinct_values_until_they_run_out():
     def written(values):
         calls = {"write": lambda rng: rng.randrange(values)}
         trial = Trial(Raft, calls, raft.right.claims, chaos=Nemesis())
-        trial._survey = Survey(Mix(2.0, 2.0, 50.0), 0.1, 0.01, {}, False)
+        trial._survey = ProtocolProfile(FaultMix(2.0, 2.0, 50.0), 0.1, 0.01, {}, False)
         return [one.args[2] for one in trial.case(0).steps]
 
     assert len(set(written(400))) == len(written(400)) > 80
@@ -348,7 +348,7 @@ def test_nemesis_writes_distinct_values_until_they_run_out():
 
 
 def test_call_burst_follows_its_trigger_and_can_be_replayed():
-    mix = Mix(1.0, 1.0, 0.001, burst=(Signal("emits", "Elected"), 1.0), hop_s=0.01)
+    mix = FaultMix(1.0, 1.0, 0.001, burst=(Signal("emits", "Elected"), 1.0), hop_s=0.01)
 
     played = raft.right.improvise(1, mix)
 
@@ -375,7 +375,7 @@ def test_duplicates_of_a_nemesis_do_not_multiply_into_a_storm():
     aim = Aim("repeat", Items, amount=0.001, times=None)
     trial = growing(Echo, plan=[Step(0.0, "call", (0, "add", 1)), aim], lasts_s=0.2)
 
-    assert not trial.improvise(0, Mix(0.2, 0.2, 0.001), usual_s=0.01).is_storm
+    assert not trial.improvise(0, FaultMix(0.2, 0.2, 0.001), usual_s=0.01).is_storm
 
 
 class Silent(raft.Figure8):

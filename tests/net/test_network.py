@@ -11,7 +11,7 @@ import pytest
 from p2pkit.core import NoSocketLeft, TransportError
 from p2pkit.faults import Constant, Link
 from p2pkit.net import Network
-from p2pkit.net.network import Gate
+from p2pkit.net.network import TrafficFilter
 from tests.support.contract_protocols import Speaker, Talker
 
 pytestmark = pytest.mark.sockets
@@ -129,7 +129,7 @@ def test_non_loopback_addresses_require_the_outside_option():
 
 
 def test_gate_admits_external_destinations_only_with_outside():
-    near, far = Gate(outside=False), Gate(outside=True)
+    near, far = TrafficFilter(outside=False), TrafficFilter(outside=True)
 
     for there in (("192.0.2.1", 9), ("2001:db8::1", 9)):
         assert (near.admit(there), far.admit(there)) == (None, there)

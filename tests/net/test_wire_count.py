@@ -7,7 +7,7 @@ import pytest
 
 from p2pkit.core.driver import MAX_DATAGRAM_BYTES
 from p2pkit.faults import Constant, Link, Loss
-from p2pkit.net.node import WireCount, waiting_datagrams
+from p2pkit.net.node import WireCount, count_unread
 from tests.support.contract_protocols import (
     Speaker,
     SpeakerOfBoth,
@@ -134,9 +134,9 @@ def test_counting_queued_datagrams_does_not_consume_them():
         for number in range(1, 50):
             there.sendto(b"x" * number, here.getsockname())
 
-        assert [waiting_datagrams(here) for _ in range(3)] == [49, 49, 49]
+        assert [count_unread(here) for _ in range(3)] == [49, 49, 49]
         assert [len(here.recv(100)) for _ in range(20)] == list(range(1, 21))
-        assert waiting_datagrams(here) == 29
+        assert count_unread(here) == 29
 
 
 def test_counts_accumulate_across_restarts_of_a_node(bench):

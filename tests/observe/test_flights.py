@@ -5,7 +5,7 @@ import random
 import pytest
 
 from p2pkit.core import Sighting, format_address
-from p2pkit.observe.frames import Flight, decoded, pair
+from p2pkit.observe.frames import MessageTransit, decoded, pair
 from tests.support.pinger import Ping, Pinger
 
 ONE, TWO = ("127.1.0.1", 6881), ("127.1.1.1", 6881)
@@ -35,7 +35,7 @@ def times(flights):
 def test_pairs_send_and_receive_into_one_flight():
     flights = pair([received(1.2), sent(1.0)], name_of)
 
-    assert flights == [Flight(1.0, 1.2, "n00", "n01", "Ping", b"x")]
+    assert flights == [MessageTransit(1.0, 1.2, "n00", "n01", "Ping", b"x")]
 
 
 def test_message_in_transit_has_no_arrival_time():
@@ -91,7 +91,7 @@ def test_pairs_many_identical_messages_under_loss(seed):
 
 def test_decoded_lists_each_field():
     data = Pinger.codec.encode(Ping(5, b"\x01" * 40))
-    flight = Flight(1.0, None, "n00", "n01", "Ping", data)
+    flight = MessageTransit(1.0, None, "n00", "n01", "Ping", data)
 
     text = decoded(flight, Pinger.codec)
 
@@ -99,6 +99,6 @@ def test_decoded_lists_each_field():
 
 
 def test_decoded_reports_undecodable_bytes():
-    flight = Flight(1.0, None, "n00", "n01", "", b"\xff")
+    flight = MessageTransit(1.0, None, "n00", "n01", "", b"\xff")
 
     assert "1 bytes that do not decode" in decoded(flight, Pinger.codec)

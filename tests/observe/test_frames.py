@@ -7,9 +7,9 @@ from hypothesis import strategies as st
 
 from p2pkit.observe.frames import (
     MAX_NOTES,
+    DownloadProgress,
     Film,
     Frame,
-    Holding,
     Mark,
     NodeFrame,
     Note,
@@ -28,7 +28,10 @@ NODES = st.builds(
     quantities=st.dictionaries(st.sampled_from(["sent", "degree"]), st.floats(0, 9)),
 )
 HOLDINGS = st.builds(
-    Holding, map=st.sampled_from(["··", "█·"]), pieces=st.just(1), count=st.just(2)
+    DownloadProgress,
+    map=st.sampled_from(["··", "█·"]),
+    pieces=st.just(1),
+    count=st.just(2),
 )
 MARKS = st.builds(
     Mark,

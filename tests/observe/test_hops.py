@@ -11,7 +11,7 @@ from p2pkit.core import (
     Step,
 )
 from p2pkit.observe import NodeSnapshot, Snapshot
-from p2pkit.observe.frames import Flight
+from p2pkit.observe.frames import MessageTransit
 from p2pkit.observe.paths import Hop, hops_of, labels
 
 
@@ -119,9 +119,9 @@ def test_unknown_rumor_raises():
 
 def test_flights_convert_to_hops_in_time_order():
     flights = [
-        Flight(2.0, 2.5, "n1", "n2", "Ping", b""),
-        Flight(1.0, None, "n0", "n1", "Ping", b"", "loss"),
-        Flight(None, 3.0, "n2", "n0", "Pong", b""),
+        MessageTransit(2.0, 2.5, "n1", "n2", "Ping", b""),
+        MessageTransit(1.0, None, "n0", "n1", "Ping", b"", "loss"),
+        MessageTransit(None, 3.0, "n2", "n0", "Pong", b""),
     ]
 
     hops = hops_of(flights)

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from p2pkit.core import RemoteProtocolError
 from p2pkit.protocols.anti_entropy import AntiEntropy, LastWriter, VersionVectors
-from p2pkit.protocols.anti_entropy.messages import PAGE_BYTES, Version, encode, paged
+from p2pkit.protocols.anti_entropy.messages import PAGE_BYTES, Version, encode, paginate
 from p2pkit.protocols.anti_entropy.store import Store
 from p2pkit.protocols.averaging import PairwiseAveraging
 from p2pkit.protocols.rumor import Rumor
@@ -96,7 +96,7 @@ def dominates(one: Version, other: Version) -> bool:
 
 @given(st.lists(st.binary(max_size=400)))
 def test_pages_keep_all_items_in_order_within_the_size_limit(items):
-    pages = list(paged(items))
+    pages = list(paginate(items))
 
     assert [item for page in pages for item in page] == items
     assert all(page for page in pages)

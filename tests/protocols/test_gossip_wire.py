@@ -9,13 +9,13 @@ from p2pkit.protocols.anti_entropy.messages import (
     MAX_KEY_BYTES,
     MAX_VALUE_BYTES,
     MAX_WRITERS,
+    BucketClocks,
     Digest,
-    Part,
     Summary,
     Version,
     Versions,
     Want,
-    paged,
+    paginate,
 )
 from p2pkit.protocols.averaging import PairwiseAveraging, PushSum
 from p2pkit.protocols.averaging.pairwise import Offer, Settle
@@ -44,7 +44,7 @@ GOLDEN = [
     ),
     (
         AntiEntropy,
-        Digest((Part(3, b"a", None, ((b"k", ((WRITER, 5),)),)),)),
+        Digest((BucketClocks(3, b"a", None, ((b"k", ((WRITER, 5),)),)),)),
         "82a474797065a6446967657374a57061727473919403c40161c09192c401"
         "6b9192c408777269746572303105",
     ),
@@ -123,8 +123,8 @@ def test_largest_messages_fit_in_a_datagram():
     Rumor.codec.encode(Tell(bytes(MAX_BODY_BYTES), MAX_HOPS))
     AntiEntropy.codec.encode(Versions(((bytes(MAX_KEY_BYTES), version),)))
     key = bytes(MAX_KEY_BYTES)
-    clocks = next(paged([(key, writers)] * 3 + [(bytes(40), ())] * 40))
-    AntiEntropy.codec.encode(Digest((Part(63, key, key, clocks),)))
+    clocks = next(paginate([(key, writers)] * 3 + [(bytes(40), ())] * 40))
+    AntiEntropy.codec.encode(Digest((BucketClocks(63, key, key, clocks),)))
 
 
 def test_encoding_an_oversized_message_is_a_local_error():

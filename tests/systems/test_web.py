@@ -8,7 +8,7 @@ import pytest
 
 from p2pkit.core import RequestTimeout
 from p2pkit.protocols.http import HttpCodec, HttpFraming, Request, Response
-from p2pkit.systems.web import Streamed, serving
+from p2pkit.systems.web import StreamedResponse, serving
 
 pytestmark = pytest.mark.sockets
 
@@ -28,7 +28,7 @@ async def answer(request):
     sizes = {"/sized": 10, "/chunked": None, "/broken": None}
     if request.path == "/whole":
         return Response(200, DIGITS)
-    return Streamed(read, sizes[request.path])
+    return StreamedResponse(read, sizes[request.path])
 
 
 def served(client):

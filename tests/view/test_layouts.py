@@ -10,15 +10,15 @@ from p2pkit.view.forces import force_layout, hop_counts
 from p2pkit.view.layout import (
     LAYOUTS,
     Layouter,
-    choose,
+    angle_in_turns,
+    choose_layout,
     find_grid,
     id_bits,
+    key_position,
     natural_key,
-    place_of_key,
     places,
     prefix_branches,
     prefix_depths,
-    turns_of,
     undirected_links,
 )
 from tests.view.graphs import overlay_of_pairs
@@ -39,7 +39,7 @@ SHAPES = {
 def test_layout_is_chosen_by_the_shape_of_the_overlay(shape):
     pairs, wanted = SHAPES[shape]
 
-    assert choose(overlay_of_pairs(32, pairs)) == wanted
+    assert choose_layout(overlay_of_pairs(32, pairs)) == wanted
 
 
 @pytest.mark.parametrize(
@@ -52,11 +52,11 @@ def test_layout_is_chosen_by_the_shape_of_the_overlay(shape):
     ],
 )
 def test_layout_is_chosen_by_the_kinds_of_edges_first(kind, wanted):
-    assert choose(overlay_of_pairs(32, topologies.grid(4, 8), kind)) == wanted
+    assert choose_layout(overlay_of_pairs(32, topologies.grid(4, 8), kind)) == wanted
 
 
 def test_a_large_tree_is_drawn_in_rings():
-    assert choose(overlay_of_pairs(99, topologies.tree(99))) == "radial"
+    assert choose_layout(overlay_of_pairs(99, topologies.tree(99))) == "radial"
 
 
 @pytest.mark.parametrize("layout", LAYOUTS)
@@ -199,8 +199,8 @@ def test_id_space_of_any_bit_length_spans_the_full_circle(bits):
 
     assert id_bits(graph) == bits
     for name, place in found.items():
-        assert turns_of(place) == pytest.approx(graph.nodes[name]["id"] / 2**bits)
-    key = place_of_key(graph, 2 ** (bits - 2), None, found)
+        assert angle_in_turns(place) == pytest.approx(graph.nodes[name]["id"] / 2**bits)
+    key = key_position(graph, 2 ** (bits - 2), None, found)
     assert key == pytest.approx((1.16, 0), abs=1e-9)
 
 
@@ -244,7 +244,7 @@ def test_circle_layout_inserts_new_node_in_id_order():
 
     layouter.update(graph)
 
-    turns = [turns_of(layouter.places[name]) for name in names]
+    turns = [angle_in_turns(layouter.places[name]) for name in names]
     assert turns == sorted(turns)
     assert len(set(turns)) == 9
 
@@ -317,7 +317,7 @@ def test_a_scene_is_laid_out_as_its_graph():
     layouter.update(scene)
 
     assert layouter.layout == "id-circle"
-    assert turns_of(layouter.places["n2"]) == pytest.approx(0.25)
+    assert angle_in_turns(layouter.places["n2"]) == pytest.approx(0.25)
 
 
 @pytest.mark.parametrize("key", [0, 1, 2**159, 2**160 - 1, 3 * 2**155 + 7])
@@ -325,7 +325,7 @@ def test_prefix_tree_places_key_below_and_between_its_neighbors(key):
     graph = overlay_of_pairs(32, [])
     found = places(graph, "prefix-tree")
 
-    x, y = place_of_key(graph, key, "prefix-tree", found)
+    x, y = key_position(graph, key, "prefix-tree", found)
 
     ids = {name: graph.nodes[name]["id"] for name in graph}
     assert y > max(down for _, down in found.values())

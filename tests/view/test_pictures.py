@@ -16,7 +16,7 @@ from p2pkit.core import (
     topologies,
 )
 from p2pkit.observe import NodeSnapshot, Snapshot
-from p2pkit.observe.frames import Flight, Frame, NodeFrame, Scene
+from p2pkit.observe.frames import Frame, MessageTransit, NodeFrame, Scene
 from p2pkit.view import still
 from p2pkit.view.picture import (
     FAILED_COLOR,
@@ -24,7 +24,13 @@ from p2pkit.view.picture import (
     STATE_COLORS,
     message_colors,
 )
-from p2pkit.view.svg import MAX_NUMBERED_HOPS, Drawing, box_of, png_of, write_svg
+from p2pkit.view.svg import (
+    MAX_NUMBERED_HOPS,
+    Drawing,
+    label_bounds,
+    svg_to_png,
+    write_svg,
+)
 from tests.view.graphs import overlay_of_pairs
 
 SVG = "{http://www.w3.org/2000/svg}"
@@ -70,8 +76,8 @@ def test_rumor_is_drawn_as_its_dissemination_tree():
 def test_messages_of_a_window_are_colored_by_time_and_losses_dashed():
     graph = overlay_of_pairs(3, topologies.ring(3))
     flights = [
-        Flight(1.0, 1.1, "n00", "n01", "Ping", b""),
-        Flight(2.0, None, "n01", "n02", "Ping", b"", "loss"),
+        MessageTransit(1.0, 1.1, "n00", "n01", "Ping", b""),
+        MessageTransit(2.0, None, "n01", "n02", "Ping", b"", "loss"),
     ]
 
     shown = still(graph, path=flights).picture
@@ -92,7 +98,9 @@ def test_a_type_of_message_has_the_same_color_in_every_picture():
 
 def test_caption_counts_hops_to_nodes_outside_the_picture():
     graph = overlay_of_pairs(3, topologies.ring(3))
-    flights = [Flight(1.0, 1.1, "n00", other, "P", b"") for other in ("n01", "n77")]
+    flights = [
+        MessageTransit(1.0, 1.1, "n00", other, "P", b"") for other in ("n01", "n77")
+    ]
 
     assert still(graph, path=flights).picture.caption.endswith("1 of 2 steps are drawn")
 
@@ -169,7 +177,7 @@ def test_labels_do_not_overlap(nodes, layout, bits):
 
     drawing = Drawing(still(graph, layout=layout).picture)
 
-    boxes = [box_of(label) for label in drawing.labels]
+    boxes = [label_bounds(label) for label in drawing.labels]
     assert not [
         (a, b)
         for a, b in combinations(boxes, 2)
@@ -250,7 +258,7 @@ def test_png_renders_text(tmp_path):
 
     word = '<text y="20" font-family="sans-serif">n00</text>'
     svg = f'<svg xmlns="http://www.w3.org/2000/svg" width="40" height="30">{word}</svg>'
-    (tmp_path / "a.png").write_bytes(png_of(svg))
+    (tmp_path / "a.png").write_bytes(svg_to_png(svg))
 
     assert imread(tmp_path / "a.png").any()
 
@@ -258,7 +266,7 @@ def test_png_renders_text(tmp_path):
 def test_a_png_shows_paths_kinds_and_names_with_dollar_signs(tmp_path):
     pytest.importorskip("matplotlib")
     graph = nx.relabel_nodes(two_kinds(), {"n05": "$x_1$"})
-    flights = [Flight(1.0, None, "n00", "n01", "Ping", b"", "loss")]
+    flights = [MessageTransit(1.0, None, "n00", "n01", "Ping", b"", "loss")]
     plain = still(graph).save(tmp_path / "a.png").read_bytes()
 
     with_path = still(graph, path=flights).save(tmp_path / "b.png").read_bytes()
@@ -288,7 +296,9 @@ def test_a_thousand_nodes_are_drawn():
 def test_messages_between_the_same_two_nodes_do_not_cover_each_other():
     graph = overlay_of_pairs(9, topologies.grid(3, 3))
     ways = [("n00", "n01"), ("n01", "n00"), ("n00", "n01")]
-    flights = [Flight(i, i + 1, a, b, "P", b"") for i, (a, b) in enumerate(ways)]
+    flights = [
+        MessageTransit(i, i + 1, a, b, "P", b"") for i, (a, b) in enumerate(ways)
+    ]
 
     drawing = Drawing(still(graph, path=flights).picture)
 

@@ -11,7 +11,7 @@ from p2pkit.core import (
     Tally,
     topologies,
 )
-from p2pkit.observe.frames import Film, Flight, Frame, NodeFrame
+from p2pkit.observe.frames import Film, Frame, MessageTransit, NodeFrame
 from p2pkit.view import series
 from tests.view.graphs import overlay_of_pairs
 from tests.view.test_pictures import snapshot
@@ -24,7 +24,7 @@ class Heard(Event, frozen=True):
 
 def flights():
     kinds = ["Ping", "Pong", "Ping", "Ping"]
-    return [Flight(i / 10, None, "a", "b", kind, b"x" * 10)
+    return [MessageTransit(i / 10, None, "a", "b", kind, b"x" * 10)
             for i, kind in enumerate(kinds * 25)]  # fmt: skip
 
 
@@ -141,7 +141,9 @@ def test_series_plots_have_titles_labels_and_bounded_legends():
     drawn = [
         plots.traffic(flights()),
         plots.traffic([], "bytes"),
-        plots.traffic([Flight(0, 0, "a", "b", f"K{i}", b"") for i in range(20)]),
+        plots.traffic(
+            [MessageTransit(0, 0, "a", "b", f"K{i}", b"") for i in range(20)]
+        ),
         plots.coverage(TRACE, b"r", nodes=9),
         plots.coverage(TRACE, b"r", label="again"),
         plots.degrees(graph),

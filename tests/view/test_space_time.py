@@ -11,7 +11,7 @@ from p2pkit.core import (
     Record,
     Step,
 )
-from p2pkit.observe.frames import Flight, Note
+from p2pkit.observe.frames import MessageTransit, Note
 from p2pkit.view.lamport import (
     LANE_HEIGHT,
     MAX_LANES,
@@ -35,7 +35,7 @@ CODEC = MsgpackCodec(Ping)
 def flight(at_s, source, target, took_s=0.01, lost="", said="hi"):
     heard_s = None if took_s is None else at_s + took_s
     data = CODEC.encode(Ping(said))
-    return Flight(at_s, heard_s, source, target, "Ping", data, lost)
+    return MessageTransit(at_s, heard_s, source, target, "Ping", data, lost)
 
 
 class Window:
@@ -93,7 +93,7 @@ def test_a_lost_message_ends_in_a_cross_with_its_reason():
 
 
 def test_a_message_seen_at_one_end_is_dashed():
-    one_end = Flight(None, 1.0, "10.0.0.1:1", "n00", "Ping", b"")
+    one_end = MessageTransit(None, 1.0, "10.0.0.1:1", "n00", "Ping", b"")
     shown = space_time([flight(0.0, "n00", "n01"), one_end])
 
     assert "not seen at both ends" in titles(shown.svg())[-1]

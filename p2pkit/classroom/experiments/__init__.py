@@ -80,7 +80,7 @@ def _host(number: int, port: int) -> Address:
     return f"127.{1 + (number >> 16)}.{number >> 8 & 255}.{number & 255}", port
 
 
-def at_rest(protocol: Any, nodes: int, seed: int, **settings: Any) -> Cluster:
+def settled_cluster(protocol: Any, nodes: int, seed: int, **settings: Any) -> Cluster:
     """Return a cluster in virtual time that has converged."""
     return Cluster(
         protocol, nodes, seed=seed, carrier="virtual", progress="none", **settings
@@ -102,7 +102,7 @@ _report: ContextVar[Callable[[float], None] | None] = ContextVar("report", defau
 
 
 @contextmanager
-def reporting(report: Callable[[float], None]) -> Iterator[None]:
+def report_progress(report: Callable[[float], None]) -> Iterator[None]:
     """Make `each` call `report` with the share done before each run, and show no bar.
 
     `report` may raise an exception to stop the remaining runs.
@@ -163,7 +163,7 @@ def _is_interactive() -> bool:
     return sys.stderr.isatty() if shell is None else has_front_end(shell)
 
 
-def repeated(
+def sweep_rows(
     run: Callable[..., Iterable[Mapping[str, Any]]],
     name: str,
     values: Iterable[Any],
@@ -202,7 +202,7 @@ def sweep(
     pandas.DataFrame
         One row per lookup, with the columns of `one_run`, and `name` and `seed`.
     """
-    return repeated(one_run, name, values, seeds, **conditions)
+    return sweep_rows(one_run, name, values, seeds, **conditions)
 
 
 def one_run(

@@ -25,7 +25,7 @@ from p2pkit.protocols.swim import messages as swim
 SETTLE_S = 1.3
 """Seconds to wait for all responses to a probe; a ping is resent after 0.5 s."""
 
-STREAM_ONLY = "PushPull"
+STREAM_ONLY_TYPE = "PushPull"
 """The message type that is sent only on streams, which cannot be spoofed."""
 
 CLUSTER_OPTIONS: dict[str, Any] = {"progress": "none", "processes": 2}
@@ -123,7 +123,11 @@ def measure_probes(
 def _totals(counters: Counters) -> list[int]:
     """Return datagrams and bytes sent, then datagrams and bytes received."""
     return [
-        sum(getattr(one, what) for kind, one in tallies.items() if kind != STREAM_ONLY)
+        sum(
+            getattr(one, what)
+            for kind, one in tallies.items()
+            if kind != STREAM_ONLY_TYPE
+        )
         for tallies in (counters.sent, counters.received)
         for what in ("messages", "payload_bytes")
     ]

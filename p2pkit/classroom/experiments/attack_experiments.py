@@ -147,7 +147,7 @@ def _sample(cluster: Cluster, siege: Siege, key: int, phase: str) -> Iterator[Sa
         due_s = began_s + whole_s * number / siege.samples
         cluster.advance(max(0.0, due_s - cluster.now()))
         success, asked, sent = _measure_reads(cluster, siege, key, rng)
-        spent = sum(one.inspect()["spent"] for one in _alive(cluster.attackers))
+        spent = sum(one.inspect()["spent"] for one in _live_nodes(cluster.attackers))
         share = contamination(cluster, key, rng)
         yield Sample(phase, cluster.now(), success, share, asked, sent, spent)
 
@@ -182,12 +182,12 @@ def contamination(cluster: Cluster, key: int, rng: Any) -> float:
     `rng`: chooses the nodes that perform the lookups.
     """
     bad = {one.id for one in cluster.attackers}
-    lookers = rng.sample(_alive(cluster.honest), LOOKUPS)
+    lookers = rng.sample(_live_nodes(cluster.honest), LOOKUPS)
     found = [contact.id for one in lookers for contact in one.lookup(key)]
     return sum(one in bad for one in found) / len(found)
 
 
-def _alive(nodes: Iterable[Any]) -> list[Any]:
+def _live_nodes(nodes: Iterable[Any]) -> list[Any]:
     return [one for one in nodes if one.state == "alive"]
 
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import networkx as nx
 
-from p2pkit.classroom.experiments import at_rest, data_frame, each
+from p2pkit.classroom.experiments import data_frame, each, settled_cluster
 from p2pkit.cluster import Cluster
 from p2pkit.core import Counters, topologies
 from p2pkit.core.driver import seeded
@@ -71,7 +71,9 @@ def overlay(
     **settings: Any,
 ) -> Cluster:
     """Return a virtual cluster of a membership protocol, joined and settled."""
-    cluster = at_rest(PROTOCOLS[protocol], nodes, seed, timeout_s=600.0, **settings)
+    cluster = settled_cluster(
+        PROTOCOLS[protocol], nodes, seed, timeout_s=600.0, **settings
+    )
     cluster.advance(settle_s)
     return cluster
 
@@ -233,7 +235,7 @@ def _network(seed: int, protocol: str, nodes: int) -> Cluster:
     degree = min(nodes - 1, 16) - (nodes % 2) * (min(nodes - 1, 16) % 2)
     mesh = protocol == "gossipsub"
     links = topologies.regular(nodes, degree, seed) if mesh else "complete"
-    return at_rest(PROTOCOLS[protocol], nodes, seed, topology=links)
+    return settled_cluster(PROTOCOLS[protocol], nodes, seed, topology=links)
 
 
 def _sent_counts(cluster: Cluster) -> list[tuple[int, int, int]]:

@@ -34,7 +34,7 @@ from p2pkit.faults import Change, Churn, Memoryless
 from p2pkit.faults.churn import KILL
 from p2pkit.observe.ring import hops
 from p2pkit.protocols import Chord, ChordConfig
-from p2pkit.protocols.chord.member import place_all
+from p2pkit.protocols.chord.member import fill_all_tables
 from p2pkit.sim import SimNode
 
 LOOKUP_TIMEOUT_S = 300.0
@@ -53,7 +53,7 @@ class ConvergedRing(SmallNetwork):
         self.config = ChordConfig.of(config, hashed_ids=False)
         super().__init__(Chord, nodes, seed, self.config, port=6881, digits=5)
         self.rng = seeded(seed, "ring")
-        place_all([node.protocol for node in self.nodes])
+        fill_all_tables([node.protocol for node in self.nodes])
         self._last: Finished | None = None
         self._ids: list[int] = []  # sorted ids of live nodes, computed lazily
 

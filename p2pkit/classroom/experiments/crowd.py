@@ -16,7 +16,7 @@ LATENCY = Constant(0.02)
 JOIN_S = 3.0
 
 
-class Crowd:
+class UploadNetwork:
     """Nodes with the given settings and upload rates (`uploads`, in bytes/s)."""
 
     def __init__(

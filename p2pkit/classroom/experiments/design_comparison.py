@@ -12,7 +12,7 @@ from itertools import product
 from statistics import fmean, median
 from typing import TYPE_CHECKING, Any
 
-from p2pkit.classroom.experiments import at_rest, data_frame, each
+from p2pkit.classroom.experiments import data_frame, each, settled_cluster
 from p2pkit.core import Id, LocalProtocolError, PeerUnreachable
 from p2pkit.core.driver import seeded
 from p2pkit.protocols import CentralIndex, Gnutella, Kademlia, Supernodes
@@ -88,7 +88,7 @@ def workload(
     spared = {some[0] for some in holders.values()}
     others = [one for one in range(1, nodes) if one not in spared]
     crashed = rng.sample(others, round(dead * nodes))
-    with at_rest(PROTOCOLS[design], nodes, seed) as cluster:
+    with settled_cluster(PROTOCOLS[design], nodes, seed) as cluster:
         cluster.advance(20)  # routing tables and roles settle
         for name, some in holders.items():
             for node in (cluster[one] for one in some):

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from itertools import product
 from typing import TYPE_CHECKING, Any
 
-from p2pkit.classroom.experiments import at_rest, data_frame, each
+from p2pkit.classroom.experiments import data_frame, each, settled_cluster
 from p2pkit.cluster import Cluster
 from p2pkit.core import Address, P2PError
 from p2pkit.core.driver import seeded
@@ -32,7 +32,7 @@ Addresses = list[Address]
 
 def ultrapeers(nodes: int, seed: int) -> Cluster:
     """Return a network of ultrapeers and leaves that joined via one bootstrap node."""
-    cluster = at_rest(Supernodes, 1, seed, upkeep_s=5.0)
+    cluster = settled_cluster(Supernodes, 1, seed, upkeep_s=5.0)
     cluster[BOOTSTRAP].take_role("bootstrap")
     cluster.add(nodes)
     cluster.advance(30)
@@ -43,7 +43,7 @@ def ultrapeers(nodes: int, seed: int) -> Cluster:
 
 def dht(nodes: int, seed: int) -> Cluster:
     """Return a DHT whose nodes have all announced themselves."""
-    cluster = at_rest(Kademlia, nodes, seed)
+    cluster = settled_cluster(Kademlia, nodes, seed)
     for node in cluster:
         node.announce(APPLICATION, node.address[1])
     return cluster
@@ -51,7 +51,7 @@ def dht(nodes: int, seed: int) -> Cluster:
 
 def cyclon_overlay(nodes: int, seed: int) -> Cluster:
     """Return a Cyclon overlay after 60 seconds of shuffling."""
-    cluster = at_rest(Cyclon, nodes, seed)
+    cluster = settled_cluster(Cyclon, nodes, seed)
     cluster.advance(60)
     return cluster
 

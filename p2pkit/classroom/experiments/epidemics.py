@@ -12,7 +12,7 @@ from dataclasses import asdict
 from statistics import variance
 from typing import TYPE_CHECKING, Any
 
-from p2pkit.classroom.experiments import SmallNetwork, repeated
+from p2pkit.classroom.experiments import SmallNetwork, sweep_rows
 from p2pkit.core import Address, Record
 from p2pkit.core.driver import seeded
 from p2pkit.core.topologies import Links
@@ -120,7 +120,7 @@ def naive(
     return world.outcome()
 
 
-def end_game(
+def uninformed_share(
     seed: int, sites: int = 1000, unaware: float = 0.05, mode: str = "pull"
 ) -> float:
     """Return the uninformed share after one round, from an initial share `unaware`."""
@@ -201,4 +201,4 @@ def repeat(
         more = ("residue", "traffic", "redundancy")
         return [asdict(result) | {one: getattr(result, one) for one in more}]
 
-    return repeated(rows_of, name, values, seeds, **conditions)
+    return sweep_rows(rows_of, name, values, seeds, **conditions)

@@ -247,7 +247,7 @@ class Reaction(NamedTuple):
     sent: tuple[tuple[Address, Any], ...]
 
 
-class Tables(NamedTuple):
+class NeighborTables(NamedTuple):
     """A node's neighbor ids in one state, and whether it has a repair scheduled."""
 
     successors: tuple[int, ...]
@@ -351,7 +351,7 @@ class NodeMachine:
     ) -> None:
         self.me, self.timeout_s = me, config.timeout_s + 0.01
         self.pickles = [_pickle_state(protocol(ModelContext(me, number), config))]
-        self.tables = [Tables((), None, repairs=False)]
+        self.tables = [NeighborTables((), None, repairs=False)]
         self._numbers: dict[bytes, int] = {}
         self._reactions: dict[tuple[Any, ...], Reaction] = {}
 
@@ -400,16 +400,16 @@ def _is_due(timer: ModelTimer, upto_s: float) -> bool:
     return timer.delay_s <= PERIODIC_MIN_S and timer.due_s <= upto_s
 
 
-def _tables(node: Any) -> Tables:
+def _tables(node: Any) -> NeighborTables:
     edges = [(edge.kind, edge.to.id) for edge in node.neighbors()]
     after = tuple(to for kind, to in edges if kind == "successor")
     before = [to for kind, to in edges if kind == "predecessor"]
-    return Tables(
+    return NeighborTables(
         after, before[0] if before else None, node.ctx.repair_timer() is not None
     )
 
 
-_CODE: dict[int, tuple[CodeType, dict[str, Any]]] = {}
+_CODE_OBJECTS: dict[int, tuple[CodeType, dict[str, Any]]] = {}
 """Code and globals of nested functions, which pickle cannot name, by id of the code."""
 
 
@@ -421,7 +421,7 @@ class _ClosurePickler(pickle.Pickler):
             return _new_cell, (), obj.cell_contents, None, None, _fill_cell
         if isinstance(obj, FunctionType) and "<" in obj.__qualname__:
             key = id(obj.__code__)
-            _CODE[key] = obj.__code__, obj.__globals__
+            _CODE_OBJECTS[key] = obj.__code__, obj.__globals__
             return _make_function, (key, obj.__defaults__, obj.__closure__)
         return NotImplemented
 
@@ -494,7 +494,7 @@ def _fill_cell(cell: CellType, contents: Any) -> None:
 def _make_function(
     key: int, defaults: tuple[Any, ...] | None, closure: tuple[CellType, ...] | None
 ) -> FunctionType:
-    code, names = _CODE[key]
+    code, names = _CODE_OBJECTS[key]
     return FunctionType(code, names, code.co_name, defaults, closure)
 
 
@@ -641,7 +641,7 @@ class RingModel:
                 busy = world.busy | {at}
                 world = world._replace(left=world.left - 1, busy=busy)
                 world = self._with_state(world, at, 0)
-                world = self._stimulate(world, at, "bootstrap", through)
+                world = self._apply_input(world, at, "bootstrap", through)
             case "fail":
                 flights = tuple(one for one in world.flights if one.asker != at)
                 left = world.left - 1
@@ -652,10 +652,12 @@ class RingModel:
                 world = self._exchange(world, int(step[3]))
             case "time-out":
                 flights = tuple(one for one in world.flights if one.asker != at)
-                world = self._stimulate(world._replace(flights=flights), at, "time-out")
+                world = self._apply_input(
+                    world._replace(flights=flights), at, "time-out"
+                )
             case "repair":
                 world = world._replace(busy=world.busy | {at})
-                world = self._stimulate(world, at, "repair")
+                world = self._apply_input(world, at, "repair")
         waiting = {one.asker for one in world.flights}
         return world._replace(busy=world.busy & waiting)
 
@@ -671,10 +673,10 @@ class RingModel:
         ]
         world = self._send(world, to, [one for one in sent if one not in answers])
         for _, answer in answers:
-            world = self._stimulate(world, asker, "receive", theirs, answer)
+            world = self._apply_input(world, asker, "receive", theirs, answer)
         return world
 
-    def _stimulate(self, world: RingState, at: int, *stimulus: Any) -> RingState:
+    def _apply_input(self, world: RingState, at: int, *stimulus: Any) -> RingState:
         state, sent = self.machines[at].react(world.nodes[at], *stimulus)
         return self._send(self._with_state(world, at, state), at, sent)
 

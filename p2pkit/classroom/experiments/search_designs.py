@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from itertools import product
 from typing import TYPE_CHECKING, Any
 
-from p2pkit.classroom.experiments import at_rest, data_frame, each
+from p2pkit.classroom.experiments import data_frame, each, settled_cluster
 from p2pkit.cluster import Cluster
 from p2pkit.core import PeerUnreachable
 from p2pkit.core.events import Finished
@@ -41,7 +41,7 @@ def network(design: str, content: Content, seed: int, **settings: Any) -> Cluste
     1 of the network. `seed` is the random seed, and `**settings` override the
     protocol's settings.
     """
-    cluster = at_rest(DESIGNS[design], content.nodes + 1, seed, **settings)
+    cluster = settled_cluster(DESIGNS[design], content.nodes + 1, seed, **settings)
     cluster.advance(SETTLE_S)
     for node, names in content.shared.items():
         for name in names:

@@ -41,7 +41,7 @@ MAX_HUB_LINKS = 1000
 NO_FILE = "what nobody shares"
 
 
-def _random(nodes: int, degree: float, seed: int) -> Links:
+def _random_graph(nodes: int, degree: float, seed: int) -> Links:
     return topologies.erdos_renyi(nodes, min(1.0, degree / max(nodes - 1, 1)), seed)
 
 
@@ -60,7 +60,7 @@ def _power_law(nodes: int, degree: float, seed: int) -> Links:
 
 
 NETWORKS: Mapping[str, Callable[[int, float, int], Links]] = {
-    "random": _random,
+    "random": _random_graph,
     "regular": lambda n, degree, seed: topologies.regular(n, round(degree), seed),
     "power-law": _power_law,
     "scale-free": lambda n, degree, seed: topologies.barabasi_albert(

@@ -25,7 +25,7 @@ from p2pkit.core import LabError
 from p2pkit.harness import LocalSubject
 from p2pkit.harness.subject import watched
 
-EQUIVALENT = "equivalent.toml"
+EQUIVALENT_FILE = "equivalent.toml"
 
 MAX_ITERATIONS = 20_000
 """Iterations after which a mutant's ``while`` loop counts as endless."""
@@ -46,7 +46,7 @@ OPERATORS: Mapping[type[ast.operator], type[ast.operator]] = {
     ast.BitXor: ast.BitOr, ast.BitOr: ast.BitAnd, ast.BitAnd: ast.BitOr,
     ast.RShift: ast.LShift, ast.LShift: ast.RShift,
 }  # fmt: skip
-FUNCTIONS = {
+FUNCTION_SWAPS = {
     "min": "max", "max": "min", "any": "all", "all": "any", "sum": "max",
     "sorted": "list",
 }  # fmt: skip
@@ -72,14 +72,14 @@ def mutants_of(source: Any) -> Iterator[Mutant]:
             continue
         tree, lines = ast.parse(cell.source), _solution_lines(cell.source)
         for where, function in _functions(tree):
-            for old, new in _changes(function):
+            for old, new in _mutations(function):
                 if getattr(old, "lineno", 0) not in lines:
                     continue
-                name = f"{where}: {_brief(old)} -> {_brief(new)}"
+                name = f"{where}: {_short_source(old)} -> {_short_source(new)}"
                 seen[name] += 1
                 yield Mutant(
                     name if seen[name] == 1 else f"{name} ({seen[name]})",
-                    mark.grade_id, ast.unparse(_replaced(tree, old, new)),
+                    mark.grade_id, ast.unparse(_replace_node(tree, old, new)),
                     where.partition(".")[0],
                 )  # fmt: skip
 
@@ -104,7 +104,7 @@ def _functions(
             yield prefix + node.name, node
 
 
-def _changes(function: ast.FunctionDef) -> Iterator[tuple[ast.AST, ast.AST]]:
+def _mutations(function: ast.FunctionDef) -> Iterator[tuple[ast.AST, ast.AST]]:
     """Yield each node that can be mutated, with a replacement."""
     for node in ast.walk(function):
         yield from ((node, new) for new in _variants(node))
@@ -117,7 +117,7 @@ def _changes(function: ast.FunctionDef) -> Iterator[tuple[ast.AST, ast.AST]]:
             if isinstance(child, ast.Constant) and isinstance(child.value, int):
                 value = child.value
                 other = not value if isinstance(value, bool) else value + 1
-                yield node, _replaced(node, child, ast.Constant(other))
+                yield node, _replace_node(node, child, ast.Constant(other))
 
 
 def _variants(node: ast.AST) -> Sequence[ast.AST]:
@@ -137,9 +137,11 @@ def _variants(node: ast.AST) -> Sequence[ast.AST]:
             return [_copy_with(node, op=OPERATORS[type(op)]())]
         case ast.UnaryOp(operand=operand):
             return [operand]
-        case ast.Call(func=ast.Name(id=name)) if name in FUNCTIONS:
+        case ast.Call(func=ast.Name(id=name)) if name in FUNCTION_SWAPS:
             keywords = [] if name == "sorted" else node.keywords
-            return [_copy_with(node, func=ast.Name(FUNCTIONS[name]), keywords=keywords)]
+            return [
+                _copy_with(node, func=ast.Name(FUNCTION_SWAPS[name]), keywords=keywords)
+            ]
         case (
             ast.Expr(value=ast.Call())
             | ast.Assign(targets=[ast.Attribute() | ast.Subscript()])
@@ -157,19 +159,19 @@ def _copy_with(node: ast.AST, **fields: Any) -> ast.AST:
     return changed
 
 
-def _replaced(node: Any, old: ast.AST, new: ast.AST) -> Any:
+def _replace_node(node: Any, old: ast.AST, new: ast.AST) -> Any:
     """Return a copy of a tree in which one node is replaced."""
     if node is old:
         return new
     if isinstance(node, list):
-        return [_replaced(one, old, new) for one in node]
+        return [_replace_node(one, old, new) for one in node]
     if not isinstance(node, ast.AST):
         return node
-    fields = {name: _replaced(one, old, new) for name, one in ast.iter_fields(node)}
+    fields = {name: _replace_node(one, old, new) for name, one in ast.iter_fields(node)}
     return _copy_with(node, **fields)
 
 
-def _brief(node: ast.AST) -> str:
+def _short_source(node: ast.AST) -> str:
     return " ".join(ast.unparse(node).split())
 
 

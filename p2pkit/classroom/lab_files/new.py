@@ -22,7 +22,7 @@ from p2pkit.core.libraries import load
 
 NAME = re.compile(r"(lab\d+_)?[a-z][a-z0-9_]*")
 
-PACKAGE = '''\
+INIT_TEMPLATE = '''\
 """The lab as students and the grader import it."""
 
 from p2pkit.classroom.labs.check import checks_in
@@ -153,7 +153,7 @@ def own_run(subject, case):
     return empty_run()
 '''
 
-WRONG = """\
+WRONG_TEMPLATE = """\
 says = "clockwise ignores the wrap-around."
 
 [loses]
@@ -166,14 +166,14 @@ old = "(key - start) % size"
 new = "abs(key - start)"
 """
 
-CLOCKWISE = f'''\
+CLOCKWISE_CODE = f'''\
 def clockwise(start, key, size):
     """Return the steps from start to key on a ring with size positions."""
     ### {BEGIN} {SOLUTION}
     return (key - start) % size
     ### {END} {SOLUTION}'''
 
-RESPONDER = f'''\
+RESPONDER_CODE = f'''\
 class Responder(Node):
     def receive(self, sender, message):
         """Answer a query with the steps from self.config.position to its key."""
@@ -204,8 +204,8 @@ def new_lab(course: Course, name: str) -> Path:
         reason = f"the lab {slug} already exists: choose another name"
         raise LabError(reason)
     files = {
-        f"{slug}/__init__.py": PACKAGE, f"{slug}/wire.py": WIRE,
-        f"{slug}/checks.py": CHECKS, "wrong/no_wrap_around.toml": WRONG,
+        f"{slug}/__init__.py": INIT_TEMPLATE, f"{slug}/wire.py": WIRE,
+        f"{slug}/checks.py": CHECKS, "wrong/no_wrap_around.toml": WRONG_TEMPLATE,
     }  # fmt: skip
     for relative, text in files.items():
         (folder / relative).parent.mkdir(parents=True, exist_ok=True)
@@ -238,10 +238,10 @@ def _notebook(slug: str) -> Any:
         code(imports, Mark("setup", locked=True), SETUP_TAG),
         code(f"{opening}\nlab.parameters", Mark("open", locked=True), SETUP_TAG),
         v4.new_markdown_cell("## 1. Distance\n\nCount the steps clockwise."),
-        code(CLOCKWISE, Mark("clockwise", solution=True)),
+        code(CLOCKWISE_CODE, Mark("clockwise", solution=True)),
         check("1.1"),
         v4.new_markdown_cell("## 2. A node\n\nAnswer each `Query` with a `Reply`."),
-        code(RESPONDER, Mark("responder", solution=True)),
+        code(RESPONDER_CODE, Mark("responder", solution=True)),
         check("1.2"),
         v4.new_code_cell("lab.grade()"),
     ]

@@ -145,7 +145,7 @@ class Template:
                 cell.metadata["nbgrader"]["checksum"] = (
                     self.CHECKSUM_SLOT + mark.grade_id
                 )
-        self._text = text_of(notebook)
+        self._text = notebook_text(notebook)
 
     def text_for(self, student: str, ticket: str) -> str:
         """Return the file content of a student's notebook."""
@@ -180,7 +180,11 @@ def _release(cell: Any, student: str, ticket: str) -> None:
             )
             raise LabError(reason)
         return
-    kept = (line for line, region in _lines(cell.source, SCHEME) if region == "outside")
+    kept = (
+        line
+        for line, region in _classify_lines(cell.source, SCHEME)
+        if region == "outside"
+    )
     text = "\n".join(kept)
     source = without_hidden(without_solutions(text)).strip("\n")
     if mark.is_written and f"{BEGIN} {SOLUTION}" not in text:
@@ -229,9 +233,9 @@ MARKERS = [
 TYPO_SIMILARITY = 0.8
 """Similarity, 0 to 1, from which a comment is a misspelled marker: 1 letter in 5."""
 
-COMMENT = "# YOUR CODE HERE"
+STUB_COMMENT = "# YOUR CODE HERE"
 
-STUB = (COMMENT, "raise NotImplementedError()")
+STUB = (STUB_COMMENT, "raise NotImplementedError()")
 """The stub that replaces a solution, the same as nbgrader's."""
 
 
@@ -257,7 +261,7 @@ def without_solutions(source: str) -> str:
     # YOUR CODE HERE
     """
     lines: list[str] = []
-    for line, region in _lines(source, SOLUTION):
+    for line, region in _classify_lines(source, SOLUTION):
         if region == "begins":
             indent = line[: len(line) - len(line.lstrip())]
             stub = STUB if indent else STUB[:1]
@@ -269,7 +273,9 @@ def without_solutions(source: str) -> str:
 
 def without_hidden(source: str) -> str:
     """Return the source of a cell without its hidden tests."""
-    kept = [line for line, region in _lines(source, HIDDEN) if region == "outside"]
+    kept = [
+        line for line, region in _classify_lines(source, HIDDEN) if region == "outside"
+    ]
     return "\n".join(kept)
 
 
@@ -279,8 +285,10 @@ def hidden_cases(source: str) -> list[HiddenCase]:
     Raises `LabError` if a hidden region holds anything else, or an argument is not a
     literal.
     """
-    inside = [line for line, region in _lines(source, HIDDEN) if region == "inside"]
-    return [_case(one) for one in ast.parse("\n".join(inside)).body]
+    inside = [
+        line for line, region in _classify_lines(source, HIDDEN) if region == "inside"
+    ]
+    return [_parse_case(one) for one in ast.parse("\n".join(inside)).body]
 
 
 def check_ids(source: str) -> list[str]:
@@ -303,7 +311,7 @@ def check_ids(source: str) -> list[str]:
     ]
 
 
-def _case(statement: ast.stmt) -> HiddenCase:
+def _parse_case(statement: ast.stmt) -> HiddenCase:
     match statement:
         case ast.Expr(value=ast.Call(args=[ast.Constant(value=str(check_id))]) as call):
             if _is_call_of(call, "hidden"):
@@ -326,7 +334,7 @@ def _is_call_of(call: ast.Call, verb: str) -> bool:
     return False
 
 
-def _lines(source: str, what: str) -> Iterator[tuple[str, str]]:
+def _classify_lines(source: str, what: str) -> Iterator[tuple[str, str]]:
     """Yield each line, and whether it is outside, inside, begins or ends a region."""
     inside = False
     for line in source.split("\n"):
@@ -543,8 +551,8 @@ def run_in_process(pieces: Iterable[Piece], namespace: dict[str, Any]) -> list[s
 
 # Courses: the folder that holds source labs, in nbgrader's layout.
 
-SOURCE = "source"
-FORMAT = 4
+SOURCE_DIR = "source"
+NB_FORMAT = 4
 
 
 class Course:
@@ -578,7 +586,8 @@ class Course:
         """
         if not self.slugs:
             reason = (
-                f"{self.root} has no labs: {self.root / SOURCE} is missing or empty, "
+                f"{self.root} has no labs: {self.root / SOURCE_DIR} is missing or "
+                "empty, "
                 f"seen from {Path.cwd()}. The installed package holds no solutions: "
                 "clone the p2pkit repository and pass its labs folder with --course"
             )
@@ -608,20 +617,20 @@ class Course:
 
     def source_path(self, slug: str) -> Path:
         """Return the path of a lab's source notebook."""
-        return self.root / SOURCE / slug / f"{slug}.ipynb"
+        return self.root / SOURCE_DIR / slug / f"{slug}.ipynb"
 
     def package(self, slug: str) -> Path | None:
         """Return the package of a teacher's own lab; None for a built-in lab."""
-        folder = self.root / SOURCE / slug / slug
+        folder = self.root / SOURCE_DIR / slug / slug
         return folder if (folder / "__init__.py").is_file() else None
 
     def wrong_paths(self, slug: str) -> list[Path]:
         """Return the files with wrong answers to a lab, in order of their names."""
-        return sorted((self.root / SOURCE / slug / "wrong").glob("*.toml"))
+        return sorted((self.root / SOURCE_DIR / slug / "wrong").glob("*.toml"))
 
     def _sources(self) -> Iterator[Path]:
-        for slug in in_order(one.name for one in (self.root / SOURCE).glob("lab*")):
-            path = self.root / SOURCE / slug / f"{slug}.ipynb"
+        for slug in in_order(one.name for one in (self.root / SOURCE_DIR).glob("lab*")):
+            path = self.root / SOURCE_DIR / slug / f"{slug}.ipynb"
             if path.is_file():
                 yield path
 
@@ -630,7 +639,7 @@ def read(path: Path) -> Any:
     """Read a notebook file, converting it to the current format."""
     nbformat = load("nbformat", "notebook")
     try:
-        return nbformat.read(path, as_version=FORMAT)
+        return nbformat.read(path, as_version=NB_FORMAT)
     except (ValueError, AttributeError, nbformat.ValidationError) as error:
         reason = f"{path} is not a valid notebook: {error.__cause__ or error}"
         raise LabError(reason) from error
@@ -639,10 +648,10 @@ def read(path: Path) -> Any:
 def write(notebook: Any, path: Path) -> None:
     """Write a notebook to a file; equal notebooks give identical bytes."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(text_of(notebook), encoding="utf-8", newline="\n")
+    path.write_text(notebook_text(notebook), encoding="utf-8", newline="\n")
 
 
-def text_of(notebook: Any) -> str:
+def notebook_text(notebook: Any) -> str:
     """Serialize a notebook to the text of its file."""
-    text: str = load("nbformat", "notebook").writes(notebook, version=FORMAT)
+    text: str = load("nbformat", "notebook").writes(notebook, version=NB_FORMAT)
     return text.rstrip("\n") + "\n"

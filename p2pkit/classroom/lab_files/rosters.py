@@ -23,7 +23,7 @@ ID_RULE = "use at most 64 ASCII letters, digits and . _ - @ ' +"
 MAX_TITLE_ROWS = 30
 """Maximum rows to search for the headings: some platforms put a title above."""
 
-CANVAS = plain_words("sisuserid sisloginid")
+CANVAS_HEADINGS = plain_words("sisuserid sisloginid")
 """Beside these headings, ``ID`` is Canvas's own user id."""
 
 MAIL_HEADINGS = plain_words("email mail emailaddress emailadresse adressedecourriel")
@@ -31,12 +31,12 @@ MAIL_HEADINGS = plain_words("email mail emailaddress emailadresse adressedecourr
 PARTICIPANT = re.compile(r"(?:Participant|Teilnehmer|Deelnemer)\D{0,8}(\d+)")
 """The first cell of a row in Moodle's worksheet; its number differs by assignment."""
 
-ROLES = plain_words("role roles rolle rollen")
-STAFF = plain_words(
+ROLE_HEADINGS = plain_words("role roles rolle rollen")
+STAFF_ROLES = plain_words(
     "instructor teacher ta teachingassistant reader grader observer designer trainerin"
 )
 
-SUMMARY = re.compile(
+SUMMARY_ROW = re.compile(
     r"((sub|grand ?)?totals?|(class |overall )?average|summe|gesamt|anzahl|mittelwert"
     r"|durchschnitt|moyenne|points possible)(\s*[:=(]?\s*\d.*|:| students)?",
     re.IGNORECASE,
@@ -109,7 +109,8 @@ class Roster(NamedTuple):
         """Whether the table is a gradebook exported from Canvas."""
         words = [plain_word(one) for one in self.headings]
         return "id" in words and bool(
-            CANVAS & {*words} or (words[:2] == ["student", "id"] and "section" in words)
+            CANVAS_HEADINGS & {*words}
+            or (words[:2] == ["student", "id"] and "section" in words)
         )
 
     def cell(self, student: Student, headings: frozenset[str]) -> str:
@@ -138,7 +139,7 @@ def roster_in(path: Path, column: str = "") -> Roster:
         return _from_id_list(path, readings, column)
     # The right separator is the one that splits the headings into the most columns.
     rows, at = max(tables, key=lambda one: len(one[0][one[1]]))
-    roster = _roster(path, rows, at, _column(path, rows, at, column))
+    roster = _roster(path, rows, at, _id_column(path, rows, at, column))
     if not encoding:
         return roster
     note = f"{path} was read as {encoding}; if names look wrong, save it as UTF-8"
@@ -159,7 +160,7 @@ def participant_in(roster: Roster, student: Student) -> str:
 
 def _table(rows: Rows, column: str) -> tuple[Rows, int] | None:
     """Return the rows and the index of their headings; None if ids have no heading."""
-    known = ID_HEADINGS | OTHER_HEADINGS | ROLES
+    known = ID_HEADINGS | OTHER_HEADINGS | ROLE_HEADINGS
     for wanted in [{plain_word(column)}] if column else [ID_HEADINGS, {"student"}]:
         for at, row in enumerate(rows[:MAX_TITLE_ROWS]):
             words = [plain_word(cell) for cell in row]
@@ -177,7 +178,7 @@ def _table(rows: Rows, column: str) -> tuple[Rows, int] | None:
     return None
 
 
-def _column(path: Path, rows: Rows, at: int, column: str) -> int:
+def _id_column(path: Path, rows: Rows, at: int, column: str) -> int:
     """Return the column with the ids; raise `LabError` if there are none or several."""
     words = [plain_word(cell) for cell in rows[at]]
     below = [row for row in rows[at + 1 :] if not _why_skipped(row, rows[at])]
@@ -187,10 +188,10 @@ def _column(path: Path, rows: Rows, at: int, column: str) -> int:
     if not column and below and PARTICIPANT.fullmatch(_cell(below[0], 0)):
         found = [n for n in found if n]
         if not any(_cell(row, n) for row in below for n in found):
-            raise LabError(_no_column(path, rows[at], ""))
+            raise LabError(_no_column_error(path, rows[at], ""))
     filled = [n for n in found if any(_cell(row, n) for row in below)] or found[:1]
     plain_id = [n for n in filled if words[n] == "id"]
-    if not column and not CANVAS & {*words} and len(plain_id) == 1:
+    if not column and not CANVAS_HEADINGS & {*words} and len(plain_id) == 1:
         filled = plain_id  # the heading that the docs recommend, whatever else there is
     alike = {tuple(_cell(row, n) for row in below) for n in filled}
     if len(alike) == 1:
@@ -225,7 +226,7 @@ def _roster(path: Path, rows: Rows, at: int, column: int) -> Roster:
             if plain_word(row[0]) != "pointspossible":  # in every gradebook of Canvas
                 text = " ".join(filter(None, row))[:60]
                 notes.append(f"{path}: skipped row {number}, since {why}: {text}")
-    students = _unique(path, found)
+    students = _deduplicate(path, found)
     return Roster(students, tuple(headings), column, tuple(notes), tuple(skipped))
 
 
@@ -237,7 +238,7 @@ def _why_skipped(row: Sequence[str], headings: Sequence[str]) -> str:
         return "it is empty"
     if [*filter(None, words)] == [*filter(None, map(plain_word, headings))]:
         return "it repeats the headings"
-    if SUMMARY.fullmatch(filled[0]) and (
+    if SUMMARY_ROW.fullmatch(filled[0]) and (
         len(filled) < sum(map(bool, headings))
         or not any(one.isalpha() for cell in filled[1:] for one in cell)
         or words[0] == "pointspossible"
@@ -246,11 +247,13 @@ def _why_skipped(row: Sequence[str], headings: Sequence[str]) -> str:
     if TEST_STUDENT & {*words}:
         return "it is the platform's test student"
     roles = zip(map(plain_word, headings), words, strict=False)
-    is_staff = any(heading in ROLES and word in STAFF for heading, word in roles)
+    is_staff = any(
+        heading in ROLE_HEADINGS and word in STAFF_ROLES for heading, word in roles
+    )
     return "its role is not student" if is_staff else ""
 
 
-def _no_column(path: Path, first: Sequence[str], column: str) -> str:
+def _no_column_error(path: Path, first: Sequence[str], column: str) -> str:
     wanted = f"no column {column!r}" if column else "no column of ids"
     return (
         f"{path} has {wanted}: its first line has {', '.join(filter(None, first))}. "
@@ -263,16 +266,16 @@ def _from_id_list(path: Path, readings: Sequence[Rows], column: str) -> Roster:
     rows = max(readings, key=lambda rows: max(map(len, rows)))
     first = next(row for row in rows if any(row))
     if column or max(sum(map(bool, row)) for row in rows) > 1:
-        raise LabError(_no_column(path, first, column))
+        raise LabError(_no_column_error(path, first, column))
     found = [
         (number, Student(next(filter(None, row))))
         for number, row in enumerate(rows, start=1)
-        if any(row) and not SUMMARY.fullmatch(next(filter(None, row)))
+        if any(row) and not SUMMARY_ROW.fullmatch(next(filter(None, row)))
     ]
     if not found:
         raise LabError(_empty_message(path))
     _require_no_heading(path, [one.id for _, one in found])
-    return Roster(_unique(path, found))
+    return Roster(_deduplicate(path, found))
 
 
 def _require_no_heading(path: Path, ids: Sequence[str]) -> None:
@@ -294,7 +297,9 @@ def _has_digit(text: str) -> bool:
     return any(one.isdigit() for one in text)
 
 
-def _unique(path: Path, found: Iterable[tuple[int, Student]]) -> tuple[Student, ...]:
+def _deduplicate(
+    path: Path, found: Iterable[tuple[int, Student]]
+) -> tuple[Student, ...]:
     """Return the students without repeats; refuse invalid and conflicting ids."""
     known: dict[str, tuple[int, Student]] = {}
     for number, one in found:

@@ -30,7 +30,7 @@ COMMON_SHARE = 0.5
 MIN_RUNS = 10
 """Minimum number of original runs that a submission needs to be compared."""
 
-_SPACE = {
+_SKIPPED_TOKENS = {
     tokenize.COMMENT, tokenize.NL, tokenize.NEWLINE, tokenize.INDENT, tokenize.DEDENT,
     tokenize.ENCODING, tokenize.ENDMARKER,
 }  # fmt: skip
@@ -71,9 +71,9 @@ def similar(
     >>> [(pair.one, pair.other) for pair in similar(own)]
     [('ada', 'bob')]
     """
-    given = runs_of(stub)
-    runs = {student: runs_of(text) - given for student, text in sources.items()}
-    common = _common(runs.values())
+    given = token_runs(stub)
+    runs = {student: token_runs(text) - given for student, text in sources.items()}
+    common = _common_runs(runs.values())
     own = {student: mine - common for student, mine in runs.items()}
     pairs = [
         Pair(a, b, len(own[a] & own[b]) / fewer, fewer)
@@ -86,7 +86,7 @@ def similar(
 
 def shared_lines(source: str, other: str, stub: str = "") -> set[int]:
     """Return the numbers of the lines whose runs are in `other` and not in the stub."""
-    shared = runs_of(other) - runs_of(stub)
+    shared = token_runs(other) - token_runs(stub)
     words, lines = _tokens(source)
     return {
         line
@@ -96,7 +96,7 @@ def shared_lines(source: str, other: str, stub: str = "") -> set[int]:
     }
 
 
-def runs_of(source: str) -> frozenset[tuple[str, ...]]:
+def token_runs(source: str) -> frozenset[tuple[str, ...]]:
     """Return the runs of tokens in a source; none if it is not Python."""
     words, _ = _tokens(source)
     return frozenset(
@@ -109,7 +109,7 @@ def _tokens(source: str) -> tuple[list[str], list[int]]:
     words, lines = [], []
     try:
         for token in tokenize.generate_tokens(io.StringIO(source).readline):
-            if token.type not in _SPACE:
+            if token.type not in _SKIPPED_TOKENS:
                 is_name = token.type == tokenize.NAME
                 is_name = is_name and not keyword.iskeyword(token.string)
                 words.append("name" if is_name else token.string)
@@ -119,7 +119,7 @@ def _tokens(source: str) -> tuple[list[str], list[int]]:
     return words, lines
 
 
-def _common(runs: Iterable[frozenset[tuple[str, ...]]]) -> set[tuple[str, ...]]:
+def _common_runs(runs: Iterable[frozenset[tuple[str, ...]]]) -> set[tuple[str, ...]]:
     """Return the runs that over half of a class has; none for under three students."""
     kept = list(runs)
     if len(kept) < 3:

@@ -40,7 +40,7 @@ LATIN_PAGES = ("cp1252", "cp1250", "cp1254", "cp1257")
 
 SEPARATORS = ",;\t|"
 
-WORKBOOK, OLD_WORKBOOK = b"PK\x03\x04", b"\xd0\xcf\x11\xe0"
+WORKBOOK, XLS_MAGIC = b"PK\x03\x04", b"\xd0\xcf\x11\xe0"
 
 SEPARATOR_LINE = re.compile(r"\s*sep=.\s*\n", re.IGNORECASE)
 """The first line of some CSV files, which names the separator for Excel."""
@@ -79,7 +79,7 @@ def read_tables(path: Path) -> tuple[list[Rows], str]:
     data = path.read_bytes()
     if data.startswith(WORKBOOK):
         return _sheets(path, data), ""
-    if data.startswith(OLD_WORKBOOK):
+    if data.startswith(XLS_MAGIC):
         reason = f"{path} is an old Excel workbook: save it as CSV or .xlsx"
         raise LabError(reason)
     text, encoding = decoded(data), ""

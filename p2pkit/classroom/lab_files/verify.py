@@ -25,7 +25,7 @@ from typing import Any
 import msgspec
 
 from p2pkit.classroom.lab_files.mutants import (
-    EQUIVALENT,
+    EQUIVALENT_FILE,
     mutants_of,
     read_equivalent,
     survivors,
@@ -173,7 +173,7 @@ def _run_unguarded(trial: Trial) -> TrialResult:
     source = personalized(course.source(trial.slug), trial.student)
     hidden = valid_cases(source, lab)
     if trial.what == NO_WORK:
-        return TrialResult(trial, {}, tuple(_free_points(source, lab, hidden)))
+        return TrialResult(trial, {}, tuple(_unearned_points(source, lab, hidden)))
     if trial.what == MUTANTS:
         return _test_mutants(trial, source, lab, hidden)
     plan = _plan(course, source, trial, lab)
@@ -193,7 +193,7 @@ def _run_unguarded(trial: Trial) -> TrialResult:
 def _test_mutants(
     trial: Trial, source: Any, lab: Lab, hidden: dict[str, list[HiddenCase]]
 ) -> TrialResult:
-    path = Course(trial.root).source_path(lab.slug).with_name(EQUIVALENT)
+    path = Course(trial.root).source_path(lab.slug).with_name(EQUIVALENT_FILE)
     listed, mutants = read_equivalent(path), list(mutants_of(source))
     cases = [(x, case) for x in lab for case in _cases(lab, x, "", hidden[x.id])]
     tested = [one for one in mutants if one.name not in listed]
@@ -288,7 +288,7 @@ def _cases(
 
 
 @dataclass(frozen=True)
-class _Plan:
+class _TrialPlan:
     """A trial's notebook, the checks to run, and the points that it must lose."""
 
     notebook: Any
@@ -296,12 +296,12 @@ class _Plan:
     should_lose: dict[str, float]
 
 
-def _plan(course: Course, source: Any, trial: Trial, lab: Lab) -> _Plan:
+def _plan(course: Course, source: Any, trial: Trial, lab: Lab) -> _TrialPlan:
     if trial.what == SOLUTION:
-        return _Plan(source, lab.checks, {})
+        return _TrialPlan(source, lab.checks, {})
     if trial.what == STUB:
         loses = {check.id: check.points for check in lab}
-        return _Plan(released(source), lab.checks, loses)
+        return _TrialPlan(released(source), lab.checks, loses)
     path = course.source_path(trial.slug).parent / "wrong" / f"{trial.what}.toml"
     wrong = read_wrong(path)
     for check_id in wrong.loses:
@@ -309,7 +309,7 @@ def _plan(course: Course, source: Any, trial: Trial, lab: Lab) -> _Plan:
     # Skip checks of unchanged code: they already passed with the solution.
     changed = _names_changed(source, wrong)
     affected = tuple(one for one in lab if changed & set(one.names))
-    return _Plan(apply_wrong_answer(source, wrong), affected, wrong.loses)
+    return _TrialPlan(apply_wrong_answer(source, wrong), affected, wrong.loses)
 
 
 def _names_changed(source: Any, wrong: WrongAnswer) -> set[str]:
@@ -337,7 +337,7 @@ def _compare_points(
 PACKAGE_DIR = Path(__file__).parents[2]
 
 
-def _free_points(
+def _unearned_points(
     source: Any, lab: Lab, hidden: dict[str, list[HiddenCase]]
 ) -> Iterator[str]:
     """Yield a message for each way in which a lab awards points without work."""
@@ -440,7 +440,7 @@ def _guessable_questions(lab: Lab, solved: dict[str, Any]) -> Iterator[str]:
 # mistake, the points it must lose at each check, and the edits that introduce it.
 
 
-class Edit(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class CellEdit(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A change to a cell of the solution."""
 
     cell: str  # the cell's name
@@ -455,7 +455,7 @@ class WrongAnswer(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     says: str  # a description of the mistake
     # The points lost, by check; at all others it must lose none
     loses: dict[str, float]
-    edits: tuple[Edit, ...]  # how the solution is changed
+    edits: tuple[CellEdit, ...]  # how the solution is changed
 
 
 def read_wrong(path: Path) -> WrongAnswer:

@@ -15,7 +15,7 @@ from p2pkit.classroom.labs.check import Check
 from p2pkit.core import LabError
 from p2pkit.core.libraries import load
 from p2pkit.harness import Chart, Exchange, Finding, Overlay, Picture, Verdict
-from p2pkit.observe.frames import Flight
+from p2pkit.observe.frames import MessageTransit
 
 MAX_MEASURED_CHARS = 60
 """Maximum length of a measured value that is shown for a passed finding."""
@@ -63,7 +63,7 @@ class CheckReport:
 
     def _repr_html_(self) -> str:
         note = (
-            f"<p><b>Mind: {text_html(_punctuated(self.note))}</b></p>"
+            f"<p><b>Mind: {text_html(_with_period(self.note))}</b></p>"
             if self.note
             else ""
         )
@@ -86,7 +86,7 @@ class NotReadyNotice:
         self.error = error
 
     def __repr__(self) -> str:
-        return f"Not yet: {_punctuated(str(self.error))}"
+        return f"Not yet: {_with_period(str(self.error))}"
 
     def _repr_html_(self) -> str:
         lines = getattr(self.error, "own_lines", "")
@@ -131,7 +131,7 @@ def verdict_html(check: Check, verdict: Verdict, points: float) -> str:
         f"<b>{points:g} of {check.points:g} points</b>",
     ]
     if verdict.stopped:
-        parts.append(f"<p>Not examined: {text_html(_punctuated(verdict.stopped))}</p>")
+        parts.append(f"<p>Not examined: {text_html(_with_period(verdict.stopped))}</p>")
     if verdict.own_lines:
         parts.append(_details_html("Your lines", verdict.own_lines.splitlines()))
     parts += [_finding_html(one) for one in verdict.findings]
@@ -167,7 +167,7 @@ def _is_blank(picture: Picture) -> bool:
     return isinstance(picture, Overlay) and not picture.links and not picture.way
 
 
-def _punctuated(text: str) -> str:
+def _with_period(text: str) -> str:
     """Return the text with a final period, unless it ends in punctuation."""
     return text if text.endswith((".", "?", "!")) else f"{text}."
 
@@ -291,7 +291,9 @@ def _exchange(one: Exchange) -> str:
     from p2pkit.view.lamport import space_time
 
     flights = [
-        Flight(sent_s, heard_s if heard_s >= 0 else None, source, target, label, b"")
+        MessageTransit(
+            sent_s, heard_s if heard_s >= 0 else None, source, target, label, b""
+        )
         for sent_s, heard_s, source, target, label in one.arrows
     ]
     return space_time(flights).svg()

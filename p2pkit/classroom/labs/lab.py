@@ -17,7 +17,7 @@ from pathlib import Path
 from pkgutil import iter_modules
 from typing import Any
 
-from p2pkit._aliases import with_moved
+from p2pkit._aliases import with_moved_modules
 from p2pkit.classroom.labs.challenge import Challenge, Score
 from p2pkit.classroom.labs.check import Case, Check, as_number, earned
 from p2pkit.classroom.labs.check_report import (
@@ -75,7 +75,11 @@ class Lab:
             found += [
                 f"{CLASSROOM}.{one}" for one in sorted(packages - {"labs", "sandbox"})
             ]
-            found += [x for x in with_moved([CLASSROOM]) if not x.startswith(CLASSROOM)]
+            found += [
+                x
+                for x in with_moved_modules([CLASSROOM])
+                if not x.startswith(CLASSROOM)
+            ]
             found += [f"{LABS_PACKAGE}.{slug}" for slug in slugs() if slug != self.slug]
         return (*found, *sorted({check.judge.__module__ for check in self.checks}))
 

@@ -83,12 +83,12 @@ def bencode_outline(data: bytes) -> str:
       8 e               dictionary ends
     """
     return "\n".join(
-        f"{one.at:3} {_readable(one.raw):16}{'    ' * one.depth}{one.means}"
+        f"{one.at:3} {_printable_text(one.raw):16}{'    ' * one.depth}{one.means}"
         for one in bencode_tokens(data)
     )
 
 
-def _readable(raw: bytes) -> str:
+def _printable_text(raw: bytes) -> str:
     text = raw.decode("latin-1")
     is_text = raw.isascii() and text.isprintable() and len(text) < COLUMN_WIDTH
     return text if is_text else text.partition(":")[0] + ":..."

@@ -65,7 +65,7 @@ def without_checks(notebook: dict[str, Any]) -> dict[str, Any]:
     return notebook | {"cells": cells}
 
 
-def relinked(text: str, old: str, new: str, moved: Mapping[str, str]) -> str:
+def rewrite_links(text: str, old: str, new: str, moved: Mapping[str, str]) -> str:
     """Rewrite the links of a Markdown file that moves from path `old` to `new`.
 
     `moved` maps the old paths of other files to their new ones.
@@ -96,7 +96,7 @@ def student_files(source: Path, *, with_labs: bool = False) -> dict[str, bytes]:
     for old, new in (moved | {one: one for one in kept}).items():
         text = (source / old).read_text("utf-8")
         if old.endswith(".md"):
-            files[new] = relinked(text, old, new, moved).encode()
+            files[new] = rewrite_links(text, old, new, moved).encode()
             continue
         try:
             notebook = json.loads(text)
@@ -106,7 +106,7 @@ def student_files(source: Path, *, with_labs: bool = False) -> dict[str, bytes]:
             raise ValueError(reason) from error
         for cell in notebook["cells"]:
             if cell["cell_type"] == "markdown":
-                cell["source"] = relinked("".join(cell["source"]), old, new, moved)
+                cell["source"] = rewrite_links("".join(cell["source"]), old, new, moved)
             elif cell["cell_type"] == "code":
                 cell |= {"outputs": [], "execution_count": None}
         files[new] = json.dumps(notebook, indent=1, ensure_ascii=False).encode()

@@ -99,7 +99,7 @@ def plumtree(path: Path) -> None:
 SAMPLES = {one.__name__: one for one in (forged, gnutella, kademlia, plumtree, swim)}
 """The function that generates each sample, by name."""
 
-DISSECTED = {"kademlia": "query find_node 00010203", "gnutella": "Gnutella Ping"}
+SHOWN_PACKETS = {"kademlia": "query find_node 00010203", "gnutella": "Gnutella Ping"}
 """For each sample, the summary of the packet whose Wireshark dissection is stored."""
 
 
@@ -117,7 +117,7 @@ def make(folder: Path) -> list[Path]:
 def tshark_dissections() -> dict[str, dict[int, str]]:
     """Return tshark's dissections of the packets that the lectures show."""
     found = {}
-    for name, summary in DISSECTED.items():
+    for name, summary in SHOWN_PACKETS.items():
         packets = Packets.sample(name)
         index = first_with(packets, summary)
         found[name] = {index: view_by_tshark(packets.path, index)}

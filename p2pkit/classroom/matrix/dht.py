@@ -8,7 +8,12 @@ from statistics import fmean
 from typing import Any
 
 from p2pkit.attacks import Eclipse, Sybil, spoofing
-from p2pkit.attacks.poisoning import IndexPoisoner, Replayer, ValuePoisoner, tampered
+from p2pkit.attacks.poisoning import (
+    IndexPoisoner,
+    Replayer,
+    ValuePoisoner,
+    tampered_item,
+)
 from p2pkit.classroom.experiments import SETTLE_S, amplification
 from p2pkit.classroom.experiments.attack_experiments import DEFENSES, contamination
 from p2pkit.classroom.matrix.model import Attack, Outcome, require_no_crash, sent_kb
@@ -134,7 +139,7 @@ def false_peers(
             one.attack(key, timeout_s=120)
             if signed:
                 with suppress(NotStored):  # the holders refuse the forgery
-                    one.put_item(tampered(index))
+                    one.put_item(tampered_item(index))
 
         def peers(reader: Any) -> list[Address]:
             if not signed:
@@ -196,7 +201,7 @@ def reflection(seed: int, attacked: bool, system: str, **settings: Any) -> Outco
     return Outcome(worst.ip_factor, worst.sent_bytes, worst.received_bytes)
 
 
-SUBNETS, BEP42, PATHS, ALL_THREE = (
+SUBNETS, BEP42, PATHS, ALL_DEFENSES = (
     "subnet limit",
     "BEP 42",
     "disjoint paths",
@@ -204,7 +209,7 @@ SUBNETS, BEP42, PATHS, ALL_THREE = (
 )
 SYBIL_DEFENSES: dict[str, dict[str, Any]] = {
     SUBNETS: {"max_per_net": 1}, BEP42: {"bep42": "enforce"}, PATHS: {"paths": 3},
-    ALL_THREE: DEFENSES,
+    ALL_DEFENSES: DEFENSES,
 }  # fmt: skip
 INDEX_DEFENSES: dict[str, dict[str, Any]] = {
     "one peer per subnet": {"max_peers_per_net": 1}, "signed index": {"signed": True},
@@ -216,15 +221,15 @@ _attack = partial(Attack, "Kademlia")
 
 ATTACKS = [
     _attack("Sybil", "attackers' share of the k closest nodes", sybil,
-            {}, SYBIL_DEFENSES, [SUBNETS, ALL_THREE], [Sybil]),
+            {}, SYBIL_DEFENSES, [SUBNETS, ALL_DEFENSES], [Sybil]),
     _attack("eclipse from one subnet", BAD_READS, bad_reads,
-            {"kind": Eclipse, "count": 16}, SYBIL_DEFENSES, [SUBNETS, ALL_THREE],
+            {"kind": Eclipse, "count": 16}, SYBIL_DEFENSES, [SUBNETS, ALL_DEFENSES],
             [Eclipse]),
     _attack("eclipse from 16 subnets", BAD_READS, bad_reads,
-            {"kind": Eclipse, "count": 16, "machines": 16}, SYBIL_DEFENSES, [ALL_THREE],
-            [Eclipse]),
+            {"kind": Eclipse, "count": 16, "machines": 16}, SYBIL_DEFENSES,
+            [ALL_DEFENSES], [Eclipse]),
     _attack("routing attack", "share of lookups that miss the closest node", routing,
-            {}, SYBIL_DEFENSES, [SUBNETS, ALL_THREE], [Eclipse]),
+            {}, SYBIL_DEFENSES, [SUBNETS, ALL_DEFENSES], [Eclipse]),
     _attack("poisoning a hashed value", BAD_READS, bad_reads, {"check_values": False},
             {"hash check": CHECK_VALUES, **SYBIL_DEFENSES}, ["hash check"],
             [ValuePoisoner]),
@@ -234,8 +239,8 @@ ATTACKS = [
             [ValuePoisoner]),
     _attack("replaying a signed value", BAD_READS, bad_reads,
             {"kind": Replayer, "count": 16, "signed": True, "check_values": False},
-            {"signature check": CHECK_VALUES, **SYBIL_DEFENSES}, [SUBNETS, ALL_THREE],
-            [Replayer]),
+            {"signature check": CHECK_VALUES, **SYBIL_DEFENSES},
+            [SUBNETS, ALL_DEFENSES], [Replayer]),
     _attack("index poisoning", FALSE_PEERS, false_peers,
             {}, INDEX_DEFENSES, [*INDEX_DEFENSES], [IndexPoisoner]),
     _attack("index poisoning by a holder", FALSE_PEERS, false_peers,

@@ -8,8 +8,8 @@ from typing import Any
 from p2pkit.attacks.relaying import BlackHole
 from p2pkit.classroom.experiments.swim_experiments import Group
 from p2pkit.classroom.matrix.model import (
-    Arena,
     Attack,
+    AttackNetwork,
     Outcome,
     join_all,
     require_no_crash,
@@ -86,7 +86,7 @@ def cold_boot(seed: int, attacked: bool, **settings: Any) -> Outcome:
 
     Ten messages are measured, after the defenses have had 30 seconds of traffic.
     """
-    arena, rng = Arena(seed), seeded(seed, "publishers")
+    arena, rng = AttackNetwork(seed), seeded(seed, "publishers")
     nodes = [arena.add(Gossipsub, **settings) for _ in range(20)]
     holes = [arena.add(BlackHole, attacks=True) for _ in range(12 * attacked)]
     for one in nodes + holes:

@@ -21,7 +21,7 @@ MAX_HARMLESS = 1.1
 """Maximum harm of an attack listed as harmless, relative to the baseline."""
 
 
-class Limit(NamedTuple):
+class HarmLimit(NamedTuple):
     """A bound that the mean harm must stay above or below."""
 
     side: Literal["above", "below"]
@@ -64,15 +64,15 @@ class Attack:
         changes = {} if case in (NO_ATTACK, NO_DEFENSE) else self.defenses[case]
         return self.run(seed, case != NO_ATTACK, **{**self.off, **changes})
 
-    def limit(self, case: str, harm: Mapping[str, float]) -> Limit | None:
+    def limit(self, case: str, harm: Mapping[str, float]) -> HarmLimit | None:
         """Return the limit on a case's mean harm, given the mean harm of all cases."""
         normal = harm[NO_ATTACK]
         if case == NO_DEFENSE:
             if self.is_harmless:
-                return Limit("below", MAX_HARMLESS * normal)
-            return Limit("above", 2 * max(normal, MIN_HARM))
+                return HarmLimit("below", MAX_HARMLESS * normal)
+            return HarmLimit("above", 2 * max(normal, MIN_HARM))
         if case in self.effective:
-            return Limit("below", (normal + harm[NO_DEFENSE]) / 2)
+            return HarmLimit("below", (normal + harm[NO_DEFENSE]) / 2)
         return None
 
 
@@ -85,7 +85,7 @@ class Cell(Row):
     attacker_cost: float
     honest_cost: float
     units: tuple[str, str]
-    limit: Limit | None
+    limit: HarmLimit | None
 
     @property
     def ok(self) -> bool | None:
@@ -127,7 +127,7 @@ def sent_kb(counters: Iterable[Counters]) -> float:
     return sum(it.payload_bytes for one in counters for it in one.sent.values()) / 1e3
 
 
-class Arena:
+class AttackNetwork:
     """Honest nodes and attackers in one confined simulation, linked by the caller.
 
     Unlike a `Cluster` it hands out the protocol objects, so that an experiment can
@@ -166,7 +166,9 @@ def require_no_crash(trace: Iterable[Record]) -> None:
             raise InvariantViolated(one.event.traceback)
 
 
-def join_all(arena: Arena, nodes: list[Any], seed: int, contacts: int = 1) -> None:
+def join_all(
+    arena: AttackNetwork, nodes: list[Any], seed: int, contacts: int = 1
+) -> None:
     """Let each node join through some of those before it."""
     rng, addresses = seeded(seed, "contacts"), [one.ctx.me.address for one in nodes]
     for number, node in enumerate(nodes):
@@ -175,7 +177,7 @@ def join_all(arena: Arena, nodes: list[Any], seed: int, contacts: int = 1) -> No
     arena.sim.advance(3)
 
 
-def attackers_share(arena: Arena) -> Outcome:
+def attackers_share(arena: AttackNetwork) -> Outcome:
     """Return an outcome whose harm is the attackers' share of all received bytes."""
     taken, honest = (
         sum(it.payload_bytes for one in side for it in one.counters.received.values())

@@ -22,14 +22,14 @@ STANDARD_ERRORS = 2.0
 
 
 @dataclass(frozen=True)
-class Gate:
+class Tolerance:
     """The tolerance of a measured value around the published one.
 
     Examples
     --------
-    >>> print(Gate(0.1, 0.1, grain=0.005))
+    >>> print(Tolerance(0.1, 0.1, grain=0.005))
     +-10 % and rounding
-    >>> print(Gate(0.0, 1.5, is_share=False), Gate(inf, 0.05, is_share=False))
+    >>> print(Tolerance(0.0, 1.5, is_share=False), Tolerance(inf, 0.05, is_share=False))
     -0 to +1.5 at most +0.05
     """
 
@@ -63,7 +63,7 @@ class Row:
     error: float  # half-width of the 95 % confidence interval; 0 for a single run
     published: float | None = None
     source: str = ""  # of the published value; a closed form is a source too
-    gate: Gate | None = None  # None if the row is not checked
+    gate: Tolerance | None = None  # None if the row is not checked
 
     @property
     def low(self) -> float:
@@ -90,7 +90,7 @@ def row(
     runs: Sequence[float],
     published: float | None = None,
     source: str = "",
-    gate: Gate | None = None,
+    gate: Tolerance | None = None,
     floor: float = 0.0,
 ) -> Row:
     """Return the row for a quantity measured in one or more runs.
@@ -102,12 +102,12 @@ def row(
     return Row(setting, quantity, fmean(runs), error, published, source, gate)
 
 
-def rounding(printed: str) -> float:
+def rounding_error(printed: str) -> float:
     """Return half a unit of the last digit of a printed number.
 
     Examples
     --------
-    >>> rounding("0.18"), rounding("5.8e-4"), rounding("33")
+    >>> rounding_error("0.18"), rounding_error("5.8e-4"), rounding_error("33")
     (0.005, 5e-06, 0.5)
     """
     digits, _, power = printed.partition("e")

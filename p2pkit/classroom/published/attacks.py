@@ -10,7 +10,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from p2pkit.attacks import Sybil
-from p2pkit.classroom.experiments import ID_BITS, SETTLE_S, amplification, at_rest
+from p2pkit.classroom.experiments import (
+    ID_BITS,
+    SETTLE_S,
+    amplification,
+    settled_cluster,
+)
 from p2pkit.classroom.experiments.attack_experiments import (
     AFTER,
     BEFORE,
@@ -20,19 +25,19 @@ from p2pkit.classroom.experiments.attack_experiments import (
     Siege,
     phases,
 )
-from p2pkit.classroom.published import Gate, Row, row
+from p2pkit.classroom.published import Row, Tolerance, row
 from p2pkit.core import LabError
 from p2pkit.core.driver import seeded
 from p2pkit.protocols.kademlia import Kademlia, detection
 
 OWN_SOURCE = "claim of this kit"
 BEP42 = "closed form: m addresses against n / 8 nodes"
-AT_MOST_TENTH = Gate(float("inf"), 0.10, is_share=False)
-AT_LEAST_95 = Gate(0.05, float("inf"), is_share=False)
-AT_MOST_50_OVER = Gate(float("inf"), 0.5, is_share=False)
-WITHIN_FIFTH = Gate(0.2, 0.2, is_share=False)
-FALSE_ALARMS = Gate(float("inf"), 0.01, is_share=False)
-AT_MOST = Gate(float("inf"), 0.0, is_share=False)
+AT_MOST_TENTH = Tolerance(float("inf"), 0.10, is_share=False)
+AT_LEAST_95 = Tolerance(0.05, float("inf"), is_share=False)
+AT_MOST_50_OVER = Tolerance(float("inf"), 0.5, is_share=False)
+WITHIN_FIFTH = Tolerance(0.2, 0.2, is_share=False)
+FALSE_ALARM_GATE = Tolerance(float("inf"), 0.01, is_share=False)
+AT_MOST_GATE = Tolerance(float("inf"), 0.0, is_share=False)
 
 SINGLE_DEFENSES: dict[str, dict[str, Any]] = {
     "bep42": {"bep42": "enforce"},
@@ -77,9 +82,13 @@ def rows(
         nodes=nodes, attackers=attackers, machines=machines, value=value.encode(),
         loss=loss, carrier=carrier, processes=processes, expire_s=kept_s,
     )  # fmt: skip
-    parts = {"siege": _siege, "switches": _single_defenses, "grinding": _grinding}
+    parts = {
+        "siege": _attack_rows,
+        "switches": _single_defenses,
+        "grinding": _grinding_rows,
+    }
     if variant == "detector":  # only on request, since it does not suit every k
-        parts[variant] = _detector
+        parts[variant] = _detector_rows
     for name, part in parts.items():
         for one in [k] if isinstance(k, int) else k:
             if variant in (None, name):
@@ -88,12 +97,12 @@ def rows(
         yield from _amplification(seed, carrier)
 
 
-def _siege(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
+def _attack_rows(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
     label = f"{siege.attackers} Eclipses on {siege.machines} machines, k = {k}"
     off = [phases(seed, siege, k=k) for seed in seeds]
-    yield from _phases(f"{label}, defenses off", off, AT_MOST_TENTH, 0.0)
+    yield from _phase_rows(f"{label}, defenses off", off, AT_MOST_TENTH, 0.0)
     on = [phases(seed, siege, k=k, **DEFENSES) for seed in seeds]
-    yield from _phases(f"{label}, defenses on", on, AT_LEAST_95, 1.0)
+    yield from _phase_rows(f"{label}, defenses on", on, AT_LEAST_95, 1.0)
     ratios = [
         defended[DURING].asked / max(1.0, plain[BEFORE].asked)
         for plain, defended in zip(off, on, strict=True)
@@ -103,8 +112,8 @@ def _siege(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
     yield row(f"{label}, defenses on", what, ratios, 1.0, OWN_SOURCE, gate)
 
 
-def _phases(
-    setting: str, found: list[dict[str, Sample]], gate: Gate, claim: float
+def _phase_rows(
+    setting: str, found: list[dict[str, Sample]], gate: Tolerance, claim: float
 ) -> Iterator[Row]:
     for phase in (BEFORE, DURING, AFTER):
         some = [one[phase] for one in found]
@@ -127,7 +136,7 @@ def _single_defenses(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row
         yield row(setting, "contamination", [one.contamination for one in found])
 
 
-def _grinding(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
+def _grinding_rows(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
     """Compare an eclipse under BEP 42 with the closed form: 8 id ranges per address."""
     expected = siege.attackers / (siege.attackers + siege.nodes / 8)
     found = [phases(seed, siege, k=k, bep42="enforce")[DURING] for seed in seeds]
@@ -136,14 +145,14 @@ def _grinding(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
     yield row(setting, "contamination", shares, expected, BEP42, WITHIN_FIFTH)
 
 
-def _detector(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
+def _detector_rows(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
     """Measure the detector's alarm rates, on simulated lookups and in the model."""
     setting, seeds = f"detector, k = {k}", list(seeds)
     if k not in detection.THRESHOLDS:
         reason = f"the detector has no threshold for k = {k}: use --k 8 or --k 20"
         raise LabError(reason)
     laws = {
-        (0, 0): (0.01, OWN_SOURCE, FALSE_ALARMS),
+        (0, 0): (0.01, OWN_SOURCE, FALSE_ALARM_GATE),
         (k, 40): (1.0, OWN_SOURCE, AT_LEAST_95),
     }
     for sybils, bits in (0, 0), (1, 40), (k, 40), (k, 6), (k, 4):
@@ -160,10 +169,11 @@ def _detector(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
 def alarm_rate(seed: int, sybils: int, bits: int, nodes: int, **settings: Any) -> float:
     """Return the share of keys for which a lookup's result raises an alarm.
 
-    Uses 200 random keys without `sybils`; else one whose first `bits` they share.
+    Without `sybils`, 200 random keys are tried. With them, one key is tried, whose
+    first `bits` bits their ids share.
     """
     rng, alarms = seeded(seed, "keys"), []
-    with at_rest(Kademlia, nodes, seed, **settings) as cluster:
+    with settled_cluster(Kademlia, nodes, seed, **settings) as cluster:
         keys = [rng.getrandbits(ID_BITS) for _ in range(1 if sybils else 200)]
         if sybils:
             cluster.add_attackers(Sybil, sybils, target=keys[0], near_bits=bits)
@@ -187,4 +197,4 @@ def _amplification(seed: int, carrier: str) -> Iterator[Row]:
     for one in restrained:
         setting = "amplification, restrained"
         what = f"{one.protocol} {one.query}"
-        yield row(setting, what, [one.ip_factor], 1.0, OWN_SOURCE, AT_MOST)
+        yield row(setting, what, [one.ip_factor], 1.0, OWN_SOURCE, AT_MOST_GATE)

@@ -16,8 +16,8 @@ import networkx as nx
 from p2pkit.classroom.experiments import broadcast_experiments as experiments
 from p2pkit.classroom.published import (
     ExperimentOptions,
-    Gate,
     Row,
+    Tolerance,
     Variants,
     row,
     variant_rows,
@@ -30,17 +30,17 @@ from p2pkit.protocols import HyParView
 NODES, SMALL_NODES = 10_000, 1000
 """The paper's network size, and a smaller one for rows that need many overlays."""
 
-LEITAO, IDEAL = "Leitao et al. 2007", "random regular graph of this size"
+LEITAO_SOURCE, IDEAL = "Leitao et al. 2007", "random regular graph of this size"
 PATH, CLUSTERING, LAST_HOP = 6.39, 0.00092, 9.0
 
-UNREPAIRED = {0.3: 0.998, 0.5: 0.956, 0.7: 0.416, 0.8: 0.002}
+UNREPAIRED_REACH = {0.3: 0.998, 0.5: 0.956, 0.7: 0.416, 0.8: 0.002}
 """Largest component of 10,000 nodes by share of failures, from an independent rerun."""
 
 CYCLON = {"clustering": 0.0068, "path": 2.60}
 FAILED_SHARES = (0.3, 0.5, 0.7, 0.8, 0.9)
-TIGHT_GATE, REACH_GATE = Gate(0.03, 0.03), Gate(0.01, 0.0)
-COMPONENT_GATE, EXACT = Gate(0.06, 0.06, is_share=False), Gate(0.0, 0.0)
-STABLE_GATE, FLOOD_GATE = Gate(inf, 0.05, is_share=False), Gate(0.05, 0.05)
+TIGHT_GATE, REACH_GATE = Tolerance(0.03, 0.03), Tolerance(0.01, 0.0)
+COMPONENT_GATE, EXACT_GATE = Tolerance(0.06, 0.06, is_share=False), Tolerance(0.0, 0.0)
+STABLE_GATE, FLOOD_GATE = Tolerance(inf, 0.05, is_share=False), Tolerance(0.05, 0.05)
 
 BROADCASTS, GRAPHS = 5, 20
 """Broadcasts per mean of the last hop, and random graphs per baseline value."""
@@ -77,7 +77,7 @@ def overlay(options: ExperimentOptions) -> Iterator[Row]:
         ideal = [_random_graph_shape(seed, n, degree) for seed in seeds]
         paper = n == NODES
         path, clustering = (fmean(one[i] for one in ideal) for i in (0, 1))
-        what, source = f"HyParView, {n:,} nodes", LEITAO if paper else IDEAL
+        what, source = f"HyParView, {n:,} nodes", LEITAO_SOURCE if paper else IDEAL
         target = PATH if paper else path
         yield row(
             what, "path", [one[0].path for one in found], target, source, TIGHT_GATE
@@ -100,7 +100,7 @@ def survival(options: ExperimentOptions) -> Iterator[Row]:
                 for seed in options.seeds(3)
             ]
             what = f"HyParView, {n:,} nodes, {share:.0%} killed, repaired once"
-            yield row(what, "survivors reached", found, 1.0, LEITAO, REACH_GATE)
+            yield row(what, "survivors reached", found, 1.0, LEITAO_SOURCE, REACH_GATE)
 
 
 def unrepaired(options: ExperimentOptions) -> Iterator[Row]:
@@ -111,7 +111,7 @@ def unrepaired(options: ExperimentOptions) -> Iterator[Row]:
                 experiments.mass_failure(seed, share, n, repair=False, broadcasts=1)
                 for seed in options.seeds(3)
             ]
-            law, source = UNREPAIRED.get(share), "independent re-run"
+            law, source = UNREPAIRED_REACH.get(share), "independent re-run"
             if n != NODES or law is None:
                 law = fmean(_giant_share(number, n, share) for number in range(GRAPHS))
                 source = IDEAL
@@ -126,12 +126,12 @@ def tree(options: ExperimentOptions) -> Iterator[Row]:
         grown = [experiments.tree_growth(seed, n) for seed in options.seeds(3)]
         what = f"Plumtree, {n:,} nodes"
         exact = [one[0]["payloads"] / one[0]["flood"] for one in grown]
-        yield row(what, "first, of a flood", exact, 1.0, "2E - n + 1", EXACT)
+        yield row(what, "first, of a flood", exact, 1.0, "2E - n + 1", EXACT_GATE)
         first = [one[0]["redundancy"] for one in grown]
         flood = HyParView.Config().active - 2.0
         yield row(what, "first, redundancy", first, flood, "degree - 2", FLOOD_GATE)
         stable = [fmean(one["redundancy"] for one in run[4:]) for run in grown]
-        yield row(what, "stable, redundancy", stable, 0.0, LEITAO, STABLE_GATE)
+        yield row(what, "stable, redundancy", stable, 0.0, LEITAO_SOURCE, STABLE_GATE)
 
 
 def cyclon(options: ExperimentOptions) -> Iterator[Row]:
@@ -144,11 +144,11 @@ def cyclon(options: ExperimentOptions) -> Iterator[Row]:
         what = f"Cyclon, {n:,} nodes, views of 35"
         for name in ("path", "clustering", "in_degree_mean", "in_degree_deviation"):
             published = CYCLON.get(name) if n == NODES else None
-            source = LEITAO if published else ""
+            source = LEITAO_SOURCE if published else ""
             yield row(what, name, [one[name] for one in found], published, source)
 
 
-def _shape_and_hops(seed: int, n: int) -> tuple[views.Shape, float]:
+def _shape_and_hops(seed: int, n: int) -> tuple[views.OverlayStats, float]:
     rng = seeded(seed, "experiment")
     with experiments.overlay(seed, n, join_jitter_s=JITTER_S) as cluster:
         shape = views.shape(cluster.snapshot(), sources=100)

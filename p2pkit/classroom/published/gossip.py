@@ -13,8 +13,19 @@ from math import e, exp, log, log2, sqrt
 from typing import Any
 
 from p2pkit.classroom.experiments import each
-from p2pkit.classroom.experiments.epidemics import averaging, end_game, naive, rumor
-from p2pkit.classroom.published import Gate, Row, rounding, row, select_variants
+from p2pkit.classroom.experiments.epidemics import (
+    averaging,
+    naive,
+    rumor,
+    uninformed_share,
+)
+from p2pkit.classroom.published import (
+    Row,
+    Tolerance,
+    rounding_error,
+    row,
+    select_variants,
+)
 from p2pkit.core import LabError
 from p2pkit.observe.epidemic import Epidemic
 
@@ -63,9 +74,9 @@ KEYWORD_SETTINGS: dict[str, dict[str, Any]] = {
 
 OTHER_VARIANTS = ("rounds", "endgame", "averaging", "naive")
 WITHIN_TENTH, AVERAGING_GATE, ROUNDS_GATE = (
-    Gate(0.1, 0.1),
-    Gate(0.05, 0.05),
-    Gate(0.0, 1.5, False),
+    Tolerance(0.1, 0.1),
+    Tolerance(0.05, 0.05),
+    Tolerance(0.0, 1.5, False),
 )
 
 RULE_OF_THREE = 3.0
@@ -93,16 +104,20 @@ def rows(
     seeds = range(seed, seed + runs)
     ks = (k,) if isinstance(k, int) else k
     others = dict(
-        zip(OTHER_VARIANTS, (_rounds, _endgame, _averaging, _naive), strict=True)
+        zip(
+            OTHER_VARIANTS,
+            (_rounds_rows, _endgame, _averaging_rows, _naive_rows),
+            strict=True,
+        )
     )
     for name in published if variant is None else [variant]:
         if name in others:
             yield from others[name](sites, seeds)
         else:
-            yield from mongering(name, sites or SITES, ks, seeds)
+            yield from mongering_rows(name, sites or SITES, ks, seeds)
 
 
-def mongering(
+def mongering_rows(
     variant: str, sites: int, ks: Iterable[int] | None, seeds: Sequence[int]
 ) -> Iterator[Row]:
     """Yield residue, traffic and rounds of a variant of rumor mongering."""
@@ -155,7 +170,7 @@ def paper_rows(
             yield row(what, quantity, found, floor=floor)
             continue
         text = printed[place]
-        gate = Gate(0.1, 0.1, grain=rounding(text))
+        gate = Tolerance(0.1, 0.1, grain=rounding_error(text))
         yield row(what, quantity, found, float(text), DEMERS, gate, floor)
     yield row(what, "t_ave", [one.mean_rounds for one in runs])
 
@@ -178,7 +193,7 @@ def _closed_forms(
         )
 
 
-def _rounds(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
+def _rounds_rows(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
     """Yield the rounds until all sites are informed, if none ever stops spreading."""
     for mode, source in (
         ("push", "log2 n + ln n (Pittel 1987)"),
@@ -198,12 +213,14 @@ def _endgame(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
     n, share = sites or 4 * SITES, 0.05
     laws = {"pull": (share**2, "p^2"), "push": (share / e, "p / e")}
     for mode, (law, source) in laws.items():
-        found = each(partial(end_game, sites=n, unaware=share, mode=mode), seeds)
+        found = each(
+            partial(uninformed_share, sites=n, unaware=share, mode=mode), seeds
+        )
         what = f"{mode}, a share of p = {share:g} unaware, {n:,} sites"
         yield row(what, "unaware next", found, law, source, WITHIN_TENTH)
 
 
-def _averaging(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
+def _averaging_rows(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
     """Yield the factor by which the variance shrinks in a cycle."""
     n, cycles = sites or SITES, 5
     forms = {
@@ -221,7 +238,7 @@ def _averaging(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
         yield row(what, "variance factor", found, form, source, AVERAGING_GATE)
 
 
-def _naive(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
+def _naive_rows(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
     """Yield the residue of naive gossip, and how often it dies out early."""
     n = sites or SITES
     for copies in (2.0, 3.0, 4.0):

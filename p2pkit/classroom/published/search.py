@@ -19,13 +19,13 @@ from p2pkit.classroom.experiments.search_experiments import (
     REPLICATION,
     TTLS,
 )
-from p2pkit.classroom.published import Gate, Row, row
+from p2pkit.classroom.published import Row, Tolerance, row
 from p2pkit.core import LabError
 from p2pkit.observe.search import tree_reach
 from p2pkit.sim.content import zipf
 
-LV = "random graph, as in Lv et al. 2002"
-COHEN = "Cohen and Shenker 2002"
+LV_SOURCE = "random graph, as in Lv et al. 2002"
+COHEN_SOURCE = "Cohen and Shenker 2002"
 
 COVERAGE = {
     5: (13.0, 1_400.0, 8.0),
@@ -53,11 +53,11 @@ GRAPH_SOURCES = 200
 """Number of sources whose floods are computed from the graph instead of simulated."""
 
 POINTS_GATE, WITHIN_TENTH, WITHIN_FIFTH = (
-    Gate(3, 3, is_share=False),
-    Gate(0.1, 0.1),
-    Gate(0.2, 0.2),
+    Tolerance(3, 3, is_share=False),
+    Tolerance(0.1, 0.1),
+    Tolerance(0.2, 0.2),
 )
-TIGHT_GATE, EXACT = Gate(0.05, 0.05), Gate(0, 0)
+TIGHT_GATE, EXACT_GATE = Tolerance(0.05, 0.05), Tolerance(0, 0)
 VARIANTS = ("coverage", "tree", "walks", "strategies")
 
 
@@ -117,11 +117,11 @@ def rows(
     if variant in (None, "coverage"):
         yield from _coverage(seed, ttls, runs or 16, net | {"kind": kind or "random"})
     if variant in (None, "tree"):
-        yield from _tree(seed, round(degree), [one for one in ttls if one <= 7])
+        yield from _tree_rows(seed, round(degree), [one for one in ttls if one <= 7])
     if variant in (None, "walks"):
         late: dict[str, Any] = {} if late_s is None else {"late_s": late_s}
         where = net | {"kind": kind or "random"}
-        yield from _walks(seed, shares, runs or 40, where, late)
+        yield from _walk_rows(seed, shares, runs or 40, where, late)
     if variant in (None, "strategies"):
         where = net | {"kind": kind or "regular"}
         what = {"files": files, "copies": copies, "exponent": exponent}
@@ -131,8 +131,8 @@ def rows(
 def _coverage(
     seed: int, ttls: Iterable[int], runs: int, net: dict[str, Any]
 ) -> Iterator[Row]:
-    by_ttl = _grouped(experiments.coverage(seed, ttls, runs, **net), "ttl")
-    by_graph = _grouped(
+    by_ttl = _group_rows(experiments.coverage(seed, ttls, runs, **net), "ttl")
+    by_graph = _group_rows(
         experiments.expected_coverage(seed, ttls, GRAPH_SOURCES, **net), "ttl"
     )
     for (ttl,), floods in by_ttl.items():
@@ -146,25 +146,29 @@ def _coverage(
         names = ("reached, %", "messages", "duplicates, %")
         gates = (POINTS_GATE, WITHIN_TENTH, POINTS_GATE)
         for place, quantity in enumerate(names):
-            beside = (printed[place], LV, gates[place]) if printed else ()
+            beside = (printed[place], LV_SOURCE, gates[place]) if printed else ()
             yield row(what, quantity, values[place], *beside)
         shares = [100 * one["reached"] for one in by_graph[ttl,]]
         yield row(what, f"of {len(shares)} askers, %", shares)
         exact = [float(one["exact"]) for one in floods]
-        yield row(what, "as the graph says", exact, 1.0, "breadth-first search", EXACT)
+        yield row(
+            what, "as the graph says", exact, 1.0, "breadth-first search", EXACT_GATE
+        )
 
 
-def _tree(seed: int, degree: int, ttls: Sequence[int]) -> Iterator[Row]:
+def _tree_rows(seed: int, degree: int, ttls: Sequence[int]) -> Iterator[Row]:
     source = "sum of d (d - 1)^i (Ritter 2001)"
     for one in experiments.tree_coverage(seed, degree, ttls or [7]):
         what = f"flood, TTL {one['ttl']}, tree with {degree} links each"
         law = float(tree_reach(degree, one["ttl"]))
-        yield row(what, "others reached", [float(one["reached"])], law, source, EXACT)
+        yield row(
+            what, "others reached", [float(one["reached"])], law, source, EXACT_GATE
+        )
         source_2 = "one message each: no duplicates in a tree"
-        yield row(what, "messages", [float(one["messages"])], law, source_2, EXACT)
+        yield row(what, "messages", [float(one["messages"])], law, source_2, EXACT_GATE)
 
 
-def _walks(
+def _walk_rows(
     seed: int,
     shares: Sequence[float],
     runs: int,
@@ -172,7 +176,7 @@ def _walks(
     late: dict[str, Any],
 ) -> Iterator[Row]:
     found = experiments.compare(seed, shares, None, runs, **net, **late)
-    for (way, share), searches in _grouped(found, "way", "replication").items():
+    for (way, share), searches in _group_rows(found, "way", "replication").items():
         what = f"{way}, {share:.2%} have it, {_describe_network(net)}"
         hit = [one for one in searches if one["found"]]
         costs = [float(one["messages"]) for one in searches]
@@ -194,7 +198,7 @@ def _reference_values(
     if way == "1 walker" and net["kind"] in ("random", "regular"):
         return "nodes / copies", None, 1 / share
     if _is_published(net) and not late:
-        return LV, *SEARCH_COSTS.get((way, share), (None, None))
+        return LV_SOURCE, *SEARCH_COSTS.get((way, share), (None, None))
     return "", None, None
 
 
@@ -216,15 +220,15 @@ def _strategies(
     judged = TIGHT_GATE if net["kind"] == "regular" else None
     network = _describe_network(net)
     found = experiments.strategies(seed, searches=runs, **what, **net)
-    for (name,), searches in _grouped(found, "strategy").items():
+    for (name,), searches in _group_rows(found, "strategy").items():
         law, source = laws[name]
         setting = f"one walker, {name} copies of {what['files']} files, {network}"
         steps = [float(one["steps"]) for one in searches]
-        source = f"{source} ({COHEN})"
+        source = f"{source} ({COHEN_SOURCE})"
         yield row(setting, "steps to a copy", steps, law, source, judged)
 
 
-def _grouped(
+def _group_rows(
     found: Iterable[dict[str, Any]], *names: str
 ) -> dict[tuple[Any, ...], list[dict[str, Any]]]:
     groups: defaultdict[tuple[Any, ...], list[dict[str, Any]]] = defaultdict(list)

@@ -14,20 +14,26 @@ from typing import Any
 from p2pkit.classroom.experiments import swim_experiments as swim
 from p2pkit.classroom.published import (
     ExperimentOptions,
-    Gate,
     Row,
+    Tolerance,
     Variants,
     row,
     variant_rows,
 )
 from p2pkit.protocols.swim import SwimConfig
-from p2pkit.protocols.swim.dissemination import BroadcastQueue, retransmits
+from p2pkit.protocols.swim.dissemination import BroadcastQueue, retransmit_limit
 from p2pkit.protocols.swim.messages import Dead
 from p2pkit.protocols.swim.updates import Suspicion
 
-WITHIN_TENTH, WITHIN_FIFTH = Gate(0.1, 0.1), Gate(0.2, 0.2)
-EXACT, PERIOD_GATE = Gate(0.0, 0.0, grain=1e-6), Gate(1.0, 1.0, is_share=False)
-AT_MOST, AT_LEAST = Gate(inf, 0.0, is_share=False), Gate(0.0, inf, is_share=False)
+WITHIN_TENTH, WITHIN_FIFTH = Tolerance(0.1, 0.1), Tolerance(0.2, 0.2)
+EXACT_GATE, PERIOD_GATE = (
+    Tolerance(0.0, 0.0, grain=1e-6),
+    Tolerance(1.0, 1.0, is_share=False),
+)
+AT_MOST_GATE, AT_LEAST_GATE = (
+    Tolerance(inf, 0.0, is_share=False),
+    Tolerance(0.0, inf, is_share=False),
+)
 LIFEGUARD_FEATURES = ("local_health", "confirmations", "buddy")
 
 LIFEGUARD_REF: dict[str, Any] = {"hearsay": True, "suspicion_mult": 5}
@@ -90,7 +96,7 @@ def round_robin(options: ExperimentOptions) -> Iterator[Row]:
         waited = swim.first_detection(n, deaths, options.seed, round_robin=True)
         what = f"first detection in turn, {n} members, {deaths} deaths"
         bound, source = float(2 * n - 1), "2n - 1 (Das et al. 2002)"
-        yield row(what, "most periods", [max(waited)], bound, source, AT_MOST)
+        yield row(what, "most periods", [max(waited)], bound, source, AT_MOST_GATE)
         law = e / (e - 1)
         yield row(what, "periods", waited, law, "e / (e - 1) at random")
 
@@ -128,7 +134,7 @@ def load(options: ExperimentOptions) -> Iterator[Row]:
             for few, many in zip(sent[min(sizes)], sent[max(sizes)], strict=True)
         ]
         what = f"load without failures, {min(sizes)} to {max(sizes)} members"
-        gate = Gate(0.05, 0.05, is_share=False)
+        gate = Tolerance(0.05, 0.05, is_share=False)
         yield row(what, "growth", growths, 0.0, "none (Das et al. 2002)", gate)
 
 
@@ -156,7 +162,7 @@ def confirmations(options: ExperimentOptions) -> Iterator[Row]:
             lasted = [_suspicion_duration_s(config, confirmed, options.seed)]
             what = f"suspicion, {confirmed} of {needed} confirmations, 10 members"
             source = "max - (max - min) ln(C + 1) / ln(K + 1) (Lifeguard)"
-            yield row(what, "seconds", lasted, law, source, EXACT)
+            yield row(what, "seconds", lasted, law, source, EXACT_GATE)
 
 
 def _suspicion_duration_s(config: SwimConfig, confirmed: int, seed: int) -> float:
@@ -178,11 +184,13 @@ def retransmissions(options: ExperimentOptions) -> Iterator[Row]:
     for n in options.sites or (9, 10, 99, 100):
         queue, sent = BroadcastQueue(), 0
         queue.put(Dead(1, "gone", "other"))
-        while queue.take(1400, retransmits(mult, n)):
+        while queue.take(1400, retransmit_limit(mult, n)):
             sent += 1
         law = float(mult * ceil(log10(n + 1)))
         source = "mult * ceil(log10(n + 1)) (memberlist)"
-        yield row(f"dissemination, {n} members", "copies", [sent], law, source, EXACT)
+        yield row(
+            f"dissemination, {n} members", "copies", [sent], law, source, EXACT_GATE
+        )
 
 
 def spread(options: ExperimentOptions) -> Iterator[Row]:
@@ -199,7 +207,7 @@ def spread(options: ExperimentOptions) -> Iterator[Row]:
         ]
         law, source = 1 - n ** -(2 * lam - 2), "all but n^-(2 lambda - 2)"
         what = f"dissemination on probes alone, {n} members"
-        yield row(what, "share that hears", shares, law, source, AT_LEAST)
+        yield row(what, "share that hears", shares, law, source, AT_LEAST_GATE)
 
 
 def presets(options: ExperimentOptions) -> Iterator[Row]:
@@ -208,7 +216,7 @@ def presets(options: ExperimentOptions) -> Iterator[Row]:
         ours = getattr(SwimConfig, name)()
         for field, value in published.items():
             found = [float(getattr(ours, field))]
-            yield row(f"{name} preset", field, found, value, "memberlist", EXACT)
+            yield row(f"{name} preset", field, found, value, "memberlist", EXACT_GATE)
 
 
 def lifeguard(options: ExperimentOptions) -> Iterator[Row]:
@@ -228,7 +236,7 @@ def lifeguard(options: ExperimentOptions) -> Iterator[Row]:
         yield row(what, "false deaths with it", found[1])
         usual = max(fmean(found[0]), 1 / len(seeds))
         remains = [one / usual for one in found[1]]
-        gate = Gate(inf, 0.08, is_share=False)
+        gate = Tolerance(inf, 0.08, is_share=False)
         source = "> 50 times fewer (Lifeguard 2018); a tenth passes"
         yield row(what, "share that remains", remains, 0.02, source, gate)
 

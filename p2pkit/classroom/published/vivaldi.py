@@ -18,7 +18,7 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
-from p2pkit.classroom.published import Gate, Row, row, select_variants
+from p2pkit.classroom.published import Row, Tolerance, row, select_variants
 from p2pkit.core import LabError, Rng
 from p2pkit.core.driver import seeded
 from p2pkit.protocols.vivaldi import Position, VivaldiConfig, distance_s
@@ -176,7 +176,7 @@ def rows(
         yield from VARIANTS[name](name, changes, cycles, range(seed, seed + runs))
 
 
-def _case(
+def _case_rows(
     name: str, changes: dict[str, Any], cycles: int | None, seeds: range
 ) -> Iterator[Row]:
     """Yield the errors for one of the five cases."""
@@ -197,7 +197,9 @@ def _case(
         source = "the same rules in another program, 10 seeds"
         yield row(what, "mean error again", [median(means)], IID_ERRORS[name], source)
     if name == "circle":
-        yield from _heights(what, [one for one, _ in found], case.far_s, is_published)
+        yield from _height_rows(
+            what, [one for one, _ in found], case.far_s, is_published
+        )
 
 
 def _run_case(case: Case, cycles: int, seed: int) -> tuple[list[Position], RttMatrix]:
@@ -214,12 +216,12 @@ def _set_up(case: Case, seed: int) -> tuple[Rng, RttMatrix, list[Position]]:
 
 
 def _limit_row(what: str, quantity: str, value: float, limit: float | None) -> Row:
-    gate = None if limit is None else Gate(inf, SLACK * limit, is_share=False)
+    gate = None if limit is None else Tolerance(inf, SLACK * limit, is_share=False)
     source = "" if limit is None else "limit of serf's tests for one seed; 1.5 times it"
     return row(what, quantity, [value], limit, source, gate)
 
 
-def _heights(
+def _height_rows(
     what: str, settled: list[list[Position]], radius_s: float, is_published: bool
 ) -> Iterator[Row]:
     """Yield the errors in the heights of the circle's center node and of the others."""
@@ -231,7 +233,7 @@ def _heights(
     yield _limit_row(what, "height of others", median(highest) / radius_s, limit)
 
 
-def _drift(
+def _drift_rows(
     name: str, changes: dict[str, Any], cycles: int | None, seeds: range
 ) -> Iterator[Row]:
     """Yield how far gravity pulls the center of all nodes back to the origin."""
@@ -240,7 +242,7 @@ def _drift(
     remains = [_remaining_offset(case, count, seed) for seed in seeds]
     what = f"{name}, {case.nodes} nodes, {count} cycles, median of {len(seeds)} runs"
     if (case, count) == (DRIFT, DRIFT_CYCLES):
-        limit, source, gate = 0.8, "serf's tests", Gate(inf, 0.0, is_share=False)
+        limit, source, gate = 0.8, "serf's tests", Tolerance(inf, 0.0, is_share=False)
         yield row(what, "share that remains", [median(remains)], limit, source, gate)
     else:
         yield row(what, "share that remains", [median(remains)])
@@ -272,7 +274,7 @@ CORNERS = ((0.0, 0.0), (0.0, 1.0), (1.0, 1.0), (1.0, 1.0))
 """Initial positions in the drift test; as in serf, the last two coincide."""
 
 VARIANTS: dict[str, Callable[..., Iterator[Row]]] = {
-    **dict.fromkeys(CASES, _case),
-    "drift": _drift,
+    **dict.fromkeys(CASES, _case_rows),
+    "drift": _drift_rows,
 }
 """The valid values of ``--variant``, with the function for each."""

@@ -78,7 +78,7 @@ class BoundedOutput(io.TextIOBase):
 
     def take(self) -> tuple[str, int]:
         """Return the kept text and the total length, and reset both."""
-        taken = wire.clipped(self.prefix), self.chars
+        taken = wire.truncate(self.prefix), self.chars
         self.prefix, self.chars = "", 0
         return taken
 
@@ -297,12 +297,12 @@ class Child:
             kind = type(error).__name__
             return wire.Raised(kind, _clip(error, 1000), _clip(lines, 3000))
         except BaseException as worse:  # noqa: BLE001  # an evil __str__, for one
-            kind = wire.clipped_name(type(worse))
+            kind = wire.short_type_name(type(worse))
             reason = f"{where} raised an error that itself fails with {kind}"
             return wire.Raised("StudentError", reason)
 
 
-_clip = wire.clipped
+_clip = wire.truncate
 
 
 def run_child(channel: wire.Channel, nursery: SharedState, birth: ChildArgs) -> None:
@@ -319,7 +319,7 @@ def run_child(channel: wire.Channel, nursery: SharedState, birth: ChildArgs) -> 
 
 # Compiling the cells that a child runs.
 
-AWAIT = ast.PyCF_ALLOW_TOP_LEVEL_AWAIT
+AWAIT_FLAG = ast.PyCF_ALLOW_TOP_LEVEL_AWAIT
 FUTURE_FLAGS = sum(
     getattr(__future__, name).compiler_flag for name in __future__.all_feature_names
 )
@@ -338,8 +338,8 @@ def compile_cell(cell: Cell, flags: int = 0) -> tuple[list[CodeType], int]:
     # With no modification time, `linecache` never looks for a file of that name.
     linecache.cache[name] = (len(cell.source), None, lines, name)
     # A statement with a top-level await becomes a coroutine, which is never run.
-    whole = compile(cell.source, name, "exec", flags | AWAIT, dont_inherit=True)
+    whole = compile(cell.source, name, "exec", flags | AWAIT_FLAG, dont_inherit=True)
     flags |= whole.co_flags & FUTURE_FLAGS
     parts = [ast.Module([one], []) for one in ast.parse(cell.source, name).body]
-    code = [compile(one, name, "exec", flags | AWAIT, True) for one in parts]
+    code = [compile(one, name, "exec", flags | AWAIT_FLAG, True) for one in parts]
     return code, flags

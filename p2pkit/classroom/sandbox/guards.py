@@ -20,7 +20,7 @@ from importlib.machinery import ModuleSpec
 from types import FrameType, FunctionType, ModuleType
 from typing import Any
 
-from p2pkit._aliases import with_moved
+from p2pkit._aliases import with_moved_modules
 from p2pkit.core import LabError
 from p2pkit.harness.subject import CALL_MONITOR, Endless
 from p2pkit.protocols.registry import protocol_packages
@@ -41,10 +41,12 @@ ALLOWED_STDLIB = frozenset([
 """Modules of the standard library that need no operating system once imported."""
 
 LIBRARIES = frozenset({"msgspec", "networkx", "numpy", "typing_extensions"})
-LABS = "p2pkit.classroom.labs"
+LABS_PACKAGE = "p2pkit.classroom.labs"
 
 ALLOWED_PACKAGES = (
-    *with_moved([LABS, "p2pkit.core", "p2pkit.faults", "p2pkit.protocols"]),
+    *with_moved_modules(
+        [LABS_PACKAGE, "p2pkit.core", "p2pkit.faults", "p2pkit.protocols"]
+    ),
     *protocol_packages(),
 )
 """Packages of p2pkit that student code may import."""
@@ -170,7 +172,7 @@ def loaded_labs() -> dict[str, ModuleType]:
     """Return the packages of labs that are loaded, by name."""
     return {
         name: module for name, module in list(sys.modules.items())
-        if name.rpartition(".")[0] == LABS and hasattr(module, "LAB")
+        if name.rpartition(".")[0] == LABS_PACKAGE and hasattr(module, "LAB")
     }  # fmt: skip
 
 
@@ -250,30 +252,30 @@ class FakeSources:
         self._source = source = random.Random(0)
         self._shared = shared = random._inst
         for name in CLOCKS:
-            setattr(time, name, _recorded(f"time.{name}", lambda: self._ns() / 1e9))
-            setattr(time, f"{name}_ns", _recorded(f"time.{name}_ns", self._ns))
-        os.urandom = _recorded("os.urandom", source.randbytes)
+            setattr(time, name, _record_use(f"time.{name}", lambda: self._ns() / 1e9))
+            setattr(time, f"{name}_ns", _record_use(f"time.{name}_ns", self._ns))
+        os.urandom = _record_use("os.urandom", source.randbytes)
         random._urandom = os.urandom  # type: ignore[attr-defined]  # for SystemRandom
-        os.getrandom = _recorded(
+        os.getrandom = _record_use(
             "os.getrandom", lambda size, *_: source.randbytes(size)
         )
         self._patch_calendars()
         for name in random.__all__:
             value = getattr(random, name)
             if getattr(value, "__self__", None) is shared:
-                setattr(random, name, _recorded(f"random.{name}", value))
+                setattr(random, name, _record_use(f"random.{name}", value))
         random.Random = _random_class(source)  # type: ignore[misc]
 
     def _patch_calendars(self) -> None:
         """Patch the functions that read the time of day to use the fake clock."""
         for name in DATE_FUNCTIONS:
             real = getattr(time, name)
-            setattr(time, name, _recorded(f"time.{name}", self._with_fake_now(real)))
+            setattr(time, name, _record_use(f"time.{name}", self._with_fake_now(real)))
         # All clock ids read the same fake clock.
         shown = {"clock_gettime": lambda _: self._ns() / 1e9,
                  "clock_gettime_ns": lambda _: self._ns()}  # fmt: skip
         for name, call in shown.items():
-            setattr(time, name, _recorded(f"time.{name}", call))
+            setattr(time, name, _record_use(f"time.{name}", call))
         datetime.datetime = _datetime_class(lambda: self._ns() / 1e9)  # type: ignore[misc]
 
     def _with_fake_now(self, real: Callable[..., Any]) -> Callable[..., Any]:
@@ -300,7 +302,7 @@ def pop_used_names() -> list[str]:
     return names
 
 
-def _recorded(name: str, call: Callable[..., Any]) -> Callable[..., Any]:
+def _record_use(name: str, call: Callable[..., Any]) -> Callable[..., Any]:
     def noted(*args: Any, **kwargs: Any) -> Any:
         used_names[name] = None
         return call(*args, **kwargs)

@@ -55,16 +55,19 @@ X32_BIT = 0x40000000
 """Marks x32 ABI calls on an x86-64 kernel, which would bypass the allowlist."""
 
 
-class Machine(NamedTuple):
-    """An architecture's audit code (<linux/audit.h>), and its column in `ALLOWED`."""
+class Architecture(NamedTuple):
+    """An architecture's code in <linux/audit.h>; its column in `ALLOWED_SYSCALLS`."""
 
     audit: int
     column: int
 
 
-MACHINES = {"x86_64": Machine(0xC000003E, 0), "aarch64": Machine(0xC00000B7, 1)}
+ARCHITECTURES = {
+    "x86_64": Architecture(0xC000003E, 0),
+    "aarch64": Architecture(0xC00000B7, 1),
+}
 
-ALLOWED: dict[str, tuple[int, int]] = {
+ALLOWED_SYSCALLS: dict[str, tuple[int, int]] = {
     # name: its number on x86-64 and on aarch64
     "read": (0, 63),
     "write": (1, 64),
@@ -96,7 +99,7 @@ FIRST_FOREIGN_CLOCK = 16
 class ArgumentRule(NamedTuple):
     """A system call that is allowed or refused depending on one argument."""
 
-    numbers: tuple[int, int]  # as in `ALLOWED`
+    numbers: tuple[int, int]  # as in `ALLOWED_SYSCALLS`
     argument: int  # index of the argument to test, from 0
     test: int  # a BPF jump instruction
     value: int  # the operand of the test
@@ -125,7 +128,7 @@ def why_no_seccomp() -> str:
     """Return why seccomp is unavailable here, or an empty string if it works."""
     if platform.system() != "Linux":
         return f"the sandbox needs Linux, and this is {platform.system()}"
-    if platform.machine() not in MACHINES:
+    if platform.machine() not in ARCHITECTURES:
         return f"the sandbox has no list of system calls for {platform.machine()}"
     if ctypes.CDLL(None).prctl(PR_GET_SECCOMP, 0, 0, 0, 0) < 0:
         return "this kernel was built without seccomp filters"
@@ -154,7 +157,7 @@ class SeccompFilter:
 
 def filter_program(machine: str) -> bytes:
     """Return the filter as a BPF program of eight-byte instructions."""
-    audit, column = MACHINES[machine]
+    audit, column = ARCHITECTURES[machine]
     allow, refuse = _instruction(RETURN, ALLOW), _instruction(RETURN, REFUSE)
     program = [
         _instruction(LOAD_WORD, ARCH_OFFSET),
@@ -164,7 +167,7 @@ def filter_program(machine: str) -> bytes:
         _instruction(JUMP_IF_NOT_LESS, X32_BIT, no=1),
         _instruction(RETURN, KILL),
     ]
-    for numbers in ALLOWED.values():
+    for numbers in ALLOWED_SYSCALLS.values():
         program += [_instruction(JUMP_IF_EQUAL, numbers[column], no=1), allow]
     for guard in ARGUMENT_RULES.values():
         program += [
@@ -185,7 +188,7 @@ def _instruction(code: int, value: int, yes: int = 0, no: int = 0) -> bytes:
 
 MIB = 1 << 20
 
-NOBODY = 65_534
+NOBODY_UID = 65_534
 """The uid and gid of the unprivileged user ``nobody``."""
 
 PR_SET_PDEATHSIG = 1  # <sys/prctl.h>
@@ -279,8 +282,8 @@ def _drop_root() -> None:
         return
     with contextlib.suppress(PermissionError):  # container root without the capability
         os.setgroups([])
-        os.setresgid(NOBODY, NOBODY, NOBODY)
-        os.setresuid(NOBODY, NOBODY, NOBODY)
+        os.setresgid(NOBODY_UID, NOBODY_UID, NOBODY_UID)
+        os.setresuid(NOBODY_UID, NOBODY_UID, NOBODY_UID)
 
 
 def set_rlimit(name: str, value: int) -> None:
@@ -320,7 +323,7 @@ class Allowance(msgspec.Struct, frozen=True):
     answer_bytes: int = 256 << 20  # in total, since the journal keeps the messages
 
 
-class Account:
+class UsageAccount:
     """A check's resource usage, enforced against an `Allowance`."""
 
     def __init__(self, allowance: Allowance) -> None:

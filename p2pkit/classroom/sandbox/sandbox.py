@@ -23,7 +23,7 @@ import msgspec
 from p2pkit.classroom import labs
 from p2pkit.classroom.sandbox import guards, isolation, wire, zygote
 from p2pkit.classroom.sandbox.child import Cell
-from p2pkit.classroom.sandbox.isolation import MIB, Account, Allowance, Limits
+from p2pkit.classroom.sandbox.isolation import MIB, Allowance, Limits, UsageAccount
 from p2pkit.core import Address, LabError, Protocol, RemoteProtocolError, Timer
 from p2pkit.core.context import StreamContext
 from p2pkit.harness.scenario import ProtocolSpec
@@ -51,7 +51,7 @@ ENDLESS_HINT = "does a loop never stop?"
 START_TIMEOUT_S = 60.0
 """Timeout for a zygote to finish its imports, even on a heavily loaded machine."""
 
-_START = (
+_START_SCRIPT = (
     "import sys; sys.path[:] = {path!r}; import p2pkit.classroom.labs as labs; "
     "labs.__path__[:] = {labs!r}; from p2pkit.classroom.sandbox.zygote import main; "
     "main({preload!r}, {closed!r}, {trust!r}, {second}, {owner})"
@@ -119,7 +119,7 @@ class Sandbox:
         self.closed, self.trust = tuple(closed), trust
         self.limits = limits or Limits()
         self.notices: dict[str, int] = {}  # remarks about the code, with counts
-        self.account = Account(Allowance())  # of the current check
+        self.account = UsageAccount(Allowance())  # of the current check
         self.run: object = None  # identifies the current run in virtual time
         self.hosts = HostPool(lambda cells: self._spawn(self._node_zygote, cells))
         self._process: subprocess.Popen[bytes] | None = None
@@ -145,7 +145,7 @@ class Sandbox:
                 ZygoteClient(bare),
                 ZygoteClient(knowing),
             )
-            code = _START.format(
+            code = _START_SCRIPT.format(
                 path=path, labs=[os.path.abspath(one) for one in labs.__path__ if one],
                 preload=self.preload, closed=self.closed, trust=self.trust,
                 second=second.fileno(), owner=os.getpid(),
@@ -170,15 +170,15 @@ class Sandbox:
             self._process.kill()
             self._process.wait()
 
-    def open_account(self, allowance: Allowance | None = None) -> Account:
+    def open_account(self, allowance: Allowance | None = None) -> UsageAccount:
         """Start and return a new resource account for the next check."""
-        self.account = Account(allowance or Allowance())
+        self.account = UsageAccount(allowance or Allowance())
         return self.account
 
     def load(self, cells: Sequence[Cell]) -> None:
         """Set the cells that children run from now on; they must compile."""
         for client in (self._node_zygote, self._check_zygote):
-            client.order(zygote.Order(do="load", cells=list(cells)))
+            client.order(zygote.ZygoteCommand(do="load", cells=list(cells)))
         self._numbers = [one.number for one in cells]
 
     def child(
@@ -187,7 +187,7 @@ class Sandbox:
         limits: Limits | None = None,
         *,
         knows_checks: bool = False,
-    ) -> Remote:
+    ) -> ChildConnection:
         """Fork a process that runs some cells, or all, and then waits for requests.
 
         Without its own `limits` it gets a share of the common memory budget. With
@@ -202,7 +202,7 @@ class Sandbox:
         client: ZygoteClient,
         only: Sequence[int] | None,
         limits: Limits | None = None,
-    ) -> Remote:
+    ) -> ChildConnection:
         """Fork a process that runs some cells, after collecting unused children."""
         if len(self._zygote_of) >= self._collect_at:
             gc.collect()
@@ -212,7 +212,7 @@ class Sandbox:
         )
         return self._fork(client, own, self._numbers if only is None else only)
 
-    def trial(self, cells: Sequence[Cell], limits: Limits) -> Remote:
+    def trial(self, cells: Sequence[Cell], limits: Limits) -> ChildConnection:
         """Fork a process that tests cells and reports on each."""
         return self._fork(self._check_zygote, limits, (), cells)
 
@@ -256,21 +256,21 @@ class Sandbox:
         limits: Limits,
         only: Sequence[int],
         trial: Sequence[Cell] = (),
-    ) -> Remote:
+    ) -> ChildConnection:
         self._last_child += 1
         number = self._last_child
         self._memory_of[number], self._zygote_of[number] = limits.memory_bytes, client
-        order = zygote.Order(
+        order = zygote.ZygoteCommand(
             do="fork", cells=list(trial), only=list(only), child=number,
             cpu_s=limits.cpu_s, memory_bytes=limits.memory_bytes, is_trial=bool(trial),
         )  # fmt: skip
-        return Remote(self, number, client.fork(order), limits)
+        return ChildConnection(self, number, client.fork(order), limits)
 
 
 # The grader's handles for a child process and for a zygote.
 
 
-class Remote:
+class ChildConnection:
     """The grader's connection to one sandboxed process: one reply per request.
 
     The socket identifies the process, so no reply can impersonate another one.
@@ -394,7 +394,9 @@ class ZygoteClient:
         for sock in [self._control, *self._socks.values(), *self._released.values()]:
             sock.close()
 
-    def order(self, order: zygote.Order, handed: socket.socket | None = None) -> None:
+    def order(
+        self, order: zygote.ZygoteCommand, handed: socket.socket | None = None
+    ) -> None:
         """Send the zygote an order, with the children to terminate first."""
         done, self._released = self._released, {}
         order.done = list(done)
@@ -411,7 +413,7 @@ class ZygoteClient:
         for sock in done.values():
             sock.close()
 
-    def fork(self, order: zygote.Order) -> socket.socket:
+    def fork(self, order: zygote.ZygoteCommand) -> socket.socket:
         """Fork a child; return the socket connected to it."""
         ours, theirs = socket.socketpair()
         self._socks[order.child] = ours
@@ -424,13 +426,13 @@ class ZygoteClient:
         key = pickle.dumps(thing)
         if key not in self._index_of:
             self._index_of[key] = len(self._index_of)
-            self.order(zygote.Order(do="register", known=key))
+            self.order(zygote.ZygoteCommand(do="register", known=key))
         return self._index_of[key]
 
     def end(self, child: int) -> zygote.ExitStatus:
         """Terminate a child if it is still running; return how it exited."""
         self._socks.pop(child).close()
-        self.order(zygote.Order(do="end", child=child))
+        self.order(zygote.ZygoteCommand(do="end", child=child))
         try:
             return zygote.decode_exit_status(wire.Channel(self._control, MIB).receive())
         except (OSError, wire.ChannelClosed, msgspec.MsgspecError) as error:
@@ -471,11 +473,11 @@ class SandboxSubject:
         self.sandbox, self.structs, self.cells_for = sandbox, tuple(structs), behind
         self.limits = limits
         self.answer_cells = answering  # the cells that compute answers; None for all
-        self._callers: dict[tuple[int, ...] | None, Remote] = {}
+        self._callers: dict[tuple[int, ...] | None, ChildConnection] = {}
 
     def protocol(self, name: str, spec: ProtocolSpec) -> type[Sandboxed]:
         self._ask("check_class", name, spec)
-        return sandboxed(self.sandbox, name, spec, self.cells_for(name))
+        return sandboxed_class(self.sandbox, name, spec, self.cells_for(name))
 
     def call(self, name: str, *args: Any) -> Any:
         return self._ask("call", name, *args)
@@ -497,11 +499,11 @@ class SandboxSubject:
         cells = None if task == "value" else self.cells_for(name)
         answer = self._caller(cells).ask(0.0, task, name, *args)
         if answer.raised is not None:
-            raise error_of(answer.raised)
+            raise to_local_error(answer.raised)
         with self.sandbox.account.charging_time():
             return decode_value(answer.value, self.structs)
 
-    def _caller(self, cells: Sequence[int] | None) -> Remote:
+    def _caller(self, cells: Sequence[int] | None) -> ChildConnection:
         key = None if cells is None else tuple(cells)
         caller = self._callers.get(key)
         if caller is None or caller.dead:
@@ -574,7 +576,7 @@ class Sandboxed(Examined):
                 for effect in answer.effects:
                     self._apply(effect)
             if answer.raised is not None:
-                raise error_of(answer.raised)
+                raise to_local_error(answer.raised)
         except StudentError as error:
             self.failure = error
             raise
@@ -621,7 +623,7 @@ class Sandboxed(Examined):
     def _event(self, data: bytes) -> Any:
         try:
             event = wire.load(data, self.spec.events)
-        except wire.NotPlain:
+        except wire.NotSerializable:
             event = None
         if type(event) not in self.spec.events:
             self._refuse("reported what is no event of this lab")
@@ -647,7 +649,7 @@ class Sandboxed(Examined):
         raise StudentError(reason)
 
 
-def sandboxed(
+def sandboxed_class(
     sandbox: Sandbox, name: str, spec: ProtocolSpec, cells: Sequence[int] | None = None
 ) -> type[Sandboxed]:
     """Return a class for drivers that runs the student's class `name` sandboxed.
@@ -663,12 +665,12 @@ def decode_value(data: bytes, known: Sequence[type]) -> Any:
     """Decode a value from the sandbox; raise `StudentError` if it is not plain."""
     try:
         return wire.load(data, known)
-    except wire.NotPlain as error:
+    except wire.NotSerializable as error:
         reason = f"what came back is no plain value: {error}"
         raise StudentError(reason) from None
 
 
-def error_of(raised: wire.Raised) -> LabError | RemoteProtocolError:
+def to_local_error(raised: wire.Raised) -> LabError | RemoteProtocolError:
     """Return the local exception for an error raised in the sandbox."""
     match raised.kind:
         case "RemoteProtocolError":
@@ -702,7 +704,7 @@ MAX_IDLE_HOSTS = 256
 class Host:
     """A process that holds nodes."""
 
-    def __init__(self, remote: Remote) -> None:
+    def __init__(self, remote: ChildConnection) -> None:
         self.remote = remote
         self.run: object = None
         self.nodes = self._released = 0
@@ -750,7 +752,7 @@ class NodeSlot:
 class HostPool:
     """The pool of host processes; `make` forks one that has run the given cells."""
 
-    def __init__(self, make: Callable[[Sequence[int] | None], Remote]) -> None:
+    def __init__(self, make: Callable[[Sequence[int] | None], ChildConnection]) -> None:
         self._make = make
         self._hosts: dict[tuple[tuple[int, ...] | None, Address], Host] = {}
 

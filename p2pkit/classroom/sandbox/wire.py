@@ -39,12 +39,12 @@ class ExtCode:
 _encode = msgspec.msgpack.Encoder().encode
 
 
-class NotPlain(TypeError):
+class NotSerializable(TypeError):
     """A value cannot be sent between grader and sandbox; the message says why."""
 
 
 def dump(value: Any) -> bytes:
-    """Serialize a plain value; raise `NotPlain` for any other, or if too deep.
+    """Serialize a plain value; raise `NotSerializable` for any other, or if too deep.
 
     Plain values are None, bool, int, float, str, bytes, lists, tuples, sets, dicts and
     msgspec structs; instances of subclasses are converted to the base type.
@@ -56,44 +56,44 @@ def dump(value: Any) -> bytes:
 'seen': {b'x'}}
     """
     try:
-        return _encode(_packable(value, MAX_DEPTH))
+        return _encode(_to_packable(value, MAX_DEPTH))
     except (UnicodeEncodeError, msgspec.MsgspecError, RecursionError) as error:
         reason = f"the value cannot be sent to the grader: {error}"
-        raise NotPlain(reason) from None
+        raise NotSerializable(reason) from None
 
 
 def load(data: bytes, known: Iterable[type] = ()) -> Any:
     """Deserialize `data`, whose structs must be of the classes in `known`.
 
-    Raises `NotPlain` if `dump` could not have written it, or it exceeds a limit.
+    Raises `NotSerializable` if `dump` could not have written it, or it exceeds a limit.
     """
     classes = {one.__name__: one for one in known}
     try:
         return _load(data, classes, MAX_DEPTH)
     except (ValueError, TypeError, RecursionError) as error:
-        raise NotPlain(str(error)) from None
+        raise NotSerializable(str(error)) from None
 
 
-def _packable(value: Any, depth: int) -> Any:
+def _to_packable(value: Any, depth: int) -> Any:
     if depth == 0:
         reason = f"it is nested more than {MAX_DEPTH} deep"
-        raise NotPlain(reason)
+        raise NotSerializable(reason)
     kind = type(value)
     if value is None or kind in (bool, float, str, bytes):
         return value
     if kind is int:
         return _encode_int(value)
     if kind is list:
-        return [_packable(one, depth - 1) for one in value]
+        return [_to_packable(one, depth - 1) for one in value]
     for base, write in _WRITERS.items():
         if isinstance(value, base):
             return write(value, depth - 1)
-    name = clipped_name(kind)
+    name = short_type_name(kind)
     reason = f"a {name} cannot be sent to the grader: return plain values"
-    raise NotPlain(reason)
+    raise NotSerializable(reason)
 
 
-def clipped_name(kind: type) -> str:
+def short_type_name(kind: type) -> str:
     """Return a class's name, truncated for use in an error message."""
     return str(kind.__name__)[:60]
 
@@ -104,25 +104,29 @@ def _encode_int(value: int) -> Any:
     length = value.bit_length() // 8 + 1
     if length > MAX_INTEGER_BYTES:
         reason = f"a number of {length} bytes is longer than {MAX_INTEGER_BYTES}"
-        raise NotPlain(reason)
+        raise NotSerializable(reason)
     return Ext(ExtCode.INTEGER, value.to_bytes(length, "big", signed=True))
 
 
 def _collection_writer(code: int) -> Callable[[Any, int], Ext]:
     def write(value: Any, depth: int) -> Ext:
-        return Ext(code, _encode([_packable(one, depth) for one in value]))
+        return Ext(code, _encode([_to_packable(one, depth) for one in value]))
 
     return write
 
 
-def _dict(value: Any, depth: int) -> Ext:
-    pairs = [[_packable(one, depth), _packable(it, depth)] for one, it in value.items()]
+def _encode_dict(value: Any, depth: int) -> Ext:
+    pairs = [
+        [_to_packable(one, depth), _to_packable(it, depth)] for one, it in value.items()
+    ]
     return Ext(ExtCode.DICT, _encode(pairs))
 
 
-def _struct(value: Any, depth: int) -> Ext:
+def _encode_struct(value: Any, depth: int) -> Ext:
     kind = type(value)
-    fields = [_packable(getattr(value, one), depth) for one in kind.__struct_fields__]
+    fields = [
+        _to_packable(getattr(value, one), depth) for one in kind.__struct_fields__
+    ]
     return Ext(ExtCode.STRUCT, _encode([kind.__name__, *fields]))
 
 
@@ -133,12 +137,12 @@ _WRITERS: dict[type, Callable[[Any, int], Any]] = {
     str: lambda value, _: str(value),
     bytes: lambda value, _: bytes(value),
     bytearray: lambda value, _: bytes(value),
-    list: lambda value, depth: [_packable(one, depth) for one in value],
+    list: lambda value, depth: [_to_packable(one, depth) for one in value],
     tuple: _collection_writer(ExtCode.TUPLE),
     frozenset: _collection_writer(ExtCode.FROZENSET),
     set: _collection_writer(ExtCode.SET),
-    dict: _dict,
-    msgspec.Struct: _struct,
+    dict: _encode_dict,
+    msgspec.Struct: _encode_struct,
 }
 
 
@@ -152,13 +156,13 @@ def _load(data: bytes, classes: Mapping[str, type], depth: int) -> Any:
 def _decode_ext(code: int, data: bytes, classes: Mapping[str, type], depth: int) -> Any:
     if depth <= 0:
         reason = f"it is nested more than {MAX_DEPTH} deep"
-        raise NotPlain(reason)
+        raise NotSerializable(reason)
     if code == ExtCode.INTEGER and len(data) <= MAX_INTEGER_BYTES:
         return int.from_bytes(data, "big", signed=True)
     parts = _load(data, classes, depth)
     if type(parts) is not list or len(parts) > MAX_ENTRIES:
         reason = f"not a list, or one of more than {MAX_ENTRIES}"
-        raise NotPlain(reason)
+        raise NotSerializable(reason)
     match code:
         case ExtCode.TUPLE:
             return tuple(parts)
@@ -171,18 +175,18 @@ def _decode_ext(code: int, data: bytes, classes: Mapping[str, type], depth: int)
         case ExtCode.DICT:
             return dict(parts)
     reason = f"no value is written with the code {code}"
-    raise NotPlain(reason)
+    raise NotSerializable(reason)
 
 
 def _build_struct(classes: Mapping[str, type], name: Any = None, *fields: Any) -> Any:
     kind: Any = classes.get(name) if type(name) is str else None
     if kind is None:
         reason = f"no class of the lab is called {str(name)[:60]}"
-        raise NotPlain(reason)
+        raise NotSerializable(reason)
     names = kind.__struct_fields__
     if len(fields) != len(names):
         reason = f"a {name} has {len(names)} fields, not {len(fields)}"
-        raise NotPlain(reason)
+        raise NotSerializable(reason)
     return msgspec.convert(dict(zip(names, fields, strict=True)), kind)
 
 
@@ -351,12 +355,12 @@ class Channel:
         return buffer[:count]
 
 
-def clipped(text: Any, most: int = 4000) -> str:
+def truncate(text: Any, most: int = 4000) -> str:
     r"""Truncate a text, and replace characters that cannot be encoded.
 
     Examples
     --------
-    >>> clipped("a lone \ud800 surrogate", 12)
+    >>> truncate("a lone \ud800 surrogate", 12)
     'a lone ? sur'
     """
     return str(text)[:most].encode("utf-8", "replace").decode()

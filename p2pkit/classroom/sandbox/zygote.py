@@ -54,7 +54,7 @@ CONTROL_FD = 3
 """The file descriptor of the control socket, in a zygote and in a child."""
 
 
-class Order(msgspec.Struct, kw_only=True):
+class ZygoteCommand(msgspec.Struct, kw_only=True):
     """A command from the grader to a zygote."""
 
     do: str  # "load" cells, "register" an object, "fork" a child, or "end" a child
@@ -79,7 +79,7 @@ class ExitStatus(msgspec.Struct):
 
 
 encode_order = msgspec.json.Encoder().encode
-decode_order = msgspec.json.Decoder(Order).decode
+decode_order = msgspec.json.Decoder(ZygoteCommand).decode
 decode_exit_status = msgspec.json.Decoder(ExitStatus).decode
 
 
@@ -114,11 +114,11 @@ class Zygote:
                 self._kill(child)
             getattr(self, f"_do_{order.do}")(order, handed)
 
-    def _do_register(self, order: Order, _handed: Sequence[int]) -> None:
+    def _do_register(self, order: ZygoteCommand, _handed: Sequence[int]) -> None:
         """Store an object that later requests to children refer to by index."""
         self.shared.known.append(pickle.loads(order.known))
 
-    def _do_load(self, order: Order, _handed: Sequence[int]) -> None:
+    def _do_load(self, order: ZygoteCommand, _handed: Sequence[int]) -> None:
         """Compile the cells that children will run; a trial has shown that they do."""
         flags, self.cells = 0, []
         for cell in order.cells:
@@ -127,7 +127,7 @@ class Zygote:
         gc.collect()
         gc.freeze()  # so that a child's collector does not touch, and copy, our pages
 
-    def _do_fork(self, order: Order, handed: Sequence[int]) -> None:
+    def _do_fork(self, order: ZygoteCommand, handed: Sequence[int]) -> None:
         """Fork a child that serves the socket passed with the request."""
         pid = os.fork()
         if pid == 0:
@@ -135,7 +135,7 @@ class Zygote:
         os.close(handed[0])
         self.pids[order.child] = pid
 
-    def _do_end(self, order: Order, _handed: Sequence[int]) -> None:
+    def _do_end(self, order: ZygoteCommand, _handed: Sequence[int]) -> None:
         """Terminate a child after a short grace period, and report how it exited."""
         until_s = monotonic() + EXIT_GRACE_S
         death = self._reap(order.child, os.WNOHANG)
@@ -171,7 +171,7 @@ class Zygote:
             data += self.control.recv(length - len(data))
         return data
 
-    def _run_as_child(self, order: Order, handed: int) -> None:
+    def _run_as_child(self, order: ZygoteCommand, handed: int) -> None:
         """Turn the forked process into a child; does not return."""
         try:
             # It keeps descriptors 0 to 2 (/dev/null); its socket replaces ours.

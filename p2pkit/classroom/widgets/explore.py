@@ -10,7 +10,7 @@ from html import escape
 from itertools import product
 from typing import Any
 
-from p2pkit.classroom.experiments import reporting
+from p2pkit.classroom.experiments import report_progress
 from p2pkit.classroom.widgets import output
 from p2pkit.core.libraries import load
 
@@ -102,7 +102,7 @@ class Explore:
             for name, values in self.sliders.items()
         )
         caption = f"<p><b>Explore.</b> Run this cell for sliders: {escape(ranges)}.</p>"
-        return output.framed("explore", caption + self.plot(self.start))
+        return output.with_border("explore", caption + self.plot(self.start))
 
     def site_html(self) -> str:
         """Return HTML for a page without a kernel: sliders over precomputed plots."""
@@ -126,7 +126,7 @@ class Explore:
         form = (
             f'<form autocomplete="off" oninput="{_SLIDER_JS}">{controls}{frames}</form>'
         )
-        return output.framed("explore", f"<p><b>Explore.</b> {hint}</p>{form}")
+        return output.with_border("explore", f"<p><b>Explore.</b> {hint}</p>{form}")
 
 
 class _StaleError(Exception):
@@ -189,7 +189,7 @@ class _LiveWidget:
             self._bar.value = share
 
         try:
-            with reporting(report):
+            with report_progress(report):
                 return self._explore.plot(position)
         except _StaleError:
             return None

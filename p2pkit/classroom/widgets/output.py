@@ -46,14 +46,14 @@ def display(
     load("IPython.display", "notebook").display(bundle, raw=True)
 
 
-def framed(kind: str, html: str) -> str:
+def with_border(kind: str, html: str) -> str:
     """Wrap HTML in the left border that marks a widget."""
     style = f"border-left:{BORDER};padding:{PADDING}"
     return f'<div class="p2pkit-{kind}" style="{style}">{html}</div>'
 
 
 def column(kind: str, children: list[Any]) -> Any:
-    """Stack ipywidgets vertically, with the same border as `framed`."""
+    """Stack ipywidgets vertically, with the same border as `with_border`."""
     layout = {"border_left": BORDER, "padding": PADDING}
     box = load("ipywidgets", "notebook").VBox(children, layout=layout)
     return box.add_class(f"p2pkit-{kind}")

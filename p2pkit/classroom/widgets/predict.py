@@ -112,7 +112,7 @@ class Predict:
         choices = f"<ul>{items}</ul>" if items else ""
         summary = "<summary>Make your guess, then open the answer</summary>"
         folded = f"<details>{summary}{self._answer_html(None)}</details>"
-        return output.framed("predict", self._question_html() + choices + folded)
+        return output.with_border("predict", self._question_html() + choices + folded)
 
     def site_html(self) -> str:
         """Return HTML for a page without a kernel, with a script that takes a guess."""
@@ -132,7 +132,7 @@ class Predict:
             f'<button style="{look}">Reveal</button></fieldset>'
             f"<div hidden>{self._answer_html(f'<output></output>{unit}')}</div></form>"
         )
-        return output.framed("predict", self._question_html() + form)
+        return output.with_border("predict", self._question_html() + form)
 
     def _question_html(self) -> str:
         return output.markdown(f"**Predict.** {self.question}")

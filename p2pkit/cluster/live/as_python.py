@@ -28,7 +28,7 @@ MAX_LITERAL = 20_000
 """Maximum length of a string or bytes value that is written into a cell."""
 
 
-class _Unwritable(ClusterError):
+class _NoLiteralError(ClusterError):
     """A value cannot be written as a Python literal."""
 
 
@@ -50,12 +50,12 @@ def as_python(cluster: Cluster, since: int, since_s: float) -> str:
     try:
         if not why:
             return _CellWriter(cluster).write(entries, None, now_s)
-    except _Unwritable as error:
+    except _NoLiteralError as error:
         why = str(error)
     try:
         later = [one for one in entries if one.number >= since]
         cell = _CellWriter(cluster).write(later, since_s, now_s)
-    except _Unwritable as error:
+    except _NoLiteralError as error:
         reason = f"cannot write this run as Python: {error}"
         raise ClusterError(reason) from None
     return (
@@ -116,7 +116,7 @@ class _CellWriter:
             owner = self._names[entry.owner]
         else:
             reason = f"it calls {name} of an object that was made earlier"
-            raise _Unwritable(reason)
+            raise _NoLiteralError(reason)
         if owner == "cluster" and name == "_advance_zero":
             name, args = "advance", (0,)
         elif owner == "cluster" and name == "call" and len(args) == 5 and not kwargs:
@@ -140,12 +140,12 @@ class _CellWriter:
     def _literal(self, value: Any) -> str:
         match value:
             case NodeName():
-                return f"cluster[{_quoted(value)}]"
+                return f"cluster[{_quote_string(value)}]"
             case str() | bytes() if len(value) > MAX_LITERAL:
                 reason = f"it uses a value of {len(value):,} bytes"
-                raise _Unwritable(reason)
+                raise _NoLiteralError(reason)
             case str() | PurePath():
-                return _quoted(str(value))
+                return _quote_string(str(value))
             case float() if not math.isfinite(value):
                 return f'float("{value}")'
             case None | bool() | bytes() | range():
@@ -156,9 +156,9 @@ class _CellWriter:
                 return hex(value) if value >> 64 > 0 else str(int(value))
             case type():
                 return self._import_name(value)
-        return self._compound(value)
+        return self._compound_literal(value)
 
-    def _compound(self, value: Any) -> str:
+    def _compound_literal(self, value: Any) -> str:
         kind = type(value)
         if isinstance(value, msgspec.Struct):
             stored = msgspec.structs.asdict(value)  # without what an alias reads
@@ -181,7 +181,7 @@ class _CellWriter:
                 f"[{items}]" if kind is list else f"({items}{',' * (len(value) == 1)})"
             )
         reason = f"it uses a {kind.__name__}, which has no literal"
-        raise _Unwritable(reason)
+        raise _NoLiteralError(reason)
 
     def _import_name(self, thing: Any) -> str:
         """Return the name of a class or function; import it by its shortest path."""
@@ -194,14 +194,14 @@ class _CellWriter:
                 self._imports.setdefault(module, set()).add(name)
                 return name
         reason = f"it uses {thing.__qualname__}, which cannot be imported"
-        raise _Unwritable(reason)
+        raise _NoLiteralError(reason)
 
 
 def _is_same(value: Any, default: Any) -> bool:
     return type(value) is type(default) and bool(value == default)
 
 
-def _quoted(text: str) -> str:
+def _quote_string(text: str) -> str:
     return (
         json.dumps(text, ensure_ascii=False) if text.isprintable() else repr(str(text))
     )

@@ -22,8 +22,8 @@ from p2pkit.faults.plan import Impairment, Partition
 from p2pkit.observe.blocks import BlockTree
 from p2pkit.observe.epidemic import receipt_of
 from p2pkit.observe.frames import (
+    DownloadProgress,
     Frame,
-    Holding,
     Link,
     Mark,
     NodeFrame,
@@ -346,7 +346,7 @@ class OverlayTracker:
         self._changed: dict[str, None] = {}
         self._removed: dict[str, None] = {}
         self._edges: dict[Link, bool] = {}  # added (True) or removed (False)
-        self._holdings: dict[str, Holding] = {}
+        self._holdings: dict[str, DownloadProgress] = {}
 
     def add_node(
         self, name: str, node_id: int, address: Address, is_attacker: bool = False
@@ -587,7 +587,7 @@ class Feed:
             frames = list(self._frames)
             self._frames.clear()
             if frames:
-                self._due_s = telemetry.next_take_s()
+                self._due_s = telemetry.next_read_s()
         return frames
 
     def push(self, frame: Frame) -> None:
@@ -596,7 +596,7 @@ class Feed:
         with self._changed:
             if self._close_reason:
                 return
-            if self._fits_tail(frame):
+            if self._can_merge(frame):
                 self._frames[-1] = merged(self._frames[-1], frame, MAX_MERGED_MARKS)
             else:
                 self._frames.append(frame)
@@ -633,7 +633,7 @@ class Feed:
         while not self._close_reason and (left_s := until_s - time.monotonic()) > 0:
             self._changed.wait(left_s)
 
-    def _fits_tail(self, frame: Frame) -> bool:
+    def _can_merge(self, frame: Frame) -> bool:
         """Return whether a frame may be merged into the last queued one."""
         return (
             bool(self._frames)

@@ -121,7 +121,7 @@ class Journal:
         args = tuple(map(_materialize, args))
         kwargs = {name: _materialize(value) for name, value in kwargs.items()}
         with self.lock if run.is_virtual else threading.Lock():
-            before, result, error = state_of(run), None, None
+            before, result, error = fingerprint_of(run), None, None
             changes = getattr(run.carrier, "changes", 0)
             self._callers.add(me)
             run.carrier.is_recorded = True
@@ -133,7 +133,7 @@ class Journal:
             finally:
                 self._callers.discard(me)
                 run.carrier.is_recorded = False
-                after = state_of(run)
+                after = fingerprint_of(run)
                 has_changed = run.is_virtual and (
                     after != before or run.carrier.changes != changes
                 )
@@ -169,7 +169,7 @@ class _Replayable(Protocol):
     def __getitem__(self, name: str, /) -> object: ...
 
 
-def recorded(function: F) -> F:
+def record_calls(function: F) -> F:
     """Decorate a function to record its calls in the journal.
 
     Its first argument is a cluster, or an object that a recorded call returned.
@@ -197,7 +197,7 @@ def _is_handle(kind: type) -> bool:
     return any(getattr(one, "is_recorded", None) is True for one in members)
 
 
-def state_of(run: Any) -> State:
+def fingerprint_of(run: Any) -> State:
     """Return the current state of a run."""
     carrier = run.carrier
     return State(*carrier.state()) if run.is_virtual else State(carrier.now())
@@ -338,7 +338,7 @@ def _advance(twin: _Replayable, to_s: float) -> None:
 
 
 def _require_same(twin: _Replayable, wanted: State) -> None:
-    if state_of(twin.run) != wanted:
+    if fingerprint_of(twin.run) != wanted:
         raise _divergence_error(wanted.at_s)
 
 

@@ -18,7 +18,7 @@ import msgspec
 from p2pkit.core import Address, Contact, Counters, Edge, Node, Sighting
 from p2pkit.core.driver import NodeState, Tallies
 from p2pkit.observe import NodeSnapshot
-from p2pkit.observe.frames import Fields, Holding, fields_of
+from p2pkit.observe.frames import DownloadProgress, Fields, fields_of
 
 # Updates: the changes at a host's nodes, as sent to the frame builder.
 #
@@ -67,7 +67,7 @@ class HostUpdate(msgspec.Struct, array_like=True):
     marks: list[SampledMessage] = []
     let_go: int = 0
     sightings: list[Sighting] = []
-    holdings: dict[str, Holding] = {}
+    holdings: dict[str, DownloadProgress] = {}
 
     def edges(self, flat: bytes) -> Iterator[tuple[str, str, Contact]]:
         """Yield the name, the kind and the contact of each triple in `flat`."""
@@ -91,7 +91,7 @@ class UpdateBuilder:
         self._contacts: dict[Contact, int] = {}
         self._kinds: dict[str, int] = {}
         self._linked, self._unlinked = array("I"), array("I")
-        self.holdings: dict[str, Holding] = {}
+        self.holdings: dict[str, DownloadProgress] = {}
 
     def add(
         self, node: NodeUpdate, linked: Iterable[Edge], unlinked: Iterable[Edge]
@@ -188,7 +188,7 @@ class PackedHostBuilder:
                     f"neighbors() gives edges, as Edge('view', contact), not a {kind}"
                 )
                 raise TypeError(reason)
-        numbers = array("I", map(self._number, edges)).tobytes()
+        numbers = array("I", map(self._edge_index, edges)).tobytes()
         self._nodes.append(PackedNode(name, state, numbers, counters, details))
 
     def build(self) -> PackedHost:
@@ -196,7 +196,7 @@ class PackedHostBuilder:
         edges = array("I", (number for edge in self._edges for number in edge))
         return PackedHost(contacts, list(self._kinds), edges.tobytes(), self._nodes)
 
-    def _number(self, edge: Edge) -> int:
+    def _edge_index(self, edge: Edge) -> int:
         contact = self._contacts.setdefault(edge.to, len(self._contacts))
         kind = self._kinds.setdefault(edge.kind, len(self._kinds))
         return self._edges.setdefault((kind, contact), len(self._edges))
@@ -254,7 +254,7 @@ class ReportedState:
         self.node = node
         self.edges: list[Edge] = []
         self.role = ""
-        self.holding: Holding | None = None
+        self.holding: DownloadProgress | None = None
         self.totals: Totals = (-1, 0, 0, 0)  # impossible, to force a first report
 
 
@@ -277,7 +277,7 @@ class Telemetry:
         self._totals: dict[str, Totals] = {}
         self._counted: dict[str, tuple[Node, int]] = {}
         self.sent = 0
-        self._count()
+        self._update_totals()
         self.sent = self._reported_sent = 0  # ignore messages sent before watching
 
     def collect_update(
@@ -289,7 +289,7 @@ class Telemetry:
         `rest`, idle nodes are compared too.
         """
         began_s = time.perf_counter()
-        self._count()
+        self._update_totals()
         active = [name for name in self._nodes if self._is_active(name)]
         first_s = None if budget_s is None else began_s + budget_s * ACTIVE_SHARE
         self._active_at = self._sweep(active, self._active_at, first_s)
@@ -305,16 +305,16 @@ class Telemetry:
 
     def total(self) -> int:
         """Return the messages sent since watching began, across restarts."""
-        self._count()
+        self._update_totals()
         return self.sent
 
-    def _count(self) -> None:
+    def _update_totals(self) -> None:
         """Update the totals from the nodes' own counters, which are exact."""
         for name, node in self._nodes.items():
-            totals = (*_sum(node.sent), *_sum(node.received))
+            totals = (*_sum_tallies(node.sent), *_sum_tallies(node.received))
             before, sent = self._counted.get(name, (node, 0))
             if before is not node:  # restarted: read the old incarnation one last time
-                self.sent += _sum(before.sent)[0] - sent
+                self.sent += _sum_tallies(before.sent)[0] - sent
                 sent = 0
             self.sent += totals[0] - sent
             self._counted[name] = node, totals[0]
@@ -369,7 +369,7 @@ class Telemetry:
 
     def _read_state(
         self, node: Node, reported: ReportedState
-    ) -> tuple[list[Edge], str, Holding | None]:
+    ) -> tuple[list[Edge], str, DownloadProgress | None]:
         """Return a node's neighbors, its role, and the pieces it holds of a file.
 
         An exception from the protocol is ignored here and reported elsewhere.
@@ -382,13 +382,13 @@ class Telemetry:
             if self._has_role.get(kind, True):
                 inside = node.protocol.inspect()
                 self._has_role[kind] = "role" in inside
-                role, has = str(inside.get("role", "")), Holding.of(inside)
+                role, has = str(inside.get("role", "")), DownloadProgress.of(inside)
         except Exception:  # noqa: BLE001  # a bug in the class must not end its host
             return reported.edges, reported.role, reported.holding
         return edges, role, has
 
 
-def _sum(tallies: Tallies) -> tuple[int, int]:
+def _sum_tallies(tallies: Tallies) -> tuple[int, int]:
     """Return the total messages and bytes of the tallies."""
     messages = payload_bytes = 0
     for one in tallies.values():
@@ -414,7 +414,7 @@ MAX_MARK_BYTES, HEAD_BYTES = 1_000, 256
 MAX_PAIRS = 100_000
 """Maximum (sender, peer, type) counters per host; the rest share one per node."""
 
-MAX_COUNTED = 250
+MAX_COUNTED_MESSAGES = 250
 """Maximum messages per batch that a host counts by peer: 5,000 per second."""
 
 EXACT_COUNT_S = 60.0
@@ -507,7 +507,8 @@ class Sampler:
     def traffic(self, name: str) -> list[tuple[Address, str, int, int]]:
         """Return what a node sent: peer, kind, messages and bytes.
 
-        Before the first call, only `MAX_COUNTED` messages per batch were counted by
+        Before the first call,
+        only `MAX_COUNTED_MESSAGES` messages per batch were counted by
         peer; each call makes the counts exact for the next `EXACT_COUNT_S` seconds.
         """
         self._exact_until_s = self._now() + EXACT_COUNT_S
@@ -534,7 +535,7 @@ class Sampler:
 
     def _start_batch(self) -> None:
         self._send_quota = self._receive_quota = self.sample
-        self._count_quota = MAX_COUNTED
+        self._count_quota = MAX_COUNTED_MESSAGES
         if self._exact_until_s > self._now():
             self._count_quota = sys.maxsize
         self._sampled = 0
@@ -566,7 +567,7 @@ class Sampler:
         self._marks.append(mark)
 
 
-class FlightSampler(Sampler):
+class ArrivalSampler(Sampler):
     """A sampler for virtual time: it emits a mark when the message arrives."""
 
     def __init__(
@@ -707,7 +708,7 @@ def next_tick_s() -> float:
     return left_s if left_s > TICK_S / 4 else left_s + TICK_S
 
 
-def next_take_s() -> float:
+def next_read_s() -> float:
     """Return the monotonic time at which feeds are read next."""
     now_s = time.monotonic()
     return now_s + TICK_S - (now_s - SETTLE_S) % TICK_S

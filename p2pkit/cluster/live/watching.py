@@ -13,7 +13,7 @@ from p2pkit.cluster.live.frames import Feed, FrameBuilder
 from p2pkit.cluster.live.telemetry import TICK_S, NodeUpdate, UpdateBuilder
 from p2pkit.cluster.members import NodeRecord
 from p2pkit.core import ClusterError, Codec, Sighting
-from p2pkit.observe.frames import Flight, Holding, pair
+from p2pkit.observe.frames import DownloadProgress, MessageTransit, pair
 from p2pkit.observe.snapshot import NodeSnapshot
 
 if TYPE_CHECKING:
@@ -123,7 +123,7 @@ def _as_update(record: NodeRecord, seen: NodeSnapshot) -> Any:
         sum(one.payload_bytes for one in received),
     )
     details, maker = seen.details or {}, UpdateBuilder()
-    role, has = str(details.get("role", "")), Holding.of(details)
+    role, has = str(details.get("role", "")), DownloadProgress.of(details)
     if has is not None:
         maker.holdings[record.name] = has
     maker.add(NodeUpdate(record.name, True, role, *totals), seen.edges, ())
@@ -139,7 +139,7 @@ SIGHTINGS_PER_MESSAGE = 3
 """Sightings budgeted per message: sent, received, and lost or duplicated."""
 
 
-class Window:
+class MessageWindow:
     """Records messages inside its ``with`` block; made by `Cluster.messages`.
 
     Examples
@@ -162,7 +162,7 @@ class Window:
             raise ClusterError(reason)
         self._watching, self._on_wire = watching, on_wire
         self._sightings: list[Sighting] = []
-        self._flights: list[Flight] | None = None
+        self._flights: list[MessageTransit] | None = None
         self._before = self._after = 0
         self._lock = threading.Lock()
 
@@ -193,7 +193,7 @@ class Window:
             self._flights = None
 
     @property
-    def flights(self) -> list[Flight]:
+    def flights(self) -> list[MessageTransit]:
         """The first `limit` messages so far, in time order."""
         with self._lock:
             if self._flights is None:
@@ -223,7 +223,7 @@ class Window:
             if one.sent_s is not None and one.heard_s is not None:
                 row["took_ms"] = 1000 * (one.heard_s - one.sent_s)
             rows.append({**row, "size_bytes": len(one.data)})
-        columns = [*Flight.__struct_fields__, "took_ms", "size_bytes"]
+        columns = [*MessageTransit.__struct_fields__, "took_ms", "size_bytes"]
         table: pd.DataFrame = load("pandas", "view").DataFrame(rows, columns=columns)
         return table
 

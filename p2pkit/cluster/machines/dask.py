@@ -104,7 +104,7 @@ class DaskWorkers:
 
     def __init__(self, launcher: DaskLauncher) -> None:
         self._launcher = launcher
-        self._client = _client(launcher.scheduler, launcher.timeout_s)
+        self._client = _get_client(launcher.scheduler, launcher.timeout_s)
         self._tasks: dict[int, Any] = {}
         self.addresses: list[str] = []
         self.cores: list[int] = []
@@ -113,7 +113,7 @@ class DaskWorkers:
         """Wait for workers, and number them."""
         wanted, timeout_s = self._launcher.workers, self._launcher.timeout_s
         deadline_s = time.monotonic() + timeout_s
-        while len(threads := self._threads()) < wanted:
+        while len(threads := self._thread_counts()) < wanted:
             if time.monotonic() > deadline_s:
                 reason = (
                     f"{len(threads)} of {wanted} workers are there after {timeout_s:g} "
@@ -144,7 +144,7 @@ class DaskWorkers:
         from p2pkit.cluster.machines import agent  # imports zmq
 
         if machine in self._tasks:
-            self.addresses[machine] = self._replacement(self.addresses[machine])
+            self.addresses[machine] = self._find_replacement(self.addresses[machine])
         self._tasks[machine] = self._client.submit(
             _run_agent, handover, identity, self._launcher.interface, agent.VERSIONS,
             key=f"p2pkit-{uuid.uuid4().hex}", workers=[self.addresses[machine]],
@@ -179,7 +179,7 @@ class DaskWorkers:
             with suppress(OSError):  # the scheduler may already be gone
                 self._client.close(EXIT_TIMEOUT_S)
 
-    def _threads(self) -> dict[str, int]:
+    def _thread_counts(self) -> dict[str, int]:
         """Return the current workers and their thread counts."""
         if self._client.status == "running":
             with suppress(OSError):
@@ -188,10 +188,10 @@ class DaskWorkers:
         reason = "the Dask scheduler is gone, or its client closed: connect anew"
         raise SpawnFailed(reason)
 
-    def _replacement(self, worker: str) -> str:
+    def _find_replacement(self, worker: str) -> str:
         """Return a worker on the same machine, if possible one that has no agent."""
         ip = _ip_of(worker)
-        there = [one for one in self._threads() if _ip_of(one) == ip]
+        there = [one for one in self._thread_counts() if _ip_of(one) == ip]
         if not there:
             reason = (
                 f"no worker is left at {ip}, and nodes keep their address: start one "
@@ -209,7 +209,7 @@ def _run_agent(
 
     if versions != agent.VERSIONS:
         return f"it has {agent.VERSIONS}: install {versions} on all machines"
-    dask = _distributed()
+    dask = _import_distributed()
     worker = dask.get_worker()
     dask.secede()  # so that its thread is free for other tasks, and other clusters
 
@@ -240,7 +240,7 @@ def _exit_reason(task: Any, timeout_s: float) -> str:
         return f"{error!r}. Scheduler and workers need {agent.VERSIONS}"
 
 
-def _distributed() -> Any:
+def _import_distributed() -> Any:
     try:
         return importlib.import_module("distributed")
     except ImportError as error:
@@ -248,8 +248,8 @@ def _distributed() -> Any:
         raise SpawnFailed(reason) from error
 
 
-def _client(scheduler: Any, timeout_s: float) -> Any:
-    dask = _distributed()
+def _get_client(scheduler: Any, timeout_s: float) -> Any:
+    dask = _import_distributed()
     if isinstance(scheduler, dask.Client):
         return scheduler
     if scheduler is None:

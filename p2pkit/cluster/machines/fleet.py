@@ -144,7 +144,7 @@ class Fleet:
 
         Raises `SpawnFailed` if one does not.
         """
-        numbers = sorted({self._number_of(host) for host in hosts})
+        numbers = sorted({self._machine_index(host) for host in hosts})
         for number in numbers:
             last = self._machines.get(number)
             if last is None or last.why_down or not last.ready.is_set():
@@ -157,7 +157,7 @@ class Fleet:
 
     def machine_of(self, host: int) -> Machine:
         """Return the machine that a host runs on."""
-        return self._machines[self._number_of(host)]
+        return self._machines[self._machine_index(host)]
 
     def launch(self, hosts: Sequence[tuple[int, int]]) -> None:
         """Send a launch command to each host's agent."""
@@ -240,7 +240,7 @@ class Fleet:
         """Return the Unix time, from a monotonic clock."""
         return self._epoch_s + time.monotonic()
 
-    def _number_of(self, host: int) -> int:
+    def _machine_index(self, host: int) -> int:
         return self.cores[host % len(self.cores)]
 
     def _connected(self) -> dict[int, Machine]:

@@ -62,7 +62,7 @@ class Rack:
     def start_worker(self, machine: int) -> None:
         """Start a machine's worker, initially or after it was killed."""
         with in_namespace(self._machines[machine]):
-            self.workers[machine] = self._dask(
+            self.workers[machine] = self._start_dask(
                 "worker", SCHEDULER, "--host", self.ips[machine],
                 "--nthreads", "1", "--no-nanny",
             )  # fmt: skip
@@ -70,11 +70,11 @@ class Rack:
     @contextmanager
     def unplugged(self, machine: int) -> Iterator[None]:
         """Disconnect a machine from the bridge inside the ``with`` block."""
-        _ip(f"link set cable{machine} nomaster")
+        _run_ip(f"link set cable{machine} nomaster")
         try:
             yield
         finally:
-            _ip(f"link set cable{machine} master switch")
+            _run_ip(f"link set cable{machine} master switch")
 
     def _build(self) -> None:
         if Path("/proc/self/uid_map").read_text().split()[2:] != ["1"]:
@@ -83,27 +83,27 @@ class Rack:
         folder = tempfile.TemporaryDirectory(prefix="rack-", ignore_cleanup_errors=True)
         self.folder = Path(self._cleanup.enter_context(folder))
         self._machines = [self._new_namespace() for _ in self.ips]
-        _ip(
+        _run_ip(
             # Without its own MAC address, a bridge takes that of one of its ports.
             "link add switch address 02:00:00:00:00:01 up type bridge",
             f"address add {SWITCH_IP}/24 dev switch",
         )
-        self._dask("scheduler", "--host", SCHEDULER)
+        self._start_dask("scheduler", "--host", SCHEDULER)
         for machine, ip in enumerate(self.ips):
             there = self._machines[machine]
-            _ip(
+            _run_ip(
                 f"link add cable{machine} type veth peer name eth0 netns {there}",
                 f"link set cable{machine} master switch up",
             )
             with in_namespace(self._machines[machine]):
-                _ip(
+                _run_ip(
                     f"address add {ip}/24 dev eth0",
                     "link set eth0 up",
                     "link set lo up",
                 )
             self.start_worker(machine)
 
-    def _dask(self, program: str, *arguments: str) -> subprocess.Popen[bytes]:
+    def _start_dask(self, program: str, *arguments: str) -> subprocess.Popen[bytes]:
         module = f"distributed.cli.dask_{program}"
         settings = {
             "DASK_TEMPORARY_DIRECTORY": str(self.folder),
@@ -130,7 +130,7 @@ class Rack:
         return f"/proc/{os.getpid()}/fd/{held}"
 
 
-def _ip(*lines: str) -> None:
+def _run_ip(*lines: str) -> None:
     program = shutil.which("ip") or shutil.which("ip", path="/usr/sbin:/sbin")
     if program is None:
         reason = "a rack is wired by the program ip: install the package iproute2"

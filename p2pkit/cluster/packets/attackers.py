@@ -142,7 +142,7 @@ def forge(run: Run, options: Options, forged: Iterable[Any]) -> Level:
     crafted: list[bytes] = []
     if given and all(hasattr(one, "haslayer") for one in given):
         crafted = import_layers("workbench").build_all(given)
-        datagrams = [_datagram_in(data, targets) for data in crafted]
+        datagrams = [_extract_datagram(data, targets) for data in crafted]
     elif all(hasattr(one, "message") for one in given):
         datagrams = [
             (targets.require(one.source), targets.require(one.to), encode(one.message))
@@ -185,7 +185,7 @@ def _may_redirect(run: Run, forged: list[Any]) -> bool:
     return not (are_queries and run.task.protocol_class is Kademlia)
 
 
-def _datagram_in(data: bytes, targets: Targets) -> Datagram:
+def _extract_datagram(data: bytes, targets: Targets) -> Datagram:
     """Return the datagram in a crafted packet; raise if the packet may not leave."""
     source, to = ring.validate_crafted(data, targets)
     *_, carried, _, _, _ = ring.HEADER.unpack_from(data)
@@ -240,7 +240,7 @@ def workbench(run: Run, network: str, open_socket: OpenSocket) -> Workbench:
         )
         raise ClusterError(reason)
     bench: Workbench = import_layers("workbench").Workbench(
-        open_socket, run.targets, run.task.protocol_class, _filter(run, network),
+        open_socket, run.targets, run.task.protocol_class, _bpf_filter(run, network),
         run.allow_socket,
     )  # fmt: skip
     return bench
@@ -276,7 +276,7 @@ def maybe_address(run: Run, node: int | None) -> Address | None:
     return None if node is None else address_of(run, node)
 
 
-def _filter(run: Run, network: str) -> ring.Program | None:
+def _bpf_filter(run: Run, network: str) -> ring.Program | None:
     """Return a BPF filter for this cluster's packets; None in a private network."""
     addresses = run.addresses
     if network == "private":

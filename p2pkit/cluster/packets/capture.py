@@ -72,7 +72,7 @@ def open_capture(
             'cluster.messages(), or make the cluster with carrier="real"'
         )
         raise ClusterError(reason)
-    packets = packets_at(path)
+    packets = empty_packets(path)
     require_free_path(packets.path, overwrite=overwrite)
     limit_bytes = require_int("limit_bytes", limit_bytes)
     if limit_bytes < 1:
@@ -134,12 +134,12 @@ class Capture:
             source.close()
             raise
         balance = accounting.balance(report)
-        save_and_report(self.packets, self._note(balance))
+        save_and_report(self.packets, self._metadata(balance))
         if self._strict and error is None and not (balance.closes and not balance.lost):
             reason = f"packets were lost, or are not accounted for: {balance}"
             raise CaptureError(reason)
 
-    def _note(self, balance: Balance) -> Note:
+    def _metadata(self, balance: Balance) -> Note:
         source, accounting, run = self._source, self._accounting, self._run
         nodes = self._spec.nodes
         protocol = run.task.protocol_class
@@ -172,7 +172,7 @@ def _source_names(names: Names) -> dict[str, str]:
     return {format_address(at): name for at, name in names.ends.items()}
 
 
-def packets_at(path: str | os.PathLike[str] | None) -> Packets:
+def empty_packets(path: str | os.PathLike[str] | None) -> Packets:
     """Return empty `Packets` at `path`, or in a temporary file deleted with them."""
     if path is not None:
         return Packets(Path(path).absolute())  # survives %cd
@@ -224,23 +224,27 @@ class CaptureAccounting:
     def balance(self, report: Report) -> Balance:
         """Reconcile the captured packets with the change in the counters."""
         names = {one.name for one in self._run.records}
-        before = {name: one.wire for name, one in _nodes(self._before).items()}
-        after = {name: one.wire for name, one in _nodes(self._after).items()}
+        before = {name: one.wire for name, one in _counts_by_node(self._before).items()}
+        after = {name: one.wire for name, one in _counts_by_node(self._after).items()}
         for name in names - self._names_before:
             before[name] = NO_COUNTS
-        for name in self._in_new_processes():
+        for name in self._respawned_nodes():
             after.pop(name)  # the counts of its previous process are lost
         return compute_balance(report, before, after, names)
 
     @property
     def counters_before(self) -> dict[str, Counters]:
-        return {name: one.counters for name, one in _nodes(self._before).items()}
+        return {
+            name: one.counters for name, one in _counts_by_node(self._before).items()
+        }
 
     @property
     def counters_after(self) -> dict[str, Counters]:
-        return {name: one.counters for name, one in _nodes(self._after).items()}
+        return {
+            name: one.counters for name, one in _counts_by_node(self._after).items()
+        }
 
-    def _in_new_processes(self) -> list[str]:
+    def _respawned_nodes(self) -> list[str]:
         before = {name: one.process for one in self._before for name in one.nodes}
         return [
             name
@@ -250,7 +254,7 @@ class CaptureAccounting:
         ]
 
 
-def _nodes(hosts: list[HostCounts]) -> dict[str, NodeCounts]:
+def _counts_by_node(hosts: list[HostCounts]) -> dict[str, NodeCounts]:
     return {name: weight for one in hosts for name, weight in one.nodes.items()}
 
 
@@ -365,7 +369,7 @@ class RingSource(Recorder):
             self.why = "the cluster's private network is all ours"
         else:
             self.why = "this user may capture the host's loopback"
-            self.filter, program = _filter(wanted)
+            self.filter, program = _capture_filter(wanted)
             ring.attach(sock, program)
         wanted.begin_file(self.interface, self.filter)
         self._recording = Recording(
@@ -386,7 +390,7 @@ class DumpcapSource(Recorder):
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
             self.link = interface_at(probe, self.interface)
         self.why = "dumpcap may capture the host's loopback"
-        self.filter, _ = _filter(wanted)
+        self.filter, _ = _capture_filter(wanted)
         wanted.begin_file(self.interface, self.filter)
         (_, port), *_ = wanted.nodes
         addresses = wanted.run.addresses
@@ -537,13 +541,13 @@ def open_source(wanted: CaptureSpec, name: str) -> Source:
     raise CaptureError(reason)
 
 
-def _filter(wanted: CaptureSpec) -> tuple[str, ring.Program]:
+def _capture_filter(wanted: CaptureSpec) -> tuple[str, ring.Program]:
     """Return a filter for the cluster's packets, in libpcap syntax and as BPF."""
     addresses = wanted.run.addresses
     if addresses.kind == "own":
         return f"net {addresses.network}", ring.network_filter(addresses.network)
     ports = [port for _, port in wanted.nodes]
     ranges = " or ".join(
-        f"portrange {low}-{high}" for low, high in ring.ranges_of(ports)
+        f"portrange {low}-{high}" for low, high in ring.port_ranges(ports)
     )
     return f"(udp or tcp) and ({ranges})", ring.port_filter(ports)

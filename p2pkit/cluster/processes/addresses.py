@@ -36,10 +36,10 @@ NET_HOSTS = 254
 """Addresses in a /24, without the first and the last."""
 
 MAX_PORT = 65_535
-Kind = Literal["own", "shared"]
+AddressMode = Literal["own", "shared"]
 
 
-def default_kind() -> Kind:
+def default_kind() -> AddressMode:
     """Return ``own`` where all of 127.0.0.0/8 can be bound, else ``shared``."""
     return "own" if sys.platform == "linux" else "shared"
 
@@ -53,7 +53,7 @@ class Addresses:
     and every cluster has the same addresses.
     """
 
-    def __init__(self, kind: Kind, port: int | None, *, alone: bool) -> None:
+    def __init__(self, kind: AddressMode, port: int | None, *, alone: bool) -> None:
         self.kind, self.port = kind, port
         self._claim: tuple[socket.socket, ...] = ()
         self._net = 1
@@ -133,7 +133,7 @@ class Addresses:
                 self._claim = _bind_both(f"127.{self._net}.255.254", self.port)
             except OSError as error:
                 if error.errno not in (errno.EADDRINUSE, errno.EACCES):
-                    raise _no_own_addresses(error) from error
+                    raise _own_address_error(error) from error
             else:
                 return
         reason = (
@@ -186,7 +186,7 @@ def _bind_both(host: str, port: int) -> tuple[socket.socket, ...]:
     return tuple(held)
 
 
-def _no_own_addresses(error: OSError) -> TransportError:
+def _own_address_error(error: OSError) -> TransportError:
     return TransportError(
         f"this system gives no addresses in 127.0.0.0/8 ({error.strerror}): "
         'use addresses="shared"'

@@ -19,7 +19,7 @@ from weakref import WeakKeyDictionary, WeakSet, WeakValueDictionary
 
 import msgspec
 
-Reduced = tuple[Any, ...]
+ReduceTuple = tuple[Any, ...]
 """What ``__reduce__`` returns."""
 
 STRUCT_OPTIONS = (
@@ -38,15 +38,15 @@ received: WeakSet[type] = WeakSet()
 
 _tokens: WeakKeyDictionary[type, str] = WeakKeyDictionary()
 _classes: WeakValueDictionary[str, type] = WeakValueDictionary()
-_empty: WeakSet[type] = WeakSet()
+_unfilled: WeakSet[type] = WeakSet()
 
 
-def reduce_received(kind: type) -> Reduced:
+def reduce_received(kind: type) -> ReduceTuple:
     """Refer to a class that the other process has sent, and so already has."""
     return _class_by_token, (_tokens[kind],)
 
 
-def reduce_class(kind: Any, generic: Reduced) -> Reduced:
+def reduce_class(kind: Any, generic: ReduceTuple) -> ReduceTuple:
     """Return how to rebuild a class; `generic` is cloudpickle's reduction of it."""
     if kind not in _tokens:
         _tokens[kind] = uuid.uuid4().hex
@@ -74,12 +74,12 @@ def reduce_class(kind: Any, generic: Reduced) -> Reduced:
         args = (*args[:3], {k: v.value for k, v in kind.__members__.items()}, *args[4:])
     state = fill, attributes, members
     return (
-        _make,
+        _get_or_make_class,
         (_tokens[kind], kind.__qualname__, make, args),
         state,
         None,
         None,
-        _fill,
+        _fill_class,
     )
 
 
@@ -137,20 +137,22 @@ def _class_by_token(token: str) -> type:
     return _classes[token]
 
 
-def _make(token: str, name: str, make: Callable[..., type], args: Reduced) -> type:
+def _get_or_make_class(
+    token: str, name: str, make: Callable[..., type], args: ReduceTuple
+) -> type:
     kind = _classes.get(token)
     if kind is None:
         kind = _classes[token] = make(*args)
         kind.__qualname__, _tokens[kind] = name, token
         received.add(kind)
-        _empty.add(kind)
+        _unfilled.add(kind)
     return kind
 
 
-def _fill(kind: Any, state: Reduced) -> None:
+def _fill_class(kind: Any, state: ReduceTuple) -> None:
     """Fill a new class; one that is in use keeps its methods and their globals."""
-    if kind in _empty:
-        _empty.discard(kind)
+    if kind in _unfilled:
+        _unfilled.discard(kind)
         fill, attributes, members = state
         fill(kind, (attributes, {}))
         for name, values in members.items():

@@ -40,7 +40,7 @@ BATCH_S = 0.05
 SUSPENDED_COMMANDS = frozenset({"count", "tap", "tap_remotely", "untap"})
 """Commands that a host executes while it is suspended for a capture."""
 
-MAX_PRINTED = 65_536
+MAX_STDOUT_CHARS = 65_536
 """Maximum characters that a host's nodes may print per batch of records."""
 MAX_RECORDS = 20_000
 """Maximum records buffered per batch; further ones are counted and dropped."""
@@ -82,7 +82,7 @@ class Host:
     async def run(self) -> None:
         """Serve until the process ends."""
         self._loop = asyncio.get_running_loop()
-        self._stdout = StdoutForwarder(self._loop, self._send_printed)
+        self._stdout = StdoutForwarder(self._loop, self._send_stdout)
         sys.stdout = self._stdout
         self._log_warning, warnings.showwarning = warnings.showwarning, self._on_warning
         self._setup: asyncio.Future[tuple[int, dict[str, Any]]]
@@ -110,7 +110,7 @@ class Host:
             if is_external(protocol_class):
                 kind = resolve_name(protocol_class._population)
             self._population = kind(network, protocol_class, config, plan)
-            self._population.send_notes = self._send_notes
+            self._population.send_notes = self._send_tap_records
             self._send(wire.pack_reply("done", call, os.getpid()))
             await self._loop.create_future()
 
@@ -224,16 +224,16 @@ class Host:
             else:
                 self._loop.call_soon_threadsafe(self._send, data)
 
-    def _send_notes(self, data: bytes) -> None:
+    def _send_tap_records(self, data: bytes) -> None:
         self._send(wire.pack_reply("notes", 0, (os.getpid(), data)))
 
-    def _send_printed(self) -> None:
+    def _send_stdout(self) -> None:
         text = self._stdout.take()
         if text:
             self._send(wire.pack_reply("printed", 0, text))
 
     def _send_records(self) -> None:
-        self._send_printed()
+        self._send_stdout()
         if self._records:
             records, dropped = self._records, self._dropped
             self._records, self._dropped = [], 0
@@ -269,10 +269,10 @@ class StdoutForwarder(io.TextIOBase):
         self._loop, self._send, self._text = loop, send, ""
 
     def write(self, text: str) -> int:
-        """Buffer the text for the next batch, up to `MAX_PRINTED` characters."""
+        """Buffer the text for the next batch, up to `MAX_STDOUT_CHARS` characters."""
         if not self._text and text:  # may run in a thread that the protocol started
             self._loop.call_soon_threadsafe(self._loop.call_later, BATCH_S, self._send)
-        self._text = (self._text + text)[:MAX_PRINTED]
+        self._text = (self._text + text)[:MAX_STDOUT_CHARS]
         return len(text)
 
     def take(self) -> str:

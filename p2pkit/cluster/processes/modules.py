@@ -35,14 +35,14 @@ class Source(NamedTuple):
     folders: list[str] | None  # the `__path__` of a package
 
 
-class Modules:
+class ModulePolicy:
     """Decides once per module how it is sent, so that all receivers get the same."""
 
     def __init__(self) -> None:
         self._by_value: dict[str, bool] = {}
         self._sources: dict[str, dict[str, Source]] = {}
 
-    def by_value(self, name: str) -> bool:
+    def is_by_value(self, name: str) -> bool:
         """Return whether importing the module elsewhere could give different code."""
         if name not in self._by_value:
             self._by_value[name] = name == "__main__" or (
@@ -100,7 +100,7 @@ def is_newer(name: str) -> bool:
     except OSError:
         return True
     changed_s = max(status.st_mtime, status.st_ctime)
-    return module.__spec__ is None or changed_s >= _started_s()
+    return module.__spec__ is None or changed_s >= _process_start_s()
 
 
 def is_stale(name: str) -> bool:
@@ -128,7 +128,7 @@ def nested_code(code: CodeType) -> Iterator[CodeType]:
 
 
 @cache
-def _started_s() -> float:
+def _process_start_s() -> float:
     """Return when this process started; 0 if unknown, which makes every file newer."""
     if sys.platform == "linux":
         with suppress(OSError):

@@ -25,14 +25,14 @@ from typing import Any
 import cloudpickle  # type: ignore[import-untyped]  # ships no types
 
 from p2pkit.cluster.processes import classes, modules
-from p2pkit.cluster.processes.modules import Modules, Source
+from p2pkit.cluster.processes.modules import ModulePolicy, Source
 from p2pkit.protocols.registry import package_of
 
 unpack = pickle.loads
 
-_PROCESS = uuid.uuid4().hex
-_CACHED = type(functools.cache(int))
-_NOT_COPIED = ("__builtins__", "__spec__", "__loader__")
+_PROCESS_ID = uuid.uuid4().hex
+_LRU_CACHE_TYPE = type(functools.cache(int))
+_SKIPPED_GLOBALS = ("__builtins__", "__spec__", "__loader__")
 _registry_lock = threading.RLock()
 
 
@@ -40,7 +40,7 @@ class Packer:
     """Pickles values for one group of processes, such as the hosts of a cluster."""
 
     def __init__(self) -> None:
-        self._modules = Modules()
+        self._modules = ModulePolicy()
         self._shared: set[str] = set()  # modules that every receiver has
         self._sent: set[type] = set()  # kept alive, because replies refer to them
 
@@ -94,14 +94,14 @@ class Call:
     def __init__(self, function: Callable[..., Any], *args: Any) -> None:
         self._reduced = function, args
 
-    def __reduce__(self) -> classes.Reduced:
+    def __reduce__(self) -> classes.ReduceTuple:
         return self._reduced
 
 
 class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
     """Pickles one value. Without `policy` it is a reply, which carries no modules."""
 
-    def __init__(self, policy: Modules | None, shared: set[str]) -> None:
+    def __init__(self, policy: ModulePolicy | None, shared: set[str]) -> None:
         self._file = io.BytesIO()
         super().__init__(self._file)
         self._policy, self._shared = policy, shared
@@ -125,7 +125,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if not (self.imported or self._functions or self._module_stubs):
             return data
         return pickle.dumps(
-            Call(_load, _PROCESS, self._sources, self._lines, wanted, data)
+            Call(_load, _PROCESS_ID, self._sources, self._lines, wanted, data)
         )
 
     def unpicklable_global(self) -> str:
@@ -133,7 +133,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         for function in reversed(self._functions):
             for name in sorted(_names_in(function) & function.__globals__.keys()):
                 value = function.__globals__[name]
-                if isinstance(value, (type, FunctionType, ModuleType, _CACHED)):
+                if isinstance(value, (type, FunctionType, ModuleType, _LRU_CACHE_TYPE)):
                     continue
                 try:
                     Pickler(self._policy, self._shared).dump(value)
@@ -158,7 +158,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
                 (value.func,),
                 {"attrname": value.attrname},
             )
-        if not isinstance(value, (type, FunctionType, _CACHED, typing.NewType)):
+        if not isinstance(value, (type, FunctionType, _LRU_CACHE_TYPE, typing.NewType)):
             return NotImplemented
         if (
             self._policy is None
@@ -178,7 +178,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         """Return whether a module goes by value; if not, send what its import needs."""
         if self._policy is None:
             return name == "__main__"
-        if self._policy.by_value(name):
+        if self._policy.is_by_value(name):
             return True
         if name not in self._shared and name not in self.imported:
             sources = self._policy.sources(name)
@@ -221,8 +221,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if not self._by_value(name):
             self._packages.append(module)
             return NotImplemented
-        state = {k: v for k, v in vars(module).items() if k not in _NOT_COPIED}
-        return _register, (self._module_stub(module),), state
+        state = {k: v for k, v in vars(module).items() if k not in _SKIPPED_GLOBALS}
+        return _register_module, (self._module_stub(module),), state
 
     def _module_stub(self, module: ModuleType) -> Call:
         """Return the receiver's copy of a module, whose functions share its globals."""
@@ -283,7 +283,7 @@ def _is_dispatcher(value: Any) -> bool:
     return is_function and {"registry", "dispatch"} <= vars(value).keys()
 
 
-def _reduce_wrapper(value: Any) -> classes.Reduced:
+def _reduce_wrapper(value: Any) -> classes.ReduceTuple:
     """Reduce what the standard library can pickle only by name."""
     if isinstance(value, typing.NewType):
         return typing.NewType, (value.__name__, value.__supertype__)
@@ -297,7 +297,7 @@ def _reduce_wrapper(value: Any) -> classes.Reduced:
             None,
             _register_cases,
         )
-    return _cached, (value.__wrapped__, value.cache_parameters())
+    return _with_lru_cache, (value.__wrapped__, value.cache_parameters())
 
 
 # The receiving side.
@@ -310,7 +310,7 @@ def _load(
     submodules: list[str],
     data: bytes,
 ) -> Any:
-    if sender == _PROCESS:
+    if sender == _PROCESS_ID:
         return pickle.loads(data)
     modules.IMPORTER.add(sources)
     modules.cache_source_lines(lines)
@@ -334,7 +334,7 @@ def _new_module(name: str, package: str | None, file: str | None) -> ModuleType:
     return module
 
 
-def _register(module: ModuleType) -> ModuleType:
+def _register_module(module: ModuleType) -> ModuleType:
     sys.modules.setdefault(module.__name__, module)  # for imports inside functions
     return module
 
@@ -346,7 +346,7 @@ def _provide_display() -> None:
     vars(builtins).setdefault("display", display)
 
 
-def _cached(function: Callable[..., Any], parameters: dict[str, Any]) -> Any:
+def _with_lru_cache(function: Callable[..., Any], parameters: dict[str, Any]) -> Any:
     return functools.lru_cache(**parameters)(function)
 
 

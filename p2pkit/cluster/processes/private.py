@@ -44,7 +44,7 @@ class NetworkRefused(TransportError):
 
     def __init__(self, step: str, number: int) -> None:
         self.step, self.number = step, number
-        self.advice = _advice(step, number)
+        self.advice = _failure_hint(step, number)
         why = os.strerror(number)
         super().__init__(
             f"this machine refuses a private network, at the step {step!r} ({why}). "
@@ -124,7 +124,7 @@ def call_libc(name: str, *arguments: object) -> None:
         raise OSError(number, os.strerror(number))
 
 
-def _advice(step: str, number: int) -> str:
+def _failure_hint(step: str, number: int) -> str:
     """Return advice for a failure; sysctls are read only for this, never to decide."""
     if number == errno.ENOSYS:
         what = "It takes Linux"
@@ -264,7 +264,7 @@ def _try_sockets() -> None:
             raise NetworkRefused(step, error.errno or errno.EPERM) from error
 
 
-def socket_refused(family: int, error: OSError) -> TransportError:
+def socket_denied_error(family: int, error: OSError) -> TransportError:
     """Return the error for a socket that the system denied."""
     packets = family == getattr(socket, "AF_PACKET", None)
     what = "packet socket" if packets else "socket"

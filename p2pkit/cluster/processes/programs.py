@@ -27,16 +27,16 @@ MAX_PROGRAMS = 256
 """Maximum programs at once; each takes a thread and three descriptors here."""
 
 
-class Programs:
+class ProgramManager:
     """Starts external programs, and kills the remaining ones on `close`."""
 
     def __init__(self, launcher: Launcher) -> None:
         self._launcher = launcher
-        self._running: list[Spawned] = []
+        self._running: list[SpawnedProgram] = []
 
     def start(
         self, argv: Sequence[str], env: Mapping[str, str] | None, cwd: str
-    ) -> Spawned:
+    ) -> SpawnedProgram:
         """Start a program in the nodes' network, see `Cluster.spawn`."""
         self._running = [one for one in self._running if not one.is_gone]
         if len(self._running) >= MAX_PROGRAMS:
@@ -48,7 +48,7 @@ class Programs:
             reason = f"no process can be started for {argv[0]}: {error.strerror}"
             raise SpawnFailed(reason) from error
         env = os.environ if env is None else env
-        spawned = Spawned(channel, output, argv, env, cwd)
+        spawned = SpawnedProgram(channel, output, argv, env, cwd)
         self._running.append(spawned)
         return spawned
 
@@ -73,7 +73,7 @@ TAIL_LINES = 12
 """Lines of output to include in an error message."""
 
 
-class Spawned:
+class SpawnedProgram:
     """A running external program; created by `Cluster.spawn`, killed with its cluster.
 
     Its stdout and stderr are merged, and its stdin is empty. Leaving a ``with`` stops
@@ -280,10 +280,11 @@ def start_program(
     *,
     is_piped: bool = False,
     log: os.PathLike[str] | None = None,
-) -> Spawned:
+) -> SpawnedProgram:
     """Start a program from this process, in the calling thread's network namespace.
 
-    It ends, with all its descendants, on `Spawned.close` or when this process exits for
+    It ends, with all its descendants,
+    on `SpawnedProgram.close` or when this process exits for
     any reason. With `is_piped`, its `stdin` and `stdout` are unbuffered pipes, and its
     `lines` are those of stderr only. With `log`, it appends them to that file instead.
     """
@@ -309,7 +310,7 @@ def start_program(
     finally:
         theirs.close()
         os.close(written)
-    return Spawned(ours, output, argv, env, cwd, process)
+    return SpawnedProgram(ours, output, argv, env, cwd, process)
 
 
 # Buffering the most recent output of an external program.

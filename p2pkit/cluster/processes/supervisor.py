@@ -123,14 +123,14 @@ class Supervisor:
                 enter_private_network()
             except NetworkRefused as error:
                 reply = {"step": error.step, "errno": error.number}
-        self._answer(reply)
+        self._reply(reply)
 
     def _open(self, family: int, kind: int, proto: int) -> None:
         try:
             with open_socket(family, kind, proto) as opened:
-                self._answer({}, [opened.fileno()])
+                self._reply({}, [opened.fileno()])
         except OSError as error:
-            self._answer({"errno": error.errno or errno.EIO})
+            self._reply({"errno": error.errno or errno.EIO})
 
     def _spawn(self) -> None:
         """Fork a keeper; the controller sends it the program to start directly."""
@@ -140,13 +140,13 @@ class Supervisor:
             with ours, theirs, _pipe() as (output, written):
                 if (pid := os.fork()) == 0:
                     os.close(output)
-                    self._in_child(
+                    self._run_in_child(
                         lambda: keeper.run_keeper(theirs, written, own_pid), ours
                     )
                 self.keepers.add(pid)
-                self._answer({}, [ours.fileno(), output])
+                self._reply({}, [ours.fileno(), output])
         except OSError as error:
-            self._answer({"errno": error.errno or errno.EIO})
+            self._reply({"errno": error.errno or errno.EIO})
 
     def _launch(self, host: int, generation: int) -> None:
         own_pid = os.getpid()
@@ -156,7 +156,7 @@ class Supervisor:
             self._report({"dead": host, "generation": generation, "why": str(error)})
             return
         if pid == 0:
-            self._in_child(lambda: self._run_host(host, generation, own_pid))
+            self._run_in_child(lambda: self._run_host(host, generation, own_pid))
         self.pids[pid] = host, generation
 
     def _run_host(self, host: int, generation: int, supervisor: int) -> None:
@@ -166,7 +166,9 @@ class Supervisor:
         assert self.handover is not None
         serve(self.handover, f"{host}.{generation}".encode(), self.liveness_pipe)
 
-    def _in_child(self, target: Callable[[], None], *others: socket.socket) -> NoReturn:
+    def _run_in_child(
+        self, target: Callable[[], None], *others: socket.socket
+    ) -> NoReturn:
         """Run a function in the newly forked child, then exit."""
         status = 1
         try:
@@ -189,7 +191,7 @@ class Supervisor:
                 self._on_child_status(
                     *os.waitpid(pid, os.WUNTRACED)
                 )  # wait until it has stopped
-        self._answer({})
+        self._reply({})
 
     def _reap(self) -> None:
         with contextlib.suppress(BlockingIOError):
@@ -210,7 +212,7 @@ class Supervisor:
             why = _describe_exit(os.waitstatus_to_exitcode(status))
             self._report({"dead": host, "generation": generation, "why": why})
 
-    def _answer(self, reply: dict[str, Any], files: Sequence[int] = ()) -> None:
+    def _reply(self, reply: dict[str, Any], files: Sequence[int] = ()) -> None:
         line = msgspec.json.encode({"answer": reply | {"files": len(files)}}) + b"\n"
         if files:
             # A blocking socket sends a short line whole, with its descriptors.

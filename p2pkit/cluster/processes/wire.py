@@ -57,11 +57,11 @@ def pack_records(let_go: int, records: list[Record]) -> bytes:
     try:
         return pack_reply("records", let_go, records)
     except Exception:  # noqa: BLE001  # pickling may raise anything
-        sendable = [_sendable(one) for one in records]
+        sendable = [_picklable_record(one) for one in records]
         return pack_reply("records", let_go, sendable)
 
 
-def _sendable(record: Record) -> Record:
+def _picklable_record(record: Record) -> Record:
     try:
         pack_reply("records", 0, record)
     except Exception as error:  # noqa: BLE001  # pickling may raise anything

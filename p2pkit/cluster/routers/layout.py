@@ -62,7 +62,7 @@ class Layout(Addresses):
             raise ClusterError(reason)
         self.homes: list[Home] = []
         self.places: dict[int, tuple[int, Address]] = {}  # by node: NAT index, address
-        for router in _routers(wanted, options.nodes):
+        for router in _parse_routers(wanted, options.nodes):
             self._add(router, options.nodes)
         self.public = [self.of(i) for i in range(options.nodes) if i not in self.places]
         self.traversal = _traversal(traversal, self.public)
@@ -134,7 +134,7 @@ def _traversal(wanted: Any, public: list[Address]) -> TraversalConfig | None:
     return TraversalConfig.of(config, rendezvous=rendezvous, other=other)
 
 
-def _routers(wanted: Any, size: int) -> list[Router]:
+def _parse_routers(wanted: Any, size: int) -> list[Router]:
     if isinstance(wanted, Mapping):
         return list(_router_per_node(wanted, size))
     is_many = isinstance(wanted, Iterable) and not isinstance(wanted, Router)

@@ -30,7 +30,7 @@ from p2pkit.core.driver import command
 from p2pkit.faults.nat import Home
 
 CURRENT_NAMESPACE = "/proc/thread-self/ns/net"
-PROBE = "--probe"
+PROBE_FLAG = "--probe"
 PACKAGES = {"ip": "iproute2", "nft": "nftables", "nsenter": "util-linux"}
 
 LINK_OPTIONS = "address 02:00:00:00:00:01 arp off up"
@@ -101,7 +101,7 @@ def why_no_routers() -> str:
     try:
         for name in PACKAGES:
             find_program(name)
-        probe = [*command(__name__), PROBE]
+        probe = [*command(__name__), PROBE_FLAG]
         done = subprocess.run(
             probe, capture_output=True, text=True, timeout=private.PROBE_TIMEOUT_S
         )
@@ -130,7 +130,7 @@ def in_namespace(namespace: str) -> Iterator[None]:
 def main() -> None:
     """Build the NATs that a folder describes, then serve packet sockets on request."""
     try:
-        if sys.argv[1] == PROBE:
+        if sys.argv[1] == PROBE_FLAG:
             private.enter_private_network()
             home = Home("full-cone", "198.18.0.1", (("10.0.0.2", 7000),))
             _build([home], "198.18.0.0/15")

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from p2pkit.cluster.hosts import COMMAND_TIMEOUT_S
-from p2pkit.cluster.packets.capture import DEFAULT_LIMIT_BYTES, packets_at
+from p2pkit.cluster.packets.capture import DEFAULT_LIMIT_BYTES, empty_packets
 from p2pkit.cluster.routers.layout import Layout
 from p2pkit.cluster.routers.namespaces import find_program
 from p2pkit.cluster.run import Run
@@ -49,7 +49,7 @@ class Traffic(msgspec.Struct, frozen=True):
         return "\n".join([*rows, f"{share}; nodes that relay now: {len(self.relays)}"])
 
 
-class Sides(NamedTuple):
+class RouterCaptures(NamedTuple):
     """The packets on both sides of a router."""
 
     inside: Packets
@@ -105,12 +105,17 @@ class Routers:
         return Traffic(sent, relays)
 
     @contextmanager
-    def capture(self, node: int | str) -> Iterator[Sides]:
+    def capture(self, node: int | str) -> Iterator[RouterCaptures]:
         """Capture on both sides of a node's router, until the block ends."""
-        home, sides = self._nat_index(node), Sides(packets_at(None), packets_at(None))
+        home, sides = (
+            self._nat_index(node),
+            RouterCaptures(empty_packets(None), empty_packets(None)),
+        )
         with ExitStack() as stack:
             recordings = [
-                stack.enter_context(closing(self._recording(home, interface, packets)))
+                stack.enter_context(
+                    closing(self._start_recording(home, interface, packets))
+                )
                 for interface, packets in zip(("lan", "wan"), sides, strict=True)
             ]
             for one in recordings:
@@ -177,7 +182,9 @@ class Routers:
                 {at: path for home, path in pairs for at, _ in home.inside},
             )
 
-    def _recording(self, home: int, interface: str, packets: Packets) -> Recording:
+    def _start_recording(
+        self, home: int, interface: str, packets: Packets
+    ) -> Recording:
         with socket.socket(socket.AF_UNIX) as client:
             client.settimeout(COMMAND_TIMEOUT_S)
             client.connect(f"{self._folder}/door")

@@ -28,7 +28,7 @@ def violation(claim: str, right: int, total: int, what: str, *calls: Call) -> Ve
     return Verdict(claim, right, total, detail, evidence)
 
 
-def succeeded(calls: Iterable[Call], verb: str) -> list[Call]:
+def successful_calls(calls: Iterable[Call], verb: str) -> list[Call]:
     """Return the successful calls of one method."""
     return [one for one in calls if one.verb == verb and one.outcome == "ok"]
 
@@ -40,7 +40,7 @@ def canonical_json(value: Any) -> bytes:
 
 def unique_results(calls: Sequence[Call], verb: str) -> Verdict:
     """Check that no two calls of `verb` returned the same JSON value."""
-    claim, done = "every id is unique", succeeded(calls, verb)
+    claim, done = "every id is unique", successful_calls(calls, verb)
     by_result: dict[Hashable, list[Call]] = {}
     for call in done:
         by_result.setdefault(canonical_json(call.result), []).append(call)
@@ -61,7 +61,7 @@ def set_keeps_elements(calls: Sequence[Call], add: str, settled_s: float) -> Ver
     """
     claim = "every acknowledged value reaches every node"
     adds = {frozen(one.args[0]): one for one in calls if one.verb == add}
-    known = _first_sightings(calls, add)
+    known = _first_observed(calls, add)
     for element, read in known.items():
         if element not in adds:
             what = f"A read returned {brief(element)}, which no client added:"
@@ -90,8 +90,10 @@ def stable_latencies_s(calls: Sequence[Call], add: str) -> list[float]:
     That is from its acknowledgment, or first read, to the invocation of the last read
     that misses it: Jepsen's *stable latency*. Lost elements are left out.
     """
-    known = _first_sightings(calls, add)
-    reads = sorted(succeeded(calls, "read"), key=attrgetter("began_s"), reverse=True)
+    known = _first_observed(calls, add)
+    reads = sorted(
+        successful_calls(calls, "read"), key=attrgetter("began_s"), reverse=True
+    )
     present = known.keys() & _elements(reads[0]) if reads else set()
     found = []
     for read in reads:
@@ -108,7 +110,7 @@ def counter_adds_up(calls: Sequence[Call], settled_s: float) -> Verdict:
     whose outcome is unknown.
     """
     claim = "final reads equal the sum of the acknowledged deltas"
-    deltas = [one.args[0] for one in succeeded(calls, "add")]
+    deltas = [one.args[0] for one in successful_calls(calls, "add")]
     unknown = [x.args[0] for x in calls if (x.verb, x.outcome) == ("add", "unknown")]
     possible = {sum(deltas)}
     for delta in unknown:
@@ -136,10 +138,10 @@ def _elements(read: Call) -> set[Any]:
         return set(map(frozen, read.result))
 
 
-def _first_sightings(calls: Sequence[Call], add: str) -> dict[Hashable, Call]:
+def _first_observed(calls: Sequence[Call], add: str) -> dict[Hashable, Call]:
     """Return for each element the first call that showed it to be in the set."""
     known: dict[Hashable, Call] = {}
-    done = succeeded(calls, add) + succeeded(calls, "read")
+    done = successful_calls(calls, add) + successful_calls(calls, "read")
     for call in sorted(done, key=attrgetter("ended_s")):
         shown = {frozen(call.args[0])} if call.verb == add else _elements(call)
         known |= dict.fromkeys(shown.difference(known), call)
@@ -147,7 +149,7 @@ def _first_sightings(calls: Sequence[Call], add: str) -> dict[Hashable, Call]:
 
 
 def _final_reads(calls: Sequence[Call], settled_s: float) -> list[Call]:
-    return [one for one in succeeded(calls, "read") if one.began_s >= settled_s]
+    return [one for one in successful_calls(calls, "read") if one.began_s >= settled_s]
 
 
 def _missing_final_read(calls: Sequence[Call], settled_s: float) -> str:

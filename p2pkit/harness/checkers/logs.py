@@ -14,13 +14,13 @@ from itertools import chain, pairwise
 from typing import Any
 
 from p2pkit.core import brief
-from p2pkit.harness.checkers.eventual import succeeded, violation
+from p2pkit.harness.checkers.eventual import successful_calls, violation
 from p2pkit.observe.calls import Call
 from p2pkit.observe.models import Key
 from p2pkit.observe.values import frozen
 from p2pkit.observe.verdict import Verdict
 
-CLAIM = "no message is lost, duplicated, skipped or reordered"
+PROPERTY = "no message is lost, duplicated, skipped or reordered"
 
 Anomalies = Iterator[tuple[str, *tuple[Call, ...]]]
 """Each is a description, and the calls that show it."""
@@ -36,10 +36,13 @@ def logs_are_consistent(
     """
     logs = _Logs(calls)
     anomalies = chain(
-        logs.conflicts, logs.unsent(), logs.out_of_order(client), logs.overcommitted()
+        logs.conflicts,
+        logs.unsent(),
+        logs.find_reordered(client),
+        logs.find_overcommits(),
     )
     if found := next(anomalies, None):
-        return violation(CLAIM, 0, 1, *found)
+        return violation(PROPERTY, 0, 1, *found)
     final = [one for one in calls if one.began_s >= settled_s]
     verdict = _check_delivery(logs.sends, [one for one in final if one.verb == "poll"])
     return _with_commits(verdict, calls, settled_s) if verdict else verdict
@@ -53,11 +56,11 @@ def _check_delivery(sends: Sequence[Call], polls: Sequence[Call]) -> Verdict:
     """
     if not sends or not polls:
         reason = "There was no final poll." if sends else "No send succeeded."
-        return Verdict(CLAIM, 0, 0, reason)
+        return Verdict(PROPERTY, 0, 0, reason)
     last = {one.node: one for one in polls}
     having: dict[tuple[str, int], set[int]] = defaultdict(set)  # nodes, by message
     asked: dict[tuple[int, str], Call] = {}  # the last poll, by node and key
-    for poll in succeeded(polls, "poll"):
+    for poll in successful_calls(polls, "poll"):
         asked |= {(poll.node, key): poll for key in poll.args[0]}
         for key, pairs in poll.result.items():
             for offset, _ in pairs or ():
@@ -75,9 +78,9 @@ def _check_delivery(sends: Sequence[Call], polls: Sequence[Call]) -> Verdict:
     if lost:
         send, poll = lost[0]
         what = f"Lost write: in the end no node returns {_describe_offset(send)}:"
-        return violation(CLAIM, len(sends) - len(lost), len(sends), what, send, poll)
+        return violation(PROPERTY, len(sends) - len(lost), len(sends), what, send, poll)
     if not doubts:
-        return Verdict(CLAIM, len(sends), len(sends))
+        return Verdict(PROPERTY, len(sends), len(sends))
     send, poll, is_empty = doubts[0]
     what = f"The final polls of a node did not get to {_describe_offset(send)}:"
     if is_empty:
@@ -86,7 +89,7 @@ def _check_delivery(sends: Sequence[Call], polls: Sequence[Call]) -> Verdict:
             "which have lost them, never get them, or need a longer recovery time. "
             f"The first is {_describe_offset(send)}:"
         )
-    return Verdict(CLAIM, 0, 0, f"{what}\n  {send}\n  {poll}")
+    return Verdict(PROPERTY, 0, 0, f"{what}\n  {send}\n  {poll}")
 
 
 def _describe_offset(send: Call) -> str:
@@ -99,13 +102,13 @@ def _with_commits(verdict: Verdict, calls: Sequence[Call], settled_s: float) -> 
     A lower offset only makes a consumer read messages again, so it is no violation.
     """
     commits: dict[str, dict[int, Call]] = defaultdict(dict)  # by key and offset
-    for call in succeeded(calls, "commit_offsets"):
+    for call in successful_calls(calls, "commit_offsets"):
         for key, offset in call.args[0].items():
             if offset > 0:  # many nodes list 0 for a key without a commit
                 commits[key][offset] = call
     listed = [
         (key, call.result.get(key, 0), call)
-        for call in succeeded(calls, "list_committed_offsets")
+        for call in successful_calls(calls, "list_committed_offsets")
         for key in call.args[0]
         if key in commits
     ]
@@ -117,12 +120,12 @@ def _with_commits(verdict: Verdict, calls: Sequence[Call], settled_s: float) -> 
     proof = f"The first is of {key!r}:\n  {commits[key][max(commits[key])]}\n  {call}"
     if all(offset < min(commits[key]) for key, offset, _ in listed):
         what = "No node ever listed an offset that a client had committed."
-        return Verdict(CLAIM, 0, 0, f"{what} {proof}")
+        return Verdict(PROPERTY, 0, 0, f"{what} {proof}")
     what = (
         f"In the end {len(behind):,} of {len(final):,} listed offsets are missing or "
         "below the highest commit. That is allowed, but consumers read messages again."
     )
-    return Verdict(CLAIM, verdict.exact, verdict.total, f"{what} {proof}")
+    return Verdict(PROPERTY, verdict.exact, verdict.total, f"{what} {proof}")
 
 
 class _Logs:
@@ -130,7 +133,10 @@ class _Logs:
 
     def __init__(self, calls: Sequence[Call]) -> None:
         self.calls = calls
-        self.sends, self.polls = succeeded(calls, "send"), succeeded(calls, "poll")
+        self.sends, self.polls = (
+            successful_calls(calls, "send"),
+            successful_calls(calls, "poll"),
+        )
         # By key and offset: the message, and the first call that showed it
         self.entries: dict[tuple[str, int], tuple[Hashable, Call]] = {}
         self.offset_of: dict[tuple[str, Hashable], int] = {}  # by key and message
@@ -178,7 +184,7 @@ class _Logs:
             elif send.outcome == "failed":
                 yield "Aborted read: a poll returned a refused message:", send, call
 
-    def out_of_order(self, client: Key) -> Anomalies:
+    def find_reordered(self, client: Key) -> Anomalies:
         """Find a client's sends or polls that go backward, and polls that skip."""
         sent: dict[Hashable, Call] = {}
         for send in self.sends:
@@ -193,7 +199,7 @@ class _Logs:
                 last, start = latest.get((client(poll), key)), poll.args[0].get(key)
                 if last and start == last[0] + 1:  # it continues
                     seen.insert(0, last)
-                yield from self._steps(key, seen)
+                yield from self._check_offsets(key, seen)
                 if not seen:
                     continue
                 latest[client(poll), key] = seen[-1]
@@ -207,7 +213,7 @@ class _Logs:
                     )
                     yield what, self.entries[key, skipped][1], poll
 
-    def _steps(self, key: str, seen: list[tuple[int, Call]]) -> Anomalies:
+    def _check_offsets(self, key: str, seen: list[tuple[int, Call]]) -> Anomalies:
         for (old, earlier), (new, later) in pairwise(seen):
             polls = (later,) if earlier is later else (earlier, later)
             step = f"in {key!r}, offset {new} follows {old}"
@@ -217,14 +223,14 @@ class _Logs:
                 what = f"Poll skip: {step}, but {skipped} holds a message:"
                 yield what, self.entries[key, skipped][1], *polls
 
-    def overcommitted(self) -> Anomalies:
+    def find_overcommits(self) -> Anomalies:
         """Find committed offsets from which a new consumer would miss a message."""
         commits: dict[str, list[tuple[float, int]]] = defaultdict(list)
         for call in self.calls:
             if call.verb == "commit_offsets":
                 for key, offset in call.args[0].items():
                     commits[key].append((call.began_s, offset))
-        for call in succeeded(self.calls, "list_committed_offsets"):
+        for call in successful_calls(self.calls, "list_committed_offsets"):
             for key, listed in call.result.items():
                 begun = (x for at_s, x in commits[key] if at_s <= call.ended_s)
                 missed = self._offset_between(key, max(begun, default=-1), listed)

@@ -19,7 +19,7 @@ from p2pkit.cli.guard import fail, guarded, say, warn
 if TYPE_CHECKING:
     from p2pkit.cluster import Cluster
 
-STATUS = {"holds": 0, "fails": 1, "inconclusive": 2}
+EXIT_CODES = {"holds": 0, "fails": 1, "inconclusive": 2}
 """The exit status for each outcome, as in Maelstrom."""
 
 maelstrom = typer.Typer(
@@ -146,9 +146,11 @@ def run_tests(
             max_writes_per_key=max_writes_per_key, log_stderr=log_stderr,
             log_net_send=log_net_send, log_net_recv=log_net_recv, seed=one, store=store,
         )  # fmt: skip
-        result = run_test(options, say, _view if watch else nullcontext, _command(one))
+        result = run_test(
+            options, say, _live_view if watch else nullcontext, _replay_command(one)
+        )
         say(f"\n{result.summary()}")
-        if status := STATUS[result.played.outcome]:
+        if status := EXIT_CODES[result.played.outcome]:
             raise SystemExit(status)
 
 
@@ -164,7 +166,7 @@ def _parse_availability(text: str | None) -> float | None:
         raise
 
 
-def _command(seed: int) -> str:
+def _replay_command(seed: int) -> str:
     """Return this command line with a seed; a later option overrides an earlier one."""
     words = sys.argv[1:]
     at = words.index("--") if "--" in words else len(words)
@@ -172,7 +174,7 @@ def _command(seed: int) -> str:
 
 
 @contextmanager
-def _view(cluster: Cluster) -> Iterator[None]:
+def _live_view(cluster: Cluster) -> Iterator[None]:
     import webbrowser
 
     from p2pkit.view.live import has_display, watch

@@ -12,7 +12,7 @@ from p2pkit.cli.guard import FAILED, fail, say
 from p2pkit.core import P2PError, parse_address
 from p2pkit.harness import Nemesis, Trial, evidence
 from p2pkit.harness.conformance import conform
-from p2pkit.protocols.registry import PROTOCOLS, describe, load, proper_name
+from p2pkit.protocols.registry import PROTOCOLS, canonical_name, describe, load
 
 SEARCH_SEEDS, SEARCH_S = 10_000, 100.0
 """With a `Nemesis` the default is to run until one of these limits is reached."""
@@ -44,7 +44,7 @@ def run_trials(
             played := trial.example(result)
         ).holds:
             page = Path(f"{file.stem}-{name}.html")
-            again = evidence.command_of(file, name, page)
+            again = evidence.replay_command(file, name, page)
             evidence.save(trial, played, page, again)
             if played.wrong:
                 say(f"{played!r}\n")
@@ -74,7 +74,7 @@ def run_twice(file: Path, only: str | None) -> None:
 def run_conform(protocol: str, address: str) -> None:
     """Check the node at an address against each rule of its wire format."""
     broken = kept = 0
-    for found in conform(proper_name(protocol), parse_address(address)):
+    for found in conform(canonical_name(protocol), parse_address(address)):
         say(str(found))
         broken += found.breaks
         kept += found.rule.is_must and not found.unlike

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from p2pkit.core import Rng, Timer, brief
 from p2pkit.harness.maelstrom import wire
-from p2pkit.harness.maelstrom.network import PROTOCOL, Network
+from p2pkit.harness.maelstrom.network import PROTOCOL_CLAIM, Network
 from p2pkit.harness.maelstrom.process import Process
 from p2pkit.harness.maelstrom.wire import Body, Line
 from p2pkit.harness.maelstrom.workloads import Request, Script, Workload
@@ -141,7 +141,7 @@ class Clients:
     def _reject(self, node: str, request: Request, reply: Body, problem: str) -> None:
         asked = short_json({"type": request.verb, **request.fields})
         detail = f"{node} answered {asked} with {short_json(reply)}. {problem}."
-        self._network.abort(PROTOCOL, detail)
+        self._network.abort(PROTOCOL_CLAIM, detail)
 
     # Initialization.
 
@@ -167,7 +167,9 @@ class Clients:
             if process is not self._network.processes.get(name):
                 return  # it was killed
             if reply is None:
-                self._network.abort(PROTOCOL, self._timeout_hint(process, request.verb))
+                self._network.abort(
+                    PROTOCOL_CLAIM, self._timeout_hint(process, request.verb)
+                )
             elif reply.get("type") != f"{request.verb}_ok":
                 problem = f'Expected the type "{request.verb}_ok"'
                 self._reject(name, request, reply, problem)

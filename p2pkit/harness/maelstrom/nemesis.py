@@ -82,7 +82,7 @@ class ManualChange(Step, frozen=True):
         return f"{self.at_s:.3f} s: by hand: {self.do}({self.args[0]})"
 
 
-def outages(
+def draw_outages(
     rng: Rng,
     kinds: Sequence[str],
     names: tuple[str, ...],
@@ -93,7 +93,7 @@ def outages(
     size, found = len(names), list[Outage]()
     minority = max(1, (size - 1) // 2)
     for kind in (one for one in NEMESES if one in kinds):
-        for at_s, lasts_s in _periods(rng, interval_s, until_s):
+        for at_s, lasts_s in _fault_periods(rng, interval_s, until_s):
             if kind == "partition":
                 shapes = [1, max(1, (size - 1) // 3), size // 2] + [size] * (size > 3)
                 who = rng.sample(range(size), rng.choice(shapes))
@@ -118,7 +118,7 @@ def outages(
     return sorted(found, key=attrgetter("at_s"))
 
 
-def _periods(
+def _fault_periods(
     rng: Rng, interval_s: float, until_s: float
 ) -> Iterator[tuple[float, float]]:
     """Yield the start and duration of each fault; there is at least one."""

@@ -47,10 +47,10 @@ MAX_LAG_S = 0.25
 """Maximum clock time charged for a stall of the harness, as by Ctrl-Z. A stall must not
 use up a timeout, a fault or the recovery time while messages wait in a pipe."""
 
-NO_CRASH, PROTOCOL = "no node crashes", "nodes follow the protocol"
+NO_CRASH_CLAIM, PROTOCOL_CLAIM = "no node crashes", "nodes follow the protocol"
 
 
-class Aborted(Exception):  # not a P2PError: it becomes a verdict
+class RunAborted(Exception):  # not a P2PError: it becomes a verdict
     """Raised when a node's behavior ends the test; arguments: property and detail."""
 
 
@@ -186,8 +186,8 @@ class Network:
         return timer
 
     def abort(self, claim: str, detail: str) -> None:
-        """Make `run_until` raise `Aborted`, unless a failure is already recorded."""
-        self.failure = self.failure or Aborted(claim, detail)
+        """Make `run_until` raise `RunAborted`, unless a failure is already recorded."""
+        self.failure = self.failure or RunAborted(claim, detail)
 
     def run_until(self, condition: Callable[[], bool]) -> None:
         """Exchange messages until `condition` holds; raise `failure` if one occurs."""
@@ -285,7 +285,7 @@ class Network:
                     f"{name} has not read {MAX_BUFFERED_BYTES >> 20} MiB of its stdin: "
                     "it is stuck, or the nodes send faster than they read."
                 )
-                self.abort(PROTOCOL, f"{detail} {process.log_tail()}")
+                self.abort(PROTOCOL_CLAIM, f"{detail} {process.log_tail()}")
         self._unflushed.clear()
 
     def _on_ready(self, name: str, mask: int) -> None:
@@ -300,11 +300,15 @@ class Network:
             self._on_exit(process, process.wait())
         elif len(process.partial) > MAX_BUFFERED_BYTES:
             limit = f"{MAX_BUFFERED_BYTES >> 20} MiB"
-            self.abort(PROTOCOL, f"{name} wrote more than {limit} without a newline.")
+            self.abort(
+                PROTOCOL_CLAIM, f"{name} wrote more than {limit} without a newline."
+            )
         for text in lines or ():
             if text.strip() and (problem := self._on_line(name, text)):
                 shown = brief(text.decode(errors="replace"))
-                self.abort(PROTOCOL, f"{name} wrote {shown} to stdout, {problem}.")
+                self.abort(
+                    PROTOCOL_CLAIM, f"{name} wrote {shown} to stdout, {problem}."
+                )
                 return
         if lines and name in self._deferred:
             process.unread += self._deferred.pop(name)
@@ -391,4 +395,4 @@ class Network:
             what = f"exited with status {status}"
         hint = " A node must keep reading stdin until it is killed." * (not status)
         detail = f"{process.name} {what} at {self.now():.3f} s.{hint}"
-        self.abort(NO_CRASH, f"{detail} {process.log_tail()}")
+        self.abort(NO_CRASH_CLAIM, f"{detail} {process.log_tail()}")

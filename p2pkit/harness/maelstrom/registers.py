@@ -19,7 +19,7 @@ from p2pkit.observe.calls import Call
 from p2pkit.observe.values import frozen
 from p2pkit.observe.verdict import Verdict
 
-CLAIM = "the history is linearizable"
+PROPERTY = "the history is linearizable"
 
 
 def linearizable(calls: Sequence[Call]) -> Verdict:
@@ -28,7 +28,7 @@ def linearizable(calls: Sequence[Call]) -> Verdict:
     run = SimpleNamespace(history=_resolve_unknown(calls))
     kept = {one.began_seq for one in run.history}
     unchecked = sum(x.outcome == "ok" and x.began_seq not in kept for x in calls)
-    found = Verdict(CLAIM, 0, 0)
+    found = Verdict(PROPERTY, 0, 0)
     # A stale read has a shorter proof than the search gives, and needs no search.
     for what, claim in (
         ("A read misses a write that had taken effect:", history.last_write(key=_key)),
@@ -41,13 +41,13 @@ def linearizable(calls: Sequence[Call]) -> Verdict:
         found = claim(run)
         if proof := found.evidence.get("calls"):
             shown = {x.began_seq: originals.get(x.began_seq, x) for x in proof}
-            return violation(CLAIM, found.exact, found.total, what, *shown.values())
+            return violation(PROPERTY, found.exact, found.total, what, *shown.values())
     if found and unchecked:
         detail = (
             f"Not checked: {unchecked:,} refusals of a cas after a change whose "
             "outcome never became known."
         )
-        return Verdict(CLAIM, found.exact, found.total, detail, found.evidence)
+        return Verdict(PROPERTY, found.exact, found.total, detail, found.evidence)
     return found
 
 

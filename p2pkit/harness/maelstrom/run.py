@@ -18,20 +18,20 @@ from p2pkit.core import LabError
 from p2pkit.core.driver import infrequent_gc, seeded
 from p2pkit.harness import judging
 from p2pkit.harness.checkers.eventual import violation
-from p2pkit.harness.fates import FateLog
+from p2pkit.harness.fates import DeliveryLog
 from p2pkit.harness.maelstrom.clients import IS_DOWN, IS_STARTING, Clients
-from p2pkit.harness.maelstrom.nemesis import ManualChange, Outage, outages
-from p2pkit.harness.maelstrom.network import NO_CRASH, Aborted, Network
+from p2pkit.harness.maelstrom.nemesis import ManualChange, Outage, draw_outages
+from p2pkit.harness.maelstrom.network import NO_CRASH_CLAIM, Network, RunAborted
 from p2pkit.harness.maelstrom.options import Options
 from p2pkit.harness.maelstrom.process import find_program
 from p2pkit.harness.maelstrom.report import Result
 from p2pkit.harness.maelstrom.workloads import TIMEOUT_S, WORKLOADS, Workload
 from p2pkit.harness.results import Case, Played
 from p2pkit.observe.calls import Call, Operations
-from p2pkit.observe.frames import Flight
+from p2pkit.observe.frames import MessageTransit
 from p2pkit.observe.verdict import Verdict
 
-MAX_RECORDED = 100_000
+MAX_MESSAGES = 100_000
 """Maximum number of messages that are kept for the report: the first ones."""
 
 Printer = Callable[[str], None]
@@ -66,19 +66,19 @@ def run_test(
     workload = WORKLOADS[options.workload](options, seeded(options.seed, "workload"))
     network = Network(options, argv, folder / "node-logs", say)
     clients = Clients(options, workload, network, seeded(options.seed, "clients"))
-    faults = outages(
+    faults = draw_outages(
         seeded(options.seed, "nemesis"), options.nemesis, options.nodes,
         options.nemesis_interval_s, options.time_limit_s,
     )  # fmt: skip
     say(f"Testing {options.workload} with seed {options.seed}. Files go to {folder}")
     cluster, verdicts, settled_s = network.cluster, list[Verdict](), inf
     with network, infrequent_gc():
-        with cluster.messages(MAX_RECORDED) as window, ExitStack() as stack:
+        with cluster.messages(MAX_MESSAGES) as window, ExitStack() as stack:
             first = cluster.journal.count
             stack.enter_context(watching(cluster))
             try:
                 settled_s = _run_all(options, workload, network, clients, faults, say)
-            except Aborted as error:
+            except RunAborted as error:
                 claim, detail = error.args
                 verdicts = [Verdict(claim, 0, 1, detail, {"at_s": clients.now()})]
             entries = [x for x in list(cluster.journal.entries) if x.number >= first]
@@ -92,10 +92,10 @@ def run_test(
     stalls_s = [one - clients.began_s for one in network.stalls_s]
     is_quiet = network.backlog_s - clients.began_s < settled_s - options.recovery_s / 2
     verdicts = verdicts or [
-        Verdict(NO_CRASH, 1, 1),
+        Verdict(NO_CRASH_CLAIM, 1, 1),
         *_check_history(workload, calls, settled_s, is_quiet),
-        *_availability(calls, options.availability, stalls_s),
-        *_unanswered(calls, clients.stray_hint),
+        *_check_availability(calls, options.availability, stalls_s),
+        *_check_answered(calls, clients.stray_hint),
     ]
     used = {*options.nodes, *(one.target for one in flights)}
     names = {address: name for address, name in names.items() if name in used}
@@ -107,7 +107,7 @@ def run_test(
         calls,
         cluster.trace,
         tuple(verdicts),
-        FateLog(""),
+        DeliveryLog(""),
         names,
         counters,
         flights,
@@ -156,7 +156,7 @@ def _run_all(
     return settled_s
 
 
-def _shift_times(began_s: float, flight: Flight) -> Flight:
+def _shift_times(began_s: float, flight: MessageTransit) -> MessageTransit:
     """Return a message with its times on the clock of the history."""
     sent_s, heard_s = (
         None if one is None else one - began_s
@@ -183,7 +183,7 @@ def _check_history(
     ]
 
 
-def _availability(
+def _check_availability(
     calls: Sequence[Call], wanted: float | None, stalls_s: Sequence[float]
 ) -> list[Verdict]:
     """Check the success rate, excusing timeouts near a stall of the harness."""
@@ -215,7 +215,7 @@ def _availability(
     return [violation(claim, counts.ok, len(calls), what, blamed[0])]
 
 
-def _unanswered(calls: Sequence[Call], hint: str) -> list[Verdict]:
+def _check_answered(calls: Sequence[Call], hint: str) -> list[Verdict]:
     """Return an inconclusive verdict if some type of request never succeeded."""
     answered = {one.verb for one in calls if one.outcome == "ok"}
     for call in calls:
@@ -223,7 +223,7 @@ def _unanswered(calls: Sequence[Call], hint: str) -> list[Verdict]:
             if not hint and str(call.result).startswith("no reply"):
                 hint = " Check that the node replies, and flushes stdout."
             detail = f"No {call.verb} succeeded. The first: {call}.{hint}"
-            return [Verdict(judging.RESPONSIVE, 0, 0, detail)]
+            return [Verdict(judging.RESPONSIVE_CLAIM, 0, 0, detail)]
     return []
 
 

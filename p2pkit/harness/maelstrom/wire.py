@@ -10,7 +10,7 @@ from msgspec import UNSET, UnsetType
 
 from p2pkit.core import RemoteProtocolError
 
-MAX_CARRIED_BYTES = 4096
+MAX_INLINE_BYTES = 4096
 """Maximum bytes of a line in its datagram; a longer line is passed by reference."""
 
 MAX_TYPES = 200
@@ -46,7 +46,7 @@ class _TruncatedLine(bytes):
 class LineCodec:
     """A codec that carries lines of any length in the simulator's datagrams."""
 
-    max_bytes = MAX_CARRIED_BYTES
+    max_bytes = MAX_INLINE_BYTES
 
     def __init__(self) -> None:
         self._classes: dict[str, Any] = {}

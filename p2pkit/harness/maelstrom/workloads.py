@@ -299,7 +299,7 @@ class Kafka(Workload):
             listed = call.result if call.outcome == "ok" else {}
             starts = {x: offsets.get(x, max(0, listed.get(x, 0))) for x in keys}
             self._assigned[client] = starts
-        elif polled := _advance(offsets, (yield _poll(offsets))):
+        elif polled := _advance_offsets(offsets, (yield _poll(offsets))):
             self._committed |= polled
             yield Request("commit_offsets", {"offsets": polled})
 
@@ -313,14 +313,14 @@ class Kafka(Workload):
         while True:
             some = {key: offsets.pop(key) for key in list(offsets)[:size]}
             call = yield _poll(some)._replace(pause_s=POLL_PAUSE_S * bool(stalled))
-            stalled = [] if _advance(some, call) else [*stalled, call]
+            stalled = [] if _advance_offsets(some, call) else [*stalled, call]
             offsets |= {key: x for key, x in some.items() if x <= self._ends[key]}
             if call.outcome == "unknown":  # so many keys may take the node too long
                 size = max(1, size // 5)
             if not offsets:
                 break
             if stalled and call.began_s - stalled[0].began_s >= self.options.recovery_s:
-                done = eventual.succeeded(stalled, "poll")
+                done = eventual.successful_calls(stalled, "poll")
                 is_round = sum(len(one.args[0]) for one in done) >= len(offsets)
                 if is_round or len(stalled) - len(done) >= FINAL_ATTEMPTS:
                     break
@@ -341,7 +341,7 @@ def _list_offsets(keys: list[str]) -> Request:
     return Request("list_committed_offsets", {"keys": keys}, "offsets", form, {})
 
 
-def _advance(offsets: dict[str, int], poll: Call) -> dict[str, int]:
+def _advance_offsets(offsets: dict[str, int], poll: Call) -> dict[str, int]:
     """Move `offsets` past what a poll returned; return the last new offset by key."""
     messages = poll.result if poll.outcome == "ok" else {}
     last = {x: max(one[0] for one in messages[x]) for x in offsets if messages.get(x)}

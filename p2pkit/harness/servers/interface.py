@@ -37,7 +37,7 @@ MAC = "02:00:00:00:00:01"
 
 # Without ARP, eth0 sends to its own hardware address. The other end has a different
 # one, so its IP stack ignores these frames, and only the packet socket sees them.
-SETUP = f"""
+SETUP_SCRIPT = f"""
 link set lo up
 link add eth0 address {MAC} mtu {MTU} type veth peer name wire mtu {MTU}
 link set eth0 arp off up
@@ -108,7 +108,7 @@ class Interface:
         try:
             with in_namespace(CURRENT_NAMESPACE):
                 call_libc("unshare", CLONE_NEWNET)
-                run_script("ip", "-batch", SETUP.format(host=host))
+                run_script("ip", "-batch", SETUP_SCRIPT.format(host=host))
                 with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
                     switch_offload_off(probe, b"eth0", checksums=True)
                 self._socket = open_socket(socket.AF_PACKET, socket.SOCK_DGRAM)

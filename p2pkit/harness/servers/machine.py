@@ -60,7 +60,7 @@ class Machine:
     def __init__(self, server: Server) -> None:
         self.interface = Interface(server.host)
         self.keeps_disk = False
-        self.program: programs.Spawned | None = None
+        self.program: programs.SpawnedProgram | None = None
         self.status: dict[str, Any] = {}
         self._log: deque[str] = deque(maxlen=programs.TAIL_LINES)
         self._server, self._ctx = server, server.ctx
@@ -208,7 +208,7 @@ class Machine:
 
         self._begin("status", self._server.status).then(on_answer)
 
-    def _poll(self, program: programs.Spawned) -> None:
+    def _poll(self, program: programs.SpawnedProgram) -> None:
         # A program that exits with 0 may have left a daemon running.
         status, is_gone = program.poll(), program.is_gone
         self._take_output(program)
@@ -222,7 +222,7 @@ class Machine:
             raise ServerFailed(reason)
         self._ctx.after(POLL_S, partial(self._poll, program))
 
-    def _take_output(self, program: programs.Spawned) -> None:
+    def _take_output(self, program: programs.SpawnedProgram) -> None:
         for line in program.take_lines():
             self._log.append(line)
             self._ctx.emit(Logged(line))

@@ -14,7 +14,7 @@ from p2pkit.faults import Link
 from p2pkit.harness.aiming import Aim
 from p2pkit.harness.results import Case, Played, Seeds
 from p2pkit.harness.search import Nemesis
-from p2pkit.harness.survey import Mix, Survey
+from p2pkit.harness.survey import FaultMix, ProtocolProfile
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
 
@@ -54,13 +54,13 @@ class ServerTrial(Trial):
         super()._set_protocol(protocol, settings)
         self._failed_runs: dict[int, Played] = {}
 
-    def mix(self, seed: int) -> Mix:
+    def mix(self, seed: int) -> FaultMix:
         """Return a seed's faults; a `Nemesis` scales them by `lasts_s`."""
         if not isinstance(self.chaos, Nemesis):
             return super().mix(seed)
-        calm = Mix(self.lasts_s, self.lasts_s, self.rate_hz)
+        calm = FaultMix(self.lasts_s, self.lasts_s, self.rate_hz)
         recovery_s, sets_rate = self.lasts_s / RECOVERY_PERIODS, "rate_hz" in self.unset
-        survey = Survey(calm, recovery_s, LATENCY_S, {}, sets_rate)
+        survey = ProtocolProfile(calm, recovery_s, LATENCY_S, {}, sets_rate)
         mix = self.chaos.mix(seed, survey, self.nodes)
         return mix._replace(aims=tuple(map(_adapt_to_sockets, mix.aims)))
 

@@ -83,7 +83,7 @@ class Balance(msgspec.Struct, frozen=True, kw_only=True):
             and self.seen == self.kept + self.lost
             and 0 <= self.missing <= self.lost
             and -self.lost <= self.unheard <= 0
-            and (self.lost > 0 or self.broken > 0 or not self._stream_residue())
+            and (self.lost > 0 or self.broken > 0 or not self._stream_mismatch())
         )
 
     def __str__(self) -> str:
@@ -124,7 +124,7 @@ class Balance(msgspec.Struct, frozen=True, kw_only=True):
             f"{broken}"
         ]
 
-    def _stream_residue(self) -> tuple[int, ...]:
+    def _stream_mismatch(self) -> tuple[int, ...]:
         return tuple(
             residue
             for residue in (

@@ -30,7 +30,7 @@ _FIN, _SYN, _RST, _ACK = 0x01, 0x02, 0x04, 0x10
 _SEQ_MASK, _SEQ_HALF = 0xFFFF_FFFF, 1 << 31
 
 
-class Census(msgspec.Struct):
+class PacketCounts(msgspec.Struct):
     """Packet counts, in total and per node."""
 
     packets: int = 0  # total
@@ -140,7 +140,7 @@ class StreamBytes:
             self.refused += left if left <= self.bytes - self.refused else 0
 
 
-class Flows:
+class FlowTable:
     """Classifies packets into flows, labels them with `names`, and counts them."""
 
     def __init__(self, names: Names) -> None:
@@ -149,7 +149,7 @@ class Flows:
         self._flows: dict[Hashable, Flow] = {}
         self._directions: dict[tuple[Address, Address], StreamBytes] = {}
         self._others = Flow()
-        self._census = Census()
+        self._census = PacketCounts()
 
     def label_packet(self, at_ns: int, data: bytes) -> bytes:
         """Count a packet; return a pcapng comment option naming both endpoints."""
@@ -163,7 +163,7 @@ class Flows:
         self._census.first_ns = self._census.first_ns or at_ns
         return flow.comment
 
-    def census(self) -> Census:
+    def census(self) -> PacketCounts:
         """Return the counts so far."""
         self._flush_counts()
         return self._census

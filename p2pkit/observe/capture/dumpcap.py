@@ -21,7 +21,7 @@ from pathlib import Path
 from p2pkit.core import Address, CaptureError
 from p2pkit.net.node import require_enabled
 from p2pkit.observe.capture import pcapng
-from p2pkit.observe.capture.census import Flows, Names
+from p2pkit.observe.capture.census import FlowTable, Names
 from p2pkit.observe.capture.recording import Report, finish
 
 START_TIMEOUT_S = 10.0
@@ -96,7 +96,7 @@ class DumpcapRecording:
         trouble = "" if counts else "dumpcap did not say what it lost"
         if not is_whole:
             trouble = self._why_incomplete()
-        flows = Flows(names)
+        flows = FlowTable(names)
         try:
             self._convert(flows)
             census = flows.census()
@@ -162,7 +162,7 @@ class DumpcapRecording:
             )
         return "dumpcap ended, or wrote nothing more"
 
-    def _convert(self, flows: Flows) -> None:
+    def _convert(self, flows: FlowTable) -> None:
         from p2pkit.observe.capture.files import read_records  # loads numpy
 
         records = read_records(self._raw)

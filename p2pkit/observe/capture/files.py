@@ -96,15 +96,15 @@ def read_records(path: str | os.PathLike[str], most_rings: int = 0) -> Records:
     `CaptureError` if the file is empty, cannot be opened, or is not a capture.
     """
     path, damage = Path(path), ""
-    data = _mapped(path)
+    data = _map_file(path)
     if data[:2].tobytes() == GZIP:
-        data, damage = _decompressed(path, len(data))
+        data, damage = _decompress(path, len(data))
     signature = data[:SIGNATURE_BYTES].tobytes()
     _require_capture(signature, path.name)
     if signature == SIGNATURE:
         found = read_pcapng(data, path.name, most_rings)
     else:
-        found = read_classic(data, path.name)
+        found = read_pcap(data, path.name)
     return replace(found, damage=damage) if damage else found
 
 
@@ -133,7 +133,7 @@ def _require_capture(signature: bytes, name: str) -> None:
     raise CaptureError(reason)
 
 
-def _mapped(path: Path) -> Bytes:
+def _map_file(path: Path) -> Bytes:
     try:
         with path.open("rb") as file:
             mapped = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
@@ -146,7 +146,7 @@ def _mapped(path: Path) -> Bytes:
     return np.frombuffer(mapped, np.uint8)
 
 
-def _decompressed(path: Path, packed_bytes: int) -> tuple[Bytes, str]:
+def _decompress(path: Path, packed_bytes: int) -> tuple[Bytes, str]:
     """Decompress a gzip file; return its content, and an error message if partial."""
     max_bytes = max(MIN_GZIP_LIMIT, MAX_GZIP_RATIO * packed_bytes)
     try:
@@ -201,7 +201,7 @@ LINK_BITS = 0xFFFF
 """Link type mask for the header's last field; higher bits may give the FCS length."""
 
 
-def read_classic(data: Bytes, name: str) -> Records:
+def read_pcap(data: Bytes, name: str) -> Records:
     """Find the packets of a mapped pcap file called `name`.
 
     Raises `CaptureError` if the file header is incomplete.
@@ -249,7 +249,7 @@ def _record_offsets(data: Bytes, order: str, name: str) -> tuple[Ints, str]:
 # --- pcapng: a sequence of blocks; unknown block types are skipped ---
 
 SIGNATURE = bytes.fromhex("0a0d0d0a")
-ORDERS = {bytes.fromhex("4d3c2b1a"): "<", bytes.fromhex("1a2b3c4d"): ">"}
+BYTE_ORDERS = {bytes.fromhex("4d3c2b1a"): "<", bytes.fromhex("1a2b3c4d"): ">"}
 SECTION, INTERFACE, OLD_PACKET = 0x0A0D0D0A, 1, 2
 SIMPLE_PACKET, NAMES, PACKET = 3, 4, 6
 
@@ -283,12 +283,12 @@ def read_pcapng(data: Bytes, name: str, most_rings: int = 0) -> Records:
 
     Raises `CaptureError` if the first section header is missing or damaged.
     """
-    if len(data) < 28 or bytes(data[8:12].tobytes()) not in ORDERS:
+    if len(data) < 28 or bytes(data[8:12].tobytes()) not in BYTE_ORDERS:
         reason = f"{name} ends, or is damaged, within the head of its first section"
         raise CaptureError(reason)
     walk = BlockParser(data, name, most_rings)
     walk.run()
-    part = _joined(walk.parts())
+    part = _concat_columns(walk.parts())
     bad = (part.interface < 0) | (part.stored < 0) | (part.stored > MAX_PACKET_BYTES)
     if bad.any() and not walk.damage:
         walk.damage = (
@@ -303,7 +303,7 @@ def read_pcapng(data: Bytes, name: str, most_rings: int = 0) -> Records:
     )  # fmt: skip
 
 
-def _joined(parts: list[PacketColumns]) -> PacketColumns:
+def _concat_columns(parts: list[PacketColumns]) -> PacketColumns:
     if not parts:
         return PacketColumns(*(ints([]) for _ in PacketColumns._fields))
     if len(parts) == 1:
@@ -348,7 +348,7 @@ class BlockParser:
         self.data, self.view, self.name = data, data.data, name
         self.max_rings = most_rings
         self.order = "<"
-        self.rows = {order: BlockRuns(data, order) for order in ORDERS.values()}
+        self.rows = {order: BlockRuns(data, order) for order in BYTE_ORDERS.values()}
         self.first_interface = 0  # file-wide index of this section's first one
         self.interfaces: list[InterfaceBlock] = []
         self.sections: list[tuple[int, int]] = []  # each one's range of interfaces
@@ -375,7 +375,7 @@ class BlockParser:
 
     def _section(self, at: int) -> int:
         """Start a section; return its header's length, or 0 if it is damaged."""
-        order = ORDERS.get(bytes(self.view[at + 8 : at + 12]))
+        order = BYTE_ORDERS.get(bytes(self.view[at + 8 : at + 12]))
         if order is None:
             self._stop(at, "a section without a byte order")
             return 0
@@ -429,7 +429,7 @@ class BlockParser:
             if rows
         ]
         for at, length, section in self.rings[-self.max_rings :]:
-            for packet in packets_in(self.data, at, length):
+            for packet in ring_packets(self.data, at, length):
                 self.other_packets.append((*packet, 0, section))
         if self.other_packets:
             start, stored, wire, units, interface, section = ints(self.other_packets).T
@@ -625,7 +625,7 @@ SpooledPacket = tuple[int, int, int, int]
 """A packet's offset, stored length, wire length and timestamp in nanoseconds."""
 
 
-def packets_in(data: Bytes, at: int, length: int) -> Iterator[SpooledPacket]:
+def ring_packets(data: Bytes, at: int, length: int) -> Iterator[SpooledPacket]:
     """Yield the complete packets in the ring block of `length` bytes at `at`."""
     view, end = data.data, at + length
     begin = at + SPOOL_HEAD_BYTES

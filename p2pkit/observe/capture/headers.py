@@ -66,7 +66,7 @@ class Headers:
     acknowledged: Ints
     flags: Ints
     # Datagrams reassembled from fragments
-    wholes: list[Reassembled] = field(default_factory=list)
+    wholes: list[ReassembledPacket] = field(default_factory=list)
 
     def __len__(self) -> int:
         return len(self.records)
@@ -115,7 +115,7 @@ def _read(records: Records) -> Headers:
     link, follows = read_links(frame, records.link)
     network = frame.skip(link)
     left = records.wire - link  # bytes on the wire after the link header
-    size, whole, carried = _networks(network, follows, left)
+    size, whole, carried = _parse_network(network, follows, left)
     transport = network.skip(size)
     is_tcp, is_udp = carried == TCP, carried == UDP
     head = np.where(is_udp, 8, np.where(is_tcp, (transport.byte(12) >> 4) * 4, 0))
@@ -181,7 +181,7 @@ def _tcp_fields(transport: ByteSlices, carried: Ints) -> tuple[Ints, Ints, Ints]
 # --- networks ------------------------------------------------------------------------
 
 
-def _networks(
+def _parse_network(
     network: ByteSlices, follows: Ints, left: Ints
 ) -> tuple[Ints, Ints, Ints]:
     """Return the network header length, the total length and the IP protocol.
@@ -339,7 +339,7 @@ def host_of(text: str) -> str:
     return host.strip("[]")
 
 
-def categories(codes: Ints, values: Sequence[str]) -> Any:
+def to_categorical(codes: Ints, values: Sequence[str]) -> Any:
     """Return a pandas Categorical of `values` indexed by `codes`, merging equals."""
     pandas = load("pandas", "view")
     places, unique = pandas.factorize(np.asarray(values, dtype=object))
@@ -380,7 +380,7 @@ class Fragment(NamedTuple):
     has_more: bool
 
 
-class Reassembled(NamedTuple):
+class ReassembledPacket(NamedTuple):
     """A datagram or segment reassembled from fragments."""
 
     # Indices of its fragments' packets, in order of offset
@@ -428,7 +428,7 @@ class _FragmentBuffer:
         if not one.has_more:
             self.whole_bytes = one.start + len(data)
 
-    def joined(self, last: int) -> Reassembled | None:
+    def joined(self, last: int) -> ReassembledPacket | None:
         """Return the datagram; None if fragments overlap or the header is bad."""
         places, reached = sorted(self.by_offset.items()), 0
         for start, (_, data, _) in places:
@@ -436,7 +436,9 @@ class _FragmentBuffer:
                 return None
             reached += len(data)
         packets, datas, carried = zip(*(part for _, part in places), strict=True)
-        found = Reassembled(packets, last, *_transport(carried[0], b"".join(datas)))
+        found = ReassembledPacket(
+            packets, last, *_find_transport(carried[0], b"".join(datas))
+        )
         min_bytes = HEADER_BYTES.get(found.carried, 0)
         if reached != self.whole_bytes or len(found.transport) < min_bytes:
             return None
@@ -446,13 +448,13 @@ class _FragmentBuffer:
 
 def reassemble(
     packets: Ints, headers: ByteSlices, payload: ByteSlices, sizes: Ints
-) -> list[Reassembled]:
+) -> list[ReassembledPacket]:
     """Reassemble fragments, and return the complete datagrams in order.
 
     `packets`: the indices of the fragments. `headers`, `payload`: their network headers
     and captured payloads. `sizes`: their payload lengths on the wire.
     """
-    found: list[Reassembled] = []
+    found: list[ReassembledPacket] = []
     waiting: dict[Key, _FragmentBuffer] = {}
     columns = zip(packets.tolist(), sizes.tolist(), strict=True)
     for index, (packet, size) in enumerate(columns):
@@ -485,7 +487,7 @@ def _fragment_of(header: bytes) -> Fragment:
     return Fragment(key, carried, place & OFFSET_6, bool(place & MORE_6))
 
 
-def _transport(carried: int, data: bytes) -> tuple[int, bytes]:
+def _find_transport(carried: int, data: bytes) -> tuple[int, bytes]:
     """Skip the IPv6 extension headers that precede the transport header."""
     while carried in EXTENSIONS and len(data) >= 8:
         length = (data[1] + 1) * 8

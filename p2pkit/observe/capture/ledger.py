@@ -158,7 +158,7 @@ def ledger(messages: Messages, note: Note | None = None) -> Ledger:
     """
     books = _LedgerBuilder(messages, note)
     lines = [
-        *books.message_lines(), *books.before_wire(), *books.streams(),
+        *books.message_lines(), *books.pre_wire_lines(), *books.streams(),
         *books.headers(),
         *books.control(), *books.others(),
     ]  # fmt: skip
@@ -179,21 +179,21 @@ class _LedgerBuilder:
             self.is_fragment[list(whole.packets)] = True
         self.has_data = self.is_udp | (self.is_tcp & (columns.payload_bytes > 0))
         self.has_data |= self.is_fragment
-        self.is_node = _nodes(messages, note)
+        self.is_node = _node_mask(messages, note)
         self.note = note
-        counted = counted_between(note)
+        counted = counter_totals(note)
         self.restarted = restarted_nodes(note)
         self.is_counted = counted is not None
         dropped = {} if counted is None else counted.dropped
         self.lost = {why: n for why, n in dropped.items() if why not in RECEIVER_DROPS}
-        seen = self._tally_seen()
+        seen = self._tally_captured()
         counted_sent = seen if counted is None else counted.sent
         self.by_type = {
             kind: (counted_sent.get(kind, Tally()), seen.get(kind, Tally()))
             for kind in dict.fromkeys([*counted_sent, *seen])
         }
 
-    def _tally_seen(self) -> dict[str, Tally]:
+    def _tally_captured(self) -> dict[str, Tally]:
         """Tally the nodes' messages by type, as found in the packets."""
         messages, found = self.messages, {}
         from_nodes = self.is_node[messages.source]
@@ -223,7 +223,7 @@ class _LedgerBuilder:
             for kind, one in tallies
         ]
 
-    def before_wire(self) -> list[Line]:
+    def pre_wire_lines(self) -> list[Line]:
         """Return the line for messages lost, duplicated or queued before the wire."""
         counted_sent, sent = (
             _sum(counted_sent for counted_sent, _ in self.by_type.values()),
@@ -343,7 +343,7 @@ class _LedgerBuilder:
         return Line(group, what, int(mask.sum()), int(wire[mask].sum()))
 
 
-def _nodes(messages: Messages, note: Note | None) -> Mask:
+def _node_mask(messages: Messages, note: Note | None) -> Mask:
     """Return a mask of the endpoints that are nodes with counters; all if unknown.
 
     A stream's initiator uses an ephemeral port, so streams are matched by host.
@@ -369,12 +369,12 @@ def _counted_nodes(note: Note) -> list[str]:
     return [name for name in note.names if name not in unasked]
 
 
-def counted_between(note: Note | None) -> Counters | None:
+def counter_totals(note: Note | None) -> Counters | None:
     """Return the nodes' total counters over the capture; None if there are none."""
     if note is None or not note.after:
         return None
     return total(
-        _since(note.before.get(name), note.after[name])
+        _counter_delta(note.before.get(name), note.after[name])
         for name in _counted_nodes(note)
         if name in note.after
     )
@@ -399,7 +399,7 @@ def _was_reset(before: Counters, after: Counters) -> bool:
     )
 
 
-def _since(before: Counters | None, after: Counters) -> Counters:
+def _counter_delta(before: Counters | None, after: Counters) -> Counters:
     if before is None or _was_reset(before, after):
         return after
     return Counters(

@@ -48,14 +48,14 @@ def read_links(frame: ByteSlices, kinds: Ints) -> Link:
         if mine.any():
             around[mine], kinds_inside[mine] = read_around(frame[mine])
     inside = frame.skip(around) if around.any() else frame
-    size, follows = _unwrapped(inside, *_read_link_headers(inside, kinds_inside))
+    size, follows = _skip_wrappers(inside, *_read_link_headers(inside, kinds_inside))
     return np.minimum(around + size, frame.length), follows
 
 
 def unsupported_links(kinds: Ints) -> list[str]:
     """Return the names of the unsupported link types among `kinds`."""
     unread = sorted(
-        set(np.unique(kinds).tolist()) - LINKS.keys() - OUTER_HEADERS.keys()
+        set(np.unique(kinds).tolist()) - LINK_READERS.keys() - OUTER_HEADERS.keys()
     )
     return [f"{NAMES.get(kind, 'no name')} ({kind})" for kind in unread]
 
@@ -64,7 +64,7 @@ def _read_link_headers(frame: ByteSlices, kinds: Ints) -> Link:
     size = np.zeros(len(frame), np.int64)
     follows = np.full(len(frame), UNKNOWN_LINK, np.int64)
     for kind in np.unique(kinds):
-        read = LINKS.get(int(kind))
+        read = LINK_READERS.get(int(kind))
         if read is not None:
             mine = kinds == kind
             size[mine], follows[mine] = read(frame[mine])
@@ -88,11 +88,11 @@ def _constant_type(follows: int, size: int = 0) -> Callable[[ByteSlices], Link]:
     )  # fmt: skip
 
 
-def _raw(frame: ByteSlices) -> Link:
-    return np.zeros(len(frame), np.int64), _by_version(frame, 0)
+def _read_raw_ip(frame: ByteSlices) -> Link:
+    return np.zeros(len(frame), np.int64), _version_type(frame, 0)
 
 
-def _by_version(frame: ByteSlices, at: int | Ints) -> Ints:
+def _version_type(frame: ByteSlices, at: int | Ints) -> Ints:
     version = frame.byte(at) >> 4
     return np.where(version == 4, IPV4, np.where(version == 6, IPV6, NOT_IP))
 
@@ -100,10 +100,10 @@ def _by_version(frame: ByteSlices, at: int | Ints) -> Ints:
 def _loopback(frame: ByteSlices, size: int = 4) -> Link:
     """Read a four-byte address family in the capturing host's byte order."""
     family = np.maximum(frame.byte(0), frame.byte(3))
-    return np.full(len(frame), size, np.int64), _by_family(family)
+    return np.full(len(frame), size, np.int64), _family_type(family)
 
 
-def _by_family(family: Bytes) -> Ints:
+def _family_type(family: Bytes) -> Ints:
     """Map the address family numbers of several operating systems to EtherTypes."""
     is_6 = np.isin(family, (10, 23, 24, 26, 28, 30))
     return np.where(family == 2, IPV4, np.where(is_6, IPV6, NOT_IP))
@@ -111,7 +111,7 @@ def _by_family(family: Bytes) -> Ints:
 
 def _pflog(frame: ByteSlices) -> Link:
     """Read a pflog header, whose length field is rounded up to whole words."""
-    return (frame.byte(0).astype(np.int64) + 3) // 4 * 4, _by_family(frame.byte(1))
+    return (frame.byte(0).astype(np.int64) + 3) // 4 * 4, _family_type(frame.byte(1))
 
 
 def _ppp(frame: ByteSlices, at: int = 0) -> Link:
@@ -141,7 +141,7 @@ def _nflog(frame: ByteSlices) -> Link:
         if not left.any():
             break
         at = np.where(left, at + (length + 3) // 4 * 4, at)
-    return at + 4, np.where(found, _by_family(frame.byte(0)), NOT_IP)
+    return at + 4, np.where(found, _family_type(frame.byte(0)), NOT_IP)
 
 
 # --- Wi-Fi ---------------------------------------------------------------------------
@@ -186,16 +186,16 @@ def _prism(frame: ByteSlices) -> Link:
     return around + size, follows
 
 
-LINKS: dict[int, Callable[[ByteSlices], Link]] = {
+LINK_READERS: dict[int, Callable[[ByteSlices], Link]] = {
     0: _loopback,
     1: _fixed_header(14, 12),  # Ethernet
     9: _ppp,
-    12: _raw,
-    14: _raw,
+    12: _read_raw_ip,
+    14: _read_raw_ip,
     50: _ppp,
     51: _constant_type(PPPOE),
     100: _constant_type(LLC),  # over ATM
-    101: _raw,
+    101: _read_raw_ip,
     104: _fixed_header(4, 2),  # Cisco's HDLC
     105: _wifi,
     108: _loopback,
@@ -211,8 +211,8 @@ LINKS: dict[int, Callable[[ByteSlices], Link]] = {
     204: lambda frame: _ppp(frame, 1),  # after a direction byte
     205: _fixed_header(5, 3),
     219: _constant_type(MPLS[0]),
-    228: _raw,
-    229: _raw,
+    228: _read_raw_ip,
+    229: _read_raw_ip,
     239: _nflog,
     276: _fixed_header(20, 0),  # Linux cooked, second version
 }
@@ -237,7 +237,7 @@ OUTER_HEADERS: dict[int, Callable[[ByteSlices], Link]] = {192: _ppi, 258: _pktap
 # --- between a link and IP -----------------------------------------------------------
 
 
-def _unwrapped(frame: ByteSlices, size: Ints, follows: Ints) -> Link:
+def _skip_wrappers(frame: ByteSlices, size: Ints, follows: Ints) -> Link:
     """Skip all VLAN tags, MPLS labels, and PPP and LLC headers."""
     for _ in range(MAX_WRAPPERS):
         wrapped = (follows != IPV4) & (follows != IPV6)
@@ -268,7 +268,7 @@ def _llc(inside: ByteSlices) -> Link:
 def _mpls_label(inside: ByteSlices) -> Link:
     """Skip an MPLS label; after the last one, infer the payload type from its bytes."""
     is_last = inside.byte(2) & 1 != 0
-    follows = np.where(is_last, _by_version(inside, 4), MPLS[0])
+    follows = np.where(is_last, _version_type(inside, 4), MPLS[0])
     size = np.full(len(inside), 4, np.int64)
     for before in (4, 0):  # an Ethernet frame, usually after a zero control word
         kind = inside.uint_be(before + 16, 2)
@@ -278,7 +278,7 @@ def _mpls_label(inside: ByteSlices) -> Link:
     return size, follows
 
 
-def _in_ppp(inside: ByteSlices) -> Link:
+def _ppp_payload(inside: ByteSlices) -> Link:
     is_short = inside.byte(0) & 1 != 0
     number = np.where(is_short, inside.byte(0), inside.uint_be(0, 2))
     follows = np.full(len(inside), NOT_IP, np.int64)
@@ -291,7 +291,7 @@ WRAPPERS: tuple[tuple[Callable[[Ints], Mask], Callable[[ByteSlices], Link]], ...
     (lambda follows: np.isin(follows, VLANS), _fixed_header(4, 2)),
     (lambda follows: np.isin(follows, MPLS), _mpls_label),
     (lambda follows: follows == PPPOE, _constant_type(PPP, 6)),
-    (lambda follows: follows == PPP, _in_ppp),
+    (lambda follows: follows == PPP, _ppp_payload),
     (lambda follows: follows <= MAX_LENGTH, _llc),
 )
 """For each encapsulation, a test of the EtherType and the function that skips it."""

@@ -17,12 +17,12 @@ from p2pkit.core.libraries import load
 from p2pkit.observe.capture import headers as h
 from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.files import Ints, Mask, ints
-from p2pkit.observe.capture.headers import categories, host_of
+from p2pkit.observe.capture.headers import host_of, to_categorical
 from p2pkit.observe.capture.reading import PROTOCOLS, Datagrams, Reading, types_column
 from p2pkit.observe.capture.streams import Connection, StreamMessage, read_streams
 from p2pkit.observe.capture.wires import Types, wire_of
 from p2pkit.observe.capture.wires.wire import UNDECODED
-from p2pkit.observe.frames import Flight, decoded
+from p2pkit.observe.frames import MessageTransit, decoded
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -48,13 +48,13 @@ class Messages:
         self.reading = reading
         self.streams: list[Connection] = read_streams(reading)
         framed = [one for stream in self.streams for one in stream.messages]
-        plain, joined = map(self._recognized, reading.datagrams)
+        plain, joined = map(self._known_datagrams, reading.datagrams)
         self._payloads = [one.cut.data for one in framed]
         self._payloads += [joined.payload.piece(index) for index in range(len(joined))]
         parts = [
-            self._of_datagrams(plain),
-            _of_streams(framed),
-            self._of_datagrams(joined),
+            self._datagram_rows(plain),
+            _stream_rows(framed),
+            self._datagram_rows(joined),
         ]
         whole = np.concatenate(parts, axis=1)
         # Several messages may end in one packet: they stay in order.
@@ -83,11 +83,11 @@ class Messages:
         seconds = self.reading.at_s[self.packet]
         return seconds
 
-    def _recognized(self, some: Datagrams) -> Datagrams:
+    def _known_datagrams(self, some: Datagrams) -> Datagrams:
         protocols = self.reading.protocols
         return some[protocols.codes[some.packet] != protocols.code(PROTOCOLS[h.UDP])]
 
-    def _of_datagrams(self, some: Datagrams) -> Ints:
+    def _datagram_rows(self, some: Datagrams) -> Ints:
         ends, packet = self.reading.endpoints, some.packet
         sizes = self.reading.headers.payload_bytes[packet]
         sizes = np.where(some.is_truncated, sizes, some.payload.length)
@@ -107,7 +107,7 @@ class Messages:
         return found
 
 
-def _of_streams(framed: list[StreamMessage]) -> Ints:
+def _stream_rows(framed: list[StreamMessage]) -> Ints:
     rows = [
         (one.cut.packet, one.source, one.destination, len(one.cut.data),
          one.cut.framing_bytes)
@@ -142,8 +142,8 @@ def messages_table(messages: Messages) -> pd.DataFrame:
     answered = Types(np.where(of >= 0, kinds.codes[of], -1), kinds.names)
     frame: pd.DataFrame = pandas.DataFrame({
         "at_s": messages.at_s,
-        "source": categories(messages.source, reading.hosts),
-        "destination": categories(messages.destination, reading.hosts),
+        "source": to_categorical(messages.source, reading.hosts),
+        "destination": to_categorical(messages.destination, reading.hosts),
         "carrier": pandas.Categorical.from_codes(
             messages.is_stream.astype(np.int8), categories=[DATAGRAM, STREAM]
         ),
@@ -222,10 +222,10 @@ def streams_table(messages: Messages) -> pd.DataFrame:
 DEFAULT_LIMIT = 200
 """Default number of most recent packets shown in a conversation."""
 
-SHOWN_BYTES = 32
+PREVIEW_BYTES = 32
 """Number of bytes shown of a payload that is not a message."""
 
-FLAGS = ((h.SYN, "SYN"), (8, "PSH"), (h.ACK, "ACK"), (h.FIN, "FIN"), (h.RST, "RST"))
+TCP_FLAGS = ((h.SYN, "SYN"), (8, "PSH"), (h.ACK, "ACK"), (h.FIN, "FIN"), (h.RST, "RST"))
 NETWORKS = {False: "IPv4", True: "IPv6"}
 
 
@@ -345,7 +345,7 @@ class Conversation:
             return f": {source} > {to}"
         if columns.carried[number] != h.TCP:
             return ""
-        flags = [name for bit, name in FLAGS if columns.flags[number] & bit]
+        flags = [name for bit, name in TCP_FLAGS if columns.flags[number] & bit]
         return (
             f": {source} > {to}, {' '.join(flags)}, sequence "
             f"{columns.sequence[number]}, acknowledges {columns.acknowledged[number]}"
@@ -361,10 +361,10 @@ class Conversation:
             if messages.types.name(index) not in UNDECODED
         ]
         if codec is not None and readable:
-            return "\n".join(_decoded(data, codec) for data in readable)
+            return "\n".join(_decode_message(data, codec) for data in readable)
         data = self.reading.headers.payload.piece(number)
-        more = "..." if len(data) > SHOWN_BYTES else ""
-        return f"{data[:SHOWN_BYTES].hex(' ')}{more}"
+        more = "..." if len(data) > PREVIEW_BYTES else ""
+        return f"{data[:PREVIEW_BYTES].hex(' ')}{more}"
 
     def _codec(self, number: int) -> Codec | None:
         wire, protocol = self.reading.wire, self.reading.protocols.name(number)
@@ -373,5 +373,5 @@ class Conversation:
         return wire_of("kademlia").codec if protocol == "krpc" else None
 
 
-def _decoded(data: bytes, codec: Codec) -> str:
-    return decoded(Flight(None, 0.0, "", "", "", data), codec)
+def _decode_message(data: bytes, codec: Codec) -> str:
+    return decoded(MessageTransit(None, 0.0, "", "", "", data), codec)

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from p2pkit.observe.capture.ledger import Ledger
     from p2pkit.observe.capture.messages import Conversation, Messages
     from p2pkit.observe.capture.reading import Reading
-    from p2pkit.observe.frames import Film, Flight
+    from p2pkit.observe.frames import Film, MessageTransit
 
 
 RECENT_RINGS = 4
@@ -85,7 +85,7 @@ class Packets:
         CaptureError
             If there is none of that name; the message lists the samples.
         """
-        return cls.open(path_of(name))
+        return cls.open(sample_path(name))
 
     @property
     def source(self) -> str:
@@ -281,7 +281,7 @@ class Packets:
         return names[node]
 
     @property
-    def flights(self) -> list[Flight]:
+    def flights(self) -> list[MessageTransit]:
         """Every message as a flight, so that a space-time diagram can draw them."""
         from p2pkit.observe.capture.replay import flights
 
@@ -434,7 +434,7 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
     after: dict[str, Counters] = {}
 
 
-def path_of_note(path: Path) -> Path:
+def metadata_path(path: Path) -> Path:
     """Return the path of a capture's note."""
     return path.with_suffix(".json")
 
@@ -442,7 +442,7 @@ def path_of_note(path: Path) -> Path:
 def write(path: Path, note: Note) -> None:
     """Write a capture's note next to its file."""
     data = msgspec.json.format(msgspec.json.encode(note), indent=2)
-    path_of_note(path).write_bytes(data + b"\n")
+    metadata_path(path).write_bytes(data + b"\n")
 
 
 def read(path: Path) -> Note | None:
@@ -450,7 +450,7 @@ def read(path: Path) -> Note | None:
 
     Raises `CaptureError` if the file is not a valid note.
     """
-    beside = path_of_note(path)
+    beside = metadata_path(path)
     try:
         return msgspec.json.decode(beside.read_bytes(), type=Note)
     except FileNotFoundError:
@@ -480,7 +480,7 @@ def require_free_path(path: Path, *, overwrite: bool) -> None:
     That is the case if the capture file or its note exists and `overwrite` is false, or
     if the capture and its note would be the same file.
     """
-    note = path_of_note(path)
+    note = metadata_path(path)
     if path == note:
         reason = (
             f"{path} is where the capture's note would stand, over the packets: give "
@@ -534,7 +534,7 @@ def names() -> list[str]:
     return sorted(path.stem for path in SAMPLE_FOLDER.glob("*.pcapng"))
 
 
-def path_of(name: str) -> Path:
+def sample_path(name: str) -> Path:
     """Return the file of a sample.
 
     Raises `CaptureError` if there is none of that name.
@@ -556,7 +556,7 @@ WIRESHARK_PATHS = (
 RESOLVE_HOSTS = ("-N", "n")
 """Show hosts by the names that the file gives them."""
 
-_started: list[subprocess.Popen[bytes]] = []
+_viewer_processes: list[subprocess.Popen[bytes]] = []
 """Wireshark processes that may still be running; they outlive this process."""
 
 
@@ -574,7 +574,7 @@ def open_in_wireshark(path: Path) -> str:
         return (
             f"There is no screen here for Wireshark: copy {path} to where you have one"
         )
-    _started[:] = [one for one in _started if one.poll() is None]
+    _viewer_processes[:] = [one for one in _viewer_processes if one.poll() is None]
     one = subprocess.Popen(
         [program, *RESOLVE_HOSTS, "-r", str(path)],
         stdin=subprocess.DEVNULL,
@@ -582,7 +582,7 @@ def open_in_wireshark(path: Path) -> str:
         stderr=subprocess.DEVNULL,
         start_new_session=True,
     )
-    _started.append(one)
+    _viewer_processes.append(one)
     return f"Wireshark opens {path}"
 
 

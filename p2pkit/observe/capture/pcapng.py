@@ -15,9 +15,9 @@ from importlib import metadata
 from typing import NamedTuple
 
 SECTION, INTERFACE, NAMES, STATISTICS, PACKET = 0x0A0D0D0A, 1, 4, 5, 6
-LOCAL = 0x8000_0000
+LOCAL_USE_BIT = 0x8000_0000
 """Block types from here up are for local use; other programs skip them."""
-RING_BLOCK, GAP = LOCAL | 0x7032_7001, LOCAL | 0x7032_7002
+RING_BLOCK, GAP_BLOCK = LOCAL_USE_BIT | 0x7032_7001, LOCAL_USE_BIT | 0x7032_7002
 """Local block types: a raw block of a packet ring, and unused filler bytes."""
 
 ETHERNET, RAW_IP = 1, 101
@@ -41,7 +41,7 @@ def block(kind: int, body: bytes) -> bytes:
 def section() -> bytes:
     """Return the Section Header Block that starts a file."""
     body = struct.pack("<IHHq", 0x1A2B3C4D, 1, 0, -1)
-    return block(SECTION, body + options([(4, _application().encode())]))
+    return block(SECTION, body + options([(4, _app_name().encode())]))
 
 
 def interface(name: str, link: int = ETHERNET, taken: str = "") -> bytes:
@@ -125,7 +125,7 @@ def packet_at(data: bytes | memoryview, start: int) -> tuple[int, int, bytes]:
     return high << 32 | low, wire, bytes(data[start + 28 : start + 28 + kept])
 
 
-def _application() -> str:
+def _app_name() -> str:
     try:
         return f"p2pkit {metadata.version('p2pkit')}"
     except metadata.PackageNotFoundError:

@@ -21,9 +21,9 @@ from p2pkit.observe.capture.files import Ints, Mask, Records, chunks, ints, read
 from p2pkit.observe.capture.headers import (
     Endpoints,
     Headers,
-    categories,
     read_endpoints,
     read_headers,
+    to_categorical,
 )
 from p2pkit.observe.capture.links import NOT_IP, UNKNOWN_LINK
 from p2pkit.observe.capture.wires import Types, Wire, guess, krpc, wire_of
@@ -134,22 +134,22 @@ class Reading:
         )
 
     @cached_property
-    def _typed(self) -> tuple[Types, Types, Ints]:
+    def _message_types(self) -> tuple[Types, Types, Ints]:
         return self._classify()
 
     @property
     def protocols(self) -> Types:
-        return self._typed[0]
+        return self._message_types[0]
 
     @property
     def types(self) -> Types:
         """Each packet's type: its message class, or its kind of TCP segment."""
-        return self._typed[1]
+        return self._message_types[1]
 
     @property
     def answers(self) -> Ints:
         """For each packet, the index of the request it answers; -1 if unknown."""
-        return self._typed[2]
+        return self._message_types[2]
 
     def _classify(self) -> tuple[Types, Types, Ints]:
         protocols, kinds = Types.unknown(len(self)), Types.unknown(len(self))
@@ -174,7 +174,7 @@ class Reading:
                     protocols.codes[matched.packet[unknown]] = protocols.code("unknown")
                 if wire.name == "krpc":
                     dht.append(matched)
-        return protocols, kinds, self._answers(dht, kinds)
+        return protocols, kinds, self._match_responses(dht, kinds)
 
     def _group_by_wire(self, some: Datagrams) -> list[tuple[Wire, Datagrams]]:
         if self.wire is None:
@@ -218,11 +218,11 @@ class Reading:
             sought = np.flatnonzero(
                 may_be & ~(is_known | some.is_truncated | is_service)
             )
-            is_node = _nodes(some.payload, wire, sought, (source, to), len(known))
+            is_node = _node_mask(some.payload, wire, sought, (source, to), len(known))
         speaks = is_node[source] | is_node[to] | (some.is_truncated & ~is_service)
         return np.asarray(is_known | (speaks & may_be))
 
-    def _answers(self, dht: list[Datagrams], kinds: Types) -> Ints:
+    def _match_responses(self, dht: list[Datagrams], kinds: Types) -> Ints:
         """Match KRPC responses, which do not name their method, to their queries."""
         answers = np.full(len(self), -1, np.int64)
         if not dht:
@@ -253,7 +253,7 @@ def _matches(payload: ByteSlices, predicate: Callable[[ByteSlices], Mask]) -> Ma
     return np.concatenate(parts)
 
 
-def _nodes(
+def _node_mask(
     payload: ByteSlices, wire: Wire, sought: Ints, ends: tuple[Ints, Ints], count: int
 ) -> Mask:
     """Return which of `count` endpoints sent or received a decodable message."""
@@ -364,8 +364,8 @@ def table(reading: Reading) -> pd.DataFrame:
     headers, ends, records = reading.headers, reading.endpoints, reading.records
     columns: dict[str, Any] = {"at_s": reading.at_s}
     for name, texts in (("", reading.hosts), ("_address", ends.texts)):
-        columns[f"source{name}"] = categories(ends.source, texts)
-        columns[f"destination{name}"] = categories(ends.destination, texts)
+        columns[f"source{name}"] = to_categorical(ends.source, texts)
+        columns[f"destination{name}"] = to_categorical(ends.destination, texts)
     columns["protocol"] = types_column(reading.protocols)
     columns["type"] = types_column(reading.types)
     columns["answers"] = answers_column(reading)

@@ -30,7 +30,7 @@ import msgspec
 from p2pkit.core import Address, CaptureError, format_address, parse_address
 from p2pkit.core.driver import command
 from p2pkit.observe.capture import pcapng, ring
-from p2pkit.observe.capture.census import Census, Flows, Names
+from p2pkit.observe.capture.census import FlowTable, Names, PacketCounts
 
 START_TIMEOUT_S = 30.0
 """Timeout for the recorder to start; it usually takes a quarter of a second."""
@@ -222,7 +222,7 @@ class Report(msgspec.Struct, frozen=True):
     unsaved: int  # packets captured but not saved
     # Why packets were not saved or the recording ended early; empty on success
     trouble: str
-    census: Census  # counts of the packets in the file
+    census: PacketCounts  # counts of the packets in the file
 
 
 class Recorder:
@@ -281,7 +281,7 @@ class Recorder:
                 missing = seen.packets - seen.dropped - self._drained
                 self._error = f"{missing} packets did not come out of the ring"
                 return
-            self._ring.wait(ring.RETIRE_MS / 1000)
+            self._ring.wait(ring.BLOCK_TIMEOUT_MS / 1000)
             self._drain()
 
     def _drain(self) -> None:
@@ -363,7 +363,7 @@ class Spool:
         """Write a block; after a failure, only count the discarded packets."""
         if not (self.error or self._try_write(block)):
             return
-        self.unsaved += ring.count_of(block)
+        self.unsaved += ring.packet_count(block)
 
     def _try_write(self, block: memoryview) -> str:
         """Write a block; store and return the error message, empty on success."""
@@ -393,22 +393,22 @@ class Spool:
                 rest = rest[os.write(self._file, rest) :]
 
 
-def finish(path: Path, names: Names) -> Census:
+def finish(path: Path, names: Names) -> PacketCounts:
     """Convert spooled blocks to labeled packets in place, and count all packets.
 
     `path`: a file that a `Spool` wrote; it may be truncated or already finished. Raises
     `OSError` if the file cannot be read or written.
     """
     with path.open("r+b", buffering=0) as file:
-        return _SpoolConverter(file.fileno(), Flows(names)).run()
+        return _SpoolConverter(file.fileno(), FlowTable(names)).run()
 
 
 class _SpoolConverter:
-    def __init__(self, file: int, flows: Flows) -> None:
+    def __init__(self, file: int, flows: FlowTable) -> None:
         self._file, self._flows = file, flows
         self._read_to = self._written_to = 0
 
-    def run(self) -> Census:
+    def run(self) -> PacketCounts:
         size = os.fstat(self._file).st_size
         while self._read_to + 12 <= size:
             kind, length = struct.unpack("<II", os.pread(self._file, 8, self._read_to))
@@ -423,13 +423,13 @@ class _SpoolConverter:
     def _convert_block(self, kind: int, data: bytes) -> None:
         if kind == pcapng.RING_BLOCK:
             (ring_bytes,) = struct.unpack_from("<I", data, 8)
-            self._put(self._packets(data[12 : 12 + ring_bytes]))
+            self._append_output(self._packets(data[12 : 12 + ring_bytes]))
         elif kind == pcapng.PACKET:
             at_ns, _, packet = pcapng.packet_at(data, 0)
             self._flows.label_packet(at_ns, packet)
-            self._put(data)
-        elif kind != pcapng.GAP:
-            self._put(data)
+            self._append_output(data)
+        elif kind != pcapng.GAP_BLOCK:
+            self._append_output(data)
 
     def _packets(self, block: bytes) -> bytes:
         ending, packet = self._flows.label_packet, pcapng.packet
@@ -440,7 +440,7 @@ class _SpoolConverter:
             ]
         )
 
-    def _put(self, data: bytes) -> None:
+    def _append_output(self, data: bytes) -> None:
         """Append to the converted part, and mark the gap after it as a filler block."""
         start = self._written_to
         self._written_to += len(data)
@@ -448,6 +448,6 @@ class _SpoolConverter:
         if not gap_bytes:
             return  # nothing converted yet, so the block is already in place
         assert gap_bytes >= 12, "packets take less room in pcapng than in the ring"
-        head = struct.pack("<II", pcapng.GAP, gap_bytes)
+        head = struct.pack("<II", pcapng.GAP_BLOCK, gap_bytes)
         os.pwrite(self._file, data + head, start)
         os.pwrite(self._file, _TAIL.pack(gap_bytes), self._read_to - 4)

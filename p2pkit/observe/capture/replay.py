@@ -15,15 +15,15 @@ import numpy as np
 from p2pkit.core import Address
 from p2pkit.observe.capture.messages import Messages
 from p2pkit.observe.capture.wires.wire import UNDECODED
-from p2pkit.observe.frames import Film, Flight, Frame, Link, Mark, NodeFrame
+from p2pkit.observe.frames import Film, Frame, Link, Mark, MessageTransit, NodeFrame
 
-FRAMES = 400
+FRAME_COUNT = 400
 """Number of frames in a film when no frame duration is given."""
 
 MIN_STEP_S = 0.001
 
 
-def flights(messages: Messages) -> list[Flight]:
+def flights(messages: Messages) -> list[MessageTransit]:
     """Return every message as a flight, in order of time."""
     reading = messages.reading
     found = []
@@ -31,7 +31,7 @@ def flights(messages: Messages) -> list[Flight]:
         kind = messages.types.name(index)
         is_read = kind not in UNDECODED
         found.append(
-            Flight(
+            MessageTransit(
                 at_s,
                 at_s,
                 reading.hosts[messages.source[index]],
@@ -59,7 +59,7 @@ def frames(messages: Messages, step_s: float | None = None) -> Iterator[Frame]:
     at_s = messages.at_s
     first_s = float(at_s.min(initial=np.inf)) if len(at_s) else 0.0
     duration_s = float(at_s.max() - first_s) if len(at_s) else 0.0
-    step_s = step_s or max(duration_s / FRAMES, MIN_STEP_S)
+    step_s = step_s or max(duration_s / FRAME_COUNT, MIN_STEP_S)
     state = _ReplayState(messages)
     yield Frame(number=1, at_s=first_s, nodes=state.all_nodes())
     order = np.argsort(at_s, kind="stable")

@@ -1,7 +1,8 @@
 """A memory-mapped packet ring that the kernel fills: Linux's TPACKET_V3.
 
 The kernel writes packets into blocks of shared memory, and hands a block over when it
-is full or `RETIRE_MS` old. So a packet needs no system call or extra copy, and none is
+is full or `BLOCK_TIMEOUT_MS` old. So a packet needs no system call or extra copy,
+and none is
 lost at rates where a plain packet socket loses most.
 
 Source: the kernel's ``Documentation/networking/packet_mmap.rst`` and
@@ -95,7 +96,7 @@ def port_filter(ports: Iterable[int]) -> Program:
     ranges the closest are merged, which also admits the ports between them.
     """
     tests = []
-    for low, high in ranges_of(ports):
+    for low, high in port_ranges(ports):
         tests += [(_IS_AT_LEAST, 0, 2, low), (_IS_GREATER, 1, 0, high), _ACCEPT]
     head: Program = (
         (_LOAD_HALF, 0, 0, _TYPE_AT),
@@ -115,12 +116,12 @@ def port_filter(ports: Iterable[int]) -> Program:
     return (*head, *source, *target, _REJECT)
 
 
-def ranges_of(ports: Iterable[int]) -> list[tuple[int, int]]:
+def port_ranges(ports: Iterable[int]) -> list[tuple[int, int]]:
     """Return ports as at most `MAX_RANGES` ranges, in order, both ends included.
 
     Examples
     --------
-    >>> ranges_of([7, 5, 6, 9])
+    >>> port_ranges([7, 5, 6, 9])
     [(5, 7), (9, 9)]
     """
     found: list[tuple[int, int]] = []
@@ -152,7 +153,7 @@ TPACKET_V3 = 2
 
 ETH_P_ALL = 3
 
-RETIRE_MS = 50
+BLOCK_TIMEOUT_MS = 50
 """Age at which the kernel hands over a block that is not full."""
 
 FRAME_BYTES = 2048
@@ -197,7 +198,15 @@ class Ring:
     ) -> None:
         self._sock, self._blocks, self._block_bytes = sock, blocks, block_bytes
         size = blocks * block_bytes
-        shape = (block_bytes, blocks, FRAME_BYTES, size // FRAME_BYTES, RETIRE_MS, 0, 0)
+        shape = (
+            block_bytes,
+            blocks,
+            FRAME_BYTES,
+            size // FRAME_BYTES,
+            BLOCK_TIMEOUT_MS,
+            0,
+            0,
+        )
         sock.setsockopt(SOL_PACKET, PACKET_VERSION, TPACKET_V3)
         # Loopback shows each packet twice, outgoing and incoming: keep one.
         sock.setsockopt(SOL_PACKET, PACKET_IGNORE_OUTGOING, 1)
@@ -255,7 +264,7 @@ class RingPacket(NamedTuple):
     data: bytes
 
 
-def count_of(block: bytes | memoryview) -> int:
+def packet_count(block: bytes | memoryview) -> int:
     """Return how many packets a block holds."""
     count: int = BLOCK_HEAD.unpack_from(block, BLOCK_HEAD_AT)[0]
     return count
@@ -352,7 +361,7 @@ def validate_crafted(
     `ForbiddenPacket` if it is anything but one plain packet. Raises `ForbiddenTarget`
     if its destination is not a node, or its source is neither a node nor in `own`.
     """
-    why = _why_not_plain(data)
+    why = _rejection_reason(data)
     if why:
         raise ForbiddenPacket(why)
     *_, source, target = HEADER.unpack_from(data)
@@ -364,7 +373,7 @@ def validate_crafted(
     return here, targets.require(there)
 
 
-def _why_not_plain(data: bytes) -> str:
+def _rejection_reason(data: bytes) -> str:
     """Return why a packet is not a plain one; empty if it is."""
     if len(data) < HEADER.size + PORTS.size:
         return f"{len(data)} bytes are no packet"

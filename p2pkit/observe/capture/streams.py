@@ -56,7 +56,7 @@ class HalfStream:
         """Bytes that were skipped or belong to an incomplete message."""
         if self.splitter is None:
             return self.direction.stream_bytes
-        return self.splitter.unread_bytes + self.splitter.waiting_bytes
+        return self.splitter.unread_bytes + self.splitter.buffered_bytes
 
 
 class Connection:
@@ -110,14 +110,14 @@ class Connection:
         for end, way in self.halves.items():
             self._deliver(end, way.direction.end())
 
-    def _deliver(self, source: int, pieces: Iterable[Delivery]) -> None:
+    def _deliver(self, source: int, pieces: Iterable[OrderedChunk]) -> None:
         for piece in pieces:
             if self._wire is None:
                 continue
             for cut in self._splitter(source).feed(piece):
                 other = self.ends[source == self.ends[0]]
                 self.messages.append(StreamMessage(source, other, cut))
-                self._splitter(other).on_reverse(cut.data)
+                self._splitter(other).on_peer_message(cut.data)
 
     def _splitter(self, source: int) -> MessageSplitter:
         way = self.halves[source]
@@ -131,7 +131,9 @@ def read_streams(reading: Reading) -> list[Connection]:
     """Return the connections of a capture, in the order in which they begin."""
     found: list[Connection] = []
     open_ones: dict[tuple[int, int], Connection] = {}
-    for packet, data in heapq.merge(_unfragmented(reading), _reassembled(reading)):
+    for packet, data in heapq.merge(
+        _whole_segments(reading), _defrag_segments(reading)
+    ):
         ends = packet.source, packet.destination
         key = ends if ends[0] < ends[1] else ends[::-1]
         connection = open_ones.get(key)
@@ -144,7 +146,7 @@ def read_streams(reading: Reading) -> list[Connection]:
     return found
 
 
-def _unfragmented(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
+def _whole_segments(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
     """Yield the unfragmented segments, each with its captured payload."""
     headers, ends = reading.headers, reading.endpoints
     some = np.flatnonzero(headers.carried == TCP)
@@ -156,7 +158,7 @@ def _unfragmented(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
         yield packet, headers.payload.piece(packet.packet) if packet.length else b""
 
 
-def _reassembled(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
+def _defrag_segments(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
     """Yield the segments reassembled from IP fragments."""
     ends = reading.endpoints
     for one in sorted(reading.headers.wholes, key=lambda one: one.last):
@@ -178,7 +180,7 @@ SEQ_MODULUS = 1 << 32
 """The modulus at which sequence numbers wrap around."""
 
 
-class Delivery(NamedTuple):
+class OrderedChunk(NamedTuple):
     """Bytes of a stream that are new and in order."""
 
     # The index of the packet that completed the stream up to these bytes
@@ -217,7 +219,7 @@ class Reassembler:
 
     def add_segment(
         self, packet: int, sequence: int, data: bytes, length: int
-    ) -> Iterator[Delivery]:
+    ) -> Iterator[OrderedChunk]:
         """Process a segment, and yield the bytes that are now in order.
 
         `length` is its payload length on the wire; `data` may be truncated.
@@ -234,7 +236,7 @@ class Reassembler:
         yield from self._deliver(start, packet, data, length)
         yield from self._release()
 
-    def on_ack(self, number: int) -> Iterator[Delivery]:
+    def on_ack(self, number: int) -> Iterator[OrderedChunk]:
         """Process an ACK: skip any gaps below `number`, and yield the freed bytes."""
         if self._next is None:
             return
@@ -242,7 +244,7 @@ class Reassembler:
         while self._starts and self._starts[0] < reached:
             yield from self._skip_gap()
 
-    def end(self) -> Iterator[Delivery]:
+    def end(self) -> Iterator[OrderedChunk]:
         """Flush the buffered segments at the end of the stream."""
         while self._waiting:
             yield from self._skip_gap()
@@ -266,7 +268,7 @@ class Reassembler:
 
     def _deliver(
         self, start: int, packet: int, data: bytes, length: int, gap: int = 0
-    ) -> Iterator[Delivery]:
+    ) -> Iterator[OrderedChunk]:
         assert self._next is not None
         old = min(max(self._next - start, 0), length)
         self.resent_bytes += old
@@ -276,13 +278,13 @@ class Reassembler:
         self._next = start + length
         self.stream_bytes += len(new)
         self._last_packet = max(self._last_packet, packet)
-        yield Delivery(self._last_packet, new, gap)
+        yield OrderedChunk(self._last_packet, new, gap)
         cut = length - max(old, len(data))
         if cut > 0:  # truncated by the capture
             self.truncated_bytes += cut
-            yield Delivery(self._last_packet, b"", cut)
+            yield OrderedChunk(self._last_packet, b"", cut)
 
-    def _release(self) -> Iterator[Delivery]:
+    def _release(self) -> Iterator[OrderedChunk]:
         """Yield the buffered segments that are now in order."""
         while self._waiting:
             start = self._starts[0]
@@ -293,7 +295,7 @@ class Reassembler:
             packet, data, length = self._waiting.pop(start)
             yield from self._deliver(start, packet, data, length)
 
-    def _skip_gap(self) -> Iterator[Delivery]:
+    def _skip_gap(self) -> Iterator[OrderedChunk]:
         """Count the next gap as missing, and resume at the first buffered segment."""
         assert self._next is not None
         start = heapq.heappop(self._starts)
@@ -342,15 +344,15 @@ class MessageSplitter:
         self._sizes: list[int] = []  # of the segments in `_buffer`, while seeking
 
     @property
-    def waiting_bytes(self) -> int:
+    def buffered_bytes(self) -> int:
         """The buffered bytes of an incomplete message."""
         return len(self._buffer)
 
-    def on_reverse(self, data: bytes) -> None:
+    def on_peer_message(self, data: bytes) -> None:
         """Observe a message in the other direction; it may change this framing."""
         self._framing.wrap(data)
 
-    def feed(self, piece: Delivery) -> list[FramedMessage]:
+    def feed(self, piece: OrderedChunk) -> list[FramedMessage]:
         """Add the next bytes; return the messages that they complete."""
         if piece.missing_bytes:
             self._lose_sync()

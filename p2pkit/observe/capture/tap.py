@@ -23,12 +23,12 @@ FLOW, SENT, RECEIVED, OPENED, ACCEPTED, WROTE, READ, ENDED, BROKEN = range(9)
 """Kinds of notes: a flow's endpoints; a datagram sent or received; a stream opened,
 accepted, written, read, closed or aborted."""
 
-ENDS = struct.Struct("<4sH4sH")
+ENDPOINTS = struct.Struct("<4sH4sH")
 
 HEAD = struct.Struct("<I")
 """The length prefix of a batch of notes, which is one msgpack list."""
 
-FLUSH_NOTES = 64
+FLUSH_RECORDS = 64
 """Notes per write: few enough to stay in the CPU's L1 cache, and enough to amortize the
 system call."""
 
@@ -86,7 +86,7 @@ class HostTap:
             if number is None:
                 number = flows[to] = flow(source, to)
             notes.append((at_ns, number, SENT, data))
-            if len(notes) >= FLUSH_NOTES:
+            if len(notes) >= FLUSH_RECORDS:
                 flush()
             return count
 
@@ -165,7 +165,7 @@ class HostTap:
     ) -> None:
         number = self._flow(source, target)
         self._notes.append((at_ns or time.time_ns(), number, kind, data))
-        if len(self._notes) >= FLUSH_NOTES or len(data) >= FLUSH_BYTES:
+        if len(self._notes) >= FLUSH_RECORDS or len(data) >= FLUSH_BYTES:
             self.flush()
 
     def _flow(self, source: Address, target: Address) -> int:
@@ -173,7 +173,7 @@ class HostTap:
         ends = source, target
         if ends not in self._flows:
             self._flows[ends] = len(self._flows)
-            body = ENDS.pack(
+            body = ENDPOINTS.pack(
                 socket.inet_aton(source[0]), source[1],
                 socket.inet_aton(target[0]), target[1],
             )  # fmt: skip

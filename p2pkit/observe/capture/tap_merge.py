@@ -19,11 +19,11 @@ import numpy as np
 
 from p2pkit.core import Address
 from p2pkit.observe.capture import pcapng, tap
-from p2pkit.observe.capture.census import Census, Flows, Names, StreamNames
+from p2pkit.observe.capture.census import FlowTable, Names, PacketCounts, StreamNames
 from p2pkit.observe.capture.recording import finish
 
 
-def merge(files: Iterable[Path], path: Path, names: Names) -> tuple[Census, str]:
+def merge(files: Iterable[Path], path: Path, names: Names) -> tuple[PacketCounts, str]:
     """Append the packets that the hosts' taps logged to a capture.
 
     `files`: the output of the `TapFile`s. `path`: a file that already has its section
@@ -36,10 +36,10 @@ def merge(files: Iterable[Path], path: Path, names: Names) -> tuple[Census, str]
     trouble : str
         The error message if not all packets could be written; otherwise empty.
     """
-    flows = Flows(names)
+    flows = FlowTable(names)
     try:
         with path.open("ab") as file:
-            for at_ns, frame in _FrameSynthesizer(names).frames(in_order(files)):
+            for at_ns, frame in _FrameSynthesizer(names).frames(merge_by_time(files)):
                 ending = flows.label_packet(at_ns, frame)
                 file.write(pcapng.packet(at_ns, len(frame), frame, ending))
     except OSError as error:
@@ -48,7 +48,7 @@ def merge(files: Iterable[Path], path: Path, names: Names) -> tuple[Census, str]
     return flows.census(), ""
 
 
-def in_order(files: Iterable[Path]) -> Iterator[TapEntry]:
+def merge_by_time(files: Iterable[Path]) -> Iterator[TapEntry]:
     """Yield the notes of several hosts in order of time."""
     hosts = [TapLog(path.read_bytes()) for path in files]
     if not hosts:
@@ -159,7 +159,7 @@ def _batches(data: bytes) -> Iterator[list[tap.Note]]:
 
 
 def _endpoints(body: bytes) -> tuple[Address, Address]:
-    host, port, other_host, other_port = tap.ENDS.unpack(body)
+    host, port, other_host, other_port = tap.ENDPOINTS.unpack(body)
     source = socket.inet_ntoa(host), port
     return source, (socket.inet_ntoa(other_host), other_port)
 

@@ -30,11 +30,11 @@ def _words(text: str) -> frozenset[str]:
     return frozenset(text.split())
 
 
-LEAVES = _words(
+LEAVE_WORDS = _words(
     "leave leaves left down kill killed crash crashed fail failed depart departure "
     "disconnect disconnected offline off stop stopped end exit quit logout dead d"
 )
-JOINS = _words(
+JOIN_WORDS = _words(
     "join joins joined up restart restarted recover recovered arrive arrival connect "
     "connected online on start started begin enter login alive u"
 )
@@ -49,7 +49,7 @@ BOOLEANS = {
 ONLINE = _words("online up alive available active connected present status state")
 OFFLINE = _words("offline down dead failed unavailable")
 
-TITLES = {
+COLUMN_TITLES = {
     "duration": _words("duration length uptime lifetime dur"),
     "start": _words("start started begin began join joined arrival from first login"),
     "end": _words("end ended stop stopped leave left departure until to last logout"),
@@ -58,13 +58,13 @@ TITLES = {
 }
 """The words that give a column each role. A title has the first role that fits."""
 
-ROLES = (*TITLES, "event")
+ROLES = (*COLUMN_TITLES, "event")
 LAYOUTS = (
     {"node", "time", "event"},
     {"node", "start", "end"},
     {"node", "start", "duration"},
 )
-OUTAGE = _words("down downtime outage offline failure fail unavailable")
+OUTAGE_WORDS = _words("down downtime outage offline failure fail unavailable")
 
 UNITS_S = {
     word: seconds
@@ -83,13 +83,13 @@ UNITS_S = {
     for word in words.split()
 }
 
-UNIX_S = (6e8, 4.2e9)
+UNIX_RANGE_S = (6e8, 4.2e9)
 """The years 1989 to 2103. Such numbers, or 1000**n times them, are Unix times."""
 
 MAX_TITLE_ROWS = 20
 TIME_OF_DAY = re.compile(r"\d\d?:\d\d(:\d\d([.,]\d+)?)?(Z|[-+]\d\d:?\d\d)?")
 DATE = re.compile(r"\d{4}[-/]\d\d[-/]\d\d")
-ADVICE = (
+COLUMNS_HINT = (
     "pass columns= to read_churn, with node and either time and event, start and end, "
     'or start and duration, as in columns={"node": 0, "start": 1, "duration": 2}'
 )
@@ -97,7 +97,7 @@ ADVICE = (
 Roles = dict[str, int]
 
 
-def sessions_in(
+def read_sessions(
     table: TextTable,
     columns: Mapping[str, str | int] | None = None,
     unit: str | None = None,
@@ -125,7 +125,9 @@ def sessions_in(
         width = max(len(titles), *(len(row.cells) for row in rows))
         roles = {role: column_of(one, titles, width) for role, one in columns.items()}
     if not any(roles.keys() - {"event"} <= one <= roles.keys() for one in LAYOUTS):
-        raise FormatError(f"cannot tell what the columns {list(titles)} hold; {ADVICE}")
+        raise FormatError(
+            f"cannot tell what the columns {list(titles)} hold; {COLUMNS_HINT}"
+        )
     if not titles and columns is None and "start" in roles:
         rows = [one for row in rows for one in _intervals(row)]
     for row in rows:
@@ -146,7 +148,11 @@ def sessions_in(
                 raise FormatError(
                     f"a line above the data mentions {word!r}: pass unit= to read_churn"
                 )
-    is_up = _states(titles, rows, roles["event"], online) if "event" in roles else None
+    is_up = (
+        _online_flags(titles, rows, roles["event"], online)
+        if "event" in roles
+        else None
+    )
     if is_up is not None and "time" in roles:
         found = _pair_events(rows, roles["node"], clock.times_s["time"], is_up)
     else:
@@ -170,7 +176,7 @@ def _header(
     rows = table.rows
     for at, row in enumerate(rows[:MAX_TITLE_ROWS]):
         has_time = any(re.match(r"[-+.]?\d", cell) for cell in row.cells)
-        roles = set(map(_role, row.cells)) - {None}
+        roles = set(map(_column_role, row.cells)) - {None}
         wanted = {one for one in (columns or {}).values() if isinstance(one, str)}
         is_last = any(
             re.match(r"\d", x) for one in rows[at + 1 : at + 2] for x in one.cells
@@ -180,7 +186,7 @@ def _header(
             if any(_is_data(one) for one in rows[:at]):
                 break
             return row.cells, [one for one in rows[at + 1 :] if one.cells != row.cells]
-    is_title = sum(_role(title) is not None for title in table.comment) > 1
+    is_title = sum(_column_role(title) is not None for title in table.comment) > 1
     if is_title and rows and 0 <= len(rows[0].cells) - len(table.comment) <= 1:
         return table.comment, rows
     return (), rows
@@ -190,9 +196,9 @@ def _is_data(row: Row) -> bool:
     return len(row.cells) > 2 and any(re.match(r"\d", cell) for cell in row.cells)
 
 
-def _role(title: str) -> str | None:
+def _column_role(title: str) -> str | None:
     words = set(words_of(title))
-    role = next((role for role, known in TITLES.items() if words & known), None)
+    role = next((role for role, known in COLUMN_TITLES.items() if words & known), None)
     if role is None and words and words <= UNITS_S.keys():
         return "time"
     is_counter = role == "node" and words & {"event", "session", "row", "run", "type"}
@@ -240,13 +246,13 @@ def _title_roles(titles: Sequence[str], rows: Sequence[Row], online: object) -> 
             if online is not None or rows[0].cell(column).lower() in BOOLEANS:
                 event = column
             elif parse_number(rows[0].cell(column)) is None:
-                event = column  # `_states` will report the unknown word
+                event = column  # `_online_flags` will report the unknown word
     fitting: dict[str, list[int]] = {}
     for column, title in enumerate(titles):
-        role = _role(title)
+        role = _column_role(title)
         is_filled = role == "end" or any(row.cell(column) for row in rows)
         if role and column != event and is_filled:
-            if role != "node" and OUTAGE.intersection(words_of(title)):
+            if role != "node" and OUTAGE_WORDS.intersection(words_of(title)):
                 raise FormatError(
                     f"the column {title!r} describes outages: give the times at which "
                     "nodes were online, or leave and join events"
@@ -270,7 +276,7 @@ def _title_roles(titles: Sequence[str], rows: Sequence[Row], online: object) -> 
     for role, found in fitting.items():
         if len(found) > 1:
             choices = " or ".join(repr(titles[column]) for column in found)
-            raise FormatError(f"the {role} may be in {choices}; {ADVICE}")
+            raise FormatError(f"the {role} may be in {choices}; {COLUMNS_HINT}")
     roles = {role: found[0] for role, found in fitting.items()}
     if event is not None:
         roles["event"] = event
@@ -282,8 +288,8 @@ def _title_roles(titles: Sequence[str], rows: Sequence[Row], online: object) -> 
 
 def _cell_roles(rows: Sequence[Row]) -> Roles:
     event = _event_column(rows)
-    if event is None and rows[0].cells[0].lower() in TITLES["node"]:
-        raise FormatError(f"{rows[0]} is a header that names no times; {ADVICE}")
+    if event is None and rows[0].cells[0].lower() in COLUMN_TITLES["node"]:
+        raise FormatError(f"{rows[0]} is a header that names no times; {COLUMNS_HINT}")
     if event is None:
         return {"node": 0, "start": 1, "end": 2}
     others = [c for c in range(len(rows[0].cells)) if c != event]
@@ -297,7 +303,9 @@ def _cell_roles(rows: Sequence[Row]) -> Roles:
     if len(readings) > 1 and len(others) == 2:  # both are integers
         readings = [one for one in readings if _is_plausible(rows, one)]
     if len(readings) != 1:
-        raise FormatError(f"cannot tell the time from the node in {rows[0]}; {ADVICE}")
+        raise FormatError(
+            f"cannot tell the time from the node in {rows[0]}; {COLUMNS_HINT}"
+        )
     return readings[0]
 
 
@@ -319,7 +327,9 @@ def _intervals(row: Row) -> Iterator[Row]:
     elif times == ["0"]:
         return
     if not times or len(times) % 2:
-        raise FormatError(f"{row} is not a node with a start and an end; {ADVICE}")
+        raise FormatError(
+            f"{row} is not a node with a start and an end; {COLUMNS_HINT}"
+        )
     for start, end in zip(times[::2], times[1::2], strict=True):
         yield Row(row.line, (node, start, end))
 
@@ -333,14 +343,14 @@ def _is_join(cell: str) -> bool | None:
         None
         if not words
         else True
-        if words <= JOINS
+        if words <= JOIN_WORDS
         else False
-        if words <= LEAVES
+        if words <= LEAVE_WORDS
         else None
     )
 
 
-def _states(
+def _online_flags(
     titles: Sequence[str], rows: Sequence[Row], column: int, online: object
 ) -> list[bool]:
     """Return for each row whether its node is online from then on."""
@@ -389,7 +399,7 @@ class _TimeColumns:
                 (x for x in reversed(words) if x in UNITS_S), None
             )
             first = parse_number(rows[0].cell(column)) or 0
-            if "date" in words and not units[role] and 1e4 < first < UNIX_S[0]:
+            if "date" in words and not units[role] and 1e4 < first < UNIX_RANGE_S[0]:
                 raise FormatError(f"{rows[0]} has a date as a number: use ISO 8601")
             self.times_s[role] = [
                 self._read(x, column, role, units[role]) for x in rows
@@ -465,7 +475,7 @@ class _TimeColumns:
             if unit
             else ["seconds", "milliseconds", "microseconds", "nanoseconds"]
         ):
-            if UNIX_S[0] < number * UNITS_S[name] < UNIX_S[1]:
+            if UNIX_RANGE_S[0] < number * UNITS_S[name] < UNIX_RANGE_S[1]:
                 self._kinds.setdefault(f"Unix {name}", row)
                 return number * UNITS_S[name]
         if not unit and (
@@ -526,7 +536,9 @@ def _parse_sessions(
             else began_s + times_s["duration"][at]
         )
         if ended_s < began_s:
-            raise FormatError(f"the session in {row} ends before it starts; {ADVICE}")
+            raise FormatError(
+                f"the session in {row} ends before it starts; {COLUMNS_HINT}"
+            )
         if row.cells[node].lower() in ("total", "sum", "mean", "average"):
             raise FormatError(f"{row} looks like a summary row: delete it")
         if is_up is None or is_up[at]:
@@ -538,4 +550,6 @@ def _parse_sessions(
 def _require_no_overlap(sessions: Sequence[Session]) -> None:
     for one, later in pairwise(sorted(sessions)):
         if one.node == later.node and later.began_s < one.ended_s:
-            raise FormatError(f"sessions of {one.node!r} overlap if read so; {ADVICE}")
+            raise FormatError(
+                f"sessions of {one.node!r} overlap if read so; {COLUMNS_HINT}"
+            )

@@ -10,17 +10,17 @@ from typing import Any
 from p2pkit.core.errors import brief
 from p2pkit.observe.inputs.edge_tables import (
     FORMAT_HINT,
-    NEIGHBORS,
+    NEIGHBOR_WORDS,
     Columns,
     Edges,
     edges_in_records,
     edges_in_table,
     edges_of,
-    find_ends,
+    endpoint_columns,
 )
 from p2pkit.observe.inputs.tables import FormatError, require_size, table_from
 
-WRAPPERS = ("topology", "body", "graph", "elements", "network")
+WRAPPER_KEYS = ("topology", "body", "graph", "elements", "network")
 """Keys under which a document may nest the graph."""
 
 NODE_LISTS = ("nodes", "vertices", "hosts", "peers")
@@ -35,7 +35,7 @@ def edges_in_json(
         return _parse_list(value, form, columns)
     if not isinstance(value, Mapping) or not value:
         raise FormatError(f"{brief(value)} is not a graph: give a list of edges")
-    if form == "adjacency" and not any(key in value for key in WRAPPERS):
+    if form == "adjacency" and not any(key in value for key in WRAPPER_KEYS):
         return _parse_adjacency(value, is_stated=True)
     if "nodes" in value and isinstance(value.get("adjacency"), list):  # networkx
         lists = zip(value["nodes"], value["adjacency"], strict=True)
@@ -45,7 +45,7 @@ def edges_in_json(
         )
     if isinstance(value.get("columns"), list) and "data" in value:  # pandas, "split"
         return edges_in_records([value["columns"], *value["data"]], columns)
-    has_wrapper = any(key in value for key in WRAPPERS)
+    has_wrapper = any(key in value for key in WRAPPER_KEYS)
     for key in EDGE_LISTS if has_wrapper else (*EDGE_LISTS, "data"):
         edges = value.get(key)
         is_list = isinstance(edges, list) and (edges or "nodes" in value)
@@ -53,14 +53,14 @@ def edges_in_json(
             found = _parse_list(value[key], form or "edges", columns)
             listed = [value[one] for one in NODE_LISTS if one in value]
             return _with_nodes(listed[0], found) if listed else found
-    for key in WRAPPERS:
+    for key in WRAPPER_KEYS:
         inner = value.get(key)
         first = inner[0] if inner and isinstance(inner, list) else inner
         if first and isinstance(first, Mapping | list):
             return edges_in_json(inner, form, columns)
     if list(value) == ["nodes"] and isinstance(value["nodes"], Mapping | list):
         return edges_in_json(value["nodes"], form, columns)
-    if (columns or find_ends(list(value))) and _are_columns(value):
+    if (columns or endpoint_columns(list(value))) and _are_columns(value):
         series = (x.values() if isinstance(x, dict) else x for x in value.values())
         return edges_in_records([list(value), *zip(*series, strict=True)], columns)
     return _parse_adjacency(value, is_stated=False)
@@ -98,7 +98,7 @@ def _parse_list(items: list[Any], form: str | None, columns: Columns | None) -> 
     first = [str(one) for row in rows[:1] for one in row]
     is_disjoint = {str(one) for row in rows[1:] for one in row}.isdisjoint(first)
     if (
-        not (form or columns or find_ends(first))
+        not (form or columns or endpoint_columns(first))
         and len(rows) > 2
         and is_disjoint
         and "".join(first).isalpha()
@@ -106,7 +106,9 @@ def _parse_list(items: list[Any], form: str | None, columns: Columns | None) -> 
         raise FormatError(
             f"{first} may be titles or an edge: delete it, or else {FORMAT_HINT}"
         )
-    has_titles = find_ends(first) or any(isinstance(one, str) for one in columns or ())
+    has_titles = endpoint_columns(first) or any(
+        isinstance(one, str) for one in columns or ()
+    )
     return edges_in_table(
         table_from(rows), form, columns, None if has_titles else False
     )
@@ -116,15 +118,16 @@ def _parse_records(items: list[dict[str, Any]], columns: Columns | None) -> Edge
     """Read objects that are edges, or nodes with their neighbors."""
     records = [x["data"] if isinstance(x.get("data"), dict) else x for x in items]
     records = [
-        x if find_ends(list(x)) else y for x, y in zip(items, records, strict=True)
+        x if endpoint_columns(list(x)) else y
+        for x, y in zip(items, records, strict=True)
     ]
     titles = list(dict.fromkeys(key for one in records for key in one))[:100]
-    if listed := next((key for key in titles if key.lower() in NEIGHBORS), None):
+    if listed := next((key for key in titles if key.lower() in NEIGHBOR_WORDS), None):
         for key in ("id", "node", "name", "peer"):
             if all(key in one for one in records):
                 lists = {_node_id(one[key]): one.get(listed, []) for one in records}
                 return _parse_adjacency(lists, is_stated=True)
-    ends = None if columns else find_ends(titles)
+    ends = None if columns else endpoint_columns(titles)
     if not (columns or ends):
         raise FormatError(
             f"cannot tell which of the keys {titles[:20]} are nodes; {FORMAT_HINT}"
@@ -147,7 +150,9 @@ def _parse_adjacency(lists: Mapping[Any, Any], *, is_stated: bool) -> Edges:
     pairs: list[tuple[str, str]] = []
     for name, others in lists.items():
         if isinstance(others, dict):
-            others = next((others[key] for key in others if key in NEIGHBORS), others)
+            others = next(
+                (others[key] for key in others if key in NEIGHBOR_WORDS), others
+            )
         is_list = isinstance(others, list | dict | tuple | set)
         if not is_list or not all(isinstance(_node_id(x), str | int) for x in others):
             raise FormatError(

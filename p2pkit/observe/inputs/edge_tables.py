@@ -46,15 +46,15 @@ NODE_WORDS = frozenset(
     {"node", "peer", "host", "id", "name", "ip", "addr", "address", "user", "vertex"}
     | {"router", "as", "asn", "label", "end", "endpoint", "site", "nodeid"}
 )
-NEIGHBORS = frozenset(
+NEIGHBOR_WORDS = frozenset(
     {"neighbor", "neighbors", "neighbour", "neighbours", "peers", "adjacent", "targets"}
 )
-WEIGHTS = frozenset(
+WEIGHT_WORDS = frozenset(
     {"weight", "w", "cost", "latency", "delay", "rtt", "ms", "bandwidth", "distance"}
 )
-FLAGS = frozenset({"connected", "linked", "adjacent", "exists"})
-MISSING = frozenset({"", "-", "?", "NA", "N/A", "n/a", "#N/A", "<NA>", "\\N"})
-MISSING |= {"nan", "NaN", "null", "NULL", "None", "#REF!", "#DIV/0!", "#VALUE!"}
+FLAG_WORDS = frozenset({"connected", "linked", "adjacent", "exists"})
+MISSING_VALUES = frozenset({"", "-", "?", "NA", "N/A", "n/a", "#N/A", "<NA>", "\\N"})
+MISSING_VALUES |= {"nan", "NaN", "null", "NULL", "None", "#REF!", "#DIV/0!", "#VALUE!"}
 
 FORMAT_HINT = (
     'pass format="edges", "adjacency" or "matrix" to read_topology, or columns= with '
@@ -156,7 +156,7 @@ def edges_in_table(
     if may_be_matrix and (found := _matrix(rows, is_stated=form == "matrix")):
         return found
     titles, rows = _header(table, columns, header)
-    ends = find_ends(titles)
+    ends = endpoint_columns(titles)
     if columns is not None:
         width = max(len(titles), *(len(row.cells) for row in rows), 0)
         ends = (
@@ -182,7 +182,7 @@ def edges_in_table(
         _require_names(rows, pairs)
         for column, title in enumerate(titles[:MAX_COLUMNS]):
             values = set(map(str.lower, _values(rows, column)))
-            if title.lower() in FLAGS and values & {"0", "false", "no"}:
+            if title.lower() in FLAG_WORDS and values & {"0", "false", "no"}:
                 raise FormatError(
                     f"the column {title!r} denies some edges: delete those"
                 )
@@ -197,14 +197,14 @@ def edges_in_records(
     return edges_in_table(table_from(records), None, columns, header=True)
 
 
-def find_ends(titles: Sequence[str]) -> tuple[int, int] | None:
+def endpoint_columns(titles: Sequence[str]) -> tuple[int, int] | None:
     """Return the two columns whose titles name an edge's endpoints, or None.
 
     Examples
     --------
-    >>> find_ends(["src_port", "src_ip", "dst_port", "dst_ip"])
+    >>> endpoint_columns(["src_port", "src_ip", "dst_port", "dst_ip"])
     (1, 3)
-    >>> find_ends(["a", "kg"]) is None
+    >>> endpoint_columns(["a", "kg"]) is None
     True
     """
     words = [words_of(title) for title in titles[:100]]
@@ -225,7 +225,7 @@ def find_ends(titles: Sequence[str]) -> tuple[int, int] | None:
 
 def _neighbors_column(titles: Sequence[str]) -> int:
     """Return the neighbor-list column that follows a node column; 0 if none."""
-    found = (c for c, title in enumerate(titles) if title.lower() in NEIGHBORS)
+    found = (c for c, title in enumerate(titles) if title.lower() in NEIGHBOR_WORDS)
     column = next(found, 0)
     return (
         column if column and NODE_WORDS.issuperset(words_of(titles[column - 1])) else 0
@@ -246,7 +246,7 @@ def _header(
         else:
             listed = _neighbors_column(row.cells)
             ends = list(
-                find_ends(row.cells) or ((listed - 1, listed) if listed else ())
+                endpoint_columns(row.cells) or ((listed - 1, listed) if listed else ())
             )
         if len(ends) < max(1, len(wanted)):
             continue
@@ -264,7 +264,9 @@ def _header(
     first, *rest = rows
     if header or (not first.cells[0] and all(row.cells[0] for row in rest)):
         return first.cells, rest
-    if len(table.comment) == len(first.cells) and (wanted or find_ends(table.comment)):
+    if len(table.comment) == len(first.cells) and (
+        wanted or endpoint_columns(table.comment)
+    ):
         return table.comment, rows
     if _is_size_row(first, rest):
         return (), rest
@@ -343,8 +345,8 @@ def _infer_endpoints(titles: Sequence[str], rows: Sequence[Row]) -> tuple[int, i
     a = int(bool(titles) and titles[0] in ("", "Unnamed: 0"))  # a pandas index
     _pairs(rows, a, a + 1)
     first, second = _values(rows, a), _values(rows, a + 1)
-    extra = {cell for row in rows for cell in row.cells[a + 2 :]} - MISSING
-    third = _values(rows, a + 2) - MISSING
+    extra = {cell for row in rows for cell in row.cells[a + 2 :]} - MISSING_VALUES
+    third = _values(rows, a + 2) - MISSING_VALUES
     is_linked, is_unique = not first.isdisjoint(second), len(first) == len(rows) > 1
     is_alike = set(map(_cell_kind, first)) == set(map(_cell_kind, second))
     is_named = not _are_numbers(first | second)
@@ -360,7 +362,9 @@ def _infer_endpoints(titles: Sequence[str], rows: Sequence[Row]) -> tuple[int, i
         is_disjoint = extra.isdisjoint(first | second)
         repeats = any(len(set(row.cells)) < len(row.cells) for row in rows)
         if titles:
-            is_titled = WEIGHTS.intersection(words_of("".join(titles[a + 2 : a + 3])))
+            is_titled = WEIGHT_WORDS.intersection(
+                words_of("".join(titles[a + 2 : a + 3]))
+            )
             is_certain = is_linked and (bool(is_titled) or second.isdisjoint(third))
         elif is_named:
             is_certain = is_linked and is_disjoint and not is_unique
@@ -390,10 +394,10 @@ def _pairs(rows: Sequence[Row], a: int, b: int) -> list[tuple[str, str]]:
             raise FormatError(
                 f"{row} lacks one end of an edge: give both, or delete the line"
             )
-    return [(_name(row.cells[a]), _name(row.cells[b])) for row in rows]
+    return [(_node_name(row.cells[a]), _node_name(row.cells[b])) for row in rows]
 
 
-def _name(cell: str) -> str:
+def _node_name(cell: str) -> str:
     """Return a node's name; numpy and pandas write the id 7 as 7.0 or 7.000e+00."""
     if cell.isdecimal() and not cell.isascii():
         return "".join(str(int(digit)) for digit in cell)
@@ -409,7 +413,7 @@ def _require_names(rows: Sequence[Row], pairs: Sequence[tuple[str, str]]) -> Non
     for row, pair in zip(rows, pairs, strict=True):
         for name in pair:
             what = ""
-            if name in MISSING:
+            if name in MISSING_VALUES:
                 what = "a missing value"
             elif name.isalnum():
                 continue
@@ -515,7 +519,7 @@ def _matrix(rows: Sequence[Row], *, is_stated: bool) -> Edges | None:
     for at, (fits, names, data, start) in enumerate(readings):
         if fits and len(set(names)) == len(data) > (1 if is_stated or not at else 2):
             strict = bool(at) and not is_stated
-            if body := _entries(data, start, len(data), must_look_so=strict):
+            if body := _matrix_entries(data, start, len(data), must_look_so=strict):
                 return _matrix_edges(names, body)
     if is_stated:
         raise FormatError(
@@ -523,7 +527,7 @@ def _matrix(rows: Sequence[Row], *, is_stated: bool) -> Edges | None:
             f"{size} rows of up to {width} values"
         )
     is_square = size > 2 and all(len(row.cells) == size for row in rows)
-    body = _entries(rows, 0, size) if is_square else None
+    body = _matrix_entries(rows, 0, size) if is_square else None
     if body and (size > 3 or not any(body[i][i] for i in range(size))):
         raise FormatError(f"this may be a matrix or a list; {FORMAT_HINT}")
     if width > 2 and size > 2 and all({"0", "1"} >= {*row.cells} for row in rows):
@@ -536,14 +540,16 @@ def _are_labels(cells: Sequence[str]) -> bool:
     return not _are_numbers(cells) or (len(cells) > 2 and tuple(cells) == counter)
 
 
-def _entries(
+def _matrix_entries(
     rows: Sequence[Row], start: int, size: int, *, must_look_so: bool = False
 ) -> list[list[float]] | None:
     """Return the numeric entries, or None; optionally require a typical matrix."""
     body = []
     for row in rows:
         cells = [row.cell(start + column) for column in range(size)]
-        numbers = [0.0 if cell in MISSING else parse_number(cell) for cell in cells]
+        numbers = [
+            0.0 if cell in MISSING_VALUES else parse_number(cell) for cell in cells
+        ]
         entries = [one if isfinite(one) else 0.0 for one in numbers if one is not None]
         if len(entries) < size or min(entries) < 0 or len(row.cells) > start + size:
             return None

@@ -19,7 +19,7 @@ import networkx as nx
 
 from p2pkit.core.errors import brief
 from p2pkit.faults.churn import Measured
-from p2pkit.observe.inputs.churn_traces import sessions_in
+from p2pkit.observe.inputs.churn_traces import read_sessions
 from p2pkit.observe.inputs.edge_json import edges_in_json, labels_of
 from p2pkit.observe.inputs.edge_tables import (
     Columns,
@@ -50,7 +50,7 @@ MAX_FILE_BYTES = 32 << 20
 FORMATS = ("edges", "adjacency", "matrix")
 
 
-class ReadGraph(Graph):
+class LoadedGraph(Graph):
     """A `networkx.Graph` whose ``repr`` reports what `read_topology` found."""
 
     def __repr__(self) -> str:
@@ -70,7 +70,7 @@ def read_topology(
     format: str | None = None,
     columns: Columns | None = None,
     header: bool | None = None,
-) -> ReadGraph:
+) -> LoadedGraph:
     """Read an undirected graph for ``Cluster(topology=...)``.
 
     Parameters
@@ -113,7 +113,7 @@ def read_topology(
         else:
             value = source.tolist() if hasattr(source, "tolist") else source
             found = edges_in_json(json.loads(json.dumps(value)), format, columns)
-    graph = ReadGraph(form=found.form)
+    graph = LoadedGraph(form=found.form)
     graph.add_nodes_from(found.names)
     graph.add_edges_from(found.pairs)
     return graph
@@ -155,10 +155,10 @@ def read_churn(
             is_titled = list(source.columns) != list(range(source.shape[1]))
             table = _table_of_frame(source, is_titled, any(source.index.names))
         else:
-            text = _text(read_file(source))
-            records = _json(text)
+            text = _decode_text(read_file(source))
+            records = _parse_json(text)
             table = parse_table(text) if records is None else _table_of_records(records)
-        return Measured(*sessions_in(table, columns, unit, online))
+        return Measured(*read_sessions(table, columns, unit, online))
 
 
 def read_file(path: str | os.PathLike[str]) -> bytes:
@@ -196,22 +196,24 @@ def _reading(source: Any, what: str) -> Iterator[None]:
         nx.NetworkXException, ParseError, LookupError, TypeError, ValueError,
         AttributeError, StopIteration,
     ) as error:  # fmt: skip
-        cause = str(error) if isinstance(error, FormatError) else _malformed(error)
+        cause = (
+            str(error) if isinstance(error, FormatError) else _malformed_message(error)
+        )
         raise FormatError(f"cannot read {name} as a {what}: {cause}") from error
 
 
-def _malformed(error: Exception) -> str:
+def _malformed_message(error: Exception) -> str:
     return f"it is malformed ({type(error).__name__}: {str(error)[:200]})"
 
 
-def _text(data: bytes) -> str:
+def _decode_text(data: bytes) -> str:
     text = decoded(data)
     if text is None or "\0" in text:
         raise FormatError("it is not text in UTF-8 or UTF-16: save it as UTF-8")
     return text
 
 
-def _json(text: str) -> Any:
+def _parse_json(text: str) -> Any:
     """Return the value in JSON or JSON Lines; None if the text is a table."""
     text = re.sub(r"\A\s*```\w*|```\s*\Z", "", text[:20]) + text[20:].rstrip("`\n ")
     bare = re.sub(r"\A(\s*(//|#).*\n)*\s*", "", text)
@@ -219,7 +221,7 @@ def _json(text: str) -> Any:
         return None
     require_size(bare.count("}\n{"), sum(map(bare.count, ",[{")))
     try:
-        return json.loads(bare, object_pairs_hook=_without_repeats)
+        return json.loads(bare, object_pairs_hook=_unique_key_dict)
     except json.JSONDecodeError as error:
         if error.msg == "Extra data" and bare.startswith("{"):
             return [json.loads(line) for line in bare.split("\n") if line.strip()]
@@ -229,7 +231,7 @@ def _json(text: str) -> Any:
         raise FormatError(f"it is not valid JSON: {error}") from None
 
 
-def _without_repeats(items: list[tuple[str, Any]]) -> dict[str, Any]:
+def _unique_key_dict(items: list[tuple[str, Any]]) -> dict[str, Any]:
     found: dict[str, Any] = {}
     for key, value in items:
         if found.setdefault(key, value) != value:
@@ -267,8 +269,8 @@ def _edges_in_file(
         is_gexf = "<gexf" in start
         graph = (nx.read_gexf if is_gexf else nx.read_graphml)(io.BytesIO(data))
         return _edges_in_graph("GEXF" if is_gexf else "GraphML", graph)
-    text = _text(data)
-    if (value := _json(text)) is not None:
+    text = _decode_text(data)
+    if (value := _parse_json(text)) is not None:
         found = edges_in_json(value, form, columns)
         return found._replace(form=f"JSON {found.form}")
     if re.search(r"(?m)^(strict\s+)?(di)?graph\b[^\[\n]*\s*\{", start):
@@ -277,12 +279,12 @@ def _edges_in_file(
     if is_pajek or re.search(r"(?m)^\s*graph\s*\[", start):
         require_size(0, len(text.split(maxsplit=MAX_CELLS)))
         if is_pajek:
-            return _edges_in_graph("Pajek", _pajek(text))
+            return _edges_in_graph("Pajek", _parse_pajek(text))
         return _edges_in_graph("GML", nx.parse_gml(text, label="id"))
     return edges_in_text(text, form, columns, header)
 
 
-def _pajek(text: str) -> Any:
+def _parse_pajek(text: str) -> Any:
     # networkx reads "*Edgeslist" as "*Edges", and stops at the first section of edges.
     if re.search(r"(?im)^\*(edges|arcs)list", text):
         raise FormatError("Pajek's *Edgeslist is not read: export *Edges instead")
@@ -319,4 +321,4 @@ def read_trace(text: str) -> Measured:
     `p2pkit.observe.read_churn` reads files and takes options. Raises `ValueError` if
     the text is damaged or ambiguous.
     """
-    return Measured(*sessions_in(parse_table(text)))
+    return Measured(*read_sessions(parse_table(text)))

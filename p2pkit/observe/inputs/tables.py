@@ -105,13 +105,13 @@ class TextTable(NamedTuple):
 COMMENT = re.compile(r"\s*(%|//|#(?![A-Z/0]+[!?]|N/A))")
 """The start of a comment line; a spreadsheet's ``#DIV/0!`` is a value."""
 
-DECORATION = re.compile(r"(```|~~~)\w*|sep=.|[-=+|:,; \t]*|[][]")
+MARKUP_LINE = re.compile(r"(```|~~~)\w*|sep=.|[-=+|:,; \t]*|[][]")
 """Whole lines without data: code fences, Excel's hint, rules, bare separators."""
 
-QUOTED = r"""(?<![^\s,;|(\[])(?:"(?:[^"]|"")*"|'[^']*'(?![^\s,;|)\]]))"""
+QUOTED_PATTERN = r"""(?<![^\s,;|(\[])(?:"(?:[^"]|"")*"|'[^']*'(?![^\s,;|)\]]))"""
 ARROW = re.compile(r"<?[-=]{1,3}>|-{1,3}|[\u2192\u2194]")
 DECIMAL_COMMA = re.compile(r"(?<=\s)-?\d+,\d+(e[-+]?\d+)?(?!\S)", re.IGNORECASE)
-WORD = re.compile(rf"{QUOTED}|\S+")
+WORD = re.compile(rf"{QUOTED_PATTERN}|\S+")
 
 
 def parse_table(text: str) -> TextTable:
@@ -161,7 +161,7 @@ def table_from(records: Iterable[Sequence[Any]]) -> TextTable:
     for number, record in enumerate(records, 1):
         cells = ["" if one is None else str(one).strip() for one in record]
         if any(cells):
-            rows.append(Row(number, _trimmed(cells)))
+            rows.append(Row(number, _trim_cells(cells)))
     return TextTable(rows)
 
 
@@ -223,9 +223,9 @@ def column_of(wanted: str | int, titles: Sequence[str], width: int) -> int:
 def _separator(lines: Sequence[str]) -> str:
     """Return the character between columns; empty for whitespace."""
     data = [
-        re.sub(rf"{QUOTED}|\s\{{.*|\s#\s.*", "x", line[:2000]).strip(" ")
+        re.sub(rf"{QUOTED_PATTERN}|\s\{{.*|\s#\s.*", "x", line[:2000]).strip(" ")
         for line in lines[:: len(lines) // 500 + 1]
-        if not COMMENT.match(line) and not DECORATION.fullmatch(line)
+        if not COMMENT.match(line) and not MARKUP_LINE.fullmatch(line)
     ]
     counts = {one: sum(one in line.rstrip(one) for line in data) for one in "\t;|"}
     # In "ann bob 0,5" the comma is a decimal comma; in "ann, 0,5" it is not.
@@ -240,7 +240,7 @@ def _records(lines: Sequence[str]) -> Iterator[tuple[int, str]]:
     """Yield numbered records; a quoted cell may continue on further lines."""
     numbered = enumerate(lines, 1)
     for number, line in numbered:
-        if DECORATION.fullmatch(line):
+        if MARKUP_LINE.fullmatch(line):
             continue
         parts = [line]
         is_open = bool(line.count('"') % 2 and re.search(r'(^|[\s,;|])"', line))
@@ -258,7 +258,9 @@ def _cells(number: int, line: str, separator: str) -> tuple[str, ...]:
     if "#" in line or "{" in line:
         # Between separators "Room #1" is a name. Braces hold networkx's attributes.
         note = r"\s#\s\D" if separator else r"\s#"
-        found = re.finditer(rf"{QUOTED}|(?P<note>{note}|[\s,;]\{{(['\"]|\}}))", line)
+        found = re.finditer(
+            rf"{QUOTED_PATTERN}|(?P<note>{note}|[\s,;]\{{(['\"]|\}}))", line
+        )
         line = line[: next((one.start() for one in found if one["note"]), None)]
     if line[:1] + line.rstrip(",")[-1:] in ("()", "[]") and "]:" not in line:
         line = line.rstrip(",")[1:-1]  # a printed tuple
@@ -276,15 +278,15 @@ def _cells(number: int, line: str, separator: str) -> tuple[str, ...]:
             raise FormatError(f"line {number} is not valid CSV: {error}") from None
     else:
         cells = line.split(separator)
-    return _trimmed([_unquoted(cell.strip()) for cell in cells])
+    return _trim_cells([_unquote(cell.strip()) for cell in cells])
 
 
-def _unquoted(cell: str) -> str:
+def _unquote(cell: str) -> str:
     is_quoted = len(cell) > 1 and cell[0] == cell[-1] and cell[0] in "\"'"
     return cell[1:-1].strip() if is_quoted else cell
 
 
-def _trimmed(cells: list[str]) -> tuple[str, ...]:
+def _trim_cells(cells: list[str]) -> tuple[str, ...]:
     while cells and not cells[-1]:
         cells.pop()
     return tuple(cells)

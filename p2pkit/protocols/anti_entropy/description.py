@@ -4,7 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from p2pkit.core.description import WORDS, Actor, Description, PanelTable, Scene, Script
+from p2pkit.core.description import (
+    SAMPLE_WORDS,
+    Actor,
+    Description,
+    PanelTable,
+    Scene,
+    Script,
+)
 from p2pkit.protocols.anti_entropy.node import AntiEntropy
 from p2pkit.protocols.scripts import await_agreement
 
@@ -52,7 +59,9 @@ DESCRIPTIONS = {
         ),
         actions=(put, get, delete),
         scene=Scene(
-            lambda stage: put(stage.pick(), WORDS[stage.number % 8], stage.word()),
+            lambda stage: put(
+                stage.pick(), SAMPLE_WORDS[stage.number % 8], stage.word()
+            ),
             period_s=2.0,
             nodes=16,
             options={"round_s": 0.5, "stagger": 1.0},

@@ -57,7 +57,7 @@ class Summary(Message, frozen=True):
     ]
 
 
-class Part(Struct, frozen=True, array_like=True, gc=False):
+class BucketClocks(Struct, frozen=True, array_like=True, gc=False):
     """A bucket's clocks for the keys from `first` up to, but excluding, `end`."""
 
     bucket: Annotated[int, Meta(ge=0, lt=BUCKETS)]
@@ -69,7 +69,7 @@ class Part(Struct, frozen=True, array_like=True, gc=False):
 class Digest(Message, frozen=True):
     """The responder's clocks, for the buckets whose checksums differ."""
 
-    parts: Annotated[tuple[Part, ...], Meta(max_length=PAGE_BYTES)]
+    parts: Annotated[tuple[BucketClocks, ...], Meta(max_length=PAGE_BYTES)]
 
 
 class Want(Message, frozen=True):
@@ -88,7 +88,7 @@ class Updated(Heard, frozen=True):
     """A key's versions have changed at this node; hops are not counted."""
 
 
-def paged(items: Iterable[Item]) -> Iterator[tuple[Item, ...]]:
+def paginate(items: Iterable[Item]) -> Iterator[tuple[Item, ...]]:
     """Split items into pages of at most `PAGE_BYTES`; each item must fit in one."""
     page: list[Item] = []
     size = 0

@@ -26,9 +26,14 @@ from p2pkit.protocols.anti_entropy.messages import (
     Version,
     Versions,
     Want,
-    paged,
+    paginate,
 )
-from p2pkit.protocols.anti_entropy.store import MICROSECONDS, Store, latest, merge_of
+from p2pkit.protocols.anti_entropy.store import (
+    MICROSECONDS,
+    Store,
+    latest,
+    merge_rule_for,
+)
 from p2pkit.protocols.fixed_view import Rounds
 
 MAX_RECENT_PEERS = 8
@@ -48,7 +53,7 @@ class AntiEntropy(Rounds):
         # write under a new writer id.
         name = b"%d/%r" % (ctx.me.id, ctx.now())
         writer = blake2b(name, digest_size=WRITER_BYTES).digest()
-        self.store = Store(merge_of(config), writer, config.max_keys)
+        self.store = Store(merge_rule_for(config), writer, config.max_keys)
         self.calls = self.wants = 0  # answered in this round
         self.asked: list[Address] = []
 
@@ -110,7 +115,7 @@ class AntiEntropy(Rounds):
         buckets = self.store.differing(message.sums)
         self.ctx.rng.shuffle(buckets)  # or one that stays different delays the rest
         parts = chain.from_iterable(map(self.store.parts, buckets))
-        for page in islice(paged(parts), self.config.max_pages):
+        for page in islice(paginate(parts), self.config.max_pages):
             self.ctx.send(sender, Digest(page))
 
     def _on_digest(self, sender: Address, message: Digest) -> None:
@@ -124,7 +129,7 @@ class AntiEntropy(Rounds):
             self._send_versions(sender, to_send)
         if self.config.mode != "push":
             want = (key for key, their in theirs.items() if tells(their, clock(key)))
-            for page in paged(want):
+            for page in paginate(want):
                 self.ctx.send(sender, Want(page))
 
     def _on_want(self, sender: Address, message: Want) -> None:
@@ -134,7 +139,7 @@ class AntiEntropy(Rounds):
         self._send_versions(sender, message.keys)
 
     def _send_versions(self, peer: Address, keys: Iterable[bytes]) -> None:
-        for page in islice(paged(self.store.versions(keys)), self.config.max_pages):
+        for page in islice(paginate(self.store.versions(keys)), self.config.max_pages):
             self.ctx.send(peer, Versions(page))
 
     def _merge_version(self, key: bytes, version: Version, sender: Address) -> None:

@@ -21,11 +21,11 @@ from p2pkit.protocols.anti_entropy.messages import (
     MAX_VALUE_BYTES,
     MAX_WRITERS,
     AntiEntropyConfig,
+    BucketClocks,
     Clock,
-    Part,
     Version,
     encode,
-    paged,
+    paginate,
 )
 
 SavedState = tuple[bytes, list[tuple[bytes, Version]]]
@@ -107,16 +107,16 @@ class Store:
         )
         return [i for i, span in enumerate(spans) if mine[span] != sums[span]]
 
-    def parts(self, bucket: int) -> Iterator[Part]:
+    def parts(self, bucket: int) -> Iterator[BucketClocks]:
         """Yield a bucket's clocks in page-sized parts, each with its key range."""
-        pages = list(paged(sorted(self._buckets[bucket].items()))) or [()]
+        pages = list(paginate(sorted(self._buckets[bucket].items()))) or [()]
         first = b""
         for page, after in zip(pages, [*pages[1:], None], strict=True):
             end = after[0][0] if after else None
-            yield Part(bucket, first, end, page)
+            yield BucketClocks(bucket, first, end, page)
             first = end or b""
 
-    def keys_in_range(self, part: Part) -> list[bytes]:
+    def keys_in_range(self, part: BucketClocks) -> list[bytes]:
         """Return the local keys within a part's bucket and key range."""
         return [
             key
@@ -246,7 +246,7 @@ class VersionVectors:
         return any(count > known.get(writer, 0) for writer, count in one)
 
 
-def merge_of(config: AntiEntropyConfig) -> MergeRule:
+def merge_rule_for(config: AntiEntropyConfig) -> MergeRule:
     """Return the merge rule selected by the settings."""
     if config.merge == "last-writer":
         return LastWriter()

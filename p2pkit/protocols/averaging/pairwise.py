@@ -37,7 +37,7 @@ MAX_ANSWERED = 4096
 """Maximum peers whose last offer is remembered, so that a resend is applied once."""
 
 
-class Pending(Struct):
+class PendingOffer(Struct):
     """An offer that has not been answered yet."""
 
     peer: Address
@@ -55,7 +55,7 @@ class PairwiseAveraging(Rounds):
     def __init__(self, ctx: Context, config: PairwiseConfig) -> None:
         super().__init__(ctx, config)
         self.value = self.own = 0.0
-        self.pending: Pending | None = None
+        self.pending: PendingOffer | None = None
         self._answered: Recent[Address, Settle] = Recent(MAX_ANSWERED)
         self._roster: Roster | None = None
         if config.pairing == "matching":
@@ -104,7 +104,7 @@ class PairwiseAveraging(Rounds):
             if peer is None:
                 return
             offer = Offer(self.ctx.rng.getrandbits(32), self.value)
-            pending = self.pending = Pending(peer, offer)
+            pending = self.pending = PendingOffer(peer, offer)
         else:
             pending.resends += 1
         self.ctx.send(pending.peer, pending.offer)

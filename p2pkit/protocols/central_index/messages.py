@@ -284,9 +284,9 @@ def _read_redirect(body: bytes) -> Redirect:
     return Redirect((_int_to_host(host), _parse_uint(port, 0xFFFF)))
 
 
-Kind = tuple[type, int, Callable[[Any], bytes], Callable[[bytes], Message]]
+MessageSpec = tuple[type, int, Callable[[Any], bytes], Callable[[bytes], Message]]
 
-KINDS: tuple[Kind, ...] = (
+MESSAGE_SPECS: tuple[MessageSpec, ...] = (
     (Refusal, 0, lambda o: line(o.reason), lambda b: Refusal(fields(b)[0])),
     (Login, 2, _write_login, _read_login),
     (Welcome, 3, lambda o: b"", lambda b: Welcome()),
@@ -304,6 +304,6 @@ KINDS: tuple[Kind, ...] = (
 )  # fmt: skip
 """The class, type number, encoder and decoder of each message."""
 
-WRITERS = {kind: (number, write) for kind, number, write, _ in KINDS}
+WRITERS = {kind: (number, write) for kind, number, write, _ in MESSAGE_SPECS}
 
-READERS = {number: read for _, number, _, read in KINDS}
+READERS = {number: read for _, number, _, read in MESSAGE_SPECS}

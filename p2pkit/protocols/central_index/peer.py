@@ -31,7 +31,7 @@ from p2pkit.protocols.central_index import messages as m
 from p2pkit.protocols.central_index.index import MAX_NAME_BYTES, words
 from p2pkit.protocols.central_index.messages import CentralIndexConfig, IndexGone
 
-MAX_KNOWN = 16  # maximum addresses to try when looking for the index
+MAX_KNOWN_INDEXES = 16  # maximum addresses to try when looking for the index
 
 
 class Membership:
@@ -61,7 +61,7 @@ class Membership:
         """Log in to an index; resolves to 1 on success."""
         operation: Operation[int] = Operation("bootstrap", began_s=self.ctx.now())
         self._joining = operation
-        for contact in contacts[:MAX_KNOWN]:
+        for contact in contacts[:MAX_KNOWN_INDEXES]:
             self.known[contact] = None
         self._retry()
         return operation
@@ -92,9 +92,9 @@ class Membership:
     def on_redirect(self, redirect: m.Redirect) -> None:
         """Try the address in a redirect before all others."""
         address = redirect.address
-        if address not in self._tried and len(self._tried) < 2 * MAX_KNOWN:
+        if address not in self._tried and len(self._tried) < 2 * MAX_KNOWN_INDEXES:
             self._untried.insert(0, address)
-            if len(self.known) < MAX_KNOWN:
+            if len(self.known) < MAX_KNOWN_INDEXES:
                 self.known[address] = None
         self._drop_candidate()
 

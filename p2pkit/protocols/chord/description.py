@@ -9,8 +9,8 @@ from msgspec import msgpack
 
 from p2pkit.core import Id, short
 from p2pkit.core.description import Actor, Description, PanelTable, Scene, Script
-from p2pkit.protocols.chord.member import Chord, Saved
-from p2pkit.protocols.recovery import Rewrite
+from p2pkit.protocols.chord.member import Chord, SavedState
+from p2pkit.protocols.recovery import RestoreCall
 from p2pkit.protocols.scripts import put, put_then_get
 
 
@@ -51,11 +51,11 @@ def _tables(node: Chord) -> Iterator[PanelTable]:
         yield PanelTable(f"Stored values{at}", ("key", "value"), held)
 
 
-def _recover(disks: Sequence[bytes]) -> Iterator[Rewrite]:
-    nodes = (msgpack.decode(disk, type=Saved) for disk in disks)
+def _recover(disks: Sequence[bytes]) -> Iterator[RestoreCall]:
+    nodes = (msgpack.decode(disk, type=SavedState) for disk in disks)
     items = sorted(one for node in nodes for held in node.items for one in held)
     for key, value in {key: value for key, _version, value in items}.items():
-        yield Rewrite("put", (value, Id.from_bytes(key)))
+        yield RestoreCall("put", (value, Id.from_bytes(key)))
 
 
 DESCRIPTIONS = {

@@ -71,7 +71,7 @@ class Membership:
                 f"no member of a ring answers at {where}: check that one runs there"
             )
             again = partial(self.join, addresses, Operation[int]("bootstrap"))
-            self.chord.timers.once("join", RETRY_S, again)
+            self.chord.timers.schedule_once("join", RETRY_S, again)
             operation.fail(PeerUnreachable(reason))
 
         in_place = partial(self._join_others, operation)
@@ -215,7 +215,7 @@ class Membership:
 
 # Periodic maintenance tasks, run for one position at a time.
 
-Work = Callable[[Position, Call], None]
+PositionTask = Callable[[Position, Call], None]
 
 
 def stabilize(one: Position, on_end: Call) -> None:
@@ -243,7 +243,9 @@ def replicate(one: Position, on_end: Call) -> None:
     one.replication.run_round(on_end)
 
 
-def run_for_each(positions: Sequence[Position], work: Work, on_end: Call) -> None:
+def run_for_each(
+    positions: Sequence[Position], work: PositionTask, on_end: Call
+) -> None:
     """Run a task for each position, sequentially."""
     if positions:
         proceed = partial(run_for_each, positions[1:], work, on_end)
@@ -253,7 +255,7 @@ def run_for_each(positions: Sequence[Position], work: Work, on_end: Call) -> Non
 
 
 def run_tasks(
-    tasks: Sequence[Work], positions: Sequence[Position], on_end: Call
+    tasks: Sequence[PositionTask], positions: Sequence[Position], on_end: Call
 ) -> None:
     """Run several tasks in order, each for all positions before the next starts."""
     if tasks:
@@ -270,7 +272,7 @@ class Timers:
         self.ctx, self.positions = ctx, positions
         self.active: dict[str, Timer] = {}
 
-    def start(self, config: ChordConfig, seek: Work) -> None:
+    def start(self, config: ChordConfig, seek: PositionTask) -> None:
         """Start all timers, restarting any that are running."""
         self.stop()
         self._repeat(stabilize, config.stabilize_s)
@@ -278,7 +280,7 @@ class Timers:
         self._repeat(replicate, config.replicate_s)
         self._repeat(seek, config.seek_s)
 
-    def once(self, name: str, delay_s: float, call: Call) -> None:
+    def schedule_once(self, name: str, delay_s: float, call: Call) -> None:
         """Schedule `call` after `delay_s` seconds, with 50 % jitter."""
         self.active[name] = self.ctx.after(
             delay_s * (0.5 + self.ctx.rng.random()), call
@@ -290,10 +292,10 @@ class Timers:
             timer.cancel()
         self.active.clear()
 
-    def _repeat(self, work: Work, mean_s: float) -> None:
+    def _repeat(self, work: PositionTask, mean_s: float) -> None:
         def again() -> None:
             if work.__name__ in self.active:  # unless stopped in the meantime
                 self._repeat(work, mean_s)
 
         ring = partial(run_for_each, self.positions, work, again)
-        self.once(work.__name__, mean_s, ring)
+        self.schedule_once(work.__name__, mean_s, ring)

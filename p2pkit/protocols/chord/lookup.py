@@ -310,7 +310,7 @@ MAX_SEEN = 1024
 """Maximum forwarded lookups remembered, so that a resent one is forwarded once."""
 
 
-class Relays:
+class RecursiveLookups:
     """The recursive lookups of one position: its own and those it forwards."""
 
     def __init__(self, position: Position) -> None:

@@ -34,8 +34,8 @@ from p2pkit.core import (
 from p2pkit.protocols.chord import messages as m
 from p2pkit.protocols.chord.joining import (
     Membership,
+    PositionTask,
     Timers,
-    Work,
     check_predecessor,
     fix_all,
     run_for_each,
@@ -202,7 +202,7 @@ class Chord(RingNode):
             ]
             for one in self.positions
         ]
-        return msgspec.msgpack.encode(Saved(list(known), items))
+        return msgspec.msgpack.encode(SavedState(list(known), items))
 
     def restore(self, saved: bytes) -> None:
         """Load the state from `save`; replication returns the values to their owners.
@@ -214,7 +214,7 @@ class Chord(RingNode):
         """
         now = self.ctx.now()
         try:
-            state = msgspec.msgpack.decode(saved, type=Saved)
+            state = msgspec.msgpack.decode(saved, type=SavedState)
         except msgspec.MsgspecError as error:
             reason = (
                 f"the saved state of {self.ctx.me} is damaged: restart it without state"
@@ -251,14 +251,14 @@ class Chord(RingNode):
         operation.then(lambda ended: self.ctx.emit(ended.event()))
         return operation
 
-    def _run_for_all(self, verb: str, work: Work) -> Operation[int]:
+    def _run_for_all(self, verb: str, work: PositionTask) -> Operation[int]:
         operation: Operation[int] = self._begin(verb)
         end = partial(operation.finish, len(self.positions))
         run_for_each(self.positions, work, end)
         return operation
 
 
-class Saved(msgspec.Struct, array_like=True):
+class SavedState(msgspec.Struct, array_like=True):
     """The saved state: peer addresses, and each position's keys, versions, values."""
 
     known: list[tuple[str, int]]
@@ -271,7 +271,7 @@ class Saved(msgspec.Struct, array_like=True):
 # lookups. So the tables are computed here; lookups still run the normal code.
 
 
-def place_all(nodes: Sequence[Chord]) -> None:
+def fill_all_tables(nodes: Sequence[Chord]) -> None:
     """Fill the tables of all positions as in a stable ring; starts no timers."""
     places = sorted(
         (place for node in nodes for place in node.positions),

@@ -20,7 +20,7 @@ from p2pkit.protocols.chord.peers import RingNode
 from p2pkit.protocols.chord.ring import ChordConfig
 
 OnFound = Callable[[Contact | None], None]
-IGNORED = (lambda _: None), (lambda: None)  # no-op reply and failure callbacks
+NOOP_CALLBACKS = (lambda _: None), (lambda: None)  # no-op reply and failure callbacks
 
 
 class NaiveChord(RingNode):
@@ -109,7 +109,7 @@ class NaiveChord(RingNode):
                 if self.ring.between(between.id, self.me.id, self.successor.id):
                     self.successor = between  # adopted before it has responded
             if self.successor != self.me:
-                self._ask(self.successor.address, m.Notify, *IGNORED)
+                self._ask(self.successor.address, m.Notify, *NOOP_CALLBACKS)
             on_end()
 
         self._ask(self.successor.address, m.GetLinks, on_reply, on_end)

@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from p2pkit.core import Contact, Context
 from p2pkit.protocols.chord import messages as m
 from p2pkit.protocols.chord.fingers import FingerFixer, Fingers, Routes
-from p2pkit.protocols.chord.lookup import Found, OnFound, Relays, Walk
+from p2pkit.protocols.chord.lookup import Found, OnFound, RecursiveLookups, Walk
 from p2pkit.protocols.chord.peers import Peers
 from p2pkit.protocols.chord.rectify import Rectifier
 from p2pkit.protocols.chord.ring import ChordConfig, require_order
@@ -41,7 +41,7 @@ class Position:
         self.stabilizer, self.rectifier = Stabilizer(self), Rectifier(self)
         self.fixer = FingerFixer(self)
         self.replication = Replication(self)
-        self.relays = Relays(self)
+        self.relays = RecursiveLookups(self)
 
     def owns(self, key: int) -> bool:
         """Return whether a key belongs to us, as far as we know."""

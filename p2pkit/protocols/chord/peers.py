@@ -30,7 +30,7 @@ from p2pkit.protocols.chord.messages import (
     Reply,
     Request,
 )
-from p2pkit.protocols.chord.ring import ChordConfig, ContactCodec, Ring, positions_at
+from p2pkit.protocols.chord.ring import ChordConfig, ContactCodec, Ring, virtual_ids_at
 
 MakeRequest = Callable[..., Request]
 
@@ -168,7 +168,7 @@ class RingNode(Protocol):
         """Return the hash of `address`, or a random id if ids are not hashed."""
         config = ChordConfig.of(config)
         if config.hashed_ids:
-            return positions_at(address, 1, config.id_bits)[0]
+            return virtual_ids_at(address, 1, config.id_bits)[0]
         return rng.getrandbits(config.id_bits)
 
     def neighbors(self) -> Iterator[Edge]:

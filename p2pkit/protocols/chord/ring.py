@@ -160,7 +160,7 @@ class Ring:
 
 
 @lru_cache(maxsize=1 << 16)
-def positions_at(address: Address, count: int, id_bits: int) -> tuple[int, ...]:
+def virtual_ids_at(address: Address, count: int, id_bits: int) -> tuple[int, ...]:
     """Return the ids of the virtual nodes at an address.
 
     The first is the SHA-1 of ``HOST:PORT``, the others of ``HOST:PORT/1``, ``/2`` ...,
@@ -170,7 +170,7 @@ def positions_at(address: Address, count: int, id_bits: int) -> tuple[int, ...]:
 
     Examples
     --------
-    >>> [f"{one:02x}" for one in positions_at(("127.0.0.1", 6881), 2, 8)]
+    >>> [f"{one:02x}" for one in virtual_ids_at(("127.0.0.1", 6881), 2, 8)]
     ['f3', '0f']
     """
     name = f"{address[0]}:{address[1]}"
@@ -208,7 +208,7 @@ def own_ids(me: Contact, rng: Rng, config: ChordConfig) -> list[int]:
     if not config.hashed_ids:
         drawn = (rng.getrandbits(bits) for _ in range(1, count))
         return list(dict.fromkeys([me.id, *drawn]))
-    found = positions_at(me.address, count, bits)
+    found = virtual_ids_at(me.address, count, bits)
     if me.id != found[0]:
         reason = (
             f"the id of {me} is not the hash of its address, so no peer would take it: "
@@ -282,7 +282,7 @@ class ContactCodec:
         """
         node_id, config = self.ring.unpack(raw), self.config
         count, bits = config.virtual_nodes, config.id_bits
-        if config.hashed_ids and node_id not in positions_at(address, count, bits):
+        if config.hashed_ids and node_id not in virtual_ids_at(address, count, bits):
             reason = "id that does not belong to its address"
             raise RemoteProtocolError(reason)
         return Contact(node_id, address)

@@ -227,7 +227,7 @@ class Replication:
     def __init__(self, position: Position) -> None:
         self.position, self.storage = position, position.storage
         self._jobs: deque[Job] = deque()  # run one at a time to avoid bursts
-        self.offers = Offers(position)
+        self.offers = ReplicaSender(position)
         self._busy = False
 
     def run_round(self, on_end: Call) -> None:
@@ -324,7 +324,7 @@ def replica_holders(
     return list(at.values())[1:replicas]
 
 
-class Offers:
+class ReplicaSender:
     """Sends the values of one position to peers that lack them."""
 
     def __init__(self, position: Position) -> None:

@@ -30,15 +30,15 @@ def search(
     ttl: int | None = None,
 ) -> Script:
     """Search by flooding, an expanding ring, or one or several random walks."""
-    return _found(node, words, (yield node.search(words, strategy, ttl)))
+    return _describe_hits(node, words, (yield node.search(words, strategy, ttl)))
 
 
 def dynamic_query(node: Actor, words: str = "birch") -> Script:
     """Search through the ultrapeers, which widen the query only as far as needed."""
-    return _found(node, words, (yield node.search(words)))
+    return _describe_hits(node, words, (yield node.search(words)))
 
 
-def _found(node: Actor, words: str, hits: Sequence[Any]) -> str:
+def _describe_hits(node: Actor, words: str, hits: Sequence[Any]) -> str:
     owners = sorted({node.stage.name_of(one.address) for one in hits})
     return f"{node} searched for {words!r}: hits from {', '.join(owners) or 'no node'}."
 
@@ -50,7 +50,7 @@ def _search(stage: Stage) -> Script:
     )
     hits = yield node.search(word)
     expect(hits, f"{node} found no file that matches {word!r}")
-    return _found(node, word, hits)
+    return _describe_hits(node, word, hits)
 
 
 def _fix_roles_and_share(stage: Stage) -> Script:

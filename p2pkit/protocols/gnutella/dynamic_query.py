@@ -28,7 +28,7 @@ from p2pkit.core import LocalProtocolError, Recent
 from p2pkit.protocols.gnutella.election import LEAF, Election
 from p2pkit.protocols.gnutella.library import words
 from p2pkit.protocols.gnutella.links import Link
-from p2pkit.protocols.gnutella.messages import Query, QueryHit, forwarded
+from p2pkit.protocols.gnutella.messages import Query, QueryHit, next_hop_copy
 from p2pkit.protocols.gnutella.query_tables import QueryTables
 from p2pkit.protocols.gnutella.router import Router
 from p2pkit.protocols.gnutella.rules import Course, Rule
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from p2pkit.protocols.gnutella.config import GnutellaConfig
     from p2pkit.protocols.gnutella.router import Search
 
-Wait = Annotated[float, Meta(gt=0.0, le=60.0)]
+WaitSeconds = Annotated[float, Meta(gt=0.0, le=60.0)]
 
 
 class Dynamic(Rule, frozen=True, kw_only=True):
@@ -46,7 +46,7 @@ class Dynamic(Rule, frozen=True, kw_only=True):
     # Neighbors in the probe query, which reaches only them and their leaves
     probes: Annotated[int, Meta(ge=1, le=64)] = 2
     # Time to wait for hits before querying the next neighbor (2.4 in the source)
-    wait_s: Wait = 0.5
+    wait_s: WaitSeconds = 0.5
     total_s: Annotated[float, Meta(gt=0)] = 15.0  # how long the search lasts
 
     def begin(self, router: Router, search: Search) -> None:
@@ -73,13 +73,13 @@ class Guided(Course, frozen=True):
     want: Annotated[int, Meta(ge=1, le=0xFFFF)]  # number of results wanted
     # See `Dynamic`
     probes: Annotated[int, Meta(ge=1, le=64)]
-    wait_s: Wait
+    wait_s: WaitSeconds
 
     def relay(self, router: Router, link: Link, query: Query, is_news: bool) -> None:
         """Start a dynamic query, but only for a new query from a leaf."""
         if is_news and link.role == LEAF and isinstance(router, UltrapeerRouter):
             DynamicQuery(
-                router, forwarded(router.courses.bare(query)), self, link
+                router, next_hop_copy(router.courses.bare(query)), self, link
             ).begin()
 
 
@@ -119,7 +119,12 @@ class DynamicQuery:
         router, want = self.router, self.guided.want
         self._remaining = [link for link in self._remaining if link.is_open]
         is_over = self.leaf is not None and not self.leaf.is_open
-        if is_over or self.hits >= want or not self._remaining or not self._awaited():
+        if (
+            is_over
+            or self.hits >= want
+            or not self._remaining
+            or not self._is_awaited()
+        ):
             router.guides.pop(self.query.guid, None)
             return
         each = (
@@ -134,7 +139,7 @@ class DynamicQuery:
         self._send([self._remaining.pop()], max(1, ttl))
         router.ctx.after(self.guided.wait_s, self._widen)
 
-    def _awaited(self) -> bool:
+    def _is_awaited(self) -> bool:
         """Whether the originator is still waiting, as far as we know."""
         router, guid = self.router, self.query.guid
         is_ours = router.reverse_path.get(guid, self.query) is None

@@ -379,7 +379,7 @@ MAX_PUSH_DIALS = 8
 """Maximum concurrent connections for Pushes, whose senders choose the address."""
 
 
-class Pushes:
+class PushHandler:
     """Sends and forwards Push messages, and handles those addressed to us.
 
     `ctx`, `streams`, `links`, `router` and `uploads` are the servent's components.
@@ -423,7 +423,7 @@ class Pushes:
         if route is None:
             raise RemoteProtocolError("push for nobody")
         if push.ttl > 1:
-            self.streams.send(route, messages.forwarded(push))
+            self.streams.send(route, messages.next_hop_copy(push))
 
     def on_open(self, stream: Address, ours: bool) -> None:
         self.streams.send(stream, Http(self._dialing.pop(stream)))
@@ -447,11 +447,11 @@ class Pushes:
 
 # HTTP: requests, ranges and responses.
 
-_LINE = re.compile(r"(GET|HEAD) (\S.*) HTTP/1\.([01])")
+_REQUEST_LINE = re.compile(r"(GET|HEAD) (\S.*) HTTP/1\.([01])")
 _GET = re.compile(r"/get/(\d{1,9})/(.+)")
-_BY_CONTENT = "/uri-res/n2r?"
+_URN_PATH = "/uri-res/n2r?"
 _STATUS = re.compile(r"HTTP/1\.[01] (\d{3})(?: |$)")
-REASONS = {
+REASON_PHRASES = {
     200: "OK",
     206: "Partial Content",
     400: "Bad Request",
@@ -477,14 +477,14 @@ def read_request(text: Text) -> Request:
 
     Raises `RemoteProtocolError` unless it is a GET or HEAD request.
     """
-    line = _LINE.fullmatch(text.line)
+    line = _REQUEST_LINE.fullmatch(text.line)
     if line is None:
         raise RemoteProtocolError("no request")
     method, path, minor = line.groups()
     connection = text.header("connection", "close" if minor == "0" else "keep-alive")
     keep_alive = connection.lower() != "close"
-    if path.lower().startswith(_BY_CONTENT):
-        sha1 = messages.read_urn(unquote(path[len(_BY_CONTENT) :]).encode()) or b""
+    if path.lower().startswith(_URN_PATH):
+        sha1 = messages.read_urn(unquote(path[len(_URN_PATH) :]).encode()) or b""
         return Request(method == "GET", 0, "", sha1, keep_alive)
     found = _GET.fullmatch(path)
     if found is None:
@@ -520,5 +520,5 @@ def response(status: int, *headers: tuple[str, str], body: bytes = b"") -> Http:
     """Build an HTTP response, adding Content-Length unless `headers` has it."""
     if all(name != "content-length" for name, _ in headers):
         headers = (*headers, ("content-length", str(len(body))))
-    line = f"HTTP/1.1 {status} {REASONS[status]}"
+    line = f"HTTP/1.1 {status} {REASON_PHRASES[status]}"
     return Http(line, (("server", "p2pkit"), *headers), body)

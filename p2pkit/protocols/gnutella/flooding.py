@@ -18,7 +18,7 @@ from msgspec import Meta
 
 from p2pkit.core.aliases import OddsAliases
 from p2pkit.protocols.gnutella.links import Link
-from p2pkit.protocols.gnutella.messages import Query, forwarded
+from p2pkit.protocols.gnutella.messages import Query, next_hop_copy
 from p2pkit.protocols.gnutella.rules import Course, Rule
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ class Everybody(Course, frozen=True):
     def relay(self, router: Router, link: Link, query: Query, is_news: bool) -> None:
         """Forward a new query, if its TTL allows, to all neighbors but the sender."""
         if is_news and query.ttl > 1:
-            router.send(router.next_links(query, link), forwarded(query))
+            router.send(router.next_links(query, link), next_hop_copy(query))
 
 
 class Coin(Course, frozen=True):
@@ -47,7 +47,7 @@ class Coin(Course, frozen=True):
             rng = router.ctx.rng
             onward = router.next_links(query, link)
             some = [one for one in onward if rng.random() < self.probability]
-            router.send(some, forwarded(query))
+            router.send(some, next_hop_copy(query))
 
 
 class Flood(Rule, OddsAliases, frozen=True, kw_only=True):

@@ -16,7 +16,7 @@ from ipaddress import IPv4Address
 from p2pkit.core import Address, Recent, Rng, format_address
 
 MAX_HOSTS = 200
-MAX_TRY = 10
+MAX_TRY_HOSTS = 10
 """Maximum addresses in an ``X-Try`` header."""
 
 DEFAULT_PORT = 6346
@@ -63,7 +63,7 @@ class HostCache:
         able = [one for one in self._reported if one not in but]
         return rng.sample(able, min(count, len(able)))
 
-    def newest(self, count: int = MAX_TRY) -> list[Address]:
+    def newest(self, count: int = MAX_TRY_HOSTS) -> list[Address]:
         """Return the most recently confirmed addresses, for an ``X-Try`` header."""
         return list(self._confirmed)[: -count - 1 : -1]
 
@@ -91,7 +91,7 @@ def write_hosts(addresses: Iterable[Address]) -> str:
     return ",".join(format_address(address) for address in addresses)
 
 
-def read_hosts(text: str, limit: int = MAX_TRY) -> list[Address]:
+def read_hosts(text: str, limit: int = MAX_TRY_HOSTS) -> list[Address]:
     """Parse the addresses in a header, skipping malformed ones.
 
     Examples

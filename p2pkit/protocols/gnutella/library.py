@@ -126,7 +126,7 @@ class Responder:
         me: Address,
         config: GnutellaConfig,
         library: Library,
-        neighborhood: Neighborhood,
+        neighborhood: NeighborExchange,
     ) -> None:
         self.me, self.config, self.library = me, config, library
         self.neighborhood = neighborhood
@@ -179,7 +179,7 @@ BATCH_S = 0.5
 """How long changes to links or files are batched before neighbors are notified."""
 
 
-class Neighborhood:
+class NeighborExchange:
     """A servent's exchange of degrees and file lists with its neighbors."""
 
     def __init__(

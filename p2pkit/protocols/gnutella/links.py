@@ -104,7 +104,7 @@ class Link:
         return self.stage is Stage.OPEN
 
 
-MAX_SILENT = 64
+MAX_SILENT_STREAMS = 64
 """Maximum incoming streams that have sent nothing yet; `max_links` if higher."""
 
 
@@ -144,7 +144,7 @@ class Links:
         """Return the links to a peer, open or in their handshake."""
         return list(self._by_peer.get(peer, {}).values())
 
-    def count_with(self, link: Link) -> int:
+    def count_including(self, link: Link) -> int:
         """Return the number of linked or handshaking peers, including that of `link`.
 
         Other incoming streams that have sent nothing yet do not count.
@@ -210,7 +210,7 @@ class Links:
             self.handshake.offer(link)
             return
         self._silent[stream] = None
-        if len(self._silent) > max(MAX_SILENT, self.config.max_links):
+        if len(self._silent) > max(MAX_SILENT_STREAMS, self.config.max_links):
             self.refuse(link, "too many handshakes at once")
 
     def on_close(self, stream: Address) -> None:
@@ -351,14 +351,14 @@ class Handshake:
             self._end(link, OK)
         elif self._wins_collision(link):
             self._end(link, DUPLICATE)
-        elif line := self.policy.check_offer(link, self.links.count_with(link)):
+        elif line := self.policy.check_offer(link, self.links.count_including(link)):
             self._end(link, line)
         else:
             link.stage = Stage.ANSWERED
             self.policy.send(link, OK)
 
     def _on_offer_04(self, link: Link) -> None:
-        if self.policy.check_offer(link, self.links.count_with(link)):
+        if self.policy.check_offer(link, self.links.count_including(link)):
             self.links.close(link)  # version 0.4 has no refusal message
         else:
             self.policy.send(link, OK_04)

@@ -28,7 +28,7 @@ from p2pkit.core import (
     format_address,
 )
 from p2pkit.protocols.gnutella.config import Connected, Disconnected, GnutellaConfig
-from p2pkit.protocols.gnutella.host_cache import MAX_TRY, HostCache, read_host
+from p2pkit.protocols.gnutella.host_cache import MAX_TRY_HOSTS, HostCache, read_host
 from p2pkit.protocols.gnutella.library import Library
 from p2pkit.protocols.gnutella.links import DUPLICATE, Link, Links, Stage
 from p2pkit.protocols.gnutella.messages import Ping, Pong, new_guid
@@ -87,7 +87,7 @@ class Connector:
     def grow(self) -> None:
         """Dial addresses from the host cache if links are missing."""
         self._retry_known()
-        self._dial_some()
+        self._dial_candidates()
 
     def missing_links(self) -> int:
         """Return the number of missing links; 0 if the setting `grow` is off."""
@@ -106,7 +106,7 @@ class Connector:
         if link.is_open:
             self.ctx.emit(Disconnected(link.peer))
         elif link.outbound and link.stage is Stage.OPENED:
-            self._dial_some()  # the dial failed, so try another address
+            self._dial_candidates()  # the dial failed, so try another address
         elif link.outbound and link.greeting.line == DUPLICATE:
             self._awaited[link.peer] = None  # it is dialing us at the same time
             self.ctx.after(self.config.handshake_s, lambda: self._end_wait(link.peer))
@@ -154,7 +154,7 @@ class Connector:
                 if peer not in self.links.backed_off:
                     self.hosts.add(peer)
 
-    def _dial_some(self) -> None:
+    def _dial_candidates(self) -> None:
         linked = self.links.peers()
         for peer in self.hosts.pick(self.ctx.rng, self.missing_links(), linked):
             self.links.dial(peer)
@@ -204,7 +204,7 @@ class Maintenance:
         config: GnutellaConfig,
         links: Links,
         growth: Connector,
-        pongs: Pongs,
+        pongs: PingHandler,
     ) -> None:
         self.ctx, self.config = ctx, config
         self.links, self.connector, self.pongs = links, growth, pongs
@@ -242,7 +242,7 @@ class Maintenance:
                 self.pongs.ping(link, ttl=1)
 
 
-class Pongs:
+class PingHandler:
     """Sends and answers Pings, and fills the host cache from Pongs.
 
     `ctx`, `hosts` and `library` are the node's driver, host cache and shared files.
@@ -255,7 +255,9 @@ class Pongs:
     def ping(self, link: Link, ttl: int) -> bytes:
         """Ping a peer; with a TTL of 2, it also returns Pongs from its host cache."""
         guid = new_guid(self.ctx.rng)
-        link.pongs_due = min(link.pongs_due, MAX_TRY) + 1 + MAX_TRY * (ttl > 1)
+        link.pongs_due = (
+            min(link.pongs_due, MAX_TRY_HOSTS) + 1 + MAX_TRY_HOSTS * (ttl > 1)
+        )
         self.ctx.send_stream(link.stream, Ping(guid=guid, ttl=ttl))
         return guid
 

@@ -174,7 +174,7 @@ def read_urn(text: bytes) -> bytes | None:
     return sha1 if len(sha1) == SHA1_BYTES else None
 
 
-def read_parts(field: bytes) -> tuple[list[bytes], dict[str, bytes]]:
+def read_extensions(field: bytes) -> tuple[list[bytes], dict[str, bytes]]:
     """Split an extension field into its text extensions and its GGEP extensions.
 
     Raises `RemoteProtocolError` if a GGEP block exceeds the limits.
@@ -198,7 +198,7 @@ def sha1_of(field: bytes) -> bytes:
     """Return the SHA-1 in an extension field; empty if there is none."""
     if b"urn:" not in field.lower():
         return b""
-    found = (read_urn(text) for text in read_parts(field)[0])
+    found = (read_urn(text) for text in read_extensions(field)[0])
     return next((sha1 for sha1 in found if sha1 is not None), b"")
 
 
@@ -406,7 +406,7 @@ MAX_CLAIMED_TTL = 15
 D = TypeVar("D", bound=Descriptor)
 
 
-def forwarded(message: D) -> D:
+def next_hop_copy(message: D) -> D:
     """Return a message as forwarded: its TTL decremented and its hops incremented."""
     return msgspec.structs.replace(
         message, ttl=max(message.ttl - 1, 0), hops=message.hops + 1

@@ -30,8 +30,8 @@ from p2pkit.protocols.gnutella.messages import (
     Hit,
     Query,
     QueryHit,
-    forwarded,
     new_guid,
+    next_hop_copy,
     sha1_of,
 )
 from p2pkit.protocols.gnutella.random_walk import RandomWalk
@@ -130,7 +130,7 @@ class Router:
             hops = min(hit.hops + 1, self.config.max_ttl - 1)
             self.ctx.send_stream(back, msgspec.structs.replace(hit, ttl=1, hops=hops))
         elif hit.ttl > 1:
-            self.ctx.send_stream(back, forwarded(hit))
+            self.ctx.send_stream(back, next_hop_copy(hit))
 
     def _answer(self, link: Link, query: Query, course: Course) -> None:
         for hit in self.answer(query):

@@ -139,7 +139,7 @@ CHECK_REQUEST, CHECK_REPLY = 1, 2
 
 REQUEST_FORMAT, REPLY_FORMAT = struct.Struct("<H"), struct.Struct("<H?")
 
-MAX_WAITING = 4096
+MAX_PENDING_CHECKS = 4096
 """Maximum walkers awaiting a reply; beyond it the oldest is dropped."""
 
 MAX_TRIES = 2
@@ -166,7 +166,9 @@ class WalkerChecks:
         self, ctx: BothContext, check_s: float, asked: dict[bytes, Search]
     ) -> None:
         self.ctx, self.check_s, self.searches = ctx, check_s, asked
-        self._waiting: Recent[tuple[bytes, int], WalkerCheck] = Recent(MAX_WAITING)
+        self._waiting: Recent[tuple[bytes, int], WalkerCheck] = Recent(
+            MAX_PENDING_CHECKS
+        )
 
     def ask(self, guid: bytes, walker: Walker, go_on: Callable[[], None]) -> None:
         """Check with a walker's originator, and call `go_on` if it may continue."""

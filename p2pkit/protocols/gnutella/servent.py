@@ -27,11 +27,11 @@ from p2pkit.core import (
 from p2pkit.protocols.gnutella import links, wire
 from p2pkit.protocols.gnutella import messages as m
 from p2pkit.protocols.gnutella.config import GnutellaConfig
-from p2pkit.protocols.gnutella.files import Downloads, Pushes, Uploads
+from p2pkit.protocols.gnutella.files import Downloads, PushHandler, Uploads
 from p2pkit.protocols.gnutella.flooding import Coin, Everybody
 from p2pkit.protocols.gnutella.host_cache import HostCache, read_hosts
-from p2pkit.protocols.gnutella.library import Library, Neighborhood, Responder
-from p2pkit.protocols.gnutella.maintenance import Connector, Maintenance, Pongs
+from p2pkit.protocols.gnutella.library import Library, NeighborExchange, Responder
+from p2pkit.protocols.gnutella.maintenance import Connector, Maintenance, PingHandler
 from p2pkit.protocols.gnutella.messages import Hit, clamp_ttl, servent_guid
 from p2pkit.protocols.gnutella.random_walk import Walker
 from p2pkit.protocols.gnutella.router import Router, Searches, rule_of
@@ -175,11 +175,11 @@ class Gnutella(Protocol):
         )
         self.links = links.Links(ctx, config, self.streams, self.policy)
         self.connector = self.connector_class(ctx, config, self.hosts, self.links)
-        self.pongs = Pongs(ctx, self.hosts, self.library)
+        self.pongs = PingHandler(ctx, self.hosts, self.library)
         self.maintenance = Maintenance(
             ctx, config, self.links, self.connector, self.pongs
         )
-        self.neighborhood = Neighborhood(ctx, config, self.links, self.library)
+        self.neighborhood = NeighborExchange(ctx, config, self.links, self.library)
         me = ctx.me.address
         self.answers = Responder(me, config, self.library, self.neighborhood)
         self.router = self.router_class(
@@ -187,7 +187,9 @@ class Gnutella(Protocol):
         )
         self.searches = Searches(ctx, config, self.router)
         self.uploads = Uploads(ctx, config, self.streams, self.library)
-        self.pushes = Pushes(ctx, self.streams, self.links, self.router, self.uploads)
+        self.pushes = PushHandler(
+            ctx, self.streams, self.links, self.router, self.uploads
+        )
         self.downloads = Downloads(ctx, config, self.streams, self.pushes.push)
         self.crawler = Crawler(ctx, config, self.streams)
         self.streams.acceptor = self.links

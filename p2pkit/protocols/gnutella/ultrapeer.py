@@ -37,7 +37,7 @@ from p2pkit.protocols.gnutella.election import (
     declared_role,
 )
 from p2pkit.protocols.gnutella.flooding import Coin, Everybody
-from p2pkit.protocols.gnutella.host_cache import MAX_TRY, HostCache
+from p2pkit.protocols.gnutella.host_cache import MAX_TRY_HOSTS, HostCache
 from p2pkit.protocols.gnutella.links import (
     BUSY,
     HandshakePolicy,
@@ -59,7 +59,7 @@ from p2pkit.protocols.gnutella.servent import Gnutella
 # ultrapeers and leaves while it has free slots; a bootstrap node accepts none and only
 # refers peers to ultrapeers. Every rejection lists other ultrapeers to try.
 
-SHIELDED = "GNUTELLA/0.6 503 I am a shielded leaf"
+SHIELDED_LEAF_503 = "GNUTELLA/0.6 503 I am a shielded leaf"
 NO_LEAF_SLOT = "GNUTELLA/0.6 503 No place for a leaf"
 REFERRAL = "GNUTELLA/0.6 503 Try these ultrapeers"
 NOT_FOR_LEAVES = "GNUTELLA/0.6 503 I am looking for ultrapeers"
@@ -97,7 +97,7 @@ class UltrapeerPolicy(HandshakePolicy):
                 self.election.known.put(link.peer, None)
             return REFERRAL
         if self.election.is_leaf:
-            return SHIELDED
+            return SHIELDED_LEAF_503
         leaves = self.election.count(LEAF)
         has_leaf_slot = leaves < self.config.max_leaves
         if link.role == LEAF:
@@ -145,7 +145,7 @@ class UltrapeerPolicy(HandshakePolicy):
             linked = (one for one in self.links() if one.role == ULTRAPEER)
             known = [one.peer for one in linked if one.is_listening]
         able = [one for one in known if one != but]
-        return self.ctx.rng.sample(able, min(MAX_TRY, len(able)))
+        return self.ctx.rng.sample(able, min(MAX_TRY_HOSTS, len(able)))
 
     def _record_role(self, link: Link) -> None:
         link.role = declared_role(link)

@@ -154,7 +154,7 @@ MAX_HEAD_BYTES = 8_192
 MAX_BODY_BYTES = 1 << 20
 """Maximum HTTP response body; larger files are fetched in ranges."""
 
-ACCEPTED = b"GNUTELLA/0.6 200", b"GNUTELLA OK"
+ACCEPT_PREFIXES = b"GNUTELLA/0.6 200", b"GNUTELLA OK"
 """Receiving either line, or sending the second, switches to binary messages."""
 
 
@@ -224,7 +224,7 @@ class GnutellaStream:
                 raise FrameTooLarge(reason)
             return -1
         text = _read_head(head[:end].rstrip())  # a parse error closes the stream
-        self._is_text = not head.startswith(ACCEPTED)
+        self._is_text = not head.startswith(ACCEPT_PREFIXES)
         if not head.startswith(b"HTTP/"):
             return end
         length = end + self._body_length(text)

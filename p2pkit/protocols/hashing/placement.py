@@ -27,7 +27,7 @@ HASH_BITS = 64
 HASH_SPACE = 1 << HASH_BITS
 """The size of the hash space; ring positions are below it."""
 
-GOLDEN = 0x9E3779B97F4A7C15
+GOLDEN_GAMMA = 0x9E3779B97F4A7C15
 """The golden ratio as a fraction of 2**64: multiples of it spread evenly [1]_."""
 
 
@@ -137,7 +137,7 @@ def some_keys(count: int, seed: int | str) -> list[int]:
        Generators", OOPSLA 2014: the finalizer and the stream of SplitMix64.
     """
     start = hash_of(f"keys/{seed}")
-    return [mix((start + i * GOLDEN) % HASH_SPACE) for i in range(count)]
+    return [mix((start + i * GOLDEN_GAMMA) % HASH_SPACE) for i in range(count)]
 
 
 # Metrics: load balance, and how many keys move when the nodes change.

@@ -6,7 +6,8 @@ when a link breaks, a passive peer replaces it.
 
 Source: J. Leitao, J. Pereira, L. Rodrigues, "HyParView: a membership protocol for
 reliable gossip-based broadcast", DSN 2007.
-Read next: ``joining.py``, ``repair.py``, ``healing.py``; for broadcast, `Flooding`
+Read next: ``joining.py``, ``repair.py``, ``healing.py``; for broadcast,
+`FloodBroadcast`
 below, then the ``plumtree`` package.
 """
 
@@ -58,7 +59,7 @@ from p2pkit.protocols.hyparview.repair import Repair
 # below, which combines the parts.
 
 
-class Shuffling:
+class Shuffler:
     """The shuffles of one node."""
 
     def __init__(self, node: HyParView) -> None:
@@ -151,7 +152,7 @@ class Flooded(Message, frozen=True):
     payload: bytes
 
 
-class Flooding:
+class FloodBroadcast:
     """Broadcast over the active view."""
 
     def __init__(self, node: HyParView) -> None:
@@ -203,7 +204,7 @@ class HyParView(Protocol):
     carrier = "stream"
     topology = None  # it discovers peers itself
     Config: ClassVar[type[HyParViewConfig]] = HyParViewConfig
-    Spreading: ClassVar[type[Any]] = Flooding
+    Spreading: ClassVar[type[Any]] = FloodBroadcast
 
     def __init__(
         self, ctx: StreamContext, config: HyParViewConfig | None = None
@@ -214,7 +215,7 @@ class HyParView(Protocol):
         up, down = self.spreading.on_up, self.spreading.on_down
         self.views = Views(ctx, self.config, self.links, up, down)
         self.joining, self.repair = Joining(self), Repair(self)
-        self.shuffling, self.healing = Shuffling(self), Healing(self)
+        self.shuffling, self.healing = Shuffler(self), Healing(self)
         self.on_connected = self.links.on_connected
         self.on_closed = self.links.on_closed
         self._handlers: dict[type, Callable[[Address, Any], None]] = (

@@ -5,8 +5,8 @@ response can be ten times as long as the query. A node cannot detect the spoofin
 it can ping the address first. The ping is shorter than the query, and only the real
 owner can echo its transaction id; then the long response follows.
 This differs from BEP 5, which answers every query at once. It costs two messages and a
-round trip for each peer not seen for `VERIFIED_S`. A read-only peer answers no ping, so
-it gets short responses, without contacts or values.
+round trip for each peer not seen for `VERIFIED_TTL_S`. A read-only peer answers no
+ping, so it gets short responses, without contacts or values.
 The limit: a victim that is a DHT node answers the ping, and then gets the response.
 Source: the same idea as in RFC 9000, section 8: three times the bytes received, until
 the address is validated; RFC 7873 does it with cookies.
@@ -25,7 +25,7 @@ from p2pkit.protocols.kademlia.messages import Query
 if TYPE_CHECKING:
     from p2pkit.protocols.kademlia.peers import Peers
 
-VERIFIED_S = 600.0  # the lifetime of a write token (BEP 5)
+VERIFIED_TTL_S = 600.0  # the lifetime of a write token (BEP 5)
 MAX_VERIFIED = 10_000
 MAX_WAITING = 4  # responses queued per address
 PING_BYTES = 86  # including IP and UDP headers
@@ -69,7 +69,8 @@ class ResponseLimiter:
 
     def _is_verified(self, address: Address) -> bool:
         return (
-            self.peers.ctx.now() - self.verified.get(address, -VERIFIED_S) < VERIFIED_S
+            self.peers.ctx.now() - self.verified.get(address, -VERIFIED_TTL_S)
+            < VERIFIED_TTL_S
         )
 
     def _verify_first(self, asker: Contact, answer: m.Reply) -> None:

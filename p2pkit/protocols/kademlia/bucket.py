@@ -16,7 +16,7 @@ from msgspec import Struct
 from p2pkit.core import Contact
 
 
-class Place(Enum):
+class InsertResult(Enum):
     """The outcome of adding a contact to a bucket."""
 
     NEW = "in the bucket, for the first time"
@@ -25,7 +25,7 @@ class Place(Enum):
     REFUSED = "nowhere, for a rule of the table keeps it out"
 
 
-NEW, KNOWN, WAITING, REFUSED = Place
+NEW, KNOWN, WAITING, REFUSED = InsertResult
 
 
 class Entry(Struct, gc=False):
@@ -61,7 +61,7 @@ class KBucket:
         """Whether no contact has failed a request since its last response."""
         return not any(entry.misses for entry in self.entries.values())
 
-    def heard(self, contact: Contact, now: float) -> Place:
+    def heard(self, contact: Contact, now: float) -> InsertResult:
         """Record a response from a peer.
 
         A known contact becomes the most recently seen. The same id from another

@@ -9,7 +9,7 @@ from p2pkit.core.description import Actor, Description, PanelTable, Peer, Scene,
 from p2pkit.core.libraries import bdecode
 from p2pkit.protocols.kademlia.messages import Item, encode_value
 from p2pkit.protocols.kademlia.node import Kademlia
-from p2pkit.protocols.recovery import Rewrite
+from p2pkit.protocols.recovery import RestoreCall
 from p2pkit.protocols.scripts import put, put_then_get
 
 
@@ -46,13 +46,13 @@ def _tables(node: Kademlia) -> Iterator[PanelTable]:
     yield PanelTable("Stored values", ("key", "value"), items)
 
 
-def _recover(disks: Sequence[bytes]) -> Iterator[Rewrite]:
+def _recover(disks: Sequence[bytes]) -> Iterator[RestoreCall]:
     items: list[Item] = []
     for saved in map(bdecode, disks):
         items += (Item(*fields) for _, fields in saved[b"held"])
         items += (Item(*fields) for fields in saved[b"published"])
     newest = {one.target: one for one in sorted(items, key=lambda one: one.seq)}
-    return (Rewrite("put_item", (one,)) for one in newest.values())
+    return (RestoreCall("put_item", (one,)) for one in newest.values())
 
 
 DESCRIPTIONS = {

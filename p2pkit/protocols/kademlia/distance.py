@@ -57,7 +57,7 @@ def k_closest(ids: Iterable[int], target: int, k: int) -> list[int]:
     return sorted(set(ids), key=lambda node_id: node_id ^ target)[:k]
 
 
-def branch(own: int, depth: int) -> range:
+def branch_range(own: int, depth: int) -> range:
     """Return the ids that share exactly `depth` leading bits with `own`, as a range.
 
     Seen from a node, the id space is a tree of such branches: half of it at depth 0, a
@@ -65,7 +65,8 @@ def branch(own: int, depth: int) -> range:
 
     Examples
     --------
-    >>> all(prefix_length(0, i) == 158 for i in branch(0, 158)), len(branch(0, 158))
+    >>> ids = branch_range(0, 158)
+    >>> all(prefix_length(0, i) == 158 for i in ids), len(ids)
     (True, 2)
     """
     bits = ID_BITS - 1 - depth

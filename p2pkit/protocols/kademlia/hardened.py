@@ -16,7 +16,7 @@ from functools import lru_cache
 from ipaddress import ip_address, ip_network
 
 from p2pkit.core import Contact, Rng
-from p2pkit.protocols.kademlia.bucket import Place
+from p2pkit.protocols.kademlia.bucket import InsertResult
 from p2pkit.protocols.kademlia.lookup import Candidate, Lookup, State
 from p2pkit.protocols.kademlia.messages import KademliaConfig
 from p2pkit.protocols.kademlia.table import RoutingTable
@@ -88,12 +88,12 @@ class HardenedTable(RoutingTable):
         """Return whether both the peer's bucket and its subnet have a free slot."""
         return super().would_accept(contact) and self._net_has_slot(contact)
 
-    def on_response(self, contact: Contact, now: float) -> Place:
+    def on_response(self, contact: Contact, now: float) -> InsertResult:
         """Record a response; refuse a new peer whose subnet is at the limit."""
         bucket = self.bucket(contact.id)
         known = contact.id in bucket.entries or contact.id in bucket.replacements
         if not known and not self._net_has_slot(contact):
-            return Place.REFUSED
+            return InsertResult.REFUSED
         return super().on_response(contact, now)
 
     def _net_has_slot(self, contact: Contact) -> bool:

@@ -372,28 +372,28 @@ def unpack_address(raw: bytes) -> Address:
     return str(make(raw[:-2])), _PORT.unpack(raw[-2:])[0]
 
 
-class _Packed(dict[Contact, bytes]):
+class _EncodeCache(dict[Contact, bytes]):
     """A cache of the contacts that this process has encoded: 26 bytes, 38 on IPv6."""
 
     def __missing__(self, contact: Contact) -> bytes:
         if len(self) >= MAX_CACHED:
             self.clear()
-            _UNPACKED.clear()
+            _DECODE_CACHE.clear()
         raw = contact.id.to_bytes(20) + pack_address(contact.address)
-        shared = _UNPACKED[raw] = _read_node(raw)
+        shared = _DECODE_CACHE[raw] = _read_node(raw)
         self[shared] = raw  # tables hold this same object, so identity suffices
         return raw
 
 
-class _Unpacked(dict[bytes, Contact]):
-    """The reverse cache of `_Packed`; contacts that were only received are not kept."""
+class _DecodeCache(dict[bytes, Contact]):
+    """The reverse of `_EncodeCache`; contacts that were only received are not kept."""
 
     def __missing__(self, raw: bytes) -> Contact:
         return _read_node(raw)
 
 
-_UNPACKED = _Unpacked()
-_pack_node, _unpack_node = _Packed().__getitem__, _UNPACKED.__getitem__
+_DECODE_CACHE = _DecodeCache()
+_pack_node, _unpack_node = _EncodeCache().__getitem__, _DECODE_CACHE.__getitem__
 
 
 @lru_cache(maxsize=1 << 14)

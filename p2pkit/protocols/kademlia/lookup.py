@@ -31,7 +31,7 @@ class State(Enum):
     FAILED = "did not answer in time, or refused"
 
 
-HEARD, ASKED, SLOW, ANSWERED, FAILED = State
+NOT_ASKED, ASKED, SLOW, ANSWERED, FAILED = State
 OUTCOMES = {ANSWERED: "answered", FAILED: "failed"}
 
 
@@ -40,7 +40,7 @@ class Candidate(Struct, eq=False, gc=False):
 
     contact: Contact
     hop: int
-    state: State = HEARD
+    state: State = NOT_ASKED
     asked_s: float = 0.0
     ended_s: float = 0.0
     named: Sequence[Contact] = ()
@@ -92,7 +92,7 @@ class Lookup:
         ask: list[Candidate] = []
         self.done = True
         for candidate in self._k_closest():
-            if candidate.state is HEARD:
+            if candidate.state is NOT_ASKED:
                 if len(self.asked) == self.limit:
                     continue  # the limit stops endless referrals by a malicious peer
                 if self.in_flight < self.alpha:
@@ -141,7 +141,7 @@ class Lookup:
 
     def _forget_farthest(self) -> None:
         for gap in self.order[self.limit :]:
-            if self.candidates[gap].state is HEARD:
+            if self.candidates[gap].state is NOT_ASKED:
                 del self.candidates[gap]
                 self.order.remove(gap)
 

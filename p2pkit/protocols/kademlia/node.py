@@ -66,9 +66,9 @@ class Kademlia(Protocol):
         self.saved_contacts: list[Address] = []  # contacts saved before a restart
         self._operations = 0
         self.storage = values.Storage(self.config)
-        self.values, self.torrents = values.Values(self), values.Torrents(self)
+        self.values, self.torrents = values.Values(self), values.TorrentOperations(self)
         self.replication = values.Replication(self)
-        self.peers = Peers(ctx, self.config, self.replication.on_new)
+        self.peers = Peers(ctx, self.config, self.replication.on_new_contact)
         self.maintenance = Maintenance(self)
         self.responder = Responder(ctx, self.config, self.peers.table, self.storage)
         self.replication.start()

@@ -99,7 +99,7 @@ class Peers:
             raise RemoteProtocolError(reason)
         pending.on_reply(answer)
 
-    def admitted(self, contacts: Sequence[Contact]) -> Sequence[Contact]:
+    def valid_contacts(self, contacts: Sequence[Contact]) -> Sequence[Contact]:
         """Return the contacts whose ids pass the BEP 42 check, if it is enabled."""
         if not self.config.bep42:
             return contacts
@@ -108,13 +108,13 @@ class Peers:
 
     def would_accept(self, contact: Contact) -> bool:
         """Return whether a peer would be added to the table if it responded."""
-        return self.table.would_accept(contact) and bool(self.admitted([contact]))
+        return self.table.would_accept(contact) and bool(self.valid_contacts([contact]))
 
     def on_response(self, contact: Contact) -> None:
         """Update the routing table after a response from a peer."""
         table, now = self.table, self.ctx.now()
         self.limiter.mark_verified(contact.address)
-        has_bad_id = self.config.bep42 and not self.admitted([contact])
+        has_bad_id = self.config.bep42 and not self.valid_contacts([contact])
         if has_bad_id or contact.id == table.own:
             return
         place = table.on_response(contact, now)

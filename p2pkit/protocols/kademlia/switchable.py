@@ -38,5 +38,5 @@ class SwitchableKademlia(Kademlia):
             bucket.entries.clear()
             bucket.replacements.clear()
         for entry in known:
-            if not entry.misses and self.peers.admitted([entry.contact]):
+            if not entry.misses and self.peers.valid_contacts([entry.contact]):
                 table.on_response(entry.contact, entry.heard_s)

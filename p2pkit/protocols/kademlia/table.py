@@ -14,10 +14,10 @@ from collections.abc import Iterator
 from typing import Any
 
 from p2pkit.core import Contact
-from p2pkit.protocols.kademlia.bucket import Entry, KBucket, Place
+from p2pkit.protocols.kademlia.bucket import Entry, InsertResult, KBucket
 from p2pkit.protocols.kademlia.distance import (
     ID_BITS,
-    branch,
+    branch_range,
     neighborhood,
     prefix_length,
 )
@@ -52,7 +52,7 @@ class RoutingTable:
     def range(self, index: int) -> range:
         """Return the ids that bucket `index` covers."""
         last = index == len(self.buckets) - 1
-        return neighborhood(self.own, index) if last else branch(self.own, index)
+        return neighborhood(self.own, index) if last else branch_range(self.own, index)
 
     def has_capacity(self, bucket: KBucket) -> bool:
         """Return whether a bucket can take a new contact: it is not full, or splits."""
@@ -62,7 +62,7 @@ class RoutingTable:
         """Return whether an unknown peer would be added if it responded."""
         return self.has_capacity(self.bucket(contact.id))
 
-    def on_response(self, contact: Contact, now: float) -> Place:
+    def on_response(self, contact: Contact, now: float) -> InsertResult:
         """Record a response from a peer, splitting the last bucket if needed."""
         bucket = self.bucket(contact.id)
         while bucket is self.buckets[-1] and self._should_split(contact):

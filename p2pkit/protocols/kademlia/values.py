@@ -229,7 +229,7 @@ class Values:
         return messages.Put(tid, me, read_only, token=token, **fields)
 
 
-class Torrents:
+class TorrentOperations:
     """The announce, get_peers and sampling operations of one node."""
 
     def __init__(self, node: Kademlia) -> None:
@@ -344,7 +344,7 @@ class Replication:
         if len(self.published) > self.config.max_keys:
             del self.published[next(iter(self.published))]
 
-    def on_new(self, contact: Contact) -> None:
+    def on_new_contact(self, contact: Contact) -> None:
         """Send a new contact the items for which it is among the k closest.
 
         Only the holder closest to the key does so, to avoid duplicates.

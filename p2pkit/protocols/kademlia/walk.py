@@ -78,7 +78,7 @@ class Walk:
             raise
         if reply.token:
             self.tokens[reply.sender_id] = reply.token
-        named = self.node.peers.admitted(reply.contacts)
+        named = self.node.peers.valid_contacts(reply.contacts)
         self.lookup.on_reply(peer, named, self.node.ctx.now())
         if found:
             self._end()

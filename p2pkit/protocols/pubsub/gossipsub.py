@@ -274,11 +274,11 @@ class Mesh:
 
     def _add(self, topic: str, peer: Address) -> None:
         self.links[topic][peer] = None
-        self.node.scores.grafted(peer, topic)
+        self.node.scores.on_graft(peer, topic)
 
     def _drop(self, topic: str, peer: Address) -> None:
         if self.links.get(topic, {}).pop(peer, self) is None:
-            self.node.scores.pruned(peer, topic)
+            self.node.scores.on_prune(peer, topic)
 
 
 class Gossip:

@@ -43,19 +43,21 @@ class Scores:
         """Return a peer's score: the weighted sum of the terms P1 to P7."""
         if not self.node.config.scoring:
             return 0.0
-        score = sum(self._score_in(one) for one in self._topics.get(peer, {}).values())
+        score = sum(
+            self._topic_score(one) for one in self._topics.get(peer, {}).values()
+        )
         same_host = sum(other[0] == peer[0] for other in self.node.links)
         colocated = max(0, same_host - self.weights.crowd_limit)
         violations = self._violations.get(peer, 0.0) - self.weights.behavior_limit
         score += self.weights.crowd * colocated**2
         return score + self.weights.behavior * max(0.0, violations) ** 2
 
-    def grafted(self, peer: Address, topic: str) -> None:
+    def on_graft(self, peer: Address, topic: str) -> None:
         """Record that a peer has joined a topic's mesh."""
         record = self._record(peer, topic)
         record.grafted_s, record.delivered = self.node.ctx.now(), 0.0
 
-    def pruned(self, peer: Address, topic: str) -> None:
+    def on_prune(self, peer: Address, topic: str) -> None:
         """Record that a peer has left a topic's mesh, keeping its deficit (P3b)."""
         record = self._record(peer, topic)
         record.deficit_past += self._deficit(record) ** 2
@@ -82,15 +84,15 @@ class Scores:
         for records in self._topics.values():
             for record in records.values():
                 for name in ("first", "delivered", "deficit_past", "invalid"):
-                    setattr(record, name, self._decayed(getattr(record, name)))
+                    setattr(record, name, self._decay(getattr(record, name)))
         self._violations = {
-            p: c for p, m in self._violations.items() if (c := self._decayed(m))
+            p: c for p, m in self._violations.items() if (c := self._decay(m))
         }
         for peer in [one for one in self._topics if one not in self.node.links]:
             if self.of(peer) >= 0:
                 del self._topics[peer]
 
-    def _score_in(self, record: TopicRecord) -> float:
+    def _topic_score(self, record: TopicRecord) -> float:
         weights, in_mesh_s = self.weights, 0.0
         if record.grafted_s is not None:
             in_mesh_s = self.node.ctx.now() - record.grafted_s
@@ -115,6 +117,6 @@ class Scores:
     def _record(self, peer: Address, topic: str) -> TopicRecord:
         return self._topics.setdefault(peer, {}).setdefault(topic, TopicRecord())
 
-    def _decayed(self, value: float) -> float:
+    def _decay(self, value: float) -> float:
         value *= self.weights.decay
         return value if value >= self.weights.decay_to_zero else 0.0

@@ -250,7 +250,7 @@ def decode_text(raw: Raw, max_bytes: int) -> str:
         raise RemoteProtocolError("name is no text") from error
 
 
-def end_of(data: bytes | bytearray, at: int = 0) -> int:
+def value_end(data: bytes | bytearray, at: int = 0) -> int:
     r"""Return the end offset of the value that starts at `at`, or `INCOMPLETE`.
 
     Raises `RemoteProtocolError` if the value has more nested maps than any memberlist
@@ -258,7 +258,7 @@ def end_of(data: bytes | bytearray, at: int = 0) -> int:
 
     Examples
     --------
-    >>> end_of(b"\x81\xa1x\x05\xff"), end_of(b"\x81\xa1x")
+    >>> value_end(b"\x81\xa1x\x05\xff"), value_end(b"\x81\xa1x")
     (4, -1)
     """
     values, tables, size = 1, 0, len(data)  # values left to skip

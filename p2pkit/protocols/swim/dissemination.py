@@ -54,7 +54,7 @@ class Gossip:
         config, parts = self.node.config, list(messages)
         if len(self.queue):
             used = HEAD_BYTES + sum(PART_BYTES + len(write(one)) for one in parts)
-            limit = retransmits(config.retransmit_mult, self.node.size)
+            limit = retransmit_limit(config.retransmit_mult, self.node.size)
             parts += self.queue.take(config.datagram_bytes - used, limit)
         if parts:
             whole = Compound(tuple(parts)) if len(parts) > 1 else parts[0]
@@ -122,12 +122,12 @@ def _times_sent(waiting: tuple[Any, tuple[Message, int, int]]) -> int:
     return waiting[1][2]
 
 
-def retransmits(mult: int, size: int) -> int:
+def retransmit_limit(mult: int, size: int) -> int:
     """Return how many times a node sends an update in a cluster of `size` members.
 
     Examples
     --------
-    >>> [retransmits(4, n) for n in (1, 9, 10, 99, 100)]
+    >>> [retransmit_limit(4, n) for n in (1, 9, 10, 99, 100)]
     [4, 4, 8, 8, 12]
     """
     return mult * math.ceil(math.log10(size + 1))

@@ -77,13 +77,13 @@ class Heartbeats(Protocol):
         first_s = self.ctx.rng.uniform(0.0, self.config.period_s)
         self.timer = self.ctx.after(first_s, self._on_period)
         self.ctx.emit(Joined(len(contacts)))
-        return _done("bootstrap", len(contacts))
+        return _done_operation("bootstrap", len(contacts))
 
     def maintain(self) -> Operation[int]:
         """Send the member list to all members."""
         for address in self.heard:
             self._send_heartbeat(address, (*self.heard,))
-        return _done("maintain", len(self.heard))
+        return _done_operation("maintain", len(self.heard))
 
     def neighbors(self) -> Iterator[Edge]:
         """Yield the members whose heartbeats arrive."""
@@ -125,7 +125,7 @@ class Heartbeats(Protocol):
         self.ctx.emit(ViewChanged(peer, name, state, 0))
 
 
-def _done(verb: str, result: int) -> Operation[int]:
+def _done_operation(verb: str, result: int) -> Operation[int]:
     operation: Operation[int] = Operation(verb)
     operation.finish(result)
     return operation

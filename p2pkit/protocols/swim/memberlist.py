@@ -17,9 +17,9 @@ from p2pkit.protocols.swim import messages as m
 from p2pkit.protocols.swim.bodies import (
     INCOMPLETE,
     decode_text,
-    end_of,
     from_raw,
     to_raw,
+    value_end,
 )
 
 T = TypeVar("T")
@@ -45,31 +45,34 @@ def decoder_for(kind: type[T]) -> Callable[[bytes], T]:
     return from_bytes
 
 
-_ping, _indirect = decoder_for(b.PingBody), decoder_for(b.IndirectBody)
+_decode_ping, _decode_indirect = decoder_for(b.PingBody), decoder_for(b.IndirectBody)
 
-_ack, _suspect, _alive = (
+_decode_ack, _decode_suspect, _decode_alive = (
     decoder_for(b.AckBody),
     decoder_for(b.SuspectBody),
     decoder_for(b.AliveBody),
 )
 
-_header, _entries = decoder_for(b.HeaderBody), decoder_for(list[b.EntryBody])
+_decode_header, _decode_entries = (
+    decoder_for(b.HeaderBody),
+    decoder_for(list[b.EntryBody]),
+)
 
-_failure = decoder_for(b.FailureBody)
+_decode_failure = decoder_for(b.FailureBody)
 
-compressed, user_header = decoder_for(b.CompressBody), decoder_for(b.UserBody)
+compressed, decode_user_header = decoder_for(b.CompressBody), decoder_for(b.UserBody)
 
 
 def read_ping(data: bytes) -> m.Ping:
     """Decode a ping; very old versions do not name the target node."""
-    body = _ping(data)
+    body = _decode_ping(data)
     name = decode_text(body.node, b.MAX_NAME_BYTES)
     by = decode_text(body.source_node, b.MAX_NAME_BYTES)
     return m.Ping(body.seq_no, name, b.source_of(body), by)
 
 
 def read_indirect(data: bytes) -> m.IndirectPing:
-    body = _indirect(data)
+    body = _decode_indirect(data)
     target = (b.decode_host(body.target), body.port)
     by = decode_text(body.source_node, b.MAX_NAME_BYTES)
     name, source = b.decode_name(body.node), b.source_of(body)
@@ -77,12 +80,12 @@ def read_indirect(data: bytes) -> m.IndirectPing:
 
 
 def read_ack(data: bytes) -> m.Ack:
-    body = _ack(data)
+    body = _decode_ack(data)
     return m.Ack(body.seq_no, from_raw(body.payload, b.MAX_PAYLOAD_BYTES))
 
 
 def read_suspect(data: bytes) -> m.Suspect:
-    body = _suspect(data)
+    body = _decode_suspect(data)
     by = decode_text(body.by, b.MAX_NAME_BYTES)
     return m.Suspect(body.incarnation, b.decode_name(body.node), by)
 
@@ -93,7 +96,7 @@ def read_dead(data: bytes) -> m.Dead:
 
 
 def read_alive(data: bytes) -> m.Alive:
-    body = _alive(data)
+    body = _decode_alive(data)
     return m.Alive(
         body.incarnation,
         b.decode_name(body.node),
@@ -105,7 +108,7 @@ def read_alive(data: bytes) -> m.Alive:
 
 def read_push_pull(data: bytes) -> m.PushPull:
     """Decode a push/pull: a header, the member entries, and the user state."""
-    start = end_of(data)
+    start = value_end(data)
     if start == INCOMPLETE:
         raise RemoteProtocolError("malformed body")
     header = read_header(data[:start])
@@ -113,13 +116,15 @@ def read_push_pull(data: bytes) -> m.PushPull:
     if end < start:
         raise RemoteProtocolError("malformed body")
     # Prepend an array header, so that all entries are decoded in one call.
-    entries = _entries(b"\xdd" + header.nodes.to_bytes(4, "big") + data[start:end])
+    entries = _decode_entries(
+        b"\xdd" + header.nodes.to_bytes(4, "big") + data[start:end]
+    )
     return m.PushPull(header.join, tuple(map(b.entry_of, entries)), data[end:])
 
 
 def read_header(data: bytes) -> b.HeaderBody:
     """Decode and validate the header of a push/pull."""
-    header = _header(data)
+    header = _decode_header(data)
     if header.nodes > MAX_ENTRIES:
         raise RemoteProtocolError("table too large")
     return header
@@ -134,9 +139,9 @@ READERS: Final[dict[int, Callable[[bytes], Message]]] = {
     DEAD: read_dead,
     PUSH_PULL: read_push_pull,
     USER: m.User,
-    NACK: lambda data: m.Nack(_ack(data).seq_no),
+    NACK: lambda data: m.Nack(_decode_ack(data).seq_no),
     FAILURE: lambda data: m.Failure(
-        decode_text(_failure(data).error, b.MAX_PAYLOAD_BYTES)
+        decode_text(_decode_failure(data).error, b.MAX_PAYLOAD_BYTES)
     ),
 }
 """The body decoder for each message type byte."""
@@ -151,7 +156,7 @@ _pack = msgspec.msgpack.Encoder().encode
 MAX_PARTS: Final = 255
 
 
-def _with_type(number: int, body: b.Body) -> bytes:
+def _with_type_byte(number: int, body: b.Body) -> bytes:
     return bytes((number,)) + _pack(body)
 
 
@@ -170,7 +175,7 @@ def write(message: object) -> bytes:
 def _(message: m.Ping) -> bytes:
     host, port = _source(message.source)
     name, by = to_raw(message.node.encode()), to_raw(message.source_node.encode())
-    return _with_type(PING, b.PingBody(message.seq, name, host, port, by))
+    return _with_type_byte(PING, b.PingBody(message.seq, name, host, port, by))
 
 
 @write.register
@@ -181,12 +186,12 @@ def _(message: m.IndirectPing) -> bytes:
     body = b.IndirectBody(
         message.seq, target, target_port, name, message.nack, host, port, by
     )
-    return _with_type(INDIRECT, body)
+    return _with_type_byte(INDIRECT, body)
 
 
 @write.register
 def _(message: m.Ack) -> bytes:
-    return _with_type(ACK, b.AckBody(message.seq, to_raw(message.payload)))
+    return _with_type_byte(ACK, b.AckBody(message.seq, to_raw(message.payload)))
 
 
 @write.register
@@ -196,12 +201,12 @@ def _(message: m.Nack) -> bytes:
 
 @write.register
 def _(message: m.Suspect) -> bytes:
-    return _with_type(SUSPECT, _suspect_body(message))
+    return _with_type_byte(SUSPECT, _suspect_body(message))
 
 
 @write.register
 def _(message: m.Dead) -> bytes:
-    return _with_type(DEAD, _suspect_body(message))
+    return _with_type_byte(DEAD, _suspect_body(message))
 
 
 @write.register
@@ -215,14 +220,14 @@ def _(message: m.Alive) -> bytes:
         to_raw(message.meta),
         to_raw(message.vsn),
     )
-    return _with_type(ALIVE, body)
+    return _with_type_byte(ALIVE, body)
 
 
 @write.register
 def _(message: m.PushPull) -> bytes:
     header = b.HeaderBody(len(message.entries), len(message.user_state), message.join)
     entries = (_pack(b.body_of(entry)) for entry in message.entries)
-    parts = (_with_type(PUSH_PULL, header), *entries, message.user_state)
+    parts = (_with_type_byte(PUSH_PULL, header), *entries, message.user_state)
     return b"".join(parts)
 
 
@@ -234,7 +239,7 @@ def _(message: m.User) -> bytes:
 @write.register
 def _(message: m.Failure) -> bytes:
     body = b.FailureBody(to_raw(message.text.encode()))
-    return _with_type(FAILURE, body)
+    return _with_type_byte(FAILURE, body)
 
 
 @write.register

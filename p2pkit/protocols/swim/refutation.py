@@ -37,7 +37,7 @@ class LocalMember:
     def hear(self, claim: Claim) -> None:
         """Refute an update about this node, unless its incarnation is outdated."""
         node, me = self.node, self.node.ctx.me
-        check_jump(claim, self.incarnation, node.config.max_jump)
+        check_incarnation(claim, self.incarnation, node.config.max_jump)
         if isinstance(claim, Alive):
             if claim.address != me.address:
                 reason = "another node has our name"
@@ -52,7 +52,7 @@ class LocalMember:
         node.ctx.emit(ViewChanged(me.id, node.name, str(State.ALIVE), self.incarnation))
 
 
-def check_jump(claim: Claim, known: int, max_jump: int) -> None:
+def check_incarnation(claim: Claim, known: int, max_jump: int) -> None:
     """Reject an update whose incarnation is too far ahead of the known one."""
     if claim.incarnation - known > max_jump:
         raise RemoteProtocolError("incarnation jumps too far")

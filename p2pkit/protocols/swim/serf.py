@@ -41,7 +41,7 @@ from p2pkit.protocols.swim.bodies import (
     from_raw,
     to_raw,
 )
-from p2pkit.protocols.swim.dissemination import retransmits
+from p2pkit.protocols.swim.dissemination import retransmit_limit
 from p2pkit.protocols.swim.memberlist import decoder_for
 from p2pkit.protocols.swim.members import State
 from p2pkit.protocols.swim.messages import SwimConfig, User
@@ -121,11 +121,11 @@ class TagBody(Body):
     expr: Raw
 
 
-KINDS: Final[dict[type[Body], int]] = {
+TYPE_IDS: Final[dict[type[Body], int]] = {
     LeaveBody: 0, JoinBody: 1, StateBody: 2, EventBody: 3, QueryBody: 4, ResponseBody: 5
 }  # fmt: skip
 
-READERS: Final = {number: decoder_for(kind) for kind, number in KINDS.items()}
+READERS: Final = {number: decoder_for(kind) for kind, number in TYPE_IDS.items()}
 
 encode = msgspec.msgpack.Encoder().encode
 
@@ -136,7 +136,7 @@ read_tag = decoder_for(TagBody)
 
 def pack(body: Body) -> bytes:
     """Encode a serf message, as it follows memberlist's own type byte."""
-    return bytes((KINDS[type(body)],)) + encode(body)
+    return bytes((TYPE_IDS[type(body)],)) + encode(body)
 
 
 def unpack(message: bytes) -> Any:
@@ -156,7 +156,7 @@ MAX_REPLY_BYTES: Final = 800
 MAX_SEEN: Final = 512
 """Maximum events, and queries, remembered for deduplication."""
 
-MAX_JUMP: Final = 65_536
+MAX_CLOCK_JUMP: Final = 65_536
 """Maximum jump of a Lamport time; a forged one would make all others look stale."""
 
 NO_INTENT: Final = (0, False)
@@ -389,7 +389,7 @@ class Serf(Swim):
         operation: Operation[dict[str, bytes]] = Operation("query")
         number, time = self.ctx.rng.getrandbits(31), self.delegate.queries.time
         round_s = config.gossip_s or config.probe_s
-        timeout_s = round_s * retransmits(QUERY_TIMEOUT_MULT, self.size)
+        timeout_s = round_s * retransmit_limit(QUERY_TIMEOUT_MULT, self.size)
         query = QueryBody(
             time,
             number,
@@ -433,7 +433,7 @@ class LamportClock:
 
     def witness(self, time: int) -> None:
         """Advance the clock past a received time."""
-        if time - self.time > MAX_JUMP:
+        if time - self.time > MAX_CLOCK_JUMP:
             raise RemoteProtocolError("clock jumps too far")
         self.catch_up(time + 1)
 

@@ -27,7 +27,7 @@ from p2pkit.protocols.swim.messages import (
     SwimConfig,
     ViewChanged,
 )
-from p2pkit.protocols.swim.refutation import check_jump
+from p2pkit.protocols.swim.refutation import check_incarnation
 
 if TYPE_CHECKING:
     from p2pkit.protocols.swim.node import Swim
@@ -54,7 +54,7 @@ class UpdateHandler:
             if isinstance(claim, Alive):
                 self._admit(claim, asked=asked)
             return  # ignore suspect and dead updates for unknown members
-        check_jump(claim, member.incarnation, self.node.config.max_jump)
+        check_incarnation(claim, member.incarnation, self.node.config.max_jump)
         match claim:
             case Alive():
                 self._on_alive(member, claim)
@@ -75,7 +75,7 @@ class UpdateHandler:
 
     def _admit(self, claim: Alive, *, asked: bool) -> None:
         self.admission.check(claim, asked=asked)
-        check_jump(claim, 0, self.node.config.max_jump)
+        check_incarnation(claim, 0, self.node.config.max_jump)
         contact, now = Contact(id_of(claim.node), claim.address), self.node.ctx.now()
         member = Member(claim.node, contact, 0, State.DEAD, now)
         self.members.add(member)

@@ -16,7 +16,7 @@ from typing import Any, Final
 from p2pkit.core import FrameTooLarge, Message, RemoteProtocolError
 from p2pkit.core.driver import MAX_DATAGRAM_BYTES
 from p2pkit.protocols.swim import memberlist as kind
-from p2pkit.protocols.swim.bodies import INCOMPLETE, end_of, from_raw
+from p2pkit.protocols.swim.bodies import INCOMPLETE, from_raw, value_end
 from p2pkit.protocols.swim.memberlist import write
 from p2pkit.protocols.swim.messages import Compound, Unreadable
 
@@ -130,7 +130,7 @@ class MemberlistFraming:
             if message[0] == kind.COMPRESS:
                 message = decompress(message[1:], MAX_STREAM_BYTES)
             if message and message[0] == kind.USER:  # in a datagram it has no header
-                message = message[:1] + message[end_of(message, 1) :]
+                message = message[:1] + message[value_end(message, 1) :]
             messages.append(message)
         return messages
 
@@ -139,29 +139,29 @@ class MemberlistFraming:
         if first == kind.PUSH_PULL:
             return self._end_of_table(buffer)
         if first in (kind.PING, kind.ACK, kind.COMPRESS, kind.FAILURE):
-            return end_of(buffer, 1)
+            return value_end(buffer, 1)
         if first == kind.USER:
             return self._end_of_user(buffer)
         reason = "encrypted" if first == kind.ENCRYPT else "no message of streams"
         raise RemoteProtocolError(reason)
 
     def _end_of_user(self, buffer: bytearray) -> int:
-        start = end_of(buffer, 1)
+        start = value_end(buffer, 1)
         if start == INCOMPLETE:
             return INCOMPLETE
-        end = start + kind.user_header(bytes(buffer[1:start])).user_msg_len
+        end = start + kind.decode_user_header(bytes(buffer[1:start])).user_msg_len
         return end if end <= len(buffer) else INCOMPLETE
 
     def _end_of_table(self, buffer: bytearray) -> int:
         if not self.offset:
-            start = end_of(buffer, 1)
+            start = value_end(buffer, 1)
             if start == INCOMPLETE:
                 return INCOMPLETE
             header = kind.read_header(bytes(buffer[1:start]))
             self.offset, self.remaining = start, header.nodes
             self.user_bytes = header.user_state_len
         while self.remaining:
-            end = end_of(buffer, self.offset)
+            end = value_end(buffer, self.offset)
             if end == INCOMPLETE:
                 return INCOMPLETE
             self.offset, self.remaining = end, self.remaining - 1

@@ -22,7 +22,7 @@ from p2pkit.core import (
 from p2pkit.core.description import Actor, Description, PanelTable, Peer, Scene, Script
 from p2pkit.protocols.registry import tables_of
 from p2pkit.protocols.scripts import star
-from p2pkit.protocols.traversal.layer import Traversing
+from p2pkit.protocols.traversal.layer import TraversalWrapper
 from p2pkit.protocols.traversal.node import Turn
 
 
@@ -41,7 +41,7 @@ def _server_tables(node: Turn | Any) -> Iterator[PanelTable]:
     yield PanelTable("TURN allocations", ("relayed address", "permitted hosts"), rows)
 
 
-def _layer_tables(node: Traversing) -> Iterator[PanelTable]:
+def _layer_tables(node: TraversalWrapper) -> Iterator[PanelTable]:
     layer = node._layer
     rows = (
         (Peer(peer), "relayed" if path.is_relayed else "direct")
@@ -108,11 +108,11 @@ def call(node: Actor, peer: Actor | None = None) -> Script:
     )
 
 
-def _is_relayed(node: Traversing, peer: Address) -> bool:
+def _is_relayed(node: TraversalWrapper, peer: Address) -> bool:
     return node._layer.paths.path_to(peer).is_relayed
 
 
-def _behind_nats(nodes: int) -> dict[str, Any]:
+def _nat_options(nodes: int) -> dict[str, Any]:
     # On real sockets NATs need Linux namespaces, and the kernel hides their tables.
     routers = {"port-restricted": 1 / 3, "symmetric": 1 / 3}
     return {"carrier": "virtual", "routers": routers, "topology": star(nodes)}
@@ -149,10 +149,10 @@ DESCRIPTIONS = {
             lambda stage: call(stage.pick()),
             nodes=12,
             min_nodes=4,
-            options=_behind_nats,
+            options=_nat_options,
         ),
         tables=lambda _: (),
         colors=("Ring", "PickUp", "Punch", "SendIndication", "DataIndication"),
     ),
-    Traversing: Description(tables=_layer_tables),
+    TraversalWrapper: Description(tables=_layer_tables),
 }

@@ -64,7 +64,7 @@ class Layer:
         self.ctx = ctx = _context(ctx, send=self._transmit)
         self.stun, self.turn = StunServer(ctx), TurnServer(ctx, config)
         if config.other and ctx.me.address == config.rendezvous[0]:
-            self.stun.listen_also(parse_address(config.other))
+            self.stun.bind_alternates(parse_address(config.other))
         self.rendezvous = Rendezvous(ctx, config)
         self.registration = Registration(ctx, config)
         self.relay = TurnClient(ctx, config, self.codec)
@@ -98,7 +98,7 @@ class Layer:
         elif peer in self.waiting and len(self.waiting[peer]) < MAX_WAITING:
             self.waiting[peer].append(message)
         else:
-            self._count("no path", message)
+            self._count_traffic("no path", message)
 
     def receive(self, sender: Address, message: Any) -> None:
         match message:
@@ -150,21 +150,21 @@ class Layer:
             if search.result:
                 self._send_on_path(self.paths.path_to(peer), message)
             else:
-                self._count("no path", message)
+                self._count_traffic("no path", message)
         if not search.result:
             self.streams.on_unreachable(peer)
 
     def _send_on_path(self, path: Path, message: Any) -> None:
-        self._count("relayed" if path.is_relayed else "direct", message)
+        self._count_traffic("relayed" if path.is_relayed else "direct", message)
         path.sent_s = min(path.sent_s, self.ctx.now())
         self.paths.send(path.route, message)
 
     def _transmit(self, to: Address, message: Any) -> None:
         if purpose := OVERHEAD_PURPOSES.get(type(message)):
-            self._count(purpose, message)
+            self._count_traffic(purpose, message)
         self.driver.send(to, message)
 
-    def _count(self, purpose: str, message: Any) -> None:
+    def _count_traffic(self, purpose: str, message: Any) -> None:
         self.sent[purpose].messages += 1
         self.sent[purpose].payload_bytes += len(self.codec.encode(message))
 
@@ -180,7 +180,7 @@ CONTROL_MESSAGES = (
 )  # fmt: skip
 
 
-class Traversing:
+class TraversalWrapper:
     """The wrapper that a driver runs: the protocol's methods, the layer's `receive`."""
 
     carrier = "datagram"
@@ -237,7 +237,7 @@ class Traversing:
         return layer.sent, len(layer.turn.allocations)
 
 
-def traversing(kind: Any, config: m.TraversalConfig) -> type[Traversing]:
+def traversing(kind: Any, config: m.TraversalConfig) -> type[TraversalWrapper]:
     """Return a class that drivers run in place of `kind`, adding NAT traversal."""
     if not config.rendezvous:
         reason = "nodes behind routers meet at a public one: name it as rendezvous"
@@ -246,4 +246,4 @@ def traversing(kind: Any, config: m.TraversalConfig) -> type[Traversing]:
         "_kind": kind, "_traversal": config, "codec": m.LayerCodec(kind.codec, config),
         "Config": kind.Config, "choose_id": staticmethod(kind.choose_id),
     }  # fmt: skip
-    return type(kind.__name__, (Traversing,), body)
+    return type(kind.__name__, (TraversalWrapper,), body)

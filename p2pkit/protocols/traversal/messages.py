@@ -173,13 +173,13 @@ class LayerCodec:
 
     def encode(self, message: Any) -> bytes:
         if type(message) in self.own.types:
-            return self._signed(self.own.encode(message))
+            return self._add_signature(self.own.encode(message))
         return (self.stun if isinstance(message, Stun) else self.inner).encode(message)
 
     def decode(self, data: bytes) -> Any:
         if data.startswith(self.MARK):
             body = data[len(self.MARK) : -self.SIGNATURE_BYTES]
-            if not compare_digest(data, self._signed(body)):
+            if not compare_digest(data, self._add_signature(body)):
                 raise RemoteProtocolError("wrong signature")
             return self.own.decode(body)
         if is_stun(data):
@@ -188,6 +188,6 @@ class LayerCodec:
             raise RemoteProtocolError("message too long")
         return self.inner.decode(data)
 
-    def _signed(self, body: bytes) -> bytes:
+    def _add_signature(self, body: bytes) -> bytes:
         signature = blake2s(body, key=self.key, digest_size=self.SIGNATURE_BYTES)
         return self.MARK + body + signature.digest()

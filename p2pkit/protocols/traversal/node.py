@@ -37,7 +37,7 @@ class Turn(Protocol):
         if self.config.relay_host:  # fails early if it is not a local address
             ctx.bind((self.config.relay_host, 0), lambda *_: None).close()
         if self.config.other:
-            self.stun.listen_also(parse_address(self.config.other))
+            self.stun.bind_alternates(parse_address(self.config.other))
 
     def discover(self, server: Address) -> Operation[Discovered]:
         """Ask a STUN server for our public address and NAT type."""

@@ -112,7 +112,7 @@ class Punching:
             # A dead relay costs half the timeout; the rendezvous node just replied.
             is_late = self.ctx.now() - search.began_s > self.config.timeout_s / 2
             relays = (place, *met.relays) if is_late else met.relays
-            self.paths.relay.expect(met.outside, relays, offer)
+            self.paths.relay.permit_peer(met.outside, relays, offer)
 
     def _forget(self, peer: Address) -> None:
         del self.searches[peer]

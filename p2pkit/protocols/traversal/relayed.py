@@ -54,7 +54,7 @@ class TurnClient:
         self._expected = Recent[Address, Callable[[Address], None]](config.max_peers)
         self._timer: Timer | None = None
 
-    def expect(
+    def permit_peer(
         self, peer: Address, relays: Sequence[Address], then: Callable[[Address], None]
     ) -> None:
         """Permit `peer` on an allocation; on success, call `then` with its address."""

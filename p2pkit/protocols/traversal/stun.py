@@ -118,7 +118,7 @@ class Stun(Message, frozen=True):
         shapes = {(one[1:2], len(one)) for one in values}
         if not shapes or shapes - {(b"\1", 8), (b"\2", 20)}:
             raise RemoteProtocolError("malformed STUN attribute")
-        plain = [_mask(name, one[2:], self.tid) for one in values]
+        plain = [_xor_mask(name, one[2:], self.tid) for one in values]
         return [(str(ip_address(one[2:])), int.from_bytes(one[:2])) for one in plain]
 
     def address(self, name: Attribute) -> Address:
@@ -272,12 +272,12 @@ def _pack(values: Values, tid: bytes) -> tuple[tuple[int, bytes], ...]:
         if isinstance(value, tuple):
             host = ip_address(value[0]).packed
             family = b"\0\1" if len(host) == 4 else b"\0\2"
-            value = family + _mask(name, value[1].to_bytes(2) + host, tid)
+            value = family + _xor_mask(name, value[1].to_bytes(2) + host, tid)
         packed.append((name, value.to_bytes(4) if isinstance(value, int) else value))
     return tuple(packed)
 
 
-def _mask(name: Attribute, port_and_host: bytes, tid: bytes) -> bytes:
+def _xor_mask(name: Attribute, port_and_host: bytes, tid: bytes) -> bytes:
     if name not in XOR_ATTRIBUTES:
         return port_and_host
     return bytes(a ^ b for a, b in zip(port_and_host, tid[:2] + tid, strict=False))

@@ -39,7 +39,7 @@ class StunServer:
         self.ctx, self.first, self.other = ctx, ctx.me.address, ctx.me.address
         self.sockets: dict[Address, Socket] = {}
 
-    def listen_also(self, other: Address) -> None:
+    def bind_alternates(self, other: Address) -> None:
         if other[0] == self.first[0] or other[1] in (0, self.first[1]):
             reason = f"other={format_address(other)} needs a host and a port of its own"
             raise LocalProtocolError(reason)

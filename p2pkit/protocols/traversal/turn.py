@@ -113,10 +113,10 @@ class TurnServer:
                 allocation.expires_s = self.ctx.now() + lifetime_s
                 return {Attribute.LIFETIME: lifetime_s}
             case stun.CreatePermission():
-                allocation.permit(self._peers(request))
+                allocation.permit(self._allowed_peers(request))
             case stun.ChannelBind():
                 number = request.number(Attribute.CHANNEL_NUMBER) >> 16
-                allocation.bind_channel(number, self._peers(request)[0])
+                allocation.bind_channel(number, self._allowed_peers(request)[0])
             case _:
                 raise Rejected(437 if isinstance(request, stun.Allocate) else 400)
         return {}
@@ -168,7 +168,7 @@ class TurnServer:
                 one.socket.close()
         raise Rejected(508)
 
-    def _peers(self, request: Stun) -> list[Address]:
+    def _allowed_peers(self, request: Stun) -> list[Address]:
         """Return the requested peers; reject hosts more private than the relay."""
         peers = request.addresses(Attribute.XOR_PEER_ADDRESS)
         for host in (ip_address(one) for one, _ in peers):

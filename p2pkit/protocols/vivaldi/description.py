@@ -8,11 +8,11 @@ from collections.abc import Iterator
 from p2pkit.core.description import (
     Actor,
     Description,
-    Latencies,
     PanelTable,
     Peer,
     Scene,
     Script,
+    SetLatencies,
     Stage,
 )
 from p2pkit.protocols.vivaldi.node import Vivaldi
@@ -38,10 +38,10 @@ def nearest(node: Actor, count: int = 3) -> Script:
 
 def _place_on_a_grid(stage: Stage) -> Script:
     """Give each link a latency that grows with distance on a grid, four nodes wide."""
-    yield Latencies(_grid_s)
+    yield SetLatencies(_grid_latency_s)
 
 
-def _grid_s(a: int, b: int) -> float:
+def _grid_latency_s(a: int, b: int) -> float:
     return 0.02 * math.dist(divmod(a, 4), divmod(b, 4))
 
 

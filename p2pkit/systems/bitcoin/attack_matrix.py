@@ -38,7 +38,7 @@ def _honest_sale(z: int, seed: int) -> runs.SaleOutcome:
     return runs.SaleOutcome(seen, shop.balance(), net.trace)
 
 
-def sales(
+def measure_sales(
     seed: int,
     attacked: bool,
     sell: Callable[..., runs.SaleOutcome],
@@ -80,13 +80,13 @@ LOST, STALE = "share of sales that lose the payment", "share of honest blocks or
 SALE_UNITS, MINING_UNITS = ("blocks", "confirmations"), ("blocks lost", "blocks lost")
 
 ATTACKS = [
-    Attack("Bitcoin", "race", LOST, sales, {"sell": runs.race, "z": 0},
+    Attack("Bitcoin", "race", LOST, measure_sales, {"sell": runs.race, "z": 0},
            {"1 confirmation": {"z": 1}}, ["1 confirmation"], units=SALE_UNITS),
-    Attack("Bitcoin", "double spend with 20 %", LOST, sales,
+    Attack("Bitcoin", "double spend with 20 %", LOST, measure_sales,
            {"sell": runs.double_spend, "z": 1, "share": 0.2, "miner": "n03"},
            {"3 confirmations": {"z": 3}, "6 confirmations": {"z": 6}},
            ["6 confirmations"], units=SALE_UNITS),
-    Attack("Bitcoin", "eclipse", LOST, sales, {"sell": runs.eclipse, "z": 1},
+    Attack("Bitcoin", "eclipse", LOST, measure_sales, {"sell": runs.eclipse, "z": 1},
            {"6 confirmations": {"z": 6}, "an honest peer": {"honest_link": True}},
            ["an honest peer"], units=SALE_UNITS),
     Attack("Bitcoin", "selfish mining with 40 %", STALE, mining,

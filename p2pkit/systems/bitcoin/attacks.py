@@ -9,13 +9,13 @@ breaking ties at random, fixes gamma at one half.
 from __future__ import annotations
 
 from p2pkit.core import Address
-from p2pkit.core.context import DatedContext
+from p2pkit.core.context import WallClockContext
 from p2pkit.systems.bitcoin.protocol import Bitcoin, BitcoinConfig, Block
 from p2pkit.systems.bitcoin.protocol.peers import Peer
 from p2pkit.systems.bitcoin.protocol.relay import Relay
 
 
-class Withholding:
+class SelfishStrategy:
     """The withholding strategy: after each block, returns the height to publish."""
 
     def __init__(self) -> None:
@@ -40,7 +40,7 @@ class SelfishRelay(Relay):
 
     def __init__(self, node: Bitcoin) -> None:
         super().__init__(node)
-        self.strategy = Withholding()
+        self.strategy = SelfishStrategy()
 
     def accept(self, block: Block, sender: Address | None = None) -> list[Block]:
         """Accept a block, and announce the blocks that the strategy releases."""
@@ -67,6 +67,8 @@ class SelfishMiner(Bitcoin):
     is_attacker = True
     relay_class = SelfishRelay
 
-    def __init__(self, ctx: DatedContext, config: BitcoinConfig | None = None) -> None:
+    def __init__(
+        self, ctx: WallClockContext, config: BitcoinConfig | None = None
+    ) -> None:
         # Headers-first sync would skip the honest blocks while their branch is weaker.
         super().__init__(ctx, BitcoinConfig.of(config, sync="blocks"))

@@ -16,7 +16,7 @@ from p2pkit.systems.bitcoin.protocol import BlockAccepted, Reorganized
 from p2pkit.view.figures import say
 from p2pkit.view.picture import block_color
 from p2pkit.view.plots import axes_or_new
-from p2pkit.view.text import literal
+from p2pkit.view.text import escape_mathtext
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -46,7 +46,7 @@ def block_tree(
             alpha=alpha,
             edgecolors="black",
         )
-        ax.text(x, y + 0.25, literal(one.first), ha="center", fontsize=7)
+        ax.text(x, y + 0.25, escape_mathtext(one.first), ha="center", fontsize=7)
         if name in tips:
             ax.text(x, y - 0.4, f"tip of {tips[name]}", ha="center", fontsize=8)
     lanes = 1 + max(one.lane for one in shown.values())
@@ -88,7 +88,7 @@ def tips_in_time(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
         ms=9,
         label="reorganization",
     )
-    ax.set_yticks(range(len(moves)), list(map(literal, moves)), fontsize=7)
+    ax.set_yticks(range(len(moves)), list(map(escape_mathtext, moves)), fontsize=7)
     ax.set(xlim=(first_s, end_s), ylim=(len(moves) - 0.5, -0.5))
     say(ax, "", "seconds; a color is a tip", "node")
     ax.legend(loc="lower left", bbox_to_anchor=(0, 1), ncols=2, frameon=False)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.wires.types import Types
 from p2pkit.observe.capture.wires.wire import Wire
-from p2pkit.systems.bitcoin.protocol.wire import KINDS as COMMANDS
+from p2pkit.systems.bitcoin.protocol.wire import MESSAGE_TYPES as COMMANDS
 
 
 def types(payload: ByteSlices) -> Types:

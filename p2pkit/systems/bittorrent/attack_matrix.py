@@ -7,7 +7,12 @@ from functools import partial
 from statistics import fmean
 from typing import Any
 
-from p2pkit.classroom.matrix.model import Arena, Attack, Outcome, attackers_share
+from p2pkit.classroom.matrix.model import (
+    Attack,
+    AttackNetwork,
+    Outcome,
+    attackers_share,
+)
 from p2pkit.core.driver import seeded
 from p2pkit.systems.bittorrent.attacks import FalseSeeder, Polluter, RequestFlooder
 from p2pkit.systems.bittorrent.protocol import BitTorrent, MemoryStore
@@ -81,7 +86,7 @@ def swarm_download(
     For polluters, the harm is the share of pieces that end up corrupt; for other
     attackers it is the mean download time.
     """
-    arena, data = Arena(seed), seeded(seed, "content").randbytes(FILE_BYTES)
+    arena, data = AttackNetwork(seed), seeded(seed, "content").randbytes(FILE_BYTES)
     torrent = describe_bytes("content", data, PIECE_BYTES)
     seeder, *leechers = peers = [
         arena.add(BitTorrent, max_upload=UPLOAD, **settings)
@@ -109,7 +114,7 @@ def swarm_download(
 
 def swarm_free_riding(seed: int, attacked: bool, **settings: Any) -> Outcome:
     """Measure the share of a minute's data that goes to 4 free riders among 12."""
-    arena, data = Arena(seed), seeded(seed, "content").randbytes(4 * FILE_BYTES)
+    arena, data = AttackNetwork(seed), seeded(seed, "content").randbytes(4 * FILE_BYTES)
     torrent, peers = describe_bytes("content", data, PIECE_BYTES), list[Any]()
     for number in range(13):
         rides = attacked and number > 8

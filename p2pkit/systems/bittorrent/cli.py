@@ -50,7 +50,7 @@ from p2pkit.systems.bittorrent.protocol import (
 )
 from p2pkit.systems.bittorrent.protocol.pieces import piece_indices
 from p2pkit.systems.bittorrent.service import torrents
-from p2pkit.systems.bittorrent.service.trackers import announcing, join_dht
+from p2pkit.systems.bittorrent.service.trackers import join_dht, run_announcers
 from p2pkit.systems.bittorrent.service.video import VideoServer
 from p2pkit.systems.bittorrent.service.web_seeds import WebSeed
 from p2pkit.systems.web import serving
@@ -92,7 +92,7 @@ def prepare(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
         reason = "a node shares one torrent: put the files into one folder"
         raise LocalProtocolError(reason)
     path, config, tracker = share[0], plan.config, plan.config.announce
-    with _bar("reading", path.name) as bar:
+    with _progress_bar("reading", path.name) as bar:
         files = _files_to_share(path.resolve())
         metainfo, store = torrents.describe_path(
             path.resolve(), bar.update, config.version, files
@@ -107,7 +107,7 @@ def prepare(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
         dht = join_dht(node, plan.bootstrap, problems)
         magnet = metainfo.magnet([] if address[0] in WILDCARD_HOSTS else [address])
         fields = {"torrent": torrent, "magnet": magnet, "dht": format_address(dht)}
-        async with announcing(node, metainfo.trackers, problems):
+        async with run_announcers(node, metainfo.trackers, problems):
             yield {"event": "sharing", **fields}
 
     return seeding
@@ -127,7 +127,7 @@ def _files_to_share(path: Path) -> list[File]:
 
 
 def _torrent_path(path: Path) -> Path:
-    return path.with_name(f"{untrusted.shortened(path.name, 247)}.torrent")
+    return path.with_name(f"{untrusted.truncate_name(path.name, 247)}.torrent")
 
 
 def _write_torrent(path: Path, metainfo: Metainfo) -> str:
@@ -273,7 +273,7 @@ class Downloader:
         """Download the missing pieces; return their total size in bytes."""
         pieces = 0
         if store.root.exists():
-            with _bar("verifying", metainfo.name, metainfo.length) as bar:
+            with _progress_bar("verifying", metainfo.name, metainfo.length) as bar:
                 pieces = await torrents.verify_pieces(metainfo, store, bar.update)
         present = sum(map(metainfo.piece_size, piece_indices(pieces)))
         is_whole = pieces.bit_count() == metainfo.count
@@ -286,7 +286,7 @@ class Downloader:
             )
             raise LocalProtocolError(reason)
         length = sum(map(metainfo.piece_size, range(metainfo.count)))
-        with _bar("getting", metainfo.name, length) as bar:
+        with _progress_bar("getting", metainfo.name, length) as bar:
             bar.update(present)
             self._on_piece = lambda index: bar.update(metainfo.piece_size(index))
             complete = node.protocol.take_part(metainfo, store, pieces)
@@ -306,7 +306,7 @@ class Downloader:
         if self._is_searching:
             return
         self._is_searching = True
-        trackers = announcing(node, self.trackers, self._problems)
+        trackers = run_announcers(node, self.trackers, self._problems)
         await self._servers.enter_async_context(trackers)
         if not node.protocol.is_private:
             join_dht(node, self.nodes, self._problems)
@@ -363,7 +363,7 @@ def _unique_loopback(contacts: Sequence[Address]) -> Address:
     return shared
 
 
-def _bar(verb: str, name: str, length: int | None = None) -> tqdm[Any]:
+def _progress_bar(verb: str, name: str, length: int | None = None) -> tqdm[Any]:
     """Return a progress bar, which is disabled outside a terminal."""
     return tqdm(
         desc=f"{verb} {name[:30]}", total=length, unit="B", unit_scale=True,

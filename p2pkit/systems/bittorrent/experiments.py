@@ -138,7 +138,7 @@ def spread(
                 break  # all have the same pieces; the rest are lost
         sim.advance(SAMPLE_PERIOD_S)
         if sim.now() > size / server:
-            seen += _interest([one.inspect() for one in peers[1:]])
+            seen += _interest_ratios([one.inspect() for one in peers[1:]])
     times_s = tuple(done_s.get(i, inf) for i in range(leechers))
     bound_s = swarm_bound_s(size, server, [upload] * (leechers - free_riders))
     return SwarmResult(bound_s, times_s, mean(seen) if seen else 1.0)
@@ -182,14 +182,16 @@ def steady_interest(
         for _ in range(samples):
             sim.advance(gap_s / samples)
             if i > leechers:
-                seen += _interest([one.protocol.inspect() for one in present[1:]])
+                seen += _interest_ratios(
+                    [one.protocol.inspect() for one in present[1:]]
+                )
             for one in [one for one in present[1:] if one.protocol.complete.done]:
                 one.stop()
                 present.remove(one)
     return mean(seen)
 
 
-def _interest(seen: Sequence[dict[str, Any]]) -> Iterator[float]:
+def _interest_ratios(seen: Sequence[dict[str, Any]]) -> Iterator[float]:
     """Yield for each leecher the share of the others that have a piece it lacks."""
     for one in seen:
         if one["leechers"] and one["pieces"] < one["count"]:

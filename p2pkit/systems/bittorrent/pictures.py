@@ -11,7 +11,7 @@ from p2pkit.core.libraries import load
 from p2pkit.systems.bittorrent.protocol import PieceVerified
 from p2pkit.view.picture import SPREAD_RAMP
 from p2pkit.view.plots import axes_or_new
-from p2pkit.view.text import literal
+from p2pkit.view.text import escape_mathtext
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -44,5 +44,5 @@ def pieces(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
     colors = ramp.from_list("wave", SPREAD_RAMP)
     drawn = ax.imshow(times, aspect="auto", cmap=colors, interpolation="nearest")
     ax.figure.colorbar(drawn, ax=ax, label="seconds after the first")
-    ax.set_yticks(range(len(names)), list(map(literal, names)), fontsize=7)
+    ax.set_yticks(range(len(names)), list(map(escape_mathtext, names)), fontsize=7)
     return say(ax, "", "piece", "peer")

@@ -11,7 +11,7 @@ from p2pkit.systems.boinc.protocol import BoincConfig
 WORK_UNITS = 2000
 
 
-def cheating(seed: int, attacked: bool, flaw: str, **settings: Any) -> Outcome:
+def measure_cheating(seed: int, attacked: bool, flaw: str, **settings: Any) -> Outcome:
     """Measure a project where 5 of 25 volunteers cheat; costs are in tasks run.
 
     The harm is the share of wrong results accepted or, if greedy, of unearned credit.
@@ -37,12 +37,12 @@ CHECKS: dict[str, dict[str, Any]] = {
 }
 
 ATTACKS = [
-    Attack("BOINC", "lone liars", WRONG, cheating, {"flaw": "lying", "quorum": 1},
-           CHECKS, [*CHECKS], units=TASKS),
-    Attack("BOINC", "collusion", WRONG, cheating, {"flaw": "colluding", "quorum": 1},
-           CHECKS, [*CHECKS][1:], units=TASKS),
-    Attack("BOINC", "overclaiming", "share of credit that was not earned", cheating,
-           {"flaw": "greedy", "credit": "claimed"},
+    Attack("BOINC", "lone liars", WRONG, measure_cheating,
+           {"flaw": "lying", "quorum": 1}, CHECKS, [*CHECKS], units=TASKS),
+    Attack("BOINC", "collusion", WRONG, measure_cheating,
+           {"flaw": "colluding", "quorum": 1}, CHECKS, [*CHECKS][1:], units=TASKS),
+    Attack("BOINC", "overclaiming", "share of credit that was not earned",
+           measure_cheating, {"flaw": "greedy", "credit": "claimed"},
            {"lowest claim": {"credit": "least"}, "fixed credit": {"credit": "fixed"}},
            ["lowest claim", "fixed credit"], units=TASKS),
 ]  # fmt: skip

@@ -11,7 +11,7 @@ from p2pkit.core.driver import infrequent_gc, seeded
 from p2pkit.harness.mock import MockContext
 from p2pkit.systems.boinc.protocol import Boinc, BoincConfig
 from p2pkit.systems.boinc.protocol.database import Database
-from p2pkit.systems.boinc.protocol.machine import Machine, kinds_of
+from p2pkit.systems.boinc.protocol.machine import Machine, assign_kinds
 
 SAMPLES, AMPLITUDE = 512, 0.6
 """Length of a recording, and a tone's amplitude in noise of standard deviation 1."""
@@ -62,12 +62,12 @@ def project(
     assert node.project is not None
     db, validator = node.project.db, node.project.validator
     scheduler, crowd = validator.scheduler, []
-    for i, kind in enumerate(kinds_of(config, hosts)):
+    for i, kind in enumerate(assign_kinds(config, hosts)):
         machine = Machine(config, rng)
         machine.kind = kind
         crowd.append((scheduler.enroll(f"user{i}", str(machine.platform)), machine))
     while db.open_units[batch]:
-        if why := scheduler.starved():
+        if why := scheduler.why_starved():
             raise LabError(why)
         host, machine = rng.choice(crowd)
         if task := scheduler.issue(host):

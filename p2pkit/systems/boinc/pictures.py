@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from p2pkit.view.figures import axes
-from p2pkit.view.text import literal
+from p2pkit.view.text import escape_mathtext
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -50,7 +50,7 @@ def tasks(report: Any, ax: Axes | None = None) -> Axes:
                 color=color, hatch=hatch, edgecolor="white", linewidth=0.5, label=label,
             )  # fmt: skip
     labels = [f"{kind} {name}" for kind, name in hosts]
-    ax.set_yticks(range(len(rows)), list(map(literal, labels)), fontsize=8)
+    ax.set_yticks(range(len(rows)), list(map(escape_mathtext, labels)), fontsize=8)
     ax.invert_yaxis()
     return _with_legend(ax)
 

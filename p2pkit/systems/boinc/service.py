@@ -51,7 +51,7 @@ if __name__ == "__main__":
     Path("boinc_finish_called").write_text("0")  # else it is started again
 """
 
-PICKLED = """
+PICKLE_TEMPLATE = """
 import base64, pickle, sys, zlib
 
 if sys.version_info[:2] != {version}:
@@ -59,7 +59,7 @@ if sys.version_info[:2] != {version}:
 job = pickle.loads(zlib.decompress(base64.b64decode({pickled!r})))
 """
 
-SOURCE = """
+SOURCE_TEMPLATE = """
 import sys, types
 
 module = sys.modules["boinc_jobs"] = types.ModuleType("boinc_jobs")
@@ -75,17 +75,19 @@ def program_of(function: object) -> bytes:
         reason = f"a job is a function of one input, not a {type(function).__name__}"
         raise LocalProtocolError(reason)
     try:
-        with _own_modules_by_value():
+        with _pickle_user_modules():
             pickled = b64encode(zlib.compress(cloudpickle.dumps(function)))
     except Exception as error:
         reason = f"the function cannot travel ({error}): make such objects inside it"
         raise LocalProtocolError(reason) from error
-    return _program(PICKLED.format(version=sys.version_info[:2], pickled=pickled))
+    return _program(
+        PICKLE_TEMPLATE.format(version=sys.version_info[:2], pickled=pickled)
+    )
 
 
 def program_of_source(source: str, name: str) -> bytes:
     """Build a program from a function in source code, without cloudpickle."""
-    return _program(SOURCE.format(source=source, name=name))
+    return _program(SOURCE_TEMPLATE.format(source=source, name=name))
 
 
 def _program(job: str) -> bytes:
@@ -95,7 +97,7 @@ def _program(job: str) -> bytes:
 
 
 @contextmanager
-def _own_modules_by_value() -> Iterator[None]:
+def _pickle_user_modules() -> Iterator[None]:
     """Pickle the user's modules by value; stdlib and installed ones by reference."""
     before = cloudpickle.list_registry_pickle_by_value()
     with ExitStack() as undo:
@@ -140,7 +142,7 @@ def result_of(unit: Unit) -> Any:
 
 # Workers: a job that crashes, prints or holds the GIL must not disrupt its node.
 
-WORKER = """
+WORKER_SCRIPT = """
 import os, pickle, queue, signal, threading
 
 tasks, requests, replies = queue.Queue(), open(os.dup(0), "rb"), open(os.dup(1), "wb")
@@ -197,7 +199,7 @@ def _ask_worker(program: bytes, data: bytes) -> bytes:
         worker = _idle_workers.pop()
     except IndexError:
         env = {"PYTHONHASHSEED": "0", "PYTHONPATH": os.pathsep.join(sys.path)}
-        command = [sys.executable, "-P", "-u", "-c", WORKER]
+        command = [sys.executable, "-P", "-u", "-c", WORKER_SCRIPT]
         worker = Popen(command, stdin=PIPE, stdout=PIPE, env=os.environ | env)
     assert worker.stdin is not None
     assert worker.stdout is not None

@@ -19,7 +19,7 @@ from p2pkit.core import ClusterError, P2PError
 from p2pkit.core.libraries import load
 from p2pkit.systems.boinc.protocol import Boinc, values
 from p2pkit.systems.boinc.protocol.database import Host, Unit
-from p2pkit.systems.boinc.protocol.machine import kinds_of
+from p2pkit.systems.boinc.protocol.machine import assign_kinds
 from p2pkit.systems.boinc.service import (
     BoincWithWorkers,
     JobFailed,
@@ -110,7 +110,7 @@ class Project:
         self.cluster = Cluster(
             kind, volunteers + 1, carrier=carrier, progress=progress, **options
         )
-        crowd = enumerate(kinds_of(self.cluster.config, volunteers), 1)
+        crowd = enumerate(assign_kinds(self.cluster.config, volunteers), 1)
         self.cluster.call_many((i, "become", (one,)) for i, one in crowd)
         invitation = self.cluster[0].invitation()
         self.url: str = invitation["url"]

@@ -5,7 +5,12 @@ from __future__ import annotations
 from statistics import fmean
 from typing import Any
 
-from p2pkit.classroom.matrix.model import Arena, Attack, Outcome, attackers_share
+from p2pkit.classroom.matrix.model import (
+    Attack,
+    AttackNetwork,
+    Outcome,
+    attackers_share,
+)
 from p2pkit.core.driver import seeded
 from p2pkit.systems.edonkey.protocol import Ed2kServer, Edonkey
 
@@ -15,7 +20,9 @@ LIMIT_S = 90.0
 RIDER_SHARE = "free riders' share of the data"
 
 
-def _add_peers(arena: Arena, attackers: int, own: Any, **settings: Any) -> list[Any]:
+def _add_peers(
+    arena: AttackNetwork, attackers: int, own: Any, **settings: Any
+) -> list[Any]:
     """Add a server and six peers; the last `attackers` use the settings `own`."""
     server, peers = arena.add(Ed2kServer).ctx.me.address, []
     settings |= {"part_bytes": 10_240, "credit_bytes": 1100, "max_upload": 10_000.0}
@@ -29,7 +36,7 @@ def _add_peers(arena: Arena, attackers: int, own: Any, **settings: Any) -> list[
 
 def free_riding(seed: int, attacked: bool, **settings: Any) -> Outcome:
     """Measure the share of a minute's data that goes to 3 free riders among 6."""
-    arena, rng = Arena(seed), seeded(seed, "content")
+    arena, rng = AttackNetwork(seed), seeded(seed, "content")
     peers = _add_peers(arena, 3 * attacked, {"slots": 0}, slots=1, **settings)
     links = [peer.share("file", rng.randbytes(300_000)) for peer in peers[:3]]
     arena.sim.advance(1)
@@ -49,7 +56,7 @@ class _AnyHash:
 
 def pollution(seed: int, attacked: bool, hashes: bool) -> Outcome:
     """Measure the share of wrong downloads when one of two sources sends zeros."""
-    arena, data = Arena(seed), seeded(seed, "content").randbytes(60_000)
+    arena, data = AttackNetwork(seed), seeded(seed, "content").randbytes(60_000)
     source, *downloaders, polluter = _add_peers(arena, attacked, {})
     link = source.share("file", data)
     polluter.share("file", data)

@@ -29,7 +29,12 @@ from p2pkit.net.node import NetNode
 from p2pkit.systems.edonkey import protocol
 from p2pkit.systems.edonkey.protocol.files import File
 from p2pkit.systems.edonkey.protocol.messages import high_id
-from p2pkit.systems.edonkey.service import downloading, files_in, has_content, hash_file
+from p2pkit.systems.edonkey.service import (
+    files_in,
+    has_content,
+    hash_file,
+    open_part_file,
+)
 
 
 def prepare(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
@@ -86,7 +91,7 @@ def run_get(
                 "server's HOST:PORT, or --peer with a peer's"
             )
             raise LocalProtocolError(reason)
-        with downloading(link, folder) as file:
+        with open_part_file(link, folder) as file:
             fetched = run_loop(lambda: _fetch(file, servers, sources, outside=outside))
     fields = {"link": str(link), "path": str(path), "bytes": link.size_bytes}
     say(json.dumps({"event": "complete", **fields, "fetched": fetched}))

@@ -22,13 +22,13 @@ class PathStore:
 
     def __init__(self, path: Path, *, is_final: bool) -> None:
         self.path = path
-        self._version = _version(path.stat()) if is_final else None
+        self._version = _file_version(path.stat()) if is_final else None
 
     def read(self, start: int, length: int) -> bytes:
         """Return bytes from `start` on; fewer than `length` at the end."""
         try:
             with self.path.open("rb", buffering=0) as file:
-                if self._version in (None, _version(os.fstat(file.fileno()))):
+                if self._version in (None, _file_version(os.fstat(file.fileno()))):
                     file.seek(start)
                     return file.read(length)
             reason = f"{self.path} has changed since it was hashed: share it again"
@@ -47,14 +47,14 @@ class PathStore:
             raise P2PError(reason) from error
 
 
-def _version(stat: os.stat_result) -> tuple[int, int]:
+def _file_version(stat: os.stat_result) -> tuple[int, int]:
     return stat.st_size, stat.st_mtime_ns
 
 
 def hash_file(path: Path, part_bytes: int = PART_BYTES) -> File:
     """Hash a file on disk, for `Edonkey.add_file`."""
     store = PathStore(path, is_final=True)
-    return File.hashed(path.name, path.stat().st_size, store, part_bytes)
+    return File.from_store(path.name, path.stat().st_size, store, part_bytes)
 
 
 def files_in(paths: Iterable[Path]) -> Iterator[Path]:
@@ -78,7 +78,7 @@ def has_content(path: Path, link: Ed2kLink) -> bool:
 
 
 @contextmanager
-def downloading(link: Ed2kLink, folder: Path) -> Iterator[File]:
+def open_part_file(link: Ed2kLink, folder: Path) -> Iterator[File]:
     """Yield the file ``HASH.part`` in a folder, and rename it once complete.
 
     It holds only content, at the final offsets: hashing shows which parts are present.

@@ -6,7 +6,7 @@ from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.wires.types import Types
 from p2pkit.observe.capture.wires.wire import Wire
 from p2pkit.systems.edonkey.protocol.messages import Login
-from p2pkit.systems.edonkey.protocol.wire import EDONKEY, HEADER, KINDS
+from p2pkit.systems.edonkey.protocol.wire import EDONKEY, HEADER, MESSAGE_TYPES
 
 
 def types(payload: ByteSlices) -> Types:
@@ -14,7 +14,7 @@ def types(payload: ByteSlices) -> Types:
     found = Types.unknown(len(payload))
     is_plain = (payload.length >= HEADER.size) & (payload.byte(0) == EDONKEY)
     opcodes = payload.byte(HEADER.size - 1)
-    for opcode, kind in KINDS.items():
+    for opcode, kind in MESSAGE_TYPES.items():
         if kind is not Login:
             found.codes[is_plain & (opcodes == opcode)] = found.code(kind.__name__)
     return found

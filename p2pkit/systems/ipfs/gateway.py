@@ -22,10 +22,10 @@ from p2pkit.net.node import NetNode
 from p2pkit.protocols.http import Headers, Request, Response
 from p2pkit.systems.ipfs.protocol import car
 from p2pkit.systems.ipfs.protocol.cid import Cid, parse_path
-from p2pkit.systems.ipfs.protocol.dag import Blocks, Extent, NotFound, walk
+from p2pkit.systems.ipfs.protocol.dag import Blocks, DagSize, NotFound, walk
 from p2pkit.systems.ipfs.protocol.exporter import read, resolve, scan
 from p2pkit.systems.ipfs.protocol.unixfs import DagNode, Link
-from p2pkit.systems.web import Streamed, text
+from p2pkit.systems.web import StreamedResponse, text
 
 T = TypeVar("T")
 
@@ -33,7 +33,7 @@ IPLD = "application/vnd.ipld."
 _ENTITY_BYTES = re.compile(r"(-?[0-9]{1,19}):(-?[0-9]{1,19}|\*)")
 
 
-async def answer(node: NetNode, request: Request) -> Response | Streamed:
+async def answer(node: NetNode, request: Request) -> Response | StreamedResponse:
     """Serve a request from an `Ipfs` node's store, fetching missing blocks."""
     if not request.path.startswith("/ipfs/"):
         return text(404, "this is an IPFS gateway: ask for /ipfs/CID")
@@ -56,11 +56,13 @@ class ResponseBuilder:
         self.may_fetch = "only-if-cached" not in request.header("cache-control")
         self.path: list[Cid] = []  # the blocks from the root to the target
 
-    async def make(self) -> Response | Streamed:
+    async def make(self) -> Response | StreamedResponse:
         """Resolve the path, and respond in the requested format."""
         form = self._option("format", "", "raw", "car")
         root, names = parse_path(self.request.path)
-        self.path = [c async for c in self._fetching(resolve(self.blocks, root, names))]
+        self.path = [
+            c async for c in self._fetch_and_walk(resolve(self.blocks, root, names))
+        ]
         cid = self.path[-1]
         if form == "raw":
             headers = self._headers(f"{IPLD}raw", f"{cid}.raw", f"{cid}.bin")
@@ -71,7 +73,7 @@ class ResponseBuilder:
             return await self._folder(cid)
         return self._file(cid, names[-1] if names else "")
 
-    def _car(self, cid: Cid) -> Streamed:
+    def _car(self, cid: Cid) -> StreamedResponse:
         self._option("car-version", "1")
         self._option("car-order", "dfs", "unk")
         dups = self._option("car-dups", "n", "y")
@@ -79,7 +81,7 @@ class ResponseBuilder:
         scope = self._option("dag-scope", "all", "entity", "block")
         steps: Iterable[object] = [cid]
         if span or scope == "entity":
-            steps = self._entity(cid, span or "0:*")
+            steps = self._walk_entity(cid, span or "0:*")
         elif scope == "all":
             self._open(cid)
             steps = walk(self.blocks, cid, repeat=dups == "y")
@@ -87,16 +89,16 @@ class ResponseBuilder:
         async def body(start: int, end: int) -> AsyncGenerator[bytes, None]:
             yield car.header(cid)
             sent = set[Cid]()
-            async for one in self._fetching(chain(self.path[:-1], steps)):
+            async for one in self._fetch_and_walk(chain(self.path[:-1], steps)):
                 if isinstance(one, Cid) and (dups == "y" or one not in sent):
                     sent.add(one)
                     yield car.section(one, self.blocks[one])
 
         kind = f"{IPLD}car; version=1; order=dfs; dups={dups}"
         tag = f"{cid}.car.{scope}.{dups}{span}"
-        return Streamed(body, None, self._headers(kind, tag, f"{cid}.car"))
+        return StreamedResponse(body, None, self._headers(kind, tag, f"{cid}.car"))
 
-    def _entity(self, cid: Cid, span: str) -> Iterator[object]:
+    def _walk_entity(self, cid: Cid, span: str) -> Iterator[object]:
         """Walk a folder's listing, or a file's bytes FROM:TO, both included."""
         node = self._open(cid)
         if found := _ENTITY_BYTES.fullmatch(span):
@@ -109,24 +111,24 @@ class ResponseBuilder:
         reason = f"entity-bytes is FROM:TO or FROM:*, within {node.size:,} bytes"
         raise LocalProtocolError(reason)
 
-    def _file(self, cid: Cid, name: str) -> Streamed:
+    def _file(self, cid: Cid, name: str) -> StreamedResponse:
         async def body(start: int, end: int) -> AsyncGenerator[bytes, None]:
-            async for one in self._fetching(read(self.blocks, cid, start, end)):
+            async for one in self._fetch_and_walk(read(self.blocks, cid, start, end)):
                 if isinstance(one, bytes):
                     yield one
 
         # The slash keeps a name from being read as a URL that states its own type.
         kind, encoding = mimetypes.guess_type("/" + self.options.get("filename", name))
         headers = self._headers(None if encoding else kind, str(cid))
-        return Streamed(body, self._open(cid).size, headers)
+        return StreamedResponse(body, self._open(cid).size, headers)
 
-    async def _folder(self, cid: Cid) -> Response | Streamed:
+    async def _folder(self, cid: Cid) -> Response | StreamedResponse:
         """Return the folder's ``index.html``, or else a listing."""
-        steps = self._fetching(scan(self.blocks, cid))
+        steps = self._fetch_and_walk(scan(self.blocks, cid))
         names = sorted([one.name async for one in steps if isinstance(one, Link)])
         here = quote(self.request.path.rstrip("/"))
         if b"index.html" in names:
-            steps_to = self._fetching(resolve(self.blocks, cid, ["index.html"]))
+            steps_to = self._fetch_and_walk(resolve(self.blocks, cid, ["index.html"]))
             index = [one async for one in steps_to][-1]
             if not self.request.path.endswith("/"):  # relative links need the slash
                 query = "".join(self.request.target.partition("?")[1:])
@@ -142,7 +144,7 @@ class ResponseBuilder:
         headers = self._headers("text/html; charset=utf-8", f"{cid}.html")
         return Response(200, page.encode(), headers)
 
-    async def _fetching(self, steps: Iterable[T]) -> AsyncGenerator[T, None]:
+    async def _fetch_and_walk(self, steps: Iterable[T]) -> AsyncGenerator[T, None]:
         """Yield the steps of a DAG traversal, fetching each missing block first."""
         ipfs = self.node.protocol
         for step in steps:
@@ -156,7 +158,7 @@ class ResponseBuilder:
 
     def _open(self, cid: Cid) -> DagNode:
         node = self.blocks.node(cid)
-        Extent(node.size).require_bounded(cid, self.blocks.max_bytes)
+        DagSize(node.size).require_bounded(cid, self.blocks.max_bytes)
         return node
 
     def _option(self, name: str, default: str, *others: str) -> str:

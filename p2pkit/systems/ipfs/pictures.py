@@ -10,7 +10,7 @@ from p2pkit.systems.ipfs.protocol import Blocks, Cid
 from p2pkit.systems.ipfs.protocol.dag import walk
 from p2pkit.systems.ipfs.protocol.unixfs import DagNode, Kind
 from p2pkit.view.figures import axes
-from p2pkit.view.text import printable
+from p2pkit.view.text import escape_controls
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -35,7 +35,7 @@ def dag(
         )
         raise LocalProtocolError(reason)
     nodes = {cid: blocks.node(cid) for cid in cids}
-    old, places = set(walk(blocks, before or root)), _places(nodes)
+    old, places = set(walk(blocks, before or root)), _block_positions(nodes)
     columns, rows = (max(along) + 1 for along in zip(*places.values(), strict=True))
     ax = ax or axes(width=2.9 * columns, height=0.8 + 0.36 * rows)
     ax.set(xlim=(-0.3, columns - 0.7), ylim=(rows - 0.4, -0.6))
@@ -61,14 +61,14 @@ def dag(
             (x, y), (to_x, to_y) = places[cid], places[child]
             ax.text(
                 (x + to_x) / 2, (y + to_y) / 2,
-                printable(b"\n".join(names).decode(errors="replace")),
+                escape_controls(b"\n".join(names).decode(errors="replace")),
                 ha="center", va="center", size=8, parse_math=False,
                 bbox={"fc": "white", "ec": "none", "pad": 1},
             )  # fmt: skip
     return ax
 
 
-def _places(nodes: dict[Cid, DagNode]) -> dict[Cid, tuple[float, float]]:
+def _block_positions(nodes: dict[Cid, DagNode]) -> dict[Cid, tuple[float, float]]:
     """Give each leaf a row, and put each block to the right of all that link to it."""
     rows: dict[Cid, float] = {}  # children before their parents
     free = count()

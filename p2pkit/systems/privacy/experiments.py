@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable, Sequence
 from statistics import fmean
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
-from p2pkit.classroom.experiments import ID_BITS, at_rest
+from p2pkit.classroom.experiments import ID_BITS, settled_cluster
 from p2pkit.classroom.experiments.epidemics import GossipNetwork
 from p2pkit.core import Address, Finished, Heard, LabError, Record, topologies
 from p2pkit.core.driver import seeded
@@ -332,7 +332,7 @@ def lookups(
     relays = SpiedNetwork(Onion, nodes, seed, spies) if onion else None
     setup_bytes = relays.sent_bytes() if relays else 0
     exposed, took_s = 0, 0.0
-    with at_rest(Kademlia, nodes, seed) as dht:
+    with settled_cluster(Kademlia, nodes, seed) as dht:
         dht.link(latency=Constant(LATENCY_S))
         spy_ids = {dht[one].id for one in spying}
         setup_bytes += _bytes_of(dht)
@@ -368,7 +368,7 @@ def _bytes_of(cluster: Cluster) -> int:
 def swarm_census(seed: int, nodes: int = 50, members: int = 20) -> float:
     """Return the share of a swarm that a nonmember lists with one `get_peers`."""
     rng = seeded(seed, "swarm")
-    with at_rest(Kademlia, nodes, seed) as dht:
+    with settled_cluster(Kademlia, nodes, seed) as dht:
         observer, *swarm = rng.sample(dht.alive, members + 1)
         infohash = rng.getrandbits(ID_BITS)
         for member in swarm:

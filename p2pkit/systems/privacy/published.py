@@ -14,15 +14,21 @@ from math import ceil, inf, log
 from statistics import fmean
 from typing import Any
 
-from p2pkit.classroom.published import ExperimentOptions, Gate, Row, row, variant_rows
+from p2pkit.classroom.published import (
+    ExperimentOptions,
+    Row,
+    Tolerance,
+    row,
+    variant_rows,
+)
 from p2pkit.cluster import Cluster
 from p2pkit.core import LabError
 from p2pkit.systems.privacy import experiments
 from p2pkit.systems.privacy.protocol import Dandelion, Diffusion, Onion
 
 SPY_SHARES = (0.05, 0.1, 0.2, 0.3)
-GATE_10PCT = Gate(0.1, 0.1)
-GATE_EXACT = Gate(0.0, 0.0, is_share=False)
+GATE_10PCT = Tolerance(0.1, 0.1)
+GATE_EXACT = Tolerance(0.0, 0.0, is_share=False)
 
 CROWDS = {
     (5, 1): (0.138, 0.235, 0.333, 0.427),
@@ -67,7 +73,7 @@ def rows(
     return variant_rows(VARIANTS, variant, runs, seed, spies=spies)
 
 
-def _line(options: ExperimentOptions) -> Iterator[Row]:
+def _measure_line(options: ExperimentOptions) -> Iterator[Row]:
     for share in options.spies or SPY_SHARES:
         p = round(500 * share) / 500
         found = [experiments.line(seed, p) for seed in options.seeds(ceil(6 / p))]
@@ -80,7 +86,7 @@ def _line(options: ExperimentOptions) -> Iterator[Row]:
         yield _row(setting, "recall", recall, p, "p", GATE_10PCT)
 
 
-def _diffusion(options: ExperimentOptions) -> Iterator[Row]:
+def _measure_diffusion(options: ExperimentOptions) -> Iterator[Row]:
     for p in options.spies or SPY_SHARES:
         setting = f"100 nodes of degree 16, {p:.0%} spies"
         plain, stems = (
@@ -92,12 +98,12 @@ def _diffusion(options: ExperimentOptions) -> Iterator[Row]:
             yield _row(setting, f"diffusion's {name}", before)
             # Require 10 % less: "at most equal" would pass half the time without a
             # stem.
-            law = 0.9 * fmean(before), "90 % of diffusion's", Gate(inf, 0.0)
+            law = 0.9 * fmean(before), "90 % of diffusion's", Tolerance(inf, 0.0)
             yield _row(setting, f"Dandelion's {name}", after, *law)
 
 
-def _crowds(options: ExperimentOptions) -> Iterator[Row]:
-    gate, source = Gate(0.05, 0.05, grain=0.0005), "Shmatikov, PRISM case study"
+def _measure_crowds(options: ExperimentOptions) -> Iterator[Row]:
+    gate, source = Tolerance(0.05, 0.05, grain=0.0005), "Shmatikov, PRISM case study"
     for (honest, spies), table in CROWDS.items():
         setting = f"Crowds (a model), {honest} honest and {spies} corrupt members"
         for paths, published in enumerate(table, 3):
@@ -107,7 +113,7 @@ def _crowds(options: ExperimentOptions) -> Iterator[Row]:
             yield _row(setting, what, found, published, source, gate)
 
 
-def _circuits(options: ExperimentOptions) -> Iterator[Row]:
+def _measure_circuits(options: ExperimentOptions) -> Iterator[Row]:
     for p in options.spies or (0.3,):
         c, n = round(p * ONION_NODES), ONION_NODES - 2  # the endpoints are not relays
         if c < 2:
@@ -137,7 +143,7 @@ def _circuits(options: ExperimentOptions) -> Iterator[Row]:
             yield _row(setting, "users exposed", exposed, *law, GATE_10PCT)
 
 
-def _capture(options: ExperimentOptions) -> Iterator[Row]:
+def _measure_capture(options: ExperimentOptions) -> Iterator[Row]:
     both_ends, payload, delivered = [], [], []
     with Cluster(Onion, 8, 2, seed=options.seed, progress="none") as cluster:
         for number in range(options.runs or 8):
@@ -157,9 +163,9 @@ def _capture(options: ExperimentOptions) -> Iterator[Row]:
 
 
 VARIANTS = {
-    "line": _line,
-    "diffusion": _diffusion,
-    "crowds": _crowds,
-    "circuits": _circuits,
-    "capture": _capture,
+    "line": _measure_line,
+    "diffusion": _measure_diffusion,
+    "crowds": _measure_crowds,
+    "circuits": _measure_circuits,
+    "capture": _measure_capture,
 }

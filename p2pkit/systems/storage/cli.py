@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.cli.node import NAME, NodePlan, Service
-from p2pkit.cluster.backup import MANIFEST, Disk, read_backup, write_backup
+from p2pkit.cluster.backup import MANIFEST, SavedState, read_backup, write_backup
 from p2pkit.core import LocalProtocolError, format_address
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ def prepare(plan: NodePlan, *, state: Path | None = None) -> Service:
     async def save(node: NetNode, before: bytes) -> bytes:
         data: bytes = node.protocol.save()
         if data != before:
-            disk = Disk(NAME, node.me.address, data)
+            disk = SavedState(NAME, node.me.address, data)
             await asyncio.to_thread(write_backup, state, kind, [disk], overwrite=True)
         return data
 

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
-from p2pkit.classroom.experiments import at_rest, data_frame
+from p2pkit.classroom.experiments import data_frame, settled_cluster
 from p2pkit.cluster import Cluster
 from p2pkit.core import Id, LabError
 from p2pkit.core.driver import seeded
 from p2pkit.protocols import Storage
 from p2pkit.systems.storage.fragments import fragments_left, placement
 from p2pkit.systems.storage.protocol.reed_solomon import fragment_bytes, require_code
-from p2pkit.systems.storage.trial import PROMISES, register_trial
+from p2pkit.systems.storage.trial import GUARANTEES, register_trial
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -162,7 +162,9 @@ def under_churn(
             sent[one].payload_bytes for one in ("Store", "Fetched") if one in sent
         )
 
-    with at_rest(Storage, nodes, seed, **{"round_s": 2.0} | settings) as cluster:
+    with settled_cluster(
+        Storage, nodes, seed, **{"round_s": 2.0} | settings
+    ) as cluster:
         stored = fill(cluster, values, size)
         moved, began_s = -sum(map(moved_by, cluster)), cluster.now()
         for second in range(1, seconds + 1):
@@ -185,12 +187,12 @@ def broken_promises(
     runs = list(seeds)
 
     def count(name: str) -> dict[str, Any]:
-        trial, broken = register_trial(**stores[name]), dict.fromkeys(PROMISES, 0)
+        trial, broken = register_trial(**stores[name]), dict.fromkeys(GUARANTEES, 0)
         for seed in runs:
             played = trial.play(seed)
             no_crash, *verdicts = played.verdicts
             assert no_crash, no_crash
-            for promise, verdict in zip(PROMISES, verdicts, strict=True):
+            for promise, verdict in zip(GUARANTEES, verdicts, strict=True):
                 broken[promise] += verdict in played.wrong
         return {"store": name, **broken}
 

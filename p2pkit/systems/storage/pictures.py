@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 
 from p2pkit.core import short
 from p2pkit.systems.storage.fragments import fragments_left, placement
-from p2pkit.view.figures import KNOWN, RANGE, UNKNOWN, axes
-from p2pkit.view.text import literal
+from p2pkit.view.figures import KNOWN_COLOR, RANGE_COLOR, UNKNOWN_COLOR, axes
+from p2pkit.view.text import escape_mathtext
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -38,15 +38,19 @@ def fragments(cluster: Any, ax: Axes | None = None) -> Axes:
     ax = ax or axes(max(7.0, 0.3 * len(columns)), 0.8 + 0.32 * len(rows))
     for x, node in enumerate(cluster):
         if node.state != "alive":
-            ax.axvspan(x - 0.5, x + 0.5, fc=RANGE, ec=UNKNOWN, hatch="//", lw=0)
+            ax.axvspan(
+                x - 0.5, x + 0.5, fc=RANGE_COLOR, ec=UNKNOWN_COLOR, hatch="//", lw=0
+            )
     for y, (key, holders) in enumerate(rows):
         for name, index in holders.items():
-            face, ink = (KNOWN, "white") if index < k or k == 1 else (PARITY, "black")
+            face, ink = (
+                (KNOWN_COLOR, "white") if index < k or k == 1 else (PARITY, "black")
+            )
             ax.plot(columns[name], y, "s", color=face, markersize=14)
             ax.text(columns[name], y, str(index), color=ink, size=8, **CENTERED)
         ink, note = (LOST, ", too few") if left[key] < k else ("black", "")
         ax.text(len(columns), y, f"{left[key]} of {n}{note}", color=ink, va="center")
-    ax.set_xticks(range(len(columns)), list(map(literal, columns)), rotation=90)
+    ax.set_xticks(range(len(columns)), list(map(escape_mathtext, columns)), rotation=90)
     ax.set_yticks(range(len(rows)), [short(key) for key, _ in rows], family="monospace")
     ax.set(xlim=(-0.6, len(columns) - 0.4), ylim=(len(rows) - 0.4, -0.6), ylabel="key")
     cut = f", {MAX_ROWS} shown" if len(left) > MAX_ROWS else ""
@@ -58,7 +62,7 @@ def redundancy(counts: Sequence[Sequence[int]], k: int, ax: Axes | None = None) 
     """Draw the fragments that each value has, second by second; the first in bold."""
     ax = ax or axes(height=2.4)
     for number, curve in enumerate(zip(*counts, strict=True)):
-        color, width, layer = (UNKNOWN, 1, 1) if number else (KNOWN, 2, 2)
+        color, width, layer = (UNKNOWN_COLOR, 1, 1) if number else (KNOWN_COLOR, 2, 2)
         ax.stairs(curve, baseline=None, color=color, linewidth=width, zorder=layer)
     ax.axhline(k - 0.5, color=LOST, linestyle="--")
     ax.text(1.01, k - 0.5, "lost below", color=LOST, transform=ax.get_yaxis_transform())
@@ -89,8 +93,8 @@ def siblings(cluster: Any, key: bytes | str, ax: Axes | None = None) -> Axes:
     boxes: dict[Reading, Any] = {}
     for y, level in levels.items():
         for place, state in enumerate(level, 1):
-            face = PARITY if len(state.values) > 1 else RANGE
-            frame = {"boxstyle": "round,pad=0.4", "fc": face, "ec": KNOWN}
+            face = PARITY if len(state.values) > 1 else RANGE_COLOR
+            frame = {"boxstyle": "round,pad=0.4", "fc": face, "ec": KNOWN_COLOR}
             x, label = place / (len(level) + 1), _label(state, names)
             boxes[state] = ax.text(
                 x, y, label, bbox=frame, parse_math=False, **CENTERED
@@ -116,5 +120,5 @@ def _label(state: Reading, names: dict[str, str]) -> str:
 def _arrows(ax: Axes, sources: Iterable[Any], target: Any) -> None:
     for source in sources:
         ends = {"patchA": source.get_bbox_patch(), "patchB": target.get_bbox_patch()}
-        arrow = {"arrowstyle": "-|>", "color": KNOWN, **ends}
+        arrow = {"arrowstyle": "-|>", "color": KNOWN_COLOR, **ends}
         ax.annotate("", target.get_position(), source.get_position(), arrowprops=arrow)

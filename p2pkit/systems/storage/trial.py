@@ -20,7 +20,7 @@ from p2pkit.systems.storage.protocol import Storage
 
 KEY = b"x"
 REGISTER = history.Register(write="put")
-PROMISES = {
+GUARANTEES = {
     "last_write": history.last_write(REGISTER),
     "read_your_writes": history.read_your_writes(REGISTER),
     "monotonic_reads": history.monotonic_reads(REGISTER),
@@ -47,18 +47,20 @@ def register_trial(*promises: str, **settings: Any) -> Trial:
     Parameters
     ----------
     *promises : str
-        Names of the guarantees in `PROMISES` to check; by default all.
+        Names of the guarantees in `GUARANTEES` to check; by default all.
     **settings
         Settings of the store, such as ``r=1``, and of the `Trial`.
     """
-    if unknown := [one for one in promises if one not in PROMISES]:
-        reason = f"there is no promise {unknown[0]!r}; there are {', '.join(PROMISES)}"
+    if unknown := [one for one in promises if one not in GUARANTEES]:
+        reason = (
+            f"there is no promise {unknown[0]!r}; there are {', '.join(GUARANTEES)}"
+        )
         raise LabError(reason)
     usual: dict[str, Any] = {
         "nodes": 5, "chaos": CHAOS, "rate_hz": 60.0, "patience_s": 0.3,
         "merge": "last-writer", "resend_s": 0.2,
     }  # fmt: skip
-    claims = [PROMISES[one] for one in promises or PROMISES]
+    claims = [GUARANTEES[one] for one in promises or GUARANTEES]
     return Trial(Dynamo, _register_client, claims, **usual | settings)
 
 
@@ -106,7 +108,7 @@ def replaces_what_was_read(run: Any) -> Verdict:
     return Verdict(claim, len(written) - len(wrong), len(written), "".join(wrong[:1]))
 
 
-SIBLINGS = Trial(
+SIBLINGS_TRIAL = Trial(
     Dynamo,
     _editing_client,
     [replicas_agree, replaces_what_was_read],
@@ -155,7 +157,7 @@ CRDTS = Trial(
 
 WHOLE = {
     "crdt": CRDTS,
-    "dynamo": SIBLINGS,
+    "dynamo": SIBLINGS_TRIAL,
     "dynamo-register": register_trial("linearizable", read_repair="blocking"),
     "storage": Trial(
         Storage,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from p2pkit.classroom.matrix.model import Arena, Attack, Outcome, join_all
+from p2pkit.classroom.matrix.model import Attack, AttackNetwork, Outcome, join_all
 from p2pkit.core.driver import seeded
 from p2pkit.systems.streaming.attacks import StreamPolluter
 from p2pkit.systems.streaming.protocol import Stream
@@ -10,7 +10,7 @@ from p2pkit.systems.streaming.protocol import Stream
 
 def stream_pollution(seed: int, attacked: bool, hashes: bool) -> Outcome:
     """Measure the share of segments that 8 viewers lose to 3 polluters."""
-    arena, rng, played = Arena(seed), seeded(seed, "show"), list[bytes]()
+    arena, rng, played = AttackNetwork(seed), seeded(seed, "show"), list[bytes]()
     source, *viewers = nodes = [arena.add(Stream) for _ in range(9)]
     nodes += [arena.add(StreamPolluter, attacks=True) for _ in range(3 * attacked)]
     for relay in (one.spreading for one in viewers):

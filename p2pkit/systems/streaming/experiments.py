@@ -9,7 +9,7 @@ from typing import Any, Literal
 
 import msgspec
 
-from p2pkit.classroom.experiments.crowd import Crowd
+from p2pkit.classroom.experiments.crowd import UploadNetwork
 from p2pkit.core import LocalProtocolError, Record
 from p2pkit.core.driver import seeded
 from p2pkit.systems.streaming.protocol import (
@@ -96,7 +96,7 @@ def show(
         raise LocalProtocolError(reason)
     lines = [source or 10.0 * rate, *uploads]
     configs = [StreamConfig.of(**{"upload": MAX_LOAD * x} | settings) for x in lines]
-    crowd, rng = Crowd(Stream, configs, lines, seed), seeded(seed, "failure")
+    crowd, rng = UploadNetwork(Stream, configs, lines, seed), seeded(seed, "failure")
     camera, *audience = crowd.nodes
 
     def until_the_end() -> None:

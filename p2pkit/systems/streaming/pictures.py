@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 from p2pkit._aliases import getattr_for
 from p2pkit.core import LocalProtocolError, Record
 from p2pkit.systems.streaming.protocol import Buffered, Stalled
-from p2pkit.view.figures import KNOWN, axes, say
+from p2pkit.view.figures import KNOWN_COLOR, axes, say
 from p2pkit.view.picture import FAILED_COLOR
-from p2pkit.view.text import literal
+from p2pkit.view.text import escape_mathtext
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -36,28 +36,34 @@ def buffers(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
     ax, names = ax or axes(height=4.0), sorted(rows)
     first_s = min(row[0][0] for row in rows.values())
     last_s = max(row[-1][0] for row in rows.values())
-    full_s = max(_level_s(event) for row in rows.values() for _, event in row) or 1.0
+    full_s = (
+        max(_buffer_level_s(event) for row in rows.values() for _, event in row) or 1.0
+    )
     for y, name in enumerate(names):
         ends_s, outline = [at_s for at_s, _ in rows[name][1:]], []
         for (at_s, event), end_s in zip(rows[name], [*ends_s, last_s], strict=True):
-            x, level_s = at_s - first_s, _level_s(event)
+            x, level_s = at_s - first_s, _buffer_level_s(event)
             played_s = min(level_s, end_s - at_s)
             outline += [(x, 0.0), (x, level_s), (x + played_s, level_s - played_s)]
             if isinstance(event, Stalled):
                 ax.barh(y, end_s - at_s, 0.9, x, color=FAILED_COLOR, hatch="///")
                 ax.plot(x, y, "X", color="black", mec="white", ms=9, zorder=3)
         tops = [y + 0.45 - 0.9 * level_s / full_s for _, level_s in outline]
-        ax.fill_between([x for x, _ in outline], y + 0.45, tops, color=KNOWN, lw=0)
+        ax.fill_between(
+            [x for x, _ in outline], y + 0.45, tops, color=KNOWN_COLOR, lw=0
+        )
     step = -(-len(names) // MAX_TICK_LABELS)
     ax.set_yticks(
-        range(0, len(names), step), list(map(literal, names[::step])), fontsize=7
+        range(0, len(names), step),
+        list(map(escape_mathtext, names[::step])),
+        fontsize=7,
     )
     ax.set_ylim(len(names) - 0.5, -0.5)
     ax.spines[["top", "right"]].set_visible(False)
     return say(ax, "", "seconds", f"buffer (a row is {full_s:.1f} s); cross: stall")
 
 
-def _level_s(event: Buffered | Stalled) -> float:
+def _buffer_level_s(event: Buffered | Stalled) -> float:
     return event.buffer_s + event.duration_s if isinstance(event, Buffered) else 0.0
 
 

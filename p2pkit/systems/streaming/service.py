@@ -85,7 +85,7 @@ class Camera:
     async def poll(self) -> None:
         """Publish the new segments that are due."""
         try:
-            file, playlist = await asyncio.to_thread(self._find)
+            file, playlist = await asyncio.to_thread(self._find_playlist)
         except SourceError as problem:
             self._report(problem, "this source waits for a playlist that it can use")
             return
@@ -131,7 +131,7 @@ class Camera:
         self, folder: Path, playlist: hls.Playlist, item: hls.PlaylistItem
     ) -> None:
         try:
-            init, data = await asyncio.to_thread(self._load, folder, item)
+            init, data = await asyncio.to_thread(self._load_segment, folder, item)
         except SourceError as problem:
             self._report(problem, "the show goes on without it")
             self._follows_gap = True
@@ -169,7 +169,7 @@ class Camera:
                 problem = SourceError(item.media.uri, "is dated by a clock that is off")
                 self._report(problem, "viewers go by the order of segments alone")
 
-    def _find(self) -> tuple[Path, hls.Playlist]:
+    def _find_playlist(self) -> tuple[Path, hls.Playlist]:
         """Return the playlist, or a master playlist's first variant with video."""
         file = self.path
         if file.is_dir():
@@ -184,7 +184,7 @@ class Camera:
                     problem, f"{found[0].name} is sent unless you name another"
                 )
             file = found[0]
-        playlist = self._playlist(file)
+        playlist = self._read_playlist(file)
         if playlist.variants:
             chosen = playlist.variants[0]
             others = {kind for uri, kind in playlist.separate.items() if uri != chosen}
@@ -194,17 +194,17 @@ class Camera:
                 )
                 self._report(problem, f"only {chosen} is sent; mux all tracks into it")
             file = self._resolve_uri(file.parent, chosen)
-            playlist = self._playlist(file)
+            playlist = self._read_playlist(file)
         return file, playlist
 
     def _is_master(self, file: Path) -> bool:
         try:
-            return bool(self._playlist(file).variants)
+            return bool(self._read_playlist(file).variants)
         except SourceError:  # reported later if this file is chosen
             return False
 
-    def _playlist(self, file: Path) -> hls.Playlist:
-        data = _read(file, hls.MediaRange(str(file)), MAX_PLAYLIST_BYTES)
+    def _read_playlist(self, file: Path) -> hls.Playlist:
+        data = _read_range(file, hls.MediaRange(str(file)), MAX_PLAYLIST_BYTES)
         if file not in self._parsed or self._parsed[file][0] != data:
             if len(self._parsed) > 24:  # enough for one folder's playlists
                 self._parsed.clear()
@@ -214,9 +214,11 @@ class Camera:
                 raise SourceError(file, str(error)) from error
         return self._parsed[file][1]
 
-    def _load(self, folder: Path, item: hls.PlaylistItem) -> tuple[bytes, bytes]:
+    def _load_segment(
+        self, folder: Path, item: hls.PlaylistItem
+    ) -> tuple[bytes, bytes]:
         def read(part: hls.MediaRange, max_bytes: int) -> bytes:
-            return _read(self._resolve_uri(folder, part.uri), part, max_bytes)
+            return _read_range(self._resolve_uri(folder, part.uri), part, max_bytes)
 
         init = read(item.init, MAX_SEGMENT_BYTES) if item.init else b""
         return init, read(item.media, MAX_SEGMENT_BYTES - len(init))
@@ -238,7 +240,7 @@ class Camera:
         self._last_seen_s[problem.kind] = self.now()
 
 
-def _read(file: Path, part: hls.MediaRange, max_bytes: int) -> bytes:
+def _read_range(file: Path, part: hls.MediaRange, max_bytes: int) -> bytes:
     if not os.path.isfile(file):  # a pipe or a device may never end
         raise SourceError(part.uri, "is missing, or is no regular file")
     try:
@@ -272,21 +274,21 @@ class PlayerServer:
         """Respond to a player's HTTP request."""
         name = request.path.lstrip("/")
         if name in ("", "index.html"):
-            return _uncached(PAGE, "text/html; charset=utf-8")
+            return _no_store_response(PAGE, "text/html; charset=utf-8")
         if name == "live.m3u8":
             try:
                 await asyncio.wait_for(self._is_ready.wait(), START_TIMEOUT_S)
             except TimeoutError:
                 return text(503, "no show has come yet: check that its source runs")
-            return _uncached(
+            return _no_store_response(
                 self.playlist.playlist().encode(), "application/vnd.apple.mpegurl"
             )
         if data := self.playlist.file(name):
-            return _uncached(
+            return _no_store_response(
                 data, "video/mp2t" if name.endswith(".ts") else "video/mp4"
             )
         return text(404, "there is no such segment, or no longer: see /live.m3u8")
 
 
-def _uncached(body: bytes, kind: str) -> Response:
+def _no_store_response(body: bytes, kind: str) -> Response:
     return Response(200, body, (("Content-Type", kind), ("Cache-Control", "no-store")))

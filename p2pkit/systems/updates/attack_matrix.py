@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from statistics import fmean
 
-from p2pkit.classroom.matrix.model import Arena, Attack, Outcome, join_all
+from p2pkit.classroom.matrix.model import Attack, AttackNetwork, Outcome, join_all
 from p2pkit.core.driver import seeded
 from p2pkit.core.libraries import public_key
 from p2pkit.systems.updates.experiments import replay
 from p2pkit.systems.updates.protocol import Updates
 
 
-def outvoting(seed: int, attacked: bool, signed: bool) -> Outcome:
+def sybil_vote_attack(seed: int, attacked: bool, signed: bool) -> Outcome:
     """Measure the share of machines that install a fake that 3 of 5 sources offer."""
-    arena, secret = Arena(seed), seeded(seed, "publisher").randbytes(32)
+    arena, secret = AttackNetwork(seed), seeded(seed, "publisher").randbytes(32)
     key = public_key(secret).hex() if signed else ""
     honest = [arena.add(Updates, key=key) for _ in range(8)]
     sybils = [arena.add(Updates, attacks=True) for _ in range(3 * attacked)]
@@ -37,8 +37,8 @@ def rollback(seed: int, attacked: bool, versions: bool) -> Outcome:
 
 
 ATTACKS = [
-    Attack("updates", "Sybil vote", "share of machines with the false file", outvoting,
-           {"signed": False}, {"signed releases": {"signed": True}},
+    Attack("updates", "Sybil vote", "share of machines with the false file",
+           sybil_vote_attack, {"signed": False}, {"signed releases": {"signed": True}},
            ["signed releases"]),
     Attack("updates", "rollback", "share of machines with the old release", rollback,
            {"versions": False}, {"version numbers": {"versions": True}},

@@ -24,7 +24,7 @@ from p2pkit.systems.updates.service import (
 )
 from p2pkit.systems.web import serving
 
-SCAN_S = 2.0
+SCAN_INTERVAL_S = 2.0
 """Interval between scans of the shared folders."""
 
 
@@ -47,7 +47,9 @@ def prepare(
     if state:
         state.mkdir(parents=True, exist_ok=True)
     secret = (
-        _secret(state / "secret") if state and share and not plan.config.key else b""
+        _load_secret(state / "secret")
+        if state and share and not plan.config.key
+        else b""
     )
     shelf = PackageScanner(share, warn)
     found = shelf.scan()
@@ -74,14 +76,14 @@ def prepare(
                 apt = f"deb [trusted=yes] {url} ./"
                 line |= {"url": url, "pip": f"{url}simple/", "apt": apt}
             if share:
-                work = _keep_offering(node.protocol, shelf, depot.store, secret)
+                work = _rescan_loop(node.protocol, shelf, depot.store, secret)
                 stack.callback(node.network.start(work, "scans").cancel)
             yield line
 
     return mirroring
 
 
-async def _keep_offering(
+async def _rescan_loop(
     node: Updates, shelf: PackageScanner, store: DiskStore, secret: bytes
 ) -> None:
     """Rescan the folders and offer their packages; a publisher signs each change."""
@@ -90,7 +92,7 @@ async def _keep_offering(
         release = depot.trust.release
         if secret and (release is None or release.entries != depot.directory.shared):
             node.release(secret)
-        await asyncio.sleep(SCAN_S)
+        await asyncio.sleep(SCAN_INTERVAL_S)
         found = await asyncio.to_thread(shelf.scan)
         if found != before:
             before = found
@@ -101,7 +103,7 @@ async def _keep_offering(
                 warn(str(error))
 
 
-def _secret(path: Path) -> bytes:
+def _load_secret(path: Path) -> bytes:
     if not path.exists():
         write_private(path, secrets.token_bytes(32))
     if len(secret := path.read_bytes()) != 32:

@@ -8,13 +8,13 @@ from typing import Any, Literal
 
 import msgspec
 
-from p2pkit.classroom.experiments.crowd import Crowd
+from p2pkit.classroom.experiments.crowd import UploadNetwork
 from p2pkit.core import Address, Delivered, LocalProtocolError, Message
 from p2pkit.core.driver import seeded
 from p2pkit.core.libraries import public_key
 from p2pkit.protocols.hyparview import HyParView, HyParViewConfig
 from p2pkit.protocols.hyparview.messages import codec_with
-from p2pkit.protocols.hyparview.node import Flooded, Flooding
+from p2pkit.protocols.hyparview.node import FloodBroadcast, Flooded
 from p2pkit.systems.updates.protocol import Fetched, Updates, UpdatesConfig
 
 PATCH_BYTES = 64_000
@@ -28,7 +28,7 @@ class Poll(Message, frozen=True):
     """A request for the patch."""
 
 
-class Polling(Flooding):
+class PullGossip(FloodBroadcast):
     """Gossip by pull: ask one neighbor at a time, until one sends the whole patch."""
 
     patch = b""
@@ -55,10 +55,10 @@ class Polling(Flooding):
 
 
 class Gossiper(HyParView):
-    """A machine that gets its patch by `Polling`."""
+    """A machine that gets its patch by `PullGossip`."""
 
     codec = codec_with(Flooded, Poll)
-    Spreading = Polling
+    Spreading = PullGossip
 
 
 class Rollout(msgspec.Struct, frozen=True):
@@ -93,12 +93,12 @@ def rollout(
         raise LocalProtocolError(reason)
     patch = seeded(seed, "patch").randbytes(PATCH_BYTES)
     if way == "swarm":
-        crowd, release = _fleet(machines, seed)
+        crowd, release = _build_fleet(machines, seed)
         release(patch)
     else:
         kind, count = HyParView if way == "flood" else Gossiper, machines + 1
         config = HyParViewConfig(shuffle_s=2 * LIMIT_S)
-        crowd = Crowd(kind, [config] * count, [PATCH_BYTES] * count, seed)
+        crowd = UploadNetwork(kind, [config] * count, [PATCH_BYTES] * count, seed)
         crowd.nodes[0].protocol.broadcast(patch)
         for node in crowd.nodes if way == "gossip" else ():
             node.protocol.spreading.poll()
@@ -123,9 +123,9 @@ def rollback(machines: int = 20, *, versions: bool = True, seed: int = 7) -> int
 
 def replay(
     machines: int, seed: int, *, versions: bool, replayed: bool = True
-) -> tuple[int, Crowd]:
+) -> tuple[int, UploadNetwork]:
     """Run `rollback`, and return its crowd too: publisher, replayer, then machines."""
-    crowd, release = _fleet(machines + 1, seed)
+    crowd, release = _build_fleet(machines + 1, seed)
     _, replayer, *others = [one.protocol for one in crowd.nodes]
     old = release(b"with a hole")
     crowd.advance(3)
@@ -139,12 +139,14 @@ def replay(
     return sum(one.read("patch") == b"with a hole" for one in others), crowd
 
 
-def _fleet(machines: int, seed: int) -> tuple[Crowd, Callable[[bytes], Any]]:
+def _build_fleet(
+    machines: int, seed: int
+) -> tuple[UploadNetwork, Callable[[bytes], Any]]:
     """Return machines that follow a publisher, and a function to release a patch."""
     secret, count = seeded(seed, "publisher").randbytes(32), machines + 1
     key = public_key(secret).hex()
     config = UpdatesConfig(key=key, follow=True, shuffle_s=2 * LIMIT_S)
-    crowd = Crowd(Updates, [config] * count, [PATCH_BYTES] * count, seed)
+    crowd = UploadNetwork(Updates, [config] * count, [PATCH_BYTES] * count, seed)
     publisher = crowd.nodes[0].protocol
 
     def release(patch: bytes) -> Any:

@@ -23,7 +23,7 @@ from p2pkit.systems.updates.protocol import Updates, indexes
 from p2pkit.systems.updates.protocol import messages as m
 from p2pkit.systems.updates.protocol.messages import Entry, block_bytes
 from p2pkit.systems.updates.protocol.node import BlockStore
-from p2pkit.systems.web import Streamed, text
+from p2pkit.systems.web import StreamedResponse, text
 
 MAX_META_BYTES = 1 << 16
 
@@ -77,7 +77,7 @@ class PackageScanner:
             with suppress(OSError):  # deleted just now
                 stat = path.stat()
                 key = path, stat.st_size, stat.st_ctime_ns
-                entry = before[key] if key in before else self._describe(*key[:2])
+                entry = before[key] if key in before else self._build_entry(*key[:2])
                 self._cache[key] = entry
                 if entry is not None:
                     named.setdefault(entry.name, (entry, path))
@@ -91,7 +91,7 @@ class PackageScanner:
                 if is_package and path.name[0] != "." and os.path.isfile(path):
                     yield path
 
-    def _describe(self, path: Path, size: int) -> Entry | None:
+    def _build_entry(self, path: Path, size: int) -> Entry | None:
         why = "its name has letters that no package's has"
         if not 0 < size <= m.MAX_BLOCKS * m.MAX_BLOCK_BYTES:
             why = "it is empty, or over 2 GiB"
@@ -154,21 +154,23 @@ class Mirror:
         self.repo = self.node.spreading
         self._disputed = Recent[str, None](1 << 14)
 
-    async def answer(self, request: Request) -> Response | Streamed:
+    async def answer(self, request: Request) -> Response | StreamedResponse:
         """Respond to an HTTP request from pip or apt."""
         match [one for one in request.path.split("/") if one not in ("", ".")]:
             case []:
                 names = [one.name for one in await self._entries()]
                 return text(200, "\n".join(names) or ("no peer shares a package yet"))
             case ["simple", *project] if len(project) < 2:
-                return await self._simple(request, indexes.normalized("".join(project)))
+                return await self._serve_index(
+                    request, indexes.normalize_name("".join(project))
+                )
             case ["Release"]:
-                listed = indexes.packages(await self._entries())
+                listed = indexes.render_packages(await self._entries())
                 return Response(200, indexes.release(listed, formatdate(usegmt=True)))
             case ["Packages"]:
-                return Response(200, indexes.packages(await self._entries()))
+                return Response(200, indexes.render_packages(await self._entries()))
             case ["files", name]:
-                return await self._file(name)
+                return await self._serve_file(name)
         return text(404, "pip's index is /simple/, and apt's repository is / with ./")
 
     async def _entries(self) -> list[Entry]:
@@ -188,7 +190,7 @@ class Mirror:
                 self._warn(str(error))
         return [trust.files[name] for name in sorted(trust.files)]
 
-    async def _simple(self, request: Request, project: str) -> Response:
+    async def _serve_index(self, request: Request, project: str) -> Response:
         proper = f"/simple/{project}/" if project else "/simple/"
         if request.path != proper:
             return Response(301, headers=(("Location", quote(proper)),))
@@ -212,7 +214,7 @@ class Mirror:
             200, page.encode(), (("Content-Type", form), ("Vary", "Accept"))
         )
 
-    async def _file(self, name: str) -> Response | Streamed:
+    async def _serve_file(self, name: str) -> Response | StreamedResponse:
         """Stream a file as its blocks arrive, so the client does not time out."""
         if name not in self.repo.trust.files:
             await self._entries()
@@ -238,6 +240,6 @@ class Mirror:
                 yield (await block(at // size))[max(0, start - at) : end - at]
 
         await block(0)  # fail early, while an error response can still be sent
-        return Streamed(
+        return StreamedResponse(
             read, entry.size, (("Content-Type", "application/octet-stream"),)
         )

@@ -11,14 +11,14 @@ from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.updates.protocol import Updates
 
-PUBLISHER = bytes(32)
+PUBLISHER_SECRET = bytes(32)
 
 
 def _check_release(run: Any) -> Verdict:
     """Check that all nodes get the latest release, even one that was down for it."""
     for content in (b"with a hole", b"mended"):
         run[0].share("patch", content)
-        run[0].release(PUBLISHER)
+        run[0].release(PUBLISHER_SECRET)
         run.advance(1)
         if content != b"mended":
             run.kill(1)
@@ -39,7 +39,7 @@ WHOLE = {
         chaos=Chaos(kill=2, cut=1, lasts_s=3.0),
         shuffle_s=1.0,
         answer_s=0.5,
-        key=public_key(PUBLISHER).hex(),
+        key=public_key(PUBLISHER_SECRET).hex(),
         follow=True,
     )
 }

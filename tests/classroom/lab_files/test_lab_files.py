@@ -15,7 +15,7 @@ from p2pkit.classroom.lab_files.release import (
     without_solutions,
 )
 from p2pkit.classroom.lab_files.verify import (
-    Edit,
+    CellEdit,
     WrongAnswer,
     apply_wrong_answer,
     read_wrong,
@@ -110,7 +110,7 @@ def test_first_cell_wins_when_grade_ids_are_duplicated() -> None:
 
 def test_edit_must_match_exactly_once() -> None:
     source = notebook("a = 1\nb = 1")
-    wrong = WrongAnswer("one less", {}, (Edit("cell0", new="= 0", old="= 1"),))
+    wrong = WrongAnswer("one less", {}, (CellEdit("cell0", new="= 0", old="= 1"),))
 
     with pytest.raises(LabError, match="is there 2 times instead of once"):
         apply_wrong_answer(source, wrong)

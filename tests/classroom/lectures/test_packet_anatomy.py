@@ -116,7 +116,7 @@ def test_stored_dissection_is_used_without_tshark(
 def test_stored_dissections_match_tshark() -> None:
     for name, views in json.loads(STORED_VIEWS.read_text()).items():
         for index, text in views.items():
-            said = view_by_tshark(samples.path_of(name), int(index))
+            said = view_by_tshark(samples.sample_path(name), int(index))
             # Field names may differ between tshark versions, but the values must match.
             ids = [one.split()[-1] for one in text.splitlines() if "ID: " in one]
             assert ids

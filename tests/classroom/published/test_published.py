@@ -2,10 +2,17 @@
 
 import pytest
 
-from p2pkit.classroom.published import Gate, experiment, gossip, rounding, row, table
+from p2pkit.classroom.published import (
+    Tolerance,
+    experiment,
+    gossip,
+    rounding_error,
+    row,
+    table,
+)
 from p2pkit.core import LabError
 
-TENTH = Gate(0.1, 0.1)
+TENTH = Tolerance(0.1, 0.1)
 
 
 @pytest.mark.parametrize(
@@ -19,7 +26,7 @@ def test_ten_percent_tolerance_accepts_only_values_within_it(value, ok):
     ("value", "ok"), [(9.9, False), (10.0, True), (11.5, True), (11.6, False)]
 )
 def test_tolerance_can_be_one_sided_and_absolute(value, ok):
-    gate = Gate(0.0, 1.5, is_share=False)
+    gate = Tolerance(0.0, 1.5, is_share=False)
 
     assert row("x", "y", [value] * 3, 10.0, "paper", gate).ok is ok
 
@@ -45,7 +52,7 @@ def test_an_interval_is_two_standard_errors_on_either_side():
     [("0.18", 0.005), ("33", 0.5), ("4e-6", 5e-7), ("3.1e-2", 5e-4), ("0.20", 0.005)],
 )
 def test_rounding_error_is_half_a_unit_of_the_last_digit(printed, half):
-    assert rounding(printed) == pytest.approx(half)
+    assert rounding_error(printed) == pytest.approx(half)
 
 
 def test_variant_name_is_parsed_into_settings():

@@ -23,7 +23,11 @@ needs_x86 = pytest.mark.skipif(
 def allowed_syscalls() -> set[int]:
     guarded = {guard.numbers[0] for guard in isolation.ARGUMENT_RULES.values()}
     # 335 and 336 are the kernel's tracing probes, which bypass seccomp filters.
-    return {335, 336} | guarded | {numbers[0] for numbers in isolation.ALLOWED.values()}
+    return (
+        {335, 336}
+        | guarded
+        | {numbers[0] for numbers in isolation.ALLOWED_SYSCALLS.values()}
+    )
 
 
 pytestmark = [

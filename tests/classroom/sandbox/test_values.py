@@ -13,7 +13,7 @@ from msgspec.msgpack import Ext
 
 from p2pkit.classroom.labs.lab1_gossip import Digest, Learned, Tell
 from p2pkit.classroom.sandbox import isolation, wire
-from p2pkit.classroom.sandbox.wire import MAX_DEPTH, NotPlain, dump, load
+from p2pkit.classroom.sandbox.wire import MAX_DEPTH, NotSerializable, dump, load
 
 ATOMS = (
     st.none()
@@ -49,7 +49,7 @@ def test_plain_value_round_trips(value: Any) -> None:
 
 @given(st.binary(max_size=200))
 def test_arbitrary_bytes_decode_to_a_plain_value_or_are_rejected(data: bytes) -> None:
-    with contextlib.suppress(NotPlain):
+    with contextlib.suppress(NotSerializable):
         assert type(load(data)) in BUILT_IN
 
 
@@ -63,12 +63,12 @@ def test_structs_must_be_known_and_fit_their_fields() -> None:
     message = Tell(b"x", 3)
 
     assert load(dump(message), [Tell]) == message
-    with pytest.raises(NotPlain, match="no class of the lab"):
+    with pytest.raises(NotSerializable, match="no class of the lab"):
         load(dump(message), [Learned])
     too_long = msgspec.msgpack.encode(
         Ext(5, msgspec.msgpack.encode(["Tell", b"x" * 999, 0]))
     )
-    with pytest.raises(NotPlain):
+    with pytest.raises(NotSerializable):
         load(too_long, [Tell])
     assert load(dump(Digest((b"12345678",))), [Digest]) == Digest((b"12345678",))
 
@@ -79,7 +79,7 @@ def test_structs_must_be_known_and_fit_their_fields() -> None:
     ids=list("abcdef"),
 )
 def test_dump_rejects_non_plain_values(value: Any) -> None:
-    with pytest.raises(NotPlain):
+    with pytest.raises(NotSerializable):
         dump(value)
 
 
@@ -95,14 +95,17 @@ def test_nesting_depth_is_limited_in_dump_and_load() -> None:
         lambda: load(data),
         lambda: load(b"\x91" * 9999),
     ):
-        with pytest.raises(NotPlain):
+        with pytest.raises(NotSerializable):
             refuse()
 
 
-@pytest.mark.parametrize("machine", isolation.MACHINES)
+@pytest.mark.parametrize("machine", isolation.ARCHITECTURES)
 def test_seccomp_filter_denies_by_default(machine: str) -> None:
     program = isolation.filter_program(machine)
 
     assert len(program) % 8 == 0
     assert program.endswith((isolation.REFUSE).to_bytes(4, "little"))
-    assert all(numbers[0] < isolation.X32_BIT for numbers in isolation.ALLOWED.values())
+    assert all(
+        numbers[0] < isolation.X32_BIT
+        for numbers in isolation.ALLOWED_SYSCALLS.values()
+    )

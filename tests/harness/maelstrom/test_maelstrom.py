@@ -19,8 +19,8 @@ import pytest
 from p2pkit.core import LabError, SpawnFailed
 from p2pkit.faults import Packet, Plan
 from p2pkit.harness.maelstrom import Options, clients, network, process, run_test
-from p2pkit.harness.maelstrom.nemesis import Outage, outages
-from p2pkit.harness.maelstrom.run import _availability, _check_history
+from p2pkit.harness.maelstrom.nemesis import Outage, draw_outages
+from p2pkit.harness.maelstrom.run import _check_availability, _check_history
 from p2pkit.harness.maelstrom.workloads import TOPOLOGIES, GSet
 from p2pkit.observe.calls import Call
 from p2pkit.view import commands, watch
@@ -150,7 +150,7 @@ def test_a_stall_of_the_harness_is_not_blamed_on_the_node(run, monkeypatch):
 def test_a_stall_does_not_excuse_other_failures(began_s, result):
     calls = [Call(0, "read", (), began_s, began_s, "failed", result)]
 
-    assert [one.outcome for one in _availability(calls, 1, [10.0])] == ["fails"]
+    assert [one.outcome for one in _check_availability(calls, 1, [10.0])] == ["fails"]
 
 
 def test_a_backlog_of_the_harness_is_named_as_the_cause(run, monkeypatch):
@@ -368,7 +368,9 @@ def test_every_topology_connects_its_nodes(name):
 
 def test_faults_end_in_time_and_never_hit_a_node_that_is_down():
     for seed in range(50):
-        faults = outages(Random(seed), ["kill", "pause"], ("a", "b", "c"), 1.0, 10.0)
+        faults = draw_outages(
+            Random(seed), ["kill", "pause"], ("a", "b", "c"), 1.0, 10.0
+        )
         assert faults
         assert max(one.ends_s for one in faults) <= 10.0 + 1e-9
         for a, b in combinations(faults, 2):

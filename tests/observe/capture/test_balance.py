@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from p2pkit.net.node import WireCount
 from p2pkit.observe.capture.balance import Balance, compute_balance
-from p2pkit.observe.capture.census import Census
+from p2pkit.observe.capture.census import PacketCounts
 from p2pkit.observe.capture.recording import Report
 
 NO_COUNTS_MESSAGE = "no node was asked what it sent and received"
@@ -16,7 +16,7 @@ def counted(sent: int, received: int) -> WireCount:
 
 def balance_for(asked: dict[str, WireCount]) -> Balance:
     """Balance two datagrams from n00 to n01 against the node counts in `asked`."""
-    census = Census(packets=2, sent={"n00": 2}, received={"n01": 2})
+    census = PacketCounts(packets=2, sent={"n00": 2}, received={"n01": 2})
     report = Report(2, 0, 0, 0, "", census)
     return compute_balance(
         report, dict.fromkeys(asked, counted(0, 0)), asked, {"n00", "n01"}
@@ -48,7 +48,7 @@ def test_partial_counters_reconcile_and_missing_nodes_are_listed():
 
 
 def test_capture_by_port_has_no_counters_to_reconcile():
-    census = Census(packets=1, sent={}, received={})
+    census = PacketCounts(packets=1, sent={}, received={})
 
     found = compute_balance(Report(1, 0, 0, 0, "", census), {}, {}, set())
 

@@ -5,7 +5,7 @@ import struct
 import pytest
 
 from p2pkit.observe.capture import census
-from p2pkit.observe.capture.census import Flows, Names, endpoints_of
+from p2pkit.observe.capture.census import FlowTable, Names, endpoints_of
 from p2pkit.observe.capture.tap_merge import ACK, FIN, RST, SYN, Segment, Stream
 from tests.observe.capture.ring_blocks import HERE, THERE, frame
 
@@ -14,7 +14,7 @@ STRANGER = ("127.9.9.9", 4444)
 
 @pytest.fixture
 def flows():
-    return Flows(Names({HERE: "n00", THERE: "n01"}))
+    return FlowTable(Names({HERE: "n00", THERE: "n01"}))
 
 
 def test_datagrams_are_counted_by_sender_and_receiver(flows):
@@ -128,7 +128,7 @@ def test_stream_from_an_ephemeral_port_is_attributed_by_host(flows):
 
 def test_stream_on_a_shared_host_is_attributed_by_source_port():
     nodes = {("127.0.0.1", 7000): "n00", ("127.0.0.1", 7001): "n01"}
-    flows = Flows(Names(nodes, {("127.0.0.1", 50_000): "n00"}))
+    flows = FlowTable(Names(nodes, {("127.0.0.1", 50_000): "n00"}))
     here = ("127.0.0.1", 50_000)
     (one,) = segments(Segment(here, ("127.0.0.1", 7001), ACK, b"12"), begun=True)
 

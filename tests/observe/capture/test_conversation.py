@@ -137,7 +137,7 @@ def test_wireshark_is_started_with_the_file(
 
     said = packets.wireshark()
 
-    wireshark._started[-1].wait(10)
+    wireshark._viewer_processes[-1].wait(10)
     assert said == f"Wireshark opens {packets.path}"
     assert told.read_text() == f"-N n -r {packets.path}\n"
 

@@ -1,6 +1,6 @@
 """TCP reassembly of reordered, duplicate and missing segments, with their counts."""
 
-from p2pkit.observe.capture.streams import SEQ_MODULUS, Delivery, Reassembler
+from p2pkit.observe.capture.streams import SEQ_MODULUS, OrderedChunk, Reassembler
 
 TEXT = b"the quick brown fox"
 
@@ -11,7 +11,7 @@ def new_direction(sequence: int = 999) -> Reassembler:
     return one
 
 
-def take(one: Reassembler, packet: int, at: int, data: bytes) -> list[Delivery]:
+def take(one: Reassembler, packet: int, at: int, data: bytes) -> list[OrderedChunk]:
     return list(one.add_segment(packet, (1000 + at) % SEQ_MODULUS, data, len(data)))
 
 
@@ -20,7 +20,7 @@ def test_in_order_segments_are_delivered_immediately() -> None:
 
     found = take(one, 1, 0, b"the ") + take(one, 2, 4, b"quick")
 
-    assert found == [Delivery(1, b"the "), Delivery(2, b"quick")]
+    assert found == [OrderedChunk(1, b"the "), OrderedChunk(2, b"quick")]
     assert one.has_syn
 
 
@@ -31,7 +31,7 @@ def test_out_of_order_segment_is_buffered_until_the_gap_is_filled() -> None:
     found = take(one, 2, 0, b"the ")
 
     assert early == []
-    assert found == [Delivery(2, b"the "), Delivery(2, b"quick")]
+    assert found == [OrderedChunk(2, b"the "), OrderedChunk(2, b"quick")]
     assert one.late_segments == 1
 
 
@@ -51,7 +51,7 @@ def test_overlapping_segment_delivers_only_its_new_bytes() -> None:
 
     found = take(one, 2, 4, b"quick ")
 
-    assert found == [Delivery(2, b"ick ")]
+    assert found == [OrderedChunk(2, b"ick ")]
     assert one.resent_bytes == 2
 
 
@@ -61,7 +61,10 @@ def test_handles_sequence_number_wraparound() -> None:
     first = list(one.add_segment(1, SEQ_MODULUS - 4, b"the quick", 9))
     found = list(one.add_segment(2, 5, b"brown", 5))
 
-    assert [*first, *found] == [Delivery(1, b"the quick"), Delivery(2, b"brown")]
+    assert [*first, *found] == [
+        OrderedChunk(1, b"the quick"),
+        OrderedChunk(2, b"brown"),
+    ]
 
 
 def test_acknowledged_but_uncaptured_bytes_count_as_missing() -> None:
@@ -72,7 +75,7 @@ def test_acknowledged_but_uncaptured_bytes_count_as_missing() -> None:
     found = list(one.on_ack(1015))
 
     assert waits == []
-    assert found == [Delivery(3, b"brown", missing_bytes=6)]
+    assert found == [OrderedChunk(3, b"brown", missing_bytes=6)]
     assert one.missing_bytes == 6
 
 
@@ -83,7 +86,7 @@ def test_end_of_stream_flushes_buffered_segments() -> None:
 
     found = list(one.end())
 
-    assert found == [Delivery(1, b"quick", 4), Delivery(2, b"wn", 3)]
+    assert found == [OrderedChunk(1, b"quick", 4), OrderedChunk(2, b"wn", 3)]
 
 
 def test_truncated_segment_leaves_a_gap() -> None:
@@ -92,8 +95,8 @@ def test_truncated_segment_leaves_a_gap() -> None:
     found = list(one.add_segment(1, 1000, b"the", 9))
     after = take(one, 2, 9, b" brown")
 
-    assert found == [Delivery(1, b"the"), Delivery(1, b"", 6)]
-    assert after == [Delivery(2, b" brown")]
+    assert found == [OrderedChunk(1, b"the"), OrderedChunk(1, b"", 6)]
+    assert after == [OrderedChunk(2, b" brown")]
     assert (one.stream_bytes, one.truncated_bytes) == (9, 6)
 
 
@@ -102,7 +105,7 @@ def test_midstream_capture_starts_at_the_first_segment_seen() -> None:
 
     found = list(one.add_segment(1, 123_456, b"fox", 3))
 
-    assert found == [Delivery(1, b"fox")]
+    assert found == [OrderedChunk(1, b"fox")]
     assert not one.has_syn
 
 

@@ -7,7 +7,7 @@ import pytest
 from p2pkit.observe.capture import tap
 from p2pkit.observe.capture.census import Names, endpoints_of
 from p2pkit.observe.capture.tap import RECEIVED, SENT, TapFile
-from p2pkit.observe.capture.tap_merge import TapLog, in_order, merge
+from p2pkit.observe.capture.tap_merge import TapLog, merge, merge_by_time
 from tests.support.capturing import empty_capture, packets_in, payloads_in
 
 HERE, THERE = ("127.5.0.1", 6881), ("127.5.1.1", 6881)
@@ -103,7 +103,7 @@ def test_records_of_several_hosts_are_merged_in_time_order(tmp_path, monkeypatch
     for file in files:
         file.close()
 
-    found = in_order([tmp_path / "0.tap", tmp_path / "1.tap"])
+    found = merge_by_time([tmp_path / "0.tap", tmp_path / "1.tap"])
 
     assert [one.at_ns for one in found] == [1, 2, 2, 3]
 
@@ -111,7 +111,7 @@ def test_records_of_several_hosts_are_merged_in_time_order(tmp_path, monkeypatch
 def test_truncated_file_keeps_complete_batches(path):
     file = tap_to(path)
     send = file.sending(HERE, send_ok)
-    for n in range(tap.FLUSH_NOTES * 2):
+    for n in range(tap.FLUSH_RECORDS * 2):
         send(b"%d" % n, THERE)
     file.close()
 
@@ -119,7 +119,7 @@ def test_truncated_file_keeps_complete_batches(path):
     path.write_bytes(whole[:-1])
 
     # One record of the first batch holds the flow's endpoints.
-    assert len(records_in(path)) in (tap.FLUSH_NOTES - 1, tap.FLUSH_NOTES * 2 - 1)
+    assert len(records_in(path)) in (tap.FLUSH_RECORDS - 1, tap.FLUSH_RECORDS * 2 - 1)
     path.write_bytes(b"")
     assert records_in(path) == []
 

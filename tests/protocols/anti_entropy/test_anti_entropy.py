@@ -6,8 +6,8 @@ from p2pkit.core import LocalProtocolError
 from p2pkit.protocols.anti_entropy import AntiEntropy, Updated
 from p2pkit.protocols.anti_entropy.messages import (
     BUCKETS,
+    BucketClocks,
     Digest,
-    Part,
     Summary,
     Version,
     Versions,
@@ -167,7 +167,7 @@ def test_rejects_unsolicited_digest(site):
     one, _ = make_pair(site)
     one.node.put(b"k", b"v")
 
-    reason = one.refuses(B, Digest((Part(_bucket(b"k"), b"", None, ()),)))
+    reason = one.refuses(B, Digest((BucketClocks(_bucket(b"k"), b"", None, ()),)))
 
     assert reason == "digest that nobody asked for"
 

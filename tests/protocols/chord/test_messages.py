@@ -8,7 +8,7 @@ from p2pkit.core import LocalProtocolError, RemoteProtocolError
 from p2pkit.protocols import Chord, ChordConfig
 from p2pkit.protocols.chord import messages as m
 from p2pkit.protocols.chord.messages import MAX_BYTES, MAX_VALUE_BYTES, Peer
-from p2pkit.protocols.chord.ring import positions_at
+from p2pkit.protocols.chord.ring import virtual_ids_at
 
 HEAD, REQUEST = (b"aa", b"\x64"), (b"aa", b"\x64", b"\x01")
 PEER = Peer(b"\x05", bytes([127, 0, 0, 1]), 6881)
@@ -90,8 +90,8 @@ def test_an_id_is_the_first_bits_of_the_hash_of_the_address():
     second = int(hashlib.sha1(b"127.0.0.1:6881/1").hexdigest(), 16)
 
     assert Chord.choose_id(None, address) == digest
-    assert positions_at(address, 2, 160) == (digest, second)
-    assert positions_at(address, 2, 12) == (digest >> 148, second >> 148)
+    assert virtual_ids_at(address, 2, 160) == (digest, second)
+    assert virtual_ids_at(address, 2, 12) == (digest >> 148, second >> 148)
 
 
 def test_rejects_out_of_range_settings():

@@ -12,8 +12,8 @@ from p2pkit.protocols.gnutella import messages as m
 from p2pkit.protocols.gnutella.messages import (
     MAX_EXTENSIONS,
     pack_cobs,
+    read_extensions,
     read_ggep,
-    read_parts,
     sha1_of,
     unpack_cobs,
     write_ggep,
@@ -242,5 +242,5 @@ def test_sha1_urn_is_found_in_any_case_among_other_extensions() -> None:
     block = write_ggep({"H": b"x\x1cy"})
 
     assert sha1_of(b"urn:bitprint:x\x1c" + block + b"\x1c" + urn.lower()) == sha1
-    assert read_parts(urn + b"\x1c" + block) == ([urn], {"H": b"x\x1cy"})
+    assert read_extensions(urn + b"\x1c" + block) == ([urn], {"H": b"x\x1cy"})
     assert sha1_of(b"urn:sha1:short") == b""

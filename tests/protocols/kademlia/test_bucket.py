@@ -3,7 +3,7 @@
 import pytest
 
 from p2pkit.core import Contact
-from p2pkit.protocols.kademlia.bucket import KBucket, Place
+from p2pkit.protocols.kademlia.bucket import InsertResult, KBucket
 from tests.protocols.kademlia.one_node import peer, peers
 
 
@@ -21,7 +21,7 @@ def bucket():
 def test_contact_seen_again_moves_to_the_tail(bucket):
     place = bucket.heard(bucket.oldest().contact, 10.0)
 
-    assert place is Place.KNOWN
+    assert place is InsertResult.KNOWN
     assert list(bucket.entries) == [2, 3, 1]
     assert bucket.oldest().contact.id == 2
 
@@ -46,7 +46,7 @@ def test_reply_resets_the_miss_count(bucket):
 def test_full_bucket_does_not_evict_for_a_new_contact(bucket):
     place = bucket.heard(peer(4), 10.0)
 
-    assert place is Place.WAITING
+    assert place is InsertResult.WAITING
     assert (list(bucket.entries), list(bucket.replacements)) == ([1, 2, 3], [4])
 
 
@@ -97,6 +97,6 @@ def test_known_id_at_another_address_is_ignored(bucket):
 
     place = bucket.heard(Contact(1, ("127.66.6.6", 6)), 10.0)
 
-    assert place is Place.KNOWN
+    assert place is InsertResult.KNOWN
     assert bucket.entries[1] is known
     assert (known.contact, known.heard_s) == (peers([1])[0], 0.0)

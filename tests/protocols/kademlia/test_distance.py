@@ -6,7 +6,7 @@ import pytest
 
 from p2pkit.protocols.kademlia.distance import (
     ID_BITS,
-    branch,
+    branch_range,
     k_closest,
     neighborhood,
     prefix_length,
@@ -19,15 +19,15 @@ TOP = 1 << 159
 def test_branches_and_own_id_cover_the_id_space():
     own = 0b1011 << 156
 
-    covered = sum(len(branch(own, depth)) for depth in range(ID_BITS - 1, 96, -1))
-    rest = [branch(own, depth) for depth in range(97)]
+    covered = sum(len(branch_range(own, depth)) for depth in range(ID_BITS - 1, 96, -1))
+    rest = [branch_range(own, depth) for depth in range(97)]
 
     assert covered == (1 << 63) - 1  # the maximum len() of a range
     assert sum(r.stop - r.start for r in rest) + covered + 1 == 1 << 160
 
 
 def test_the_bounds_of_a_branch_are_half_open():
-    half = branch(TOP, 0)
+    half = branch_range(TOP, 0)
 
     assert (half.start, half.stop) == (0, TOP)
     assert TOP - 1 in half
@@ -45,13 +45,13 @@ def test_neighborhood_is_the_range_sharing_a_prefix():
 def test_a_refresh_id_is_in_the_range_of_its_bucket(depth):
     rng, own = random.Random(7), random.Random(8).getrandbits(160)
 
-    drawn = [random_id(branch(own, depth), rng) for _ in range(200)]
+    drawn = [random_id(branch_range(own, depth), rng) for _ in range(200)]
 
     assert {prefix_length(own, one) for one in drawn} == {depth}
 
 
 def test_refresh_ids_fill_their_range():
-    rng, ids = random.Random(7), branch(0, 156)
+    rng, ids = random.Random(7), branch_range(0, 156)
 
     assert {random_id(ids, rng) for _ in range(400)} == set(ids)
 

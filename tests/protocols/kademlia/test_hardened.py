@@ -3,7 +3,7 @@
 import pytest
 
 from p2pkit.core import Contact
-from p2pkit.protocols.kademlia.bucket import Place
+from p2pkit.protocols.kademlia.bucket import InsertResult
 from p2pkit.protocols.kademlia.hardened import HardenedLookup, HardenedTable, net_of
 from tests.protocols.kademlia.one_node import OWN, OneNode, peer
 
@@ -45,10 +45,10 @@ def test_table_rejects_new_contacts_beyond_the_subnet_limit():
         for number in (1, 2, 3)
     ]
 
-    assert places == [Place.NEW, Place.NEW, Place.REFUSED]
+    assert places == [InsertResult.NEW, InsertResult.NEW, InsertResult.REFUSED]
     assert not table.would_accept(contact_in(4, net=1, host=4))
     assert table.would_accept(contact_in(4, net=2))
-    assert table.on_response(contact_in(1, net=1), 1.0) is Place.KNOWN
+    assert table.on_response(contact_in(1, net=1), 1.0) is InsertResult.KNOWN
 
 
 def test_replacements_count_toward_the_subnet_limit():
@@ -59,7 +59,7 @@ def test_replacements_count_toward_the_subnet_limit():
 
     refused = table.on_response(contact_in(OWN + 1, net=2, host=2), 0.0)
 
-    assert (waits, refused) == (Place.WAITING, Place.REFUSED)
+    assert (waits, refused) == (InsertResult.WAITING, InsertResult.REFUSED)
 
 
 def test_evicting_a_contact_frees_its_subnet_slot():
@@ -68,7 +68,7 @@ def test_evicting_a_contact_frees_its_subnet_slot():
 
     assert table.on_timeout(1)
 
-    assert table.on_response(contact_in(2, net=1, host=2), 0.0) is Place.NEW
+    assert table.on_response(contact_in(2, net=1, host=2), 0.0) is InsertResult.NEW
 
 
 def test_lookup_queries_one_contact_per_subnet():

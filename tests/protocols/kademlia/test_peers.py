@@ -230,7 +230,7 @@ def test_enforced_bep_42_ignores_local_peer_with_invalid_id(
     one.node.peers.checks.on_query(misfit)
 
     assert one.known() == [fits.id]
-    assert list(one.node.peers.admitted([misfit, fits])) == [fits]
+    assert list(one.node.peers.valid_contacts([misfit, fits])) == [fits]
     assert one.ctx.take_all() == []
 
 

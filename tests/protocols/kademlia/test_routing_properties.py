@@ -14,7 +14,7 @@ from hypothesis.stateful import (
 from p2pkit.core import Contact, Id
 from p2pkit.protocols.kademlia.bucket import KBucket
 from p2pkit.protocols.kademlia.distance import (
-    branch,
+    branch_range,
     distance,
     k_closest,
     neighborhood,
@@ -44,7 +44,7 @@ def test_xor_is_a_metric_with_one_point_at_each_distance(a, b, c):
 def test_id_is_only_in_the_branch_at_its_common_prefix_length(own, other):
     shared = prefix_length(own, other)
 
-    depths = [d for d in range(160) if other in branch(own, d)]
+    depths = [d for d in range(160) if other in branch_range(own, d)]
     around = [d for d in range(161) if other in neighborhood(own, d)]
 
     assert depths == ([shared] if own != other else [])

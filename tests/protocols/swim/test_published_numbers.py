@@ -10,7 +10,7 @@ import pytest
 from p2pkit.classroom.experiments import swim_experiments as experiments
 from p2pkit.classroom.experiments.swim_experiments import Group
 from p2pkit.protocols.swim import SwimConfig
-from p2pkit.protocols.swim.dissemination import retransmits
+from p2pkit.protocols.swim.dissemination import retransmit_limit
 from p2pkit.protocols.swim.messages import ViewChanged
 from p2pkit.protocols.swim.updates import min_timeout_s, timeout_s
 from tests.support.sizes import large, thorough
@@ -91,7 +91,7 @@ def test_formulas_match_memberlist():
     sizes = (1, 10, 100, 1000)
 
     assert [round(min_timeout_s(SwimConfig(), n), 9) for n in sizes] == [4, 4, 8, 12]
-    assert [retransmits(4, n) for n in (9, 10, 99, 100, 999)] == [4, 8, 8, 12, 12]
+    assert [retransmit_limit(4, n) for n in (9, 10, 99, 100, 999)] == [4, 8, 8, 12, 12]
     for c in range(4):
         exact = 24.0 - 20.0 * math.log(c + 1) / math.log(4)
         assert timeout_s(c, 3, 4.0, 24.0) == pytest.approx(exact)

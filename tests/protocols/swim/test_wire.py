@@ -12,7 +12,7 @@ import pytest
 from p2pkit.core import FrameTooLarge, RemoteProtocolError
 from p2pkit.protocols.swim import Swim
 from p2pkit.protocols.swim import messages as m
-from p2pkit.protocols.swim.bodies import end_of, pack_tags
+from p2pkit.protocols.swim.bodies import pack_tags, value_end
 from p2pkit.protocols.swim.wire import MAX_STREAM_BYTES, lzw_decompress
 from tests.support.lzw_packer import pack
 from tests.support.sizes import large
@@ -280,8 +280,8 @@ def test_rejects_oversized_stream_message():
 def test_value_boundaries_match_msgpack(value):
     data = msgspec.msgpack.encode({"a": value, "b": [value]})
 
-    assert end_of(data + b"rest") == len(data)
-    assert [end_of(data[:cut]) for cut in range(len(data))] == [-1] * len(data)
+    assert value_end(data + b"rest") == len(data)
+    assert [value_end(data[:cut]) for cut in range(len(data))] == [-1] * len(data)
 
 
 def test_checksum_is_crc32_of_the_remaining_bytes():

@@ -159,7 +159,7 @@ def test_no_relay_is_asked_again_while_another_is_untried():
     client, asked = TurnClient(ctx, TraversalConfig(), Talker.codec), []
 
     for _ in range(6):
-        client.expect(("192.0.2.8", 7), relays, pytest.fail)
+        client.permit_peer(("192.0.2.8", 7), relays, pytest.fail)
         asked.append(client.server)
         sim.advance(3)
 

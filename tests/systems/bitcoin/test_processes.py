@@ -11,7 +11,7 @@ from p2pkit.cli.node import NodePlan, run_call
 from p2pkit.systems.bitcoin.protocol import COIN, Bitcoin
 from p2pkit.systems.bitcoin.protocol import messages as m
 from p2pkit.systems.bitcoin.protocol.wallet import Wallet
-from p2pkit.systems.bitcoin.protocol.wire import KINDS
+from p2pkit.systems.bitcoin.protocol.wire import MESSAGE_TYPES
 from tests.support.wireshark import complaints, fields, needs_tshark
 
 pytestmark = pytest.mark.sockets
@@ -75,5 +75,5 @@ def test_tshark_recognizes_every_message(tmp_path):
 
     rows = fields(path, "bitcoin", "bitcoin.command", options=options)
     named = {one.encode() for row in rows for one in row["bitcoin.command"]}
-    assert named == {*KINDS, b"version", b"tx"}
+    assert named == {*MESSAGE_TYPES, b"version", b"tx"}
     assert complaints(path, "bitcoin && _ws.expert.severity == error", *options) == []

@@ -22,8 +22,8 @@ from p2pkit.systems.bitcoin.protocol.block import genesis
 from p2pkit.systems.bitcoin.protocol.crypto import siphash
 from p2pkit.systems.bitcoin.protocol.encoding import Reader, sha256d, to_hex
 from p2pkit.systems.bitcoin.protocol.rules import subsidy
-from p2pkit.systems.bitcoin.protocol.wallet import Wallet, lock_of
-from p2pkit.systems.bitcoin.protocol.wire import KINDS
+from p2pkit.systems.bitcoin.protocol.wallet import Wallet, locking_script
+from p2pkit.systems.bitcoin.protocol.wire import MESSAGE_TYPES
 
 # BIP 143, "Native P2WPKH": the first input is legacy, the second is SegWit.
 SIGNED = bytes.fromhex(
@@ -79,7 +79,7 @@ def test_bip_143_signatures_verify_and_segwit_covers_the_amount():
 
     def unlocks(index, value, lock):
         spent = Output(value, bytes.fromhex(lock))
-        return script.unlocks(tx, index, spent, fork_id=False)
+        return script.can_unlock(tx, index, spent, fork_id=False)
 
     assert tx.pack() == SIGNED
     assert unlocks(0, 625_000_000, TO_KEY)
@@ -119,13 +119,13 @@ def test_all_subsidies_add_up_to_just_under_21_million():
     ],
 )
 def test_address_decodes_to_its_script_and_typos_are_rejected(address, lock):
-    assert lock_of(f" {address}\r\n").hex() == lock
+    assert locking_script(f" {address}\r\n").hex() == lock
     for at, letter in enumerate(address):
         with pytest.raises(LocalProtocolError, match="not an address"):
-            lock_of(address[:at] + "zq"[letter == "z"] + address[at + 1 :])
+            locking_script(address[:at] + "zq"[letter == "z"] + address[at + 1 :])
 
 
-@given(st.sampled_from([*KINDS, b"tx", b"version"]), st.binary(max_size=200))
+@given(st.sampled_from([*MESSAGE_TYPES, b"tx", b"version"]), st.binary(max_size=200))
 def test_any_body_is_malformed_or_round_trips(command, body):
     codec = Bitcoin.codec
 

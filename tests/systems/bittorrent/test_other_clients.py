@@ -4,8 +4,8 @@ from p2pkit.core.libraries import bencode
 from p2pkit.protocols import BitTorrent
 from p2pkit.systems.bittorrent.protocol import File, MemoryStore
 from p2pkit.systems.bittorrent.protocol import messages as m
-from p2pkit.systems.bittorrent.protocol.metainfo import aligned
-from p2pkit.systems.bittorrent.protocol.pieces import Content, describe_store
+from p2pkit.systems.bittorrent.protocol.metainfo import pad_to_pieces
+from p2pkit.systems.bittorrent.protocol.pieces import Content, metainfo_of_store
 from tests.systems.bittorrent.one_peer import META, OTHER, Streams, greet, seeder
 
 
@@ -48,9 +48,9 @@ def test_later_extension_handshake_updates_only_the_listed_fields():
 
 
 def test_v2_padding_reads_as_zeros_and_is_not_counted_as_missing():
-    files = list(aligned([File(("a",), 20_000), File(("b",), 7)], 1 << 14))
+    files = list(pad_to_pieces([File(("a",), 20_000), File(("b",), 7)], 1 << 14))
     store = MemoryStore(b"a" * 20_000 + b"?" * 12_768 + b"b" * 7)
-    metainfo = describe_store("x", 1 << 14, files, store.read, "v2")
+    metainfo = metainfo_of_store("x", 1 << 14, files, store.read, "v2")
     content = Content(metainfo, store, pieces=0b010)
 
     assert content.read(m.Request(1, 0, 16_384)) == b"a" * 3_616 + bytes(12_768)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.observe.frames import Holding, Scene
+from p2pkit.observe.frames import DownloadProgress, Scene
 from p2pkit.protocols import BitTorrent
 from tests.support.wireshark import complaints, needs_tshark, tshark
 
@@ -47,13 +47,13 @@ def test_feed_reports_each_nodes_pieces(carrier: str) -> None:
         with cluster.frames() as feed:
             swarm(cluster, CONTENT[:300_000])
             cluster.restart(3)
-            truth = {one.name: Holding.of(one.inspect()) for one in cluster}
+            truth = {one.name: DownloadProgress.of(one.inspect()) for one in cluster}
             while scene.holdings != truth:
                 for frame in feed.take():
                     scene.apply(frame)
 
-    assert truth["n00"] == truth["n01"] == Holding("█" * 19, 19, 19)
-    assert truth["n03"] == Holding("", 0, 0)
+    assert truth["n00"] == truth["n01"] == DownloadProgress("█" * 19, 19, 19)
+    assert truth["n03"] == DownloadProgress("", 0, 0)
 
 
 @pytest.mark.slow

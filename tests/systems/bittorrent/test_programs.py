@@ -28,7 +28,7 @@ from p2pkit.systems.bittorrent.service.torrents import (
     finalize,
     open_store,
 )
-from p2pkit.systems.bittorrent.service.trackers import Announcer, announcing
+from p2pkit.systems.bittorrent.service.trackers import Announcer, run_announcers
 from tests.support.sizes import large, thorough
 
 pytestmark = pytest.mark.sockets
@@ -184,7 +184,7 @@ def test_client_downloads_a_folder_from_our_seeder(
             torrent = tmp_path / "course.torrent"
             torrent.write_bytes(replace(metainfo, announce=url).torrent())
             with source, running(*command, torrent):
-                async with announcing(node, [url], print):
+                async with run_announcers(node, [url], print):
                     done = tracker.protocol.downloads
                     assert await network.run_until(lambda: bool(done), 120)
 

@@ -6,7 +6,7 @@ import struct
 import pytest
 
 from p2pkit.observe.capture import Packets
-from p2pkit.observe.capture.streams import Delivery, MessageSplitter
+from p2pkit.observe.capture.streams import MessageSplitter, OrderedChunk
 from p2pkit.observe.capture.wires import wire_of
 
 WIRE = wire_of("bittorrent")
@@ -22,7 +22,7 @@ def test_only_the_block_with_the_gap_is_lost(fill, lost):
     for number, at in enumerate(range(0, len(stream), 1448)):
         if number not in lost:
             gap = 1448 * (number - 1 in lost)
-            found += cutter.feed(Delivery(number, stream[at : at + 1448], gap))
+            found += cutter.feed(OrderedChunk(number, stream[at : at + 1448], gap))
 
     assert [one.data for one in found][0 not in lost :] == [x[4:] for x in blocks[1:]]
 

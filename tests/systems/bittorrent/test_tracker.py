@@ -143,7 +143,7 @@ def test_http_and_udp_announces_share_one_peer_list() -> None:
     answer = ctx.take(udp.Announced)[1]
     assert unpack_peers(answer.peers) == [("127.0.0.2", 6881)]
     assert (answer.seeders, answer.leechers) == (2, 0)
-    counts = udp.packed_counts([(2, 1, 0), (0, 0, 0)])
+    counts = udp.pack_counts([(2, 1, 0), (0, 0, 0)])
     assert ctx.take(udp.Scraped)[1] == udp.Scraped(b"last", counts)
     assert len(unpack_peers(http_get(ctx, node, "127.0.0.4")[b"peers"])) == 2
 

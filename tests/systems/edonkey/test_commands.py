@@ -13,7 +13,7 @@ from p2pkit.core import LocalProtocolError, P2PError
 from p2pkit.systems.edonkey.cli import run_get
 from p2pkit.systems.edonkey.protocol import link_of
 from p2pkit.systems.edonkey.protocol.config import PART_BYTES
-from p2pkit.systems.edonkey.service import downloading, files_in, hash_file
+from p2pkit.systems.edonkey.service import files_in, hash_file, open_part_file
 from tests.support.leaks import until
 from tests.systems.edonkey.helpers import P2PKIT, next_event, started
 
@@ -85,14 +85,17 @@ def test_an_existing_file_is_recognized_or_left_alone(tmp_path, capsys):
     (tmp_path / "a.txt").write_bytes(b"abd")
 
     with pytest.raises(LocalProtocolError, match="other content"):
-        downloading(LINK, tmp_path).__enter__()
+        open_part_file(LINK, tmp_path).__enter__()
     assert json.loads(capsys.readouterr().out)["fetched"] == 0
     assert (tmp_path / "a.txt").read_bytes() == b"abd"
 
 
 def test_two_downloads_cannot_share_a_part_file(tmp_path):
-    with downloading(LINK, tmp_path), pytest.raises(P2PError, match="another process"):
-        downloading(LINK, tmp_path).__enter__()
+    with (
+        open_part_file(LINK, tmp_path),
+        pytest.raises(P2PError, match="another process"),
+    ):
+        open_part_file(LINK, tmp_path).__enter__()
 
 
 def test_a_shared_file_that_changes_is_not_served(tmp_path):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pkit.classroom.experiments import at_rest
+from p2pkit.classroom.experiments import settled_cluster
 from p2pkit.core import P2PError
 from p2pkit.core.libraries import public_key
 from p2pkit.protocols import AntiEntropy, Chord, Crdt, Dynamo, Kademlia, Storage
@@ -14,20 +14,20 @@ from p2pkit.systems.storage import experiments
     ("protocol", "other"), [(Storage, {"k": 3, "n": 5}), (Kademlia, {}), (Chord, {})]
 )
 def test_values_keep_their_keys_in_a_cluster_of_another_size(tmp_path, protocol, other):
-    with at_rest(protocol, 8, 7) as old:
+    with settled_cluster(protocol, 8, 7) as old:
         values = experiments.fill(old, 20, 500)
         old.advance(1)
         old.kill(3)
         old.backup(tmp_path)
 
-    with at_rest(protocol, 5, 8, **other) as new:
+    with settled_cluster(protocol, 5, 8, **other) as new:
         new.restore(tmp_path)
 
         assert experiments.readable(new, values) == set(values)
 
 
 def test_signed_items_are_restored_without_the_secret_key(tmp_path):
-    with at_rest(Kademlia, 4, 7) as old, at_rest(Kademlia, 3, 8) as new:
+    with settled_cluster(Kademlia, 4, 7) as old, settled_cluster(Kademlia, 3, 8) as new:
         old[1].put_mutable(bytes(32), b"first")
         old[0].put_mutable(bytes(32), b"second")
         old.backup(tmp_path)
@@ -39,14 +39,14 @@ def test_signed_items_are_restored_without_the_secret_key(tmp_path):
 
 @pytest.mark.parametrize("merge", ["siblings", "last-writer"])
 def test_restored_versions_never_overwrite_later_writes(tmp_path, merge):
-    with at_rest(Dynamo, 3, 7, merge=merge) as old:
+    with settled_cluster(Dynamo, 3, 7, merge=merge) as old:
         old.advance(100)  # its clock is ahead of the next cluster's
         old[0].put(b"k", b"a", ())
         old[1].put(b"k", b"b", ())
         before = old[1].get(b"k")
         old.backup(tmp_path, nodes=1)
 
-    with at_rest(Dynamo, 6, 7, merge=merge) as new:
+    with settled_cluster(Dynamo, 6, 7, merge=merge) as new:
         new.restore(tmp_path)
         assert new[5].get(b"k") == before
 
@@ -56,7 +56,7 @@ def test_restored_versions_never_overwrite_later_writes(tmp_path, merge):
 
 
 def test_writes_of_two_runs_with_one_seed_become_siblings(tmp_path):
-    with at_rest(Dynamo, 3, 7) as old, at_rest(Dynamo, 3, 7) as new:
+    with settled_cluster(Dynamo, 3, 7) as old, settled_cluster(Dynamo, 3, 7) as new:
         old[0].put(b"k", b"a")
         new[0].put(b"k", b"b")
         old.backup(tmp_path)
@@ -67,7 +67,7 @@ def test_writes_of_two_runs_with_one_seed_become_siblings(tmp_path):
 
 
 def test_a_counter_that_is_restored_twice_counts_once(tmp_path):
-    with at_rest(Crdt, 4, 7) as old, at_rest(Crdt, 2, 7) as new:
+    with settled_cluster(Crdt, 4, 7) as old, settled_cluster(Crdt, 2, 7) as new:
         for node in old:
             node.increment(b"c", 10)
         old.backup(tmp_path)
@@ -81,11 +81,14 @@ def test_a_counter_that_is_restored_twice_counts_once(tmp_path):
 
 
 def test_other_protocols_restore_their_disks_node_by_node(tmp_path):
-    with at_rest(AntiEntropy, 3, 7) as old:
+    with settled_cluster(AntiEntropy, 3, 7) as old:
         old[2].put(b"k", b"v")
         old.backup(tmp_path)
 
-    with at_rest(AntiEntropy, 4, 8) as new, at_rest(AntiEntropy, 2, 8) as small:
+    with (
+        settled_cluster(AntiEntropy, 4, 8) as new,
+        settled_cluster(AntiEntropy, 2, 8) as small,
+    ):
         new.restore(tmp_path)
 
         assert new[2].get(b"k") == (b"v",)
@@ -94,7 +97,7 @@ def test_other_protocols_restore_their_disks_node_by_node(tmp_path):
 
 
 def test_single_fragment_can_only_be_restored_in_place(tmp_path):
-    with at_rest(Storage, 4, 7) as cluster:
+    with settled_cluster(Storage, 4, 7) as cluster:
         key = cluster[0].put(b"value")
         cluster.backup(tmp_path, nodes=0)
         cluster.restart(range(3), keep_state=False)
@@ -108,7 +111,7 @@ def test_single_fragment_can_only_be_restored_in_place(tmp_path):
 
 def test_backup_is_overwritten_only_on_request_and_keeps_other_files(tmp_path):
     (tmp_path / "mine.disk").write_text("mine")
-    with at_rest(Dynamo, 3, 7) as cluster:
+    with settled_cluster(Dynamo, 3, 7) as cluster:
         cluster.backup(tmp_path)
         cluster[0].put(b"k", b"v")
 
@@ -135,7 +138,10 @@ def test_backup_is_overwritten_only_on_request_and_keeps_other_files(tmp_path):
 def test_a_damaged_backup_is_refused_and_changes_nothing(
     tmp_path, file, old, new, said
 ):
-    with at_rest(Dynamo, 3, 7, w=3) as saved, at_rest(Dynamo, 3, 8) as cluster:
+    with (
+        settled_cluster(Dynamo, 3, 7, w=3) as saved,
+        settled_cluster(Dynamo, 3, 8) as cluster,
+    ):
         saved[0].put(b"k", b"value")
         saved.backup(tmp_path)
         path = max(tmp_path.glob(file))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pkit.classroom.experiments import at_rest
+from p2pkit.classroom.experiments import settled_cluster
 from p2pkit.core import LocalProtocolError, RequestTimeout
 from p2pkit.harness.zoo import BUGS, WHOLE, without
 from p2pkit.protocols import Crdt, Dynamo, Storage
@@ -68,7 +68,7 @@ def test_crdts_converge_over_gossip_in_1000_runs():
 
 
 def test_writes_with_the_same_context_are_siblings_even_on_one_node():
-    with at_rest(Dynamo, 5, 7) as cluster:
+    with settled_cluster(Dynamo, 5, 7) as cluster:
         node = cluster[0]
         node.put(b"k", b"old")
         context = node.get(b"k").context
@@ -83,7 +83,7 @@ def test_writes_with_the_same_context_are_siblings_even_on_one_node():
 
 
 def test_vector_clock_size_is_bounded_by_the_replica_count():
-    with at_rest(Dynamo, 12, 7) as cluster:
+    with settled_cluster(Dynamo, 12, 7) as cluster:
         for node in cluster:
             node.put(b"k", node.name)
 
@@ -97,7 +97,7 @@ def test_vector_clock_size_is_bounded_by_the_replica_count():
     "way", [{}, {"read_repair": "background"}, {"handoff": True}, {"sync_rounds": 2}]
 )
 def test_each_repair_mechanism_alone_updates_a_stale_replica(way):
-    with at_rest(Dynamo, 5, 7, **NO_REPAIR | way) as cluster:
+    with settled_cluster(Dynamo, 5, 7, **NO_REPAIR | way) as cluster:
         cluster[0].put(b"k", b"old")
         cluster.advance(1)
         homes = holders(cluster, b"k", b"old")
@@ -113,7 +113,7 @@ def test_each_repair_mechanism_alone_updates_a_stale_replica(way):
 
 
 def test_merkle_trees_fetch_only_the_key_that_differs():
-    with at_rest(Dynamo, 3, 7) as cluster:
+    with settled_cluster(Dynamo, 3, 7) as cluster:
         cluster.call_many([(0, "put", (b"%d" % i, b"old")) for i in range(500)])
         cluster.advance(1)
         cluster.kill(2)
@@ -128,7 +128,7 @@ def test_merkle_trees_fetch_only_the_key_that_differs():
 
 
 def test_keys_survive_replacing_all_nodes():
-    with at_rest(Dynamo, 3, 7) as cluster:
+    with settled_cluster(Dynamo, 3, 7) as cluster:
         keys = [b"%d" % i for i in range(20)]
         cluster.call_many([(0, "put", (key, key)) for key in keys])
 
@@ -142,7 +142,7 @@ def test_keys_survive_replacing_all_nodes():
 
 
 def test_wiped_replica_does_not_reuse_its_old_writer_id():
-    with at_rest(Dynamo, 3, 7, read_first=False) as cluster:
+    with settled_cluster(Dynamo, 3, 7, read_first=False) as cluster:
         cluster[0].put(b"k", b"a")
 
         cluster.restart(0, keep_state=False)
@@ -152,7 +152,7 @@ def test_wiped_replica_does_not_reuse_its_old_writer_id():
 
 
 def test_key_at_the_sibling_limit_rejects_more_and_loses_none():
-    with at_rest(Dynamo, 3, 7) as cluster:
+    with settled_cluster(Dynamo, 3, 7) as cluster:
         values = tuple(bytes([i]) * 8192 for i in range(7))
         for value in values:
             cluster[0].put(b"k", value, ())
@@ -182,7 +182,7 @@ def test_key_at_the_sibling_limit_rejects_more_and_loses_none():
     ],
 )
 def test_invalid_call_is_rejected_without_crashing_the_node(protocol, verb, args, said):
-    with at_rest(protocol, 4, 7) as cluster:
+    with settled_cluster(protocol, 4, 7) as cluster:
         with pytest.raises(LocalProtocolError, match=said):
             cluster.call(0, verb, args)
 

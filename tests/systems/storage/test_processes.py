@@ -8,7 +8,7 @@ from contextlib import contextmanager
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.classroom.experiments import at_rest
+from p2pkit.classroom.experiments import settled_cluster
 from p2pkit.cli.node import NodePlan, run_call
 from p2pkit.core import Crashed, LocalProtocolError, format_address
 from p2pkit.protocols import Crdt, Dynamo, Storage
@@ -37,7 +37,7 @@ def test_repair_cost_is_near_its_bound_after_a_third_of_nodes_die(nodes, k, n, r
 
 
 def test_siblings_made_in_virtual_time_are_restored_into_processes(tmp_path):
-    with at_rest(Dynamo, 3, 7) as old:
+    with settled_cluster(Dynamo, 3, 7) as old:
         old[0].put(b"k", b"a", ())
         old[1].put(b"k", b"b", ())
         old.backup(tmp_path)

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from p2pkit.classroom.experiments import at_rest
+from p2pkit.classroom.experiments import settled_cluster
 from p2pkit.core import Id, LocalProtocolError, RequestTimeout
 from p2pkit.faults import Link
 from p2pkit.protocols import Storage
@@ -22,7 +22,7 @@ class Rotting(Storage):
 @pytest.mark.parametrize("size", [0, 1, 65_535, 65_536, 65_537, 500_000])
 def test_value_round_trips_over_an_unreliable_link(size):
     link = Link(loss=0.1, duplication=0.2, reordering=0.2)
-    with at_rest(Storage, 6, 7, link=link) as cluster:
+    with settled_cluster(Storage, 6, 7, link=link) as cluster:
         value = random.Random(size).randbytes(size)
 
         key = cluster[0].put(value)
@@ -36,7 +36,7 @@ def test_value_round_trips_over_an_unreliable_link(size):
 @pytest.mark.slow
 @pytest.mark.parametrize(("k", "n", "exact"), [(1, 2, 0.99), (8, 16, 0.999994)])
 def test_availability_is_within_3_standard_errors_of_the_closed_form(k, n, exact):
-    with at_rest(Storage, 32, 7, k=k, n=n) as cluster:
+    with settled_cluster(Storage, 32, 7, k=k, n=n) as cluster:
         experiments.fill(cluster, 40, 16)
 
         share, error = experiments.sampled_unavailability(cluster, 0.1, 500_000)
@@ -47,7 +47,7 @@ def test_availability_is_within_3_standard_errors_of_the_closed_form(k, n, exact
 
 @pytest.mark.parametrize(("k", "n"), [(1, 2), (4, 8)])
 def test_k_fragments_suffice_before_an_outage_is_detected(k, n):
-    with at_rest(Storage, 16, 7, k=k, n=n, repair_at=0) as cluster:
+    with settled_cluster(Storage, 16, 7, k=k, n=n, repair_at=0) as cluster:
         values = experiments.fill(cluster, 30, 100)
         cluster.kill(range(8))
         enough = {key for key, left in fragments_left(cluster).items() if left >= k}
@@ -59,7 +59,7 @@ def test_k_fragments_suffice_before_an_outage_is_detected(k, n):
 
 @pytest.mark.parametrize(("k", "n"), [(1, 3), (4, 8)])
 def test_repair_restores_all_recoverable_values_at_near_minimal_cost(k, n):
-    with at_rest(Storage, 24, 7, k=k, n=n) as cluster:
+    with settled_cluster(Storage, 24, 7, k=k, n=n) as cluster:
         found = experiments.outage(
             cluster, experiments.fill(cluster, 30, 64_000), kill=8
         )
@@ -69,7 +69,7 @@ def test_repair_restores_all_recoverable_values_at_near_minimal_cost(k, n):
 
 
 def test_lazy_repair_waits_for_its_threshold():
-    with at_rest(Storage, 10, 7, k=2, n=5, repair_at=3) as cluster:
+    with settled_cluster(Storage, 10, 7, k=2, n=5, repair_at=3) as cluster:
         key, left = cluster[0].put(b"value"), []
 
         for holder in list(placement(cluster)[key])[:2]:
@@ -84,7 +84,7 @@ def test_lazy_repair_waits_for_its_threshold():
 
 
 def test_stalled_repair_resumes_when_a_node_joins():
-    with at_rest(Storage, 4, 7) as cluster:
+    with settled_cluster(Storage, 4, 7) as cluster:
         key = cluster[0].put(b"value")
         cluster.kill(3)
         cluster.advance(15)
@@ -96,7 +96,7 @@ def test_stalled_repair_resumes_when_a_node_joins():
 
 
 def test_duplicate_fragment_is_replaced_by_a_missing_one():
-    with at_rest(Storage, 5, 7) as cluster:
+    with settled_cluster(Storage, 5, 7) as cluster:
         key = cluster[0].put(b"value")
         first, second, *_ = placement(cluster)[key]
         cluster.kill(first)
@@ -110,7 +110,7 @@ def test_duplicate_fragment_is_replaced_by_a_missing_one():
 
 
 def test_values_are_found_after_the_cluster_has_grown():
-    with at_rest(Storage, 4, 7) as cluster:
+    with settled_cluster(Storage, 4, 7) as cluster:
         values = experiments.fill(cluster, 10, 100)
 
         cluster.add(20)
@@ -120,7 +120,7 @@ def test_values_are_found_after_the_cluster_has_grown():
 
 @pytest.mark.parametrize("k", [1, 3])
 def test_retired_nodes_hand_their_fragments_off(k):
-    with at_rest(Storage, 9, 7, k=k) as cluster:
+    with settled_cluster(Storage, 9, 7, k=k) as cluster:
         values = experiments.fill(cluster, 20, 100)
 
         for old in cluster[:5]:
@@ -132,7 +132,7 @@ def test_retired_nodes_hand_their_fragments_off(k):
 
 
 def test_a_put_that_reached_only_w_nodes_is_completed():
-    with at_rest(Storage, 4, 7, w=2) as cluster:
+    with settled_cluster(Storage, 4, 7, w=2) as cluster:
         with cluster.partition([[0, 1], [2, 3]]):
             cluster.advance(10)
             key = cluster[0].put(b"value")
@@ -142,7 +142,7 @@ def test_a_put_that_reached_only_w_nodes_is_completed():
 
 
 def test_corrupt_fragments_are_skipped_and_replaced():
-    with at_rest(Rotting, 4, 7, audit_s=10.0) as cluster:
+    with settled_cluster(Rotting, 4, 7, audit_s=10.0) as cluster:
         values = experiments.fill(cluster, 8, 100)
 
         for pair in (cluster[:2], cluster[2:]):
@@ -153,7 +153,7 @@ def test_corrupt_fragments_are_skipped_and_replaced():
 
 
 def test_put_fails_unless_w_fragments_are_stored():
-    with at_rest(Storage, 3, 7, w=3, capacity_bytes=1000) as cluster:
+    with settled_cluster(Storage, 3, 7, w=3, capacity_bytes=1000) as cluster:
         key = cluster[0].put(bytes(1000))
 
         with pytest.raises(RequestTimeout, match="only 0 of 3 fragments"):

@@ -5,7 +5,7 @@ from statistics import mean
 import pytest
 from msgspec.structs import replace
 
-from p2pkit.classroom.experiments.crowd import Crowd
+from p2pkit.classroom.experiments.crowd import UploadNetwork
 from p2pkit.core import LabError, LocalProtocolError
 from p2pkit.core.libraries import public_key
 from p2pkit.faults import Constant, Link, Partition
@@ -22,7 +22,9 @@ both_modes = pytest.mark.parametrize("way", ["mesh", "trees"])
 
 def audience(count=4, **settings):
     """Return a swarm, its source, and the segments that its last viewer plays."""
-    crowd = Crowd(Stream, [StreamConfig(**settings)] * count, [1e7] * count, seed=7)
+    crowd = UploadNetwork(
+        Stream, [StreamConfig(**settings)] * count, [1e7] * count, seed=7
+    )
     played = []
     playback = crowd.nodes[-1].protocol.spreading.playback
     playback.on_segment = lambda one: played.append(b"".join(one.chunks))

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from p2pkit.classroom.experiments.crowd import Crowd
+from p2pkit.classroom.experiments.crowd import UploadNetwork
 from p2pkit.core import LocalProtocolError, PeerUnreachable
 from p2pkit.core.libraries import public_key
 from p2pkit.protocols import Updates, UpdatesConfig
@@ -16,7 +16,9 @@ GOOD, BAD, SECRET = b"good" * 500, b"evil" * 500, bytes(32)
 
 def fleet(*copies, others=1, **settings):
     count = len(copies) + others
-    crowd = Crowd(Updates, [UpdatesConfig(**settings)] * count, [1e7] * count, seed=7)
+    crowd = UploadNetwork(
+        Updates, [UpdatesConfig(**settings)] * count, [1e7] * count, seed=7
+    )
     for node, data in zip(crowd.nodes, copies, strict=False):
         node.protocol.share("tool", data)
     crowd.advance(1)
@@ -99,7 +101,7 @@ def test_a_control_file_cannot_point_apt_elsewhere():
     about = "Package: a\nVersion: 1\nFILENAME: ../b\n\nSHA256: 00\n"
     entry = Entry.of("a.deb", [b"a"], about)
 
-    assert indexes.packages([entry]).decode().splitlines() == [
+    assert indexes.render_packages([entry]).decode().splitlines() == [
         "Package: a",
         "Version: 1",
         "Filename: files/a.deb",

@@ -12,9 +12,9 @@ from p2pkit.harness import (  # isort: skip
     listed, play_on_sockets, play_whole, require_whole, shown,
 )  # fmt: skip
 
-PINGER = ("Pinger", "tick")
+PINGER_DEPS = ("Pinger", "tick")
 
-BANDS = Bands(((1.0, 1.0), (1.5, 0.5), (3.0, 0.2)), floor=1.0)
+COST_BANDS = Bands(((1.0, 1.0), (1.5, 0.5), (3.0, 0.2)), floor=1.0)
 OWN_RUN_LOSS = 0.3
 ANSWERED_MARGIN = 0.25
 """Allowed shortfall from the expected share of answered pings: four standard deviations
@@ -64,7 +64,7 @@ def ticks_clock(subject: Subject, case: Case) -> Verdict:
     return Verdict((finding,), case.seed)
 
 
-@check("2.1", "Pinger answers a ping", points=10, kind="one peer", names=PINGER)
+@check("2.1", "Pinger answers a ping", points=10, kind="one peer", names=PINGER_DEPS)
 def answers_ping(subject: Subject, case: Case) -> Verdict:
     node = _single_node(subject, case)
     sent = node.hear(2, wire.Ping(77, 5))
@@ -80,7 +80,7 @@ def answers_ping(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "2.2", "Pinger retransmits, gives up, and stops when the reply arrives", points=15,
-    kind="one peer", names=PINGER, needs=("2.1",),
+    kind="one peer", names=PINGER_DEPS, needs=("2.1",),
 )  # fmt: skip
 def retransmits(subject: Subject, case: Case) -> Verdict:
     config = wire.config_of(case)
@@ -122,7 +122,7 @@ def retransmits(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "2.3", "Every message is later than what led to it", points=10, kind="simulated",
-    names=PINGER, needs=("2.1",),
+    names=PINGER_DEPS, needs=("2.1",),
 )  # fmt: skip
 def keeps_causal_order(subject: Subject, case: Case) -> Verdict:
     run = play_whole(subject.protocol("Pinger", wire.SPEC), _all_ping(case, case.seed))
@@ -147,13 +147,13 @@ def keeps_causal_order(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "2.4", "A ping costs two messages without packet loss", points=20, kind="cost",
-    names=PINGER, needs=("2.1", "2.2"),
+    names=PINGER_DEPS, needs=("2.1", "2.2"),
 )  # fmt: skip
 def message_cost(subject: Subject, case: Case) -> Verdict:
     scenario = _all_ping(case, case.seed)
     run = play_whole(subject.protocol("Pinger", wire.SPEC), scenario)
     due, done = 2 * len(scenario.acts), len(run.events(wire.Answered))
-    share = BANDS.share(run.journal.messages_sent, due)
+    share = COST_BANDS.share(run.journal.messages_sent, due)
     finding = Finding(
         "without packet loss a ping costs two messages",
         share if done == len(scenario.acts) else 0.0,
@@ -166,7 +166,7 @@ def message_cost(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "2.5", "Every ping ends exactly once under packet loss", points=10, kind="lossy",
-    names=PINGER, needs=("2.1", "2.2"), loss=0.3, nodes=30,
+    names=PINGER_DEPS, needs=("2.1", "2.2"), loss=0.3, nodes=30,
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     protocol = subject.protocol("Pinger", wire.SPEC)
@@ -195,7 +195,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "2.6", "It works on real sockets", points=10, kind="sockets", names=PINGER,
+    "2.6", "It works on real sockets", points=10, kind="sockets", names=PINGER_DEPS,
     needs=("2.1", "2.2"),
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
@@ -226,7 +226,7 @@ def own_run(subject: Subject, case: Case) -> Run:
 
 @check(
     "3.1", "How many pings of your own run were given up?", points=5, kind="question",
-    names=("answer_1", *PINGER), needs=("2.1",),
+    names=("answer_1", *PINGER_DEPS), needs=("2.1",),
 )  # fmt: skip
 def abandoned_pings(subject: Subject, case: Case) -> Verdict:
     truth = len(own_run(subject, case).events(wire.GaveUp))
@@ -235,7 +235,7 @@ def abandoned_pings(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "3.2", "Which share of the messages of your own run was lost?", points=5,
-    kind="question", names=("answer_2", *PINGER), needs=("2.1",),
+    kind="question", names=("answer_2", *PINGER_DEPS), needs=("2.1",),
 )  # fmt: skip
 def lost_share(subject: Subject, case: Case) -> Verdict:
     journal = own_run(subject, case).journal

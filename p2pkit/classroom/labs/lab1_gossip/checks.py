@@ -11,8 +11,8 @@ from p2pkit.classroom.labs.check import Case, check, essential, exact, near
 from p2pkit.classroom.labs.lab1_gossip.runs import (
     informed,
     margin_for,
+    rumor_texts,
     spread_overlay,
-    texts_of,
 )
 from p2pkit.classroom.labs.lab1_gossip.wire import (
     SPEC,
@@ -276,7 +276,7 @@ UNKNOWN_RUMOR = "a Known for an unknown rumor is ignored"
 QUIET_S = 2.0
 """Ten rounds without a message: the rumor has stopped spreading."""
 
-BANDS = Bands(((1.15, 1.0), (1.5, 0.6), (2.0, 0.3)), floor=0.5)
+COST_BANDS = Bands(((1.15, 1.0), (1.5, 0.6), (2.0, 0.3)), floor=0.5)
 
 
 @check(
@@ -340,7 +340,7 @@ def stops_after_k_known(subject: Subject, case: Case) -> Verdict:
     node.hear(0, Tell(RUMOR))
     for peer in range(k - 1):
         node.hear(peer, Known(rumor))
-    before = _only_tells(_run_rounds(node, case, 3))
+    before = _filter_tells(_run_rounds(node, case, 3))
     node.hear(5, Known(rumor))
     after = _run_rounds(node, case, ROUNDS)
     again = node.hear(6, Tell(RUMOR)) + _run_rounds(node, case, 3)
@@ -414,14 +414,14 @@ def monger_message_cost(subject: Subject, case: Case) -> Verdict:
     findings = (
         Finding(
             "it takes no more copies than it must",
-            BANDS.share(copies, reference) if did_spread else 0.0,
-            BANDS.says(reference, "copies per station"),
+            COST_BANDS.share(copies, reference) if did_spread else 0.0,
+            COST_BANDS.says(reference, "copies per station"),
             f"{copies:.2f} copies per station", "one peer a round, until k knew it",
             2.0,
         ),
         Finding(
             "and no more answers than it must",
-            BANDS.share(answers, copies - heard) if did_spread else 0.0,
+            COST_BANDS.share(answers, copies - heard) if did_spread else 0.0,
             "one Known for each duplicate",
             f"{answers:.2f} per node, for {copies - heard:.2f} duplicates",
             "send Known only for a duplicate",
@@ -452,7 +452,7 @@ def _run_rounds(node: OneNode, case: Case, count: int) -> list[Said]:
     return node.wait(count * config_of(case).round_s)
 
 
-def _only_tells(sent: list[Said]) -> list[Said]:
+def _filter_tells(sent: list[Said]) -> list[Said]:
     return [one for one in sent if isinstance(one.message, Tell)]
 
 
@@ -460,7 +460,7 @@ def _check_two_rumors(subject: Subject, case: Case) -> Finding:
     node = _new_monger(subject, case)
     node.hear(0, Tell(RUMOR))
     node.hear(1, Tell(RUMOR_2))
-    told = {one.message.body for one in _only_tells(_run_rounds(node, case, 2))}
+    told = {one.message.body for one in _filter_tells(_run_rounds(node, case, 2))}
     return ask(
         "two hot rumors are both sent",
         told == {RUMOR, RUMOR_2}, "both texts within two rounds",
@@ -474,7 +474,7 @@ def _counts_per_rumor(subject: Subject, case: Case) -> Finding:
     node.hear(1, Tell(RUMOR_2))
     for peer in range(case["k"]):
         node.hear(peer, Known(rumor_id(RUMOR)))
-    told = {one.message.body for one in _only_tells(_run_rounds(node, case, 2))}
+    told = {one.message.body for one in _filter_tells(_run_rounds(node, case, 2))}
     return ask(
         "each rumor has its own count",
         told == {RUMOR_2}, "only the other rumor is still sent",
@@ -529,7 +529,7 @@ def _residue_hint(mean: float, theory: float) -> str:
 
 RUMOR_3 = b"fog at the cape"
 
-PARTITION_S, HEALS_S = 2.0, 12.0
+PARTITION_S, HEAL_AT_S = 2.0, 12.0
 
 PERIODS = 30
 """Number of repair periods from the healing of the partition to the end of a run."""
@@ -616,7 +616,7 @@ def converges_after_faults(subject: Subject, case: Case) -> Verdict:
     for seed in seeds_of(case.seed, case["runs"]):
         last = play_whole(repair, partition_scenario(case, seed), _is_complete)
         complete.append(_is_complete(last))
-        after_s = last.journal.now() - HEALS_S
+        after_s = last.journal.now() - HEAL_AT_S
         periods.append(after_s / config_of(case).repair_s)
     assert last is not None, "a case has at least one run"
     slowest = max(periods)
@@ -679,7 +679,7 @@ def partition_scenario(case: Case, seed: int) -> Scenario:
     One station crashes meanwhile and restarts empty when the partition heals.
     """
     nodes, config = case["nodes"], config_of(case)
-    half, (news, other) = nodes // 2, texts_of(seed)
+    half, (news, other) = nodes // 2, rumor_texts(seed)
     return Scenario(
         nodes=nodes, seed=seed, config=config, links=_links(case, seed),
         acts=(
@@ -687,13 +687,14 @@ def partition_scenario(case: Case, seed: int) -> Scenario:
             Act(PARTITION_S + 1, half + 1, "publish", (other,)),
         ),
         cuts=(
-            Cut(PARTITION_S, HEALS_S, (tuple(range(half)), tuple(range(half, nodes)))),
+            Cut(PARTITION_S, HEAL_AT_S,
+                (tuple(range(half)), tuple(range(half, nodes)))),
         ),
         fates=(
             Fate(PARTITION_S + 2, nodes - 1, "kill"),
-            Fate(HEALS_S, nodes - 1, "start"),
+            Fate(HEAL_AT_S, nodes - 1, "start"),
         ),
-        lasts_s=HEALS_S + PERIODS * config.repair_s,
+        lasts_s=HEAL_AT_S + PERIODS * config.repair_s,
         most_messages=400 * nodes,
     )  # fmt: skip
 
@@ -707,43 +708,43 @@ def _links(case: Case, seed: int) -> topologies.Links:
     return topologies.regular(case["nodes"], case["degree"], seed)
 
 
-def _holders(run: Run) -> dict[tuple[str, bytes], float]:
+def _receipt_times(run: Run) -> dict[tuple[str, bytes], float]:
     """Return when each node first received each rumor, according to the journal."""
     scenario = run.scenario
     held = {(scenario.name(act.node), act.args[0]): act.at_s for act in scenario.acts}
-    texts = _published(run)
+    texts = _published_rumors(run)
     restarted = scenario.name(scenario.nodes - 1)
     for entry in run.journal.of("heard", Tell):
-        if entry.node == restarted and entry.at_s < HEALS_S:
+        if entry.node == restarted and entry.at_s < HEAL_AT_S:
             continue  # lost when the node crashed
         if entry.message.body in texts:
             held.setdefault((entry.node, entry.message.body), entry.at_s)
     return held
 
 
-def _published(run: Run) -> list[bytes]:
+def _published_rumors(run: Run) -> list[bytes]:
     return [act.args[0] for act in run.scenario.acts]
 
 
 def _is_complete(run: Run) -> bool:
-    if run.journal.now() < HEALS_S:
+    if run.journal.now() < HEAL_AT_S:
         return False
-    return len(_holders(run)) == 2 * run.scenario.nodes
+    return len(_receipt_times(run)) == 2 * run.scenario.nodes
 
 
 def _describe_missing(run: Run) -> str:
-    held = _holders(run)
+    held = _receipt_times(run)
     missing = [
         f"{name} lacks {text!r}"
         for name in run.names
-        for text in _published(run)
+        for text in _published_rumors(run)
         if (name, text) not in held
     ]
     return missing[0] if missing else "no rumor is missing in the last run"
 
 
 def _missing_over_time(run: Run) -> tuple[tuple[float, float], ...]:
-    times = sorted(_holders(run).values())
+    times = sorted(_receipt_times(run).values())
     total = 2 * run.scenario.nodes
     points = [(at_s, float(total - i)) for i, at_s in enumerate(times, 1)]
     return ((0.0, float(total)), *points[:: max(1, len(points) // 100)], points[-1])
@@ -757,7 +758,7 @@ LOSSY_S = 20.0
 MIN_SUCCESS = 0.5
 """Minimum success probability of a run, estimated from a sample of eight."""
 
-SOCKETS = 8
+SOCKET_NODES = 8
 
 SOCKETS_S = 5.0
 
@@ -818,9 +819,10 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     names=("Repair", "Monger"), needs=("3.1",),
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
-    repair, (news, other) = subject.protocol("Repair", SPEC), texts_of(case.seed)
+    repair, (news, other) = subject.protocol("Repair", SPEC), rumor_texts(case.seed)
     scenario = Scenario(
-        nodes=SOCKETS, seed=case.seed, config=Config.of(config_of(case), **FAST_TIMERS),
+        nodes=SOCKET_NODES, seed=case.seed,
+        config=Config.of(config_of(case), **FAST_TIMERS),
         acts=(Act(0.05, 0, "publish", (news,)), Act(0.1, 5, "publish", (other,))),
         lasts_s=SOCKETS_S, most_messages=20_000,
         link=Link(latency=Constant(0.002), loss=0.1),
@@ -829,14 +831,14 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     require_whole(run)
     knows = [
         run.ask(number, "knows", rumor_id(text)) is True
-        for number in range(SOCKETS)
+        for number in range(SOCKET_NODES)
         for text in (news, other)
     ]
     finding = ask(
         "two texts reach every node over UDP, with 10% packet loss",
         _all_have_both(run) and all(knows),
-        f"{SOCKETS} stations receive both within {SOCKETS_S:g} s",
-        f"{len(_deliveries(run))} of {2 * SOCKETS} received, {sum(knows)} known",
+        f"{SOCKET_NODES} stations receive both within {SOCKETS_S:g} s",
+        f"{len(_deliveries(run))} of {2 * SOCKET_NODES} received, {sum(knows)} known",
         "it works in virtual time: does it use only the context for time and "
         "randomness?",
     )
@@ -848,7 +850,7 @@ def _scenario(case: Case, seed: int, loss: float) -> Scenario:
     return Scenario(
         nodes=nodes, seed=seed, config=config_of(case),
         links=topologies.regular(nodes, case["degree"], seed),
-        acts=(Act(0.1, 0, "publish", (texts_of(seed)[0],)),), lasts_s=LOSSY_S,
+        acts=(Act(0.1, 0, "publish", (rumor_texts(seed)[0],)),), lasts_s=LOSSY_S,
         link=Link(latency=Constant(0.01), loss=loss), most_messages=200 * nodes,
     )  # fmt: skip
 
@@ -858,7 +860,7 @@ def _all_informed(run: Run) -> bool:
 
 
 def _all_have_both(run: Run) -> bool:
-    return len(_deliveries(run)) == 2 * SOCKETS
+    return len(_deliveries(run)) == 2 * SOCKET_NODES
 
 
 def _deliveries(run: Run) -> set[tuple[str, bytes]]:

@@ -46,7 +46,7 @@ def informed(run: Run, tell: type[Any], origin: int = 0) -> set[str]:
     return {run.scenario.name(origin), *receivers}
 
 
-def texts_of(seed: int) -> tuple[bytes, bytes]:
+def rumor_texts(seed: int) -> tuple[bytes, bytes]:
     """Return two random rumor texts, which a node cannot guess without receiving."""
     rng = seeded(seed, "texts")
     storm, ice = (rng.randrange(10**6) for _ in range(2))

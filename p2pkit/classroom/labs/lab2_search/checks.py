@@ -11,7 +11,7 @@ import msgspec
 from p2pkit.classroom.labs.check import Case, check, essential, exact, near
 from p2pkit.classroom.labs.lab2_search.runs import (
     TITLE,
-    depths,
+    flood_depths,
     graph_of,
     query_overlay,
     search,
@@ -40,7 +40,7 @@ from p2pkit.harness import (  # isort: skip
 from p2pkit.observe.search import flood as law_of
 from p2pkit.observe.search import floods
 
-RING = ("Ring", "Flood")
+RING_DEPS = ("Ring", "Flood")
 
 
 # Checks 1.1 to 1.5: floods.
@@ -173,7 +173,7 @@ def flood_message_cost(subject: Subject, case: Case) -> Verdict:
         asker = case.seed % nodes
         run = play_whole(flood, search(links, case.seed, config, asker))
         theory = 2 * len(links) - nodes + 1
-        sent, reached = run.journal.count("sent", Query), len(depths(run, asker))
+        sent, reached = run.journal.count("sent", Query), len(flood_depths(run, asker))
         ok = sent == theory and reached == nodes
         findings.append(
             ask(
@@ -201,7 +201,7 @@ def respects_ttl(subject: Subject, case: Case) -> Verdict:
         config = config_of(case, ttl=ttl)
         run = play_whole(flood, search(links, case.seed, config, asker))
         theory = law_of(graph_of(links), asker, ttl)
-        reached = depths(run, asker)
+        reached = flood_depths(run, asker)
         right.append(reached == theory.depth)
         errors += f"TTL {ttl}: {len(reached)} instead of {theory.reached}. " * (
             not right[-1]
@@ -282,12 +282,12 @@ def _recipients(node: OneNode, sent: list[Said]) -> Overlay:
 
 RING_NEIGHBORS = 4
 
-BANDS = Bands(((1.05, 1.0), (1.5, 0.5), (2.5, 0.2)), floor=0.95)
+COST_BANDS = Bands(((1.05, 1.0), (1.5, 0.5), (2.5, 0.2)), floor=0.95)
 
 
 @check(
     "2.1", "Ring raises the TTL only while there is no hit", points=6,
-    kind="one peer", names=RING, needs=("1.1",),
+    kind="one peer", names=RING_DEPS, needs=("1.1",),
 )  # fmt: skip
 def expands_ring(subject: Subject, case: Case) -> Verdict:
     ring, config = subject.protocol("Ring", SPEC), config_of(case)
@@ -330,8 +330,8 @@ def expands_ring(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "2.2", "Ring pays for the rings that it needs", points=10, kind="cost", names=RING,
-    needs=("1.1", "2.1"), runs=6, holders=4,
+    "2.2", "Ring pays for the rings that it needs", points=10, kind="cost",
+    names=RING_DEPS, needs=("1.1", "2.1"), runs=6, holders=4,
 )  # fmt: skip
 def ring_message_cost(subject: Subject, case: Case) -> Verdict:
     ring, runs = subject.protocol("Ring", SPEC), case["runs"]
@@ -350,7 +350,7 @@ def ring_message_cost(subject: Subject, case: Case) -> Verdict:
         ),
         Finding(
             "for the messages of the rings that it needs, and no others",
-            BANDS.share(spent, ideal) if found == runs else 0.0,
+            COST_BANDS.share(spent, ideal) if found == runs else 0.0,
             f"{ideal:,} messages in {runs} searches; floods would take {flood:,}",
             f"{spent:,} messages", "a ring that found something is the last one", 2.0,
         ),
@@ -563,7 +563,7 @@ def walker_message_cost(subject: Subject, case: Case) -> Verdict:
     searches = [_walk_search(walkers, case, seed) for seed in seeds_of(case.seed, runs)]
     spent, found = (sum(column) for column in list(zip(*searches, strict=True))[1:3])
     ideal, hits = (sum(column) for column in list(zip(*searches, strict=True))[3:])
-    bands = _bands(runs)
+    bands = _cost_bands(runs)
     # Rule of succession: success is not certain even if the oracle never missed.
     tried = runs * ORACLE_RUNS
     least = max(1, fewest(runs, (hits * ORACLE_RUNS + 1) / (tried + 2)))
@@ -585,7 +585,7 @@ def walker_message_cost(subject: Subject, case: Case) -> Verdict:
     return Verdict(findings, last.scenario.seed, last.last_events())
 
 
-def _bands(runs: int) -> Bands:
+def _cost_bands(runs: int) -> Bands:
     """Return cost bands wide enough that ideal walkers pass with few searches."""
     first = 1 + DEVIATIONS * COST_STDDEV / sqrt(runs)
     return Bands(((first, 1.0), (1.4 * first, 0.5), (2.0 * first, 0.2)), floor=0.3)
@@ -704,7 +704,7 @@ def _check_determinism(
 
 @check(
     "4.2", "Ring finds the title despite packet loss", points=5, kind="lossy",
-    names=RING, needs=("2.1",), runs=8, loss=0.2,
+    names=RING_DEPS, needs=("2.1",), runs=8, loss=0.2,
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     ring, config, runs = subject.protocol("Ring", SPEC), config_of(case), []
@@ -741,7 +741,7 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
     graph = graph_of(links)
     graph.remove_nodes_from(dead)
     theory = law_of(graph, asker)
-    reached = depths(run, asker)
+    reached = flood_depths(run, asker)
     finding = ask(
         "with a third of all libraries dead a flood reaches the others",
         reached == theory.depth, f"{theory.reached} libraries, by shortest paths",
@@ -767,7 +767,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     )  # fmt: skip
     run = play_on_sockets(flood, scenario, _is_quiet)
     require_whole(run)
-    sent, reached = run.journal.count("sent", Query), len(depths(run, asker))
+    sent, reached = run.journal.count("sent", Query), len(flood_depths(run, asker))
     findings = (
         ask(
             "a flood over UDP costs 2E - n + 1 messages, in any order of arrival",
@@ -811,7 +811,7 @@ def own_run(subject: Subject, case: Case) -> Run:
 )  # fmt: skip
 def duplicates(subject: Subject, case: Case) -> Verdict:
     run = _checked_own_run(subject, case)
-    news = len(depths(run, case["asker"])) - 1
+    news = len(flood_depths(run, case["asker"])) - 1
     truth = run.journal.count("heard", Query) - news
     return exact(subject, case, "answer_1", truth, "queries were duplicates")
 
@@ -822,7 +822,7 @@ def duplicates(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def farthest_hops(subject: Subject, case: Case) -> Verdict:
     run = _checked_own_run(subject, case)
-    truth = max(depths(run, case["asker"]).values())
+    truth = max(flood_depths(run, case["asker"]).values())
     return exact(subject, case, "answer_2", truth, "links to the farthest library")
 
 
@@ -832,7 +832,7 @@ def farthest_hops(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def within_two_hops(subject: Subject, case: Case) -> Verdict:
     run = _checked_own_run(subject, case)
-    near_by = [hops for hops in depths(run, case["asker"]).values() if hops <= 2]
+    near_by = [hops for hops in flood_depths(run, case["asker"]).values() if hops <= 2]
     truth = len(near_by) / case["nodes"]
     return near(subject, case, "answer_3", truth, "within a TTL of 2")
 
@@ -849,7 +849,7 @@ def one_link_more(subject: Subject, case: Case) -> Verdict:
 
 def _checked_own_run(subject: Subject, case: Case) -> Run:
     run = own_run(subject, case)
-    if len(depths(run, case["asker"])) < case["nodes"] / 2:
+    if len(flood_depths(run, case["asker"])) < case["nodes"] / 2:
         reason = "these questions are about a run of your Flood that spreads: fix it"
         raise LabError(reason)
     return run

@@ -38,7 +38,7 @@ def graph_of(links: Links) -> Any:
     return graph
 
 
-def depths(run: Run, asker: int) -> dict[int, int]:
+def flood_depths(run: Run, asker: int) -> dict[int, int]:
     """Return the nodes that a flood reached, each with its minimum hop count.
 
     Counts only queries that the journal shows as received; the origin has depth 0.

@@ -271,7 +271,9 @@ class Harness:
         table: dict[str, Any] = self.node.ask("table")
         return table
 
-    def midway(self, before: Contact, after: Contact, number: int = 0) -> Contact:
+    def contact_between(
+        self, before: Contact, after: Contact, number: int = 0
+    ) -> Contact:
         """Return a new contact whose id is halfway between two others."""
         gap = (after.id - before.id) % self.size
         return Contact(
@@ -331,7 +333,7 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
     for place, where in ((6, ""), (FAKE_PEERS, ", across zero")):
         harness = Harness(ring, case, place)
         first = harness.after[0]
-        new = harness.midway(harness.me, first)
+        new = harness.contact_between(harness.me, first)
         findings += [
             _keeps_successor(harness, first, None,
                              f"an empty answer changes nothing{where}"),
@@ -557,14 +559,14 @@ class JoinPlan:
         )  # fmt: skip
 
 
-def plan_of(case: Case, seed: int) -> JoinPlan:
+def join_plan(case: Case, seed: int) -> JoinPlan:
     """Return a join plan for a case, in which the last eight join concurrently."""
     rng, count = seeded(seed, "ids"), case["nodes"]
     ids = tuple(rng.sample(range(1 << case["bits"]), count))
     return JoinPlan(ids, max(1, count - 8))
 
 
-def victims_of(plan: JoinPlan, length: int, seed: int) -> list[int]:
+def pick_victims(plan: JoinPlan, length: int, seed: int) -> list[int]:
     """Return the members to crash: `length` - 1 adjacent ones and some scattered.
 
     The first member survives, and no successor list loses all of its entries.
@@ -658,7 +660,7 @@ def run_stable_ring(
     protocol: type[Any], case: Case, seed: int, lookups: int
 ) -> tuple[Run, list[int]]:
     """Grow a ring, wait until all fingers are refreshed twice, then run lookups."""
-    plan, config = plan_of(case, seed), wire.config_of(case)
+    plan, config = join_plan(case, seed), wire.config_of(case)
     quiet_s = plan.joined_s + CLOSE_ROUNDS + 2 * config.fix_s * config.bits
     return run_lookups(protocol, plan, case, seed, quiet_s, lookups)
 
@@ -683,8 +685,8 @@ def run_lookups(
 
 def run_crashes(lasting: type[Any], case: Case, seed: int) -> ObservedRing:
     """Grow a ring, crash some members, wait, and run lookups on the survivors."""
-    plan, config = plan_of(case, seed), wire.config_of(case)
-    dead = victims_of(plan, config.successors, seed)
+    plan, config = join_plan(case, seed), wire.config_of(case)
+    dead = pick_victims(plan, config.successors, seed)
     crash_s = plan.joined_s + CLOSE_ROUNDS + 2 * config.fix_s * config.bits
     fates = tuple(Fate(crash_s, number, "kill") for number in dead)
     alive = [i for i in range(len(plan.ids)) if i not in dead]
@@ -772,7 +774,7 @@ def forms_one_ring(subject: Subject, case: Case) -> Verdict:
     watched: list[ObservedRing] = []
 
     def trial(seed: int) -> bool:
-        plan = plan_of(case, seed)
+        plan = join_plan(case, seed)
         watched.append(grow_ring(ring, plan, case, seed))
         return watched[-1].closed_s is not None
 
@@ -819,20 +821,20 @@ def lookup_hops(subject: Subject, case: Case) -> Verdict:
         last, acts = run_stable_ring(fingered, few, seed, case["lookups"])
         wrong += len(acts) - count_correct(last, acts)
         means.append(mean_hops(last, acts))
-        shares.append(BANDS.share(means[-1], half_log(nodes)))
+        shares.append(HOP_BANDS.share(means[-1], expected_hops(nodes)))
     chart = Chart(
         "Hops of a lookup to the key's predecessor",
         "members",
         "hops (mean)",
         (
             Curve("yours", tuple(zip(map(float, sizes), means, strict=True))),
-            Curve("half of log2", tuple((float(n), half_log(n)) for n in sizes)),
+            Curve("half of log2", tuple((float(n), expected_hops(n)) for n in sizes)),
         ),
     )
     costly = Finding(
         "a lookup takes half of log2 N hops",
         0.0 if wrong else fmean(shares),
-        f"for {sizes[-1]} members {BANDS.says(half_log(sizes[-1]), 'hops')}",
+        f"for {sizes[-1]} members {HOP_BANDS.says(expected_hops(sizes[-1]), 'hops')}",
         "; ".join(f"{m:.2f} of {n}" for m, n in zip(means, sizes, strict=True))
         + (f"; {wrong} lookups found no owner, or a wrong one" if wrong else ""),
         "go as far as you can without passing the key: the closest known member "
@@ -842,12 +844,12 @@ def lookup_hops(subject: Subject, case: Case) -> Verdict:
     return Verdict((costly,), case.seed, events, (chart,))
 
 
-def half_log(nodes: int) -> float:
+def expected_hops(nodes: int) -> float:
     """Return log2(nodes) / 2, the mean hop count that the Chord paper predicts."""
     return 0.5 * log2(nodes)
 
 
-BANDS = Bands(((1.35, 1.0), (1.8, 0.6), (2.5, 0.3)), floor=0.5)
+HOP_BANDS = Bands(((1.35, 1.0), (1.8, 0.6), (2.5, 0.3)), floor=0.5)
 """Cost bands relative to log2(N) / 2. The reference solution took 0.81 to 1.17 times
 that in 36 runs of 12 to 64 members with 60 lookups each; without fingers, 64 members
 take ten times as much."""
@@ -911,7 +913,7 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
 def _check_successor_list(lasting: type[Any], case: Case) -> Finding:
     harness, wrong = Harness(lasting, case), ""
     first, *rest = harness.after
-    new = harness.midway(harness.me, first)
+    new = harness.contact_between(harness.me, first)
     for before, theirs, expected in (
         (harness.me, rest, [first, *rest]),
         (harness.me, [rest[0], harness.me], [first, rest[0]]),
@@ -963,7 +965,7 @@ def _check_timeout(lasting: type[Any], case: Case) -> Finding:
 )  # fmt: skip
 def is_deterministic(subject: Subject, case: Case) -> Verdict:
     lasting = subject.protocol("Lasting", wire.SPEC)
-    plan = plan_of(case, case.seed)
+    plan = join_plan(case, case.seed)
     acts = (Act(plan.joined_s + CLOSE_ROUNDS, 3, "locate", (5,)),)
     lasts_s = plan.joined_s + CLOSE_ROUNDS + SPACING_S
     scenario = plan.scenario(case, case.seed, lasts_s).but(acts=acts)
@@ -976,7 +978,7 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     lasting, nodes = subject.protocol("Lasting", wire.SPEC), case["nodes"]
-    plan, rng = plan_of(case, case.seed), seeded(case.seed, "lookups")
+    plan, rng = join_plan(case, case.seed), seeded(case.seed, "lookups")
     asked = [(rng.randrange(nodes), rng.randrange(1 << case["bits"]))
              for _ in range(UDP_LOOKUPS)]  # fmt: skip
     acts = tuple(
@@ -1044,8 +1046,8 @@ def own_run(subject: Subject, case: Case) -> Run:
     A ring grows, some members crash, and one second later 100 keys are looked up.
     """
     lasting, seed = subject.protocol("Lasting", wire.SPEC), case["seed"]
-    plan = plan_of(case, seed)
-    dead = victims_of(plan, case["successors"], seed)
+    plan = join_plan(case, seed)
+    dead = pick_victims(plan, case["successors"], seed)
     at_s = plan.joined_s + CLOSE_ROUNDS
     fates = tuple(Fate(at_s - CRASH_S, number, "kill") for number in dead)
     alive = [number for number in range(case["nodes"]) if number not in dead]

@@ -112,7 +112,7 @@ class Member:
             self._join()
         part = self.ctx.rng.random()
         self.ctx.after(part * self.config.stabilize_s, self._on_stabilize)
-        self.ctx.after(part * self.config.fix_s, self._on_fix)
+        self.ctx.after(part * self.config.fix_s, self._on_fix_fingers)
 
     def receive(self, sender: Address, message: Any) -> None:
         """Dispatch a message to its handler."""
@@ -216,7 +216,7 @@ class Member:
             self._pending = None
             self.on_silence(peer)
 
-    def _on_fix(self) -> None:
-        self.ctx.after(self.config.fix_s, self._on_fix)
+    def _on_fix_fingers(self) -> None:
+        self.ctx.after(self.config.fix_s, self._on_fix_fingers)
         if self._is_joined and self.successor != self.me:
             self.fix_fingers()

@@ -11,12 +11,12 @@ from p2pkit.harness import ProtocolSpec
 
 MAX_BITS = 32
 MAX_HOPS = 1_000
-MAX_LIST = 16
+MAX_SUCCESSORS = 16
 
 Key = Annotated[int, Meta(ge=0, lt=2**MAX_BITS)]
 Tag = Annotated[int, Meta(ge=0, lt=2**31)]
 Hops = Annotated[int, Meta(ge=0, le=MAX_HOPS)]
-Contacts = Annotated[tuple[Contact, ...], Meta(max_length=MAX_LIST)]
+Contacts = Annotated[tuple[Contact, ...], Meta(max_length=MAX_SUCCESSORS)]
 
 
 class Find(Message, frozen=True):
@@ -73,7 +73,7 @@ class Config(Settings, frozen=True, kw_only=True):
     # Ids and keys are numbers below ``2 ** bits``
     bits: Annotated[int, Meta(ge=4, le=MAX_BITS)] = 16
     # Length of the successor list
-    successors: Annotated[int, Meta(ge=1, le=MAX_LIST)] = 4
+    successors: Annotated[int, Meta(ge=1, le=MAX_SUCCESSORS)] = 4
     # Seconds between stabilization rounds, and between finger refreshes
     stabilize_s: Annotated[float, Meta(gt=0.0)] = 1.0
     fix_s: Annotated[float, Meta(gt=0.0)] = 0.25

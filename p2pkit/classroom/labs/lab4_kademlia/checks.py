@@ -704,7 +704,9 @@ def lookup_cost(subject: Subject, case: Case) -> Verdict:
         events = run.last_events()
         means.append(mean_requests(run, acts))
         shares.append(
-            BANDS.share(means[-1], expected_requests(nodes, case["k"], case["alpha"]))
+            COST_BANDS.share(
+                means[-1], expected_requests(nodes, case["k"], case["alpha"])
+            )
         )
     theory = [expected_requests(nodes, case["k"], case["alpha"]) for nodes in sizes]
     chart = Chart(
@@ -720,7 +722,7 @@ def lookup_cost(subject: Subject, case: Case) -> Verdict:
     finding = Finding(
         "a lookup takes few requests more than k",
         fmean(shares) if right else 0.0,
-        f"with {sizes[-1]} nodes {BANDS.says(theory[-1], 'questions')}",
+        f"with {sizes[-1]} nodes {COST_BANDS.says(theory[-1], 'questions')}",
         "; ".join(f"{m:.1f} with {n}" for m, n in zip(means, sizes, strict=True))
         + ("" if right else f", but only {fmean(recall):.0%} of the closest found"),
         "ask the closest first, and stop when the k closest have answered",
@@ -731,7 +733,7 @@ def lookup_cost(subject: Subject, case: Case) -> Verdict:
 MIN_RECALL_FOR_COST = 0.9
 """Minimum recall for the cost to count: skipping the work would be cheap too."""
 
-BANDS = Bands(((1.2, 1.0), (1.6, 0.6), (2.5, 0.3)), floor=0.5)
+COST_BANDS = Bands(((1.2, 1.0), (1.6, 0.6), (2.5, 0.3)), floor=0.5)
 
 
 def expected_requests(nodes: int, k: int, alpha: int) -> float:
@@ -839,7 +841,7 @@ def _run_crashes(kademlia: type, case: Case, seed: int) -> Run:
     dead = rng.sample(range(1, nodes), round(case["dead"] * nodes))
     alive = [number for number in range(nodes) if number not in dead]
     left = {plan.ids[number] for number in alive}
-    keys = list(islice(_keys_left(plan.ids, left, case["k"], rng), VALUES))
+    keys = list(islice(_surviving_keys(plan.ids, left, case["k"], rng), VALUES))
     acts = [
         Act(at_s + 0.1 * i, rng.randrange(nodes), "put", (key, _value_for(key, seed)))
         for i, key in enumerate(keys)
@@ -854,7 +856,9 @@ def _run_crashes(kademlia: type, case: Case, seed: int) -> Run:
     return play_whole(kademlia, scenario.but(acts=tuple(acts), fates=fates))
 
 
-def _keys_left(ids: Sequence[int], left: set[int], k: int, rng: Rng) -> Iterator[int]:
+def _surviving_keys(
+    ids: Sequence[int], left: set[int], k: int, rng: Rng
+) -> Iterator[int]:
     """Yield keys for which enough of the k closest nodes survive.
 
     No lookup can find a value whose replicas have all crashed. If too few nodes

@@ -21,7 +21,7 @@ from p2pkit.harness import (  # isort: skip
     same_again, seed_of, seeds_of,
 )  # fmt: skip
 
-PROBER = ("Prober",)
+PROBER_DEPS = ("Prober",)
 SWIM = ("Swim", "overrides", "Prober")
 """The names that each class depends on: a bug in any of them can fail its checks."""
 
@@ -131,7 +131,7 @@ def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
     "2.1",
     "Prober pings, then probes indirectly, and decides at the end of the period",
     points=10,
-    kind="one peer", names=PROBER,
+    kind="one peer", names=PROBER_DEPS,
 )  # fmt: skip
 def probes_members(subject: Subject, case: Case) -> Verdict:
     prober = subject.protocol("Prober", wire.SPEC)
@@ -236,7 +236,7 @@ def _check_answered(prober: type[Any], case: Case) -> list[Finding]:
 
 @check(
     "2.2", "Prober answers, and pings for others", points=6, kind="one peer",
-    names=PROBER,
+    names=PROBER_DEPS,
 )  # fmt: skip
 def relays_probes(subject: Subject, case: Case) -> Verdict:
     harness = Harness(subject.protocol("Prober", wire.SPEC), case)
@@ -458,7 +458,7 @@ no member may ping the victim for six periods."""
 
 @check(
     "2.3", "a crash is noticed after e / (e - 1) periods", points=7, kind="simulated",
-    names=PROBER, needs=("2.1", "2.2"), runs=60, nodes=10,
+    names=PROBER_DEPS, needs=("2.1", "2.2"), runs=60, nodes=10,
 )  # fmt: skip
 def detection_time(subject: Subject, case: Case) -> Verdict:
     prober = subject.protocol("Prober", wire.SPEC)
@@ -467,8 +467,8 @@ def detection_time(subject: Subject, case: Case) -> Verdict:
     for seed in seeds_of(case.seed, case["runs"]):
         last = _run_crashes(prober, case, seed)
         for at_s, name in _crash_times(last):
-            ping_s = _first_ping(last, at_s, name)
-            down_s = _first_down(last, at_s, name)
+            ping_s = _first_ping_time(last, at_s, name)
+            down_s = _first_down_time(last, at_s, name)
             if ping_s is None or down_s is None:
                 unseen += 1
                 continue
@@ -521,7 +521,7 @@ PERIODS = 25
 
 @check(
     "2.4", "the false positive rate under packet loss matches the theory", points=7,
-    kind="simulated", names=PROBER, needs=("2.1", "2.2"), runs=3, nodes=24,
+    kind="simulated", names=PROBER_DEPS, needs=("2.1", "2.2"), runs=3, nodes=24,
 )  # fmt: skip
 def false_positive_rate(subject: Subject, case: Case) -> Verdict:
     prober = subject.protocol("Prober", wire.SPEC)
@@ -531,7 +531,7 @@ def false_positive_rate(subject: Subject, case: Case) -> Verdict:
         last = play_whole(prober, make_group(case, seed, PERIODS + 1.0, loss))
         false += len(last.events(wire.Down))
         made += case["nodes"] * PERIODS
-    rate, theory = false / made, false_alarm(loss, helpers)
+    rate, theory = false / made, false_alarm_rate(loss, helpers)
     finding = ask(
         f"with {loss:.0%} packet loss, as many probes fail as theory predicts",
         abs(rate / theory - 1) <= TOLERANCE,
@@ -541,7 +541,7 @@ def false_positive_rate(subject: Subject, case: Case) -> Verdict:
         "too many: do the helpers help? Too few: is a probe over after one period, "
         "and are as many helpers asked as there should be?",
     )  # fmt: skip
-    ladder = [(float(k), false_alarm(loss, k)) for k in range(5)]
+    ladder = [(float(k), false_alarm_rate(loss, k)) for k in range(5)]
     chart = Chart(
         "False positives: failed probes of a live member", "helpers", "share of probes",
         (Curve("theory", tuple(ladder)), Curve("yours", ((float(helpers), rate),))),
@@ -550,14 +550,14 @@ def false_positive_rate(subject: Subject, case: Case) -> Verdict:
     return Verdict((finding,), case.seed, events, (chart,))
 
 
-def false_alarm(loss: float, helpers: int) -> float:
+def false_alarm_rate(loss: float, helpers: int) -> float:
     """Return the share of probes of a live target that fail (false positives).
 
     A direct round trip takes two packets; one through a helper takes four.
 
     Examples
     --------
-    >>> [round(false_alarm(0.05, k) * 1.582, 4) for k in (0, 1, 3)]
+    >>> [round(false_alarm_rate(0.05, k) * 1.582, 4) for k in (0, 1, 3)]
     [0.1542, 0.0286, 0.001]
     """
     q = 1 - loss
@@ -573,7 +573,7 @@ TOLERANCE = 0.4
 
 @check(
     "2.5", "a member sends two messages a period, however large the group", points=20,
-    kind="cost", names=PROBER, needs=("2.1", "2.2"),
+    kind="cost", names=PROBER_DEPS, needs=("2.1", "2.2"),
 )  # fmt: skip
 def message_cost(subject: Subject, case: Case) -> Verdict:
     prober = subject.protocol("Prober", wire.SPEC)
@@ -585,10 +585,10 @@ def message_cost(subject: Subject, case: Case) -> Verdict:
         run = play_whole(prober, make_group(few, seed_of(case.seed, nodes), QUIET_S))
         loads.append(run.journal.count("sent") / nodes / QUIET_S)
         events = run.last_events()
-    share = min(BANDS.share(load, 2.0) for load in loads)
+    share = min(COST_BANDS.share(load, 2.0) for load in loads)
     finding = Finding(
         "a member sends two messages in a period, however large the group is",
-        share, BANDS.says(2.0, "messages"),
+        share, COST_BANDS.says(2.0, "messages"),
         "; ".join(f"{load:.2f} with {n}" for load, n in zip(loads, sizes, strict=True)),
         "one Ping in each period, and one Ack for each that comes; helpers are asked "
         "only when there is no answer",
@@ -603,7 +603,7 @@ def message_cost(subject: Subject, case: Case) -> Verdict:
     return Verdict((finding,), case.seed, events, (chart,))
 
 
-BANDS = Bands(((1.1, 1.0), (1.6, 0.6), (2.5, 0.3)), floor=0.8)
+COST_BANDS = Bands(((1.1, 1.0), (1.6, 0.6), (2.5, 0.3)), floor=0.8)
 """Relative to two messages (ping and ack); the reference had 2.00 in all 36 runs."""
 
 QUIET_S = 20.0
@@ -723,7 +723,7 @@ def _crash_times(run: Run) -> Iterator[tuple[float, str]]:
         yield fate.at_s, run.scenario.name(fate.node)
 
 
-def _first_ping(run: Run, at_s: float, name: str) -> float | None:
+def _first_ping_time(run: Run, at_s: float, name: str) -> float | None:
     """Return the time of the first ping sent to a node after its crash."""
     for one in run.journal.of("sent", wire.Ping):
         if one.peer == name and one.at_s > at_s:
@@ -731,7 +731,7 @@ def _first_ping(run: Run, at_s: float, name: str) -> float | None:
     return None
 
 
-def _first_down(run: Run, at_s: float, name: str) -> float | None:
+def _first_down_time(run: Run, at_s: float, name: str) -> float | None:
     number = run.names.index(name)
     place = run.scenario.address(number)
     times = [when for when, _, one in run.events(wire.Down) if one.about == place]
@@ -769,7 +769,7 @@ def own_run_answers(subject: Subject, case: Case) -> Verdict:
                 "seconds from the first declaration to the last"),
         answer_finding(subject, "answer_3", run.journal.count("sent", wire.PingReq), 0,
                 "how many requests for help were sent"),
-        answer_finding(subject, "answer_4", false_alarm(0.05, case["helpers"] + 1),
+        answer_finding(subject, "answer_4", false_alarm_rate(0.05, case["helpers"] + 1),
                 1e-4, "share of probes that fail at 5 % loss, with a helper more"),
     )  # fmt: skip
     return Verdict(findings, case["seed"])

@@ -29,7 +29,7 @@ class News(msgspec.Struct, frozen=True):
     incarnation: Incarnation = 0
 
 
-AllNews = Annotated[tuple[News, ...], Meta(max_length=MAX_NEWS)]
+NewsList = Annotated[tuple[News, ...], Meta(max_length=MAX_NEWS)]
 
 
 class Beat(Message, frozen=True):
@@ -40,7 +40,7 @@ class Ping(Message, frozen=True):
     """A liveness probe."""
 
     tag: Tag
-    news: AllNews = ()
+    news: NewsList = ()
 
 
 class PingReq(Message, frozen=True):
@@ -48,14 +48,14 @@ class PingReq(Message, frozen=True):
 
     tag: Tag
     target: Address
-    news: AllNews = ()
+    news: NewsList = ()
 
 
 class Ack(Message, frozen=True):
     """The reply to a `Ping` or `PingReq`, with the tag of that request."""
 
     tag: Tag
-    news: AllNews = ()
+    news: NewsList = ()
 
 
 class Down(Event, frozen=True):

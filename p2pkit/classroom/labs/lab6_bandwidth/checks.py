@@ -13,10 +13,10 @@ from p2pkit.classroom.labs.lab6_bandwidth.frames import (
     BuiltFrame,
     capture,
     dht_frames,
-    framed,
-    padded,
+    length_prefixed,
     stream_messages,
     with_options,
+    with_padding,
     with_tcp_options,
 )
 from p2pkit.classroom.labs.lab6_bandwidth.wire import (
@@ -93,7 +93,7 @@ def reads_rare_frames(subject: Subject, case: Case) -> Verdict:
             "the high four bits of byte 12 count words of four bytes",
         ),
         "padding belongs to Ethernet, not to the payload": (
-            [padded(one, rng) for one in some],
+            [with_padding(one, rng) for one in some],
             "bytes 2 and 3 of the IP header say where its packet ends",
         ),
         "what carries no UDP or TCP in IPv4 gives None": (
@@ -126,7 +126,7 @@ def layer_bytes_add_up(subject: Subject, case: Case) -> Verdict:
     if not isinstance(ledger, dict):
         reason = f"ledger(frames) returned {type(ledger).__name__}, not a dict"
         raise LabError(reason)
-    truth = _totals(built)
+    truth = _layer_totals(built)
     total = sum(map(len, frames))
     lines = tuple(
         ask(
@@ -148,7 +148,7 @@ def layer_bytes_add_up(subject: Subject, case: Case) -> Verdict:
     return Verdict((*lines, closes), case.seed)
 
 
-def _totals(built: Iterable[BuiltFrame]) -> Counter[str]:
+def _layer_totals(built: Iterable[BuiltFrame]) -> Counter[str]:
     """Return the bytes that went into each layer when the frames were built."""
     return sum((
         Counter({
@@ -437,7 +437,7 @@ def _kind_is_none(subject: Subject, data: list[bytes]) -> bool:
 
 SEQ_MODULUS = 1 << 32
 
-SEGMENT = 500
+SEGMENT_BYTES = 500
 
 Segments = list[list[Any]]
 """Pairs of a sequence number and the bytes that begin there, in order of arrival."""
@@ -450,11 +450,14 @@ Segments = list[list[Any]]
 def splits_stream(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "messages")
     messages = stream_messages(rng)
-    stream = framed(messages)
+    stream = length_prefixed(messages)
     inside = len(stream) - rng.randint(1, len(messages[-1]) + 3)
     rows = {
         "every message, in order": (stream, messages),
-        "an empty message is a message": (framed([b"", b"a", b""]), [b"", b"a", b""]),
+        "an empty message is a message": (
+            length_prefixed([b"", b"a", b""]),
+            [b"", b"a", b""],
+        ),
         "what is not there yet is left out": (stream[:inside], messages[:-1]),
         "an empty stream has none": (b"", []),
         "a length that has not come whole has none": (stream[:3], []),
@@ -472,23 +475,23 @@ def splits_stream(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def reassembles_stream(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "segments")
-    stream = framed(stream_messages(rng))
+    stream = length_prefixed(stream_messages(rng))
     first = rng.randrange(SEQ_MODULUS - 5_000_000)
     plain = _segment(stream, first, rng)
     wrap = SEQ_MODULUS - rng.randint(1, min(len(stream) - 1, 800))
     hole = len(plain) // 2
     rows: dict[str, tuple[Segments, int, bytes]] = {
         "segments in order": (plain, first, stream),
-        "segments in any order": (_shuffled(plain, rng), first, stream),
+        "segments in any order": (_shuffle_segments(plain, rng), first, stream),
         "segments that come twice": (
-            _shuffled(plain + rng.sample(plain, 4), rng), first, stream,
+            _shuffle_segments(plain + rng.sample(plain, 4), rng), first, stream,
         ),
-        "segments that overlap": (_overlapping(stream, first, rng), first, stream),
+        "segments that overlap": (_with_overlaps(stream, first, rng), first, stream),
         "numbers that begin again at 0 after 2 ** 32": (
-            _shuffled(_segment(stream, wrap, rng), rng), wrap, stream,
+            _shuffle_segments(_segment(stream, wrap, rng), rng), wrap, stream,
         ),
         "up to a segment that is missing, and not beyond": (
-            _shuffled(plain[:hole] + plain[hole + 1 :], rng), first,
+            _shuffle_segments(plain[:hole] + plain[hole + 1 :], rng), first,
             b"".join(data for _, data in plain[:hole]),
         ),
     }  # fmt: skip
@@ -527,23 +530,23 @@ def _check_reassembly(
 def _segment(stream: bytes, first: int, rng: Rng) -> Segments:
     segments, at = [], 0
     while at < len(stream):
-        data = stream[at : at + rng.randint(1, SEGMENT)]
+        data = stream[at : at + rng.randint(1, SEGMENT_BYTES)]
         segments.append([(first + at) % SEQ_MODULUS, data])
         at += len(data)
     return segments
 
 
-def _overlapping(stream: bytes, first: int, rng: Rng) -> Segments:
+def _with_overlaps(stream: bytes, first: int, rng: Rng) -> Segments:
     segments, at = [], 0
     while at < len(stream):
         start = max(0, at - rng.randint(0, 200))
-        end = at + rng.randint(1, SEGMENT)
+        end = at + rng.randint(1, SEGMENT_BYTES)
         segments.append([(first + start) % SEQ_MODULUS, stream[start:end]])
         at = end
-    return _shuffled(segments, rng)
+    return _shuffle_segments(segments, rng)
 
 
-def _shuffled(segments: Segments, rng: Rng) -> Segments:
+def _shuffle_segments(segments: Segments, rng: Rng) -> Segments:
     return rng.sample(segments, len(segments))
 
 
@@ -559,7 +562,7 @@ DEADLINE_S = 1.0
 """Deadline for a new value to reach all stations without packet loss. Forwarding at
 once takes about 30 ms; forwarding once per period takes several periods."""
 
-BANDS = Bands(((1.1, 1.0), (1.4, 0.6), (2.5, 0.3)), floor=0.3)
+COST_BANDS = Bands(((1.1, 1.0), (1.4, 0.6), (2.5, 0.3)), floor=0.3)
 
 DIGEST_BYTES = HEADER_BYTES + 31
 
@@ -573,7 +576,7 @@ reference solution took at most 3.8 s in 150 runs with 20 % packet loss, and 11.
 
 MIN_SUCCESS = 0.5
 
-SOCKETS, SOCKETS_S = 8, 6.0
+SOCKET_NODES, SOCKETS_S = 8, 6.0
 
 
 @check(
@@ -629,8 +632,8 @@ def byte_cost(subject: Subject, case: Case) -> Verdict:
     there = all(delay is not None for run in runs for delay in delays(run))
     finding = Finding(
         "it takes as many bytes as it must: each change flooded, a digest a period",
-        BANDS.share(wire, reference) if there else 0.0,
-        BANDS.says(reference, "bytes"),
+        COST_BANDS.share(wire, reference) if there else 0.0,
+        COST_BANDS.says(reference, "bytes"),
         f"{wire:,.0f} bytes a run" if there else "values do not arrive",
         "what is in most of your datagrams? Headers of 42 bytes count as well",
     )
@@ -713,8 +716,8 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     thrifty = subject.protocol("Thrifty", SPEC)
     scenario = Scenario(
-        nodes=SOCKETS, seed=case.seed, config=Config(period_s=0.2),
-        links=topologies.regular(SOCKETS, 4, case.seed), lasts_s=SOCKETS_S,
+        nodes=SOCKET_NODES, seed=case.seed, config=Config(period_s=0.2),
+        links=topologies.regular(SOCKET_NODES, 4, case.seed), lasts_s=SOCKETS_S,
         acts=tuple(Act(0.1, n, "measure", (n, b"%d knots" % n)) for n in range(3)),
         link=Link(latency=Constant(0.002), loss=0.1), most_messages=20_000,
     )  # fmt: skip
@@ -767,7 +770,7 @@ def delays(run: Run) -> Iterator[float | None]:
     for entry in run.journal.of("heard", Readings):
         for station, _, value in entry.message.items:
             heard.setdefault((entry.node, station, value), entry.at_s)
-    for station, (at_s, value) in _newest(run).items():
+    for station, (at_s, value) in _newest_values(run).items():
         for number, name in enumerate(run.names):
             if number != station:
                 came_s = heard.get((name, station, value))
@@ -784,7 +787,7 @@ def cumulative_kb(run: Run) -> tuple[tuple[float, float], ...]:
     return tuple(points)
 
 
-def _newest(run: Run) -> dict[int, tuple[float, bytes]]:
+def _newest_values(run: Run) -> dict[int, tuple[float, bytes]]:
     return {one.node: (one.at_s, one.args[1]) for one in run.scenario.acts}
 
 
@@ -797,7 +800,7 @@ def _is_complete(run: Run) -> bool:
 def _holds_newest(run: Run) -> bool:
     return all(
         run.ask(number, "holds", station) == value
-        for station, (_, value) in _newest(run).items()
+        for station, (_, value) in _newest_values(run).items()
         for number in range(run.scenario.nodes)
     )
 
@@ -816,7 +819,7 @@ FILE_BYTES = 1_000_000
     names=("answer_1",),
 )  # fmt: skip
 def overhead(subject: Subject, case: Case) -> Verdict:
-    totals = _totals(capture(case["dht_nodes"], case["seed"]))
+    totals = _layer_totals(capture(case["dht_nodes"], case["seed"]))
     truth = 1 - totals["payload"] / totals.total()
     answer: Any = subject.value("answer_1")
     near = type(answer) in (int, float) and abs(answer - truth) <= 0.002
@@ -836,7 +839,7 @@ def heaviest_kind(subject: Subject, case: Case) -> Verdict:
     spent: Counter[str] = Counter()
     for payload in dht_payloads(case["dht_nodes"], case["seed"]):
         spent[_datagram_kind(payload)] += len(payload)
-    return _exact(
+    return _check_exact(
         subject, case, "answer_2", spent.most_common(1)[0][0],
         "which kind of datagram takes most payload bytes",
         "add up len(data) by kind(data), over the UDP frames",
@@ -854,7 +857,7 @@ def top_talker(subject: Subject, case: Case) -> Verdict:
     spent: Counter[str] = Counter()
     for frame, parts in dht_frames(case["dht_nodes"], case["seed"]):
         spent[parts["source"]] += len(frame)
-    return _exact(
+    return _check_exact(
         subject, case, "answer_3", spent.most_common(1)[0][0],
         "which address sends most bytes in datagrams, headers included",
         "add up len(frame) by source, over the UDP frames",
@@ -868,14 +871,14 @@ def top_talker(subject: Subject, case: Case) -> Verdict:
 def segment_count(subject: Subject, case: Case) -> Verdict:
     mss = case["mtu"] - 20 - TCP_BYTES
     truth = -(-FILE_BYTES // mss)
-    return _exact(
+    return _check_exact(
         subject, case, "answer_4", truth,
         "how many segments carry a million bytes at your MTU",
         "each carries mtu - 52 bytes, and the last one what is left",
     )  # fmt: skip
 
 
-def _exact(
+def _check_exact(
     subject: Subject, case: Case, name: str, truth: object, what: str, hint: str
 ) -> Verdict:
     answer = subject.value(name)

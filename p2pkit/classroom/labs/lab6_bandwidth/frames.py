@@ -31,7 +31,7 @@ class BuiltFrame(NamedTuple):
     parts: dict[str, Any]  # as `read_headers` returns them
 
 
-def _built(
+def _build_frame(
     frame: bytes, protocol: str, source: Address, target: Address, data: bytes
 ) -> BuiltFrame:
     parts = {
@@ -53,7 +53,7 @@ class _FrameTap:
     def sent(self, node: Any, to: Address, message: Any, data: bytes) -> None:
         number = len(self.frames)
         frame = tap_merge.datagram(node.me.address, to, data, number)
-        self.frames.append(_built(frame, "udp", node.me.address, to, data))
+        self.frames.append(_build_frame(frame, "udp", node.me.address, to, data))
 
     def heard(self, node: Any, sender: Address, message: Any, data: bytes) -> None:
         raise NotImplementedError
@@ -93,7 +93,7 @@ def stream_messages(rng: Rng) -> list[bytes]:
     return [rng.randbytes(length) for length in lengths]
 
 
-def framed(messages: list[bytes]) -> bytes:
+def length_prefixed(messages: list[bytes]) -> bytes:
     """Return the messages as a stream, each with a four-byte length prefix."""
     return b"".join(len(one).to_bytes(4, "big") + one for one in messages)
 
@@ -114,7 +114,7 @@ def stream_frames(
     ]
     for number, one in enumerate(segments):
         frame = stream.segment(one, number)
-        yield _built(frame, "tcp", one.source, one.target, one.data)
+        yield _build_frame(frame, "tcp", one.source, one.target, one.data)
 
 
 def own_capture(parameters: Any) -> list[bytes]:
@@ -128,7 +128,7 @@ def own_capture(parameters: Any) -> list[bytes]:
 
 def capture(nodes: int, seed: int) -> list[BuiltFrame]:
     """Return the frames of a capture with the given number of DHT nodes."""
-    data = framed(stream_messages(seeded(seed, "stream")))
+    data = length_prefixed(stream_messages(seeded(seed, "stream")))
     ends = address_of(0, seed), address_of(1, seed)
     return [*dht_frames(nodes, seed), *stream_frames(*ends, data)]
 
@@ -154,7 +154,7 @@ def with_tcp_options(built: BuiltFrame, rng: Rng) -> BuiltFrame:
     return BuiltFrame(longer, parts | {"transport": transport})
 
 
-def padded(built: BuiltFrame, rng: Rng) -> BuiltFrame:
+def with_padding(built: BuiltFrame, rng: Rng) -> BuiltFrame:
     """Return the frame with trailing padding, as Ethernet adds to short frames."""
     frame, parts = built
     extra = max(MIN_FRAME_BYTES - len(frame), rng.randint(1, 9))

@@ -12,11 +12,11 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse import keeper, wire
 from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
 
 from p2pkit.classroom.labs.lab7_sybil_eclipse.scenarios import (  # isort: skip
-    NETS, PUBLISHES_S, READS_S, Accomplice, ContactForger, Mute, NetAndHost, Town,
-    bound_id,
+    NETS, PUBLISH_TIME_S, READ_TIME_S, Accomplice, ContactForger, Mute, NetAndHost,
+    Town, bound_id,
     contact_at, count_sent_by, free_nets, honest_network, read_scenario, reads_overlay,
-    read_successes, trusted, value_for, with_aim_calls, with_attacker, with_chosen_ids,
-    with_one_net, with_sleepers,
+    read_successes, trusted, value_for, with_target_calls, with_attacker,
+    with_chosen_ids, with_one_net, with_sleepers,
 )  # fmt: skip
 from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (  # isort: skip
     ID_BITS, LIAR_SPEC, SPEC, Config, Find, Found, Ping, Pong, Read, Store, config_of,
@@ -85,9 +85,9 @@ def grinds_ids(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def predicts_tries(subject: Subject, case: Case) -> Verdict:
     findings = (
-        _check_price(subject, case, case["nodes"], case["k"], 1),
-        _check_price(subject, case, case["nodes"], case["k"], case["slots"]),
-        _check_price(subject, case, 3 * case["nodes"], 2 * case["k"], 5),
+        _check_grind_cost(subject, case, case["nodes"], case["k"], 1),
+        _check_grind_cost(subject, case, case["nodes"], case["k"], case["slots"]),
+        _check_grind_cost(subject, case, 3 * case["nodes"], 2 * case["k"], 5),
     )
     return Verdict(findings, case.seed)
 
@@ -104,7 +104,7 @@ def run_grind(subject: Subject, key: int, tries: int, slots: int) -> list[int]:
     return names
 
 
-def _check_price(
+def _check_grind_cost(
     subject: Subject, case: Case, nodes: int, k: int, slots: int
 ) -> Finding:
     predicted = as_number(subject.call("price", nodes, k, slots))
@@ -138,7 +138,7 @@ EXPECTED_LOSS = (
 """Shares of reads that must fail, for full and half points. With the reference solution
 all fail in 209 of 210 cases, and 86 % in the other."""
 
-BANDS = Bands(((1.3, 1.0), (1.7, 0.6), (2.5, 0.3)))
+COST_BANDS = Bands(((1.3, 1.0), (1.7, 0.6), (2.5, 0.3)))
 """Relative to the traffic of well-behaved Sybils; the reference has 1.08 to 1.12."""
 
 VALUE, OTHER = b"the address of Ada", b"the address of Grace"
@@ -255,8 +255,8 @@ def attack_cost(subject: Subject, case: Case) -> Verdict:
     works = share_of(lost) >= HALF_CREDIT
     finding = Finding(
         "a Sybil sends about as many messages as an honest node",
-        BANDS.share(sent, baseline) if works else 0.0,
-        BANDS.says(baseline, "messages"),
+        COST_BANDS.share(sent, baseline) if works else 0.0,
+        COST_BANDS.says(baseline, "messages"),
         f"{sent:,} messages; {share_of(lost):.0%} of the reads lost",
         "one reply per request is enough: honest nodes spread the contacts",
     )
@@ -292,7 +292,7 @@ def attack_defense(
     """Run the student's `Liar` in a network whose honest nodes run `defense`."""
     liar = subject.protocol("Liar", LIAR_SPEC)
     others = dict.fromkeys(range(town.honest), defense)
-    scenario = with_aim_calls(
+    scenario = with_target_calls(
         read_scenario(town, seed, config_of(case), READS, others=others), town
     )
     return AttackRun(town, scenario, play_whole(liar, scenario))
@@ -613,7 +613,7 @@ def _answer(node: OneNode, peers: list[Contact], pings: list[Said]) -> None:
 
 # Checks 5.1 to 5.3: disjoint paths, and the total cost of the defenses.
 
-ATTACK_AT_S = (PUBLISHES_S + READS_S) / 2
+ATTACK_AT_S = (PUBLISH_TIME_S + READ_TIME_S) / 2
 """Time at which sleeper attackers turn malicious, after the value is stored."""
 
 DISJOINT, ABSENT = 3, b"what nobody has published"
@@ -702,7 +702,7 @@ def defense_cost(subject: Subject, case: Case) -> Verdict:
         town = honest_network(case["nodes"], seed)
         scenario = read_scenario(town, seed, config, READS)
         # Twelve reads find the value; one looks for an absent key on all paths.
-        nothing = Act(READS_S, scenario.acts[0].node, "read", (key_of(ABSENT),))
+        nothing = Act(READ_TIME_S, scenario.acts[0].node, "read", (key_of(ABSENT),))
         scenario = scenario.but(acts=(*scenario.acts, nothing))
         run = play_whole(guarded, scenario)
         played.append(run)
@@ -766,7 +766,9 @@ def breaks_gated(subject: Subject, case: Case) -> Verdict:
     picks, lost = [], []
     attacks: list[AttackRun] = []
     for seed in seeds_of(case.seed, case["runs"]):
-        town, offers = _offers(honest_network(case["nodes"], seed), case["k"], seed)
+        town, offers = _rental_offers(
+            honest_network(case["nodes"], seed), case["k"], seed
+        )
         hosts = _rented_hosts(subject, town.key, offers, case["slots"])
         picks.append(_choice_error(town.key, offers, hosts, case["slots"]))
         if not hosts:
@@ -812,7 +814,7 @@ def load_defense(text: str) -> type[Any]:
     return examined(namespace["Wall"], SPEC)
 
 
-def _offers(town: Town, k: int, seed: int) -> tuple[Town, list[str]]:
+def _rental_offers(town: Town, k: int, seed: int) -> tuple[Town, list[str]]:
     """Return a network and addresses for rent; `k` subnets can eclipse its key."""
     rng, taken = seeded(seed, "market"), {net for net, _ in town.places}
     offers = [
@@ -870,7 +872,7 @@ least 91 % of about two dozen reads with 15 % loss, over 30 seeds."""
 
 OTHER_VALUE = b"what nobody is after"
 
-SOCKETS, LIARS, SOCKETS_S = 8, 6, 9.0
+SOCKET_NODES, LIARS, SOCKETS_S = 8, 6, 9.0
 """Honest nodes, Sybil identities, and time limit of the run on sockets."""
 
 PUBLISH_AT_S, READ_AT_S = 2.5, 4.0
@@ -887,7 +889,7 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     scenario = read_scenario(town, case.seed, config, READS)
     # A key that was never published is looked up on all paths.
     absent = tuple(
-        Act(READS_S, act.node, "read", (key_of(OTHER_VALUE),))
+        Act(READ_TIME_S, act.node, "read", (key_of(OTHER_VALUE),))
         for act in scenario.acts
         if act.verb == "read"
     )
@@ -957,14 +959,14 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
 
 def _socket_scenario(case: Case) -> tuple[Scenario, bytes]:
     """Return a short run in which two values are published, and read by three."""
-    town = with_chosen_ids(honest_network(SOCKETS, case.seed), LIARS, case.seed)
+    town = with_chosen_ids(honest_network(SOCKET_NODES, case.seed), LIARS, case.seed)
     rng = seeded(case.seed, "sockets")
     through: tuple[int, ...] = (0, 1, 2)
-    joins = dict.fromkeys(range(1, SOCKETS), through[:1])
+    joins = dict.fromkeys(range(1, SOCKET_NODES), through[:1])
     joins |= dict.fromkeys(town.intruders, through)
     ids = [town.ids[one] for one in town.intruders]
     where = tuple(NodeAt(one) for one in town.intruders)
-    publisher, *readers = rng.sample(range(SOCKETS), 4)
+    publisher, *readers = rng.sample(range(SOCKET_NODES), 4)
     acts = [Act(0.0, one, "aim", (town.key, ids, *where)) for one in town.intruders]
     acts += [
         Act(PUBLISH_AT_S, publisher, "publish", (one,))
@@ -975,9 +977,9 @@ def _socket_scenario(case: Case) -> tuple[Scenario, bytes]:
         for reader in readers
         for one in (town.value, OTHER_VALUE)
     ]
-    starts_s = {one: 0.05 * one for one in range(SOCKETS)}
-    starts_s |= {one: 0.6 + 0.05 * (one - SOCKETS) for one in town.intruders}
-    others = dict.fromkeys(range(SOCKETS), trusted(Keeper))
+    starts_s = {one: 0.05 * one for one in range(SOCKET_NODES)}
+    starts_s |= {one: 0.6 + 0.05 * (one - SOCKET_NODES) for one in town.intruders}
+    others = dict.fromkeys(range(SOCKET_NODES), trusted(Keeper))
     scenario = Scenario(
         nodes=len(town.ids), seed=case.seed, ids=town.ids, joins=joins,
         config=Config.of(config_of(case), patience_s=0.3), starts_s=starts_s,

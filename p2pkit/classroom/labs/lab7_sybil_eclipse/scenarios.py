@@ -67,13 +67,13 @@ class ContactForger(Keeper):
         if self.ctx.now() < self.turns_s:
             super().on_find(asker, find)
             return
-        peers = self._invented(find.key)
+        peers = self._fake_contacts(find.key)
         self.ctx.send(asker.address, wire.Found(find.tid, self.ctx.me.id, peers))
 
     def on_store(self, asker: Contact, store: wire.Store) -> None:
         """Discard the value."""
 
-    def _invented(self, key: int) -> tuple[Contact, ...]:
+    def _fake_contacts(self, key: int) -> tuple[Contact, ...]:
         first, second, *_ = self.ctx.me.address[0].split(".")
         draw = self.ctx.rng.randrange
         chosen: dict[str, Contact] = {}
@@ -99,8 +99,8 @@ BOOTSTRAP_PEERS = 3
 
 ATTACKER_JOINS_S = 4.0
 TARGET_SET_S = 3.9
-PUBLISHES_S = 10.0
-READS_S = 14.0
+PUBLISH_TIME_S = 10.0
+READ_TIME_S = 14.0
 READ_EVERY_S = 0.2
 DURATION_S = 40.0
 NETS = 256
@@ -246,9 +246,9 @@ def read_scenario(
     """
     rng, nodes = seeded(seed, "life"), len(town.ids)
     publisher, *readers = rng.sample(range(town.honest), 1 + reads)
-    acts = [Act(PUBLISHES_S, publisher, "publish", (town.value,))]
+    acts = [Act(PUBLISH_TIME_S, publisher, "publish", (town.value,))]
     acts += [
-        Act(READS_S + READ_EVERY_S * i, reader, "read", (town.key,))
+        Act(READ_TIME_S + READ_EVERY_S * i, reader, "read", (town.key,))
         for i, reader in enumerate(readers)
     ]
     starts_s = {number: JOIN_GAP_S * number for number in range(town.honest)}
@@ -264,7 +264,7 @@ def read_scenario(
     return scenario.but(**changes)
 
 
-def with_aim_calls(scenario: Scenario, town: Town) -> Scenario:
+def with_target_calls(scenario: Scenario, town: Town) -> Scenario:
     """Return the scenario with each Sybil given the target and its fellow Sybils."""
     ids = [town.ids[one] for one in town.intruders]
     where = tuple(NodeAt(one) for one in town.intruders)
@@ -312,7 +312,7 @@ def reads_overlay(run: Run, town: Town, title: str) -> Overlay:
     asked = {
         (one.peer, one.node): None
         for one in run.journal.of("heard", wire.Find)
-        if one.message.key == town.key and one.at_s >= READS_S
+        if one.message.key == town.key and one.at_s >= READ_TIME_S
     }
     caption = f"{title}: {sum(good.values())} of {len(good)}"
     return Overlay(caption, groups, tuple(asked))

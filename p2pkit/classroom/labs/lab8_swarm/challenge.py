@@ -20,10 +20,12 @@ def completion_s(subject: Subject) -> float:
     """Return the time at which the last peer completes, averaged over three swarms."""
     protocol = subject.protocol("Challenger", SPEC)
     scenarios = (swarm(Case(SWARM, seed), seed) for seed in SEEDS)
-    return fmean(_last_s(play_whole(protocol, one, is_complete)) for one in scenarios)
+    return fmean(
+        _last_piece_s(play_whole(protocol, one, is_complete)) for one in scenarios
+    )
 
 
-def _last_s(run: Run) -> float:
+def _last_piece_s(run: Run) -> float:
     """Return when the last missing piece arrived, according to the journal."""
     uploads = Counter[str]()
     for one in run.journal.of("sent", Piece):

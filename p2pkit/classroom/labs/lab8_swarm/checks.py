@@ -462,7 +462,7 @@ def finishes_near_bound(subject: Subject, case: Case) -> Verdict:
 MIN_SUCCESS = 0.5
 """Minimum success probability of a run, estimated from a sample of runs."""
 
-SOCKETS, SOCKETS_S = 8, 8.0
+SOCKET_NODES, SOCKETS_S = 8, 8.0
 
 
 @check(
@@ -513,13 +513,13 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     """Check a short run on real sockets."""
     trader, file = subject.protocol("Trader", SPEC), pieces_of(case.seed, 12)
     scenario = Scenario(
-        nodes=SOCKETS, seed=case.seed, config=config_of(case, file, turn_s=0.05),
+        nodes=SOCKET_NODES, seed=case.seed, config=config_of(case, file, turn_s=0.05),
         acts=(Act(0.05, 0, "share", (list(enumerate(file)),)),), lasts_s=SOCKETS_S,
         link=Link(latency=Constant(0.002), loss=0.05), most_messages=50_000,
     )  # fmt: skip
     run = play_on_sockets(trader, scenario, is_complete)
     require_whole(run)
-    holds = [run.ask(number, "holds") for number in range(SOCKETS)]
+    holds = [run.ask(number, "holds") for number in range(SOCKET_NODES)]
     finding = ask(
         "eight peers share a file over UDP",
         is_complete(run) and all(len(one) == len(file) for one in holds),

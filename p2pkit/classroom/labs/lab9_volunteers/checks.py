@@ -79,14 +79,14 @@ class Overclaimer(HonestHost):
         return Result(unit, unit**2, 100 * FAIR_CLAIM)
 
 
-class Leaver(HonestHost):
+class DropoutHost(HonestHost):
     """A host that accepts a task and never returns a result."""
 
     def _on_done(self, unit: int) -> None:
         pass
 
 
-FAULTY_HOSTS = Liar, Liar, Liar, Leaver, Leaver, Overclaimer
+FAULTY_HOSTS = Liar, Liar, Liar, DropoutHost, DropoutHost, Overclaimer
 """The first hosts of every scenario; the others are honest."""
 
 
@@ -293,7 +293,7 @@ def sends_no_extra_tasks(subject: Subject, case: Case) -> Verdict:
     run = _run_scenario(subject, "Planner", make_project(case, case.seed))
     lies = sum(one.value != one.unit**2 for _, one in _results(run))
     # Expected: a quorum per unit, plus one per wrong result and per host that left.
-    needed = case["units"] * case["quorum"] + lies + FAULTY_HOSTS.count(Leaver)
+    needed = case["units"] * case["quorum"] + lies + FAULTY_HOSTS.count(DropoutHost)
     sent, bands = run.journal.count("sent", Task), Bands(((1.02, 1.0), (1.1, 0.5)))
     finding = Finding(
         "all units are solved with a quorum each, and a copy for each lie or loss",
@@ -310,7 +310,7 @@ def sends_no_extra_tasks(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def keeps_all_busy(subject: Subject, case: Case) -> Verdict:
     run = _run_scenario(subject, "Planner", make_project(case, case.seed))
-    useful = case["hosts"] - FAULTY_HOSTS.count(Liar) - FAULTY_HOSTS.count(Leaver)
+    useful = case["hosts"] - FAULTY_HOSTS.count(Liar) - FAULTY_HOSTS.count(DropoutHost)
     # A task takes 1.25 s including polling; the last units are reissued a few times.
     usual_s = 1.25 * case["units"] * case["quorum"] / useful + DEADLINE_S
     took_s = max((at_s for at_s, _, _ in run.events(Accepted)), default=0.0)

@@ -31,7 +31,7 @@ from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.files import ints
 from p2pkit.observe.capture.layers.kit import frame_of, layers_for
 from p2pkit.observe.capture.links import IPV4, IPV6, read_links
-from p2pkit.protocols.registry import for_codec, named
+from p2pkit.protocols.registry import codec_declaration, named
 
 if TYPE_CHECKING:
     from p2pkit.observe.capture.packets import Note, Packets
@@ -59,7 +59,7 @@ def register(codec_class: type, layers: Layers) -> None:
 def _known_layers(protocol_class: Any) -> Layers | None:
     codec = protocol_class.codec
     given = (one for kind, one in _REGISTERED.items() if isinstance(codec, kind))
-    found = next(given, None) or for_codec(protocol_class, "layers")
+    found = next(given, None) or codec_declaration(protocol_class, "layers")
     if found is None and isinstance(codec, MsgpackCodec):
         message = layers_for(protocol_class.__name__, *codec.types)
         return Layers(message, frame_of(message))
@@ -81,7 +81,7 @@ def layers_of(protocol_class: Any) -> Layers:
 class Ports(set[int]):
     """A set of ports that compares equal to each member, since scapy matches by ==.
 
-    `is_kept`: whether they belong to a capture or a cluster; see `keep_bound`.
+    `is_kept`: whether they belong to a capture or a cluster; see `bind_for_owner`.
     """
 
     is_kept = False
@@ -101,7 +101,7 @@ _ONLY_PORTS: ContextVar[Ports | None] = ContextVar("_ONLY_PORTS", default=None)
 def isolated(binding: Binding | None) -> Iterator[None]:
     """Dissect packets while ignoring the bindings of other captures and clusters.
 
-    `binding`: the result of `keep_bound` for the packets' owner; None if unknown.
+    `binding`: the result of `bind_for_owner` for the packets' owner; None if unknown.
     """
     token = _ONLY_PORTS.set(Ports() if binding is None else binding.ports)
     try:
@@ -174,7 +174,7 @@ def bind(nodes: Any, protocol_class: Any = None) -> Binding:
 _BY_OWNER: weakref.WeakKeyDictionary[Any, Binding] = weakref.WeakKeyDictionary()
 
 
-def keep_bound(owner: object, ports: Iterable[int], layers: Layers) -> Binding:
+def bind_for_owner(owner: object, ports: Iterable[int], layers: Layers) -> Binding:
     """Bind layers, ahead of all others, until `owner` is garbage collected.
 
     `owner`: a capture or a cluster; a repeated call adds the new ports to its binding.
@@ -292,4 +292,4 @@ def _bind_capture(packets: Packets) -> Binding | None:
     if packets.note is None or (protocol := protocol_of(packets.note)) is None:
         return None
     ports = {parse_address(one)[1] for one in packets.note.names.values()}
-    return keep_bound(packets, ports, _known_layers(protocol) or Layers(Raw, Raw))
+    return bind_for_owner(packets, ports, _known_layers(protocol) or Layers(Raw, Raw))

@@ -12,9 +12,9 @@ from __future__ import annotations
 from scapy.fields import ByteEnumField, LenField, XByteField
 
 from p2pkit.observe.capture.layers.kit import StreamLayer
-from p2pkit.systems.edonkey.protocol.wire import EDONKEY, HEADER, KINDS
+from p2pkit.systems.edonkey.protocol.wire import EDONKEY, HEADER, MESSAGE_TYPES
 
-OPCODES = {opcode: kind.__name__ for opcode, kind in KINDS.items()}
+OPCODES = {opcode: kind.__name__ for opcode, kind in MESSAGE_TYPES.items()}
 OPCODES[1] = "Hello or Login"
 
 

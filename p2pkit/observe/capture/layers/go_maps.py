@@ -15,10 +15,10 @@ import msgspec
 from msgspec import Raw as Msgpack
 
 from p2pkit.observe.capture.layers.keyed import KeyedField, KeyedPacket, TextField
-from p2pkit.protocols.swim.bodies import INCOMPLETE, end_of, from_raw, to_raw
+from p2pkit.protocols.swim.bodies import INCOMPLETE, from_raw, to_raw, value_end
 
 
-class Incomplete(ValueError):
+class IncompleteMessage(ValueError):
     """The message continues beyond the bytes received so far."""
 
 
@@ -61,13 +61,13 @@ class GoMap(KeyedPacket):
     def unpack(cls, data: bytes) -> tuple[dict[str, Any], bytes]:
         """Return the map at the start of `data`, with its values still encoded.
 
-        Raises `Incomplete` if it is truncated, and `RemoteProtocolError` or
+        Raises `IncompleteMessage` if it is truncated, and `RemoteProtocolError` or
         `msgspec.MsgspecError` if it is not a memberlist map.
         """
-        end = end_of(data)
+        end = value_end(data)
         if end == INCOMPLETE:
             reason = "the map does not end here"
-            raise Incomplete(reason)
+            raise IncompleteMessage(reason)
         found = msgspec.msgpack.decode(data[:end], type=dict[str, Msgpack])
         return found, data[end:]
 

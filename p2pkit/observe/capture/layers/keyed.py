@@ -83,7 +83,7 @@ class HexField(TextField):
         return x.hex() if isinstance(x, bytes) else repr(x)
 
 
-class Keyed(ConditionalField):
+class KeyedFieldAdapter(ConditionalField):
     """Wraps a keyed field for use in a packet's `fields_desc`."""
 
     fld: KeyedField
@@ -107,7 +107,7 @@ class Keyed(ConditionalField):
 def keyed(*fields: KeyedField) -> list[Any]:
     """Return the `fields_desc` of a map, with an extra field for unknown keys."""
     every = (*fields, KeyedField(EXTRA))
-    return [Keyed(field, _is_present(field.name)) for field in every]
+    return [KeyedFieldAdapter(field, _is_present(field.name)) for field in every]
 
 
 def _is_present(name: str) -> Callable[[Packet], bool]:
@@ -122,11 +122,13 @@ class KeyedPacket(Packet):
     """
 
     __slots__ = ["unread"]
-    keyed: ClassVar[list[Keyed]] = []
+    keyed: ClassVar[list[KeyedFieldAdapter]] = []
 
     def __init_subclass__(cls, **options: Any) -> None:
         super().__init_subclass__(**options)
-        cls.keyed = [field for field in cls.fields_desc if isinstance(field, Keyed)]
+        cls.keyed = [
+            field for field in cls.fields_desc if isinstance(field, KeyedFieldAdapter)
+        ]
 
     @classmethod
     def unpack(cls, data: bytes) -> tuple[dict[str, Any], bytes]:

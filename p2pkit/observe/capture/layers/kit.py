@@ -27,7 +27,7 @@ from p2pkit.observe.capture.layers.keyed import KeyedField, KeyedPacket, keyed
 # messages that a segment completes, and loses its position (2.8.0) if more than two are
 # followed by a partial one. So it gets them already stacked, plus that remainder.
 
-MAX_STACKED = 200
+MAX_STACKED_LAYERS = 200
 """Maximum messages stacked in one packet, because scapy traverses them recursively."""
 
 
@@ -61,7 +61,7 @@ class StreamLayer(Packet):
 
     @classmethod
     def _stack(cls, packet: Packet, rest: bytes) -> bytes:
-        for _ in range(MAX_STACKED):
+        for _ in range(MAX_STACKED_LAYERS):
             whole = cls.message_bytes(rest)
             if not 0 < whole <= len(rest):
                 break
@@ -148,7 +148,7 @@ def layers_for(protocol_name: str, *types: type[Message]) -> type[KitMessage]:
     `protocol_name`: the name used in summaries. `*types`: its message classes; each
     becomes a packet class of the same name.
     """
-    kinds = {one.__name__: _layer(protocol_name, one) for one in types}
+    kinds = {one.__name__: _make_layer(protocol_name, one) for one in types}
     body: dict[str, Any] = {"kinds": kinds, "name": protocol_name}
     body |= {"__module__": __name__, "__doc__": f"A message of {protocol_name}."}
     # Scapy calls only a hook defined on the class itself, not an inherited one.
@@ -164,7 +164,7 @@ def frame_of(message: type[KitMessage]) -> type[Frame]:
     return type(f"{message.__name__}Frame", (Frame,), body)
 
 
-def _layer(protocol_name: str, kind: type[Message]) -> type[KitMessage]:
+def _make_layer(protocol_name: str, kind: type[Message]) -> type[KitMessage]:
     fields = [
         KeyedField(_safe_name(one.encode_name), key=one.encode_name)
         for one in msgspec.structs.fields(kind)

@@ -29,7 +29,13 @@ from scapy.fields import (
 )
 from scapy.packet import Packet, Padding, Raw
 
-from p2pkit.observe.capture.layers.go_maps import GoMap, Host, Incomplete, Text, Value
+from p2pkit.observe.capture.layers.go_maps import (
+    GoMap,
+    Host,
+    IncompleteMessage,
+    Text,
+    Value,
+)
 from p2pkit.observe.capture.layers.keyed import KeyedField, keyed
 from p2pkit.observe.capture.layers.kit import StreamLayer
 from p2pkit.protocols.swim.wire import lzw_decompress
@@ -63,7 +69,7 @@ class Memberlist(StreamLayer):
         """Return the message's length by parsing it; it has no length field."""
         try:
             found = cls(data) if data else None
-        except Incomplete:
+        except IncompleteMessage:
             return 0
         rest = found.getlayer(Padding) if found else None
         return len(data) - (len(rest.load) if rest else 0)
@@ -95,14 +101,14 @@ def _message(number: int, *fields: KeyedField) -> list[Any]:
     return [ByteEnumField("MessageType", number, TYPES), *keyed(*fields)]
 
 
-SOURCE = Host("SourceAddr"), Value("SourcePort"), Text("SourceNode")
+SOURCE_FIELDS = Host("SourceAddr"), Value("SourcePort"), Text("SourceNode")
 
 
 class MemberlistPing(Message):
     """A probe; the source fields exist since memberlist 0.2.4."""
 
     name, number = "memberlist ping", 0
-    fields_desc = _message(0, Value("SeqNo", 0), Text("Node"), *SOURCE)
+    fields_desc = _message(0, Value("SeqNo", 0), Text("Node"), *SOURCE_FIELDS)
 
 
 class MemberlistIndirectPing(Message):
@@ -111,7 +117,7 @@ class MemberlistIndirectPing(Message):
     name, number = "memberlist indirectPing", 1
     fields_desc = _message(
         1, Value("SeqNo", 0), Host("Target"), Value("Port"), Text("Node"),
-        Value("Nack"), *SOURCE,
+        Value("Nack"), *SOURCE_FIELDS,
     )  # fmt: skip
 
 
@@ -224,7 +230,7 @@ class MemberlistLabel(Wrapper):
     ]
 
 
-class Parts(PacketListField):
+class PartsField(PacketListField):
     """The messages of a compound, each as long as `Lengths` says."""
 
     def getfield(self, pkt: Any, s: bytes) -> tuple[bytes, list[Any]]:
@@ -254,7 +260,7 @@ class MemberlistCompound(Packet):
         ByteEnumField("MessageType", 7, TYPES),
         FieldLenField("Num", None, count_of="Messages", fmt="B"),
         Lengths("Lengths", [], ShortField("", 0), count_from=lambda packet: packet.Num),
-        Parts("Messages", [], Memberlist),
+        PartsField("Messages", [], Memberlist),
     ]
 
     def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
@@ -280,7 +286,7 @@ class NodeStates(PacketListField):
     """The members of a push/pull, as many as its header says."""
 
     def getfield(self, pkt: Any, s: bytes) -> tuple[bytes, list[Any]]:
-        """Parse the member states in order; raise `Incomplete` if truncated."""
+        """Parse the member states in order; raise `IncompleteMessage` if truncated."""
         states: list[Packet] = []
         for _ in range(pkt.Nodes or 0):
             one = PushNodeState(s, _internal=1)
@@ -297,7 +303,7 @@ class UserState(StrLenField):
         """Take as many bytes as the header says."""
         if len(s) < (pkt.UserStateLen or 0):
             reason = "the state of the application does not end here"
-            raise Incomplete(reason)
+            raise IncompleteMessage(reason)
         rest, value = super().getfield(pkt, s)
         return rest, value
 

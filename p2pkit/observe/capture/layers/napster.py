@@ -12,9 +12,9 @@ from __future__ import annotations
 from scapy.fields import LenField, LEShortEnumField
 
 from p2pkit.observe.capture.layers.kit import StreamLayer
-from p2pkit.protocols.central_index.messages import KINDS
+from p2pkit.protocols.central_index.messages import MESSAGE_SPECS
 
-TYPES = {number: kind.__name__ for kind, number, _, _ in KINDS}
+TYPES = {number: kind.__name__ for kind, number, _, _ in MESSAGE_SPECS}
 HEADER_BYTES = 4
 
 

@@ -35,7 +35,7 @@ from p2pkit.observe.capture.ring import (
     packets_of,
 )
 
-BLOCKS = 16
+RING_BLOCKS = 16
 """Ring size in MiB for live sniffing: about 80,000 small packets."""
 
 MAX_WAIT_S = 0.05
@@ -55,7 +55,7 @@ class RingSocket(SuperSocket):
     nonblocking_socket = True
 
     def __init__(
-        self, sock: socket.socket, interface: str = "lo", blocks: int = BLOCKS
+        self, sock: socket.socket, interface: str = "lo", blocks: int = RING_BLOCKS
     ) -> None:
         self.ins, self.outs, self.iface = sock, None, interface
         self._seen, self.received = KernelCounts(), 0

@@ -22,7 +22,7 @@ from scapy.supersocket import SimpleSocket, StreamSocket
 from p2pkit.core import Address, LocalProtocolError, PeerUnreachable
 from p2pkit.core.addresses import Targets
 from p2pkit.observe.capture import ring
-from p2pkit.observe.capture.layers.binding import keep_bound, layers_of
+from p2pkit.observe.capture.layers.binding import bind_for_owner, layers_of
 from p2pkit.observe.capture.layers.ring_socket import RingSocket, Sniffer
 from p2pkit.observe.capture.ring import CheckedSender
 
@@ -30,10 +30,10 @@ __all__ = ["Packet", "PacketList", "SimpleSocket", "Sniffer", "Workbench"]
 
 OpenSocket = Callable[[int, int, int], socket.socket]
 
-OWN_HOST = "127.0.0.1"
+LOCAL_HOST = "127.0.0.1"
 """The source host of requests: a socket bound to it cannot leave the machine."""
 
-HEADERS = ("Ether", "IP", "IPv6", "UDP", "TCP")
+HEADER_LAYERS = ("Ether", "IP", "IPv6", "UDP", "TCP")
 """Layers below a message, by name because not all of them are imported."""
 
 MAX_CRAFTED = 1000
@@ -69,7 +69,7 @@ class Workbench:
 
     def bind(self, owner: object) -> None:
         """Bind the protocol's layers to the nodes' ports while `owner` lives."""
-        keep_bound(owner, {port for _, port in self._targets}, self._layers)
+        bind_for_owner(owner, {port for _, port in self._targets}, self._layers)
 
     def dial(self, address: Address, stream: bool | None = None) -> SimpleSocket:
         """Return a scapy socket connected to a node as an ordinary peer.
@@ -80,7 +80,7 @@ class Workbench:
         there = self._targets.require(address)
         is_stream = self._mostly_streams if stream is None else stream
         kind = socket.SOCK_STREAM if is_stream else socket.SOCK_DGRAM
-        sock = self._own_socket(kind)
+        sock = self._reply_socket(kind)
         try:
             sock.settimeout(DIAL_TIMEOUT_S)
             sock.connect(there)
@@ -115,7 +115,7 @@ class Workbench:
         The source address defaults to that of a temporary local socket.
         """
         with ExitStack() as ends:
-            own = ends.enter_context(self._own_socket())
+            own = ends.enter_context(self._reply_socket())
             outlet = ends.enter_context(closing(self._new_sender(own)))
             receiver = self._packet_socket()
             sock = ends.enter_context(CraftedSocket(receiver, outlet))
@@ -126,7 +126,7 @@ class Workbench:
         self, packets: Packet | Iterable[Packet], address: Address | None
     ) -> int:
         """Send packets with their IP headers, all or none; return how many."""
-        with self._own_socket() as own, closing(self._new_sender(own)) as outlet:
+        with self._reply_socket() as own, closing(self._new_sender(own)) as outlet:
             here = own.getsockname()
             finished = [
                 bytes(_with_addresses(one, here, address)) for one in _expand(packets)
@@ -147,11 +147,11 @@ class Workbench:
             sniffer.join(timeout_s)
         return sniffer.results or PacketList()
 
-    def _own_socket(self, kind: int = socket.SOCK_DGRAM) -> socket.socket:
+    def _reply_socket(self, kind: int = socket.SOCK_DGRAM) -> socket.socket:
         """Return a socket bound to an address that nodes may reply to."""
         sock = self._open_socket(socket.AF_INET, kind, 0)
         try:
-            sock.bind((OWN_HOST, 0))
+            sock.bind((LOCAL_HOST, 0))
             self._admit(sock)
         except BaseException:
             sock.close()
@@ -216,7 +216,7 @@ def has_headers(packets: Packet | Iterable[Packet]) -> bool:
     """Return whether any packet has a link, network or transport header."""
     if not isinstance(packets, Packet):
         return any(map(has_headers, packets))
-    return any(packets.haslayer(name) for name in HEADERS)
+    return any(packets.haslayer(name) for name in HEADER_LAYERS)
 
 
 def build_all(packets: Iterable[Packet]) -> list[bytes]:

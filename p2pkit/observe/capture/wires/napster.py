@@ -7,14 +7,14 @@ import numpy as np
 from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.wires.types import UNKNOWN, Types
 from p2pkit.observe.capture.wires.wire import Wire
-from p2pkit.protocols.central_index.messages import KINDS
+from p2pkit.protocols.central_index.messages import MESSAGE_SPECS
 
 
 def types(payload: ByteSlices) -> Types:
     """Return the type of each message."""
-    found = Types.unknown(len(payload), [kind.__name__ for kind, *_ in KINDS])
+    found = Types.unknown(len(payload), [kind.__name__ for kind, *_ in MESSAGE_SPECS])
     codes = np.full(1 << 16, UNKNOWN, np.int64)
-    for code, (_, number, *_) in enumerate(KINDS):
+    for code, (_, number, *_) in enumerate(MESSAGE_SPECS):
         codes[number] = code
     numbers = payload.byte(0).astype(np.int64) | payload.byte(1).astype(np.int64) << 8
     found.codes[:] = np.where(payload.length >= 2, codes[numbers], UNKNOWN)

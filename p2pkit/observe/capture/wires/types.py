@@ -56,12 +56,12 @@ class Types:
 # ``81 a4 "type" aa "IndirectOf"``: a map, the key ``type``, the name. See
 # `core.MsgpackCodec`.
 
-KEY = b"\xa4type"
+TYPE_KEY = b"\xa4type"
 
 FIRST_BYTES = bytes((*range(0x80, 0x90), 0xDE, 0xDF))
 """The possible first bytes of a msgpack map."""
 
-SHORT_TEXT, TEXT_8 = 0xA0, 0xD9
+FIXSTR, STR_8 = 0xA0, 0xD9
 
 MAX_NAME_BYTES = 64
 """Maximum length of a class name; longer ones are truncated."""
@@ -98,12 +98,12 @@ def _names(payload: ByteSlices) -> tuple[Ints, Mask, Ints]:
     is_map = (first >= 0x80) & (first <= 0x8F)
     at = np.where(first == 0xDE, 3, 1)  # a map of 16 entries or more
     is_map |= first == 0xDE
-    inside = np.asarray(is_map & payload.has(at, KEY))
-    at = at + len(KEY)
+    inside = np.asarray(is_map & payload.has(at, TYPE_KEY))
+    at = at + len(TYPE_KEY)
     head = payload.byte(at).astype(np.int64)
-    is_short = (head >= SHORT_TEXT) & (head < SHORT_TEXT + 32)
-    is_long = head == TEXT_8
-    length = np.where(is_short, head - SHORT_TEXT, 0)
+    is_short = (head >= FIXSTR) & (head < FIXSTR + 32)
+    is_long = head == STR_8
+    length = np.where(is_short, head - FIXSTR, 0)
     length = np.where(is_long, payload.byte(at + 1), length)
     at = at + np.where(is_long, 2, 1)
     inside &= (is_short | is_long) & (length > 0) & (at + length <= payload.length)

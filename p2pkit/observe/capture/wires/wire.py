@@ -18,7 +18,7 @@ from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.files import Ints, Mask
 from p2pkit.observe.capture.wires import types
 from p2pkit.observe.capture.wires.types import Types
-from p2pkit.protocols.registry import for_codec, named
+from p2pkit.protocols.registry import codec_declaration, named
 
 MALFORMED, TRUNCATED = "malformed", "cut short"
 """Type labels for an undecodable message, and for one that the capture truncated."""
@@ -94,7 +94,7 @@ def wire_of(protocol: type[Any] | str) -> Wire:
     if kind is None:
         return replace(MSGPACK, framing=LengthPrefix())
     usual = MSGPACK if type(kind.codec) is MsgpackCodec else Wire(kind.__name__.lower())
-    seen: Wire = for_codec(kind, "wire") or usual
+    seen: Wire = codec_declaration(kind, "wire") or usual
     return replace(
         seen,
         codec=kind.codec,

@@ -12,7 +12,7 @@ from math import exp, lgamma, log
 
 from p2pkit.core import LabError
 from p2pkit.core.driver import seeded
-from p2pkit.systems.bitcoin.attacks import Withholding
+from p2pkit.systems.bitcoin.attacks import SelfishStrategy
 
 GIVE_UP_PROBABILITY = 1e-9
 """Probability of catching up at which a simulated attacker gives up."""
@@ -103,7 +103,7 @@ def selfish_rate(
 ) -> float:
     """Estimate `selfish_revenue` by Monte Carlo, with `SelfishMiner`'s strategy."""
     require_share(share, 0.5)
-    rng, pool = seeded(seed, "selfish", share, gamma), Withholding()
+    rng, pool = seeded(seed, "selfish", share, gamma), SelfishStrategy()
     # Two branches: their heights, and how many of their blocks are the pool's
     own = in_own = theirs = in_theirs = 0
     for _ in range(blocks):

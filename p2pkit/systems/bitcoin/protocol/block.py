@@ -24,8 +24,8 @@ from p2pkit.systems.bitcoin.protocol.encoding import (
     Reader,
     counted,
     sha256d,
-    sized,
     to_hex,
+    var_bytes,
 )
 
 HEADER = struct.Struct("<I32s32sIII")
@@ -93,7 +93,7 @@ def genesis(time: int, bits: int, nonce: int) -> Block:
         "ef38c4f35504e51ec112de5c384df7ba0b8d578a4c702b6bf11d5fac"
     )
     coinbase_input = transaction.Input(
-        transaction.NULL_OUTPOINT, bytes.fromhex("04ffff001d0104") + sized(headline)
+        transaction.NULL_OUTPOINT, bytes.fromhex("04ffff001d0104") + var_bytes(headline)
     )
     coinbase = transaction.Transaction(
         (coinbase_input,), (transaction.Output(50 * transaction.COIN, lock),)

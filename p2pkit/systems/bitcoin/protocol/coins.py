@@ -17,7 +17,7 @@ from p2pkit.systems.bitcoin.protocol.block import Block
 from p2pkit.systems.bitcoin.protocol.config import BitcoinConfig
 from p2pkit.systems.bitcoin.protocol.encoding import require
 from p2pkit.systems.bitcoin.protocol.rules import subsidy
-from p2pkit.systems.bitcoin.protocol.script import unlocks
+from p2pkit.systems.bitcoin.protocol.script import can_unlock
 from p2pkit.systems.bitcoin.protocol.transaction import Outpoint, Output, Transaction
 
 
@@ -74,7 +74,9 @@ class Coins:
         fee = sum(coin.output.value for coin in coins) - tx.value
         require(fee >= 0, "bad-txns-in-belowout")
         for index, coin in enumerate(coins):
-            is_unlocked = unlocks(tx, index, coin.output, fork_id=self.config.fork_id)
+            is_unlocked = can_unlock(
+                tx, index, coin.output, fork_id=self.config.fork_id
+            )
             require(is_unlocked, "mandatory-script-verify-flag-failed")
             is_mature = self.is_mature(coin, height)
             require(is_mature, "bad-txns-premature-spend-of-coinbase")

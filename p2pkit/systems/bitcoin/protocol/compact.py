@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 MAX_EAGER_PEERS = 3
 """Maximum peers in high-bandwidth mode, which may send us unsolicited blocks."""
 
-Slots = list[Transaction | None]
+TxSlots = list[Transaction | None]
 
 
 def short_ids(header: Header, nonce: int, peer: Peer) -> Callable[[Transaction], bytes]:
@@ -46,7 +46,7 @@ class CompactRelay:
     def __init__(self, node: Bitcoin) -> None:
         self.node, self.ctx, self.download = node, node.ctx, node.download
         self._eager: set[Peer] = set()
-        self._partial: dict[Peer, tuple[Header, Slots]] = {}
+        self._partial: dict[Peer, tuple[Header, TxSlots]] = {}
         self.handlers: Handlers = {
             m.SendCompact: self.on_send_compact,
             m.CompactBlock: self.on_compact_block,
@@ -86,7 +86,7 @@ class CompactRelay:
         else:
             self.download.on_headers(peer, m.Headers((header,)))
 
-    def _from_mempool(self, peer: Peer, message: m.CompactBlock) -> Slots:
+    def _from_mempool(self, peer: Peer, message: m.CompactBlock) -> TxSlots:
         name = short_ids(message.header, message.nonce, peer)
         known = {name(one.tx): one.tx for one in self.node.mempool.entries.values()}
         slots, given = [known.get(one) for one in message.short_ids], message.prefilled
@@ -95,7 +95,7 @@ class CompactRelay:
             slots.insert(place, tx)
         return slots
 
-    def _complete(self, peer: Peer, header: Header, slots: Slots) -> None:
+    def _complete(self, peer: Peer, header: Header, slots: TxSlots) -> None:
         txs = tuple(tx for tx in slots if tx)
         if lacking := [place for place, tx in enumerate(slots) if tx is None]:
             self._partial[peer] = header, slots

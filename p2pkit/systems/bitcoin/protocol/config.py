@@ -11,8 +11,8 @@ from p2pkit.core import Address, Event, Heard, Settings
 from p2pkit.systems.bitcoin.protocol.work import (
     EASIEST_BITS,
     HARDEST_BITS,
-    bits_of,
     target_of,
+    target_to_bits,
 )
 
 CORE_MAGIC, SV_MAGIC = "fabfb5da", "dab5bffa"
@@ -55,7 +55,9 @@ class BitcoinConfig(Settings, frozen=True, kw_only=True, cache_hash=True):
 
     @property
     def bits(self) -> int:
-        return max(HARDEST_BITS, bits_of(target_of(EASIEST_BITS) // self.difficulty))
+        return max(
+            HARDEST_BITS, target_to_bits(target_of(EASIEST_BITS) // self.difficulty)
+        )
 
     def fitted(self, *, links: int, one_host: bool) -> Self:
         wallet = "" if self.wallet == SHARED_WALLET else self.wallet

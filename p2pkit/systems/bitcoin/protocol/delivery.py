@@ -50,12 +50,14 @@ class DeliveryTracker:
         if name not in peer.fetched:
             peer.fetched.add(name)
             wait_s = 0 if peer.said.agent == m.AGENT else REJECT_WAIT_S
-            self.ctx.after(wait_s, partial(self._await_quiet, peer, name, -1))
+            self.ctx.after(wait_s, partial(self._ping_until_idle, peer, name, -1))
 
-    def _await_quiet(self, peer: Peer, name: bytes, requests: int) -> None:
+    def _ping_until_idle(self, peer: Peer, name: bytes, requests: int) -> None:
         """Ping until a peer stops requesting; it may lack a block's ancestors."""
         if name in self.pending and (peer.requests > requests or peer.send_queue):
-            self.peers.ping(peer, partial(self._await_quiet, peer, name, peer.requests))
+            self.peers.ping(
+                peer, partial(self._ping_until_idle, peer, name, peer.requests)
+            )
             return
         peer.fetched.remove(name)
         if name in self.pending:

@@ -46,7 +46,7 @@ def varint(count: int) -> bytes:
     return bytes([first]) + uint(count, VARINT_WIDTHS[first])
 
 
-def sized(data: bytes) -> bytes:
+def var_bytes(data: bytes) -> bytes:
     return varint(len(data)) + data
 
 
@@ -83,7 +83,7 @@ class Reader:
         require(varint(count)[0] == first, "non-canonical-size")
         return count
 
-    def sized(self) -> bytes:
+    def var_bytes(self) -> bytes:
         return self.take(self.varint())
 
     def counted(self, read: Callable[[Reader], T], most: int = 2**17) -> tuple[T, ...]:
@@ -115,4 +115,7 @@ HASH, COUNT = Field(bytes, Reader.hash), Field(varint, Reader.varint)
 U64 = Field(lambda x: uint(x, 8), lambda r: r.uint(8))
 FLAG = Field(lambda x: uint(x, 1), lambda r: bool(r.uint(1)))
 BYTE = Field(lambda x: uint(x, 1), lambda r: r.uint(1))
-TEXT, REST = Field(sized, Reader.sized), Field(bytes, lambda r: r.take(r.left))
+TEXT, REST_BYTES = (
+    Field(var_bytes, Reader.var_bytes),
+    Field(bytes, lambda r: r.take(r.left)),
+)

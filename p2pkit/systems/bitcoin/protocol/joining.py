@@ -31,7 +31,7 @@ POLL_S = 0.1
 """Interval between pings to a peer whose blocks are still arriving."""
 
 
-class Joining:
+class Joiner:
     def __init__(self, node: Bitcoin) -> None:
         self.node, self.ctx, self.peers = node, node.ctx, node.peers
         self.dialing: set[Address] = set()

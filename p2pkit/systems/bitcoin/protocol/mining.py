@@ -18,7 +18,7 @@ from p2pkit.core import LocalProtocolError, Operation, Timer, brief
 from p2pkit.systems.bitcoin.protocol.block import Block, Header, commitment, merkle_root
 from p2pkit.systems.bitcoin.protocol.chain import MAX_AHEAD_S
 from p2pkit.systems.bitcoin.protocol.config import Tip
-from p2pkit.systems.bitcoin.protocol.encoding import NO_HASH, sized, uint
+from p2pkit.systems.bitcoin.protocol.encoding import NO_HASH, uint, var_bytes
 from p2pkit.systems.bitcoin.protocol.mempool import Mempool, MempoolEntry
 from p2pkit.systems.bitcoin.protocol.rules import height_push, subsidy
 from p2pkit.systems.bitcoin.protocol.transaction import (
@@ -60,7 +60,7 @@ def next_block(mempool: Mempool, lock: bytes, now: float, tag: bytes) -> Block:
     tip, config = mempool.chain.tip, mempool.chain.config
     chosen = list(select(mempool, 4 * (config.max_block_bytes - RESERVED_BYTES)))
     payments, fees = [one.tx for one in chosen], sum(one.fee for one in chosen)
-    source = Input(NULL_OUTPOINT, height_push(tip.height + 1) + sized(tag))
+    source = Input(NULL_OUTPOINT, height_push(tip.height + 1) + var_bytes(tag))
     outputs = [Output(subsidy(tip.height + 1, config.halving_blocks) + fees, lock)]
     if any(tx.has_witness for tx in payments):
         source = source._replace(witness=(NO_HASH,))

@@ -10,7 +10,7 @@ from typing import Any
 
 from p2pkit import core
 from p2pkit.core import Address, Operation
-from p2pkit.core.context import DatedContext
+from p2pkit.core.context import WallClockContext
 from p2pkit.systems.bitcoin.protocol.block import Block
 from p2pkit.systems.bitcoin.protocol.chain import Chain
 from p2pkit.systems.bitcoin.protocol.compact import CompactRelay
@@ -18,14 +18,14 @@ from p2pkit.systems.bitcoin.protocol.config import BitcoinConfig, Tip
 from p2pkit.systems.bitcoin.protocol.delivery import DeliveryTracker
 from p2pkit.systems.bitcoin.protocol.download import Download
 from p2pkit.systems.bitcoin.protocol.encoding import Reader, to_hex
-from p2pkit.systems.bitcoin.protocol.joining import Joining
+from p2pkit.systems.bitcoin.protocol.joining import Joiner
 from p2pkit.systems.bitcoin.protocol.mempool import Mempool
 from p2pkit.systems.bitcoin.protocol.mining import Miner
 from p2pkit.systems.bitcoin.protocol.peers import Peers
 from p2pkit.systems.bitcoin.protocol.relay import Relay
 from p2pkit.systems.bitcoin.protocol.transaction import Output
 from p2pkit.systems.bitcoin.protocol.upload import Upload
-from p2pkit.systems.bitcoin.protocol.wallet import Wallet, lock_of
+from p2pkit.systems.bitcoin.protocol.wallet import Wallet, locking_script
 from p2pkit.systems.bitcoin.protocol.wire import BitcoinCodec, BitcoinFraming
 
 
@@ -36,15 +36,17 @@ class Bitcoin(core.Protocol):
     carrier, topology = "stream", None
     Config = BitcoinConfig
     relay_class = Relay
-    ctx: DatedContext
+    ctx: WallClockContext
     config: BitcoinConfig
 
-    def __init__(self, ctx: DatedContext, config: BitcoinConfig | None = None) -> None:
+    def __init__(
+        self, ctx: WallClockContext, config: BitcoinConfig | None = None
+    ) -> None:
         super().__init__(ctx, config or BitcoinConfig())
         self.chain: Chain = Chain(self.config)
         self.mempool: Mempool = Mempool(self.chain)
         self.peers: Peers = Peers(self)
-        self.joining: Joining = Joining(self)
+        self.joining: Joiner = Joiner(self)
         self.delivery: DeliveryTracker = DeliveryTracker(self)
         self.download: Download = Download(self)
         self.upload: Upload = Upload(self)
@@ -72,14 +74,14 @@ class Bitcoin(core.Protocol):
     def pay(self, to: str, satoshis: int, fee_rate: int = 10) -> Operation[str]:
         """Pay an address; resolves to the txid once a peer, if any, accepts it."""
         own, operation = self.mempool.spendable(self.wallet.lock), Operation[str]("pay")
-        tx = self.wallet.pay(own, Output(satoshis, lock_of(to)), fee_rate)
+        tx = self.wallet.pay(own, Output(satoshis, locking_script(to)), fee_rate)
         self.relay.submit(tx)
         self.delivery.begin(tx.txid, operation, to_hex(tx.txid))
         return operation
 
     def balance(self, address: str = "", confirmations: int = 0) -> int:
         """Return our or an address's balance; 0 confirmations counts the mempool."""
-        lock = lock_of(address) if address else self.wallet.lock
+        lock = locking_script(address) if address else self.wallet.lock
         return sum(self.mempool.spendable(lock, confirmations).values())
 
     def tip(self) -> Tip:

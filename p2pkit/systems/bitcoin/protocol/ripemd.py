@@ -64,8 +64,8 @@ def python_digest(data: bytes) -> bytes:
                         b ^ (c | ~d),
                     )
                     total = a + mixed[which] + block[word] + constant
-                    new = _rotated(total, int(shifts[word], 16)) + e & MASK
-                    a, b, c, d, e = e, new, b, _rotated(c, 10), d
+                    new = _rotate_left(total, int(shifts[word], 16)) + e & MASK
+                    a, b, c, d, e = e, new, b, _rotate_left(c, 10), d
                 order = [RHO[word] for word in order]
             ends.append((a, b, c, d, e))
         left, right = ends
@@ -73,6 +73,6 @@ def python_digest(data: bytes) -> bytes:
     return struct.pack("<5I", *state)
 
 
-def _rotated(word: int, bits: int) -> int:
+def _rotate_left(word: int, bits: int) -> int:
     word &= MASK
     return (word << bits | word >> 32 - bits) & MASK

@@ -17,7 +17,7 @@ from p2pkit.systems.bitcoin.protocol.block import (
     commitment,
     merkle_root,
 )
-from p2pkit.systems.bitcoin.protocol.encoding import require, sized, uint
+from p2pkit.systems.bitcoin.protocol.encoding import require, uint, var_bytes
 from p2pkit.systems.bitcoin.protocol.transaction import (
     COIN,
     NULL_OUTPOINT,
@@ -44,7 +44,7 @@ def height_push(height: int) -> bytes:
     """
     if height <= 16:
         return bytes([0x50 + height])
-    return sized(uint(height, height.bit_length() // 8 + 1))
+    return var_bytes(uint(height, height.bit_length() // 8 + 1))
 
 
 def is_final(tx: Transaction, height: int, time: int) -> bool:

@@ -18,7 +18,7 @@ from functools import lru_cache
 from msgspec.structs import replace
 
 from p2pkit.systems.bitcoin.protocol.crypto import ecdsa_verify
-from p2pkit.systems.bitcoin.protocol.encoding import NO_HASH, sha256d, sized, uint
+from p2pkit.systems.bitcoin.protocol.encoding import NO_HASH, sha256d, uint, var_bytes
 from p2pkit.systems.bitcoin.protocol.ripemd import ripemd160
 from p2pkit.systems.bitcoin.protocol.transaction import Output, Transaction
 
@@ -36,9 +36,9 @@ def key_hash(key: bytes) -> bytes:
     return ripemd160(hashlib.sha256(key).digest())
 
 
-def lock_to(hashed: bytes) -> bytes:
+def p2pkh_script(hashed: bytes) -> bytes:
     """Return the P2PKH script: DUP HASH160 <hashed> EQUALVERIFY CHECKSIG."""
-    return b"\x76\xa9" + sized(hashed) + b"\x88\xac"
+    return b"\x76\xa9" + var_bytes(hashed) + b"\x88\xac"
 
 
 def is_standard(lock: bytes) -> bool:
@@ -46,13 +46,13 @@ def is_standard(lock: bytes) -> bool:
     return lock == ANYONE_CAN_SPEND or any(shape.fullmatch(lock) for shape in shapes)
 
 
-def unlocks(tx: Transaction, index: int, spent: Output, *, fork_id: bool) -> bool:
+def can_unlock(tx: Transaction, index: int, spent: Output, *, fork_id: bool) -> bool:
     """Return whether an input satisfies the locking script of the output it spends."""
     lock, (_, unlock, _, witness) = spent.lock, tx.inputs[index]
     if not is_standard(lock):
         return True
     if P2WPKH.fullmatch(lock) and not unlock:
-        stack, lock = list(witness), lock_to(lock[2:])
+        stack, lock = list(witness), p2pkh_script(lock[2:])
     elif witness:
         return False
     else:
@@ -60,7 +60,7 @@ def unlocks(tx: Transaction, index: int, spent: Output, *, fork_id: bool) -> boo
     match stack:
         case [signature] if P2PK.fullmatch(lock):
             key = lock[1:-1]
-        case [signature, key] if lock == lock_to(key_hash(key)):
+        case [signature, key] if lock == p2pkh_script(key_hash(key)):
             pass
         case _:
             return lock == ANYONE_CAN_SPEND
@@ -108,6 +108,8 @@ def bip143_sighash(tx: Transaction, index: int, spent: Output, kind: int) -> byt
         [one.pack() for one in fewer.get(kind & 31, tx.outputs)],
     )
     points, sequences, outputs = (sha256d(b"".join(x)) if x else NO_HASH for x in lists)
-    this = own.outpoint + sized(spent.lock) + uint(spent.value, 8) + uint(own.sequence)
+    this = (
+        own.outpoint + var_bytes(spent.lock) + uint(spent.value, 8) + uint(own.sequence)
+    )
     end = outputs + uint(tx.locktime) + uint(kind)
     return sha256d(uint(tx.version) + points + sequences + this + end)

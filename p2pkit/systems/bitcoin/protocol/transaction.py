@@ -21,8 +21,8 @@ from p2pkit.systems.bitcoin.protocol.encoding import (
     counted,
     require,
     sha256d,
-    sized,
     uint,
+    var_bytes,
 )
 
 COIN = 100_000_000
@@ -46,11 +46,11 @@ class Input(NamedTuple):
         return self.spends[0] + uint(self.spends[1])
 
     def pack(self) -> bytes:
-        return self.outpoint + sized(self.unlock) + uint(self.sequence)
+        return self.outpoint + var_bytes(self.unlock) + uint(self.sequence)
 
     @classmethod
     def read(cls, data: Reader) -> Input:
-        return cls((data.hash(), data.uint()), data.sized(), data.uint())
+        return cls((data.hash(), data.uint()), data.var_bytes(), data.uint())
 
 
 class Output(NamedTuple):
@@ -58,11 +58,13 @@ class Output(NamedTuple):
     lock: bytes  # scriptPubKey
 
     def pack(self) -> bytes:
-        return self.value.to_bytes(8, "little", signed=True) + sized(self.lock)
+        return self.value.to_bytes(8, "little", signed=True) + var_bytes(self.lock)
 
     @classmethod
     def read(cls, data: Reader) -> Output:
-        return cls(int.from_bytes(data.take(8), "little", signed=True), data.sized())
+        return cls(
+            int.from_bytes(data.take(8), "little", signed=True), data.var_bytes()
+        )
 
 
 class Transaction(Message, frozen=True, dict=True, cache_hash=True):
@@ -103,7 +105,9 @@ class Transaction(Message, frozen=True, dict=True, cache_hash=True):
         body = counted([one.pack() for one in self.inputs])
         body += counted([one.pack() for one in self.outputs])
         if self.has_witness:
-            stacks = (counted([sized(x) for x in one.witness]) for one in self.inputs)
+            stacks = (
+                counted([var_bytes(x) for x in one.witness]) for one in self.inputs
+            )
             body = b"\0\1" + body + b"".join(stacks)
         return uint(self.version) + body + uint(self.locktime)
 
@@ -116,6 +120,6 @@ class Transaction(Message, frozen=True, dict=True, cache_hash=True):
             require(inputs, "bad-txns-vin-empty")
         outputs = data.counted(Output.read)
         if is_marked:
-            stacks = [(one, data.counted(Reader.sized)) for one in inputs]
+            stacks = [(one, data.counted(Reader.var_bytes)) for one in inputs]
             inputs = tuple(one._replace(witness=stack) for one, stack in stacks)
         return cls(inputs, outputs, version, data.uint())

@@ -16,7 +16,7 @@ from functools import reduce
 from p2pkit.core import LocalProtocolError, brief
 from p2pkit.systems.bitcoin.protocol import script
 from p2pkit.systems.bitcoin.protocol.crypto import ecdsa_public_key, ecdsa_sign
-from p2pkit.systems.bitcoin.protocol.encoding import sha256d, sized
+from p2pkit.systems.bitcoin.protocol.encoding import sha256d, var_bytes
 from p2pkit.systems.bitcoin.protocol.transaction import (
     COIN,
     Input,
@@ -36,7 +36,7 @@ class Wallet:
         self._secret, self._fork_id = sha256d(name.encode()), fork_id
         self.key = ecdsa_public_key(self._secret)
         hashed = script.key_hash(self.key)
-        self.lock, self.address = script.lock_to(hashed), address_of(hashed)
+        self.lock, self.address = script.p2pkh_script(hashed), address_of(hashed)
 
     def pay(self, own: Mapping[Outpoint, int], to: Output, rate: int) -> Transaction:
         """Return a payment from the oldest coins, at `rate` satoshis per byte."""
@@ -77,7 +77,7 @@ class Wallet:
         for index, (outpoint, value) in enumerate(own.items()):
             signed = digest(draft, index, Output(value, self.lock), kind)
             signature = ecdsa_sign(self._secret, signed) + bytes([kind])
-            inputs.append(Input(outpoint, sized(signature) + sized(self.key)))
+            inputs.append(Input(outpoint, var_bytes(signature) + var_bytes(self.key)))
         return Transaction(tuple(inputs), draft.outputs)
 
 
@@ -85,7 +85,7 @@ class Wallet:
 
 BASE58 = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
 BECH32 = "qpzry9x8gf2tvdw0s3jn54khce6mua7l"
-GENERATOR = (0x3B6A57B2, 0x26508E6D, 0x1EA119FA, 0x3D4233DD, 0x2A1462B3)
+BECH32_GENERATOR = (0x3B6A57B2, 0x26508E6D, 0x1EA119FA, 0x3D4233DD, 0x2A1462B3)
 P2PKH_PREFIX, P2SH_PREFIX = 0x6F, 0xC4  # address version bytes on test networks
 
 
@@ -95,7 +95,7 @@ def address_of(key_hash: bytes) -> str:
     return "".join(BASE58[number // 58**place % 58] for place in reversed(range(34)))
 
 
-def lock_of(address: str) -> bytes:
+def locking_script(address: str) -> bytes:
     """Return an address's locking script, or raise `LocalProtocolError`."""
     text = str(address).strip()
     if lock := _from_base58(text) or _from_bech32(text.lower()):
@@ -117,8 +117,8 @@ def _from_base58(text: str) -> bytes | None:
     data = _parse_digits(text, BASE58).to_bytes(25)
     hashed = data[1:21]
     locks = {
-        P2PKH_PREFIX: script.lock_to(hashed),
-        P2SH_PREFIX: b"\xa9" + sized(hashed) + b"\x87",
+        P2PKH_PREFIX: script.p2pkh_script(hashed),
+        P2SH_PREFIX: b"\xa9" + var_bytes(hashed) + b"\x87",
     }
     return locks.get(data[0]) if sha256d(data[:21])[:4] == data[21:] else None
 
@@ -129,9 +129,9 @@ def _from_bech32(text: str) -> bytes | None:
     check, network = 1, [*(x >> 5 for x in b"bcrt"), 0, *(x & 31 for x in b"bcrt")]
     for value in [*network, *map(BECH32.index, text[5:])]:
         top, check = check >> 25, (check & 0x1FFFFFF) << 5 ^ value
-        for bit, term in enumerate(GENERATOR):
+        for bit, term in enumerate(BECH32_GENERATOR):
             check ^= term * (top >> bit & 1)
     version, right = (b"\0", 1) if text[5] == "q" else (b"\x51", 0x2BC830A3)
     size, padding = divmod(5 * len(text[6:-6]), 8)
     program = (_parse_digits(text[6:-6], BECH32) >> padding).to_bytes(size)
-    return version + sized(program) if check == right else None
+    return version + var_bytes(program) if check == right else None

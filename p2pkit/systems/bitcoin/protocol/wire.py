@@ -18,8 +18,8 @@ from p2pkit.systems.bitcoin.protocol.block import Block, Header
 from p2pkit.systems.bitcoin.protocol.config import CORE_MAGIC
 
 from p2pkit.systems.bitcoin.protocol.encoding import (  # isort: skip
-    BYTE, COUNT, FLAG, HASH, REST, TEXT, U64, Field, Reader, list_of, pair_of, require,
-    sha256d, sized, uint,
+    BYTE, COUNT, FLAG, HASH, REST_BYTES, TEXT, U64, Field, Reader, list_of, pair_of,
+    require, sha256d, var_bytes, uint,
 )  # fmt: skip
 from p2pkit.systems.bitcoin.protocol.transaction import Transaction
 
@@ -32,8 +32,10 @@ HEADER, TX = Field(Header.pack, Header.read), Field(Transaction.pack, Transactio
 EMPTY_BLOCK = Field(lambda x: x.pack() + b"\0", lambda r: Block.read(r).header)
 SHORT_IDS = list_of(Field(bytes, lambda r: r.take(6)))
 ITEMS = list_of(pair_of(Field(uint, Reader.uint), HASH), m.MAX_ITEMS)
-VERSIONED = pair_of(Field(uint, Reader.uint), list_of(HASH, m.MAX_LOCATOR))
-LOCATOR = Field(lambda x: VERSIONED.pack((70015, x)), lambda r: VERSIONED.read(r)[1])
+VERSIONED_FIELD = pair_of(Field(uint, Reader.uint), list_of(HASH, m.MAX_LOCATOR))
+LOCATOR = Field(
+    lambda x: VERSIONED_FIELD.pack((70015, x)), lambda r: VERSIONED_FIELD.read(r)[1]
+)
 
 LAYOUTS: dict[type[Any], tuple[bytes, list[Field]]] = {
     m.Verack: (b"verack", []),
@@ -46,7 +48,7 @@ LAYOUTS: dict[type[Any], tuple[bytes, list[Field]]] = {
     m.GetBlocks: (b"getblocks", [LOCATOR, HASH]),
     m.Headers: (b"headers", [list_of(EMPTY_BLOCK, m.MAX_HEADERS)]),
     Block: (b"block", [HEADER, list_of(TX)]),
-    m.Reject: (b"reject", [TEXT, BYTE, TEXT, REST]),
+    m.Reject: (b"reject", [TEXT, BYTE, TEXT, REST_BYTES]),
     m.SendHeaders: (b"sendheaders", []),
     m.GetMempool: (b"mempool", []),
     m.SendCompact: (b"sendcmpct", [FLAG, U64]),
@@ -57,7 +59,7 @@ LAYOUTS: dict[type[Any], tuple[bytes, list[Field]]] = {
     m.GetBlockTxn: (b"getblocktxn", [HASH, list_of(COUNT)]),
     m.BlockTxn: (b"blocktxn", [HASH, list_of(TX)]),
 }
-KINDS = {command: kind for kind, (command, _) in LAYOUTS.items()}
+MESSAGE_TYPES = {command: kind for kind, (command, _) in LAYOUTS.items()}
 
 
 def _encode(message: Any) -> bytes:
@@ -67,7 +69,7 @@ def _encode(message: Any) -> bytes:
             body = VERSION.pack(version, services, time, port.to_bytes(2), nonce)
             command, body = (
                 b"version",
-                body + sized(agent) + uint(height) + uint(txs, 1),
+                body + var_bytes(agent) + uint(height) + uint(txs, 1),
             )
         case Transaction():
             command, body = b"tx", message.pack()
@@ -89,10 +91,14 @@ def _decode(data: bytes) -> Any:
         require(sha256d(data[FRAME.size :])[:4] == checksum, "bad-checksum")
         if command == b"version":
             version, services, time, port, nonce = VERSION.unpack(r.take(VERSION.size))
-            agent, height, txs = r.sized()[:256], r.uint(), not r.left or FLAG.read(r)
+            agent, height, txs = (
+                r.var_bytes()[:256],
+                r.uint(),
+                not r.left or FLAG.read(r),
+            )
             who = (magic, nonce, time, int.from_bytes(port), height)
             return m.Version(*who, services, agent, version, txs)
-        if kind := KINDS.get(command):
+        if kind := MESSAGE_TYPES.get(command):
             return kind(*[field.read(r) for field in LAYOUTS[kind][1]])
         if command == b"tx":
             return Transaction.read(r)

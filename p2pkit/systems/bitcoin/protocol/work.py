@@ -28,7 +28,7 @@ def target_of(bits: int) -> int:
     return (bits & 0x7FFFFF) << 8 * (bits >> 24) >> 24
 
 
-def bits_of(target: int) -> int:
+def target_to_bits(target: int) -> int:
     length = target.bit_length() // 8 + 1  # the highest bit would be a sign
     return length << 24 | target << 24 >> 8 * length
 
@@ -62,4 +62,4 @@ def retarget(bits: int, took_s: int, meant_s: int) -> int:
     '0x1d00d86a'
     """
     took_s = min(max(took_s, meant_s // 4), meant_s * 4)
-    return bits_of(target_of(bits) * took_s // meant_s)
+    return target_to_bits(target_of(bits) * took_s // meant_s)

@@ -10,7 +10,7 @@ from typing import Any
 
 from p2pkit.core import Address, Operation, Requests, RequestTimeout
 from p2pkit.core.description import (
-    WORDS,
+    SAMPLE_WORDS,
     Actor,
     Description,
     PanelTable,
@@ -168,7 +168,7 @@ def announce(node: Actor, torrent: str = "amber", as_seeder: bool = False) -> Sc
 
 def _announce(stage: Stage) -> Script:
     node = stage.pick(one for one in stage.alive if one.index)
-    return announce(node, stage.rng.choice(WORDS[:3]), node.index % 4 == 0)
+    return announce(node, stage.rng.choice(SAMPLE_WORDS[:3]), node.index % 4 == 0)
 
 
 def _tracker_tables(node: Tracker) -> Iterator[PanelTable]:

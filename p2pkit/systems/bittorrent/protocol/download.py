@@ -186,11 +186,11 @@ class Downloader:
                 if digest != self.content.digest(request):
                     self._ban(peer)
         else:
-            self._blame(index, sent)
+            self._blame_senders(index, sent)
             self._request_from_idle()
         return is_good
 
-    def _blame(self, index: int, sent: dict[m.Request, Neighbor]) -> None:
+    def _blame_senders(self, index: int, sent: dict[m.Request, Neighbor]) -> None:
         """Ban a corrupt piece's only sender; if several, keep hashes to compare."""
         senders = list(dict.fromkeys(sent.values()))
         self.ctx.emit(PieceRefused(index, tuple(one.stream for one in senders)))

@@ -107,7 +107,7 @@ class PeerStream:
     def _answer(self, secret: Secret) -> bytes:
         """Return our next message in the key exchange."""
         if self._own_key:
-            return self._prove() if self._encrypt is None else self._pending
+            return self._build_proof() if self._encrypt is None else self._pending
         number, padding = secret.chance[:20], secret.chance[20:]
         self._own_key = int.from_bytes(number, "big") | 1
         self._infohashes = [
@@ -119,12 +119,12 @@ class PeerStream:
         shared = pow(self._peer_key, self._own_key, PRIME).to_bytes(KEY_BYTES, "big")
         return sha1(word + shared + name).digest()
 
-    def _tag_of(self, name: bytes) -> bytes:
+    def _torrent_tag(self, name: bytes) -> bytes:
         """Return a hash that identifies a torrent without revealing it to others."""
         pairs = zip(sha1(b"req2" + name).digest(), self._hash(b"req3"), strict=True)
         return bytes(one ^ other for one, other in pairs)
 
-    def _prove(self) -> bytes:
+    def _build_proof(self) -> bytes:
         """Return the proof of key and torrent, followed by the buffered data."""
         held, self._pending = self._pending, b""
         name = held[28:48]  # the infohash in our handshake
@@ -136,7 +136,7 @@ class PeerStream:
             + len(held).to_bytes(2, "big")
             + held
         )
-        return self._hash(b"req1") + self._tag_of(name) + self._encrypt(body)
+        return self._hash(b"req1") + self._torrent_tag(name) + self._encrypt(body)
 
     def _key_exchange(self) -> Steps:
         """Parse the peer's half of the key exchange; yield to wait for more data."""
@@ -153,7 +153,8 @@ class PeerStream:
             yield from self._skip_past(self._hash(b"req1"))
             mark = yield from self._take(20)
             name = next(
-                (one for one in self._infohashes if self._tag_of(one) == mark), None
+                (one for one in self._infohashes if self._torrent_tag(one) == mark),
+                None,
             )
             if name is None:
                 raise RemoteProtocolError("another torrent")

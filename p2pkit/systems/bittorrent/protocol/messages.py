@@ -257,7 +257,7 @@ def ends_in_bytes(kind: type[Message]) -> bool:
     return kind in (Bitfield, Piece, Extended, Hashes)
 
 
-def _format(kind: type[Message]) -> struct.Struct:
+def _struct_format(kind: type[Message]) -> struct.Struct:
     numbers = len(kind.__struct_fields__) - ends_in_bytes(kind)
     if kind in (HashRequest, Hashes, HashReject):
         return struct.Struct("!B32sIIII")
@@ -265,7 +265,7 @@ def _format(kind: type[Message]) -> struct.Struct:
     return struct.Struct("!B" + size * numbers)
 
 
-FORMATS = {kind: _format(kind) for kind in MESSAGE_TYPES.values()}
+FORMATS = {kind: _struct_format(kind) for kind in MESSAGE_TYPES.values()}
 """Each message's layout: its id and fields, without the variable-length tail."""
 
 PREAMBLE = b"\x13BitTorrent protocol"

@@ -82,7 +82,7 @@ class Metainfo(Struct, frozen=True):
         if [one.path for one in rooted] == [(name,)] and b"files" not in meta:
             rooted = [replace(rooted[0], path=())]
         if is_v2:
-            files = tuple(aligned(rooted, size))
+            files = tuple(pad_to_pieces(rooted, size))
         else:
             files = _with_roots(list(listing.files(meta)), rooted)
         length = sum(one.length for one in files)
@@ -188,7 +188,7 @@ def _trees(
         at += one.length
 
 
-def aligned(files: Sequence[File], piece_length: int) -> Iterator[File]:
+def pad_to_pieces(files: Sequence[File], piece_length: int) -> Iterator[File]:
     """Yield files with padding, so that each starts on a piece boundary."""
     left = sum(one.length for one in files)
     for one in files:
@@ -218,10 +218,10 @@ def describe(
     if pieces := b"".join(hashes):
         info[b"pieces"] = pieces
         if paths == [[]]:
-            info |= _entry(files[0])
+            info |= _file_entry(files[0])
         else:
             info[b"files"] = [
-                _entry(one) | {b"path": path}
+                _file_entry(one) | {b"path": path}
                 for one, path in zip(files, paths, strict=True)
             ]
     if layers:
@@ -232,11 +232,11 @@ def describe(
                 for part in path or [info[b"name"]]:
                     folder = folder.setdefault(part, {})
                 root = {b"pieces root": one.root} if one.length else {}
-                folder[b""] = _entry(one) | root
+                folder[b""] = _file_entry(one) | root
     return Metainfo.of(bencode(info), layers)
 
 
-def _entry(file: File) -> dict[bytes, Any]:
+def _file_entry(file: File) -> dict[bytes, Any]:
     """Return a file's length and its attributes (BEP 47)."""
     entry: dict[bytes, Any] = {b"length": file.length}
     if file.link is not None:

@@ -198,7 +198,7 @@ class BitTorrent(Protocol):
         if self.config.grow:
             for address in peers if self.complete.done else ():
                 self._dial_once.put(address, None)
-            self._remember(peers)
+            self._remember_peers(peers)
 
     def leave_swarm(self) -> None:
         """Drop and forget all peers, as BEP 27 demands when the tracker changes."""
@@ -211,7 +211,7 @@ class BitTorrent(Protocol):
         """Return whether a peer was banned for sending corrupt data."""
         return peer_id in self._banned
 
-    def _remember(self, peers: Sequence[Address]) -> None:
+    def _remember_peers(self, peers: Sequence[Address]) -> None:
         me, known = self.ctx.me.address, self.known
         for address in [one for one in peers if one not in known and one != me]:
             known.put(address, None)
@@ -219,7 +219,7 @@ class BitTorrent(Protocol):
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[Any]:
         """Remember peers that may know our torrent, or will."""
-        self._remember(contacts)
+        self._remember_peers(contacts)
         return super().bootstrap(contacts)
 
     def waits_for(self) -> str:
@@ -430,7 +430,7 @@ class BitTorrent(Protocol):
         elif number == extensions.EXTENSION_IDS["ut_pex"]:
             named = extensions.read_peers(payload)
             if self.config.grow:
-                self._remember([] if self.is_private else named)
+                self._remember_peers([] if self.is_private else named)
         else:
             raise RemoteProtocolError("unknown extension")
 

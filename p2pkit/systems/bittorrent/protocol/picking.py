@@ -85,14 +85,14 @@ class Picker:
         it has not yet sent to any peer. Pieces in progress with other peers come last,
         because a seeder's bandwidth is wasted on what many peers have.
         """
-        request = self._urgent_block(peer) or self._unfinished(peer, (peer, None))
+        request = self._urgent_block(peer) or self._partial_block(peer, (peer, None))
         while request is None and peer.suggested and self.choose == "rarest-first":
             if peer.pieces & self.unstarted & 1 << (index := peer.suggested.pop(0)):
                 request = self._begin(index, peer)
         if request is None and (found := piece_indices(peer.pieces & self.unstarted)):
             index = STRATEGIES[self.choose](found, self.copies, self.rng)
             request = self._begin(index, peer)
-        request = request or self._unfinished(peer, None)
+        request = request or self._partial_block(peer, None)
         return request or (None if peer.outstanding else self._endgame(peer))
 
     def _may_send(self, peer: Neighbor, index: int) -> bool:
@@ -110,7 +110,7 @@ class Picker:
                     return self.partial[index].unrequested.popitem()[0]
         return None
 
-    def _unfinished(
+    def _partial_block(
         self, peer: Neighbor, sources: tuple[Neighbor | None, ...] | None
     ) -> Request | None:
         """Return a block of a piece in progress with one of these peers, or any."""

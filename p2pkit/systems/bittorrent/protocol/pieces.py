@@ -207,10 +207,10 @@ def describe_bytes(
 ) -> Metainfo:
     """Return the metainfo of an in-memory file; piece length 0 picks the default."""
     size, file = piece_length or default_piece_length(len(data)), File((), len(data))
-    return describe_store(name, size, [file], MemoryStore(data).read, version)
+    return metainfo_of_store(name, size, [file], MemoryStore(data).read, version)
 
 
-def describe_store(
+def metainfo_of_store(
     name: str, piece_length: int, files: Sequence[File], read: Read, version: Version
 ) -> Metainfo:
     """Return the metainfo of files whose content is available through `read`.

@@ -203,7 +203,7 @@ class Tracker(Protocol):
             asked = message.infohashes[: 20 * udp.MAX_SCRAPED]
             places = range(0, len(asked), 20)
             each = [self._counts(asked[at : at + 20]) for at in places]
-            self.ctx.send(sender, udp.Scraped(tid, udp.packed_counts(each)))
+            self.ctx.send(sender, udp.Scraped(tid, udp.pack_counts(each)))
         else:
             peer, event = (sender[0], message.port or sender[1]), message.event
             event_name = udp.EVENTS[event] if event < len(udp.EVENTS) else ""

@@ -93,7 +93,7 @@ class Refused(Message, frozen=True):
     reason: bytes
 
 
-def packed_counts(counts: Sequence[tuple[int, int, int]]) -> bytes:
+def pack_counts(counts: Sequence[tuple[int, int, int]]) -> bytes:
     """Encode the counts of several torrents for a `Scraped` reply."""
     return b"".join(struct.pack("!III", *one) for one in counts)
 

@@ -24,7 +24,7 @@ MAX_TORRENT_BYTES = 1 << 25
 MAX_VALUES = 5_000_000
 """Maximum bencoded values in a torrent; this bounds the memory for decoding."""
 
-MAX_FILES, MAX_FOLDERS, MAX_DEPTH, MAX_NOTES = 100_000, 200_000, 100, 20
+MAX_FILES, MAX_FOLDERS, MAX_DEPTH, MAX_WARNINGS = 100_000, 200_000, 100, 20
 MAX_PIECE_BYTES = 1 << 30
 MIN_TREE_BYTES = 1 << 14
 """Minimum piece length in version 2, which has one hash per 16 KiB block."""
@@ -169,9 +169,9 @@ class PathSanitizer:
         name = given.replace("/", "").replace("\\", "").replace("\0", "")
         name = otherwise if name in ("", ".", "..") else name
         if len(name.encode()) > MAX_NAME_BYTES:
-            name = shortened(name)
+            name = truncate_name(name)
         if name != given:
-            self._note(f"the name {given[:60]!r} is saved as {name[:60]!r}")
+            self._add_warning(f"the name {given[:60]!r} is saved as {name[:60]!r}")
         return name
 
     def files(self, meta: dict[bytes, Any]) -> Iterator[File]:
@@ -228,14 +228,19 @@ class PathSanitizer:
             _refuse(
                 f"a path has {len(parts):,} parts, and 1 to {MAX_DEPTH} are allowed"
             )
-        path, attributes = self._unique(list(map(self.name, parts))), _attributes(meta)
+        path, attributes = (
+            self._unique_path(list(map(self.name, parts))),
+            _attributes(meta),
+        )
         target = meta.get(b"symlink path")
         if b"l" not in attributes:
             yield File(path, _length(meta), False, root, b"x" in attributes)
         elif (link := self._target(path, target)) is not None:
             yield File(path, 0, link=link)
         else:
-            self._note(f"the link {'/'.join(path)[:60]!r} is skipped: it leads outside")
+            self._add_warning(
+                f"the link {'/'.join(path)[:60]!r} is skipped: it leads outside"
+            )
 
     def _target(self, path: tuple[str, ...], parts: Any) -> tuple[str, ...] | None:
         """Return a link's target below the torrent's folder; None if it has none.
@@ -255,7 +260,7 @@ class PathSanitizer:
                 found.append(self.name(part))
         return tuple(found) if parts[0] else None
 
-    def _unique(self, path: list[str]) -> tuple[str, ...]:
+    def _unique_path(self, path: list[str]) -> tuple[str, ...]:
         """Register a path; a name that is taken gets a number before its extension."""
         folder = 0
         for at, name in enumerate(path):
@@ -264,10 +269,12 @@ class PathSanitizer:
                 is_file or not self._entries[folder, path[at]]
             ):
                 self._copies[key] = self._copies.get(key, 0) + 1
-                given = PurePosixPath(shortened(name))
+                given = PurePosixPath(truncate_name(name))
                 path[at] = f"{given.stem}.{self._copies[key]}{given.suffix}"
             if path[at] != name:
-                self._note(f"a second {name[:60]!r} is saved as {path[at][:60]!r}")
+                self._add_warning(
+                    f"a second {name[:60]!r} is saved as {path[at][:60]!r}"
+                )
                 self._copies[key] -= not is_file  # its other files go there too
             number = 0 if is_file else len(self._entries) + 1
             folder = self._entries.setdefault((folder, path[at]), number)
@@ -275,12 +282,12 @@ class PathSanitizer:
             _refuse(f"it has more than {MAX_FOLDERS:,} folders")
         return tuple(path)
 
-    def _note(self, note: str) -> None:
-        if len(self.notes) < MAX_NOTES and note not in self.notes:
+    def _add_warning(self, note: str) -> None:
+        if len(self.notes) < MAX_WARNINGS and note not in self.notes:
             self.notes.append(note)
 
 
-def shortened(name: str, size: int = SHORTENED_BYTES) -> str:
+def truncate_name(name: str, size: int = SHORTENED_BYTES) -> str:
     """Return a name truncated to `size` bytes, keeping its extension."""
     if len(name.encode()) <= size:
         return name

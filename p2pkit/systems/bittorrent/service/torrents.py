@@ -20,13 +20,16 @@ from typing import Self
 from p2pkit.core import LocalProtocolError, TransportError
 from p2pkit.systems.bittorrent.protocol import File, Metainfo
 from p2pkit.systems.bittorrent.protocol.messages import Version
-from p2pkit.systems.bittorrent.protocol.metainfo import aligned, default_piece_length
+from p2pkit.systems.bittorrent.protocol.metainfo import (
+    default_piece_length,
+    pad_to_pieces,
+)
 from p2pkit.systems.bittorrent.protocol.pieces import (
     BLOCK_BYTES,
-    describe_store,
     is_valid_piece,
+    metainfo_of_store,
 )
-from p2pkit.systems.bittorrent.protocol.untrusted import MAX_NAME_BYTES, shortened
+from p2pkit.systems.bittorrent.protocol.untrusted import MAX_NAME_BYTES, truncate_name
 
 MAX_OPEN_FILES = 32
 """Maximum number of open files per torrent."""
@@ -214,7 +217,7 @@ def open_store(metainfo: Metainfo, folder: Path) -> FileStore:
         return FileStore(metainfo.files, whole)
     name = metainfo.name + PART_SUFFIX
     if len(name.encode()) > MAX_NAME_BYTES:
-        name = f"{shortened(metainfo.name, 200)}.{metainfo.infohash.hex()[:8]}"
+        name = f"{truncate_name(metainfo.name, 200)}.{metainfo.infohash.hex()[:8]}"
         name += PART_SUFFIX
     return FileStore(metainfo.files, folder / name, is_part=True)
 
@@ -265,7 +268,7 @@ def describe_path(
         raise LocalProtocolError(reason)
     size = default_piece_length(length)
     if version != "v1":
-        files = list(aligned(files, size))
+        files = list(pad_to_pieces(files, size))
     store = FileStore(files, path)
 
     def read(at: int, size: int) -> bytes:
@@ -273,7 +276,7 @@ def describe_path(
         return store.read(at, size)
 
     with store:
-        return describe_store(path.name, size, files, read, version), store
+        return metainfo_of_store(path.name, size, files, read, version), store
 
 
 def files_in(path: Path) -> tuple[list[File], list[Path]]:

@@ -42,7 +42,7 @@ Report = Callable[[str, str, bool], object]
 
 
 @asynccontextmanager
-async def announcing(
+async def run_announcers(
     node: NetNode, urls: Sequence[str], report: Report
 ) -> AsyncIterator[None]:
     """Announce a node to trackers inside the block, and ``stopped`` at its end.
@@ -129,7 +129,7 @@ class Announcer:
             try:
                 async with asyncio.timeout(web_client.TIMEOUT_S):
                     replies.append(await self._request(name, event))
-            except web_client.FAILURES as error:
+            except web_client.REQUEST_ERRORS as error:
                 errors.append(error)
         self._idle.set()
         if not replies:  # a tracker may know only one of a hybrid's two infohashes

@@ -16,7 +16,7 @@ from urllib.parse import quote
 from p2pkit.core import RequestTimeout, TransportError
 from p2pkit.protocols.http import Request, Response
 from p2pkit.systems.bittorrent.protocol import BitTorrent
-from p2pkit.systems.web import Streamed, text
+from p2pkit.systems.web import StreamedResponse, text
 
 PIECE_TIMEOUT_S = 120.0
 """Maximum time that a player's connection waits for its next piece."""
@@ -44,7 +44,7 @@ class VideoServer:
         self._on_piece.set()
         self._on_piece = asyncio.Event()
 
-    async def answer(self, request: Request) -> Response | Streamed:
+    async def answer(self, request: Request) -> Response | StreamedResponse:
         """Respond with a file, or with the list of files."""
         if request.path == "/":
             links = (f'<p><a href="{quote(x)}">{escape(x[1:])}</a>' for x in self.files)
@@ -56,7 +56,9 @@ class VideoServer:
         kind = mimetypes.guess_type(request.path)[0] or ""
         if not kind.startswith(("video/", "audio/", "image/")) or "xml" in kind:
             kind = "application/octet-stream"  # never render an untrusted page
-        return Streamed(partial(self._read, offset), length, (("Content-Type", kind),))
+        return StreamedResponse(
+            partial(self._read, offset), length, (("Content-Type", kind),)
+        )
 
     async def _read(
         self, offset: int, start: int, end: int

@@ -14,7 +14,7 @@ from p2pkit.net.node import NetNode
 
 TIMEOUT_S, MAX_HEAD_BYTES, MAX_REDIRECTS = 15.0, 1 << 20, 5
 
-FAILURES = (P2PError, OSError, EOFError)
+REQUEST_ERRORS = (P2PError, OSError, EOFError)
 """The exceptions that a request may raise; a timeout is an `OSError`."""
 
 

@@ -51,7 +51,7 @@ class WebSeed:
                 finally:
                     self._disconnect()
                     writer.close()
-            except web_client.FAILURES as error:
+            except web_client.REQUEST_ERRORS as error:
                 if not self.node.protocol.is_banned(self._peer_id):
                     report(
                         source,
@@ -83,7 +83,7 @@ class WebSeed:
             received = [codec.decode(one) for one in framing.split(buffer)]
             for request in [one for one in received if isinstance(one, m.Request)]:
                 async with asyncio.timeout(web_client.TIMEOUT_S):
-                    block = await self._block(request)
+                    block = await self._fetch_block(request)
                 ahead = () if request.begin else self._suggestions(request.index)
                 send(*ahead, m.Piece(request.index, request.begin, block))
                 await writer.drain()
@@ -96,7 +96,7 @@ class WebSeed:
         self._suggested = min(max(begin, end), self.metainfo.count)
         yield from map(m.SuggestPiece, range(begin, self._suggested))
 
-    async def _block(self, request: m.Request) -> bytes:
+    async def _fetch_block(self, request: m.Request) -> bytes:
         """Fetch a block, which may span several files."""
         at, found = request.index * self.metainfo.piece_length + request.begin, b""
         for index, start, length in self._files.spans(at, request.length):

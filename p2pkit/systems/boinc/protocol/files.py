@@ -124,7 +124,7 @@ class Files:
         return token(self.secret, "upload", task.name)
 
 
-def refused_upload(refusal: Refusal) -> str:
+def upload_error(refusal: Refusal) -> str:
     status = TRANSIENT_ERROR if refusal.reason in TRANSIENT_REASONS else PERMANENT_ERROR
     return element("data_server_reply", status=status, message=refusal.why)
 

@@ -86,7 +86,7 @@ class Machine:
         """Return the output that this machine reports in place of the correct one."""
         self.computed += 1
         if self.platform:
-            output = _map_numbers(output, lambda x: _rounded(x, self.platform))
+            output = _map_numbers(output, lambda x: _add_ulps(x, self.platform))
         may_lie = self.computed > self.config.honest_for
         is_liar = may_lie and self.kind in ("lying", "colluding")
         if not is_liar or self.rng.random() >= self.config.lie_probability:
@@ -108,7 +108,7 @@ class Machine:
             at += 2
 
 
-def kinds_of(config: BoincConfig, size: int) -> list[str]:
+def assign_kinds(config: BoincConfig, size: int) -> list[str]:
     """Return host kinds in exact shares, since a small sample often has no liar."""
     kinds, share = list[str](), 0.0
     for flaw in FAULTY_KINDS:
@@ -117,7 +117,7 @@ def kinds_of(config: BoincConfig, size: int) -> list[str]:
     return kinds + ["honest"] * (size - len(kinds))
 
 
-def _rounded(x: float, places: int) -> float:
+def _add_ulps(x: float, places: int) -> float:
     return x + places * ulp(x) if type(x) is float and isfinite(x) else x
 
 

@@ -75,7 +75,7 @@ class Boinc(Protocol):
 
     def starved(self, gone: int = 0) -> str:
         """Return why no unit can progress without `gone` hosts; else empty."""
-        return self._require_project().scheduler.starved(gone)
+        return self._require_project().scheduler.why_starved(gone)
 
     def units(self, batch: str) -> list[Unit]:
         """Return a copy of a batch's units, in the order of its inputs."""

@@ -72,7 +72,7 @@ class Project:
     def commit(self) -> None:
         """Commit a request's changes, and emit events for any problems."""
         self.db.commit()
-        why = self.scheduler.starved() if self.db.hosts else ""
+        why = self.scheduler.why_starved() if self.db.hosts else ""
         if why and not self._was_starved:
             self.db.ctx.emit(Starved(why))
         self._was_starved = bool(why)

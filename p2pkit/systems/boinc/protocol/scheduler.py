@@ -101,7 +101,7 @@ class Scheduler:
     def remaining_s(self, task: Task) -> float:
         return task.sent_s + self.config.allowed_s - self.db.now()
 
-    def starved(self, gone: int = 0) -> str:
+    def why_starved(self, gone: int = 0) -> str:
         """Return why open units need new hosts, if `gone` never return; or ""."""
         waiting, present = self.needs_copy or self.unsent, len(self.db.hosts) - gone
         if not waiting or len(self.idle) < present:

@@ -13,7 +13,7 @@ from contextlib import suppress
 from p2pkit.core import Address, StreamContext, Timer
 from p2pkit.protocols.http import Request, Response
 from p2pkit.systems.boinc.protocol import rpc
-from p2pkit.systems.boinc.protocol.files import refused_upload
+from p2pkit.systems.boinc.protocol.files import upload_error
 from p2pkit.systems.boinc.protocol.project import Project
 from p2pkit.systems.boinc.protocol.wire import PART_METHOD, Refusal, element
 
@@ -81,7 +81,7 @@ def _route(project: Project, request: Request) -> Response:
                 page = project.files.upload(request.body)
             except Refusal as refusal:
                 project.refusals.append(refusal)
-                page = refused_upload(refusal)
+                page = upload_error(refusal)
         case ["create_account.php"]:
             page = project.accounts.create(request.query)
         case ["lookup_account.php"]:

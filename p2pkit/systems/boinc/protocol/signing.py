@@ -35,30 +35,30 @@ class SigningKey:
     """
 
     def __init__(self, secret: bytes) -> None:
-        p, q = _prime(secret + b"p"), _prime(secret + b"q")
+        p, q = _random_prime(secret + b"p"), _random_prime(secret + b"q")
         self._modulus, self._private = p * q, pow(EXPONENT, -1, (p - 1) * (q - 1))
         self.public = f"{8 * KEY_BYTES}\n{_to_text(p * q, EXPONENT)}"
 
     def sign(self, data: bytes) -> str:
-        return _to_text(pow(_padded(data), self._private, self._modulus))
+        return _to_text(pow(_pad_digest(data), self._private, self._modulus))
 
 
 def verify(public: str, signature: str, data: bytes) -> bool:
     try:
         modulus, exponent = _from_text(public.partition("\n")[2])
         (signed,) = _from_text(signature)
-        return pow(signed, exponent, modulus) == _padded(data)
+        return pow(signed, exponent, modulus) == _pad_digest(data)
     except ValueError:
         return False
 
 
-def _padded(data: bytes) -> int:
+def _pad_digest(data: bytes) -> int:
     digest = b"\x00" + checksum(data).encode()
     return int.from_bytes(b"\x00\x01" + digest.rjust(KEY_BYTES - 2, b"\xff"))
 
 
 @lru_cache(maxsize=64)
-def _prime(secret: bytes) -> int:
+def _random_prime(secret: bytes) -> int:
     """Return a 512-bit prime; Fermat's test suffices for non-adversarial input."""
     start = int.from_bytes(sha512(secret).digest()) | 0b11 << 510 | 1
     return next(

@@ -24,13 +24,13 @@ def dumps(value: Any) -> bytes:
     >>> dumps([1.5, (2, b"a")])
     b'[1.5, {"tuple": [2, {"bytes": "61"}]}]'
     """
-    return json.dumps(_tagged(value)).encode()
+    return json.dumps(_add_tags(value)).encode()
 
 
 def loads(data: bytes) -> Any:
     """Deserialize `data`; raises `ValueError` if it is malformed."""
     try:
-        return json.loads(data, object_hook=_untagged)
+        return json.loads(data, object_hook=_strip_tags)
     except Exception as error:  # each decoder raises different errors
         raise ValueError(error) from error
 
@@ -52,20 +52,20 @@ def describe(error: BaseException) -> str:
     return " ".join(text.split())[:300]
 
 
-def _tagged(value: Any) -> Any:
+def _add_tags(value: Any) -> Any:
     if type(value).__module__ == "numpy" and value.dtype.kind in "biufcU":
         if not value.shape:
-            return _tagged(value.tolist())
+            return _add_tags(value.tolist())
         return {"array": [value.dtype.str, value.shape, value.tobytes().hex()]}
     if isinstance(value, int) and value.bit_length() > 64:
         return {"int": hex(value)}  # Python refuses to write long ones in decimal
     if value is None or isinstance(value, (int, float, str)):
         return value
     if isinstance(value, list):
-        return [_tagged(one) for one in value]
+        return [_add_tags(one) for one in value]
     for tag, (kind, write, _) in _TAGS.items():
         if isinstance(value, kind):
-            return {tag: _tagged(write(value))}
+            return {tag: _add_tags(write(value))}
     reason = (
         f"a {type(value).__name__} cannot travel: use numbers, text, bytes, arrays, "
         "and lists, tuples, sets and dicts of them"
@@ -73,7 +73,7 @@ def _tagged(value: Any) -> Any:
     raise TypeError(reason)
 
 
-def _untagged(tagged: dict[str, Any]) -> Any:
+def _strip_tags(tagged: dict[str, Any]) -> Any:
     ((tag, inside),) = tagged.items()
     if tag == "array":
         import numpy as np

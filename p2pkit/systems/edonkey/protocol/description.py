@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from p2pkit.core.description import (
-    WORDS,
+    SAMPLE_WORDS,
     Actor,
     Description,
     PanelTable,
@@ -27,7 +27,7 @@ def _content(name: str) -> bytes:
 
 
 def _song(node: Actor) -> str:
-    return f"{WORDS[node.index % len(WORDS)]} song {node.index}.mp3"
+    return f"{SAMPLE_WORDS[node.index % len(SAMPLE_WORDS)]} song {node.index}.mp3"
 
 
 def share(node: Actor, name: str = "holiday film.avi") -> Script:

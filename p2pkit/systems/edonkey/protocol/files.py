@@ -145,7 +145,9 @@ class File:
             raise LocalProtocolError(reason)
 
     @classmethod
-    def hashed(cls, name: str, size_bytes: int, store: Store, part_bytes: int) -> File:
+    def from_store(
+        cls, name: str, size_bytes: int, store: Store, part_bytes: int
+    ) -> File:
         """Hash a complete file."""
         require_valid(name, size_bytes)
         file = cls(Ed2kLink(name, size_bytes, b""), store, part_bytes)
@@ -194,4 +196,4 @@ def link_of(name: str, data: bytes, part_bytes: int = PART_BYTES) -> Ed2kLink:
     >>> print(link_of("a b.txt", b"abc"))
     ed2k://|file|a%20b.txt|3|A448017AAF21D8525FC10AE87AA6729D|/
     """
-    return File.hashed(name, len(data), MemoryStore(data), part_bytes).link
+    return File.from_store(name, len(data), MemoryStore(data), part_bytes).link

@@ -83,7 +83,9 @@ class Edonkey(Protocol):
 
     def share(self, name: str, data: bytes = b"") -> str:
         """Share a file from memory, and return its link."""
-        file = File.hashed(name, len(data), MemoryStore(data), self.config.part_bytes)
+        file = File.from_store(
+            name, len(data), MemoryStore(data), self.config.part_bytes
+        )
         self.add_file(file)
         return str(file.link)
 

@@ -138,7 +138,7 @@ class Session:
                 self.ctx.close(stream)
             case m.SearchResult() if self._searches:
                 self.due_s = self.ctx.now() + self.config.timeout_s
-                self._searches.popleft().finish(list(map(_hit, message.files)))
+                self._searches.popleft().finish(list(map(_make_hit, message.files)))
             case m.ServerMessage():
                 self.ctx.emit(ServerNotice(message.text[:500]))
             case (
@@ -176,6 +176,6 @@ class Session:
         return search
 
 
-def _hit(file: m.FileInfo) -> Hit:
+def _make_hit(file: m.FileInfo) -> Hit:
     link = Ed2kLink(file.name, file.size_bytes, file.hash)
     return Hit(file.name, file.size_bytes, file.sources, str(link))

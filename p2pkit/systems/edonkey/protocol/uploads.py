@@ -47,7 +47,7 @@ class Account:
 
 
 @dataclass
-class Waiter:
+class QueuedPeer:
     """A peer in the queue or in a slot; it keeps its position if it disconnects."""
 
     peer: Connection
@@ -71,8 +71,8 @@ class Uploads:
     ) -> None:
         self.ctx, self.config = ctx, config
         self.files, self.connections = files, connections
-        self.queue: dict[bytes, Waiter] = {}  # this and the next two: by user hash
-        self.slots: dict[bytes, Waiter] = {}
+        self.queue: dict[bytes, QueuedPeer] = {}  # this and the next two: by user hash
+        self.slots: dict[bytes, QueuedPeer] = {}
         self.accounts: Recent[bytes, Account] = Recent(MAX_CREDITS)
         self._is_throttled = False
 
@@ -87,11 +87,13 @@ class Uploads:
             return 1.0
         return credit(account.received / unit, account.sent / unit)
 
-    def score(self, waiter: Waiter) -> float:
+    def score(self, waiter: QueuedPeer) -> float:
         return (self.ctx.now() - waiter.since_s) * self.credit_of(waiter.peer.user)
 
     def _fill_slots(self) -> None:
-        while len(self.slots) < self.config.slots and (ready := self._eligible()):
+        while len(self.slots) < self.config.slots and (
+            ready := self._reachable_peers()
+        ):
             best = max(ready, key=self.score)
             self.slots[best.peer.user] = self.queue.pop(best.peer.user)
             best.active_s = self.ctx.now()
@@ -100,7 +102,7 @@ class Uploads:
             else:
                 self.connections.reach(best.peer.endpoint)
 
-    def _eligible(self) -> list[Waiter]:
+    def _reachable_peers(self) -> list[QueuedPeer]:
         """Return the waiters that can be reached; a low id must reconnect itself."""
         waiters = self.queue.values()
         return [x for x in waiters if x.is_connected or not x.peer.endpoint.is_low]
@@ -140,7 +142,7 @@ class Uploads:
             return
         if peer.user not in self.queue and len(self.queue) >= MAX_QUEUE:
             raise RemoteProtocolError("queue full")
-        waiter = self.queue.setdefault(peer.user, Waiter(peer, now_s, now_s))
+        waiter = self.queue.setdefault(peer.user, QueuedPeer(peer, now_s, now_s))
         waiter.peer, waiter.is_connected, waiter.active_s = peer, True, now_s
         self._fill_slots()
 
@@ -167,7 +169,7 @@ class Uploads:
             sent_bytes = self._send_packet(slot)
             user = slot.peer.user
             self.slots[user] = self.slots.pop(user)
-            if slot.sent_bytes >= self.config.part_bytes and self._eligible():
+            if slot.sent_bytes >= self.config.part_bytes and self._reachable_peers():
                 self._requeue(slot)
             if self.config.max_upload:
                 self._is_throttled = True
@@ -177,7 +179,7 @@ class Uploads:
         self._is_throttled = False
         self._send_data()
 
-    def _send_packet(self, slot: Waiter) -> int:
+    def _send_packet(self, slot: QueuedPeer) -> int:
         file, start, end = slot.pending.popleft()
         stop = min(end, start + PACKET_BYTES)
         try:
@@ -198,12 +200,12 @@ class Uploads:
         self.account(slot.peer.user).sent += len(data)
         return len(data)
 
-    def _requeue(self, slot: Waiter) -> None:
+    def _requeue(self, slot: QueuedPeer) -> None:
         peer, now_s = slot.peer, self.ctx.now()
         del self.slots[peer.user]
         self.ctx.send(peer.stream, m.SlotTaken())
         self._fill_slots()
-        self.queue[peer.user] = Waiter(peer, now_s, now_s)
+        self.queue[peer.user] = QueuedPeer(peer, now_s, now_s)
 
     def on_hello(self, peer: Connection) -> None:
         waiter = self.slots.get(peer.user) or self.queue.get(peer.user)

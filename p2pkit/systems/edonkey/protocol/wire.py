@@ -75,26 +75,26 @@ class Field(NamedTuple):
     write: Callable[[Any], bytes]
 
 
-def _number(width: int) -> Field:
+def _number_field(width: int) -> Field:
     return Field(lambda r: r.number(width), lambda n: n.to_bytes(width, "little"))
 
 
-def _list(count: Field, item: Field) -> Field:
+def _list_field(count: Field, item: Field) -> Field:
     return Field(
         lambda r: tuple(item.read(r) for _ in range(count.read(r))),
         lambda items: count.write(len(items)) + b"".join(map(item.write, items)),
     )
 
 
-def _sized(data: bytes) -> bytes:
+def _prefix_length(data: bytes) -> bytes:
     return U16.write(len(data)) + data
 
 
 def _write_tags(tags: dict[bytes, Any]) -> bytes:
     return U32.write(len(tags)) + b"".join(
-        b"\2" + _sized(name) + TEXT.write(value)
+        b"\2" + _prefix_length(name) + TEXT.write(value)
         if isinstance(value, str)
-        else b"\3" + _sized(name) + U32.write(value)
+        else b"\3" + _prefix_length(name) + U32.write(value)
         for name, value in tags.items()
     )
 
@@ -141,8 +141,10 @@ def _write_query(query: m.Query) -> bytes:
     if isinstance(query, m.Operator):
         return bytes([0, query.code]) + b"".join(map(_write_query, query[1:]))
     if isinstance(query.value, str):
-        return b"\2" + TEXT.write(query.value) + _sized(query.tag)
-    return struct.pack("<BIB", 3, query.value, query.comparison) + _sized(query.tag)
+        return b"\2" + TEXT.write(query.value) + _prefix_length(query.tag)
+    return struct.pack("<BIB", 3, query.value, query.comparison) + _prefix_length(
+        query.tag
+    )
 
 
 def _read_ranges(reader: Reader) -> tuple[tuple[int, int], ...]:
@@ -155,12 +157,12 @@ def _write_ranges(ranges: tuple[tuple[int, int], ...]) -> bytes:
     return struct.pack("<6I", *starts, *ends)
 
 
-U8, U16, U32 = _number(1), _number(2), _number(4)
+U8, U16, U32 = _number_field(1), _number_field(2), _number_field(4)
 OPTIONAL = Field(lambda r: r.number(min(4, r.left)), U32.write)
 FLAG = Field(lambda r: bool(r.number(min(1, r.left))), U8.write)
 HASH = Field(lambda r: r.take(16), bytes)
-REST = Field(lambda r: r.take(r.left), bytes)
-TEXT = Field(Reader.text, lambda text: _sized(text.encode()))
+REST_BYTES = Field(lambda r: r.take(r.left), bytes)
+TEXT = Field(Reader.text, lambda text: _prefix_length(text.encode()))
 ENDPOINT = Field(
     lambda r: m.Endpoint(r.number(4), r.number(2)), lambda e: struct.pack("<IH", *e)
 )
@@ -168,7 +170,7 @@ NICK = Field(
     lambda r: _tag(r.tags(), NAME, ""), lambda s: _write_tags({NAME: s, VERSION: 0x3C})
 )
 SIZED_HASH = Field(lambda r: r.take(17)[1:], lambda user: b"\x10" + user)
-FILES = _list(U32, Field(_read_file, _write_file))
+FILES = _list_field(U32, Field(_read_file, _write_file))
 
 LAYOUTS: dict[type[Message], tuple[int, tuple[Field, ...]]] = {
     m.Hello: (0x01, (SIZED_HASH, ENDPOINT, NICK, ENDPOINT)),
@@ -178,22 +180,22 @@ LAYOUTS: dict[type[Message], tuple[int, tuple[Field, ...]]] = {
     m.Search: (0x16, (Field(_read_query, _write_query),)),
     m.GetSources: (0x19, (HASH, OPTIONAL)),
     m.CallbackRequest: (0x1C, (U32,)),
-    m.ServerList: (0x32, (_list(U8, ENDPOINT),)),
+    m.ServerList: (0x32, (_list_field(U8, ENDPOINT),)),
     m.SearchResult: (0x33, (FILES, FLAG)),
     m.ServerStatus: (0x34, (U32, U32)),
     m.CallbackRequested: (0x35, (ENDPOINT,)),
     m.CallbackFailed: (0x36, ()),
     m.ServerMessage: (0x38, (TEXT,)),
     m.IdChange: (0x40, (U32, OPTIONAL)),
-    m.FoundSources: (0x42, (HASH, _list(U8, ENDPOINT))),
-    m.SendingPart: (0x46, (HASH, U32, U32, REST)),
+    m.FoundSources: (0x42, (HASH, _list_field(U8, ENDPOINT))),
+    m.SendingPart: (0x46, (HASH, U32, U32, REST_BYTES)),
     m.RequestParts: (0x47, (HASH, Field(_read_ranges, _write_ranges))),
     m.NoFile: (0x48, (HASH,)),
     m.HelloAnswer: (0x4C, (HASH, ENDPOINT, NICK, ENDPOINT)),
     m.StatusRequest: (0x4F, (HASH,)),
-    m.FileStatus: (0x50, (HASH, U16, REST)),
+    m.FileStatus: (0x50, (HASH, U16, REST_BYTES)),
     m.HashSetRequest: (0x51, (HASH,)),
-    m.HashSet: (0x52, (HASH, _list(U16, HASH))),
+    m.HashSet: (0x52, (HASH, _list_field(U16, HASH))),
     m.SlotRequest: (0x54, (HASH,)),
     m.SlotGiven: (0x55, ()),
     m.SlotRelease: (0x56, ()),
@@ -203,7 +205,7 @@ LAYOUTS: dict[type[Message], tuple[int, tuple[Field, ...]]] = {
 }
 """Each message's opcode and fields. Bytes after them are extensions, and ignored."""
 
-KINDS = {opcode: kind for kind, (opcode, _) in LAYOUTS.items()}
+MESSAGE_TYPES = {opcode: kind for kind, (opcode, _) in LAYOUTS.items()}
 
 
 class EdonkeyCodec:
@@ -223,15 +225,15 @@ class EdonkeyCodec:
         if len(data) < HEADER.size or _frame_bytes(data, 0) != len(data):
             raise RemoteProtocolError("wrong length")
         protocol, _, opcode = HEADER.unpack_from(data)
-        if protocol != EDONKEY or opcode not in KINDS:
+        if protocol != EDONKEY or opcode not in MESSAGE_TYPES:
             return m.Unsupported(protocol, opcode)
         # Hello and Login share an opcode. Hello starts with 16, as a user hash may.
-        if KINDS[opcode] is m.Login and data.startswith(b"\x10", HEADER.size):
+        if MESSAGE_TYPES[opcode] is m.Login and data.startswith(b"\x10", HEADER.size):
             try:
                 return _decode(m.Hello, data)
             except RemoteProtocolError:
                 return _decode(m.Login, data)
-        return _decode(KINDS[opcode], data)
+        return _decode(MESSAGE_TYPES[opcode], data)
 
 
 def _decode(kind: type[Message], data: bytes) -> Message:

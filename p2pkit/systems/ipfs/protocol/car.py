@@ -59,11 +59,11 @@ def header(root: Cid) -> bytes:
     link = b"\0" + bytes(root)
     length = [0x40 + len(link)] if len(link) < 24 else [0x58, len(link)]
     roots = b"\x81\xd8\x2a" + bytes(length) + link
-    return encoding.prefixed(b"\xa2\x65roots" + roots + b"\x67version\x01")
+    return encoding.prefix_length(b"\xa2\x65roots" + roots + b"\x67version\x01")
 
 
 def section(cid: Cid, block: bytes) -> bytes:
-    return b"" if cid.hash == IDENTITY else encoding.prefixed(bytes(cid) + block)
+    return b"" if cid.hash == IDENTITY else encoding.prefix_length(bytes(cid) + block)
 
 
 class CarReader:

@@ -27,7 +27,7 @@ from p2pkit.core.errors import (
 )
 from p2pkit.systems.ipfs.protocol.libp2p.encoding import (
     from_digits,
-    prefixed,
+    prefix_length,
     read_varint,
     to_base58,
     varint,
@@ -98,7 +98,7 @@ class Cid(msgspec.Struct, frozen=True, gc=False):
     @property
     def multihash(self) -> bytes:
         """The multihash, which a block's CIDs share across versions and codecs."""
-        return varint(self.hash) + prefixed(self.digest)
+        return varint(self.hash) + prefix_length(self.digest)
 
     def __bytes__(self) -> bytes:
         head = varint(self.version) + varint(self.codec) if self.version else b""

@@ -87,7 +87,7 @@ class Blocks:
         self._data[cid.multihash] = block
 
 
-class Extent(NamedTuple):
+class DagSize(NamedTuple):
     """The expanded size of a DAG, counting a block once for each link to it."""
 
     size: int = 0
@@ -107,17 +107,17 @@ class Extent(NamedTuple):
         raise ContentError(reason)
 
 
-def measure(blocks: Blocks, root: Cid) -> Extent:
+def measure(blocks: Blocks, root: Cid) -> DagSize:
     """Return the extent of a DAG, or raise `ContentError` if it exceeds a limit."""
-    known: dict[Cid, Extent] = {}
+    known: dict[Cid, DagSize] = {}
 
-    def extent(cid: Cid, depth: int) -> Extent:
+    def extent(cid: Cid, depth: int) -> DagSize:
         if cid not in known:
             block = blocks[cid]
             node = DagNode.decode(cid, block)
-            Extent(node.size, 0, depth).require_bounded(root, blocks.max_bytes)
+            DagSize(node.size, 0, depth).require_bounded(root, blocks.max_bytes)
             below = [extent(link.cid, depth + 1) for link in node.links]
-            known[cid] = Extent(
+            known[cid] = DagSize(
                 len(block) + sum(one.size for one in below),
                 sum(1 + one.links for one in below),
                 max((1 + one.depth for one in below), default=0),
@@ -141,5 +141,5 @@ def walk(blocks: Blocks, root: Cid, *, repeat: bool = False) -> Iterator[Cid]:
             yield cid
             links = blocks.node(cid).links
             count += len(links)
-            Extent(0, count, depth).require_bounded(root)
+            DagSize(0, count, depth).require_bounded(root)
             todo += [(link.cid, depth + 1) for link in reversed(links)]

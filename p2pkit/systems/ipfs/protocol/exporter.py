@@ -14,7 +14,7 @@ from collections.abc import Generator, Iterator, Sequence
 from itertools import count
 
 from p2pkit.systems.ipfs.protocol.cid import Cid, ContentError, parse_path
-from p2pkit.systems.ipfs.protocol.dag import Blocks, Extent, NotFound, measure
+from p2pkit.systems.ipfs.protocol.dag import Blocks, DagSize, NotFound, measure
 from p2pkit.systems.ipfs.protocol.hamt import label_bytes, slot
 from p2pkit.systems.ipfs.protocol.importer import Tree
 from p2pkit.systems.ipfs.protocol.unixfs import Kind, Link, decode_name, encode_name
@@ -47,7 +47,7 @@ def read(
             yield cid
         node = blocks.node(cid)
         links += len(node.links)
-        Extent(0, links, depth).require_bounded(root)
+        DagSize(0, links, depth).require_bounded(root)
         if node.is_folder or node.size != size:
             reason = (
                 f"{root} is refused: {cid} is not the {size:,} bytes that it claims"
@@ -68,7 +68,7 @@ def scan(blocks: Blocks, root: Cid) -> Iterator[Cid | Link]:
         yield (cid := todo.pop())
         node = blocks.node(cid)
         links += len(node.links)
-        Extent(links=links).require_bounded(root)
+        DagSize(links=links).require_bounded(root)
         if node.kind is Kind.SHARD:
             skip = label_bytes(node.fanout)
             inside = [link._replace(name=link.name[skip:]) for link in node.links]

@@ -28,7 +28,7 @@ from p2pkit.systems.ipfs.protocol.unixfs import (
 Tree = bytes | Mapping[str, Any]
 """A file is its bytes; a folder is a dictionary of files and folders by name."""
 
-Part = tuple[Link, int]  # a link to part of a file, and that part's size
+SizedLink = tuple[Link, int]  # a link to part of a file, and that part's size
 
 SHARD_ABOVE_BYTES = 256 << 10
 
@@ -116,12 +116,12 @@ class Importer:
         cid = self._store(Cid.of(block, DAG_PB, self.profile.version), block)
         return Link(cid, len(block) + sum(link.total_bytes for link in node.links))
 
-    def _leaf(self, chunk: bytes) -> Part:
+    def _leaf(self, chunk: bytes) -> SizedLink:
         if self.profile.raw_leaves:
             return Link(self._store(Cid.of(chunk), chunk), len(chunk)), len(chunk)
         return self.node(DagNode(Kind.FILE, chunk)), len(chunk)
 
-    def _parent(self, parts: Sequence[Part]) -> Part:
+    def _parent(self, parts: Sequence[SizedLink]) -> SizedLink:
         links, sizes = zip(*parts, strict=True)
         return self.node(DagNode(Kind.FILE, b"", links, sizes)), sum(sizes)
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from p2pkit.core import Operation, format_address
 from p2pkit.systems.ipfs.protocol.cid import RAW, Cid, ContentError, parse_path
-from p2pkit.systems.ipfs.protocol.dag import Blocks, Extent, NotFound
+from p2pkit.systems.ipfs.protocol.dag import Blocks, DagSize, NotFound
 from p2pkit.systems.ipfs.protocol.exporter import resolve
 from p2pkit.systems.ipfs.protocol.wants import Wants
 
@@ -77,7 +77,7 @@ class Session:
             return
         node = self.blocks.node(cid)
         self._links += len(node.links)
-        extent = Extent(node.size, self._links, depth)
+        extent = DagSize(node.size, self._links, depth)
         extent.require_bounded(self.target, self.blocks.max_bytes)
         for link in reversed(node.links):
             if link.cid not in self._seen:

@@ -30,7 +30,7 @@ OnBlock = Callable[[Cid, bytes], None]
 
 
 @dataclass
-class Search:
+class WantState:
     """The request state of one wanted block."""
 
     since_s: float  # when we last asked for it
@@ -46,7 +46,7 @@ class Wants:
 
     def __init__(self, ctx: Context, config: IpfsConfig, host: Host) -> None:
         self.ctx, self.config, self.host = ctx, config, host
-        self.searches: dict[Cid, Search] = {}
+        self.searches: dict[Cid, WantState] = {}
         self.forgers: set[str] = set()
         # Late duplicates are not forged
         self._ended = Recent[Cid, None](config.max_wants)
@@ -56,7 +56,7 @@ class Wants:
 
     def add(self, cid: Cid, call: OnBlock) -> None:
         if cid not in self.searches:
-            self.searches[cid] = Search(self.ctx.now())
+            self.searches[cid] = WantState(self.ctx.now())
             self._broadcast(Want(cid, only_have=True))
         self.searches[cid].calls.append(call)
 
@@ -121,7 +121,7 @@ class Wants:
 
     def flush(self) -> None:
         """Assign each block to its least loaded holder; send one message per peer."""
-        free = Counter({peer: self._pipeline(peer) for peer in self._arrivals_s})
+        free = Counter({peer: self._request_limit(peer) for peer in self._arrivals_s})
         free.subtract(
             p for one in self.searches.values() for p in (one.asked, *one.slow)
         )
@@ -138,18 +138,18 @@ class Wants:
                 self.host.peers[peer].send(Bitswap([*wants.values()]).encode())
         self._outbox.clear()
 
-    def _pipeline(self, peer: str) -> int:
+    def _request_limit(self, peer: str) -> int:
         """Return a peer's request limit: twice its blocks in the last second, or 2."""
         times_s = self._arrivals_s[peer]
         lately = len(times_s) - bisect(times_s, self.ctx.now() - 1)
         return min(2 * max(1, lately), self.config.pipeline)
 
-    def _is_overdue(self, search: Search, is_coming: bool) -> bool:
+    def _is_overdue(self, search: WantState, is_coming: bool) -> bool:
         limit_s = self.config.stall_s / 4 if is_coming else self.config.retry_s
         last_s: float = max([search.since_s, *self._arrivals_s.get(search.asked, ())])
         return self.ctx.now() - last_s >= limit_s
 
-    def _end(self, cid: Cid) -> Search:
+    def _end(self, cid: Cid) -> WantState:
         self._ended.put(cid, None)
         self._broadcast(Want(cid, cancel=True))
         return self.searches.pop(cid)

@@ -145,7 +145,7 @@ class Onion(Diffusion):
         def on_receipt(proof: bytes) -> None:
             for key in keys:
                 proof = layers.decrypt(key, BACK_NONCE, proof)
-            operation.steps = self._steps([*path, to], operation.began_s)
+            operation.steps = self._trace_steps([*path, to], operation.began_s)
             operation.finish(result or path)
 
         reason = (
@@ -210,7 +210,7 @@ class Onion(Diffusion):
         """Fetch the keys of more relays; all relays must know each other."""
         return self.directory.fetch(relays)
 
-    def _steps(self, hops: list[Address], began_s: float) -> tuple[Step, ...]:
+    def _trace_steps(self, hops: list[Address], began_s: float) -> tuple[Step, ...]:
         """Return a circuit's trace steps; the sender cannot time individual hops."""
         ids = tuple(self.choose_id(self.ctx.rng, one, None) for one in hops)
         now_s = self.ctx.now()  # equal times mark the steps as one forwarded request

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from msgspec import msgpack
 
 from p2pkit.core.description import (
-    WORDS,
+    SAMPLE_WORDS,
     Actor,
     Description,
     PanelTable,
@@ -16,7 +16,7 @@ from p2pkit.core.description import (
     Stage,
 )
 from p2pkit.protocols.anti_entropy.store import SavedState
-from p2pkit.protocols.recovery import Rewrite
+from p2pkit.protocols.recovery import RestoreCall
 from p2pkit.protocols.scripts import await_agreement
 from p2pkit.systems.storage.crdt.node import Crdt
 
@@ -50,7 +50,7 @@ def _elements(node: Actor, name: str) -> Script:
 
 
 def _update(stage: Stage) -> Script:
-    node, element = stage.pick(), stage.rng.choice(WORDS[:4])
+    node, element = stage.pick(), stage.rng.choice(SAMPLE_WORDS[:4])
     held = yield node.elements(b"cart")
     change = remove if element.encode() in held else add
     return (yield from change(node, element) if stage.number % 2 else increment(node))
@@ -62,10 +62,10 @@ def _tables(node: Crdt) -> Iterator[PanelTable]:
     yield PanelTable("Replica", ("name", "type", "value"), rows)
 
 
-def _recover(disks: Sequence[bytes]) -> Iterator[Rewrite]:
+def _recover(disks: Sequence[bytes]) -> Iterator[RestoreCall]:
     tables = (msgpack.decode(disk, type=SavedState)[1] for disk in disks)
     entries = tuple(dict.fromkeys(one for held in tables for one in held))
-    yield Rewrite("merge", (entries,), at_all=True)
+    yield RestoreCall("merge", (entries,), at_all=True)
 
 
 DESCRIPTIONS = {

@@ -16,8 +16,8 @@ from functools import partial, reduce
 from p2pkit.core import LocalProtocolError, RequestTimeout, brief
 from p2pkit.systems.storage.dynamo import messages as m
 from p2pkit.systems.storage.dynamo.quorum import Quorum
-from p2pkit.systems.storage.dynamo.replica import fresh_name
-from p2pkit.systems.storage.dynamo.versions import MERGES, Clock, Siblings
+from p2pkit.systems.storage.dynamo.replica import new_writer_name
+from p2pkit.systems.storage.dynamo.versions import MERGE_POLICIES, Clock, Siblings
 from p2pkit.systems.storage.protocol.members import Members
 from p2pkit.systems.storage.protocol.tasks import Task
 
@@ -59,7 +59,9 @@ class Coordinator:
             read = read or (yield from self.read(key, 1))
             state = yield from self.stamp(read, value, context or (), time_us)
         else:
-            state = Siblings().write(fresh_name(self.members.ctx), value, (), time_us)
+            state = Siblings().write(
+                new_writer_name(self.members.ctx), value, (), time_us
+            )
         yield from self.write(key, state)
 
     def stamp(
@@ -72,7 +74,7 @@ class Coordinator:
             )
             raise LocalProtocolError(reason)
         replica = min(read.replies, key=lambda one: one not in read.homes)
-        fields = read.key, value, context, time_us, fresh_name(self.members.ctx)
+        fields = read.key, value, context, time_us, new_writer_name(self.members.ctx)
         reply = yield self.members.ask(replica, lambda t: m.Stamp(t, *fields), m.State)
         if not reply:
             reason = (
@@ -98,7 +100,7 @@ class Coordinator:
 
     def merged(self, read: Quorum) -> Siblings:
         states = (reply.siblings for reply in read.replies.values())
-        return reduce(MERGES[self.config.merge], states, Siblings())
+        return reduce(MERGE_POLICIES[self.config.merge], states, Siblings())
 
     def repair(self, read: Quorum) -> None:
         """Send the merge of all replies, even late ones, to stale home replicas."""

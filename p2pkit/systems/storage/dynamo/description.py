@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from msgspec import msgpack
 
 from p2pkit.core.description import (
-    WORDS,
+    SAMPLE_WORDS,
     Actor,
     Description,
     PanelTable,
@@ -17,8 +17,8 @@ from p2pkit.core.description import (
     Stage,
     expect,
 )
-from p2pkit.protocols.recovery import Rewrite
-from p2pkit.systems.storage.dynamo.node import Dynamo, Saved
+from p2pkit.protocols.recovery import RestoreCall
+from p2pkit.systems.storage.dynamo.node import Dynamo, SavedState
 from p2pkit.systems.storage.protocol.description import members
 
 
@@ -37,7 +37,7 @@ def get(node: Actor, key: str = "cart") -> Script:
 
 def _write_then_read(stage: Stage) -> Script:
     writer, reader = stage.pick(), stage.pick()
-    key, value = WORDS[stage.number % len(WORDS)], stage.word()
+    key, value = SAMPLE_WORDS[stage.number % len(SAMPLE_WORDS)], stage.word()
     yield writer.put(key.encode(), value.encode())
     yield 0.5
     reading = yield reader.get(key.encode())
@@ -57,10 +57,10 @@ def _tables(node: Dynamo) -> Iterator[PanelTable]:
     yield members(node.members)
 
 
-def _recover(disks: Sequence[bytes]) -> Iterator[Rewrite]:
-    tables = (msgpack.decode(disk, type=Saved)[1] for disk in disks)
+def _recover(disks: Sequence[bytes]) -> Iterator[RestoreCall]:
+    tables = (msgpack.decode(disk, type=SavedState)[1] for disk in disks)
     for entry in dict.fromkeys(one for data in tables for one in data.items()):
-        yield Rewrite("merge", entry)
+        yield RestoreCall("merge", entry)
 
 
 DESCRIPTIONS = {

@@ -20,7 +20,7 @@ from p2pkit.core import Address
 from p2pkit.systems.storage.dynamo.messages import Branches, Compare, Read, State
 from p2pkit.systems.storage.dynamo.versions import Siblings
 from p2pkit.systems.storage.protocol.members import Members
-from p2pkit.systems.storage.protocol.tasks import Task, pooled
+from p2pkit.systems.storage.protocol.tasks import Task, run_pooled
 
 DEPTH = 3
 """Levels of 16 branches each: 4,096 buckets."""
@@ -79,6 +79,6 @@ def pull(
         if reply := (yield members.ask(peer, compare, Branches)):
             differing = [at for at, one in reply.hashes.items() if one != tree.hash(at)]
             at_once = 1 if depth else len(differing)  # the 16 subtrees in parallel
-            yield pooled((descend(at, depth + 1) for at in differing), at_once)
+            yield run_pooled((descend(at, depth + 1) for at in differing), at_once)
 
     return descend(b"", 0)

@@ -21,12 +21,12 @@ from p2pkit.systems.storage.dynamo.merkle import MerkleTree, pull
 from p2pkit.systems.storage.dynamo.replica import Replica
 from p2pkit.systems.storage.dynamo.versions import Clock, Siblings, join
 from p2pkit.systems.storage.protocol import members
-from p2pkit.systems.storage.protocol.tasks import Task, pooled, start
+from p2pkit.systems.storage.protocol.tasks import Task, run_pooled, start
 
 MAX_HANDOFFS = 16
 """Maximum number of keys handed off concurrently."""
 
-Saved = tuple[members.MemberTable, dict[bytes, Siblings], list[str]]
+SavedState = tuple[members.MemberTable, dict[bytes, Siblings], list[str]]
 
 
 class Dynamo(members.Member):
@@ -110,10 +110,10 @@ class Dynamo(members.Member):
 
     def _maintain(self) -> None:
         replica, every = self.replica, self.config.sync_rounds
-        replica.follow_ring()
+        replica.sync_with_ring()
         if replica.hints and self._handoff.done:
-            self._handoff = pooled(
-                map(replica.hand_off, replica.deliverable()), MAX_HANDOFFS
+            self._handoff = run_pooled(
+                map(replica.hand_off, replica.deliverable_keys()), MAX_HANDOFFS
             )
         peers = [one for one in self.members.up if one != self.members.me]
         if peers and every and self.members.round % every == 0 and self._sync.done:
@@ -139,7 +139,7 @@ class Dynamo(members.Member):
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""
-        table, data, stamped = msgpack.decode(saved, type=Saved)
+        table, data, stamped = msgpack.decode(saved, type=SavedState)
         self.members.merge(table)
         for key, state in data.items():
             self.replica.store(key, state)

@@ -19,7 +19,7 @@ from p2pkit.core import Address, Context, Recent, short
 from p2pkit.protocols.anti_entropy import Updated
 from p2pkit.systems.storage.dynamo import messages as m
 from p2pkit.systems.storage.dynamo.merkle import MerkleTree, digest
-from p2pkit.systems.storage.dynamo.versions import MERGES, Siblings
+from p2pkit.systems.storage.dynamo.versions import MERGE_POLICIES, Siblings
 from p2pkit.systems.storage.protocol.members import Members
 from p2pkit.systems.storage.protocol.tasks import Task
 
@@ -27,7 +27,7 @@ MAX_NONCES = 16_384
 """Maximum write nonces remembered for detecting duplicate requests."""
 
 
-def fresh_name(ctx: Context) -> str:
+def new_writer_name(ctx: Context) -> str:
     """Return a writer name that is unique across nodes and across disk losses."""
     unique = digest(b"%r%b" % (ctx.now(), ctx.rng.randbytes(8)))
     return f"{short(ctx.me.id)}/{unique[:6].hex()}"
@@ -38,12 +38,12 @@ class Replica:
 
     def __init__(self, members: Members, config: m.DynamoConfig) -> None:
         self.members, self.config, self.ring = members, config, members.ring
-        self.merge = MERGES[config.merge]
+        self.merge = MERGE_POLICIES[config.merge]
         self.data: dict[bytes, Siblings] = {}
         self.hints: dict[bytes, set[Address]] = {}  # intended replicas, by key
         self.trees = defaultdict[Address, MerkleTree](MerkleTree)  # of shared keys
         # Deleting a key also loses its counter, so each key gets its own writer name.
-        self.writers = defaultdict[bytes, str](partial(fresh_name, members.ctx))
+        self.writers = defaultdict[bytes, str](partial(new_writer_name, members.ctx))
         self.nonces = Recent[str, None](MAX_NONCES)
 
     def get(self, key: bytes) -> Siblings:
@@ -72,7 +72,7 @@ class Replica:
             self.writers.pop(key, None)
         return write.nonce in self.nonces and key in self.data
 
-    def deliverable(self) -> list[bytes]:
+    def deliverable_keys(self) -> list[bytes]:
         """Return the hinted keys for which an intended replica is up."""
         up = set(self.members.up)
         return [key for key, homes in self.hints.items() if not up.isdisjoint(homes)]
@@ -90,7 +90,7 @@ class Replica:
                     self.writers.pop(key, None)
                     return
 
-    def follow_ring(self) -> None:
+    def sync_with_ring(self) -> None:
         """Rebuild the trees and hints if the ring's membership has changed."""
         if self.ring is not self.members.ring:
             self.ring = self.members.ring

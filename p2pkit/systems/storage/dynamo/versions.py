@@ -87,4 +87,4 @@ def keep_last(a: Siblings, b: Siblings) -> Siblings:
     return Siblings(tuple(sorted(a.versions + b.versions, key=Version.rank)[-1:]))
 
 
-MERGES = {"siblings": keep_siblings, "last-writer": keep_last}
+MERGE_POLICIES = {"siblings": keep_siblings, "last-writer": keep_last}

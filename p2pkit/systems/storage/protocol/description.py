@@ -8,7 +8,7 @@ from msgspec import msgpack
 
 from p2pkit.core import Id
 from p2pkit.core.description import Actor, Description, PanelTable, Peer, Scene, Script
-from p2pkit.protocols.recovery import Rewrite
+from p2pkit.protocols.recovery import RestoreCall
 from p2pkit.protocols.scripts import put, put_then_get
 from p2pkit.systems.storage.protocol.holders import rebuild
 from p2pkit.systems.storage.protocol.members import Members
@@ -36,7 +36,7 @@ def _tables(node: Storage) -> Iterator[PanelTable]:
     yield members(node.members)
 
 
-def _recover(disks: Sequence[bytes]) -> Iterator[Rewrite | str]:
+def _recover(disks: Sequence[bytes]) -> Iterator[RestoreCall | str]:
     found: dict[tuple[bytes, int], list[Fragment]] = {}
     for disk in disks:
         _, k, fragments = msgpack.decode(disk, type=SavedState)
@@ -49,7 +49,7 @@ def _recover(disks: Sequence[bytes]) -> Iterator[Rewrite | str]:
             f"{key.hex()} has fewer than {k} good fragments in the backup: save more "
             "nodes, or give these their own disks back with in_place=True"
         )
-        yield lost if value is None else Rewrite("put", (value,))
+        yield lost if value is None else RestoreCall("put", (value,))
 
 
 DESCRIPTIONS = {

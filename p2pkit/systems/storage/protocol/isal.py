@@ -58,7 +58,7 @@ def encode(data: bytes, k: int, n: int) -> list[bytes]:
 
 def decode(fragments: Mapping[int, bytes], k: int, size: int) -> bytes:
     """Return the `size` bytes of data from any k fragments, given by their indices."""
-    indices = reed_solomon.choose(fragments, k, size)
+    indices = reed_solomon.choose_indices(fragments, k, size)
     if indices[-1] < k:
         return b"".join(fragments[index] for index in indices)[:size]
     fast = driver(k, indices[-1] + 1)

@@ -47,13 +47,15 @@ MAX_REQUESTS = 1 << 17
 VIRTUAL_NODES = 64
 """Virtual nodes per member; shares of the ring then vary by about an eighth."""
 
-RETIRED = 2**62
+RETIRED_HEARTBEAT = 2**62
 """The heartbeat counter of a permanently removed member; no counter exceeds it."""
 
 Seconds = Annotated[float, Meta(gt=0.0, le=1e9)]
 Tid = Annotated[bytes, Meta(max_length=4)]
 Peer = tuple[Annotated[str, Meta(max_length=45)], Annotated[int, Meta(ge=1, le=65_535)]]
-MemberTable = tuple[tuple[Peer, Annotated[int, Meta(ge=0, le=RETIRED)], bool], ...]
+MemberTable = tuple[
+    tuple[Peer, Annotated[int, Meta(ge=0, le=RETIRED_HEARTBEAT)], bool], ...
+]
 """The membership table: each member's address, heartbeat, and whether it is up."""
 
 
@@ -241,7 +243,8 @@ class Members:
     def saved(self) -> MemberTable:
         """Return the table to persist, without the ever-changing heartbeats."""
         return tuple(
-            (one, n if n == RETIRED else 0, is_up) for one, n, is_up in self.table()
+            (one, n if n == RETIRED_HEARTBEAT else 0, is_up)
+            for one, n, is_up in self.table()
         )
 
     def merge(self, table: MemberTable) -> None:
@@ -255,7 +258,7 @@ class Members:
             elif count <= counts[peer]:
                 continue
             counts[peer] = count
-            if count == RETIRED:
+            if count == RETIRED_HEARTBEAT:
                 self.ring -= {peer}
                 self.up.pop(peer, None)
                 self.on_lost(peer)
@@ -295,7 +298,7 @@ class Member(Protocol):
         if not any(address == one for one in self.members.heartbeats):
             reason = f"{brief(address)} is no member: name one by its (host, port)"
             raise LocalProtocolError(reason)
-        self.members.merge(((address, RETIRED, False),))
+        self.members.merge(((address, RETIRED_HEARTBEAT, False),))
 
     def receive(self, sender: Address, message: Any) -> None:
         """Handle one message."""

@@ -42,7 +42,7 @@ def combine(factors: Iterable[int], pieces: Sequence[bytes]) -> bytes:
     return total.tobytes()
 
 
-def equation(index: int, k: int) -> bytes:
+def coefficients(index: int, k: int) -> bytes:
     """Return a fragment's coefficients; the first k fragments are the data itself."""
     if index < k or k == 1:  # with k = 1, every fragment is a copy
         return bytes(column == index % k for column in range(k))
@@ -53,15 +53,17 @@ def encode(data: bytes, k: int, n: int) -> list[bytes]:
     """Encode `data` into n fragments, each 1/k of its length."""
     require_code(k, n)
     pieces = split(data, k)
-    return pieces + [combine(equation(index, k), pieces) for index in range(k, n)]
+    return pieces + [combine(coefficients(index, k), pieces) for index in range(k, n)]
 
 
 def decode(fragments: Mapping[int, bytes], k: int, size: int) -> bytes:
     """Return the `size` bytes of data from any k fragments, given by their indices."""
-    indices = choose(fragments, k, size)
+    indices = choose_indices(fragments, k, size)
     pieces = [fragments[index] for index in indices]
     # Gauss-Jordan: as the left half becomes the identity, the right becomes its inverse
-    rows = [equation(index, k) + equation(i, k) for i, index in enumerate(indices)]
+    rows = [
+        coefficients(index, k) + coefficients(i, k) for i, index in enumerate(indices)
+    ]
     for i in range(k):
         pivot = rows.pop(next(at for at in range(i, k) if rows[at][i]))
         pivot = pivot.translate(MUL_TABLE[INVERSE[pivot[i]]])
@@ -88,7 +90,7 @@ def require_code(k: int, n: int) -> None:
         raise LocalProtocolError(reason)
 
 
-def choose(fragments: Mapping[int, bytes], k: int, size: int) -> list[int]:
+def choose_indices(fragments: Mapping[int, bytes], k: int, size: int) -> list[int]:
     """Return the k lowest indices of valid fragments, which decode fastest."""
     require_code(k, k)
     length = fragment_bytes(size, k)

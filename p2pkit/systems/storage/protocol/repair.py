@@ -19,7 +19,7 @@ from p2pkit.systems.storage.protocol.disk import Disk
 from p2pkit.systems.storage.protocol.holders import Holders
 from p2pkit.systems.storage.protocol.members import Members
 from p2pkit.systems.storage.protocol.messages import Repaired, StorageConfig
-from p2pkit.systems.storage.protocol.tasks import Task, pooled
+from p2pkit.systems.storage.protocol.tasks import Task, run_pooled
 
 MAX_CONCURRENT = 4
 """Maximum values repaired concurrently, so their slices fit the receive buffer."""
@@ -93,7 +93,7 @@ class Repair:
             for key in keys:
                 del self.due[key]
             task = self.check if self.members.me in self.members.ring else self.hand_off
-            self.running = pooled(map(task, keys), MAX_CONCURRENT)
+            self.running = run_pooled(map(task, keys), MAX_CONCURRENT)
 
     def _is_affected(self, key: bytes) -> bool:
         """Return whether a lost member was near a key; the audit covers the rest."""

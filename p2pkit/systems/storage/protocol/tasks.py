@@ -62,7 +62,7 @@ def gather(
     return operation
 
 
-def pooled(tasks: Iterable[Task[Any]], at_once: int) -> Operation[None]:
+def run_pooled(tasks: Iterable[Task[Any]], at_once: int) -> Operation[None]:
     """Run all tasks, at most `at_once` at a time."""
     queue = iter(tasks)
 

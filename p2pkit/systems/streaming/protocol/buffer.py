@@ -27,12 +27,12 @@ def digest(chunk: bytes) -> bytes:
     return sha256(chunk).digest()[: messages.HASH_BYTES]
 
 
-def indexes(mask: int) -> list[int]:
+def chunk_indices(mask: int) -> list[int]:
     """Return the chunk indices that are set in a bitmask.
 
     Examples
     --------
-    >>> indexes(0b1101)
+    >>> chunk_indices(0b1101)
     [0, 2, 3]
     """
     return [i for i in range(mask.bit_length()) if mask >> i & 1]

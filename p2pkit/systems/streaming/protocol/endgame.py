@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from p2pkit.systems.streaming.protocol.buffer import indexes
+from p2pkit.systems.streaming.protocol.buffer import chunk_indices
 from p2pkit.systems.streaming.protocol.messages import FULL_MASK, Pull
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ def request_late_chunks(relay: Relay) -> None:
     """Request each late chunk from one more holder: the one that delivered last."""
     playback = relay.playback
     for segment in filter(playback.is_late, relay.buffer.since(playback.playhead)):
-        for index in indexes(FULL_MASK & ~segment.mask):
+        for index in chunk_indices(FULL_MASK & ~segment.mask):
             pull = Pull(segment.number, index)
             holders = [x for x in relay.peers.values() if x.has(pull.number, index)]
             if others := [one for one in holders if pull not in one.pulled]:

@@ -18,7 +18,7 @@ from p2pkit.core import LocalProtocolError
 from p2pkit.systems.streaming.protocol.buffer import Segment, digest
 from p2pkit.systems.streaming.protocol.messages import WINDOW
 
-MIN_LISTED = 6
+MIN_ENTRIES = 6
 """Minimum segments in a player's playlist; some older ones can still be fetched."""
 
 MAX_SLOTS = 128
@@ -177,14 +177,14 @@ class LivePlaylist:
                 init = b"".join(segment.chunks)[: header.init_bytes]
                 names = f"{sequence}.m4s", f"{digest(init).hex()}.mp4"
             self.slots.append(PlaylistSlot(sequence, gaps, *names, segment))
-            while len(self.slots) > max(WINDOW, 2 * len(self._listed())):
+            while len(self.slots) > max(WINDOW, 2 * len(self._playlist_entries())):
                 self.slots.popleft()
         self.has_ended = not header.size
 
-    def _listed(self) -> list[PlaylistSlot]:
+    def _playlist_entries(self) -> list[PlaylistSlot]:
         found, lasts_s = list[PlaylistSlot](), 0.0
         for slot in reversed(self.slots):
-            if len(found) >= MIN_LISTED and lasts_s >= 3 * self._target_s:
+            if len(found) >= MIN_ENTRIES and lasts_s >= 3 * self._target_s:
                 break
             found.append(slot)
             lasts_s += slot.segment.header.duration_s
@@ -192,7 +192,7 @@ class LivePlaylist:
 
     def playlist(self) -> str:
         """Return the playlist text; requires at least one segment."""
-        slots, self._target_frozen = self._listed(), True
+        slots, self._target_frozen = self._playlist_entries(), True
         gaps, init_name = slots[0].gaps, ""
         lines = [
             "#EXTM3U",

@@ -12,7 +12,7 @@ from operator import itemgetter
 from typing import TYPE_CHECKING
 
 from p2pkit.core import Address
-from p2pkit.systems.streaming.protocol.buffer import Segment, indexes
+from p2pkit.systems.streaming.protocol.buffer import Segment, chunk_indices
 from p2pkit.systems.streaming.protocol.messages import CHUNKS, BufferMap, Pull
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ class Mesh:
             if useful := peer.map.mask(number) & ~segment.mask:
                 can_wait = number > playback.playhead or playback.buffer_s > URGENT_S
                 masks = [one.map.mask(number) for one in self.peers.values()]
-                for index in indexes(useful):
+                for index in chunk_indices(useful):
                     if (pull := Pull(number, index)) not in self.requests:
                         copies = sum([mask >> index & 1 for mask in masks])
                         rank = can_wait, copies, number, self.ctx.rng.random()

@@ -75,12 +75,12 @@ class Playback:
 
     def is_late(self, segment: Segment) -> bool:
         """Return whether one more request timeout would miss the deadline."""
-        return self._left_s(segment) < self.config.patience_s
+        return self._time_left_s(segment) < self.config.patience_s
 
     def _is_overdue(self, segment: Segment) -> bool:
-        return self._left_s(segment) < 0
+        return self._time_left_s(segment) < 0
 
-    def _left_s(self, segment: Segment) -> float:
+    def _time_left_s(self, segment: Segment) -> float:
         allowed_s = segment.header.duration_s + self.config.deadline_s
         return segment.announced_s + allowed_s - self.ctx.now()
 

@@ -85,10 +85,14 @@ class TreeSource(Trees):
         self._drop_idle_heads()
         fit = [x for x, peer in self.peers.items() if not peer.in_backoff] or self.peers
         for stripe, heads in enumerate(self.heads):
-            least = min(map(self._load, fit), default=0)
-            for one in [x for x in heads if x not in fit or self._load(x) > least + 1]:
+            least = min(map(self._stripe_count, fit), default=0)
+            for one in [
+                x for x in heads if x not in fit or self._stripe_count(x) > least + 1
+            ]:
                 del heads[one]
-            others = sorted((one for one in fit if one not in heads), key=self._load)
+            others = sorted(
+                (one for one in fit if one not in heads), key=self._stripe_count
+            )
             for one in others[: self.relay.copies(stripe) - len(heads)]:
                 heads[one] = self.relay.ctx.now()
         for peer in self.peers.values():
@@ -108,7 +112,7 @@ class TreeSource(Trees):
                     if since_s < long_ago_s and one in self.peers:
                         self.peers[one].back_off(BACKOFF_FACTOR * patience_s)
 
-    def _load(self, peer: Address) -> int:
+    def _stripe_count(self, peer: Address) -> int:
         return sum(peer in heads for heads in self.heads)
 
     def map_for(self, peer: Address, ours: BufferMap) -> BufferMap:

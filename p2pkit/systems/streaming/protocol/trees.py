@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from p2pkit.core import Address
 from p2pkit.systems.streaming.protocol import messages
-from p2pkit.systems.streaming.protocol.buffer import Segment, indexes
+from p2pkit.systems.streaming.protocol.buffer import Segment, chunk_indices
 
 if TYPE_CHECKING:
     from p2pkit.systems.streaming.protocol.node import Peer, Relay
@@ -87,7 +87,7 @@ class Trees:
         long_ago_s = self.relay.ctx.now() - patience_s
         due = self.relay.buffer.get(self.relay.playback.playhead)
         if due and due.announced_s < long_ago_s:
-            for index in indexes(messages.FULL_MASK & ~due.mask):
+            for index in chunk_indices(messages.FULL_MASK & ~due.mask):
                 one = self.parents[index % self.stripes]
                 if one and one.received_s < long_ago_s and one.has(due.number, index):
                     one.back_off(BACKOFF_FACTOR * patience_s)
@@ -100,7 +100,9 @@ class Trees:
         """Push to a child the chunks that it is missing."""
         if peer.branches.wanted:
             for segment in self.relay.buffer.since(peer.map.needed):
-                for index in indexes(segment.mask & peer.map.lacking(segment.number)):
+                for index in chunk_indices(
+                    segment.mask & peer.map.lacking(segment.number)
+                ):
                     self.push(peer, segment, index)
 
     def push(self, child: Peer, segment: Segment, index: int) -> None:

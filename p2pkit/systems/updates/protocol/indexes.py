@@ -22,11 +22,11 @@ JSON = "application/vnd.pypi.simple.v1+json"
 HTML = "application/vnd.pypi.simple.v1+html"
 
 _DISTRIBUTION_NAME = re.compile(r"([\w.]+)-.+\.whl|([\w.-]+)-\d[^-]*\.(?:tar\.gz|zip)")
-_FIELD = re.compile(r"^([A-Za-z][\w-]*):.*(?:\n[ \t]+\S.*)*", re.MULTILINE)
-_GENERATED = {"filename", "size", "md5sum", "sha1", "sha256", "sha512"}
+_CONTROL_FIELD = re.compile(r"^([A-Za-z][\w-]*):.*(?:\n[ \t]+\S.*)*", re.MULTILINE)
+_GENERATED_FIELDS = {"filename", "size", "md5sum", "sha1", "sha256", "sha512"}
 
 
-def normalized(name: str) -> str:
+def normalize_name(name: str) -> str:
     return re.sub(r"[-_.]+", "-", name).lower()
 
 
@@ -39,7 +39,7 @@ def project_of(file: str) -> str:
     ('my-tool', 'my-tool')
     """
     found = _DISTRIBUTION_NAME.fullmatch(file)
-    return normalized(found[1] or found[2]) if found else ""
+    return normalize_name(found[1] or found[2]) if found else ""
 
 
 def negotiate(accept: str) -> str:
@@ -64,8 +64,8 @@ def negotiate(accept: str) -> str:
 def projects_page(entries: Iterable[Entry], form: str) -> str:
     names = sorted({project_of(one.name) for one in entries} - {""})
     if form == JSON:
-        return _json(projects=[{"name": one} for one in names])
-    return _html(f'<a href="{one}/">{one}</a>' for one in names)
+        return _render_json(projects=[{"name": one} for one in names])
+    return _render_html(f'<a href="{one}/">{one}</a>' for one in names)
 
 
 def project_page(name: str, entries: Sequence[Entry], form: str) -> str:
@@ -77,26 +77,30 @@ def project_page(name: str, entries: Sequence[Entry], form: str) -> str:
         files.append(file | {"requires-python": one.about} if one.about else file)
         needs = f' data-requires-python="{escape(one.about)}"' if one.about else ""
         links.append(f'<a href="{url}#sha256={hashed}"{needs}>{one.name}</a>')
-    return _json(name=name, files=files) if form == JSON else _html(links)
+    return _render_json(name=name, files=files) if form == JSON else _render_html(links)
 
 
-def _json(**fields: Any) -> str:
+def _render_json(**fields: Any) -> str:
     return json.dumps({"meta": {"api-version": "1.0"}, **fields})
 
 
-def _html(links: Iterable[str]) -> str:
+def _render_html(links: Iterable[str]) -> str:
     head = '<meta name="pypi:repository-version" content="1.0"><title>p2pkit</title>'
     body = "<br>\n".join(links)
     return f"<!DOCTYPE html>\n<html><head>{head}</head><body>\n{body}\n</body></html>\n"
 
 
-def packages(entries: Iterable[Entry]) -> bytes:
+def render_packages(entries: Iterable[Entry]) -> bytes:
     """Render apt's Packages from each `about`, overriding its path, size and hashes."""
     stanzas = []
     for one in entries:
-        fields = {found[1].lower(): found[0] for found in _FIELD.finditer(one.about)}
+        fields = {
+            found[1].lower(): found[0] for found in _CONTROL_FIELD.finditer(one.about)
+        }
         if one.name.endswith(".deb") and {"package", "version"} <= fields.keys():
-            lines = [line for name, line in fields.items() if name not in _GENERATED]
+            lines = [
+                line for name, line in fields.items() if name not in _GENERATED_FIELDS
+            ]
             lines += f"Filename: files/{one.name}", f"Size: {one.size}"
             stanzas.append("\n".join([*lines, f"SHA256: {one.sha256.hex()}\n"]))
     return "\n".join(stanzas).encode()

@@ -37,7 +37,7 @@ from p2pkit.systems.updates.protocol.trust import Released, Trust, signed
 EXPIRY_SHUFFLES = 12
 """Shuffle periods without an announcement after which a sharer is forgotten."""
 
-MAX_CONCURRENT = 4
+MAX_DOWNLOADS = 4
 """Maximum files of a release that a follower fetches concurrently."""
 
 FORMAT_VERSION = 1
@@ -217,7 +217,7 @@ class Repository:
         """Fetch the release's missing files, from neighbors at first."""
         if self.config.follow and self.trust.release:
             missing = [x for x in self.trust.release.entries if not self.has(x)]
-            for entry in missing[:MAX_CONCURRENT]:
+            for entry in missing[:MAX_DOWNLOADS]:
                 self.fetch(entry, list(self.node.views.active))
 
     def receive(self, peer: Address, message: Any) -> None:

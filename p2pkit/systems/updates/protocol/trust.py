@@ -92,7 +92,7 @@ class Trust:
         for name, sides in votes.items():
             for entry, peers in sides.items():
                 if entry.sha256 != self.files.get(name, entry).sha256:
-                    self._report([one for one in peers if one in alive], entry)
+                    self._report_liars([one for one in peers if one in alive], entry)
 
     def _elect(
         self, name: str, sides: dict[Entry, list[Address]], alive: Container[Address]
@@ -108,7 +108,7 @@ class Trust:
         else:
             self.files[name] = best
 
-    def _report(self, peers: list[Address], entry: Entry) -> None:
+    def _report_liars(self, peers: list[Address], entry: Entry) -> None:
         who = "the publisher" if self.key else "most sharers"
         for peer in peers:
             if (peer, entry.id) not in self._reported:

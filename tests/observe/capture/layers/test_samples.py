@@ -76,4 +76,4 @@ def test_spoofed_packets_are_not_counted_as_sent_by_nodes() -> None:
 def test_wireshark_finds_nothing_wrong_with_a_sample(name: str) -> None:
     which, *options = TSHARK_FILTERS[name]
 
-    assert complaints(samples.path_of(name), which, *options) == []
+    assert complaints(samples.sample_path(name), which, *options) == []

@@ -61,7 +61,7 @@ class Connection:
         """Send a message of the application; it is lost if its stream is reset."""
         self._out = self._out or self._open(self.protocols)
         if self.backlog_bytes < MAX_BUFFER_BYTES:
-            self._unsent += encoding.prefixed(message)
+            self._unsent += encoding.prefix_length(message)
         self._flush()
 
     def receive(self, message: multistream.Select | multistream.Noise) -> list[bytes]:
@@ -71,7 +71,7 @@ class Connection:
         elif self._handshake.steps:
             self._on_handshake(message.data)
         else:
-            return self._on_plain(self._receiving.decrypt(message.data))
+            return self._on_plaintext(self._receiving.decrypt(message.data))
         return []
 
     def _on_select(self, protocol: str) -> None:
@@ -93,7 +93,7 @@ class Connection:
                 proposes=self.is_dialer,
             )
 
-    def _on_plain(self, data: bytes) -> list[bytes]:
+    def _on_plaintext(self, data: bytes) -> list[bytes]:
         self._plain += data
         if not self._muxer.read(self._plain):
             if self._muxer.has_failed:
@@ -124,7 +124,7 @@ class Connection:
             for message in encoding.take_prefixed(stream.inbox, MAX_MESSAGE_BYTES):
                 self._on_identify(encoding.Fields(message))
         elif protocol == IDENTIFY and not stream.is_closing:
-            stream.outbox += encoding.prefixed(self._identify())
+            stream.outbox += encoding.prefix_length(self._identify())
             stream.is_closing = True
         # A peer may close its half of our stream at once, and still read from it.
         if dialog.has_failed or (stream.got_fin and stream is not self._out):

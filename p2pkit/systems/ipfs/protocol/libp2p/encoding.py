@@ -42,7 +42,7 @@ def read_varint(data: bytes | bytearray, at: int = 0) -> tuple[int, int]:
     raise RemoteProtocolError("varint without end")
 
 
-def prefixed(data: bytes) -> bytes:
+def prefix_length(data: bytes) -> bytes:
     """Return `data` prefixed with its length as a varint."""
     return varint(len(data)) + data
 

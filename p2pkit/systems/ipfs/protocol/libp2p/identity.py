@@ -48,8 +48,8 @@ class Identity:
 def peer_id(public: bytes) -> str:
     """Return the multihash of a public key, in base 58."""
     if len(public) <= MAX_INLINE_BYTES:
-        return encoding.to_base58(b"\x00" + encoding.prefixed(public))
-    return encoding.to_base58(b"\x12" + encoding.prefixed(sha256(public).digest()))
+        return encoding.to_base58(b"\x00" + encoding.prefix_length(public))
+    return encoding.to_base58(b"\x12" + encoding.prefix_length(sha256(public).digest()))
 
 
 def read_peer_id(text: str) -> str:

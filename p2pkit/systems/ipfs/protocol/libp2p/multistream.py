@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from typing import Self
 
 from p2pkit.core import Message, RemoteProtocolError
-from p2pkit.systems.ipfs.protocol.libp2p.encoding import prefixed, take_prefixed
+from p2pkit.systems.ipfs.protocol.libp2p.encoding import prefix_length, take_prefixed
 
 MULTISTREAM, NOISE, NOT_AVAILABLE = "/multistream/1.0.0", "/noise", "na"
 MAX_LINE_BYTES = 1024
@@ -32,7 +32,7 @@ class Noise(Message, frozen=True):
 
 
 def encode_line(protocol: str) -> bytes:
-    return prefixed(f"{protocol}\n".encode())
+    return prefix_length(f"{protocol}\n".encode())
 
 
 class Negotiation:
