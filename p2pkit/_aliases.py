@@ -260,7 +260,7 @@ class AliasFinder:
     """
 
     def find_spec(self, name: str, *_: object) -> ModuleSpec | None:
-        """Return the spec of an old path; None for any other, or a removed add-on."""
+        """Return the spec of an old import path; None if it is not old, or removed."""
         if not name.startswith("p2pkit."):
             return None
         if MODULES.get(name) == "":
@@ -275,7 +275,7 @@ class AliasFinder:
         """Let Python create the placeholder that `exec_module` replaces."""
 
     def exec_module(self, module: ModuleType) -> None:
-        """Put the moved module in the placeholder's place."""
+        """Replace the placeholder in `sys.modules` with the moved module."""
         old = module.__name__
         if MODULES.get(old) == "":
             vars(module)["__getattr__"] = getattr_for(old)

@@ -40,7 +40,7 @@ They may block, and their one-time random draws must not affect a node's generat
 
 
 def program_loop() -> NodeLoop | None:
-    """Return the running node's loop, unless the caller is working for a tool."""
+    """Return the running node's loop; None if called from one of `TOOL_MODULES`."""
     loop = running.loop
     if loop is None:
         return None

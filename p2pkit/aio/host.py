@@ -40,7 +40,7 @@ SHARED_NET, SHARED_PORT = "127.254.", 6881
 
 
 class Host:
-    """The sockets of one node, and the packets between them and its context."""
+    """The sockets of one node; routes packets between them and the node's driver."""
 
     def __init__(
         self, ctx: Any, loop: NodeLoop, codec: WireCodec, segment_bytes: int
@@ -137,14 +137,14 @@ class Host:
     # Packets
 
     def send(self, ip: str, message: Any) -> None:
-        """Send a packet when the turn ends; loopback packets bypass all faults."""
+        """Queue a packet until the loop is idle; loopback bypasses injected faults."""
         if ip == self.ip or ip == LOCALHOST:
             self.loop.call_soon(self._receive, ip, message)
         else:
             self.outbox.append((ip, message))
 
     def flush(self) -> None:
-        """Pass the packets of a turn to the driver."""
+        """Pass the packets queued during this run of the event loop to the driver."""
         if self.blocking:
             line = next(iter(self.blocking.values()))
             self.loop.fail(escape_error("a blocking socket", USE_ASYNCIO_HINT, line))

@@ -173,7 +173,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
             self.now_s = now_s
 
     def enter(self, call: Callable[..., Any], *args: Any) -> Any:
-        """Make a call as the node's program: with its loop, clocks and randomness."""
+        """Call a function with the node's loop, clocks and randomness installed."""
         outer, outer_node = events._get_running_loop(), running.loop
         first_use, finalizer = sys.get_asyncgen_hooks()
         outer_task = outer and asyncio.current_task(outer)  # a cell in Jupyter
@@ -354,7 +354,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         return not (self.is_dead or all(is_expected(x, self.expected) for x in errors))
 
     def _check_retrieved(self, task: Any, *, is_last: bool = False) -> None:
-        """Report a task's error, later if the program holds the task to await it."""
+        """Report a task's error; defer that if the program may still await it."""
         if is_last:
             self._held_tasks.remove(task)
         if not task._log_traceback:

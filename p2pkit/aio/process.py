@@ -104,7 +104,7 @@ class Process:
         return operation
 
     def on_unreachable(self, to: Address, message: Any) -> None:
-        """Notify a packet's sender that its peer is down, unless it is paused."""
+        """Report to the sending socket that its peer is down; waits while paused."""
 
         def answer() -> None:
             self.loop.update_clock()

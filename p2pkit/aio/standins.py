@@ -198,7 +198,7 @@ def _all_tasks(real: Fake, own: NodeLoop, loop: Any = None) -> set[Any]:
 
 
 def _as_completed(real: Fake, loop: NodeLoop, fs: Any, **options: Any) -> Any:
-    """Start the coroutines in the given order; asyncio starts them by address."""
+    """Start the coroutines in the given order; asyncio's order is arbitrary."""
     if not (asyncio.isfuture(fs) or asyncio.iscoroutine(fs)):
         fs = [asyncio.ensure_future(one, loop=loop) for one in dict.fromkeys(fs)]
     return real(fs, **options)

@@ -122,7 +122,7 @@ class TcpSocket(SimSocket):
     # Receiving
 
     def matches(self, ip: str, segment: Segment) -> bool:
-        """Return whether a segment with our id comes from our peer."""
+        """Return whether a segment with this connection's id comes from its peer."""
         is_known = self._state == SYN_SENT or segment.source_id == self._peer_id
         return is_known and self.peer == (ip, segment.source_port)
 
@@ -217,7 +217,7 @@ class TcpSocket(SimSocket):
         return len(self._unacked) - before
 
     def flush(self) -> None:
-        """Send what a turn has written, and acknowledge what it has read."""
+        """Send newly written data, and acknowledge the data that the program read."""
         if self._state != ESTABLISHED:
             return
         loop, size = self.host.loop, self.host.segment_bytes

@@ -82,7 +82,7 @@ MAX_SEGMENT_BYTES = MAX_DATAGRAM_BYTES - _TCP.size - _CRC_BYTES
 
 
 class WireCodec:
-    """Encodes datagrams and segments; `name_of` names one after its payload."""
+    """Encodes datagrams and segments; `name_of` maps a payload to a message name."""
 
     max_bytes = MAX_DATAGRAM_BYTES
 
@@ -95,7 +95,7 @@ class WireCodec:
         return type(self), (self._name_of,)
 
     def kind(self, base: type[Any], payload: bytes) -> Any:
-        """Return the class for a payload: counters and views show its name."""
+        """Return a message class named after the payload, for counters and views."""
         if self._name_of is None:
             return base
         try:

@@ -65,7 +65,7 @@ class IndexPoisoner(ValuePoisoner):
         super().__init__(ctx, self.Config.of(config, max_peers_per_net=0))
 
     def attack(self, infohash: Id) -> Operation[None]:
-        """Announce `FALSE_PEERS` ports, one after the other."""
+        """Announce `FALSE_PEERS` unused ports as peers of the torrent, one by one."""
         operation: Operation[None] = Operation("attack", began_s=self.ctx.now())
         ports = list(range(1, FALSE_PEERS + 1))
 

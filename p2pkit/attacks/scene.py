@@ -43,7 +43,7 @@ READS = 3
 
 
 def setup(stage: Stage) -> Script:
-    """Publish the value."""
+    """Store the value that the attack will target in the DHT."""
     yield [Status("Attack", "not started"), Status("Defenses", "off")]
     yield stage[0].put(PAGE)
 

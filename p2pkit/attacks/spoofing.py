@@ -87,7 +87,7 @@ def strangers(sources: Iterable[Address], to: Address, rng: Rng) -> Iterator[For
 # 2015, for the BitTorrent protocols. Defense: ``kademlia/amplification.py``.
 
 HEADER_BYTES = 28
-"""An IPv4 header without options, and a UDP header."""
+"""The size of an IPv4 header without options plus a UDP header."""
 
 
 class Prober(Protocol):
@@ -108,7 +108,7 @@ class Prober(Protocol):
         return done("bootstrap")
 
     def inspect(self) -> dict[str, Any]:
-        """Return the role."""
+        """Return the node's inspectable state, which only marks it as an attacker."""
         return {"role": "attacker"}
 
 

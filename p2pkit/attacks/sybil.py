@@ -107,7 +107,7 @@ class SybilConfig(KademliaConfig, frozen=True, kw_only=True):
 
 
 class Lurking(Maintenance):
-    """The maintenance of an attacker that wants to be known only near one key."""
+    """Routing table maintenance that makes an attacker known only near one key."""
 
     def refresh(self, on_end: Callable[[], None], near: bool = True) -> None:
         """Look up our own id again, so that the nodes near the key learn of us."""
