@@ -43,7 +43,7 @@ def _main_options(
 
 
 def build(chosen: str | None = None) -> typer.Typer:
-    """Return the application; with `chosen`, other subcommands are at most listed."""
+    """Build the Typer app; if a subcommand is `chosen`, the others are stubs."""
     app = typer.Typer(
         name="p2pkit",
         callback=_main_options,

@@ -1,4 +1,4 @@
-"""`p2pkit demo`: a protocol's scene on real processes, shown in the browser."""
+"""`p2pkit demo`: run a protocol's demo scenario and show it in the browser."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ from p2pkit.view.live import has_display
 EXAMPLE_METHODS = (
     "put", "film", "publish", "refresh", "broadcast", "list_members", "sample",
 )  # fmt: skip
-"""Methods to suggest to a guest node; the first that the protocol has is used."""
+"""Methods for the sample `p2pkit call`; the first that the protocol has is used."""
 
 SPREADING_METHODS = frozenset({"put", "film", "publish", "broadcast"})
-"""The example methods whose effect spreads only while the guest stays online."""
+"""Example methods whose effect spreads only while the calling node is online."""
 
 SIGNAL_CHECK_S = 0.2
 """Maximum seconds between a signal and the end of the demo's wait."""
 
 STAY_S = 3
-"""Time a guest stays for its update to spread: a few rounds of any protocol here."""
+"""Time the `p2pkit call` node stays for its update to spread: a few rounds."""
 
 
 def run_demo(
@@ -47,7 +47,7 @@ def run_demo(
     browser: bool,
     virtual: bool = False,
 ) -> None:
-    """Run until `seconds` are over or a signal arrives."""
+    """Run the demo until `seconds` have passed or a signal arrives."""
     ended = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: ended.set())
     scenes = SceneSwitcher(protocol, nodes, processes, seed)

@@ -23,7 +23,7 @@ WIDGET, STILL = "application/vnd.jupyter.widget-view+json", "text/html"
 STILL_PATTERN = re.compile(
     r'<div class="p2pkit-still" data-view="([\w-]+)" data-process="(\d+)">'
 )
-"""Matches the start of a p2pkit still, capturing its view id and kernel pid."""
+"""Matches the start of a view's HTML snapshot; captures view id and kernel pid."""
 
 
 def _load_jupyter_server_extension(server: Any) -> None:

@@ -274,7 +274,7 @@ class Answer(msgspec.Struct, array_like=True, frozen=True):
 
 
 class CellReport(msgspec.Struct, array_like=True, frozen=True):
-    """The result of compiling, or later running, one cell in a trial."""
+    """The result of compiling or running one notebook cell in a test process."""
 
     cell: Number
     raised: Raised | None

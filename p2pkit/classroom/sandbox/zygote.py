@@ -9,7 +9,7 @@ There are two zygotes. One keeps the lab's checks, for children that run a check
 it is forked from the other, which unloads the checks and then forks all the nodes.
 
 The grader sends each of them JSON frames on a socket; a new child's socket is passed
-along with the order.
+along with the fork command.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ EXIT_GRACE_S = 0.05
 """Grace period for a child whose socket has closed to exit with its own status."""
 
 WATCHDOG_PERIOD_S = 1.0
-"""CPU time between a child's checks for an endless call."""
+"""CPU time between a child's checks for a call that never returns."""
 
 CRASH_MARKER = b"\0\0\0\0"
 """A marker, in place of a length prefix, that precedes the zygote's own traceback."""
@@ -104,7 +104,7 @@ class Zygote:
         self.pids: dict[int, int] = {}  # by the child's number
 
     def run(self) -> None:
-        """Execute orders until the grader closes the control socket."""
+        """Execute the grader's commands until it closes the control socket."""
         while True:
             head, handed, _, _ = socket.recv_fds(self.control, 4, 1)
             if not head:
@@ -119,7 +119,7 @@ class Zygote:
         self.shared.known.append(pickle.loads(order.known))
 
     def _do_load(self, order: ZygoteCommand, _handed: Sequence[int]) -> None:
-        """Compile the cells that children will run; a trial has shown that they do."""
+        """Compile the student's cells for later children; a test run has passed."""
         flags, self.cells = 0, []
         for cell in order.cells:
             code, flags = compile_cell(cell, flags)

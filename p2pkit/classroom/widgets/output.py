@@ -82,7 +82,7 @@ def image(figure: Figure) -> str:
 
 
 def as_html(value: Any) -> str:
-    """Return a plot, table, still, diagram, text, or a list of these as HTML."""
+    """Render a plot, table, view snapshot, diagram, text, or list of them as HTML."""
     if isinstance(value, str):
         return f"<pre>{escape(value)}</pre>"
     if hasattr(value, "_repr_html_") and (html := value._repr_html_()):
