@@ -41,7 +41,7 @@ BURST_SHARE = 0.35
 """Share of the seeds in which a signal triggers a burst of calls."""
 
 FAVORITE_SHARE = 0.4
-"""Share of the seeds that mostly call one method: a write hides a lost write."""
+"""Share of seeds that mostly call one method: a new write would mask a lost one."""
 
 # Weight of each fault, relative to the others in its group.
 OUTAGES = {"sever": 10, "cut": 1, "mute": 1, "kill": 3, "pause": 1, "wipe": 2}

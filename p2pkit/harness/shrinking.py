@@ -60,7 +60,7 @@ class Shrinker:
         self._play: Callable[[Case], Played] = trial.play
 
     def minimize(self) -> Case:
-        """Run every pass, and return the smallest case."""
+        """Run every shrinking pass, and return the smallest failing case."""
         if isinstance(self.trial.chaos, Nemesis) and not self.played.is_storm:
             first, self._play = self.played, self.trial._replay
             if self._is_same_failure(self.trial.play(case := self._minimize_aimed())):
@@ -114,7 +114,7 @@ class Shrinker:
         _shrink(self.played.case.steps, enough)
 
     def _simpler_mixes(self, mix: FaultMix) -> Iterator[Played]:
-        """Yield failing runs of ever simpler fault mixes, retargeting the faults."""
+        """Yield runs that still fail as the fault mix is simplified step by step."""
         slow = [x.amount for x in mix.aims if x.do == "latency" and x.amount]
         delays_s = [
             x for one in self.played.book.fates().values() for x in one.deliveries
@@ -138,7 +138,7 @@ class Shrinker:
     def _reproduce(
         self, mix: FaultMix, usual_s: float | None, tries: int
     ) -> Played | None:
-        """Search for a run of a mix that fails in the same way."""
+        """Search for a run with this fault mix that shows the original failure."""
         hurried = mix._replace(settles_s=mix.settles_s / 4)  # most runs pass
         for luck in self._seeds_in_budget(tries):
             played = self.trial.improvise(self.played.case.seed, hurried, luck, usual_s)
@@ -264,7 +264,7 @@ def _size(played: Played) -> int:
 
 
 def _shrink(things: tuple[T, ...], enough: Callable[[tuple[T, ...]], bool]) -> None:
-    """Remove halves, then quarters, then single items, while the rest suffices."""
+    """Remove halves, quarters, ... of `things` while `enough` accepts the rest."""
     size = max(1, len(things) // 2)
     while things:
         before = len(things)

@@ -77,7 +77,7 @@ class Observer:
         self._next_hook = self.simulation.scheduler.after_event
 
     def attach(self, messages: bool, records: bool, states: bool) -> None:
-        """Start observing the selected kinds; each adds overhead to every event."""
+        """Start observing messages, events or states; each slows the simulation."""
         if messages:
             self.simulation.tap = self
         if records:

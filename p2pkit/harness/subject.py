@@ -106,7 +106,7 @@ class LocalSubject:
         return called(found, name, *args)
 
     def value(self, name: str) -> Any:
-        """Return an answer, converted to built-in types."""
+        """Return the student's answer in variable `name`, as built-in types."""
         return plain(self._namespace.get(name))
 
     def require_own(self, names: Sequence[str]) -> None:
@@ -461,7 +461,7 @@ class Examined(Protocol):
         return nullcontext()
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
-        """Join through contacts."""
+        """Pass the initial contacts to the wrapped class's ``bootstrap``."""
         self.contacts = tuple(contacts)
         self._call_wrapped("bootstrap", self.contacts)
         return done("bootstrap")

@@ -30,7 +30,7 @@ PROBES_S = 2.0, 8.0, 32.0
 """Lengths of the runs that measure the recovery time, tried in turn."""
 
 PROBE_CALLS = 50
-"""Calls per node in such a run."""
+"""Calls per node in each run that measures the recovery time."""
 
 MIN_RECOVERY_S = 0.1
 """Minimum recovery time, assumed for a protocol that recovers instantly."""
@@ -45,7 +45,7 @@ SURVEY_FAULTS = "cut", "kill", "cut"
 """The faults of the runs in which signals are counted."""
 
 TIMER_SAMPLES = 20
-"""Number of times that the pending timers are sampled in such a run."""
+"""Number of times that pending timers are sampled in each signal-counting run."""
 
 MAX_TIMER_RATIO = 64
 """Longest timer that a fault is made to outlast, in recovery times."""
@@ -130,7 +130,7 @@ def _sample_timers(run: Run, found_s: list[float]) -> None:
 
 
 def _useful_signals(seen: Counter[Signal]) -> dict[Signal, float]:
-    """Return signals per run; drop state values unless they are few, like roles."""
+    """Return each signal's count per run, omitting values of many-valued attributes."""
     values = Counter(name for verb, name, _ in seen if verb == "becomes")
     return {
         Signal(verb, name, detail): count / len(SURVEY_FAULTS)
@@ -172,7 +172,7 @@ def _measure_recovery(trial: Trial) -> tuple[float, float]:
 def _measure_reaction(
     trial: Trial, mix: FaultMix, since_s: float, but: int
 ) -> tuple[Played, list[float]]:
-    """Run a mix; time the first successes and messages of nodes other than `but`."""
+    """Run a fault mix; time the first successes and sends, ignoring node `but`."""
     sent_s = [inf]
 
     def probe(run: Run) -> None:

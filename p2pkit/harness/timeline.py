@@ -192,11 +192,11 @@ class Timeline:
 
     @property
     def has_state(self) -> bool:
-        """Whether the state of the nodes shows which messages mattered."""
+        """Whether any node state was recorded other than at a start or while down."""
         return any(not (one.is_new or one.is_down) for one in self.played.states)
 
     def _lines(self) -> Iterator[tuple[float, str, TimelineLine, bool]]:
-        """Yield time, node, line and whether it matters: causes before effects."""
+        """Yield (time, node, line, is significant) tuples, causes before effects."""
         played = self.played
         for number, step in enumerate(played.case.steps, 1):
             if step.do != "call":
@@ -304,7 +304,7 @@ class Timeline:
         return found
 
     def states_at_end(self) -> list[State]:
-        """Return the latest recorded state of each node, at the end of this part."""
+        """Return each node's last recorded state at the end of the time window."""
         states = self.played.states
         return [*{x.node: x for x in states if x.at_s <= self.last_s + 1e-9}.values()]
 

@@ -55,7 +55,7 @@ class ServerTrial(Trial):
         self._failed_runs: dict[int, Played] = {}
 
     def mix(self, seed: int) -> FaultMix:
-        """Return a seed's faults; a `Nemesis` scales them by `lasts_s`."""
+        """Return a seed's fault mix; a `Nemesis` scales its timing by `lasts_s`."""
         if not isinstance(self.chaos, Nemesis):
             return super().mix(seed)
         calm = FaultMix(self.lasts_s, self.lasts_s, self.rate_hz)
