@@ -52,7 +52,7 @@ def _check_bans(run: Any) -> Verdict:
 
 
 def _patch_exchange(change: Patch) -> Patch:
-    """Return a patch that applies `change` to a peer's exchange once it is created."""
+    """Return a patch that applies `change` to a peer's piece `Exchange` object."""
 
     def patch(node: Any) -> None:
         def take_part(*args: Any) -> Any:

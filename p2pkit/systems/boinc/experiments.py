@@ -52,7 +52,7 @@ def vote(units: int = 2000, hosts: int = 50, seed: int = 7, **settings: Any) -> 
 def project(
     units: int, hosts: int, seed: int, **settings: Any
 ) -> tuple[Outcome, Database, set[int]]:
-    """Run `vote`; also return the database and the names of the faulty hosts."""
+    """Simulate a project; return its outcome, database and faulty hosts' names."""
     config, rng = BoincConfig.of(**settings), seeded(seed, "crowd")
     ctx: Any = MockContext(seed, Boinc.codec, 0)
     node = Boinc(ctx, config)

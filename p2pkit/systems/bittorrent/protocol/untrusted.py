@@ -30,7 +30,7 @@ MIN_TREE_BYTES = 1 << 14
 """Minimum piece length in version 2, which has one hash per 16 KiB block."""
 
 MAX_PIECES = 1 << 20
-"""More would not fit the longest bitfield that we accept."""
+"""Maximum pieces per torrent; more would exceed the longest accepted bitfield."""
 
 SHA256 = "1220"
 """The multihash prefix in a magnet link: SHA-256, 32 bytes."""
@@ -114,7 +114,7 @@ def info(data: bytes) -> dict[bytes, Any]:
 
 
 def prefer_utf8(meta: dict[bytes, Any], key: bytes) -> Any:
-    """Return a name or path; clients that use a code page add it again in UTF-8."""
+    """Return a name or path field, preferring its ``.utf-8`` variant if present."""
     return meta.get(key + b".utf-8") or meta.get(key)
 
 
@@ -175,7 +175,7 @@ class PathSanitizer:
         return name
 
     def files(self, meta: dict[bytes, Any]) -> Iterator[File]:
-        """Yield the files of version 1."""
+        """Yield the files listed in a BitTorrent v1 info dictionary."""
         listed = meta.get(b"files")
         if listed is None:
             yield File((), _length(meta), is_executable=b"x" in _attributes(meta))
@@ -195,7 +195,7 @@ class PathSanitizer:
             yield from self._file(path, one, b"")
 
     def file_tree(self, meta: dict[bytes, Any]) -> Iterator[File]:
-        """Yield the files of version 2, if the torrent has those."""
+        """Yield the files in a BitTorrent v2 file tree; none for a v1 torrent."""
         tree = meta.get(b"file tree") if meta.get(b"meta version") == 2 else None
         path: list[bytes] = []
         folders, count = [iter(tree.items())] if isinstance(tree, dict) else [], 0

@@ -22,7 +22,7 @@ MAX_QUEUED_REQUESTS, BATCH_SIZE = 2_000, 64
 
 
 SUGGEST_BYTES = 4 * BLOCK_BYTES
-"""Data suggested to a newly unchoked peer (at least two pieces): its first requests."""
+"""Bytes of pieces suggested to a newly unchoked peer (at least two pieces)."""
 
 MAX_CATCH_UP_S = 0.5
 """Maximum backlog that a rate-limited peer makes up after a scheduling delay."""
@@ -77,7 +77,7 @@ class Uploader:
             self._reject(peer, request)
 
     def on_hash_request(self, peer: Neighbor, asked: m.HashRequest) -> None:
-        """Send version 2 hashes; block-level ones only to unchoked peers."""
+        """Answer a v2 Merkle hash request; only unchoked peers get block hashes."""
         found = self.content.hashes(asked, with_blocks=not peer.am_choking)
         fields = asked.root, asked.base, asked.index, asked.length, asked.proofs
         answer = m.Hashes(*fields, found) if found else m.HashReject(*fields)

@@ -35,7 +35,7 @@ MAX_OPEN_FILES = 32
 """Maximum number of open files per torrent."""
 
 MIN_THREAD_BYTES, MAX_RUN_BYTES = 1 << 17, 1 << 22
-"""Buffered consecutive blocks: the minimum worth a thread, and the maximum kept."""
+"""Minimum buffered bytes to write in a worker thread, and maximum bytes buffered."""
 
 PART_SUFFIX = ".p2pkit-part"
 

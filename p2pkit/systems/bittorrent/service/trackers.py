@@ -38,7 +38,7 @@ UNKNOWN_LEFT_BYTES = 1 << 14
 """The ``left`` value announced until the size is known; 0 would mean a seeder."""
 
 Report = Callable[[str, str, bool], object]
-"""A callback taking a source, its problem ("" if none) and whether it persists."""
+"""A callback taking a tracker's or seed's name, its error or "", and is_permanent."""
 
 
 @asynccontextmanager
@@ -243,7 +243,7 @@ def _progress(node: NetNode) -> dict[str, int]:
 # The Mainline DHT.
 
 REANNOUNCE_S = 900.0
-"""DHT nodes forget a peer after half an hour."""
+"""Interval between DHT announces; DHT nodes forget a peer after half an hour."""
 
 
 def join_dht(node: NetNode, contacts: Sequence[Address], report: Report) -> Address:

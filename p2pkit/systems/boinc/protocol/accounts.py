@@ -25,7 +25,7 @@ def token(secret: bytes, *words: str) -> str:
 
 
 class Accounts:
-    """The accounts that may request work; `guest_key` is a shared one's key."""
+    """The accounts that may request work; `guest_key` opens the guest account."""
 
     def __init__(self, db: Database, secret: bytes, most: int) -> None:
         self.db, self.secret, self.max_accounts = db, secret, most

@@ -84,7 +84,7 @@ class BoincConfig(OddsAliases, frozen=True, kw_only=True):
 
     @property
     def allowed_s(self) -> float:
-        """The deadline; if none is set, ten times `unit_s` and at least ten minutes."""
+        """The task deadline; by default ten times `unit_s`, at least ten minutes."""
         return self.deadline_s or max(600.0, 10 * self.unit_s)
 
     @property

@@ -34,7 +34,7 @@ TRANSIENT_REASONS = "upload out of order", "upload damaged"
 
 
 class Files:
-    """The file server for programs (by batch), inputs (unit) and outputs (task)."""
+    """The file server for batch programs, work unit inputs and task outputs."""
 
     def __init__(self, db: Database, config: BoincConfig, secret: bytes) -> None:
         self.db, self.config, self.secret = db, config, secret
@@ -73,7 +73,7 @@ class Files:
         ])  # fmt: skip
 
     def download(self, name: str, wanted: str) -> Response:
-        """Return a program or an input; never an output, which could be copied."""
+        """Serve a program or an input; never an output, which a cheater could copy."""
         if name in self.db.batches:
             data = self.db.batches[name].program
         elif name in self.db.units:

@@ -74,7 +74,7 @@ class Boinc(Protocol):
         return self._require_project().db.open_units[batch]
 
     def starved(self, gone: int = 0) -> str:
-        """Return why no unit can progress without `gone` hosts; else empty."""
+        """Return why no work unit can progress if `gone` hosts have left, or ""."""
         return self._require_project().scheduler.why_starved(gone)
 
     def units(self, batch: str) -> list[Unit]:
@@ -98,7 +98,7 @@ class Boinc(Protocol):
         self.machine.become(kind)
 
     def capacity(self, from_s: float, until_s: float) -> float:
-        """Return the GFLOP that speed and uptime allowed in an interval."""
+        """Return the GFLOP that this machine could compute in a time interval."""
         return self.machine.capacity(from_s, until_s)
 
     def receive(self, sender: Address, message: Request | Response) -> None:

@@ -27,7 +27,7 @@ def largest_agreement(unit: Unit) -> list[Task]:
 def copies_needed(unit: Unit) -> int:
     """Return how many more copies a unit needs if all running ones join the majority.
 
-    So the later copies of 2m - 1 are made only if the first m disagree.
+    With a quorum of m, copies beyond the first m are made only if those disagree.
     """
     return unit.quorum - len(largest_agreement(unit)) - len(unit.tasks_in("running"))
 
@@ -35,7 +35,7 @@ def copies_needed(unit: Unit) -> int:
 def may_vote(
     host: Host, unit: Unit, hosts: dict[int, Host], config: BoincConfig
 ) -> bool:
-    """Return whether a host would be a new voter that rounds like the others."""
+    """Return whether a host is new to a work unit and on a compatible platform."""
     if unit.platform not in ("", host.platform) and unit.tasks_in(
         "running", "returned"
     ):
