@@ -103,7 +103,7 @@ _report: ContextVar[Callable[[float], None] | None] = ContextVar("report", defau
 
 @contextmanager
 def report_progress(report: Callable[[float], None]) -> Iterator[None]:
-    """Make `each` call `report` with the share done before each run, and show no bar.
+    """Make the function `each` pass its progress (0 to 1) to `report`, not a bar.
 
     `report` may raise an exception to stop the remaining runs.
     """
@@ -170,7 +170,7 @@ def sweep_rows(
     seeds: Iterable[int],
     **conditions: Any,
 ) -> pd.DataFrame:
-    """Return the rows of a run for every value of one condition and for every seed."""
+    """Call `run` per seed and value of parameter `name`; return all result rows."""
 
     def one(case: tuple[Any, int]) -> list[dict[str, Any]]:
         value, seed = case

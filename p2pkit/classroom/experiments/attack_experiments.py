@@ -176,7 +176,7 @@ def _sent_by_honest(cluster: Cluster) -> int:
 
 
 def contamination(cluster: Cluster, key: int, rng: Any) -> float:
-    """Return the share of attackers among the k nearest that honest nodes find.
+    """Return the fraction of attackers among the k nodes that honest lookups return.
 
     `cluster`: Kademlia nodes, with or without attackers. `key`: the key to look up.
     `rng`: chooses the nodes that perform the lookups.
