@@ -73,7 +73,7 @@ MAX_DRAWS = 10
 """Attempts to draw a value that has not been written yet."""
 
 FAVORITE_WEIGHT = 4
-"""Weight of a seed's favorite method, relative to the other methods."""
+"""Relative weight of the method that a seed picks to be called most often."""
 
 OVERTIME_FACTORS = 4, 16, 64, 256
 """Multiples of the settling time by which a `Nemesis` extends a failing run."""
@@ -211,7 +211,7 @@ class Trial:
         self._set_protocol(protocol, settings)
 
     def __new__(cls, protocol: Any = None, *args: Any, **options: Any) -> Self:
-        """Choose the kind of trial: external servers need one in real time."""
+        """Create a `ServerTrial`, which runs in real time, for an external server."""
         if cls is Trial and is_external(protocol):
             from p2pkit.harness.servers.trial import ServerTrial
 
@@ -338,11 +338,11 @@ class Trial:
         return played
 
     def _replay(self, case: Case, watched: bool = False) -> Played:
-        """Run a case for exactly its own length."""
+        """Replay a case in virtual time, without extending its settling time."""
         return self._run(case, None, "virtual", watched)
 
     def _with_overtime(self, played: Played, watched: bool) -> Played:
-        """Return an extended run in which the failure clears, or else `played`."""
+        """Return a longer rerun in which the properties hold, or else `played`."""
         case, claims = played.case, {one.claim for one in played.wrong}
         settles_s = self.mix(case.seed).settles_s
         for factor in OVERTIME_FACTORS:
@@ -382,7 +382,7 @@ class Trial:
         watched: bool,
         probe: Callable[[Run], object] | None = None,
     ) -> Played:
-        """Run a case; with a `mix`, clients and aims add their steps to it."""
+        """Run a case; with a `mix`, add client calls and targeted faults to it."""
         link, usual_s = self.link, case.usual_s
         if case.ends_s and usual_s is not None and not case.odd:
             # Unlike fixed per-message delays, a link lets faults such as `slow` act.
@@ -742,7 +742,7 @@ class Inconclusive(AssertionError):
 
 
 def _combine_runs(trial: Trial, planned: int, done: list[_Summary]) -> Seeds:
-    """Combine runs; none holds if a method never succeeds, or an aim never hits."""
+    """Combine run results; none passes if a method or a targeted fault never works."""
     done = sorted(done, key=attrgetter("seed"))
     attempts: Attempts = Counter()
     for one in done:
@@ -769,7 +769,7 @@ def _rng(case: Case, *purpose: object) -> Rng:
 def _is_recovering(
     cluster: Cluster, began_s: float, mix: FaultMix, at_s: float
 ) -> bool:
-    """Return whether to make a call: until each method succeeds after the faults."""
+    """Return whether clients keep calling: until each method works after the faults."""
     if not mix.lasts_s <= at_s < mix.lasts_s + 0.6 * mix.settles_s:
         return at_s < mix.lasts_s
     return _lacks_success(list(cluster.history), began_s + mix.lasts_s)
@@ -792,7 +792,7 @@ def _storm_verdict(storm: Storm) -> Verdict:
 
 
 def _relative_to(began_s: float, some: Iterable[T]) -> tuple[T, ...]:
-    """Return calls or flights with times relative to `began_s`."""
+    """Return calls or message records with times relative to `began_s`."""
     return tuple(map(partial(_shift_times, began_s), some) if began_s else some)
 
 
@@ -806,7 +806,7 @@ def _shift_times(began_s: float, one: T) -> T:
 def _retime_verdict(
     verdict: Verdict, old: Iterable[Call], new: Iterable[Call]
 ) -> Verdict:
-    """Return a verdict whose text gives the times of calls as the history does."""
+    """Return a verdict whose text quotes the `new` calls in place of the `old` ones."""
     if verdict.outcome != "fails":
         return verdict
     texts = {

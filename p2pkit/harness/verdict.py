@@ -256,7 +256,7 @@ class Bands:
         return next((s for factor, s in self.steps if cost <= factor * reference), 0.0)
 
     def says(self, reference: float, unit: str) -> str:
-        """Return the bands as text.
+        """Return the cost limit and the score of each band as text.
 
         Examples
         --------

@@ -133,7 +133,7 @@ class DatagramNode(NetNode):
         )
 
     def count_diverted(self, data: bytes) -> None:
-        """Record that a tallied message did not go directly to the kernel."""
+        """Record that a message counted as sent did not go directly to the kernel."""
         self._extra_sent -= 1
         self._extra_bytes -= len(data)
 

@@ -255,7 +255,7 @@ class Network:
             node.apply_wire_tap()
 
     def wire_count(self, name: str) -> WireCount:
-        """Return a node's traffic with the kernel, summed over its restarts."""
+        """Return counts of a node's socket traffic, summed over its restarts."""
         count = self.nodes[name].wire_count()
         earlier = self._earlier_counts.get(name)
         return count if earlier is None else earlier + count

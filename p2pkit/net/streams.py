@@ -194,7 +194,7 @@ class StreamNode(NetNode):
             raise
 
     def _on_accept_error(self) -> None:
-        """Back off: out of sockets, the listener stays readable and would spin."""
+        """Pause accepting: with no socket left, the listener would busy-loop."""
         self.network.report_no_socket(self)
         self._stop_reading()
         self.network.wheel.add(ACCEPT_BACKOFF_S, self._listen_again)
@@ -420,7 +420,7 @@ class NetStream(asyncio.Protocol):
                 self._enqueue(self._in, self.peer, self.node.me.address, payload)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Notify the node once, after all earlier data was delivered."""
+        """Notify the node of the close, once and after all earlier data."""
         if self.closed.is_set():
             return
         self.is_open = False
@@ -600,7 +600,7 @@ class DualNode(DatagramNode):
         self.half.open()
 
     def wire_count(self) -> WireCount:
-        """Return the node's traffic with the kernel, on both transports."""
+        """Return counts of the node's socket traffic, over both UDP and TCP."""
         count, half = super().wire_count(), self.half.wire_count()
         # The tallies cover both transports, so subtract the streams' share.
         count.sent -= self.half.totals.sent_messages

@@ -10,7 +10,7 @@ from p2pkit.core import Recent, Record
 from p2pkit.observe.frames import MAX_BLOCKS, MAX_NOTES, BlockFrame, Note
 
 EVENTS = frozenset({"BlockAccepted", "Reorganized"})
-"""Matched by name, so any protocol with events like those of `Bitcoin` has a tree."""
+"""Class names of the events that build the tree; any protocol may emit them."""
 
 
 class BlockTree:
@@ -64,7 +64,7 @@ class BlockTree:
         return next(lane for lane in count() if lane not in taken)
 
     def _note_once(self, block: str, at_s: float, text: str) -> Note | None:
-        """Create a note only once, even if many nodes report the same event."""
+        """Return a timeline note about a block, or None if it was already made."""
         if (block, text) in self.notes:
             return None
         self.notes.put((block, text), note := Note(at_s, text, at_s))

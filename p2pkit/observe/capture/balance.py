@@ -53,7 +53,7 @@ class Balance(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def lost(self) -> int:
-        """Packets that were seen and are not in the file."""
+        """Number of packets that reached the capture but are not in its file."""
         return self.dropped + self.unsaved
 
     @property

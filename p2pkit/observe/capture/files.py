@@ -374,7 +374,7 @@ class BlockParser:
                 break
 
     def _section(self, at: int) -> int:
-        """Start a section; return its header's length, or 0 if it is damaged."""
+        """Start a pcapng section; return its header's length, or 0 if damaged."""
         order = BYTE_ORDERS.get(bytes(self.view[at + 8 : at + 12]))
         if order is None:
             self._stop(at, "a section without a byte order")
