@@ -290,7 +290,7 @@ def run_call(
     *,
     stay_s: float = 0,
 ) -> None:
-    """Join, call the method, stay for `stay_s`, and print the result as JSON."""
+    """Join the overlay, call the method, wait `stay_s`, print the result as JSON."""
     # Parse the arguments first, so that a typo fails without network traffic.
     args = arguments(find_method(plan.protocol, plan.protocol_class, verb), texts)
     addresses = [arg for arg in args if isinstance(arg, tuple)]
@@ -319,7 +319,7 @@ def run_call(
 
 
 def _source_address(address: Address) -> str:
-    """Return our own address on the route to another; no packet is sent.
+    """Return the local IP address that routes to `address`; no packet is sent.
 
     A node must know it to compare it with what a STUN server reports.
     """

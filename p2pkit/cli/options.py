@@ -10,7 +10,7 @@ import typer
 F = TypeVar("F", bound=Callable[..., None])
 
 ADDRESS = "HOST:PORT"
-"""The metavar of an option of ``p2pkit node`` that a service gets as an address."""
+"""Metavar that marks a ``p2pkit node`` option to be parsed as an address."""
 
 ProtocolName = Annotated[
     str,

@@ -37,7 +37,7 @@ class Parameter:
         return typing.get_args(self.annotation) if is_choice else ()
 
     def form(self) -> dict[str, Any]:
-        """Return its input field as plain data; `default` is None if it has none."""
+        """Return the parameter's form field as a dict; a missing default is None."""
         default = None if self.default is REQUIRED else self.default
         if isinstance(default, bytes):
             default = default.decode(errors="replace")
@@ -46,7 +46,7 @@ class Parameter:
         return field | {"choices": list(self.choices)}
 
     def read(self, value: Any, stage: Stage) -> Any:
-        """Convert a typed or given value; raise `ValueError` with what is expected."""
+        """Convert user input to the parameter's type, or raise `ValueError`."""
         kind, text = self.annotation, str(value)
         if kind is str:
             return text
@@ -81,14 +81,14 @@ class Action:
     at_node: bool = True  # False if the script takes the `Stage` instead of a node
 
     def form(self) -> dict[str, Any]:
-        """Return its name, label, help and input fields as plain data."""
+        """Return the action's name, label, help and input fields as plain data."""
         label = self.name.replace("_", " ").capitalize()
         fields = [one.form() for one in self.parameters]
         form = {"name": self.name, "label": label, "help": self.help, "fields": fields}
         return form if self.at_node else form | {"at_node": False}
 
     def bind(self, node: Actor, values: Mapping[str, Any]) -> Script:
-        """Return its script for a node; raise `LocalProtocolError` for bad values."""
+        """Return the action's script for a node, or raise `LocalProtocolError`."""
         known = [one.name for one in self.parameters]
         if unknown := [name for name in values if name not in known]:
             takes = ", ".join(known) or "no parameters"
@@ -127,7 +127,7 @@ def actions_of(kind: type[Any], description: Description) -> dict[str, Action]:
 def _action(
     kind: type[Any], declared: Callable[..., Any] | str, untyped: Any = str
 ) -> Action:
-    """Return one action; a parameter without annotation or default is `untyped`."""
+    """Build an `Action`; `untyped` is the type of parameters that declare none."""
     name = declared if isinstance(declared, str) else declared.__name__
     function = getattr(kind, name, None) if isinstance(declared, str) else declared
     if not inspect.isfunction(function):

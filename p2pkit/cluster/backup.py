@@ -62,7 +62,7 @@ class _Manifest(_VersionHeader):
 def write_backup(
     folder: Path, protocol: type, disks: Sequence[SavedState], *, overwrite: bool
 ) -> None:
-    """Save disks to a folder, leaving unrelated files in it untouched."""
+    """Write the nodes' saved states to a folder, leaving unrelated files alone."""
     if not any(one.data for one in disks):
         reason = (
             "there is nothing to back up: choose nodes that are alive, of a protocol "
@@ -97,7 +97,7 @@ def _replace(path: Path, data: bytes) -> None:
 
 
 def read_backup(folder: Path, protocol: type) -> list[SavedState]:
-    """Return the disks of a backup, each checked against its hash."""
+    """Return the saved node states in a backup, each checked against its hash."""
     manifest = _manifest(folder / MANIFEST)
     if manifest.protocol not in (one.__name__ for one in protocol.__mro__):
         reason = (

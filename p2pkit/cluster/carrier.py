@@ -18,7 +18,7 @@ Adjacency = tuple[tuple[int, ...], ...]
 """A topology: for each node, the indices of its neighbors in order."""
 
 OnUpdate = Callable[[HostUpdate | None], None]
-"""Receives a host's telemetry while it is watched, or None after a batch of records."""
+"""Callback for a watched host's telemetry; gets None after a batch of events."""
 
 
 class HostConfig(NamedTuple):
@@ -64,7 +64,7 @@ class HostRunner(Protocol):
         """Send a command to a host without waiting, see `Population`."""
 
     def grow(self, hosts: int, task: HostConfig) -> list[int]:
-        """Start more hosts and return their numbers; if it cannot, existing ones."""
+        """Start more hosts and return their indices; reuse old hosts if none start."""
 
     def wait(self, futures: Iterable[Future[Any]], timeout_s: float) -> bool:
         """Wait until all futures are done; return False on timeout."""
@@ -73,7 +73,7 @@ class HostRunner(Protocol):
         """Return the seconds since the run began."""
 
     def advance(self, seconds: float) -> None:
-        """Let time pass."""
+        """Advance the run's clock by `seconds`; on real sockets, wait that long."""
 
     def step(self) -> None:
         """Let one polling interval pass."""

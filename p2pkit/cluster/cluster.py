@@ -868,7 +868,7 @@ class Cluster:
         return overlay_graph(self.snapshot())
 
     def snapshot(self, details: bool = False) -> Snapshot:
-        """Return every node's neighbors and counters now; tables with `details`."""
+        """Return each node's neighbors and counters; `details` adds its state."""
         return self.run.snapshot(details)
 
     def details(self, index: int) -> dict[str, Any]:

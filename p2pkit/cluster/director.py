@@ -1,4 +1,4 @@
-"""The director runs what a protocol declares on a cluster: actions, tables, the scene.
+"""Runs a protocol's declared actions, state tables and demo scenario on a cluster.
 
 In virtual time a run is determined by its seed and by the times at which actions began
 and the workload was paused, so replaying these reproduces any moment.
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from p2pkit.cluster.run import Run
 
 MAX_OUTCOMES = 100
-"""Maximum recent outcomes kept."""
+"""Maximum recent results of actions and workload operations that are kept."""
 
 
 class Outcome(NamedTuple):
@@ -78,7 +78,7 @@ class Director:
         self._completed = self._failed = self._in_progress = 0
 
     def about(self) -> dict[str, Any]:
-        """Return the title, summary, hints, colors and action forms as plain data."""
+        """Return the protocol's title, summary, hints, colors and action forms."""
         it = self.description
         return {
             "title": it.title,
@@ -149,7 +149,7 @@ class Director:
 
     @record_calls
     def start(self) -> None:
-        """Set up the scene, which may take time, then start its workload."""
+        """Set up the demo scenario, which may take time, then start its workload."""
         scene, carrier = self.description.scene, self._run.carrier
         if self._started["setup"] or self.has_workload:
             return

@@ -50,7 +50,7 @@ class Hosts:
         arguments: dict[int, Any],
         timeout_s: float = COMMAND_TIMEOUT_S,
     ) -> dict[int, Any]:
-        """Send each host its own argument, concurrently; return the replies by host."""
+        """Send a command to hosts, each with its argument; return replies by host."""
         futures = {
             host: self.carrier.begin(host, command, argument)
             for host, argument in arguments.items()

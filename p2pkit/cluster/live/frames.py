@@ -35,7 +35,7 @@ from p2pkit.observe.meters import ATTACKER, MEASURED_METHODS, AttackMeters, Mete
 from p2pkit.observe.paths import forwarder
 
 MAX_MARKS = 4_000
-"""Maximum marks buffered for the next frame; further messages are only counted."""
+"""Maximum message animations buffered for the next frame; the rest are counted."""
 
 
 class FrameBuilder:
@@ -69,7 +69,7 @@ class FrameBuilder:
                 self.meters.is_on = True
 
     def measure(self, verb: str, call: Future[Any]) -> None:
-        """Count an honest node's call when it ends, if the meters track that method."""
+        """Count an honest node's finished call in the attack metrics, if tracked."""
 
         def ended(_: object) -> None:
             with self._lock:
@@ -80,13 +80,13 @@ class FrameBuilder:
             call.add_done_callback(ended)
 
     def set_status(self, label: str, text: str) -> None:
-        """Show a line of text with the meters."""
+        """Show a labeled status line beside the attack metrics in the live view."""
         with self._lock:
             self.meters.status[label] = text
             self.emit_frame()
 
     def read_meters(self) -> tuple[Meter, ...]:
-        """Return the current meters, even if the cluster is not being watched."""
+        """Return the current attack metrics, even if no live view is open."""
         with self._lock:
             return self.meters.read()
 
@@ -97,7 +97,7 @@ class FrameBuilder:
                 self.emit_frame()
 
     def begin_note(self, key: object, text: str) -> None:
-        """Start a note on an ongoing condition; `key` identifies it until it ends."""
+        """Add a timeline note for an ongoing fault, identified by `key`."""
         with self._lock:
             self._end_note(key)
             self._active_notes[key] = note = self._note(key, text)
@@ -113,7 +113,7 @@ class FrameBuilder:
             ]
 
     def _note(self, key: object, text: str) -> Note:
-        """Return the note of a fault, with the nodes that it separates."""
+        """Return a fault's timeline note, with the nodes that it separates."""
         groups: Any = ()
         latency_s = None
         match getattr(key, "rules", ()):
@@ -136,18 +136,18 @@ class FrameBuilder:
         return Note(now_s, unique, None, names, latency_s)
 
     def is_active(self, key: object) -> bool:
-        """Return whether the condition with this key is still active."""
+        """Return whether the timeline note with this key is still ongoing."""
         return key in self._active_notes
 
     def end_notes(self, kind: type) -> None:
-        """End all active conditions whose key has this type."""
+        """End all ongoing timeline notes whose key has this type."""
         with self._lock:
             for key in [one for one in self._active_notes if isinstance(one, kind)]:
                 self._end_note(key)
             self.emit_frame()
 
     def end_note(self, key: object) -> None:
-        """End a condition; does nothing if it is not active."""
+        """End the timeline note with this key; does nothing if it has ended."""
         with self._lock:
             self._end_note(key)
             self.emit_frame()
@@ -163,7 +163,7 @@ class FrameBuilder:
                 window(news.sightings)
 
     def on_record(self, record: Record) -> None:
-        """Add marks for an event: an operation's steps, or a hop of a broadcast."""
+        """Queue animations for an operation's steps or for a hop of a broadcast."""
         with self._lock:
             if isinstance(record.event, Finished):
                 self._mark_steps(record.node, record.event)
@@ -192,7 +192,7 @@ class FrameBuilder:
                     feed.push(frame)
 
     def open(self, marks_hz: float, on_close: Callable[[Feed], None]) -> Feed:
-        """Return a new feed whose first frame is the current scene."""
+        """Return a new feed whose first frame holds the cluster's full state."""
         with self._lock:
             self.emit_frame()
             self.scene.at_s = self._now()
@@ -201,7 +201,7 @@ class FrameBuilder:
             return feed
 
     def begin_scene(self) -> None:
-        """Start a scene from the local state; the hosts' updates follow."""
+        """Reset the view's state to what is known locally; host updates follow."""
         with self._lock:
             self._is_watched, self.scene = True, Scene()
             self._graph.clear()
@@ -209,7 +209,7 @@ class FrameBuilder:
             self._notes = [*self._tree.notes.values(), *self._active_notes.values()]
 
     def end_scene(self) -> None:
-        """Discard the scene, which would go stale without watchers."""
+        """Discard the view's state, which would go stale without watchers."""
         with self._lock:
             self._is_watched, self.scene = False, Scene()
             self._graph.clear()
@@ -299,7 +299,7 @@ class Member:
         ] = {}  # out-edge counts; two contacts may be one node
 
     def frame(self) -> NodeFrame | None:
-        """Return its entry in a frame; None until it has an address."""
+        """Return the node's entry in a live frame; None until it has an address."""
         if self.address is None:
             return None
         quantities, role, news = (
@@ -531,13 +531,13 @@ MAX_FRAMES = 240
 """Maximum frames queued for a reader; beyond it the older half is merged."""
 
 MAX_MERGED_MARKS = 1_000
-"""Maximum marks in a merged frame."""
+"""Maximum message animations kept when frames are merged."""
 
 MAX_MERGED_ITEMS = 2_000
 """Maximum items for merging a new frame into the last one, to keep that cheap."""
 
 MARKS_HZ = 400.0
-"""Marks per second that a view can display."""
+"""Message animations per second that a view can display."""
 
 
 class Feed:
@@ -650,7 +650,7 @@ class Feed:
         self._frames.appendleft(one)
 
     def _downsample(self, frame: Frame) -> Frame:
-        """Return the frame with its marks evenly downsampled to the rate limit."""
+        """Return the frame with its animations evenly thinned to the rate limit."""
         passed_s = max(0.0, frame.at_s - self._last_s)
         self._last_s = frame.at_s
         most = self.marks_hz * max(1.0, passed_s)

@@ -100,7 +100,7 @@ class Journal:
         return self.count == len(self.entries)
 
     def adopt(self, handle: Any, run: Any, owner: Owner) -> None:
-        """Record the calls of an object that belongs to the run."""
+        """Register `handle` so that calls of its methods are recorded too."""
         handle._origin = self, run, owner
         self.handles[owner] = handle
 
