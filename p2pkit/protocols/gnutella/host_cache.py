@@ -68,7 +68,7 @@ class HostCache:
         return list(self._confirmed)[: -count - 1 : -1]
 
     def known(self) -> list[Address]:
-        """Return every address, the newest first."""
+        """Return all cached servent addresses, the newest first."""
         return list(self._reported)[::-1]
 
     def __len__(self) -> int:

@@ -105,7 +105,7 @@ class Link:
 
 
 MAX_SILENT_STREAMS = 64
-"""Maximum incoming streams that have sent nothing yet; `max_links` if higher."""
+"""Maximum incoming streams without data yet; `max_links` applies if it is higher."""
 
 
 BACKOFF_S = 60.0
@@ -226,7 +226,7 @@ class Links:
         self._notify_down(link)
 
     def on_text(self, stream: Address, text: Text) -> None:
-        """Advance a handshake, or hand the stream over if it carries HTTP."""
+        """Advance a handshake, or pass the stream to `on_http` if it carries HTTP."""
         link = self.by_stream[stream]
         if isinstance(text, Greeting):
             self.handshake.on_greeting(link, text)
@@ -454,7 +454,7 @@ class HandshakePolicy:
         )  # fmt: skip
 
     def degree(self) -> int:
-        """Return the degree that we advertise."""
+        """Return the number of links that we advertise in the ``X-Degree`` header."""
         return self.config.degree
 
     def check_offer(self, link: Link, streams: int) -> str:
@@ -547,7 +547,7 @@ class Streams:
         return True
 
     def transfer(self, stream: Address, user: StreamOwner) -> None:
-        """Transfer a stream to another component."""
+        """Make another component of the servent the owner of a stream."""
         self._owners[stream] = user
 
     def send(self, stream: Address, message: Any) -> None:

@@ -34,7 +34,7 @@ from p2pkit.protocols.gnutella.links import DUPLICATE, Link, Links, Stage
 from p2pkit.protocols.gnutella.messages import Ping, Pong, new_guid
 
 DIAL_WAIT_S = 0.25
-"""How long we wait to be dialed by a peer that was given the same link."""
+"""How long to wait for the other end of a fixed link to dial before we dial it."""
 
 
 class Connector:
@@ -90,7 +90,7 @@ class Connector:
         self._dial_candidates()
 
     def missing_links(self) -> int:
-        """Return the number of missing links; 0 if the setting `grow` is off."""
+        """Return how many links we are short of the target degree; 0 without `grow`."""
         wanted = self.config.degree if self.config.grow else 0
         return max(0, wanted - len(self.links.peers()))
 
@@ -131,7 +131,7 @@ class Connector:
         self._finish_joins()
 
     def _await_dials(self, peers: Sequence[Address]) -> None:
-        """Wait for some peers to dial us, since both ends know a topology's links."""
+        """Wait briefly for peers earlier in `dial_order` to dial us, then dial them."""
         me = dial_order(self.ctx.me.address)
         late = [one for one in peers if dial_order(one) < me and not self.links.to(one)]
         self._awaited.update(dict.fromkeys(late))

@@ -263,7 +263,7 @@ class Ping(Descriptor, frozen=True, kw_only=True, gc=False):
 
 
 class Pong(Descriptor, frozen=True, kw_only=True, gc=False):
-    """A servent listens at `address` and shares `files` files of `kbytes` kB."""
+    """The reply to a Ping: a servent's address, and its shared files' count and kB."""
 
     address: Address
     files: int = 0
@@ -401,7 +401,7 @@ def vendor_message(guid: bytes, selector: int, data: bytes) -> Vendor:
 # TTL and hops: how far a message may travel, and how forwarding changes its header.
 
 MAX_CLAIMED_TTL = 15
-"""Maximum plausible TTL; a higher one is rejected, a lower one is only clamped."""
+"""Maximum TTL in a received message; one with a higher TTL is rejected as forged."""
 
 D = TypeVar("D", bound=Descriptor)
 

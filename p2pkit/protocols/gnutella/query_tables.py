@@ -47,7 +47,7 @@ class QueryTables:
             self._update(link, self._build_table())
 
     def on_down(self, link: Link) -> None:
-        """Forget a peer's table; if it was a leaf, ours has changed."""
+        """Forget a disconnected peer's QRP table, and schedule an update of our own."""
         self._sent.pop(link, None)
         if self._received.pop(link, None) is not None:
             self.on_change()
@@ -160,7 +160,7 @@ def _inflate(data: bytes, max_bytes: int) -> bytes:
 
 
 PIECE_BYTES = 4096
-"""Maximum size of a piece that we send; 255 pieces suffice for any table."""
+"""Maximum data per patch message that we send; 255 messages suffice for any table."""
 
 
 def patches(guid: bytes, patch: bytes) -> Iterator[RoutePatch]:

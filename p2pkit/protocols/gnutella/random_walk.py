@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 Steps = Annotated[int, Meta(ge=1, le=1_000_000)]
 CheckInterval = Annotated[int, Meta(ge=1, le=64)]
-"""Steps between checks; bounded, or one message could trigger very many."""
+"""Steps between checks with the originator; bounded to limit a forged walk's cost."""
 
 Bias = Annotated[float, Meta(ge=0.0, le=16.0)]
 
@@ -49,7 +49,7 @@ class Walker(Course, frozen=True):
     bias: Bias  # see `RandomWalk`
 
     def relay(self, router: Router, link: Link, query: Query, is_news: bool) -> None:
-        """Take the next step, after checking with the originator if that is due."""
+        """Forward the walker; periodically ask the originator first whether to stop."""
         if self.steps >= self.most:
             return
         if self.steps % self.check_every:

@@ -143,11 +143,11 @@ MAX_PENDING_CHECKS = 4096
 """Maximum walkers awaiting a reply; beyond it the oldest is dropped."""
 
 MAX_TRIES = 2
-"""Maximum attempts per check, since datagrams may be lost."""
+"""Maximum times a walker asks its originator whether to continue; UDP is lossy."""
 
 
 class WalkerCheck:
-    """A walker's pending check with its originator."""
+    """A random walker's pending request to its originator: should it continue?"""
 
     def __init__(self, home: Address, go_on: Callable[[], None]) -> None:
         self.origin, self.resume = home, go_on

@@ -159,7 +159,7 @@ class Gnutella(Protocol):
         return self.connector.save()
 
     def restore(self, saved: bytes) -> None:
-        """Load what `save` returned."""
+        """Refill the host cache with the addresses that `save` returned."""
         self.connector.restore(saved)
 
     # --- The servent's components, and the dispatch of messages to them.
@@ -213,7 +213,7 @@ class Gnutella(Protocol):
         return int.from_bytes(servent_guid(address), "big")
 
     def receive(self, sender: Address, message: Any) -> None:
-        """Handle one datagram: a walker's check or the reply to one."""
+        """Handle a datagram: a walker asking whether to continue, or the reply."""
         if isinstance(message, m.Vendor):
             self.router.checks.on_vendor(sender, message)
 

@@ -112,7 +112,7 @@ class UltrapeerPolicy(HandshakePolicy):
         return "" if has_slot or (may_yield and has_leaf_slot) else BUSY
 
     def check_response(self, link: Link) -> str:
-        """Record the responder's role; return the line that rejects it, if any."""
+        """Record the responder's role; return a 503 status line, or "" to accept it."""
         self._record_role(link)
         if link.role == LEAF or (link.role == "stream" and self.election.is_leaf):
             return NOT_FOR_LEAVES
@@ -190,7 +190,7 @@ class UltrapeerConnector(Connector):
         return super().join(contacts)
 
     def grow(self) -> None:
-        """Start a new round, in which all addresses may be tried again."""
+        """Start a maintenance round: dial ultrapeers, even those tried before."""
         self._tried.clear()
         self._retry_known()
         self._promote_leaf()
@@ -264,7 +264,7 @@ class UltrapeerConnector(Connector):
         self.election.refused_leaves = 0
 
     def _exceeds_slots(self, link: Link) -> bool:
-        """Return whether a link exceeds the slots for the two ends' final roles."""
+        """Return whether a new link exceeds our limit on leaves or on ultrapeers."""
         if link.role == LEAF:  # concurrent handshakes or demotions can overbook
             return self.election.count(LEAF, link) >= self.config.max_leaves
         roles = (ULTRAPEER, "stream")

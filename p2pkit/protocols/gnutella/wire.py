@@ -155,11 +155,11 @@ MAX_BODY_BYTES = 1 << 20
 """Maximum HTTP response body; larger files are fetched in ranges."""
 
 ACCEPT_PREFIXES = b"GNUTELLA/0.6 200", b"GNUTELLA OK"
-"""Receiving either line, or sending the second, switches to binary messages."""
+"""Handshake replies that switch a stream to binary (the 0.4 one also when sent)."""
 
 
 class GnutellaFraming:
-    """The factory of per-stream framings."""
+    """A factory that gives each stream its own message framer, a `GnutellaStream`."""
 
     def start(self) -> GnutellaStream:
         return GnutellaStream()
@@ -183,7 +183,7 @@ class GnutellaStream:
         return GnutellaStream()
 
     def wrap(self, payload: bytes) -> bytes:
-        """Return the payload unchanged, noting what response it calls for."""
+        """Return the payload unchanged, recording which format to expect in reply."""
         if self._is_text:
             if payload.startswith(b"GNUTELLA OK"):
                 self._is_text = False

@@ -49,7 +49,7 @@ class Maglev(Placement):
         self.table = _fill(sorted(self.nodes), places)
 
     def owner(self, key: Key) -> str:
-        """Return the node in the key's table entry."""
+        """Return the node in the lookup table's entry for the key's hash."""
         return self.table[hash_of(key) % self.places]
 
     def with_nodes(self, nodes: Iterable[str]) -> Self:

@@ -73,7 +73,7 @@ class Healing:
             repair.ask(self.views.choose(apart), Neighbor(urgent=True))
 
     def isolated(self) -> list[Address]:
-        """Return the passive peers outside our component, if it is small."""
+        """Return passive peers outside our component, if we seem to be partitioned."""
         if self.config.active < 2:  # components can only be pairs
             return []
         for others in range(self.max_origins):

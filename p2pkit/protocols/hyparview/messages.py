@@ -28,7 +28,7 @@ class Join(Message, frozen=True):
 
 
 class ForwardJoin(Message, frozen=True):
-    """A join on its random walk; the node that receives it with `ttl` 0 links to it."""
+    """A join request on a random walk; at `ttl` 0 the receiver links to `newcomer`."""
 
     newcomer: PeerAddress
     ttl: Annotated[int, Meta(ge=0)]

@@ -269,7 +269,7 @@ class HyParView(Protocol):
         self.repair.is_on = on
 
     def look_after(self) -> None:
-        """Run periodic maintenance."""
+        """Close idle links, shuffle, refill the active view, and retry lost peers."""
         self.joining.join_count = 0
         self.links.close_idle({*self.views.active, *self.repair.pending})
         self.shuffling.shuffle()

@@ -61,7 +61,7 @@ class Repair:
         self.seek()
 
     def seek(self) -> None:
-        """Ask a passive peer, if a slot is free and not reserved by another request."""
+        """Ask a passive peer to be our neighbor, if an active slot is unreserved."""
         if not self.is_on or self.views.free_slots <= len(self.pending):
             return
         spare = [one for one in self.views.passive if one not in self._tried]

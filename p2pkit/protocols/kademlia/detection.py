@@ -24,7 +24,7 @@ THRESHOLDS = {8: 1.5, 20: 0.94}
 """Alarm thresholds by k, for at most about 1 % false alarms; see `false_alarm_rate`."""
 
 MIN_SHARE = 1e-12
-"""The floor for expected shares; smaller ones are lost to rounding."""
+"""Lower bound on the expected fraction of ids per prefix length, due to rounding."""
 
 
 def expected_share(length: int, nodes: int, k: int) -> float:
@@ -40,7 +40,7 @@ def expected_share(length: int, nodes: int, k: int) -> float:
 
 
 def _share_below(length: int, nodes: int, k: int) -> float:
-    """Return the expected share of the k closest ids that have a shorter prefix."""
+    """Return the expected fraction of the k closest ids with prefix below `length`."""
     if length == 0:
         return 0.0
     # The number j of ids that share `length` bits is binomial; k - j slots remain.

@@ -82,5 +82,5 @@ def neighborhood(own: int, depth: int) -> range:
 
 
 def random_id(ids: range, rng: Rng) -> int:
-    """Return an id drawn uniformly from a branch or a neighborhood."""
+    """Return an id drawn uniformly at random from the range `ids`."""
     return rng.randrange(ids.start, ids.stop)

@@ -186,7 +186,7 @@ class DisjointLookup(Lookup):
         return ask
 
     def on_reply(self, peer: Candidate, named: Sequence[Contact], now: float) -> None:
-        """Record a response; its contacts become candidates on its path only."""
+        """Record a peer's response; only its lookup path gets the returned contacts."""
         self._path_of(peer).on_reply(peer, named, now)
 
     def on_slow(self, peer: Candidate) -> None:
@@ -212,7 +212,7 @@ class DisjointLookup(Lookup):
         return sorted(near, key=self._distance)
 
     def _sync_states(self, path: Lookup) -> None:
-        """Copy to a path the state of its candidates that other paths queried."""
+        """Update a path's candidates with the results of queries on other paths."""
         for gap, owner in self.owners.items():
             if owner is not path and gap in path.candidates:
                 path.candidates[gap].state = owner.candidates[gap].state
