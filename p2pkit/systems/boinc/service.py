@@ -127,7 +127,7 @@ class JobFailed(P2PError):
 
 
 def result_of(unit: Unit) -> Any:
-    """Return the value of a unit, or the `JobFailed` that says why it has none."""
+    """Return a work unit's decoded result, or a `JobFailed` with the reason."""
     if unit.state != "accepted":
         why = unit.error or "it is not finished"
     elif unit.output.startswith(values.ERROR_PREFIX):

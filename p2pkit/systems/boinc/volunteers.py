@@ -41,7 +41,7 @@ LOCAL_GRID = {
 """Settings for a local Dask cluster: loopback only, and one process per core."""
 
 MAX_DEADLINES = 1000
-"""Deadlines without any result after which a run in virtual time is abandoned."""
+"""Deadline periods without a result after which a simulated run is abandoned."""
 
 
 @dataclass(frozen=True)
@@ -63,7 +63,7 @@ class Report:
         return runs / max(1, len(self.units))
 
     def wrong(self, truth: Iterable[Any]) -> list[int]:
-        """Return the indexes of the inputs whose accepted result is not `truth`'s."""
+        """Return the indexes of inputs whose accepted result differs from `truth`."""
         return [
             unit.index
             for unit, true in zip(self.units, truth, strict=True)
@@ -221,7 +221,7 @@ class Project:
         return ""
 
     def _why_stuck(self, quiet_s: float) -> str:
-        """Return why no progress is possible, or ""; we know which hosts have left."""
+        """Return why the batch cannot progress with the remaining hosts, or ""."""
         cluster = self.cluster
         if self._is_real and len(cluster) == 1:
             return ""  # clients may attach at any time

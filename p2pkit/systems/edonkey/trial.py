@@ -16,7 +16,7 @@ CONTENT = b"".join(bytes([part]) * PART_BYTES for part in range(1, 6))[:-1]
 SERVER, SEEDER, CORRUPT, FIREWALLED = range(4)
 
 DOWNLOAD_TIMEOUT_S = 60.0
-"""The seeder alone needs 7.5 s to serve three peers, after they have found it."""
+"""Download timeout; the seeder alone needs 7.5 s to serve three connected peers."""
 
 
 class TrialPeer(Edonkey):

@@ -99,7 +99,7 @@ class ResponseBuilder:
         return StreamedResponse(body, None, self._headers(kind, tag, f"{cid}.car"))
 
     def _walk_entity(self, cid: Cid, span: str) -> Iterator[object]:
-        """Walk a folder's listing, or a file's bytes FROM:TO, both included."""
+        """Traverse a folder's listing, or a file's inclusive byte range FROM:TO."""
         node = self._open(cid)
         if found := _ENTITY_BYTES.fullmatch(span):
             ends = (int(one.replace("*", "-1")) for one in found.groups())

@@ -69,7 +69,7 @@ def dag(
 
 
 def _block_positions(nodes: dict[Cid, DagNode]) -> dict[Cid, tuple[float, float]]:
-    """Give each leaf a row, and put each block to the right of all that link to it."""
+    """Return each block's (column, row): one row per leaf, parents to the left."""
     rows: dict[Cid, float] = {}  # children before their parents
     free = count()
 

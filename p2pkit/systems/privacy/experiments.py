@@ -67,7 +67,7 @@ class SpiedNetwork(GossipNetwork):
         self.log.clear()
 
     def saw(self, record: Record) -> None:
-        """Keep a record, and add it to the log if it is a spy's."""
+        """Store a trace record, and also add it to `log` if a spy node emitted it."""
         self.records.append(record)
         if record.node in self.spies:
             self.log.append(record)
@@ -102,7 +102,7 @@ def blame(records: Iterable[Record], spies: Collection[str]) -> dict[bytes, Addr
 
 
 def accuracy(blamed: dict[bytes, Address], sources: dict[bytes, Address]) -> Accuracy:
-    """Return the precision and recall of the blame, given one rumor per honest node.
+    """Return the precision and recall of guessed sources; one rumor per honest node.
 
     Examples
     --------
@@ -162,10 +162,10 @@ def first_spy(
 
 
 def line(seed: int, spies: float = 0.1, nodes: int = 500, **settings: Any) -> Accuracy:
-    """Score the spies against Dandelion on a closed line, with stems that never fluff.
+    """Measure the spies' accuracy against Dandelion on a ring, with no fluff phase.
 
-    Each node's only neighbor is the next. A spy passes nothing on, which saves time
-    and cannot change which spy is first.
+    Each node's only neighbor is the next. A spy forwards nothing, which saves time
+    and cannot change which spy receives a rumor first.
     """
     settings = {"fluff_probability": 0.0, "embargo_s": LIMIT_S} | settings
     world = SpiedNetwork(Dandelion, nodes, seed, spies, links=[], **settings)
@@ -193,7 +193,7 @@ def broadcast_cost(
     rumors: int = 5,
     **settings: Any,
 ) -> BroadcastCost:
-    """Spread `rumors` rumors in the network of `first_spy`; return their mean cost."""
+    """Spread `rumors` rumors in a random regular graph; return their mean cost."""
     links = topologies.regular(nodes, degree, seed)
     world = SpiedNetwork(protocol, nodes, seed, 0.0, links=links, **settings)
     setup_bytes, took_s = world.sent_bytes(), []
@@ -325,8 +325,8 @@ def lookups(
     """Look up `count` random keys in Kademlia; a spy that is queried learns the key.
 
     With `onion`, node i also runs node i of an onion network, and sends each key to a
-    random proxy, which looks it up. Spies then need the entry too, and match the two
-    by timing. The cost includes the receipt, which stands in for the result.
+    random proxy, which looks it up. Spies must then also run the entry relay, and match
+    both by timing. The cost counts the receipt as the reply.
     """
     rng, spying = seeded(seed, "lookups"), _spies(seed, nodes, spies)
     relays = SpiedNetwork(Onion, nodes, seed, spies) if onion else None

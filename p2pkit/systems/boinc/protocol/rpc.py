@@ -144,7 +144,7 @@ def _lost_tasks(project: Project, host: Host, xml: str) -> Iterator[Task]:
 
 
 def _new_tasks(project: Project, host: Host, xml: str) -> Iterator[Task]:
-    """Yield tasks until the host has work for the seconds and cores it asked for."""
+    """Assign and yield tasks to fill the seconds and cores that a host requests."""
     config, scheduler = project.config, project.scheduler
     wanted_s = max(number(xml, "work_req_seconds"), number(xml, "cpu_req_secs"))
     cores = number(xml, "cpu_req_instances")

@@ -102,7 +102,7 @@ class Scheduler:
         return task.sent_s + self.config.allowed_s - self.db.now()
 
     def why_starved(self, gone: int = 0) -> str:
-        """Return why open units need new hosts, if `gone` never return; or ""."""
+        """Return why no work unit can progress if `gone` hosts have left, or ""."""
         waiting, present = self.needs_copy or self.unsent, len(self.db.hosts) - gone
         if not waiting or len(self.idle) < present:
             return ""

@@ -29,7 +29,7 @@ Compute = Callable[[Unit], Operation[bytes]]
 
 
 class Validator:
-    """The validator of work units; `compute` runs one on the project's machine."""
+    """The result validator; `compute` recomputes a work unit for a spot check."""
 
     def __init__(self, db: Database, config: BoincConfig, compute: Compute) -> None:
         self.db, self.config, self.compute = db, config, compute

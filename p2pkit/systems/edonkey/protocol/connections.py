@@ -25,7 +25,7 @@ class Connection:
 
 
 def identity(endpoint: m.Endpoint) -> m.Endpoint:
-    """Return the key that identifies a source: a low id ignores the port."""
+    """Return the endpoint that identifies a peer; for a low id, without its port."""
     return endpoint._replace(port=0) if endpoint.is_low else endpoint
 
 

@@ -129,7 +129,7 @@ class Download:
         return source if source and source.peer is peer else None
 
     def attach(self, peer: Connection) -> bool:
-        """Attach a connection to its source if that has none; return whether so."""
+        """Assign a connection to its unconnected source; return True on success."""
         source = self.sources.get(peer.endpoint)
         if not source or source.peer or len(source.corrupt) >= MAX_CORRUPT_PARTS:
             return False
@@ -203,7 +203,7 @@ class Download:
         self._last_data_s = self._queued_s = self.ctx.now()
 
     def _pick_part(self, source: Source) -> int | None:
-        """Choose a part that no source is sending: a partial one, else the rarest."""
+        """Pick an unassigned file part: a partly received one, else the rarest."""
         others = [x for x in self.sources.values() if x.peer and x is not source]
         busy = {one.part for one in others}
         wanted, choices = source.has & ~self.file.have, []
@@ -217,7 +217,7 @@ class Download:
         return min(choices)[1] if choices else None
 
     def _advance(self, source: Source) -> None:
-        """Request the next part, ask for a slot, or leave the source idle."""
+        """Request the next part or an upload slot from a source, or mark it idle."""
         if self.operation.done:
             return
         part = self._pick_part(source)
@@ -289,7 +289,7 @@ class Download:
             self.end()
 
     def end(self, error: P2PError | None = None) -> None:
-        """Leave every queue, and end the operation."""
+        """Leave every source's upload queue, and finish or fail the download."""
         for source in self.sources.values():
             self._release(source)
         self.sources.clear()

@@ -158,7 +158,7 @@ class File:
 
     @property
     def parts(self) -> int:
-        """The number of parts; an exact multiple ends with an empty one."""
+        """The number of parts; the last is empty if the part size divides the file."""
         return self.link.size_bytes // self.part_bytes + 1
 
     @property

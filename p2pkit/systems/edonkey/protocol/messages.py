@@ -74,7 +74,7 @@ class FileInfo(NamedTuple):
 
 
 class Operator(NamedTuple):
-    """A node of a search tree."""
+    """A Boolean operator (AND, OR, AND NOT) that combines two search queries."""
 
     code: int  # 0 and, 1 or, 2 and not
     left: Query
@@ -224,15 +224,15 @@ class SlotGiven(Message, frozen=True):
 
 
 class SlotRelease(Message, frozen=True):
-    """The downloader leaves its slot, or the queue."""
+    """Sent by a downloader to give up its upload slot or its place in the queue."""
 
 
 class SlotTaken(Message, frozen=True):
-    """The uploader ends a slot, and puts the downloader back into its queue."""
+    """Sent by an uploader to revoke an upload slot and requeue the downloader."""
 
 
 class RequestParts(Message, frozen=True):
-    """A request for up to three (start, end) ranges, repeating unfinished ones."""
+    """A request for up to three byte ranges, including those still outstanding."""
 
     hash: bytes
     ranges: tuple[tuple[int, int], ...]

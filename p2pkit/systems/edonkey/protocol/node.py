@@ -71,7 +71,7 @@ class Edonkey(Protocol):
         return Protocol.choose_id(rng, address, config)
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[Any]:
-        """Log in to a contact or to the server it names, or become the server."""
+        """Log in to a server via the contacts; without any, become the server."""
         others = [
             m.Endpoint.at(x).address for x in contacts if x != self.ctx.me.address
         ]
@@ -152,7 +152,7 @@ class Edonkey(Protocol):
         return download.operation
 
     def set_firewalled(self, firewalled: bool = True) -> Operation[int]:
-        """Refuse or accept incoming connections; log in again and return the id."""
+        """Block or allow incoming connections; log in again, return the client id."""
         self._require_peer()
         self.connections.is_firewalled = firewalled
         return self.session.join([])
@@ -282,7 +282,7 @@ class Edonkey(Protocol):
             yield edge(self.ctx, "upload", (slot.peer.stream[0], slot.peer.port))
 
     def inspect(self) -> dict[str, Any]:
-        """Return the client id, the verified share of each file, and the queue."""
+        """Return the client id, each file's progress, and the upload queue length."""
         if self.server:
             return self.server.inspect()
         files = self.files.values()

@@ -31,7 +31,7 @@ class ShareFailed(Event, frozen=True):
 
 
 def credit(received: float, sent: float) -> float:
-    """Return eMule's factor, 1 to 10, for the megabytes exchanged with a peer."""
+    """Return eMule's queue score multiplier (1 to 10) for the megabytes exchanged."""
     if received < 1:
         return 1.0
     ratio = 2 * received / sent if sent else inf
@@ -103,7 +103,7 @@ class Uploads:
                 self.connections.reach(best.peer.endpoint)
 
     def _reachable_peers(self) -> list[QueuedPeer]:
-        """Return the waiters that can be reached; a low id must reconnect itself."""
+        """Return the queued peers, except disconnected low-id (firewalled) ones."""
         waiters = self.queue.values()
         return [x for x in waiters if x.is_connected or not x.peer.endpoint.is_low]
 

@@ -23,7 +23,7 @@ NAME, SIZE, KIND, EXTENSION, VERSION, SOURCES = (
     bytes([tag]) for tag in (0x01, 0x02, 0x03, 0x04, 0x11, 0x15)
 )
 INTEGER_TAGS = {3: 4, 4: 4, 5: 1, 8: 2, 9: 1, 11: 8}
-"""Widths by tag type; floats (4) and booleans (5) are only skipped."""
+"""Value size in bytes by tag type; floats (4) and booleans (5) are only skipped."""
 
 
 class Reader:

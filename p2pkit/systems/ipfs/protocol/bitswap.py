@@ -27,7 +27,7 @@ VERSIONS = ("/ipfs/bitswap/1.2.0", "/ipfs/bitswap/1.1.0")
 
 
 class Want(NamedTuple):
-    """An entry of a wantlist: want-block, unless a flag says otherwise."""
+    """A wantlist entry: a request for a block or its presence, or a cancellation."""
 
     cid: Cid
     cancel: bool = False

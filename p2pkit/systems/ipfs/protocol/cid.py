@@ -46,7 +46,7 @@ HASHES: dict[int, Callable[[bytes], bytes]] = {
     0x16: lambda data: hashlib.sha3_256(data).digest(),
     0xB220: lambda data: hashlib.blake2b(data, digest_size=32).digest(),
 }
-"""Only full digests are accepted: a truncated one can be forged, even into a cycle."""
+"""Hash functions by multihash code; truncated digests are forgeable, so refused."""
 
 EMPTY_DIGESTS = {code: function(b"") for code, function in HASHES.items()}
 
@@ -84,7 +84,7 @@ class Cid(msgspec.Struct, frozen=True, gc=False):
         return self.hasher()(block) == self.digest
 
     def hasher(self) -> Callable[[bytes], bytes]:
-        """Return its hash function, or raise `ContentError`."""
+        """Return the CID's hash function; raise `ContentError` if unsupported."""
         if self.hash not in HASHES:
             reason = f"{self} cannot be verified: hash {self.hash:#x} is not supported"
             raise ContentError(reason)
@@ -92,7 +92,7 @@ class Cid(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def is_inline(self) -> bool:
-        """Whether the CID alone gives the block; kubo never sends the empty one."""
+        """Whether the block is embedded in the CID or is empty, so is never fetched."""
         return self.hash == IDENTITY or self.digest == EMPTY_DIGESTS.get(self.hash)
 
     @property

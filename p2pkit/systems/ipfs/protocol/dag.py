@@ -108,7 +108,7 @@ class DagSize(NamedTuple):
 
 
 def measure(blocks: Blocks, root: Cid) -> DagSize:
-    """Return the extent of a DAG, or raise `ContentError` if it exceeds a limit."""
+    """Return a DAG's expanded `DagSize`; raise `ContentError` if over a limit."""
     known: dict[Cid, DagSize] = {}
 
     def extent(cid: Cid, depth: int) -> DagSize:

@@ -3,7 +3,7 @@
 What it shows: adding content sends nothing, and any node that fetches it can serve it.
 There is no DHT here: a node finds what its neighbors have.
 Source: Benet, "IPFS - Content Addressed, Versioned, P2P File System", 2014.
-Read next: ``p2pkit.systems.ipfs.gateway``, the door for HTTP clients.
+Read next: ``p2pkit.systems.ipfs.gateway``, which serves HTTP clients.
 """
 
 from __future__ import annotations

@@ -139,7 +139,7 @@ class Wants:
         self._outbox.clear()
 
     def _request_limit(self, peer: str) -> int:
-        """Return a peer's request limit: twice its blocks in the last second, or 2."""
+        """Return a peer's request limit: twice its blocks per second, at least 2."""
         times_s = self._arrivals_s[peer]
         lately = len(times_s) - bisect(times_s, self.ctx.now() - 1)
         return min(2 * max(1, lately), self.config.pipeline)

@@ -138,7 +138,7 @@ class Dandelion(Diffusion):
         super()._diffuse(body, sender)
 
     def neighbors(self) -> Iterator[Edge]:
-        """Yield the view, with the stem peers marked."""
+        """Yield an edge to each neighbor, labeled ``stem`` for the stem peers."""
         for edge in super().neighbors():
             yield Edge("stem", edge.to) if edge.to.address in self.stem_peers else edge
 

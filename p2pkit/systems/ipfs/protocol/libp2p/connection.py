@@ -141,7 +141,7 @@ class Connection:
         )
 
     def _on_identify(self, fields: encoding.Fields) -> None:
-        """Trust only the reported port: a peer must not name another host."""
+        """Take the peer's listening port from Identify; ignore the host it claims."""
         port = next(filter(None, map(tcp_port, fields.blobs(2))), 0)
         if port and not self.is_dialer:
             self.listens_at = self.remote[0], port

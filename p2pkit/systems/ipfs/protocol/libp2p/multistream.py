@@ -76,7 +76,7 @@ class Negotiation:
 
 
 class Libp2pCodec:
-    """The codec for lines (1-byte length) and Noise frames (2); no data fits both."""
+    """The codec for negotiation lines (1-byte length) and Noise frames (2-byte)."""
 
     max_bytes = 2 + 0xFFFF
 
