@@ -29,7 +29,7 @@ class NodeRecord:
 
     @property
     def state(self) -> str:
-        """One of ``alive``, ``paused`` and ``dead``; setting it calls `on_state`."""
+        """The node's state: ``alive``, ``paused`` or ``dead``; setting it notifies."""
         return self._state
 
     @state.setter
@@ -81,7 +81,7 @@ class JoinedNodes:
                 del indices[at]
 
     def indices(self, but: int = -1) -> "array[int]":
-        """Return a copy, without the index `but`."""
+        """Return a copy of the joined nodes' indices, excluding the index `but`."""
         indices = self._indices[:]
         del indices[bisect_left(indices, but) : bisect_left(indices, but + 1)]
         return indices

@@ -549,7 +549,7 @@ class ScheduleRunner:
 
 
 MAX_FORMS = 16
-"""Maximum number of recently validated forms of calls that `follow` remembers."""
+"""Maximum validated (node, method, argument count) tuples that `follow` caches."""
 
 
 def follow(run: Run, steps: Iterable[Step]) -> ScheduleRunner:

@@ -541,7 +541,7 @@ def private_folder() -> Path:
 
 
 class RunFolder:
-    """The folder of one run, which is this run's while ``run.json`` has its token."""
+    """A run's output folder; the run owns it while ``run.json`` holds its token."""
 
     def __init__(self, path: Path, task: HostConfig, facts: dict[str, Any]) -> None:
         kind = task.protocol_class
@@ -560,7 +560,7 @@ class RunFolder:
             self.claim()
 
     def claim(self) -> None:
-        """Replace any earlier run by what is needed to reproduce this one."""
+        """Take over the folder: delete earlier results, write this run's settings."""
         with _wrap_write_errors(self._path):
             self._path.mkdir(parents=True, exist_ok=True)
             self._write_metadata(running=self._token)

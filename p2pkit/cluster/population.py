@@ -392,7 +392,7 @@ class Population:
     # Attackers: additional node classes, and confinement.
 
     def do_register(self, number: int, kind: NodeKind) -> None:
-        """Register another kind of node."""
+        """Register another protocol class and its settings under `number`."""
         self.kinds[number] = kind
 
     def do_confine(self, addresses: list[Address]) -> None:

@@ -113,7 +113,7 @@ class Journal:
         args: tuple[Any, ...],
         kwargs: dict[str, Any],
     ) -> Any:
-        """Make a call, and record it unless a recorded call or a timer made it."""
+        """Call `function`; record it unless called by a recorded call or a timer."""
         __tracebackhide__ = True
         me, call = threading.get_ident(), function.__wrapped__  # type: ignore[attr-defined]
         if me in self._callers or (run.is_virtual and run.carrier.is_in_event):

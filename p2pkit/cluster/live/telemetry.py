@@ -70,7 +70,7 @@ class HostUpdate(msgspec.Struct, array_like=True):
     holdings: dict[str, DownloadProgress] = {}
 
     def edges(self, flat: bytes) -> Iterator[tuple[str, str, Contact]]:
-        """Yield the name, the kind and the contact of each triple in `flat`."""
+        """Yield (node name, edge kind, contact) for each index triple in `flat`."""
         contacts = [
             Contact(int.from_bytes(number, "big"), (host, port))
             for number, host, port in self.contacts
@@ -409,7 +409,7 @@ MAX_RECENT = 50
 """Maximum recent messages kept per node for inspection."""
 
 MAX_MARK_BYTES, HEAD_BYTES = 1_000, 256
-"""Maximum payload that a mark carries in full, and the prefix kept of a longer one."""
+"""Maximum payload of a sampled message kept in full; the prefix kept otherwise."""
 
 MAX_PAIRS = 100_000
 """Maximum (sender, peer, type) counters per host; the rest share one per node."""
@@ -481,7 +481,7 @@ class Sampler:
             self._store_sighting(seen)
 
     def take(self) -> tuple[list[SampledMessage], int, list[Sighting]]:
-        """Return the marks, the number of sampled messages, and the sightings.
+        """Return the sampled messages, their count, and the observed events.
 
         They cover the time since the last call. A new batch begins.
         """
@@ -505,11 +505,11 @@ class Sampler:
         return list(self._recent.get(name, ()))
 
     def traffic(self, name: str) -> list[tuple[Address, str, int, int]]:
-        """Return what a node sent: peer, kind, messages and bytes.
+        """Return what a node sent: peer, message type, message count and bytes.
 
-        Before the first call,
-        only `MAX_COUNTED_MESSAGES` messages per batch were counted by
-        peer; each call makes the counts exact for the next `EXACT_COUNT_S` seconds.
+        Before the first call, only `MAX_COUNTED_MESSAGES` messages per batch were
+        counted by peer; each call makes the counts exact for the next `EXACT_COUNT_S`
+        seconds.
         """
         self._exact_until_s = self._now() + EXACT_COUNT_S
         self._count_quota = sys.maxsize
@@ -563,12 +563,12 @@ class Sampler:
         self._update_flags()
 
     def _store_mark(self, mark: SampledMessage, data: bytes) -> None:
-        """Store a sampled mark; only the receiving host knows when it arrives."""
+        """Store a sampled message now; only the receiving host sees it arrive."""
         self._marks.append(mark)
 
 
 class ArrivalSampler(Sampler):
-    """A sampler for virtual time: it emits a mark when the message arrives."""
+    """A message sampler for virtual time: it reports a message when it arrives."""
 
     def __init__(
         self, nodes: Mapping[str, Node], now: Callable[[], float], sample: int
@@ -578,19 +578,19 @@ class ArrivalSampler(Sampler):
         super().__init__(nodes, now, sample)
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
-        """Sample a received message, and complete its mark."""
+        """Sample a received message, and record its transit time."""
         super().heard(node, sender, message, data)
         if data in self._in_flight:
             self._end_flight(node, sender, data, ok=True)
 
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
-        """Sample a lost message, and complete its mark."""
+        """Sample a lost message, and report it as not delivered."""
         super().lost(node, peer, data, reason)
         if data in self._in_flight:
             self._end_flight(node, peer, data, ok=False)
 
     def take(self) -> tuple[list[SampledMessage], int, list[Sighting]]:
-        """Return the batch, with overdue messages marked as lost."""
+        """Return the sampled messages, with overdue ones marked as lost."""
         before_s = self._now() - FLIGHT_TIMEOUT_S
         late = [
             (data, mark)
@@ -626,7 +626,7 @@ class ArrivalSampler(Sampler):
                 return
 
     def _matches(self, mark: SampledMessage, peer: Address, here: Address) -> bool:
-        """Return whether a mark's message goes from `peer` to `here`.
+        """Return whether a sampled message goes from `peer` to `here`.
 
         On a stream, one of the two ends is identified by its host only.
         """
@@ -646,10 +646,10 @@ class ArrivalSampler(Sampler):
 
 
 class LossSampler(Sampler):
-    """A sampler for sockets: it emits marks at once, and knows only sender losses."""
+    """A message sampler for real sockets, which sees losses only at the sender."""
 
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
-        """Sample a lost message; if it is the latest mark, flag that as lost."""
+        """Record a lost message; if it was the latest sample, flag that as lost."""
         super().lost(node, peer, data, reason)
         if self._last is data:
             self._marks[-1].ok = False
@@ -695,7 +695,7 @@ class TelemetryBudget:
 # reported after half a tick on average, and after one tick at most.
 
 TICK_S = 0.05
-"""The interval between ticks; a display gains nothing from a higher rate."""
+"""Interval between the hosts' reports; a display gains nothing from a shorter one."""
 
 SETTLE_S = 0.015
 """The delay from a tick to reading the feeds. By then nearly all hosts have reported,

@@ -41,7 +41,7 @@ class Watchers:
         return bool(self._watchers)
 
     def open_feed(self, marks_hz: float) -> Feed:
-        """Return a new feed, which begins with the whole scene."""
+        """Return a new feed of frames, which begins with the cluster's full state."""
         if not marks_hz >= 0:
             reason = (
                 f"marks_hz is how many marks a second a picture shows, not {marks_hz}"
@@ -136,7 +136,7 @@ DEFAULT_LIMIT = 10_000
 """Default maximum number of messages that a window records."""
 
 SIGHTINGS_PER_MESSAGE = 3
-"""Sightings budgeted per message: sent, received, and lost or duplicated."""
+"""Observations budgeted per message: sent, received, and lost or duplicated."""
 
 
 class MessageWindow:
@@ -186,7 +186,7 @@ class MessageWindow:
             watching.leave(self)
 
     def add_sightings(self, sightings: list[Sighting]) -> None:
-        """Add the hosts' sightings; called by the frame builder."""
+        """Add the sends, receipts and losses that hosts saw, up to the limit."""
         with self._lock:
             capacity = SIGHTINGS_PER_MESSAGE * self.limit - len(self._sightings)
             self._sightings += sightings[: max(0, capacity)]

@@ -118,7 +118,7 @@ class Fleet:
     def bind(
         self, router: zmq.Socket[bytes], post: Callable[[Callable[[], None]], None]
     ) -> str:
-        """Bind the controller's socket and return its endpoint; `post` runs there."""
+        """Bind the control socket, return its endpoint; `post` runs in its thread."""
         import zmq  # lazy: virtual time runs without it
 
         self._router, self._post = router, post
@@ -178,7 +178,7 @@ class Fleet:
         return signaled
 
     def open_socket(self, family: int, kind: int, proto: int) -> Future[socket.socket]:
-        """Open a socket here: all machines are on one network."""
+        """Open a socket in this process, since all machines share one network."""
         return done(open_socket(family, kind, proto))
 
     def spawn(self) -> Future[Channel]:

@@ -133,7 +133,7 @@ VERSION_IHL, TTL, UDP = 0x45, 64, 17
 
 
 def forge(run: Run, options: Options, forged: Iterable[Any]) -> Level:
-    """Send forged messages; return whether they went as packets or as messages.
+    """Send spoofed datagrams; return "packets", or "messages" if injected directly.
 
     Raises `ForbiddenTarget` if a source or a destination is not a node of the cluster.
     """

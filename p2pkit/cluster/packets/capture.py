@@ -324,7 +324,7 @@ class Source(Protocol):
 
 
 class Recorder:
-    """A source whose packets another process records."""
+    """A capture source whose packets are recorded by another process."""
 
     _recording: Recording | DumpcapRecording
 
@@ -509,7 +509,7 @@ SOURCES: dict[str, Callable[[CaptureSpec], Source]] = {
     "dumpcap": DumpcapSource,
     "tap": TapSource,
 }
-"""The sources by name, best first."""
+"""The capture source classes by name, in order of preference."""
 
 
 def open_source(wanted: CaptureSpec, name: str) -> Source:

@@ -44,7 +44,7 @@ class SuspendedHosts:
         self._run, self.hosts = run, hosts
 
     def request_all(self, command: str, *args: Any) -> list[Any]:
-        """Send each a command that hosts accept while suspended; return the replies."""
+        """Send a command to each suspended host, and return the replies."""
         return self.call_each(
             lambda host: self._run.carrier.begin(host, command, *args)
         )
@@ -102,7 +102,7 @@ class HostCounts(msgspec.Struct, frozen=True):
 
 
 class SocketPopulation(Population):
-    """A population on real sockets, whose traffic can be counted and tapped."""
+    """A host's nodes on real sockets, whose traffic can be counted and recorded."""
 
     driver: Network
     send_notes: Callable[[bytes], None]  # to the controller
@@ -119,7 +119,7 @@ class SocketPopulation(Population):
         }
 
     def do_count(self, captures: int = 0) -> HostCounts:
-        """Return each node's counts, as a capture begins (1) or ends (-1)."""
+        """Return node counters; `captures` is 1 as a capture starts, -1 as it ends."""
         self.driver.captures = max(0, self.driver.captures + captures)
         nodes = {
             name: NodeCounts(self.driver.wire_count(name), node.counters)

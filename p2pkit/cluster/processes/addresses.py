@@ -27,7 +27,7 @@ MAX_VIRTUAL_NODES = 240_000
 """Maximum nodes in virtual time, which also uses the following /16s; about 10 GB."""
 
 NETS = 250
-"""The /24s that nodes are spread over, as many DHT clients keep one peer per /24."""
+"""Number of /24s that nodes spread over: many DHT clients keep one peer per /24."""
 
 LAST_NET = 254
 """The last /24 available to nodes; the reserving socket is in the next one."""
@@ -164,7 +164,7 @@ def require_size(nodes: int, *, virtual: bool = False) -> None:
 
 
 def _candidates(port: int | None) -> Iterator[tuple[int, int]]:
-    """Yield the nets and ports to try; each process starts at a different net."""
+    """Yield the (/16 subnet, port) pairs to try, from a per-process start."""
     # A port bound on all addresses, as by a BitTorrent client, is in use in every net,
     # so move on to the next port after a few attempts.
     for number in [port] if port else range(PORT, PORT + 9):

@@ -150,7 +150,7 @@ def _get_or_make_class(
 
 
 def _fill_class(kind: Any, state: ReduceTuple) -> None:
-    """Fill a new class; one that is in use keeps its methods and their globals."""
+    """Set a newly unpickled class's attributes; leave a known class unchanged."""
     if kind in _unfilled:
         _unfilled.discard(kind)
         fill, attributes, members = state

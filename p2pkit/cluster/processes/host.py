@@ -56,7 +56,7 @@ def serve(handover: wire.HostStartup, identity: bytes, life_line: int) -> None:
 
 
 def main() -> None:
-    """Run a spawned host: stdin carries the handover, and its EOF means exit."""
+    """Run a spawned host: stdin carries its startup settings, and EOF means exit."""
     order = json.loads(sys.stdin.buffer.readline())
     handover = msgspec.convert(order["handover"], wire.HostStartup)
     sys.path[:] = handover.sys_path

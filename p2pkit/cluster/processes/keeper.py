@@ -38,7 +38,7 @@ class Keeper:
             one.setblocking(False)
 
     def run(self) -> None:
-        """Serve until the program and its descendants have exited, or must die."""
+        """Serve commands until the program's processes exit or must be killed."""
         signal.set_wakeup_fd(self.wake_send.fileno(), warn_on_full_buffer=False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
         with selectors.DefaultSelector() as selector:
@@ -52,7 +52,7 @@ class Keeper:
                     self._read()
 
     def end(self) -> None:
-        """Kill all remaining processes; report the program's exit if it was one."""
+        """Kill all remaining processes; report the program's exit if it was running."""
         if self.process is not None:
             kill_tree([self.process.pid] if self.process.returncode is None else [])
             if self.process.returncode is None:

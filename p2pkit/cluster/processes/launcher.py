@@ -42,7 +42,7 @@ class HostExit(NamedTuple):
 
 
 class Channel(NamedTuple):
-    """The control socket of a keeper, and the descriptor of its program's output."""
+    """The control socket of a program's monitor, and the program's output pipe."""
 
     control: socket.socket
     output: int
@@ -72,7 +72,7 @@ class Launcher(Protocol):
         ...
 
     def spawn(self) -> Future[Channel]:
-        """Start a keeper next to the hosts; it waits for a program to start."""
+        """Start a helper process that will run one external program."""
         ...
 
     def fileno(self) -> int | None:
@@ -149,7 +149,7 @@ class ForkLauncher:
         return self._supervisor.request(order, _socket)
 
     def spawn(self) -> Future[Channel]:
-        """Have the supervisor fork a keeper, and pass back its descriptors."""
+        """Have the supervisor fork a program's monitor; return its descriptors."""
         return self._supervisor.request({"do": "spawn"}, _channel)
 
     def fileno(self) -> int | None:

@@ -36,7 +36,7 @@ class Source(NamedTuple):
 
 
 class ModulePolicy:
-    """Decides once per module how it is sent, so that all receivers get the same."""
+    """Decides once per module whether to send it as source or pickle it by value."""
 
     def __init__(self) -> None:
         self._by_value: dict[str, bool] = {}
@@ -55,7 +55,7 @@ class ModulePolicy:
         return self._by_value[name]
 
     def prefer_source(self) -> bool:
-        """Switch by-value modules to source; return whether there were any."""
+        """Send modules as source, not pickled by value; return whether any changed."""
         names = [
             name
             for name, by_value in self._by_value.items()
@@ -197,7 +197,7 @@ Assignment = tuple[str, str, str, Any]
 
 
 def assignments(name: str) -> list[Assignment]:
-    """Return a module's functions from cells and, if it is the user's, constants."""
+    """Return module attributes to resend: cell-defined functions, user constants."""
     own = is_user_module(name)
     return [
         (name, owner, key, value)
@@ -208,7 +208,7 @@ def assignments(name: str) -> list[Assignment]:
 
 
 def assign(found: list[Assignment]) -> None:
-    """Repeat assignments in this process."""
+    """Apply another process's module and class attribute assignments here."""
     for name, owner, key, value in found:
         module = importlib.import_module(name)
         target = getattr(module, owner, None) if owner else module

@@ -175,7 +175,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         return NotImplemented
 
     def _by_value(self, name: str) -> bool:
-        """Return whether a module goes by value; if not, send what its import needs."""
+        """Return whether a module is pickled by value; if not, queue its source."""
         if self._policy is None:
             return name == "__main__"
         if self._policy.is_by_value(name):
