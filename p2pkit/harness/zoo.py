@@ -184,7 +184,7 @@ def _check_mean(run: Any) -> Verdict:
 
 
 def _check_sampling(run: Any) -> Verdict:
-    """Check that over 20 periods each view samples exactly the live nodes."""
+    """Check that over 20 periods each node samples all live peers and no others."""
     seen = {one.name: {one.address} for one in run.alive}
     for _ in range(20):
         run.advance(run.config.period_s)

@@ -73,7 +73,7 @@ class Ledger:
 
     @property
     def residue_bytes(self) -> int:
-        """Bytes on the wire that no line explains; negative if some are missing."""
+        """Bytes on the wire that the ledger cannot explain; negative if too few."""
         return self.wire_bytes - sum(line.bytes for line in self.lines)
 
     @property
@@ -82,11 +82,11 @@ class Ledger:
         return self.wire_bytes / self.said_bytes if self.said_bytes else float("nan")
 
     def group_bytes(self, group: str) -> int:
-        """Return the total bytes of a group's lines."""
+        """Return the total bytes of the ledger lines in one category."""
         return sum(line.bytes for line in self.lines if line.group == group)
 
     def to_pandas(self) -> pd.DataFrame:
-        """Return the lines, then the sum and the residue, as a table."""
+        """Return a table of the ledger lines, the wire total and unexplained bytes."""
         rows = [msgspec.structs.astuple(line) for line in self._rows()]
         frame: pd.DataFrame = load("pandas", "view").DataFrame(
             rows, columns=Line.__struct_fields__
@@ -205,14 +205,14 @@ class _LedgerBuilder:
         return found
 
     def caveats(self) -> str:
-        """Return why there may be a residue; empty if none is expected."""
+        """Return why the byte totals may not match; empty if they should."""
         note = self.note
         lost = note.balance.lost if note is not None else 0
         damage = self.reading.records.damage
         return damage or (f"the capture lost {lost:,} packets" if lost else "")
 
     def message_lines(self) -> list[Line]:
-        """Return one line per message type, largest first."""
+        """Return one ledger line per message type, most payload bytes first."""
         why = "" if self.is_counted else "as packets show it, for nobody counted"
         tallies = [
             (kind, counted_sent) for kind, (counted_sent, _) in self.by_type.items()
@@ -224,7 +224,7 @@ class _LedgerBuilder:
         ]
 
     def pre_wire_lines(self) -> list[Line]:
-        """Return the line for messages lost, duplicated or queued before the wire."""
+        """Return the ledger line for messages dropped, duplicated or still queued."""
         counted_sent, sent = (
             _sum(counted_sent for counted_sent, _ in self.by_type.values()),
             self._sent(),
@@ -257,7 +257,7 @@ class _LedgerBuilder:
         )
 
     def streams(self) -> list[Line]:
-        """Return the lines for stream overhead, such as framing and retransmission."""
+        """Return ledger lines for TCP overhead, such as framing and retransmission."""
         messages = self.messages
         framed = messages.framing_bytes != 0
         ways = [way for stream in messages.streams for way in stream.halves.values()]
@@ -278,7 +278,7 @@ class _LedgerBuilder:
         return [*lines, Line(STREAMS, "lacking", sum(map(bool, missing)), 0, why)]
 
     def headers(self) -> list[Line]:
-        """Return the lines for the headers of all packets with a payload."""
+        """Return the ledger lines for the headers of all packets with a payload."""
         columns, data = self.columns, self.has_data
         found = []
         for what, carried in (("UDP", h.UDP), ("TCP", h.TCP)):
@@ -301,7 +301,7 @@ class _LedgerBuilder:
         return found
 
     def control(self) -> list[Line]:
-        """Return the lines for TCP control segments, which have no payload."""
+        """Return the ledger lines for TCP control segments, which have no payload."""
         flags, lines = self.columns.flags, []
         left = self.is_tcp & ~self.has_data
         for what, bits in (
@@ -314,7 +314,7 @@ class _LedgerBuilder:
         return lines
 
     def others(self) -> list[Line]:
-        """Return the lines for traffic that no node sent."""
+        """Return the ledger lines for traffic that no node sent."""
         messages = self.messages
         payload, is_udp = self.columns.payload_bytes.copy(), self.is_udp.copy()
         for whole in self.reassembled:

@@ -94,7 +94,7 @@ class Packets:
 
     @property
     def why(self) -> str:
-        """The reason why that capture method was used."""
+        """The reason why the capture method in `source` was chosen."""
         return self.note.why if self.note else "the file was made elsewhere"
 
     @property
@@ -282,7 +282,7 @@ class Packets:
 
     @property
     def flights(self) -> list[MessageTransit]:
-        """Every message as a flight, so that a space-time diagram can draw them."""
+        """A send and receive record for every message, for space-time diagrams."""
         from p2pkit.observe.capture.replay import flights
 
         return flights(self.said)
@@ -435,20 +435,20 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def metadata_path(path: Path) -> Path:
-    """Return the path of a capture's note."""
+    """Return the path of a capture's JSON metadata file."""
     return path.with_suffix(".json")
 
 
 def write(path: Path, note: Note) -> None:
-    """Write a capture's note next to its file."""
+    """Write a capture's metadata to a JSON file next to the capture file."""
     data = msgspec.json.format(msgspec.json.encode(note), indent=2)
     metadata_path(path).write_bytes(data + b"\n")
 
 
 def read(path: Path) -> Note | None:
-    """Return the note of a capture; None if there is none.
+    """Read a capture's JSON metadata file; return None if there is none.
 
-    Raises `CaptureError` if the file is not a valid note.
+    Raises `CaptureError` if the file is not valid metadata.
     """
     beside = metadata_path(path)
     try:
@@ -464,7 +464,7 @@ def read(path: Path) -> Note | None:
 
 
 def save_and_report(packets: Packets, note: Note) -> None:
-    """Attach a note to a capture, save it, and print a one-line balance."""
+    """Attach and save a capture's metadata, and print its packet counts."""
     packets.note = note
     summary = f"{note.source} ({note.why}): {note.balance}"
     try:
@@ -530,12 +530,12 @@ SAMPLE_FOLDER = Path(__file__).parent / "sample_files"
 
 
 def names() -> list[str]:
-    """Return the names of all samples, in order."""
+    """Return the sorted names of the sample captures shipped with p2pkit."""
     return sorted(path.stem for path in SAMPLE_FOLDER.glob("*.pcapng"))
 
 
 def sample_path(name: str) -> Path:
-    """Return the file of a sample.
+    """Return the path of a sample capture.
 
     Raises `CaptureError` if there is none of that name.
     """

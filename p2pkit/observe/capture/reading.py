@@ -387,7 +387,7 @@ def answers_column(reading: Reading) -> Any:
 
 
 def types_column(types: Types) -> Any:
-    """Return types as a categorical column without unused categories."""
+    """Return message types as a pandas Categorical without unused categories."""
     count = np.bincount(types.codes[types.codes >= 0], minlength=len(types.names))
     used = np.flatnonzero(count)
     places = np.full(len(types.names) + 1, -1, np.int64)

@@ -140,7 +140,7 @@ class Recording:
             self._sock.close()
 
     def _recover_file(self) -> str:
-        """Finish the file without the recorder; describe what was recovered."""
+        """Finish the capture file after its recorder died; describe what is kept."""
         try:
             return f"the {finish(self._path, self._names).packets:,} packets"
         except OSError as error:
@@ -441,7 +441,7 @@ class _SpoolConverter:
         )
 
     def _append_output(self, data: bytes) -> None:
-        """Append to the converted part, and mark the gap after it as a filler block."""
+        """Write converted blocks in place, and mark the gap after them as filler."""
         start = self._written_to
         self._written_to += len(data)
         gap_bytes = self._read_to - self._written_to

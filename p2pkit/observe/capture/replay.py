@@ -1,4 +1,4 @@
-"""Convert a capture to flights and frames, which every view can draw.
+"""Convert a capture to message records and animation frames for the views.
 
 A capture sees each message once, so its send and receive times are equal, and arrows in
 a space-time diagram are vertical. A capture does not show a node's neighbors or when it
@@ -18,13 +18,13 @@ from p2pkit.observe.capture.wires.wire import UNDECODED
 from p2pkit.observe.frames import Film, Frame, Link, Mark, MessageTransit, NodeFrame
 
 FRAME_COUNT = 400
-"""Number of frames in a film when no frame duration is given."""
+"""Number of frames in a capture's animation when no frame duration is given."""
 
 MIN_STEP_S = 0.001
 
 
 def flights(messages: Messages) -> list[MessageTransit]:
-    """Return every message as a flight, in order of time."""
+    """Return a `MessageTransit` record for every message, in order of time."""
     reading = messages.reading
     found = []
     for index, at_s in enumerate(messages.at_s.tolist()):
@@ -44,7 +44,7 @@ def flights(messages: Messages) -> list[MessageTransit]:
 
 
 def film(messages: Messages, step_s: float | None = None) -> Film:
-    """Return a capture as a film of its messages and the links used so far.
+    """Return a capture as an animation of its messages and the links used so far.
 
     `step_s`: seconds of the run per frame; defaults to 1/400 of the capture's duration.
     """

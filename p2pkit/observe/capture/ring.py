@@ -374,7 +374,7 @@ def validate_crafted(
 
 
 def _rejection_reason(data: bytes) -> str:
-    """Return why a packet is not a plain one; empty if it is."""
+    """Return why a packet is not unfragmented, option-free IPv4 UDP or TCP, or ""."""
     if len(data) < HEADER.size + PORTS.size:
         return f"{len(data)} bytes are no packet"
     first, _, length, _, part, _, carried, *_ = HEADER.unpack_from(data)

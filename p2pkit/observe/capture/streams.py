@@ -326,9 +326,9 @@ class MessageSplitter:
     """Splits one direction of a stream into messages.
 
     After a gap, or if the capture began midstream, message boundaries are unknown. The
-    cutter resynchronizes at the first segment from which all messages decode. A framing
-    may help: its ``resume()`` returns the framing to use from midstream, and that one's
-    ``landmark`` pattern finds a boundary inside a segment.
+    splitter resynchronizes at the first segment from which all messages decode. A
+    framing may help: its ``resume()`` returns the framing to use from midstream, and
+    that one's ``landmark`` pattern finds a boundary inside a segment.
 
     `wire`: a format with a framing. `is_whole`: whether the stream is seen from its
     first byte on. `unread_bytes`: bytes skipped while resynchronizing.
@@ -349,7 +349,7 @@ class MessageSplitter:
         return len(self._buffer)
 
     def on_peer_message(self, data: bytes) -> None:
-        """Observe a message in the other direction; it may change this framing."""
+        """Observe a message from the other side, which may switch the framing."""
         self._framing.wrap(data)
 
     def feed(self, piece: OrderedChunk) -> list[FramedMessage]:

@@ -20,30 +20,30 @@ from p2pkit.core import Address
 from p2pkit.net.node import OnDatagram, SendTo
 
 FLOW, SENT, RECEIVED, OPENED, ACCEPTED, WROTE, READ, ENDED, BROKEN = range(9)
-"""Kinds of notes: a flow's endpoints; a datagram sent or received; a stream opened,
-accepted, written, read, closed or aborted."""
+"""Kinds of log entries: a flow's endpoints; a datagram sent or received; a stream
+opened, accepted, written, read, closed or aborted."""
 
 ENDPOINTS = struct.Struct("<4sH4sH")
 
 HEAD = struct.Struct("<I")
-"""The length prefix of a batch of notes, which is one msgpack list."""
+"""The length prefix of a batch of log entries, which is one msgpack list."""
 
 FLUSH_RECORDS = 64
-"""Notes per write: few enough to stay in the CPU's L1 cache, and enough to amortize the
-system call."""
+"""Log entries per write: few enough to stay in the CPU's L1 cache, and enough to
+amortize the system call."""
 
 MAX_TAPPED_SENDERS = 65_536
 """Maximum sender addresses that a node caches as belonging to tapped nodes."""
 
 FLUSH_BYTES = 1 << 16
-"""Payload size from which a note is flushed immediately."""
+"""Payload size from which a log entry is flushed immediately."""
 
 Note = tuple[int, int, int, bytes]
-"""Timestamp, flow number, kind and payload."""
+"""A log entry: timestamp, flow number, kind and payload."""
 
 
 class TapReport(msgspec.Struct, frozen=True):
-    """The outcome of one host's tap."""
+    """The outcome of logging the socket I/O of one host process."""
 
     noted: int  # notes of datagrams and stream data that were saved
     unsaved: int  # notes that could not be saved
@@ -51,9 +51,9 @@ class TapReport(msgspec.Struct, frozen=True):
 
 
 class HostTap:
-    """The tap of one host; a `net.node.WireTap`.
+    """Logs the socket I/O of one host process; a `net.node.WireTap`.
 
-    `keep`: stores each batch of notes. `limit_bytes`: the maximum total size of the
+    `keep`: stores each batch of entries. `limit_bytes`: the maximum total size of the
     batches. `inside`: the address prefix of senders that log their own datagrams, such
     as ``127.5.``; empty if there is none. `ahead_ns`: how far this machine's clock is
     ahead of the capture's.
@@ -124,12 +124,12 @@ class HostTap:
         self._log(BROKEN if broken else ENDED, source, target, b"")
 
     def close(self) -> TapReport:
-        """Flush the remaining notes, and return the tap's report."""
+        """Flush the remaining log entries, and return the tap's report."""
         self.flush()
         return TapReport(self._saved, self._unsaved, self._error)
 
     def flush(self) -> None:
-        """Write the buffered notes, or count them as unsaved after an error."""
+        """Write the buffered log entries, or count them as unsaved after an error."""
         notes = len(self._notes) - self._new_flows
         if self._notes and not self._error:
             if self._offset_ns:
@@ -183,7 +183,7 @@ class HostTap:
 
 
 class TapFile(HostTap):
-    """A tap that writes its notes to a file.
+    """A tap that writes its log of socket I/O to a file.
 
     The event loop writes each batch itself: a write to the page cache takes about 20
     us, less than handing the batch to a thread.

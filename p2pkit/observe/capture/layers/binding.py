@@ -236,7 +236,7 @@ def packet_list(packets: Packets, which: Iterable[int]) -> PacketList:
 
 
 def protocol_of(note: Note) -> Any:
-    """Return the protocol class of a capture's nodes, or None if it is unknown.
+    """Return the protocol class that a capture's metadata names; None if unknown.
 
     A file must not trigger imports, so only registered protocols and modules that are
     already loaded are searched.

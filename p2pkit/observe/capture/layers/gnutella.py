@@ -46,7 +46,7 @@ class Gnutella(StreamLayer):
 
     @classmethod
     def dispatch_hook(cls, _pkt: bytes = b"", *args: Any, **kargs: Any) -> type[Packet]:
-        """Return the class for some bytes: text, message, or neither."""
+        """Return the layer for these bytes: a text block, a binary message, or raw."""
         if not _pkt or _pkt[HEADER_BYTES - 1 : HEADER_BYTES] == b"\0":
             return cls
         return GnutellaText if _pkt.startswith(PREFIXES) else conf.raw_layer
@@ -170,7 +170,7 @@ class GnutellaResult(Packet):
     ]
 
     def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
-        """Leave the remaining bytes for the next result."""
+        """Leave the remaining bytes for the QueryHit's next file entry."""
         return b"", s
 
 

@@ -140,7 +140,7 @@ class KeyedPacket(Packet):
         raise NotImplementedError
 
     def values_by_key(self) -> dict[str, Any]:
-        """Return the map as it goes on the wire."""
+        """Return the packet's field values by map key, ready to be encoded."""
         values: dict[str, Any] = {}
         for field in self.keyed[:-1]:
             value = self.getfieldval(field.name)

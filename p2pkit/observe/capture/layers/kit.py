@@ -122,7 +122,7 @@ class Frame(StreamLayer):
         return s[: self.length], s[self.length :] or None
 
     def post_build(self, pkt: bytes, pay: bytes) -> bytes:
-        """Write the length, if none was given."""
+        """Fill in the frame's length prefix, unless it was set explicitly."""
         length = pkt if self.length is not None else len(pay).to_bytes(4, "big")
         return length + pay
 

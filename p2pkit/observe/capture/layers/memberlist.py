@@ -234,7 +234,7 @@ class PartsField(PacketListField):
     """The messages of a compound, each as long as `Lengths` says."""
 
     def getfield(self, pkt: Any, s: bytes) -> tuple[bytes, list[Any]]:
-        """Split off the messages; one that does not decode is `Raw`."""
+        """Split a compound into its messages; one that does not decode is `Raw`."""
         parts: list[Packet] = []
         for length in pkt.Lengths:
             part, s = s[:length], s[length:]
@@ -273,7 +273,7 @@ class MemberlistCompound(Packet):
 
 
 class PushNodeState(GoMap):
-    """One member in a push/pull."""
+    """One member's entry in a push/pull (full state exchange) message."""
 
     name = "memberlist pushNodeState"
     fields_desc = keyed(
@@ -300,7 +300,7 @@ class UserState(StrLenField):
     """The application state appended to a push/pull."""
 
     def getfield(self, pkt: Any, s: bytes) -> tuple[bytes, bytes]:
-        """Take as many bytes as the header says."""
+        """Read the `UserStateLen` bytes of application state in a push/pull."""
         if len(s) < (pkt.UserStateLen or 0):
             reason = "the state of the application does not end here"
             raise IncompleteMessage(reason)

@@ -103,14 +103,14 @@ class Workbench:
     def tell(
         self, messages: Packet | Iterable[Packet], address: Address, stream: bool | None
     ) -> int:
-        """Send bare messages over one socket; return how many were sent."""
+        """Send messages without IP headers over one socket; return how many."""
         with self.dial(address, stream) as peer:
             return sum(1 for one in _expand(messages) if peer.send(one))
 
     def ask_crafted(
         self, packet: Packet, address: Address | None, timeout_s: float
     ) -> Packet | None:
-        """Send a packet with its IP header; return the response seen by the ring.
+        """Send a packet with its IP header; return the sniffed response.
 
         The source address defaults to that of a temporary local socket.
         """
