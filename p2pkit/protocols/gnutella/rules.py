@@ -147,7 +147,7 @@ MAX_TRIES = 2
 
 
 class WalkerCheck:
-    """A random walker's pending request to its originator: should it continue?"""
+    """A pending request that asks the originator whether a walker may continue."""
 
     def __init__(self, home: Address, go_on: Callable[[], None]) -> None:
         self.origin, self.resume = home, go_on
