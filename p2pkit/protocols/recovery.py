@@ -21,7 +21,7 @@ class RestoreCall(NamedTuple):
 
 
 Recovery = Callable[[Sequence[bytes]], Iterator[RestoreCall | str]]
-"""A function from disks to restoring calls, and an error message per lost value."""
+"""A function from saved node states to `RestoreCall`s and errors for lost values."""
 
 
 def recovery_of(protocol: type) -> Recovery | None:

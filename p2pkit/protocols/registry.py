@@ -241,7 +241,7 @@ def _registered_package(module: str) -> str | None:
 def descriptions_in(module: str) -> Mapping[type, Description]:
     """Return the descriptions of the protocol package of p2pkit that holds a module.
 
-    They are the ``DESCRIPTIONS`` of its ``description.py``, outside the listings.
+    They are the ``DESCRIPTIONS`` of that package's ``description.py``.
     """
     package = _registered_package(module)
     return import_module(f"{package}.description").DESCRIPTIONS if package else {}

@@ -17,10 +17,10 @@ def await_spread(
     reached: Callable[[], Collection[str]],
     among: Sequence[Actor] | None = None,
 ) -> Script:
-    """Wait until `reached` lists all running nodes, or those `among`; summarize.
+    """Wait until a message has reached all running nodes; return a summary.
 
-    The script fails with the number reached if that takes longer than
-    `SPREAD_TIMEOUT_S`.
+    `reached` returns the names of the nodes reached; `among` limits those awaited. The
+    script fails with the number missing after `SPREAD_TIMEOUT_S`.
     """
     nodes = stage.alive if among is None else among
 
@@ -74,7 +74,7 @@ def put_then_get(stage: Stage) -> Script:
 def random_workload(
     action: Callable[[Actor, str], Script],
 ) -> Callable[[Stage], Script]:
-    """Return a workload that runs an action at a random node with a fresh word."""
+    """Return a workload that calls `action` with a random node and a sample word."""
     return lambda stage: action(stage.pick(), stage.word())
 
 
@@ -86,7 +86,7 @@ SONG_COUNT = 8
 
 
 def file_keyword(node: Actor) -> str:
-    """Return the word in the name of the file that a node shares in a scene."""
+    """Return the keyword in the name of the sample file that a demo node shares."""
     return SAMPLE_WORDS[node.index % SONG_COUNT]
 
 

@@ -156,13 +156,13 @@ class Links:
         return self._by_peer.keys() | self.dialing.keys()
 
     def dial(self, peer: Address) -> None:
-        """Open a link; `on_up` or `on_down` follows."""
+        """Start connecting to a peer; `on_up` or `on_down` reports the outcome."""
         is_known = peer in self._by_peer or peer in self.dialing
         if not is_known and self.streams.dial(peer, self):
             self.dialing[peer] = None
 
     def close(self, link: Link, code: int = 0, reason: str = "") -> None:
-        """Close a link, send Bye if it is open and has a `reason`, call `on_down`."""
+        """Close a link and call `on_down`; with `reason`, send Bye first if open."""
         if link.stream not in self.by_stream:
             return
         self._forget(link)

@@ -90,7 +90,7 @@ class UltrapeerPolicy(HandshakePolicy):
         return self.config.max_links
 
     def check_offer(self, link: Link, streams: int) -> str:
-        """Record the peer's role; return the line that rejects it, if any."""
+        """Record the peer's role; return a 503 status line, or "" to accept it."""
         self._record_role(link)
         if self.election.role == BOOTSTRAP:
             if link.role == ULTRAPEER and link.is_listening:
@@ -241,7 +241,7 @@ class UltrapeerConnector(Connector):
             self.links.dial(peer)
 
     def _finish_joins(self) -> None:
-        """Once no address is left to try, promote if needed and end pending joins."""
+        """Finish joins once dialing ends; become an ultrapeer if we found none."""
         undecided = any(not one.is_open for one in self.links.by_stream.values())
         if undecided or self.links.dialing:
             return

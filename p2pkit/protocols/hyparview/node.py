@@ -60,7 +60,7 @@ from p2pkit.protocols.hyparview.repair import Repair
 
 
 class Shuffler:
-    """The shuffles of one node."""
+    """A node's periodic exchange of peer samples, to refresh its passive view."""
 
     def __init__(self, node: HyParView) -> None:
         self.node, self.config, self.views = node, node.config, node.views

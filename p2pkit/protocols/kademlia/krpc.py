@@ -31,7 +31,7 @@ from p2pkit.protocols.kademlia import messages as m
 from p2pkit.protocols.kademlia.messages import MAX_SALT_BYTES, MAX_VALUE_BYTES, Item
 
 MAX_BYTES = 4096
-"""Maximum datagram size: twice a valid one, so an oversized value gets an error."""
+"""Maximum datagram size; twice the valid size, so an oversized put gets an error."""
 
 MAX_TID_BYTES = 32
 """Maximum transaction id length; most implementations use 2 or 4 bytes."""
@@ -361,13 +361,13 @@ _PORT = struct.Struct("!H")
 
 @lru_cache(maxsize=1 << 14)
 def pack_address(address: Address) -> bytes:
-    """Return 6 bytes for an IPv4 address, 18 for IPv6."""
+    """Encode an IP address and port in compact form: 6 bytes, or 18 for IPv6."""
     return ip_address(address[0]).packed + _PORT.pack(address[1])
 
 
 @lru_cache(maxsize=1 << 14)
 def unpack_address(raw: bytes) -> Address:
-    """Return the address in 6 or 18 bytes."""
+    """Decode a compact IP address and port: 6 bytes, or 18 for IPv6."""
     make = IPv4Address if len(raw) == 6 else IPv6Address
     return str(make(raw[:-2])), _PORT.unpack(raw[-2:])[0]
 
@@ -386,7 +386,7 @@ class _EncodeCache(dict[Contact, bytes]):
 
 
 class _DecodeCache(dict[bytes, Contact]):
-    """The reverse of `_EncodeCache`; contacts that were only received are not kept."""
+    """A cache from compact node info to contact, filled only by `_EncodeCache`."""
 
     def __missing__(self, raw: bytes) -> Contact:
         return _read_node(raw)

@@ -168,7 +168,7 @@ class Maintenance:
         ).start()
 
     def _schedule(self, call: Callable[[], None] | None = None) -> None:
-        """Schedule the next round, up to 10 % early to desynchronize nodes."""
+        """Schedule the next bucket refresh, up to 10 % early to desynchronize nodes."""
         self.stop()
         delay_s = self.interval_s * (1.0 - 0.1 * self.node.ctx.rng.random())
         self.timer = self.node.ctx.after(delay_s, call or self._on_timer)

@@ -257,7 +257,7 @@ class Unanswerable(Query, frozen=True):
 
 
 class Sample(Message, frozen=True):
-    """A reply's sample of `infohashes` out of `num`, and its refresh interval."""
+    """A sample of the `num` infohashes a node stores, valid for `interval_s`."""
 
     interval_s: int
     num: int

@@ -170,7 +170,7 @@ class Kademlia(Protocol):
         return operation
 
     def announce(self, infohash: Id, port: int = 0) -> Operation[int]:
-        """Announce a torrent at `port` or our own; resolves to how many stored it."""
+        """Announce us as a torrent's peer; resolves to how many nodes stored that."""
         if not 0 <= port <= 0xFFFF:
             reason = f"a port is a number from 0 (ours) to 65535, not {port}"
             raise LocalProtocolError(reason)

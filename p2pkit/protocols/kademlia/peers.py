@@ -177,7 +177,7 @@ class LivenessChecks:
         return True
 
     def check_idle(self, silent_s: float, on_end: Callable[[], None]) -> None:
-        """Ping contacts that are questionable or idle for `silent_s`; then `on_end`."""
+        """Ping contacts that timed out or were idle `silent_s`; then call `on_end`."""
         oldest_s = self.peers.ctx.now() - silent_s
         silent = [
             entry.contact

@@ -41,7 +41,7 @@ class RoutingTable:
             yield from bucket.entries.values()
 
     def index(self, node_id: int) -> int:
-        """Return which bucket covers an id: its shared bits, up to the last bucket."""
+        """Return an id's bucket index: the prefix length shared with ours, capped."""
         return min(prefix_length(self.own, node_id), len(self.buckets) - 1)
 
     def bucket(self, node_id: int) -> KBucket:

@@ -328,7 +328,7 @@ class Replication:
         self.timers: dict[str, Timer] = {}
 
     def start(self) -> None:
-        """Begin the hourly rounds."""
+        """Start the timers that replicate and republish items, hourly by default."""
         self._schedule("replicate", self.config.replicate_s, self._on_replicate)
         self._schedule("republish", self.config.republish_s, self._on_republish)
 

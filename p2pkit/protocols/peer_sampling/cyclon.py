@@ -277,7 +277,7 @@ class Joiner:
             self._try_next()
 
     def on_introduce(self, newcomer: Address, message: Introduce) -> None:
-        """Start one random walk per view slot; with no peers, the walks end here."""
+        """Handle a join request by starting one random walk per slot of the view."""
         self.joins += 1
         if self.joins > self.config.max_joins:
             raise RemoteProtocolError("too many joins")
@@ -324,7 +324,7 @@ class Joiner:
             operation.fail(PeerUnreachable(reason))
 
     def _on_introduced(self, _: Introduced) -> None:
-        """Wait for the walks; if all are lost, try the next contact."""
+        """Wait for our join's random walks; if all are lost, try the next contact."""
         self.ctx.after(self.config.timeout_s, self._on_timeout)
 
     def _on_timeout(self) -> None:

@@ -9,7 +9,7 @@ from msgspec import Meta
 from p2pkit.core import Message, Settings
 
 MAX_BYTES = 4096
-"""Enough for 64 entries with IPv6 addresses; 8 IPv4 entries take 200 bytes."""
+"""Maximum message size: fits 64 IPv6 view entries; 8 IPv4 entries take 200 bytes."""
 
 PeerAddress = tuple[
     Annotated[str, Meta(max_length=45)], Annotated[int, Meta(ge=1, le=65_535)]
@@ -40,7 +40,7 @@ class Newcomer(Message, frozen=True):
 
 
 class Welcome(Message, frozen=True):
-    """The entry that a joining node replaced, sent to it for its own view."""
+    """A view entry that was evicted for a joining node, sent to it for its view."""
 
     entry: Entry
 

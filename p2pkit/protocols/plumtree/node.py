@@ -241,7 +241,7 @@ class MessageCache:
         return message
 
     def since(self, at_s: float) -> list[tuple[bytes, Gossip]]:
-        """Return the messages since `at_s`, newest first; at most one batch."""
+        """Return up to `MAX_ANNOUNCED` messages cached since `at_s`, newest first."""
         newest = islice(reversed(self._messages.items()), MAX_ANNOUNCED)
         came = takewhile(lambda one: one[1][1] >= at_s, newest)
         return [(number, message) for number, (message, _) in came]

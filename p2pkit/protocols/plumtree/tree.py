@@ -134,7 +134,7 @@ class Tree:
     def _optimize(
         self, announcers: dict[Address, int], hops: int, sender: Address
     ) -> None:
-        """Swap links if an announcer's path is at least `optimize_hops` shorter."""
+        """Replace the eager link with a lazy one whose path is much shorter in hops."""
         peer = min(announcers, key=announcers.__getitem__, default=None)
         least = self.config.optimize_hops
         if peer is not None and least and hops - announcers[peer] >= least:

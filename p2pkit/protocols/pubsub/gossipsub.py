@@ -119,7 +119,7 @@ class Gossipsub(PubSub):
         self.mesh.on_lost(peer)
 
     def neighbors(self) -> Iterator[Edge]:
-        """Yield the mesh links, then all links."""
+        """Yield an edge for each peer in a topic's mesh, then for every linked peer."""
         for peers in self.mesh.links.values():
             yield from (Edge("mesh", Contact(0, peer)) for peer in peers)
         yield from super().neighbors()
@@ -341,7 +341,7 @@ class Gossip:
             self.node.links.send(sender, further)
 
     def heartbeat(self) -> None:
-        """Penalize broken promises, emit gossip, and shift the message cache."""
+        """Penalize unanswered `IWant`s, send `IHave`s, and age the message cache."""
         self._check_promises()
         for topic in {**self.node.mesh.links, **self.node.mesh.fanout}:
             self._announce(topic)

@@ -15,7 +15,7 @@ from p2pkit.core import Hello, Message, MsgpackCodec, Settings
 NONCE_BYTES = 8
 
 MAX_BYTES = 1 << 17
-"""Enough for a 64 KiB payload with its header, or 5000 ids of 16 bytes."""
+"""Maximum message size: fits a 64 KiB payload with header, or 5000 16-byte ids."""
 
 Topic = Annotated[str, Meta(max_length=128)]
 Topics = Annotated[tuple[Topic, ...], Meta(max_length=256)]

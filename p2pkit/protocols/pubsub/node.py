@@ -38,7 +38,7 @@ from p2pkit.protocols.pubsub.messages import PubSubConfig, Subscriptions
 
 
 class PubSub(Protocol):
-    """The base class of routers; a subclass chooses the recipients in `spread`."""
+    """The base class of pub/sub routers; subclasses pick recipients in `spread`."""
 
     codec: ClassVar[MsgpackCodec] = m.FLOODSUB_CODEC
     carrier: ClassVar[str] = "stream"
@@ -116,7 +116,7 @@ class PubSub(Protocol):
         )
 
     def restore(self, saved: bytes) -> None:
-        """Load what `save` returned."""
+        """Restore the subscriptions and neighbors that `save` returned."""
         try:
             state = msgspec.json.decode(saved, type=SavedState)
         except msgspec.MsgspecError as error:

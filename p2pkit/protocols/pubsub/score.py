@@ -64,7 +64,7 @@ class Scores:
         record.grafted_s = None
 
     def delivered(self, peer: Address, topic: str, *, is_first: bool) -> None:
-        """Count a message that a peer delivered (P2, P3)."""
+        """Count a message that a peer delivered (score terms P2 and P3)."""
         record, weights = self._record(peer, topic), self.weights
         if is_first:
             record.first = min(weights.first_cap, record.first + 1)
@@ -72,11 +72,11 @@ class Scores:
             record.delivered = min(weights.mesh_cap, record.delivered + 1)
 
     def invalid(self, peer: Address, topic: str) -> None:
-        """Count an invalid message (P4)."""
+        """Count an invalid message from a peer (score term P4)."""
         self._record(peer, topic).invalid += 1
 
     def misbehaved(self, peer: Address) -> None:
-        """Count a protocol violation (P7)."""
+        """Count a protocol violation by a peer (score term P7)."""
         self._violations[peer] = self._violations.get(peer, 0.0) + 1
 
     def heartbeat(self) -> None:
@@ -106,7 +106,7 @@ class Scores:
         )
 
     def _deficit(self, record: TopicRecord) -> float:
-        """Return a mesh link's delivery deficit; 0 before its activation time."""
+        """Return how far a mesh peer is below its delivery quota; 0 for a new link."""
         if record.grafted_s is None:
             return 0.0
         age_s = self.node.ctx.now() - record.grafted_s

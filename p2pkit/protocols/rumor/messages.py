@@ -41,11 +41,11 @@ class Tell(Message, frozen=True, gc=False):
 
 
 class Learned(Heard, frozen=True):
-    """A site heard a rumor for the first time."""
+    """The event that a node received a rumor for the first time."""
 
 
 class Cooled(Event, frozen=True):
-    """A site stopped spreading a rumor."""
+    """The event that a node stopped spreading a rumor."""
 
     rumor: bytes
 
@@ -100,7 +100,7 @@ class Memory:
         return b"".join(self._ids)
 
     def restore(self, saved: bytes) -> None:
-        """Load what `save` returned."""
+        """Replace the known rumor ids with those that `save` returned."""
         self._ids.clear()
         for at in range(0, len(saved), ID_BYTES):
             self._ids.put(saved[at : at + ID_BYTES], None)

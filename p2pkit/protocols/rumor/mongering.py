@@ -28,7 +28,7 @@ from p2pkit.protocols.rumor.messages import (
 
 
 class Ask(Message, frozen=True, gc=False):
-    """A pull request: asks the receiver for its hot rumors."""
+    """A pull request: asks the receiver for the rumors it is still spreading."""
 
 
 class Feedback(Message, frozen=True, gc=False):
@@ -72,7 +72,7 @@ class Rumor(Rounds):
         return self.memory.save()
 
     def restore(self, saved: bytes) -> None:
-        """Load what `save` returned."""
+        """Load the ids of the known rumors, as returned by `save`."""
         self.memory.restore(saved)
 
     def receive(self, sender: Address, message: Tell | Ask | Feedback) -> None:
@@ -88,7 +88,7 @@ class Rumor(Rounds):
                 assert_never(message)
 
     def on_round(self) -> None:
-        """Drop the rumors that have cooled, then contact random peers."""
+        """Stop spreading rumors that we lost interest in; contact random peers."""
         self.asks, mode = 0, self.config.mode
         if mode == "push" and not self.hot:
             return

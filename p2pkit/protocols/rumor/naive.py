@@ -52,7 +52,7 @@ class NaiveGossip(FixedView):
         return self.memory.save()
 
     def restore(self, saved: bytes) -> None:
-        """Load what `save` returned."""
+        """Load the ids of the known rumors, as returned by `save`."""
         self.memory.restore(saved)
 
     def receive(self, sender: Address, message: Tell) -> None:

@@ -48,7 +48,7 @@ class HeartbeatConfig(Settings, frozen=True, kw_only=True):
 
 
 class Heartbeats(Protocol):
-    """A member that sends heartbeats to all; `heard` has each peer's latest time."""
+    """A node that sends heartbeats to all members and times out the silent ones."""
 
     codec: ClassVar[MsgpackCodec] = MsgpackCodec(Heartbeat, max_bytes=65_000)
     topology = None  # nodes discover their peers themselves

@@ -45,7 +45,7 @@ LEAST_LEAD: Final[dict[type, dict[State, int]]] = {
     Suspect: {State.ALIVE: 0, State.SUSPECT: 1},
     Dead: {State.ALIVE: 0, State.SUSPECT: 0},
 }
-"""How far an update's incarnation must lead to override the current state."""
+"""Minimum incarnation increase for an update to apply, by its type and the state."""
 
 DRAWS_PER_MEMBER: Final = 4  # random draws per wanted member before a full scan
 

@@ -82,7 +82,7 @@ Claim = Alive | Suspect | Dead
 
 
 class Entry(Message, frozen=True):
-    """One member in a table; `state` is 0 alive, 1 suspect, 2 dead, 3 left."""
+    """An entry of a membership list; `state`: 0 alive, 1 suspect, 2 dead, 3 left."""
 
     node: str
     address: Address
