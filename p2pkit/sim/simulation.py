@@ -305,7 +305,7 @@ class Scheduler:
         The observer of every message.
     confined : Targets or None
         The only allowed destinations.
-    look : callable or None
+    after_event : callable or None
         Called after every event; it may read the nodes' state but not call them.
     latest : Address or StreamEnd or NodeTimer
         The target of that event; valid only during a call of `after_event`.

@@ -199,7 +199,7 @@ class Swim(Protocol):
     def choose_id(
         rng: Rng, address: Address, config: m.SwimConfig | None = None
     ) -> int:
-        """Return a random id, or that of the name in `config`."""
+        """Return a random node id, or the id derived from `config.name` if set."""
         if config is not None and config.name:
             return id_of(config.name)
         return rng.getrandbits(Swim.id_bits)

@@ -182,7 +182,7 @@ class Asked(Event, frozen=True):
 
 
 class SerfDelegate(Delegate):
-    """serf's state on top of membership: intents, events and queries."""
+    """serf's state on top of SWIM: join and leave intents, events and queries."""
 
     def __init__(self, node: Swim) -> None:
         self.node = node

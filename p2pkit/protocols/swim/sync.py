@@ -84,7 +84,7 @@ class Sync:
             self.exchange(stranger, lambda _: None)
 
     def on_connected(self, peer: Address) -> None:
-        """Send our table on an outbound stream; start a timeout on an inbound one."""
+        """Send our member list if we dialed the stream; otherwise start a timeout."""
         exchange = self.outbound.get(peer)
         if exchange is not None:
             self.ctx.send_stream(peer, self.table(join=exchange.join))
@@ -213,7 +213,7 @@ class Joiner:
         self.mentions: Counter[str] = Counter()
 
     def restore(self, table: Any) -> None:
-        """Load the live members and our next incarnation from a saved table."""
+        """Load live members and our next incarnation from a saved member list."""
         assert isinstance(table, messages.PushPull), "our own saved table"
         for entry in table.entries:
             if entry.node == self.node.name:
@@ -223,7 +223,7 @@ class Joiner:
         del self.saved_peers[MAX_SAVED_PEERS:]
 
     def count(self, entries: Sequence[messages.Entry]) -> None:
-        """Count the members listed in a table received while joining."""
+        """Count each member's mentions in the member lists received while joining."""
         self.tables += 1
         self.mentions.update({entry.node for entry in entries})
 

@@ -233,7 +233,7 @@ class _LzwTable:
         self.previous: tuple[int, int] | None = None  # where the last code was written
 
     def write(self, code: int) -> None:
-        """Output a code's bytes, and add the previous output plus one byte."""
+        """Output a code's bytes, and add the next entry to the LZW dictionary."""
         out, previous, start = self.out, self.previous, len(self.out)
         if code < CLEAR:
             out.append(code)

@@ -34,7 +34,7 @@ CODEC = StunCodec()
 CHANGE_HOST, CHANGE_PORT = 4, 2
 
 ROUNDS, RESEND_S, TIMEOUT_S = 6, 0.1, 5.0
-"""Filtering is assumed only after six rounds, since a single response may be lost."""
+"""Rounds, resend interval and timeout of the NAT filtering test; replies get lost."""
 
 
 class Discovered(msgspec.Struct, frozen=True):
@@ -46,7 +46,7 @@ class Discovered(msgspec.Struct, frozen=True):
 
 
 class Discovery:
-    """One NAT discovery run, from a new socket: a used one has open mappings."""
+    """One NAT discovery run, on a new socket so that no old NAT mapping skews it."""
 
     def __init__(self, ctx: BindContext, server: Address) -> None:
         if ctx.me.address[0] in ("0.0.0.0", "::"):

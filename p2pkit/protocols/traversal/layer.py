@@ -54,7 +54,7 @@ PURPOSES = ("direct", "relayed", "no path", *dict.fromkeys(OVERHEAD_PURPOSES.val
 
 
 class Layer:
-    """One node's layer, and the `protocol` of class `kind` on top of it."""
+    """One node's NAT traversal layer, and the protocol of class `kind` above it."""
 
     def __init__(
         self, ctx: BindContext, config: m.TraversalConfig, kind: Any, settings: Any
@@ -84,7 +84,7 @@ class Layer:
         self.protocol = self.streams.protocol = kind(above, settings)
 
     def send(self, peer: Address, message: Any) -> None:
-        """Send on the known path; recheck an idle one, and queue if it is stale."""
+        """Send a message to a peer, or queue it until a working path is found."""
         path = self.paths.path_to(peer)
         silence = self.paths.idle_periods(path)
         if silence <= 2:
@@ -181,7 +181,7 @@ CONTROL_MESSAGES = (
 
 
 class TraversalWrapper:
-    """The wrapper that a driver runs: the protocol's methods, the layer's `receive`."""
+    """A protocol wrapped in NAT traversal; incoming datagrams pass the layer first."""
 
     carrier = "datagram"
     _kind: ClassVar[Any]

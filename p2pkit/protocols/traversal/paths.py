@@ -43,7 +43,7 @@ class Path:
 
 
 class Paths:
-    """The paths of one node."""
+    """One node's direct or relayed path to each peer, and their validation."""
 
     def __init__(
         self, ctx: Context, config: TraversalConfig, relay: TurnClient
@@ -105,7 +105,7 @@ class Paths:
             path.search.finish(True)
 
     def _bypass_relay(self, path: Path, punches: int) -> None:
-        """Try for a direct route a few times, then once per keep-alive period."""
+        """Retry hole punching on a relayed path: quickly, then once per keep-alive."""
         if path.timer is not None:
             path.timer.cancel()
             path.timer = None

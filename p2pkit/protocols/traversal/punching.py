@@ -54,7 +54,7 @@ class Punching:
         return self.searches[peer]
 
     def on_introduction(self, place: Address, message: Introduction) -> None:
-        """Punch the introduced peer, which does the same at about the same time."""
+        """Send hole-punching packets to the introduced peer, which does the same."""
         self.paths.path_to(message.peer).outside = message.outside
         self.paths.punch(Route(message.outside))
         if message.relayed is not None:

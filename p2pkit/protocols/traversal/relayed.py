@@ -57,7 +57,7 @@ class TurnClient:
     def permit_peer(
         self, peer: Address, relays: Sequence[Address], then: Callable[[Address], None]
     ) -> None:
-        """Permit `peer` on an allocation; on success, call `then` with its address."""
+        """Let `peer` send to our relayed address; then pass that address to `then`."""
         self._used_s, is_asked = self.ctx.now(), peer in self._expected
         self._expected.put(peer, then)
         if self.server is None:

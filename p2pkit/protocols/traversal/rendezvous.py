@@ -98,7 +98,7 @@ class Registration:
         self.ctx.after(self.config.keep_alive_s, self._keep_alive)
 
     def _retry(self) -> None:
-        """Retry with backoff: at startup a server may not be listening yet."""
+        """Resend our registration with backoff: a server may still be starting."""
         self._register()
         self._wait_s *= 2
         if self.silent and self._wait_s < self.config.keep_alive_s:

@@ -22,7 +22,7 @@ from p2pkit.protocols.traversal.messages import Segment, StreamReset
 SEGMENT_BYTES, MAX_WINDOW = 1200, 64
 
 MIN_RESEND_S, MAX_RESEND_S, IDLE_S, TIMEOUT_S = 0.2, 2.0, 8.0, 30.0
-"""An idle stream sends empty segments, to keep NAT mappings and detect dead peers."""
+"""Stream timers; keep-alives after `IDLE_S` hold NAT mappings and find dead peers."""
 
 
 class Stream:

@@ -26,7 +26,7 @@ RFC3489_ATTRIBUTES = (
     Attribute.SOURCE_ADDRESS,
     Attribute.CHANGED_ADDRESS,
 )
-"""The same three attributes for an RFC 3489 client, which sends no cookie."""
+"""The equivalents of `ADDRESS_ATTRIBUTES` for RFC 3489 clients (no magic cookie)."""
 
 MAX_PADDING_BYTES = 65_000
 """Maximum padding, leaving space in a datagram for the other attributes."""

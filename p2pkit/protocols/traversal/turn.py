@@ -153,7 +153,7 @@ class TurnServer:
         return values
 
     def _open_ports(self, even: bytes | None) -> list[Allocation]:
-        """Open a port; on request an even one and the next as well, as RTP needs."""
+        """Open a relay port; for EVEN-PORT an even one, and the next if reserved."""
         count = 2 if even and even[0] & 0x80 else 1
         if len(self.allocations) + count > self.config.max_allocations:
             raise Rejected(508)
@@ -169,7 +169,7 @@ class TurnServer:
         raise Rejected(508)
 
     def _allowed_peers(self, request: Stun) -> list[Address]:
-        """Return the requested peers; reject hosts more private than the relay."""
+        """Return a request's peers; reject private or loopback ones unless we are."""
         peers = request.addresses(Attribute.XOR_PEER_ADDRESS)
         for host in (ip_address(one) for one, _ in peers):
             if host.version != self.host.version:

@@ -161,7 +161,7 @@ class Position:
         self.coordinate = replace(moved, error=min(error, config.error_max))
 
     def _adjust(self, other: Coordinate, rtt_s: float) -> None:
-        """Set the adjustment to half the mean residual; the peer adds its half."""
+        """Set our distance adjustment to half the mean error; peers add the rest."""
         residual_s = rtt_s - raw_distance_s(self.coordinate, other)
         max_s = self.config.timeout_s  # so that one outlier cannot dominate
         self._residuals_s.append(max(-max_s, min(residual_s, max_s)))

@@ -123,7 +123,7 @@ class Vivaldi(Rounds):
             self._ping(self.pick(), Operation("measure"))
 
     def maintain(self) -> Operation[Any]:
-        """Measure once now; fails if the peer does not respond."""
+        """Measure the round trip to a random peer; fails if it does not respond."""
         return self.measure(self.pick()) if self.view else super().maintain()
 
     def stop(self) -> None:

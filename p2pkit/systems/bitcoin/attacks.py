@@ -28,7 +28,7 @@ class SelfishStrategy:
         return self.public
 
     def on_honest_block(self, own: int, theirs: int) -> int:
-        """Match an honest block; if our lead has shrunk to one, publish everything."""
+        """Return the height to publish: the honest height, or all if we lead by one."""
         if theirs > self.public:
             self.is_tied = own == theirs
             self.public = own if own == theirs + 1 else theirs
@@ -36,7 +36,7 @@ class SelfishStrategy:
 
 
 class SelfishRelay(Relay):
-    """A relay that announces blocks only when the strategy publishes them."""
+    """A block relay that announces only blocks that `SelfishStrategy` releases."""
 
     def __init__(self, node: Bitcoin) -> None:
         super().__init__(node)

@@ -28,7 +28,7 @@ def require_share(share: float, below: float = 1.0) -> None:
 def fork_probability(
     delay_s: float, interval_s: float, miners: int | None = None
 ) -> float:
-    """Return the probability that another equal miner finds a block in the delay.
+    """Return the probability that a rival block is mined while a block propagates.
 
     >>> round(fork_probability(12.6, 600), 4)
     0.0208
@@ -38,7 +38,7 @@ def fork_probability(
 
 
 def nakamoto_probability(share: float, z: int) -> float:
-    """Return the paper's probability that an attacker catches up after `z` blocks.
+    """Return Nakamoto's probability of a catch-up after `z` blocks, in mean time.
 
     >>> round(nakamoto_probability(0.1, 5), 7)
     0.0009137
@@ -51,7 +51,7 @@ def nakamoto_probability(share: float, z: int) -> float:
 
 
 def double_spend_probability(share: float, z: int) -> float:
-    """Return the exact probability; the paper assumes that `z` blocks take mean time.
+    """Return the exact probability of a double spend after `z` confirmations.
 
     >>> round(double_spend_probability(0.1, 2), 3)
     0.056
@@ -71,7 +71,7 @@ def _catch_up_probability(ahead: list[float], ratio: float) -> float:
 def double_spend_rate(
     share: float, z: int, tries: int = 20_000, *, mean_time: bool = False, seed: int = 7
 ) -> float:
-    """Estimate the catch-up probability; `mean_time` uses the paper's model."""
+    """Estimate double-spend success by Monte Carlo; `mean_time`: Nakamoto's model."""
     require_share(share, 0.5)
     rng, wins = seeded(seed, "double spend", share, z), 0
     too_far = log(GIVE_UP_PROBABILITY) / log(share / (1 - share))
@@ -87,7 +87,7 @@ def double_spend_rate(
 
 
 def selfish_revenue(share: float, gamma: float) -> float:
-    """Return a selfish pool's share of blocks; `gamma` of the rest back it in ties.
+    """Return a selfish pool's block share, if `gamma` of honest miners back its ties.
 
     >>> round(selfish_revenue(0.4, 0.5), 3)
     0.526

@@ -150,7 +150,7 @@ class SaleOutcome(NamedTuple):
 
 
 def race(nodes: int = 12, seed: int = 7, z: int = 0) -> SaleOutcome:
-    """Run a race attack on a shop that waits for `z` blocks, via three other nodes."""
+    """Pay a shop while broadcasting a conflicting payment; it waits for `z` blocks."""
     net = Regtest(seed)
     shop, *others = net.overlay(nodes, topologies.regular(nodes, 4, seed))
     front, back = net.add(shop, wallet=ATTACKER), net.add(*others[-3:], wallet=ATTACKER)

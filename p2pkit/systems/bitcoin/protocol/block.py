@@ -86,7 +86,7 @@ def commitment(payments: Sequence[transaction.Transaction], nonce: bytes) -> byt
 
 
 def genesis(time: int, bits: int, nonce: int) -> Block:
-    """Return a network's first block; networks differ in these three numbers."""
+    """Return a network's genesis block, given its timestamp, target bits and nonce."""
     headline = b"The Times 03/Jan/2009 Chancellor on brink of second bailout for banks"
     lock = bytes.fromhex(
         "4104678afdb0fe5548271967f1a67130b7105cd6a828e03909a67962e0ea1f61deb649f6bc3f4c"
