@@ -82,7 +82,7 @@ __all__ = [
 ]  # fmt: skip
 
 CARRYING = ("Tell",)
-"""Message classes that carry a rumor, in rumor mongering and its counterpart."""
+"""Names of the message classes that carry a rumor's content."""
 
 ROUND_TOLERANCE = 1e-6
 """Tolerance at round boundaries for rounded timestamps, as a fraction of a round."""
@@ -104,17 +104,17 @@ class Epidemic:
 
     @property
     def coverage(self) -> float:
-        """Share of the sites that heard it."""
+        """Fraction of the nodes that received the rumor."""
         return self.heard / self.sites
 
     @property
     def residue(self) -> float:
-        """Share of the sites that never heard it (s of Demers et al.)."""
+        """Fraction of the nodes that never received the rumor (s of Demers et al.)."""
         return 1 - self.heard / self.sites
 
     @property
     def traffic(self) -> float:
-        """Rumor messages per site (m of Demers et al.)."""
+        """Rumor messages per node (m of Demers et al.)."""
         return self.tells / self.sites
 
     @property

@@ -62,7 +62,7 @@ class DownloadProgress(msgspec.Struct, frozen=True, array_like=True):
 
     @classmethod
     def of(cls, inside: Mapping[str, Any]) -> Self | None:
-        """Extract the holding from a node's details; None if it shares no file."""
+        """Extract download progress from a node's details; None if it has none."""
         match inside:
             case {"map": str() as map_, "pieces": int() as has, "count": int() as all_}:
                 return cls(map_, has, all_)
@@ -272,7 +272,7 @@ def merged(older: Frame, newer: Frame, most_marks: int) -> Frame:
 def _add_or_cancel(
     grows: dict[Link, None], shrinks: dict[Link, None], edges: Iterable[Link]
 ) -> None:
-    """Add edges to `grows`, except that one found in `shrinks` is removed there."""
+    """Add each edge to `grows`, or, if it is in `shrinks`, delete it from there."""
     for edge in edges:
         if edge in shrinks:
             del shrinks[edge]
@@ -352,7 +352,7 @@ class Film:
             return self._base.at_s, self._last.at_s
 
     def between(self, first_s: float, last_s: float) -> list[Frame]:
-        """Return the frames after `first_s` and up to `last_s`, for their marks."""
+        """Return the frames after `first_s` and up to `last_s`, to draw messages."""
         with self._lock:
             return [one for one in self._frames if first_s < one.at_s <= last_s]
 
@@ -389,14 +389,14 @@ class MessageTransit(msgspec.Struct, frozen=True):
 
     @property
     def at_s(self) -> float:
-        """When it was first seen."""
+        """When the message was first observed, sent or received, in run seconds."""
         return min(one for one in (self.sent_s, self.heard_s) if one is not None)
 
 
 def pair(
     sightings: Iterable[Sighting], name_of: Callable[[Address], str]
 ) -> list[MessageTransit]:
-    """Pair send and receive observations into flights, in time order.
+    """Pair send and receive observations into one record per message, in time order.
 
     `sightings`: from any number of nodes, interleaved in any order, but each node's in
     the order observed. `name_of`: returns the name of the node at an address.
@@ -414,7 +414,7 @@ def pair(
 
 
 class _PartialTransit:
-    """A mutable flight under construction."""
+    """A mutable `MessageTransit` whose send and receipt are still being matched."""
 
     def __init__(self, source: str, target: str, sighting: Sighting) -> None:
         self.source, self.target = source, target
@@ -443,7 +443,7 @@ class _TransitMatcher:
         ] = {}  # by payload object
 
     def add(self, sighting: Sighting) -> None:
-        """Process the next sighting."""
+        """Process the next observation of a message being sent, received or lost."""
         peer = self._name_of(sighting.peer)
         out: _Key = (sighting.node, peer, sighting.data)
         back: _Key = (peer, sighting.node, sighting.data)

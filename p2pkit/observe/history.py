@@ -77,7 +77,7 @@ def linearizable(single: Single | None = None, key: Key = whole) -> Claim:
 
 
 def _reveals_state(model: Single, calls: list[Call]) -> bool:
-    """Return whether any of the calls revealed something about the state."""
+    """Return whether any call's result revealed the state of the checked object."""
     done = [one for one in calls if one.outcome == "ok"]
     if isinstance(model, Register):
         return any(

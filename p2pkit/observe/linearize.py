@@ -134,7 +134,7 @@ class _PartialOrder:
                 latest[action.kind] = 1 << at
 
     def successors(self, done: int, state: Any) -> Iterator[tuple[int, Any, Hashable]]:
-        """Yield the set of actions, the state and its key after each possible step."""
+        """Yield (applied calls, model state, state key) for each possible next call."""
         actions, left = self.actions, self.required & ~done
         deadline, ready = NEVER, []
         while left:

@@ -29,7 +29,7 @@ class Meter(msgspec.Struct, frozen=True):
 
 
 class AttackMeters:
-    """The captured share and the read success of one cluster.
+    """A cluster's share of attackers in lookup results, and its read success rate.
 
     `is_on`: whether calls are measured. `attackers`: their ids. `status`: lines of text
     that a scene shows with the meters, by label.

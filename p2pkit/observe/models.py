@@ -84,7 +84,7 @@ class Model(NamedTuple):
 
     @property
     def reads(self) -> frozenset[str]:
-        """The names in `looks`."""
+        """The names of the methods that never change the model's state."""
         return frozenset([self.looks] if isinstance(self.looks, str) else self.looks)
 
     def unexplained(self, calls: list[Call]) -> list[Call]:
@@ -122,7 +122,7 @@ class Model(NamedTuple):
 
 
 class _Access(Struct, frozen=True):
-    """A call of a register, with its values as keys."""
+    """One call of a register, with the value read or written in hashable form."""
 
     begin: Any
     end: Any
@@ -209,7 +209,7 @@ class Register(NamedTuple):
         return witness, is_tested
 
     def _accesses(self, calls: list[Call]) -> tuple[list[_Access], list[_Access]]:
-        """Return the modeled calls after an initial write, and all other calls."""
+        """Return register accesses, led by an initial write, and unmodeled calls."""
         start = Call(0, self.write, (self.first,), -inf, -inf, "ok")
         known = [_Access((-inf, 0), (-inf, 0), start, "write", frozen(self.first))]
         others = []

@@ -36,7 +36,7 @@ __all__ = [
 ]  # fmt: skip
 
 ANSWERED = "answered"
-"""The outcome of a step whose peer answered."""
+"""The outcome of a lookup request that the peer answered."""
 
 MAX_NAMED = 3
 """Maximum contacts that a caption names; the rest are only counted."""

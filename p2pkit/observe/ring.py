@@ -47,21 +47,21 @@ PositionRule = Callable[[Sequence[Position], int, RingSpec], str]
 
 
 def ring(cluster: Watched) -> Verdict:
-    """Check that the first successors form one ordered ring of all positions."""
+    """Check that following each node's first successor visits all ids in ring order."""
     return _check_positions(
         cluster, "first successors make one ordered ring", _wrong_successor
     )
 
 
 def symmetry(cluster: Watched) -> Verdict:
-    """Check whether each position is the predecessor of its successor."""
+    """Check that each ring position is the predecessor of its successor."""
     return _check_positions(
         cluster, "successors and predecessors fit each other", _wrong_predecessor
     )
 
 
 def successor_lists(cluster: Watched) -> Verdict:
-    """Check that each successor list holds exactly the next r positions."""
+    """Check that each successor list holds exactly the ids that follow on the ring."""
     return _check_positions(
         cluster, "successor lists name the next ones", _wrong_successors
     )

@@ -49,7 +49,7 @@ def merge(files: Iterable[Path], path: Path, names: Names) -> tuple[PacketCounts
 
 
 def merge_by_time(files: Iterable[Path]) -> Iterator[TapEntry]:
-    """Yield the notes of several hosts in order of time."""
+    """Yield the entries of several hosts' socket I/O logs in order of time."""
     hosts = [TapLog(path.read_bytes()) for path in files]
     if not hosts:
         return
@@ -66,7 +66,7 @@ def merge_by_time(files: Iterable[Path]) -> Iterator[TapEntry]:
 
 
 class _FrameSynthesizer:
-    """Builds frames from notes, skipping duplicates logged by the other endpoint."""
+    """Builds Ethernet frames from log entries, skipping those both ends logged."""
 
     def __init__(self, names: Names) -> None:
         self._nodes, self._names = names.nodes, StreamNames(names)
@@ -112,11 +112,12 @@ class _FrameSynthesizer:
             yield Segment(one.target, one.source, ACK)
 
 
-# --- notes, as ``tap.py`` writes them -------------------------------------------------
+# --- entries, as ``tap.py`` writes them
+# -------------------------------------------------
 
 
 class TapEntry(NamedTuple):
-    """One decoded note: its kind, timestamp, endpoints and payload."""
+    """One decoded socket I/O log entry: its kind, timestamp, endpoints and payload."""
 
     kind: int
     at_ns: int
@@ -126,10 +127,10 @@ class TapEntry(NamedTuple):
 
 
 class TapLog:
-    """The notes of one host, in the order written.
+    """The socket I/O log entries of one host, in the order written.
 
-    `data`: its file's content, possibly truncated. `times`: each note's timestamp in ns
-    since 1970; 0 for a flow definition.
+    `data`: its file's content, possibly truncated. `times`: each entry's timestamp in
+    ns since 1970; 0 for a flow definition.
     """
 
     def __init__(self, data: bytes) -> None:

@@ -56,7 +56,7 @@ COLUMN_TITLES = {
     "time": _words("time timestamp ts t when datetime date at stamp epoch elapsed"),
     "node": _words("node peer host hostname user client machine ip address name id"),
 }
-"""The words that give a column each role. A title has the first role that fits."""
+"""Header words that identify each kind of column; the first match wins."""
 
 ROLES = (*COLUMN_TITLES, "event")
 LAYOUTS = (
@@ -310,7 +310,7 @@ def _cell_roles(rows: Sequence[Row]) -> Roles:
 
 
 def _is_plausible(rows: Sequence[Row], roles: Roles) -> bool:
-    """Return whether these roles make nodes recur and alternate join and leave."""
+    """Return whether, with these column roles, each node alternates join and leave."""
     events: dict[str, list[tuple[float, str]]] = {}
     for row in rows:
         event = parse_number(row.cell(roles["time"])) or 0.0, row.cell(roles["event"])

@@ -290,7 +290,7 @@ def _header(
 
 
 def _may_be_names(row: Row, names: set[str]) -> bool:
-    """Return whether titles such as ``node1`` or ``u`` resemble the names below."""
+    """Return whether a title such as ``node1`` or ``u`` could itself be a node name."""
     own = row.cells[0]
     stem = own.rstrip("12abAB") if len(own) > 1 else ""
     is_letter = len(own) == 1 and own.isalpha()
@@ -543,7 +543,7 @@ def _are_labels(cells: Sequence[str]) -> bool:
 def _matrix_entries(
     rows: Sequence[Row], start: int, size: int, *, must_look_so: bool = False
 ) -> list[list[float]] | None:
-    """Return the numeric entries, or None; optionally require a typical matrix."""
+    """Return matrix entries, or None; `must_look_so` requires 0/1 or symmetric ones."""
     body = []
     for row in rows:
         cells = [row.cell(start + column) for column in range(size)]

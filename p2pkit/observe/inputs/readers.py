@@ -183,7 +183,7 @@ def read_file(path: str | os.PathLike[str]) -> bytes:
 
 @contextmanager
 def _reading(source: Any, what: str) -> Iterator[None]:
-    """Name the input in every error, and translate those of the libraries."""
+    """Re-raise parsing errors as a `FormatError` that names the input."""
     is_path = isinstance(source, str | os.PathLike)
     name = os.fspath(source) if is_path else f"this {type(source).__name__}"
     try:

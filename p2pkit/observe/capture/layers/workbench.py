@@ -96,7 +96,7 @@ class Workbench:
     def ask(
         self, message: Packet, address: Address, timeout_s: float, stream: bool | None
     ) -> Packet | None:
-        """Send a bare message; return its response, or None on timeout."""
+        """Send a message without IP headers; return the reply, or None on timeout."""
         with self.dial(address, stream) as peer:
             return peer.sr1(message, timeout=timeout_s, verbose=False, chainEX=True)
 

@@ -35,13 +35,13 @@ class Types:
         return np.asarray(self.codes == UNKNOWN)
 
     def code(self, name: str) -> int:
-        """Return the index of a name, adding the name if it is new."""
+        """Return the index of a message type name, adding the name if it is new."""
         if name not in self.names:
             self.names.append(name)
         return self.names.index(name)
 
     def name(self, index: int) -> str:
-        """Return the name of one message; empty if it has none."""
+        """Return the type name of the message at `index`; empty if it is unknown."""
         code = int(self.codes[index])
         return self.names[code] if code != UNKNOWN else ""
 
@@ -93,7 +93,7 @@ def types(payload: ByteSlices) -> Types:
 
 
 def _names(payload: ByteSlices) -> tuple[Ints, Mask, Ints]:
-    """Return where each name begins, whether there is one, and its length."""
+    """Return each message's class name offset, whether it has one, and its length."""
     first = payload.byte(0)
     is_map = (first >= 0x80) & (first <= 0x8F)
     at = np.where(first == 0xDE, 3, 1)  # a map of 16 entries or more

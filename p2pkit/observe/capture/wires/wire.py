@@ -106,7 +106,7 @@ def wire_of(protocol: type[Any] | str) -> Wire:
 
 
 def guess(payload: ByteSlices) -> list[tuple[Wire, Ints]]:
-    """Detect wire formats in third-party traffic; return each with its indices."""
+    """Return each wire format detected in `payload`, with its datagrams' indices."""
     found, left = [], np.arange(len(payload))
     for wire in (wire_of("kademlia"), wire_of("")):  # recognizable in any capture
         assert wire.mark is not None
