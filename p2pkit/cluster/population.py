@@ -172,7 +172,7 @@ class Population:
         return self._track(name, value) if isinstance(value, Operation) else value
 
     def do_tables(self, name: str) -> list[Any]:
-        """Return a node's tables, and that of its NAT if it is simulated here."""
+        """Return a node's state tables, plus the table of its simulated NAT."""
         from p2pkit.cluster.tables import nat_tables, read_tables
 
         found: list[Any] = self.do_apply(name, read_tables, ())

@@ -219,7 +219,7 @@ class RealCarrier:
         self._up.update(hosts)
 
     def _settings(self, host: int) -> dict[str, Any]:
-        """Return a host's epoch by its own clock, and whether it may leave loopback."""
+        """Return the run's start time on a host's clock, and its loopback policy."""
         if self._fleet is None:
             return {"epoch_s": self.epoch_s, "outside": False}
         machine = self._fleet.machine_of(host)

@@ -229,7 +229,7 @@ class Run:
             raise IndexError(reason) from None
 
     def current_task(self) -> HostConfig:
-        """Return the task for a host that starts now, with the current fault plan."""
+        """Return the `HostConfig` for a new host, with the current fault plan."""
         return self.task._replace(rules=self.rules, link=self.link)
 
     def apply_fault_plan(self) -> None:
@@ -283,7 +283,7 @@ class Run:
     # and paused with SIGSTOP. Otherwise the driver acts on that node only.
 
     def kill(self, seat: NodeRecord) -> None:
-        """Crash a node; its disk is what `save` returned just before."""
+        """Crash a node, keeping what its `save` returns as its persistent state."""
         seat.require("alive", "paused")
         if not self._has_own_process(seat):
             seat.disk = self.hosts.request(seat.host, "kill", seat.name)
@@ -449,7 +449,7 @@ class Run:
         self.hosts.request_each("introduce", arguments)
 
     def register_kinds(self, pairs: list[tuple[int, int]]) -> None:
-        """Register kinds of nodes with hosts, given as (host, index in `kinds`)."""
+        """Send protocol classes to hosts, given as (host, index in `kinds`) pairs."""
         futures = [
             self.carrier.begin(host, "register", number, self.kinds[number])
             for host, number in pairs

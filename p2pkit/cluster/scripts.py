@@ -1,4 +1,4 @@
-"""Runs one script of `core.description` on the timers of a cluster's carrier."""
+"""Runs one script (see `core.description`) on the timers of a cluster's backend."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The virtual carrier: all nodes run in one simulation in the calling process."""
+"""The virtual-time backend: all nodes run in one simulation in this process."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ _NO_NETWORK = (
 
 
 class VirtualCarrier:
-    """A population in virtual time; the clock advances while a caller waits.
+    """Runs all nodes in virtual time; the clock advances while a caller waits.
 
     Several threads may use it: one at a time advances the clock, and periodically
     yields to the others.

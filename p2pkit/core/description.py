@@ -71,7 +71,7 @@ class Attack(NamedTuple):
 
 
 class Status(NamedTuple):
-    """A request to show a line of text with the view's meters; a script yields it."""
+    """A script's request to show a status line beside the view's attack metrics."""
 
     label: str  # a later one with the same label replaces it
     text: str
@@ -88,7 +88,7 @@ class NodeRecord(Interface):
 
     @property
     def is_attacker(self) -> bool:
-        """Whether it was added as an attacker."""
+        """Whether the node was added as an attacker."""
         ...
 
     @property
@@ -163,7 +163,7 @@ class Stage:
         return self.rng.choice(running)
 
     def word(self) -> str:
-        """Return a sample value that no other round uses, such as ``otter-3``."""
+        """Return a sample string unique to this workload round, like ``otter-3``."""
         return f"{self.rng.choice(SAMPLE_WORDS)}-{self.number}"
 
     def name_of(self, peer: int | Address) -> str:

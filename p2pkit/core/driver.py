@@ -1,4 +1,4 @@
-"""What both drivers share: the node base class, timers, counters, taps and RNGs."""
+"""Code shared by the socket and simulation drivers: nodes, timers, counters, RNGs."""
 
 from __future__ import annotations
 
@@ -42,13 +42,13 @@ class NodeState(enum.StrEnum):
     """The lifecycle state of a node."""
 
     ALIVE = "alive"
-    """It receives messages, and its timers fire."""
+    """The node receives messages, and its timers fire."""
 
     PAUSED = "paused"
-    """It receives nothing and its timers wait, as after SIGSTOP; it can be resumed."""
+    """The node receives nothing and its timers wait, as after SIGSTOP."""
 
     DEAD = "dead"
-    """It was stopped, was killed or crashed, and its address is free again."""
+    """The node was stopped, was killed or crashed; its address is free again."""
 
 
 ALIVE = NodeState.ALIVE  # a global is faster to look up than an enum member
@@ -64,7 +64,7 @@ class Tally(msgspec.Struct, gc=False):
 
 
 class Tallies(dict[type, Tally]):
-    """The tallies of one direction by message class, created on first use.
+    """Sent or received message counts by message class, created on first use.
 
     Lookup by class is faster than by name; `counts` holds the same tallies by name.
     """
@@ -219,8 +219,8 @@ class Node:
     def bind(self, listen: Address, hear: Callable[[Address, bytes], None]) -> Socket:
         """Open an extra UDP socket that is paused and closed with this node.
 
-        The driver runs it as an unlisted node, so fault rules and the gate apply to it
-        as to any other node.
+        The driver runs it as an unlisted node, so fault rules and address checks apply
+        to it as to any other node.
         """
         driver: Any = self._driver
         name = f"{self.name}/socket"
@@ -307,11 +307,11 @@ class Node:
         raise NotImplementedError
 
     def _on_pause(self) -> None:
-        """Do the driver's part of `pause`."""
+        """Suspend the node's I/O; each driver implements this hook of `pause`."""
         raise NotImplementedError
 
     def _on_resume(self) -> None:
-        """Do the driver's part of `resume`."""
+        """Resume the node's I/O; each driver implements this hook of `resume`."""
         raise NotImplementedError
 
 

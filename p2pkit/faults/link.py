@@ -315,7 +315,7 @@ class Link(msgspec.Struct, frozen=True, kw_only=True):
         return self.latency.delay_s
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict:
-        """Return the verdict on `packet`."""
+        """Decide whether `packet` is dropped, delayed, duplicated or corrupted."""
         wait_s = self.bandwidth.wait_s(packet) if self.bandwidth else 0.0
         if wait_s is None:
             return Verdict((), "link queue full")

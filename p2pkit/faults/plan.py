@@ -116,7 +116,7 @@ class Plan:
         self._refresh()
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict:
-        """Return the verdict on `packet`."""
+        """Return the first matching rule's verdict on `packet`, else the link's."""
         if self.internet is not None:
             source, to = map(self.internet.node_at, (packet.source, packet.to))
             packet = Packet(source, to, packet.size, packet.at_s, packet.stream)
@@ -238,7 +238,7 @@ class Flapping:
         self.rule, self.every_s = rule, every_s
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
-        """Apply the other rule during its active intervals."""
+        """Apply the wrapped rule during the active intervals only."""
         is_on = packet.at_s // self.every_s % 2 == 0
         return self.rule.judge(packet, rng) if is_on else None
 
@@ -261,7 +261,7 @@ class Only:
         self._sources, self._targets = _address_set(sources), _address_set(targets)
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
-        """Apply the other rule to matching packets."""
+        """Apply the wrapped rule to packets with a matching source and target."""
         if _matches(packet, self._sources, self._targets):
             return self.rule.judge(packet, rng)
         return None

@@ -125,7 +125,7 @@ class SpawnedProgram:
         return not self._thread.is_alive()
 
     def poll(self) -> int | None:
-        """Return its exit status, negative for a signal; None while it runs."""
+        """Return the program's exit status (negative: a signal); None if running."""
         return self._returncode
 
     def wait(self, timeout_s: float | None = None) -> int:
@@ -230,7 +230,7 @@ class SpawnedProgram:
             self._channel.sendall(json.dumps(order).encode() + b"\n")
 
     def _read_loop(self) -> None:
-        """Read from the program and its keeper, in a thread, until the keeper exits."""
+        """Read the program's output and status, until its monitor process exits."""
         with selectors.DefaultSelector() as selector:
             selector.register(self._output, selectors.EVENT_READ, self._output.read)
             selector.register(self._channel, selectors.EVENT_READ, self._read_events)
@@ -248,7 +248,7 @@ class SpawnedProgram:
             self._process.wait()
 
     def _read_events(self) -> bool:
-        """Read the keeper's events; return False on EOF."""
+        """Read status events from the program's monitor process; False on EOF."""
         try:
             data = self._channel.recv(1 << 16)
         except OSError:

@@ -133,7 +133,7 @@ class Supervisor:
             self._reply({"errno": error.errno or errno.EIO})
 
     def _spawn(self) -> None:
-        """Fork a keeper; the controller sends it the program to start directly."""
+        """Fork a monitor process; the controller tells it which program to start."""
         own_pid = os.getpid()
         try:
             ours, theirs = socket.socketpair()
@@ -244,7 +244,7 @@ def _describe_exit(code: int) -> str:
 
 
 FILE_LIMITS = (65_536, 10_240)
-"""Fallback open-file limits if the hard limit is rejected; macOS takes the second."""
+"""Open-file limits to try if the hard limit is rejected; 10,240 suits macOS."""
 
 
 def raise_file_limit() -> None:

@@ -40,7 +40,7 @@ class Router(NamedTuple):
 
 
 Placement = Mapping[str, float | Iterable[int]] | Iterable[Router] | Router
-"""Routers; or by kind, the nodes (a list or a fraction) that get one router each."""
+"""NAT placement: `Router`s, or a dict from NAT type to nodes (list or fraction)."""
 
 
 class Layout(Addresses):
@@ -149,7 +149,7 @@ def _parse_routers(wanted: Any, size: int) -> list[Router]:
 
 
 def _router_per_node(wanted: Mapping[str, Any], size: int) -> Iterator[Router]:
-    """Yield one router per node; fractions take the last nodes that have none."""
+    """Yield one NAT per node; a fraction selects the last unassigned nodes."""
     free = dict.fromkeys(range(size))
     shares = {k: v for k, v in wanted.items() if not isinstance(v, Iterable)}
     for kind in [one for one in wanted if one not in shares]:

@@ -154,7 +154,7 @@ def main() -> None:
 
 
 def _build(homes: list[Home], network: str) -> list[tuple[str, str]]:
-    """Build the NATs; return the router and home namespace of each."""
+    """Build the NATs; return each one's router and LAN network namespaces."""
     if Path("/proc/self/uid_map").read_text().split()[2:] != ["1"]:
         reason = "routers are built inside a cluster's private network alone"
         raise ClusterError(reason)
