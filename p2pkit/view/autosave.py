@@ -18,7 +18,7 @@ MESSAGES_PER_SAVE = 100
 
 
 class StillSaver:
-    """A port of a session that saves a still instead of sending to a browser.
+    """A session client that saves still images instead of updating a browser.
 
     `name` is the view's, of letters, digits and dashes. `draw` returns the still as
     HTML.

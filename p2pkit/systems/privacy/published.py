@@ -1,7 +1,7 @@
 """``p2pkit bench privacy``: what spies learn, beside the published figures.
 
-A row passes only if its mean is within the gate; noise does not widen it. The default
-numbers of runs keep each gate at least three standard errors wide.
+A row passes only if its mean is within a fixed tolerance. The default
+numbers of runs keep each tolerance at least three standard errors wide.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class StrictRow(Row):
 
     @property
     def ok(self) -> bool | None:
-        """Whether the mean is within the gate; None if the row is not checked."""
+        """Whether the mean is within the tolerance; None if the row is not checked."""
         return Row(**vars(self) | {"error": 0.0}).ok
 
 

@@ -72,7 +72,7 @@ def readable(cluster: Cluster, values: Mapping[Id, bytes]) -> set[Id]:
 def sampled_unavailability(
     cluster: Cluster, down: float, outages: int
 ) -> tuple[float, float]:
-    """Return the share of values unavailable in random outages, and its error.
+    """Return the mean unavailability in random outages, and its standard error.
 
     It counts fragments in the cluster's placement (one per node) and makes no real
     reads: measuring a loss of one in a million would take too many.

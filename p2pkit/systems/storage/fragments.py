@@ -10,7 +10,7 @@ from p2pkit.core import Id
 
 
 def placement(cluster: Any) -> dict[Id, dict[str, int]]:
-    """Return for each key the alive nodes that hold a fragment, and its index."""
+    """Return, for each key, the index of the fragment that each live node holds."""
     found: dict[Id, dict[str, int]] = {}
     for node in cluster.alive:
         for key, index in node.inspect()["fragments"].items():

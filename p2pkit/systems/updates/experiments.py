@@ -39,7 +39,7 @@ class PullGossip(FloodBroadcast):
         return b""
 
     def poll(self) -> None:
-        """Ask a random neighbor."""
+        """Ask a random neighbor for the patch, unless this node has it."""
         if not self.patch and (views := self.node.views).active:
             self.node.links.send(views.choose(views.active), Poll())
 
@@ -124,7 +124,7 @@ def rollback(machines: int = 20, *, versions: bool = True, seed: int = 7) -> int
 def replay(
     machines: int, seed: int, *, versions: bool, replayed: bool = True
 ) -> tuple[int, UploadNetwork]:
-    """Run `rollback`, and return its crowd too: publisher, replayer, then machines."""
+    """Replay an old release; return the number of downgrades, and the network."""
     crowd, release = _build_fleet(machines + 1, seed)
     _, replayer, *others = [one.protocol for one in crowd.nodes]
     old = release(b"with a hole")

@@ -21,7 +21,7 @@ BATCH_BYTES = 64 << 10  # small blocks share a message until it has this size
 
 
 class Ledger:
-    """One peer's wantlist: up to `limit` wants to answer, and as many unmet ones."""
+    """One peer's wantlist: at most `limit` wants to answer, and `limit` unmet ones."""
 
     def __init__(self, limit: int) -> None:
         self.limit = limit

@@ -80,7 +80,7 @@ class Directory:
                 self._fetching.finish(None)
 
     def address_of(self, public: bytes) -> Address:
-        """Return a listed relay's address, so an onion cannot name any other."""
+        """Return the address of the relay with this public key; raise if unknown."""
         for address, key in self.keys.items():
             if key == public:
                 return address

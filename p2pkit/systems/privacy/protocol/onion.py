@@ -198,7 +198,7 @@ class Onion(Diffusion):
             self.inbox = [*self.inbox, layer.content][-MAX_INBOX:]
 
     def peel(self, onion: bytes) -> Layer:
-        """Return what this node's key reveals of an onion, such as a captured one."""
+        """Decrypt the outer layer of an onion with this node's private key."""
         return layers.peel(self._keys, onion)
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
@@ -229,7 +229,7 @@ class Onion(Diffusion):
         return sorted(self.directory.keys)
 
     def neighbors(self) -> Iterator[Edge]:
-        """Yield the view, with the guards marked."""
+        """Yield an edge to each neighbor, labeled ``guard`` for the entry guards."""
         for edge in super().neighbors():
             yield Edge("guard", edge.to) if edge.to.address in self.guards else edge
 

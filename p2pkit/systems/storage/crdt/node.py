@@ -151,7 +151,7 @@ class Crdt(Protocol):
         return self.gossip.save()
 
     def restore(self, saved: bytes) -> None:
-        """Load the state from `save`, but keep the new writer id: it may be stale."""
+        """Load the state from `save`, but keep this incarnation's fresh writer id."""
         self.gossip.restore(saved)
         self._apply(self.gossip.store.current)
 

@@ -52,7 +52,7 @@ class PNCounter:
 
 
 class Tag(Struct, frozen=True, array_like=True, tag=True):
-    """One writer's count of adds of an element, and whether the last is removed."""
+    """How often one writer has added an element, and whether it was then removed."""
 
     element: bytes
     writer: bytes

@@ -67,7 +67,7 @@ class Coordinator:
     def stamp(
         self, read: Quorum, value: bytes | None, context: Clock, time_us: int
     ) -> Task[Siblings]:
-        """Have the first replica that replied assign the dot, to keep clocks short."""
+        """Have one replica assign the write's version id (dot); keeps clocks short."""
         if not m.fits_limit((value, context)):
             reason = (
                 f"the clock of {brief(read.key)} has too many writers: use a new key"

@@ -65,7 +65,7 @@ def pull(
     tree: MerkleTree,
     take: Callable[[bytes, Siblings], object],
 ) -> Task[None]:
-    """Fetch and `take` the keys in which a peer's tree differs from ours."""
+    """Fetch the keys whose Merkle hashes differ at a peer; pass each to `take`."""
 
     def descend(path: bytes, depth: int) -> Task[None]:
         if peer not in members.up:

@@ -28,7 +28,7 @@ class Read(Request, frozen=True):
 
 
 class Stamp(Request, frozen=True):
-    """A request to assign a write its dot and store it; `nonce` detects duplicates."""
+    """A request to version and store a new write; `nonce` detects duplicates."""
 
     key: Key
     value: bytes | None
@@ -44,7 +44,7 @@ class State(Reply, frozen=True):
 
 
 class Write(Request, frozen=True):
-    """A request to merge siblings; a receiver other than `home` keeps it as a hint."""
+    """A request to store versions of a key; a hinted write unless sent to `home`."""
 
     key: Key
     siblings: Siblings

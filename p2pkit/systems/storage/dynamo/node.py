@@ -65,7 +65,7 @@ class Dynamo(members.Member):
         return self._start_operation("read", task())
 
     def put(self, key: bytes, value: bytes, context: Any = None) -> Operation[None]:
-        """Write a value that supersedes those in `context`, by default all found."""
+        """Write a value that replaces the versions in `context`, by default all."""
         value = members.require_bytes("a value", value, m.MAX_VALUE_BYTES)
         return self._start_operation(
             "put",
@@ -73,7 +73,7 @@ class Dynamo(members.Member):
         )
 
     def delete(self, key: bytes, context: Any = None) -> Operation[None]:
-        """Delete values, superseding them as `put` would."""
+        """Delete the versions of a key in `context`, by default all."""
         task = self.coordinator.put(_require_key(key), None, _require_clock(context))
         return self._start_operation("delete", task)
 
@@ -133,7 +133,7 @@ class Dynamo(members.Member):
         }
 
     def save(self) -> bytes:
-        """Return the members, the data and the nonces of stamped writes."""
+        """Serialize the membership table, the data and the nonces of recent writes."""
         replica = self.replica
         return msgpack.encode((self.members.saved(), replica.data, [*replica.nonces]))
 

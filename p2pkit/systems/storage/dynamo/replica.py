@@ -50,7 +50,7 @@ class Replica:
         return self.data.get(key, Siblings())
 
     def accept(self, key: bytes, state: Siblings, home: Address | None = None) -> bool:
-        """Merge a state intended for `home`; return False if it does not fit."""
+        """Merge a key's versions meant for replica `home`; False if over a limit."""
         merged = self.merge(self.get(key), state)
         if not self._can_store(key) or not m.fits_limit(merged):
             return False
@@ -60,7 +60,7 @@ class Replica:
         return True
 
     def stamp(self, write: m.Stamp) -> bool:
-        """Assign a new write its dot and store it; return whether it is stored."""
+        """Give a new write its version id (dot), store it, and return success."""
         key = write.key
         if write.nonce not in self.nonces and self._can_store(key):
             old, name = self.get(key), self.writers[key]

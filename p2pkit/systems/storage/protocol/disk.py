@@ -36,7 +36,7 @@ class Disk:
             self.drop(key)
 
     def write(self, store: Store) -> bool:
-        """Write a slice (idempotently); return whether it was accepted."""
+        """Write one slice of a fragment idempotently; return whether accepted."""
         key, part, config = store.key, store.part, self.config
         held = self.fragments.get(key)
         if held and (held.index == part.index or held.index != store.replaces):

@@ -68,7 +68,7 @@ class Reply(Message, frozen=True):
 
 
 class Join(Request, frozen=True):
-    """A join request with the sender's settings; a guest stays off the ring."""
+    """A join request with the sender's settings; read-only guests store no keys."""
 
     terms: str
     is_guest: bool
@@ -187,7 +187,7 @@ class Members:
                 self.ctx.send(sender, self.answer(message))
 
     def join(self, contacts: Sequence[Address]) -> Task[None]:
-        """Send `Join` to the contacts and all they list, so all know us at once."""
+        """Send `Join` to the contacts, and then to every member that they list."""
         greeted, answered = {self.me}, list[Address]()
         is_guest = self.config.read_only
 

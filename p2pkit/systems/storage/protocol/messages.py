@@ -35,7 +35,7 @@ def key_of(value: bytes) -> bytes:
 
 
 class Fragment(Struct, frozen=True, array_like=True):
-    """One of the n fragments of a value of `size` bytes; in a message, a slice."""
+    """One of the n fragments of a `size`-byte value, or a slice of one in transit."""
 
     index: Index
     size: Size
@@ -80,7 +80,7 @@ class Fetched(Reply, frozen=True):
 
 
 class Store(Request, frozen=True):
-    """A slice to store, if the receiver has no fragment or the one it `replaces`."""
+    """A request to store a fragment's slice; it may overwrite fragment `replaces`."""
 
     key: Key
     offset: Size

@@ -61,7 +61,7 @@ class Repair:
             self.stuck[key] = None
 
     def hand_off(self, key: bytes) -> Task[None]:
-        """Hand our fragment to a member: a retired node gets no more requests."""
+        """Move this retired node's fragment of a value to an active member."""
         holders = Holders(self.members, self.config, key)
         yield from holders.find(wanted=self.config.n, needed=0)
         own, placed = self.disk.fragments.get(key), holders.answers.values()
@@ -96,7 +96,7 @@ class Repair:
             self.running = run_pooled(map(task, keys), MAX_CONCURRENT)
 
     def _is_affected(self, key: bytes) -> bool:
-        """Return whether a lost member was near a key; the audit covers the rest."""
+        """Return whether a lost member is among a key's first ring successors."""
         members = self.members
         near = 2 * self.config.n + len(members.ring) - len(members.up)
         is_retired = not self.lost <= members.ring  # its position is no longer known

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def request_late_chunks(relay: Relay) -> None:
-    """Request each late chunk from one more holder: the one that delivered last."""
+    """Request each late chunk from one more peer, preferring recent senders."""
     playback = relay.playback
     for segment in filter(playback.is_late, relay.buffer.since(playback.playhead)):
         for index in chunk_indices(FULL_MASK & ~segment.mask):

@@ -67,7 +67,7 @@ class Branches(Struct, frozen=True, array_like=True):
 
 
 class BufferMap(Message, frozen=True):
-    """The sender's chunks of the segments from `first` on; also a keepalive."""
+    """Bitmasks of the chunks held, per segment from `first`; also a keepalive."""
 
     first: Number
     masks: Annotated[tuple[Mask, ...], Meta(max_length=WINDOW)]

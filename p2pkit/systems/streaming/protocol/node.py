@@ -112,7 +112,7 @@ class Peer:
 
 
 class Uplink:
-    """A rate-limited chunk queue; in the socket, chunks would delay buffer maps."""
+    """A rate-limited chunk send queue, so that chunks do not delay buffer maps."""
 
     def __init__(self, relay: Relay) -> None:
         self.relay, self.ctx = relay, relay.ctx
@@ -209,7 +209,7 @@ class Relay:
         self._start_stream(public_key(secret), 0, way)
 
     def copies(self, index: int) -> int:
-        """Return the copies of a chunk or stripe, rounded to average `copies`."""
+        """Return how many neighbors get a chunk or stripe from the source."""
         return int((index + 1) * self.config.copies) - int(index * self.config.copies)
 
     def capacity(self) -> float:
@@ -423,7 +423,7 @@ class Stream(HyParView):
                 yield Edge("active", Contact(0, address))
 
     def inspect(self) -> dict[str, Any]:
-        """Return the views, the bytes sent and the playback state."""
+        """Return the overlay's peer views, the bytes sent and the playback state."""
         relay, playback = self.spreading, self.spreading.playback
         role = "stalled" if playback.is_stalled else "viewer"
         bars = {"buffer": playback.buffer_s, "delay": playback.delay_s}

@@ -74,14 +74,14 @@ class MeshSource(Mesh):
 
 
 class TreeSource(Trees):
-    """The root of all trees: its children in a tree are that stripe's heads."""
+    """The root of all trees; its direct children in a tree are that stripe's heads."""
 
     def __init__(self, relay: Relay, stripes: int) -> None:
         super().__init__(relay, stripes)
         self.heads: list[dict[Address, float]] = [{} for _ in range(stripes)]  # since
 
     def on_round(self) -> None:
-        """Assign each stripe's heads evenly among the neighbors, and push to them."""
+        """Spread the stripes evenly over the neighbors, and push their chunks."""
         self._drop_idle_heads()
         fit = [x for x, peer in self.peers.items() if not peer.in_backoff] or self.peers
         for stripe, heads in enumerate(self.heads):
@@ -99,7 +99,7 @@ class TreeSource(Trees):
             self.on_map(peer)
 
     def _drop_idle_heads(self) -> None:
-        """Back off from heads whose stripe reached no other neighbor in time."""
+        """Back off from children that did not forward their stripe in time."""
         patience_s = self.relay.config.patience_s
         long_ago_s = self.relay.ctx.now() - patience_s
         old = [

@@ -28,7 +28,7 @@ IDLE_HOPS, BACKOFF_FACTOR = 1000, 10
 """Cost of an idle parent (a last resort); its backoff, in units of `patience_s`."""
 
 SWITCH_PROBABILITY = 0.3
-"""Probability of switching parents per round; if all did, they would crowd again."""
+"""Probability of switching parents per round; all at once would overload the best."""
 
 
 class Trees:

@@ -91,7 +91,7 @@ def _render_html(links: Iterable[str]) -> str:
 
 
 def render_packages(entries: Iterable[Entry]) -> bytes:
-    """Render apt's Packages from each `about`, overriding its path, size and hashes."""
+    """Render apt's Packages index from the control fields of the .deb entries."""
     stanzas = []
     for one in entries:
         fields = {

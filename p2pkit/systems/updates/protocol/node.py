@@ -97,7 +97,7 @@ class Directory:
             self.send_sharers(one for one in self.repo.node.views.active if one != peer)
 
     def refresh(self) -> Operation[list[str]]:
-        """Ask sharers and neighbors for their catalogs, then count the votes."""
+        """Fetch peers' catalogs, then resolve each file name by majority vote."""
         if self._refresh is not None:
             return self._refresh
         operation = self._refresh = Operation[list[str]]("refresh")
@@ -382,7 +382,7 @@ class Updates(HyParView):
         self.spreading.follow()
 
     def inspect(self) -> dict[str, Any]:
-        """Return the views, the version, and a map of the blocks held."""
+        """Return the peer views, the release version and a map of the blocks held."""
         depot, pieces, count = self.spreading, 0, 0
         for entry in depot.trust.files.values():
             held = depot.stored.get(entry.id, (entry, ()))[1]

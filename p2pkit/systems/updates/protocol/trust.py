@@ -80,7 +80,7 @@ class Trust:
     def count_votes(
         self, catalogs: Mapping[Address, Iterable[Entry]], alive: Container[Address]
     ) -> None:
-        """Vote on each name unless there is a key; report peers with other hashes."""
+        """Pick each file's hash by majority vote, unless signed; report dissenters."""
         votes: dict[str, dict[Entry, list[Address]]] = defaultdict(dict)
         for peer, entries in catalogs.items():
             for entry in {one.name: one for one in entries}.values():
