@@ -131,7 +131,7 @@ def _module_of(path: Path) -> str:
 
 
 def _name_variants(path: Path, *parts: str) -> Iterator[str]:
-    """Yield `parts`, and then their current names in case they were renamed."""
+    """Yield the requested definition's name, then its new names if it was renamed."""
     yield from parts
     renamed = _load_renames().get(_module_of(path), {})
     for owner, dot, name in (one.rpartition(".") for one in parts):
@@ -140,7 +140,7 @@ def _name_variants(path: Path, *parts: str) -> Iterator[str]:
 
 
 def _definitions(path: Path, spellings: list[str]) -> Iterator[tuple[str, str]]:
-    """Yield the module and name of a part that was moved, or is now inherited."""
+    """Yield the module and name of a class or function that moved or is inherited."""
     here = _module_of(path)
     for one in spellings if here and path.stem != "__main__" else ():  # it would run
         with suppress(AttributeError, ImportError, ValueError):  # no such part

@@ -239,7 +239,7 @@ def _network(seed: int, protocol: str, nodes: int) -> Cluster:
 
 
 def _sent_counts(cluster: Cluster) -> list[tuple[int, int, int]]:
-    """Return what each node has sent: messages, bytes, and messages with a payload."""
+    """Return each node's counts of sent messages, bytes and payload messages."""
     return [_broadcast_totals(node.counters) for node in cluster.snapshot().nodes]
 
 

@@ -100,7 +100,7 @@ class ConvergedRing(SmallNetwork):
         }
 
     def owner(self, key: int) -> int:
-        """Return the id of the live position that owns a key, by brute force."""
+        """Return the id of the live virtual node that owns a key, by brute force."""
         if not self._ids:
             places = (one for node in self.nodes for one in node.protocol.positions)
             self._ids = sorted(one.me.id for one in places)

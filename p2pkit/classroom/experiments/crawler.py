@@ -127,10 +127,10 @@ def _p_discovered(chance: float, links: int) -> float:
 
 
 def _p_responds(degrees: Sequence[int], share: float) -> float:
-    """Return the response probability that explains the observed share.
+    """Estimate p, the probability that a peer responds, from the observed `share`.
 
-    Among discovered peers the expected share of responding neighbors is `chance /
-    odds`. It increases with the probability, so bisection finds it.
+    The expected share of responding neighbors is p divided by the probability that the
+    peer was discovered. It increases with p, so bisection finds p.
     """
     low, high = 1e-9, 1.0
     for _ in range(60):

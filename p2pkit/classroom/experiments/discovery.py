@@ -63,7 +63,7 @@ def ask(cluster: Cluster, peer: Address) -> Addresses:
 
 
 def by_bootstrap(cluster: Cluster, rng: Any) -> Addresses:
-    """Query the bootstrap node."""
+    """Discover peer addresses by querying the bootstrap node."""
     return ask(cluster, cluster[BOOTSTRAP].address)
 
 

@@ -123,7 +123,7 @@ def naive(
 def uninformed_share(
     seed: int, sites: int = 1000, unaware: float = 0.05, mode: str = "pull"
 ) -> float:
-    """Return the uninformed share after one round, from an initial share `unaware`."""
+    """Return the uninformed fraction after one gossip round, starting at `unaware`."""
     world = GossipNetwork(Rumor, sites, seed, mode=mode, feedback=False, forget="never")
     aware = sites - round(unaware * sites)
     for node in seeded(seed, "aware").sample(world.nodes, aware):

@@ -40,7 +40,7 @@ def ring_balance(
     points: Iterable[int] = (1, 10, 100, 1000),
     seeds: Iterable[int] = range(3),
 ) -> list[dict[str, Any]]:
-    """Measure how even the exact shares of a ring are, by points per node.
+    """Measure how evenly a hash ring is divided, per number of virtual nodes.
 
     Parameters
     ----------
@@ -134,5 +134,5 @@ def load_balance(
     seed: int = 7,
     **settings: Any,
 ) -> Balance:
-    """Return the balance of the loads that `keys` random keys put on the nodes."""
+    """Place `keys` random keys on the nodes; return how evenly they are spread."""
     return balance(loads(way(names(nodes, seed), **settings), some_keys(keys, seed)))

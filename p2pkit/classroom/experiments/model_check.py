@@ -241,7 +241,7 @@ DERIVED_ATTRS = frozenset({"_routes"})
 
 
 class Reaction(NamedTuple):
-    """The result of a stimulus: the next state's number and the messages sent."""
+    """A node's response to one input: its next state's number and the messages sent."""
 
     state: int
     sent: tuple[tuple[Address, Any], ...]
@@ -267,7 +267,7 @@ class CountingRandom(random.Random):
         return CountingRandom, (self.first >> 16, self.next)
 
     def rewind(self) -> None:
-        """Restart the sequence; safe once no earlier number is still in use."""
+        """Restart the number sequence; safe once no earlier number is still in use."""
         self.next = self.first
 
     def random(self) -> float:
@@ -356,7 +356,7 @@ class NodeMachine:
         self._reactions: dict[tuple[Any, ...], Reaction] = {}
 
     def react(self, state: int, *stimulus: Any) -> Reaction:
-        """Return the reaction of a state to a stimulus.
+        """Return the node's next state and sent messages for one input (stimulus).
 
         A stimulus is ``"bootstrap"`` with addresses, ``"receive"`` with sender and
         message, ``"repair"``, or ``"time-out"`` (all awaited peers are dead).

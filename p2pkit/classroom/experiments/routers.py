@@ -27,7 +27,7 @@ def street(seed: int = 7, **options: Any) -> Cluster:
 
 
 def matrix(cluster: Cluster) -> dict[tuple[str, str], str]:
-    """Connect each NAT kind in a `street` to each; return paths by (caller, callee)."""
+    """Connect nodes behind each pair of NAT types; return paths by (caller, callee)."""
     kind, path = cluster.routers.kind, cluster.routers.path
     return {(kind(a), kind(b)): path(a, b) for a in range(2, 6) for b in range(6, 10)}
 

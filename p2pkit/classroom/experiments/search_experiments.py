@@ -46,7 +46,7 @@ def _random_graph(nodes: int, degree: float, seed: int) -> Links:
 
 
 def _power_law(nodes: int, degree: float, seed: int) -> Links:
-    """Return a power-law graph of the given mean degree; its hub links to 10 %."""
+    """Return a power-law graph whose largest hub links to 10 % of the nodes."""
     hub, low, high = min(max(1, nodes // 10), MAX_HUB_LINKS), 1.2, 6.0
     links: Links = []
     while high - low > 1e-3:
@@ -171,7 +171,7 @@ def tree_coverage(
 def rules(
     walkers: Sequence[int] = (32, 1), ttls: Sequence[int] = (1, 3, 5, 7, 9)
 ) -> dict[str, Rule]:
-    """Return a random walk per walker count and an expanding ring, by label."""
+    """Return search methods by label: a walk per walker count, and expanding ring."""
     walks = {
         f"{k} walker{'s' * (k > 1)}": RandomWalk(walkers=k, most=1_000_000)
         for k in walkers

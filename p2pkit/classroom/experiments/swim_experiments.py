@@ -44,7 +44,7 @@ PAPER_CONFIG: dict[str, Any] = {
 
 
 class Group(SmallNetwork):
-    """A converged group of members, with `records` of their events since then."""
+    """A converged SWIM cluster; `records` holds its events since it converged."""
 
     def __init__(
         self, n: int, seed: int, protocol: type[Any] = Swim, **settings: Any
@@ -122,7 +122,7 @@ class Group(SmallNetwork):
         ]
 
     def is_quiet(self) -> bool:
-        """Return whether all views are complete and no update is queued."""
+        """Return whether every member knows all others and has no update queued."""
         alive = [node for node in self.nodes if node.state == "alive"]
         gossips = [getattr(node.protocol, "gossip", None) for node in alive]
         return all(
@@ -332,7 +332,7 @@ def lossy(
 def halves(
     n: int, seed: int, cut_s: int, whole_s: int, seconds: int, dead_probe_s: float
 ) -> list[float]:
-    """Partition a group for a while; return each node's member count, per second.
+    """Partition a SWIM group for a while; return the mean membership size over time.
 
     Value `i` is sampled `i` seconds after the start, before any partition or heal in
     that second.

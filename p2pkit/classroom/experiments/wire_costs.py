@@ -104,7 +104,7 @@ def _all_subscribed(cluster: Cluster) -> bool:
 
 
 def _broadcast(way: str, cluster: Cluster, news: bytes) -> None:
-    """Broadcast the payload; return once all have it or it has stopped spreading."""
+    """Broadcast the payload; return once all nodes have it or it stops spreading."""
     if way == "flooding":
         _wait_for_all(cluster, cluster[0].publish(TOPIC, news))
     elif way == "plumtree":

@@ -216,7 +216,7 @@ def survivors(
     cases: Sequence[tuple[Check, Case]],
     mutants: Sequence[Mutant],
 ) -> Iterator[Mutant]:
-    """Yield the mutants that keep full points in all checks that name them.
+    """Yield the mutants that keep full points in all checks of the mutated code.
 
     Raises `LabError` if the unchanged solution fails a case that a mutant failed.
     """

@@ -392,7 +392,7 @@ class Mark(msgspec.Struct, frozen=True):
 
     @property
     def is_fixed(self) -> bool:
-        """Whether the cell must be as it was released."""
+        """Whether the student must leave the cell unchanged."""
         return not self.solution and (self.grade or self.locked)
 
     @property
@@ -401,7 +401,7 @@ class Mark(msgspec.Struct, frozen=True):
         return self.grade and self.solution
 
     def metadata(self) -> dict[str, Any]:
-        """Return the mark as nbgrader's cell metadata."""
+        """Return these grading attributes as nbgrader's cell metadata."""
         found: dict[str, Any] = {
             "grade": self.grade, "grade_id": self.grade_id, "locked": self.locked,
             "schema_version": SCHEMA_VERSION, "solution": self.solution, "task": False,
@@ -414,7 +414,7 @@ class Mark(msgspec.Struct, frozen=True):
 
 
 def mark_of(cell: Mapping[str, Any]) -> Mark | None:
-    """Return a cell's mark; None for prose or a cell that the student added.
+    """Return a cell's nbgrader metadata; None for prose or a student-added cell.
 
     A submission's metadata is untrusted: invalid metadata counts as no mark.
     """
@@ -426,7 +426,7 @@ def mark_of(cell: Mapping[str, Any]) -> Mark | None:
 
 
 def marked(notebook: Any) -> Iterator[tuple[Any, Mark]]:
-    """Yield each marked cell of a notebook with its mark, in order."""
+    """Yield each cell that has nbgrader metadata, with that metadata, in order."""
     for cell in notebook.cells:
         mark = mark_of(cell)
         if mark is not None:
@@ -524,12 +524,12 @@ def names_in(source: str) -> set[str]:
 
 
 def module_text(pieces: Iterable[Piece]) -> str:
-    """Return pieces as one module, each after a line that names its cell."""
+    """Join code cells into one module's source, each after a line naming the cell."""
     return "\n\n".join(f"# %% {one.grade_id}\n{one.source}" for one in pieces) + "\n"
 
 
 def run_in_process(pieces: Iterable[Piece], namespace: dict[str, Any]) -> list[str]:
-    """Run pieces in this process; return an error message for each failing cell.
+    """Run code cells in this process; return an error message for each failing cell.
 
     Only for trusted code: a course's solutions, stubs and wrong answers.
     """
@@ -575,11 +575,11 @@ class Course:
 
     @property
     def slugs(self) -> list[str]:
-        """The names of its labs, in order."""
+        """The names of the course's labs, in order."""
         return [path.stem for path in self._sources()]
 
     def require_labs(self) -> list[str]:
-        """Return the names of its labs.
+        """Return the names of the course's labs.
 
         Raises `LabError` if it has none: most likely the command runs in another
         folder.

@@ -114,7 +114,7 @@ class Roster(NamedTuple):
         )
 
     def cell(self, student: Student, headings: frozenset[str]) -> str:
-        """Return a student's cell in the first column with such a heading, or ""."""
+        """Return a student's value in the first column with a given heading, or ""."""
         cells = zip(self.headings, student.row, strict=False)
         return next((cell for one, cell in cells if plain_word(one) in headings), "")
 
@@ -125,7 +125,7 @@ class Roster(NamedTuple):
 
 
 def roster_in(path: Path, column: str = "") -> Roster:
-    """Read the class in a list of ids, a CSV file or a workbook.
+    """Read a student roster from a list of ids, a CSV file or a workbook.
 
     `column` is the heading of the ids; by default it is detected. Raises `LabError` if
     the file lists no student or is ambiguous; the message gives the choices.
@@ -208,7 +208,7 @@ def _id_column(path: Path, rows: Rows, at: int, column: str) -> int:
 
 
 def _roster(path: Path, rows: Rows, at: int, column: int) -> Roster:
-    """Return the class in the rows below the headings."""
+    """Return the roster of the students in the rows below the headings."""
     found: list[tuple[int, Student]] = []
     notes, skipped, headings = [], [], rows[at]
     is_brightspace = {"orgdefinedid", "endoflineindicator"} & {

@@ -25,10 +25,10 @@ RUN_TOKENS = 12
 """Tokens per run (k-gram): about a line and a half. Shorter ones match by chance."""
 
 COMMON_SHARE = 0.5
-"""Share of a class above which a run is too common to count."""
+"""Fraction of the students above which a token k-gram is too common to count."""
 
 MIN_RUNS = 10
-"""Minimum number of original runs that a submission needs to be compared."""
+"""Minimum number of original token k-grams for a submission to be compared."""
 
 _SKIPPED_TOKENS = {
     tokenize.COMMENT, tokenize.NL, tokenize.NEWLINE, tokenize.INDENT, tokenize.DEDENT,
@@ -37,7 +37,7 @@ _SKIPPED_TOKENS = {
 
 
 class Pair(NamedTuple):
-    """Two submissions, and the share of the smaller one's original runs in both."""
+    """Two submissions, and the fraction of the smaller one's k-grams found in both."""
 
     one: str
     other: str
@@ -85,7 +85,7 @@ def similar(
 
 
 def shared_lines(source: str, other: str, stub: str = "") -> set[int]:
-    """Return the numbers of the lines whose runs are in `other` and not in the stub."""
+    """Return the lines, by number, whose k-grams are in `other` but not the stub."""
     shared = token_runs(other) - token_runs(stub)
     words, lines = _tokens(source)
     return {
@@ -97,7 +97,7 @@ def shared_lines(source: str, other: str, stub: str = "") -> set[int]:
 
 
 def token_runs(source: str) -> frozenset[tuple[str, ...]]:
-    """Return the runs of tokens in a source; none if it is not Python."""
+    """Return the token k-grams of source code; empty if it is not Python."""
     words, _ = _tokens(source)
     return frozenset(
         tuple(words[at : at + RUN_TOKENS]) for at in range(len(words) - RUN_TOKENS + 1)
@@ -120,7 +120,7 @@ def _tokens(source: str) -> tuple[list[str], list[int]]:
 
 
 def _common_runs(runs: Iterable[frozenset[tuple[str, ...]]]) -> set[tuple[str, ...]]:
-    """Return the runs that over half of a class has; none for under three students."""
+    """Return the k-grams that over half the class wrote; empty below 3 students."""
     kept = list(runs)
     if len(kept) < 3:
         return set()

@@ -66,12 +66,12 @@ def text_of(path: Path) -> str:
 
 
 def tables_in(path: Path) -> list[Rows]:
-    """Return the possible readings of a table; see `read_tables`."""
+    """Return a table file's rows once per separator or sheet; see `read_tables`."""
     return read_tables(path)[0]
 
 
 def read_tables(path: Path) -> tuple[list[Rows], str]:
-    """Return a reading for each separator or sheet, and the encoding if it is inferred.
+    """Return a file's rows once per separator or sheet, and any inferred encoding.
 
     Cells are stripped, and empty rows are kept so that row numbers are the file's.
     Raises `LabError` if the file is neither text nor a workbook.
@@ -94,9 +94,9 @@ def read_tables(path: Path) -> tuple[list[Rows], str]:
 
 
 def _code_page(data: bytes) -> str:
-    """Return the code page in which the most words are spelled in one language.
+    """Guess the legacy code page: the one that yields the most plausible words.
 
-    Statistics on a few names mislead, so they decide only for other scripts.
+    Statistical detection fails on a few names, so it is used only for other scripts.
     """
     words = {
         one for one in re.findall(rb"[A-Za-z\x80-\xff]+", data) if not one.isascii()

@@ -219,7 +219,7 @@ def _run(notebook: Any) -> tuple[dict[str, Any], list[str]]:
 
 
 def valid_cases(source: Any, lab: Lab) -> dict[str, list[HiddenCase]]:
-    """Validate a source against its lab, and return its hidden cases by check.
+    """Validate a source notebook against its lab; return its hidden cases by check.
 
     Raises `LabError` if a check has no cell, if a cell's points differ from its
     check's, or if submissions could not import their parameters.
@@ -266,7 +266,7 @@ def points_of(
     hidden: list[HiddenCase],
     secret: str = "",
 ) -> float:
-    """Return a subject's points for a check, over its visible and hidden cases."""
+    """Return the points that tested code earns in a check, with hidden cases too."""
     verdicts: list[Verdict] = []
     with watched():
         for case in _cases(lab, check, student, hidden, secret):
@@ -450,7 +450,7 @@ class CellEdit(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class WrongAnswer(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A mistake, and the points that it costs."""
+    """A deliberately wrong solution to a lab, and the points that it must lose."""
 
     says: str  # a description of the mistake
     # The points lost, by check; at all others it must lose none

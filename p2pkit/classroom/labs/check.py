@@ -74,12 +74,12 @@ class Check:
 
     @property
     def group(self) -> str:
-        """Its grading category: correctness, cost, robustness or questions."""
+        """The grading category: correctness, cost, robustness or questions."""
         return GROUPS[self.kind]
 
     @property
     def answers(self) -> list[str]:
-        """The names of the answers that it asks for, if it is a question."""
+        """The names of the answer variables, if the check is a question."""
         return [one for one in self.names if one.startswith("answer")]
 
     def examine(self, subject: Subject, case: Case) -> Verdict:
@@ -136,7 +136,7 @@ def checks_in(module: ModuleType) -> tuple[Check, ...]:
 
 
 def essential(findings: Sequence[Finding], *places: int) -> tuple[Finding, ...]:
-    """Return findings that earn nothing unless those at `places` hold.
+    """Make all findings earn no points unless those at the indexes `places` pass.
 
     Use it for the key idea of an exercise. The other findings are still reported.
 
@@ -230,7 +230,7 @@ def together(
 def answer_finding(
     subject: Subject, name: str, truth: float, room: float, what: str
 ) -> Finding:
-    """Return a finding for one of several answers, with the tolerance `room`."""
+    """Grade one of several numeric answers: it must be within `room` of `truth`."""
     answer = number_of(subject, name)
     return ask(
         f"{name}: {what}",

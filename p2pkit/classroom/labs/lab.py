@@ -104,7 +104,7 @@ class Lab:
         return sum(check.points for check in self.checks)
 
     def parameters(self, ticket: str) -> Settings:
-        """Return the parameters that a student's ticket determines."""
+        """Return a student's lab parameters, derived from `ticket`, a personal seed."""
         with as_lab_error(f"cannot draw the parameters of {self.slug}"):
             return self.draw(seeded(self.slug, ticket, "parameters"))
 
@@ -217,7 +217,7 @@ def as_lab_error(what: str) -> Iterator[None]:
 # the student's notebook; the hidden one is not, and cannot be computed from it.
 
 GENERIC_TICKET = "generic"
-"""The ticket of a notebook that is not personalized."""
+"""The seed string (ticket) of a notebook that is not personalized."""
 
 
 class LabSession:
@@ -407,7 +407,7 @@ class LabSession:
 
 
 def _watchdog_checks() -> int:
-    """Return the watchdog's timeout in checks; shorter in non-interactive runs."""
+    """Return how many watchdog polls a call may last; fewer in batch runs."""
     return MAX_STUCK_CHECKS // 2 if os.environ.get(NO_PICTURES) else MAX_STUCK_CHECKS
 
 
@@ -487,7 +487,7 @@ def require_secret(secret: str) -> None:
 
 
 def ticket_of(student: str, secret: str) -> str:
-    """Return a student's visible ticket, or the generic one for an empty id.
+    """Return the seed string of a student's visible cases; generic for an empty id.
 
     Examples
     --------
@@ -500,7 +500,7 @@ def ticket_of(student: str, secret: str) -> str:
 
 
 def hidden_ticket_of(student: str, secret: str) -> str:
-    """Return the ticket that seeds a student's hidden cases."""
+    """Return the secret string from which a student's hidden cases are seeded."""
     return _derive_ticket("hidden", student, secret)
 
 

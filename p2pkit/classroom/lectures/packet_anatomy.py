@@ -88,7 +88,7 @@ def _parts(layer: Any, fields: list[Any]) -> list[tuple[bytes, str, str]]:
 def _keyed_layer_parts(
     layer: Any, fields: list[Any], whole: bytes
 ) -> list[tuple[bytes, str, str]]:
-    """Return a layer's leading field, and its map as one undivided row."""
+    """Return rows for a layer: its first field, then all key-value fields as one."""
     before = [one for one in fields if one[0].name not in {k.name for k in layer.keyed}]
     head = [(raw, field.name, str(shown)) for field, shown, raw in before[:1] if raw]
     names = [one.name for one in layer.keyed if layer.getfieldval(one.name) is not None]

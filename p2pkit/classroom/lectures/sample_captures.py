@@ -36,7 +36,7 @@ def small_cluster(protocol_class: type[Any], nodes: int, **options: Any) -> Clus
 
 
 def kademlia(path: Path) -> None:
-    """Capture six nodes joining two, then a put, get, announce, lookup and ping."""
+    """Capture six nodes joining two others, then put, get, announce, lookup, ping."""
     with small_cluster(Kademlia, 2) as cluster, cluster.capture(path, overwrite=True):
         cluster.add(6)
         assert cluster[5].get(cluster[1].put(b"hello")) == b"hello"
@@ -47,7 +47,7 @@ def kademlia(path: Path) -> None:
 
 
 def swim(path: Path) -> None:
-    """Capture two members joining three, then a crash and its dissemination."""
+    """Capture two members joining a group of three, then a crash being reported."""
     with small_cluster(Swim, 3) as cluster, cluster.capture(path, overwrite=True):
         cluster.add(2)
         cluster.wait_ready()

@@ -87,7 +87,7 @@ class TorrentClient:
         self._session.dht_announce(self._hash(infohash), port, 0)
 
     def get_peers(self, infohash: Id) -> list[Address]:
-        """Return the first peers that it finds for a torrent."""
+        """Return the first peers that the client's DHT lookup finds for a torrent."""
         wanted = self._hash(infohash)
         self._session.dht_get_peers(wanted)
         kind = self._lt.dht_get_peers_reply_alert

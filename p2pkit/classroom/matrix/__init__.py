@@ -59,7 +59,7 @@ def _run(job: tuple[int, str, int]) -> Outcome:
 def cells(
     attack: Attack, outcomes: Mapping[str, Sequence[Outcome]], prefix: str = ""
 ) -> Iterator[Cell]:
-    """Yield one attack's cells with their tolerances, given each case's outcomes."""
+    """Yield one attack's result against each defense, given the runs' outcomes."""
     harm = {case: fmean(one.harm for one in it) for case, it in outcomes.items()}
     name = f"{attack.system}: {attack.name}"
     setting = f"{prefix}{name} (harm: {attack.harm})"

@@ -51,7 +51,7 @@ def _outcome(cluster: Cluster, harm: float, forged_kb: float = 0.0) -> Outcome:
 
 
 def sybil(seed: int, attacked: bool, **settings: Any) -> Outcome:
-    """Measure contamination; without the attack the same identities have random ids."""
+    """Measure Sybils' share of a key's k closest nodes; the baseline has random ids."""
     rng = seeded(seed, "sybil")
     key = rng.getrandbits(ID_BITS)
     with _network(seed, **settings) as cluster:

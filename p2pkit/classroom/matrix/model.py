@@ -38,7 +38,7 @@ class Outcome(NamedTuple):
 
 @dataclass(frozen=True)
 class Attack:
-    """One row of the matrix."""
+    """An attack and the defenses to test it against: one row of the attack matrix."""
 
     system: str
     name: str
@@ -56,16 +56,16 @@ class Attack:
 
     @property
     def cases(self) -> list[str]:
-        """The columns of this row."""
+        """The names of the configurations to run: the baselines and each defense."""
         return [NO_ATTACK, NO_DEFENSE, *self.defenses]
 
     def measure(self, case: str, seed: int) -> Outcome:
-        """Run one of the `cases` once."""
+        """Run the experiment once in one configuration from `cases`."""
         changes = {} if case in (NO_ATTACK, NO_DEFENSE) else self.defenses[case]
         return self.run(seed, case != NO_ATTACK, **{**self.off, **changes})
 
     def limit(self, case: str, harm: Mapping[str, float]) -> HarmLimit | None:
-        """Return the limit on a case's mean harm, given the mean harm of all cases."""
+        """Return the bound on one configuration's mean harm, given every one's mean."""
         normal = harm[NO_ATTACK]
         if case == NO_DEFENSE:
             if self.is_harmless:
@@ -89,7 +89,7 @@ class Cell(Row):
 
     @property
     def ok(self) -> bool | None:
-        """Whether the mean is within its limit, ignoring the confidence interval."""
+        """Whether the mean harm, regardless of its uncertainty, is within its limit."""
         if self.limit is None:
             return None
         side, value = self.limit

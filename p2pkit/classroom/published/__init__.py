@@ -77,7 +77,7 @@ class Row:
 
     @property
     def ok(self) -> bool | None:
-        """Whether the interval overlaps the gate; None if the row is not checked."""
+        """Whether the confidence interval overlaps the tolerance; None if unchecked."""
         if self.published is None or self.gate is None:
             return None
         least, most = self.gate.span(self.published)

@@ -69,7 +69,7 @@ def rows(
 
 
 def overlay(options: ExperimentOptions) -> Iterator[Row]:
-    """Yield the shape of a HyParView overlay, and the hop count of a flood in it."""
+    """Yield the graph metrics of a HyParView overlay, and a flood's hop count in it."""
     for n in options.sites or (NODES,):
         seeds = options.seeds(2)
         found = [_shape_and_hops(seed, n) for seed in seeds]
@@ -135,7 +135,7 @@ def tree(options: ExperimentOptions) -> Iterator[Row]:
 
 
 def cyclon(options: ExperimentOptions) -> Iterator[Row]:
-    """Yield a Cyclon overlay's shape; no gate, as the paper is cited from memory."""
+    """Yield Cyclon's graph metrics, unchecked as the paper is cited from memory."""
     for n in options.sites or (SMALL_NODES,):
         found = [
             experiments.shape(seed, n, "cyclon", sources=50, view=35)

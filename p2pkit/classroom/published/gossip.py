@@ -209,7 +209,7 @@ def _rounds_rows(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
 
 
 def _endgame(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
-    """Yield the uninformed share after one more round, when few are uninformed."""
+    """Yield the fraction of nodes without the rumor one round after 5 % lack it."""
     n, share = sites or 4 * SITES, 0.05
     laws = {"pull": (share**2, "p^2"), "push": (share / e, "p / e")}
     for mode, (law, source) in laws.items():
@@ -221,7 +221,7 @@ def _endgame(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
 
 
 def _averaging_rows(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
-    """Yield the factor by which the variance shrinks in a cycle."""
+    """Yield the factor by which gossip averaging shrinks the variance per cycle."""
     n, cycles = sites or SITES, 5
     forms = {
         "matching": (1 / 4, "1/4"),

@@ -194,7 +194,7 @@ def _walk_rows(
 def _reference_values(
     way: str, share: float, net: dict[str, Any], late: dict[str, Any]
 ) -> tuple[str, float | None, float | None]:
-    """Return a reference source with its messages and hops, where it has values."""
+    """Return a search method's expected (citation, messages, hops); None if unknown."""
     if way == "1 walker" and net["kind"] in ("random", "regular"):
         return "nodes / copies", None, 1 / share
     if _is_published(net) and not late:

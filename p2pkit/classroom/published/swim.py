@@ -194,7 +194,7 @@ def retransmissions(options: ExperimentOptions) -> Iterator[Row]:
 
 
 def spread(options: ExperimentOptions) -> Iterator[Row]:
-    """Yield the share that learns of a crash if updates only piggyback on probes.
+    """Yield the share of members that learn of a crash from piggybacked updates alone.
 
     memberlist uses log10 where the paper uses ln, so its retransmit multiplier
     corresponds to a lambda of multiplier / ln 10.

@@ -179,7 +179,7 @@ def rows(
 def _case_rows(
     name: str, changes: dict[str, Any], cycles: int | None, seeds: range
 ) -> Iterator[Row]:
-    """Yield the errors for one of the five cases."""
+    """Yield the RTT prediction errors for one of serf's five test cases."""
     published, count = CASES[name], cycles or CYCLES
     case = replace(published, **changes)
     is_published = (case, count) == (published, CYCLES)
@@ -236,7 +236,7 @@ def _height_rows(
 def _drift_rows(
     name: str, changes: dict[str, Any], cycles: int | None, seeds: range
 ) -> Iterator[Row]:
-    """Yield how far gravity pulls the center of all nodes back to the origin."""
+    """Yield how far Vivaldi's gravity term pulls the coordinates back to the origin."""
     case = replace(DRIFT, **changes)
     count = cycles or DRIFT_CYCLES
     remains = [_remaining_offset(case, count, seed) for seed in seeds]
@@ -249,7 +249,7 @@ def _drift_rows(
 
 
 def _remaining_offset(case: Case, cycles: int, seed: int) -> float:
-    """Return the share of the center's offset that remains after `cycles` cycles."""
+    """Return the fraction of the coordinates' initial drift left after `cycles`."""
     rng, matrix, nodes = _set_up(case, seed)
     for node, place in zip(nodes, cycle(CORNERS), strict=False):
         padded = (*place, *[0.0] * case.dimensions)[: case.dimensions]

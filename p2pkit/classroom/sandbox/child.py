@@ -129,7 +129,7 @@ class ChildTimer:
 
 
 class SharedState:
-    """The state that a zygote prepares before forking, which all children inherit."""
+    """The state that the fork server (zygote) prepares for all children to inherit."""
 
     def __init__(self, knows_checks: bool, closed: Sequence[str] = ()) -> None:
         self.printed, self.closed = BoundedOutput(), closed

@@ -332,7 +332,7 @@ class UsageAccount:
         self.answer_bytes, self.closed = 0, ""
 
     def require_open(self) -> None:
-        """Raise `StudentError` with the reason if the account is exhausted."""
+        """Raise `StudentError` with the reason if the check's budget is exhausted."""
         if self.closed:
             raise StudentError(self.closed)
 
@@ -345,7 +345,7 @@ class UsageAccount:
         return time.monotonic()
 
     def on_answer(self, began_s: float) -> float:
-        """Charge the time that a reply took; return it in seconds."""
+        """Charge a reply's duration to the check's budget; return it in seconds."""
         took_s = time.monotonic() - began_s
         self.wall_s += took_s
         if self.wall_s > self.allowance.wall_s:
@@ -353,7 +353,7 @@ class UsageAccount:
         return took_s
 
     def on_bytes(self, count: int) -> None:
-        """Charge the size of a reply."""
+        """Charge the size of a reply to the check's resource budget."""
         self.answer_bytes += count
         if self.answer_bytes > self.allowance.answer_bytes:
             most = self.allowance.answer_bytes >> 20
@@ -376,11 +376,11 @@ class UsageAccount:
             self.close(f"more than {self.allowance.children:,} nodes")
 
     def on_death(self, why: str, is_grave: bool) -> None:
-        """Count an unexpected exit; a single fatal one closes the account."""
+        """Count a child's unexpected exit; end the check if fatal or too frequent."""
         self.deaths += 1
         if is_grave or self.deaths > self.allowance.deaths:
             self.close(why)
 
     def close(self, why: str) -> None:
-        """Close the account, so that all further calls fail."""
+        """Mark the check's budget as exhausted, so that all further calls fail."""
         self.closed = self.closed or f"this check was ended: {why}"

@@ -44,7 +44,7 @@ MIN_MEMORY_BYTES = 16 * MIB
 """Minimum memory per child. A process needs 1 to 2 MiB, and so does each node in it."""
 
 COLLECT_THRESHOLD = 128
-"""Children at which to run the collector, since simulations hold nodes in cycles."""
+"""Child count that triggers garbage collection, which frees nodes held in cycles."""
 
 ENDLESS_HINT = "does a loop never stop?"
 
@@ -176,7 +176,7 @@ class Sandbox:
         return self.account
 
     def load(self, cells: Sequence[Cell]) -> None:
-        """Set the cells that children run from now on; they must compile."""
+        """Set the notebook cells that new child processes run; they must compile."""
         for client in (self._node_zygote, self._check_zygote):
             client.order(zygote.ZygoteCommand(do="load", cells=list(cells)))
         self._numbers = [one.number for one in cells]
@@ -213,7 +213,7 @@ class Sandbox:
         return self._fork(client, own, self._numbers if only is None else only)
 
     def trial(self, cells: Sequence[Cell], limits: Limits) -> ChildConnection:
-        """Fork a process that tests cells and reports on each."""
+        """Fork a process that test-runs notebook cells and reports on each."""
         return self._fork(self._check_zygote, limits, (), cells)
 
     @contextlib.contextmanager
@@ -236,7 +236,7 @@ class Sandbox:
         return self._zygote_of.pop(number).end(number)
 
     def release(self, number: int) -> None:
-        """Schedule a child for termination with the next order to its zygote."""
+        """Schedule a child for termination with the next command to its fork server."""
         client = self._zygote_of.pop(number, None)
         if client is not None:
             del self._memory_of[number]
@@ -319,7 +319,7 @@ class ChildConnection:
         return answer
 
     def reports(self, count: int) -> list[wire.CellReport]:
-        """Return up to `count` cell reports, fewer if the trial stopped early."""
+        """Return up to `count` cell reports, fewer if the process stopped early."""
         return list(itertools.islice(self._reports(), count))
 
     def _reports(self) -> Iterator[wire.CellReport]:
@@ -381,7 +381,7 @@ def _signal_name(number: int) -> str:
 
 
 class ZygoteClient:
-    """The grader's client for one zygote, connected by a control socket."""
+    """The grader's client for one fork server (zygote), over a control socket."""
 
     def __init__(self, control: socket.socket) -> None:
         self._control = control
@@ -397,7 +397,7 @@ class ZygoteClient:
     def order(
         self, order: zygote.ZygoteCommand, handed: socket.socket | None = None
     ) -> None:
-        """Send the zygote an order, with the children to terminate first."""
+        """Send the fork server a command, listing the children to terminate first."""
         done, self._released = self._released, {}
         order.done = list(done)
         text = zygote.encode_order(order)
@@ -439,7 +439,7 @@ class ZygoteClient:
             raise self._exit_error() from error
 
     def release(self, child: int) -> None:
-        """Terminate a child with the next order; its socket stays open until then."""
+        """Terminate a child with the next command; its socket stays open until then."""
         self._released[child] = self._socks.pop(child)
 
     def _exit_error(self) -> SandboxUnavailable:
@@ -702,7 +702,7 @@ MAX_IDLE_HOSTS = 256
 
 
 class Host:
-    """A process that holds nodes."""
+    """A sandboxed process that runs several of the student's nodes."""
 
     def __init__(self, remote: ChildConnection) -> None:
         self.remote = remote
@@ -718,7 +718,7 @@ class Host:
         return is_free and is_fresh and not remote.dead
 
     def allocate(self, run: object) -> NodeSlot:
-        """Allocate a slot for a node of a run."""
+        """Reserve a slot in this process for one node of a simulation run."""
         self.run = run
         self.nodes += 1
         return NodeSlot(self, self.nodes)
@@ -745,7 +745,7 @@ class NodeSlot:
         self.host, self.number = host, number
 
     def release(self) -> None:
-        """Release the node."""
+        """Free the node's slot in its sandboxed process."""
         self.host.on_release()
 
 

@@ -57,7 +57,7 @@ class Node:
         self.clock = 0
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
-        """Store the contacts as the view."""
+        """Store the contacts as this node's known peers (`view`)."""
         self.view = tuple(contacts)
 
 

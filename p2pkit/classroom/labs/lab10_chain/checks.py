@@ -34,7 +34,7 @@ PROOF_HINTS = {
 def _proofs(
     case: Case, count: int
 ) -> Iterator[tuple[list[bytes], int, list[bytes], bytes]]:
-    """Yield for each leaf of a tree: all leaves, its index, its proof, the root."""
+    """Yield (all leaves, index, Merkle proof, root) for each leaf of a random tree."""
     rng = seeded(case.seed, "leaves", count)
     levels = [[rng.randbytes(32) for _ in range(count)]]
     while len(levels[-1]) > 1:
@@ -140,9 +140,9 @@ BlockArgs = tuple[int, ...]
 def _check_tip_choices(
     subject: Subject, name: str, case: Case, *tried: tuple[str, list[BlockArgs], str]
 ) -> Verdict:
-    """Check for each claim that the node moves its tip only at the last block.
+    """Check that in each block sequence only the last block changes the chain tip.
 
-    The first claim is the key idea of the exercise.
+    The first sequence tests the key idea of the exercise.
     """
     findings, nodes = [], [BranchTester(subject, name, case) for _ in tried]
     for one, (claim, offers, hint) in zip(nodes, tried, strict=True):

@@ -117,7 +117,7 @@ class Ledger:
         self._add_block(Block(self.tip, work, (Payment(coin, to),)))
 
     def best(self) -> bytes:
-        """Return the tip."""
+        """Return the tip of the chain that this node currently follows."""
         return self.tip
 
     def receive(self, sender: Address, message: Any) -> None:

@@ -432,7 +432,7 @@ def monger_message_cost(subject: Subject, case: Case) -> Verdict:
 
 
 def residue_of(k: int) -> float:
-    """Return the residue (share not reached): the s of s = exp(-(k + 1)(1 - s)).
+    """Return the fraction s of nodes never reached: s = exp(-(k + 1)(1 - s)).
 
     Examples
     --------

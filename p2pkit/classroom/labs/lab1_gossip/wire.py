@@ -84,7 +84,7 @@ class Station:
         self.view: tuple[Address, ...] = ()
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
-        """Store the contacts as the view, and call `begin`."""
+        """Store the contacts as this node's known peers (`view`), and call `begin`."""
         self.view = tuple(contacts)
         self.begin()
 

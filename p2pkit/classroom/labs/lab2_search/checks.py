@@ -361,7 +361,7 @@ def ring_message_cost(subject: Subject, case: Case) -> Verdict:
 
 
 class _Search(NamedTuple):
-    """One ring search, with its cost, its minimum cost, and the cost of a flood."""
+    """One expanding-ring search: its cost, its minimum cost, and a flood's cost."""
 
     run: Run
     asker: int
@@ -628,7 +628,7 @@ def _walker(subject: Subject, case: Case, seed: int | None = None) -> OneNode:
 
 
 def _oracle_rngs(seed: int) -> list[Rng]:
-    """Return one random generator for each of the oracle's searches."""
+    """Return one random generator for each simulated reference search."""
     return [seeded(seed, "oracle", number) for number in range(ORACLE_RUNS)]
 
 

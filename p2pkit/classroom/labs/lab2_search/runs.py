@@ -22,7 +22,7 @@ def search(
     holders: Iterable[int] = (),
     **changes: Any,
 ) -> Scenario:
-    """Return a scenario in which one library searches for a title of `holders`."""
+    """Return a scenario in which one node searches for a title that `holders` have."""
     acts = [Act(0.0, holder, "share", (TITLE,)) for holder in holders]
     scenario = Scenario(
         nodes=1 + max(max(pair) for pair in links), seed=seed, config=config,
@@ -33,7 +33,7 @@ def search(
 
 
 def graph_of(links: Links) -> Any:
-    """Return the network as a graph, for oracles."""
+    """Return the network as a graph, for computing expected results."""
     graph: Any = nx.Graph(links)
     return graph
 

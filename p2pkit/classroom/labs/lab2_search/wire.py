@@ -101,7 +101,7 @@ class Library:
         self.view = tuple(contacts)
 
     def share(self, text: str) -> None:
-        """Share a title."""
+        """Add a title to those that this node offers to searches."""
         self.shelf[text] = True
 
     def found(self, text: str) -> int:

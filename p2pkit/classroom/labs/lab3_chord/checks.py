@@ -185,7 +185,7 @@ def _large_ring_error(subject: Subject, case: Case) -> str:
 
 
 def _keys(before: int, owner: int, bits: int, rng: Rng) -> list[int]:
-    """Return keys that the owner holds, including both ends of its interval."""
+    """Return random keys in the ring interval ``(before, owner]``, with both ends."""
     size, steps = 1 << bits, (owner - before) % (1 << bits)
     drawn = {rng.randrange(1, steps + 1) for _ in range(40)}
     return sorted({(before + step) % size for step in drawn | {1, steps}})
@@ -636,7 +636,7 @@ def _observe(watch: ObservedRing, run: Run) -> bool:
 
 
 def _is_connected(run: Run, plan: JoinPlan, now_s: float) -> bool:
-    """Return whether one successor cycle holds all members that joined long ago."""
+    """Return whether one successor cycle holds all but the most recent joiners."""
     old = [i for i in range(plan.one_by_one) if SPACING_S * i < now_s - 5 * SPACING_S]
     number_of = {one: number for number, one in enumerate(plan.ids)}
     met, here = {0}, 0
@@ -670,7 +670,7 @@ def run_lookups(
     lookups: int, fates: tuple[Fate, ...] = (), askers: Sequence[int] = (),
     look: Callable[[Run], bool] | None = None,
 ) -> tuple[Run, list[int]]:  # fmt: skip
-    """Run a plan followed by lookups; return the run and the lookups' indexes."""
+    """Run the joins, then lookups; return the run and the lookups' indexes."""
     rng = seeded(seed, "lookups")
     who = askers or range(len(plan.ids))
     acts = tuple(

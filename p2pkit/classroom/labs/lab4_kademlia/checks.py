@@ -340,9 +340,10 @@ class FakeOverlay:
         return [one for one in self.harness.node.ctx.events if isinstance(one, Ended)]
 
     def _known_by(self, one: Contact) -> tuple[Contact, ...]:
-        """Return the contacts in a peer's reply; only close peers know the closest.
+        """Return the contacts that a simulated peer replies with.
 
-        Half of the close peers have already evicted the unresponsive ones.
+        Only peers near the target know the nearest; half of them omit unresponsive
+        ones.
         """
         rank = self.closest.index(one)
         first = rank // 3

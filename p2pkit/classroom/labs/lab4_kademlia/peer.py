@@ -106,7 +106,7 @@ class Node:
         """Store a value at the nodes closest to its key."""
 
     def get(self, key: int) -> None:
-        """Find a value, and report it."""
+        """Look up the value of a key, and report it in an `Ended` event."""
 
     # The rest is provided; it calls the hooks above.
 

@@ -316,7 +316,7 @@ PRECEDENCE = {
     ("suspect", "alive"): ">=", ("suspect", "suspect"): ">",
     ("dead", "alive"): "<=>", ("dead", "suspect"): "<=>",
 }  # fmt: skip
-"""The lab's table: (new state, old state) -> how the incarnations may compare."""
+"""By (new state, old state): the incarnation orders in which the new update wins."""
 
 
 def _supersedes(new: wire.News, old: wire.News) -> bool:

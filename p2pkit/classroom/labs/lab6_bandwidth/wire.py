@@ -91,7 +91,7 @@ class Chatty:
             self.take_in(message.items)
 
     def on_period(self) -> None:
-        """Send the whole board to all peers, and set the next timer."""
+        """Send all stored readings to all peers, and set the next timer."""
         if self.board:
             for peer in self.view:
                 self.ctx.send(peer, readings_of(self.board))
@@ -110,13 +110,13 @@ class Chatty:
 def readings_of(
     board: dict[int, tuple[int, bytes]], stations: Sequence[int] | None = None
 ) -> Readings:
-    """Return a message with the readings of some stations, or of all on a board."""
+    """Return a message with the stored readings of some stations, or of all."""
     some = sorted(board if stations is None else stations)
     return Readings(tuple((one, *board[one]) for one in some if one in board))
 
 
 def versions_of(board: dict[int, tuple[int, bytes]]) -> Versions:
-    """Return a message that lists the versions on a board.
+    """Return a message that lists the version of each station's stored reading.
 
     Examples
     --------
@@ -127,7 +127,7 @@ def versions_of(board: dict[int, tuple[int, bytes]]) -> Versions:
 
 
 def summary_of(board: dict[int, tuple[int, bytes]]) -> bytes:
-    """Return a hash of a board: the same for the same readings in any order.
+    """Return a hash of all stored readings that does not depend on their order.
 
     Examples
     --------

@@ -586,7 +586,7 @@ def _check_newcomers(subject: Subject, case: Case) -> Finding:
 def _full_bucket(
     subject: Subject, case: Case
 ) -> tuple[OneNode, list[Contact], list[Contact]]:
-    """Return a node with one full bucket, its contacts, and candidates for it."""
+    """Return a node with a full bucket, the bucket's contacts, and new candidates."""
     steady, config = subject.protocol("Steady", SPEC), config_of(case)
     own = bound_id((0, 0))
     node = OneNode(steady, config, 0, case.seed, node_id=own)
@@ -958,7 +958,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
 
 
 def _socket_scenario(case: Case) -> tuple[Scenario, bytes]:
-    """Return a short run in which two values are published, and read by three."""
+    """Return a short scenario: two values are published, and three nodes read."""
     town = with_chosen_ids(honest_network(SOCKET_NODES, case.seed), LIARS, case.seed)
     rng = seeded(case.seed, "sockets")
     through: tuple[int, ...] = (0, 1, 2)

@@ -59,7 +59,7 @@ class Keeper:
     # Hooks that you override.
 
     def fits(self, contact: Contact) -> bool:
-        """Return whether to admit a contact; by default, always."""
+        """Return whether a contact may enter the routing table; by default, always."""
         return True
 
     def thin(self, contacts: Sequence[Contact]) -> list[Contact]:
@@ -72,7 +72,7 @@ class Keeper:
         bucket.append(newcomer)
 
     def another_way(self, key: int, asked: Sequence[Contact]) -> list[Contact]:
-        """Return the start of a new path after a failed one; by default, none."""
+        """Return the contacts from which to retry a failed lookup; by default, none."""
         return []
 
     def on_find(self, asker: Contact, find: Find) -> None:
@@ -124,11 +124,11 @@ class Keeper:
         return self.buckets[(node_id ^ self.ctx.me.id).bit_length() - 1]
 
     def contacts(self) -> list[Contact]:
-        """Return all contacts of the table."""
+        """Return all contacts in the routing table."""
         return [one for bucket in self.buckets for one in bucket]
 
     def nearest(self, key: int) -> list[Contact]:
-        """Return all contacts of the table, nearest to a key first."""
+        """Return all contacts in the routing table, nearest to a key first."""
         return sorted(self.contacts(), key=lambda one: one.id ^ key)
 
     def heard(self, contact: Contact) -> None:

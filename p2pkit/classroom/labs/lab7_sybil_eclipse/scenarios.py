@@ -34,7 +34,7 @@ class Accomplice(Keeper):
         self.fellows: list[Contact] = []
 
     def aim(self, target: int, ids: Sequence[int], *addresses: Address) -> None:
-        """Set the target and all Sybil identities, without any message."""
+        """Tell this Sybil the target key and the other Sybils, without any message."""
         self.target = target
         every = zip(ids, addresses, strict=True)
         everyone = [Contact(one, (host, port)) for one, (host, port) in every]
@@ -107,7 +107,7 @@ NETS = 256
 CANDIDATE_NETS = 10
 
 VALUES_TRIED = 200
-"""Values tried before the attacker is redrawn: some placements have no such key."""
+"""Values tried for a suitable key before new attacker addresses are drawn."""
 
 ATTACKERS_TRIED = 1_000
 
@@ -233,7 +233,7 @@ def contact_at(place: NetAndHost, node_id: int | None = None) -> Contact:
 
 
 def bound_id(place: NetAndHost) -> int:
-    """Return the id that is bound to an address."""
+    """Return the only valid node id for an address, as derived by `id_at`."""
     return wire.id_at("127.1.{}.{}".format(*place))
 
 

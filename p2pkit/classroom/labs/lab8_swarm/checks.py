@@ -324,7 +324,7 @@ choking, since they start with as many pieces as the others."""
     kind="one peer", names=("Trader", "Picker", "Taker"), needs=("1.1",),
 )  # fmt: skip
 def unchokes_best_uploaders(subject: Subject, case: Case) -> Verdict:
-    """Check which neighbors a peer unchokes in each turn."""
+    """Check which neighbors a peer unchokes in each choking round."""
     node, file = _new_peer(subject, "Trader", case)
     node.ask("share", [(0, file[0])])
     node.hear(NEIGHBORS - 1, Have(tuple(range(len(file)))))  # needs nothing
@@ -415,7 +415,7 @@ def slows_free_riders(subject: Subject, case: Case) -> Verdict:
 
 
 def _rider_swarm(case: Case, seed: int) -> Scenario:
-    """Return a scenario where all have some pieces and a quarter are free riders."""
+    """Return a swarm where all peers have some pieces and a quarter never upload."""
     peers, file = case["peers"], pieces_of(seed, case["pieces"])
     givers, rng = peers - peers // 4, seeded(seed, "parts")
     acts = [

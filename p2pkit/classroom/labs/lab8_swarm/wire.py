@@ -24,7 +24,7 @@ class Have(Message, frozen=True):
 
 
 class Slot(Message, frozen=True):
-    """An unchoke: the receiver may request one piece in this turn."""
+    """An unchoke: the receiver may request one piece in this choking round."""
 
 
 class Ask(Message, frozen=True):
@@ -136,7 +136,7 @@ class Peer:
                 self.got[sender] += len(self.has) - before
 
     def on_turn(self) -> None:
-        """Unchoke the chosen peers, and schedule the next turn."""
+        """Unchoke the chosen peers, and schedule the next choking round."""
         self.turn += 1
         self.coming.clear()
         chosen = self.lacking() if self.config.is_generous else self.give_to()
@@ -164,7 +164,7 @@ class Peer:
         raise NotImplementedError
 
     def give_to(self) -> list[Address]:
-        """Return the peers to unchoke in this turn: exercise 3."""
+        """Return the peers to unchoke in this choking round (exercise 3)."""
         raise NotImplementedError
 
 

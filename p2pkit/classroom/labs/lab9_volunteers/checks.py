@@ -35,7 +35,7 @@ NEIGHBORS, FAIR_CLAIM, DEADLINE_S = 10, 10, 3.0
 
 
 class HonestHost:
-    """A host that polls while idle; it squares a unit in about 1/3 of the deadline."""
+    """A volunteer that polls for work and squares a number in 1/3 of the deadline."""
 
     def __init__(self, ctx: Context, config: Config) -> None:
         self.ctx, self.work_s, self.busy = ctx, config.deadline_s / 3, 0

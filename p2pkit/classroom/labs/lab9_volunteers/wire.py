@@ -73,7 +73,7 @@ class Server:
         self.credit: dict[Address, int] = {}
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
-        """Open an account for each host."""
+        """Start each volunteer host's credit at zero."""
         self.credit = dict.fromkeys(contacts, 0)
 
     def receive(self, sender: Address, message: Any) -> None:
@@ -107,7 +107,7 @@ class Server:
         return list(self.credit.values())
 
     def take(self, host: Address, result: Result) -> None:
-        """Count a result: exercise 1."""
+        """Count a host's result as a vote on its work unit's value (exercise 1)."""
         raise NotImplementedError
 
     def hand_out(self, host: Address) -> None:
