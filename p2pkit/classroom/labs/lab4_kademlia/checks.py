@@ -342,8 +342,7 @@ class FakeOverlay:
     def _known_by(self, one: Contact) -> tuple[Contact, ...]:
         """Return the contacts that a simulated peer replies with.
 
-        Only peers near the target know the nearest; half of them omit unresponsive
-        ones.
+        Only peers near the target know its closest nodes; half omit silent nodes.
         """
         rank = self.closest.index(one)
         first = rank // 3
