@@ -38,7 +38,7 @@ def fork_probability(
 
 
 def nakamoto_probability(share: float, z: int) -> float:
-    """Return Nakamoto's probability of a catch-up after `z` blocks, in mean time.
+    """Return Nakamoto's Poisson estimate of a double spend after `z` confirmations.
 
     >>> round(nakamoto_probability(0.1, 5), 7)
     0.0009137
