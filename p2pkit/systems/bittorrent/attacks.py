@@ -63,7 +63,7 @@ class RequestFlooder(BitTorrent):
         self.fetch(magnet)
 
     def receive(self, stream: Address, message: Any) -> None:
-        """Answer a block with requests of many lengths, as duplicates are merged."""
+        """Reply to each block with 100 requests, of distinct lengths so all count."""
         if not isinstance(message, m.Piece):
             super().receive(stream, message)
             return

@@ -114,7 +114,7 @@ def prepare(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
 
 
 def _files_to_share(path: Path) -> list[File]:
-    """Return a folder's files; an earlier torrent without attributes keeps its hash."""
+    """List the files to share, without attributes if an existing torrent has none."""
     files, skipped = torrents.files_in(path)
     for one in skipped:
         warn(f"{one} is not shared: it is no readable file, or links out of the folder")

@@ -63,7 +63,7 @@ def double_spend_probability(share: float, z: int) -> float:
 
 
 def _catch_up_probability(ahead: list[float], ratio: float) -> float:
-    """Weigh the gambler's ruin by the distribution of the attacker's blocks."""
+    """Return the attacker's catch-up probability; ``ahead[k]`` is P(k blocks mined)."""
     fails = (p * (1 - ratio ** (len(ahead) - k)) for k, p in enumerate(ahead))
     return max(0.0, 1.0 - sum(fails))
 

@@ -31,7 +31,7 @@ TxSlots = list[Transaction | None]
 
 
 def short_ids(header: Header, nonce: int, peer: Peer) -> Callable[[Transaction], bytes]:
-    """Return the short id function, keyed by the block to prevent forced collisions."""
+    """Return a function from transaction to 6-byte id, salted against collisions."""
     key = sha256(header.pack() + uint(nonce, 8)).digest()[:16]
     return lambda tx: siphash(key, sha256d(tx.pack()) if peer.witness else tx.txid)[:6]
 

@@ -35,7 +35,7 @@ class DeliveryTracker:
         self.pending: dict[bytes, tuple[Operation[Any], Any]] = {}
 
     def begin(self, name: bytes, operation: Operation[T], result: T) -> None:
-        """Finish an operation once a peer accepts `name`, or no peer is left."""
+        """Finish an operation once a peer accepts the hash `name`, or none is left."""
         late = RequestTimeout(
             f"no peer has fetched {to_hex(name)} within {self.timeout_s:g} s: they "
             "have it already, are still catching up, or are on another chain"

@@ -72,7 +72,7 @@ class Download:
         self.fetch(peer)
 
     def fetch(self, peer: Peer) -> None:
-        """Request the next blocks, up to one that another peer is sending."""
+        """Request a peer's next blocks; stop at one requested from another peer."""
         if peer.in_flight > MAX_BLOCKS_IN_FLIGHT // 2:  # batch the requests
             return
         wanted, asked, items = peer.wanted, self.requested, []

@@ -23,7 +23,7 @@ from p2pkit.systems.bitcoin.protocol.script import is_standard
 from p2pkit.systems.bitcoin.protocol.transaction import Outpoint, Transaction
 
 MAX_TX_WEIGHT = 400_000
-"""Larger transactions are valid in a block, but not relayed; as in Bitcoin Core."""
+"""Maximum weight of a relayed transaction, as in Core; blocks may hold larger ones."""
 
 BENIGN_REJECTIONS = {
     "missing-inputs", "txn-mempool-conflict", "mempool-full", "non-final", "tx-size",
@@ -73,7 +73,7 @@ class Mempool:
         return self.chain.coins.unspent.get(outpoint) or self.created.get(outpoint)
 
     def spendable(self, lock: bytes, confirmations: int = 0) -> dict[Outpoint, int]:
-        """Return a script's mature coins; with 0 confirmations, count the mempool."""
+        """Return the coins spendable by `lock`; 0 confirmations adds the mempool."""
         coins, height = self.chain.coins, self.chain.tip.height + 1
         made, spent = ({}, {}) if confirmations else (self.created, self.spenders)
         return {

@@ -45,7 +45,7 @@ def proof(level: Sequence[bytes], index: int) -> list[bytes]:
 
 
 def root_from_proof(node: bytes, index: int, path: Sequence[bytes]) -> bytes:
-    """Return the root that a proof implies; a valid proof gives the header's."""
+    """Return the Merkle root computed from a leaf and its proof's sibling hashes."""
     for sibling in path:
         node = sha256d(sibling + node if index % 2 else node + sibling)
         index //= 2

@@ -22,7 +22,7 @@ AGENT = b"/p2pkit/"
 
 
 class Version(Message, frozen=True):
-    """Each side's first message; all later ones on its stream use its magic."""
+    """The first handshake message; `magic` identifies the network for the stream."""
 
     magic: bytes
     nonce: int  # lets a node detect a connection to itself

@@ -92,7 +92,7 @@ class Miner:
             self._timer = self.ctx.after(wait_s, self._on_hash_found)
 
     def _on_hash_found(self) -> None:
-        """Simulate a hash at minimum difficulty; mine if it meets the current one."""
+        """Handle a simulated minimum-difficulty hash: mine if it meets the target."""
         config = self.chain.config
         probability = work_of(config.bits) / work_of(next_bits(self.chain.tip, config))
         if self.ctx.rng.random() < probability:

@@ -27,11 +27,11 @@ LINES = (
         (0x50A28BE6, 0x5C4DD124, 0x6D703EF3, 0x7A6D76E9, 0),
     ),
 )
-"""The two parallel lines: first order of words, functions and constants by round."""
+"""RIPEMD's two parallel lines: initial word order, round functions and constants."""
 
 
 def ripemd160(data: bytes) -> bytes:
-    """Return the digest, by OpenSSL if that has the algorithm."""
+    """Return the RIPEMD-160 digest, using OpenSSL if it has the algorithm."""
     try:
         return hashlib.new("ripemd160", data).digest()
     except ValueError:

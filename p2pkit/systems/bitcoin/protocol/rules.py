@@ -28,7 +28,7 @@ from p2pkit.systems.bitcoin.protocol.transaction import (
 MAX_MONEY = 21_000_000 * COIN
 MAX_WEIGHT = 4_000_000
 LOCKTIME_THRESHOLD = 500_000_000
-"""A locktime below this is a height."""
+"""A locktime below this is a block height; from here on it is a Unix time."""
 
 
 def subsidy(height: int, halving_blocks: int) -> int:
@@ -70,7 +70,7 @@ def check_transaction(tx: Transaction) -> None:
 
 @lru_cache(16)  # a pure function: the nodes of one process need not each repeat it
 def check_block(block: Block, height: int, time: int, max_bytes: int) -> None:
-    """Check a block at a height; `time` is the median of the blocks before it."""
+    """Validate a block; `time` is the median timestamp of the blocks before it."""
     txs = block.transactions
     require(txs and block.weight <= 4 * max_bytes, "bad-blk-length")
     require(merkle_root(txs) == block.header.merkle_root, "bad-txnmrklroot")

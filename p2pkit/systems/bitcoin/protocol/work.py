@@ -16,7 +16,7 @@ EASIEST_BITS = 0x207FFFFF
 """Regtest's difficulty: half of all hashes meet the target."""
 
 HARDEST_BITS = 0x1F00FFFF
-"""65,537 hashes per block: the most that Python can do without stalling the node."""
+"""Maximum difficulty: 65,537 hashes per block; more would stall a Python node."""
 
 
 def target_of(bits: int) -> int:

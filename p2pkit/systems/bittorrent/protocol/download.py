@@ -19,7 +19,7 @@ from p2pkit.systems.bittorrent.protocol.picking import Picker
 from p2pkit.systems.bittorrent.protocol.pieces import Content, blocks
 
 READ_AHEAD_BYTES, READ_AHEAD_PIECES = 1 << 20, 4
-"""The read-ahead window after a playhead: the larger of these two limits."""
+"""Data prioritized after a playback position: the larger of these two limits."""
 
 
 class PieceVerified(Event, frozen=True):
@@ -76,7 +76,7 @@ class Downloader:
             self.ctx.send(peer.stream, request)
 
     def seek(self, places: Sequence[int]) -> None:
-        """Prioritize data after these offsets; re-request overdue blocks at them."""
+        """Prioritize pieces after these playback offsets; retry overdue blocks."""
         size, missing = self.content.metainfo.piece_length, self.content.missing
         heads = [at // size for at in places]
         ahead = range(max(READ_AHEAD_PIECES, READ_AHEAD_BYTES // size))
@@ -191,7 +191,7 @@ class Downloader:
         return is_good
 
     def _blame_senders(self, index: int, sent: dict[m.Request, Neighbor]) -> None:
-        """Ban a corrupt piece's only sender; if several, keep hashes to compare."""
+        """Ban a corrupt piece's sole sender, or save block hashes to find it later."""
         senders = list(dict.fromkeys(sent.values()))
         self.ctx.emit(PieceRefused(index, tuple(one.stream for one in senders)))
         if len(senders) == 1:

@@ -125,7 +125,7 @@ class PeerStream:
         return bytes(one ^ other for one, other in pairs)
 
     def _build_proof(self) -> bytes:
-        """Return the proof of key and torrent, followed by the buffered data."""
+        """Return the handshake step that proves we know the shared key and infohash."""
         held, self._pending = self._pending, b""
         name = held[28:48]  # the infohash in our handshake
         self._encrypt = rc4(self._hash(b"keyA", name))

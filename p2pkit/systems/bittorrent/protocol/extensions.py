@@ -168,7 +168,7 @@ class Metadata:
         self._last_progress = 0  # bytes received when the last round began
 
     def add_source(self, peer: Neighbor, size: int) -> None:
-        """Record that a neighbor offers the dictionary, and its size."""
+        """Record that a neighbor offers the torrent's metadata, of `size` bytes."""
         if UT_METADATA not in peer.extension_ids:
             self.forget(peer)
         elif not self.info and 0 < size <= MAX_TORRENT_BYTES:
@@ -178,7 +178,7 @@ class Metadata:
                 self._request_part()
 
     def forget(self, peer: Neighbor) -> None:
-        """Drop a neighbor as a source; if it was in use, restart with the next."""
+        """Stop fetching metadata from a neighbor; restart with the next if needed."""
         is_first = peer is next(iter(self.sources), None)
         self.sources.pop(peer, None)
         if is_first:
@@ -186,7 +186,7 @@ class Metadata:
             self._request_part()
 
     def on_round(self) -> None:
-        """Switch to the next source if the current one sent nothing this round."""
+        """Fetch metadata from another peer if the current one stalled this round."""
         if self.sources and len(self._received) == self._last_progress:
             peer, size = next(iter(self.sources.items()))
             self.forget(peer)
@@ -194,7 +194,7 @@ class Metadata:
         self._last_progress = len(self._received)
 
     def receive(self, peer: Neighbor, payload: bytes) -> None:
-        """Handle one message of the extension."""
+        """Handle a ``ut_metadata`` message: a request, a data part or a rejection."""
         fields, end = lenient.value_at(payload, 0)
         kind, part = (
             (fields.get(b"msg_type"), fields.get(b"piece"))
@@ -212,7 +212,7 @@ class Metadata:
             self.forget(peer)
 
     def _request_part(self) -> None:
-        """Request the next part from the current source."""
+        """Request the next 16 KiB of metadata from the peer we are fetching from."""
         for peer in self.sources:
             part = len(self._received) // PART_BYTES
             self._send(peer, {b"msg_type": REQUEST, b"piece": part})

@@ -212,7 +212,7 @@ class LayerFetcher:
         return HashRequest(tree.root, tree.height, index, width, 0)
 
     def on_round(self) -> None:
-        """Switch to another source if the current one sent nothing this round."""
+        """Fetch hashes from another peer if the current one sent none this round."""
         if self._source is None:
             self._failed.clear()
         elif self._is_silent:
@@ -222,7 +222,7 @@ class LayerFetcher:
             self.request_next()
 
     def receive(self, peer: Neighbor, message: Any) -> None:
-        """Handle a neighbor's response."""
+        """Handle a neighbor's `Hashes` or `HashReject` reply to our hash request."""
         if peer is not self._source or not self._missing:
             return
         asked = self._next_request()

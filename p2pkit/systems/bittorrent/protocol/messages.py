@@ -284,7 +284,7 @@ _READERS = {
 
 
 class PeerCodec:
-    """The codec between peer messages and their id and fields."""
+    """Encodes and decodes peer wire messages, without their length prefix."""
 
     max_bytes = MAX_MESSAGE_BYTES
 

@@ -30,7 +30,7 @@ from p2pkit.systems.bittorrent.protocol.untrusted import File as File
 HASH_BYTES = 20
 NO_LAYERS: Mapping[bytes, bytes] = MappingProxyType({})
 MIN_PIECE_BYTES, TARGET_PIECES = 1 << 14, 1_500
-"""The default piece size starts at 16 KiB and doubles while there are over 1,500."""
+"""The default piece size starts at 16 KiB and doubles until 1,500 pieces suffice."""
 
 
 class Metainfo(Struct, frozen=True):

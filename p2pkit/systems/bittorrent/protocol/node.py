@@ -178,7 +178,7 @@ class BitTorrent(Protocol):
         return self.complete
 
     def seek(self, *places: int) -> None:
-        """Download in order from these offsets, for streaming; none turns it off."""
+        """Prioritize data after these playback offsets; no offsets turns that off."""
         if self.exchange is None or any(at < 0 for at in places):
             reason = "seek takes bytes from 0 up, of a torrent that is being fetched"
             raise LocalProtocolError(reason)
@@ -218,7 +218,7 @@ class BitTorrent(Protocol):
         self._dial_peers()
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[Any]:
-        """Remember peers that may know our torrent, or will."""
+        """Add the contacts to the known peers, to be dialed once we have a torrent."""
         self._remember_peers(contacts)
         return super().bootstrap(contacts)
 

@@ -113,7 +113,7 @@ class Picker:
     def _partial_block(
         self, peer: Neighbor, sources: tuple[Neighbor | None, ...] | None
     ) -> Request | None:
-        """Return a block of a piece in progress with one of these peers, or any."""
+        """Return a block of a piece being fetched from `sources` (None: any peer)."""
         for index, piece in self.partial.items():
             is_fit = piece.unrequested and (sources is None or piece.source in sources)
             if is_fit and self._may_send(peer, index):
