@@ -101,7 +101,7 @@ class Picker:
         return bool(peer.pieces >> index & 1) and not is_reserved
 
     def _urgent_block(self, peer: Neighbor) -> Request | None:
-        """Return the first free block near a playhead; peers share these pieces."""
+        """Return the first unrequested block of the pieces a player needs next."""
         for index in self.urgent:
             if self._may_send(peer, index):
                 if self.unstarted >> index & 1:
