@@ -465,7 +465,7 @@ class Run:
         return self.hosts.broadcast("confine", [*self.targets, *others])
 
     def _retarget_nowait(self) -> None:
-        """Retarget from the control thread, which cannot wait and may be stopping."""
+        """Send hosts the allowed destinations without waiting or raising."""
         with suppress(ClusterError):
             self._send_targets()
 

@@ -24,10 +24,10 @@ Seconds = float | tuple[float, ...]
 """A duration, or a tuple of durations from which each injection draws one."""
 
 INSTANT_S = 1e-6
-"""Time from a trigger to its fault: after the node's turn, before any other."""
+"""Delay from a trigger to its fault: after the node's handler, before others."""
 
 RETRY_S = 0.01
-"""Polling interval while an aim waits for a node in the wanted state."""
+"""Polling interval while a targeted fault waits for a node in the wanted state."""
 
 
 class Aim(msgspec.Struct, frozen=True):
@@ -109,7 +109,7 @@ class Aim(msgspec.Struct, frozen=True):
             fault.require(Step(0, self.do, (*range(fault.nodes or 0), self.amount)))
 
     def signals(self) -> list[Signal]:
-        """Return the signals that trigger this aim."""
+        """Return the node actions or state changes that trigger this fault."""
         after = self.after
         if after is None or isinstance(after, Signal):
             return [after] if after else []

@@ -387,7 +387,7 @@ class SwimPeer:
         self.line = line
 
     def acknowledged(self, *messages: bytes, number: int) -> list[int]:
-        """Send messages and then a ping; return which numbers are acknowledged."""
+        """Send messages, then a ping; return the sequence numbers that are acked."""
         seen = list[int]()
 
         def read(data_in: bytes) -> bool | None:
@@ -519,7 +519,7 @@ class ServentPeer:
 
     @contextmanager
     def stream(self, place: int = 0) -> Iterator[socket.socket]:
-        """Open a stream; some servents accept only one per host."""
+        """Open a TCP connection from its own IP; some servents allow one per host."""
         to = self.line.address
         with socket.socket(self.line.socket.family) as stream:
             stream.settimeout(STREAM_TIMEOUT_S)

@@ -19,7 +19,7 @@ GROUPS = "events", "messages", "faults", "aims"
 
 
 def reached(cluster: Cluster, steps: Iterable[Step], hit: Iterable[Aim]) -> CoverageSet:
-    """Return what happened in one run; `hit` are the aims that injected a fault."""
+    """Return one run's coverage; `hit` lists the targeted faults that fired."""
     run = cluster.run
     names = (
         {type(one.event).__name__ for one in run.trace},
@@ -65,7 +65,7 @@ def _events_of(protocol: type[Any]) -> set[str]:
 
 
 def describe_missed_aim(counts: Mapping[str, Mapping[str, int]]) -> str:
-    """Describe an aim that hit in no run; return "" if there is none."""
+    """Describe a targeted fault that fired in no run; return "" if all fired."""
     for name, runs in counts.get("aims", {}).items():
         if not runs:
             return f"The aim '{name}' never hit: check its trigger, its node and at_s."

@@ -121,7 +121,7 @@ def replay_command(file: Path, name: str, page: Path) -> str:
 
 
 def read(path: Path) -> Case:
-    """Return the case that a report embeds; raise `LabError` if there is none."""
+    """Return the replay inputs embedded in a report, or raise `LabError`."""
     try:
         text = Path(path).read_text(encoding="utf-8", errors="replace")
     except OSError as error:
@@ -243,7 +243,7 @@ NONDETERMINISTIC_FILES = ("random.py", "uuid.py", "secrets.py")
 
 
 def _likely_cause(trial: Trial, seed: int) -> str:
-    """Locate a protocol's use of a real clock or unseeded RNG; else blame a set."""
+    """Guess why runs differ: a real clock, an unseeded RNG, or else set order."""
     if is_asyncio(trial.protocol):
         # Its clocks and generators are simulated.
         return "the order of a set, a module's globals, or randomness in a C library"

@@ -21,7 +21,7 @@ from p2pkit.faults import Chance, Link, Packet
 from p2pkit.faults import Verdict as Fate
 
 DeliveryOverride = tuple[Address, Address, int, tuple[float, ...], bool]
-"""A message with an explicit fate: source, destination, number on that link (from 1),
+"""A message's fixed delivery: source, destination, number on that link (from 1),
 each copy's delay in seconds, and whether a bit is flipped."""
 
 
@@ -47,7 +47,7 @@ MASK_64 = (1 << 64) - 1
 
 
 class LinkLog:
-    """One directed link's hash, and the fates of its messages so far."""
+    """One directed link's hash, and the delay or loss of each message so far."""
 
     __slots__ = ("at_s", "fates", "index", "link_hash")
 
@@ -62,7 +62,7 @@ class DeliveryLog:
     A fate depends only on the message's sender, receiver and send time, so removing a
     step does not affect unrelated messages.
 
-    `luck`: the random seed. `usual_s`: the delay of all messages not listed in `odd`;
+    `seed`: the random seed. `usual_s`: the delay of all messages not in `overrides`;
     without it, every fate is random.
     """
 
@@ -84,7 +84,7 @@ class DeliveryLog:
         return sum(len(way.fates) for way in self.links.values())
 
     def fates(self) -> dict[tuple[Address, Address, int], Fate]:
-        """Return each message's fate, by sender, receiver and number."""
+        """Return each message's delay or loss, by sender, receiver and number."""
         return {
             (*pair, number): fate
             for pair, way in self.links.items()
@@ -93,7 +93,7 @@ class DeliveryLog:
 
 
 class LoggedLink(Link, frozen=True, kw_only=True):
-    """A link whose message fates are decided by a `DeliveryLog`."""
+    """A link on which a `DeliveryLog` decides each message's delay or loss."""
 
     book: DeliveryLog
 
@@ -123,7 +123,7 @@ class LoggedLink(Link, frozen=True, kw_only=True):
         return found
 
     def __deepcopy__(self, memo: dict[int, Any]) -> LoggedLink:
-        """Share the book: a plan copies its links, but a run has only one book."""
+        """Copy the link but share its `DeliveryLog`, since a run has only one."""
         return replace(
             self,
             latency=deepcopy(self.latency, memo),

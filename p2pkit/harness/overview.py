@@ -134,7 +134,7 @@ class Overview(Chart):
                 yield Text(x + 3, y + 10, f"{number}. {step.do}", 10, color="#6b4c12")
 
     def _draw_roles(self) -> Iterator[Shape]:
-        """Color each lane by the most role-like attribute: one with few word values."""
+        """Color each node's lane by a state attribute with a few word values."""
         states = self.timeline.played.states
         values = defaultdict[str, Counter[str]](Counter)
         for state in states:

@@ -56,7 +56,7 @@ class Case(msgspec.Struct, frozen=True):
     ends_s: float | None = None
 
     def text(self) -> str:
-        """Return the case as a Python literal, for `read`."""
+        """Return these run inputs as a Python literal that `read` can parse."""
         steps = [
             (s.at_s, s.do, s.args, *([s.lasts_s] if s.lasts_s < inf else []))
             for s in self.steps

@@ -130,7 +130,7 @@ class Run:
         ]
 
     def act(self, number: int, arguments: tuple[Any, ...]) -> None:
-        """Perform one act of the scenario; called by the scenario runner."""
+        """Make the scenario's scheduled method call number `number` on its node."""
         act = self.scenario.acts[number]
         node = self.nodes[act.node]
         if node.state is NodeState.ALIVE:

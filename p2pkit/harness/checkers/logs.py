@@ -23,7 +23,7 @@ from p2pkit.observe.verdict import Verdict
 PROPERTY = "no message is lost, duplicated, skipped or reordered"
 
 Anomalies = Iterator[tuple[str, *tuple[Call, ...]]]
-"""Each is a description, and the calls that show it."""
+"""An iterator of anomalies: each a description, and the calls that show it."""
 
 
 def logs_are_consistent(
@@ -97,7 +97,7 @@ def _describe_offset(send: Call) -> str:
 
 
 def _with_commits(verdict: Verdict, calls: Sequence[Call], settled_s: float) -> Verdict:
-    """Add to a verdict what the final listings show of the acknowledged commits.
+    """Extend a verdict by comparing final committed offsets with acknowledged ones.
 
     A lower offset only makes a consumer read messages again, so it is no violation.
     """

@@ -52,16 +52,16 @@ MAX_CYCLE_STARTS = 20
 """Maximum number of vertices from which a shorter cycle is sought."""
 
 MAX_SEARCH_TRANSACTIONS = 20_000
-"""Maximum number of transactions for the search, whose memory grows quadratically."""
+"""Maximum transactions in the search for a serial order; memory is quadratic."""
 
 Anomalies = Iterator[tuple[int, str, *tuple[int, ...]]]
-"""Each is the lowest level that forbids it, a description, and its transactions."""
+"""Anomalies as (lowest isolation level violated, description, *transactions)."""
 
 Vertex = tuple[int, str]
 """A transaction's index and role: ``txn``, ``after rw`` (a copy) or ``end`` (reply)."""
 
 Graph = dict[Vertex, dict[Vertex, tuple[str, Any]]]
-"""For each edge, the kind of dependency and its key."""
+"""A dependency graph of transactions; each edge has its kind and its key."""
 
 
 def isolated(calls: Sequence[Call], model: str) -> Verdict:
@@ -265,7 +265,7 @@ class _Transactions:
             self.edges += [(number, one, "rw", key) for one in later[key, read]]
 
     def _graph(self, level: int) -> Graph:
-        """Return the dependencies that must not form a cycle at a level."""
+        """Return the dependency graph that must be acyclic at an isolation level."""
         graph: Graph = defaultdict(dict)
         kinds = ("ww", "wr", "rw")[: level + 1]
         for a, b, kind, key in self.edges:
@@ -305,7 +305,7 @@ def _find_cycle(graph: Graph) -> list[Vertex]:
 
 
 def _shortest_cycle(graph: Graph, start: Vertex) -> list[Vertex]:
-    """Search breadth-first, counting only transactions."""
+    """Return the cycle through `start` with the fewest transactions, using BFS."""
     parents: dict[Vertex, Vertex] = {}
     queue = deque([start])
     while start not in parents:

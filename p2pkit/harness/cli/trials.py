@@ -15,7 +15,7 @@ from p2pkit.harness.conformance import conform
 from p2pkit.protocols.registry import PROTOCOLS, canonical_name, describe, load
 
 SEARCH_SEEDS, SEARCH_S = 10_000, 100.0
-"""With a `Nemesis` the default is to run until one of these limits is reached."""
+"""Default limits, in seeds and seconds, for testing with a `Nemesis`."""
 
 
 def run_trials(
@@ -102,7 +102,7 @@ def _run_file(file: Path) -> dict[str, Any]:
 
 
 def _declared_trial(name: str) -> Trial:
-    """Return a registered protocol's declared trial, or its trial from the zoo."""
+    """Return a registered protocol's declared `Trial`, or else its built-in one."""
     from p2pkit.harness.zoo import WHOLE
 
     trial = load(describe(PROTOCOLS[name]).trial, "the trial") or WHOLE.get(name)

@@ -61,7 +61,7 @@ class Member(Protocol):
     _name = ""
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[Any]:
-        """Start the process."""
+        """Start the process of the node that this proxy represents."""
         self._name = self.network.names[self.ctx.me.address]
         self.network.start(self._name, self)
         return done("bootstrap")
@@ -75,11 +75,11 @@ class Member(Protocol):
         self.network.set_state(self._name, state)
 
     def neighbors(self) -> Iterable[Edge]:
-        """Yield the members that this one has sent to."""
+        """Return the nodes and services that this one has sent messages to."""
         return [Edge("talked", one) for one in self.network.peers_of(self._name)]
 
     def inspect(self) -> dict[str, Any]:
-        """Return its role, and where a node's process and log are."""
+        """Return a node's process id and log path, or mark a service as such."""
         process = self.network.processes.get(self._name)
         if process is None:
             return {"role": "service"} if self._name in SERVICES else {}
@@ -168,11 +168,11 @@ class Network:
 
     @property
     def names(self) -> dict[Address, str]:
-        """The name of each member, by its address."""
+        """The name of each node and service, by its address."""
         return {one.address: one.name for one in self.cluster.run.records}
 
     def peers_of(self, name: str) -> list[Contact]:
-        """Return the members that `name` has sent messages to."""
+        """Return the nodes and services that `name` has sent messages to."""
         return list(self._peers.get(name, ()))
 
     def now(self) -> float:
@@ -238,7 +238,7 @@ class Network:
     # Messages.
 
     def send(self, line: Line, sender: str = "") -> None:
-        """Send a line from a member, whose id need not be its `src`, or a client."""
+        """Send a message from the node or service `sender`, or else from a client."""
         line.id = next(self._ids)
         is_client = line.src in self.client_ids or line.dest in self.client_ids
         self.messages["clients" if is_client else "servers"] += 1
@@ -252,7 +252,7 @@ class Network:
         self._members[sender].ctx.send(to.address, self.codec.typed(line))
 
     def deliver(self, line: Line) -> None:
-        """Hand a line to its destination."""
+        """Deliver a message to its destination: a node, a service or a client."""
         name = line.dest
         if self._options.log_net_recv:
             self._print(f"{self.now():8.3f} recv {wire.encode(line).decode()}")
@@ -315,7 +315,7 @@ class Network:
             self._unflushed.add(name)
 
     def _on_line(self, name: str, text: bytearray) -> str:
-        """Send a line of stdout; if that is impossible, return why."""
+        """Parse and send one line of a node's stdout; return any error as text."""
         try:
             line = wire.parse(text)
         except (ValueError, RecursionError, msgspec.DecodeError) as error:

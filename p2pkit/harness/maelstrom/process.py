@@ -91,7 +91,7 @@ class Process:
         selector.register(self._stdout, selectors.EVENT_READ, name)
 
     def flush(self) -> None:
-        """Write as much of `unread` as the pipe takes."""
+        """Write as much buffered input to the process's stdin as the pipe accepts."""
         if self._stdin.closed:
             return
         try:

@@ -133,7 +133,7 @@ def _run_all(
     faults: Sequence[Outage],
     say: Printer,
 ) -> float:
-    """Run the phases of a test; return when the final one began."""
+    """Run a test's phases; return the time at which the final reads began."""
     if "partition" in options.nemesis and len(options.nodes) == 1:
         say("One node cannot be partitioned: this run has no partitions.")
     network.run_until(lambda: all(map(clients.is_ready, options.nodes)))
