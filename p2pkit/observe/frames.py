@@ -428,7 +428,7 @@ _Key = tuple[str, str, bytes]
 
 
 class _TransitMatcher:
-    """Consumes sightings in time order, and matches those of the same message."""
+    """Matches the send, receive and drop observations of each message."""
 
     def __init__(self, name_of: Callable[[Address], str]) -> None:
         self._name_of = name_of

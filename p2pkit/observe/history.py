@@ -174,7 +174,7 @@ def monotonic_reads(
 def _check_per_key(
     name: str, check: Check, key: Key, model: Single, untested: str
 ) -> Claim:
-    """Return a property that fails if any key fails, whatever the others give."""
+    """Return a property that fails if `check` fails for the calls of any key."""
 
     def claim(run: Any) -> Verdict:
         calls = list(run.history)
@@ -211,7 +211,7 @@ def _check_per_key(
 
 
 def _by_key(calls: list[Call], key: Key, model: Single) -> list[list[Call]]:
-    """Split a history by key; a call that a register does not model is in all parts."""
+    """Split a history by key; calls that a `Register` cannot model go in each part."""
     if not isinstance(model, (Register, Model)):
         calls = [one for one in calls if one.outcome != "failed"]
     if key is whole:

@@ -43,7 +43,7 @@ class AttackMeters:
         self._found: deque[list[bool]] = deque(maxlen=LOOKUP_WINDOW)
 
     def record(self, verb: str, result: Any) -> None:
-        """Count the result of an honest node's call; None stands for an error too."""
+        """Record an honest node's get or lookup result; None if absent or failed."""
         if verb == "get":
             self._reads.append(result is not None)
         elif isinstance(result, list) and all(isinstance(x, Contact) for x in result):

@@ -346,7 +346,7 @@ class _WriteIndex:
         self._unmodeled = (_ANY_STATE,) if _ANY_STATE in self._writes else ()
 
     def of(self, read: _Access) -> tuple[_Access | None, Any]:
-        """Return a read's earliest possible source, and the latest end of any."""
+        """Return a read's earliest candidate write, and when the last one ended."""
         first, last_end = None, (-inf, -inf)
         for value in read.value, *self._unmodeled:
             known = self._writes.get(value)

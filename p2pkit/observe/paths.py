@@ -120,7 +120,7 @@ def _row(
 
 
 def hops(finished: Finished) -> int:
-    """Return the hop of the answering peer nearest to the target; 0 if none did."""
+    """Return a lookup's hop count to its closest responding peer; 0 if none."""
     answered = [step for step in finished.steps if step.outcome == ANSWERED]
     if not answered:
         return 0

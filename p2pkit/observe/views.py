@@ -184,7 +184,7 @@ class DeliveryStats(NamedTuple):
 
 
 def delivery(records: Iterable[Record], number: bytes) -> DeliveryStats:
-    """Return a message's spread from a trace; empty if the trace does not have it."""
+    """Return a broadcast's delivery statistics; empty if the trace lacks it."""
     found = receipts(records, number)
     hops = max((one.hops for one in found), default=0)
     took_s = found[-1].at_s - found[0].at_s if found else 0.0

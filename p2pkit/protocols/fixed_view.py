@@ -37,7 +37,7 @@ class FixedView(Protocol):
         self.view: tuple[Address, ...] = ()
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
-        """Keep `contacts` as the view."""
+        """Store `contacts` as this node's fixed list of peers."""
         others = any(address != self.ctx.me.address for address in contacts)
         self.view = tuple(contacts) if others else ()
         self.ctx.emit(Joined(len(self.view)))
@@ -51,7 +51,7 @@ class FixedView(Protocol):
         return peer
 
     def neighbors(self) -> Iterable[Edge]:
-        """Yield the view."""
+        """Yield an edge to each peer in the fixed peer list."""
         for address in self.view:
             if address != self.ctx.me.address:
                 number = self.choose_id(self.ctx.rng, address, None)
@@ -103,7 +103,7 @@ class Rounds(FixedView):
         raise NotImplementedError
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
-        """Keep `contacts` as the view, and act from the next round on."""
+        """Store `contacts` as the peer list, and start with the next round."""
         self.stop()
         self._schedule_round()
         return super().bootstrap(contacts)

@@ -49,7 +49,7 @@ class Version(Struct, frozen=True, array_like=True, gc=False):
 
 
 class Summary(Message, frozen=True):
-    """The opening of an exchange: the checksums of all the sender's buckets."""
+    """The first message of a sync: a checksum of each of the sender's key buckets."""
 
     sums: Annotated[
         bytes,

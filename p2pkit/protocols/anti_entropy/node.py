@@ -101,7 +101,7 @@ class AntiEntropy(Rounds):
                     self._merge_version(key, version, sender)
 
     def on_round(self) -> None:
-        """Start an exchange with a random peer."""
+        """Start reconciling data with a random peer by sending it our checksums."""
         self.calls = self.wants = 0
         if self.view:
             peer = self.pick()

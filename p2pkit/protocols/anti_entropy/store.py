@@ -117,7 +117,7 @@ class Store:
             first = end or b""
 
     def keys_in_range(self, part: BucketClocks) -> list[bytes]:
-        """Return the local keys within a part's bucket and key range."""
+        """Return the local keys in the bucket and key range that `part` covers."""
         return [
             key
             for key in sorted(self._buckets[part.bucket])
@@ -188,7 +188,7 @@ class LastWriter:
         return Version(value, ((writer, time),))
 
     def merge(self, old: Siblings, new: Version) -> Siblings:
-        """Keep the later one."""
+        """Keep whichever of the stored and the new version was written later."""
         return (new,) if self.has_newer(new.clock, self.clock(old)) else old
 
     def clock(self, standing: Siblings) -> Clock:
@@ -196,7 +196,7 @@ class LastWriter:
         return (_latest(standing[0].clock),) if standing else ()
 
     def has_newer(self, one: Clock, other: Clock) -> bool:
-        """Compare times, then writers."""
+        """Return whether `one` is the later clock, by timestamp and then writer id."""
         (writer, time), (other_writer, other_time) = _latest(one), _latest(other)
         return (time, writer) > (other_time, other_writer)
 
@@ -233,7 +233,7 @@ class VersionVectors:
         return old if standing == old else standing
 
     def clock(self, standing: Siblings) -> Clock:
-        """Return the element-wise maximum; it is equal for replicas that agree."""
+        """Return the element-wise maximum of the versions' vector clocks."""
         counts: dict[bytes, int] = {}
         for version in standing:
             for writer, count in version.clock:

@@ -62,7 +62,7 @@ class PairwiseAveraging(Rounds):
             self._phase_s = 0.0
 
     def hold(self, value: float) -> None:
-        """Set what this node contributes; may be called again when it changes."""
+        """Set this node's input to the average; may be called again to change it."""
         self.value += require_number(value) - self.own
         self.own = float(value)
 
@@ -75,7 +75,7 @@ class PairwiseAveraging(Rounds):
         return {"own": self.own, "estimate": self.value}
 
     def save(self) -> bytes:
-        """Serialize both values; losing them would change the global sum."""
+        """Serialize the input and estimate; losing them would change the global sum."""
         return msgpack.encode((self.own, self.value))
 
     def restore(self, saved: bytes) -> None:
@@ -97,7 +97,7 @@ class PairwiseAveraging(Rounds):
             self._on_settle(sender, message)
 
     def on_round(self) -> None:
-        """Send a new offer, or resend the one that is still unanswered."""
+        """Send our estimate to a peer for averaging, or resend an unanswered one."""
         pending = self.pending
         if pending is None or pending.resends >= self.config.resends:
             peer = self._partner()

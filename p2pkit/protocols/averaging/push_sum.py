@@ -34,7 +34,7 @@ class PushSum(Rounds):
         self.own, self.sum, self.weight = 0.0, 0.0, 1.0
 
     def hold(self, value: float) -> None:
-        """Set what this node contributes; may be called again when it changes."""
+        """Set this node's input to the average; may be called again to change it."""
         self.sum += require_number(value) - self.own
         self.own = float(value)
 
@@ -47,7 +47,7 @@ class PushSum(Rounds):
         return {"own": self.own, "sum": self.sum, "weight": self.weight}
 
     def save(self) -> bytes:
-        """Serialize all three values; losing them would change the global totals."""
+        """Serialize input, sum and weight; losing them would change the totals."""
         return msgpack.encode((self.own, self.sum, self.weight))
 
     def restore(self, saved: bytes) -> None:

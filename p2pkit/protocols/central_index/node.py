@@ -132,13 +132,13 @@ class CentralIndex(Protocol):
         return self.downloads.fetch(peer.Source(name, size_bytes, nick, (host, port)))
 
     def neighbors(self) -> Iterator[Edge]:
-        """Yield a peer's index, or the peers of the index."""
+        """Yield an edge to this peer's index server, or to each registered peer."""
         for kind, address in self._streams():
             number = self.choose_id(self.ctx.rng, address, self.config)
             yield Edge(kind, Contact(number, address))
 
     def inspect(self) -> dict[str, Any]:
-        """Return the role, and a peer's files or an index's counters."""
+        """Return the node's role, plus a peer's files or the index server's counts."""
         if self.index is None:
             index = self.membership.index
             where = format_address(index) if index else None
@@ -214,13 +214,13 @@ class CentralIndex(Protocol):
             self.index.stop()
 
     def save(self) -> bytes:
-        """Return the role and the known addresses, for a restart."""
+        """Serialize the role (index or peer) and known addresses, for a restart."""
         role = "peer" if self.index is None else "index"
         known = map(format_address, self.membership.known)
         return "\n".join([role, *known]).encode()
 
     def restore(self, saved: bytes) -> None:
-        """Load what `save` returned; an index begins with an empty list."""
+        """Load what `save` returned; an index server restarts with no files listed."""
         role, *known = saved.decode().split("\n")
         if role == "index":
             self.index = Index(self.ctx, self.config)

@@ -101,7 +101,7 @@ class Membership:
         run_tasks(tasks, self.positions, on_end)
 
     def probe_lost(self, position: Position, on_end: Call) -> None:
-        """Probe a lost member or, if we have no peers left, a bootstrap node."""
+        """Probe a previously unreachable peer or, if isolated, a bootstrap node."""
         self.merger.probe_lost(position, self.known, on_end)
 
     def _join_one(
@@ -219,34 +219,34 @@ PositionTask = Callable[[Position, Call], None]
 
 
 def stabilize(one: Position, on_end: Call) -> None:
-    """Run stabilize, then check_predecessor, for a position."""
+    """Run stabilize, then check_predecessor, for one ring position."""
     one.stabilizer.stabilize(partial(one.rectifier.check_predecessor, on_end))
 
 
 def check_predecessor(one: Position, on_end: Call) -> None:
-    """Check whether a position's predecessor is alive."""
+    """Check whether the predecessor of a ring position is alive."""
     one.rectifier.check_predecessor(on_end)
 
 
 def fix_next(one: Position, on_end: Call) -> None:
-    """Look up one finger of a position."""
+    """Refresh the next finger table entry of one ring position (virtual node)."""
     one.fixer.fix_next(on_end)
 
 
 def fix_all(one: Position, on_end: Call) -> None:
-    """Look up all fingers of a position."""
+    """Refresh the whole finger table of one ring position (virtual node)."""
     one.fixer.fix_all(on_end)
 
 
 def replicate(one: Position, on_end: Call) -> None:
-    """Run one round of replica maintenance for a position."""
+    """Run one round of replica maintenance for one ring position."""
     one.replication.run_round(on_end)
 
 
 def run_for_each(
     positions: Sequence[Position], work: PositionTask, on_end: Call
 ) -> None:
-    """Run a task for each position, sequentially."""
+    """Run a task for each of a node's ring positions, one after another."""
     if positions:
         proceed = partial(run_for_each, positions[1:], work, on_end)
         work(positions[0], proceed)

@@ -218,7 +218,7 @@ OnFound = Callable[[Found], None]
 
 
 class Walk:
-    """One iterative lookup of a position."""
+    """One iterative lookup, run from one ring position (virtual node)."""
 
     def __init__(
         self, position: Position, key: int, on_end: OnFound, *, joins: bool = False

@@ -68,7 +68,7 @@ class Chord(RingNode):
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
         """Join through any of these addresses; none for the first node.
 
-        Resolves to the number of our edges.
+        Resolves to the number of our overlay links.
         """
         operation: Operation[int] = self._begin("bootstrap", self.ctx.me.id)
         known = dict.fromkeys([*contacts, *self.members.known])
@@ -126,7 +126,7 @@ class Chord(RingNode):
         return operation
 
     def maintain(self) -> Operation[int]:
-        """Run all maintenance once; resolves to the number of our edges."""
+        """Run all maintenance once; resolves to the number of our overlay links."""
         operation: Operation[int] = Operation("maintain")
         self.members.run_round(lambda: operation.finish(len(list(self.neighbors()))))
         return operation
@@ -244,7 +244,7 @@ class Chord(RingNode):
             position.forget(contact)
 
     def _begin(self, verb: str, target: int = 0) -> Operation[Any]:
-        """Return a numbered operation that emits its closing event when it ends."""
+        """Return a numbered operation that emits a `Finished` event when it ends."""
         self._operations += 1
         number, now = self._operations, self.ctx.now()
         operation: Operation[Any] = Operation(verb, target, number, now)

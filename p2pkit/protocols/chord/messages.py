@@ -24,10 +24,10 @@ MAX_HOPS = 20
 """Maximum hops of a recursive lookup: what a ring of 2**40 nodes would need."""
 
 MAX_VERSION = 2**63 - 1
-"""Maximum version; unreachable by counting, and further puts do not increase it."""
+"""Maximum version number of a stored value; further puts do not increase it."""
 
 MAX_OFFERED = 24
-"""Maximum number of keys in one offer."""
+"""Maximum number of keys in one `Offer` of replicas."""
 
 Tid = Annotated[bytes, Meta(min_length=1, max_length=8)]
 WireId = Annotated[bytes, Meta(max_length=20)]  # msgpack's integers end at 64 bits
@@ -58,7 +58,7 @@ class Request(Message, frozen=True):
 
 
 class Ping(Request, frozen=True):
-    """A liveness check of a position."""
+    """A liveness check of one ring position (virtual node)."""
 
 
 class FindSuccessor(Request, frozen=True):

@@ -172,7 +172,7 @@ class RingNode(Protocol):
         return rng.getrandbits(config.id_bits)
 
     def neighbors(self) -> Iterator[Edge]:
-        """Yield each extra position, and each position's links to other nodes."""
+        """Yield edges to our extra virtual nodes, and each virtual node's links."""
         for number, one in enumerate(self.positions):
             if number:
                 yield Edge("position", one.me)

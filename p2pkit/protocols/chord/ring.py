@@ -228,9 +228,9 @@ def own_ids(me: Contact, rng: Rng, config: ChordConfig) -> list[int]:
 def extend(
     ring: Ring, own: int, head: Contact, tail: Sequence[Contact], most: int
 ) -> list[Contact]:
-    """Return the successor list of `own`: its head, then the head's list.
+    """Return the successor list of `own`: `head`, then its successors `tail`.
 
-    It is truncated where the head's list wraps around to `own`.
+    It is truncated where `tail` wraps around to `own`.
 
     Examples
     --------

@@ -333,7 +333,7 @@ class ReplicaSender:
     def offer(
         self, to: Contact, keys: Sequence[int], on_end: Callable[[bool], None]
     ) -> None:
-        """Offer keys to a peer and send those it lacks; `on_end` gets the success."""
+        """Offer keys to a peer, send the values it lacks, and call `on_end(ok)`."""
         ring, items, left = self.position.ring, self.storage.items, keys[MAX_OFFERED:]
         held = {
             ring.pack(key): items[key].version

@@ -22,7 +22,7 @@ MAX_KNOWN_ULTRAPEERS = 200
 
 
 class Election:
-    """The role of one servent, and the rules for changing it."""
+    """A servent's role (ultrapeer, leaf or bootstrap), and the rules to change it."""
 
     def __init__(
         self, ctx: BothContext, config: SupernodesConfig, links: Links

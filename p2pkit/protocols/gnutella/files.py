@@ -433,7 +433,7 @@ class PushHandler:
         self._dialing.pop(stream, None)
 
     def on_text(self, stream: Address, text: Text) -> None:
-        """Do nothing; an open stream is handed to the uploads."""
+        """Do nothing; once a stream is open, `Uploads` handles its requests."""
 
     def _connect_back(self, push: messages.Push) -> None:
         shared = self.uploads.library.files.get(push.index)
