@@ -135,7 +135,7 @@ class Act(Change, frozen=True):
 
 
 class Work(Change, frozen=True):
-    """Pause or resume the scene's workload."""
+    """Pause or resume the demo scene's automatic workload."""
 
     on: bool
 
@@ -315,7 +315,7 @@ class Step(Command, frozen=True):
 
 
 class Rewind(Command, frozen=True):
-    """Rewind to an earlier time; `keep` comes from the chosen `HistoryLine`."""
+    """Rewind the simulation to `at_s`, keeping the first `keep` journaled calls."""
 
     at_s: Annotated[float, msgspec.Meta(ge=0)]
     keep: Count = 0
@@ -369,7 +369,7 @@ class Message(Command, frozen=True):
 
 
 class Python(Command, frozen=True):
-    """Return the run so far as a notebook cell."""
+    """Return Python code that reproduces the run so far, for a notebook cell."""
 
     @classmethod
     def is_supported(cls, session: Session) -> bool:
@@ -391,7 +391,7 @@ class Tidy(Command, frozen=True):
 
 
 class Switch(Command, frozen=True):
-    """Show another protocol's scene, or the same on the other backend."""
+    """Switch to another protocol's demo, or between sockets and virtual time."""
 
     protocol: Name
     virtual: bool

@@ -175,7 +175,7 @@ class Clock:
             yield
 
     def tick(self) -> None:
-        """Advance by one tick, rounding the total time for "Copy as Python"."""
+        """Advance virtual time by one tick, rounded to export as short decimals."""
         cluster = self.cluster
         with cluster.journal.lock, cluster.run.carrier.lock:
             now_s, base_s = cluster.now(), self._last_call_s()
@@ -232,7 +232,7 @@ class ChurnControl:
         return self._settings[-1].per_minute
 
     def set(self, per_minute: float) -> None:
-        """Set the nodes that leave per minute; 0 restarts those that are down."""
+        """Set how many nodes leave per minute; 0 restarts the nodes that left."""
         cluster = self._cluster
         with self._lock:
             if (last := self._settings[-1]).churn is not None:

@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 Points = NDArray[np.float32]
 
 Pairs = NDArray[np.int64]
-"""Two rows: one end of each edge, and the other; each edge once."""
+"""A 2 x E array of node indices, with one column per undirected edge."""
 
 PIVOTS = 24
 """Number of pivot nodes from which distances are measured. Brandes and Pich saw little
@@ -147,7 +147,7 @@ def _relax(
 
 
 def _repulsion(mine: Points, places: Points) -> Points:
-    """Return the sum over all nodes of (mine - theirs) / distance squared."""
+    """Return the repulsive force (1 / distance) of all nodes on each of `mine`."""
     # Work in blocks that fit the cache, and avoid matrix products: those start threads
     # that stall waiting for each other on a busy machine.
     pushes = np.empty_like(mine)
@@ -169,7 +169,7 @@ def _repulsion(mine: Points, places: Points) -> Points:
 def _attraction(
     places: Points, both: Pairs, rows: NDArray[np.int64], count: int
 ) -> Points:
-    """Return the sum over a node's edges of (theirs - mine) times distance."""
+    """Return the attractive force (distance squared) of each node's neighbors."""
     apart = places[both[1]] - places[both[0]]
     apart *= np.sqrt((apart**2).sum(axis=1, keepdims=True))
     sums = [np.bincount(rows, apart[:, axis], count) for axis in (0, 1)]

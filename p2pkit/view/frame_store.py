@@ -47,7 +47,7 @@ class FrameStore:
         return {**self._layouter.places, **self.key_position()}
 
     def key_position(self) -> dict[str, Position | None]:
-        """Return the key's position by name; None if the layout has no place for it."""
+        """Map the marker of a lookup's target key to its position, or to None."""
         if self.key is None:
             return {}
         return {KEY_MARKER: self._layouter.key_position(self.key)}
@@ -80,7 +80,7 @@ class FrameStore:
         }
 
     def add_colors(self, kinds: Iterable[str]) -> None:
-        """Give the remaining colors to new message types, unless some are declared."""
+        """Assign unused colors to new message types, unless the colors are fixed."""
         if not self._fixed_colors and len(self.colors) < len(MESSAGE_COLORS):
             wanted = list(dict.fromkeys([*self.colors, *kinds]))[: len(MESSAGE_COLORS)]
             if len(wanted) > len(self.colors):
@@ -110,7 +110,7 @@ class FrameStore:
         self.append([change, *frames[1:]], at_s)
 
     def mark(self, number: int, index: int) -> Mark:
-        """Return a mark by the number of its frame and its index there."""
+        """Return a recorded message or event marker, by frame number and index."""
         for frame in reversed(self.film.between(-1.0, float("inf"))):
             if frame.number == number and index < len(frame.marks):
                 return frame.marks[index]
@@ -129,7 +129,7 @@ class FrameStore:
         )
 
     def relayout(self, layout: str | None) -> dict[str, Any]:
-        """Lay the overlay out again; return the message that sends the new places."""
+        """Recompute the layout; return the message that sends the new positions."""
         moved = self._layouter.relayout(layout)
         return {"type": "places", "places": {**moved, **self.key_position()}}
 

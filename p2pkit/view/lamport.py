@@ -169,7 +169,7 @@ class Arrow(NamedTuple):
 def arrows_of(
     what: Any, trace: Iterable[Record], named: Mapping[Any, str], codec: Codec | None
 ) -> list[Arrow]:
-    """Return the messages of a window or a path as arrows, in time order."""
+    """Return recorded messages or a path's hops as arrows, in time order."""
     flights = getattr(what, "flights", what)
     if isinstance(flights, (list, tuple)) and all(
         isinstance(one, MessageTransit) for one in flights
@@ -201,7 +201,7 @@ def _message_arrow(flight: MessageTransit, codec: Codec | None) -> Arrow:
 def _step_arrows(
     finished: Finished, asker: str, named: Mapping[Any, str]
 ) -> list[Arrow]:
-    """Return a request and a response arrow per step; arrival times are estimated."""
+    """Return request and response arrows per lookup step; arrivals are estimated."""
     found = []
     guess = "When the question arrived is not known: half-way is assumed."
     for step in finished.steps:

@@ -91,7 +91,7 @@ def _has_eager_edges(shown: Any) -> bool:
 
 
 def _has_tree(graph: Overlay) -> bool:
-    """Return whether eager edges join most nodes that have any edge."""
+    """Return whether the broadcast tree's (eager) edges span most linked nodes."""
     largest = max(map(len, nx.connected_components(undirected_links(graph, EAGER))))
     return largest > MIN_TREE_SHARE * sum(degree > 0 for _, degree in graph.degree)
 

@@ -166,7 +166,7 @@ class LiveView:
             atexit.register(self.freeze)
 
     def _record(self, folder: Path) -> None:
-        """Record what a live view would show in place of this still."""
+        """Save a playable recording to `folder`, and embed it instead of the image."""
         if self._where != "still" or not hasattr(self._cluster, "frames"):
             return
         settings = Settings(**self._settings.as_dict())
@@ -413,7 +413,7 @@ class CellOutput:
             self._display(self.mime_bundle())
 
     def freeze(self) -> None:
-        """Replace the displayed view with its still."""
+        """Replace the displayed live view with a static image of it."""
         self._display(self._still(), update=True)
 
     def mime_bundle(self) -> dict[str, Any]:
@@ -426,7 +426,7 @@ class CellOutput:
         return bundle
 
     def html(self) -> str:
-        """Return the still as HTML."""
+        """Return the view's static image, or its embedded recording, as HTML."""
         if self.recording:
             return self.recording
         # `p2pkit lab` uses these attributes to identify the view and to check that its
@@ -464,7 +464,7 @@ def has_front_end(shell: Any) -> bool:
 
 
 def has_display() -> bool:
-    """Return whether there is a display; a text browser would take the terminal."""
+    """Return whether a graphical display is available for opening a browser."""
     if os.environ.get("CI") or os.environ.get("PYTEST_CURRENT_TEST"):
         return False
     if sys.platform in ("win32", "darwin"):

@@ -34,11 +34,11 @@ COLORS: dict[str, Any] = {
 """The live view's palette, shared with all other pictures."""
 
 MARK_FIELDS = ("kind", "source", "target", "label", "at_s", "took_s", "ok")
-"""The fields of a mark that are sent to a view; content is fetched on a click."""
+"""The fields of a message or event marker sent to a view; content loads on click."""
 
 
 def plain_frame(frame: Frame) -> dict[str, Any]:
-    """Return a frame as plain data for JavaScript, whose integers have 53 bits."""
+    """Return a frame as JSON-ready data, with node ids as text for JavaScript."""
     plain = {name: getattr(frame, name) for name in frame.__struct_fields__}
     plain["nodes"] = [_plain_node(node) for node in frame.nodes]
     plain["marks"] = [

@@ -169,7 +169,7 @@ LAYERS = {
     "control": "openings, acknowledgments, endings",
     "others": "others",
 }
-"""The legend label of each ledger group."""
+"""The legend label of each category in a capture's byte breakdown."""
 
 
 class NodeBytes(NamedTuple):

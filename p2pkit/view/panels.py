@@ -118,7 +118,7 @@ def message_content(
 
 
 def _format_value(value: Any, names: Any) -> str:
-    """Format a value with node names or as text; return "" if neither applies."""
+    """Format a message field using node names, or as ASCII text; else return ""."""
     match value:
         case Contact():
             return str(names.of_contact(value))

@@ -40,10 +40,10 @@ MAX_EDGES = 3000
 """Maximum edges drawn; more merge into a gray disc and slow down the page."""
 
 MAX_LABELS = 80
-"""Maximum number of nodes for which every node is labeled."""
+"""Maximum overlay size at which every node is labeled with its name."""
 
 KEY_MARKER = "the key"
-"""The name under which a mapping of positions holds that of a path's target key."""
+"""The entry name, in a mapping of node positions, for a lookup's target key."""
 
 POISONED_LABEL = "poisoned entry"
 """The edge kind used to draw an edge from an honest node to an attacker."""

@@ -93,7 +93,7 @@ class Recorder:
         )
 
     def send(self, text: str) -> None:
-        """Receive a message from the session, like any other port."""
+        """Handle a session message; finish the recording when it ends or is full."""
         if text.startswith('{"type":"ended"'):
             self._finish()
         elif self.session.frame_store.film.items > MAX_INITIAL_ITEMS:

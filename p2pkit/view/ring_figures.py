@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
         @property
         def name(self) -> str:
-            """Its name: a letter, and its number around the ring."""
+            """The member's name: a letter followed by its index around the ring."""
 
         @property
         def successors(self) -> tuple[str, ...]:
@@ -246,7 +246,7 @@ def story(moments: Sequence[RingStep], last: int = 4) -> list[Axes]:
 
 
 def _changed_steps(story: Sequence[RingStep]) -> list[RingStep]:
-    """Return the first step, and those in which a table changed or a node failed."""
+    """Return the first step, and each that changed routing state or failed a node."""
     found = [story[0]]
     for one in story[1:]:
         if (one.ring, one.gone) != (found[-1].ring, found[-1].gone):

@@ -24,7 +24,7 @@ POLL_S = 0.1
 """Maximum wait for frames, so that closing is noticed."""
 
 MARKS_HZ = 600.0
-"""Maximum marks per second requested from the feed; more than a viewer can follow."""
+"""Maximum message and event markers per second requested from the cluster's feed."""
 
 TIMEOUT_S = 5.0
 """Maximum seconds for the thread to end, or for the first scene to arrive."""
@@ -123,7 +123,7 @@ class Session:
         self._spreading: tuple[Any, int, float] | None = None
 
     def start(self) -> None:
-        """Follow the feed, and accept commands."""
+        """Start the threads that read the cluster's frames and run commands."""
         self._workers.start()
         self._thread.start()
 
@@ -188,7 +188,7 @@ class Session:
         self._stop.set()
 
     def close(self) -> None:
-        """Stop following; views keep the recording."""
+        """Stop reading the cluster's frames; open views keep what was recorded."""
         self.stop()
         self._workers.close()
         self.controller.close()
@@ -208,7 +208,7 @@ class Session:
             )
 
     def join(self, port: ViewConnection) -> None:
-        """Send a port the whole state, and every change from now on."""
+        """Send a view connection the full state, and subscribe it to updates."""
         with self._lock:
             port.send(self.hello_text())
             if self.has_ended:
@@ -232,7 +232,7 @@ class Session:
     def hello(
         self, *, live: bool = True, frames: list[Frame] | None = None
     ) -> dict[str, Any]:
-        """Return the whole state as plain data, with `frames` or the latest ones."""
+        """Return a view's full initial state, with `frames` or the latest frames."""
         with self._lock:
             return {
                 "type": "hello",
@@ -299,7 +299,7 @@ class Session:
         )
 
     def _show_path(self, path: Any, message: dict[str, Any]) -> None:
-        """Set or clear the path played in every view, including later ones."""
+        """Set or clear the animated path in all current and future views."""
         with self._lock:
             self.path, self.frame_store.key = path, key_of(path)
             number, key = self._playing["number"] + 1, self.frame_store.key
@@ -319,7 +319,7 @@ class Session:
         self.broadcast_text(messages.encode_json(message))
 
     def broadcast_text(self, text: str) -> None:
-        """Broadcast an already encoded message to every port."""
+        """Send an already encoded message to every connected view."""
         with self._lock:
             for port in self._ports:
                 port.send(text)
@@ -353,7 +353,7 @@ class Session:
             return {"flights": flights, "message_colors": self.frame_store.colors}
 
     def _show_outcomes(self) -> None:
-        """Add ended actions to the history, and play their paths once complete."""
+        """Add finished actions to the history, and animate their message paths."""
         desk = self.controller
         for outcome in desk.take_outcomes():
             desk.history.append(HistoryLine(outcome.ended_s, outcome.text, outcome.ok))
@@ -405,7 +405,7 @@ class Session:
             self._workers.close()
 
     def _has_new_feed(self, ended: Any) -> bool:
-        """Return whether a feed ended only because of a rewind or another cluster."""
+        """Return whether a rewind or a cluster switch replaced the ended feed."""
         with self._feed_lock:
             try:
                 return self._feed is not ended or self.follow_rewind()

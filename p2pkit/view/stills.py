@@ -85,7 +85,7 @@ def still(
 
 
 def _attack_meters(overlay: Any) -> tuple[Meter, ...]:
-    """Return the meters of an attack, which only a scene or a cluster has."""
+    """Return the gauges that measure an attack's effect; only scenes and clusters."""
     if isinstance(overlay, Scene):
         return overlay.meters
     return (

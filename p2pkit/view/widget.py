@@ -95,7 +95,7 @@ class OverlayWidget(anywidget.AnyWidget):
 
 
 class _WidgetConnection:
-    """An adapter for `Port`, since ipywidgets already defines the widget's `send`."""
+    """A `ViewConnection` to a widget, whose own `send` is taken by ipywidgets."""
 
     def __init__(self, widget: OverlayWidget) -> None:
         self._widget = widget

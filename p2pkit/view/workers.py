@@ -42,7 +42,7 @@ class Workers:
             thread.start()
 
     def close(self) -> None:
-        """Finish the commands that have begun, and run no others."""
+        """Wait for running commands to finish, and discard the queued ones."""
         self._is_closed = True
         for jobs, thread in zip(self._queues, self._threads, strict=True):
             _try_put(jobs, None)

@@ -248,7 +248,7 @@ class Members:
         )
 
     def merge(self, table: MemberTable) -> None:
-        """Adopt every higher heartbeat, including our own, which a restart resets."""
+        """Merge a membership table, keeping each higher heartbeat, even our own."""
         counts = self.heartbeats
         for peer, count, is_up in table:
             if peer not in counts:
