@@ -91,7 +91,7 @@ class Chord(RingNode):
         return operation
 
     def find(self, key: int, on_end: OnFound) -> None:
-        """Look up a key from our position that most closely precedes it."""
+        """Look up a key from our virtual node that most closely precedes it."""
         own = min(self.positions, key=lambda one: self.ring.gap(one.me.id, key))
         own.find(key, on_end)
 
