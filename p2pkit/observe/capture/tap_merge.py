@@ -112,8 +112,7 @@ class _FrameSynthesizer:
             yield Segment(one.target, one.source, ACK)
 
 
-# --- entries, as ``tap.py`` writes them
-# -------------------------------------------------
+# --- log entries, as ``tap.py`` writes them ---
 
 
 class TapEntry(NamedTuple):
