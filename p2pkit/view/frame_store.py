@@ -151,12 +151,12 @@ class FrameStore:
         }
 
     def first_frames(self) -> list[Frame]:
-        """Return the first scene and the frames after it, up to `MAX_INITIAL_ITEMS`."""
+        """Return a full snapshot and the oldest frames, up to `MAX_INITIAL_ITEMS`."""
         first, *frames = self._frames()
         return [first, *frames[: _count_fitting(frames)]]
 
     def last_frames(self) -> list[Frame]:
-        """Return the last frames, up to `MAX_INITIAL_ITEMS`, after a full scene."""
+        """Return a full snapshot and the newest frames, up to `MAX_INITIAL_ITEMS`."""
         first, *frames = self._frames()
         count = _count_fitting(frames[::-1])
         if count < len(frames):

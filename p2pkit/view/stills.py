@@ -85,7 +85,7 @@ def still(
 
 
 def _attack_meters(overlay: Any) -> tuple[Meter, ...]:
-    """Return the gauges that measure an attack's effect; only scenes and clusters."""
+    """Return the gauges of an attack's effect; empty for a graph or a snapshot."""
     if isinstance(overlay, Scene):
         return overlay.meters
     return (

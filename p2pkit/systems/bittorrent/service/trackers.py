@@ -38,7 +38,7 @@ UNKNOWN_LEFT_BYTES = 1 << 14
 """The ``left`` value announced until the size is known; 0 would mean a seeder."""
 
 Report = Callable[[str, str, bool], object]
-"""A callback taking a tracker's or seed's name, its error or "", and is_permanent."""
+"""A callback taking a peer source, its error (or "") and whether it is permanent."""
 
 
 @asynccontextmanager
