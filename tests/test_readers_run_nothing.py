@@ -8,6 +8,7 @@ import shutil
 import sys
 from contextlib import suppress
 from pathlib import Path
+from types import ModuleType
 from zlib import crc32
 
 import msgspec
@@ -50,7 +51,7 @@ def edit(path, **changes):
     path.write_text(json.dumps(json.loads(path.read_text()) | changes))
 
 
-def test_the_planted_module_is_noticed_when_it_runs(marker):
+def test_canary_module_leaves_a_marker_when_it_is_imported(marker):
     pickle.loads(PICKLE)
 
     assert marker.exists()
@@ -58,7 +59,7 @@ def test_the_planted_module_is_noticed_when_it_runs(marker):
 
 
 @NAMES
-def test_old_run_folder(tmp_path, name):
+def test_reading_an_old_run_folder_executes_no_code(tmp_path, name):
     run = shutil.copytree(STORED / "run-virtual", tmp_path / "run")
     edit(run / "run.json", protocol=name)
 
@@ -70,7 +71,7 @@ def test_old_run_folder(tmp_path, name):
     [("planted", "Thing", ["x"]), ("pathlib", "Path.touch", ["self"]),
      ("io", "FileIO", ["file"]), ("builtins", "exec", ["source"])],
 )  # fmt: skip
-def test_run_folder(tmp_path, kind):
+def test_reading_a_run_folder_executes_no_code(tmp_path, kind):
     with Cluster(Kademlia, 2, carrier="virtual", run_folder="run"):
         pass
     edit(tmp_path / "run/run.json", protocol="planted.Thing")
@@ -85,7 +86,7 @@ def test_run_folder(tmp_path, kind):
 
 
 @NAMES
-def test_capture(tmp_path, name):
+def test_reading_a_capture_executes_no_code(tmp_path, name):
     for file in STORED.glob("capture.*"):
         shutil.copy(file, tmp_path)
     edit(tmp_path / "capture.json", protocol=name)
@@ -95,8 +96,20 @@ def test_capture(tmp_path, name):
     assert len(packets.table()) == len(list(packets.packets())) == 28
 
 
+def test_capture_does_not_trigger_the_lazy_imports_of_a_module(tmp_path, monkeypatch):
+    asked, lazy = [], ModuleType("lazy")
+    lazy.__getattr__ = asked.append
+    monkeypatch.setitem(sys.modules, "lazy", lazy)
+    for file in STORED.glob("capture.*"):
+        shutil.copy(file, tmp_path)
+    edit(tmp_path / "capture.json", protocol="lazy.Thing")
+
+    assert len(list(Packets.open("capture.pcapng").packets())) == 28
+    assert "Thing" not in asked
+
+
 @NAMES
-def test_backup(tmp_path, name):
+def test_reading_a_backup_executes_no_code(tmp_path, name):
     with Cluster(Kademlia, 2, carrier="virtual") as cluster:
         cluster.wait_ready()[0].put(b"value")
         cluster.backup("backup")
@@ -114,7 +127,7 @@ def restore(kind, saved, in_place=True):
 
 
 @pytest.mark.parametrize("name", PROTOCOLS)
-def test_node_state(name):
+def test_reading_saved_node_state_executes_no_code(name):
     for saved in (PICKLE, b"__import__('planted')", msgspec.msgpack.encode(PICKLE)):
         for in_place in (True, False):
             with suppress(P2PError):  # a protocol without state ignores it
@@ -135,7 +148,7 @@ def test_node_state_writes_no_file_outside_its_folder(marker, through_link):
         restore(Idle, saved)
 
 
-def test_evidence(tmp_path):
+def test_reading_a_failure_report_executes_no_code(tmp_path):
     def read(case):
         (tmp_path / "page.html").write_text(evidence.BEGIN + case + evidence.END)
         return evidence.read(tmp_path / "page.html")
@@ -148,7 +161,7 @@ def test_evidence(tmp_path):
 
 
 @NAMES
-def test_grades(tmp_path, name):
+def test_reading_a_grades_file_executes_no_code(tmp_path, name):
     result = {"student": name, "lab": name, "content": name, "points": 1, "earned": 1}
     (tmp_path / "grades.json").write_text(json.dumps([result | {"checks": []}]))
 

@@ -28,7 +28,7 @@ from p2pkit.observe.ring import (
     successor_lists,
     symmetry,
 )
-from p2pkit.observe.snapshot import NodeSnapshot, Snapshot
+from p2pkit.observe.snapshot import NodeSnapshot, Snapshot, require_details
 from p2pkit.observe.verdict import Verdict
 
 __all__ = [
@@ -189,7 +189,7 @@ def holders(cluster: Watched, key: int | bytes | str, k: int | None = None) -> V
     nodes = cluster.snapshot(details=True).alive
     if not nodes:
         return Verdict("the closest nodes hold it", 0, 0, NO_LIVE_NODES)
-    size = int((nodes[0].details or {}).get("k", 8)) if k is None else k
+    size = int(require_details(nodes[0]).get("k", 8)) if k is None else k
     nearest = sorted(nodes, key=lambda node: node.id ^ number)
     held = [node.name for node in nearest if _holds_key(node, number)]
     want = [node.name for node in nearest[:size]]
@@ -272,13 +272,15 @@ def _counter_example(
 
 
 def _holds_key(node: NodeSnapshot, key: int) -> bool:
-    details = node.details or {}
+    details = require_details(node)
     kept = [*details.get("items", ()), *details.get("peers", ())]
     return any(int(Id.parse(one)) == key for one in kept)
 
 
 def _bucket_size(cluster: Watched, index: int) -> int:
-    return int(cluster[index].inspect().get("k", 8))
+    node = cluster[index]
+    is_stored = isinstance(node, NodeSnapshot)
+    return int((require_details(node) if is_stored else node.inspect()).get("k", 8))
 
 
 def _random_keys(seed: int, count: int) -> list[int]:
@@ -307,7 +309,7 @@ def broken_rule(node: NodeSnapshot, k: int | None = None) -> str:
     with `low`, `high` (exclusive), `contacts` and `replacements` (ids). `k` is the
     bucket capacity, by default the node's own.
     """
-    details = node.details or {}
+    details = require_details(node)
     if "buckets" not in details:
         return f"{node.name} has no buckets to examine"
     size = int(details["k"]) if k is None else k

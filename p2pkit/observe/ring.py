@@ -16,7 +16,7 @@ from math import log
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from p2pkit.core import Address, Finished, Id, P2PError, short
-from p2pkit.observe.snapshot import NodeSnapshot
+from p2pkit.observe.snapshot import NodeSnapshot, require_details
 from p2pkit.observe.verdict import Verdict
 
 if TYPE_CHECKING:
@@ -303,7 +303,7 @@ def positions_from_details(
     """Return the positions and the ring parameters, read from the nodes' details."""
     shared, found = None, []
     for node in nodes:
-        details = node.details or {}
+        details = require_details(node)
         for one in details.get("positions", ()):
             names = ("id_bits", "successors", "replicas")
             shared = RingSpec(*(int(details[name]) for name in names))

@@ -56,7 +56,7 @@ class Kept:
     """A finished run, loaded from its folder.
 
     It can replace a cluster wherever that is only read: in ``watch`` and ``still``, in
-    checks of histories, in oracles that call no node, and in plots.
+    checks of histories, in oracles that call no node, and in plots of the final state.
 
     Classes are found among registered protocols and imported modules, so import your
     own first. A value of any other class is `Unread`.
@@ -149,7 +149,10 @@ class Kept:
     @property
     def seed(self) -> int:
         """The run's random seed."""
-        return int(self.about["seed"])
+        if not isinstance(seed := self.about.get("seed"), int):
+            reason = f"the run.json of this run is damaged: its seed is {seed!r}"
+            raise ClusterError(reason)
+        return seed
 
     def snapshot(self, details: bool = True) -> Snapshot:
         """Return all nodes as they were when the run ended.

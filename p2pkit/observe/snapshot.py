@@ -6,12 +6,12 @@ milliseconds apart; in virtual time they are not.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 import msgspec
 
-from p2pkit.core import Address, Counters, Edge, Tally
+from p2pkit.core import Address, ClusterError, Counters, Edge, Tally
 
 ALIVE, PAUSED, DEAD = "alive", "paused", "dead"
 """Node states: running; suspended with its state intact; terminated."""
@@ -101,3 +101,14 @@ def _add_tallies(whole: dict[str, Tally], part: dict[str, Tally]) -> None:
 def _add_counts(whole: dict[str, int], part: dict[str, int]) -> None:
     for name, count in part.items():
         whole[name] = whole.get(name, 0) + count
+
+
+def require_details(node: NodeSnapshot) -> Mapping[str, Any]:
+    """Return a node's details; an oracle must not judge a live node without them."""
+    if node.details is None and node.state == "alive":
+        reason = (
+            f"the state of {node.name} is missing, so this cannot be checked: take the "
+            "snapshot with details=True, or repeat a stored run from its seed"
+        )
+        raise ClusterError(reason)
+    return node.details or {}

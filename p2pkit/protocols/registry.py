@@ -223,7 +223,8 @@ def named(name: str) -> type[Any] | None:
         return found if isinstance(found, type) else None
     package = _registered_package(resolve(module))
     if package is not None:  # the class may have moved within its package
-        return getattr(import_module(package), kind, None)
+        found = getattr(import_module(package), kind, None)
+        return found if isinstance(found, type) else None
     for one, (target, *_) in _addons.installed(_addons.PROTOCOLS).items():
         if re.split("[.:]", target)[0] == module.partition(".")[0]:
             found = PROTOCOLS[one]

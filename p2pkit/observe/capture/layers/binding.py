@@ -242,7 +242,8 @@ def protocol_of(note: Note) -> Any:
     already loaded are searched.
     """
     module, _, name = note.protocol.rpartition(".")
-    found = named(note.protocol) or getattr(sys.modules.get(module), name, None)
+    loaded = getattr(sys.modules.get(module), "__dict__", {})  # getattr may import
+    found = named(note.protocol) or loaded.get(name)
     return found if hasattr(found, "codec") else None
 
 
