@@ -587,7 +587,7 @@ def test_killed_node_causes_no_warnings_at_garbage_collection() -> None:
     gc.collect()  # warnings are errors
 
 
-def test_the_folder_survives_a_restart_but_not_a_wipe() -> None:
+def test_node_data_folder_survives_a_restart_but_not_a_disk_wipe() -> None:
     def files(node: Any) -> list[str]:
         return [one.read_text() for one in node.folder.rglob("*.log")]
 
@@ -657,12 +657,12 @@ def test_start_that_never_returns_is_reported() -> None:
         virtual(2, Endless).start()
 
 
-def test_nats_are_refused() -> None:
+def test_asyncio_adapter_rejects_nat_configuration() -> None:
     with pytest.raises(ClusterError, match="Script cannot run behind NATs"):
         virtual(3, routers={"symmetric": [2]})
 
 
-def test_hooks_are_not_operations() -> None:
+def test_adapter_hooks_are_not_listed_as_public_methods() -> None:
     class Named(Script):
         message_name = staticmethod(bytes.decode)
 

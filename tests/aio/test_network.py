@@ -356,7 +356,7 @@ def test_datagrams_are_routed_by_port_and_partitions_block_all_ports() -> None:
         assert window.flights[0].data == b"plain"
 
 
-def test_names_come_from_the_adapter_and_never_from_dns() -> None:
+def test_host_names_resolve_from_the_hosts_mapping_and_never_from_dns() -> None:
     async def by_name(node: Any) -> bool:
         node.hosts["db"], node.peer = node.peer, "db"
         return await exchange(node, 10)
@@ -369,7 +369,7 @@ def test_names_come_from_the_adapter_and_never_from_dns() -> None:
             cluster[1].run(lambda _: asyncio.open_connection("db", 7000))
 
 
-def test_broadcast_is_refused() -> None:
+def test_udp_broadcast_raises_an_error() -> None:
     async def program(node: Any) -> None:
         await bind(node, 53)
         node.ends[53][0].sendto(b"hello", ("255.255.255.255", 53))

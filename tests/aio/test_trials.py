@@ -50,7 +50,7 @@ def p2pkit(folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
 
 
 @pytest.mark.slow
-def test_the_printed_command_replays_the_order_of_a_set(tmp_path: Path) -> None:
+def test_printed_replay_command_reproduces_set_iteration_order(tmp_path: Path) -> None:
     found = p2pkit(tmp_path, "test", "names.py", "--seeds", "1").stdout
     _, *words = shlex.split(found.partition("To replay this run: ")[2])
 
@@ -62,7 +62,7 @@ def test_the_printed_command_replays_the_order_of_a_set(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_twice_option_accepts_string_sets_and_mentions_the_hash_seed(
+def test_determinism_check_accepts_string_sets_and_mentions_the_hash_seed(
     tmp_path: Path,
 ) -> None:
     done = p2pkit(tmp_path, "test", "names.py", "--twice")
@@ -84,7 +84,7 @@ def test_trial_without_a_hash_seed_runs_in_process_and_gives_advice(
         Trial(Script, {"logged": None}, [lambda _: False]).check(1)
 
 
-def test_a_hash_seed_that_is_set_too_late_does_not_count(
+def test_pythonhashseed_set_after_interpreter_startup_is_ignored(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("PYTHONHASHSEED", "0" if sys.flags.hash_randomization else "1")

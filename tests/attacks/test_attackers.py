@@ -155,7 +155,7 @@ def test_attackers_get_the_next_ports_on_a_shared_address() -> None:
         assert {one.address[0] for one in [*attackers, late]} == {"127.0.0.1"}
 
 
-def test_frames_carry_the_attacker_role() -> None:
+def test_live_view_frames_include_the_attacker_role() -> None:
     with started("virtual") as cluster:
         feed = cluster.frames()
         cluster.add_attackers(Eclipse, 1, target=KEY)

@@ -52,7 +52,7 @@ def test_attack_captures_the_key_and_each_defense_takes_effect(nodes, seed):
         assert director(cluster).counts["crashed"] == 0
 
 
-def test_k_subnets_defeat_the_subnet_limit(cluster):
+def test_attacker_with_k_subnets_defeats_the_per_subnet_limit(cluster):
     director(cluster).act("set_defenses", one_per_subnet=True)
 
     assert after(cluster, "start_attack", sybils=8, subnets=8) == [1, 0]

@@ -138,7 +138,7 @@ def test_a_payload_cannot_redirect_its_receiver_to_an_outsider(testbed, form):
 
 
 @pytest.mark.slow
-def test_forge_rejects_mixed_kinds_and_too_many_packets(cluster):
+def test_spoofing_rejects_mixed_packet_kinds_and_too_many_packets(cluster):
     a, b = cluster.addresses[:2]
 
     with pytest.raises(ClusterError, match="either Forged messages or scapy packets"):

@@ -32,7 +32,7 @@ def test_every_attacker_class_has_a_row():
     assert set(attacker_classes()) - {Prober} == listed  # it is only a base class
 
 
-def test_the_page_has_every_attack_and_says_which_have_no_defense():
+def test_attack_matrix_page_lists_every_attack_and_marks_undefended_ones():
     lines = PAGE.read_text("utf-8").splitlines()
     for attack in ATTACKS:
         start = f"| {attack.system}: {attack.name} |"
@@ -95,5 +95,5 @@ def test_one_run_shows_the_attack_and_its_defense(system, name):
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("system", [large(one) for one in matrix.SYSTEMS])
-def test_each_system_is_within_its_tolerances_with_other_seeds(system):
+def test_attack_matrix_results_stay_within_tolerance_with_other_seeds(system):
     assert [one for one in matrix.rows(system, seed=100) if one.ok is False] == []

@@ -4,7 +4,7 @@ from p2pkit.classroom import listing
 from p2pkit.core import LabError, requests
 
 
-def test_a_module_is_shown_as_it_is_installed():
+def test_source_listing_of_a_module_matches_the_installed_file():
     shown = listing("p2pkit.core.requests")
 
     with open(requests.__file__, encoding="utf-8") as file:
@@ -31,6 +31,6 @@ def test_rejects_an_unknown_listing(name):
         listing(name)
 
 
-def test_unknown_part_error_lists_the_choices():
+def test_listing_error_for_an_unknown_member_lists_the_choices():
     with pytest.raises(LabError, match=r"it has .*Id\.parse"):
         listing("p2pkit.core.addresses", "Id.nonsense")

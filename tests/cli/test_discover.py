@@ -6,7 +6,7 @@ import pytest
 
 
 @pytest.mark.slow
-def test_a_client_that_listens_on_all_interfaces_is_public(start_node, p2pkit):
+def test_nat_discovery_reports_a_client_on_all_interfaces_as_public(start_node, p2pkit):
     server = start_node(protocol="turn").listen
     everywhere = ("--listen", "0.0.0.0:0", "--allow-outside")
 

@@ -176,7 +176,7 @@ def test_a_node_shares_the_files_it_is_given(start_node, p2pkit, tmp_path, proto
 
 
 @pytest.mark.slow
-def test_share_errors_are_reported(p2pkit, tmp_path):
+def test_file_sharing_errors_are_reported(p2pkit, tmp_path):
     absent, listen = str(tmp_path / "absent"), ("--listen", "127.0.0.1:0")
 
     for protocol, reason in (

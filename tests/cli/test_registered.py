@@ -73,7 +73,7 @@ def test_each_value_of_a_repeated_address_option_is_parsed_and_confined(run):
     assert "not on this machine's loopback" in run(f"{node} 192.0.2.1:2").stderr
 
 
-def test_an_entry_that_is_taken_or_of_the_wrong_kind_is_ignored_with_a_warning(run):
+def test_duplicate_or_mistyped_cli_plugin_is_ignored_with_a_warning(run):
     node, get = run("node friendly --listen 127.0.0.1:0 --set k=3"), run("get --help")
 
     assert (node.returncode, get.returncode) == (0, 0)

@@ -150,7 +150,7 @@ def test_class_defined_in_a_cell_runs_in_hosts_with_its_source() -> None:
 
 
 @pytest.mark.slow
-def test_a_cell_that_is_changed_gives_a_new_class() -> None:
+def test_editing_a_notebook_cell_makes_the_cluster_use_the_new_class() -> None:
     before = run_cell(CELL, "<cell 13>")
     after = run_cell(CELL.replace(".upper()", ".title()"), "<cell 14>")
     greetings = []

@@ -162,7 +162,7 @@ def test_workload_respects_its_concurrency_limit_and_can_be_paused():
         assert [round(one.began_s - began_s) for one in it.outcomes] == [0, 1, 3, 14]
 
 
-def test_too_few_nodes_for_a_scene_are_reported():
+def test_demo_scene_with_too_few_nodes_reports_an_error():
     kind = described(scene=Scene(slow, min_nodes=4))
     with (
         pytest.warns(UserWarning, match="needs 4 nodes or more, not 3"),
@@ -171,7 +171,7 @@ def test_too_few_nodes_for_a_scene_are_reported():
         assert not director(cluster).has_workload
 
 
-def test_a_long_table_is_truncated_and_outsiders_keep_their_address():
+def test_long_node_table_is_truncated_and_external_peers_show_as_addresses():
     def tables(node):
         yield PanelTable(
             "Long", ("peer",), [(Peer(("127.9.9.9", 9)),)] * (MAX_ROWS + 5)

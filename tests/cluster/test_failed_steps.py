@@ -71,7 +71,7 @@ def test_a_bug_that_a_fault_triggers_fails_the_trial(protocol: type[Quiet]) -> N
     assert "n01 crashed: ValueError" in wrong.detail
 
 
-def test_steps_for_a_node_that_is_down_are_skipped() -> None:
+def test_scheduled_faults_for_a_dead_node_are_skipped() -> None:
     with Cluster(Quiet, 2, carrier="virtual") as cluster:
         cluster.at(0.1, "pause", 1, lasts_s=0.5)
         cluster.at(0.2, "kill", 1, lasts_s=2.0)

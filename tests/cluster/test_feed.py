@@ -141,7 +141,7 @@ def test_a_killed_node_is_dead_in_the_next_frame(cluster: Cluster) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("marks_hz", [0.0, 40.0, 1e6])
-def test_marks_plus_dropped_marks_equal_the_message_count(
+def test_shown_plus_dropped_message_markers_equal_the_message_count(
     cluster: Cluster, marks_hz: float
 ) -> None:
     viewer = Viewer(cluster, marks_hz=marks_hz)
@@ -187,7 +187,7 @@ def test_unread_feed_stays_bounded_during_a_flood(cluster: Cluster) -> None:
 
 
 @pytest.mark.slow
-def test_marks_show_delivered_and_lost_messages(carrier: str) -> None:
+def test_live_feed_markers_show_delivered_and_lost_messages(carrier: str) -> None:
     link = Link(latency=Constant(0.02))
     with Cluster(Pinger, 3, 1, seed=7, carrier=carrier, link=link) as cluster:
         viewer = Viewer(cluster)
@@ -219,7 +219,7 @@ def test_lookup_steps_appear_in_the_feed_as_marks(carrier: str) -> None:
 
 
 @pytest.mark.slow
-def test_the_marks_of_a_recursive_lookup_form_a_chain(carrier: str) -> None:
+def test_live_feed_markers_of_a_recursive_lookup_form_a_chain(carrier: str) -> None:
     config = Chord.Config(lookup="recursive", successors=1)
     with Cluster(Chord, 12, 2, seed=7, carrier=carrier, config=config) as cluster:
         viewer = Viewer(cluster.wait_ready())
@@ -308,7 +308,7 @@ def test_step_delivers_one_message_in_virtual_time() -> None:
             cluster.step()
 
 
-def test_real_messages_cannot_be_stepped() -> None:
+def test_single_stepping_messages_is_rejected_on_real_sockets() -> None:
     with (
         Cluster(Pinger, nodes=2, seed=7) as cluster,
         pytest.raises(ClusterError, match="only virtual time goes message by message"),

@@ -74,7 +74,7 @@ def test_unread_feed_stays_bounded_and_loses_no_edge(seed):
     assert scene == truth
 
 
-def test_marks_beyond_the_rate_are_counted_and_not_shown():
+def test_message_markers_beyond_the_rate_limit_are_counted_but_not_shown():
     one = feed(marks_hz=20)
     one.take(0)
 
@@ -87,7 +87,7 @@ def test_marks_beyond_the_rate_are_counted_and_not_shown():
     assert 0 < sum(len(frame.marks) for frame in frames) <= 21
 
 
-def test_blocking_take_returns_on_the_first_frame():
+def test_blocking_feed_read_returns_on_the_first_frame():
     one = feed()
     one.take(0)
     taken = []
@@ -100,7 +100,7 @@ def test_blocking_take_returns_on_the_first_frame():
     assert [frame.number for frame in taken] == [2]
 
 
-def test_consecutive_takes_return_at_most_once_per_interval():
+def test_consecutive_feed_reads_return_at_most_once_per_interval():
     one = feed()
     beats = []
 
@@ -112,7 +112,7 @@ def test_consecutive_takes_return_at_most_once_per_interval():
     assert sorted(set(beats)) == beats
 
 
-def test_take_returns_an_empty_list_on_timeout():
+def test_feed_read_returns_an_empty_list_on_timeout():
     one = feed()
     one.take(0)
 

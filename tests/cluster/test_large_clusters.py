@@ -50,7 +50,7 @@ def test_members_are_the_live_joined_nodes_under_any_fault() -> None:
 
 
 @pytest.mark.slow
-def test_a_quick_join_takes_fewer_messages_and_values_are_found() -> None:
+def test_quick_join_option_sends_fewer_messages_and_gets_still_succeed() -> None:
     rng, replies = Random(1), {}
     for quick in False, True:
         with Cluster(Kademlia, 100, carrier="virtual", seed=1, quick_join=quick) as dht:

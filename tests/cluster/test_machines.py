@@ -28,7 +28,9 @@ needs_ip = pytest.mark.skipif(
 @needs_private_network
 @needs_ip
 @pytest.mark.timeout(420)
-def test_rack_suite_passes_without_privileges(ordinary_user: OrdinaryUser) -> None:
+def test_multi_machine_tests_pass_without_privileges(
+    ordinary_user: OrdinaryUser,
+) -> None:
     code = """
 import os, sys
 from p2pkit.cluster.processes.private import enter_private_network

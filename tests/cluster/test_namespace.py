@@ -34,7 +34,7 @@ def settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         (UNSHARE, errno.ENOSYS, "", "It takes Linux"),
     ],
 )
-def test_each_refusal_has_its_own_advice(
+def test_each_namespace_setup_failure_gives_specific_advice(
     settings: Path, step: str, number: int, setting: str, advice: str
 ) -> None:
     if setting:
@@ -47,7 +47,7 @@ def test_each_refusal_has_its_own_advice(
     assert str(refusal).endswith('Or use network="host", the default')
 
 
-def test_network_refused_survives_pickling() -> None:
+def test_network_refused_error_survives_pickling() -> None:
     refusal = NetworkRefused(UNSHARE, errno.EPERM)
 
     copy = pickle.loads(pickle.dumps(refusal))

@@ -26,7 +26,7 @@ PRINT_REFUSAL = (
 )
 
 
-def test_refused_network_gives_advice_and_leaks_nothing(
+def test_denied_network_namespace_gives_advice_and_leaks_no_resources(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("P2PKIT_WITHOUT", "namespaces")

@@ -223,7 +223,7 @@ def test_what_a_node_prints_or_displays_appears_in_the_cell(kernel):
     assert printed == "printed\n['displayed']\n"
 
 
-def test_a_message_class_newer_than_its_codec_is_explained(kernel):
+def test_message_class_redefined_after_its_codec_raises_a_clear_error(kernel):
     kernel.run("class Hi(Message, frozen=True): pass\nold = MsgpackCodec(Hi)")
 
     with pytest.raises(CellError, match="also run the protocol's cell again"):
@@ -330,7 +330,7 @@ def test_the_workers_of_a_trial_run_the_loaded_code(kernel):
     assert found == {0: {(1, 1, 1)}, 1: {(1, 1, 1)}}
 
 
-def test_autoreload_reaches_the_hosts(kernel):
+def test_ipython_autoreload_updates_the_code_in_host_processes(kernel):
     write(kernel, "auto", 1)
     kernel.run("%load_ext autoreload\n%autoreload 1\n%aimport auto")
     kernel.run("from auto import Mine")
@@ -389,7 +389,7 @@ def fresh(kernel: Kernel) -> Kernel:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("carrier", BACKENDS)
-def test_a_cell_that_runs_again_closes_its_cluster(fresh, carrier):
+def test_rerunning_a_notebook_cell_closes_its_previous_cluster(fresh, carrier):
     for edit in range(3):
         cell = f"c = new({carrier!r})\nview = watch(c)\nnode = c[0]\nc  # {edit}"
         fresh.run(cell, cell_id=carrier)

@@ -93,7 +93,7 @@ def test_scene_is_deterministic_whether_or_not_tables_are_read(name):
     assert digest(1, reads=False) == digest(1, reads=True) != digest(2, reads=False)
 
 
-def test_repeated_fingers_share_one_table_row():
+def test_identical_chord_fingers_share_one_table_row():
     with start_scene("chord", 8, carrier="virtual") as cluster:
         _, fingers, _ = director(cluster).tables(NODE)
 

@@ -170,7 +170,9 @@ def test_close_kills_a_suspended_program(cluster: Cluster) -> None:
     assert program.poll() == -signal.SIGKILL
 
 
-def test_killing_the_keeper_process_kills_its_program(cluster: Cluster) -> None:
+def test_killing_the_wrapper_process_kills_the_spawned_program(
+    cluster: Cluster,
+) -> None:
     program = cluster.spawn(["sh", "-c", "sleep 1000 & wait"])
     until(lambda: len(offspring(program.pid)) == 2, limit_s=20)
     keeper = psutil.Process(program.pid).parent()
@@ -259,7 +261,7 @@ def test_spawning_works_without_root(ordinary_user: OrdinaryUser) -> None:
     assert "passed" in report
 
 
-def test_a_fault_that_misses_two_programs_is_applied_with_a_warning(
+def test_fault_warns_that_it_does_not_affect_two_spawned_programs(
     cluster: Cluster, caplog: pytest.LogCaptureFixture
 ) -> None:
     with cluster.spawn(SLEEP), cluster.spawn(SLEEP):

@@ -69,7 +69,7 @@ def test_small_buckets_and_bad_links_from_the_start_still_converge(
 
 
 @pytest.mark.slow
-def test_failure_to_converge_with_k_1_is_explained() -> None:
+def test_failure_to_converge_with_bucket_size_1_raises_a_clear_error() -> None:
     with (
         Cluster(Kademlia, nodes=100, carrier="virtual", seed=1, k=1) as cluster,
         pytest.raises(ClusterError, match="use k = 2 or more, or go on without"),

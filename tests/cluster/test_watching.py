@@ -48,7 +48,9 @@ def test_hour_of_virtual_time_yields_under_1000_frames() -> None:
         assert len(feed.take(0)) < 1000
 
 
-def test_window_records_send_and_receive_time_of_every_message(carrier: str) -> None:
+def test_message_recording_has_send_and_receive_time_of_every_message(
+    carrier: str,
+) -> None:
     with Cluster(Pinger, 6, 3, seed=7, carrier=carrier) as cluster:
         before = sent(cluster)
         with cluster.messages() as window:
@@ -70,7 +72,9 @@ def test_window_records_send_and_receive_time_of_every_message(carrier: str) -> 
     assert list(window.to_pandas()["kind"]) == ["Ping", "Pong"] * 5
 
 
-def test_window_counts_messages_dropped_beyond_its_limit(carrier: str) -> None:
+def test_message_recording_counts_messages_dropped_beyond_its_limit(
+    carrier: str,
+) -> None:
     with Cluster(Pinger, 4, 2, seed=7, carrier=carrier) as cluster:
         calls = [(i % 4, "ping", (cluster[(i + 1) % 4].address,)) for i in range(100)]
         with cluster.messages(limit=30) as window:
@@ -80,7 +84,7 @@ def test_window_counts_messages_dropped_beyond_its_limit(carrier: str) -> None:
     assert window.let_go == 170
 
 
-def test_window_rejects_a_limit_of_zero() -> None:
+def test_message_recording_rejects_a_limit_of_zero() -> None:
     with (
         Cluster(Pinger, nodes=1, carrier="virtual") as cluster,
         pytest.raises(ClusterError, match="at least 1 message, not 0"),

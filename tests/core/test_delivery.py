@@ -24,7 +24,7 @@ def test_message_id_matches_the_pinned_value():
     assert number.hex() == "f09c1c5cbb02a51da93fa5b83690346a"
 
 
-def test_recent_evicts_the_oldest_key_only_for_a_new_one():
+def test_recent_keys_cache_evicts_the_oldest_key_only_for_a_new_one():
     recent = Recent(2)
     for key in ("a", "b", "b", "a"):
         recent.put(key, None)

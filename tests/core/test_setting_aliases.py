@@ -31,14 +31,14 @@ def test_alias_sets_and_reads_the_setting(kind, alias, name):
 
 
 @pytest.mark.parametrize(("kind", "alias", "name"), ALIASES)
-def test_giving_both_names_is_refused(kind, alias, name):
+def test_passing_both_a_setting_and_its_alias_is_rejected(kind, alias, name):
     for make in (kind, kind.of):
         with pytest.raises(LocalProtocolError, match=f"both were given: keep {name}"):
             make(**{alias: 0.25, name: 0.5})
 
 
 @pytest.mark.parametrize(("kind", "alias", "name"), ALIASES)
-def test_alias_is_decoded_and_replaced(kind, alias, name):
+def test_setting_alias_works_in_json_decoding_and_struct_replace(kind, alias, name):
     expected = kind(**{name: 0.25})
     replaced = replace(kind(**{name: 0.5}), **{alias: 0.25})
 
@@ -65,7 +65,7 @@ def test_subclass_changes_the_default_by_the_alias(kind, alias, name):
 
 
 @pytest.mark.parametrize(("kind", "alias", "name"), ALIASES)
-def test_alias_changes_a_copy_made_with_asdict(kind, alias, name):
+def test_setting_alias_overrides_a_value_copied_with_asdict(kind, alias, name):
     assert kind(**asdict(kind()) | {alias: 0.25}) == kind(**{name: 0.25})
 
 
@@ -93,7 +93,7 @@ def test_subclass_changes_the_default_by_the_current_name(kind, alias, name):
 
 
 @pytest.mark.parametrize(("kind", "alias", "name"), ALIASES)
-def test_defstruct_refuses_the_alias(kind, alias, name):
+def test_defstruct_rejects_a_field_named_like_a_setting_alias(kind, alias, name):
     with pytest.raises(LocalProtocolError, match=f"cannot define {alias}"):
         msgspec.defstruct("Child", [(alias, float, 0.9)], bases=(kind,), kw_only=True)
 
@@ -119,7 +119,9 @@ def test_local_subclass_with_aliases_reaches_a_host_process():
 
 
 @pytest.mark.parametrize(("kind", "alias", "name"), ALIASES)
-def test_alias_changes_a_copy_in_any_order_and_for_a_subclass(kind, alias, name):
+def test_setting_alias_overrides_in_any_keyword_order_and_in_a_subclass(
+    kind, alias, name
+):
     child = msgspec.defstruct("Child", [("z", int, 1)], bases=(kind,), kw_only=True)
     given = dict(sorted((asdict(kind()) | {alias: 0.25}).items()))
 

@@ -56,7 +56,7 @@ def test_only_the_exact_address_of_a_node_is_a_target(elsewhere):
     assert caught.value.definite
 
 
-def test_require_returns_the_stored_address_not_a_lookalike():
+def test_target_allowlist_returns_the_stored_address_not_a_lookalike():
     targets = Targets([NODE])
 
     found = targets.require((Disguised("192.0.2.1"), 6881))

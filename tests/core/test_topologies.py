@@ -29,7 +29,7 @@ def test_grid_matches_networkx():
 
 
 @pytest.mark.parametrize(("n", "degree"), [(10, 3), (50, 4), (6, 5), (7, 6), (2, 1)])
-def test_regular_gives_every_node_its_degree_and_no_link_twice(n, degree):
+def test_regular_graph_has_uniform_degree_and_no_duplicate_links(n, degree):
     links = topologies.regular(n, degree, seed=1)
 
     assert set(degrees(links).values()) == {degree}

@@ -21,18 +21,18 @@ GROUPS = [
 NAMES = ROW.findall(PAGE)
 
 
-def test_about_thirty_names_come_from_at_most_five_modules():
+def test_documented_core_api_has_about_30_names_from_at_most_5_modules():
     assert 25 <= len(set(NAMES)) == len(NAMES) <= 35
     assert len({module for _, module in NAMES}) <= 5
     assert [title for title, text in SECTIONS.items() if ROW.search(text)] == GROUPS
 
 
-def test_every_name_is_defined_in_the_kit():
+def test_every_documented_core_api_name_is_defined():
     for name, module in NAMES:
         assert find(f"{module}.{name}").__module__.split(".")[1] in tree.KIT, name
 
 
-def test_examples_import_only_listed_names():
+def test_examples_import_only_documented_core_api_names():
     imported = {
         (one.name, getattr(node, "module", None))
         for code, _ in EXAMPLE.findall(PAGE)

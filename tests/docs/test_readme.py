@@ -26,12 +26,12 @@ def lines_of(files):
     [("kit", KIT), ("whole package", FILES), ("lookup", [LOOKUP])],
     ids=["kit", "package", "lookup"],
 )
-def test_stated_size_is_within_three_percent(subject, files):
+def test_code_size_stated_in_the_readme_is_within_three_percent(subject, files):
     (stated,) = re.findall(rf"{subject} has about ([\d,]+) lines", TEXT)
 
     assert int(stated.replace(",", "")) == pytest.approx(lines_of(files), rel=0.03)
 
 
-def test_kit_and_package_stay_compact():
+def test_core_and_whole_package_stay_within_their_line_limits():
     assert lines_of(KIT) < 79_000
     assert lines_of(FILES) < 160_000

@@ -103,7 +103,7 @@ def test_every_documented_name_is_listed_as_public() -> None:
     assert surface.missing() == [], "run: python -m tests.docs.surface"
 
 
-def test_names_are_found_in_imports_attributes_and_prose() -> None:
+def test_documented_names_are_extracted_from_imports_attributes_and_prose() -> None:
     code = ["from p2pkit import check as c", "%time x", "c.ring(cluster).holds"]
 
     names, attributes = surface.names_in("`p2pkit.Cluster`, `cluster.kill(3)`", code)

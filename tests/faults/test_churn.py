@@ -40,7 +40,7 @@ def test_heavy_tailed_distributions_have_the_configured_mean(shape):
     assert sum(drawn) / len(drawn) == pytest.approx(60, rel=0.05)
 
 
-def test_the_same_seed_gives_the_same_changes():
+def test_same_seed_gives_the_same_churn_events():
     churn = Churn(session=Memoryless(mean_s=5), downtime=Always(mean_s=1))
     one, other = (
         list(churn.changes(random.Random(seed), range(5), 100)) for seed in (7, 7)

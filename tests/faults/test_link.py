@@ -101,7 +101,7 @@ def test_bandwidth_is_shared_per_source_target_or_link(per, other, shares):
     assert bandwidth.wait_s(other) == pytest.approx(0.2 if shares else 0.1)
 
 
-def test_queues_are_bounded(monkeypatch):
+def test_link_bandwidth_queues_are_bounded(monkeypatch):
     monkeypatch.setattr("p2pkit.faults.link.MAX_QUEUES", 10)
     bandwidth = Bandwidth(1_000)
 

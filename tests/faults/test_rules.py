@@ -66,7 +66,7 @@ def test_loss_on_a_stream_is_a_delay():
     assert judge(Loss(1.0), ONE, TWO, stream=True).deliveries[0] >= 0.2
 
 
-def test_only_wrapper_applies_its_rule_to_matching_packets():
+def test_filtered_fault_rule_applies_only_to_matching_packets():
     rule = Only(Link(latency=Constant(0.5)), targets=[TWO])
 
     assert judge(rule, ONE, TWO) == Verdict((0.5,))
@@ -81,7 +81,7 @@ def test_first_matching_rule_wins_and_the_link_is_the_fallback():
     assert judge(plan, TWO, THREE) == Verdict((0.3,))
 
 
-def test_plan_has_a_fixed_delay_only_without_rules():
+def test_fault_plan_has_a_fixed_delay_only_without_rules():
     plan = Plan()
     assert plan.fixed_delay_s == 0.0
     plan.link = Link(latency=Constant(0.2))

@@ -95,7 +95,7 @@ def test_node_with_a_seeded_bug_fails_exactly_the_affected_rules(
 
 
 @pytest.mark.skipif(SERF is None, reason="no serf is installed")
-def test_a_serf_agent_passes() -> None:
+def test_serf_agent_passes_the_conformance_checks() -> None:
     async def examine() -> list[Found]:
         async with SerfAgent("one", "127.77.1.1") as agent:
             return await asyncio.to_thread(lambda: [*conform("swim", agent.address)])
@@ -103,7 +103,7 @@ def test_a_serf_agent_passes() -> None:
     assert [one for one in asyncio.run(examine()) if one.unlike] == []
 
 
-def test_libtorrent_passes(
+def test_libtorrent_passes_the_conformance_checks(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     lt = pytest.importorskip("libtorrent", reason="pip install -e '.[clients]'")

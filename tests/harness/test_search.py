@@ -43,7 +43,7 @@ def faults(played):
 
 
 @pytest.mark.parametrize("after", [Elected, "Elected", {"role": "leader"}])
-def test_a_fault_hits_each_new_leader_and_ends_the_previous_one(after):
+def test_targeted_fault_hits_each_new_leader_and_ends_the_previous_fault(after):
     played = aimed(Aim("cut", after, times=3)).play(1)
 
     steps, elections = faults(played), played.trace.of(Elected)[:3]
@@ -127,7 +127,7 @@ def test_rejects_invalid_targeted_faults(make, said):
         make()
 
 
-def test_seeds_report_covered_and_uncovered_events():
+def test_multi_seed_run_reports_covered_and_uncovered_event_types():
     plan = [Step(0.9, "kill", (node,), 0.0) for node in range(3)]  # resets counters
     early = aimed(*plan, election_s=5.0).seeds(2, processes=1)
     usual = aimed(*plan, lasts_s=0.451).seeds(2, processes=1)
@@ -185,7 +185,7 @@ def test_search_stops_at_its_time_limit():
 
 
 @pytest.mark.slow
-def test_the_figure_8_bug_is_found_and_shrunk(monkeypatch):
+def test_raft_figure_8_bug_is_found_and_shrunk(monkeypatch):
     monkeypatch.setattr("p2pkit.harness.shrinking.NEMESIS_BUDGET", 25_000)
     found = raft.figure_8.seeds(300, processes=1, stops=True)
     played = raft.figure_8.play(found.failed[0])
@@ -278,7 +278,7 @@ def case_losing(*items):
 
 
 @pytest.mark.slow
-def test_a_slow_repair_is_no_violation_unless_the_trial_sets_the_duration():
+def test_slow_convergence_fails_only_if_the_trial_has_a_fixed_duration():
     assert growing(GrowingSet).play(case_losing(1)).holds
     assert growing(GrowingSet).seeds(5, processes=1).outcome == "holds"
     assert growing(GrowingSet, lasts_s=2).play(case_losing(1)).wrong

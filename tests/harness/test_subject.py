@@ -49,7 +49,7 @@ def test_error_names_the_method_and_shows_only_the_authors_lines() -> None:
     assert "examined.py" not in told.value.own_lines
 
 
-def test_unimplemented_stub_raises_not_written() -> None:
+def test_unimplemented_stub_raises_a_not_written_error() -> None:
     class Stub(Echo):
         def answer(self) -> None:
             raise NotImplementedError
@@ -81,7 +81,9 @@ def test_name_error_for_random_suggests_ctx_rng() -> None:
         (lambda ctx, peer: ctx.after(1.0, None), "takes a function"),
     ],
 )
-def test_invalid_context_arguments_are_explained(send: Any, sentence: str) -> None:
+def test_invalid_context_arguments_raise_a_clear_error(
+    send: Any, sentence: str
+) -> None:
     class Clumsy(Echo):
         def receive(self, sender: Any, message: Any) -> None:
             send(self.ctx, sender)

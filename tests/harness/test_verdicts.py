@@ -181,7 +181,7 @@ def test_a_system_that_does_not_answer_is_inconclusive(protocol, claim):
         one.check_often(0.5)
 
 
-def test_a_method_that_fails_in_every_short_run_is_noticed():
+def test_trial_is_inconclusive_if_a_method_never_succeeds_in_any_run():
     found = trial(Refuses, rate_hz=3).seeds(10, 1)
 
     assert found.unknown == list(range(10))
@@ -231,18 +231,18 @@ def test_a_property_that_returns_no_truth_value_is_an_error(where, claim):
 @pytest.mark.parametrize(
     ("number", "holds"), [(3, True), (0, False), (0.5, True), (0.0, False), (-1, True)]
 )
-def test_a_number_holds_unless_it_is_zero(where, number, holds):
+def test_property_returning_a_number_passes_unless_it_is_zero(where, number, holds):
     played = trial(**{where: [lambda run: len(run) and number]}).play(0)
 
     assert (played.holds, bool(played.wrong)) == (holds, not holds)
 
 
 @pytest.mark.parametrize("empty", [[], set(), {}, ""])
-def test_an_empty_collection_before_and_fails_the_property(empty):
+def test_property_returning_an_empty_collection_fails(empty):
     assert trial(claims=[lambda run: empty and len(run)]).play(0).wrong
 
 
-def test_finding_and_wait_result_are_accepted_as_truth_values():
+def test_property_may_return_a_check_result_or_a_wait_result():
     assert trial(claims=[lambda run: run.wait_until(lambda _: True)]).play(0).holds
     assert trial(claims=[lambda run: Finding("p", 0.0)]).play(0).wrong
 

@@ -38,7 +38,7 @@ def final(node, result, outcome="ok"):
         ([1], "inconclusive"),
     ],
 )
-def test_ids_are_any_json_values(ids, outcome):
+def test_unique_id_checker_accepts_any_json_value_as_an_id(ids, outcome):
     calls = [call(at, "generate", result=one) for at, one in enumerate(ids)]
     assert eventual.unique_results(calls, "generate").outcome == outcome
 
@@ -67,7 +67,7 @@ def test_stable_latency_ends_at_last_read_missing_the_value():
     assert sorted(eventual.stable_latencies_s(calls, "add")) == [0.0, 2.5]
 
 
-def test_a_counter_may_include_any_of_the_unknown_deltas():
+def test_counter_checker_allows_any_increments_with_unknown_outcome():
     adds = [call(0, "add", 10), call(1, "add", 100, outcome="failed")]
     adds += [call(2, "add", one, outcome="unknown") for one in (3, -5)]
     allowed = [
@@ -121,7 +121,7 @@ def listed(offset):
         ([poll(FINAL_S, 0, A, B)], "did not get to"),
     ],
 )
-def test_each_anomaly_of_a_log_is_named(calls, anomaly):
+def test_log_checker_reports_each_anomaly_by_name(calls, anomaly):
     verdict = logs_are_consistent(SENT + calls, lambda one: one.node, FINAL_S)
     assert bool(verdict) == (anomaly is None), verdict
     assert (anomaly or "") in verdict.detail

@@ -46,7 +46,9 @@ def test_duplicate_delivery_of_an_earlier_message_is_detected() -> None:
 @pytest.mark.parametrize(
     ("protocol", "safeguard"), [x for x in SAFEGUARDS if callable(BUGS[x[0]][x[1]])]
 )
-def test_a_safeguard_names_a_method_that_exists(protocol: str, safeguard: str) -> None:
+def test_disabling_a_safeguard_patches_an_existing_method(
+    protocol: str, safeguard: str
+) -> None:
     trial = without(protocol, safeguard)
     trial.claims, trial.lasts_s = (), 1.0
 

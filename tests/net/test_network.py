@@ -128,7 +128,7 @@ def test_non_loopback_addresses_require_the_outside_option():
     asyncio.run(main())
 
 
-def test_gate_admits_external_destinations_only_with_outside():
+def test_traffic_filter_admits_external_destinations_only_when_allowed():
     near, far = TrafficFilter(outside=False), TrafficFilter(outside=True)
 
     for there in (("192.0.2.1", 9), ("2001:db8::1", 9)):

@@ -37,7 +37,7 @@ def syntax(cell) -> ast.Module:
     return ast.parse(TransformerManager().transform_cell(cell.source))
 
 
-def test_opening_has_subject_question_goals_prerequisites_and_time(lecture):
+def test_lecture_opens_with_subject_question_goals_prerequisites_and_time(lecture):
     opening = read(lecture).cells[0].source
 
     assert re.match(r"# [^:\n]+: .+\?\n", opening)
@@ -46,7 +46,7 @@ def test_opening_has_subject_question_goals_prerequisites_and_time(lecture):
     assert re.search(r"(?m)^- \*\*Time:\*\* about \d+ minutes", opening)
 
 
-def test_ending_has_its_parts_in_order(lecture):
+def test_lecture_closing_sections_are_in_order(lecture):
     headings = re.findall(r"(?m)^## (.+)$", prose(lecture))
 
     assert headings[-len(ENDING) :] == ENDING
@@ -103,7 +103,7 @@ def test_exercises_have_folded_solutions_with_checked_code(lecture):
     assert sum("assert " in one for one in found) >= 2
 
 
-def test_checks_can_be_removed(lecture):
+def test_lecture_cells_do_not_depend_on_names_defined_in_check_cells(lecture):
     """No cell of the student's copy reads a name that only a check defines."""
     of_checks, of_student = set(), set()
     for cell in cells(lecture, "code"):
@@ -126,7 +126,7 @@ def test_checks_can_be_removed(lecture):
     assert any(map(is_check, cells(lecture, "code")))
 
 
-def test_no_result_is_a_bare_tuple(lecture):
+def test_no_lecture_cell_outputs_a_bare_tuple(lecture):
     for cell in cells(lecture, "code"):
         last = syntax(cell).body[-1]
         is_tuple = isinstance(last, ast.Expr) and isinstance(last.value, ast.Tuple)

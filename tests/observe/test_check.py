@@ -123,7 +123,7 @@ def test_tables_that_lost_half_their_contacts_are_too_small(cluster):
     assert not check.converged(cluster)
 
 
-def test_holders_reports_missing_and_extra_replicas(cluster):
+def test_replica_check_reports_missing_and_extra_replicas(cluster):
     key = cluster.ids[3] ^ 1
     nearest = check.closest(cluster.ids, key, 5)
     cluster.holding = {one: [key] for one in [*nearest[:2], nearest[3], nearest[4]]}

@@ -45,7 +45,7 @@ def test_branches_partition_the_other_ids_by_distance():
         assert sorted([*seen, own]) == ids
 
 
-def test_ideal_tables_have_no_gaps_and_a_lost_contact_is_named():
+def test_convergence_check_passes_ideal_tables_and_reports_a_lost_contact():
     ids = [random.Random(2).getrandbits(160) + i for i in range(50)]
     full = overlay(ids, ideal(ids, 4))
     assert missing(full, k=4) == []

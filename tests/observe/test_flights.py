@@ -32,7 +32,7 @@ def times(flights):
     return [(one.sent_s, one.heard_s, one.lost) for one in flights]
 
 
-def test_pairs_send_and_receive_into_one_flight():
+def test_send_and_receive_events_are_paired_into_one_message_record():
     flights = pair([received(1.2), sent(1.0)], name_of)
 
     assert flights == [MessageTransit(1.0, 1.2, "n00", "n01", "Ping", b"x")]
@@ -89,7 +89,7 @@ def test_pairs_many_identical_messages_under_loss(seed):
     assert [(one.sent_s, one.heard_s) for one in flights] == truth, seed
 
 
-def test_decoded_lists_each_field():
+def test_decoded_message_lists_each_field():
     data = Pinger.codec.encode(Ping(5, b"\x01" * 40))
     flight = MessageTransit(1.0, None, "n00", "n01", "Ping", data)
 
@@ -98,7 +98,7 @@ def test_decoded_lists_each_field():
     assert text == f"Ping\n  number = 5\n  sender = {'01' * 24}... (40 bytes)"
 
 
-def test_decoded_reports_undecodable_bytes():
+def test_decoded_message_reports_undecodable_bytes():
     flight = MessageTransit(1.0, None, "n00", "n01", "", b"\xff")
 
     assert "1 bytes that do not decode" in decoded(flight, Pinger.codec)

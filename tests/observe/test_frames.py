@@ -119,7 +119,9 @@ def test_scene_holds_the_last_update_of_each_item(frames):
 
 @pytest.mark.slow
 @given(frame_lists(), st.integers(1, 60), st.floats(0, 12))
-def test_film_reproduces_the_scene_at_any_time_in_its_span(frames, limit, at_s):
+def test_recording_reproduces_the_view_state_at_any_time_in_its_span(
+    frames, limit, at_s
+):
     film = Film(limit_items=limit)
     for one in frames:
         film.append(one)
@@ -203,7 +205,7 @@ def test_oldest_notes_are_evicted_first():
     assert [one.at_s for one in scene.notes.values()] == list(range(5, MAX_NOTES + 5))
 
 
-def test_between_returns_frames_in_a_time_range():
+def test_recording_returns_the_frames_in_a_time_range():
     film = Film()
     for number in range(1, 6):
         film.append(Frame(number=number, at_s=float(number)))
@@ -211,6 +213,6 @@ def test_between_returns_frames_in_a_time_range():
     assert [one.number for one in film.between(2.0, 4.0)] == [3, 4]
 
 
-def test_film_rejects_zero_capacity():
+def test_frame_recording_rejects_zero_capacity():
     with pytest.raises(ValueError, match="at least 1 item, not 0"):
         Film(0)

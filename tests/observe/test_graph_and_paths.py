@@ -27,7 +27,7 @@ LOOKUP = Finished(
 )
 
 
-def test_the_graph_has_names_states_and_kinds():
+def test_overlay_graph_has_node_names_node_states_and_edge_kinds():
     snapshot = Snapshot(
         2.0,
         (
@@ -47,7 +47,7 @@ def test_the_graph_has_names_states_and_kinds():
     assert "127.0.0.1:9" not in overlay_graph(snapshot, foreign=False)
 
 
-def test_totals_add_up_by_name():
+def test_snapshot_totals_sum_node_counters_by_message_type():
     one = Counters(sent={"Ping": Tally(2, 20)}, dropped={"loss": 1})
     other = Counters(sent={"Ping": Tally(1, 10), "Put": Tally(1, 5)}, events=3)
 

@@ -117,7 +117,7 @@ def test_unknown_rumor_raises():
         hops_of(b"x", RUMOR)
 
 
-def test_flights_convert_to_hops_in_time_order():
+def test_message_records_convert_to_hops_in_time_order():
     flights = [
         MessageTransit(2.0, 2.5, "n1", "n2", "Ping", b""),
         MessageTransit(1.0, None, "n0", "n1", "Ping", b"", "loss"),

@@ -82,7 +82,7 @@ def test_skipped_node_is_reported_as_appendage(ring):
     assert gaps(ring.snapshot(), 8)["n00"] == "n00 lacks 00000000 as successor 1"
 
 
-def test_two_rings_are_two_cycles(ring):
+def test_ring_check_reports_a_split_chord_ring_as_two_cycles(ring):
     for index, successor in enumerate((50, 10, 200, 120)):
         ring.positions[index]["successors"] = [successor]
 
@@ -98,7 +98,7 @@ def test_cycle_check_skips_dead_successors(ring):
     assert not check.ring(ring)  # but a node's first successor is dead
 
 
-def test_one_wrong_finger_is_named(ring):
+def test_ring_check_reports_a_single_wrong_finger(ring):
     ring.positions[2]["fingers"][6] = 10
 
     assert check.fingers(ring).evidence["wrong"] == {
@@ -114,7 +114,9 @@ def test_one_wrong_finger_is_named(ring):
         ([None] * 8, "n01 lacks 78 as a finger"),
     ],
 )
-def test_gaps_reports_wrong_fingers_once_the_ring_is_correct(ring, fingers, said):
+def test_convergence_check_reports_wrong_fingers_once_the_ring_is_correct(
+    ring, fingers, said
+):
     assert ring.positions[1]["fingers"] == [120] * 7 + [200]
     ring.positions[1]["fingers"] = fingers
 
@@ -152,7 +154,7 @@ def test_key_must_be_stored_at_its_owner_and_successor(ring):
     assert not check.replicas(ring, among=[40, 41])
 
 
-def test_load_is_the_arc_before_each_position(ring):
+def test_node_load_is_the_ring_arc_preceding_its_position(ring):
     parts = check.load(ring).evidence["parts"]
 
     assert parts == {
@@ -164,7 +166,7 @@ def test_load_is_the_arc_before_each_position(ring):
     assert not check.load(ring, most=1.2)
 
 
-def test_gaps_reports_wrong_predecessor(ring):
+def test_convergence_check_reports_a_wrong_predecessor(ring):
     ring.positions[3]["predecessor"] = 50
 
     assert list(gaps(ring.snapshot(), 8)) == ["n03"]

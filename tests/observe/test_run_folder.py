@@ -127,7 +127,7 @@ def test_a_rewound_run_is_stored_without_the_undone_branch(tmp_path, rewinds):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", PROTOCOLS)
-def test_a_folder_of_every_protocol_returns_its_run(tmp_path, name):
+def test_saved_run_round_trips_for_every_protocol(tmp_path, name):
     with start_scene(name, carrier="virtual") as cluster:
         cluster.advance(6)
         run = cluster.trace, cluster.snapshot(details=True), cluster.history
@@ -141,7 +141,9 @@ def test_a_folder_of_every_protocol_returns_its_run(tmp_path, name):
 
 
 @pytest.mark.parametrize("name", ["chord", "kademlia", "rumor"])
-def test_a_run_is_at_most_a_fifth_larger_than_in_format_3(tmp_path, name):
+def test_saved_run_is_at_most_20_percent_larger_than_in_format_version_3(
+    tmp_path, name
+):
     kind = PROTOCOLS[name]
     with Cluster(kind, 8, carrier="virtual", seed=1, run_folder=tmp_path) as cluster:
         before = canonical(
@@ -165,7 +167,9 @@ def test_a_reused_folder_does_not_show_the_earlier_run(tmp_path):
 
 
 @pytest.mark.parametrize("closes_first", [True, False])
-def test_a_cluster_that_lost_its_folder_warns_and_leaves_it(tmp_path, closes_first):
+def test_cluster_warns_and_does_not_save_if_its_run_folder_was_reused(
+    tmp_path, closes_first
+):
     old = Cluster(Kademlia, 2, seed=1, carrier="virtual", run_folder=tmp_path).start()
     new = Cluster(Kademlia, 3, seed=1, carrier="virtual", run_folder=tmp_path).start()
     if not closes_first:

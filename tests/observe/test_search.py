@@ -176,7 +176,7 @@ def test_nodes_sharing_nothing_are_free_riders() -> None:
     assert not verdict
 
 
-def test_outcome_reports_waste_and_hops_to_first_holder() -> None:
+def test_search_outcome_reports_duplicate_share_and_hops_to_first_copy() -> None:
     counts = {"Query": 8, "QueryHit": 2, "Ping": 5}
     outcome = search.outcome(["hit"], counts, {"a": 0, "b": 1, "c": 2}, 0.3)
 

@@ -50,7 +50,7 @@ def test_hits_do_not_count_as_receipts_of_their_query():
     assert [one.at_s for one in receipts(trace, b"q", HitRouted)] == [3.0]
 
 
-def test_first_heard_returns_the_earliest_receipt():
+def test_earliest_receipt_of_a_rumor_is_reported():
     trace = [Record(at_s, "n1", Learned(b"r", HOME, 1)) for at_s in (5.0, 4.0, 6.0)]
 
     assert first_heard(trace, b"r")["n1"].at_s == 4.0

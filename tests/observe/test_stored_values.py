@@ -75,14 +75,14 @@ class Mine:
     ],
     ids=repr,
 )  # fmt: skip
-def test_a_value_comes_back_with_its_type(value):
+def test_stored_value_round_trips_with_its_type(value):
     found = load(dump(value))
 
     assert (found, type(found), repr(found)) == (value, type(value), repr(value))
 
 
 @pytest.mark.slow
-def test_every_event_class_comes_back():
+def test_every_event_class_round_trips_through_storage():
     root = Path(p2pkit.__file__).parent
     for file in root.rglob("*.py"):
         if any(f"({base}, " in file.read_text("utf-8") for base in ("Event", "Heard")):
@@ -94,7 +94,7 @@ def test_every_event_class_comes_back():
     assert load(dump(events)) == events
 
 
-def test_fields_are_matched_by_name():
+def test_stored_event_fields_are_matched_by_name_on_load():
     def stored(*names):
         types = [["p2pkit.core.events", "Heard", names]]
         tag = msgspec.msgpack.decode(dump(Joined(1)))[2][0]
@@ -104,7 +104,7 @@ def test_fields_are_matched_by_name():
     assert stored("hops", "gone", "sender") == Unread("Heard", (2, b"id", None))
 
 
-def test_a_struct_that_has_gained_a_field_is_unread(monkeypatch):
+def test_stored_struct_whose_class_gained_a_field_loads_as_a_placeholder(monkeypatch):
     data = dump(Learned("a"))
     grown = msgspec.defstruct("Learned", ["text", ("votes", int, 0)], module=__name__)
     monkeypatch.setitem(globals(), "Learned", grown)
@@ -113,13 +113,13 @@ def test_a_struct_that_has_gained_a_field_is_unread(monkeypatch):
 
 
 @pytest.mark.parametrize("value", [{1: 2}, [1], (1,), {1}, b"a", "a", 1, 1.5], ids=repr)
-def test_a_subclass_of_a_builtin_is_unread_with_its_content(value):
+def test_builtin_subclass_loads_as_a_placeholder_with_its_content(value):
     kind = type("Own", (type(value),), {})
 
     assert load(dump(kind(value))) == Unread("Own", (value,))
 
 
-def test_state_beyond_the_fields_is_unread():
+def test_object_with_state_outside_its_fields_loads_as_a_placeholder():
     class Slotted(Box):
         __slots__ = ("extra",)
 
@@ -132,7 +132,7 @@ def test_state_beyond_the_fields_is_unread():
     assert found[3].kind == "defaultdict"
 
 
-def test_keys_that_are_unread_alike_do_not_collapse():
+def test_dict_keys_that_load_as_equal_placeholders_are_not_merged():
     class Peer:
         def __repr__(self):
             return "Peer"
@@ -144,7 +144,7 @@ def test_keys_that_are_unread_alike_do_not_collapse():
     assert has_unread(load(dump(OrderedDict(a=Peer()))))
 
 
-def test_only_the_part_that_is_not_data_is_unread():
+def test_only_the_unserializable_part_of_a_value_loads_as_a_placeholder():
     cycle = [1, threading.Lock(), "\ud800"]
     cycle.append(cycle)
 
@@ -178,7 +178,7 @@ def old_run(folder, protocol, events=(), calls=(), version=3):
          Delivered(b"a", None, 1, "t")),
     ],
 )  # fmt: skip
-def test_an_old_event_gets_the_class_of_its_protocol(
+def test_event_in_an_old_run_format_loads_as_its_protocols_event_class(
     tmp_path, protocol, version, stored, event
 ):
     assert (
@@ -197,7 +197,9 @@ def test_an_old_event_gets_the_class_of_its_protocol(
         ("anything", ["Joined", 3], Unread("Joined", (3,))),
     ],
 )
-def test_an_old_result_is_read_by_its_annotation(tmp_path, verb, result, found):
+def test_result_in_an_old_run_format_is_decoded_by_its_return_annotation(
+    tmp_path, verb, result, found
+):
     call = Call(0, verb, (), 0.0, 1.0, "ok", result)
 
     history = old_run(tmp_path, f"{__name__}.Mine", calls=[call]).history
@@ -207,7 +209,7 @@ def test_an_old_result_is_read_by_its_annotation(tmp_path, verb, result, found):
     assert bool(history.incomplete) == isinstance(found, Unread)
 
 
-def test_a_renumbered_enum_member_is_unread(monkeypatch):
+def test_renumbered_enum_member_loads_as_a_placeholder(monkeypatch):
     first, second = Color
     data = dump([first, second])
     swapped = Enum("Color", {second.name: first.value, first.name: second.value})

@@ -42,7 +42,7 @@ class FakeCluster:
 RING = {0: [1, 2], 1: [0, 2], 2: [0, 1]}
 
 
-def test_symmetric_reports_the_first_one_way_link():
+def test_symmetry_check_reports_the_first_one_way_link():
     assert views.symmetric(FakeCluster(RING))
 
     verdict = views.symmetric(FakeCluster({0: [1], 1: []}))
@@ -57,7 +57,7 @@ def test_checks_fail_without_links_or_nodes():
     assert not views.filled(FakeCluster({}), 5)
 
 
-def test_connected_counts_only_links_of_the_given_kind():
+def test_connectivity_check_counts_only_links_of_the_given_kind():
     seen = FakeCluster({0: [1], 1: [0], 2: []})
 
     assert views.connected(seen).evidence["outside"] == ["n2"]
@@ -72,12 +72,12 @@ def test_dead_nodes_are_excluded_from_views():
     assert set(views.view_graph(seen.snapshot()).edges) == {("n0", "n1"), ("n1", "n0")}
 
 
-def test_filled_requires_all_peers_if_fewer_than_view_size():
+def test_full_view_check_requires_all_peers_if_fewer_than_the_view_size():
     assert views.filled(FakeCluster(RING), 5)
     assert not views.filled(FakeCluster({0: [1], 1: [0, 2], 2: [0, 1]}), 5)
 
 
-def test_shape_matches_networkx():
+def test_overlay_graph_metrics_match_networkx():
     links = nx.petersen_graph()
     seen = FakeCluster({node: list(links[node]) for node in links})
 
@@ -89,7 +89,7 @@ def test_shape_matches_networkx():
     assert shape.path == pytest.approx(nx.average_shortest_path_length(links))
 
 
-def test_delivered_reports_missed_and_duplicate_deliveries():
+def test_delivery_check_reports_missed_and_duplicate_deliveries():
     seen = FakeCluster(RING)
     seen.deliver_along(0, 1)
     assert views.delivered(seen, MESSAGE_ID).evidence["missed"] == ["n2"]

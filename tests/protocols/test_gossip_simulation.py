@@ -64,7 +64,7 @@ def test_rounds_to_full_coverage_match_the_theory(sites):
 
 
 @pytest.mark.slow
-def test_residue_differs_from_the_table_without_counter_reset():
+def test_uninformed_share_differs_from_demers_paper_without_counter_reset():
     printed = gossip.TABLES["push-feedback-counter"][2]
     runs = [rumor(seed, k=2, reset=False) for seed in range(12)]
 
@@ -75,7 +75,7 @@ def test_residue_differs_from_the_table_without_counter_reset():
 
 
 @thorough
-def test_sequential_rounds_match_the_closed_form_but_not_the_table():
+def test_sequential_gossip_rounds_match_closed_form_but_not_demers_paper():
     name = "push-feedback-counter-noreset-inturn"
 
     rows = list(gossip.rows(name, k=2, runs=RUNS, seed=100))

@@ -49,7 +49,7 @@ def test_references_in_descriptions_can_be_loaded(name):
 
 
 @pytest.mark.parametrize("typed", ["my proto-2.py:First", "./my proto-2.py"])
-def test_a_class_is_found_in_its_file(folder, typed):
+def test_protocol_class_is_loaded_from_a_file_path(folder, typed):
     (folder / "my proto-2.py").write_text(SOURCE, encoding="utf-8-sig")
 
     name, kind = registry.find(typed)
@@ -98,7 +98,7 @@ def test_a_broken_or_ambiguous_entry_point_fails_only_when_it_is_used(folder):
         PROTOCOLS["twice"]
 
 
-def test_a_stored_name_imports_no_unregistered_module(folder):
+def test_protocol_name_read_from_a_file_imports_no_unregistered_module(folder):
     (folder / "my_own.py").write_text(SOURCE)
     sys.path.insert(0, str(folder))
 

@@ -71,7 +71,7 @@ print(p2pkit.view.systems.chain.block_tree.__name__, p2pkit.classroom.swarm.__na
     ]  # fmt: skip
 
 
-def test_an_old_path_runs_as_a_script():
+def test_old_module_path_still_runs_as_a_script():
     command = [sys.executable, "-m", "p2pkit.view.systems.routers"]
 
     assert subprocess.run(command, cwd=ROOT, capture_output=True).stderr == b""
@@ -149,13 +149,13 @@ def test_a_renamed_class_or_method_is_listed_by_its_old_name():
         ),
     ],
 )
-def test_a_moved_or_inherited_part_is_listed_from_its_present_file(old, now):
+def test_source_listing_finds_a_moved_or_inherited_member_in_its_new_file(old, now):
     shown, expected = listing(*old), listing(*now)
 
     assert (shown.path, shown.source) == (expected.path, expected.source)
 
 
-def test_a_units_tasks_are_selected_by_the_old_method_name():
+def test_boinc_work_unit_keeps_an_alias_for_its_renamed_task_query():
     unit = import_module("p2pkit.protocols.boinc.database").Unit
 
     assert unit.having is unit.tasks_in
@@ -182,7 +182,7 @@ def test_the_sandbox_allows_moved_protocols_but_not_the_rest_of_their_system():
     [find("lab8_swarm").all_closed, ["p2pkit.protocols"], [PICKING]],
     ids=["lab", "package", "module"],
 )
-def test_an_answer_from_a_moved_module_is_refused(path, closed):
+def test_lab_rejects_an_answer_importing_a_banned_module_that_has_moved(path, closed):
     namespace = {"__name__": "solution"}
     exec(
         f"from {path} import rarest_first as f\ndef pick(): return f.__name__",
@@ -194,7 +194,7 @@ def test_an_answer_from_a_moved_module_is_refused(path, closed):
         LocalSubject(namespace, closed).call("pick")
 
 
-def test_closing_the_classroom_closes_the_experiments_that_left_it():
+def test_banning_the_classroom_package_also_bans_modules_moved_out_of_it():
     lab = replace(find("lab10_chain"), closed=("p2pkit.classroom",))
     namespace = {"__name__": "solution"}
     exec("from p2pkit.classroom.chain import fork_probability as answer", namespace)

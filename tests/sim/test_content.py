@@ -23,7 +23,7 @@ def budgets(draw_: st.DrawFn) -> tuple[int, int, int]:
 
 
 @given(budgets(), STRATEGIES, st.sampled_from([0.0, 0.5, 1.0, 3.0]))
-def test_replicate_uses_the_exact_budget_within_bounds(
+def test_file_replication_uses_the_exact_copy_budget_within_bounds(
     budget: tuple[int, int, int], strategy: content.Strategy, exponent: float
 ) -> None:
     files, copies, most = budget
@@ -124,7 +124,7 @@ def test_no_file_name_contains_all_the_words_of_another() -> None:
     ("files", "budget", "strategy", "most"),
     [(5, 4, "uniform", 9), (5, 46, "uniform", 9), (5, 9, "cubic", 9)],
 )
-def test_rejects_an_infeasible_budget(
+def test_rejects_an_infeasible_replica_budget(
     files: int, budget: int, strategy: content.Strategy, most: int
 ) -> None:
     with pytest.raises(ValueError, match="cannot be shared out"):

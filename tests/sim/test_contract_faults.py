@@ -66,7 +66,7 @@ def test_reordering_changes_the_arrival_order(bench, pair):
     assert two.protocol.numbers() != list(range(100))
 
 
-def test_corrupted_datagrams_are_counted_or_differ(bench, pair):
+def test_corrupted_datagrams_are_counted_as_malformed_or_arrive_altered(bench, pair):
     one, two = pair
     bench.faults.link = Link(corruption=1.0)
 

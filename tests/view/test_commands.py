@@ -69,7 +69,7 @@ def test_action_completes_as_time_advances_and_plays_its_path(do, cluster):
     assert do.session.hello()["play"]["hops"][0]["caption"].startswith("n02 asks")
 
 
-def test_action_rewound_to_midway_reports_its_result_again(do, cluster):
+def test_action_reports_its_result_again_after_a_rewind_into_it(do, cluster):
     began_s = cluster.now()
     do("act", action="put", node="n02")
     do.wait(10)
@@ -108,7 +108,7 @@ def test_broadcast_is_animated_after_it_stops_spreading():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", PROTOCOLS)
-def test_every_scene_is_stepped_read_rewound_and_copied(name):
+def test_every_demo_scene_supports_step_inspect_rewind_and_code_export(name):
     with start_scene(name, 6, carrier="virtual") as cluster:
         do, flights = CommandRunner(cluster), []
         do.wait(2)
@@ -279,7 +279,7 @@ def test_add_node_is_not_offered_with_a_fixed_topology(do):
         assert "add" not in commands.commands_for(CommandRunner(ring).session)
 
 
-def test_a_command_to_a_closed_cluster_is_answered(do, cluster):
+def test_command_to_a_closed_cluster_gets_an_error_reply(do, cluster):
     answers, workers = queue.Queue(), Workers(do.session.run_command)
     workers.start()
     cluster.close()

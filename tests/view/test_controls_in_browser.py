@@ -147,7 +147,9 @@ def test_partition_heal_and_link_fault_controls(visitor, cluster, view):
 
 
 @pytest.mark.slow
-def test_a_rewind_branches_and_the_copied_cell_reproduces_it(visitor, cluster, view):
+def test_rewind_starts_a_new_timeline_and_exported_code_reproduces_it(
+    visitor, cluster, view
+):
     began_s = cluster.now()
     cluster.advance(2)
     select(visitor, "n05")

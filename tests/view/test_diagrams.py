@@ -22,7 +22,7 @@ def texts(diagram: Diagram) -> dict[str, tuple[float, float]]:
     }
 
 
-def test_sequence_runs_down_with_labels_between_their_actors() -> None:
+def test_sequence_diagram_runs_downward_with_labels_between_actors() -> None:
     drawn = sequence(["A", "B", "C"], ("A", "B", "a < b"), "later", ("C", "B", "ack"))
     at = texts(drawn)
 

@@ -86,7 +86,7 @@ def test_second_curve_on_the_same_axes_differs_without_color():
     assert first.get_linestyle() != second.get_linestyle()
 
 
-def test_say_helper_sets_title_axis_labels_and_footnote():
+def test_plot_labeling_helper_sets_title_axis_labels_and_footnote():
     ax = figures.say(figures.axes(), "More is slower", "nodes", "ms", "n = 9, seed 7")
 
     assert ax.get_title(loc="left") == "More is slower"

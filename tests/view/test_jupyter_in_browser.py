@@ -179,7 +179,7 @@ def test_after_a_restart_the_saved_notebook_shows_the_last_picture(notebook, vis
 
 
 @thorough
-def test_a_plain_jupyter_keeps_the_last_picture_too(browser, tmp_path):
+def test_unconfigured_jupyterlab_also_saves_the_views_last_picture(browser, tmp_path):
     pytest.importorskip("jupyterlab")
     virtual = CELLS[0].replace("processes=2", "carrier='virtual'")
     with Lab(tmp_path, is_plain=True) as lab, browser.new_page() as tab:

@@ -66,7 +66,7 @@ def test_sizes_of_packets_are_counted(packets):
     assert "n = 5" in plots.sizes(packets).get_title()
 
 
-def test_pairs_are_counted_both_ways(packets):
+def test_traffic_between_node_pairs_is_counted_in_both_directions(packets):
     found = series.top_talkers(packets, most=2)
 
     assert found == [
@@ -77,7 +77,7 @@ def test_pairs_are_counted_both_ways(packets):
     assert labels[0].get_text() == "127.1.0.1:1 and 127.1.0.10:1"
 
 
-def test_the_matrix_has_a_row_and_a_column_for_each_node(packets):
+def test_traffic_matrix_has_a_row_and_a_column_for_each_node(packets):
     found = series.who_to_whom(packets)
 
     assert found.loc["127.1.0.1:1", "127.1.0.10:1"] == 2 * PING_BYTES
@@ -86,7 +86,7 @@ def test_the_matrix_has_a_row_and_a_column_for_each_node(packets):
     assert "n = 3" in plots.matrix(packets).get_title()
 
 
-def test_a_part_of_a_table_can_be_drawn(packets):
+def test_subset_of_a_packet_table_can_be_plotted(packets):
     table = packets.table()
 
     found = series.packet_sizes(table[table.type == "Reply"])

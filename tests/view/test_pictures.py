@@ -73,7 +73,7 @@ def test_rumor_is_drawn_as_its_dissemination_tree():
     assert legend[-1] == "hop 11"
 
 
-def test_messages_of_a_window_are_colored_by_time_and_losses_dashed():
+def test_recorded_messages_are_colored_by_time_and_lost_ones_are_dashed():
     graph = overlay_of_pairs(3, topologies.ring(3))
     flights = [
         MessageTransit(1.0, 1.1, "n00", "n01", "Ping", b""),

@@ -32,7 +32,7 @@ def packets(tmp_path: Path) -> Packets:
     return found
 
 
-def test_film_shows_the_links_used_up_to_each_time(packets):
+def test_capture_replay_shows_the_links_used_up_to_each_time(packets):
     film = packets.film()
 
     assert film.span() == pytest.approx((0, 2), abs=1e-4)

@@ -106,7 +106,7 @@ def test_degree_counts_a_bidirectional_link_once():
     assert series.degrees(graph) == {2: 5}
 
 
-def test_loads_are_sorted_and_named():
+def test_node_loads_are_keyed_by_name_in_descending_order():
     found = series.loads(snapshot([3, 9, 1]))
 
     assert found == {"n01": 9, "n00": 3, "n02": 1}

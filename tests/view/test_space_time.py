@@ -234,7 +234,7 @@ def test_simultaneous_notes_are_stacked():
     assert min(heights) > 8
 
 
-def test_between_zooms_to_a_time_range_and_counts_the_rest():
+def test_diagram_zooms_to_a_time_range_and_counts_omitted_messages():
     flights = [flight(i / 10, "n00", "n01") for i in range(9)]
 
     shown = space_time(flights, between=(0.25, 0.55))

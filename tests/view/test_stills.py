@@ -53,7 +53,7 @@ def test_hops_can_be_told_apart_in_gray_print():
     assert all(b - a > 20 for a, b in pairwise(grays))
 
 
-def test_a_path_without_its_node_is_refused(overlay, lookup):
+def test_drawing_a_lookup_path_requires_a_known_source_node(overlay, lookup):
     with pytest.raises(LocalProtocolError, match="source="):
         still(overlay, path=lookup.event)
     with pytest.raises(LocalProtocolError, match="'n99'"):

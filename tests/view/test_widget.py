@@ -54,7 +54,9 @@ def test_mime_bundle_has_widget_picture_and_plain_text(view):
     assert bundle["text/plain"] == "<LiveView of 6 Kademlia nodes, in a cell>"
 
 
-def test_freeze_saves_a_picture_for_the_notebook_server(view, cluster, tmp_path):
+def test_freezing_the_widget_saves_a_picture_for_the_notebook_server(
+    view, cluster, tmp_path
+):
     cluster.kill(3)
 
     view.freeze()

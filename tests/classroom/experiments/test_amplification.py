@@ -50,7 +50,7 @@ def test_swim_and_gnutella_barely_amplify() -> None:
 
 
 @pytest.mark.slow
-def test_factors_match_the_captured_bytes() -> None:
+def test_amplification_factors_match_the_captured_bytes() -> None:
     tid, key = b"1234", 5
     probes = [
         ("Ping", 1, lambda it: m.Ping(tid, it, False)),

@@ -40,7 +40,7 @@ def test_first_broadcast_floods_and_later_ones_use_the_tree():
     assert rows[-1]["redundancy"] < 0.1
 
 
-def test_repeat_returns_one_row_per_seed():
+def test_repeated_experiment_returns_one_row_per_seed():
     table = experiments.repeat(experiments.shape, [1, 2], nodes=30, active=3)
 
     assert list(table["seed"]) == [1, 2]

@@ -18,11 +18,11 @@ def test_a_dht_search_is_k_requests_and_their_replies():
     assert workload("DHT", 1, nodes=12, queries=3)["messages"] == 16
 
 
-def test_the_index_handles_every_message_and_fails_with_its_server():
+def test_central_index_handles_every_message_and_is_a_single_failure_point():
     assert workload("index", 1, nodes=12)["busiest"] == 1
     assert workload("index", 1, nodes=12, crash_founder=True)["found"] == 0
 
 
-def test_an_unknown_design_is_refused():
+def test_unknown_search_architecture_name_is_rejected():
     with pytest.raises(LocalProtocolError, match="choose from index, DHT"):
         workload("dht", 1)

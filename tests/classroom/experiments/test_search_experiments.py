@@ -57,7 +57,7 @@ def test_flood_reach_in_a_tree_matches_ritters_formula(degree: int) -> None:
         assert (row["reached"], row["messages"]) == (law, law)
 
 
-def test_walkers_stop_at_the_check_after_the_first_hit() -> None:
+def test_random_walkers_stop_at_their_next_check_in_after_the_first_hit() -> None:
     walks = {name: rule for name, rule in rules((8, 1)).items() if "walk" in name}
 
     rows = compare(5, (0.02,), walks, searches=12, nodes=300)

@@ -13,7 +13,7 @@ NEWS = bytes(200)
 
 @pytest.mark.slow
 @pytest.mark.parametrize("way", wire_costs.PROTOCOLS)
-def test_each_broadcast_method_reaches_all_and_its_ledger_balances(way):
+def test_each_broadcast_method_reaches_all_nodes_and_byte_counts_add_up(way):
     ledger = wire_costs.captured(way, NEWS, nodes=8).ledger()
 
     cost = wire_costs.summary(ledger, NEWS, nodes=8)

@@ -108,7 +108,7 @@ def test_first_cell_wins_when_grade_ids_are_duplicated() -> None:
     assert [piece.source for piece in export(twice)] == ["x = 1"]
 
 
-def test_edit_must_match_exactly_once() -> None:
+def test_wrong_answer_patch_must_match_the_solution_exactly_once() -> None:
     source = notebook("a = 1\nb = 1")
     wrong = WrongAnswer("one less", {}, (CellEdit("cell0", new="= 0", old="= 1"),))
 

@@ -30,7 +30,9 @@ def problems_with(tmp_path: Path, equivalent: str) -> str:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("slug", ["lab0_wire", SLUG])  # the others: test_verify.py
-def test_every_mutant_loses_points_or_is_listed(slug: str) -> None:
+def test_every_solution_mutant_loses_points_or_is_listed_as_equivalent(
+    slug: str,
+) -> None:
     assert run_trial(Trial(COURSE.root, slug, MUTANTS)).problems == ()
 
 
@@ -60,7 +62,9 @@ def test_a_check_that_fails_everything_kills_no_mutant() -> None:
 
 
 @pytest.mark.parametrize("slug", COURSE.slugs)
-def test_a_solution_without_the_main_ideas_must_lose_over_half(slug: str) -> None:
+def test_solution_missing_its_key_logic_must_lose_over_half_the_points(
+    slug: str,
+) -> None:
     path = COURSE.source_path(slug).parent / "wrong" / "without_the_ideas.toml"
 
     assert sum(read_wrong(path).loses.values()) > 50  # `verify` compares the losses

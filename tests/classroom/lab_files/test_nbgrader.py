@@ -73,7 +73,9 @@ def submit(course: Path, slug: str) -> None:
 
 # Validation runs the whole notebook, as grading does, so one lab is enough.
 @pytest.mark.parametrize("slug", COURSE.slugs[:1])
-def test_source_validates(slug: str, course: Path) -> None:
+def test_lab_source_notebook_passes_nbgrader_validation(
+    slug: str, course: Path
+) -> None:
     output = nbgrader(course, "validate", f"source/{slug}/{slug}.ipynb")
 
     assert "Success! Your notebook passes all the tests." in output

@@ -78,7 +78,7 @@ def test_authoring_mistake_gives_an_error_without_traceback(
 
 
 @pytest.mark.parametrize("name", ["lab1_gossip", "My Lab", "../up"])
-def test_a_taken_or_invalid_name_is_refused(tmp_path: Path, name: str) -> None:
+def test_new_lab_rejects_a_duplicate_or_invalid_name(tmp_path: Path, name: str) -> None:
     with pytest.raises(LabError, match=name):
         new_lab(Course(tmp_path), name)
 

@@ -47,7 +47,7 @@ def test_release_is_byte_for_byte_reproducible(slug: str) -> None:
     assert one == other
 
 
-def test_another_student_gets_other_parameters_and_another_ticket(slug: str) -> None:
+def test_each_student_gets_different_lab_parameters_and_seed(slug: str) -> None:
     source, lab = COURSE.source(slug), find(slug)
 
     texts = [text_of(released(source, one, "secret")) for one in ("ada", "grace")]

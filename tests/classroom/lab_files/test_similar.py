@@ -21,7 +21,9 @@ pytestmark = pytest.mark.usefixtures("one_processor")
 
 
 @pytest.mark.slow
-def test_a_renamed_copy_is_shown_beside_its_original(tmp_path: Path) -> None:
+def test_plagiarism_report_pairs_a_renamed_copy_with_its_original(
+    tmp_path: Path,
+) -> None:
     copy = solved()
     for one in (cell(copy, "push"), cell(copy, "monger")):
         one.source = "# <script>\n" + one.source.replace("sender", "source")

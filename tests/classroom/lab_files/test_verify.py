@@ -42,7 +42,7 @@ MISTAKES = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("slug", COURSE.slugs)
-def test_a_stub_earns_nothing(slug: str) -> None:
+def test_unimplemented_lab_stub_earns_no_points(slug: str) -> None:
     assert run_trial(Trial(COURSE.root, slug, STUB)).problems == ()
 
 

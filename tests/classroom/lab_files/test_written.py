@@ -25,7 +25,9 @@ def notebook(text: str, mark: dict[str, Any] | None) -> Any:
 
 
 @pytest.mark.parametrize("mark", [WRITTEN, {"locked": True, "grade_id": "task"}])
-def test_a_mark_scheme_is_removed(mark: dict[str, Any]) -> None:
+def test_mark_scheme_is_removed_from_the_released_notebook(
+    mark: dict[str, Any],
+) -> None:
     answer = "\n### BEGIN SOLUTION\nx\n### END SOLUTION" * (mark is WRITTEN)
 
     (cell,) = released(notebook(f"## Mark scheme\n{SCHEME}{answer}", mark)).cells
@@ -37,12 +39,14 @@ def test_a_mark_scheme_is_removed(mark: dict[str, Any]) -> None:
     ("text", "mark"),
     [(SCHEME, None), (SCHEME.lower(), WRITTEN), (SCHEME.split("!")[0], WRITTEN)],
 )
-def test_a_mark_scheme_that_would_stay_is_refused(text: str, mark: Any) -> None:
+def test_release_rejects_a_mark_scheme_that_it_cannot_remove(
+    text: str, mark: Any
+) -> None:
     with pytest.raises(LabError, match="MARK SCHEME"):
         released(notebook(text, mark))
 
 
-def test_list_includes_written_points(tmp_path: Path) -> None:
+def test_labs_list_command_shows_points_for_written_answers(tmp_path: Path) -> None:
     path = tmp_path / "source/lab0_wire/lab0_wire.ipynb"
     path.parent.mkdir(parents=True)
     nbformat.write(notebook("", WRITTEN), path)

@@ -112,7 +112,7 @@ def test_score_is_the_lower_of_the_hidden_and_visible_cases() -> None:
     assert open_lab(answer=-5).hidden("1.1", size=-5) == 0.0
 
 
-def test_run_that_cannot_start_is_empty() -> None:
+def test_lab_run_that_cannot_start_has_an_empty_message_log() -> None:
     run = open_lab().run()
 
     assert run.journal.entries == empty_run().journal.entries == []
@@ -130,7 +130,7 @@ def test_partial_credit_is_given_per_property() -> None:
     assert earned(5, half, Verdict(stopped="no")) == 0.0
 
 
-def test_tickets_differ_per_student_and_from_the_hidden_ticket() -> None:
+def test_lab_parameter_seeds_differ_per_student_and_from_the_hidden_seed() -> None:
     visible, hidden = ticket_of("ada", "secret"), hidden_ticket_of("ada", "secret")
 
     assert visible != hidden

@@ -65,7 +65,7 @@ def test_undefended_nodes_lose_the_value_to_either_attack(seed: int) -> None:
     assert sum(chosen) + sum(one_net) <= 0.1 * (len(chosen) + len(one_net))
 
 
-def test_sleepers_use_distinct_subnets_and_two_are_closest_to_the_key() -> None:
+def test_sleeper_attackers_use_distinct_subnets_and_two_are_nearest_the_key() -> None:
     town = with_sleepers(honest_network(40, 5), 12, 5)
 
     order = sorted(range(len(town.ids)), key=lambda one: town.ids[one] ^ town.key)

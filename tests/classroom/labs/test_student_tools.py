@@ -87,7 +87,9 @@ def test_a_result_is_hidden_until_there_is_a_prediction() -> None:
 
 
 @pytest.mark.parametrize("slug", COURSE.slugs)
-def test_a_lab_shows_a_view_and_reads_each_prediction(slug: str) -> None:
+def test_every_lab_has_a_live_view_and_compares_each_student_prediction(
+    slug: str,
+) -> None:
     cells = [one.source for one in COURSE.source(slug).cells if one.cell_type == "code"]
     code = "\n".join(cells).replace("(\n    ", "(")
 
@@ -113,7 +115,9 @@ def test_challenge_states_the_reference_score_and_can_be_won(
 
 
 @pytest.mark.parametrize(("slug", "base"), REFERENCES.items())
-def test_doing_nothing_gets_no_score(slug: str, base: str) -> None:
+def test_challenge_entry_that_ignores_all_messages_gets_no_score(
+    slug: str, base: str
+) -> None:
     idle = f"class Challenger({base}):\n    def receive(self, sender, message): pass"
 
     score = solved(slug, idle).challenge()
@@ -140,7 +144,7 @@ def test_a_wrong_merkle_proof_check_loses_points(body: str) -> None:
     assert solved("lab10_chain", wrong).check("1.2") < 12
 
 
-def test_cost_check_fails_a_push_that_barely_spreads() -> None:
+def test_cost_check_fails_push_gossip_that_reaches_few_nodes() -> None:
     wrong = "Push.pick = lambda self, count=1: list(self.view[:count])"
 
     (finding,) = solved("lab1_gossip", wrong)._examine("1.4").findings

@@ -68,7 +68,7 @@ def test_invalid_bencode_raises_a_clear_error(data: bytes) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", samples.names())
-def test_anatomy_lists_every_byte_once_at_the_right_offset(name: str) -> None:
+def test_packet_breakdown_lists_every_byte_once_at_the_right_offset(name: str) -> None:
     packets = Packets.sample(name)
 
     # Scapy mistakes the end of a long packet quoted by ICMP for an ICMP extension.

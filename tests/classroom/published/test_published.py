@@ -69,24 +69,24 @@ def test_variant_name_is_parsed_into_settings():
 
 
 @pytest.mark.parametrize("variant", ["pull-shout", "", "endgames"])
-def test_rejects_an_unknown_variant_word(variant):
+def test_rejects_an_unknown_word_in_a_benchmark_variant_name(variant):
     with pytest.raises(LabError, match="is no word for a variant"):
         list(gossip.rows(variant))
 
 
-def test_requires_at_least_two_runs():
+def test_benchmark_requires_at_least_two_runs():
     with pytest.raises(LabError, match="at least 2 runs"):
         list(gossip.rows(runs=1))
 
 
-def test_accepts_unpublished_parameters():
+def test_benchmark_accepts_parameters_without_published_results():
     rows = list(gossip.rows("blind-counter", sites=50, k=[2, 9], runs=3))
 
     assert len({one.setting for one in rows}) == 2
     assert not [one for one in rows if one.source.startswith("Demers")]
 
 
-def test_rows_convert_to_a_table():
+def test_benchmark_rows_convert_to_a_table():
     rows = gossip.rows("push-feedback-counter", sites=50, k=2, runs=3)
 
     shown = table(rows)

@@ -27,14 +27,14 @@ def test_small_network_is_checked_against_its_graph_not_the_paper() -> None:
     assert not [row for row in rows if "Lv" in row.source]
 
 
-def test_tree_is_checked_against_the_closed_form() -> None:
+def test_flood_on_a_tree_is_compared_with_the_closed_form() -> None:
     rows = list(search.rows("tree", degree=3, ttl=4))
 
     assert [row.published for row in rows_of(iter(rows), "others reached")] == [45.0]
     assert all(row.ok for row in rows)
 
 
-def test_single_walker_is_checked_against_nodes_per_copy() -> None:
+def test_single_random_walk_length_is_compared_with_nodes_per_file_copy() -> None:
     rows = list(search.rows("walks", nodes=150, replication=0.1, runs=4))
 
     judged = [row for row in rows if row.published is not None]
@@ -42,7 +42,7 @@ def test_single_walker_is_checked_against_nodes_per_copy() -> None:
     assert {row.measured for row in rows_of(iter(rows), "found, %")} == {100.0}
 
 
-def test_strategies_are_checked_only_on_a_regular_graph() -> None:
+def test_replication_strategies_are_benchmarked_only_on_a_regular_graph() -> None:
     def laws(kind: str | None) -> list[tuple[float | None, bool | None]]:
         rows = search.rows(
             "strategies", nodes=80, runs=20, files=4, exponent=0.0, kind=kind
@@ -55,7 +55,7 @@ def test_strategies_are_checked_only_on_a_regular_graph() -> None:
     assert {unjudged for _, unjudged in laws("power-law")} == {True}
 
 
-def test_wasted_share_is_weighted_by_flood_size() -> None:
+def test_share_of_duplicate_messages_is_weighted_by_flood_size() -> None:
     found = search._ratio_samples([(0.0, 10), (0.5, 90)])
 
     assert sum(found) / 2 == pytest.approx(45.0)

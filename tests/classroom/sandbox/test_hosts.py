@@ -62,7 +62,9 @@ def test_restarted_node_gets_a_different_process() -> None:
 
 
 @pytest.mark.parametrize("other", [(2,), None])
-def test_different_cells_get_a_different_process(other: tuple[int] | None) -> None:
+def test_different_notebook_cells_get_a_different_sandbox_process(
+    other: tuple[int] | None,
+) -> None:
     pool = RecordingPool()
 
     slots = [pool.hosts.allocate(cells, HERE, object()) for cells in ((1,), other)]

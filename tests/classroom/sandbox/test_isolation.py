@@ -160,7 +160,7 @@ def f():
         SandboxSubject(sandbox).call("f")
 
 
-def test_output_is_counted_and_not_kept() -> None:
+def test_sandbox_output_is_counted_and_discarded() -> None:
     source = "def f():\n    for _ in range(1000): print('x' * 1000)\n    return 1\n"
     with sandbox_of(source) as sandbox:
         assert SandboxSubject(sandbox).call("f") == 1

@@ -29,7 +29,7 @@ print(json.dumps([sorted(own), sorted(own & homes), given]))
 
 @pytest.mark.slow
 @pytest.mark.parametrize("slug", slugs())
-def test_no_function_of_a_check_is_left_in_memory(slug: str) -> None:
+def test_sandbox_process_keeps_no_grading_function_in_memory(slug: str) -> None:
     lab, room = find(slug), f"{LABS_PACKAGE}.{slug}"
     judges = {check.judge.__module__ for check in lab} | {lab.experiment.__module__}
 

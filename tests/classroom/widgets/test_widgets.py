@@ -23,7 +23,7 @@ def guess(predict, typed):
 
 
 @pytest.mark.parametrize("typed", ["12", " -0.5 ", "1,5", "1,200", "1e3", "12 ms"])
-def test_a_number_is_shown_as_typed_next_to_the_result(typed):
+def test_numeric_guess_is_shown_as_typed_next_to_the_result(typed):
     shown = guess(Predict("How long?", np.int64(5092), "Timeouts.", unit="ms"), typed)
 
     assert f"<b>{typed.removesuffix('ms').strip()} ms</b>" in shown
@@ -50,7 +50,7 @@ def test_keystrokes_that_arrive_after_the_click_are_part_of_the_guess():
     assert "Your guess: <b>40</b>" in below.value
 
 
-def test_a_choice_is_revealed_only_after_one_is_picked():
+def test_multiple_choice_answer_is_revealed_only_after_a_selection():
     predict = Predict("Which?", {"a < b": np.True_, "b": False}, "Because.")
     _, choices, button, below = predict.widget().children
 
@@ -128,7 +128,7 @@ def test_sliders_start_at_the_defaults_and_plots_are_cached():
     assert calls == [2, 1]
 
 
-def test_a_stale_run_stops_and_is_never_shown():
+def test_outdated_slider_computation_is_canceled_and_never_shown():
     began, moved, runs, seen = threading.Event(), threading.Event(), [], []
 
     def draw(ax, a):

@@ -153,7 +153,7 @@ def test_a_stall_does_not_excuse_other_failures(began_s, result):
     assert [one.outcome for one in _check_availability(calls, 1, [10.0])] == ["fails"]
 
 
-def test_a_backlog_of_the_harness_is_named_as_the_cause(run, monkeypatch):
+def test_harness_backlog_is_reported_as_the_cause_of_a_failure(run, monkeypatch):
     now_s, read_lines = [0.0], process.Process.read_lines
 
     def slowly(self):
@@ -185,7 +185,9 @@ def test_a_backlog_of_the_harness_is_named_as_the_cause(run, monkeypatch):
         ([1, 2], False, "fails"),
     ],
 )
-def test_backlog_excuses_only_values_missing_from_a_final_read(read, is_quiet, outcome):
+def test_harness_backlog_excuses_only_values_missing_from_a_final_read(
+    read, is_quiet, outcome
+):
     calls = [Call(0, "add", (1,), 0, 1, "ok"), Call(1, "read", (), 9, 10, "ok", read)]
     workload = GSet(Options(command=("node",)), Random(0))
 
@@ -288,7 +290,7 @@ def reply(body):
         ),
     ],
 )
-def test_a_mistake_of_a_node_is_explained(run, text, said):
+def test_misbehaving_maelstrom_node_fails_with_a_clear_message(run, text, said):
     command = "/bin/sh", "-c", f"{text}; cat >/dev/null"
     result = run("echo", *command, nodes=("n0",), concurrency=1)
 
@@ -307,7 +309,7 @@ def test_a_mistake_of_a_node_is_explained(run, text, said):
         ),
     ],
 )
-def test_a_missing_init_ok_is_explained(run, monkeypatch, text, said):
+def test_missing_init_ok_reply_gives_a_clear_error(run, monkeypatch, text, said):
     monkeypatch.setattr(clients, "INIT_TIMEOUT_S", 5.0 if ">&2" in text else 0.01)
 
     [verdict] = run("echo", "/bin/sh", "-c", text, nodes=("n0",)).played.wrong
@@ -335,7 +337,7 @@ def test_a_node_that_refuses_everything_is_not_valid(run):
         ("#!/no/python\n", 0o755, "interpreter"),
     ],
 )
-def test_a_program_that_cannot_run_is_explained(run, tmp_path, text, mode, said):
+def test_program_that_cannot_start_gives_a_clear_error(run, tmp_path, text, mode, said):
     with pytest.raises(SpawnFailed, match=said):
         run("echo", script(tmp_path, text, mode))
     assert not (tmp_path / "store").exists()

@@ -23,7 +23,7 @@ def balance_for(asked: dict[str, WireCount]) -> Balance:
     )
 
 
-def test_balance_reconciles_with_the_node_counters():
+def test_captured_packet_counts_match_the_node_counters():
     found = balance_for({"n00": counted(2, 0), "n01": counted(0, 2)})
 
     assert found.asked == 2
@@ -31,7 +31,7 @@ def test_balance_reconciles_with_the_node_counters():
     assert NO_COUNTS_MESSAGE not in str(found)
 
 
-def test_balance_without_node_counters_does_not_reconcile():
+def test_captured_counts_cannot_be_reconciled_without_node_counters():
     found = balance_for({})
 
     assert (found.seen, found.kept, found.lost) == (2, 2, 0)

@@ -42,7 +42,7 @@ def pings_sent(cluster):
 
 
 @pytest.mark.slow
-def test_balance_is_exact_during_a_flood(cluster, source):
+def test_capture_matches_node_counters_exactly_during_a_flood(cluster, source):
     chat(cluster)
 
     for _ in range(5):
@@ -56,7 +56,9 @@ def test_balance_is_exact_during_a_flood(cluster, source):
 
 
 @pytest.mark.slow
-def test_balance_counts_socket_drops_and_queued_datagrams(cluster, source):
+def test_capture_reconciliation_counts_socket_drops_and_queued_datagrams(
+    cluster, source
+):
     with cluster.capture(source=source) as packets:
         cluster.pause(1)
         for _ in range(4):
@@ -72,7 +74,7 @@ def test_balance_counts_socket_drops_and_queued_datagrams(cluster, source):
 
 
 @pytest.mark.slow
-def test_balance_holds_under_injected_loss_and_duplication(cluster, source):
+def test_capture_matches_node_counters_under_loss_and_duplication(cluster, source):
     cluster.link(Link(loss=0.2, duplication=0.3, corruption=0.1))
 
     with cluster.capture(source=source) as packets:
@@ -85,7 +87,7 @@ def test_balance_holds_under_injected_loss_and_duplication(cluster, source):
 
 
 @pytest.mark.slow
-def test_balance_holds_when_nodes_die_and_join(cluster, source):
+def test_capture_matches_node_counters_when_nodes_die_and_join(cluster, source):
     chat(cluster)
 
     with cluster.capture(source=source) as packets:
@@ -102,7 +104,7 @@ def test_balance_holds_when_nodes_die_and_join(cluster, source):
 
 
 @pytest.mark.slow
-def test_balance_names_nodes_of_dead_or_paused_processes(source):
+def test_capture_reconciliation_lists_nodes_of_dead_or_paused_processes(source):
     with Cluster(Chatter, 4, 4, seed=7, progress="none") as cluster:
         with cluster.capture(source=source) as packets:
             cluster[0].burst(cluster[1].address, 10)
@@ -120,7 +122,7 @@ def test_balance_names_nodes_of_dead_or_paused_processes(source):
 
 
 @pytest.mark.slow
-def test_streams_are_balanced_by_byte_count(source):
+def test_captured_streams_match_node_counters_by_byte_count(source):
     with Cluster(Gnutella, 6, 2, seed=7, progress="none") as cluster:
         cluster.wait_ready()
         with cluster.capture(source=source) as packets:

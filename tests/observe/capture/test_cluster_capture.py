@@ -81,7 +81,9 @@ def test_unprivileged_capture_falls_back_to_taps_and_says_why(
     assert closes == "True True"
 
 
-def test_privileged_capture_uses_the_ring_and_says_why(cluster, with_rights):
+def test_privileged_capture_uses_the_kernel_ring_buffer_and_reports_why(
+    cluster, with_rights
+):
     with cluster.capture() as packets:
         cluster[0].ping(cluster[1].address)
 

@@ -121,7 +121,7 @@ def test_ledger_accounts_for_every_message_and_byte(acting, source):
     assert (np.diff(messages.packet) >= 0).all()
 
 
-def test_injected_loss_and_duplication_get_a_separate_line(source):
+def test_byte_accounting_lists_injected_loss_and_duplication_separately(source):
     with Cluster(
         Kademlia, 8, 2, seed=7, config=SHORT_TIMEOUT, progress="none"
     ) as cluster:
@@ -156,7 +156,7 @@ def test_streams_are_attributed_to_nodes_that_share_a_host(source):
     assert packets.ledger().residue_bytes == 0
 
 
-def test_third_party_datagram_gets_a_separate_line(source):
+def test_byte_accounting_lists_a_third_party_datagram_separately(source):
     if source == "tap":
         pytest.skip("nodes' taps see what nodes send alone")
     with Cluster(PROTOCOLS["kademlia"], 4, 2, seed=7, progress="none") as cluster:

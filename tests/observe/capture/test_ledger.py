@@ -86,7 +86,9 @@ def test_spoofed_datagram_appears_as_unaccounted_bytes(tmp_path: Path) -> None:
     assert found.residue_bytes == len(PING)
 
 
-def test_packets_lost_by_the_capture_appear_as_negative_residue(tmp_path: Path) -> None:
+def test_packets_lost_by_the_capture_appear_as_negative_unaccounted_bytes(
+    tmp_path: Path,
+) -> None:
     after = {"n00": counted(Ping=(2, 2 * len(PING))), "n01": counted()}
     told = note({}, after, 2, 2 * len(PING), seen=2, dropped=1, kept=1)
 
@@ -124,7 +126,7 @@ def test_messages_duplicated_by_faults_count_as_sent_once(tmp_path: Path) -> Non
     assert found.residue_bytes == 0
 
 
-def test_counter_reset_after_a_restart_is_explained(tmp_path: Path) -> None:
+def test_byte_accounting_notes_a_counter_reset_after_a_restart(tmp_path: Path) -> None:
     before, after = counted(Ping=(50, 5_000)), counted(Ping=(1, len(PING)))
     told = note({"n00": before}, {"n00": after}, 2, 2 * len(PING))
 

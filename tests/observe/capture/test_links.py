@@ -154,7 +154,7 @@ def test_datagram_is_decoded_on_each_link_type(tmp_path: Path, name: str) -> Non
     assert "through" not in repr(packets)
 
 
-def test_unsupported_link_type_is_named(tmp_path: Path) -> None:
+def test_unsupported_link_type_is_reported_by_name(tmp_path: Path) -> None:
     packets = opened(tmp_path, [bytes(64)], 220)
 
     assert "links that are not looked through: USB (220)" in repr(packets)

@@ -24,7 +24,7 @@ def foreign(tmp_path):
     return path
 
 
-def test_third_party_file_has_packets_but_no_balance(foreign):
+def test_third_party_capture_has_packets_but_no_node_counter_comparison(foreign):
     packets = Packets.open(foreign)
 
     assert [packets.data(i) for i in range(len(packets))] == FRAMES

@@ -41,7 +41,7 @@ def test_finished_spool_has_only_standard_blocks_and_labeled_packets(path):
     assert (census.packets, census.sent) == (100, {"n00": 100})
 
 
-def test_finishing_is_idempotent(path):
+def test_finalizing_a_capture_file_is_idempotent(path):
     spool(path)
     first = finish(path, NAMES)
     data = path.read_bytes()

@@ -98,7 +98,7 @@ def put_and_get(cluster):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("addresses", ["own", "shared"])
-def test_tap_and_ring_capture_the_same_datagrams(both, addresses):
+def test_in_process_tap_and_kernel_capture_record_the_same_datagrams(both, addresses):
     files = both(Kademlia, put_and_get, addresses=addresses)
 
     inner, tap, outer = map(datagrams_by_pair, files)

@@ -149,7 +149,7 @@ def test_compressed_memberlist_message_is_decoded_by_the_codec() -> None:
     ]
 
 
-def test_a_query_of_an_unknown_method_is_unanswerable() -> None:
+def test_krpc_query_with_unknown_method_is_classified_as_unanswerable() -> None:
     data = b"d1:ad2:id20:" + bytes(20) + b"e1:q4:vote1:t2:aa1:y1:qe"
 
     assert type_names(wire_of("kademlia"), [data]) == ["Unanswerable"]

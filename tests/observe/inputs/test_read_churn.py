@@ -112,7 +112,7 @@ def test_reads_data_frame_with_dates_and_summarizes_it():
         ("ann 0 5e9\nbob 2e9 9e9\nann 7e9 12e9", {"unit": "ns"}),
     ],
 )
-def test_an_ambiguous_trace_needs_an_option(read, text, options):
+def test_ambiguous_churn_trace_requires_an_explicit_option(read, text, options):
     with pytest.raises(ValueError, match=f"{next(iter(options))}="):
         read(text)
 

@@ -161,7 +161,9 @@ def test_library_output_is_read_correctly_or_rejected(read, name, seed):
         ("[[1,3],[0,2],[1,3],[0,2]]", {"format": "adjacency"}, "01 12 23 03"),
     ],
 )
-def test_an_ambiguous_file_needs_an_option(read, text, options, expected):
+def test_ambiguous_topology_file_requires_an_explicit_option(
+    read, text, options, expected
+):
     with pytest.raises(ValueError, match=f"{next(iter(options))}="):
         read(text)
 
@@ -249,7 +251,7 @@ def test_reads_data_frames_and_arrays():
     )
 
 
-def test_the_graph_reports_what_was_read(read):
+def test_imported_topology_reports_what_was_read_from_the_file(read):
     assert repr(read("src,dst\na,b\nc,d")) == (
         "<edge list in columns 'src' and 'dst': 4 nodes, 2 edges, 2 components>"
     )

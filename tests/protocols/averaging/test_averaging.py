@@ -57,7 +57,7 @@ def test_unanswered_offer_is_resent_and_applied_once(site):
     assert one.node.estimate() + other.node.estimate() == 6.0
 
 
-def test_after_some_resends_another_peer_is_asked(site):
+def test_averaging_picks_another_peer_after_the_resend_limit(site):
     one = site(PairwiseAveraging, stagger=0.0, resends=2)
 
     for _ in range(4):
@@ -67,7 +67,7 @@ def test_after_some_resends_another_peer_is_asked(site):
     assert numbers[0] == numbers[1] == numbers[2] != numbers[3]
 
 
-def test_rejects_settle_without_matching_offer(site):
+def test_rejects_an_averaging_reply_without_a_matching_offer(site):
     one = site(PairwiseAveraging, stagger=0.0)
     one.round()
     peer, offer = one.ctx.take(Offer)

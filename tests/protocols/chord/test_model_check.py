@@ -148,7 +148,7 @@ def test_invariant_violations_are_described(ring, reason):
     assert bool(reason) == bool(found)
 
 
-def test_a_ring_is_ideal_when_all_know_their_neighbors():
+def test_chord_ring_is_ideal_when_every_node_knows_its_neighbors():
     good = (MemberState("a", 0, ("b",), "b"), MemberState("b", 1, ("a", "x"), "a"))
     skips = (MemberState("a", 0, ("x", "b"), "b"), MemberState("b", 1, ("a",), "a"))
 

@@ -34,7 +34,7 @@ def clockwise(start, end):
 
 
 @given(ids, ids, ids)
-def test_within_matches_a_clockwise_walk(place, start, end):
+def test_ring_interval_membership_matches_a_clockwise_walk(place, start, end):
     assert RING.within(place, start, end) == (place in clockwise(start, end))
     assert RING.between(place, start, end) == (
         place in clockwise(start, end)[:-1] and place != start

@@ -32,7 +32,7 @@ def test_one_lookup_fills_every_finger_up_to_the_node_it_found():
     assert fingers.set(5, contact_for(8)) == 6  # no node is half a ring away
 
 
-def test_forget_clears_all_fingers_to_a_node():
+def test_removing_a_node_clears_all_fingers_that_point_to_it():
     fingers = Fingers(RING, contact_for(8))
     fingers.set(0, contact_for(14))
 

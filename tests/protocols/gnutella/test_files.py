@@ -383,7 +383,7 @@ def test_library_finds_files_matching_all_words() -> None:
     assert words("CAFE\u0301") == words("café")
 
 
-def test_a_library_is_bounded() -> None:
+def test_shared_file_library_size_is_bounded() -> None:
     library = Library()
     for number in range(MAX_FILES):
         library.add(f"f{number}")
@@ -395,7 +395,7 @@ def test_a_library_is_bounded() -> None:
             Library().add(name)
 
 
-def test_no_range_is_longer_than_its_file() -> None:
+def test_served_byte_range_is_never_longer_than_its_file() -> None:
     for text in ("bytes=5-", "bytes=-7", "bytes=2-99", "", "bytes=-"):
         start, end = read_range(text, 6) or (0, 0)
         assert 0 <= start < end <= 6

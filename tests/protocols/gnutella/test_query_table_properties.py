@@ -21,7 +21,7 @@ def table_of(words: list[str], bits: int) -> QueryTable:
 
 
 @given(WORDS, WORDS, BITS)
-def test_patch_transforms_one_table_into_another(
+def test_patch_transforms_one_query_routing_table_into_another(
     old: list[str], new: list[str], bits: int
 ) -> None:
     before, after = table_of(old, bits), table_of(new, bits)
@@ -39,7 +39,9 @@ def test_patch_transforms_one_table_into_another(
 
 
 @given(WORDS.filter(len), BITS)
-def test_table_has_no_false_negatives(words: list[str], bits: int) -> None:
+def test_query_routing_table_has_no_false_negatives(
+    words: list[str], bits: int
+) -> None:
     table = table_of(words, bits)
 
     assert table.may_have(words)
@@ -47,7 +49,7 @@ def test_table_has_no_false_negatives(words: list[str], bits: int) -> None:
 
 
 @given(WORDS, WORDS, BITS, BITS)
-def test_tables_of_different_sizes_can_be_merged(
+def test_query_routing_tables_of_different_sizes_can_be_merged(
     ours: list[str], theirs: list[str], own_bits: int, other_bits: int
 ) -> None:
     table = table_of(ours, own_bits)

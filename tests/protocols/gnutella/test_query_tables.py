@@ -39,7 +39,7 @@ def test_word_hashes_match_published_vectors(word: str, bits: int, slot: int) ->
     assert word_slot(word.upper(), bits) == slot
 
 
-def test_a_smaller_table_has_the_same_slots_with_fewer_bits() -> None:
+def test_smaller_query_routing_table_uses_the_same_hash_with_fewer_bits() -> None:
     for word in ("lecture", "graphs", "ü", "a" * 300):
         assert word_slot(word, 10) == word_slot(word, 16) >> 6
 

@@ -69,7 +69,7 @@ def test_flood_reaches_the_same_nodes_as_breadth_first_search(
     ],
     ids=lambda rule: f"{type(rule).__name__}-{getattr(rule, 'walkers', '')}",
 )
-def test_every_rule_finds_all_copies_without_duplicates(rule: Any) -> None:
+def test_every_search_strategy_finds_all_copies_without_duplicates(rule: Any) -> None:
     graph = nx.random_regular_graph(4, N, seed=7)
     with overlay(graph) as cluster:
         for holder in (20, 40):

@@ -70,7 +70,7 @@ def test_walker_is_forwarded_to_one_neighbor_other_than_its_sender(
         assert Walk(servent, steps=2).forwarded() == [3]
 
 
-def test_a_walker_turns_at_a_dead_end() -> None:
+def test_random_walker_backtracks_at_a_dead_end() -> None:
     servent = OneServent()
     servent.link(1)
 

@@ -26,13 +26,13 @@ from p2pkit.protocols.hashing import (
 from tests.support.sizes import large
 
 
-def test_equal_shares_have_no_spread():
+def test_equal_key_shares_have_zero_load_imbalance():
     even = balance(dict.fromkeys("abcd", 5))
 
     assert (even.std, even.least, even.p1, even.p99, even.most) == (0, 1, 1, 1, 1)
 
 
-def test_percentiles_leave_out_one_node_in_a_hundred():
+def test_load_balance_reports_the_1st_and_99th_percentile_shares():
     shares = {str(number): float(number) for number in range(101)}
 
     found = balance(shares)
@@ -50,7 +50,7 @@ def test_measures_reject_empty_input():
         ring_balance(nodes=1)
 
 
-def test_shuffled_counts_only_moves_between_surviving_nodes():
+def test_shuffled_key_share_counts_only_moves_between_surviving_nodes():
     keys = [0, 1, 2, 3, 4, 5]  # by remainder: abab ab, then abc abc
 
     found = disruption(Modulo("ab"), Modulo("abc"), keys)
@@ -110,7 +110,7 @@ def test_adding_a_node_moves_the_minimum_number_of_keys(way, settings, nodes):
 
 
 @pytest.mark.slow
-def test_jump_moves_one_key_in_eleven_for_an_eleventh_bucket():
+def test_jump_hash_moves_one_key_in_eleven_for_an_eleventh_bucket():
     found = moved(Jump, 10, keys=20_000, seeds=range(5))
 
     assert found["added"] == pytest.approx(1 / 11, rel=0.02)
@@ -126,7 +126,9 @@ def test_modulo_hashing_keeps_only_one_in_n_plus_one_keys_in_place(nodes):
 @pytest.mark.slow
 @pytest.mark.parametrize(("way", "times"), [(Ring, 1), (Rendezvous, 1), (Jump, 2)])
 @pytest.mark.parametrize("keys", [1000, large(4000)])
-def test_removing_a_node_moves_its_keys_and_twice_that_in_jump(way, times, keys):
+def test_removing_a_node_moves_its_keys_and_twice_as_many_with_jump_hash(
+    way, times, keys
+):
     found = moved(way, 20, keys=keys, seeds=range(10))
 
     assert found["removed"] == pytest.approx(times / 20, rel=0.10)

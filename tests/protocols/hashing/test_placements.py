@@ -32,7 +32,7 @@ for_all_schemes = pytest.mark.parametrize("way", ALL_SCHEMES)
         (256, 1024, 520),
     ],
 )
-def test_jump_agrees_with_the_published_vectors(key, buckets, bucket):
+def test_jump_hash_matches_the_published_vectors(key, buckets, bucket):
     assert jump(key, buckets) == bucket
 
 
@@ -170,7 +170,7 @@ def test_rejects_invalid_counts():
         jump(42, 0)
 
 
-def test_only_jump_and_modulo_depend_on_node_order():
+def test_only_jump_hash_and_modulo_hashing_depend_on_node_order():
     keys = some_keys(300, seed=7)
     for way in ALL_SCHEMES:
         pairs = [(way(NODES), way(reversed(NODES)))]

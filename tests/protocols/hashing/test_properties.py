@@ -49,7 +49,7 @@ def test_jump_hash_moves_keys_only_to_the_new_bucket(key, buckets):
 
 
 @given(hashes, hashes)
-def test_mix_is_injective(a, b):
+def test_hash_mixing_function_is_injective(a, b):
     assert 0 <= mix(a) < 1 << 64
     assert (mix(a) == mix(b)) == (a == b)
 

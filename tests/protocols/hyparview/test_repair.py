@@ -85,7 +85,7 @@ def test_dead_passive_peer_is_removed_and_the_next_one_tried(one):
     assert set(one.ctx.dialed) == {address(30), address(31)} - {dead}
 
 
-def test_after_some_refusals_a_node_waits_for_its_next_shuffle(one):
+def test_node_stops_neighbor_requests_at_refusal_limit_until_next_shuffle(one):
     streams = fill(one)
     for number in range(30, 50):
         one.node.views.add_passive(address(number))

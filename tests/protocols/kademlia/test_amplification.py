@@ -80,7 +80,7 @@ def test_read_only_peer_gets_a_shortened_reply(one):
     assert len(write(answer)) < len(write(query(m.Get, ITEM.target, read_only=True)))
 
 
-def test_contacts_are_answered_at_once(one):
+def test_query_from_a_known_contact_gets_a_full_reply_immediately(one):
     known = peer(1)
 
     one.hear(known.address, m.FindNode(b"aa", known.id, False, 5))

@@ -26,7 +26,7 @@ def test_model_and_sampler_match_fully_generated_networks():
 
 
 @pytest.mark.parametrize(("nodes", "k"), [(8, 8), (64, 8), (10**7, 100)])
-def test_expected_shares_add_up_to_one(nodes, k):
+def test_expected_prefix_length_probabilities_sum_to_one(nodes, k):
     shares = [detection.expected_share(length, nodes, k) for length in range(161)]
 
     assert sum(shares) == pytest.approx(1)
@@ -37,7 +37,7 @@ def test_expected_shares_add_up_to_one(nodes, k):
     ("k", "threshold", "low", "high"),
     [(8, None, 0.002, 0.02), (8, 0.94, 0.06, 0.11), (20, None, 0.0, 0.012)],
 )
-def test_false_alarms_are_rare_only_with_the_threshold_for_k(
+def test_sybil_false_alarms_are_rare_only_with_a_threshold_tuned_to_k(
     nodes, k, threshold, low, high
 ):
     rate = detection.false_alarm_rate(nodes, k, random.Random(7), threshold, 1500)

@@ -26,7 +26,7 @@ def test_branches_and_own_id_cover_the_id_space():
     assert sum(r.stop - r.start for r in rest) + covered + 1 == 1 << 160
 
 
-def test_the_bounds_of_a_branch_are_half_open():
+def test_id_range_of_a_prefix_tree_branch_is_half_open():
     half = branch_range(TOP, 0)
 
     assert (half.start, half.stop) == (0, TOP)
@@ -65,6 +65,6 @@ def test_k_closest_returns_all_ids_if_fewer_than_k():
     assert k_closest([], target=3, k=8) == []
 
 
-def test_k_below_one_is_refused():
+def test_k_closest_rejects_k_below_one():
     with pytest.raises(ValueError, match="at least 1, not 0"):
         k_closest([1], 1, 0)

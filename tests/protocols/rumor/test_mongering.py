@@ -114,7 +114,7 @@ def test_blind_variant_stops_after_k_rounds_without_feedback(site):
     assert rounds == [1, 1, 1, 0, 0, 0]
 
 
-def test_coin_variant_stops_with_probability_one_over_k(recorders, site):
+def test_coin_flip_variant_stops_a_rumor_with_probability_one_over_k(recorders, site):
     lengths = []
     for _ in range(400):
         one = site(Rumor, feedback=False, forget="coin", k=4)
@@ -130,7 +130,7 @@ def test_coin_variant_stops_with_probability_one_over_k(recorders, site):
     assert sum(lengths) / len(lengths) == pytest.approx(4, abs=0.6)
 
 
-def test_forget_never_stops_only_at_max_rounds(site):
+def test_rumor_with_forgetting_disabled_stops_only_at_max_rounds(site):
     one = site(Rumor, feedback=False, forget="never", max_rounds=7)
     one.node.publish(NEWS)
     rounds = []
@@ -193,7 +193,7 @@ def test_all_pulls_of_one_round_count_as_one_contact(site):
     one.ctx.take_all(Ask)
 
 
-def test_push_pull_does_both_with_one_peer(site):
+def test_push_pull_gossip_pushes_to_and_pulls_from_the_same_peer(site):
     one = site(Rumor, mode="push-pull")
     one.node.publish(NEWS)
 

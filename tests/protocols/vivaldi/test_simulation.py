@@ -57,14 +57,14 @@ def errors(nodes, truth):
 @pytest.mark.parametrize(
     ("variant", "runs"), [("grid", 3), *(large(one, 10) for one in tables.VARIANTS)]
 )
-def test_median_error_is_near_the_limits_of_serf(variant, runs):
+def test_vivaldi_median_error_is_near_the_thresholds_in_serfs_tests(variant, runs):
     rows = list(tables.rows(variant, runs=runs, seed=1))
 
     assert sum(one.ok is not None for one in rows) >= 1
     assert [one for one in rows if one.ok is False] == []
 
 
-def test_a_grid_does_not_fit_into_one_dimension():
+def test_one_dimensional_coordinates_have_a_large_error_on_a_grid():
     mean, _ = tables.rows("grid", dimensions=1, runs=3, cycles=200)
 
     assert mean.published is None
@@ -97,7 +97,7 @@ def test_rtt_matrices_are_symmetric_and_positive_off_the_diagonal():
         assert all(matrix[i][i] == 0.0 for i in range(9))
 
 
-def test_split_matrix_halves_the_nodes_and_adds_lan_delay_to_wan_delay():
+def test_two_site_rtt_matrix_splits_nodes_evenly_and_adds_lan_to_wan_delay():
     matrix = tables.split(25, 0.010, 0.001)
 
     assert matrix[0].count(0.001) == 12

@@ -134,7 +134,7 @@ def test_selfish_miner_publishes_its_chain_when_its_lead_drops_to_one():
         assert {one.tip() for one in net} == {secret}
 
 
-def test_network_magic_mismatch_is_named_in_the_error():
+def test_network_magic_mismatch_raises_a_clear_error():
     net = Regtest()
     ours, theirs = net.add(), net.add(magic="dab5bffa")
 
@@ -217,14 +217,16 @@ def test_simulated_selfish_node_earns_the_predicted_revenue(blocks, error):
 @pytest.mark.parametrize(
     ("delay_s", "blocks"), [(240, 2_000), large(60, 12_000), large(12.6, 50_000)]
 )
-def test_forks_follow_the_exponential_law(delay_s, blocks):
+def test_fork_rate_matches_the_exponential_block_interval_model(delay_s, blocks):
     law = experiments.fork_odds(delay_s, 600, miners=4)
 
     assert experiments.fork_rate(delay_s, blocks=blocks) == approx(law, rel=0.1)
 
 
 @pytest.mark.parametrize("magic", ["fabfb5da", "dab5bffa"])
-def test_run_is_identical_with_and_without_keeps_frames(monkeypatch, magic):
+def test_bitcoin_run_is_identical_whether_or_not_framing_keeps_frames(
+    monkeypatch, magic
+):
     runs = []
     for keeps_frames in (True, False):
         monkeypatch.setattr(type(Bitcoin.framing), "keeps_frames", keeps_frames)

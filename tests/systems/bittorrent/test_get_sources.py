@@ -50,7 +50,7 @@ def get(p2pkit, folder, trackers=(), seeds=(), info=INFO):
 
 
 @pytest.mark.slow
-def test_every_cause_is_shown_when_no_source_is_left(p2pkit, server, tmp_path):
+def test_download_error_lists_why_each_source_failed(p2pkit, server, tmp_path):
     server.replies = {f"/{n}": (200 + 203 * (n % 2), REFUSAL) for n in range(7)}
     server.replies["/wrong"] = 200, bytes(len(CONTENT))
     trackers = [f"{server.url}/{n}" for n in range(7)] + ["wss://127.0.0.1:1"]

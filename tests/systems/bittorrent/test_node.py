@@ -165,7 +165,7 @@ def test_redials_with_encryption_if_plaintext_is_refused() -> None:
     assert ctx.take(m.Secret)[0] == mse_peer
 
 
-def test_a_node_has_one_torrent() -> None:
+def test_node_rejects_a_second_torrent() -> None:
     _, node = seeder()
 
     with pytest.raises(LocalProtocolError, match="takes part in a torrent already"):

@@ -14,7 +14,7 @@ WIRE = wire_of("bittorrent")
 
 @pytest.mark.parametrize("fill", [random.Random(1).randbytes, bytes])
 @pytest.mark.parametrize("lost", [range(3, 4), range(5)], ids=["gap", "midstream"])
-def test_only_the_block_with_the_gap_is_lost(fill, lost):
+def test_gap_in_a_captured_stream_loses_only_the_affected_torrent_block(fill, lost):
     blocks = [struct.pack("!IBII", 16_393, 7, n, 0) + fill(16_384) for n in range(10)]
     stream = b"\x13BitTorrent protocol" + bytes(48) + b"".join(blocks)
     cutter, found = MessageSplitter(WIRE, is_whole=0 not in lost), []

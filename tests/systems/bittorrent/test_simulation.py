@@ -103,7 +103,7 @@ def test_seeder_rarely_repeats_a_piece_before_all_were_sent() -> None:
     assert sent_bytes < 1.1 * len(CONTENT)
 
 
-def test_twenty_peers_have_equal_shares_of_one_slot() -> None:
+def test_twenty_peers_get_equal_shares_of_a_seeders_single_upload_slot() -> None:
     sim, served = Simulation(seed=7), Counter[object]()
     slow = BitTorrentConfig(slots=1, max_upload=100)  # no peer ever finishes
     alone = BitTorrentConfig(max_peers=1)

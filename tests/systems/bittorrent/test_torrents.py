@@ -66,7 +66,7 @@ def test_truncated_file_fails_verification(shared: Path) -> None:
         assert asyncio.run(verify_pieces(metainfo, store, ignore_progress)) == 0
 
 
-def test_complete_content_is_read_only(shared: Path) -> None:
+def test_store_of_a_fully_shared_file_is_read_only(shared: Path) -> None:
     _, store = describe_path(shared, ignore_progress)
 
     with pytest.raises(LocalProtocolError, match="is not to be written to"):

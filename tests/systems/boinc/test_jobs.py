@@ -12,7 +12,7 @@ JOBS = "def greet(name):\n    return 'olé ' + name\n\ndef inputs():\n    yield 
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_encodings_and_line_ends_give_the_same_batch(tmp_path, encoding):
+def test_jobs_file_parses_the_same_in_any_encoding_and_line_ending(tmp_path, encoding):
     (tmp_path / "a.py").write_text(JOBS, "utf-8")
     (tmp_path / "b.py").write_text(JOBS, encoding, newline="\r\n")
 

@@ -145,7 +145,7 @@ def test_a_late_task_is_issued_again_and_its_result_still_counts():
 
 
 @pytest.mark.parametrize(("is_strict", "task"), [(False, "b_0_1"), (True, "")])
-def test_one_per_account_limits_replicas_of_a_unit(is_strict, task):
+def test_one_task_per_account_option_limits_replicas_of_a_work_unit(is_strict, task):
     site = ProjectServer(one_per_account=is_strict)
 
     assert [FakeHost(site).task for _ in range(2)] == ["b_0_0", task]
@@ -154,7 +154,7 @@ def test_one_per_account_limits_replicas_of_a_unit(is_strict, task):
 @pytest.mark.parametrize(
     ("rule", "paid"), [("claimed", [5, 500]), ("least", [5, 5]), ("fixed", [4, 4])]
 )
-def test_only_claimed_credit_can_be_inflated_by_one_host(rule, paid):
+def test_one_host_can_inflate_credit_only_if_claims_are_granted_as_is(rule, paid):
     site = ProjectServer(credit=rule, gflop=4)
 
     for claim in (5, 500):
@@ -251,7 +251,7 @@ def test_refuses_locked_newer_or_invalid_database_file(tmp_path):
     assert path.read_text() == "my notes"
 
 
-def test_openssl_finds_the_checksum_in_a_signature():
+def test_openssl_recovers_the_program_checksum_from_our_rsa_signature():
     key = SigningKey(b"secret")
     modulus = int("".join(key.public.split()[1:5]), 16)
     public = rsa.RSAPublicNumbers(65537, modulus).public_key()

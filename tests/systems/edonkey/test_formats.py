@@ -119,7 +119,7 @@ def test_tshark_names_every_message_and_finds_none_malformed(tmp_path):
         (m.Constraint(wire.KIND, 0, "Video"), False),
     ],
 )
-def test_a_search_tree_is_evaluated(query, expected):
+def test_boolean_search_expression_is_evaluated(query, expected):
     file = m.FileInfo(bytes(16), m.NO_ENDPOINT, "Café song.mp3", 100, "Audio")
 
     assert matches(query, file, words(file.name)) is expected

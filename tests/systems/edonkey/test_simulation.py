@@ -251,7 +251,7 @@ def test_10_000_mutated_messages_cause_no_crash_or_leaked_state(seed):
 
 
 @pytest.mark.parametrize("seeds", [5, large(200)])
-def test_passes_its_fault_injection_trial(seeds):
+def test_edonkey_passes_its_fault_injection_trial(seeds):
     assert TRIAL.seeds(range(seeds), 1).outcome == "holds"
 
 

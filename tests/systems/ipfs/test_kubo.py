@@ -65,7 +65,9 @@ def test_files_have_kubos_cids_in_every_profile(kubo, tmp_path, sizes) -> None:
 
 
 @pytest.mark.slow
-def test_trees_around_174_chunks_have_kubos_cids(kubo, tmp_path) -> None:
+def test_cids_match_kubo_for_files_near_the_174_links_per_block_limit(
+    kubo, tmp_path
+) -> None:
     paths = files(tmp_path, [1739, 1740, 1741, 3481])
 
     ours = [str(add_path(path, profile=Profile(10))) for path in paths]

@@ -72,7 +72,7 @@ def test_two_slow_providers_are_both_used_and_do_not_time_out() -> None:
         assert cluster.counters_of(2).received["Noise"].payload_bytes < 1.05 * len(data)
 
 
-def test_blocks_pass_only_through_a_node_that_wants_them(peers) -> None:
+def test_ipfs_blocks_are_relayed_only_by_a_node_that_also_wants_them(peers) -> None:
     cid = peers.left.add(DATA, SMALL)
     with pytest.raises(ContentError, match=f"no neighbor has sent block {cid} in 10 s"):
         peers.run(peers.right.get(cid))

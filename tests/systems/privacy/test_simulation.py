@@ -64,7 +64,7 @@ def test_stem_route_is_stable_per_epoch_and_the_rumor_reaches_all():
     assert len(first) > 2
 
 
-def test_the_source_never_fluffs_and_no_message_counts_hops():
+def test_dandelion_source_never_broadcasts_and_messages_have_no_hop_count():
     world = GossipNetwork(Dandelion, 8, 7, fluff_probability=1.0)
     heard = []
     world.nodes[0].on_message = lambda _, message: heard.append(message)
@@ -75,7 +75,7 @@ def test_the_source_never_fluffs_and_no_message_counts_hops():
     assert {one.hops for one in heard} == {0}
 
 
-def test_stems_beyond_the_limit_are_refused(monkeypatch):
+def test_dandelion_stem_messages_beyond_the_limit_are_rejected(monkeypatch):
     monkeypatch.setattr(dandelion, "MAX_EMBARGOES", 1)
     node, other = GossipNetwork(Dandelion, 2, 7).nodes
     node.protocol.publish(b"one")
@@ -103,7 +103,7 @@ def test_relays_see_only_adjacent_hops_and_padded_sizes(message):
     ]
 
 
-def test_a_rumor_in_an_onion_starts_at_another_node_and_reaches_all():
+def test_onion_routed_rumor_starts_at_another_node_and_reaches_all_nodes():
     with virtual(Onion) as cluster:
         rumor = cluster[0].publish(b"news")
         cluster.advance(10)
@@ -148,7 +148,7 @@ def test_a_guard_that_is_down_during_a_restart_is_not_replaced():
         assert [sender.send(to, b"")[0]] == sender.inspect()["guards"] == [guard]
 
 
-def test_a_publisher_needs_no_second_guard():
+def test_onion_publisher_keeps_a_single_entry_guard():
     with virtual(Onion, 5) as cluster:
         for number in range(20):
             cluster[0].publish(b"%d" % number)
@@ -157,7 +157,7 @@ def test_a_publisher_needs_no_second_guard():
 
 
 @pytest.mark.parametrize("action", ["send", "publish"])
-def test_action_path_matches_the_onion_circuit(action):
+def test_path_shown_in_the_live_view_matches_the_onion_circuit(action):
     with virtual(Onion) as cluster:
         director(cluster).act(action, "n00")
         path = director(cluster).outcomes[-1].path
@@ -170,7 +170,7 @@ def test_action_path_matches_the_onion_circuit(action):
     ]
 
 
-def test_a_send_without_a_receipt_is_traced_without_steps():
+def test_unacknowledged_onion_send_is_traced_as_failed_with_no_hops():
     with virtual(Onion) as cluster:
         cluster.advance(1)
         cluster.kill(1)
@@ -256,7 +256,7 @@ def test_a_replayed_onion_is_delivered_once():
     assert len(events(world.records, Opened)) == 1
 
 
-def test_a_guard_cannot_fake_a_receipt():
+def test_entry_guard_cannot_forge_a_delivery_receipt():
     world, node, other = relays()
     sending = node.send(other.ctx.me.address, b"hello")
     (guard,) = (one for one in world.nodes if one.me.address in node.guards)
@@ -285,7 +285,7 @@ def test_trial_passes_only_with_every_safeguard(name):
     assert all(without(name, x).seeds(9, 1, stops=True).failed for x in BUGS[name])
 
 
-def test_the_estimator_reads_the_trace_of_any_gossip():
+def test_first_spy_source_estimator_works_on_a_plain_gossip_trace():
     with virtual(Rumor, 3, topology=[(0, 1), (1, 2)], forget="never") as cluster:
         rumor = cluster[0].publish(b"news")
         cluster.advance(10)
@@ -302,7 +302,7 @@ def test_rumor_still_spreading_is_not_mistaken_for_the_next(monkeypatch):
 
 
 @pytest.mark.slow
-def test_precision_on_a_line_graph_matches_the_closed_form():
+def test_deanonymization_precision_on_a_line_graph_matches_the_closed_form():
     found = [privacy.line(seed, 0.3) for seed in range(5)]  # 10 %: 3 standard errors
 
     law = 0.3**2 * log(1 / 0.3) / 0.7

@@ -51,7 +51,7 @@ def test_siblings_made_in_virtual_time_are_restored_into_processes(tmp_path):
 
 
 @pytest.mark.slow
-def test_a_call_changes_and_reads_a_counter(capsys):
+def test_call_command_increments_and_reads_a_crdt_counter(capsys):
     with Cluster(Crdt, 1, seed=7, progress="none") as cluster:
         cluster[0].increment("c", 40)
         at = [format_address(cluster[0].address)]

@@ -45,7 +45,7 @@ def test_majority_content_wins_and_the_dissenter_is_reported():
     assert reported_liars(crowd) == [0]
 
 
-def test_a_tie_installs_nothing():
+def test_tied_vote_on_package_content_installs_nothing():
     with pytest.raises(LocalProtocolError, match="no side has more votes"):
         install(fleet(BAD, GOOD))
 
@@ -97,7 +97,7 @@ def test_cache_evicts_the_oldest_file():
     assert crowd.nodes[-1].protocol.read("tool") is None
 
 
-def test_a_control_file_cannot_point_apt_elsewhere():
+def test_debian_control_file_cannot_redirect_apt_to_another_file():
     about = "Package: a\nVersion: 1\nFILENAME: ../b\n\nSHA256: 00\n"
     entry = Entry.of("a.deb", [b"a"], about)
 

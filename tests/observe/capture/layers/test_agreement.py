@@ -54,7 +54,7 @@ def stream_messages(packets: Packets, starts: tuple[type[Packet], ...]) -> list[
 
 
 @pytest.mark.parametrize("name", ["kademlia", "forged"])
-def test_table_and_scapy_agree_on_dht_datagrams(name: str) -> None:
+def test_packet_table_and_scapy_agree_on_dht_datagrams(name: str) -> None:
     packets = Packets.sample(name)
 
     scapys = [krpc_kind(one[UDP].payload) for one in packets[:]]
@@ -62,7 +62,7 @@ def test_table_and_scapy_agree_on_dht_datagrams(name: str) -> None:
     assert scapys == list(packets.table()["type"])
 
 
-def test_table_and_scapy_agree_on_memberlist_datagrams() -> None:
+def test_packet_table_and_scapy_agree_on_memberlist_datagrams() -> None:
     packets = Packets.sample("swim")
     types = packets.table()["type"]
 
@@ -71,7 +71,7 @@ def test_table_and_scapy_agree_on_memberlist_datagrams() -> None:
             assert MEMBERLIST[type(packet[UDP].payload).__name__] == kind
 
 
-def test_table_and_scapy_agree_on_gnutella_messages() -> None:
+def test_packet_table_and_scapy_agree_on_gnutella_messages() -> None:
     packets = Packets.sample("gnutella")
 
     scapys = Counter(
@@ -81,7 +81,7 @@ def test_table_and_scapy_agree_on_gnutella_messages() -> None:
     assert scapys == Counter(packets.messages()["type"])
 
 
-def test_table_and_scapy_agree_on_p2pkit_messages() -> None:
+def test_packet_table_and_scapy_agree_on_p2pkit_messages() -> None:
     packets = Packets.sample("plumtree")
 
     scapys = Counter(

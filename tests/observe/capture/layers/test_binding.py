@@ -56,7 +56,7 @@ def test_unbind_restores_payload_guesses_and_is_idempotent() -> None:
     assert [UDP.payload_guess, TCP.payload_guess] == before
 
 
-def test_frontmost_binding_wins_on_a_shared_port() -> None:
+def test_highest_priority_scapy_binding_wins_on_a_shared_port() -> None:
     ping = MemberlistPing(SeqNo=1, Node="n01")
     with b.bind([6881], Swim) as swim, b.bind([6881], Kademlia):
         assert MemberlistPing not in dissected(6881, ping)

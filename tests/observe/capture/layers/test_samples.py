@@ -30,7 +30,7 @@ def test_every_sample_generator_has_a_sample() -> None:
     assert samples.names() == sorted(sample_captures.SAMPLES)
 
 
-def test_all_samples_together_are_small() -> None:
+def test_sample_captures_stay_within_their_total_size_limit() -> None:
     assert (
         sum(one.stat().st_size for one in samples.SAMPLE_FOLDER.iterdir()) < LIMIT_BYTES
     )

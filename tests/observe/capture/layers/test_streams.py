@@ -113,7 +113,9 @@ def messages(packets: list[Packet]) -> list[bytes]:
 @pytest.mark.slow
 @pytest.mark.parametrize("most_bytes", SIZES)
 @pytest.mark.parametrize("protocol_class", MESSAGES, ids=lambda one: one.__name__)
-def test_a_session_finds_every_message(protocol_class: Any, most_bytes: int) -> None:
+def test_scapy_tcp_session_reassembles_every_message(
+    protocol_class: Any, most_bytes: int
+) -> None:
     framing = getattr(protocol_class, "framing", None) or LengthPrefix()
     encode, data = protocol_class.codec.encode, stream_of(protocol_class)
     wanted = [framing.start().wrap(encode(one)) for one in MESSAGES[protocol_class]]
