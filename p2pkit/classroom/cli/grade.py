@@ -42,8 +42,9 @@ MAX_NAMES = 20
 MEMOS = {
     "roster": "roster-path.txt", "column": "roster-column.txt",
     "names": "names-path.txt", "overrides": "overrides-path.txt",
+    "personal": "personal.txt",
 }  # fmt: skip
-"""The files in which the output folder remembers the options for tables."""
+"""The files in which the output folder remembers options."""
 
 
 @guarded
@@ -111,11 +112,11 @@ def grade(
         course=course,
         out=out,
         secret_file=secret_file,
-        personal=personal,
     )
     options = _table_options(
-        settings, roster=roster, column=column, names=names, overrides=overrides
-    )
+        settings, roster=roster, column=column, names=names, overrides=overrides,
+        personal=personal,
+    )  # fmt: skip
     settings = settings.overridden(**options)
     out = settings.out
     policy = Policy(secret_of(settings.secret_file), settings.personal, trust)
@@ -199,8 +200,8 @@ def _explain(folder: GradesFolder, student: str, only: Sequence[str]) -> None:
 
 
 def _table_options(
-    settings: Settings, **given: Path | str | None
-) -> dict[str, Path | str]:
+    settings: Settings, **given: Path | str | bool | None
+) -> dict[str, Path | str | bool]:
     """Return the given options for tables, and earlier ones that the settings lack.
 
     A regrade that omits an option must not silently undo the teacher's changes.
@@ -208,14 +209,17 @@ def _table_options(
     memos = {name: settings.out / file for name, file in MEMOS.items()}
     last = {it: one.read_text("utf-8") for it, one in memos.items() if one.is_file()}
     roster = given["roster"] or (settings.roster if "roster" in last else None)
-    if roster and str(Path(roster).resolve()) != last.get("roster"):
+    if roster and str(Path(str(roster)).resolve()) != last.get("roster"):
         last.pop("column", None)  # it was another table's
-    options = {name: one for name, one in given.items() if one}
+    options: dict[str, Path | str | bool] = {
+        name: one for name, one in given.items() if one
+    }
     for name, text in last.items():
         if name in options or getattr(settings, name):
             continue
-        options[name] = text if name == "column" else Path(text)
-        if name != "column" and not Path(text).is_file():
+        plain: dict[str, str | bool] = {"column": text, "personal": True}
+        options[name] = plain.get(name, Path(text))
+        if name not in plain and not Path(text).is_file():
             fail(
                 f"earlier grades used the {name} in {text}, which is missing: pass "
                 f"--{name} FILE, or delete {memos[name]} to do without"
@@ -223,7 +227,7 @@ def _table_options(
     return options
 
 
-def _remember(options: Mapping[str, Path | str], out: Path) -> None:
+def _remember(options: Mapping[str, Path | str | bool], out: Path) -> None:
     """Store the options for tables; what the settings name is never remembered."""
     from p2pkit.classroom.grading.results import replace_file
 

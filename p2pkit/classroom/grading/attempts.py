@@ -5,20 +5,24 @@ Everything here is a function of a set of attempts: their order never matters.
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from datetime import datetime
+from datetime import UTC, datetime
 from enum import IntEnum
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 from msgspec import structs
 
 from p2pkit.classroom.grading.notebooks import Submission, digest
-from p2pkit.classroom.grading.platforms import Label, parse_time
+from p2pkit.classroom.grading.platforms import COLUMNS, Label, parse_time
 from p2pkit.classroom.grading.register import Register, Unassigned
 from p2pkit.classroom.grading.settings import Pairs, Settings
+from p2pkit.classroom.lab_files.tables import plain_word
+
+T = TypeVar("T")
 
 UNDECIDED = "it is unknown which attempt is the latest; choose one under [attempts]"
 
@@ -35,6 +39,11 @@ OTHER_TEAM = (
     "or change it, set the lab's gradebook to a table with its groups"
 )
 
+DISPUTED = (
+    "exports of the same date disagree on the members of the submission; grade a new "
+    "export, or list the members in --names"
+)
+
 
 class Fit(IntEnum):
     """Whether a notebook was submitted to the assignment of its own lab."""
@@ -42,6 +51,15 @@ class Fit(IntEnum):
     NO = 0
     UNKNOWN = 1  # the download holds several labs about equally often
     YES = 2
+
+    @classmethod
+    def among(cls, slug: str, submitters: Mapping[str, set[str]]) -> Fit:
+        """Return a lab's fit to an assignment, given its submitters by lab."""
+        most = max(map(len, submitters.values()))
+        common = [it for it, one in submitters.items() if len(one) > most / 2]
+        if slug not in common:
+            return cls.NO
+        return cls.YES if len(common) == 1 else cls.UNKNOWN
 
 
 class Sighting(msgspec.Struct, frozen=True, order=True):
@@ -52,6 +70,9 @@ class Sighting(msgspec.Struct, frozen=True, order=True):
     label: Label
     path: str = ""  # empty if it was migrated from an older output folder
     fit: Fit = Fit.YES
+    submitters: int = 0  # of its download; the more, the more certain is `fit`
+    is_zipped: bool = False  # then `file_time` has no zone, and is stored as if UTC
+    dated: str = ""  # a date from the download that no student's archive set
 
 
 class Attempt(msgspec.Struct, frozen=True):
@@ -64,6 +85,7 @@ class Attempt(msgspec.Struct, frozen=True):
     is_listed: bool = False  # whether the table of names gave them; never stored
     problem: str = ""  # why it has no students, or others than the roster gives
     is_group: bool = False  # whether its label names a group
+    disputed: tuple[str, ...] = ()  # students whom only some of the newest exports name
 
     @property
     def is_own(self) -> bool:
@@ -111,8 +133,12 @@ def merged(old: Attempt | None, new: Attempt) -> Attempt:
     """Return an attempt with the sightings of both; it keeps its students."""
     if old is None:
         return new
-    file_time = new.sightings[0].file_time  # a migrated sighting has none
-    found = {"file_time": file_time, "path": str(new.path)}
+    first = new.sightings[0]  # a migrated sighting has no file date
+    found = {
+        "file_time": first.file_time,
+        "is_zipped": first.is_zipped,
+        "path": str(new.path),
+    }
     known = [
         one if one.path else structs.replace(one, **found) for one in old.sightings
     ]
@@ -120,22 +146,43 @@ def merged(old: Attempt | None, new: Attempt) -> Attempt:
     return structs.replace(old if old.students else new, sightings=sightings)
 
 
-def assigned(attempts: Sequence[Attempt], register: Register) -> list[Attempt]:
+def assigned(
+    attempts: Sequence[Attempt], register: Register, settings: Settings
+) -> list[Attempt]:
     """Return attempts with the students that today's tables give, else the stored ones.
 
     A stored team changes only with the lab's own table, since the roster's groups may
-    be those of a later lab.
+    be those of a later lab. It also holds for the group's other attempts at that lab.
     """
-    labels = defaultdict(list)
-    for one in attempts:
+    labels, teams = defaultdict(list), dict[tuple[str, str], tuple[str, ...]]()
+    for one in sorted(attempts, key=lambda it: it.sightings, reverse=True):
         labels[one.lab].append(one.label)
+        if one.is_group and not register.has_groups(one.lab):
+            teams[_group(one)] = one.students
+
+    def exported(one: Attempt) -> Attempt:
+        """Gradescope's members can change, so those of the newest export hold."""
+        seen = [it for it in one.sightings if it.label.people]
+        newest = _highest(seen, lambda it: _unix(it.dated, settings))
+        try:
+            lists = [register.students(it.label, one.lab) for it in newest]
+        except Unassigned as error:
+            return structs.replace(one, problem=str(error))
+        students = tuple(dict.fromkeys(it for each in lists for it in each))
+        disputed = tuple(it for it in students if not all(it in to for to in lists))
+        return Attempt(one.lab, one.content, one.sightings, students, disputed=disputed)
 
     def assign(one: Attempt) -> Attempt:
         label = one.label
         if listed := register.listed(label):
             return Attempt(one.lab, one.content, one.sightings, listed, is_listed=True)
+        if label.people:
+            return exported(one)
         if not (register.roster and label.text):
             return one
+        team = teams.get(_group(one))
+        if team and not one.students and not register.knows(label):
+            one = Attempt(one.lab, one.content, one.sightings, team, is_group=True)
         try:
             students = tuple(register.students(label, one.lab, labels[one.lab]))
         except Unassigned as error:
@@ -170,21 +217,32 @@ class Chooser:
         self.register, self.settings = register, settings
         self.unsettled: dict[str, str] = {}
         self.unassigned: set[str] = set()
-        groups, spellings = defaultdict(list), dict[str, str]()
-        for one in sorted(attempts, key=self._age):
+        self._spellings: dict[str, str] = {}
+        self._attempts = [self._in_zone(one) for one in attempts]
+        self._submitters: dict[str, dict[str, set[str]]] = defaultdict(dict)
+        for one in self._attempts:
+            for label in (it.label for it in one.sightings):
+                by_lab = self._submitters[_assignment(label)]
+                by_lab.setdefault(one.lab, set()).add(label.text)
+        groups = defaultdict(list)
+        for one in sorted(self._attempts, key=self._age):
             if settings.attempts.get(one.id) == "ignore":
                 continue
             if not one.students:
                 self._unassign(one, one.problem)
             for student in one.students:
                 # Ids that differ only in case share a folder on many systems.
-                same = spellings.setdefault(student.casefold(), student)
+                same = self._spellings.setdefault(student.casefold(), student)
                 groups[same, one.lab].append(one)
         found = {key: self._history(key[0], group) for key, group in groups.items()}
         self.histories = {key: one for key, one in found.items() if one}
         for slug in pairs:
             for pair in pairs[slug]:
-                self._share(slug, pair)
+                self._share(slug, [*map(self.spelling, pair)])
+
+    def spelling(self, student: str) -> str:
+        """Return an id as the attempts have it, whatever its case."""
+        return self._spellings.setdefault(student.casefold(), student)
 
     def times(self, attempt: Attempt) -> list[datetime]:
         """Return an attempt's submission times, one for each copy of its file.
@@ -198,11 +256,21 @@ class Chooser:
                 by_copy[one.file_time, one.label.when].append(when)
         return sorted(map(min, by_copy.values()))
 
-    def last_date(self, attempts: Iterable[Attempt]) -> float:
-        """Return the latest date in some attempts as Unix time: it has passed."""
-        seen = [one for attempt in attempts for one in attempt.sightings]
-        times = [when.timestamp() for one in seen if (when := self._parse(one.when))]
-        return max([0.0, *times, *(one.file_time for one in seen)])
+    def last_date(self) -> float:
+        """Return the latest date that a download gave, as Unix time: it has passed."""
+        seen = [one for attempt in self._attempts for one in attempt.sightings]
+        texts = [text for one in seen for text in (one.when, one.dated)]
+        return max((_unix(one, self.settings) for one in texts), default=0.0)
+
+    def _in_zone(self, attempt: Attempt) -> Attempt:
+        """Return an attempt with its dates from zip files in the course's zone."""
+        seen = [
+            structs.replace(one, file_time=_unix(
+                date_text(one.file_time, is_zipped=True), self.settings
+            )) if one.is_zipped else one
+            for one in attempt.sightings
+        ]  # fmt: skip
+        return structs.replace(attempt, sightings=tuple(sorted(seen)))
 
     def _uploads(self, attempt: Attempt) -> Attempt:
         """Return an attempt without the sightings that may be copies of its first.
@@ -214,7 +282,7 @@ class Chooser:
         return structs.replace(attempt, sightings=tuple(
             one for one in attempt.sightings
             if one.file_time == first or one.label.when or (
-                (when := parse_time(one.when))
+                (when := self._parse(one.when))
                 and abs(when.timestamp() - one.file_time) <= SAME_TIME_S
             )
         ))  # fmt: skip
@@ -232,10 +300,43 @@ class Chooser:
         return self.times(one)[:1], _upload(one), self._date(one), one.id
 
     def _fit(self, attempt: Attempt) -> Fit:
-        labs = self.register.assignments(attempt.label)
-        if labs:
-            return Fit.YES if attempt.lab in labs else Fit.NO
-        return max(one.fit for one in attempt.sightings)
+        """Return the best fit of an attempt's uploads, each by its fullest download."""
+        uploads = defaultdict(list)
+        for one in attempt.sightings:
+            label, size, fit = one.label, one.submitters, one.fit
+            if labs := self._labs_of(label):
+                fit = Fit.YES if attempt.lab in labs else Fit.NO
+            elif name := _assignment(label):
+                fit = Fit.among(attempt.lab, self._submitters[name])
+            # ILIAS's names are the same in all assignments.
+            date = one.file_time * (label.platform == "ilias")
+            uploads[label.entry, date].append((size, fit))
+        return max(max(one)[1] for one in uploads.values())
+
+    def _labs_of(self, label: Label) -> set[str]:
+        """Return the labs that the settings tie to a label's assignment."""
+        found = self.register.assignments(label)
+        for slug, lab in self.settings.labs.items() if label.logins else ():
+            column = COLUMNS["Blackboard"].fullmatch(lab.grade_column)
+            title = plain_word(column["name"] if column else lab.grade_column)
+            if title and title in _titles(label):
+                found.add(slug)
+        return found
+
+    def _displaced(self, counts: Attempt, others: list[Attempt]) -> str:
+        """Return why an attempt may be wrong to count instead of some others."""
+        others = [one for one in others if one.content != counts.content]
+        if any([] < self.times(counts)[-1:] < self.times(it)[:1] for it in others):
+            return "an earlier attempt counts, as the student's own or the active one"
+        is_alone = all(one.submitters == 1 for one in counts.sightings)
+        name = _assignment(counts.label)
+        if not self._labs_of(counts.label) and any(
+            name != _assignment(one.label) if name else is_alone for one in others
+        ):
+            return (
+                "check that the attempt that counts was sent to this lab's assignment"
+            )
+        return ""
 
     def _history(self, student: str, group: list[Attempt]) -> History | None:
         labeled = {one.content for one in group if one.label.text}
@@ -250,6 +351,12 @@ class Chooser:
                         f'grade it, set {one.id} = "counts" under [attempts]'
                     )
             left = [one for one in group if self._fit(one) == best]
+        fitting = left
+        # Gradescope exports only the active submission, which may be an earlier one.
+        left = _highest(left, lambda it: max(
+            _unix(one.dated, self.settings) * bool(one.label.people)
+            for one in it.sightings
+        ))  # fmt: skip
         left = [one for one in left if one.is_own] or left
         if _are_namesakes(left):
             for one in left:
@@ -263,6 +370,8 @@ class Chooser:
             doubt = UNDECIDED + ", or grade the earlier download again" * is_undated
             return History(tuple(group), None, doubt=doubt, candidates=candidates)
         counts = candidates[-1]
+        if student in map(self.spelling, counts.disputed):
+            return History(tuple(group), None, doubt=DISPUTED, candidates=candidates)
         submitted, is_outdated = self._submitted(counts, left)
         if counts.label.platform == "moodle" and any(
             submitted in self.times(one)[:1] for one in left
@@ -271,12 +380,13 @@ class Chooser:
             doubt = f"{doubt}; {STALE}" if doubt else STALE
         if is_outdated and counts.id not in self.settings.attempts:
             doubt = "the worksheet has a later submission; grade a new download"
+        doubts = doubt, counts.problem, self._displaced(counts, fitting)
         team = tuple(sorted(counts.students)) if len(counts.students) > 1 else ()
         return History(
             tuple(group),
             counts,
             submitted,
-            doubt or counts.problem,
+            "; ".join(filter(None, doubts)),
             team,
             counts.is_own,
             candidates,
@@ -337,10 +447,38 @@ class Chooser:
         self.unsettled[attempt.id] = f"unassigned: {why}; add to --names: {text},ID"
 
 
-def _highest(attempts: list[Attempt], key: Callable[[Attempt], Any]) -> list[Attempt]:
-    """Drop the attempts that another one beats; those without a key stay."""
-    best = max(filter(None, map(key, attempts)), default=None)
-    return [one for one in attempts if not key(one) or key(one) == best]
+def date_text(file_time: float, *, is_zipped: bool) -> str:
+    """Return a file's date as text; one from a zip file has no zone."""
+    when = datetime.fromtimestamp(file_time, UTC)
+    return str(when.replace(tzinfo=None) if is_zipped else when)
+
+
+def _unix(text: str, settings: Settings) -> float:
+    when = parse_time(text)
+    return settings.local(when).timestamp() if when else 0.0
+
+
+def _group(attempt: Attempt) -> tuple[str, str]:
+    label = attempt.label
+    return attempt.lab, label.logins[-1] if label.logins else label.name or label.text
+
+
+def _titles(label: Label) -> list[str]:
+    """Return the readings of Blackboard's assignment title, the shortest first."""
+    return [plain_word(label.text.removesuffix(one)) for one in label.logins]
+
+
+def _assignment(label: Label) -> str:
+    """Return Blackboard's title or Brightspace's id of the assignment; else empty."""
+    if label.platform == "brightspace":
+        return re.split(r"\D", label.text)[1]
+    return "".join(_titles(label)[-1:])
+
+
+def _highest(items: list[T], key: Callable[[T], Any]) -> list[T]:
+    """Drop the items that another one beats; those without a key stay."""
+    best = max(filter(None, map(key, items)), default=None)
+    return [one for one in items if not key(one) or key(one) == best]
 
 
 def _upload(attempt: Attempt) -> int:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import calendar
 import os
 import re
 import shutil
-import time
 import zipfile
 import zlib
 from collections.abc import Iterator
@@ -79,6 +79,11 @@ class Files:
             else:
                 yield one
 
+    def is_unpacked(self, path: Path) -> bool:
+        """Return whether a file came out of an archive."""
+        into = self.unpack_into
+        return into is not None and path.absolute().is_relative_to(into.absolute())
+
     def _is_output(self, path: Path) -> bool:
         into = self.unpack_into
         if into is None:
@@ -150,5 +155,7 @@ def _extract(file: zipfile.ZipFile, member: zipfile.ZipInfo, folder: Path) -> No
         if _is_wanted(member):
             with file.open(member) as source:
                 shutil.copyfileobj(source, target)
-    date = time.mktime((*member.date_time, 0, 0, -1))  # it can order attempts
+    # The date can order attempts. It has no zone, so it is stored as if it were UTC.
+    year, month, *rest = member.date_time
+    date = calendar.timegm((year, min(max(month, 1), 12), *rest))
     os.utime(path, (date, date))

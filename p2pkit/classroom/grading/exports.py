@@ -11,6 +11,7 @@ from pathlib import Path
 
 from p2pkit.classroom.grading.feedback import summary
 from p2pkit.classroom.grading.gradebook import Grade
+from p2pkit.classroom.grading.platforms import COLUMNS
 from p2pkit.classroom.grading.register import full_name
 from p2pkit.classroom.grading.spreadsheets import IdentityColumns, Table
 from p2pkit.classroom.lab_files.rosters import Roster, Student, participant_in
@@ -21,14 +22,6 @@ MOODLE_GRADE = plain_words("grade bewertung note calificacion cijfer")
 MOODLE_MODIFIED = plain_words("lastmodifiedgrade zuletztgeandertbewertung")
 MOODLE_MAXIMUM = plain_words("maximumgrade bestwertung notemaximale calificacionmaxima")
 MOODLE_COMMENTS = plain_words("feedbackcomments feedbackalskommentar")
-
-COLUMNS = {
-    "Canvas": re.compile(r"(?P<name>.+) \(\d+\)"),
-    "Blackboard": re.compile(r"(?P<name>.+?) *(\[(?P<most>[^\[]*)\])? *\|\d+"),
-    "Brightspace": re.compile(r"(?P<name>.+) Points Grade( <(?P<most>.*)>)?"),
-}
-"""Headings of assignments: ``Lab 1 (77)``, ``Lab 1 [Total Pts: 20 Score] |1344236``
-and ``Lab 1 Points Grade <Numeric MaxPoints:20>``."""
 
 ENGLISH_DATE = re.compile(r"-?|(Mon|Tues|Wednes|Thurs|Fri|Satur|Sun)day, .*")
 """A date that Moodle reads back, or none; it parses dates as English."""
@@ -60,7 +53,7 @@ from pathlib import Path
 root = Path(__file__).absolute().parent
 number = json.loads((root / "submission_metadata.json").read_text())["id"]
 stored = root / "source" / "results" / f"{number}.json"
-missing = {"score": 0, "output": "This submission has not been graded yet."}
+missing = {"output": "This submission has not been graded yet."}
 text = stored.read_text() if stored.exists() else json.dumps(missing)
 (root / "results" / "results.json").write_text(text)
 """
@@ -236,14 +229,26 @@ def _column(
 
 
 def _number(text: str) -> float | None:
-    match = re.search(r"\d+([.,]\d+)?", text)
-    return float(match[0].replace(",", ".")) if match else None
+    """Return the first number in a text; raises `LabError` if it has two readings."""
+    match = re.search(r"\d+([.,]\d+|['\u2019\s]\d{3}(?!\d))*", text)
+    if not match:
+        return None
+    digits = re.sub(r"[^\d.,]", "", match[0])
+    if re.fullmatch(r"[1-9]\d{0,2}[.,]\d{3}", digits):
+        reason = (
+            f"the maximum {match[0]!r} may have decimals or thousands; write it "
+            "without a separator in the gradebook"
+        )
+        raise LabError(reason)
+    marks = re.findall(r"[.,]", digits)
+    point = marks[-1] if marks and marks.count(marks[-1]) == 1 else ""
+    return float(re.sub(r"[.,]", lambda it: "." * (it[0] == point), digits))
 
 
 def _scaled(grade: Grade, maximum: float | None) -> str:
     result = grade.result
     factor = maximum / result.points if maximum and result.points else 1
-    return f"{round(result.earned * factor, 2):g}"
+    return f"{round(result.earned * factor, 2):.10g}"
 
 
 def feedback_zip(

@@ -49,7 +49,7 @@ class GradesFolder:
         self, settings: Settings, register: Register, overrides: Overrides
     ) -> None:
         self.settings, self.path = settings, settings.out
-        self.register, self.overrides = register, overrides
+        self.register, self._rows = register, overrides
         self.course, self.ledger = Course(settings.course), Ledger(self.path)
         self.outcomes: list[Outcome] = []
         self.notes: list[str] = []  # for the report
@@ -60,7 +60,7 @@ class GradesFolder:
         self._choose()
         # A new row is about the attempt that the teacher has seen so far.
         self._made_for: dict[str, tuple[str, ...]] = {}
-        for key, rows in overrides.items():
+        for key, rows in self.overrides.items():
             history = self.histories.get(key, History((), None))
             now = tuple(one.content for one in history.candidates)
             for name in (one.key(*key) for one in rows):
@@ -83,6 +83,11 @@ class GradesFolder:
         pairs = {it: one for it, one in self._pairs().items() if it in graded}
         ledger.save_index(pairs=pairs)
         self._require_known_attempts()
+        known = {it.casefold() for it, _ in self.histories}
+        for slug in sorted(graded) if self.register.roster is None else ():
+            for name in self.settings.lab(slug).extensions:
+                if name.casefold() not in known:
+                    self.notes.append(f"{slug}: the extension of {name} matches nobody")
         for slug, stored in sorted(pairs.items()):
             now = self.settings.lab(slug).pairs or ()
             changed = {*map(frozenset, stored)} ^ {*map(frozenset, now)}
@@ -101,7 +106,9 @@ class GradesFolder:
             if counts and path and slug in slugs:
                 work = history.submission(student, path)
                 is_named = any(one.id in ids for one in history.attempts)
-                if is_named or not self.ledger.record(counts, work):
+                record = self.ledger.record(counts, work)
+                is_refused = record and "--personal" in record.result.refused
+                if is_named or not record or (is_refused and self.settings.personal):
                     yield work, self.ledger.results(counts, work.team).folder
 
     def add(self, outcome: Outcome, rules: str, caveats: Sequence[str]) -> Grade:
@@ -154,18 +161,26 @@ class GradesFolder:
     def finish(self) -> list[Grade]:
         """Write the tables, all pages and the files for the platform."""
         grades, roster = self._tables(), self.register.roster
-        last_date = self.chooser.last_date(self.ledger.attempts.values())
+        last_date, unassigned = self.chooser.last_date(), self.chooser.unassigned
+        begun = {*unassigned, *(slug for _, slug in self.histories)}
+        in_term = [one for one in grades if one.result.lab in begun]
         for name, table in {
             "grades": spreadsheets.grades_table(_listed(grades), roster),
             "term": spreadsheets.term_table(
-                grades, roster, self.settings, self.chooser.unassigned, last_date
+                in_term, roster, self.settings, unassigned, last_date
             ),
         }.items():
             self._write(f"{name}.csv", spreadsheets.csv_of(table).encode())
             self._write(f"{name}.xlsx", spreadsheets.workbook_of(table))
         for slug in in_order({one.result.lab for one in _listed(grades)}):
-            self._write_lab(
-                slug, [it for it in _listed(grades) if it.result.lab == slug]
+            of_lab = [it for it in _listed(grades) if it.result.lab == slug]
+            if slug in begun:
+                self._write_lab(slug, of_lab)
+                continue
+            for one in of_lab:
+                self._page(one)
+            self.notes.append(
+                f"{slug} has only overrides, so it is not in term.csv or import/ yet"
             )
         for slug in self.course.slugs:
             found = {one for it in OUTPUTS for one in self.path.glob(it.format(slug))}
@@ -185,9 +200,15 @@ class GradesFolder:
         return new | self.ledger.index.pairs | own
 
     def _choose(self) -> list[Attempt]:
-        attempts = assigned(list(self.ledger.attempts.values()), self.register)
+        attempts = assigned(
+            list(self.ledger.attempts.values()), self.register, self.settings
+        )
         self.chooser = Chooser(attempts, self.register, self.settings, self._pairs())
         self.histories = self.chooser.histories
+        self.overrides: dict[tuple[str, str], list[Override]] = {}
+        for (student, slug), rows in sorted(self._rows.items()):
+            key = self.chooser.spelling(student), slug
+            self.overrides.setdefault(key, []).extend(rows)
         return attempts
 
     def _require_known_attempts(self) -> None:
@@ -252,8 +273,11 @@ class GradesFolder:
         self._write(f"import/{slug}-feedback.zip", data)
         if sheet is not None and sheet.headings:
             column = self.settings.lab(slug).grade_column
-            table = exports.import_table(grades, sheet, column, self.notes)
-            self._write(f"import/{slug}.csv", spreadsheets.csv_of(table).encode())
+            try:
+                table = exports.import_table(grades, sheet, column, self.notes)
+                self._write(f"import/{slug}.csv", spreadsheets.csv_of(table).encode())
+            except LabError as error:
+                self.notes.append(f"import/{slug}.csv is not written: {error}")
         if slug in self.course.slugs:
             attempts = [self.ledger.attempts.get(one.entry.attempt) for one in grades]
             files = [self.ledger.file(one) if one else None for one in attempts]

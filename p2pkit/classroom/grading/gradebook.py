@@ -142,7 +142,7 @@ def _days_late(
     due = settings.due(slug, entry.team or [student])
     if due is None or entry.submitted is None:
         return None if entry.label.is_late else 0
-    over_s = entry.submitted.timestamp() - due.timestamp()
+    over_s = math.floor(entry.submitted.timestamp()) - due.timestamp()
     if over_s <= grace_minutes * 60:
         return 0
     submitted = settings.local(entry.submitted)

@@ -65,7 +65,7 @@ class Override(NamedTuple):
 
     def key(self, student: str, slug: str) -> str:
         """Identify the row by its values, so that a comment may be reworded."""
-        text = f"{student} {slug} {self}"
+        text = f"{student.casefold()} {slug} {self}"
         return f"{text} {self.comment}" if text.endswith("a comment") else text
 
     def __str__(self) -> str:

@@ -53,6 +53,14 @@ NAME_PATTERNS: Mapping[Platform, re.Pattern[str]] = {
     "ilias": re.compile(r"(?P<text>(?P<name>[^_]+(_[^_]*){2,})_(?P<number>\d+))"),
 }  # fmt: skip
 
+COLUMNS = {
+    "Canvas": re.compile(r"(?P<name>.+) \(\d+\)"),
+    "Blackboard": re.compile(r"(?P<name>.+?) *(\[(?P<most>[^\[]*)\])? *\|\d+"),
+    "Brightspace": re.compile(r"(?P<name>.+) Points Grade( <(?P<most>.*)>)?"),
+}
+"""Headings of assignments: ``Lab 1 (77)``, ``Lab 1 [Total Pts: 20 Score] |1344236``
+and ``Lab 1 Points Grade <Numeric MaxPoints:20>``."""
+
 MONTHS = [
     "january januar janvier enero", "february februar fevrier febrero",
     "march marz mars marzo", "april avril abril", "may mai mayo",

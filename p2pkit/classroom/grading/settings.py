@@ -79,7 +79,8 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def due(self, slug: str, students: Iterable[str]) -> datetime | None:
         """Return when a lab is due for a student, or for a team: its latest date."""
         lab = self.lab(slug)
-        dates = [lab.extensions.get(one, lab.due) for one in students]
+        extensions = {it.casefold(): one for it, one in lab.extensions.items()}
+        dates = [extensions.get(one.casefold(), lab.due) for one in students]
         return max((self.local(one) for one in dates if one), default=None)
 
     def local(self, when: datetime) -> datetime:
@@ -103,6 +104,9 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
                 raise LabError(reason)
         for slug in slugs:
             lab = self.lab(slug)
+            if len({one.casefold() for one in lab.extensions}) < len(lab.extensions):
+                reason = f"the extensions of {slug} name a student twice: remove one"
+                raise LabError(reason)
             paired = [one for pair in lab.pairs or () for one in pair]
             for one in [*paired, *lab.extensions]:
                 if students is not None and one not in students:

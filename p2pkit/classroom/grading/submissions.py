@@ -22,6 +22,7 @@ from p2pkit.classroom.grading.attempts import (
     Fit,
     Sighting,
     assigned,
+    date_text,
     merged,
 )
 from p2pkit.classroom.grading.downloads import (
@@ -78,6 +79,7 @@ class _Candidate(NamedTuple):
     folder: Path  # the folder that contains its label
     download: Path  # the path on the command line
     rank: tuple[bool, int, int, bool]  # among the files of one submission; highest wins
+    dated: str  # see `Sighting`
     problem: str = ""  # why the label is not taken for an id
 
 
@@ -142,7 +144,7 @@ class Collection:
 
     def latest(self, paths: Sequence[Path], settings: Settings) -> list[Submission]:
         """Return the submissions that count in some paths, without a ledger."""
-        attempts = assigned(self.collect(paths), self.register)
+        attempts = assigned(self.collect(paths), self.register, settings)
         pairs = {it: settings.lab(it).pairs or () for it in self.slugs}
         chooser = Chooser(attempts, self.register, settings, pairs)
         why, works = chooser.unsettled, []
@@ -175,15 +177,14 @@ class Collection:
             label, fit = best.label, Fit.YES
             if label.platform:
                 # An old or future lab in a student's zip must not change that grade.
-                counts = {it: len(one) for it, one in labs[best.folder].items()}
-                common = [it for it in counts if counts[it] > max(counts.values()) / 2]
-                fit = Fit.YES if len(common) == 1 else Fit.UNKNOWN
-                fit = fit if best.slug in common else Fit.NO
+                fit = Fit.among(best.slug, labs[best.folder])
             # Without a roster, "ada/mine" and "ben/mine" both give the id "mine".
             if len(places[best.download, best.slug, label.text.casefold()]) > 1:
                 why = f"several different submitters match {label.text}"
                 best = best._replace(problem=why)
-            attempt = self._attempt(best, fit)
+            attempt = self._attempt(
+                best, fit, len(set().union(*labs[best.folder].values()))
+            )
             yield attempt
             for one in (it for it in files if it.file != best.file):
                 how = "submitted twice" if one.rank == best.rank else "superseded"
@@ -193,7 +194,7 @@ class Collection:
                 self._remark(one.file, f"{how}; {best.file} counts for {who}")
                 self.remarks_of[one.download].append(self.remarks[-1])
 
-    def _attempt(self, one: _Candidate, fit: Fit) -> Attempt:
+    def _attempt(self, one: _Candidate, fit: Fit, submitters: int) -> Attempt:
         label, students, problem = one.label, list[str](), one.problem
         try:
             students = [] if problem else self.register.students(label, one.slug)
@@ -205,7 +206,10 @@ class Collection:
             hashed = digest(content(one.file))
         except Unreadable:
             hashed = ""  # grading it reports why
-        seen = Sighting(one.file.lstat().st_mtime, when, label, str(one.file), fit)
+        seen = Sighting(
+            one.file.lstat().st_mtime, when, label, str(one.file), fit, submitters,
+            self._files.is_unpacked(one.file), one.dated,
+        )  # fmt: skip
         # With a roster, `assigned` decides: it sees the labels of the whole lab.
         kept = () if self.register.roster else tuple(students)
         return Attempt(one.slug, hashed, (_encodable(seen),), kept, problem=problem)
@@ -347,8 +351,20 @@ class Collection:
                 not COPY.fullmatch(stem),
             )  # fmt: skip
             self._candidates[file.absolute()] = _Candidate(
-                file, slug, label, folder.absolute(), self._download, rank, problem
-            )
+                file, slug, label, folder.absolute(), self._download, rank,
+                self._dated(file, path, label), problem,
+            )  # fmt: skip
+
+    def _dated(self, file: Path, top: Path, label: Label) -> str:
+        """Return the date that the download, not the student, gave a submission."""
+        if label.platform == "gradescope":
+            file = top.parent / METADATA
+        elif not file.is_relative_to(top):  # it was in the student's own archive
+            outer = self._files.entries(top) if is_folder(top) else [top]
+            file = next(filter(is_archive, outer), file)
+            if file not in outer:
+                return ""
+        return date_text(file.lstat().st_mtime, is_zipped=self._files.is_unpacked(file))
 
     def _name_stem(self, name: str) -> str:
         """Return a notebook's name without the lab's slug and any copy suffix."""

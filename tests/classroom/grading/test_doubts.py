@@ -1,0 +1,177 @@
+"""Downloads and settings that could give a wrong grade without notice."""
+
+from __future__ import annotations
+
+import io
+import time
+import zipfile
+from pathlib import Path
+
+import pytest
+
+from p2pkit.classroom.grading.batch import Batch
+from tests.classroom.grading.terms import LABS, Term, notebook
+
+SLUG, NEXT = LABS[:2]
+ROSTER = 'roster = "r.csv"\n'
+DUE = f"late.percent_per_day = 10\nlabs.{SLUG}.due = 2026-11-05\n"
+
+
+@pytest.fixture
+def term(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Term:
+    term = Term(tmp_path, monkeypatch)
+    term.write("course.toml", ROSTER)
+    term.write("r.csv", "id,name\nada,Ada L\nben,Ben M\ncy,Cy N\n")
+    return term
+
+
+def upload(term: Term, name: str, points: int) -> str:
+    return term.download(f"{points}.zip", {f"{name}{SLUG}.ipynb": notebook(points)})
+
+
+def blackboard(title: str = "Lab 1", day: int = 5) -> str:
+    return f"{title}_ada_attempt_2026-11-{day:02}-10-22-33_"
+
+
+def export(term: Term, day: int, *works: tuple[int, str, str]) -> str:
+    """Write Gradescope's export; a submission's number is also its points."""
+    files, text = {}, ""
+    for number, members, when in works:
+        files[f"submission_{number}/{SLUG}.ipynb"] = notebook(number)
+        people = "".join(f"  - :sid: {one}\n" for one in members.split())
+        text += f"submission_{number}:\n  :submitters:\n{people}"
+        text += f"  :created_at: 2026-11-{when} Z\n"
+    name = f"{len([*term.folder.glob('*.zip')])}.zip"
+    return term.download(name, files | {"submission_metadata.yml": text}, day)
+
+
+@pytest.mark.parametrize(
+    ("own", "wrong", "others"),
+    [
+        ("lada_11_500_", "lada_11_600_", ["mben_12_601_", "ncy_13_602_"]),
+        ("1-7 - Ada L - Nov 5, 2026 1022 AM/", "1-8 - Ada L - Nov 9, 2026 1022 AM/",
+         ["2-8 - Ben M - Nov 9, 2026 1022 AM/", "3-8 - Cy N - Nov 9, 2026 1022 AM/"]),
+    ],
+)  # fmt: skip
+def test_the_fullest_download_names_the_assignment(term, own, wrong, others) -> None:
+    said = term.grade(upload(term, own, 100), upload(term, wrong, 5))
+    assert "this lab's assignment" in said
+
+    files = {f"{one}{NEXT}.ipynb": notebook(1) for one in others}
+    term.grade(term.download("all.zip", files | {f"{wrong}{SLUG}.ipynb": notebook(5)}))
+    assert term.points() == {"ada": 100}
+
+
+def test_blackboards_title_names_the_lab(term: Term) -> None:
+    term.write("course.toml", f'{ROSTER}labs.{NEXT}.grade_column = "Lab 2"')
+    term.grade(upload(term, blackboard(), 100), upload(term, blackboard("Lab 2", 9), 5))
+    assert term.points() == {"ada": 100}
+
+
+def test_a_group_that_resubmits_keeps_its_team(term: Term) -> None:
+    term.write("r.csv", "id,name,Group\nada,A L,Red\nben,B M,Red\ncy,C N,Blue\n")
+    term.grade(upload(term, "red_11_500_", 50))
+    term.write("r.csv", "id,name,Group\nada,A L,Red\nben,B M,Blue\ncy,C N,Red\n")
+    assert "the team stays" in term.grade(upload(term, "red_12_600_", 100))
+    assert term.points() == {"ada": 100, "ben": 100}
+
+
+def test_the_active_submission_counts(term: Term) -> None:
+    new = export(term, 2, (10, "ada", "03 10:00:00"), (40, "ben cy", "05 10:00:00"))
+    term.grade(new)
+    old = export(term, 1, (20, "ada", "04 10:00:00"), (30, "ben", "03 10:00:00"))
+    assert f"ada.{SLUG}: an earlier attempt counts" in term.grade(old)
+    assert term.points() == {"ada": 10, "ben": 40, "cy": 40}
+    with zipfile.ZipFile(f"grades/import/{SLUG}-feedback.zip") as archive:
+        assert {"results/10.json", "results/40.json"} < {*archive.namelist()}
+
+
+def test_own_work_that_beats_a_later_groups_is_reported(term: Term) -> None:
+    works = (30, "ben", "03 10:00:00"), (40, "ben cy", "05 10:00:00")
+    assert f"ben.{SLUG}: an earlier attempt" in term.grade(export(term, 1, *works))
+    assert term.points() == {"ben": 30, "cy": 40}
+
+
+@pytest.mark.parametrize("settings", [ROSTER, ""])
+@pytest.mark.parametrize(
+    ("day", "others"), [(1, {"ben": 9}), (2, {"ben": None, "cy": None}), (3, {"cy": 9})]
+)
+def test_the_newest_export_names_the_members(term, settings, day, others) -> None:
+    term.write("course.toml", settings)
+    term.grade(export(term, 2, (9, "ada ben", "03 10:00:00")))
+    said = term.grade(export(term, day, (9, "ada cy", "03 10:00:00")))
+    assert term.points() == {"ada": 9, **others}
+    assert ("disagree on the members" in said) == (day == 2)
+
+
+def test_a_date_in_a_students_archive_closes_no_total(term: Term) -> None:
+    term.write("course.toml", f"{ROSTER}{DUE}labs.{SLUG}.extensions.ben = 2027-03-01")
+    with zipfile.ZipFile(data := io.BytesIO(), "w") as own:
+        member = zipfile.ZipInfo(f"{SLUG}.ipynb", (2030, 1, 1, 0, 0, 0))
+        own.writestr(member, notebook(100))
+    with zipfile.ZipFile("a.zip", "w") as archive:
+        archive.writestr(zipfile.ZipInfo(f"{blackboard()}own.zip"), data.getvalue())
+        archive.writestr(zipfile.ZipInfo("index.html"), "")
+    term.grade("a.zip")
+    assert [one["total"] for one in term.rows("term.csv")][:2] == ["100", ""]
+
+
+@pytest.mark.parametrize("most", ["1,000.00", "1.000,00", "1 000", "1000,0", "1,000"])
+def test_a_maximum_with_a_thousands_separator(term: Term, most: str) -> None:
+    term.write("course.toml", f'{ROSTER}column = "SIS Login ID"')
+    term.table("r.csv", [
+        ["Student", "ID", "SIS Login ID", "Section", f"{SLUG} (77)"],
+        ["Points Possible", "", "", "", most], ["L, Ada", 11, "ada", "S", ""],
+    ])  # fmt: skip
+    said = term.grade(upload(term, "lada_11_500_", 50))
+    if most == "1,000":
+        assert f"import/{SLUG}.csv is not written" in said
+    else:
+        assert term.rows(f"import/{SLUG}.csv")[1][f"{SLUG} (77)"] == "500"
+
+
+def test_ids_ignore_case_without_a_roster(term: Term) -> None:
+    extensions = "{Ada = 2026-11-08, eve = 2026-11-08}"
+    term.write("course.toml", f"{DUE}labs.{SLUG}.extensions = {extensions}")
+    term.write("o.csv", f"student,lab,adjust\nADA,{SLUG},5\n")
+    said = term.grade(upload(term, blackboard(day=7), 50), "--overrides", "o.csv")
+    assert term.points() == {"ada": 55}
+    assert "of eve matches nobody" in said
+    assert "of Ada" not in said
+
+
+def test_an_override_opens_no_lab(term: Term) -> None:
+    term.write("o.csv", f"student,lab,late_days\nben,{NEXT},0\n")
+    term.grade(upload(term, "ada/", 100), "--overrides", "o.csv")
+    assert term.rows("term.csv")[0]["total"] == "100"
+    assert not [*term.folder.glob(f"grades/import/{NEXT}*")]
+
+
+def test_personal_is_remembered(term: Term, monkeypatch: pytest.MonkeyPatch) -> None:
+    term.grade(upload(term, "ada/", 50), "--personal")
+    assert "1 unchanged" in term.grade("50.zip")
+
+    (path,) = term.folder.glob("grades/ledger/results/*/*.json")
+    path.write_text(path.read_text().replace('refused": "', 'refused": "--personal'))
+    monkeypatch.setattr(Batch, "_cached_outcome", lambda *_: None)
+    term.grade()
+    assert (term.points(), term.runs) == ({"ada": 50}, 2)
+
+
+def test_zip_dates_ignore_the_computers_zone(term: Term) -> None:
+    try:
+        for zone, day in ("WEST+12", 1), ("EAST-14", 2):
+            with pytest.MonkeyPatch.context() as patch:
+                patch.setenv("TZ", zone)
+                time.tzset()
+                files = {f"ada/{SLUG}.ipynb": notebook(day)}
+                term.grade(term.download(f"{day}.zip", files, day))
+    finally:
+        time.tzset()
+    assert term.points() == {"ada": 2}
+
+
+def test_a_due_date_includes_its_last_second(term: Term) -> None:
+    term.write("course.toml", f'{DUE}timezone = "UTC"')
+    term.grade(export(term, 1, (50, "ada", "05 23:59:59.9"), (60, "cy", "06 00:00:00")))
+    assert term.points() == {"ada": 50, "cy": 50}
