@@ -20,7 +20,7 @@ def test_a_ring_is_not_judged_if_the_state_of_a_node_was_not_stored(tmp_path):
     with Cluster(Chord, 5, carrier="virtual", run_folder=tmp_path) as cluster:
         cluster.wait_ready()
     kept = Kept(tmp_path)
-    assert ring.ring(kept).holds
+    assert ring.ring(kept).outcome == "holds"
 
     first, *others = kept.snapshot().nodes
     nodes = (msgspec.structs.replace(first, details=None), *others)
