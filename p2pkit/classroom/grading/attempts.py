@@ -31,6 +31,21 @@ STALE = (
     "download, download the worksheet again and run p2pkit grade"
 )
 
+REMOVED = (
+    "the worksheet lists no submission: it was removed, or the worksheet is older than "
+    "the download; renew the worksheet, or decide under [attempts]"
+)
+
+OUTDATED = "the worksheet has a later submission; grade a new download"
+
+AFTER_FILE = (
+    "the worksheet's time is later than the file's date, so it may be that of another "
+    "upload; grade a new download, and check the timezone"
+)
+
+NO_DATE_S = 347_155_200
+"""The start of 1981 in Unix time; a zip file without dates has 1980."""
+
 SAME_TIME_S = 120
 """How far a file's date may be from its submission time, which has whole minutes."""
 
@@ -94,8 +109,9 @@ class Attempt(msgspec.Struct, frozen=True):
 
     @property
     def label(self) -> Label:
-        """The latest label; late only if the file was never there on time."""
-        is_late = all(one.label.is_late for one in self.sightings)
+        """The latest label; late only if the file's first upload was never on time."""
+        first = _highest([*self.sightings], lambda it: -int(it.label.attempt or 0))
+        is_late = all(one.label.is_late for one in first)
         return self.sightings[-1].label._replace(is_late=is_late)
 
     @property
@@ -120,6 +136,7 @@ class History(NamedTuple):
     team: tuple[str, ...] = ()
     is_own: bool = True  # false if it counts through a partner or a group
     candidates: tuple[Attempt, ...] = ()  # the one that counts, or those that may
+    file_date: datetime | None = None  # only if it is earlier than `submitted`
 
     def submission(self, student: str, path: Path) -> Submission:
         return Submission(path, student, self.attempts[0].lab, self.team)
@@ -224,8 +241,12 @@ class Chooser:
             for label in (it.label for it in one.sightings):
                 by_lab = self._submitters[_assignment(label)]
                 by_lab.setdefault(one.lab, set()).add(label.text)
-        groups = defaultdict(list)
-        for one in sorted(self._attempts, key=self._age):
+        self._strays: dict[str, set[str]] = {}  # by id, uploads to other assignments
+        groups, by_submitter = defaultdict(list), defaultdict(list)
+        for one in map(self._fitting, self._attempts):
+            by_submitter[one.lab, one.label.text].append(one)
+        timed = [it for one in by_submitter.values() for it in self._own_times(one)]
+        for one in sorted(timed, key=self._age):
             if settings.attempts.get(one.id) == "ignore":
                 continue
             if not one.students:
@@ -256,6 +277,12 @@ class Chooser:
                 by_copy[one.file_time, one.label.when].append(when)
         return sorted(map(min, by_copy.values()))
 
+    def worksheet_time(self, attempt: Attempt) -> str | None:
+        """Return the time in today's worksheet; see `Register.time_of`."""
+        if not attempt.is_own and attempt.lab not in self.register.sheets:
+            return None  # the roster may be another assignment's worksheet
+        return self.register.time_of(attempt.label, attempt.students, attempt.lab)
+
     def last_date(self) -> float:
         """Return the latest date that a download gave, as Unix time: it has passed."""
         seen = [one for attempt in self._attempts for one in attempt.sightings]
@@ -271,6 +298,44 @@ class Chooser:
             for one in attempt.sightings
         ]  # fmt: skip
         return structs.replace(attempt, sightings=tuple(sorted(seen)))
+
+    def _fitting(self, attempt: Attempt) -> Attempt:
+        """Return an attempt without the uploads of its file to other assignments."""
+        fits = self._fits(attempt)
+        kept = tuple(one for one in fits if fits[one] == max(fits.values()))
+        self._strays[attempt.id] = {it.label.entry for it in fits if it not in kept}
+        return structs.replace(attempt, sightings=kept)
+
+    def _own_times(self, attempts: list[Attempt]) -> list[Attempt]:
+        """Return one submitter's attempts without the times of each other's uploads.
+
+        A file gets the time of whichever worksheet is there when it is read. Of several
+        times, its own is later than that of the file before it.
+        """
+        copies: dict[tuple[float, str], set[datetime]] = defaultdict(set)
+        for attempt in (it for it in attempts if it.label.platform == "moodle"):
+            for one in attempt.sightings:
+                if one.file_time and (when := self._parse(one.when)):
+                    copies[one.file_time, attempt.content].add(when)
+        for (date, content), times in sorted(copies.items()):
+            others = [(at, it) for (at, of), it in copies.items() if of != content]
+            before = [min(it) for at, it in others if at < date]
+            after = {when for at, it in others if at > date for when in it}
+            own = times - {it for it in after if it.timestamp() > date + SAME_TIME_S}
+            fresh = {it for it in own or times if all(it > one for one in before)}
+            copies[date, content] = fresh or {max(own or times)}
+
+        def timed(one: Sighting, content: str) -> Sighting:
+            kept = copies.get((one.file_time, content))
+            is_own = not kept or self._parse(one.when) in kept
+            return one if is_own else structs.replace(one, when="")
+
+        return [
+            structs.replace(attempt, sightings=tuple(sorted(
+                timed(one, attempt.content) for one in attempt.sightings
+            )))
+            for attempt in attempts
+        ]  # fmt: skip
 
     def _uploads(self, attempt: Attempt) -> Attempt:
         """Return an attempt without the sightings that may be copies of its first.
@@ -300,18 +365,24 @@ class Chooser:
         return self.times(one)[:1], _upload(one), self._date(one), one.id
 
     def _fit(self, attempt: Attempt) -> Fit:
-        """Return the best fit of an attempt's uploads, each by its fullest download."""
-        uploads = defaultdict(list)
+        return max(self._fits(attempt).values())
+
+    def _fits(self, attempt: Attempt) -> dict[Sighting, Fit]:
+        """Return each sighting's fit: that of its upload in the fullest download."""
+        uploads, upload_of = defaultdict(list), {}
         for one in attempt.sightings:
             label, size, fit = one.label, one.submitters, one.fit
             if labs := self._labs_of(label):
                 fit = Fit.YES if attempt.lab in labs else Fit.NO
             elif name := _assignment(label):
                 fit = Fit.among(attempt.lab, self._submitters[name])
-            # ILIAS's names are the same in all assignments.
-            date = one.file_time * (label.platform == "ilias")
-            uploads[label.entry, date].append((size, fit))
-        return max(max(one)[1] for one in uploads.values())
+            # ILIAS's names and Moodle's groups are the same in all assignments.
+            is_reused = label.platform == "ilias" or (
+                label.platform == "moodle" and not attempt.is_own
+            )
+            upload_of[one] = label.entry, one.file_time * is_reused
+            uploads[upload_of[one]].append((size, fit))
+        return {one: max(uploads[it])[1] for one, it in upload_of.items()}
 
     def _labs_of(self, label: Label) -> set[str]:
         """Return the labs that the settings tie to a label's assignment."""
@@ -328,7 +399,8 @@ class Chooser:
         others = [one for one in others if one.content != counts.content]
         if any([] < self.times(counts)[-1:] < self.times(it)[:1] for it in others):
             return "an earlier attempt counts, as the student's own or the active one"
-        is_alone = all(one.submitters == 1 for one in counts.sightings)
+        newest = _highest([*counts.sightings], lambda it: int(it.label.attempt or 0))
+        is_alone = all(one.submitters == 1 for one in newest)
         name = _assignment(counts.label)
         if not self._labs_of(counts.label) and any(
             name != _assignment(one.label) if name else is_alone for one in others
@@ -372,15 +444,16 @@ class Chooser:
         counts = candidates[-1]
         if student in map(self.spelling, counts.disputed):
             return History(tuple(group), None, doubt=DISPUTED, candidates=candidates)
-        submitted, is_outdated = self._submitted(counts, left)
-        if counts.label.platform == "moodle" and any(
-            submitted in self.times(one)[:1] for one in left
-            if one.content != counts.content
-        ):  # fmt: skip
-            doubt = f"{doubt}; {STALE}" if doubt else STALE
-        if is_outdated and counts.id not in self.settings.attempts:
-            doubt = "the worksheet has a later submission; grade a new download"
-        doubts = doubt, counts.problem, self._displaced(counts, fitting)
+        others = [self._uploads(it) for it in left if it.content != counts.content]
+        submitted, mismatch = self._submitted(counts, others)
+        file_date = self._earlier_date(counts, others, submitted)
+        doubts = [doubt, counts.problem, self._displaced(counts, fitting)]
+        if counts.id not in self.settings.attempts:
+            doubts += [mismatch, AFTER_FILE if file_date else ""]
+            doubts += [
+                f"left out: {entry} repeats {one.id} in a download for another lab"
+                for one in group for entry in sorted(self._strays[one.id])
+            ]  # fmt: skip
         team = tuple(sorted(counts.students)) if len(counts.students) > 1 else ()
         return History(
             tuple(group),
@@ -390,6 +463,7 @@ class Chooser:
             team,
             counts.is_own,
             candidates,
+            file_date,
         )
 
     def _latest(self, attempts: list[Attempt]) -> tuple[tuple[Attempt, ...], str]:
@@ -410,25 +484,38 @@ class Chooser:
         return (*rivals, *left), doubt
 
     def _submitted(
-        self, counts: Attempt, attempts: list[Attempt]
-    ) -> tuple[datetime | None, bool]:
-        """Return an attempt's time, and whether the worksheet knows of a later one."""
-        now = self._parse(
-            self.register.time_of(counts.label, counts.students, counts.lab)
-        )
-        if not counts.is_own and counts.lab not in self.register.sheets:
-            now = None  # the roster may be another assignment's worksheet
+        self, counts: Attempt, others: list[Attempt]
+    ) -> tuple[datetime | None, str]:
+        """Return an attempt's time, and how the worksheet disagrees with it."""
+        text = self.worksheet_time(counts)
+        now = self._parse(text or "")
         seen = [self._parse(one.when) for one in counts.sightings]
         times = sorted(filter(None, [*seen, now]))
-        before = [
-            when for one in attempts if one.content != counts.content
-            for when in self.times(one)[:1]
-        ]  # fmt: skip
+        before = [when for one in others for when in self.times(one)]
         later = [one for one in times if all(one > other for other in before)]
         submitted = next(iter(later or times), None)
-        return submitted, bool(
-            now and now != submitted and now not in self.times(counts)
-        )
+        if text == "":
+            return submitted, REMOVED
+        if now and submitted and now > submitted and (
+            now not in self.times(counts)
+            or now.timestamp() > counts.sightings[-1].file_time + SAME_TIME_S
+        ):  # fmt: skip
+            return submitted, OUTDATED
+        is_stale = counts.label.platform == "moodle" and submitted in before
+        return submitted, STALE * is_stale
+
+    def _earlier_date(
+        self, counts: Attempt, others: list[Attempt], submitted: datetime | None
+    ) -> datetime | None:
+        """Return a Moodle file's date if the worksheet's time is later than that."""
+        since = max(map(self._date, others), default=0.0)
+        seen = [it for it in counts.sightings if it.file_time > since]
+        dates = [_unix(it.dated, self.settings) for it in seen or counts.sightings]
+        date = min((it for it in dates if it > NO_DATE_S), default=0.0)
+        if counts.label.platform != "moodle" or not (date and submitted):
+            return None
+        is_earlier = date + SAME_TIME_S < submitted.timestamp()
+        return datetime.fromtimestamp(date, UTC) if is_earlier else None
 
     def _share(self, slug: str, pair: Sequence[str]) -> None:
         """Give a pair's work to each partner who submitted none."""

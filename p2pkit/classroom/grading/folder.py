@@ -35,6 +35,8 @@ PAUSE_FACTOR = 20
 
 UNGRADED = "not graded yet: run p2pkit grade with its download"
 
+MADE_FOR = "was made for"
+
 OUTPUTS = (
     "feedback/*/{}.html", "journal/*.{}.json", "import/{}.csv",
     "import/{}-feedback.zip", "review/{}.html",
@@ -79,6 +81,7 @@ class GradesFolder:
         for one in self._choose():
             if not one.is_listed:  # so that removing its row undoes the assignment
                 ledger.put(one)
+        self._store_times()
         graded = {slug for _, slug in self.histories}
         pairs = {it: one for it, one in self._pairs().items() if it in graded}
         ledger.save_index(pairs=pairs)
@@ -146,10 +149,19 @@ class GradesFolder:
         entry = Entry(
             record or Record("", blank),
             submitted=history.submitted, team=history.team, is_own=history.is_own,
+            file_date=history.file_date,
         )  # fmt: skip
         if counts:
             entry = structs.replace(entry, label=counts.label, attempt=counts.id)
         reasons = [(one, self._why_lapsed(one, entry, history)) for one in rows]
+        for at, (row, why) in enumerate(reasons):
+            # The report offers to move a row that "was made for" another attempt.
+            if why.startswith(MADE_FOR) and any(
+                row.clashes(other) for n, (other, its) in enumerate(reasons)
+                if n > at or not its.startswith((MADE_FOR, "is for an"))
+            ):  # fmt: skip
+                text = why.replace(MADE_FOR, "is for")
+                reasons[at] = row, f"{text}, and another row sets the same value"
         valid = [one for one, reason in reasons if not reason]
         grade = grade_of(entry, self.settings, valid, self.course.written(slug))
         return structs.replace(
@@ -161,6 +173,7 @@ class GradesFolder:
     def finish(self) -> list[Grade]:
         """Write the tables, all pages and the files for the platform."""
         grades, roster = self._tables(), self.register.roster
+        self.notes += [note for one in grades for note in self._early_finals(one)]
         last_date, unassigned = self.chooser.last_date(), self.chooser.unassigned
         begun = {*unassigned, *(slug for _, slug in self.histories)}
         in_term = [one for one in grades if one.result.lab in begun]
@@ -210,6 +223,36 @@ class GradesFolder:
             key = self.chooser.spelling(student), slug
             self.overrides.setdefault(key, []).extend(rows)
         return attempts
+
+    def _store_times(self) -> None:
+        """Keep today's time of each attempt that counts: the next worksheet may not."""
+        before = dict(self.ledger.attempts)
+        for counts in (one.counts for one in self.histories.values()):
+            if counts and (when := self.chooser.worksheet_time(counts)):
+                stored, last = self.ledger.attempts[counts.id], counts.sightings[-1]
+                seen = tuple(
+                    structs.replace(one, when=when) for one in stored.sightings
+                    if (one.path, one.dated) == (last.path, last.dated)
+                )  # fmt: skip
+                sightings = tuple(sorted({*stored.sightings, *seen}))
+                self.ledger.put(structs.replace(stored, sightings=sightings))
+        if self.ledger.attempts != before:
+            self._choose()
+
+    def _early_finals(self, grade: Grade) -> Iterator[str]:
+        """Yield a note on a final grade that hides work which came after it."""
+        student, slug = key = grade.entry.key
+        lapsed = [row for row, _ in grade.lapsed]
+        rows = [it for it in self.overrides.get(key, ()) if it not in lapsed]
+        finals = [it for it in rows if it.is_final]
+        if key in self.histories and len(finals) == 1:
+            (row,) = finals
+            if not (row.attempt or self._made_for[row.key(*key)]):
+                yield (
+                    f"{student}.{slug}: the final grade ({row}) was entered before any "
+                    "attempt was read, and now there is one; remove it, or set its "
+                    f"attempt to {grade.entry.attempt or EVERY_ATTEMPT}"
+                )
 
     def _require_known_attempts(self) -> None:
         """Refuse an override whose id is unknown, once its lab has attempts."""

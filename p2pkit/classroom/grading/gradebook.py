@@ -31,6 +31,7 @@ class Entry(msgspec.Struct, frozen=True):
     team: tuple[str, ...] = ()
     is_own: bool = True  # false if the work came through a partner or a group
     attempt: str = ""  # its id
+    file_date: datetime | None = None  # only if it is earlier than `submitted`
 
     @property
     def key(self) -> tuple[str, str]:
@@ -87,6 +88,13 @@ def grade_of(
     policy, late = settings.lab(result.lab).late or settings.late, ""
     if days is None:
         days = _days_late(entry, settings, policy.grace_minutes, steps)
+        if days and entry.file_date and policy.costs:
+            by_file = structs.replace(entry, submitted=entry.file_date)
+            if days != _days_late(by_file, settings, policy.grace_minutes, []):
+                days, refused = 0, refused or (
+                    "the points are withheld: the worksheet's time and the file's date "
+                    "give different penalties; enter late_days in the overrides"
+                )  # fmt: skip
     else:
         steps.append(f"days late set by the teacher: {days}")
     if days is None:

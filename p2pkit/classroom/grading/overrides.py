@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import io
 import math
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from p2pkit.classroom.lab_files.tables import (
     WORKBOOK,
@@ -17,6 +18,7 @@ from p2pkit.classroom.lab_files.tables import (
 )
 from p2pkit.classroom.labs import find
 from p2pkit.core import LabError
+from p2pkit.core.libraries import load
 
 COLUMNS = (
     "student",
@@ -63,6 +65,12 @@ class Override(NamedTuple):
         """Whether the row sets the whole grade."""
         return self.points is not None and not self.check
 
+    def clashes(self, other: Override) -> bool:
+        """Return whether two rows set the same value, so that only one can apply."""
+        return None not in (self.late_days, other.late_days) or (
+            None not in (self.points, other.points) and self.check == other.check
+        )
+
     def key(self, student: str, slug: str) -> str:
         """Identify the row by its values, so that a comment may be reworded."""
         text = f"{student.casefold()} {slug} {self}"
@@ -95,7 +103,9 @@ def overrides_in(
     is_workbook = path.read_bytes().startswith(WORKBOOK)
     needed = "needs the headings student, lab and any of " + ", ".join(COLUMNS[2:])
     tables, labs = [], {one.casefold() for one in slugs}
-    for sheet, rows in enumerate(tables_in(path), start=1):
+    sheets = tables_in(path)
+    formulas = _uncomputed(path) if is_workbook else []
+    for sheet, rows in enumerate(sheets, start=1):
         where = f"{path}, sheet {sheet}" if is_workbook else str(path)
         headings = [{HEADINGS.get(plain_word(one)) for one in row} for row in rows]
         at = next(
@@ -103,6 +113,15 @@ def overrides_in(
         )
         if at is not None:
             tables.append((where, rows, at))
+            for cell in (it for number, it in formulas if number == sheet):
+                heading = "".join(rows[at][cell.column - 1 : cell.column])
+                if cell.row > at and HEADINGS.get(plain_word(heading)) != IGNORED:
+                    reason = (
+                        f"{where}, cell {cell.coordinate}: its formula has no stored "
+                        "value; save the workbook in a spreadsheet program, or enter "
+                        "the value"
+                    )
+                    raise LabError(reason)
         elif is_workbook and any(one.casefold() in labs for row in rows for one in row):
             reason = f"{where} names a lab, so it {needed}"
             raise LabError(reason)
@@ -121,6 +140,20 @@ def overrides_in(
                 reason = f"{where}, row {number}: {error}"
                 raise LabError(reason) from None
     return found
+
+
+def _uncomputed(path: Path) -> list[tuple[int, Any]]:
+    """Return the sheet's number and the cell of each formula that reads as empty."""
+    read, data = load("openpyxl", "notebook").load_workbook, path.read_bytes()
+    values = read(io.BytesIO(data), data_only=True).worksheets
+    return [
+        (at + 1, cell)
+        for at, sheet in enumerate(read(io.BytesIO(data)).worksheets)
+        for row in sheet.iter_rows() for cell in row
+        if cell.data_type == "f"
+        and (stored := values[at][cell.coordinate]).value is None
+        and stored.data_type == "n"  # a computed empty text has another type
+    ]  # fmt: skip
 
 
 def _rows(
@@ -181,15 +214,14 @@ def _override(
     if days is not None and (days < 0 or not days.is_integer()):
         reason = f"late_days must be a whole number, 0 or more, not {days:g}"
         raise LabError(reason)
-    for one in (it for it in earlier if it.attempt == attempt):
-        is_twice = points is not None and one.points is not None and one.check == check
-        if is_twice or (days is not None and one.late_days is not None):
-            reason = "an earlier row sets the same value; remove one of them"
-            raise LabError(reason)
-    return Override(
+    row = Override(
         check, points, _number(cells, "adjust", total) or 0.0,
         None if days is None else int(days), cells.get("comment", ""), attempt,
     )  # fmt: skip
+    if any(row.clashes(one) for one in earlier if one.attempt == attempt):
+        reason = "an earlier row sets the same value; remove one of them"
+        raise LabError(reason)
+    return row
 
 
 def _match_known(text: str, known: Sequence[str] | None, what: str) -> str:

@@ -43,6 +43,10 @@ FAMILY_NAMES = plain_words(
 )
 GROUPS = plain_words("group groups groupname team gruppe gruppen groupe grupo groep")
 SUBMITTED = plain_words("lastmodifiedsubmission zuletztgeandertabgabe")
+STATUS = plain_words("status")
+
+NO_SUBMISSION = re.compile(r"No submission|Keine Abgabe")
+"""How Moodle's status begins if nothing was submitted, or the work was removed."""
 
 MOODLE_DROPS = str.maketrans("_", " ", "&<>\"`|':\\/")
 """How Moodle rewrites a name for a file."""
@@ -92,7 +96,9 @@ class Register:
                     self._index[f"moodle {slug}", number].add(one.id)
                 if group := table.cell(one, GROUPS):
                     self._groups[slug].setdefault(group, set()).add(one.id)
-                self._times[slug, one.id] = table.cell(one, SUBMITTED)
+                is_absent = NO_SUBMISSION.match(table.cell(one, STATUS))
+                when = "-" if is_absent else table.cell(one, SUBMITTED)
+                self._times[slug, one.id] = when
         self._kinds = {kind for kind, _ in self._index}
 
     def students(
@@ -148,16 +154,20 @@ class Register:
         found = (self.names.get(key_of(text)) for text in texts)
         return next(filter(None, found), ())
 
-    def time_of(self, label: Label, students: Sequence[str], slug: str) -> str:
-        """Return the time of a Moodle submission, if we have this lab's worksheet."""
+    def time_of(self, label: Label, students: Sequence[str], slug: str) -> str | None:
+        """Return the time of a Moodle submission in this lab's worksheet.
+
+        It is empty if the worksheet lists no submission, and None if it cannot tell.
+        """
         is_theirs = len(students) > 1 or self._numbered(label, slug) & {*students}
         if label.platform != "moodle" or not (
             is_theirs or self._groups_named(label, label.name, slug)
         ):
-            return ""
+            return None
         table = slug if slug in self.sheets else ""
-        times = (self._times.get((table, one), "") for one in students)
-        return next((one for one in times if one not in ("", "-")), "")
+        times = [self._times.get((table, one), "") for one in students]
+        missing = "" if "-" in times else None
+        return next((one for one in times if one not in ("", "-")), missing)
 
     def _numbered(self, label: Label, slug: str) -> set[str]:
         table = slug if slug in self.sheets else ""

@@ -201,7 +201,7 @@ class Collection:
         except Unassigned as error:
             problem = str(error)
         owners = self.register.listed(label) or students
-        when = label.when or self.register.time_of(label, owners, one.slug)
+        when = label.when or self.register.time_of(label, owners, one.slug) or ""
         try:
             hashed = digest(content(one.file))
         except Unreadable:

@@ -175,3 +175,25 @@ def test_a_due_date_includes_its_last_second(term: Term) -> None:
     term.write("course.toml", f'{DUE}timezone = "UTC"')
     term.grade(export(term, 1, (50, "ada", "05 23:59:59.9"), (60, "cy", "06 00:00:00")))
     assert term.points() == {"ada": 50, "cy": 50}
+
+
+@pytest.mark.parametrize("first", [0, 2])
+def test_a_known_file_in_the_next_lab_changes_nothing(term: Term, first: int) -> None:
+    term.write("course.toml", ROSTER + DUE)
+    draft, late = notebook(10), notebook(70)
+    others = {f"x{n}_2{n}_70{n}_{NEXT}.ipynb": notebook(1) for n in range(5)}
+    downloads = [
+        term.download(
+            f"{day}.zip", {f"{it}_{SLUG}.ipynb": one[it] for it in one} | rest, day
+        )
+        for day, one, rest in [
+            (1, {"lada_11_500": draft, "ncy_13_501": notebook(5)}, {}),
+            (2, {"lada_11_600": notebook(100), "mben_LATE_12_601": late}, {}),
+            (3, {"lada_11_800": draft, "mben_12_801": late}, others),
+        ]
+    ]
+    term.grade(*downloads[first:], *downloads[:1])
+    said = term.grade(*downloads)
+    assert term.points() == {"ada": 100, "ben": None, "cy": 5}
+    assert "left out: lada_11_800" in said
+    assert "left out: mben_12_801" in said

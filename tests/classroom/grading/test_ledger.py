@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 import shutil
-from datetime import datetime
+from datetime import datetime, timedelta
 from pathlib import Path
 
 import openpyxl
@@ -456,3 +456,101 @@ def test_an_override_that_is_added_again_binds_anew(term: Term) -> None:
     term.grade()
 
     assert term.points() == {"ada": 95}
+
+
+def sheet_of(term: Term, day: int | None) -> None:
+    """Write a worksheet with Ada's upload on a day of December; the 5th is due."""
+    settings = SETTINGS.replace("11-05", "12-05")
+    term.write("course.toml", f'{settings}labs.{SLUG}.gradebook = "sheet.csv"')
+    when = datetime(2026, 12, day) - timedelta(hours=1) if day else None
+    term.worksheet("sheet.csv", 11, {"ada": ("", when), "ben": ("", None)})
+
+
+@pytest.mark.parametrize("rereads", [False, True])
+def test_every_stale_worksheet_is_reported(term: Term, rereads: bool) -> None:
+    sheet_of(term, 3)
+    term.grade(term.download("3.zip", {ADA: notebook(100)}, 3))
+    for day, points in (5, 100), (8, 80), (9, 70):
+        name = term.download(f"{day}.zip", {ADA: notebook(100, day)}, day)
+        assert "download the worksheet again" in term.grade(name)
+
+        sheet_of(term, day)
+        said = term.grade(*["3.zip", "5.zip", name] * rereads)
+        assert "(attempts:" not in said
+        assert term.points() == {"ada": points}
+
+
+def test_a_run_without_downloads_stores_the_time(term: Term) -> None:
+    sheet_of(term, None)
+    term.grade(term.download("a.zip", {ADA: notebook(100)}, 4))
+    sheet_of(term, 4)
+    term.grade()
+
+    sheet_of(term, 8)
+    assert "the worksheet has a later submission" in term.grade()
+    assert term.points() == {"ada": 100}
+    said = term.grade(term.download("b.zip", {ADA: notebook(100)}, 8))
+    assert "(attempts:" not in said
+    assert term.points() == {"ada": 100}
+
+
+@pytest.mark.parametrize(("day", "points"), [(5, 100), (8, None)])
+def test_a_time_after_the_files_date_is_reported(term: Term, day, points) -> None:
+    sheet_of(term, day)
+    files = {ADA: notebook(100), BEN: notebook(1)}
+    assert "later than the file's date" in term.grade(term.download("a.zip", files, 4))
+    assert term.points()["ada"] == points
+
+    term.write("hand.csv", f"student,lab,late_days\nada,{SLUG},1\n")
+    term.grade("--overrides", "hand.csv")
+    assert term.points()["ada"] == 90
+
+
+def test_a_removed_submission_is_reported(term: Term) -> None:
+    sheet_of(term, 8)
+    said = term.grade(term.download("a.zip", {ADA: notebook(100)}, 8))
+    assert "it was removed" not in said
+
+    sheet_of(term, None)
+    assert f"ada.{SLUG}: the worksheet lists no submission" in term.grade()
+    assert term.points() == {"ada": 80}
+
+
+def test_a_final_grade_from_before_the_attempt_is_reported(term: Term) -> None:
+    term.write("hand.csv", f"student,lab,points,attempt\nben,{SLUG},0,\n")
+    term.download("a.zip", {ADA: notebook(9)})
+    assert "entered before" not in term.grade("a.zip", "--overrides", "hand.csv")
+
+    term.grade(term.download("b.zip", {BEN: notebook(100)}))
+    (attempt,) = re.findall(r"entered before.* to (\w+)", term.read("report.txt"))
+    assert term.points() == {"ada": 9, "ben": 0}
+
+    term.write("hand.csv", f"student,lab,points,attempt\nben,{SLUG},0,{attempt}\n")
+    assert "entered before" not in term.grade()
+
+
+def test_a_replaced_override_is_not_offered_for_the_new_attempt(term: Term) -> None:
+    term.grade(term.download("old.zip", {ADA: notebook(10)}))
+    table = f"student,lab,points,attempt\nada,{SLUG},60,\n"
+    term.write("hand.csv", table)
+    term.grade("--overrides", "hand.csv")
+    (attempt,) = re.findall(r"set its attempt to (\w+)", term.grade(resubmit(term)))
+
+    term.write("hand.csv", f"{table}ada,{SLUG},70,{attempt}\n")
+    said = term.grade()
+    assert "another row sets the same value" in said
+    assert "set its attempt" not in said
+    assert term.points() == {"ada": 70}
+
+
+def test_a_formula_without_a_value_is_refused(term: Term) -> None:
+    book = openpyxl.Workbook()
+    book.active.append(["student", "lab", "notes", "adjust"])
+    book.active.append(["ada", SLUG, "=1+1", 5])
+    book.save("hand.xlsx")
+    term.grade(term.download("a.zip", {ADA: notebook(1)}), "--overrides", "hand.xlsx")
+
+    book.active["D2"] = "=2+3"
+    book.save("hand.xlsx")
+    assert "cell D2: its formula has no stored value" in term.grade(status=1)
+    assert term.points() == {"ada": 6}
