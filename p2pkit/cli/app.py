@@ -116,6 +116,9 @@ def __getattr__(name: str) -> typer.Typer:
 
 def main() -> None:
     """Run the command line."""
+    if sys.argv[1:] == ["--version"]:  # it needs no add-on
+        say(f"p2pkit {__version__}")
+        return
     try:
         build(next((one for one in sys.argv[1:] if one[:1] != "-"), ""))()
     except KeyboardInterrupt:

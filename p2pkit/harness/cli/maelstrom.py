@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import secrets
 import shlex
 import signal
 import sys
@@ -120,6 +119,8 @@ def run_tests(
     """
     if sys.platform == "win32":
         fail("p2pkit maelstrom needs Linux or macOS; on Windows, use WSL")
+    import secrets
+
     from p2pkit.harness.maelstrom import Options, run_test
 
     names = _split_values(nodes) or ("n1", "n2", "n3", "n4", "n5")
