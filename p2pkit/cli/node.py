@@ -38,6 +38,7 @@ from p2pkit.core import (
     parse_address,
 )
 from p2pkit.core.context import is_public_method, public_methods
+from p2pkit.core.driver import DropWarnings
 from p2pkit.protocols.registry import canonical_name as canonical_name
 from p2pkit.protocols.registry import describe, find, load
 
@@ -205,12 +206,14 @@ class Reporter:
     def __init__(self) -> None:
         self.ended = asyncio.Event()
         self.crash: Crashed | None = None
+        self._drop_warnings = DropWarnings()
 
     def on_record(self, record: Record) -> None:
         """Print one record; the driver calls this from within the node's callback.
 
         Events of an auxiliary DHT node are printed only if they are crashes.
         """
+        self._drop_warnings.on_record(record)
         if record.node == NAME or isinstance(record.event, Crashed):
             self.print_line(event_line(record.event, record.at_s))
         if isinstance(record.event, Crashed):
@@ -373,7 +376,8 @@ async def _call(
     from p2pkit.net import Network
 
     config = _set_read_only(plan.config)
-    async with Network(seed=secrets.randbits(64), outside=plan.outside) as network:
+    seed, on_record = secrets.randbits(64), DropWarnings().on_record
+    async with Network(seed=seed, on_record=on_record, outside=plan.outside) as network:
         node = network.add(NAME, plan.protocol_class, plan.listen, config=config)
         if plan.bootstrap:
             joined = node.protocol.bootstrap(list(plan.bootstrap))

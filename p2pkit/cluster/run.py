@@ -53,7 +53,7 @@ from p2pkit.core import (
     Targets,
     brief,
 )
-from p2pkit.core.driver import LazyRng
+from p2pkit.core.driver import DropWarnings, LazyRng
 from p2pkit.faults import Flapping, Link, Partition
 from p2pkit.observe import NodeSnapshot, Snapshot, Trace, blocks
 from p2pkit.observe.calls import History
@@ -123,6 +123,7 @@ class Run:
             tuple[str, Crashed]
         ] = []  # crashes not yet reported
         self.socket_shortage: NoSocketLeft | None = None  # if not yet reported
+        self._drop_warnings = DropWarnings()
         self.failed_step: Exception | None = None  # the first not yet reported
         self.is_virtual = not self.carrier.epoch_s
         self.honest_hosts = (
@@ -481,6 +482,7 @@ class Run:
 
     def _on_record(self, record: Record) -> None:
         self.trace.append(record)
+        self._drop_warnings.on_record(record)
         if self.frame_builder.feeds:
             self.frame_builder.on_record(record)
         if type(record.event).__name__ in blocks.EVENTS:

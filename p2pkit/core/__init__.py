@@ -16,8 +16,8 @@ from p2pkit.core.errors import (  # isort: skip
     brief,
 )  # fmt: skip
 from p2pkit.core.events import (  # isort: skip
-    Crashed, Delivered, Event, Finished, Heard, Joined, NoSocketLeft, Operation, Recent,
-    Record, Step, message_id, require_payload,
+    Crashed, Delivered, Dropped, Event, Finished, Heard, Joined, NoSocketLeft,
+    Operation, Recent, Record, Step, message_id, require_payload,
 )  # fmt: skip
 from p2pkit.core.links import Hello, Links
 
@@ -29,12 +29,12 @@ from p2pkit.core.requests import Requests
 __all__ = [
     "Address", "BothContext", "CaptureError", "ClusterError", "Codec", "Contact",
     "Context", "ControlLost", "Counters", "CrashWarning", "Crashed", "Delivered",
-    "Edge", "Event", "Finished", "ForbiddenTarget", "FrameTooLarge", "Framing", "Heard",
-    "Hello", "Id", "InvariantViolated", "Joined", "LabError", "LengthPrefix", "Links",
-    "LocalProtocolError", "Message", "MsgpackCodec", "NoSocketLeft", "Node",
-    "NodeState", "Operation", "P2PError", "PeerUnreachable", "Protocol",
-    "ProtocolError", "Recent", "Record", "RemoteProtocolError", "RequestTimeout",
-    "Requests", "Rng", "Settings", "Sighting", "SpawnFailed", "Step", "StreamContext",
-    "Tally", "Tap", "Targets", "Timer", "TransportError", "brief", "format_address",
-    "message_id", "parse_address", "require_payload", "short",
+    "Dropped", "Edge", "Event", "Finished", "ForbiddenTarget", "FrameTooLarge",
+    "Framing", "Heard", "Hello", "Id", "InvariantViolated", "Joined", "LabError",
+    "LengthPrefix", "Links", "LocalProtocolError", "Message", "MsgpackCodec",
+    "NoSocketLeft", "Node", "NodeState", "Operation", "P2PError", "PeerUnreachable",
+    "Protocol", "ProtocolError", "Recent", "Record", "RemoteProtocolError",
+    "RequestTimeout", "Requests", "Rng", "Settings", "Sighting", "SpawnFailed", "Step",
+    "StreamContext", "Tally", "Tap", "Targets", "Timer", "TransportError", "brief",
+    "format_address", "message_id", "parse_address", "require_payload", "short",
 ]  # fmt: skip

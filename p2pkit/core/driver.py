@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 import gc
+import logging
 import random
 import sys
 from collections.abc import Callable, Iterator
@@ -17,7 +18,7 @@ import msgspec
 
 from p2pkit.core.addresses import Address, Contact
 from p2pkit.core.errors import LocalProtocolError, RemoteProtocolError
-from p2pkit.core.events import Crashed, Event, Record
+from p2pkit.core.events import Crashed, Dropped, Event, Record
 from p2pkit.core.message import Framing, LengthPrefix
 
 MAX_DATAGRAM_BYTES = 65_507
@@ -147,8 +148,8 @@ class Node:
     """
 
     __slots__ = (
-        "_counters", "_driver", "ahead_s", "fault_rng", "held_timers", "me", "name",
-        "pace", "protocol", "received", "rng", "sent", "sockets", "state",
+        "_counters", "_driver", "_drops", "ahead_s", "fault_rng", "held_timers", "me",
+        "name", "pace", "protocol", "received", "rng", "sent", "sockets", "state",
     )  # fmt: skip
 
     def __init__(self, driver: Driver, name: str, me: Contact) -> None:
@@ -161,6 +162,7 @@ class Node:
         self.rng = seeded(driver.seed, name)  # for its protocol
         self.fault_rng: Any = LazyRng(driver.seed, name, "faults")  # for its packets
         self._counters = Counters()
+        self._drops: tuple[Dropped, ...] = ()  # the kinds already recorded
         self.sent = Tallies(self._counters.sent)
         self.received = Tallies(self._counters.received)
 
@@ -245,6 +247,10 @@ class Node:
 
     def emit(self, event: Event) -> None:
         """Count an event and pass it to `on_record` with the time and node name."""
+        if type(event) is Dropped:
+            if event in self._drops:
+                return
+            self._drops += (event,)
         self._counters.events += 1
         if self._driver.on_record is not None:
             self._driver.on_record(Record(self._driver.now(), self.name, event))
@@ -313,6 +319,22 @@ class Node:
     def _on_resume(self) -> None:
         """Resume the node's I/O; each driver implements this hook of `resume`."""
         raise NotImplementedError
+
+
+class DropWarnings:
+    """Logs one warning for each kind of `Dropped` event, whichever nodes emit it."""
+
+    def __init__(self) -> None:
+        self._kinds: set[Dropped] = set()
+
+    def on_record(self, record: Record) -> None:
+        """Log the record through the ``p2pkit`` logger if it is a new kind of drop."""
+        event = record.event
+        if type(event) is Dropped and event not in self._kinds:
+            self._kinds.add(event)
+            text = "%s dropped %s; %s (further drops of this kind are not logged)"
+            log = logging.getLogger("p2pkit")
+            log.warning(text, record.node, event.what, event.remedy)
 
 
 class Socket:

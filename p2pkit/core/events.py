@@ -114,6 +114,26 @@ class NoSocketLeft(Event, frozen=True):
     why: str  # the limit, and what to do about it
 
 
+class Dropped(Event, frozen=True):
+    """A protocol dropped a user's data, usually at a capacity, outside of any call.
+
+    Emit it at every drop: ``ctx.emit(Dropped("a value: the store is full", "raise
+    max_values"))``. The trace keeps each node's first of a kind, and a cluster or a
+    command logs one warning per kind. Equal events are one kind, so neither text may
+    contain a key, a peer or a count. A call that can refuse raises an error instead.
+
+    Parameters
+    ----------
+    what : str
+        What was dropped, and why; it follows "n07 dropped".
+    remedy : str
+        What the user can do, with the name of the setting.
+    """
+
+    what: str
+    remedy: str
+
+
 class Crashed(Event, frozen=True):
     """A protocol raised an unexpected exception: a bug in its class.
 
