@@ -1,0 +1,130 @@
+"""Rejoining: a node retries lost peers and bootstrap nodes, so that splits heal.
+
+What it shows: repair keeps each side of a partition healthy by dropping the other side,
+so the split would outlast the partition. A node therefore remembers a few peers that it
+lost and tries them in turn, less and less often, but without ever giving up. A node
+that has lost no peer sends nothing.
+Source: serf's reconnecting; the passive list of T. Shafaat, A. Ghodsi and S. Haridi,
+"Dealing with Network Partitions in Structured Overlay Networks", 2009.
+
+To use it, an overlay adds the setting ``rejoin: bool = True`` and:
+
+1. creates ``Rejoiner(ctx, attempt, neighbors, is_on=config.rejoin)``;
+2. calls `start` in ``bootstrap``, and `stop` when it stops or leaves;
+3. calls `on_lost` for a neighbor that failed, and for each contact of a failed join;
+4. calls `forget` once an attempt shows that the peer is in our overlay;
+5. may call `retry` in ``maintain``, and add `lost` to the peers that it saves.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable
+
+from p2pkit.core import Address, Context, Timer
+
+INTERVAL_S = 30.0
+"""The default for the longest pause between two attempts; serf's reconnect interval."""
+
+SPEEDUP = 8
+"""The first pause, and each pause of an isolated node, is this many times shorter."""
+
+MAX_LOST = 16
+"""Maximum lost peers, and maximum bootstrap nodes, kept: one live peer suffices."""
+
+
+class Rejoiner:
+    """A node's lost peers, and the timer that retries one of them at a time.
+
+    Parameters
+    ----------
+    ctx : Context
+        The node's driver.
+    attempt : callable
+        Contacts one address and, if it responds, merges its overlay with ours. A
+        failure needs no report: the address comes up again.
+    neighbors : callable
+        Returns the addresses of the peers believed to be reachable. They count as
+        found; a node without any is isolated.
+    is_on : bool
+        Whether to make attempts at all.
+    interval_s, limit : float, int
+        The longest pause between two attempts, and the maximum lost peers kept.
+    """
+
+    def __init__(
+        self,
+        ctx: Context,
+        attempt: Callable[[Address], object],
+        neighbors: Callable[[], Collection[Address]],
+        *,
+        is_on: bool,
+        interval_s: float = INTERVAL_S,
+        limit: int = MAX_LOST,
+    ) -> None:
+        self.ctx, self.attempt, self.neighbors = ctx, attempt, neighbors
+        self.is_on, self.interval_s, self.limit = is_on, interval_s, limit
+        self.contacts: list[Address] = []  # bootstrap nodes, never evicted
+        self.lost: list[Address] = []  # the next to try first
+        self._pause_s = 0.0
+        self._timer: Timer | None = None
+        self._is_stopped = False
+
+    def start(self, contacts: Iterable[Address], saved: Iterable[Address] = ()) -> None:
+        """Remember the bootstrap nodes; peers saved before a restart count as lost.
+
+        Nodes that restart together may form several overlays, which their saved peers
+        then connect.
+        """
+        self._is_stopped = False
+        known = dict.fromkeys([*contacts, *self.contacts])
+        self.contacts = [one for one in known if one != self.ctx.me.address][:MAX_LOST]
+        for peer in saved:
+            self.on_lost(peer)
+
+    def on_lost(self, peer: Address) -> None:
+        """Retry `peer` from now on, and the bootstrap nodes, which may be cut off."""
+        if not self.is_on or self._is_stopped or peer == self.ctx.me.address:
+            return
+        if peer not in self.lost:
+            others = [one for one in self.lost if one not in self.contacts]
+            if len(others) >= self.limit and peer not in self.contacts:
+                # Not the oldest: churn on our side of a long partition would evict
+                # every peer of the other side.
+                self.lost.remove(self.ctx.rng.choice(others))
+            self.lost = list(dict.fromkeys([*self.lost, peer, *self.contacts]))
+        if self._timer is None:
+            self._schedule(self.interval_s / SPEEDUP)
+
+    def forget(self, peer: Address) -> None:
+        """Stop retrying `peer`: it is in our overlay, or has left on purpose."""
+        if peer in self.lost:
+            self.lost.remove(peer)
+
+    def retry(self) -> None:
+        """Try the lost peer that has waited longest, if there is one."""
+        found = self.neighbors() if self.lost else ()
+        self.lost = [one for one in self.lost if one not in found]
+        if self.lost:
+            self.lost.append(self.lost.pop(0))
+            self.attempt(self.lost[-1])
+
+    def stop(self) -> None:
+        """Cancel the timer, and ignore losses until `start`."""
+        self._is_stopped = True
+        self.lost.clear()
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    def _schedule(self, pause_s: float) -> None:
+        """Schedule the next attempt, up to 25 % early to desynchronize nodes."""
+        self._pause_s = pause_s
+        delay_s = pause_s * (1.0 - 0.25 * self.ctx.rng.random())
+        self._timer = self.ctx.after(delay_s, self._on_timer)
+
+    def _on_timer(self) -> None:
+        self.retry()
+        self._timer = None
+        if self.lost:
+            longest_s = self.interval_s / (1 if self.neighbors() else SPEEDUP)
+            self._schedule(min(2 * self._pause_s, longest_s))
