@@ -25,6 +25,7 @@ from p2pkit.observe._stored_values import Unread
 from p2pkit.observe.capture import Packets
 from p2pkit.observe.history import Register, linearizable
 from p2pkit.protocols import PROTOCOLS, Kademlia
+from tests.classroom.grading.terms import LABS, Term, notebook
 from tests.harness.quorum import Quorum
 
 STORED = Path(__file__).parent / "data" / "stored-0.1.0"
@@ -169,3 +170,22 @@ def test_reading_a_grades_file_executes_no_code(tmp_path, name):
 
     assert [one.lab for one in class_statistics.of_lab(results, name)] == [name]
     assert len(class_statistics.points(results)) == 1
+
+
+@NAMES
+def test_reading_a_grade_ledger_executes_no_code(tmp_path, monkeypatch, name):
+    term = Term(tmp_path, monkeypatch)
+    term.grade(term.download("a.zip", {f"ada/{LABS[0]}.ipynb": notebook(50)}))
+    folder = tmp_path / "grades" / "ledger"
+    (attempt,) = folder.glob("attempts/*.json")
+    (seen,) = json.loads(attempt.read_text())["sightings"]
+    edit(attempt, problem=name, sightings=[seen | {"path": name, "when": name}])
+    edit(folder / "index.json", overrides={name: [name]}, remarks={name: [name]})
+    (copy,) = folder.glob("files/*")
+    copy.write_bytes(PICKLE)
+
+    assert "50 of 100" in term.grade("--explain", "ada")
+    assert name in term.grade()
+
+    edit(attempt, lab=name)
+    assert name in term.grade(status=1)

@@ -6,6 +6,7 @@ Everything here is a function of a set of attempts: their order never matters.
 from __future__ import annotations
 
 import re
+import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
@@ -53,6 +54,8 @@ OTHER_TEAM = (
     "the team stays as it was first read, but the roster now has another; to confirm "
     "or change it, set the lab's gradebook to a table with its groups"
 )
+
+KEPT = "it stays assigned as it was first read, but now {}; settle it with --names"
 
 DISPUTED = (
     "exports of the same date disagree on the members of the submission; grade a new "
@@ -136,7 +139,8 @@ class History(NamedTuple):
     team: tuple[str, ...] = ()
     is_own: bool = True  # false if it counts through a partner or a group
     candidates: tuple[Attempt, ...] = ()  # the one that counts, or those that may
-    file_date: datetime | None = None  # only if it is earlier than `submitted`
+    earliest: datetime | None = None  # an earlier time that may be the right one
+    original: Attempt | None = None  # an earlier upload of the file, whose time holds
 
     def submission(self, student: str, path: Path) -> Submission:
         return Submission(path, student, self.attempts[0].lab, self.team)
@@ -174,7 +178,8 @@ def assigned(
     labels, teams = defaultdict(list), dict[tuple[str, str], tuple[str, ...]]()
     for one in sorted(attempts, key=lambda it: it.sightings, reverse=True):
         labels[one.lab].append(one.label)
-        if one.is_group and not register.has_groups(one.lab):
+        is_stray = all(it.fit == Fit.NO for it in one.sightings)
+        if one.is_group and not is_stray and not register.has_groups(one.lab):
             teams[_group(one)] = one.students
 
     def exported(one: Attempt) -> Attempt:
@@ -204,7 +209,7 @@ def assigned(
             students = tuple(register.students(label, one.lab, labels[one.lab]))
         except Unassigned as error:
             if one.students:
-                return one
+                return structs.replace(one, problem=KEPT.format(error))
             return Attempt(one.lab, one.content, one.sightings, problem=str(error))
         if one.is_group and not register.has_groups(one.lab):
             return structs.replace(
@@ -221,7 +226,8 @@ class Chooser:
 
     `histories` has the decisions, and `unsettled` says by id why an attempt counts for
     nobody although no later one replaces it. `unassigned` has the labs with work of
-    an unknown student, and `pairs` the partners by lab.
+    an unknown student, and `pairs` the partners by lab. `undecided_times` has, by id,
+    the worksheet's times while it was unknown whether that attempt counts.
     """
 
     def __init__(
@@ -230,8 +236,10 @@ class Chooser:
         register: Register,
         settings: Settings,
         pairs: Mapping[str, Pairs],
+        undecided_times: Mapping[str, Sequence[str]] | None = None,
     ) -> None:
         self.register, self.settings = register, settings
+        self._undecided_times = undecided_times or {}
         self.unsettled: dict[str, str] = {}
         self.unassigned: set[str] = set()
         self._spellings: dict[str, str] = {}
@@ -284,10 +292,14 @@ class Chooser:
         return self.register.time_of(attempt.label, attempt.students, attempt.lab)
 
     def last_date(self) -> float:
-        """Return the latest date that a download gave, as Unix time: it has passed."""
+        """Return the latest date that a download gave, as Unix time: it has passed.
+
+        A file's date may come from a student's clock, so one in the future is ignored.
+        """
         seen = [one for attempt in self._attempts for one in attempt.sightings]
-        texts = [text for one in seen for text in (one.when, one.dated)]
-        return max((_unix(one, self.settings) for one in texts), default=0.0)
+        dates = [_unix(one.dated, self.settings) for one in seen]
+        times = [_unix(one.when, self.settings) for one in seen]
+        return max([0.0, *times, *(one for one in dates if one <= time.time())])
 
     def _in_zone(self, attempt: Attempt) -> Attempt:
         """Return an attempt with its dates from zip files in the course's zone."""
@@ -455,16 +467,48 @@ class Chooser:
                 for one in group for entry in sorted(self._strays[one.id])
             ]  # fmt: skip
         team = tuple(sorted(counts.students)) if len(counts.students) > 1 else ()
-        return History(
-            tuple(group),
-            counts,
-            submitted,
-            "; ".join(filter(None, doubts)),
-            team,
-            counts.is_own,
-            candidates,
-            file_date,
+        history = History(
+            tuple(group), counts, submitted, "; ".join(filter(None, doubts)), team,
+            counts.is_own, candidates, file_date,
+        )  # fmt: skip
+        return _first_upload(self._widened(history), self._repeats(counts, fitting))
+
+    def _widened(self, history: History) -> History:
+        """Return a history with the later times that may also be its attempt's.
+
+        Moodle's times cannot be told apart for attempts that had no order.
+        """
+        counts, submitted = history.counts, history.submitted
+        if not (counts and submitted and counts.label.platform == "moodle"):
+            return history
+        texts = [*self._undecided_times.get(counts.id, ())]
+        if any(
+            one.content != counts.content
+            and self._date(one) == self._date(counts)
+            and submitted in self.times(one)
+            for one in history.attempts
+        ):
+            texts += [one.when for one in counts.sightings]
+            texts.append(self.worksheet_time(counts) or "")
+        latest = max([submitted, *filter(None, map(self._parse, texts))])
+        if latest == submitted:
+            return history
+        return history._replace(
+            submitted=latest, earliest=history.earliest or submitted
         )
+
+    def _repeats(self, counts: Attempt, attempts: list[Attempt]) -> list[History]:
+        """Return the uploads of a file under other labels, since any other file."""
+        others = [one for one in attempts if one.content != counts.content]
+        before = [when for one in others for when in self.times(one)]
+        return [
+            History((), one, when)
+            for one in attempts
+            if one.content == counts.content and one != counts
+            and all(_upload(one) >= _upload(it) for it in others)
+            for when in self.times(one) or [None]
+            if not when or all(when > it for it in before)
+        ]  # fmt: skip
 
     def _latest(self, attempts: list[Attempt]) -> tuple[tuple[Attempt, ...], str]:
         """Return what may be the latest: by time, then upload number and file date."""
@@ -489,8 +533,9 @@ class Chooser:
         """Return an attempt's time, and how the worksheet disagrees with it."""
         text = self.worksheet_time(counts)
         now = self._parse(text or "")
-        seen = [self._parse(one.when) for one in counts.sightings]
-        times = sorted(filter(None, [*seen, now]))
+        seen = [one.when for one in counts.sightings]
+        seen += self._undecided_times.get(counts.id, ())
+        times = sorted(filter(None, [*map(self._parse, seen), now]))
         before = [when for one in others for when in self.times(one)]
         later = [one for one in times if all(one > other for other in before)]
         submitted = next(iter(later or times), None)
@@ -524,7 +569,7 @@ class Chooser:
         for student in pair if handed else ():
             history = found.get((student, slug)) or handed[0]._replace(is_own=False)
             team = tuple(sorted({*pair, *history.team}))
-            found[student, slug] = history._replace(team=team)
+            found[student, slug] = _first_upload(history, handed)._replace(team=team)
 
     def _unassign(self, attempt: Attempt, why: str) -> None:
         self.unassigned.add(attempt.lab)
@@ -538,6 +583,26 @@ def date_text(file_time: float, *, is_zipped: bool) -> str:
     """Return a file's date as text; one from a zip file has no zone."""
     when = datetime.fromtimestamp(file_time, UTC)
     return str(when.replace(tzinfo=None) if is_zipped else when)
+
+
+def _first_upload(history: History, others: Iterable[History]) -> History:
+    """Return a history with the time of the first upload of its file among others."""
+    for other in others:
+        ours, theirs = (it.original or it.counts for it in (history, other))
+        if not (ours and theirs and ours.content == theirs.content):
+            continue
+        if history.submitted and other.submitted:
+            submitted = min(history.submitted, other.submitted)
+            doubtful = filter(None, (history.earliest, other.earliest))
+            history = history._replace(
+                submitted=submitted,
+                earliest=min((it for it in doubtful if it < submitted), default=None),
+                original=theirs if submitted < history.submitted else history.original,
+            )
+        elif ours.label.is_late and not theirs.label.is_late:
+            is_marked = theirs.label.platform == ours.label.platform
+            history = history._replace(original=theirs) if is_marked else history
+    return history
 
 
 def _unix(text: str, settings: Settings) -> float:

@@ -78,7 +78,8 @@ class GradesFolder:
             ledger.add(one)
         if unknown := sorted(self.settings.attempts.keys() - ledger.attempts.keys()):
             self.notes.append(f"[attempts] names unknown ids: {', '.join(unknown)}")
-        for one in self._choose():
+        chosen = self._choose()
+        for one in chosen:
             if not one.is_listed:  # so that removing its row undoes the assignment
                 ledger.put(one)
         self._store_times()
@@ -86,11 +87,24 @@ class GradesFolder:
         pairs = {it: one for it, one in self._pairs().items() if it in graded}
         ledger.save_index(pairs=pairs)
         self._require_known_attempts()
+        self._note_teams(chosen, pairs)
         known = {it.casefold() for it, _ in self.histories}
         for slug in sorted(graded) if self.register.roster is None else ():
             for name in self.settings.lab(slug).extensions:
                 if name.casefold() not in known:
                     self.notes.append(f"{slug}: the extension of {name} matches nobody")
+
+    def _note_teams(self, attempts: list[Attempt], pairs: dict[str, Pairs]) -> None:
+        """Report the teams that depend on when their lab was first read."""
+        in_use = {one.counts.id for one in self.histories.values() if one.counts}
+        labs = {one.lab for one in attempts if one.is_group and one.id in in_use}
+        by_roster = [it for it in in_order(labs) if not self.register.has_groups(it)]
+        if by_roster and len({slug for _, slug in self.histories}) > 1:
+            self.notes.append(
+                f"{', '.join(by_roster)}: the teams are the roster's groups as first "
+                "read, which may be another lab's; to confirm or change them, set each "
+                "lab's gradebook to a table with its groups"
+            )
         for slug, stored in sorted(pairs.items()):
             now = self.settings.lab(slug).pairs or ()
             changed = {*map(frozenset, stored)} ^ {*map(frozenset, now)}
@@ -149,10 +163,12 @@ class GradesFolder:
         entry = Entry(
             record or Record("", blank),
             submitted=history.submitted, team=history.team, is_own=history.is_own,
-            file_date=history.file_date,
+            earliest=history.earliest,
         )  # fmt: skip
         if counts:
-            entry = structs.replace(entry, label=counts.label, attempt=counts.id)
+            is_late = (history.original or counts).label.is_late
+            label = counts.label._replace(is_late=is_late)
+            entry = structs.replace(entry, label=label, attempt=counts.id)
         reasons = [(one, self._why_lapsed(one, entry, history)) for one in rows]
         for at, (row, why) in enumerate(reasons):
             # The report offers to move a row that "was made for" another attempt.
@@ -173,7 +189,7 @@ class GradesFolder:
     def finish(self) -> list[Grade]:
         """Write the tables, all pages and the files for the platform."""
         grades, roster = self._tables(), self.register.roster
-        self.notes += [note for one in grades for note in self._early_finals(one)]
+        self.notes += [note for one in grades for note in self._unconfirmed(one)]
         last_date, unassigned = self.chooser.last_date(), self.chooser.unassigned
         begun = {*unassigned, *(slug for _, slug in self.histories)}
         in_term = [one for one in grades if one.result.lab in begun]
@@ -216,7 +232,10 @@ class GradesFolder:
         attempts = assigned(
             list(self.ledger.attempts.values()), self.register, self.settings
         )
-        self.chooser = Chooser(attempts, self.register, self.settings, self._pairs())
+        self.chooser = Chooser(
+            attempts, self.register, self.settings, self._pairs(),
+            self.ledger.index.undecided_times,
+        )  # fmt: skip
         self.histories = self.chooser.histories
         self.overrides: dict[tuple[str, str], list[Override]] = {}
         for (student, slug), rows in sorted(self._rows.items()):
@@ -225,8 +244,12 @@ class GradesFolder:
         return attempts
 
     def _store_times(self) -> None:
-        """Keep today's time of each attempt that counts: the next worksheet may not."""
-        before = dict(self.ledger.attempts)
+        """Keep today's time of each attempt that may count: it may not stay listed."""
+        before, times = dict(self.ledger.attempts), self.ledger.index.undecided_times
+        for history in (one for one in self.histories.values() if not one.counts):
+            for one in history.candidates:
+                if when := self.chooser.worksheet_time(one):
+                    times[one.id] = tuple(sorted({*times.get(one.id, ()), when}))
         for counts in (one.counts for one in self.histories.values()):
             if counts and (when := self.chooser.worksheet_time(counts)):
                 stored, last = self.ledger.attempts[counts.id], counts.sightings[-1]
@@ -239,11 +262,22 @@ class GradesFolder:
         if self.ledger.attempts != before:
             self._choose()
 
-    def _early_finals(self, grade: Grade) -> Iterator[str]:
-        """Yield a note on a final grade that hides work which came after it."""
+    def _unconfirmed(self, grade: Grade) -> Iterator[str]:
+        """Yield notes on applied rows whose effect depends on when they were added."""
         student, slug = key = grade.entry.key
         lapsed = [row for row, _ in grade.lapsed]
         rows = [it for it in self.overrides.get(key, ()) if it not in lapsed]
+        attempt, history = grade.entry.attempt, self.histories.get(key)
+        if history and history.counts and (
+            history.counts.content not in self._first(history)
+        ):  # fmt: skip
+            yield from (
+                f"{student}.{slug}: the override ({row}) applies to a resubmission, "
+                "which counted when the row was first read; confirm it with the "
+                f"attempt {attempt}, or remove it"
+                for row in rows
+                if not row.attempt and row._replace(comment="") != Override()
+            )
         finals = [it for it in rows if it.is_final]
         if key in self.histories and len(finals) == 1:
             (row,) = finals
@@ -251,8 +285,13 @@ class GradesFolder:
                 yield (
                     f"{student}.{slug}: the final grade ({row}) was entered before any "
                     "attempt was read, and now there is one; remove it, or set its "
-                    f"attempt to {grade.entry.attempt or EVERY_ATTEMPT}"
+                    f"attempt to {attempt or EVERY_ATTEMPT}"
                 )
+
+    def _first(self, history: History) -> list[str]:
+        """Return the hash of the first attempt that is not left out, if any."""
+        unsettled = self.chooser.unsettled
+        return [one.content for one in history.attempts if one.id not in unsettled][:1]
 
     def _require_known_attempts(self) -> None:
         """Refuse an override whose id is unknown, once its lab has attempts."""
@@ -271,10 +310,7 @@ class GradesFolder:
         """Return why an override is not applied; empty if it is."""
         contents = {one.id: one.content for one in history.attempts}
         # A row that was there before any attempt is about the first one.
-        first = [
-            it for id_, it in contents.items() if id_ not in self.chooser.unsettled
-        ]
-        made_for = {*(self._made_for[row.key(*entry.key)] or first[:1])}
+        made_for = {*(self._made_for[row.key(*entry.key)] or self._first(history))}
         if row.attempt:
             made_for = {contents.get(row.attempt, row.attempt)}
         if made_for and row.attempt != EVERY_ATTEMPT:
@@ -304,6 +340,9 @@ class GradesFolder:
         times = [history.submitted] if counts else self.chooser.times(attempt)
         when = f"at {times[0]:%Y-%m-%d %H:%M}" if any(times) else "at an unknown time"
         state = "it counts" if counts else "it does not count"
+        if counts and history.original:
+            first = history.original.id
+            state += f", with the time of {first}, an earlier upload of the same file"
         if attempt.id in self.chooser.unsettled:
             state += ", since it came with another assignment"
         who = " and ".join(attempt.students)

@@ -31,7 +31,7 @@ class Entry(msgspec.Struct, frozen=True):
     team: tuple[str, ...] = ()
     is_own: bool = True  # false if the work came through a partner or a group
     attempt: str = ""  # its id
-    file_date: datetime | None = None  # only if it is earlier than `submitted`
+    earliest: datetime | None = None  # an earlier time that may be the right one
 
     @property
     def key(self) -> tuple[str, str]:
@@ -88,12 +88,14 @@ def grade_of(
     policy, late = settings.lab(result.lab).late or settings.late, ""
     if days is None:
         days = _days_late(entry, settings, policy.grace_minutes, steps)
-        if days and entry.file_date and policy.costs:
-            by_file = structs.replace(entry, submitted=entry.file_date)
-            if days != _days_late(by_file, settings, policy.grace_minutes, []):
+        if days and entry.earliest and policy.costs:
+            earlier = structs.replace(entry, submitted=entry.earliest)
+            if days != _days_late(earlier, settings, policy.grace_minutes, []):
                 days, refused = 0, refused or (
-                    "the points are withheld: the worksheet's time and the file's date "
-                    "give different penalties; enter late_days in the overrides"
+                    "the points are withheld: it may have been submitted at "
+                    f"{settings.local(entry.earliest):%Y-%m-%d %H:%M} or "
+                    f"{entry.submitted:%Y-%m-%d %H:%M}, which give different "
+                    "penalties; enter late_days in the overrides"
                 )  # fmt: skip
     else:
         steps.append(f"days late set by the teacher: {days}")

@@ -37,6 +37,8 @@ class Index(msgspec.Struct):
     # By `Override.key`, the hashes of the files that could count when the row was added
     overrides: dict[str, tuple[str, ...]] = {}
     pairs: dict[str, Pairs] = {}  # by lab, as they were when it was first graded
+    # By id, the worksheet's times while it was unknown whether that attempt counts
+    undecided_times: dict[str, tuple[str, ...]] = {}
     remarks: dict[str, list[str]] = {}  # by download, the files that are no attempts
 
 

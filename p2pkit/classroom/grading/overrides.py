@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import math
 import re
+import zipfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -118,8 +119,8 @@ def overrides_in(
                 if cell.row > at and HEADINGS.get(plain_word(heading)) != IGNORED:
                     reason = (
                         f"{where}, cell {cell.coordinate}: its formula has no stored "
-                        "value; save the workbook in a spreadsheet program, or enter "
-                        "the value"
+                        "value, or a placeholder; recalculate and save the workbook in "
+                        "a spreadsheet program, or enter the value"
                     )
                     raise LabError(reason)
         elif is_workbook and any(one.casefold() in labs for row in rows for one in row):
@@ -143,16 +144,25 @@ def overrides_in(
 
 
 def _uncomputed(path: Path) -> list[tuple[int, Any]]:
-    """Return the sheet's number and the cell of each formula that reads as empty."""
+    """Return the sheet's number and the cell of each formula that was not computed.
+
+    Libraries store nothing or 0, and most ask for a calculation on opening.
+    """
     read, data = load("openpyxl", "notebook").load_workbook, path.read_bytes()
+    with zipfile.ZipFile(path) as archive:  # openpyxl fills in these properties
+        parts = [it for it in archive.namelist() if it.endswith("workbook.xml")]
+        book = b"".join(map(archive.read, parts))
+    is_stale = re.search(rb"""fullCalcOnLoad=["'](1|true)""", book)
+    placeholders = (None,) if b"calcPr" in book else (None, 0)
     values = read(io.BytesIO(data), data_only=True).worksheets
     return [
         (at + 1, cell)
         for at, sheet in enumerate(read(io.BytesIO(data)).worksheets)
         for row in sheet.iter_rows() for cell in row
-        if cell.data_type == "f"
-        and (stored := values[at][cell.coordinate]).value is None
-        and stored.data_type == "n"  # a computed empty text has another type
+        if cell.data_type == "f" and (is_stale or (
+            (stored := values[at][cell.coordinate]).value in placeholders
+            and stored.data_type == "n"  # a computed empty text has another type
+        ))
     ]  # fmt: skip
 
 

@@ -153,9 +153,12 @@ def students_in(path: Path, column: str = "") -> list[str]:
 
 def participant_in(roster: Roster, student: Student) -> str:
     """Return a student's number in Moodle's worksheet; empty for any other table."""
-    cells = zip(roster.headings[:1], student.row, strict=False)
-    found = [PARTICIPANT.fullmatch(cell) for _, cell in cells]
-    return found[0][1] if found and found[0] else ""
+    cells = enumerate(zip(roster.headings, student.row, strict=False))
+    found = (
+        PARTICIPANT.fullmatch(cell) for at, (heading, cell) in cells
+        if at == 0 or plain_word(heading) in ("identifier", "id")
+    )  # fmt: skip
+    return next((one[1] for one in found if one), "")
 
 
 def _table(rows: Rows, column: str) -> tuple[Rows, int] | None:

@@ -183,6 +183,8 @@ def _displayed_text(cell: Any) -> str:
     if isinstance(value, float) and value.is_integer():
         value = int(value)
     digits = str(cell.number_format).strip('"')
+    if isinstance(value, int | float) and "%" in digits:  # 80% is stored as 0.8
+        return f"{100 * value:g}%"
     if isinstance(value, int) and digits and set(digits) == {"0"}:
         return str(value).zfill(len(digits))
     return _clean_cell(str(value))

@@ -8,11 +8,12 @@ import zipfile
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from typer.testing import CliRunner
 
-from p2pkit.classroom.grading import notebooks
+from p2pkit.classroom.grading import attempts, notebooks
 from p2pkit.classroom.grading.batch import Batch, Outcome
 from p2pkit.classroom.grading.results import Record, Result, Store
 from p2pkit.cli.app import app
@@ -36,6 +37,8 @@ class Term:
         self.folder, self.runs = folder, 0
         monkeypatch.chdir(folder)
         monkeypatch.setattr(Batch, "run", lambda batch, _: self._run(batch))
+        now_s = datetime(2026, 12, 31).timestamp()
+        monkeypatch.setattr(attempts, "time", SimpleNamespace(time=lambda: now_s))
         for slug in LABS:
             self.write(f"labs/source/{slug}/{slug}.ipynb", notebook(100))
 

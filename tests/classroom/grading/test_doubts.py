@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import os
 import time
 import zipfile
 from pathlib import Path
@@ -197,3 +198,48 @@ def test_a_known_file_in_the_next_lab_changes_nothing(term: Term, first: int) ->
     assert term.points() == {"ada": 100, "ben": None, "cy": 5}
     assert "left out: lada_11_800" in said
     assert "left out: mben_12_801" in said
+
+
+def test_a_file_date_in_the_future_closes_no_total(term: Term) -> None:
+    term.write("course.toml", f"{ROSTER}{DUE}labs.{SLUG}.extensions.ben = 2027-03-01")
+    for student, date_s in ("ada", 1_900_000_000), ("cy", 1_795_000_000):  # 2030, 2026
+        term.write(path := f"in/{student}/{SLUG}.ipynb", notebook(100))
+        os.utime(path, (date_s, date_s))
+    term.grade("in")
+    assert [one["total"] for one in term.rows("term.csv")] == ["100", "", "100"]
+
+
+@pytest.mark.parametrize("is_same", [True, False])
+@pytest.mark.parametrize(
+    ("first", "second", "late"),
+    [
+        (blackboard(), blackboard(day=6).replace("ada", "ben"), 70),
+        ("lada_11_500_", "mben_LATE_12_600_", None),
+    ],
+)
+def test_a_partners_late_copy_is_on_time(term, first, second, late, is_same) -> None:
+    term.write("course.toml", f'{ROSTER}{DUE}pairs = [["ben", "ada"]]')
+    files = {first: notebook(80), second: notebook(80, "" if is_same else "new")}
+    term.grade(term.download("a.zip", {f"{it}{SLUG}.ipynb": files[it] for it in files}))
+    assert term.points() == {"ada": 80, "ben": 80 if is_same else late}
+    assert ("of the same file" in term.grade("--explain", "ben")) == is_same
+
+
+@pytest.mark.parametrize(("between", "points"), [(80, 80), (5, None)])
+def test_a_group_members_late_copy_is_on_time(term: Term, between, points) -> None:
+    term.write("course.toml", ROSTER + DUE)
+    term.write("r.csv", "id,name,Group\nada,A L,Red\nben,B M,Red\n")
+    for name, one in ("11_500", 80), ("11_550", between), ("LATE_12_600", 80):
+        term.grade(upload(term, f"red_{name}_", one))
+    assert term.points() == {"ada": points, "ben": points}
+
+
+def test_an_assignment_that_the_roster_no_longer_gives_is_reported(term: Term) -> None:
+    term.grade(upload(term, "Ada L/", 50))
+    term.write("r.csv", "id,name\nada,Ada L\nada2,Ada L\n")
+    assert "first read, but now 'Ada L' may be ada or ada2" in term.grade()
+    assert term.points() == {"ada": 50}
+
+    term.write("names.csv", "Ada L,ada2\n")
+    assert "first read" not in term.grade("--names", "names.csv")
+    assert term.points() == {"ada2": 50}

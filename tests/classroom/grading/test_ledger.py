@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import csv
 import json
 import re
 import shutil
+import zipfile
 from datetime import datetime, timedelta
 from pathlib import Path
 
@@ -554,3 +556,122 @@ def test_a_formula_without_a_value_is_refused(term: Term) -> None:
     book.save("hand.xlsx")
     assert "cell D2: its formula has no stored value" in term.grade(status=1)
     assert term.points() == {"ada": 6}
+
+
+@pytest.mark.parametrize(
+    ("properties", "status"),
+    [(b'<calcPr fullCalcOnLoad="1"/>', 1), (b"", 1), (b'<calcPr calcId="1"/>', 0)],
+)
+def test_a_formula_with_a_placeholder_is_refused(term, properties, status) -> None:
+    book = openpyxl.Workbook()
+    book.active.append(["student", "lab", "points"])
+    book.active.append(["ada", SLUG, "=2-2"])
+    book.save("empty.xlsx")
+    with zipfile.ZipFile("empty.xlsx") as old, zipfile.ZipFile("hand.xlsx", "w") as new:
+        for name in old.namelist():
+            data = re.sub(rb"<v ?/>|<v></v>", b"<v>0</v>", old.read(name))
+            new.writestr(name, re.sub(rb"<calcPr.*?>", properties, data))
+    term.grade(term.download("a.zip", {ADA: notebook(9)}))
+
+    assert (
+        "cell C2" in term.grade("--overrides", "hand.xlsx", status=status)
+    ) == status
+    assert term.points() == {"ada": 9 * status}
+
+
+@pytest.mark.parametrize(
+    ("days", "points"),
+    [((None, 4, 9), 50), ((None, 8, None), 30), ((4, 8, None), None), ((4, 8), None)],
+)
+def test_times_are_kept_while_the_attempt_is_undecided(term, days, points) -> None:
+    sheet_of(term, days[0])
+    names = [term.download(f"{it}.zip", {ADA: notebook(50, it)}, 8) for it in "ab"]
+    term.grade(*names, status=1)
+    for day in days[1:-1]:
+        sheet_of(term, day)
+        term.grade()
+
+    sheet_of(term, days[-1])
+    choice = f'attempts.{min(ledger.Ledger(Path("grades")).attempts)} = "counts"'
+    term.write("course.toml", f"{choice}\n{Path('course.toml').read_text()}")
+
+    assert ("enter late_days" in term.grade()) == (points is None)
+    assert term.points() == {"ada": points}
+
+
+@pytest.mark.parametrize("stray", [notebook(10), notebook(99)], ids=["known", "new"])
+@pytest.mark.parametrize("order", [("ab",), ("a", "b"), ("b", "a")])
+def test_a_moodle_groups_upload_to_another_lab_is_left_out(term, stray, order) -> None:
+    sheets = "".join(f'labs.{it}.gradebook = "{it}.csv"\n' for it in (SLUG, NEXT))
+    term.write("course.toml", SETTINGS + sheets)
+    students = "ada", "ben", "cem", "dia", "eli"
+    for name, groups, when in [
+        ("sheet", "RRBGY", None), (SLUG, "RRBGY", ON_TIME), (NEXT, "RBRGY", LATE)
+    ]:  # fmt: skip
+        rows = {it: (one, when) for it, one in zip(students, groups, strict=True)}
+        term.worksheet(f"{name}.csv", 11, rows)
+    red, *others = (moodle_prefix(it, 11 + n) for n, it in enumerate("RBGY"))
+    term.download("a.zip", {f"{red}/{FILE}": notebook(10)})
+    files = {f"{it}/{NEXT}.ipynb": notebook(7) for it in others}
+    term.download("b.zip", files | {f"{red}/{FILE}": stray}, 9)
+
+    for batch in order:
+        said = term.grade(*(f"{it}.zip" for it in batch))
+
+    assert "left out" in said
+    assert term.points() == {"ada": 10, "ben": 10}
+    assert term.points(NEXT) == {"ben": 7, "dia": 7, "eli": 7}
+
+
+def test_a_stray_notebook_fixes_no_team(term: Term) -> None:
+    rows = {"ada": ("R", ON_TIME), "ben": ("R", ON_TIME), "cem": ("B", ON_TIME)}
+    term.worksheet("sheet.csv", 11, rows)
+    red, blue = moodle_prefix("R", 1), moodle_prefix("B", 2)
+    files = f"{red}/{FILE}", f"{blue}/{FILE}", f"{red}/{NEXT}.ipynb"
+    term.grade(term.download("a.zip", dict.fromkeys(files, notebook(1))))
+
+    term.worksheet("sheet.csv", 21, rows | {"ben": rows["cem"], "cem": rows["ben"]})
+    said = term.grade(term.download("b.zip", {files[2]: notebook(9)}, 9))
+
+    assert term.points(NEXT) == {"ada": 9, "cem": 9}
+    assert f"{SLUG}, {NEXT}: the teams are the roster's groups" in said
+
+    sheets = "".join(f'labs.{it}.gradebook = "sheet.csv"\n' for it in (SLUG, NEXT))
+    term.write("course.toml", SETTINGS + sheets)
+    assert "the team" not in term.grade()
+
+
+@pytest.mark.parametrize("runs_before", range(3))
+def test_an_override_that_depends_on_earlier_runs_is_reported(term, runs_before):
+    term.write("hand.csv", f"student,lab,points\nada,{SLUG},60\n")
+    for run in range(2):
+        name = resubmit(term) if run else term.download("a.zip", {ADA: notebook(10)})
+        term.grade(name, *["--overrides", "hand.csv"] * (run >= runs_before))
+
+    said = term.grade("--overrides", "hand.csv")
+    assert term.points() == {"ada": 60 if runs_before == 2 else 90}
+
+    (attempt,) = re.findall(r"the override \(points 60\).* (a[0-9a-f]{11})", said)
+    term.write("hand.csv", f"student,lab,points,attempt\nada,{SLUG},60,{attempt}\n")
+    assert "the override" not in term.grade()
+    assert term.points() == {"ada": 60}
+
+
+def test_a_percentage_is_not_read_as_points(term: Term) -> None:
+    book = openpyxl.Workbook()
+    book.active.append(["student", "lab", "points"])
+    book.active.append(["ada", SLUG, 0.8])
+    book.active["C2"].number_format = "0%"
+    book.save("hand.xlsx")
+    download = term.download("a.zip", {ADA: notebook(9)})
+    assert "not '80%'" in term.grade(download, "--overrides", "hand.xlsx", status=1)
+
+
+def test_a_worksheets_columns_may_have_any_order(term: Term) -> None:
+    download = resubmit(term)
+    rows = [*csv.reader(Path("sheet.csv").read_text().splitlines())]
+    term.table("sheet.csv", [row[::-1] for row in rows])
+    term.grade(download)
+    assert term.points() == {"ada": 90}
+    (row,) = term.rows(f"import/{SLUG}.csv")
+    assert (row["Identifier"], float(row["Grade"])) == ("Participant 11", 90)
