@@ -16,6 +16,7 @@ from p2pkit.cluster.run import Run
 from p2pkit.core import Address, ClusterError, RequestTimeout, topologies
 from p2pkit.observe import Snapshot
 from p2pkit.observe.converged import gaps
+from p2pkit.observe.ring import SUCCESSOR, key_gaps
 
 if TYPE_CHECKING:
     from tqdm import tqdm
@@ -155,7 +156,12 @@ def _convergence_gaps(
     seen = run.snapshot(details=False)
     if len(parts) < 2:
         honest = (one for one in seen.nodes if not run.by_name[one.name].is_attacker)
-        return gaps(Snapshot(seen.at_s, tuple(honest)), k, id_bits)
+        lacking = gaps(Snapshot(seen.at_s, tuple(honest)), k, id_bits)
+        edges = (edge for one in seen.nodes for edge in one.edges)
+        if lacking or not id_bits or all(edge.kind != SUCCESSOR for edge in edges):
+            return lacking
+        alive = run.snapshot(details=True).alive
+        return key_gaps([one for one in alive if not one.is_attacker])
     found: dict[str, str] = {}
     for part in parts:
         nodes = tuple(seen.nodes[place] for place in sorted(part))

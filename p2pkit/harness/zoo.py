@@ -448,9 +448,7 @@ BUGS: dict[str, dict[str, Removal]] = {
         "copies again": disable("positions.0.replication.run_round", lambda end: end()),
         "hears of a new predecessor": disable("positions.0.rectifier.on_notify"),
         "forgets who is gone": disable("positions.0.forget"),
-        "seeks who was lost": disable(
-            "members.merger.probe_lost", lambda *args: args[-1]()
-        ),
+        "seeks who was lost": {"rejoin": False},
     },
     "cyclon": {
         "shuffles": disable("_on_period"),

@@ -347,6 +347,27 @@ def ring_gaps(
     return _link_gaps(places, k) or (_finger_gaps(places, id_bits) if id_bits else {})
 
 
+def key_gaps(nodes: Sequence[NodeSnapshot]) -> dict[str, str]:
+    """Return a message for each node that holds a newer value than the key's owner.
+
+    Only positions that report `is_full` are checked, and a full owner lacks nothing.
+    """
+    places = [
+        (one["id"], node.name, one)
+        for node in nodes
+        for one in (node.details or {}).get("positions", ())
+        if "is_full" in one
+    ]
+    places.sort(key=lambda place: place[0])
+    ids, found = [place[0] for place in places], dict[str, str]()
+    for _, name, place in places:
+        for key, version in place["items"].items():
+            _, owner_name, owner = places[owner_of(ids, key)]
+            if owner["items"].get(key, 0) < version and not owner["is_full"]:
+                found[name] = f"{name} has not handed {short(key)} to {owner_name}"
+    return found
+
+
 def true_fingers(ids: Sequence[int], own: int, id_bits: int) -> list[int]:
     """Return the distinct ids of the fingers of `own`, nearest first.
 

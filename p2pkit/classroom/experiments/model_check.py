@@ -38,7 +38,7 @@ from p2pkit.core import (
 
 MODEL_SETTINGS = {
     "id_bits": 4, "hashed_ids": False, "resend_s": 1.0, "timeout_s": 1.0,
-    "stabilize_s": 1e3, "fix_fingers_s": 1e12, "replicate_s": 1e12, "seek_s": 1e12,
+    "stabilize_s": 1e3, "fix_fingers_s": 1e12, "replicate_s": 1e12, "rejoin": False,
 }  # fmt: skip
 """Settings that reduce repair to stabilization: fingers and replicas affect routing and
 storage, but never the structure of the ring."""

@@ -41,23 +41,54 @@ Call = Callable[[], None]
 RETRY_S = 5.0
 """Mean delay before a failed join is retried; our choice, not the paper's."""
 
+MAX_SAVED_TRIED = 4
+"""Saved peers that a join tries in turn; the others are probed once it has ended."""
+
+MAX_LEAVE_TRIES = 4
+"""Maximum passes over the successors to find one that takes our values."""
+
 
 class Membership:
     """Joining, periodic maintenance and leaving, for one node."""
 
     def __init__(self, chord: Chord) -> None:
         self.chord, self.positions = chord, chord.positions
-        self.known: list[Address] = []  # bootstrap addresses, reused if isolated
+        self.known: list[Address] = []  # the addresses to join through
+        self.saved: list[Address] = []  # our peers before a restart
         self.merger = RingMerger(chord)
+        self.lost_all = False  # whether our last successor failed rather than left
         self._last_lists: list[list[Contact]] = []  # previous round's successor lists
+
+    def successors(self) -> list[Contact]:
+        """Return the successors of all our positions that are other nodes."""
+        own = self.chord.ctx.me.address
+        after = (one for position in self.positions for one in position.successors)
+        return [one for one in after if one.address != own]
+
+    def is_cut_off(self) -> bool:
+        """Return whether we are on no ring, or have lost all peers of our ring."""
+        return not self.positions[0].joined or (self.lost_all and not self.successors())
+
+    def on_lost(self, contact: Contact) -> None:
+        """Remove an unresponsive peer from all tables, and probe it from now on."""
+        if any(edge.to == contact for edge in self.chord.neighbors()):
+            self.merger.on_lost(contact.address)
+        had_successors = bool(self.successors())
+        for position in self.positions:
+            position.forget(contact)
+        if had_successors:
+            self.lost_all = not self.successors()
 
     def join(self, addresses: Sequence[Address], operation: Operation[int]) -> None:
         """Join through the first address that responds; with none, create a new ring.
 
-        If every address fails, the operation fails and the join is retried later.
+        If every address fails, the operation fails and the join is retried later. A
+        restarted node creates a ring instead, since all its peers may be waiting too,
+        and merges it with theirs when they respond.
         """
         self.known = list(addresses)
-        first = self.positions[0]
+        self.merger.start(addresses, self.saved)
+        first, saved = self.positions[0], self.saved[:MAX_SAVED_TRIED]
 
         def try_next(left: Sequence[Address]) -> None:
             if operation.done:
@@ -66,29 +97,31 @@ class Membership:
                 proceed = partial(try_next, left[1:])
                 self._join_one(first, left[0], in_place, proceed, operation)
                 return
-            where = ", ".join(map(format_address, addresses))
-            reason = (
-                f"no member of a ring answers at {where}: check that one runs there"
-            )
-            again = partial(self.join, addresses, Operation[int]("bootstrap"))
-            self.chord.timers.schedule_once("join", RETRY_S, again)
-            operation.fail(PeerUnreachable(reason))
+            if addresses:
+                where = ", ".join(map(format_address, addresses))
+                reason = f"no member of a ring answers at {where}"
+                operation.fail(PeerUnreachable(f"{reason}: check that one runs there"))
+            if saved or not addresses:
+                first.joined, self.lost_all = True, bool(saved)
+                in_place()
+            else:
+                again = partial(self.join, addresses, Operation[int]("bootstrap"))
+                self.chord.timers.schedule_once("join", RETRY_S, again)
 
         in_place = partial(self._join_others, operation)
-        if addresses:
-            try_next(self.known)
-        else:
-            first.joined = True
-            in_place()
+        try_next(list(dict.fromkeys([*addresses, *saved])))
 
     def run_round(self, on_end: Call) -> None:
         """Run each maintenance task once, or retry the join if it had failed."""
-        if self.known and not self.positions[0].joined:
+        if (self.known or self.saved) and not self.positions[0].joined:
             again: Operation[int] = Operation("maintain")
             again.then(lambda _: on_end())
             self.join(self.known, again)
             return
-        tasks = (self.probe_lost, stabilize, replicate)
+        self.merger.retry()
+        for position in self.positions:
+            position.storage.may_have_moved = True
+        tasks = (stabilize, replicate)
         run_tasks(tasks, self.positions, partial(self._fix_if_stable, on_end))
 
     def _fix_if_stable(self, on_end: Call) -> None:
@@ -99,10 +132,6 @@ class Membership:
         )
         tasks = (fix_all,) if self._last_lists == before else ()
         run_tasks(tasks, self.positions, on_end)
-
-    def probe_lost(self, position: Position, on_end: Call) -> None:
-        """Probe a previously unreachable peer or, if isolated, a bootstrap node."""
-        self.merger.probe_lost(position, self.known, on_end)
 
     def _join_one(
         self,
@@ -136,7 +165,7 @@ class Membership:
 
         def fixed() -> None:
             known = len(list(self.chord.neighbors()))
-            self.chord.timers.start(self.chord.config, self.probe_lost)
+            self.chord.timers.start(self.chord.config)
             self.chord.ctx.emit(Joined(known))
             operation.finish(known)
 
@@ -189,28 +218,65 @@ class Membership:
         operation.fail(LocalProtocolError(reason))
 
     def leave(self, operation: Operation[int]) -> None:
-        """Transfer our values to our successors, then leave the ring."""
-        handed = 0
+        """Transfer our values to our successors, then leave; stay if none takes them.
 
-        def leave_one(one: Position, on_end: Call) -> None:
-            def handed_over(count: int) -> None:
-                nonlocal handed
-                handed += count
-                self.announce_leave(one)
+        Meanwhile we serve reads but refuse writes, which the transfer would miss.
+        """
+        members = [one for one in self.positions if one.joined]
+        owned = sum(one.owns(key) for one in members for key in one.storage.items)
+        left = [one for one in members if one.storage.items]
+
+        def hand_over(tries: int) -> None:
+            if not left or not (self.lost_all or self.successors()):
+                self.chord.timers.stop()
+                self.saved = [one.address for one in self.successors()]
+                self.merger.stop()
+                end = partial(operation.finish, 0 if left else owned)
+                run_for_each(members, self.announce_leave, end)
+            elif tries:
+                again = partial(hand_over, tries - 1)
+                run_tasks((transfer, stabilize), list(left), again)
+            else:
+                reason = (
+                    "no successor took this node's values, so it stays on the ring: "
+                    "leave again later, raise max_keys if they are full, or stop it"
+                )
+                operation.fail(PeerUnreachable(reason))
+
+        def transfer(one: Position, on_end: Call) -> None:
+            def done(ok: bool) -> None:
+                if ok:
+                    left.remove(one)
                 on_end()
 
-            one.replication.hand_over(handed_over)
+            peers = self.successors()
+            heirs = sorted(set(peers), key=lambda to: one.ring.gap(one.me.id, to.id))
+            one.replication.hand_over(heirs, done)
 
-        self.chord.timers.stop()
-        run_for_each(self.positions, leave_one, lambda: operation.finish(handed))
+        def set_closed(is_closed: bool) -> None:
+            for one in members:
+                one.storage.is_closed = is_closed
 
-    def announce_leave(self, one: Position) -> None:
+        set_closed(True)
+        operation.then(lambda _: set_closed(False))
+        run_for_each(members, stabilize, partial(hand_over, MAX_LEAVE_TRIES))
+
+    def announce_leave(self, one: Position, on_end: Call = lambda: None) -> None:
         """Remove a position from the ring and notify its predecessor and successor."""
         near = dict.fromkeys([one.predecessor, *one.successors[:1]])
-        ask, was_member, one.joined = self.chord.peers.ask, one.joined, False
-        for peer in near:
-            if peer is not None and was_member:
-                ask(one.me.id, peer, Leave, lambda _: None, lambda: None)
+        waiting = [peer for peer in near if peer is not None and one.joined]
+        one.joined = False
+
+        def notified(peer: Contact, _: object = None) -> None:
+            waiting.remove(peer)
+            if not waiting:
+                on_end()
+
+        for peer in waiting:
+            done = partial(notified, peer)
+            self.chord.peers.ask(one.me.id, peer, Leave, done, done)
+        if not waiting:
+            on_end()
 
 
 # Periodic maintenance tasks, run for one position at a time.
@@ -221,6 +287,12 @@ PositionTask = Callable[[Position, Call], None]
 def stabilize(one: Position, on_end: Call) -> None:
     """Run stabilize, then check_predecessor, for one ring position."""
     one.stabilizer.stabilize(partial(one.rectifier.check_predecessor, on_end))
+
+
+def stabilize_and_repair(one: Position, on_end: Call) -> None:
+    """Stabilize, and repair replicas early if keys may have a new owner."""
+    stabilize(one, on_end)
+    one.replication.repair_if_moved()
 
 
 def check_predecessor(one: Position, on_end: Call) -> None:
@@ -272,13 +344,12 @@ class Timers:
         self.ctx, self.positions = ctx, positions
         self.active: dict[str, Timer] = {}
 
-    def start(self, config: ChordConfig, seek: PositionTask) -> None:
+    def start(self, config: ChordConfig) -> None:
         """Start all timers, restarting any that are running."""
         self.stop()
-        self._repeat(stabilize, config.stabilize_s)
+        self._repeat(stabilize_and_repair, config.stabilize_s)
         self._repeat(fix_next, config.fix_fingers_s)
         self._repeat(replicate, config.replicate_s)
-        self._repeat(seek, config.seek_s)
 
     def schedule_once(self, name: str, delay_s: float, call: Call) -> None:
         """Schedule `call` after `delay_s` seconds, with 50 % jitter."""

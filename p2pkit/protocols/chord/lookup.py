@@ -208,9 +208,9 @@ class LookupFailed(P2PError):
 
     def __init__(self, key: int, id_bits: int) -> None:
         super().__init__(
-            f"no route to {short(key, id_bits)}: every peer on it was dead; "
-            "wait for the ring to stabilize, or see with check.ring(cluster) "
-            "where it is broken"
+            f"no route to {short(key, id_bits)}: its peers do not answer, or this node "
+            "is on no ring; wait for the ring to stabilize, or see with "
+            "check.ring(cluster) where it is broken"
         )
 
 

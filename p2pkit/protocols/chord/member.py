@@ -16,6 +16,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Sequence
 from functools import partial
+from itertools import cycle
 from typing import Any
 
 import msgspec
@@ -24,6 +25,7 @@ from p2pkit.core import (
     Address,
     Contact,
     Context,
+    Dropped,
     Id,
     LocalProtocolError,
     Operation,
@@ -46,7 +48,7 @@ from p2pkit.protocols.chord.messages import MAX_VALUE_BYTES
 from p2pkit.protocols.chord.node import Position
 from p2pkit.protocols.chord.peers import RingNode
 from p2pkit.protocols.chord.ring import ChordConfig, own_ids
-from p2pkit.protocols.chord.values import MAX_PUT_TRIES, Values
+from p2pkit.protocols.chord.values import MAX_PUT_TRIES, Item, Values
 
 
 class Chord(RingNode):
@@ -82,7 +84,7 @@ class Chord(RingNode):
 
         def end(found: Found) -> None:
             operation.steps = found.steps
-            if found.owner is None:
+            if found.owner is None or self.members.is_cut_off():
                 operation.fail(LookupFailed(operation.target, self.config.id_bits))
             else:
                 operation.finish(found.owner)
@@ -99,7 +101,7 @@ class Chord(RingNode):
         """Store a value under its hash, or under a key of your choice.
 
         Resolves to the key. A value has at most 900 bytes. Another value put under the
-        same key replaces it.
+        same key replaces it. Fails if the node has lost its peers or none responds.
         """
         if len(value) > MAX_VALUE_BYTES:
             reason = f"a value has at most {MAX_VALUE_BYTES} bytes: cut it up"
@@ -111,7 +113,7 @@ class Chord(RingNode):
         return operation
 
     def get(self, key: Id) -> Operation[bytes | None]:
-        """Find the value stored under `key`; None if no node has it."""
+        """Find the value stored under `key`; None if its holders say there is none."""
         operation: Operation[bytes | None] = self._begin("get", self.ring.key_of(key))
         self.values.get(operation.target, operation)
         return operation
@@ -119,7 +121,8 @@ class Chord(RingNode):
     def leave(self) -> Operation[int]:
         """Hand over our values and leave the ring; resolves to their number.
 
-        The node then rejects requests until it joins again.
+        The node then rejects requests until it joins again. If no successor takes the
+        values, the operation fails and the node stays.
         """
         operation: Operation[int] = self._begin("leave", self.ctx.me.id)
         self.members.leave(operation)
@@ -169,11 +172,15 @@ class Chord(RingNode):
     def _on_request(self, sender: Address, request: m.Request) -> None:
         contact = self.peers.claims.contact(request.sender_id, sender)
         to = self.ring.unpack(request.to) if request.to else self.ctx.me.id
+        if isinstance(request, m.Leave) and self.members.successors():
+            self.members.lost_all = False
         for position in self.positions:
             if position.me.id == to:
                 answer = position.answer(contact, request)
                 self.ctx.send(sender, answer)
                 if isinstance(answer, m.Refused):
+                    if answer.code == m.FULL:
+                        self.ctx.emit(Dropped("a value: it is full", "raise max_keys"))
                     raise RemoteProtocolError(m.REFUSALS[answer.code])
                 return
         reason = "request to an id that is not here"
@@ -193,7 +200,9 @@ class Chord(RingNode):
 
         Peers are kept as addresses to join through, because the ring will have changed.
         """
-        known = {edge.to.address: None for edge in self.neighbors()}
+        peers = [edge.to.address for edge in self.neighbors()]
+        unjoined = () if self.positions[0].joined else self.members.saved
+        known = dict.fromkeys([*peers, *self.members.merger.lost, *unjoined])
         known.pop(self.ctx.me.address, None)
         items = [
             [
@@ -220,15 +229,19 @@ class Chord(RingNode):
                 f"the saved state of {self.ctx.me} is damaged: restart it without state"
             )
             raise LocalProtocolError(reason) from error
-        self.members.known = state.known
-        for position, items in zip(self.positions, state.items, strict=False):
+        self.members.saved = state.known
+        # Nothing is dropped, even if `max_keys` or `virtual_nodes` has been lowered.
+        for position, items in zip(cycle(self.positions), state.items):
+            held, position.storage.may_have_moved = position.storage.items, True
             for raw, version, value in items:
                 key = int.from_bytes(raw, "big") & self.ring.mask
-                position.storage.store_replica(key, value, version, now)
+                if key not in held or held[key].version < version:
+                    held[key] = Item(value, version, now)
 
     def stop(self) -> None:
         """Notify the neighbors, without waiting, and cancel the timers."""
         self.timers.stop()
+        self.members.merger.stop()
         for one in self.positions:
             self.members.announce_leave(one)
         super().stop()
@@ -236,12 +249,11 @@ class Chord(RingNode):
     def _describe(self, position: Position) -> dict[str, Any]:
         held = position.storage.items
         versions = {key: item.version for key, item in held.items()}
-        return {**super()._describe(position), "items": versions}
+        storage = {"items": versions, "is_full": position.storage.is_full}
+        return super()._describe(position) | storage
 
     def _on_lost(self, contact: Contact) -> None:
-        self.members.merger.on_lost(contact.address)
-        for position in self.positions:
-            position.forget(contact)
+        self.members.on_lost(contact)
 
     def _begin(self, verb: str, target: int = 0) -> Operation[Any]:
         """Return a numbered operation that emits a `Finished` event when it ends."""

@@ -37,7 +37,7 @@ class Position:
         self.fingers = Fingers(self.ring, me)
         self.joined = False
         self._routes: Routes | None = None  # built lazily from the tables
-        self.storage = Storage(self.ring, config)
+        self.storage = Storage(self.ring, config, getattr(ctx, "epoch_s", 0.0))
         self.stabilizer, self.rectifier = Stabilizer(self), Rectifier(self)
         self.fixer = FingerFixer(self)
         self.replication = Replication(self)
@@ -77,7 +77,7 @@ class Position:
     def answer(self, sender: Contact, request: m.Request) -> m.Reply:
         """Handle a request and return the reply."""
         head, names = (request.tid, self._raw), self.peers.claims.all_to_wire
-        if not self.joined:
+        if not self.joined or self.storage.refuses(request):
             return m.Refused(*head, m.NOT_JOINED)
         match request:
             case m.FindSuccessor():

@@ -42,9 +42,15 @@ class Rectifier:
     def on_leave(self, contact: Contact) -> None:
         """Handle a leave notice; the neighbor is removed only if a ping confirms it."""
         position = self.position
-        near = [*position.successors, position.predecessor]
-        if contact in near:
-            self._check(contact)
+
+        def gone() -> None:
+            if [contact] == position.successors[:1] == [position.predecessor]:
+                position.set_successors([])  # a ring of two: the others left earlier
+            position.forget(contact)
+            position.stabilizer.stabilize(lambda: None)
+
+        if contact in [*position.successors, position.predecessor]:
+            self.peers.check(position.me.id, contact, lambda: None, gone)
 
     def check_predecessor(self, on_end: Call) -> None:
         """Ping the predecessor and clear it if it has failed."""

@@ -64,9 +64,9 @@ class ChordConfig(Settings, frozen=True, kw_only=True):
         Mean interval between stabilization rounds (paper 6.4: 30 s), finger lookups,
         and replica checks. Each wait is drawn from 0.5 to 1.5 times this, so that nodes
         do not synchronize (6.4: 15 to 45 s).
-    seek_s : float
-        Mean interval between probes of lost members, which merge rings after a
-        partition; not in the paper.
+    rejoin, seek_s : bool, float
+        Whether a node probes lost peers, which merges rings after a partition, and
+        the longest pause between two probes; not in the paper.
     max_keys : int
         Maximum values that one position stores for others.
     max_checks : int
@@ -90,6 +90,7 @@ class ChordConfig(Settings, frozen=True, kw_only=True):
     stabilize_s: Seconds = 5.0
     fix_fingers_s: Seconds = 10.0
     replicate_s: Seconds = 30.0
+    rejoin: bool = True
     seek_s: Seconds = 30.0
     max_keys: Annotated[int, Meta(ge=1)] = 10_000
     max_checks: Annotated[int, Meta(ge=1)] = 8

@@ -16,7 +16,7 @@ import msgspec
 
 from p2pkit.core import Contact, Id, Operation, P2PError, short
 from p2pkit.protocols.chord import messages as m
-from p2pkit.protocols.chord.lookup import Found
+from p2pkit.protocols.chord.lookup import Found, LookupFailed
 from p2pkit.protocols.chord.messages import (
     MAX_OFFERED,
     MAX_VERSION,
@@ -46,8 +46,8 @@ class NotStored(P2PError):
 
     def __init__(self, key: int, id_bits: int) -> None:
         super().__init__(
-            f"no node stored {short(key, id_bits)}: its owner does not answer, or "
-            "refuses; see whether the ring is whole with check.ring(cluster)"
+            f"no peer stored {short(key, id_bits)}: its holders do not answer, or are "
+            "full (max_keys); see whether the ring is whole with check.ring(cluster)"
         )
 
 
@@ -77,13 +77,16 @@ class Values:
 
         def copy(owner: Contact, followers: tuple[Contact, ...], reply: Done) -> None:
             holders = replica_holders(owner, followers, self.config.replicas)
-            left = len(holders) + 1
+            left, acks = len(holders) + 1, list[Done]()
 
-            def count_down(_: object = None) -> None:
+            def count_down(ack: Done | None = None) -> None:
                 nonlocal left
                 left -= 1
-                if not left:
+                acks.extend([ack] if ack else [])
+                if not left and self._is_confirmed(owner, holders, bool(acks)):
                     operation.finish(Id(key))
+                elif not left:
+                    again()
 
             make = partial(Store, key=raw, value=value, version=reply.version)
             for one in holders:
@@ -95,29 +98,44 @@ class Values:
     def get(self, key: int, operation: Operation[bytes | None]) -> None:
         """Fetch a value from the key's owner, falling back to the replicas."""
         make = partial(Fetch, key=self.chord.ring.pack(key))
+        holders, lacking = list[Contact](), list[Contact]()
 
         def found(end: Found) -> None:
             operation.steps = end.steps
-            if end.owner is None:
-                operation.finish(None)
-                return
-            replicas = self.config.replicas
-            fetch([end.owner, *replica_holders(end.owner, end.followers, replicas)])
+            if end.owner is not None:
+                others = replica_holders(end.owner, end.followers, self.config.replicas)
+                holders.extend([end.owner, *others])
+            fetch(holders)
 
         def fetch(left: list[Contact]) -> None:
-            if not left:
+            if left:
+                proceed = partial(fetch, left[1:])
+                self._ask(left[0], make, partial(on_reply, left), proceed)
+            elif (
+                lacking
+                and lacking[0] == holders[0]
+                and self._is_confirmed(holders[0], holders[1:], len(lacking) > 1)
+            ):
                 operation.finish(None)
-                return
-            proceed = partial(fetch, left[1:])
-            self._ask(left[0], make, partial(on_reply, proceed), proceed)
+            else:
+                operation.fail(LookupFailed(key, self.config.id_bits))
 
-        def on_reply(proceed: Callable[[], None], reply: Held) -> None:
+        def on_reply(left: list[Contact], reply: Held) -> None:
             if reply.value is None:
-                proceed()
+                lacking.append(left[0])
+                fetch(left[1:])
             else:
                 operation.finish(reply.value)
 
         self.chord.find(key, found)
+
+    def _is_confirmed(
+        self, owner: Contact, holders: Sequence[Contact], holder_replied: bool
+    ) -> bool:
+        """Return whether an owner's reply counts: ours does not while peers fail."""
+        if owner.address != self.chord.ctx.me.address or holder_replied:
+            return True
+        return not holders and not self.chord.members.is_cut_off()
 
     def _ask(
         self,
@@ -130,8 +148,10 @@ class Values:
 
 
 # Storage: a key's owner assigns version numbers, and the higher version wins, so
-# replicas converge even if updates cross. Any node may put, so versions are not
-# authenticated: forging the maximum version stops the count but not later puts.
+# replicas converge even if updates cross. A version is at least the Unix time in
+# microseconds, since a new owner may not hold the key's last version yet. Any node may
+# put, so versions are not authenticated: forging the maximum version stops the count
+# but not later puts.
 
 Head = tuple[bytes, bytes]
 
@@ -147,9 +167,15 @@ class Item(msgspec.Struct):
 class Storage:
     """The values stored at one position; new keys are refused when it is full."""
 
-    def __init__(self, ring: Ring, config: ChordConfig) -> None:
-        self.ring, self.config = ring, config
+    def __init__(self, ring: Ring, config: ChordConfig, epoch_s: float = 0.0) -> None:
+        self.ring, self.config, self.epoch_s = ring, config, epoch_s
         self.items: dict[int, Item] = {}
+        self.is_closed = False  # while the values are handed over before leaving
+        self.may_have_moved = False  # whether the owner of a key may lack our version
+
+    def refuses(self, request: Request) -> bool:
+        """Return whether a request is a write, and we are about to leave."""
+        return self.is_closed and isinstance(request, Store | Offer)
 
     @property
     def is_full(self) -> bool:
@@ -159,11 +185,10 @@ class Storage:
     def put(self, key: int, value: bytes, now: float) -> int | None:
         """Store a value as its owner; return its version, or None if full."""
         held = self.items.get(key)
-        if held is not None and held.value == value:
-            return held.version  # a duplicate request counts as one put
         if held is None and self.is_full:
             return None
-        version = 1 if held is None else min(held.version + 1, MAX_VERSION)
+        after = 1 if held is None else held.version + (held.value != value)
+        version = min(max(after, int((self.epoch_s + now) * 1e6)), MAX_VERSION)
         self.items[key] = Item(value, version, now)
         return version
 
@@ -205,6 +230,7 @@ class Storage:
                 missing.append(raw)
             else:
                 held.heard_s = now
+            self.may_have_moved |= held is None or held.version != version
         return m.Missing(*head, tuple(missing))
 
 
@@ -212,7 +238,9 @@ class Storage:
 # and no data has to move. There are three rules. An owner offers its keys to its
 # successors, which request those they lack. A position offers a new predecessor the
 # keys that it now owns. A replica that has not been offered for a long time is sent to
-# its owner, and deleted here unless we are one of the replica holders.
+# its owner, and deleted here unless we are one of the replica holders. Joins in quick
+# succession outrun the second rule, so after a change all replicas are offered to their
+# owners, which are looked up.
 
 Call = Callable[[], None]
 Job = Callable[[Call], None]
@@ -232,60 +260,84 @@ class Replication:
 
     def run_round(self, on_end: Call) -> None:
         """Offer our keys to the replica holders, and return stale replicas."""
-        position, items = self.position, self.storage.items
-        old_s = position.ctx.now() - STALE_ROUNDS * position.config.replicate_s
-        owned = [key for key in items if position.owns(key)]
-        stale = [
-            key for key, item in items.items()
-            if item.heard_s <= old_s and not position.owns(key)
+        position, storage = self.position, self.storage
+        has_moved, storage.may_have_moved = storage.may_have_moved, False
+        owned = [key for key in storage.items if position.owns(key)]
+        due = [
+            key for key in storage.items
+            if (has_moved or self._is_stale(key)) and not position.owns(key)
         ]  # fmt: skip
+        due.sort(key=lambda key: position.ring.gap(position.me.id, key))
         after, replicas = position.successors, position.config.replicas
         for one in replica_holders(position.me, after, replicas):
             self._enqueue(partial(self._offer_job, one, owned))
-        for key in stale:
-            self._enqueue(partial(self._return_stale, key))
-        self._enqueue(partial(_finish_round, on_end))
+        self._enqueue(partial(self._return, due, on_end))
+
+    def repair_if_moved(self) -> None:
+        """Run a round ahead of time if keys may have a new owner."""
+        if self.storage.may_have_moved and not self._busy:
+            self.run_round(lambda: None)
 
     def on_predecessor(self, before: Contact | None, new: Contact) -> None:
         """Transfer to a new predecessor the keys that it now owns."""
         ring, me = self.position.ring, self.position.me.id
         start = me if before is None else before.id
         keys = [key for key in self.storage.items if ring.within(key, start, new.id)]
+        self.storage.may_have_moved |= bool(self.storage.items)
         if keys:
             self._enqueue(partial(self._offer_job, new, keys))
 
-    def hand_over(self, on_end: Callable[[int], None]) -> None:
-        """Transfer our keys to the successor before leaving; report their number."""
-        position = self.position
-        keys = [key for key in self.storage.items if position.owns(key)]
-        if not position.successors:
-            on_end(0)
-            return
-        self.offers.offer(
-            position.successors[0], keys, lambda ok: on_end(len(keys) if ok else 0)
-        )
+    def hand_over(
+        self, heirs: Sequence[Contact], on_end: Callable[[bool], None]
+    ) -> None:
+        """Transfer all keys to the first heir that takes them; call `on_end(ok)`.
 
-    def _return_stale(self, key: int, proceed: Call) -> None:
-        """Offer a stale replica to its owner; keep it only if we should hold one."""
-        position = self.position
+        Replicas too: we may hold the last one, or own it without knowing yet.
+        """
+        if not heirs:
+            on_end(False)
+            return
+        proceed = partial(self.hand_over, heirs[1:], on_end)
+        keys = list(self.storage.items)
+        self.offers.offer(heirs[0], keys, lambda ok: on_end(True) if ok else proceed())
+
+    def _is_stale(self, key: int) -> bool:
+        position, item = self.position, self.storage.items.get(key)
+        old_s = position.ctx.now() - STALE_ROUNDS * position.config.replicate_s
+        return item is not None and item.heard_s <= old_s
+
+    def _return(self, keys: Sequence[int], on_end: Call, proceed: Call) -> None:
+        """Offer replicas, sorted clockwise, to their owners: one lookup per owner.
+
+        A stale one is then deleted, unless we should hold it.
+        """
+        position, gap = self.position, self.position.ring.gap
 
         def found(end: Found) -> None:
-            owner = end.owner
-            if owner is None or owner.id == position.me.id:
-                proceed()
-                return
+            owner = end.owner or position.me
+            reach = gap(keys[0], owner.id)
+            batch = [key for key in keys if gap(keys[0], key) <= reach]
             holders = replica_holders(owner, end.followers, position.config.replicas)
-            keep = any(one.id == position.me.id for one in holders)
-            self.offers.offer(owner, [key], partial(on_offered, keep))
+            done = partial(on_offered, batch, position.me in holders)
+            if owner == position.me:
+                done(False)
+            else:
+                self.offers.offer(owner, batch, done)
 
-        def on_offered(keep: bool, ok: bool) -> None:
-            if keep and key in self.storage.items:
-                self.storage.items[key].heard_s = position.ctx.now()
-            elif ok:
-                self.storage.items.pop(key, None)
+        def on_offered(batch: list[int], keep: bool, ok: bool) -> None:
+            for key in filter(self._is_stale, batch if ok else ()):
+                if keep:
+                    self.storage.items[key].heard_s = position.ctx.now()
+                elif not position.owns(key):
+                    del self.storage.items[key]
+            self._jobs.appendleft(partial(self._return, keys[len(batch) :], on_end))
             proceed()
 
-        position.find(key, found)
+        if keys:
+            position.find(keys[0], found)
+        else:
+            on_end()
+            proceed()
 
     def _offer_job(self, to: Contact, keys: Sequence[int], proceed: Call) -> None:
         self.offers.offer(to, keys, lambda _: proceed())
@@ -304,11 +356,6 @@ class Replication:
 
     def _schedule_next(self) -> None:
         self.position.ctx.after(0.0, self._run_next)
-
-
-def _finish_round(on_end: Call, proceed: Call) -> None:
-    on_end()
-    proceed()
 
 
 # Offers: keys and versions are sent first, and values only where they are missing.
@@ -345,7 +392,7 @@ class ReplicaSender:
             proceed = partial(self.offer, to, left, on_end)
             self._store_all(to, wanted, lambda ok: proceed() if ok else on_end(False))
 
-        if held:
+        if keys:
             self._ask(to, partial(Offer, held=tuple(held.items())), store, on_end)
         else:
             on_end(True)
@@ -353,10 +400,11 @@ class ReplicaSender:
     def _store_all(
         self, to: Contact, keys: list[int], on_end: Callable[[bool], None]
     ) -> None:
-        item = self.storage.items.get(keys[0]) if keys else None
-        if item is None:
+        keys = [key for key in keys if key in self.storage.items]  # deleted meanwhile
+        if not keys:
             on_end(True)
             return
+        item = self.storage.items[keys[0]]
         key = self.position.ring.pack(keys[0])
         make = partial(Store, key=key, value=item.value, version=item.version)
         self._ask(to, make, lambda _: self._store_all(to, keys[1:], on_end), on_end)

@@ -86,6 +86,7 @@ def test_leave_is_accepted_once_the_node_confirms_it(one):
     assert one.successor_ids() == [110, 120]
     one.reply(m.Ping, m.Refused, m.NOT_JOINED)
     assert one.successor_ids() == [120]
+    assert one.next_request(m.GetLinks)[0].id == 120  # it stabilizes at once
 
 
 def test_spoofed_leave_removes_no_successor(one):

@@ -18,13 +18,23 @@ def storage():
 
 def store(storage, value, version=0, key=KEY, owns=True):
     request = m.Store(*REQUEST, key, value, version)
-    return storage.on_store(HEAD, request, lambda _: owns, now=1.0)
+    return storage.on_store(HEAD, request, lambda _: owns, now=0.0)
 
 
 def test_put_increments_version_unless_value_is_unchanged(storage):
     versions = [store(storage, value).version for value in (b"a", b"b", b"b", b"a")]
 
     assert versions == [1, 2, 2, 3]
+
+
+def test_put_at_a_new_owner_beats_older_versions_elsewhere(storage):
+    new_owner = Storage(Ring(8), ChordConfig())
+    for value in (b"x", b"y", b"z"):
+        old = storage.put(7, value, now=1.0)
+
+    new = new_owner.put(7, b"a", now=2.0)
+
+    assert new > old
 
 
 def test_non_owner_rejects_put_but_accepts_replica(storage):
