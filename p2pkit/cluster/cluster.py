@@ -33,7 +33,7 @@ from p2pkit.cluster.live.journal import (
 )
 from p2pkit.cluster.live.watching import DEFAULT_LIMIT, MessageWindow
 from p2pkit.cluster.machines.dask import DaskLauncher
-from p2pkit.cluster.members import NodeRecord
+from p2pkit.cluster.members import NodeRecord, warn_of_failed_joins
 from p2pkit.cluster.nemesis import (
     ChurnRunner,
     InstalledRules,
@@ -608,7 +608,7 @@ class Cluster:
         """Restart nodes with the same name, id and address, and let them rejoin.
 
         A running node is stopped first. Several nodes rejoin concurrently, through
-        nodes that stayed up.
+        nodes that stayed up. A join that fails is logged as a warning.
 
         Parameters
         ----------
@@ -1301,9 +1301,10 @@ class Cluster:
                 seat.disk = b""
         bar = progress(options.progress, "joining", len(seats))
         try:
-            join(self.run, seats, options.outside, options.timeout_s, bar)
+            failed = join(self.run, seats, options.outside, options.timeout_s, bar)
         finally:
             bar.close()
+        warn_of_failed_joins(failed)
         if self.run.is_virtual and len(seats) >= MIN_NODES_FOR_GC:
             gc.collect()  # deferred during joining; it would stall a later call
 

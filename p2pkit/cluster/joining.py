@@ -42,6 +42,7 @@ def join(
         one.crash = None
         run.set_joined(one, False)
     inside = run.members.indices()
+    inside.extend(() if inside else run.running_except(newcomers))
     todo, failed = list(newcomers), dict[str, str]()
     deadline_s, is_first = run.carrier.now() + timeout_s, not inside
     while todo:
@@ -90,7 +91,8 @@ def _retry_joins(
         wave = {one: via for one, via in known.items() if via}
         if not wave:
             wave = {left[0]: []}
-            run.restart(left[0], keep_state=False)  # or it would retry the same peers
+            if left[0].disk is None:  # never discard what a restarted node has saved
+                run.restart(left[0], keep_state=False)  # or it retries the same peers
         for one in wave:
             failed.pop(one.name, None)
         failed |= _join_at_once(run, wave, deadline_s)

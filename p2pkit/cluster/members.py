@@ -1,9 +1,10 @@
 """The controller's record of each node, and its index of the nodes that have joined."""
 
+import logging
 import threading
 from array import array
 from bisect import bisect_left
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 
 from p2pkit.cluster.carrier import HONEST_KIND
 from p2pkit.core import Address, ClusterError, Counters, Crashed
@@ -93,3 +94,16 @@ def group_by_host(seats: Iterable[NodeRecord]) -> dict[int, list[NodeRecord]]:
     for one in seats:
         hosts.setdefault(one.host, []).append(one)
     return hosts
+
+
+def warn_of_failed_joins(errors: Sequence[str]) -> None:
+    """Log one warning for these errors, each of the form ``name: reason``."""
+    if errors:
+        more = f"; and {len(errors) - 3} more" if len(errors) > 3 else ""
+        logging.getLogger("p2pkit").warning(
+            "%s failed to join and may be cut off until a peer answers (wait_ready() "
+            "retries): %s%s",
+            "1 node" if len(errors) == 1 else f"{len(errors)} nodes",
+            "; ".join(errors[:3]),
+            more,
+        )

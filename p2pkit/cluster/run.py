@@ -36,7 +36,12 @@ from p2pkit.cluster.hosts import COMMAND_TIMEOUT_S, Hosts
 from p2pkit.cluster.live.frames import FrameBuilder
 from p2pkit.cluster.live.telemetry import HostUpdate, unpack_host
 from p2pkit.cluster.live.watching import Watchers
-from p2pkit.cluster.members import JoinedNodes, NodeRecord, group_by_host
+from p2pkit.cluster.members import (
+    JoinedNodes,
+    NodeRecord,
+    group_by_host,
+    warn_of_failed_joins,
+)
 from p2pkit.cluster.processes.addresses import Addresses
 from p2pkit.cluster.processes.programs import SpawnedProgram
 from p2pkit.core import (
@@ -362,7 +367,10 @@ class Run:
         """Start the bootstrap of a running node, without waiting for it."""
 
         def on_done(future: Future[Any]) -> None:
-            self.set_joined(seat, future.exception() is None and not future.result())
+            # An exception means that the host or the run ended, which is reported.
+            failed = None if future.exception() else future.result()
+            self.set_joined(seat, failed is not None and not failed)
+            warn_of_failed_joins([f"{name}: {why}" for name, why in failed or ()])
 
         argument = [(seat.name, self._bootstrap_peers(seat, rng))]
         self.carrier.begin(seat.host, "join", argument).add_done_callback(on_done)
@@ -370,7 +378,16 @@ class Run:
     def _bootstrap_peers(self, seat: NodeRecord, rng: Rng) -> list[Address]:
         if self.adjacency is not None and not seat.is_attacker:
             return [self.records[other].address for other in self.adjacency[seat.index]]
-        return self.sample_bootstrap_peers(self.members.indices(but=seat.index), rng)
+        inside = self.members.indices(but=seat.index) or self.running_except([seat])
+        return self.sample_bootstrap_peers(inside, rng)
+
+    def running_except(self, newcomers: Sequence[NodeRecord]) -> list[int]:
+        """Return the other nodes that are alive or paused, whether they joined or not.
+
+        They are the contacts of last resort: without any, a node starts a new overlay.
+        """
+        running = {one.index for one in self.records if one.state != "dead"}
+        return sorted(running - {one.index for one in newcomers})
 
     def sample_bootstrap_peers(self, indices: Sequence[int], rng: Rng) -> list[Address]:
         """Return the addresses of a random few of these nodes, to bootstrap from."""

@@ -510,7 +510,7 @@ BUGS: dict[str, dict[str, Removal]] = {
     },
     "swim": {
         "objects when it is suspected": disable("own.hear"),
-        "calls the dead": disable("healing.probe_dead"),
+        "calls the dead": disable("rejoiner.retry"),
         "suspects who is silent": disable("beliefs.suspect"),
         "probes others": disable("detector.start"),
     },

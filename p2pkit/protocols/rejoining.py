@@ -31,6 +31,10 @@ SPEEDUP = 8
 MAX_LOST = 16
 """Maximum lost peers, and maximum bootstrap nodes, kept: one live peer suffices."""
 
+CONTACTS_AFTER = 8
+"""Attempts after a loss until the bootstrap nodes are tried too, unless the node is
+isolated: they must not hear from every node at every failure."""
+
 
 class Rejoiner:
     """A node's lost peers, and the timer that retries one of them at a time.
@@ -65,6 +69,7 @@ class Rejoiner:
         self.is_on, self.interval_s, self.limit = is_on, interval_s, limit
         self.contacts: list[Address] = []  # bootstrap nodes, never evicted
         self.lost: list[Address] = []  # the next to try first
+        self._contacts_in = 0  # attempts until the bootstrap nodes are due; 0: never
         self._pause_s = 0.0
         self._timer: Timer | None = None
         self._is_stopped = False
@@ -82,7 +87,7 @@ class Rejoiner:
             self.on_lost(peer)
 
     def on_lost(self, peer: Address) -> None:
-        """Retry `peer` from now on, and the bootstrap nodes, which may be cut off."""
+        """Retry `peer` from now on, and later the bootstrap nodes as well."""
         if not self.is_on or self._is_stopped or peer == self.ctx.me.address:
             return
         if peer not in self.lost:
@@ -91,7 +96,8 @@ class Rejoiner:
                 # Not the oldest: churn on our side of a long partition would evict
                 # every peer of the other side.
                 self.lost.remove(self.ctx.rng.choice(others))
-            self.lost = list(dict.fromkeys([*self.lost, peer, *self.contacts]))
+            self.lost.append(peer)
+            self._contacts_in = self._contacts_in or CONTACTS_AFTER
         if self._timer is None:
             self._schedule(self.interval_s / SPEEDUP)
 
@@ -103,6 +109,10 @@ class Rejoiner:
     def retry(self) -> None:
         """Try the lost peer that has waited longest, if there is one."""
         found = self.neighbors() if self.lost else ()
+        if self.lost and self._contacts_in:
+            self._contacts_in = self._contacts_in - 1 if found else 0
+            if not self._contacts_in:
+                self.lost += [one for one in self.contacts if one not in self.lost]
         self.lost = [one for one in self.lost if one not in found]
         if self.lost:
             self.lost.append(self.lost.pop(0))

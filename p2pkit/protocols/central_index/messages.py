@@ -45,8 +45,8 @@ class CentralIndexConfig(Settings, frozen=True, kw_only=True):
         files are removed.
     search_s : float
         How long a peer waits for an answer of the index, or for a file.
-    retry_s : float
-        Time between attempts to reconnect to the index, with 50 % jitter.
+    rejoin, retry_s : bool, float
+        Whether a peer reconnects to a lost index, and the pause between attempts.
     link_kbit : int
         The link speed that a peer advertises.
     """
@@ -57,6 +57,7 @@ class CentralIndexConfig(Settings, frozen=True, kw_only=True):
     max_hits: Annotated[int, Meta(ge=1, le=1000)] = 100
     keep_alive_s: Seconds = 10.0
     search_s: Seconds = 3.0
+    rejoin: bool = True
     retry_s: Seconds = 2.0
     link_kbit: Annotated[int, Meta(ge=0, le=65_535)] = 1000
 

@@ -18,6 +18,8 @@ from functools import partial
 from hashlib import sha1
 from typing import Any, ClassVar
 
+import msgspec
+
 from p2pkit.core import (
     Address,
     Contact,
@@ -78,7 +80,8 @@ class CentralIndex(Protocol):
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
         """Become the index or log in to one, depending on the setting `role`."""
         others = [one for one in contacts if one != self.ctx.me.address]
-        if self.config.role == "peer" or (self.config.role == "auto" and others):
+        knows_peers = others or self.membership.known  # the latter after a restart
+        if self.config.role == "peer" or (self.config.role == "auto" and knows_peers):
             if self.index is None:
                 return self.membership.join(others)
         elif self.index is None:
@@ -214,14 +217,22 @@ class CentralIndex(Protocol):
             self.index.stop()
 
     def save(self) -> bytes:
-        """Serialize the role (index or peer) and known addresses, for a restart."""
+        """Return the role and known addresses as lines, a zero byte, and the files."""
         role = "peer" if self.index is None else "index"
         known = map(format_address, self.membership.known)
-        return "\n".join([role, *known]).encode()
+        files = msgspec.msgpack.encode(self.shelf.files)
+        return "\n".join([role, *known]).encode() + b"\0" + files
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned; an index server restarts with no files listed."""
-        role, *known = saved.decode().split("\n")
+        lines, _, files = saved.partition(b"\0")
+        try:
+            role, *known = lines.decode().split("\n")
+            if files:
+                self.shelf.files |= msgspec.msgpack.decode(files, type=dict[str, bytes])
+        except (UnicodeDecodeError, msgspec.MsgspecError) as error:
+            reason = f"the saved state of {self.ctx.me} is damaged: restart it without"
+            raise LocalProtocolError(reason) from error
         if role == "index":
             self.index = Index(self.ctx, self.config)
         self.membership.known |= dict.fromkeys(map(parse_address, known))

@@ -23,13 +23,13 @@ from p2pkit.core import (
     RequestTimeout,
     Step,
     StreamContext,
-    Timer,
     brief,
     format_address,
 )
 from p2pkit.protocols.central_index import messages as m
 from p2pkit.protocols.central_index.index import MAX_NAME_BYTES, words
 from p2pkit.protocols.central_index.messages import CentralIndexConfig, IndexGone
+from p2pkit.protocols.rejoining import SPEEDUP, Rejoiner
 
 MAX_KNOWN_INDEXES = 16  # maximum addresses to try when looking for the index
 
@@ -55,7 +55,13 @@ class Membership:
         self._untried: list[Address] = []
         self._tried: set[Address] = set()  # in this round
         self._joining: Operation[int] | None = None
-        self._timer: Timer | None = None
+        self.rejoiner = Rejoiner(
+            ctx,
+            lambda _: self._retry(),  # any address may redirect us to the index
+            lambda: self.known if self.index else (),
+            is_on=config.rejoin,
+            interval_s=SPEEDUP * config.retry_s,  # without an index it is isolated
+        )
 
     def join(self, contacts: Sequence[Address]) -> Operation[int]:
         """Log in to an index; resolves to 1 on success."""
@@ -75,8 +81,7 @@ class Membership:
             self.ctx.send(self.index, m.Withdraw(name))
 
     def stop(self) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
+        self.rejoiner.stop()
 
     def on_connected(self, stream: Address) -> None:
         me = self.ctx.me
@@ -117,7 +122,6 @@ class Membership:
             self.on_closed()
 
     def _retry(self) -> None:
-        self.stop()
         if self.index is None and self.candidate is None:
             self._untried = list(self.known)
             self._tried.clear()
@@ -138,8 +142,8 @@ class Membership:
         self._retry_later()
 
     def _retry_later(self) -> None:
-        wait_s = self.config.retry_s * (0.5 + self.ctx.rng.random())
-        self._timer = self.ctx.after(wait_s, self._retry)
+        for address in self.known:
+            self.rejoiner.on_lost(address)
 
     def _finish_join(self, error: PeerUnreachable | None) -> None:
         operation, self._joining = self._joining, None

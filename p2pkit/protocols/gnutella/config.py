@@ -28,6 +28,8 @@ class GnutellaConfig(Settings, frozen=True, kw_only=True):
     grow : bool
         Whether to open links to addresses learned from peers. Otherwise the node keeps
         its initial links, as in a cluster with a topology.
+    rejoin : bool
+        Whether to redial lost peers even with enough links, so that a partition heals.
     ttl, max_ttl : int
         The TTL of the node's own queries, and the maximum TTL plus hops of any query: 7
         in the network of 2001. Up to 255 is allowed for experiments.
@@ -63,6 +65,7 @@ class GnutellaConfig(Settings, frozen=True, kw_only=True):
     max_links: Slots = 16
     max_per_host: Slots = 32
     grow: bool = True
+    rejoin: bool = True
     ttl: Annotated[int, Meta(ge=1, le=255)] = 7
     max_ttl: Annotated[int, Meta(ge=1, le=255)] = 7
     handshake_s: Seconds = 5.0

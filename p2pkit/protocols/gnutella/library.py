@@ -10,7 +10,7 @@ Systems Scalable", SIGCOMM 2003, section 3.2.
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from hashlib import sha1
 from typing import NamedTuple
 
@@ -50,6 +50,7 @@ class Library:
         self._by_word: dict[str, set[int]] = {}
         self._by_sha1: dict[bytes, int] = {}  # the first file with each hash
         self._next = 1
+        self._restored: dict[str, int] = {}  # numbers of files from before a restart
 
     def add(self, name: str, data: bytes = b"") -> SharedFile:
         """Share a file.
@@ -59,6 +60,9 @@ class Library:
         LocalProtocolError
             If the name is invalid, the file is too large, or the library is full.
         """
+        kept = self.files.get(self._restored.pop(name, 0))
+        if kept is not None and kept.data == data:
+            return kept  # shared again after a restart: do not list it twice
         found = words(name)
         if not found or len(name.encode()) > MAX_NAME_BYTES or not name.isprintable():
             reason = (
@@ -79,6 +83,14 @@ class Library:
         for word in found:
             self._by_word.setdefault(word, set()).add(shared.number)
         return shared
+
+    def restore(self, files: Iterable[tuple[int, str, bytes]]) -> None:
+        """Share saved files under their old numbers, so earlier hits stay valid."""
+        numbers = {}
+        for number, name, data in files:
+            self._next = number
+            numbers[name] = self.add(name, data).number
+        self._restored = numbers
 
     def remove(self, number: int) -> None:
         shared = self.files.pop(number)

@@ -46,6 +46,8 @@ class Link:
     is_listening : bool
         Whether we dialed `peer` or the peer advertised it; otherwise it is only the
         stream's source address and must not be passed on.
+    is_broken : bool
+        Whether the link ended because the peer vanished or fell silent.
     stage : Stage
         The state of the handshake.
     role : str
@@ -64,6 +66,7 @@ class Link:
         "greeting",
         "has_table",
         "idle_rounds",
+        "is_broken",
         "is_listening",
         "offenses",
         "outbound",
@@ -80,7 +83,7 @@ class Link:
         self.stage = Stage.OPENED
         self.role = "stream"
         self.degree = 0
-        self.has_table = False
+        self.has_table = self.is_broken = False
         self.greeting = Greeting("")
         self._deadline: Timer | None = None
         self.offenses = 0
@@ -223,6 +226,7 @@ class Links:
             self.dialing.pop(stream, None)
             self.hosts.forget(stream)
             link = Link(stream, ours=True)
+        link.is_broken = True
         self._notify_down(link)
 
     def on_text(self, stream: Address, text: Text) -> None:

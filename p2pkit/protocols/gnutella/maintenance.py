@@ -28,10 +28,16 @@ from p2pkit.core import (
     format_address,
 )
 from p2pkit.protocols.gnutella.config import Connected, Disconnected, GnutellaConfig
-from p2pkit.protocols.gnutella.host_cache import MAX_TRY_HOSTS, HostCache, read_host
+from p2pkit.protocols.gnutella.host_cache import (
+    MAX_TRY_HOSTS,
+    HostCache,
+    read_host,
+    read_hosts,
+)
 from p2pkit.protocols.gnutella.library import Library
-from p2pkit.protocols.gnutella.links import DUPLICATE, Link, Links, Stage
+from p2pkit.protocols.gnutella.links import DUPLICATE, TRY_HEADERS, Link, Links, Stage
 from p2pkit.protocols.gnutella.messages import Ping, Pong, new_guid
+from p2pkit.protocols.rejoining import Rejoiner
 
 DIAL_WAIT_S = 0.25
 """How long to wait for the other end of a fixed link to dial before we dial it."""
@@ -49,11 +55,15 @@ class Connector:
         self._awaited: dict[Address, None] = {}  # peers expected to dial us
         # Pending joins: the peers still connecting, and the completion callback.
         self._joining: list[tuple[list[Address], Callable[[], None]]] = []
+        self.saved_peers: list[Address] = []  # neighbors from before a restart
+        is_on = config.rejoin and config.grow  # fixed peers are redialed in each round
+        self.rejoiner = Rejoiner(ctx, self._redial, self.linked, is_on=is_on)
 
     def join(self, contacts: Sequence[Address]) -> Operation[int]:
         """Connect to these peers; the operation ends when every attempt has ended."""
         operation: Operation[int] = Operation("bootstrap", began_s=self.ctx.now())
         self._contacts = tuple(contacts)
+        self.rejoiner.start(contacts, self.saved_peers)
         if not self.config.grow:
             self._await_dials(contacts)
 
@@ -63,6 +73,8 @@ class Connector:
                 self.ctx.emit(Joined(linked))
                 operation.finish(linked)
             else:
+                for peer in contacts:
+                    self.rejoiner.on_lost(peer)
                 reason = "none of the servents known beforehand answers: give others"
                 operation.fail(PeerUnreachable(reason))
 
@@ -79,6 +91,8 @@ class Connector:
         """Close the link to a peer permanently; return whether there was one."""
         self.fixed_peers.pop(peer, None)
         self.hosts.forget(peer)
+        self.rejoiner.forget(peer)
+        self.rejoiner.contacts = [x for x in self.rejoiner.contacts if x != peer]
         links = self.links.to(peer)
         for link in links:
             self.links.close(link, 200, "Not needed")
@@ -97,12 +111,21 @@ class Connector:
     def is_linked(self, peer: Address) -> bool:
         return any(link.is_open for link in self.links.to(peer))
 
+    def linked(self) -> list[Address]:
+        """Return the listening addresses of the peers with an open link."""
+        return [link.peer for link in self.links.open() if link.is_listening]
+
     def on_up(self, link: Link) -> None:
+        self.rejoiner.forget(link.peer)
         self._awaited.pop(link.peer, None)
         self.ctx.emit(Connected(link.peer, link.role))
         self._finish_joins()
 
     def on_down(self, link: Link) -> None:
+        if link.is_open and link.is_broken and link.is_listening:
+            self.rejoiner.on_lost(link.peer)
+        elif link.stage is Stage.OFFERED and link.peer in self.rejoiner.lost:
+            self._follow_referral(link)
         if link.is_open:
             self.ctx.emit(Disconnected(link.peer))
         elif link.outbound and link.stage is Stage.OPENED:
@@ -113,12 +136,32 @@ class Connector:
         self._finish_joins()
 
     def save(self) -> bytes:
+        """Return the host cache, one address per line."""
         return "\n".join(map(format_address, self.hosts.known())).encode()
 
     def restore(self, saved: bytes) -> None:
         for line in reversed(saved.decode().split("\n")):
             if (address := read_host(line)) is not None:
                 self.hosts.add(address)
+
+    def _redial(self, peer: Address) -> None:
+        """Dial a lost peer even with enough links, which may all be on our side."""
+        if self._has_room() and peer not in self.links.backed_off:
+            self.links.dial(peer)
+
+    def _has_room(self) -> bool:
+        """Return whether to add a link; unlimited, restarts would fill every slot."""
+        limit = min(2 * self.config.degree, self.config.max_links)
+        return len(self.links.peers()) < limit
+
+    def _follow_referral(self, link: Link) -> None:
+        """Retry, in place of a lost peer that refuses us, one that it refers us to."""
+        named = [
+            x for one in TRY_HEADERS for x in read_hosts(link.greeting.header(one))
+        ]
+        if named:
+            self.rejoiner.forget(link.peer)
+            self.rejoiner.on_lost(self.ctx.rng.choice(named))
 
     def _dial(self, peers: Sequence[Address], ended: Callable[[], None]) -> None:
         for peer in peers:
@@ -147,6 +190,8 @@ class Connector:
 
     def _retry_known(self) -> None:
         """Redial the fixed peers, and fall back to the bootstrap contacts if alone."""
+        if not self.config.rejoin:
+            return
         for peer in self.fixed_peers:
             self.links.dial(peer)
         if not self.hosts and not self.links.peers():
@@ -217,6 +262,7 @@ class Maintenance:
             self._timer = self.ctx.after(wait_s, self._on_timer)
 
     def stop(self) -> None:
+        self.connector.rejoiner.stop()
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -237,6 +283,7 @@ class Maintenance:
         for link in list(self.links.open()):
             link.idle_rounds += 1
             if link.idle_rounds > max_rounds:
+                link.is_broken = True
                 self.links.close(link, 408, "No sign of life")
             elif link.idle_rounds > max_rounds // 2:
                 self.pongs.ping(link, ttl=1)

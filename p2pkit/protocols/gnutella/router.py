@@ -17,6 +17,7 @@ from p2pkit.core import (
     BothContext,
     LocalProtocolError,
     Operation,
+    PeerUnreachable,
     Recent,
     RemoteProtocolError,
     Step,
@@ -222,7 +223,11 @@ class Searches:
             self.ctx.emit(operation.event())
 
         search.then(ended)
-        rule.begin(self.router, search)
+        if self.router.links():
+            rule.begin(self.router, search)
+        else:
+            reason = f"cannot search for {text!r}: this node has no link to a peer; "
+            search.fail(PeerUnreachable(reason + "connect it, or try again later"))
         return search
 
     def stop(self) -> None:

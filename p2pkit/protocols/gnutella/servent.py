@@ -11,6 +11,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, ClassVar, NamedTuple
 
+import msgspec
+
 from p2pkit.core import (
     Address,
     BothContext,
@@ -155,12 +157,23 @@ class Gnutella(Protocol):
         }
 
     def save(self) -> bytes:
-        """Return the addresses of other servents, for a restart."""
-        return self.connector.save()
+        """Return the host cache, the neighbors and the shared files, for a restart."""
+        peers = [*self.connector.linked(), *self.connector.rejoiner.lost]
+        files = [(x.number, x.name, x.data) for x in self.library.files.values()]
+        return msgspec.msgpack.encode(SavedState(self.connector.save(), peers, files))
 
     def restore(self, saved: bytes) -> None:
-        """Refill the host cache with the addresses that `save` returned."""
-        self.connector.restore(saved)
+        """Load what `save` returned; plain text is a host cache alone."""
+        state = SavedState(saved, [], [])
+        try:
+            if not saved.isascii():
+                state = msgspec.msgpack.decode(saved, type=SavedState)
+        except msgspec.MsgspecError as error:
+            reason = f"the saved state of {self.ctx.me} is damaged: restart it without"
+            raise LocalProtocolError(reason) from error
+        self.connector.restore(state.hosts)
+        self.connector.saved_peers = state.peers
+        self.library.restore(state.files)
 
     # --- The servent's components, and the dispatch of messages to them.
 
@@ -258,6 +271,14 @@ class Gnutella(Protocol):
         parts = (self.maintenance, self.neighborhood, self.router.checks, self.searches)
         for part in (*parts, self.uploads, self.downloads, self.links, self.streams):
             part.stop()
+
+
+class SavedState(msgspec.Struct, frozen=True):
+    """A servent's disk: its host cache, its neighbors, and its numbered files."""
+
+    hosts: bytes
+    peers: list[Address]
+    files: list[tuple[int, str, bytes]]
 
 
 # Crawling: connect to a servent, get its peer list, and disconnect.

@@ -210,6 +210,7 @@ class UltrapeerConnector(Connector):
 
     def on_down(self, link: Link) -> None:
         """Handle a closed or refused link, and look for a replacement."""
+        link.is_broken &= link.role != LEAF  # a lost leaf comes back by itself
         super().on_down(link)
         self._dial_untried()
         self._finish_joins()
@@ -231,6 +232,12 @@ class UltrapeerConnector(Connector):
     def missing_links(self) -> int:
         """Return how many links to ultrapeers are missing."""
         return self.election.missing_links() if self.config.grow else 0
+
+    def _has_room(self) -> bool:
+        if self.election.is_ultrapeer:
+            limit = min(2 * self.config.degree, self.config.max_links)
+            return self.election.count(ULTRAPEER) < limit
+        return self.missing_links() > 0
 
     def _dial_untried(self) -> None:
         """Dial one untried address for each missing link."""

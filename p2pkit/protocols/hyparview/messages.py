@@ -100,10 +100,12 @@ class HyParViewConfig(Settings, frozen=True, kw_only=True):
     refusals : int
         Refusals in a row until a node that lacks neighbors waits for its next
         shuffle, which brings it other peers to ask.
+    rejoin : bool
+        Whether lost neighbors and bootstrap nodes are retried. If not, as in the paper,
+        neither partitions nor isolated groups heal.
     max_lost, forget_s : int, float
-        How many silently lost neighbors are retried, one per shuffle, so that a
-        partition heals, and for how long (as in serf). With 0, as in the paper, neither
-        partitions nor isolated groups heal.
+        How many lost neighbors are retried (0 turns `rejoin` off), and for how long
+        after the latest loss; by default, in effect forever.
     max_links, max_joins, max_shuffles : int
         Maximum incoming streams; maximum joins handled, and
         shuffles answered, between two shuffles of our own.
@@ -121,8 +123,9 @@ class HyParViewConfig(Settings, frozen=True, kw_only=True):
     join_jitter_s: Annotated[float, Meta(ge=0.0)] = 0.1
     answer_s: Seconds = 5.0
     refusals: Count = 5
+    rejoin: bool = True
     max_lost: SmallCount = 8
-    forget_s: Seconds = 86_400.0
+    forget_s: Seconds = 1e9
     max_links: Count = 64
     max_joins: Count = 256
     max_shuffles: Count = 64

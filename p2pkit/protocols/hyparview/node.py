@@ -6,9 +6,8 @@ when a link breaks, a passive peer replaces it.
 
 Source: J. Leitao, J. Pereira, L. Rodrigues, "HyParView: a membership protocol for
 reliable gossip-based broadcast", DSN 2007.
-Read next: ``joining.py``, ``repair.py``, ``healing.py``; for broadcast,
-`FloodBroadcast`
-below, then the ``plumtree`` package.
+Read next: ``joining.py``, ``repair.py``; for broadcast, `FloodBroadcast` below, then
+the ``plumtree`` package.
 """
 
 from __future__ import annotations
@@ -38,7 +37,6 @@ from p2pkit.core import (
     message_id,
     require_payload,
 )
-from p2pkit.protocols.hyparview.healing import Healing
 from p2pkit.protocols.hyparview.joining import Joining
 from p2pkit.protocols.hyparview.messages import (
     Disconnect,
@@ -48,7 +46,7 @@ from p2pkit.protocols.hyparview.messages import (
     ShuffleReply,
     codec_with,
 )
-from p2pkit.protocols.hyparview.repair import Repair
+from p2pkit.protocols.hyparview.repair import Healing, Repair
 
 # Shuffling: the periodic exchange of passive peers.
 #
@@ -240,6 +238,7 @@ class HyParView(Protocol):
         """Join through any of these contacts; resolves to the number of neighbors."""
         operation: Operation[int] = Operation("bootstrap", began_s=self.ctx.now())
         known = dict.fromkeys([*contacts, *self.saved_peers])
+        self.healing.rejoiner.start(known)
         self.joining.start(list(known), operation)
         self.shuffling.start()
         return operation
@@ -252,6 +251,7 @@ class HyParView(Protocol):
         """
         operation: Operation[int] = Operation("maintain", began_s=self.ctx.now())
         self.look_after()
+        self.healing.rejoiner.retry()
         if len(self.views.passive) < self.config.passive:
             self.joining.restart()
         # Replies are not guaranteed, so report the state after one timeout.
@@ -269,7 +269,7 @@ class HyParView(Protocol):
         self.repair.is_on = on
 
     def look_after(self) -> None:
-        """Close idle links, shuffle, refill the active view, and retry lost peers."""
+        """Close idle links, shuffle, refill the active view, and check for a split."""
         self.joining.join_count = 0
         self.links.close_idle({*self.views.active, *self.repair.pending})
         self.shuffling.shuffle()
@@ -290,13 +290,14 @@ class HyParView(Protocol):
             "passive": list(self.views.passive),
             "links": list(self.links),
             "asked": list(self.repair.pending),
-            "lost": list(self.healing.lost),
+            "lost": list(self.healing.rejoiner.lost),
             "sizes": (self.config.active, self.config.passive),
         }
 
     def save(self) -> bytes:
-        """Return the peers of both views, for a restart."""
-        return msgspec.json.encode([*self.views.active, *self.views.passive])
+        """Return the peers of both views and the lost ones, for a restart."""
+        lost = self.healing.rejoiner.lost
+        return msgspec.json.encode([*self.views.active, *self.views.passive, *lost])
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned: peers to join through."""
@@ -310,10 +311,10 @@ class HyParView(Protocol):
         """Notify the neighbors, close every link and cancel the timers."""
         for part in (self.joining, self.shuffling, self.repair, self.spreading):
             part.stop()
+        self.healing.rejoiner.stop()
         self.links.stop()
 
     def _on_lost(self, peer: Address) -> None:
-        self.healing.record_lost(peer)
         self.repair.on_failure(peer)
 
 

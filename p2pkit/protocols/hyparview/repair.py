@@ -24,6 +24,7 @@ from p2pkit.protocols.hyparview.messages import (
     Neighbor,
     NeighborReply,
 )
+from p2pkit.protocols.rejoining import Rejoiner
 
 if TYPE_CHECKING:
     from p2pkit.protocols.hyparview.node import HyParView
@@ -97,6 +98,7 @@ class Repair:
         request, timer = self.pending.pop(peer)
         timer.cancel()
         if message.accepted:
+            self.node.healing.rejoiner.forget(peer)
             self._on_accepted(peer, request)
         else:
             self._refusals += 1
@@ -119,6 +121,8 @@ class Repair:
             timer.cancel()
         self.node.links.close(peer)
         self.views.forget(peer)
+        if was_active or isinstance(request, Join):
+            self.node.healing.record_lost(peer)
         if was_active:
             self.node.joining.on_request_end(peer)
             self.begin()
@@ -141,3 +145,82 @@ class Repair:
         self.node.joining.on_request_end(peer)
         if not isinstance(request, Join):
             self.seek()
+
+
+def rounds_to_wait(others: int) -> int:
+    """Return how many rounds to wait for shuffles from all of `others` nodes.
+
+    In a clique nearly every walk passes us; otherwise some start far away.
+    """
+    return max(4, others * (others - 2))
+
+
+class Healing:
+    """Reconnects a split overlay, which repair does not do once all views are full.
+
+    Two signs reveal a split: lost neighbors; and passive peers whose shuffles never
+    arrive, while those of the same few peers keep arriving. We send such a peer a
+    high-priority request. The nodes that it displaces seek new neighbors, so more links
+    come to cross the split. The paper has none of this.
+    """
+
+    def __init__(self, node: HyParView) -> None:
+        self.node, self.config, self.views = node, node.config, node.views
+        self.rejoiner = Rejoiner(
+            node.ctx,
+            self._retry,
+            lambda: self.views.active,
+            is_on=self.config.rejoin and self.config.max_lost > 0,
+            interval_s=self.config.shuffle_s,
+            limit=self.config.max_lost,
+        )
+        self.lost_s = 0.0  # the time of the latest loss
+        # The round in which each origin's shuffle last arrived, oldest first
+        self.origins: dict[Address, int] = {}
+        self.round = 0
+        # In a large overlay, even a ring, a walk can reach at least this many nodes.
+        self.max_origins = 2 * (self.config.active_walk + 1)
+
+    def record_lost(self, peer: Address) -> None:
+        """Record a neighbor or bootstrap node that failed."""
+        self.lost_s = self.node.ctx.now()
+        self.rejoiner.on_lost(peer)
+
+    def record_origin(self, origin: Address) -> None:
+        """Record the origin of a shuffle, which proves a path from it to us."""
+        self.origins.pop(origin, None)
+        self.origins[origin] = self.round
+        if len(self.origins) > self.max_origins:
+            del self.origins[next(iter(self.origins))]
+
+    def reconnect(self) -> None:
+        """Send a neighbor request to one cut-off peer, if any; called each round."""
+        self.round += 1
+        if self.rejoiner.is_on and (apart := self.isolated()):
+            self._ask(self.views.choose(apart))
+
+    def isolated(self) -> list[Address]:
+        """Return passive peers outside our component, if we seem to be partitioned."""
+        if self.config.active < 2:  # components can only be pairs
+            return []
+        for others in range(self.max_origins):
+            since = self.round - rounds_to_wait(others)
+            if since < 1:
+                break
+            lately = [one for one, last in self.origins.items() if last >= since]
+            island = {*self.views.active, *lately}
+            if len(island) <= others:
+                return [one for one in self.views.passive if one not in island]
+        return []
+
+    def _retry(self, peer: Address) -> None:
+        if self.node.ctx.now() - self.lost_s > self.config.forget_s:
+            self.rejoiner.lost.clear()
+        else:
+            self._ask(peer)
+
+    def _ask(self, peer: Address) -> None:
+        repair = self.node.repair
+        has_room = len(repair.pending) < min(self.views.free_slots + 1, MAX_PENDING)
+        if repair.is_on and has_room:
+            repair.ask(peer, Neighbor(urgent=True))

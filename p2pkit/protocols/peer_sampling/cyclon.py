@@ -5,7 +5,8 @@ are moved and not copied, so each node stays known to about as many others as it
 and the overlay is nearly a random graph that never stops changing.
 Source: S. Voulgaris, D. Gavidia, M. van Steen, "CYCLON: inexpensive membership
 management for unstructured P2P overlays", J. Network and Systems Management 13 (2005).
-Differs: a node with an empty slot sends a joining node its own entry.
+Differs: a node with an empty slot sends a joining node its own entry; peers that did
+not answer are retried, see ``../rejoining.py``.
 Read next: ``random_walk.py``.
 """
 
@@ -45,6 +46,7 @@ from p2pkit.protocols.peer_sampling.messages import (
     Welcome,
 )
 from p2pkit.protocols.peer_sampling.random_walk import RandomWalks
+from p2pkit.protocols.rejoining import Rejoiner
 
 
 class Cyclon(Protocol):
@@ -60,6 +62,9 @@ class Cyclon(Protocol):
         resend_s, timeout_s = self.config.resend_s, self.config.timeout_s
         self.requests = Requests(ctx, resend_s=resend_s, timeout_s=timeout_s)
         self.joiner, self.walks = Joiner(self), RandomWalks(self)
+        self.rejoiner = Rejoiner(
+            ctx, self._retry, lambda: self.view.ages, is_on=self.config.rejoin
+        )
         self.saved_peers: list[Address] = []  # from before a restart
         self._timer: Timer | None = None
         self._handlers: dict[type, Callable[[Address, Any], None]] = {
@@ -76,11 +81,13 @@ class Cyclon(Protocol):
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
         """Join through one of `contacts`; resolves to the size of the view."""
         self._schedule_shuffle()
+        self.rejoiner.start(contacts, self.saved_peers)
         return self.joiner.start([*contacts, *self.saved_peers])
 
     def maintain(self) -> Operation[int]:
         """Shuffle once; resolves to the size of the view."""
         operation: Operation[int] = Operation("maintain")
+        self.rejoiner.retry()
         self.shuffle(lambda: operation.finish(len(self.view)))
         return operation
 
@@ -97,14 +104,25 @@ class Cyclon(Protocol):
             self.joiner.retry()
             on_end()
             return
+        self._exchange(peer, on_end)
+
+    def _exchange(self, peer: Address, on_end: Callable[[], None]) -> None:
         sent = self.view.sample(self.config.shuffle - 1)
         offer = ((self.ctx.me.address, 0), *sent)
 
         def answered(reply: m.ExchangeReply) -> None:
+            self.rejoiner.forget(peer)
             self.view.merge(reply.entries, sent)
             on_end()
 
-        self.requests.ask(peer, partial(m.Exchange, entries=offer), answered, on_end)
+        def failed() -> None:
+            self.rejoiner.on_lost(peer)
+            on_end()
+
+        self.requests.ask(peer, partial(m.Exchange, entries=offer), answered, failed)
+
+    def _retry(self, peer: Address) -> None:
+        self._exchange(peer, lambda: None)
 
     def neighbors(self) -> Iterator[Edge]:
         """Yield the peers in the view."""
@@ -115,8 +133,8 @@ class Cyclon(Protocol):
         return {"view": sorted(self.view.ages.items(), key=lambda entry: entry[1])}
 
     def save(self) -> bytes:
-        """Return the peers in the view, for a restart."""
-        return self.view.save()
+        """Return the peers in the view and the lost ones, for a restart."""
+        return self.view.save(self.rejoiner.lost)
 
     def restore(self, saved: bytes) -> None:
         """Load the peers saved by `save`, to use as introducers."""
@@ -126,6 +144,7 @@ class Cyclon(Protocol):
         """Cancel the timers; our entries age out of other nodes' views."""
         self.requests.stop()
         self.walks.stop()
+        self.rejoiner.stop()
         if self._timer is not None:
             self._timer.cancel()
 
@@ -217,9 +236,9 @@ class AgingView:
             if not self.full:
                 self.ages[peer] = age
 
-    def save(self) -> bytes:
-        """Return the peers, without their ages, as JSON."""
-        return msgspec.json.encode(list(self.ages))
+    def save(self, others: Iterable[Address] = ()) -> bytes:
+        """Return the peers, without their ages, and `others` as JSON."""
+        return msgspec.json.encode([*self.ages, *others])
 
     @staticmethod
     def restore(saved: bytes) -> list[Address]:
@@ -314,24 +333,32 @@ class Joiner:
         if self._untried:
             contact = self._untried.pop(0)
             self._expected = self.config.view
-            self.node.requests.ask(
-                contact, Introduce, self._on_introduced, self._try_next
-            )
+            answered = partial(self._on_introduced, contact)
+            failed = partial(self._on_failure, contact)
+            self.node.requests.ask(contact, Introduce, answered, failed)
         elif self.operation is not None:
             where = ", ".join(map(format_address, self.contacts))
             reason = f"no node answers at {where}: check that it runs there"
             operation, self.operation = self.operation, None
             operation.fail(PeerUnreachable(reason))
 
-    def _on_introduced(self, _: Introduced) -> None:
-        """Wait for our join's random walks; if all are lost, try the next contact."""
-        self.ctx.after(self.config.timeout_s, self._on_timeout)
+    def _on_failure(self, contact: Address) -> None:
+        self.node.rejoiner.on_lost(contact)
+        self._try_next()
 
-    def _on_timeout(self) -> None:
-        if self.node.view.ages:
-            self._untried.clear()
-        else:
-            self._try_next()
+    def _on_introduced(self, contact: Address, _: Introduced) -> None:
+        """Wait for our join's random walks."""
+        self.ctx.after(self.config.timeout_s, partial(self._on_timeout, contact))
+
+    def _on_timeout(self, contact: Address) -> None:
+        """End the join; if no walk brought an entry, start with the introducer's.
+
+        A walk brings none if it is lost, or ends at a node that already knows us.
+        """
+        self._untried.clear()
+        if not self.node.view.ages:
+            self.node.view.swap(contact)
+        self._finish()
 
     def _finish(self) -> None:
         if self.operation is not None:

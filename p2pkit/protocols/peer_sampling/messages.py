@@ -100,6 +100,8 @@ class CyclonConfig(Settings, frozen=True, kw_only=True):
         Maximum joins accepted between two shuffles; each costs one walk per view slot.
     max_samples : int
         Maximum sampling walks that a node may have in progress.
+    rejoin : bool
+        Whether to retry lost peers and bootstrap nodes, so that a partition heals.
     """
 
     view: Annotated[int, Meta(ge=1, le=1_000)] = 20
@@ -110,3 +112,4 @@ class CyclonConfig(Settings, frozen=True, kw_only=True):
     timeout_s: Seconds = 2.0
     max_joins: Annotated[int, Meta(ge=1)] = 64
     max_samples: Annotated[int, Meta(ge=1)] = 1_024
+    rejoin: bool = True

@@ -15,6 +15,7 @@ from p2pkit.core import (
     Address,
     LocalProtocolError,
     Operation,
+    PeerUnreachable,
     RemoteProtocolError,
     Timer,
 )
@@ -98,4 +99,8 @@ class RandomWalks:
             self._pending.pop(tid, None)
         if batch.timer is not None:
             batch.timer.cancel()
-        batch.operation.finish(batch.found)
+        if batch.found:
+            batch.operation.finish(batch.found)
+        else:
+            reason = f"none of {batch.wanted} walks reached a peer: try again later"
+            batch.operation.fail(PeerUnreachable(reason))

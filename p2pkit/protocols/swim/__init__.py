@@ -5,7 +5,7 @@ Read in this order:
 - Membership state: ``messages``, ``members``, ``updates`` (applying an update),
   ``refutation`` (refuting a suspicion).
 - Failure detection: ``detector``, ``health``.
-- Spreading updates: ``dissemination``, ``sync``, ``healing``. ``node`` combines them.
+- Spreading updates: ``dissemination``, ``sync``. ``node`` combines them.
 - The wire format: ``bodies``, ``memberlist``, ``wire``.
 
 ``serf`` adds events and queries on top. ``heartbeats`` is the naive alternative.

@@ -5,7 +5,7 @@ cluster, so its load is constant; and a member that died is first detected after
 - 1) = 1.58 periods on average, whatever the size of the cluster.
 Source: SWIM, sections 3.1 and 4.3; Lifeguard, sections IV.A and IV.C.
 Read first: ``node.py``, ``health.py``.
-Read next: ``healing.py``.
+Read next: ``dissemination.py``.
 """
 
 from __future__ import annotations

@@ -193,8 +193,9 @@ class SwimConfig(Settings, frozen=True, kw_only=True):
         take (LAN 30 s and 10 s).
     gossip_to_dead_s : float
         How long gossip still goes to a dead member as well (LAN 30 s).
-    dead_probe_s : float
-        How often a dead member is probed, so that a partition heals (serf: 30 s).
+    rejoin, dead_probe_s : bool, float
+        Whether dead members and bootstrap nodes are retried, so that a partition heals,
+        and the longest pause between two attempts (serf: 30 s).
     forget_s : float
         How long the dead and those that left are remembered (serf: 24 h).
     local_health, confirmations, buddy : bool
@@ -230,6 +231,7 @@ class SwimConfig(Settings, frozen=True, kw_only=True):
     push_pull_s: Seconds = 30.0
     stream_s: Seconds = 10.0
     gossip_to_dead_s: NonNegativeSeconds = 30.0
+    rejoin: bool = True
     dead_probe_s: Seconds = 30.0
     forget_s: Seconds = 86_400.0
     local_health: bool = True

@@ -33,7 +33,6 @@ from p2pkit.protocols.swim import messages as m
 from p2pkit.protocols.swim.bodies import id_of
 from p2pkit.protocols.swim.detector import Detector
 from p2pkit.protocols.swim.dissemination import Gossip
-from p2pkit.protocols.swim.healing import Healing
 from p2pkit.protocols.swim.health import Health
 from p2pkit.protocols.swim.members import Members, State
 from p2pkit.protocols.swim.messages import Ack, IndirectPing, Nack, Ping
@@ -191,7 +190,8 @@ class Swim(Protocol):
         self.health = Health(self.config.health_max, is_on=self.config.local_health)
         self.own, self.gossip, self.pings = LocalMember(self), Gossip(self), Pings(self)
         self.beliefs, self.detector = UpdateHandler(self), Detector(self)
-        self.sync, self.healing, self.joining = Sync(self), Healing(self), Joiner(self)
+        self.sync, self.joining = Sync(self), Joiner(self)
+        self.rejoiner = self.joining.rejoiner
         self.on_connected, self.on_closed = self.sync.on_connected, self.sync.on_closed
         self.delegate = Delegate()
 
@@ -216,8 +216,9 @@ class Swim(Protocol):
         """
         operation: Operation[int] = Operation("bootstrap", began_s=self.ctx.now())
         operation.then(lambda ended: self.ctx.emit(ended.event()))
-        for part in (self.detector, self.gossip, self.sync, self.healing):
+        for part in (self.detector, self.gossip, self.sync):
             part.start()
+        self.rejoiner.start(contacts)
         self.joining.join(contacts, operation)
         return operation
 
@@ -269,7 +270,7 @@ class Swim(Protocol):
         leave = m.Compound(messages) if len(messages) > 1 else dead
         for member in self.members.sample(MAX_LEAVE_TARGETS, lambda one: one.is_up):
             self.ctx.send(member.address, leave)
-        for part in (self.detector, self.gossip, self.sync, self.healing, self.joining):
+        for part in (self.detector, self.gossip, self.sync, self.joining):
             part.stop()
         self.beliefs.stop()
 
@@ -296,7 +297,7 @@ class Swim(Protocol):
     def maintain(self) -> Operation[int]:
         """Synchronize with a random member; resolves to the number that are up."""
         operation: Operation[int] = Operation("maintain")
-        self.healing.probe_dead()
+        self.rejoiner.retry()
         some = self.members.sample(1, lambda one: one.is_up)
         for member in some:
             self.sync.exchange(member.address, lambda _: operation.finish(self.size))

@@ -5,7 +5,7 @@ the rest, heals partitions, and admits a new node in one step: the table gives i
 members, and gossip announces it to them.
 Source: memberlist's push/pull and join; the idea is anti-entropy, Demers et al., PODC
 1987.
-Read next: ``healing.py``.
+Read next: ``../rejoining.py``.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.core import (
@@ -24,6 +25,7 @@ from p2pkit.core import (
     Timer,
     format_address,
 )
+from p2pkit.protocols.rejoining import Rejoiner
 from p2pkit.protocols.swim import messages
 from p2pkit.protocols.swim.members import STATES, State
 
@@ -154,6 +156,7 @@ class Sync:
 
     def _on_period(self) -> None:
         node = self.node
+        node.members.forget_before(self.ctx.now() - node.config.forget_s)
         for member in node.members.sample(1, lambda one: one.state is State.ALIVE):
             self.exchange(member.address, lambda _: None)
         wait_s = period_s(node.config.push_pull_s, node.size)
@@ -211,6 +214,13 @@ class Joiner:
         self.tables = 0
         # Number of join tables that list each member
         self.mentions: Counter[str] = Counter()
+        self.rejoiner = Rejoiner(
+            node.ctx,
+            self._probe,
+            lambda: {one.address for one in node.members if one.is_up},
+            is_on=node.config.rejoin,
+            interval_s=node.config.dead_probe_s,
+        )
 
     def restore(self, table: Any) -> None:
         """Load live members and our next incarnation from a saved member list."""
@@ -220,6 +230,8 @@ class Joiner:
                 self.node.own.incarnation = entry.incarnation + 1
             elif entry.state == 0:
                 self.saved_peers.append(entry.address)
+            elif STATES[entry.state] is not State.LEFT:
+                self.rejoiner.on_lost(entry.address)
         del self.saved_peers[MAX_SAVED_PEERS:]
 
     def count(self, entries: Sequence[messages.Entry]) -> None:
@@ -234,8 +246,10 @@ class Joiner:
         addresses = [one for one in addresses if one != node.ctx.me.address]
         left, joined = len(addresses), not addresses
 
-        def on_end(ok: bool) -> None:
+        def on_end(address: Address, ok: bool) -> None:
             nonlocal left, joined
+            if not ok:
+                self.rejoiner.on_lost(address)
             left, joined = left - 1, joined or ok
             if not left:
                 end()
@@ -256,13 +270,33 @@ class Joiner:
                 self._try_again(contacts)
 
         for address in addresses:
-            node.sync.exchange(address, on_end, join=True)
+            node.sync.exchange(address, partial(on_end, address), join=True)
         if not addresses:
             end()
 
     def stop(self) -> None:
+        self.rejoiner.stop()
         if self.timer is not None:
             self.timer.cancel()
+
+    def _probe(self, address: Address) -> None:
+        """Run a push/pull with a lost peer; a dead member must answer a ping first.
+
+        The ping carries the claim that it is dead, which it refutes if it is alive.
+        """
+        node = self.node
+        sync = partial(node.sync.exchange, address, lambda _: None)
+        there = (one for one in node.members if one.address == address)
+        member = max(there, key=lambda one: one.changed_s, default=None)
+        if member is None:
+            sync()
+        elif member.state is State.LEFT:
+            self.rejoiner.forget(address)
+        else:
+            seq = node.pings.expect([address], sync)
+            dead = messages.Dead(member.incarnation, member.name, node.name)
+            node.gossip.send(address, node.pings.ping(seq, member.name), dead)
+            node.ctx.after(node.config.answer_s, partial(node.pings.forget, seq))
 
     def _try_again(self, contacts: Sequence[Address]) -> None:
         def again() -> None:

@@ -155,6 +155,10 @@ class UpdateHandler:
     def _set_state(self, member: Member, state: State, claim: Claim) -> None:
         now, number = self.node.ctx.now(), claim.incarnation
         self.members.change(member, state, number, now)
+        if state is State.DEAD:
+            self.node.rejoiner.on_lost(member.address)
+        else:
+            self.node.rejoiner.forget(member.address)
         self.node.gossip.queue.put(claim)
         report = ViewChanged(member.contact.id, member.name, str(state), number)
         self.node.ctx.emit(report)
