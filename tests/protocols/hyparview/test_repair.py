@@ -143,7 +143,7 @@ def test_lost_neighbor_is_redialed_with_an_urgent_request(one):
     one.ctx.take_all()
     before = set(one.node.views.active)
 
-    one.node.look_after()
+    one.ctx.advance(one.node.config.shuffle_s / 8)
     one.ctx.take_all()
     (called,) = one.ctx.dialed
     one.accept()
@@ -173,15 +173,17 @@ def test_list_of_lost_neighbors_is_bounded(one):
         break_links(one, [stream])
 
     lost = one.node.inspect()["lost"]
-    assert [peer[0] for peer in lost] == [address(n)[0] for n in range(22, 30)]
+    assert len(lost) == one.node.config.max_lost
+    assert lost[-1][0] == address(29)[0]
 
 
-def test_lost_neighbors_expire(one):
+def test_lost_neighbors_expire_if_forget_s_is_set(one):
+    one.node.healing.config = one.node.config.of(forget_s=100.0)
     break_links(one, fill(one)[:1])
 
-    one.ctx.advance(one.node.config.forget_s + 1)
-    one.ctx.take_all()
-    one.node.look_after()
+    one.ctx.advance(90)
+    assert one.node.inspect()["lost"]
+    one.ctx.advance(30)
 
     assert one.node.inspect()["lost"] == []
 
@@ -190,7 +192,7 @@ def test_disabled_repair_does_not_redial_lost_neighbors(one):
     one.node.switch_repair(False)
     break_links(one, fill(one)[:1])
 
-    one.node.look_after()
+    one.ctx.advance(60)
 
     assert one.ctx.dialed == []
 

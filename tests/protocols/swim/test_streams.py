@@ -147,7 +147,6 @@ def test_dead_member_is_probed_and_synced_if_it_replies():
     one.add_members("m1", "m2")
     member = one.node.members.by_name["m1"]
     one.node.beliefs._mark_dead(member, m.Dead(1, "m1", "m2"))
-    one.node.healing.start()
 
     pings = []
     one.until(lambda: bool(pings.extend(one.take_sent(m.Ping)) or pings))
