@@ -98,6 +98,7 @@ nav:
       - Chord: chord.md
       - Gossip and membership: gossip.md
       - Flooding and random walks: search.md
+      - The overlay contract: contract.md
       - BitTorrent: swarm.md
       - eDonkey: edonkey.md
       - IPFS: ipfs.md

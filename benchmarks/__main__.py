@@ -22,6 +22,7 @@ NAMES = (
     "maelstrom",
     "asyncio_seeds",
     "churn",
+    "contract",
     "scale",
     "lookups",
     "cluster_start",

@@ -230,6 +230,38 @@ class Scene:
         return self.options(nodes) if callable(self.options) else self.options
 
 
+class Inherent(NamedTuple):
+    """A way in which the published protocol itself fails its `Contract`."""
+
+    reason: str
+    disturbances: Sequence[str]
+    claims: Sequence[str] = ("kept",)  # that may fail; the others must still hold
+
+
+@dataclass(frozen=True, eq=False, kw_only=True)
+class Contract:
+    """What an overlay promises after a disturbance; `harness.check_contract` tests it.
+
+    Every overlay promises to be connected. It adds `write` and `read`, or `check`.
+    """
+
+    name: str = ""  # tells several contracts of one protocol apart
+    # ``write(node, text)`` returns a receipt, such as a key; an error is a refusal
+    write: Callable[[Actor, str], Script] | None = None
+    # ``read(node, text, receipt)`` returns whether the node finds what was written
+    read: Callable[[Actor, str, Any], Script] | None = None
+    # False for a broadcast, which only has to reach the nodes of a recovered overlay
+    keeps_writes: bool = True
+    readers: int | None = None  # nodes that read each write; by default all others
+    # ``check(node)`` fails if the node's view of its peers is wrong
+    check: Callable[[Actor], Script] | None = None
+    setup: Callable[[Actor], Script] | None = None  # runs once at each new node
+    within_s: float = 300.0  # from the end of a disturbance until the promise holds
+    age_s: float = 60.0  # the longest timer, if it is not among the settings
+    options: Mapping[str, Any] = field(default_factory=dict)  # of `Cluster`
+    inherent: Sequence[Inherent] = ()
+
+
 class Peer(NamedTuple):
     """A table cell that refers to a node by its id or address; shown as its name."""
 
@@ -286,6 +318,8 @@ class Description:
         Its fault-injection test, for ``p2pkit test``.
     recovery : function, optional
         Turns saved disks into calls that refill a cluster, see `protocols.recovery`.
+    contracts : sequence of Contract
+        What it promises after outages, partitions, restarts and churn.
     """
 
     title: str = ""
@@ -301,3 +335,4 @@ class Description:
     layers: Any = None
     trial: Any = None
     recovery: Any = None
+    contracts: Sequence[Contract] = ()

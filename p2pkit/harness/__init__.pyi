@@ -11,6 +11,7 @@ from .checkers import (
     monotonic_reads,
     read_your_writes,
 )
+from .contract import check_contract
 from .mock import OneNode, Said, listed
 from .run import (
     Entry,
@@ -55,8 +56,9 @@ __all__ = [
     "Model", "Nemesis", "NodeAt", "NotWritten", "OneNode", "Overlay", "Picture",
     "ProtocolSpec", "Rate", "Register", "Run", "Said", "Scenario", "Server", "Step",
     "StudentError", "Subject", "Trial", "Verdict", "apart", "ask", "budget",
-    "converges", "empty_run", "evidence", "fewest", "last_write", "linearizable",
-    "listed", "mean_interval", "monotonic_reads", "plain", "play", "play_on_sockets",
-    "play_whole", "ramp", "read_your_writes", "require_whole", "same_again", "seed_of",
-    "seeds_of", "share_of", "shown", "try_often", "wilson", "zipf",
+    "check_contract", "converges", "empty_run", "evidence", "fewest", "last_write",
+    "linearizable", "listed", "mean_interval", "monotonic_reads", "plain", "play",
+    "play_on_sockets", "play_whole", "ramp", "read_your_writes", "require_whole",
+    "same_again", "seed_of", "seeds_of", "share_of", "shown", "try_often", "wilson",
+    "zipf",
 ]  # fmt: skip

@@ -3,9 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
+from typing import Any
 
 from p2pkit.core import Heard, RequestTimeout, short
-from p2pkit.core.description import SAMPLE_WORDS, Actor, Call, Script, Stage, expect
+from p2pkit.core.description import (
+    SAMPLE_WORDS,
+    Actor,
+    Call,
+    Contract,
+    Script,
+    Stage,
+    expect,
+)
 
 SPREAD_TIMEOUT_S = 20.0
 """Maximum seconds that a broadcast may take to reach every node."""
@@ -76,6 +85,32 @@ def random_workload(
 ) -> Callable[[Stage], Script]:
     """Return a workload that calls `action` with a random node and a sample word."""
     return lambda stage: action(stage.pick(), stage.word())
+
+
+# Contracts that several protocols share.
+
+
+def _put_text(node: Actor, text: str) -> Script:
+    return (yield node.put(text.encode()))
+
+
+def _get_text(node: Actor, text: str, key: Any) -> Script:
+    return (yield node.get(key)) == text.encode()
+
+
+def _broadcast_text(node: Actor, text: str) -> Script:
+    return (yield node.broadcast(text.encode()))
+
+
+def _has_received(node: Actor, _text: str, number: bytes) -> Script:
+    yield from ()  # the trace has the answer
+    return node.name in receivers(node.stage, number)
+
+
+DHT_CONTRACT = Contract(write=_put_text, read=_get_text, readers=3)
+BROADCAST_CONTRACT = Contract(
+    write=_broadcast_text, read=_has_received, keeps_writes=False
+)
 
 
 # File sharing: every node shares one song, and searches ask for that of another node.

@@ -9,7 +9,7 @@ from tests.repository import tree
 pytestmark = pytest.mark.sockets
 
 
-PAGES = ["kademlia", "gossip", "search", "faults", "attacks", "privacy"]
+PAGES = ["kademlia", "gossip", "search", "faults", "attacks", "privacy", "contract"]
 
 
 @pytest.mark.parametrize("page", PAGES)

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from p2pkit.core.description import (
     SAMPLE_WORDS,
     Actor,
+    Contract,
     Description,
     PanelTable,
     Scene,
@@ -48,6 +49,18 @@ def _tables(node: AntiEntropy) -> Iterator[PanelTable]:
     yield PanelTable("Replica", ("key", "value"), rows)
 
 
+def _put_text(node: Actor, text: str) -> Script:
+    yield node.put(text.encode(), text.encode())
+
+
+def _get_text(node: Actor, text: str, _: None) -> Script:
+    return list((yield node.get(text.encode()))) == [text.encode()]
+
+
+_CONTRACT = Contract(
+    write=_put_text, read=_get_text, within_s=60.0, options={"round_s": 1.0}
+)
+
 DESCRIPTIONS = {
     AntiEntropy: Description(
         title="Anti-entropy",
@@ -68,5 +81,6 @@ DESCRIPTIONS = {
         ),
         tables=_tables,
         colors=("Versions", "Want", "Digest", "Summary"),
+        contracts=(_CONTRACT,),
     )
 }

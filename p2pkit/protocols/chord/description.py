@@ -11,7 +11,7 @@ from p2pkit.core import Id, short
 from p2pkit.core.description import Actor, Description, PanelTable, Scene, Script
 from p2pkit.protocols.chord.member import Chord, SavedState
 from p2pkit.protocols.recovery import RestoreCall
-from p2pkit.protocols.scripts import put, put_then_get
+from p2pkit.protocols.scripts import DHT_CONTRACT, put, put_then_get
 
 
 def _key(node: Chord, word: str) -> Id:
@@ -73,5 +73,6 @@ DESCRIPTIONS = {
         tables=_tables,
         colors=("FindSuccessor", "Nearer", "Store", "Fetch"),
         recovery=_recover,
+        contracts=(DHT_CONTRACT,),
     )
 }

@@ -8,7 +8,9 @@ from typing import Any, Literal
 
 from p2pkit.core.description import (
     Actor,
+    Contract,
     Description,
+    Inherent,
     PanelTable,
     Peer,
     Scene,
@@ -16,6 +18,7 @@ from p2pkit.core.description import (
     Stage,
     expect,
 )
+from p2pkit.protocols.gnutella.random_walk import RandomWalk
 from p2pkit.protocols.gnutella.servent import Gnutella
 from p2pkit.protocols.gnutella.ultrapeer import Supernodes
 from p2pkit.protocols.scripts import file_keyword, share, share_songs
@@ -81,6 +84,31 @@ def _tables(node: Gnutella) -> Iterator[PanelTable]:
     )
 
 
+def _share_text(node: Actor, text: str) -> Script:
+    yield node.share(text, text.encode())
+
+
+def _find_text(node: Actor, text: str, _: None, *rule: RandomWalk) -> Script:
+    return any(hit.name == text for hit in (yield node.search(text, *rule)))
+
+
+def _find_by_walks(node: Actor, text: str, _: None) -> Script:
+    # 16 such walkers visit each node 32 times on average, and a miss stays cheap.
+    return _find_text(node, text, None, RandomWalk(most=2 * len(node.stage.seats)))
+
+
+_CONTRACT = Contract(
+    write=_share_text,
+    read=_find_text,
+    readers=2,
+    inherent=(
+        Inherent(
+            "Files are not replicated, so they leave with the node that shares them.",
+            ("bootstrap-loss", "leaves"),
+        ),
+    ),
+)
+
 _SCENE = Scene(_search, lambda stage: share_songs(stage.alive), latency_s=0.1)
 
 _GNUTELLA = Description(
@@ -98,6 +126,10 @@ _GNUTELLA = Description(
     colors=("Query", "QueryHit", "Ping", "Pong"),
     wire="p2pkit.observe.capture.wires.gnutella:WIRE",
     layers="p2pkit.observe.capture.layers.gnutella:LAYERS",
+    contracts=(
+        replace(_CONTRACT, name="floods"),
+        replace(_CONTRACT, name="walks", read=_find_by_walks),
+    ),
 )
 
 DESCRIPTIONS = {
@@ -119,5 +151,7 @@ DESCRIPTIONS = {
             options={"max_leaves": 10, "ultrapeers_per_leaf": 2},
         ),
         colors=("Query", "QueryHit", "RoutePatch"),
+        # Few leaves each, so that a dozen nodes need several ultrapeers
+        contracts=(replace(_CONTRACT, options={"max_leaves": 6}),),
     ),
 }

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from p2pkit.core.description import Description, PanelTable, Peer, Scene
 from p2pkit.protocols.hyparview.node import HyParView
-from p2pkit.protocols.scripts import broadcast, random_workload
+from p2pkit.protocols.scripts import BROADCAST_CONTRACT, broadcast, random_workload
 
 
 def views(node: HyParView) -> Iterator[PanelTable]:
@@ -42,5 +42,6 @@ DESCRIPTIONS = {
         ),
         tables=views,
         colors=("Flooded", "Neighbor", "Shuffle", "Disconnect"),
+        contracts=(BROADCAST_CONTRACT,),
     )
 }

@@ -10,7 +10,7 @@ from p2pkit.core.libraries import bdecode
 from p2pkit.protocols.kademlia.messages import Item, encode_value
 from p2pkit.protocols.kademlia.node import Kademlia
 from p2pkit.protocols.recovery import RestoreCall
-from p2pkit.protocols.scripts import put, put_then_get
+from p2pkit.protocols.scripts import DHT_CONTRACT, put, put_then_get
 
 
 def _key(value: str) -> Id:
@@ -72,5 +72,6 @@ DESCRIPTIONS = {
         wire="p2pkit.observe.capture.wires.krpc:WIRE",
         layers="p2pkit.observe.capture.layers.krpc:KRPC",
         recovery=_recover,
+        contracts=(DHT_CONTRACT,),
     )
 }

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from p2pkit.core.description import (
     Actor,
+    Contract,
     Description,
     PanelTable,
     Peer,
@@ -30,6 +31,15 @@ def _tables(node: Cyclon) -> Iterator[PanelTable]:
     )
 
 
+def _check_view(node: Actor) -> Script:
+    """Fail unless the view holds only running nodes, and random walks return."""
+    stage, view = node.stage, (yield node.inspect())["view"]
+    dead = {tuple(peer) for peer, _ in view} - {one.address for one in stage.alive}
+    names = ", ".join(sorted(map(stage.name_of, dead)))
+    expect(not dead, f"its view still holds {names}")
+    yield from sample(node)
+
+
 DESCRIPTIONS = {
     Cyclon: Description(
         title="Cyclon",
@@ -48,5 +58,6 @@ DESCRIPTIONS = {
         tables=_tables,
         colors=("Exchange", "ExchangeReply", "Sample", "Sampled"),
         layout="circle",
+        contracts=(Contract(check=_check_view, options={"view": 8, "shuffle": 4}),),
     )
 }

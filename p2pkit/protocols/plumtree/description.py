@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from p2pkit.core.description import Description, PanelTable, Peer, Scene
 from p2pkit.protocols.hyparview.description import SMALL_VIEWS, views
 from p2pkit.protocols.plumtree.node import Plumtree
-from p2pkit.protocols.scripts import broadcast, random_workload
+from p2pkit.protocols.scripts import BROADCAST_CONTRACT, broadcast, random_workload
 
 
 def _tables(node: Plumtree) -> Iterator[PanelTable]:
@@ -38,5 +38,6 @@ DESCRIPTIONS = {
         ),
         tables=_tables,
         colors=("Gossip", "IHave", "Graft", "Prune"),
+        contracts=(BROADCAST_CONTRACT,),
     )
 }

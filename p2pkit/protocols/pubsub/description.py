@@ -18,7 +18,12 @@ from p2pkit.protocols.pubsub.direct import Direct
 from p2pkit.protocols.pubsub.floodsub import Floodsub
 from p2pkit.protocols.pubsub.gossipsub import Gossipsub
 from p2pkit.protocols.pubsub.node import PubSub
-from p2pkit.protocols.scripts import await_spread, random_workload, receivers
+from p2pkit.protocols.scripts import (
+    BROADCAST_CONTRACT,
+    await_spread,
+    random_workload,
+    receivers,
+)
 
 TOPIC = "news"
 
@@ -76,6 +81,10 @@ def _mesh_tables(node: Gossipsub) -> Iterator[PanelTable]:
     yield from _tables(node)
 
 
+def _publish_text(node: Actor, text: str) -> Script:
+    return (yield node.publish(TOPIC, text.encode()))
+
+
 _SCENE = Scene(random_workload(publish), _subscribe_all, latency_s=0.1, nodes=24)
 
 _FLOODSUB = Description(
@@ -119,5 +128,6 @@ DESCRIPTIONS = {
         ),
         tables=_mesh_tables,
         colors=("Publish", "IHave", "IWant", "Graft", "Prune"),
+        contracts=(replace(BROADCAST_CONTRACT, write=_publish_text, setup=subscribe),),
     ),
 }

@@ -6,7 +6,9 @@ from collections.abc import Iterator
 
 from p2pkit.core.description import (
     Actor,
+    Contract,
     Description,
+    Inherent,
     PanelTable,
     Scene,
     Script,
@@ -37,6 +39,33 @@ def _tables(node: Rumor) -> Iterator[PanelTable]:
     yield PanelTable("Memory", ("rumors known",), [(len(node.memory),)])
 
 
+def _publish_text(node: Actor, text: str) -> Script:
+    return (yield node.publish(text.encode()))
+
+
+def _knows_text(node: Actor, _text: str, rumor: bytes) -> Script:
+    return (yield node.knows(rumor))
+
+
+_CONTRACT = Contract(
+    write=_publish_text,
+    read=_knows_text,
+    within_s=60.0,
+    # Push with k = 2, the default, misses some nodes even without a disturbance.
+    options={"mode": "push-pull", "k": 5, "round_s": 1.0},
+    inherent=(
+        Inherent(
+            "Nodes stop spreading a rumor, so one that was unreachable until then "
+            "never hears it.",
+            (
+                "short-outage", "long-outage", "partition-45s", "partition-10m",
+                "partition-2h", "restart-some", "bootstrap-loss", "growth", "churn",
+                "nemesis",
+            ),
+        ),
+    ),
+)  # fmt: skip
+
 DESCRIPTIONS = {
     Rumor: Description(
         title="Rumor mongering",
@@ -50,5 +79,6 @@ DESCRIPTIONS = {
         scene=Scene(random_workload(publish), period_s=2.0, concurrency=2, nodes=24),
         tables=_tables,
         colors=("Tell", "Feedback", "Ask"),
+        contracts=(_CONTRACT,),
     )
 }

@@ -6,7 +6,16 @@ from collections.abc import Iterator
 from dataclasses import replace
 from ipaddress import ip_address
 
-from p2pkit.core.description import Actor, Description, PanelTable, Scene, Script, Stage
+from p2pkit.core.description import (
+    Actor,
+    Contract,
+    Description,
+    PanelTable,
+    Scene,
+    Script,
+    Stage,
+    expect,
+)
 from p2pkit.protocols.scripts import await_spread, random_workload
 from p2pkit.protocols.swim.messages import ViewChanged
 from p2pkit.protocols.swim.node import Swim
@@ -79,6 +88,14 @@ def _tables(node: Swim) -> Iterator[PanelTable]:
     yield PanelTable("Membership list", ("member", "state", "incarnation"), rows)
 
 
+def _check_members(node: Actor) -> Script:
+    """Fail unless the node lists exactly the running nodes as alive."""
+    stage, rows = node.stage, (yield node.list_members())
+    listed = {tuple(one["address"]) for one in rows if one["state"] == "alive"}
+    wrong = sorted(map(stage.name_of, listed ^ {one.address for one in stage.alive}))
+    expect(not wrong, f"it is wrong about whether {', '.join(wrong)} is alive")
+
+
 _SWIM = Description(
     title="SWIM",
     summary="Failure detection: each node probes one member per period, asks "
@@ -98,7 +115,7 @@ _SWIM = Description(
 )
 
 DESCRIPTIONS = {
-    Swim: _SWIM,
+    Swim: replace(_SWIM, contracts=(Contract(check=_check_members),)),
     Serf: replace(
         _SWIM,
         title="Serf",
