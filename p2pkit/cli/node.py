@@ -11,8 +11,6 @@ import re
 import secrets
 import signal
 import socket
-import types
-import typing
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, replace
@@ -22,6 +20,7 @@ from typing import TYPE_CHECKING, Any, get_args, get_origin, get_type_hints
 import msgspec
 
 from p2pkit.cli.guard import say, warn
+from p2pkit.cluster.arguments import Method, alternatives, type_hint
 from p2pkit.core import (
     Address,
     Contact,
@@ -361,7 +360,7 @@ def _result_type(verb: Callable[..., Any]) -> Any:
 
 
 def _return_type(verb: Callable[..., Any]) -> Any:
-    return get_type_hints(verb).get("return", Any)
+    return type_hint(verb, inspect.signature(verb).return_annotation)
 
 
 def _join_hint(plan: NodePlan) -> str:
@@ -515,52 +514,45 @@ def arguments(verb: Callable[..., Any], texts: Sequence[str]) -> list[Any]:
 
     Raises `LocalProtocolError` if there are too few or too many, or one is malformed.
     """
-    parameters = list(inspect.signature(verb).parameters.values())[1:]  # not self
+    method = Method(verb)
+    parameters = [one for one in method.parameters if one.kind < one.KEYWORD_ONLY]
     needed = sum(one.default is one.empty for one in parameters)
     if not needed <= len(texts) <= len(parameters):
         words = " ".join(
             one.name.upper() if one.default is one.empty else f"[{one.name.upper()}]"
             for one in parameters
         )
-        name = getattr(verb, "__name__", "the verb")
-        reason = f"{name} takes {words or 'no arguments'}, not {len(texts)} arguments"
+        takes = words or "no arguments"
+        reason = f"{method.name} takes {takes}, not {len(texts)} arguments"
         raise LocalProtocolError(reason)
-    hints = _type_hints(verb)
-    return [
-        _parse_argument(one.name, hints.get(one.name, str), text)
+    values = tuple(
+        _parse_argument(one.name, one.annotation, text)
         for one, text in zip(parameters, texts, strict=False)
-    ]
-
-
-def _type_hints(verb: Callable[..., Any]) -> dict[str, Any]:
+    )
     try:
-        return typing.get_type_hints(verb)
-    except NameError as error:
-        # An annotation imported only for type checkers: the CLI cannot call this
-        # method.
-        reason = f"cannot read the method's type annotations: {error}"
-        raise LocalProtocolError(reason) from error
+        return list(method.bind(values, {}, lambda _: None)[0])
+    except TypeError as error:  # also for a required keyword-only parameter
+        raise LocalProtocolError(str(error)) from None
 
 
 def _parse_argument(name: str, hint: Any, text: str) -> Any:
-    choices = [hint]
-    if typing.get_origin(hint) in (typing.Union, types.UnionType):
-        choices = [one for one in typing.get_args(hint) if one is not type(None)]
     try:
-        return _parse_union(choices, text)
+        return _parse_union(alternatives(hint), text)
     except (ValueError, LocalProtocolError) as error:
         reason = f"{text!r} is no {name}: {error}"
         raise LocalProtocolError(reason) from error
 
 
 def _parse_union(choices: Sequence[Any], text: str) -> Any:
+    if choices[0] is bytes:
+        return _parse_bytes(text)
     if Id in choices or (int in choices and len(text) == 40):
         return _parse_key(text)
     if int in choices:
         return int(text, 0)
     if bytes in choices:
         return _parse_bytes(text)
-    if Address in choices or any(typing.get_origin(one) is tuple for one in choices):
+    if Address in choices or any(get_origin(one) is tuple for one in choices):
         return parse_address(text)
     if Contact in choices:
         return _parse_contact(text)

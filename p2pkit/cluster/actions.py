@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
 
+from p2pkit.cluster.arguments import alternatives, type_hint
 from p2pkit.core import LocalProtocolError, Protocol, brief
 from p2pkit.core.context import public_methods
 from p2pkit.core.description import Actor, Call, Description, Script, Stage
@@ -161,12 +162,8 @@ def _action(
 
 def _annotation(function: Callable[..., Any], parameter: inspect.Parameter) -> Any:
     """Return a parameter's type without ``| None``, or the type of its default."""
-    try:
-        hint = typing.get_type_hints(function).get(parameter.name)
-    except NameError:  # imported for type checkers only
-        hint = None
-    if hint is None:
+    hint = type_hint(function, parameter.annotation)
+    if hint is Any:
         return None if parameter.default is REQUIRED else type(parameter.default)
-    others = [one for one in typing.get_args(hint) if one is not type(None)]
-    is_optional = len(others) == 1 and type(None) in typing.get_args(hint)
-    return others[0] if is_optional else hint
+    others = [one for one in alternatives(hint) if one is not type(None)]
+    return others[0] if len(others) == 1 else hint

@@ -1,4 +1,4 @@
-"""Calls of a node's methods: validating their arguments, and making many at once."""
+"""Calls of a node's methods: finding the method, and making many at once."""
 
 import inspect
 import threading
@@ -8,6 +8,7 @@ from concurrent.futures import Future
 from functools import lru_cache, partial
 from typing import Any
 
+from p2pkit.cluster.arguments import Method
 from p2pkit.cluster.carrier import HostRunner
 from p2pkit.core import ClusterError, P2PError, RequestTimeout, brief
 from p2pkit.core.context import is_public_method, public_methods
@@ -34,16 +35,12 @@ def require_method(protocol_class: type[Any], verb: str) -> None:
 
 
 @lru_cache(maxsize=256)
-def parameters(protocol_class: type[Any], verb: str) -> tuple[inspect.Signature, int]:
-    """Return a method's signature, and its arity if it is all positional, else -1."""
+def method_of(protocol_class: type[Any], verb: str) -> Method:
+    """Return the parameters of a public method, or raise `UnknownVerb`."""
     require_method(protocol_class, verb)
-    signature = inspect.signature(getattr(protocol_class, verb))
-    found = list(signature.parameters.values())
-    method = inspect.getattr_static(protocol_class, verb)
-    if not isinstance(method, (staticmethod, classmethod)):
-        del found[0]
-    is_plain = all(one.kind is one.POSITIONAL_OR_KEYWORD for one in found)
-    return signature.replace(parameters=found), len(found) if is_plain else -1
+    declared = inspect.getattr_static(protocol_class, verb)
+    has_self = not isinstance(declared, (staticmethod, classmethod))
+    return Method(getattr(protocol_class, verb), has_self)
 
 
 def after_callbacks(reply: Future[Any]) -> Future[Any]:

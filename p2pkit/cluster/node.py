@@ -30,7 +30,8 @@ class Node:
     """A handle for one node, from ``cluster[i]``; it stays valid across restarts.
 
     Every public method of the protocol is available here. A call blocks until its
-    result is ready, and accepts ``timeout_s`` in addition to its own arguments.
+    result is ready, and accepts ``timeout_s`` in addition to its own arguments. Text
+    may stand for bytes, and a node, its name, its index or ``"host:port"`` for a peer.
 
     Examples
     --------

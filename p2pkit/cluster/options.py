@@ -437,7 +437,7 @@ def _read_graph(source: Any) -> Any:
     if isinstance(source, str | os.PathLike) and not os.path.exists(source):
         reason = (
             f"there is no topology {brief(os.fspath(source))}, nor a file of "
-            f"that name: use{', '.join(NAMED_TOPOLOGIES)}, or give pairs, such as "
+            f"that name: use {', '.join(NAMED_TOPOLOGIES)}, or give pairs, such as "
             "core.topologies.regular(64, 4, seed=7)"
         )
         raise ClusterError(reason)

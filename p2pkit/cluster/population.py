@@ -12,6 +12,7 @@ from functools import cache, partial
 from sys import intern
 from typing import Any, Protocol
 
+from p2pkit.cluster.arguments import InvalidArgument, Mismatch
 from p2pkit.cluster.carrier import HONEST_KIND, NodeCrashed, NodeKind
 from p2pkit.cluster.live.telemetry import (
     HostUpdate,
@@ -143,12 +144,17 @@ class Population:
         return self._run_batch((name, partial(self._maintain, name)) for name in names)
 
     def do_call(
-        self, name: str, verb: str, args: tuple[Any, ...], kwargs: dict[str, Any]
+        self,
+        name: str,
+        verb: str,
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any],
+        mismatches: tuple[Mismatch, ...] = (),
     ) -> Any:
         """Call a public method of a node; arguments and result pass by value."""
         call, copy = getattr(self._protocol(name), verb), self._copy
         value = self._call_guarded(
-            name, call, args and copy(args), kwargs and copy(kwargs)
+            name, call, args and copy(args), kwargs and copy(kwargs), mismatches
         )
         if not isinstance(value, Operation):
             return copy(tuple(value) if hasattr(value, "__next__") else value)
@@ -297,13 +303,23 @@ class Population:
         call: Callable[..., Any],
         args: tuple[Any, ...] = (),
         kwargs: dict[str, Any] | None = None,
+        mismatches: tuple[Mismatch, ...] = (),
     ) -> Any:
-        """Call into a protocol; an unexpected exception crashes only its node."""
+        """Call into a protocol; an unexpected exception crashes only its node.
+
+        An exception that an argument of the wrong type explains is the caller's fault.
+        """
         try:
             return call(*args, **kwargs) if kwargs else call(*args)
         except P2PError:
             raise
         except Exception as error:  # noqa: BLE001  # a bug in the protocol's class
+            if wrong := next((one for one in mismatches if one.explains(error)), None):
+                reason = f"{wrong.reason}; it raised {Crashed.of(error).error}"
+                refused = InvalidArgument(reason)
+                refused.add_note(Crashed.of(error).traceback)
+                refused.definite = False  # a part of the method has run
+                raise refused from None
             self.nodes[name].crash(error)
             raise bug_error(name, error) from None
 

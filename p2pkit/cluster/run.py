@@ -14,6 +14,7 @@ import warnings
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
+from numbers import Integral
 from typing import TYPE_CHECKING, Any, Protocol
 
 import msgspec
@@ -22,7 +23,7 @@ from p2pkit.cluster.calls import (
     READ_ONLY_METHODS,
     UnknownVerb,
     after_callbacks,
-    parameters,
+    method_of,
 )
 from p2pkit.cluster.carrier import (
     HONEST_KIND,
@@ -410,7 +411,10 @@ class Run:
         `TypeError` if the arguments do not match the method's signature.
         """
         seat = self.record_of(index)
-        bound = self.bind(seat, verb, args, kwargs)
+        protocol_class: Any = self.kinds[seat.kind].protocol_class
+        method = method_of(protocol_class, verb)
+        args, kwargs, mismatches = method.bind(args, kwargs, self._find_node)
+        bound = method.positional(args, kwargs)
         if seat.state != "alive":
             fix = "resume" if seat.state == "paused" else "restart"
             reason = (
@@ -419,10 +423,11 @@ class Run:
             if verb not in READ_ONLY_METHODS:
                 self.history.refuse(seat.index, verb, bound, reason)
             raise ClusterError(reason)
+        command = seat.name, verb, args, kwargs, mismatches
         if verb in READ_ONLY_METHODS:
-            return self.carrier.begin(seat.host, "call", seat.name, verb, args, kwargs)
+            return self.carrier.begin(seat.host, "call", *command)
         call = self.history.invoke(seat.index, verb, bound, self.carrier.now())
-        reply = self.carrier.begin(seat.host, "call", seat.name, verb, args, kwargs)
+        reply = self.carrier.begin(seat.host, "call", *command)
         self.history.record(call, reply)
         if self.frame_builder.meters.is_on and not seat.is_attacker:
             self.frame_builder.measure(verb, reply)
@@ -433,10 +438,22 @@ class Run:
     ) -> tuple[Any, ...]:
         """Validate a call as `call` does, and return its positional arguments."""
         protocol_class: Any = self.kinds[seat.kind].protocol_class
-        signature, arity = parameters(protocol_class, verb)
-        if len(args) == arity and not kwargs:
-            return args
-        return signature.bind(*args, **kwargs).args
+        method = method_of(protocol_class, verb)
+        return method.positional(*method.bind(args, kwargs, self._find_node)[:2])
+
+    def _find_node(self, peer: Any) -> Contact | None:
+        """Return the node that a handle, name, index or address refers to, if any."""
+        found = None
+        if isinstance(peer, str):
+            found = self.by_name.get(peer)
+        elif isinstance(peer, tuple):
+            found = next((one for one in self.records if one.address == peer), None)
+        elif isinstance(peer, Integral) and not isinstance(peer, bool):
+            with suppress(IndexError):
+                found = self.records[int(peer)]
+        elif isinstance(record := getattr(peer, "_record", None), NodeRecord):
+            found = record if self.by_name.get(record.name) is record else None
+        return None if found is None else Contact(found.id, found.address)
 
     def set_clock_rate(self, seat: NodeRecord, pace: float) -> None:
         """Make a node's clock run `pace` times as fast."""

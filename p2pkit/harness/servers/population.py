@@ -27,12 +27,12 @@ class ServerPopulation(SocketPopulation):
         return super().do_add(seats)
 
     def do_call(
-        self, name: str, verb: str, args: tuple[Any, ...], kwargs: dict[str, Any]
+        self, name: str, verb: str, args: Any, kwargs: Any, mismatches: Any = ()
     ) -> Any:
         """Call a client method in a thread, or a base `Protocol` method directly."""
         server = self._protocol(name)
         if hasattr(Protocol, verb) or not isinstance(server, Server):
-            return super().do_call(name, verb, args, kwargs)
+            return super().do_call(name, verb, args, kwargs, mismatches)
         method = partial(getattr(server, verb), *args, **kwargs)
         return self._track(name, server._machine.call(verb, method))
 

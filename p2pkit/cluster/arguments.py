@@ -1,0 +1,292 @@
+"""Checks the arguments of a call against the annotations of a protocol's method.
+
+Every method gets UTF-8 for text in place of bytes, and an address for a peer. The
+methods of p2pkit get values of exactly their types, or are not called. Other methods
+get all other values unchanged, since Python programs work with inexact annotations.
+"""
+
+from __future__ import annotations
+
+import inspect
+import logging
+import math
+import re
+import typing
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from numbers import Integral, Number
+from types import NoneType, SimpleNamespace, UnionType
+from typing import Any, Literal, NamedTuple, get_args, get_origin
+
+import msgspec
+
+from p2pkit.core import (
+    Address,
+    Contact,
+    Id,
+    LocalProtocolError,
+    brief,
+    format_address,
+    parse_address,
+)
+
+FindNode = Callable[[Any], Contact | None]
+"""Returns the node that a handle, name, index or address refers to, if there is one."""
+
+PEER = "a node of this cluster, its name or its index"
+EXPECTED = {
+    Address: f"a peer ({PEER}, or 'host:port' with a numeric host)",
+    Contact: f"a Contact, or {PEER}",
+    Id: "an id (an integer, 20 bytes or 40 hexadecimal digits)",
+    bytes: "bytes or text", str: "text", int: "an integer", float: "a number",
+    bool: "True or False", NoneType: "None",
+}  # fmt: skip
+
+_PLAIN_TYPES = frozenset({bytes, int, bool, Id})  # every instance is valid
+_CONTAINERS = (list, tuple, set, frozenset)
+
+
+class InvalidArgument(LocalProtocolError, TypeError):
+    """An argument does not match the annotation of its parameter."""
+
+
+class Mismatch(NamedTuple):
+    """An argument that is passed on although it does not match its annotation."""
+
+    reason: str
+    type_name: str
+
+    def explains(self, error: Exception) -> bool:
+        """Return whether an exception is Python's complaint about this type."""
+        is_named = re.search(rf"\b{re.escape(self.type_name)}\b", str(error))
+        return isinstance(error, TypeError | AttributeError) and bool(is_named)
+
+
+class _WrongValue(Exception):
+    """Its arguments are an annotation and the value, or item, that does not match."""
+
+
+def type_hint(function: Any, annotation: Any) -> Any:
+    """Evaluate one annotation of a function; `Any` if it is missing or unresolvable."""
+    if annotation is inspect.Parameter.empty:
+        return Any
+    holder = SimpleNamespace(__annotations__={"hint": annotation})
+    names = getattr(inspect.unwrap(function), "__globals__", {})
+    try:
+        return typing.get_type_hints(holder, names)["hint"]
+    except Exception:  # noqa: BLE001  # an annotation may be any expression, or prose
+        return Any
+
+
+def alternatives(hint: Any) -> tuple[Any, ...]:
+    """Return the members of a union, or else the annotation alone."""
+    return get_args(hint) if get_origin(hint) in (typing.Union, UnionType) else (hint,)
+
+
+class Method:
+    """The parameters of a method; `has_self` is whether to skip the first."""
+
+    def __init__(self, function: Callable[..., Any], has_self: bool = True) -> None:
+        signature = inspect.signature(function)
+        self.name = getattr(function, "__name__", "the method")
+        self.parameters = [
+            one.replace(annotation=type_hint(function, one.annotation))
+            for one in list(signature.parameters.values())[has_self:]
+        ]
+        self._signature = signature.replace(parameters=self.parameters)
+        is_plain = all(one.kind is one.POSITIONAL_OR_KEYWORD for one in self.parameters)
+        self._hints = [one.annotation for one in self.parameters] if is_plain else None
+        self._is_strict = str(getattr(function, "__module__", "")).startswith("p2pkit.")
+        self._warned: set[str] = set()
+
+    def bind(
+        self, args: tuple[Any, ...], kwargs: dict[str, Any], find_node: FindNode
+    ) -> tuple[tuple[Any, ...], dict[str, Any], tuple[Mismatch, ...]]:
+        """Return the converted positional and keyword arguments, and mismatches.
+
+        Raises `TypeError` for a missing or unknown argument, else `InvalidArgument`.
+        """
+        if not kwargs and self._hints is not None and len(args) == len(self._hints):
+            for hint, value in zip(self._hints, args):  # noqa: B905  # strict is slower
+                if hint is not Any and not (
+                    type(value) is hint and hint in _PLAIN_TYPES
+                ):
+                    break
+            else:
+                return args, kwargs, ()
+        bound = self._signature.bind(*args, **kwargs)
+        converter, mismatches = _Converter(find_node, self._is_strict), []
+        for name, value in bound.arguments.items():
+            parameter = self._signature.parameters[name]
+            hint = parameter.annotation
+            if value is parameter.default:
+                continue
+            if parameter.kind is parameter.VAR_POSITIONAL:
+                hint = tuple[hint, ...]  # type: ignore[valid-type]
+            elif parameter.kind is parameter.VAR_KEYWORD:
+                hint = dict[str, hint]  # type: ignore[valid-type]
+            try:
+                bound.arguments[name] = converter.convert(hint, value)
+            except _WrongValue as wrong:
+                mismatches.append(self._mismatch(name, value, *wrong.args))
+        named = bound.arguments | bound.kwargs
+        kwargs = {name: named[name] for name in kwargs}
+        return bound.args[: len(args)], kwargs, tuple(mismatches)
+
+    def positional(self, args: tuple[Any, ...], kwargs: Any) -> tuple[Any, ...]:
+        """Return the arguments that a history shows: all that can be positional."""
+        return self._signature.bind(*args, **kwargs).args if kwargs else args
+
+    def _mismatch(self, name: str, value: Any, hint: Any, item: Any) -> Mismatch:
+        """Raise `InvalidArgument`, or warn once if the method may accept the value."""
+        where = name if item is value else f"each item of {name}"
+        expected = " or ".join(map(_describe, alternatives(hint)))
+        reason = f"{self.name}: {where} must be {expected}, not {brief(item)}"
+        is_peer = Address in alternatives(hint) or Contact in alternatives(hint)
+        names_a_node = isinstance(item, str | int) or hasattr(item, "_record")
+        if self._is_strict or (is_peer and names_a_node):
+            raise InvalidArgument(reason) from None
+        if name not in self._warned:
+            self._warned.add(name)
+            logging.getLogger("p2pkit").warning(
+                "%s; it is passed unchanged: correct the call or the annotation", reason
+            )
+        return Mismatch(reason, type(item).__name__)
+
+
+def _describe(hint: Any) -> str:
+    if get_origin(hint) is Literal:
+        return " or ".join(map(repr, get_args(hint)))
+    known = (text for kind, text in EXPECTED.items() if kind == hint)
+    name = getattr(hint, "__name__", hint)
+    return next(known, "a list" if name in ("Sequence", "Iterable") else f"a {name}")
+
+
+class _Converter(NamedTuple):
+    """Converts values; unless `is_strict`, only text for bytes, and peers."""
+
+    find_node: FindNode
+    is_strict: bool
+
+    def convert(self, hint: Any, value: Any) -> Any:
+        """Return `value` as the type `hint`, or raise `_WrongValue`."""
+        if hint is Any:
+            return value
+        found, choices = [], alternatives(hint)
+        for one in choices:
+            try:
+                found.append(self._convert_to(one, value))
+            except _WrongValue:
+                if len(choices) == 1:
+                    raise
+            except (TypeError, ValueError, OverflowError, LocalProtocolError):
+                continue
+        if not found:
+            raise _WrongValue(hint, value)
+        # An alternative that needs no conversion wins, as `str` does in `bytes | str`.
+        return next((one for one in found if type(one) is type(value)), found[0])
+
+    def _convert_to(self, hint: Any, value: Any) -> Any:
+        kind = get_origin(hint) or hint
+        if hint is Contact or (kind is tuple and get_args(hint) == get_args(Address)):
+            return self._peer(hint, value)
+        if kind is bytes and isinstance(value, str):
+            return value.encode()
+        if kind in (bytes, str, int, float, bool, Id):
+            converted = _scalar(kind, value)
+            return converted if self.is_strict else value
+        if kind is Literal:
+            return get_args(hint)[get_args(hint).index(value)]
+        if inner := getattr(hint, "__supertype__", getattr(hint, "__value__", None)):
+            return self.convert(inner, value)  # a NewType or an alias
+        if kind in (*_CONTAINERS, dict) or (
+            getattr(kind, "__module__", "") == "collections.abc"
+            and kind is not Callable
+        ):
+            return self._collection(kind, get_args(hint), value)
+        if self.is_strict and isinstance(value, list | tuple):
+            if hasattr(kind, "_fields"):  # a named tuple
+                fields = tuple(typing.get_type_hints(kind).values())
+                return kind(*self._collection(tuple, fields, value))
+            if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
+                return msgspec.convert(value, kind)
+        with suppress(TypeError):  # not a class: there is nothing to check
+            # A cell that runs again defines a new class of the same name.
+            names = (one.__name__ for one in type(value).__mro__)
+            if not isinstance(value, kind) and (
+                self.is_strict or getattr(kind, "__name__", "") not in names
+            ):
+                raise ValueError
+        return value
+
+    def _peer(self, hint: Any, value: Any) -> Any:
+        if not self.is_strict and isinstance(value, tuple | Contact):
+            if isinstance(value, Contact) != (hint is Contact):
+                raise TypeError
+            return value
+        if isinstance(value, Contact):
+            found = Contact(_scalar(Id, value.id), self._peer(Address, value.address))
+            if not 0 <= found.id < 2**160:
+                raise ValueError
+            return found if hint is Contact else found.address
+        if self.is_strict and isinstance(value, tuple | list):
+            host, port = value
+            value = format_address((_scalar(str, host), _scalar(int, port)))
+        elif (node := self.find_node(value)) is not None:
+            return node if hint is Contact else node.address
+        address = parse_address(_scalar(str, value))
+        if hint is Contact and (node := self.find_node(address)) is None:
+            raise ValueError
+        return node if hint is Contact else address
+
+    def _collection(self, kind: Any, hints: tuple[Any, ...], value: Any) -> Any:
+        if not self.is_strict and type(value) not in (*_CONTAINERS, dict):
+            if isinstance(value, kind) or (
+                isinstance(value, Iterable) and not isinstance(value, str | bytes)
+            ):
+                return value  # an array or a generator cannot be rebuilt
+            raise TypeError
+        if issubclass(kind, Mapping):
+            if not isinstance(value, Mapping):
+                raise TypeError
+            keys, values = hints or (Any, Any)
+            return {
+                self.convert(keys, key): self.convert(values, item)
+                for key, item in value.items()
+            }
+        if isinstance(value, dict) and not self.is_strict:
+            return value
+        if isinstance(value, str | bytes | bytearray) or (
+            isinstance(value, Mapping) and kind in _CONTAINERS
+        ):
+            raise TypeError
+        if kind is tuple and hints and hints[-1] is not ...:
+            items = [self.convert(*pair) for pair in zip(hints, value, strict=True)]
+        else:
+            items = [self.convert(hints[0] if hints else Any, one) for one in value]
+        if self.is_strict and kind in _CONTAINERS:
+            return kind(items)
+        return type(value)(items) if type(value) in _CONTAINERS else items
+
+
+def _scalar(kind: type, value: Any) -> Any:
+    """Convert a value without losing anything, or raise `TypeError` or `ValueError`."""
+    if type(value).__module__ == "numpy" and value.ndim == 0:
+        value = value.item()
+    if kind is str and isinstance(value, str):
+        value.encode()  # fails on half of a surrogate pair
+        return value
+    if kind is bytes and isinstance(value, bytes | bytearray | memoryview):
+        return value if isinstance(value, bytes) else bytes(value)
+    if kind is Id and isinstance(value, str | bytes):
+        if len(value) == (40 if isinstance(value, str) else 20):
+            return Id.parse(value)
+    elif kind in (int, Id, float, bool) and isinstance(value, Number):
+        number: Any = value
+        if kind is float and not math.isnan(number):
+            return number if isinstance(number, int | float) else float(number)
+        if kind is bool and number in (0, 1):
+            return bool(number)
+        if kind in (int, Id) and (isinstance(value, Integral) or number == int(number)):
+            return number if isinstance(number, int) else int(number)
+    raise TypeError
