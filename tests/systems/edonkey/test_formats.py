@@ -45,6 +45,23 @@ def test_parses_link_variants(text):
     assert Ed2kLink.parse(text) == ("é b", 5, b"\xab" * 16, ())
 
 
+def test_link_skips_named_sources_but_not_malformed_ones():
+    link = f"ed2k://|file|a|5|{HASH}|/|sources,peer.invalid:4662,127.0.0.1:4662|/"
+
+    assert Ed2kLink.parse(link).sources == (("127.0.0.1", 4662),)
+    with pytest.raises(LocalProtocolError, match="not an address"):
+        Ed2kLink.parse(link.replace("127.0.0.1", "127.0.1"))
+
+
+@pytest.mark.parametrize("bar", ["|", "%7C"])
+@pytest.mark.parametrize("gap", ["", " ", ","])
+def test_two_links_are_refused(gap, bar):
+    link = f"ed2k://|file|a|5|{HASH}|/"
+
+    with pytest.raises(LocalProtocolError, match="several eDonkey links"):
+        Ed2kLink.parse(link + gap + link.replace("|", bar))
+
+
 @pytest.mark.parametrize(
     ("name", "size", "message"),
     [

@@ -30,6 +30,7 @@ MAX_NAME_BYTES = 255
 READ_BYTES = 1 << 20
 
 LINK = re.compile(r"ed2k://\|file\|([^|]*)\|([0-9]{1,30})\|([0-9a-f]{32})\|(.*)", re.I)
+NAMED_HOST = re.compile(r"(?!localhost:)[0-9._-]*[a-z][\w.-]*:[0-9]{1,5}", re.I)
 
 
 def md4(data: bytes = b"") -> Any:
@@ -54,8 +55,14 @@ class Ed2kLink(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> Ed2kLink:
-        """Read a link; raise `LocalProtocolError` if it is malformed or unsafe."""
+        """Read a link; raise `LocalProtocolError` if it is malformed or unsafe.
+
+        Sources with host names are left out, since nodes do not use DNS.
+        """
         text = text.strip()
+        if len(re.findall(r"ed2k://(?:\||%7c)", text, re.IGNORECASE)) > 1:
+            reason = f"{brief(text)} holds several eDonkey links: give one at a time"
+            raise LocalProtocolError(reason)
         if "|" not in text:  # as browsers copy it
             text = re.sub("%7[cC]", "|", text)
         if not (found := LINK.fullmatch(text)):
@@ -71,7 +78,8 @@ class Ed2kLink(NamedTuple):
             name = unquote(name, "latin-1")
         require_valid(name, int(size))
         listed = re.search(r"(?:^|\|)sources,([^|]+)", rest)
-        sources = map(parse_address, listed[1].split(",") if listed else ())
+        given = listed[1].split(",") if listed else []
+        sources = [parse_address(one) for one in given if not NAMED_HOST.fullmatch(one)]
         return cls(name, int(size), bytes.fromhex(digits), tuple(sources))
 
     def __str__(self) -> str:
