@@ -374,6 +374,16 @@ def require_payload(payload: bytes, most: int) -> None:
         raise LocalProtocolError(reason)
 
 
+MAX_TOPIC_LENGTH = 128
+
+
+def require_topic(topic: str) -> None:
+    """Raise `LocalProtocolError` for a topic that peers would reject."""
+    if len(topic) > MAX_TOPIC_LENGTH:
+        reason = f"a topic has at most {MAX_TOPIC_LENGTH} characters, not {len(topic)}"
+        raise LocalProtocolError(reason)
+
+
 # Traces: a bounded, ordered log of a run's events, comparable byte for byte.
 
 _encode = msgspec.msgpack.Encoder(order="deterministic").encode

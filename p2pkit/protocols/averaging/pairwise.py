@@ -11,6 +11,7 @@ Read next: ``messages.py``, ``push_sum.py``.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any, ClassVar
 
 from msgspec import Struct, msgpack
@@ -82,7 +83,7 @@ class PairwiseAveraging(Rounds):
         """Load what `save` returned."""
         self.own, self.value = msgpack.decode(saved, type=tuple[float, float])
 
-    def bootstrap(self, contacts: Any) -> Operation[None]:
+    def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
         """Keep `contacts` as the view, and act from the next round on."""
         self._roster = None
         if self.config.pairing == "matching":

@@ -46,6 +46,8 @@ from p2pkit.protocols.central_index.messages import (
 
 ID_BYTES = 8
 
+MAX_SEARCH_BYTES = 65_000  # a message has a 16-bit length
+
 
 class CentralIndex(Protocol):
     """A node of a Napster-style network: the index server, or one of its peers."""
@@ -112,12 +114,18 @@ class CentralIndex(Protocol):
         if self.shelf.files.pop(name, None) is not None:
             self.membership.drop_file(name)
 
-    def search(self, text: str, want: int = 100) -> Operation[list[peer.Source]]:
+    def search(self, text: str, want: float = 100) -> Operation[list[peer.Source]]:
         """Search for files whose names have all these words; at most `want` hits.
 
         On the index itself, this sends no messages.
         """
-        want = min(want, self.config.max_hits)
+        if want < 1 or len(text.encode()) > MAX_SEARCH_BYTES:
+            reason = (
+                f"a search has at most {MAX_SEARCH_BYTES:,} bytes of text and wants at "
+                f"least 1 hit, not {len(text.encode()):,} and {want:g}"
+            )
+            raise LocalProtocolError(reason)
+        want = int(min(want, self.config.max_hits))
         if self.index is not None:
             operation: Operation[list[peer.Source]] = Operation("search")
             found = self.index.catalog.find(text, want)

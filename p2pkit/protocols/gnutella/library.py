@@ -93,6 +93,9 @@ class Library:
         self._restored = numbers
 
     def remove(self, number: int) -> None:
+        if number not in self.files:
+            reason = f"no file has the number {brief(number)}: pass what share returned"
+            raise LocalProtocolError(reason)
         shared = self.files.pop(number)
         if self._by_sha1.get(shared.sha1) == number:
             del self._by_sha1[shared.sha1]

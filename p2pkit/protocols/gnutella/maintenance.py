@@ -20,6 +20,7 @@ from p2pkit.core import (
     Address,
     BothContext,
     Joined,
+    LocalProtocolError,
     Operation,
     PeerUnreachable,
     RemoteProtocolError,
@@ -62,6 +63,7 @@ class Connector:
     def join(self, contacts: Sequence[Address]) -> Operation[int]:
         """Connect to these peers; the operation ends when every attempt has ended."""
         operation: Operation[int] = Operation("bootstrap", began_s=self.ctx.now())
+        _require_ipv4(contacts)
         self._contacts = tuple(contacts)
         self.rejoiner.start(contacts, self.saved_peers)
         if not self.config.grow:
@@ -84,6 +86,7 @@ class Connector:
     def connect(self, peer: Address) -> Operation[bool]:
         """Connect to a peer; resolves to whether that succeeded."""
         operation: Operation[bool] = Operation("connect", began_s=self.ctx.now())
+        _require_ipv4([peer])
         self._dial([peer], lambda: operation.finish(self.is_linked(peer)))
         return operation
 
@@ -238,6 +241,13 @@ def dial_order(address: Address) -> tuple[int, ...]:
     """
     host, port = address
     return *map(int, reversed(host.split("."))), port
+
+
+def _require_ipv4(peers: Sequence[Address]) -> None:
+    for peer in peers:
+        if ":" in peer[0]:
+            reason = f"Gnutella needs an IPv4 address, not {format_address(peer)}"
+            raise LocalProtocolError(reason)
 
 
 class Maintenance:

@@ -72,7 +72,7 @@ class Gnutella(Protocol):
         text: str,
         rule: Rule | str = "flood",
         ttl: int | None = None,
-        want: int = 1,
+        want: float = 1,
     ) -> Operation[list[Hit]]:
         """Search for files whose names have all these words; resolves to the hits.
 
@@ -88,7 +88,8 @@ class Gnutella(Protocol):
         want : int
             Stop at this many hits; with fewer, the search runs until its timeout.
         """
-        return self.searches.begin(text, rule_of(rule, ttl), want)
+        hits = int(min(max(want, 1), 0xFFFF))  # the range of a dynamic query's field
+        return self.searches.begin(text, rule_of(rule, ttl), hits)
 
     def fetch(
         self, hit: Hit, start: int = 0, end: int | None = None

@@ -318,7 +318,7 @@ class Supernodes(Gnutella):
         text: str,
         rule: Rule | str = "dynamic",
         ttl: int | None = None,
-        want: int = 1,
+        want: float = 1,
     ) -> Operation[list[messages.Hit]]:
         """Search for files whose names have all these words; see `Gnutella.search`.
 

@@ -51,6 +51,8 @@ from p2pkit.protocols.kademlia.peers import Peers
 from p2pkit.protocols.kademlia.responder import AnyQuery, Responder
 from p2pkit.protocols.kademlia.walk import Walk
 
+Value = bytes | int | list[Any] | dict[Any, Any]  # `encode_value` checks the items
+
 
 class Kademlia(Protocol):
     """A Kademlia node: the distributed hash table of BitTorrent's Mainline DHT."""
@@ -104,7 +106,7 @@ class Kademlia(Protocol):
         self.maintenance.find(operation.target, end)
         return operation
 
-    def put(self, value: bytes) -> Operation[Id]:
+    def put(self, value: Value) -> Operation[Id]:
         """Store a value under its hash, which becomes its key.
 
         The value is bytes, or an int, list or dictionary as bencoding allows, of at
@@ -124,7 +126,7 @@ class Kademlia(Protocol):
         return operation
 
     def put_mutable(
-        self, secret: bytes, value: bytes, salt: bytes = b"", seq: int | None = None
+        self, secret: bytes, value: Value, salt: bytes = b"", seq: int | None = None
     ) -> Operation[Id]:
         """Store a value under the public key of `secret`, replacing the one before.
 

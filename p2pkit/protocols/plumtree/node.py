@@ -31,6 +31,7 @@ from p2pkit.core import (
     message_id,
     require_payload,
 )
+from p2pkit.core.events import require_topic
 from p2pkit.protocols.hyparview.messages import codec_with
 from p2pkit.protocols.hyparview.node import HyParView
 from p2pkit.protocols.plumtree import messages as m
@@ -68,6 +69,7 @@ class Trees:
 
     def publish(self, payload: bytes, topic: str = BROADCAST_TOPIC) -> bytes:
         """Send `payload` to the topic's subscribers; return the message id."""
+        require_topic(topic)
         require_payload(payload, self.config.max_payload_bytes)
         nonce = self.ctx.rng.randbytes(m.NONCE_BYTES)
         message = m.Gossip(topic, nonce, 0, payload)
@@ -80,6 +82,7 @@ class Trees:
 
     def subscribe(self, topic: str) -> None:
         """Subscribe to a topic, rejoining its tree if necessary."""
+        require_topic(topic)
         tree = self._tree(topic)
         self.topics[topic] = None
         if tree.left_until_s is not None:

@@ -33,6 +33,7 @@ from p2pkit.core import (
     message_id,
     require_payload,
 )
+from p2pkit.core.events import require_topic
 from p2pkit.protocols.pubsub import messages as m
 from p2pkit.protocols.pubsub.messages import PubSubConfig, Subscriptions
 
@@ -77,6 +78,7 @@ class PubSub(Protocol):
 
     def subscribe(self, topic: str) -> None:
         """Subscribe to a topic."""
+        require_topic(topic)
         self.topics.subscribe(topic)
 
     def unsubscribe(self, topic: str) -> None:
@@ -85,6 +87,7 @@ class PubSub(Protocol):
 
     def publish(self, topic: str, payload: bytes) -> bytes:
         """Send `payload` to the subscribers of a topic; return the message's id."""
+        require_topic(topic)
         require_payload(payload, self.config.max_payload_bytes)
         nonce = self.ctx.rng.randbytes(m.NONCE_BYTES)
         number = message_id(topic, nonce, payload)

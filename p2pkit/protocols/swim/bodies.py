@@ -219,6 +219,9 @@ def to_raw(data: bytes) -> Raw:
     length = len(data)
     if length < 32:
         return Raw(bytes((0xA0 | length,)) + data)
+    if length > 0xFFFF:
+        reason = f"a name or payload of {length:,} bytes does not fit in a message"
+        raise LocalProtocolError(reason)
     return Raw(b"\xda" + length.to_bytes(2, "big") + data)
 
 

@@ -42,6 +42,8 @@ class Detector:
 
     def start(self) -> None:
         """Start at a random time, so that nodes do not probe in step."""
+        if self.timers:  # joining again must not start a second probe loop
+            return
         rng, config = self.node.ctx.rng, self.node.config
         self._set_timer("period", rng.uniform(0.0, config.probe_s), self._on_period)
 
@@ -49,6 +51,7 @@ class Detector:
         """Stop probing."""
         for timer in self.timers.values():
             timer.cancel()
+        self.timers.clear()
 
     def next_member(self) -> Member | None:
         """Return the next member to probe; None if no member is up."""

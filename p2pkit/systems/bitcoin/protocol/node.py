@@ -79,7 +79,7 @@ class Bitcoin(core.Protocol):
         self.delivery.begin(tx.txid, operation, to_hex(tx.txid))
         return operation
 
-    def balance(self, address: str = "", confirmations: int = 0) -> int:
+    def balance(self, address: str | None = "", confirmations: int = 0) -> int:
         """Return our or an address's balance; 0 confirmations counts the mempool."""
         lock = locking_script(address) if address else self.wallet.lock
         return sum(self.mempool.spendable(lock, confirmations).values())

@@ -19,6 +19,8 @@ from p2pkit.systems.boinc.protocol.server import Server
 from p2pkit.systems.boinc.protocol.volunteer import Attachment
 from p2pkit.systems.boinc.protocol.wire import MAX_BYTES, BoincCodec, UploadFraming
 
+MAX_HORIZON_S = 3e9  # a century: `capacity` samples every session until then
+
 
 class SavedState(msgspec.Struct):
     kind: str
@@ -99,6 +101,9 @@ class Boinc(Protocol):
 
     def capacity(self, from_s: float, until_s: float) -> float:
         """Return the GFLOP that this machine could compute in a time interval."""
+        if max(from_s, until_s) > MAX_HORIZON_S:
+            reason = f"from_s and until_s must be at most {MAX_HORIZON_S:g} s"
+            raise LocalProtocolError(reason)
         return self.machine.capacity(from_s, until_s)
 
     def receive(self, sender: Address, message: Request | Response) -> None:

@@ -58,7 +58,7 @@ class Ipfs(Protocol):
         self._operations = 0
         ctx.after(config.retry_s, self._on_round)
 
-    def add(self, content: Tree, profile: Profile | str = "") -> str:
+    def add(self, content: Tree, profile: Profile | str | None = "") -> str:
         """Store a file (bytes) or a folder (a dictionary by name); return its CID."""
         root = add(content, self.blocks, profile or self.config.profile)
         self._on_stored(walk(self.blocks, root))

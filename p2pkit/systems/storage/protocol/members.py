@@ -358,6 +358,6 @@ def require_type(given: object, kind: Any, what: str) -> Any:
     """Convert an argument to the wire type `kind`, or raise `LocalProtocolError`."""
     try:
         return convert(given, kind)
-    except ValidationError:
+    except (ValidationError, UnicodeError):
         reason = f"{brief(given)} is no {what}"
         raise LocalProtocolError(reason) from None

@@ -406,8 +406,11 @@ class Stream(HyParView):
         self.spreading.publish(data, duration_s)
         return self.spreading.buffer.newest
 
-    def film(self, seconds: int = 60, rate: int = 16_000) -> None:
+    def film(self, seconds: float = 60, rate: int = 16_000) -> None:
         """Publish a test stream: a segment of `rate` random bytes each second."""
+        if not 0 <= rate <= m.MAX_SEGMENT_BYTES:
+            reason = f"rate must be from 0 to {m.MAX_SEGMENT_BYTES:,} bytes, not {rate}"
+            raise LocalProtocolError(reason)
         self.publish(self.ctx.rng.randbytes(rate if seconds > 0 else 0))
         if seconds > 0:
             self.ctx.after(1.0, partial(self.film, seconds - 1, rate))
