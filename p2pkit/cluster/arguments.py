@@ -42,7 +42,9 @@ EXPECTED = {
     bool: "True or False", NoneType: "None",
 }  # fmt: skip
 
-_PLAIN_TYPES = frozenset({bytes, int, bool, Id})  # every instance is valid
+MAX_INT_BITS = 8192
+"""Python refuses to print much larger integers, so no error could quote them."""
+
 _CONTAINERS = (list, tuple, set, frozenset)
 
 
@@ -108,9 +110,10 @@ class Method:
         """
         if not kwargs and self._hints is not None and len(args) == len(self._hints):
             for hint, value in zip(self._hints, args):  # noqa: B905  # strict is slower
-                if hint is not Any and not (
-                    type(value) is hint and hint in _PLAIN_TYPES
-                ):
+                if hint is Any or (type(value) is hint and hint is bytes):
+                    continue
+                is_integer = type(value) in (int, Id) and hint in (int, Id)
+                if not is_integer or value.bit_length() > MAX_INT_BITS:
                     break
             else:
                 return args, kwargs, ()
@@ -194,14 +197,19 @@ class _Converter(NamedTuple):
             return value.encode()
         if kind in (bytes, str, int, float, bool, Id):
             converted = _scalar(kind, value)
-            return converted if self.is_strict else value
+            if self.is_strict:
+                return converted
+            if kind in (int, Id) and not isinstance(value, Integral):
+                raise TypeError
+            return value
         if kind is Literal:
-            return get_args(hint)[get_args(hint).index(value)]
+            choice = get_args(hint)[get_args(hint).index(value)]
+            return choice if self.is_strict else value
         if inner := getattr(hint, "__supertype__", getattr(hint, "__value__", None)):
             return self.convert(inner, value)  # a NewType or an alias
         if kind in (*_CONTAINERS, dict) or (
             getattr(kind, "__module__", "") == "collections.abc"
-            and kind is not Callable
+            and issubclass(kind, Iterable)
         ):
             return self._collection(kind, get_args(hint), value)
         if self.is_strict and isinstance(value, list | tuple):
@@ -257,7 +265,7 @@ class _Converter(NamedTuple):
         if isinstance(value, dict) and not self.is_strict:
             return value
         if isinstance(value, str | bytes | bytearray) or (
-            isinstance(value, Mapping) and kind in _CONTAINERS
+            kind in _CONTAINERS and not isinstance(value, (list, tuple, kind))
         ):
             raise TypeError
         if kind is tuple and hints and hints[-1] is not ...:
@@ -287,6 +295,7 @@ def _scalar(kind: type, value: Any) -> Any:
             return number if isinstance(number, int | float) else float(number)
         if kind is bool and number in (0, 1):
             return bool(number)
-        if kind in (int, Id) and (isinstance(value, Integral) or number == int(number)):
+        is_whole = kind in (int, Id) and number == int(number)
+        if is_whole and int(number).bit_length() <= MAX_INT_BITS:
             return number if isinstance(number, int) else int(number)
     raise TypeError

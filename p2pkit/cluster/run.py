@@ -448,7 +448,7 @@ class Run:
             found = self.by_name.get(peer)
         elif isinstance(peer, tuple):
             found = next((one for one in self.records if one.address == peer), None)
-        elif isinstance(peer, Integral) and not isinstance(peer, bool):
+        elif not isinstance(peer, bool) and isinstance(peer, Integral):
             with suppress(IndexError):
                 found = self.records[int(peer)]
         elif isinstance(record := getattr(peer, "_record", None), NodeRecord):

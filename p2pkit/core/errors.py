@@ -101,4 +101,7 @@ def brief(value: Any) -> str:
     >>> brief(["a", 1.5]), len(brief("x" * 100_000))
     ("['a', 1.5]", 100)
     """
-    return _SHORT_REPR.repr(value)
+    try:
+        return _SHORT_REPR.repr(value)
+    except ValueError:  # Python refuses to print an integer of thousands of digits
+        return f"<{type(value).__name__} too large to show>"

@@ -17,6 +17,7 @@ from p2pkit.core import (
     Context,
     Edge,
     Joined,
+    LocalProtocolError,
     Operation,
     Protocol,
     Settings,
@@ -45,6 +46,9 @@ class FixedView(Protocol):
 
     def pick(self) -> Address:
         """Return a random peer; the view must not be empty."""
+        if not self.view:
+            reason = "this node has no peer to pick: bootstrap it with some"
+            raise LocalProtocolError(reason)
         peer = me = self.ctx.me.address
         while peer == me:
             peer = self.ctx.rng.choice(self.view)
