@@ -100,7 +100,7 @@ def test_manually_assigned_roles_are_kept() -> None:
         assert cluster[leaf].take_role("leaf") == "leaf"
         cluster.advance(10)
         assert cluster[leaf].inspect()["ultrapeers"] == 3
-        with pytest.raises(LocalProtocolError, match="no role 'king'"):
+        with pytest.raises(LocalProtocolError, match=r"role must be .* not 'king'"):
             cluster[leaf].take_role("king")
         changes = [r.event.role for r in cluster.trace.of(RoleChanged)]
         assert changes[-2:] == ["ultrapeer", "leaf"]
