@@ -196,10 +196,10 @@ def test_publish_action_waits_for_the_embargo_and_skips_known_rumors():
 
 
 @pytest.mark.parametrize("protocol", [Diffusion, Dandelion, Onion, Rumor])
-def test_publish_rejects_str_without_crashing(protocol):
-    refused = pytest.raises(LocalProtocolError, match="'hi': pass bytes")
+def test_publish_rejects_a_number_without_crashing(protocol):
+    refused = pytest.raises(LocalProtocolError, match="body must be bytes or text")
     with virtual(protocol) as cluster, refused:
-        cluster[0].publish("hi")
+        cluster[0].publish(5)
 
 
 def test_invalid_sends_raise_descriptive_errors():
@@ -210,9 +210,9 @@ def test_invalid_sends_raise_descriptive_errors():
             cluster[0].send(cluster[0].address, b"")
         with pytest.raises(LocalProtocolError, match="513 bytes"):
             cluster[0].send(cluster[1].address, bytes(513))
-        with pytest.raises(LocalProtocolError, match="pass bytes"):
-            cluster[0].send(cluster[1].address, "hello")
-        with pytest.raises(LocalProtocolError, match="pass a list"):
+        with pytest.raises(LocalProtocolError, match="message must be bytes or text"):
+            cluster[0].send(cluster[1].address, 5)
+        with pytest.raises(LocalProtocolError, match="each item of relays"):
             cluster[0].add_relays(cluster[1].address)
 
 

@@ -172,13 +172,13 @@ def test_key_at_the_sibling_limit_rejects_more_and_loses_none():
         (Dynamo, "put", (b"k", bytes(8193)), "at most 8,192"),
         (Dynamo, "put", (b"k", b"v", "clock"), "no context"),
         (Dynamo, "get", (None,), "bytes or text"),
-        (Dynamo, "retire", ([3],), "no member"),
-        (Storage, "get", ("key",), "no key"),
+        (Dynamo, "retire", ([3],), "address must be a peer"),
+        (Storage, "get", ("key",), "key must be an id"),
         (Storage, "put", (None,), "bytes or text"),
-        (Crdt, "increment", (b"c", 0.5), "whole number"),
+        (Crdt, "increment", (b"c", 0.5), "by must be an integer"),
         (Crdt, "increment", (b"c", 2**70), "smaller numbers"),
         (Crdt, "add", (b"s", bytes(257)), "at most 256"),
-        (Crdt, "merge", (3,), "no list of entries"),
+        (Crdt, "merge", (3,), "entries must be a list"),
     ],
 )
 def test_invalid_call_is_rejected_without_crashing_the_node(protocol, verb, args, said):
