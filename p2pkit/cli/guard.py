@@ -58,7 +58,10 @@ def fail(message: str) -> NoReturn:
 
 def say(line: str) -> None:
     """Write one line to stdout and flush, so that a pipe receives it at once."""
-    sys.stdout.write(line + "\n")
+    try:
+        sys.stdout.write(line + "\n")
+    except UnicodeEncodeError:  # a name may not fit the terminal's encoding
+        sys.stdout.write(line.encode("ascii", "backslashreplace").decode() + "\n")
     sys.stdout.flush()
 
 

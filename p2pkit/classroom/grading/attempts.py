@@ -506,8 +506,8 @@ class Chooser:
             for one in attempts
             if one.content == counts.content and one != counts
             and all(_upload(one) >= _upload(it) for it in others)
-            for when in self.times(one) or [None]
-            if not when or all(when > it for it in before)
+            for when in [*self.times(one)] or (None,)
+            if when is None or all(when > it for it in before)
         ]  # fmt: skip
 
     def _latest(self, attempts: list[Attempt]) -> tuple[tuple[Attempt, ...], str]:

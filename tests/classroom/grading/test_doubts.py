@@ -9,8 +9,10 @@ import zipfile
 from pathlib import Path
 
 import pytest
+from typer.testing import CliRunner
 
 from p2pkit.classroom.grading.batch import Batch
+from p2pkit.cli.app import app
 from tests.classroom.grading.terms import LABS, Term, notebook
 
 SLUG, NEXT = LABS[:2]
@@ -243,3 +245,10 @@ def test_an_assignment_that_the_roster_no_longer_gives_is_reported(term: Term) -
     term.write("names.csv", "Ada L,ada2\n")
     assert "first read" not in term.grade("--names", "names.csv")
     assert term.points() == {"ada2": 50}
+
+
+def test_an_explanation_fits_an_ascii_terminal(term: Term) -> None:
+    term.write("o.csv", f"student,lab,comment\nada,{SLUG},Ask Zoë\n")
+    term.grade(upload(term, "ada/", 50), "--overrides", "o.csv")
+    run = CliRunner(charset="ascii").invoke(app, ["grade", "--explain", "ada"])
+    assert (run.exit_code, run.stdout.split()[-1]) == (0, r"Zo\xeb")
