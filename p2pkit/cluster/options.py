@@ -43,6 +43,7 @@ from p2pkit.core import (
 )
 from p2pkit.faults import Link, Rule
 from p2pkit.observe import Snapshot, Trace
+from p2pkit.observe._stored_values import as_json
 from p2pkit.observe.history import Call
 from p2pkit.observe.run_folder import FORMAT_VERSION, save_final
 
@@ -549,11 +550,11 @@ class RunFolder:
         self._note = {
             "format": FORMAT_VERSION,
             "protocol": f"{kind.__module__}.{kind.__qualname__}",
-            "settings": msgspec.to_builtins(task.config, enc_hook=repr),
+            "settings": as_json(task.config),
             "seed": task.seed,
             "rules": [repr(rule) for rule in task.rules],
             "link": repr(task.link),
-            **facts,
+            **as_json(facts),
             "versions": _versions(),
         }
         if not os.path.exists(path / "run.json"):  # else only after a successful start

@@ -7,6 +7,7 @@ import sysconfig
 import traceback
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterator
+from dataclasses import is_dataclass
 from hashlib import blake2b, sha256
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar
 
@@ -521,6 +522,8 @@ def canonical(value: Any) -> bytes:
 
 
 def _to_plain_data(value: Any) -> Any:
+    if value is None or type(value) in (str, float, bytes, bool):
+        return value
     if isinstance(value, msgspec.Struct):
         fields = (getattr(value, name) for name in value.__struct_fields__)
         return [type(value).__name__, *(_to_plain_data(field) for field in fields)]
@@ -533,10 +536,25 @@ def _to_plain_data(value: Any) -> Any:
             _to_plain_data(key): _to_plain_data(item) for key, item in value.items()
         }
     if isinstance(value, (set, frozenset)):
-        return sorted(_to_plain_data(item) for item in value)
+        items = [_to_plain_data(item) for item in value]
+        try:
+            return sorted(items)
+        except TypeError:  # mixed types, or big integers
+            return sorted(items, key=_encode)
     if isinstance(value, int) and not isinstance(value, bool):
         return _encode_int(int(value))
-    return value
+    if is_dataclass(value):
+        try:
+            _encode(value)
+        except (TypeError, OverflowError):  # it holds what only this function converts
+            return _to_plain_data(
+                {one: getattr(value, one) for one in value.__dataclass_fields__}
+            )
+    return _to_plain_data(value.tolist()) if _is_numpy(value) else value
+
+
+def _is_numpy(value: Any) -> bool:
+    return type(value).__module__ == "numpy" and hasattr(value, "tolist")
 
 
 def _encode_int(value: int) -> Any:

@@ -6,11 +6,11 @@ from ast import literal_eval
 from collections.abc import Iterable, Iterator, Mapping
 from math import inf
 from statistics import fmean, median
-from typing import NamedTuple
+from typing import Annotated, Any, NamedTuple
 
 import msgspec
 
-from p2pkit.cluster.nemesis import Step
+from p2pkit.cluster.nemesis import FAULTS, Step
 from p2pkit.core import Address, Counters, Finished, LabError, Tally, format_address
 from p2pkit.harness.asserts import Failure
 from p2pkit.harness.fates import DeliveryLog, DeliveryOverride
@@ -26,6 +26,17 @@ MAX_CALLS = 60
 
 AGREEMENT_TOLERANCE = 0.1
 """Relative difference up to which virtual time and real sockets count as agreeing."""
+
+_Seconds = Annotated[float, msgspec.Meta(ge=0)]
+_STEP_TYPE = tuple[_Seconds, str, tuple[Any, ...], _Seconds]
+_CASE_TYPES: dict[str, Any] = {
+    "seed": int,
+    "nodes": Annotated[int, msgspec.Meta(ge=1)],
+    "luck": int,
+    "usual_s": _Seconds | None,
+    "odd": tuple[DeliveryOverride, ...],
+    "ends_s": _Seconds | None,
+}
 
 
 class Case(msgspec.Struct, frozen=True):
@@ -69,13 +80,36 @@ class Case(msgspec.Struct, frozen=True):
         """Parse the output of `text`; raise `LabError` if it is malformed."""
         try:
             seed, nodes, steps, *rest = literal_eval(text)
-            return cls(seed, nodes, tuple(Step(*one) for one in steps), *rest)
-        except (SyntaxError, TypeError, ValueError) as error:
+            case = cls(seed, nodes, tuple(Step(*one) for one in steps), *rest)
+            for name, kind in _CASE_TYPES.items():
+                msgspec.convert(getattr(case, name), kind)
+            for one in case.steps:
+                msgspec.convert((one.at_s, one.do, one.args, one.lasts_s), _STEP_TYPE)
+                _require_action(one)
+        except (
+            SyntaxError,
+            TypeError,
+            ValueError,
+            RecursionError,
+            MemoryError,
+        ) as error:
             reason = (
                 f"cannot parse the case {text!s:.80} ({error}): the arguments of its "
                 "calls must be Python literals; otherwise replay with trial.play(seed)"
             )
             raise LabError(reason) from None
+        return case
+
+
+def _require_action(step: Step) -> None:
+    """Raise `ValueError` unless a step is a call or a known fault, with its nodes."""
+    if step.do == "call":
+        msgspec.convert(step.args[:2], tuple[int, str])
+    elif step.do not in FAULTS:
+        reason = f"{step.do!r:.40} is neither a call nor a fault"
+        raise ValueError(reason)
+    else:
+        msgspec.convert(step.nodes, tuple[int, ...])
 
 
 class Played(NamedTuple):

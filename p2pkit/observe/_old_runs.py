@@ -3,11 +3,20 @@
 There a struct is an array of its bare class name and its fields, just like a list that
 starts with a string. Type annotations tell the two apart; without one, what could be
 either is `Unread`. A collection without an annotation is read as a tuple.
+
+Their writers also lost data without a mark, and this module marks it:
+
+- The oldest records beyond `OLD_LIMIT`, and all after one that could not be encoded.
+- In format 2, the oldest calls beyond `OLD_LIMIT`, and most of a long string or bytes.
+- The values of a call that could not be encoded: it has no arguments, and its result
+  is a ``repr``. Format 3 says that there is such a call, but not which.
 """
 
 from __future__ import annotations
 
+import re
 import sys
+from collections.abc import Mapping
 from enum import Enum
 from functools import cache
 from inspect import getattr_static, isfunction, signature
@@ -21,6 +30,7 @@ from p2pkit.core.events import canonical, decode_big_int
 from p2pkit.observe._stored_values import (
     COLLECTIONS,
     OLD_FIELD_COUNTS,
+    TEXT_TYPES,
     Unread,
     build,
     field_names,
@@ -32,7 +42,13 @@ from p2pkit.protocols.registry import package_of
 _RECORD_PREFIX = canonical(Record(0.0, "", Joined(0)))[:9]
 """The bytes that every encoded record starts with, up to its timestamp."""
 
+OLD_LIMIT = 200_000
+"""The number of records, and of calls, that these formats kept."""
+
 _SCALARS = (NoneType, bool, int, float, str, bytes)
+_ABBREVIATED = re.compile(r"""b?(['"]).{16,160}\1\.\.\. [\d,]+ long, [0-9a-f]{1,8}""")
+_OBJECT_REPR = re.compile(r"[\w.]*[(\[{<].*[)\]}>]", re.DOTALL)
+_SCALAR_REPR = re.compile(r"""None|True|False|-?(\d[\d.e+j-]*|inf|nan)|b?(['"]).*\2""")
 
 
 def decode(data: bytes) -> Any:
@@ -75,7 +91,9 @@ class LegacyReader:
         used = {id(one) for names in seen for one in names.values()}
         self._own: dict[str, list[Any]] = {}  # structs that the protocol's code sees
         self._others: dict[str, list[Any]] = {}  # events of attackers, NATs, parts
+        self._all: dict[str, list[Any]] = {}
         for kind in subclasses(msgspec.Struct):
+            self._all.setdefault(kind.__name__, []).append(kind)
             home = sys.modules.get(kind.__module__)
             if getattr(home, "__dict__", {}).get(kind.__qualname__, kind) is not kind:
                 continue  # defined again since
@@ -85,16 +103,53 @@ class LegacyReader:
             elif protocol is not None and issubclass(kind, Event):
                 self._others.setdefault(kind.__name__, []).append(kind)
 
+    def read_call(self, stored: Any, is_incomplete: bool) -> Any:
+        """Return a call, with `Unread` for each value that its writer may have lost."""
+        call = self.read(stored, Call)
+        if type(call) is not Call or not (is_incomplete or self._version == 2):
+            return call
+        args, result = tuple(map(_mark_abbreviated, call.args)), call.result
+        if not args and type(text := stored[7]) is str:
+            method = getattr_static(self._protocol, call.verb, None)
+            is_known = isfunction(method)
+            own = list(signature(method).parameters.values())[1:] if is_known else []
+            hint = _call_hints(self._protocol, call.verb, 0).get("result", Any)
+            is_ok, members = call.outcome == "ok", _union_members(hint)
+            is_object = bool(_OBJECT_REPR.fullmatch(text))
+            is_repr = is_object or _SCALAR_REPR.fullmatch(text)
+            is_required = any(
+                x.default is x.empty and x.kind <= x.POSITIONAL_OR_KEYWORD for x in own
+            )
+            lost_args = (is_repr and (own or not is_known)) or (is_ok and is_required)
+            is_text = any(x is str for x in members) and set(members) <= set(_SCALARS)
+            lost_result = is_ok and not is_text and (
+                is_object or not any(_matches_type(text, one) for one in members)
+            )  # fmt: skip
+            if lost_args or lost_result:
+                args, result = (
+                    (Unread("args", ()),) * is_required,
+                    Unread("repr", (text,)),
+                )
+        return msgspec.structs.replace(
+            call, args=args, result=_mark_abbreviated(result)
+        )
+
     def read(self, value: Any, hint: Any = Any) -> Any:
         """Return a decoded value as the type that `hint` names, if it fits."""
         if type(value) is hint and hint in _SCALARS:
             return value
         fitting = [one for one in _union_members(hint) if _matches_type(value, one)]
+        lost = [x for x in _union_members(hint) if _is_subclass(x, msgspec.Struct)]
+        if lost and not fitting and isinstance(value, dict | list):
+            # Inside a dataclass, a struct was stored without its class name.
+            return Unread(lost[0].__name__, (self.read(value),))
         hint = fitting[0] if len(fitting) == 1 else Any
         kind, args = get_origin(hint) or hint, get_args(hint)
         if kind is Id and type(value) is int:
             return Id(value)
-        if _is_subclass(kind, Enum):
+        if kind is bytearray and type(value) is bytes:
+            return bytearray(value)
+        if _is_subclass(kind, Enum) or (kind in TEXT_TYPES and type(value) is str):
             return build(kind, kind.__name__, ["value"], [self.read(value)])
         if isinstance(value, dict):
             if names := _is_subclass(kind, object) and field_names(kind):  # a dataclass
@@ -110,7 +165,10 @@ class LegacyReader:
         if _is_subclass(kind, tuple) and (names := field_names(kind)):
             return self._build_struct(kind, names, value)
         name = value[0] if kind is Any and value and isinstance(value[0], str) else ""
-        if any(self._layout(value, one) for one in self._own.get(name, ())):
+        if any(self._layout(value, one) for one in self._all.get(name, ())) or (
+            # Possibly a class in the protocol's module, which is not imported.
+            self._protocol is None and name.isidentifier() and name[0].isupper()
+        ):
             return self._as_unread(value)
         if kind is not tuple or ... in args or len(args) != len(value):
             args = (args[:1] if kind is not tuple or ... in args else ()) or (Any,)
@@ -155,6 +213,12 @@ class LegacyReader:
         return Unread(value[0], tuple(map(self.read, value[1:])))
 
 
+def _mark_abbreviated(value: Any) -> Any:
+    if type(value) is str and _ABBREVIATED.fullmatch(value):
+        return Unread("bytes" if value[0] == "b" else "str", (value,))
+    return value
+
+
 def _is_subclass(kind: Any, base: type) -> bool:
     return kind is not Any and isinstance(kind, type) and issubclass(kind, base)
 
@@ -170,6 +234,8 @@ def _matches_type(value: Any, hint: Any) -> bool:
         return True
     kind, is_array = get_origin(hint) or hint, isinstance(value, (list, tuple))
     kind = int if kind is Id else kind
+    if kind in TEXT_TYPES:
+        return type(value) is str
     if kind in _SCALARS:
         return isinstance(value, (int, float) if kind is float else kind)
     if _is_subclass(kind, msgspec.Struct):
@@ -185,6 +251,8 @@ def _matches_type(value: Any, hint: Any) -> bool:
             if _is_subclass(kind, tuple)
             else is_map
         )
+    if _is_subclass(kind, Mapping):
+        return isinstance(value, dict)
     return is_array or kind not in COLLECTIONS
 
 

@@ -10,6 +10,8 @@ signed big-endian bytes.
 
 from __future__ import annotations
 
+import gc
+import json
 import sys
 from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Sequence
@@ -19,13 +21,16 @@ from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
 from functools import cache, cached_property
+from types import ModuleType
 from typing import Any
 from uuid import UUID
 
 import msgspec
 
 from p2pkit._aliases import resolve
-from p2pkit.core import Event, Id, brief
+from p2pkit.core import Event, Id, Record, brief
+from p2pkit.observe.calls import Call
+from p2pkit.observe.snapshot import NodeSnapshot
 from p2pkit.protocols.registry import named
 
 MAX_DEPTH = 100
@@ -34,12 +39,20 @@ MAX_DEPTH = 100
 MAX_SHARED_BYTES = 64
 """Longer integers are stored in place, so that reading takes linear time."""
 
+MAX_REPEATED_BYTES, MAX_EXPANSION = 1 << 20, 100
+"""A shared part is stored once per reference, which can grow exponentially. A value may
+repeat about this many bytes, plus this multiple of its own size."""
+
 COLLECTIONS = (tuple, list, set, frozenset)
 _MAPS = (dict, Counter, OrderedDict, defaultdict)
 _FACTORIES = {
     x.__name__: x for x in (*COLLECTIONS, dict, Counter, bool, int, float, str, bytes)
 }
-_TEXT_TYPES = (date, datetime, time, timedelta, Decimal, UUID)
+TEXT_TYPES = (date, datetime, time, timedelta, Decimal, UUID)
+_SIZED_TYPES = frozenset({*COLLECTIONS, *_MAPS, str, bytes, bytearray})
+_OUTER_TYPES, _OUTER_DEPTH = (Record, Event, Call, NodeSnapshot), 4
+"""Each field of these, down to this depth of a file, counts as a value of its own."""
+
 _COMMON_TYPES = [("builtins", one.__name__, ()) for one in (*COLLECTIONS, int)] + [
     (f"p2pkit.{module}", name, tuple(names.split()))
     for module, name, names in (
@@ -82,7 +95,7 @@ def field_names(kind: Any) -> tuple[str, ...] | None:
         return tuple(kind.__struct_fields__)
     if issubclass(kind, Enum):
         return ("value", "name")  # the name shows whether members were renumbered
-    if kind in _TEXT_TYPES:
+    if kind in TEXT_TYPES:
         return ("value",)
     if is_dataclass(kind):
         return tuple(one.name for one in fields(kind))
@@ -94,11 +107,57 @@ def _has_other_state(value: Any, names: Sequence[str]) -> bool:
     kind = type(value)
     state: Any = is_dataclass(kind) and object.__getstate__(value)
     slots = state[1] if type(state) is tuple else ()
-    return not isinstance(value, (Enum, *_TEXT_TYPES)) and any(
+    return not isinstance(value, (Enum, *TEXT_TYPES)) and any(
         one not in (*names, "__orig_class__")
         and not isinstance(getattr(kind, one, None), cached_property)
         for one in (*getattr(value, "__dict__", ()), *slots)
     )
+
+
+class _TooManyRepeatsError(Exception):
+    """A value exceeds the limit on repeated parts."""
+
+
+def _describe(value: Any) -> str:
+    """Return an abbreviated ``repr``, unless it could take exponential time."""
+    todo = [value]
+    for _ in range(1000):
+        if not todo:
+            with suppress(Exception):  # a __repr__ may raise anything
+                return brief(value).encode(errors="replace").decode()
+            break
+        if not callable(one := todo.pop()) and not isinstance(one, ModuleType | Enum):
+            todo += filter(gc.is_tracked, gc.get_referents(one))
+    return "..."
+
+
+def as_json(value: Any, parents: tuple[int, ...] = ()) -> Any:
+    """Return a setting as JSON data, in full; what is not data becomes its ``repr``.
+
+    A dict whose keys JSON cannot hold becomes a list of pairs.
+    """
+
+    def convert(one: Any) -> Any:
+        for base in (int, float):  # the repr of an Id is abbreviated
+            if isinstance(one, base):
+                return base(one)
+        return one.tolist() if hasattr(type(one), "tolist") else repr(one)
+
+    with suppress(TypeError, ValueError, RecursionError):
+        found = msgspec.to_builtins(value, enc_hook=convert)
+        json.dumps(found, sort_keys=True)  # sorting rejects keys such as 1 and "1"
+        return found
+    if id(value) in parents:
+        return "..."
+    parents += (id(value),)
+    if names := field_names(type(value)):
+        return {one: as_json(getattr(value, one), parents) for one in names}
+    if isinstance(value, dict) and all(type(key) is str for key in value):
+        return {key: as_json(one, parents) for key, one in value.items()}
+    if isinstance(value, (dict, *COLLECTIONS)):
+        items = value.items() if isinstance(value, dict) else value
+        return [as_json(one, parents) for one in items]
+    return hex(value) if isinstance(value, int) else repr(value)
 
 
 def dump(whole: Any) -> bytes:
@@ -106,6 +165,9 @@ def dump(whole: Any) -> bytes:
     types = {one: number for number, one in enumerate(_COMMON_TYPES)}
     numbers: dict[bytes, int] = {}
     parents: set[int] = set()
+    seen: dict[int, Any] = {}  # holds the objects, so that no id is used twice
+    cyclic: set[int] = set()
+    budget = 0
 
     @cache
     def layout(kind: type) -> tuple[int, tuple[str, ...] | None]:
@@ -113,8 +175,25 @@ def dump(whole: Any) -> bytes:
         key = kind.__module__, kind.__qualname__, names or ()
         return ~types.setdefault(key, len(types)), names
 
+    def placeholder(value: Any, text: str = "...") -> Any:
+        return layout(Unread)[0], type(value).__qualname__, (text,)
+
+    def bounded(value: Any) -> Any:
+        """Encode a value with a budget of its own for repeated parts."""
+        nonlocal seen, cyclic, budget
+        outer, seen, cyclic = (seen, cyclic, budget), {}, set()
+        budget = MAX_REPEATED_BYTES
+        try:
+            return plain(value)
+        except _TooManyRepeatsError:
+            is_tuple = type(value) is tuple  # the arguments of a call stay a tuple
+            return tuple(map(placeholder, value)) if is_tuple else placeholder(value)
+        finally:
+            seen, cyclic, budget = outer
+
     def plain(value: Any) -> Any:
-        if value is None or type(value) in (bool, float, bytes):
+        nonlocal budget
+        if value is None or type(value) in (bool, float):
             return value
         if type(value) is int and -(2**63) <= value < 2**64:
             return value
@@ -123,15 +202,24 @@ def dump(whole: Any) -> bytes:
             is_shared = len(data) <= MAX_SHARED_BYTES
             item = numbers.setdefault(data, len(numbers)) if is_shared else data
             return layout(int if type(value) is int else Id)[0], item
-        if id(value) not in parents and len(parents) < MAX_DEPTH:
-            parents.add(id(value))
-            try:
-                with suppress(TypeError, AttributeError, UnicodeError):
-                    return compound(value)
-            finally:
-                parents.remove(id(value))
-        text = brief(value).encode(errors="replace").decode()
-        return layout(Unread)[0], type(value).__qualname__, (text,)
+        size = 32 + (len(value) if type(value) in _SIZED_TYPES else 0)
+        budget += -size if id(value) in seen else size * MAX_EXPANSION
+        seen[id(value)] = value
+        if budget < 0:
+            raise _TooManyRepeatsError
+        if type(value) is bytes:
+            return value
+        if id(value) in parents:
+            cyclic.add(id(value))
+        if id(value) in cyclic or len(parents) >= MAX_DEPTH:
+            return placeholder(value)
+        parents.add(id(value))
+        try:
+            return compound(value)
+        except (TypeError, AttributeError, UnicodeError):
+            return placeholder(value, _describe(value))
+        finally:
+            parents.remove(id(value))
 
     def compound(value: Any) -> Any:
         kind: Any = type(value)
@@ -150,13 +238,15 @@ def dump(whole: Any) -> bytes:
             value, names or ()
         ):
             raise TypeError(kind)
-        if kind in _TEXT_TYPES:
+        if kind in TEXT_TYPES:
             text = msgspec.to_builtins(value)
             if repr(msgspec.convert(text, kind)) != repr(value):  # a named time zone
                 raise TypeError(kind)
             return tag, text
         if names is not None:
-            return tag, *[plain(getattr(value, one)) for one in names]
+            is_outer = len(parents) <= _OUTER_DEPTH and isinstance(value, _OUTER_TYPES)
+            encode = bounded if is_outer else plain
+            return tag, *[encode(getattr(value, one)) for one in names]
         if kind is bytearray:
             return tag, bytes(value)
         if kind in _MAPS:
@@ -172,7 +262,7 @@ def dump(whole: Any) -> bytes:
             items.sort(key=msgspec.msgpack.encode)
         return _as_tuple(items) if kind is tuple else (tag, *items)
 
-    body = plain(whole)
+    body = bounded(whole)
     return msgspec.msgpack.encode(
         (list(types)[len(_COMMON_TYPES) :], list(numbers), body)
     )
@@ -217,7 +307,7 @@ def load(data: bytes) -> Any:
 
 def has_unread(value: Any) -> bool:
     """Return whether a loaded value is or contains an `Unread`."""
-    if value is None or type(value) in (int, Id, float, str, bytes, *_TEXT_TYPES):
+    if value is None or type(value) in (int, Id, float, str, bytes, *TEXT_TYPES):
         return False
     if isinstance(value, (dict, *COLLECTIONS)):
         return any(map(has_unread, value.items() if isinstance(value, dict) else value))
@@ -255,7 +345,7 @@ def build(kind: Any, name: str, names: Sequence[str], items: Sequence[Any]) -> A
                     msgspec.structs.force_setattr(found, *one)
             return found
         if not hasattr(kind, "__del__"):
-            if kind in _TEXT_TYPES:
+            if kind in TEXT_TYPES:
                 return msgspec.convert(items[0], kind)
             if issubclass(kind, tuple):
                 return tuple.__new__(kind, map(values.get, own))

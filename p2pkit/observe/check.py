@@ -28,7 +28,12 @@ from p2pkit.observe.ring import (
     successor_lists,
     symmetry,
 )
-from p2pkit.observe.snapshot import NodeSnapshot, Snapshot, require_details
+from p2pkit.observe.snapshot import (
+    NodeSnapshot,
+    Snapshot,
+    require_details,
+    require_running,
+)
 from p2pkit.observe.verdict import Verdict
 
 __all__ = [
@@ -237,8 +242,9 @@ def _by_node(
 def _lookup(
     cluster: Watched, index: int, key: int
 ) -> tuple[list[int], P2PError | None]:
+    node = require_running(cluster[index])
     try:
-        return [contact.id for contact in cluster[index].lookup(Id(key))], None
+        return [contact.id for contact in node.lookup(Id(key))], None
     except P2PError as error:
         return [], error
 

@@ -19,6 +19,7 @@ from p2pkit.core import LabError, RequestTimeout
 from p2pkit.observe.calls import Call, History, Operations, brief, shown
 from p2pkit.observe.linearize import Undecided
 from p2pkit.observe.models import Key, Model, Register, Single
+from p2pkit.observe.snapshot import require_running
 from p2pkit.observe.values import frozen
 from p2pkit.observe.verdict import Verdict
 
@@ -284,7 +285,11 @@ def converges(look: Callable[[Any], Any]) -> Claim:
     _require(callable(look), wanted, look)
 
     def claim(run: Any) -> Verdict:
-        seen = {one.name: look(one) for one in run.alive}
+        try:
+            seen = {one.name: look(one) for one in run.alive}
+        except AttributeError as error:
+            require_running(error.obj)
+            raise
         name = "all nodes agree in the end"
         if not seen:
             return Verdict(name, 0, 0, "No node is alive.")

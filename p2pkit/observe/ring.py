@@ -16,7 +16,7 @@ from math import log
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from p2pkit.core import Address, Finished, Id, P2PError, short
-from p2pkit.observe.snapshot import NodeSnapshot, require_details
+from p2pkit.observe.snapshot import NodeSnapshot, require_details, require_running
 from p2pkit.observe.verdict import Verdict
 
 if TYPE_CHECKING:
@@ -169,8 +169,9 @@ def owners(cluster: Watched, keys: Iterable[int], start: int = 0) -> Verdict:
     claim = "lookups return the owner of the key"
     for number, key in enumerate(keys if alive else ()):
         index, want = alive[(start + number) % len(alive)], ids[owner_of(ids, key)]
+        node = require_running(cluster[index])
         try:
-            got, why = cluster[index].lookup(Id(key)).id, ""
+            got, why = node.lookup(Id(key)).id, ""
         except P2PError as error:
             got, why = None, str(error)
         asked, exact = asked + 1, exact + (got == want)

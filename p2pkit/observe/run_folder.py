@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import json
+import logging
 import sys
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from hashlib import sha256
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from zlib import crc32
@@ -14,7 +17,7 @@ import msgspec
 from p2pkit.core import ClusterError, Counters, Event, Record
 from p2pkit.core.driver import infrequent_gc
 from p2pkit.core.events import Trace
-from p2pkit.observe._old_runs import LegacyReader, decode, split_records
+from p2pkit.observe._old_runs import OLD_LIMIT, LegacyReader, decode, split_records
 from p2pkit.observe._stored_values import Unread as Unread
 from p2pkit.observe._stored_values import dump, has_unread, load
 from p2pkit.observe.calls import Call
@@ -29,6 +32,9 @@ FORMAT_VERSION = 4
 sequence numbers in its calls, and abbreviates long values; up to 3, values have neither
 qualified type names nor field names."""
 
+LAST_LEGACY_VERSION = 3
+"""The last version that `LegacyReader` reads."""
+
 MAX_FILE_BYTES, MAX_META_BYTES = 256 << 20, 16 << 20
 """Maximum size of a stored trace or final state, and of ``run.json``."""
 
@@ -40,16 +46,20 @@ class StoredHistory(tuple[Call, ...]):
 
 
 class _StoredTrace(Trace):
+    gap = ""  # why records may be missing, if `let_go` does not count them all
+    old_digest = ""  # of an old file, whose events may have other fields today
+
     def digest(self) -> str:
         """Return the run's digest; raise `ClusterError` if a record is missing."""
-        if self.let_go or any(map(has_unread, self)):
-            cause = f"lacks {self.let_go:,} records" if self.let_go else "has an Unread"
+        gap = self.gap or (self.let_go and f"lacks {self.let_go:,} records")
+        if gap or any(map(has_unread, self)):
             reason = (
-                f"cannot compute the run's digest: the stored trace {cause}; "
+                f"cannot compute the run's digest: the stored trace "
+                f"{gap or 'has an Unread'}; "
                 "use cluster.trace.digest(), or compare the records"
             )
             raise ClusterError(reason)
-        return super().digest()
+        return self.old_digest or super().digest()
 
 
 class Kept:
@@ -112,39 +122,66 @@ class Kept:
         protocol = named(self.about["protocol"])
         trace = _read(path / "trace.msgpack", max_bytes)
         end = _read(path / "end.msgpack", max_bytes) if version > 1 else b""
-        if version == FORMAT_VERSION:
-            let_go, records = _decode_file(trace, "trace.msgpack")
-            self._snapshot, calls, incomplete = _decode_file(end, "end.msgpack")
-            sums = [crc32(trace), crc32(end)]
-            if "running" in self.about or self.about.get("crc32", sums) != sums:
-                reason = "its .msgpack files are damaged, or those of another run"
-                raise ValueError(reason)
+        if version > LAST_LEGACY_VERSION:
+            self._load_current(trace, end)
         else:
-            module, _, name = self.about["protocol"].rpartition(".")
-            home = getattr(sys.modules.get(module), "__dict__", {})
-            protocol = protocol or home.get(name)
-            if self.about.get("routers"):
-                named("turn")  # the events of NAT traversal
-            old = LegacyReader(version, protocol, module)
-            let_go, records = 0, [old.read(one, Record) for one in split_records(trace)]
-            snapshot, calls, *rest = decode(end) if end else (None, [])
-            self._snapshot, incomplete = old.read(snapshot, Snapshot), "".join(rest)
-            calls = [old.read(one, Call) for one in calls]
+            self._load_legacy(trace, end, version, protocol)
+        if gap := self._trace.gap:
+            logging.getLogger("p2pkit").warning("the trace in %s %s", path, gap)
+
+    def _load_current(self, trace: bytes, end: bytes) -> None:
+        let_go, records = _decode_file(trace, "trace.msgpack")
+        snapshot, calls, incomplete = _decode_file(end, "end.msgpack")
+        sums = [crc32(trace), crc32(end)]
+        if "running" in self.about or self.about.get("crc32", sums) != sums:
+            reason = "its .msgpack files are damaged, or those of another run"
+            raise ValueError(reason)
+        self._set_contents(records, snapshot, calls, incomplete)
+        self._trace.let_go = let_go
+
+    def _load_legacy(self, trace: bytes, end: bytes, version: int, kind: Any) -> None:
+        module, _, name = self.about["protocol"].rpartition(".")
+        kind = kind or getattr(sys.modules.get(module), "__dict__", {}).get(name)
+        if self.about.get("routers"):
+            named("turn")  # the events of NAT traversal
+        old = LegacyReader(version, kind, module)
+        records = [old.read(one, Record) for one in split_records(trace)]
+        snapshot, calls, *rest = decode(end) if version > 1 else (None, [])
+        calls = [old.read_call(one, any(rest)) for one in calls]
+        if version == 2 and len(calls) == OLD_LIMIT:
+            rest = [f"only its last {OLD_LIMIT:,} operations were kept"]
+        self._set_contents(records, old.read(snapshot, Snapshot), calls, "".join(rest))
+        self._trace.old_digest = sha256(trace).hexdigest()
+        # A lower bound, since a node counts its events from its last start.
+        stored = Counter(one.node for one in records)
+        nodes = self._snapshot.nodes if self._snapshot else ()
+        missing = sum(max(0, x.counters.events - stored[x.name]) for x in nodes)
+        self._trace.let_go = missing
+        if missing:
+            self._trace.gap = f"lacks at least {missing:,} records that nodes emitted"
+        elif len(records) == OLD_LIMIT:
+            self._trace.gap = f"may lack records before its last {OLD_LIMIT:,}"
+
+    def _set_contents(
+        self, records: Sequence[Any], snapshot: Any, calls: Sequence[Any], gap: str
+    ) -> None:
+        """Validate and keep what was read; `gap` says what the calls lack."""
         if not (
             all(type(x) is Record and isinstance(x.event, Event) for x in records)
             and all(type(one) is Call for one in calls)
-            and isinstance(self._snapshot, Snapshot | None)
+            and isinstance(snapshot, Snapshot | None)
         ):
             reason = "a record, a call or the overlay is of another type"
             raise TypeError(reason)
-        self.trace: Trace = _StoredTrace(limit=max(1, len(records)))
+        self._snapshot: Snapshot | None = snapshot
+        self._trace = _StoredTrace(limit=max(1, len(records)))
         for one in records:
-            self.trace.append(one)
-        self.trace.let_go = let_go
+            self._trace.append(one)
+        self.trace: Trace = self._trace
         self.history = StoredHistory(calls)
         lost = next((one.verb for one in calls if has_unread(one)), None)
         unread = lost and f"the values of {lost}() could not be stored or read"
-        self.history.incomplete = incomplete or unread or ""
+        self.history.incomplete = gap or unread or ""
 
     @property
     def seed(self) -> int:
@@ -165,8 +202,7 @@ class Kept:
                 f"same run may be had again with the seed {self.seed}"
             )
             raise ClusterError(reason)
-        found: Snapshot = self._snapshot
-        return found
+        return self._snapshot
 
     def graph(self) -> nx.DiGraph[str]:
         """Return the final overlay graph, see `observe.overlay_graph`."""

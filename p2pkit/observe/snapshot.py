@@ -105,10 +105,21 @@ def _add_counts(whole: dict[str, int], part: dict[str, int]) -> None:
 
 def require_details(node: NodeSnapshot) -> Mapping[str, Any]:
     """Return a node's details; an oracle must not judge a live node without them."""
-    if node.details is None and node.state == "alive":
+    if not isinstance(node.details, Mapping) and node.state == "alive":
         reason = (
             f"the state of {node.name} is missing, so this cannot be checked: take the "
             "snapshot with details=True, or repeat a stored run from its seed"
         )
         raise ClusterError(reason)
     return node.details or {}
+
+
+def require_running(node: Any) -> Any:
+    """Return a node that an oracle can call; a node of a stored run is an error."""
+    if isinstance(node, NodeSnapshot):
+        reason = (
+            f"this check calls {node.name}, but the nodes of a stored run cannot be "
+            "called: check the running cluster, or repeat the run from its seed"
+        )
+        raise ClusterError(reason)
+    return node
