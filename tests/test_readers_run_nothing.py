@@ -19,14 +19,12 @@ from p2pkit.aio import AsyncioNode
 from p2pkit.classroom import class_statistics
 from p2pkit.cluster.backup import BackupError, SavedState, write_backup
 from p2pkit.core import LabError, P2PError
-from p2pkit.harness import Trial, evidence
+from p2pkit.harness import evidence
 from p2pkit.observe import Kept
 from p2pkit.observe._stored_values import Unread
 from p2pkit.observe.capture import Packets
-from p2pkit.observe.history import Register, linearizable
 from p2pkit.protocols import PROTOCOLS, Kademlia
 from tests.classroom.grading.terms import LABS, Term, notebook
-from tests.harness.quorum import Quorum
 
 STORED = Path(__file__).parent / "data" / "stored-0.1.0"
 NAMES = pytest.mark.parametrize(
@@ -156,9 +154,10 @@ def test_reading_a_failure_report_executes_no_code(tmp_path):
 
     with pytest.raises(LabError, match="cannot parse the case"):
         read("(1, 3, [(0.1, 'write', (0, __import__('planted')))])")
-    case = read("(1, 3, [(0.1, 'planted.Thing', (0,))])")
-    with pytest.raises(P2PError, match="planted"):
-        Trial(Quorum, {"read": None}, linearizable(Register(0))).play(case)
+    with pytest.raises(LabError, match="neither a call nor a fault"):
+        read("(1, 3, [(0.1, 'planted.Thing', (0,))])")
+    case = read("(1, 3, [(0.1, 'call', (0, 'planted.Thing'))])")
+    assert case.steps[0].args == (0, "planted.Thing")
 
 
 @NAMES

@@ -39,9 +39,9 @@ MAX_DEPTH = 100
 MAX_SHARED_BYTES = 64
 """Longer integers are stored in place, so that reading takes linear time."""
 
-MAX_REPEATED_BYTES, MAX_EXPANSION = 1 << 20, 100
+MAX_REPEATS, MAX_EXPANSION = 30_000, 100
 """A shared part is stored once per reference, which can grow exponentially. A value may
-repeat about this many bytes, plus this multiple of its own size."""
+repeat this many objects, plus this multiple of the objects and items that it has."""
 
 COLLECTIONS = (tuple, list, set, frozenset)
 _MAPS = (dict, Counter, OrderedDict, defaultdict)
@@ -182,7 +182,7 @@ def dump(whole: Any) -> bytes:
         """Encode a value with a budget of its own for repeated parts."""
         nonlocal seen, cyclic, budget
         outer, seen, cyclic = (seen, cyclic, budget), {}, set()
-        budget = MAX_REPEATED_BYTES
+        budget = MAX_REPEATS
         try:
             return plain(value)
         except _TooManyRepeatsError:
@@ -202,8 +202,10 @@ def dump(whole: Any) -> bytes:
             is_shared = len(data) <= MAX_SHARED_BYTES
             item = numbers.setdefault(data, len(numbers)) if is_shared else data
             return layout(int if type(value) is int else Id)[0], item
-        size = 32 + (len(value) if type(value) in _SIZED_TYPES else 0)
-        budget += -size if id(value) in seen else size * MAX_EXPANSION
+        items = len(value) if type(value) in _SIZED_TYPES else 0
+        items //= 64 if type(value) in (str, bytes, bytearray) else 1
+        is_repeat = id(value) in seen  # an item costs far less time than an object
+        budget += -1 - items // 16 if is_repeat else (1 + items) * MAX_EXPANSION
         seen[id(value)] = value
         if budget < 0:
             raise _TooManyRepeatsError

@@ -224,6 +224,8 @@ def named(name: str) -> type[Any] | None:
     package = _registered_package(resolve(module))
     if package is not None:  # the class may have moved within its package
         found = getattr(import_module(package), kind, None)
+        if found is None and module.endswith(".description"):  # a scene's own class
+            found = getattr(import_module(f"{package}.description"), kind, None)
         return found if isinstance(found, type) else None
     for one, (target, *_) in _addons.installed(_addons.PROTOCOLS).items():
         if re.split("[.:]", target)[0] == module.partition(".")[0]:

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import json
+import os
+import subprocess
+import sys
 from collections import deque
 from dataclasses import dataclass
 from decimal import Decimal
@@ -11,12 +14,22 @@ from hashlib import sha256
 import pytest
 
 from p2pkit import Cluster, check
-from p2pkit.core import ClusterError, Contact, Id, Joined, LabError, Record, Settings
+from p2pkit.core import (
+    CaptureError,
+    ClusterError,
+    Contact,
+    Id,
+    Joined,
+    LabError,
+    Record,
+    Settings,
+)
 from p2pkit.core.events import canonical
 from p2pkit.harness.results import Case
 from p2pkit.observe import Kept, ring, run_folder
 from p2pkit.observe._stored_values import Unread, as_json, dump, has_unread, load
 from p2pkit.observe.calls import Call, brief
+from p2pkit.observe.capture import packets
 from p2pkit.observe.history import converges
 from p2pkit.protocols import Chord, Kademlia
 from tests.harness.quorum import Quorum
@@ -142,7 +155,7 @@ def test_value_with_exponentially_many_paths_is_unread(make):
 
 def test_shared_parts_are_stored_exactly():
     row = [0] * 300
-    value = [row] * 300, [Record(0.0, "n00", Joined(1))] * 50
+    value = [row] * 300, [Record(0.0, "n00", Joined(1))] * 50, [b"x" * 1000] * 5000
 
     assert load(dump(value)) == value
 
@@ -218,3 +231,22 @@ def test_oracle_that_calls_nodes_refuses_a_stored_run(tmp_path, kind, oracle):
 def test_rejects_a_malformed_case(text):
     with pytest.raises(LabError, match="cannot parse the case"):
         Case.read(text)
+
+
+@pytest.mark.slow
+def test_class_of_a_scene_is_found_in_a_new_process():
+    code = (
+        "from p2pkit.protocols.registry import named;"
+        "assert named('p2pkit.protocols.traversal.description.Phone');"
+        "assert named('p2pkit.protocols.bittorrent.description.Announcer')"
+    )
+
+    assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
+
+
+@pytest.mark.parametrize("make", [os.mkdir, os.mkfifo])
+def test_rejects_capture_metadata_that_is_not_a_file(tmp_path, make):
+    make(tmp_path / "a.json")
+
+    with pytest.raises(CaptureError, match="not a regular file"):
+        packets.read(tmp_path / "a.pcapng")

@@ -451,11 +451,14 @@ def read(path: Path) -> Note | None:
     Raises `CaptureError` if the file is not valid metadata.
     """
     beside = metadata_path(path)
+    if os.path.exists(beside) and not beside.is_file():  # a pipe could block forever
+        reason = f"{beside} is not a regular file: rename it, or the capture"
+        raise CaptureError(reason)
     try:
-        return msgspec.json.decode(beside.read_bytes(), type=Note)
+        return msgspec.json.decode(beside.read_text("utf-8-sig"), type=Note)
     except FileNotFoundError:
         return None
-    except msgspec.MsgspecError as error:
+    except (msgspec.MsgspecError, OSError, UnicodeError, RecursionError) as error:
         reason = (
             f"{beside} is no note of a capture ({error}): rename it, or the capture, "
             "so that they do not belong together"

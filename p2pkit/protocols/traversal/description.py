@@ -76,7 +76,7 @@ class Phone(Protocol):
         self.requests = Requests(ctx, resend_s=1.0, timeout_s=15.0)
         self.called = Recent[Address, None](2)
 
-    def ring(self, peer: Address) -> Operation[Any]:
+    def ring(self, peer: Address) -> Operation[PickUp]:
         """Call a peer; resolves when it answers."""
         operation = Operation[Any]("ring")
         late = RequestTimeout(f"{format_address(peer)} did not pick up")
