@@ -8,14 +8,17 @@ is accepted until the deadline.
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable
+from heapq import heappop, heappush
+from itertools import count
 from typing import Any
 
 from msgspec import Struct
 
 from p2pkit.core.addresses import Address
 from p2pkit.core.context import Context, Timer
+
+_EARLY_RESENDS = 8  # at 30 % loss each way, 9 transmissions all fail 2 times in 1000
 
 
 class PendingRequest(Struct):
@@ -28,6 +31,8 @@ class PendingRequest(Struct):
     on_failure: Callable[[], None]
     on_slow: Callable[[], None] | None
     sends: int | None
+    early_s: float | None = None
+    resends: int = 0
 
 
 class Requests:
@@ -49,9 +54,9 @@ class Requests:
         self.ctx, self.limit = ctx, limit
         self.resend_s, self.timeout_s = resend_s, timeout_s
         self._pending: dict[bytes, PendingRequest] = {}
-        # All requests share one retransmission interval, so a FIFO queue stays sorted
-        # by time and needs only one timer, for its head.
-        self._due: deque[tuple[float, bytes]] = deque()
+        # A heap of (time, order of entry, transaction id); one timer serves its head.
+        self._due: list[tuple[float, int, bytes]] = []
+        self._order = count()
         self._timer: Timer | None = None
 
     def __len__(self) -> int:
@@ -70,6 +75,7 @@ class Requests:
         on_failure: Callable[[], None],
         on_slow: Callable[[], None] | None = None,
         sends: int | None = None,
+        early_s: float | None = None,
     ) -> None:
         """Send a request; exactly one of `on_reply` and `on_failure` will be called.
 
@@ -83,6 +89,9 @@ class Requests:
             Called with the reply; on timeout; and when the first retransmission is due.
         sends : int, optional
             Maximum number of transmissions. Default: repeat until the timeout.
+        early_s : float, optional
+            The interval of the first eight retransmissions, for a caller that knows
+            the round-trip time. Default: `resend_s`.
         """
         ctx = self.ctx
         if len(self._pending) >= self.limit:
@@ -93,12 +102,15 @@ class Requests:
         while tid in self._pending:
             tid = ctx.rng.getrandbits(32).to_bytes(4, "big")
         message = make(tid)
+        deadline_s = now + self.timeout_s
         self._pending[tid] = PendingRequest(
-            to, message, now + self.timeout_s, on_reply, on_failure, on_slow, sends
+            to, message, deadline_s, on_reply, on_failure, on_slow, sends, early_s
         )
-        first_s = self.resend_s if self.resend_s < self.timeout_s else self.timeout_s
-        self._due.append((now + first_s, tid))
-        if self._timer is None:
+        first_s = min(early_s or self.resend_s, self.timeout_s)
+        heappush(self._due, (now + first_s, next(self._order), tid))
+        if self._due[0][2] is tid:
+            if self._timer is not None:
+                self._timer.cancel()
             self._timer = ctx.after(first_s, self._on_due)
         ctx.send(to, message)
 
@@ -121,20 +133,27 @@ class Requests:
         self._timer = None
         now, due = self.ctx.now(), self._due
         # A timer may fire slightly early, so allow a millisecond of tolerance.
-        while due and due[0][0] <= now + 1e-3:
-            tid = due.popleft()[1]
-            pending = self._pending.get(tid)
-            if pending is not None:
-                self._resend_or_fail(tid, pending, now)
-        if due and self._timer is None:
-            self._timer = self.ctx.after(due[0][0] - now, self._on_due)
+        try:
+            while due and due[0][0] <= now + 1e-3:
+                tid = heappop(due)[2]
+                pending = self._pending.get(tid)
+                if pending is not None:
+                    self._resend_or_fail(tid, pending, now)
+        finally:  # a callback may have raised, or set a timer that is no longer first
+            if self._timer is not None:
+                self._timer.cancel()
+            wait_s = max(0.0, due[0][0] - now) if due else 0.0
+            self._timer = self.ctx.after(wait_s, self._on_due) if due else None
 
     def _resend_or_fail(self, tid: bytes, pending: PendingRequest, now: float) -> None:
         if now + 1e-3 >= pending.deadline_s:
             del self._pending[tid]
             pending.on_failure()
             return
-        self._due.append((min(now + self.resend_s, pending.deadline_s), tid))
+        pending.resends += 1
+        early_s = pending.early_s if pending.resends < _EARLY_RESENDS else None
+        next_s = min(now + (early_s or self.resend_s), pending.deadline_s)
+        heappush(self._due, (next_s, next(self._order), tid))
         if pending.sends is None or pending.sends > 1:
             self.ctx.send(pending.to, pending.message)
             pending.sends = pending.sends and pending.sends - 1

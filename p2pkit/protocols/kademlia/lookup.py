@@ -66,9 +66,7 @@ class Lookup:
         self.limit = max(limit, 4 * k)
         self.candidates: dict[int, Candidate] = {}  # by distance, which is unique
         self.order: list[int] = []  # the distances, nearest first
-        self.ids_at = {
-            own.address: MAX_IDS_PER_ADDRESS
-        }  # rejects other ids at our address
+        self.ids_at = {own.address: MAX_IDS_PER_ADDRESS}  # no other id at our address
         self.asked: list[Candidate] = []  # in query order, for the trace
         self.in_flight, self.done = 0, False
 
@@ -131,11 +129,13 @@ class Lookup:
 
     def _k_closest(self) -> list[Candidate]:
         top: list[Candidate] = []
+        slow = 0  # up to alpha slow peers get a substitute, in case they fail
         for gap in self.order:
             candidate = self.candidates[gap]
             if candidate.state is not FAILED:
                 top.append(candidate)
-                if len(top) == self.k:
+                slow += candidate.state is SLOW and slow < self.alpha
+                if len(top) == self.k + slow:
                     break
         return top
 

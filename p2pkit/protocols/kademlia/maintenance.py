@@ -46,6 +46,7 @@ class Maintenance:
         If no node responds, the operation fails and the join is retried periodically.
         """
         left, has_reply = len(addresses), False
+        self.node.peers.is_alone &= not addresses
 
         def answered(_: Reply) -> None:
             nonlocal has_reply

@@ -56,6 +56,10 @@ class KademliaConfig(Settings, frozen=True, kw_only=True):
         A request is sent again every `resend_s`, which also frees its slot in a lookup,
         and has failed after `timeout_s`. Ten sends make a false failure at 30 % loss
         each way rarer than 2 in 1000 (0.51 ** 10).
+    min_timeout_s : float
+        A lookup derives its timeout from measured round trips, between this and
+        `timeout_s`, and retransmits sooner to match. Set it to `timeout_s` for fixed
+        timers. The default allows two transmissions at wide-area latencies.
     max_misses : int
         Consecutive failed requests after which a contact is evicted even without a
         replacement (paper 4.1: 5).
@@ -139,6 +143,7 @@ class KademliaConfig(Settings, frozen=True, kw_only=True):
     quick_join: bool = False
     check_values: bool = True
     max_peers_per_net: Annotated[int, Meta(ge=0)] = 0
+    min_timeout_s: Seconds = 0.75
 
     def scaled(self, nodes: int) -> Self:
         """Slow down bucket refreshes in proportion to the cluster's size.

@@ -100,8 +100,7 @@ class Kademlia(Protocol):
         operation: Operation[list[Contact]] = self._begin("lookup", key_of(key))
 
         def end(walk: Walk) -> None:
-            operation.steps = walk.lookup.steps()
-            operation.finish([peer.contact for peer in walk.lookup.closest()])
+            walk.finish(operation, [peer.contact for peer in walk.lookup.closest()])
 
         self.maintenance.find(operation.target, end)
         return operation
@@ -115,14 +114,9 @@ class Kademlia(Protocol):
         return self._publish("put", Item(encode_value(value)))
 
     def get(self, key: Id) -> Operation[Any]:
-        """Find the value stored under `key`; None if no node has it."""
+        """Find the value stored under `key`; None if the closest peers lack it."""
         operation = self._begin("get", key_of(key))
-
-        def end(item: Item | None, steps: values.Steps) -> None:
-            operation.steps = steps
-            operation.finish(None if item is None else item.value)
-
-        self.values.get(operation.target, end)
+        self.values.get(operation, lambda item: item.value)
         return operation
 
     def put_mutable(
@@ -146,14 +140,16 @@ class Kademlia(Protocol):
         draft = signed_item(secret, value, 0, salt)
         operation: Operation[Id] = self._begin("put_mutable", draft.target)
 
-        def end(item: Item | None, _: values.Steps) -> None:
-            number = 1 if item is None else item.seq + 1
+        def end(read: Operation[int | None]) -> None:
             try:
+                number = 1 if read.result is None else read.result + 1
                 self._store(signed_item(secret, value, number, salt), operation)
-            except LocalProtocolError as error:  # the sequence number overflowed
+            except (PeerUnreachable, LocalProtocolError) as error:  # or seq overflowed
                 operation.fail(error)
 
-        self.values.get(draft.target, end, salt)
+        read: Operation[int | None] = Operation("get_mutable", draft.target)
+        read.then(end)
+        self.values.get(read, lambda item: item.seq, salt)
         return operation
 
     def put_item(self, item: Item) -> Operation[Id]:
@@ -163,12 +159,7 @@ class Kademlia(Protocol):
     def get_mutable(self, public: bytes, salt: bytes = b"") -> Operation[Item | None]:
         """Find the newest item under a 32-byte public key; None if there is none."""
         operation = self._begin("get_mutable", mutable_target(public, salt))
-
-        def end(item: Item | None, steps: values.Steps) -> None:
-            operation.steps = steps
-            operation.finish(item)
-
-        self.values.get(operation.target, end, salt)
+        self.values.get(operation, lambda item: item, salt)
         return operation
 
     def announce(self, infohash: Id, port: int = 0) -> Operation[int]:
@@ -272,7 +263,7 @@ class Kademlia(Protocol):
             for age_s, fields in state[b"held"]:
                 self.storage.add_item(Item(*fields), age_s, now)
             for fields in state[b"published"]:
-                self.replication.publish(Item(*fields))
+                self.replication.publish(Item(*fields), is_due=True)
         except (RemoteProtocolError, KeyError, TypeError, ValueError) as error:
             reason = (
                 f"the saved state of {self.ctx.me} is damaged: restart it without state"

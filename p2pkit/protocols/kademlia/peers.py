@@ -13,17 +13,25 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from p2pkit.core import Address, Contact, Context, RemoteProtocolError, Requests
+from p2pkit.core import (
+    Address,
+    Contact,
+    Context,
+    RemoteProtocolError,
+    Requests,
+)
 from p2pkit.protocols.kademlia import hardened
 from p2pkit.protocols.kademlia.amplification import ResponseLimiter
 from p2pkit.protocols.kademlia.bucket import NEW, WAITING
 from p2pkit.protocols.kademlia.messages import Error, KademliaConfig, Ping, Query, Reply
+from p2pkit.protocols.kademlia.timeouts import RoundTrips
 
 
 class Peers:
     """A node's outgoing requests, and the routing table that their results update.
 
-    `on_new` is called with each contact that is added to the table.
+    `on_new` is called with each contact that is added to the table, or that responds
+    again after a timeout.
     """
 
     def __init__(
@@ -35,6 +43,8 @@ class Peers:
             ctx, resend_s=config.resend_s, timeout_s=config.timeout_s
         )
         self.checks, self.limiter = LivenessChecks(self), ResponseLimiter(self)
+        self.round_trips = RoundTrips(config)
+        self.is_alone = True  # until it is given an address to join, or gets a response
 
     def ask(
         self,
@@ -45,11 +55,12 @@ class Peers:
         on_slow: Callable[[], None] | None = None,
         sends: int | None = None,
         on_refusal: Callable[[Error], None] | None = None,
+        early_s: float | None = None,
     ) -> None:
         """Send a query; exactly one of `on_reply` and `on_failure` will be called.
 
         `sends` limits retransmissions but not the timeout. If `on_refusal` is given, it
-        receives error responses instead of `on_failure`.
+        receives error responses instead of `on_failure`. For `early_s` see `Requests`.
         """
         if self.requests.full:  # a local limit, so do not blame the contact
             self.ctx.after(0.0, on_failure)
@@ -71,7 +82,8 @@ class Peers:
                 self.table.on_timeout(contact.id)
             on_failure()
 
-        self.requests.ask(contact.address, query, answered, failed, on_slow, sends)
+        to = contact.address
+        self.requests.ask(to, query, answered, failed, on_slow, sends, early_s)
 
     def ask_address(
         self,
@@ -97,6 +109,8 @@ class Peers:
         if pending is None:
             reason = "answer nobody waits for"
             raise RemoteProtocolError(reason)
+        asked_s = pending.deadline_s - self.requests.timeout_s
+        self.round_trips.samples.append(self.ctx.now() - asked_s)
         pending.on_reply(answer)
 
     def valid_contacts(self, contacts: Sequence[Contact]) -> Sequence[Contact]:
@@ -117,13 +131,20 @@ class Peers:
         has_bad_id = self.config.bep42 and not self.valid_contacts([contact])
         if has_bad_id or contact.id == table.own:
             return
+        self.is_alone = False
+        known = table.bucket(contact.id).entries.get(contact.id)
+        is_back = known is not None and known.misses and known.contact == contact
         place = table.on_response(contact, now)
-        if place is NEW:
+        if place is NEW or is_back:
             self.on_new(contact)
         elif place is WAITING:
             oldest = table.bucket(contact.id).oldest()
             if oldest and now - oldest.heard_s >= self.config.questionable_s:
                 self.checks.check(oldest.contact)
+
+    def questionable(self) -> list[Contact]:
+        """Return the contacts whose last request timed out."""
+        return [entry.contact for entry in self.table if entry.misses]
 
     def ping(self, tid: bytes) -> Query:
         """Build a ping query."""

@@ -3,7 +3,8 @@
 What it shows: both are stored at the k closest nodes that a lookup finds. Three
 distinct timers handle churn. Publishers republish hourly; holders check hourly that the
 k closest still have an item; and an item expires a fixed time after its *publisher*
-last put it, since replicas keep their age. A new contact is sent its items at once.
+last put it, since replicas keep their age. A new contact is sent its items at once,
+and a holder does not wait for the hour when half of the k closest are new.
 
 Source: "Kademlia", IPTPS 2002, sections 2.3 and 2.5; BEP 44 for items and their
 two-hour expiry; BEP 5 and BEP 51 for torrents.
@@ -24,14 +25,13 @@ from p2pkit.core import (
     Operation,
     PeerUnreachable,
     RemoteProtocolError,
-    Step,
     Timer,
 )
 from p2pkit.protocols.kademlia import messages
 from p2pkit.protocols.kademlia import messages as m
 from p2pkit.protocols.kademlia.distance import k_closest
 from p2pkit.protocols.kademlia.hardened import net_of
-from p2pkit.protocols.kademlia.walk import NotStored, Walk
+from p2pkit.protocols.kademlia.walk import Walk
 
 if TYPE_CHECKING:
     from p2pkit.protocols.kademlia.node import Kademlia
@@ -46,6 +46,7 @@ class StoredItem(msgspec.Struct):
     item: messages.Item
     put_s: float
     stored_s: float
+    newcomers: int = 0  # contacts that have joined its k closest since the last check
 
 
 class Storage:
@@ -138,9 +139,6 @@ class Storage:
                 del self.peers[infohash]
 
 
-Steps = tuple[Step, ...]
-
-
 class Values:
     """The put and get operations of one node."""
 
@@ -151,36 +149,28 @@ class Values:
         """Look up the item's key and store it at the k closest nodes."""
 
         def end(walk: Walk) -> None:
-            operation.steps = walk.lookup.steps()
-            near, we_hold = walk.holders()
             now, storage = self.node.ctx.now(), self.node.storage
-            we_hold = we_hold and storage.error_for(item, None, now) is None
+            we_hold = walk.holders()[1] and storage.error_for(item, None, now) is None
             if we_hold:
                 storage.add_item(item, 0, now)
             query = partial(self.put_query, item=item)
-            walk.store(near, query, partial(stored, we_hold))
-
-        def stored(we_hold: bool, taken: int) -> None:
-            if taken or we_hold:
-                operation.finish(Id(item.target))
-            else:
-                operation.fail(NotStored(item.target))
+            walk.publish(query, we_hold, operation, lambda _: Id(item.target))
 
         self.walk(item.target, end)
 
     def get(
         self,
-        target: int,
-        on_end: Callable[[messages.Item | None, Steps], None],
+        operation: Operation[Any],
+        result: Callable[[messages.Item], Any],
         salt: bytes = b"",
     ) -> None:
-        """Look up a key and pass its valid item, or None, to `on_end`.
+        """Look up an operation's key; finish with the `result` for its item, or None.
 
         An immutable item is verified by its hash, so the first one ends the lookup. For
         mutable items all k closest are queried, and the highest sequence number wins.
         """
-        now = self.node.ctx.now()
-        held = self.node.storage.item(target, now)
+        target = operation.target
+        held = self.node.storage.item(target, self.node.ctx.now())
         best = held.item if held is not None else None
 
         def take(reply: messages.Reply) -> bool:
@@ -200,12 +190,13 @@ class Values:
             return not item.public
 
         def end(walk: Walk) -> None:
-            on_end(best, walk.lookup.steps())
+            walk.finish(operation, None if best is None else result(best))
 
         if best is not None and not best.public:
-            on_end(best, ())
+            operation.finish(result(best))
         else:
-            self.walk(target, end, take)
+            query = partial(self.get_query, target)
+            Walk(self.node, target, query, end, take, None, lambda: not best).start()
 
     def walk(
         self,
@@ -244,20 +235,12 @@ class TorrentOperations:
             return messages.AnnouncePeer(tid, me.id, read_only, infohash, port, token)
 
         def end(walk: Walk) -> None:
-            operation.steps = walk.lookup.steps()
-            near, we_hold = walk.holders()
             # A node bound to the wildcard address does not know its own IP.
-            we_hold = we_hold and me.address[0] not in ("0.0.0.0", "::")
+            we_hold = walk.holders()[1] and me.address[0] not in ("0.0.0.0", "::")
             if we_hold:
                 now = node.ctx.now()
                 node.storage.add_peer(infohash, (me.address[0], port), now)
-            walk.store(near, query, partial(stored, we_hold))
-
-        def stored(we_hold: bool, taken: int) -> None:
-            if taken or we_hold:
-                operation.finish(taken + we_hold)
-            else:
-                operation.fail(NotStored(infohash))
+            walk.publish(query, we_hold, operation, lambda copies: copies)
 
         Walk(node, infohash, partial(self._query, infohash=infohash), end).start()
 
@@ -271,11 +254,10 @@ class TorrentOperations:
             return False
 
         def end(walk: Walk) -> None:
-            operation.steps = walk.lookup.steps()
-            operation.finish(list(peers))
+            walk.finish(operation, list(peers))
 
         query = partial(self._query, infohash=infohash)
-        Walk(self.node, infohash, query, end, take).start()
+        Walk(self.node, infohash, query, end, take, None, lambda: not peers).start()
 
     def sample(self, contact: Contact, operation: Operation[list[Id]]) -> None:
         """Ask one peer for a sample of the infohashes that it stores.
@@ -317,6 +299,7 @@ class NotSampled(PeerUnreachable):
 
 
 MAX_CONCURRENT = 8  # items replicated or republished concurrently
+REPAIR_DELAY_S = 0.25  # lets nodes that join together cause one repair
 
 
 class Replication:
@@ -325,6 +308,7 @@ class Replication:
     def __init__(self, node: Kademlia) -> None:
         self.node, self.config, self.values = node, node.config, node.values
         self.published: dict[int, messages.Item] = {}  # by target; republished hourly
+        self.due: dict[int, None] = {}  # targets to republish once a peer responds
         self.timers: dict[str, Timer] = {}
 
     def start(self) -> None:
@@ -337,8 +321,10 @@ class Replication:
         for timer in self.timers.values():
             timer.cancel()
 
-    def publish(self, item: messages.Item) -> None:
-        """Register one of our items for republishing."""
+    def publish(self, item: messages.Item, is_due: bool = False) -> None:
+        """Register one of our items for republishing, within the hour or if due."""
+        if is_due:
+            self.due[item.target] = None
         self.published.pop(item.target, None)
         self.published[item.target] = item
         if len(self.published) > self.config.max_keys:
@@ -352,16 +338,41 @@ class Replication:
         now, own = self.node.ctx.now(), self.node.ctx.me.id
         table, k = self.node.peers.table, self.config.k
         for target, held in self.node.storage.items.items():
-            others = table.closest(target, 1, but=contact.id)
-            if k > 1 and others and others[0].id ^ target < own ^ target:
-                continue
             near = [c.id for c in table.closest(target, k)]
-            if contact.id in k_closest([own, *near], target, k):
-                self._hand_over(held.item, now - held.put_s, contact)
+            holders = k_closest([own, *near], target, k)
+            if contact.id in holders:
+                held.newcomers += 1
+                if k == 1 or next(i for i in holders if i != contact.id) == own:
+                    self._hand_over(held.item, now - held.put_s, contact)
+        self._repair_soon()
+
+    def _displaced(self) -> list[StoredItem]:
+        """Return the items for which half of the k closest nodes are new."""
+        held = self.node.storage.items.values()
+        return [one for one in held if 2 * one.newcomers >= self.config.k]
+
+    def _repair_soon(self) -> None:
+        if "repair" not in self.timers and (self.due or self._displaced()):
+            self._schedule("repair", REPAIR_DELAY_S, self._on_repair)
+
+    def _on_repair(self) -> None:
+        """Republish the items that are due, then replicate the displaced ones."""
+
+        def replicate() -> None:
+            self._run_limited(self._displaced(), self._replicate, end)
+
+        def end() -> None:
+            del self.timers["repair"]
+            if self._displaced():
+                self._repair_soon()
+
+        due = [self.published[one] for one in self.due if one in self.published]
+        self.due.clear()
+        self._run_limited(due, self._republish, replicate)
 
     def _replicate(self, held: StoredItem, on_end: Callable[[], None]) -> None:
         """Store a held item at those of the k closest nodes that lack it."""
-        item, have = held.item, list[int]()
+        item, have, held.newcomers = held.item, list[int](), 0
 
         def take(reply: messages.Reply) -> bool:
             if reply.item is not None and reply.item.seq >= item.seq:
@@ -377,8 +388,13 @@ class Replication:
         self.values.walk(item.target, end, take)
 
     def _republish(self, item: messages.Item, on_end: Callable[[], None]) -> None:
+        def end(put: Operation[Id]) -> None:
+            if put.error is not None:
+                self.due[item.target] = None
+            on_end()
+
         operation: Operation[Id] = Operation("republish", item.target)
-        operation.then(lambda _: on_end())
+        operation.then(end)
         self.values.put(item, operation)
 
     def _hand_over(self, item: messages.Item, age_s: float, to: Contact) -> None:

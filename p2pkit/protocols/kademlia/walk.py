@@ -1,6 +1,8 @@
 """Running a lookup: sending its queries and feeding it the responses.
 
 find_node, get_peers and get differ only in the query and in what is read from replies.
+A peer that exceeds the timeout of ``timeouts.py`` is *overdue*: the lookup goes on
+without it, but its request stays open, and a late response still counts.
 Read next: ``maintenance.py``, ``values.py``.
 """
 
@@ -8,11 +10,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from p2pkit.core import Contact, Id, PeerUnreachable, RemoteProtocolError
+from p2pkit.core import Contact, Id, Operation, PeerUnreachable, RemoteProtocolError
 from p2pkit.protocols.kademlia.hardened import make_lookup
-from p2pkit.protocols.kademlia.lookup import Candidate
+from p2pkit.protocols.kademlia.lookup import FAILED, SLOW, Candidate
 from p2pkit.protocols.kademlia.messages import Query, Reply
 
 if TYPE_CHECKING:
@@ -25,6 +27,8 @@ class Walk:
     `query` builds the query for a transaction id, and `on_end` is called once with this
     object. `take` sees each reply first: it returns whether to stop early, or raises
     `RemoteProtocolError` to reject the reply. `alpha` overrides the concurrency.
+    `is_missing` tells whether a read has found nothing so far; such a read asks the
+    questionable contacts too, and waits for overdue peers.
     """
 
     def __init__(
@@ -35,9 +39,13 @@ class Walk:
         on_end: Callable[[Walk], None],
         take: Callable[[Reply], bool] | None = None,
         alpha: int | None = None,
+        is_missing: Callable[[], bool] = lambda: False,
     ) -> None:
         self.node, self.query, self.on_end, self.on_reply = node, query, on_end, take
-        self.ended = False
+        self.ended, self.is_missing = False, is_missing
+        self.overdue: set[Candidate] = set()
+        self.replied_s: float | None = None  # when the last valid response arrived
+        self.resend_s = node.peers.round_trips.resend_s()
         self.tokens: dict[int, bytes] = {}  # write tokens, by node id
         self.lookup = make_lookup(target, node.ctx.me, node.config, alpha)
 
@@ -57,20 +65,41 @@ class Walk:
     def _step(self) -> None:
         if self.ended:
             return
-        for peer in self.lookup.step(self.node.ctx.now()):
+        lookup, now = self.lookup, self.node.ctx.now()
+        ask = lookup.step(now)
+        if lookup.done and (self.replied_s is None or self.is_missing()):
+            # They may have timed out because our own connection was down.
+            lookup.add(self.node.peers.questionable())
+            ask = lookup.step(now)
+        for peer in ask:
             self.node.peers.ask(
                 peer.contact,
                 self.query,
                 partial(self._on_reply, peer),
                 partial(self._on_failure, peer),
                 partial(self._on_slow, peer),
+                early_s=self.resend_s,
             )
-        if self.lookup.done:
+        if lookup.done and not (self.overdue and self._needs_overdue()):
             self._end()
+
+    def _needs_overdue(self) -> bool:
+        """Return whether to wait for the overdue peers among the k closest.
+
+        If they are half or more, congestion is likelier than departure; and any two
+        majorities overlap, so a read meets a peer that a write has reached.
+        """
+        lookup = self.lookup
+        near = [*lookup.closest(), *self.overdue]
+        near.sort(key=lambda peer: peer.contact.id ^ lookup.target)
+        del near[lookup.k :]
+        overdue = len(self.overdue.intersection(near))
+        return overdue > 0 and (2 * overdue >= len(near) or self.is_missing())
 
     def _on_reply(self, peer: Candidate, reply: Reply) -> None:
         if self.ended:
             return
+        self.overdue.discard(peer)
         try:
             found = self.on_reply is not None and self.on_reply(reply)
         except RemoteProtocolError:
@@ -79,7 +108,8 @@ class Walk:
         if reply.token:
             self.tokens[reply.sender_id] = reply.token
         named = self.node.peers.valid_contacts(reply.contacts)
-        self.lookup.on_reply(peer, named, self.node.ctx.now())
+        self.replied_s = self.node.ctx.now()
+        self.lookup.on_reply(peer, named, self.replied_s)
         if found:
             self._end()
         else:
@@ -89,14 +119,56 @@ class Walk:
         if not self.ended:
             self.lookup.on_slow(peer)
             self._step()
+            self._watch(peer, self.resend_s)
+
+    def _watch(self, peer: Candidate, waited_s: float) -> None:
+        """Wait for a slow peer until the timeout, which may grow meanwhile."""
+        if self.ended or peer.state is not SLOW:
+            return
+        timeout_s = self.node.peers.round_trips.timeout_s()
+        if waited_s >= timeout_s:
+            self.overdue.add(peer)
+            self._go_on_without(peer)
+        elif timeout_s < self.node.config.timeout_s:
+            again = partial(self._watch, peer, timeout_s)
+            self.node.ctx.after(timeout_s - waited_s, again)
 
     def _on_failure(self, peer: Candidate) -> None:
         if not self.ended:
-            self.lookup.on_failure(peer, self.node.ctx.now())
-            self.lookup.add(
-                self._initial_contacts()
-            )  # other contacts replace the failed one
-            self._step()
+            self.overdue.discard(peer)
+            self._go_on_without(peer)
+
+    def _go_on_without(self, peer: Candidate) -> None:
+        self.lookup.on_failure(peer, self.node.ctx.now())
+        self.lookup.add(self._initial_contacts())  # other contacts replace it
+        self._step()
+
+    @property
+    def is_cut_off(self) -> bool:
+        """Whether no peer responded, although this node has or had peers."""
+        return self.replied_s is None and not self.node.peers.is_alone
+
+    def finish(self, operation: Operation[Any], result: Any) -> None:
+        """Finish a read with its result, or fail it if this node was cut off."""
+        lookup, peers, last_s = self.lookup, self.node.peers, self.replied_s
+        operation.steps += lookup.steps()
+
+        def fail() -> None:
+            reason = (
+                f"cannot look up {Id(lookup.target)!r}: no peer answers; check the "
+                "network and that the node has joined, then try again"
+            )
+            operation.fail(PeerUnreachable(reason))
+
+        failed = (one.asked_s for one in lookup.asked if one.state is FAILED)
+        if self.is_cut_off:
+            fail()
+        elif last_s is not None and lookup.done and max(failed, default=-1) >= last_s:
+            # Nothing has arrived since a failed request: is it that peer, or us?
+            witness = lookup.closest()[0].contact
+            peers.ask(witness, peers.ping, lambda _: operation.finish(result), fail)
+        else:
+            operation.finish(result)
 
     def holders(self) -> tuple[list[Candidate], bool]:
         """Return the peers that should store the key, and whether we should.
@@ -109,6 +181,28 @@ class Walk:
         closer = [c for c in near if c.contact.id ^ lookup.target < own]
         we_hold = len(closer) < k and not self.node.config.read_only
         return near[: k - we_hold], we_hold
+
+    def publish(
+        self,
+        query: Callable[..., Query],
+        is_held: bool,
+        operation: Operation[Any],
+        result: Callable[[int], Any],
+    ) -> None:
+        """Store at the `holders`; finish with the `result` for the number of copies.
+
+        Our own copy, `is_held`, is enough only if no peer should have one.
+        """
+        near = self.holders()[0]
+        operation.steps = self.lookup.steps()
+
+        def stored(taken: int) -> None:
+            if taken or (is_held and not near and not self.is_cut_off):
+                operation.finish(result(taken + is_held))
+            else:
+                operation.fail(NotStored(self.lookup.target))
+
+        self.store(near, query, stored)
 
     def store(
         self,
@@ -140,6 +234,6 @@ class NotStored(PeerUnreachable):
 
     def __init__(self, target: int) -> None:
         super().__init__(
-            f"no node near {Id(target)!r} took it: see the trace for who was asked, "
-            "and whether the node has joined"
+            f"no node near {Id(target)!r} took it: no peer answered, or all refused; "
+            "check the network and that the node has joined, then try again"
         )
