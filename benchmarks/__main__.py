@@ -25,6 +25,7 @@ NAMES = (
     "contract",
     "scale",
     "lookups",
+    "lookups_under_churn",
     "cluster_start",
     "networks",
     "routers",

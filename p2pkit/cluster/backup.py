@@ -151,19 +151,29 @@ def replay(
         reason = "no node is alive to take the backup: restart some first"
         raise BackupError(reason)
     todo, turns, lost, restored = iter(rewrites), cycle(nodes), list[str](), 0
+    reads: list[tuple[int, str, tuple[Any, ...]]] = []
     while batch := list(islice(todo, BATCH_SIZE)):
-        calls: list[tuple[int, str, tuple[Any, ...]]] = []
+        calls: list[tuple[int, RestoreCall]] = []
         for one in batch:
             if isinstance(one, str):
                 lost.append(one)
             else:
                 at = nodes if one.at_all else [next(turns)]
-                calls += ((node, one.verb, one.args) for node in at)
-        for result in call_many(calls, return_errors=True):
+                calls += ((node, one) for node in at)
+        writes = [(node, one.verb, one.args) for node, one in calls]
+        results = call_many(writes, return_errors=True)
+        for (node, call), result in zip(calls, results, strict=True):
             if isinstance(result, Exception):
                 lost.append(str(result))
             else:
                 restored += 1
+                reads += [(node, *call.read)] if call.read else []
+    evicted = "the nodes evicted them: use more nodes, or raise their capacity"
+    for start in range(0, len(reads), BATCH_SIZE):
+        for result in call_many(reads[start : start + BATCH_SIZE], return_errors=True):
+            if result is None or isinstance(result, Exception):
+                lost.append(str(result or evicted))
+                restored -= 1
     if lost:
         reason = (
             f"{restored:,} values were restored and {len(lost):,} were not; {lost[0]}"

@@ -13,11 +13,16 @@ from p2pkit.protocols.registry import find_description, load
 
 
 class RestoreCall(NamedTuple):
-    """A method call that restores data, made at any one node or at all of them."""
+    """A method call that restores data, made at any one node or at all of them.
+
+    `read` is a method and its arguments that must not return None once all data is
+    restored, for a store that accepts a value by evicting another.
+    """
 
     verb: str
     args: tuple[Any, ...]
     at_all: bool = False
+    read: tuple[str, tuple[Any, ...]] | None = None
 
 
 Recovery = Callable[[Sequence[bytes]], Iterator[RestoreCall | str]]

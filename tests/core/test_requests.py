@@ -198,3 +198,27 @@ def test_failure_callback_can_send_a_new_request(ctx, requests):
 
     assert {to for to, _ in ctx.take_all(Ask)} == {OTHER}
     assert log.calls == ["slow", "failed"]
+
+
+def test_timeout_is_on_time_behind_a_later_retransmission(ctx):
+    requests = Requests(ctx, resend_s=1.0, timeout_s=1.2)
+    first = ask(requests)
+    ctx.advance(0.9)
+    ask(requests)  # due at 1.9 s, after the deadline of the first
+
+    ctx.advance(0.31)
+
+    assert first.calls == ["slow", "failed"]
+    ctx.take_all(Ask)
+
+
+def test_early_interval_applies_to_the_first_eight_retransmissions(ctx, requests):
+    ask(requests, OTHER)
+    requests.ask(PEER, Ask, *CallbackLog().callbacks(), early_s=0.1)
+
+    ctx.advance(0.85)
+    early = [to for to, _ in ctx.take_all(Ask)].count(PEER)
+    ctx.advance(2)
+    late = [to for to, _ in ctx.take_all(Ask)].count(PEER)
+
+    assert (early, late) == (9, 2)  # the last at 1.3 and 1.8 s

@@ -52,7 +52,11 @@ def _recover(disks: Sequence[bytes]) -> Iterator[RestoreCall]:
         items += (Item(*fields) for _, fields in saved[b"held"])
         items += (Item(*fields) for fields in saved[b"published"])
     newest = {one.target: one for one in sorted(items, key=lambda one: one.seq)}
-    return (RestoreCall("put_item", (one,)) for one in newest.values())
+    for key, one in newest.items():
+        read = (
+            ("get_mutable", (one.public, one.salt)) if one.public else ("get", (key,))
+        )
+        yield RestoreCall("put_item", (one,), read=read)
 
 
 DESCRIPTIONS = {

@@ -3,7 +3,8 @@
 What it shows: a node joins by looking up its own id, then fills each remaining bucket
 by looking up random ids in its range; other ids find peers for other buckets, and
 contacts from only part of the range make lookups longer. A node refreshes again soon
-while it finds new peers, and backs off when it does not.
+while it finds new peers, and backs off when it does not. Peers that timed out are
+retried by ``../rejoining.py``, which Kademlia as published lacks.
 
 Source: "Kademlia", IPTPS 2002, section 2.3; BEP 5 for the 15-minute refresh.
 """
@@ -26,9 +27,12 @@ from p2pkit.protocols.kademlia.bucket import KBucket
 from p2pkit.protocols.kademlia.distance import random_id
 from p2pkit.protocols.kademlia.messages import FindNode, Query, Reply
 from p2pkit.protocols.kademlia.walk import Walk
+from p2pkit.protocols.rejoining import Rejoiner
 
 if TYPE_CHECKING:
     from p2pkit.protocols.kademlia.node import Kademlia
+
+MERGE_DELAY_S = 1.0  # lets peers that return together cause one refresh
 
 
 class Maintenance:
@@ -39,14 +43,19 @@ class Maintenance:
         self.interval_s = node.config.look_around_s
         self.size = 0  # of the routing table, at the last refresh
         self.timer: Timer | None = None
+        self.has_joined = self.is_stopped = False
+        self.rejoiner = Rejoiner(
+            node.ctx, self._retry, self._reachable, is_on=self.config.rejoin
+        )
 
     def join(self, addresses: Sequence[Address], operation: Operation[int]) -> None:
         """Query the addresses; after the first response, look up our id and refresh.
 
-        If no node responds, the operation fails and the join is retried periodically.
+        If no node responds, the operation fails and the `rejoiner` retries.
         """
         left, has_reply = len(addresses), False
         self.node.peers.is_alone &= not addresses
+        self.is_stopped = False
 
         def answered(_: Reply) -> None:
             nonlocal has_reply
@@ -60,16 +69,19 @@ class Maintenance:
             else:
                 self.refresh(settled, near=False)
 
-        def failed() -> None:
+        def failed(address: Address) -> None:
             nonlocal left
             left -= 1
+            self.rejoiner.on_lost(address)
             if not left and not has_reply:
                 where = ", ".join(map(format_address, addresses))
                 reason = f"no node answers at {where}: check that it runs there"
-                self._schedule(partial(self.join, addresses, Operation("bootstrap")))
+                if self.timer is None:  # others may join through us
+                    self._schedule()
                 operation.fail(PeerUnreachable(reason))
 
         def settled() -> None:
+            self.has_joined = True
             self._schedule()
             self.node.ctx.emit(Joined(len(self.node.peers.table)))
             operation.finish(len(self.node.peers.table))
@@ -78,7 +90,32 @@ class Maintenance:
             settled()
         query = partial(self.find_node, self.node.ctx.me.id)
         for address in addresses:
-            self.node.peers.ask_address(address, query, answered, failed)
+            on_failure = partial(failed, address)
+            self.node.peers.ask_address(address, query, answered, on_failure)
+
+    def _retry(self, address: Address) -> None:
+        """Ask a lost peer for our neighbors; if it responds, ping them and refresh."""
+        peers = self.node.peers
+
+        def answered(reply: Reply) -> None:
+            if self.is_stopped:
+                return
+            self.rejoiner.forget(address)
+            for contact in reply.contacts[: self.config.k]:
+                peers.checks.on_named(contact)
+            if self.has_joined:
+                self._schedule(MERGE_DELAY_S)
+            else:
+                self.join([address], Operation("bootstrap"))
+            self.rejoiner.retry()  # the others may be back too
+
+        query = partial(self.find_node, self.node.ctx.me.id)
+        peers.ask_address(
+            address, query, answered, lambda: None, self.config.check_sends
+        )
+
+    def _reachable(self) -> set[Address]:
+        return {one.contact.address for one in self.node.peers.table if not one.misses}
 
     def round(self, on_end: Callable[[], None]) -> None:
         """Ping questionable and long-idle contacts, then refresh the buckets."""
@@ -115,9 +152,11 @@ class Maintenance:
         return FindNode(tid, self.node.ctx.me.id, self.config.read_only, target)
 
     def stop(self) -> None:
-        """Cancel the timer."""
+        """Cancel the timers."""
+        self.rejoiner.stop()
         if self.timer is not None:
             self.timer.cancel()
+        self.timer, self.is_stopped = None, True
 
     def _needs_refresh(self, bucket: KBucket) -> bool:
         lacking = self.node.peers.table.has_capacity(bucket) or not bucket.is_healthy
@@ -168,11 +207,15 @@ class Maintenance:
             alpha=self.config.refresh_alpha,
         ).start()
 
-    def _schedule(self, call: Callable[[], None] | None = None) -> None:
+    def _schedule(self, delay_s: float | None = None) -> None:
         """Schedule the next bucket refresh, up to 10 % early to desynchronize nodes."""
-        self.stop()
-        delay_s = self.interval_s * (1.0 - 0.1 * self.node.ctx.rng.random())
-        self.timer = self.node.ctx.after(delay_s, call or self._on_timer)
+        if self.timer is not None:
+            self.timer.cancel()
+        delay_s = (delay_s or self.interval_s) * (
+            1.0 - 0.1 * self.node.ctx.rng.random()
+        )
+        if not self.is_stopped:
+            self.timer = self.node.ctx.after(delay_s, self._on_timer)
 
     def _on_timer(self) -> None:
         size = len(self.node.peers.table)

@@ -60,6 +60,8 @@ class KademliaConfig(Settings, frozen=True, kw_only=True):
         A lookup derives its timeout from measured round trips, between this and
         `timeout_s`, and retransmits sooner to match. Set it to `timeout_s` for fixed
         timers. The default allows two transmissions at wide-area latencies.
+    rejoin : bool
+        Whether to retry lost peers and bootstrap nodes, so that a partition heals.
     max_misses : int
         Consecutive failed requests after which a contact is evicted even without a
         replacement (paper 4.1: 5).
@@ -144,6 +146,7 @@ class KademliaConfig(Settings, frozen=True, kw_only=True):
     check_values: bool = True
     max_peers_per_net: Annotated[int, Meta(ge=0)] = 0
     min_timeout_s: Seconds = 0.75
+    rejoin: bool = True
 
     def scaled(self, nodes: int) -> Self:
         """Slow down bucket refreshes in proportion to the cluster's size.

@@ -67,10 +67,12 @@ class Kademlia(Protocol):
         self.config: KademliaConfig = self.Config.of(config)
         self.saved_contacts: list[Address] = []  # contacts saved before a restart
         self._operations = 0
-        self.storage = values.Storage(self.config)
+        self.has_left = False
+        self.storage = values.Storage(self.config, ctx.emit)
         self.values, self.torrents = values.Values(self), values.TorrentOperations(self)
         self.replication = values.Replication(self)
-        self.peers = Peers(ctx, self.config, self.replication.on_new_contact)
+        on_new = self.replication.on_new_contact
+        self.peers = Peers(ctx, self.config, on_new, self._on_lost)
         self.maintenance = Maintenance(self)
         self.responder = Responder(ctx, self.config, self.peers.table, self.storage)
         self.replication.start()
@@ -92,6 +94,10 @@ class Kademlia(Protocol):
         operation: Operation[int] = self._begin("bootstrap", self.ctx.me.id)
         addresses = dict.fromkeys([*contacts, *self.saved_contacts])
         addresses.pop(self.ctx.me.address, None)
+        if self.has_left:
+            self.has_left = False
+            self.replication.start()
+        self.maintenance.rejoiner.start(contacts)
         self.maintenance.join(list(addresses), operation)
         return operation
 
@@ -199,9 +205,19 @@ class Kademlia(Protocol):
         )
         return operation
 
+    def leave(self) -> Operation[int]:
+        """Hand our values to the closest peers and go silent; resolves to their number.
+
+        If a value reaches no peer, the operation fails and the node stays.
+        """
+        operation: Operation[int] = self._begin("leave")
+        self.replication.leave(operation)
+        return operation
+
     def maintain(self) -> Operation[int]:
         """Check contacts and refresh buckets; resolves to the routing table's size."""
         operation: Operation[int] = Operation("maintain")
+        self.maintenance.rejoiner.retry()
         self.maintenance.round(lambda: operation.finish(len(self.peers.table)))
         return operation
 
@@ -213,6 +229,8 @@ class Kademlia(Protocol):
             self.peers.on_answer(sender, message)
 
     def _on_query(self, sender: Address, message: AnyQuery) -> None:
+        if self.has_left:
+            return
         if self.config.read_only:
             reason = "query to a read-only node"
             raise RemoteProtocolError(reason)
@@ -222,6 +240,9 @@ class Kademlia(Protocol):
             raise RemoteProtocolError(answer.text)
         if may_ping and not message.read_only:
             self.peers.checks.on_query(Contact(message.sender_id, sender))
+
+    def _on_lost(self, address: Address) -> None:
+        self.maintenance.rejoiner.on_lost(address)
 
     def neighbors(self) -> Iterator[Edge]:
         """Yield the contacts in the routing table, from the farthest bucket."""
@@ -240,7 +261,9 @@ class Kademlia(Protocol):
         restart each must respond again before it is added.
         """
         now = self.ctx.now()
-        contacts = [pack_address(entry.contact.address) for entry in self.peers.table]
+        known = [entry.contact.address for entry in self.peers.table]
+        known += self.maintenance.rejoiner.lost
+        contacts = [pack_address(address) for address in dict.fromkeys(known)]
         held = [
             [int(now - held.put_s), _fields(held.item)]
             for held in self.storage.items.values()

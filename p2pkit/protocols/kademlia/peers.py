@@ -17,6 +17,7 @@ from p2pkit.core import (
     Address,
     Contact,
     Context,
+    Dropped,
     RemoteProtocolError,
     Requests,
 )
@@ -26,16 +27,22 @@ from p2pkit.protocols.kademlia.bucket import NEW, WAITING
 from p2pkit.protocols.kademlia.messages import Error, KademliaConfig, Ping, Query, Reply
 from p2pkit.protocols.kademlia.timeouts import RoundTrips
 
+OVERLOAD = Dropped("a request: too many are pending", "make fewer calls at once")
+
 
 class Peers:
     """A node's outgoing requests, and the routing table that their results update.
 
     `on_new` is called with each contact that is added to the table, or that responds
-    again after a timeout.
+    again after a timeout; `on_lost` with the address of each contact that times out.
     """
 
     def __init__(
-        self, ctx: Context, config: KademliaConfig, on_new: Callable[[Contact], None]
+        self,
+        ctx: Context,
+        config: KademliaConfig,
+        on_new: Callable[[Contact], None],
+        on_lost: Callable[[Address], None] = lambda _: None,
     ) -> None:
         self.ctx, self.config, self.on_new = ctx, config, on_new
         self.table = hardened.make_table(ctx.me.id, config)
@@ -43,7 +50,8 @@ class Peers:
             ctx, resend_s=config.resend_s, timeout_s=config.timeout_s
         )
         self.checks, self.limiter = LivenessChecks(self), ResponseLimiter(self)
-        self.round_trips = RoundTrips(config)
+        self.round_trips, self.on_lost = RoundTrips(config), on_lost
+        self.heard_s = 0.0  # when the last response arrived
         self.is_alone = True  # until it is given an address to join, or gets a response
 
     def ask(
@@ -63,6 +71,7 @@ class Peers:
         receives error responses instead of `on_failure`. For `early_s` see `Requests`.
         """
         if self.requests.full:  # a local limit, so do not blame the contact
+            self.ctx.emit(OVERLOAD)
             self.ctx.after(0.0, on_failure)
             return
 
@@ -80,6 +89,8 @@ class Peers:
             known = self.table.bucket(contact.id).entries.get(contact.id)
             if known is None or known.contact.address == contact.address:
                 self.table.on_timeout(contact.id)
+                if known is not None:
+                    self.on_lost(contact.address)
             on_failure()
 
         to = contact.address
@@ -91,6 +102,7 @@ class Peers:
         query: Callable[[bytes], Query],
         on_reply: Callable[[Reply], None],
         on_failure: Callable[[], None],
+        sends: int | None = None,
     ) -> None:
         """Send a query to an address whose node id we do not know yet."""
 
@@ -101,7 +113,7 @@ class Peers:
             self.on_response(Contact(answer.sender_id, address))
             on_reply(answer)
 
-        self.requests.ask(address, query, answered, on_failure)
+        self.requests.ask(address, query, answered, on_failure, sends=sends)
 
     def on_answer(self, sender: Address, answer: Reply | Error) -> None:
         """Dispatch a response or error to its pending request."""
@@ -109,8 +121,11 @@ class Peers:
         if pending is None:
             reason = "answer nobody waits for"
             raise RemoteProtocolError(reason)
-        asked_s = pending.deadline_s - self.requests.timeout_s
-        self.round_trips.samples.append(self.ctx.now() - asked_s)
+        self.heard_s, asked_s = (
+            self.ctx.now(),
+            pending.deadline_s - self.requests.timeout_s,
+        )
+        self.round_trips.samples.append(self.heard_s - asked_s)
         pending.on_reply(answer)
 
     def valid_contacts(self, contacts: Sequence[Contact]) -> Sequence[Contact]:
@@ -176,6 +191,15 @@ class LivenessChecks:
             and self.peers.would_accept(contact)
             and node_id != table.own
         ):
+            self.check(contact)
+
+    def on_named(self, contact: Contact) -> None:
+        """Ping a peer that another has named, if it is unknown and would be added."""
+        table = self.peers.table
+        is_known = (
+            contact.id == table.own or contact.id in table.bucket(contact.id).entries
+        )
+        if contact.address[1] and not is_known and self.peers.would_accept(contact):
             self.check(contact)
 
     def check(self, contact: Contact, on_end: Callable[[], None] | None = None) -> bool:

@@ -21,6 +21,7 @@ import msgspec
 from p2pkit.core import (
     Address,
     Contact,
+    Dropped,
     Id,
     Operation,
     PeerUnreachable,
@@ -31,13 +32,20 @@ from p2pkit.protocols.kademlia import messages
 from p2pkit.protocols.kademlia import messages as m
 from p2pkit.protocols.kademlia.distance import k_closest
 from p2pkit.protocols.kademlia.hardened import net_of
-from p2pkit.protocols.kademlia.walk import Walk
+from p2pkit.protocols.kademlia.walk import NotStored, Walk
 
 if TYPE_CHECKING:
     from p2pkit.protocols.kademlia.node import Kademlia
 
 
 # Storage is bounded, and replication among holders does not extend an item's lifetime.
+
+ITEM_DROPPED = Dropped("a stored value: the store is full", "raise max_keys")
+TORRENT_DROPPED = Dropped("a torrent's peers: the store is full", "raise max_keys")
+PEER_DROPPED = Dropped("an announced peer: its torrent has too many", "raise max_peers")
+PUBLISHED_DROPPED = Dropped(
+    "a value from those that it republishes, so it will expire", "raise max_keys"
+)
 
 
 class StoredItem(msgspec.Struct):
@@ -52,8 +60,12 @@ class StoredItem(msgspec.Struct):
 class Storage:
     """A node's stored items and peers; the oldest is evicted at each limit."""
 
-    def __init__(self, config: messages.KademliaConfig) -> None:
-        self.config = config
+    def __init__(
+        self,
+        config: messages.KademliaConfig,
+        on_drop: Callable[[Dropped], None] = lambda _: None,
+    ) -> None:
+        self.config, self.on_drop = config, on_drop
         self.items: dict[int, StoredItem] = {}  # by target, least recently stored first
         self.peers: dict[int, dict[Address, float]] = {}  # announce times by infohash
 
@@ -68,9 +80,14 @@ class Storage:
             if len(same_net) > limit:
                 del peers[same_net[0]]
         if len(peers) > self.config.max_peers:
-            del peers[next(iter(peers))]
+            announced_s = peers.pop(next(iter(peers)))
+            if now - announced_s < self.config.peer_expire_s:
+                self.on_drop(PEER_DROPPED)
         if len(self.peers) > self.config.max_keys:
-            del self.peers[next(iter(self.peers))]
+            oldest = next(iter(self.peers))
+            if self.peers_of(oldest, now):
+                self.on_drop(TORRENT_DROPPED)
+            del self.peers[oldest]
 
     def peers_of(self, infohash: int, now: float) -> list[Address]:
         """Return the peers of a torrent, the most recently announced first."""
@@ -112,7 +129,10 @@ class Storage:
             put_s = max(put_s, held.put_s)
         self.items[item.target] = StoredItem(item, put_s, now)
         if len(self.items) > self.config.max_keys:
-            del self.items[next(iter(self.items))]
+            oldest = next(iter(self.items))
+            if self.item(oldest, now):
+                self.on_drop(ITEM_DROPPED)
+            del self.items[oldest]
 
     def item(self, target: int, now: float) -> StoredItem | None:
         """Return the item stored under `target`, unless it has expired."""
@@ -299,6 +319,7 @@ class NotSampled(PeerUnreachable):
 
 
 MAX_CONCURRENT = 8  # items replicated or republished concurrently
+MAX_CONCURRENT_LEAVING = 128  # a caller waits, and a lookup may wait for a timeout
 REPAIR_DELAY_S = 0.25  # lets nodes that join together cause one repair
 
 
@@ -320,6 +341,7 @@ class Replication:
         """Cancel the timers."""
         for timer in self.timers.values():
             timer.cancel()
+        self.timers.clear()
 
     def publish(self, item: messages.Item, is_due: bool = False) -> None:
         """Register one of our items for republishing, within the hour or if due."""
@@ -329,6 +351,26 @@ class Replication:
         self.published[item.target] = item
         if len(self.published) > self.config.max_keys:
             del self.published[next(iter(self.published))]
+            self.node.ctx.emit(PUBLISHED_DROPPED)
+
+    def leave(self, operation: Operation[int]) -> None:
+        """Stop answering, and store each held item at the k closest other nodes."""
+        node, failed = self.node, list[int]()
+        node.storage.expire(node.ctx.now())
+        items, node.has_left = list(node.storage.items.values()), True
+        self.stop()
+
+        def end() -> None:
+            if failed:
+                node.has_left = False
+                self.start()
+                operation.fail(NotStored(failed[0]))
+            else:
+                node.maintenance.stop()
+                operation.finish(len(items))
+
+        hand_over = partial(self._replicate, on_failure=failed.append)
+        self._run_limited(items[:], hand_over, end, MAX_CONCURRENT_LEAVING)
 
     def on_new_contact(self, contact: Contact) -> None:
         """Send a new contact the items for which it is among the k closest.
@@ -362,7 +404,7 @@ class Replication:
             self._run_limited(self._displaced(), self._replicate, end)
 
         def end() -> None:
-            del self.timers["repair"]
+            self.timers.pop("repair", None)
             if self._displaced():
                 self._repair_soon()
 
@@ -370,7 +412,12 @@ class Replication:
         self.due.clear()
         self._run_limited(due, self._republish, replicate)
 
-    def _replicate(self, held: StoredItem, on_end: Callable[[], None]) -> None:
+    def _replicate(
+        self,
+        held: StoredItem,
+        on_end: Callable[[], None],
+        on_failure: Callable[[int], None] = lambda _: None,
+    ) -> None:
         """Store a held item at those of the k closest nodes that lack it."""
         item, have, held.newcomers = held.item, list[int](), 0
 
@@ -383,7 +430,12 @@ class Replication:
             near = [c for c in walk.holders()[0] if c.contact.id not in have]
             age_s = int(self.node.ctx.now() - held.put_s)
             query = partial(self.values.put_query, item=item, age_s=age_s)
-            walk.store(near, query, lambda _: on_end())
+            walk.store(near, query, stored)
+
+        def stored(taken: int) -> None:
+            if not (taken or have):
+                on_failure(item.target)
+            on_end()
 
         self.values.walk(item.target, end, take)
 
@@ -416,7 +468,10 @@ class Replication:
     def _schedule(self, name: str, delay_s: float, call: Callable[[], None]) -> None:
         """Set a timer, up to 10 % early to desynchronize nodes."""
         delay_s *= 1.0 - 0.1 * self.node.ctx.rng.random()
-        self.timers[name] = self.node.ctx.after(delay_s, call)
+        if name in self.timers:
+            self.timers[name].cancel()
+        if not self.node.has_left:
+            self.timers[name] = self.node.ctx.after(delay_s, call)
 
     def _on_replicate(self) -> None:
         now, storage = self.node.ctx.now(), self.node.storage
@@ -440,9 +495,10 @@ class Replication:
         due: list[Any],
         act: Callable[[Any, Callable[[], None]], None],
         on_end: Callable[[], None],
+        limit: int = MAX_CONCURRENT,
     ) -> None:
         """Run `act` on all items, a few at a time to avoid a burst."""
-        left = MAX_CONCURRENT
+        left = limit
 
         def soon() -> None:
             self.node.ctx.after(0.0, run_next)
@@ -456,5 +512,5 @@ class Replication:
             if not left:
                 on_end()
 
-        for _ in range(MAX_CONCURRENT):
+        for _ in range(limit):
             run_next()

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from p2pkit.core import Contact, Id, Operation, PeerUnreachable, RemoteProtocolError
 from p2pkit.protocols.kademlia.hardened import make_lookup
-from p2pkit.protocols.kademlia.lookup import FAILED, SLOW, Candidate
+from p2pkit.protocols.kademlia.lookup import ANSWERED, FAILED, SLOW, Candidate
 from p2pkit.protocols.kademlia.messages import Query, Reply
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ class Walk:
         self.node, self.query, self.on_end, self.on_reply = node, query, on_end, take
         self.ended, self.is_missing = False, is_missing
         self.overdue: set[Candidate] = set()
-        self.replied_s: float | None = None  # when the last valid response arrived
+        self.has_reply = False
         self.resend_s = node.peers.round_trips.resend_s()
         self.tokens: dict[int, bytes] = {}  # write tokens, by node id
         self.lookup = make_lookup(target, node.ctx.me, node.config, alpha)
@@ -67,7 +67,7 @@ class Walk:
             return
         lookup, now = self.lookup, self.node.ctx.now()
         ask = lookup.step(now)
-        if lookup.done and (self.replied_s is None or self.is_missing()):
+        if lookup.done and (not self.has_reply or self.is_missing()):
             # They may have timed out because our own connection was down.
             lookup.add(self.node.peers.questionable())
             ask = lookup.step(now)
@@ -108,8 +108,8 @@ class Walk:
         if reply.token:
             self.tokens[reply.sender_id] = reply.token
         named = self.node.peers.valid_contacts(reply.contacts)
-        self.replied_s = self.node.ctx.now()
-        self.lookup.on_reply(peer, named, self.replied_s)
+        self.has_reply = True
+        self.lookup.on_reply(peer, named, self.node.ctx.now())
         if found:
             self._end()
         else:
@@ -123,7 +123,7 @@ class Walk:
 
     def _watch(self, peer: Candidate, waited_s: float) -> None:
         """Wait for a slow peer until the timeout, which may grow meanwhile."""
-        if self.ended or peer.state is not SLOW:
+        if self.ended or peer.state is not SLOW or not self.node.peers.requests:
             return
         timeout_s = self.node.peers.round_trips.timeout_s()
         if waited_s >= timeout_s:
@@ -146,27 +146,34 @@ class Walk:
     @property
     def is_cut_off(self) -> bool:
         """Whether no peer responded, although this node has or had peers."""
-        return self.replied_s is None and not self.node.peers.is_alone
+        return not (self.has_reply or self.node.peers.is_alone)
 
     def finish(self, operation: Operation[Any], result: Any) -> None:
         """Finish a read with its result, or fail it if this node was cut off."""
-        lookup, peers, last_s = self.lookup, self.node.peers, self.replied_s
-        operation.steps += lookup.steps()
+        lookup, peers = self.lookup, self.node.peers
+        operation.steps = lookup.steps()
 
-        def fail() -> None:
-            reason = (
-                f"cannot look up {Id(lookup.target)!r}: no peer answers; check the "
-                "network and that the node has joined, then try again"
+        def confirm(responders: list[Contact]) -> None:
+            if not responders:
+                reason = (
+                    f"cannot look up {Id(lookup.target)!r}: no peer answers; check the "
+                    "network and that the node has joined, then try again"
+                )
+                operation.fail(PeerUnreachable(reason))
+                return
+            next_one = partial(confirm, responders[:-1])
+            peers.ask(
+                responders[-1], peers.ping, lambda _: operation.finish(result), next_one
             )
-            operation.fail(PeerUnreachable(reason))
 
-        failed = (one.asked_s for one in lookup.asked if one.state is FAILED)
-        if self.is_cut_off:
-            fail()
-        elif last_s is not None and lookup.done and max(failed, default=-1) >= last_s:
-            # Nothing has arrived since a failed request: is it that peer, or us?
-            witness = lookup.closest()[0].contact
-            peers.ask(witness, peers.ping, lambda _: operation.finish(result), fail)
+        # If nothing has arrived since a failed request was sent, our own connection
+        # may have gone down meanwhile: a peer that responded must respond again.
+        is_silent = lookup.done and any(
+            one.state is FAILED and peers.heard_s <= one.asked_s < one.ended_s
+            for one in lookup.asked
+        )
+        if is_silent or self.is_cut_off:
+            confirm([one.contact for one in lookup.asked if one.state is ANSWERED][-2:])
         else:
             operation.finish(result)
 
@@ -179,7 +186,9 @@ class Walk:
         near = [c for c in lookup.closest() if c.contact.id in self.tokens]
         own = self.node.ctx.me.id ^ lookup.target
         closer = [c for c in near if c.contact.id ^ lookup.target < own]
-        we_hold = len(closer) < k and not self.node.config.read_only
+        we_hold = len(closer) < k and not (
+            self.node.config.read_only or self.node.has_left
+        )
         return near[: k - we_hold], we_hold
 
     def publish(

@@ -68,9 +68,10 @@ def test_lookup_waits_for_pending_peers_among_the_k_closest():
     lookup.on_reply(now[2], [], 1.0)
     lookup.on_slow(now[1])
 
-    three = next_queries(lookup)
+    substitute = next_queries(lookup)
+    lookup.on_reply(substitute[3], [], 1.5)
 
-    assert (list(three), lookup.done) == ([], False)
+    assert (next_queries(lookup), lookup.done) == ({}, False)
 
 
 # Pitfall: strict rounds, where all wait for the slowest.

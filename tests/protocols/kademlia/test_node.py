@@ -111,15 +111,15 @@ def test_lookup_with_empty_table_returns_nothing(one):
     assert one.node.lookup(0).result == []
 
 
-def test_with_all_peers_dead_lookup_is_empty_and_put_is_local(one):
+def test_with_all_peers_dead_lookup_and_put_fail(one):
     one.add_contacts(*peers(range(1, 5)))
 
     found, put = one.node.lookup(0), one.node.put(b"a")
     one.ctx.advance(6)  # the fourth is asked when the first three are late
     one.ctx.take_all()
 
-    assert found.result == []
-    assert put.result in one.node.storage.items
+    assert isinstance(found.error, PeerUnreachable)
+    assert isinstance(put.error, PeerUnreachable)
 
 
 def test_read_only_node_cannot_store_when_all_peers_are_dead(recorders):
@@ -143,7 +143,8 @@ def test_a_black_hole_delays_a_lookup_by_one_timeout_and_no_more(one):
     one.ctx.advance(4.9)
     before = operation.done
     one.ctx.advance(0.2)
-    one.ctx.take_all()
+    [(_, ping)] = [sent for sent in one.ctx.take_all() if isinstance(sent[1], m.Ping)]
+    one.reply(peer(2), ping)  # so it was not our own connection that failed
 
     assert (before, operation.done) == (False, True)
     assert [contact.id for contact in operation.result] == [2]

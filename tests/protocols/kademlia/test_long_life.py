@@ -1,0 +1,213 @@
+"""Kademlia through outages, growth, leaves and restarts; no success without effect."""
+
+import pytest
+
+from p2pkit import Cluster, check
+from p2pkit.core import Dropped, P2PError, PeerUnreachable
+from p2pkit.faults import Constant
+from p2pkit.protocols import Kademlia
+
+SECRET = bytes(range(32))
+SEEDS = [1, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(2, 9))]
+
+
+def network(nodes, seed=1, **settings):
+    return Cluster(Kademlia, nodes, carrier="virtual", seed=seed, **settings)
+
+
+def isolate(cluster, index):
+    cluster.partition([[index], [i for i in range(len(cluster)) if i != index]])
+
+
+def put_values(node, count):
+    return {node.put(b"v%d" % i): b"v%d" % i for i in range(count)}
+
+
+def missing(node, values):
+    return [value for key, value in values.items() if node.get(key) != value]
+
+
+def took_s(cluster, call, *args):
+    began_s = cluster.now()
+    result = call(*args)
+    return cluster.now() - began_s, result
+
+
+@pytest.mark.parametrize(
+    ("verb", "args"),
+    [
+        ("put", (b"new",)),
+        ("put_mutable", (SECRET, b"new")),
+        ("announce", (7,)),
+        ("get", (7,)),
+        ("get_mutable", (SECRET,)),
+        ("get_peers", (7,)),
+        ("lookup", (7,)),
+    ],
+)
+def test_operation_fails_during_an_outage_and_works_right_after(verb, args):
+    with network(6) as cluster:
+        isolate(cluster.wait_ready(), 2)
+        with pytest.raises(PeerUnreachable, match="no peer answer"):
+            getattr(cluster[2], verb)(*args)
+        cluster.heal()
+
+        getattr(cluster[2], verb)(*args)
+
+        assert [*cluster.history][-1].outcome == "ok"
+
+
+def test_first_node_stores_alone_but_not_after_a_failed_join():
+    with network(1) as cluster:
+        node = cluster.wait_ready()[0]
+        assert node.get(node.put(b"a")) == b"a"
+        with pytest.raises(PeerUnreachable):
+            node.bootstrap([("127.0.0.1", 9)])
+        with pytest.raises(PeerUnreachable):
+            node.put(b"b")
+
+
+def test_outage_that_begins_during_a_get_is_not_reported_as_not_found():
+    with network(16) as cluster:
+        cluster.wait_ready().link(latency=Constant(0.01))
+        get = cluster.begin(2, "get", 7)
+        cluster.advance(0.025)  # the first three peers have responded
+        isolate(cluster, 2)
+        cluster.advance(60)
+
+        assert isinstance(get.exception(), PeerUnreachable)
+
+
+def test_lookup_does_not_wait_the_full_timeout_for_a_dead_peer():
+    with network(16) as cluster:
+        dead = cluster.wait_ready()[5].id
+        cluster.kill(5)
+
+        lasted_s, found = took_s(cluster, cluster[2].lookup, dead)
+
+        live = [one.id for one in cluster.alive if one.id != cluster[2].id]
+        assert [one.id for one in found] == sorted(live, key=lambda i: i ^ dead)[:8]
+        assert lasted_s < 1.0
+
+
+def test_get_waits_for_a_slow_holder_before_it_reports_not_found():
+    with network(9) as cluster:
+        cluster.wait_ready()
+        isolate(cluster, 5)
+        with pytest.raises(PeerUnreachable):
+            cluster[5].put(b"only here")
+        [key] = cluster.details(5)["items"]
+        cluster.heal()
+        cluster.at(0.0, "pause", 5, lasts_s=3.0)
+        cluster.advance(0.01)
+
+        assert cluster[2].get(key) == b"only here"
+
+
+@pytest.mark.slow
+def test_lookups_stay_exact_when_the_latency_jumps():
+    with network(16) as cluster:
+        cluster.wait_ready().link(latency=Constant(0.9))
+
+        assert check.k_closest(cluster)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("rejoin", [True, False])
+def test_node_rejoins_after_its_table_has_emptied(rejoin):
+    with network(6, rejoin=rejoin) as cluster:
+        isolate(cluster.wait_ready(), 4)
+        cluster.advance(7200)
+        cluster.heal()
+        cluster.advance(30)
+
+        assert bool(check.connected(cluster)) is rejoin
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", SEEDS)
+def test_values_return_after_their_publisher_was_offline_past_their_expiry(seed):
+    with network(16, seed) as cluster:
+        values = put_values(cluster.wait_ready()[3], 10)
+        isolate(cluster, 3)
+        cluster.advance(9000)
+        assert len(missing(cluster[5], values)) == len(values)
+        cluster.heal()
+        cluster.advance(30)
+
+        assert missing(cluster[5], values) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", SEEDS)
+def test_values_of_both_sides_are_found_after_a_long_partition(seed):
+    with network(24, seed, k=4) as cluster:
+        values = put_values(cluster.wait_ready()[3], 10)
+        cluster.partition([range(12), range(12, 24)])
+        cluster.advance(7200)
+        values |= {cluster[i].put(b"w%d" % i): b"w%d" % i for i in range(24)}
+        cluster.heal()
+        cluster.advance(120)
+
+        assert missing(cluster[5], values) + missing(cluster[20], values) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", SEEDS)
+def test_values_are_found_after_tenfold_growth(seed):
+    with network(5, seed) as cluster:
+        values = put_values(cluster.wait_ready()[1], 40)
+        cluster.add(45)
+        cluster.wait_ready()
+
+        assert missing(cluster[49], values) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", SEEDS)
+def test_values_outlive_the_leaves_of_all_their_holders(seed):
+    with network(16, seed, k=3) as cluster:
+        values = put_values(cluster.wait_ready()[0], 20)
+        *leaving, reader, _, _ = sorted(cluster, key=lambda one: one.id)
+        for node in leaving:
+            node.leave()
+            node.stop()
+
+        assert missing(reader, values) == []
+
+
+def test_leave_fails_if_no_peer_takes_the_values_and_the_node_stays():
+    with network(3) as cluster:
+        cluster.wait_ready()[0].put(b"a")
+        isolate(cluster, 0)
+        with pytest.raises(PeerUnreachable):
+            cluster[0].leave()
+        cluster.heal()
+
+        assert cluster[1].ping(cluster[0].address) == cluster[0].id
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", SEEDS)
+def test_values_outlive_restarts_of_all_nodes_that_preempt_each_republish(seed):
+    with network(12, seed) as cluster:
+        values = put_values(cluster.wait_ready()[3], 10)
+        for _ in range(3):
+            cluster.advance(3000)
+            cluster.kill(range(12))
+            cluster.restart(range(12))
+        cluster.advance(30)
+
+        assert missing(cluster[5], values) == []
+
+
+def test_eviction_warns_and_a_restore_beyond_the_capacity_fails(tmp_path, caplog):
+    with network(3) as cluster:
+        put_values(cluster.wait_ready()[0], 8)
+        cluster.backup(tmp_path)
+    assert "max_keys" not in caplog.text
+    with network(3, max_keys=2) as cluster:
+        with pytest.raises(P2PError, match="were not; the nodes evicted them"):
+            cluster.wait_ready().restore(tmp_path)
+        assert any(isinstance(one.event, Dropped) for one in cluster.trace)
+    assert "raise max_keys" in caplog.text
