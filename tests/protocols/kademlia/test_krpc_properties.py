@@ -170,7 +170,7 @@ def test_node_survives_and_counts_ten_thousand_mutated_datagrams() -> None:
 
 @pytest.mark.slow
 @settings(max_examples=40)
-@given(st.randoms(use_true_random=False))
+@given(st.randoms(use_true_random=True))  # too many draws for Hypothesis to record
 def test_mutated_responses_do_not_corrupt_node_state(rng) -> None:
     made: list[Recorder] = []
 
