@@ -87,7 +87,7 @@ def cold_boot(seed: int, attacked: bool, **settings: Any) -> Outcome:
     Ten messages are measured, after the defenses have had 30 seconds of traffic.
     """
     arena, rng = AttackNetwork(seed), seeded(seed, "publishers")
-    nodes = [arena.add(Gossipsub, **settings) for _ in range(20)]
+    nodes = [arena.add(Gossipsub, grow=False, **settings) for _ in range(20)]
     holes = [arena.add(BlackHole, attacks=True) for _ in range(12 * attacked)]
     for one in nodes + holes:
         one.subscribe("topic")

@@ -11,8 +11,12 @@ from typing import Annotated, Self
 from msgspec import Meta
 
 from p2pkit.core import Hello, Message, MsgpackCodec, Settings
+from p2pkit.protocols.peer_sampling.messages import PeerAddress
 
 NONCE_BYTES = 8
+
+MAX_EXCHANGED = 16
+"""Maximum addresses in one peer exchange, as in go-libp2p's `Prune`."""
 
 MAX_BYTES = 1 << 17
 """Maximum message size: fits a 64 KiB payload with header, or 5000 16-byte ids."""
@@ -37,6 +41,12 @@ class Publish(Message, frozen=True):
     nonce: Annotated[bytes, Meta(max_length=NONCE_BYTES)]
     hops: Annotated[int, Meta(ge=1, le=1_000)]
     payload: bytes
+
+
+class Peers(Message, frozen=True):
+    """Peer exchange: some of the sender's neighbors, to replace lost ones."""
+
+    addresses: Annotated[tuple[PeerAddress, ...], Meta(max_length=MAX_EXCHANGED)]
 
 
 class Graft(Message, frozen=True):
@@ -65,10 +75,11 @@ class IWant(Message, frozen=True):
     ids: MessageIds
 
 
-FLOODSUB_CODEC = MsgpackCodec(Hello, Subscriptions, Publish, max_bytes=MAX_BYTES)
+FLOODSUB_CODEC = MsgpackCodec(Hello, Subscriptions, Publish, Peers, max_bytes=MAX_BYTES)
 GOSSIPSUB_CODEC = MsgpackCodec(
-    Hello, Subscriptions, Publish, Graft, Prune, IHave, IWant, max_bytes=MAX_BYTES
-)
+    Hello, Subscriptions, Publish, Graft, Prune, IHave, IWant, Peers,
+    max_bytes=MAX_BYTES,
+)  # fmt: skip
 
 Count = Annotated[int, Meta(ge=1)]
 Seconds = Annotated[float, Meta(gt=0.0)]
@@ -80,8 +91,11 @@ class PubSubConfig(Settings, frozen=True, kw_only=True):
 
     Parameters
     ----------
-    redial_s : float
-        Seconds between attempts to reconnect to disconnected neighbors.
+    rejoin, redial_s : bool, float
+        Whether to reconnect to lost neighbors, and the seconds between attempts.
+    grow : bool
+        Whether to exchange addresses with neighbors, and replace lost neighbors with
+        those peers. Otherwise the links are fixed, as in a cluster with a topology.
     dial_s : float
         Seconds after which `bootstrap` finishes with the neighbors connected so far.
     seen_s : float
@@ -92,6 +106,8 @@ class PubSubConfig(Settings, frozen=True, kw_only=True):
         Maximum payload size.
     """
 
+    rejoin: bool = True
+    grow: bool = True
     redial_s: Seconds = 10.0
     dial_s: Seconds = 5.0
     seen_s: Seconds = 120.0
@@ -99,6 +115,10 @@ class PubSubConfig(Settings, frozen=True, kw_only=True):
     max_topics: Annotated[int, Meta(ge=1, le=256)] = 64
     memory: Count = 65_536
     max_payload_bytes: Annotated[int, Meta(ge=1, le=65_536)] = 65_536
+
+    def fitted(self, *, links: int, one_host: bool) -> Self:
+        """Return these settings adjusted for a fixed topology."""
+        return self.of(self, grow=self.grow and not links)
 
 
 class Weights(Settings, frozen=True, kw_only=True):

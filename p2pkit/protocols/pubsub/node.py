@@ -36,6 +36,7 @@ from p2pkit.core import (
 from p2pkit.core.events import require_topic
 from p2pkit.protocols.pubsub import messages as m
 from p2pkit.protocols.pubsub.messages import PubSubConfig, Subscriptions
+from p2pkit.protocols.rejoining import Rejoiner
 
 
 class PubSub(Protocol):
@@ -58,7 +59,9 @@ class PubSub(Protocol):
     def receive(self, stream: Address, message: Any) -> None:
         """Handle one message; calls never overlap."""
         sender = self.links.sender(stream, message)
-        if sender is not None:
+        if sender is not None and isinstance(message, m.Peers):
+            self.dialing.on_peers(message)
+        elif sender is not None:
             self.hear(sender, message)
 
     def hear(self, sender: Address, message: m.Publish | m.Subscriptions) -> None:
@@ -161,6 +164,8 @@ class PubSub(Protocol):
         self.dialing.on_dial_result(peer)
 
     def _on_down(self, peer: Address) -> None:
+        if peer in self.topics.by_peer:  # a link broke; otherwise a dial failed
+            self.dialing.rejoiner.on_lost(peer)
         self.topics.on_down(peer)
         self.dialing.on_dial_result(peer)
         self.on_lost(peer)
@@ -257,13 +262,23 @@ class SeenCache:
         return since_s is not None and self.ctx.now() - since_s < self.seconds
 
 
+MIN_LINKS = 6
+"""A node replaces lost neighbors while it has fewer: gossipsub's mesh degree."""
+
+
 class Dialer:
-    """A node's configured neighbors, and the timer that redials them."""
+    """Keeps a node's links: redials its contacts, and replaces lost neighbors."""
 
     def __init__(self, ctx: StreamContext, links: Links, config: PubSubConfig) -> None:
         self.ctx, self.links, self.config = ctx, links, config
         self.contacts: list[Address] = []
         self.saved_peers: list[Address] = []  # from before a restart
+        self.rejoiner = Rejoiner(
+            ctx, links.open, lambda: list(links), is_on=config.rejoin and config.grow
+        )
+        self._spare = Recent[Address, None](4 * m.MAX_EXCHANGED)  # neighbors' neighbors
+        self._shared: list[Address] = []  # our neighbors at the last peer exchange
+        self._wanted = 0  # the most links that we had, up to MIN_LINKS
         self._waiting: dict[Address, None] = {}  # dials pending in this round
         self._operation: Operation[int] | None = None
         self._timer: Timer | None = None
@@ -293,10 +308,18 @@ class Dialer:
 
     def on_dial_result(self, peer: Address) -> None:
         """Record that a dial to `peer` has succeeded or failed."""
+        self._wanted = max(self._wanted, min(len(self.links), MIN_LINKS))
         if self._waiting.pop(peer, self) is None and not self._waiting:
             self._finish()
 
+    def on_peers(self, message: m.Peers) -> None:
+        """Remember a neighbor's neighbors."""
+        for peer in message.addresses:
+            if peer != self.ctx.me.address:
+                self._spare.put(peer, None)
+
     def stop(self) -> None:
+        self.rejoiner.stop()
         if self._timer is not None:
             self._timer.cancel()
 
@@ -319,6 +342,20 @@ class Dialer:
 
     def _on_round(self) -> None:
         self._schedule_redial()
-        for peer in self.contacts:
-            if peer not in self.links:
-                self.links.open(peer)
+        for peer in self.contacts if self.config.rejoin else ():
+            self.links.open(peer)
+        if self.rejoiner.is_on:
+            self._replace_lost()
+
+    def _replace_lost(self) -> None:
+        """Dial a spare peer per missing link; tell the neighbors if ours changed."""
+        linked, rng = list(self.links), self.ctx.rng
+        spare = [peer for peer in self._spare if peer not in self.links]
+        missing = max(0, self._wanted - len(linked))
+        for peer in rng.sample(spare, min(missing, len(spare))):
+            self.links.open(peer)
+        if linked != self._shared:
+            self._shared = linked
+            some = tuple(rng.sample(linked, min(m.MAX_EXCHANGED, len(linked))))
+            for peer in linked:
+                self.links.send(peer, m.Peers(some))
