@@ -90,6 +90,8 @@ def test_sends_nothing(why):
 def test_partition_heals_only_with_rejoin(protocol, cut_s, settings, rejoin):
     with virtual(protocol, 12, rejoin=rejoin, **settings) as cluster:
         cluster.wait_ready().partition([range(6), range(6, 12)])
+        for node in cluster if protocol is Floodsub else ():
+            node.subscribe("news")  # an idle stream would outlast the partition
         cluster.advance(cut_s)
         cluster.heal()
         cluster.advance(60)

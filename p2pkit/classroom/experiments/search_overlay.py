@@ -137,13 +137,14 @@ class Overlay(SmallNetwork):
         self._counter.sent_by.clear()
         handle = self.sim.faults.add(SlowDatagrams(late_s)) if late_s else None
         operation = self.nodes[asker].protocol.search(text, rule=rule, want=want)
-        self.sim.run(operation, MAX_SEARCH_S)
+        # An asker without links fails at once, which counts as finding nothing.
+        hits = [] if operation.error else self.sim.run(operation, MAX_SEARCH_S)
         self._run_until_quiet(late_s)
         if handle is not None:
             self.sim.faults.remove(handle)
         ends = (step.ended_s - operation.began_s for step in operation.steps)
         first_s = min(ends, default=None)
-        return outcome(operation.result, self._counter.sent_by, self._hops, first_s)
+        return outcome(hits, self._counter.sent_by, self._hops, first_s)
 
     def loads(self) -> list[tuple[int, Counters]]:
         """Return the degree and the counters of each node."""

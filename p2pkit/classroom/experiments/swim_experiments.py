@@ -330,14 +330,20 @@ def lossy(
 
 
 def halves(
-    n: int, seed: int, cut_s: int, whole_s: int, seconds: int, dead_probe_s: float
+    n: int,
+    seed: int,
+    cut_s: int,
+    whole_s: int,
+    seconds: int,
+    dead_probe_s: float = 30.0,
+    rejoin: bool = True,
 ) -> list[float]:
     """Partition a SWIM group for a while; return the mean membership size over time.
 
     Value `i` is sampled `i` seconds after the start, before any partition or heal in
     that second.
     """
-    group, seen = Group(n, seed, dead_probe_s=dead_probe_s), []
+    group, seen = Group(n, seed, dead_probe_s=dead_probe_s, rejoin=rejoin), []
     for second in range(seconds):
         seen.append(sum(group.view_sizes()) / n)
         if second == cut_s:
