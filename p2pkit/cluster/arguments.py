@@ -196,12 +196,12 @@ class _Converter(NamedTuple):
         if kind is bytes and isinstance(value, str):
             return value.encode()
         if kind in (bytes, str, int, float, bool, Id):
+            if not self.is_strict and kind in (int, Id):
+                if not isinstance(value, Integral):
+                    raise _WrongValue(int, value)
+                return value
             converted = _scalar(kind, value)
-            if self.is_strict:
-                return converted
-            if kind in (int, Id) and not isinstance(value, Integral):
-                raise TypeError
-            return value
+            return converted if self.is_strict else value
         if kind is Literal:
             choice = get_args(hint)[get_args(hint).index(value)]
             return choice if self.is_strict else value
