@@ -273,7 +273,8 @@ class UltrapeerConnector(Connector):
     def _exceeds_slots(self, link: Link) -> bool:
         """Return whether a new link exceeds our limit on leaves or on ultrapeers."""
         if link.role == LEAF:  # concurrent handshakes or demotions can overbook
-            return self.election.count(LEAF, link) >= self.config.max_leaves
+            slots = 0 if self.election.is_leaf else self.config.max_leaves
+            return self.election.count(LEAF, link) >= slots
         roles = (ULTRAPEER, "stream")
         others = sum(self.election.count(role, link) for role in roles)
         if self.election.is_leaf:  # if dialed, we were an ultrapeer until just now
