@@ -127,6 +127,8 @@ MODULES = _qualify_paths({
     "protocols.boinc": "systems.boinc.protocol",
     "protocols.chord.reunion": "protocols.chord.merging",
     "protocols.crdt": "systems.storage.crdt",
+    "protocols.crdt.sync": "protocols.anti_entropy.sync",
+    "systems.storage.crdt.sync": "protocols.anti_entropy.sync",
     "protocols.dynamo": "systems.storage.dynamo",
     "protocols.edonkey": "systems.edonkey.protocol",
     "protocols.gnutella.dynamic_guide": "protocols.gnutella.dynamic_query",

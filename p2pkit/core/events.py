@@ -306,6 +306,8 @@ V = TypeVar("V")
 ID_BYTES = 16
 """Length of a message's id."""
 
+MAX_TOPIC_LENGTH = 128
+
 
 class Delivered(Heard, frozen=True):
     """A message was delivered to an intended recipient for the first time.
@@ -375,11 +377,8 @@ def require_payload(payload: bytes, most: int) -> None:
         raise LocalProtocolError(reason)
 
 
-MAX_TOPIC_LENGTH = 128
-
-
 def require_topic(topic: str) -> None:
-    """Raise `LocalProtocolError` for a topic that peers would reject."""
+    """Raise `LocalProtocolError` for a topic that every peer would reject."""
     if len(topic) > MAX_TOPIC_LENGTH:
         reason = f"a topic has at most {MAX_TOPIC_LENGTH} characters, not {len(topic)}"
         raise LocalProtocolError(reason)

@@ -108,7 +108,7 @@ class Rounds(FixedView):
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
         """Store `contacts` as the peer list, and start with the next round."""
-        self.stop()
+        Rounds.stop(self)  # only the timer: the node is not leaving
         self._schedule_round()
         return super().bootstrap(contacts)
 

@@ -29,6 +29,9 @@ MAX_VALUE_BYTES = 400
 MAX_WRITERS = 32
 """Maximum writers per clock, so that the largest version still fits a datagram."""
 
+MAX_MERGED_WRITERS = 48
+"""Maximum writers in all siblings of a key together; a digest has no value to carry."""
+
 WRITER_BYTES = 8
 Item = TypeVar("Item")
 encode = msgpack.Encoder().encode
@@ -38,7 +41,11 @@ Writer = Annotated[bytes, Meta(min_length=WRITER_BYTES, max_length=WRITER_BYTES)
 Count = Annotated[int, Meta(ge=1, le=2**62)]
 
 Clock = Annotated[tuple[tuple[Writer, Count], ...], Meta(max_length=MAX_WRITERS)]
-"""Sorted (writer, counter) pairs; for last-writer-wins the counter is a timestamp."""
+"""Sorted (writer, time of its last write in microseconds) pairs."""
+
+MergedClock = Annotated[
+    tuple[tuple[Writer, Count], ...], Meta(max_length=MAX_MERGED_WRITERS)
+]
 
 
 class Version(Struct, frozen=True, array_like=True, gc=False):
@@ -63,7 +70,7 @@ class BucketClocks(Struct, frozen=True, array_like=True, gc=False):
     bucket: Annotated[int, Meta(ge=0, lt=BUCKETS)]
     first: Key
     end: Key | None
-    clocks: Annotated[tuple[tuple[Key, Clock], ...], Meta(max_length=PAGE_BYTES)]
+    clocks: Annotated[tuple[tuple[Key, MergedClock], ...], Meta(max_length=PAGE_BYTES)]
 
 
 class Digest(Message, frozen=True):

@@ -7,19 +7,21 @@ identically at all nodes, which versions of a key to keep.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from hashlib import blake2b
 from typing import Protocol
 
 from msgspec import msgpack
 
-from p2pkit.core import LocalProtocolError
+from p2pkit.core import Dropped, LocalProtocolError
 from p2pkit.protocols.anti_entropy.messages import (
     BUCKETS,
     CHECKSUM_BYTES,
     MAX_KEY_BYTES,
+    MAX_MERGED_WRITERS,
     MAX_VALUE_BYTES,
     MAX_WRITERS,
+    WRITER_BYTES,
     AntiEntropyConfig,
     BucketClocks,
     Clock,
@@ -154,6 +156,19 @@ Siblings = Sequence[Version]
 
 MICROSECONDS = 1_000_000
 
+OTHERS = bytes(WRITER_BYTES)
+"""The entry of a pruned version vector that stands for every writer not listed."""
+
+PRUNED = Dropped(
+    f"the oldest of a key's {MAX_WRITERS} writers from its version vector, so a "
+    "concurrent write older than all the rest would be overwritten",
+    "write each key from fewer nodes",
+)
+TOO_MANY_SIBLINGS = Dropped(
+    "one of a key's concurrent writes",
+    f"raise max_siblings (all siblings together may have {MAX_MERGED_WRITERS} writers)",
+)
+
 
 class MergeRule(Protocol):
     """A conflict resolution rule; stateless, so all nodes can share one."""
@@ -184,8 +199,7 @@ class LastWriter:
         self, old: Siblings, value: bytes | None, writer: bytes, now_s: float
     ) -> Version:
         """Return a version that is later than all of `old`."""
-        time = max(round(now_s * MICROSECONDS), latest(self.clock(old)) + 1)
-        return Version(value, ((writer, time),))
+        return Version(value, ((writer, _time_after(self.clock(old), now_s)),))
 
     def merge(self, old: Siblings, new: Version) -> Siblings:
         """Keep whichever of the stored and the new version was written later."""
@@ -204,22 +218,26 @@ class LastWriter:
 class VersionVectors:
     """Version vectors: keep concurrent versions as siblings.
 
-    Beyond `max_siblings`, those with the smallest clocks are dropped.
+    Beyond `max_siblings`, those with the smallest clocks are dropped. Entries are
+    times, not counts, so that a full vector can fold its oldest into `OTHERS` and still
+    dominate every version that its writer has seen. `report` is told of both losses.
     """
 
-    def __init__(self, max_siblings: int) -> None:
-        self.max_siblings = max_siblings
+    def __init__(
+        self, max_siblings: int, report: Callable[[Dropped], None] = lambda _: None
+    ) -> None:
+        self.max_siblings, self.report = max_siblings, report
 
     def write(
         self, old: Siblings, value: bytes | None, writer: bytes, now_s: float
     ) -> Version:
         """Return a version whose clock dominates all of `old`, replacing them."""
-        counts = dict(self.clock(old))
-        counts[writer] = counts.get(writer, 0) + 1
-        while len(counts) > MAX_WRITERS:
-            others = (one for one in counts if one != writer)
-            del counts[min(others, key=lambda one: (counts[one], one))]
-        return Version(value, tuple(sorted(counts.items())))
+        clock = self.clock(old)
+        counts = dict(clock) | {writer: _time_after(clock, now_s)}
+        if len(counts) > MAX_WRITERS:
+            counts[OTHERS] = sorted(counts.values())[-MAX_WRITERS]
+            self.report(PRUNED)
+        return Version(value, _sorted_clock(counts))
 
     def merge(self, old: Siblings, new: Version) -> Siblings:
         """Keep the versions that no other version dominates."""
@@ -227,8 +245,11 @@ class VersionVectors:
             return old
         kept = [one for one in old if self.has_newer(one.clock, new.clock)]
         kept = sorted([*kept, new], key=lambda one: one.clock, reverse=True)
-        while len(kept) > self.max_siblings or len(self.clock(kept)) > MAX_WRITERS:
+        while (
+            len(kept) > self.max_siblings or len(self.clock(kept)) > MAX_MERGED_WRITERS
+        ):
             kept.pop()
+            self.report(TOO_MANY_SIBLINGS)
         standing = tuple(kept)
         return old if standing == old else standing
 
@@ -238,24 +259,39 @@ class VersionVectors:
         for version in standing:
             for writer, count in version.clock:
                 counts[writer] = max(count, counts.get(writer, 0))
-        return tuple(sorted(counts.items()))
+        return _sorted_clock(counts)
 
     def has_newer(self, one: Clock, other: Clock) -> bool:
         """Whether `one` counts a write that `other` does not."""
         known = dict(other)
-        return any(count > known.get(writer, 0) for writer, count in one)
+        others = known.get(OTHERS, 0)
+        return any(count > known.get(writer, others) for writer, count in one)
 
 
-def merge_rule_for(config: AntiEntropyConfig) -> MergeRule:
+def merge_rule_for(
+    config: AntiEntropyConfig, report: Callable[[Dropped], None] = lambda _: None
+) -> MergeRule:
     """Return the merge rule selected by the settings."""
     if config.merge == "last-writer":
         return LastWriter()
-    return VersionVectors(config.max_siblings)
+    return VersionVectors(config.max_siblings, report)
 
 
 def latest(clock: Clock) -> int:
     """Return the greatest time, or count, in a clock; 0 if it is empty."""
     return _latest(clock)[1]
+
+
+def _time_after(clock: Clock, now_s: float) -> int:
+    """Return the current time in microseconds, or later if a clock has passed it."""
+    return max(round(now_s * MICROSECONDS), latest(clock) + 1)
+
+
+def _sorted_clock(counts: dict[bytes, int]) -> Clock:
+    """Return a vector without the entries that `OTHERS` covers."""
+    others = counts.get(OTHERS, 0)
+    listed = (one for one in counts.items() if one[1] > others or one[0] == OTHERS)
+    return tuple(sorted(listed))
 
 
 def _latest(clock: Clock) -> tuple[bytes, int]:

@@ -12,7 +12,14 @@ from typing import Annotated, Literal
 
 from msgspec import Meta
 
-from p2pkit.core import Address, LocalProtocolError, Message, RemoteProtocolError, brief
+from p2pkit.core import (
+    Address,
+    Dropped,
+    LocalProtocolError,
+    Message,
+    RemoteProtocolError,
+    brief,
+)
 from p2pkit.protocols.fixed_view import RoundsConfig
 
 Number = Annotated[int, Meta(ge=0, lt=2**32)]
@@ -32,15 +39,25 @@ class Settle(Message, frozen=True, gc=False):
     taken: float
 
 
-class Share(Message, frozen=True, gc=False):
-    """Half of the sender's sum and weight."""
+Epoch = tuple[Number, Number]
+"""How often an input has changed, and the periodic restarts since the last change."""
+
+
+class Share(Message, frozen=True, gc=False, omit_defaults=True):
+    """Half of the sender's sum and weight, and the epoch that they belong to."""
 
     sum: float
     weight: float
+    epoch: Epoch = (0, 0)
 
 
 MAX_MAGNITUDE = 1e100
 """Maximum absolute value; a sum of millions of these is still finite."""
+
+UNSETTLED = Dropped(
+    "an exchange that its peer never answered, which may have shifted the mean",
+    "raise resends, or use PushSum, which recovers",
+)
 
 
 class PairwiseConfig(RoundsConfig, frozen=True, kw_only=True):
@@ -66,7 +83,17 @@ class PairwiseConfig(RoundsConfig, frozen=True, kw_only=True):
 
 
 class PushSumConfig(RoundsConfig, frozen=True, kw_only=True):
-    """Settings of push-sum: only the timing of rounds."""
+    """Settings of push-sum.
+
+    Parameters
+    ----------
+    epoch_rounds : int
+        Rounds after which the computation restarts from the nodes' values, so that lost
+        shares and departed nodes stop counting. The estimates must converge within it:
+        300 leaves a wide margin on a complete graph, while a ring of n needs 2 n^2.
+    """
+
+    epoch_rounds: Annotated[int, Meta(ge=2)] = 300
 
 
 def require_number(value: float) -> float:

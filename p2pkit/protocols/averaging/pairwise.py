@@ -25,6 +25,7 @@ from p2pkit.core import (
     RemoteProtocolError,
 )
 from p2pkit.protocols.averaging.messages import (
+    UNSETTLED,
     Offer,
     PairwiseConfig,
     Roster,
@@ -104,6 +105,8 @@ class PairwiseAveraging(Rounds):
             peer = self._partner()
             if peer is None:
                 return
+            if pending is not None:
+                self.ctx.emit(UNSETTLED)
             offer = Offer(self.ctx.rng.getrandbits(32), self.value)
             pending = self.pending = PendingOffer(peer, offer)
         else:

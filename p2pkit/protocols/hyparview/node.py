@@ -23,6 +23,7 @@ from p2pkit.core import (
     Contact,
     Context,
     Delivered,
+    Dropped,
     Edge,
     Links,
     LocalProtocolError,
@@ -150,6 +151,13 @@ class Flooded(Message, frozen=True):
     payload: bytes
 
 
+def warn_if_isolated(node: HyParView) -> None:
+    """Report a message published by a node that has peers, but no link to any."""
+    if not node.views.active and (node.views.passive or node.views.had_neighbors):
+        what = "a message that it published while it had no neighbor"
+        node.ctx.emit(Dropped(what, "publish again once it has rejoined"))
+
+
 class FloodBroadcast:
     """Broadcast over the active view."""
 
@@ -160,6 +168,7 @@ class FloodBroadcast:
     def publish(self, payload: bytes) -> bytes:
         """Broadcast `payload` to all nodes; return the id of the message."""
         require_payload(payload, self.config.max_payload_bytes)
+        warn_if_isolated(self.node)
         nonce = self.node.ctx.rng.randbytes(NONCE_BYTES)
         return self._spread(Flooded(nonce, 1, payload), None)
 
@@ -341,6 +350,7 @@ class Views:
         # Dicts, not sets: iteration order affects messages and must be deterministic.
         self.active: dict[Address, None] = {}
         self.passive: dict[Address, None] = {}
+        self.had_neighbors = False
         self._on_up, self._on_down = on_up, on_down
 
     @property
@@ -355,7 +365,7 @@ class Views:
         if self.free_slots <= 0:
             self.disconnect(self.choose(self.active))
         self.passive.pop(peer, None)
-        self.active[peer] = None
+        self.active[peer], self.had_neighbors = None, True
         self._on_up(peer)
 
     def disconnect(self, peer: Address) -> None:

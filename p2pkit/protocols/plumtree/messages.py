@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from p2pkit.core import Address, Message, Timer
+from p2pkit.core.events import MAX_TOPIC_LENGTH
 from p2pkit.protocols.hyparview.messages import HyParViewConfig
 
 if TYPE_CHECKING:
@@ -24,7 +25,7 @@ MAX_HOPS = 1_000
 
 MAX_ANNOUNCED = 256
 
-Topic = Annotated[str, Meta(max_length=128)]
+Topic = Annotated[str, Meta(max_length=MAX_TOPIC_LENGTH)]
 
 MessageId = Annotated[bytes, Meta(min_length=16, max_length=16)]
 
@@ -91,7 +92,8 @@ class PlumtreeConfig(HyParViewConfig, frozen=True, kw_only=True):
         How long a node that left a topic is sent none of it; then it is flooded again,
         since links may have changed (the prune lifetime of RFC 1075).
     max_topics : int
-        Maximum topics with a tree; messages on further topics are rejected.
+        Maximum topics with a tree; messages on further topics are rejected, with a
+        warning.
     max_missing : int
         Maximum messages announced but not received, and announcers kept for each.
     recall_s : float
@@ -138,7 +140,9 @@ class MissingMessages:
             self.tree.trees.check_missing_limit()
             self._announcers[number] = {}
             self._start_timer(number, self.config.graft_s)
-        self._announcers[number][peer] = hops
+        announcers = self._announcers[number]
+        if len(announcers) < self.config.max_missing or peer in announcers:
+            announcers[peer] = hops
 
     def pop(self, number: bytes) -> dict[Address, int]:
         """Stop waiting for a message; return its announcers and their hop counts."""

@@ -22,6 +22,7 @@ from p2pkit.core import (
     Address,
     Contact,
     Delivered,
+    Dropped,
     Edge,
     LocalProtocolError,
     MsgpackCodec,
@@ -33,7 +34,7 @@ from p2pkit.core import (
 )
 from p2pkit.core.events import require_topic
 from p2pkit.protocols.hyparview.messages import codec_with
-from p2pkit.protocols.hyparview.node import HyParView
+from p2pkit.protocols.hyparview.node import HyParView, warn_if_isolated
 from p2pkit.protocols.plumtree import messages as m
 from p2pkit.protocols.plumtree.messages import (
     MAX_ANNOUNCED,
@@ -49,6 +50,16 @@ from p2pkit.protocols.plumtree.tree import Tree
 BROADCAST_TOPIC = ""
 """The topic that all nodes subscribe to: a broadcast is a multicast to it."""
 
+SAVED_TOPICS = b"topics:"
+"""Begins the line of subscriptions that precedes HyParView's saved state."""
+
+TOO_MANY_TOPICS = Dropped("a message on one topic too many", "raise max_topics")
+TOO_MANY_MISSING = Dropped("the announcement of a missing message", "raise max_missing")
+NOT_CACHED = Dropped(
+    "a message before a neighbor that missed it could fetch it",
+    "raise keep_bytes and memory",
+)
+
 
 class Trees:
     """The trees of one node, by topic."""
@@ -60,6 +71,7 @@ class Trees:
         self.seen = Recent[bytes, None](node.config.memory)
         self.cache = MessageCache(node.config.keep_bytes, node.config.memory)
         self.announcements = Announcements(node)
+        self._has_evicted = False
         self.send, self.announce = node.links.send, self.announcements.put
 
     @property
@@ -73,20 +85,16 @@ class Trees:
         require_payload(payload, self.config.max_payload_bytes)
         nonce = self.ctx.rng.randbytes(m.NONCE_BYTES)
         message = m.Gossip(topic, nonce, 0, payload)
-        tree, number = self._tree(topic), message_id(topic, nonce, payload)
-        if tree.left_until_s is not None:
-            tree.rejoin()
+        tree, number = self._own_tree(topic), message_id(topic, nonce, payload)
+        warn_if_isolated(self.node)
         self.deliver(number, message, None)
         tree.push(number, message, None)
         return number
 
     def subscribe(self, topic: str) -> None:
         """Subscribe to a topic, rejoining its tree if necessary."""
-        require_topic(topic)
-        tree = self._tree(topic)
+        self._own_tree(topic)
         self.topics[topic] = None
-        if tree.left_until_s is not None:
-            tree.rejoin()
 
     def unsubscribe(self, topic: str) -> None:
         """Unsubscribe from a topic; the node leaves its tree at the next message."""
@@ -128,6 +136,7 @@ class Trees:
         """Raise `RemoteProtocolError` if `max_missing` messages are missing."""
         missing = sum(len(tree.missing) for tree in self.by_topic.values())
         if missing >= self.config.max_missing:
+            self.ctx.emit(TOO_MANY_MISSING)
             raise RemoteProtocolError("too many announcements")
 
     def on_up(self, peer: Address) -> None:
@@ -159,20 +168,49 @@ class Trees:
         found = None if number is None else self.cache.get(number)
         if found is not None:
             self.send(peer, msgspec.structs.replace(found, hops=found.hops + 1))
+        elif number in self.seen:
+            self.ctx.emit(NOT_CACHED)
 
-    def _tree(self, topic: str) -> Tree:
+    def _tree(self, topic: str, *, is_needed: bool = False) -> Tree:
+        """Return a topic's tree; `is_needed` if this node publishes or subscribes."""
         if topic not in self.by_topic:
+            require_topic(topic)
             if len(self.by_topic) >= self.config.max_topics:
-                self._evict_tree()
+                self._evict_tree(topic, is_needed)
             self.by_topic[topic] = Tree(self, topic)
         return self.by_topic[topic]
 
-    def _evict_tree(self) -> None:
-        for topic, tree in self.by_topic.items():
-            if tree.left_until_s is not None:
-                del self.by_topic[topic]
-                return
-        raise RemoteProtocolError("too many topics")
+    def _own_tree(self, topic: str) -> Tree:
+        """Return the tree to publish or subscribe on, rejoining it if necessary."""
+        # Neighbors may remember that an evicted tree had left the topic.
+        may_have_left = self._has_evicted and topic not in self.by_topic
+        tree = self._tree(topic, is_needed=True)
+        if may_have_left:
+            tree.eager.clear()
+        if may_have_left or tree.left_until_s is not None:
+            tree.rejoin()
+        return tree
+
+    def _evict_tree(self, topic: str, is_needed: bool) -> None:
+        """Make room for `topic`; an evicted tree regrows from the next message."""
+        trees = self.by_topic
+        spare = [one for one, tree in trees.items() if tree.left_until_s is not None]
+        if is_needed or topic == BROADCAST_TOPIC:
+            spare += [one for one in trees if one not in self.topics]
+        if spare:
+            trees.pop(spare[0]).missing.stop()
+            self._has_evicted = True
+        elif topic == BROADCAST_TOPIC:
+            return  # exceeds the limit by one: every node must get broadcasts
+        elif is_needed:
+            reason = (
+                f"no room for the topic {topic!r} beside {len(trees)} subscribed ones: "
+                "unsubscribe from one, or raise max_topics"
+            )
+            raise LocalProtocolError(reason)
+        else:
+            self.ctx.emit(TOO_MANY_TOPICS)
+            raise RemoteProtocolError("too many topics")
 
 
 class Plumtree(HyParView):
@@ -196,6 +234,19 @@ class Plumtree(HyParView):
         """Send `payload` to the subscribers of a topic; return the message's id."""
         number: bytes = self.spreading.publish(payload, topic)
         return number
+
+    def save(self) -> bytes:
+        """Return the subscriptions and the peers, for a restart."""
+        topics = msgspec.json.encode([*self.spreading.topics])
+        return SAVED_TOPICS + topics + b"\n" + super().save()
+
+    def restore(self, saved: bytes) -> None:
+        """Load what `save` returned."""
+        if saved.startswith(SAVED_TOPICS):
+            topics, _, saved = saved.removeprefix(SAVED_TOPICS).partition(b"\n")
+            for topic in msgspec.json.decode(topics, type=list[str]):
+                self.subscribe(topic)
+        super().restore(saved)
 
     def neighbors(self) -> Iterator[Edge]:
         """Yield eager and lazy links of the broadcast tree, then the views' peers."""

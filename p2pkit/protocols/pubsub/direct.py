@@ -15,6 +15,8 @@ from p2pkit.protocols.pubsub.node import PubSub
 class Direct(PubSub):
     """A pub/sub node that sends directly to each subscriber; needs a complete graph."""
 
+    topology = "complete"
+
     def spread(self, number: bytes, message: Publish, sender: Address | None) -> None:
         """Send our own messages to every subscriber; never forward those of others."""
         if sender is None:

@@ -19,6 +19,7 @@ from p2pkit.core import (
     Address,
     Contact,
     Context,
+    Dropped,
     Edge,
     MsgpackCodec,
     Operation,
@@ -33,6 +34,17 @@ from p2pkit.protocols.pubsub.score import Scores
 
 MAX_BACKOFFS = 4_096
 """Maximum (peer, topic) pairs in backoff; the oldest is evicted first."""
+
+NOT_CACHED = Dropped(
+    "a message from its cache, so peers that miss it cannot ask", "raise keep_bytes"
+)
+ALL_PENALIZED = Dropped(
+    "a message that it published: every subscribed neighbor has a negative score",
+    "connect it to other peers, or soften the penalties in weights",
+)
+TOO_MANY_IHAVES = Dropped(
+    "a peer's gossip", "raise max_ihave to the number of topics in use"
+)
 
 
 class Gossipsub(PubSub):
@@ -137,9 +149,13 @@ class Gossipsub(PubSub):
             self._timer.cancel()
 
     def _publish_targets(self, topic: str) -> list[Address]:
-        if self.config.flood_publish:
-            return [p for p in self.topics.peers(topic) if self.score(p) >= 0]
-        return self.mesh.targets(topic)
+        # The mesh is empty before the first heartbeat, and during backoffs.
+        if not self.config.flood_publish and (peers := self.mesh.targets(topic)):
+            return peers
+        peers = [p for p in self.topics.peers(topic) if self.score(p) >= 0]
+        if not peers and any(self.topics.peers(topic)):
+            self.ctx.emit(ALL_PENALIZED)
+        return peers
 
     def _on_heartbeat(self) -> None:
         self._timer = self.ctx.after(self.config.heartbeat_s, self._on_heartbeat)
@@ -304,6 +320,8 @@ class Gossip:
         if self._cache_bytes + len(message.payload) <= self.config.keep_bytes:
             self._windows[0][number] = message
             self._cache_bytes += len(message.payload)
+        else:
+            self.ctx.emit(NOT_CACHED)
 
     def on_ihave(self, sender: Address, message: messages.IHave) -> None:
         """Request the announced messages not seen yet, up to the per-peer limits."""
@@ -311,6 +329,7 @@ class Gossip:
             return
         self._ihaves[sender] = self._ihaves.get(sender, 0) + 1
         if self._ihaves[sender] > self.config.max_ihave:
+            self.ctx.emit(TOO_MANY_IHAVES)
             raise RemoteProtocolError("too many announcements")
         asked = self._asked.get(sender, 0)
         wanted = [

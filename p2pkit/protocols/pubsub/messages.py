@@ -12,6 +12,7 @@ from msgspec import Meta
 
 from p2pkit.core import Hello, Message, MsgpackCodec, Settings
 from p2pkit.protocols.peer_sampling.messages import PeerAddress
+from p2pkit.core.events import MAX_TOPIC_LENGTH
 
 NONCE_BYTES = 8
 
@@ -21,7 +22,7 @@ MAX_EXCHANGED = 16
 MAX_BYTES = 1 << 17
 """Maximum message size: fits a 64 KiB payload with header, or 5000 16-byte ids."""
 
-Topic = Annotated[str, Meta(max_length=128)]
+Topic = Annotated[str, Meta(max_length=MAX_TOPIC_LENGTH)]
 Topics = Annotated[tuple[Topic, ...], Meta(max_length=256)]
 MessageId = Annotated[bytes, Meta(min_length=16, max_length=16)]
 MessageIds = Annotated[tuple[MessageId, ...], Meta(max_length=5_000)]

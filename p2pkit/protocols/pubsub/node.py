@@ -18,6 +18,7 @@ from p2pkit.core import (
     Contact,
     Context,
     Delivered,
+    Dropped,
     Edge,
     Joined,
     Links,
@@ -38,13 +39,22 @@ from p2pkit.protocols.pubsub import messages as m
 from p2pkit.protocols.pubsub.messages import PubSubConfig, Subscriptions
 from p2pkit.protocols.rejoining import Rejoiner
 
+NO_SUBSCRIBER = Dropped(
+    "a message that it published: no connected neighbor subscribes to the topic",
+    "subscribe first and wait for that to arrive, or choose a denser topology",
+)
+TOO_MANY_TOPICS = Dropped("a neighbor's subscription", "raise max_topics")
+FORGOTTEN = Dropped(
+    "a recent message's id, so it may deliver that message twice", "raise memory"
+)
+
 
 class PubSub(Protocol):
     """The base class of pub/sub routers; subclasses pick recipients in `spread`."""
 
     codec: ClassVar[MsgpackCodec] = m.FLOODSUB_CODEC
     carrier: ClassVar[str] = "stream"
-    topology = None  # nodes discover their peers themselves
+    topology: ClassVar[str | None] = None  # a few contacts for each node
     Config: ClassVar[type[PubSubConfig]] = PubSubConfig
 
     def __init__(self, ctx: StreamContext, config: PubSubConfig | None = None) -> None:
@@ -92,6 +102,10 @@ class PubSub(Protocol):
         """Send `payload` to the subscribers of a topic; return the message's id."""
         require_topic(topic)
         require_payload(payload, self.config.max_payload_bytes)
+        require_topic(topic)
+        has_peers = self.dialing.contacts or self.topics.had_neighbors
+        if has_peers and not any(self.topics.peers(topic)):
+            self.ctx.emit(NO_SUBSCRIBER)
         nonce = self.ctx.rng.randbytes(m.NONCE_BYTES)
         number = message_id(topic, nonce, payload)
         self.seen.add(number)
@@ -183,6 +197,7 @@ class Topics:
 
     def __init__(self, links: Links, limit: int) -> None:
         self.links, self.limit = links, limit
+        self.had_neighbors = False
         self.subscribed: dict[str, None] = {}
         self.by_peer: dict[Address, dict[str, None]] = {}
 
@@ -194,8 +209,9 @@ class Topics:
         """Subscribe to a topic, and notify every neighbor."""
         if topic in self.subscribed:
             return
+        require_topic(topic)
         if len(self.subscribed) >= self.limit:
-            reason = f"a node has at most {self.limit} topics: leave one before"
+            reason = f"a node has at most {self.limit} topics: raise max_topics"
             raise LocalProtocolError(reason)
         self.subscribed[topic] = None
         self._send_to_all(Subscriptions(add=(topic,)))
@@ -213,12 +229,13 @@ class Topics:
             topics.pop(topic, None)
         for topic in message.add:
             if topic not in topics and len(topics) >= self.limit:
+                self.links.ctx.emit(TOO_MANY_TOPICS)
                 raise RemoteProtocolError("too many topics")
             topics[topic] = None
 
     def on_up(self, peer: Address) -> None:
         """Send our subscriptions to a new neighbor."""
-        self.by_peer[peer] = {}
+        self.by_peer[peer], self.had_neighbors = {}, True
         if self.subscribed:
             self.links.send(peer, Subscriptions(add=tuple(self.subscribed)))
 
@@ -255,6 +272,8 @@ class SeenCache:
         self._since_s.pop(number, None)
         while self._since_s and not self._is_fresh(next(iter(self._since_s.values()))):
             del self._since_s[next(iter(self._since_s))]
+        if len(self) >= self._since_s.limit:
+            self.ctx.emit(FORGOTTEN)
         self._since_s.put(number, self.ctx.now())
         return True
 

@@ -7,13 +7,22 @@ Read next: ``mongering.py``.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import lru_cache
 from hashlib import blake2b
 from typing import Annotated, Literal
 
 from msgspec import Meta
 
-from p2pkit.core import Event, Heard, LocalProtocolError, Message, Recent, brief
+from p2pkit.core import (
+    Dropped,
+    Event,
+    Heard,
+    LocalProtocolError,
+    Message,
+    Recent,
+    brief,
+)
 from p2pkit.core.aliases import OddsAliases
 from p2pkit.protocols.fixed_view import RoundsConfig
 
@@ -80,8 +89,13 @@ def require_body(body: bytes) -> None:
         raise LocalProtocolError(reason)
 
 
+FORGOTTEN = Dropped("its oldest rumor, which would now count as new", "raise memory")
+
+
 class Memory:
     """The rumors a site has heard, as ids; beyond `limit` the oldest is forgotten.
+
+    `on_forgotten` is called with each id that is.
 
     Examples
     --------
@@ -90,9 +104,12 @@ class Memory:
     [True, True, False, True, True]
     """
 
-    __slots__ = ("_ids",)
+    __slots__ = ("_ids", "_on_forgotten")
 
-    def __init__(self, limit: int) -> None:
+    def __init__(
+        self, limit: int, on_forgotten: Callable[[bytes], None] = lambda _: None
+    ) -> None:
+        self._on_forgotten = on_forgotten
         self._ids: Recent[bytes, None] = Recent(limit)
 
     def save(self) -> bytes:
@@ -109,6 +126,8 @@ class Memory:
         """Remember a rumor; return whether it was new."""
         if rumor in self._ids:
             return False
+        if len(self._ids) >= self._ids.limit:
+            self._on_forgotten(next(iter(self._ids)))
         self._ids.put(rumor, None)
         return True
 
@@ -151,8 +170,10 @@ class RumorConfig(RoundsConfig, frozen=True, kw_only=True):
         Peers called in a round; 1 in the paper.
     max_rounds : int
         Maximum rounds for which a site spreads one rumor, regardless of feedback.
-    max_hot, memory : int
-        Maximum rumors being spread, and remembered; the oldest is evicted. An evicted
+    max_hot : int
+        Maximum rumors sent to a peer at once; if more are hot, they take turns.
+    memory : int
+        Maximum rumors remembered; the oldest is evicted, with a warning. An evicted
         rumor that others still spread counts as new.
     max_asks : int
         Maximum pull requests answered per round; among a thousand sites, none gets more

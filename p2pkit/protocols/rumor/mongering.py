@@ -10,21 +10,17 @@ Read next: ``interest.py``; then ``naive.py``, the naive version, and the
 
 from __future__ import annotations
 
-from typing import Any, ClassVar, assert_never
+from typing import ClassVar, assert_never
 
 from p2pkit.core import Address, Context, Message, MsgpackCodec, RemoteProtocolError
-from p2pkit.protocols.fixed_view import Rounds
-from p2pkit.protocols.rumor.interest import HotRumor
 from p2pkit.protocols.rumor.messages import (
-    Cooled,
-    Learned,
-    Memory,
     RumorConfig,
     RumorId,
     Tell,
     require_body,
     rumor_id,
 )
+from p2pkit.protocols.rumor.site import Site
 
 
 class Ask(Message, frozen=True, gc=False):
@@ -38,17 +34,14 @@ class Feedback(Message, frozen=True, gc=False):
     was_news: bool
 
 
-class Rumor(Rounds):
+class Rumor(Site):
     """A node (a site, in the paper) that spreads updates by rumor mongering."""
 
     codec: ClassVar[MsgpackCodec] = MsgpackCodec(Tell, Ask, Feedback)
     Config = RumorConfig
-    config: RumorConfig
 
     def __init__(self, ctx: Context, config: RumorConfig) -> None:
         super().__init__(ctx, config)
-        self.memory = Memory(config.memory)
-        self.hot: dict[bytes, HotRumor] = {}
         self.asks = 0  # pull requests answered in this round
 
     def publish(self, body: bytes) -> bytes:
@@ -58,22 +51,6 @@ class Rumor(Rounds):
         if self.memory.add(rumor):
             self._learn(rumor, Tell(body), None)
         return rumor
-
-    def knows(self, rumor: bytes) -> bool:
-        """Return whether this node has received a rumor."""
-        return rumor in self.memory
-
-    def inspect(self) -> dict[str, Any]:
-        """Return the number of known rumors, and the ids of those being spread."""
-        return {"known": len(self.memory), "hot": list(self.hot)}
-
-    def save(self) -> bytes:
-        """Save the ids of the known rumors."""
-        return self.memory.save()
-
-    def restore(self, saved: bytes) -> None:
-        """Load the ids of the known rumors, as returned by `save`."""
-        self.memory.restore(saved)
 
     def receive(self, sender: Address, message: Tell | Ask | Feedback) -> None:
         """Handle one message."""
@@ -103,11 +80,10 @@ class Rumor(Rounds):
                 self._send_hot(peer, number)
 
     def _send_hot(self, peer: Address, number: int) -> None:
-        """Send all hot rumors, except those learned in this round."""
-        for hot in self.hot.values():
-            if hot.since < number:
-                hot.on_sent(peer)
-                self.ctx.send(peer, hot.tell)
+        """Send the hot rumors, except those learned in this round."""
+        for hot in self._next_to_send(number):
+            hot.on_sent(peer)
+            self.ctx.send(peer, hot.tell)
 
     def _on_ask(self, sender: Address) -> None:
         if self.asks >= self.config.max_asks:
@@ -130,13 +106,3 @@ class Rumor(Rounds):
         # Late feedback on a rumor that has cooled is not a protocol violation.
         if hot is not None and not hot.on_feedback(sender, message.was_news):
             raise RemoteProtocolError("feedback on what it was not told")
-
-    def _learn(self, rumor: bytes, message: Tell, sender: Address | None) -> None:
-        self.ctx.emit(Learned(rumor, sender, message.hops))
-        if len(self.hot) >= self.config.max_hot:
-            self._cool(next(iter(self.hot)))
-        self.hot[rumor] = HotRumor(message.onward, self.round)
-
-    def _cool(self, rumor: bytes) -> None:
-        del self.hot[rumor]
-        self.ctx.emit(Cooled(rumor))

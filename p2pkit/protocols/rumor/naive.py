@@ -14,6 +14,7 @@ from typing import Any, ClassVar
 from p2pkit.core import Address, Context, MsgpackCodec
 from p2pkit.protocols.fixed_view import FixedView
 from p2pkit.protocols.rumor.messages import (
+    FORGOTTEN,
     Learned,
     Memory,
     NaiveConfig,
@@ -31,7 +32,7 @@ class NaiveGossip(FixedView):
 
     def __init__(self, ctx: Context, config: NaiveConfig) -> None:
         super().__init__(ctx, config)
-        self.memory = Memory(config.memory)
+        self.memory = Memory(config.memory, lambda _: ctx.emit(FORGOTTEN))
 
     def publish(self, body: bytes) -> bytes:
         """Start a rumor and return its id; a known rumor is not restarted."""

@@ -20,7 +20,6 @@ from p2pkit.core import (
     Address,
     Context,
     LocalProtocolError,
-    MsgpackCodec,
     Operation,
     Protocol,
     RemoteProtocolError,
@@ -29,7 +28,6 @@ from p2pkit.core import (
 from p2pkit.protocols.anti_entropy import AntiEntropy, AntiEntropyConfig
 from p2pkit.protocols.anti_entropy.messages import Version, Versions
 from p2pkit.systems.storage.crdt import types as t
-from p2pkit.systems.storage.crdt.sync import GetSums, Sums, Sync
 from p2pkit.systems.storage.dynamo.merkle import digest
 from p2pkit.systems.storage.protocol.members import require_bytes, require_type
 
@@ -45,7 +43,7 @@ decode = msgpack.Decoder(tuple[bytes, Delta]).decode
 class Crdt(Protocol):
     """One replica of all counters, sets and registers, with a namespace per type."""
 
-    codec = MsgpackCodec(*AntiEntropy.codec.types, GetSums, Sums)
+    codec = AntiEntropy.codec
     Config = AntiEntropyConfig
 
     def __init__(self, ctx: Context, config: AntiEntropyConfig) -> None:
@@ -54,7 +52,6 @@ class Crdt(Protocol):
         self.gossip = AntiEntropy(ctx, structs.replace(config, merge="versions"))
         self.writer = digest(self.gossip.store.writer + ctx.rng.randbytes(8))[:8]
         self.objects: dict[tuple[type, bytes], Any] = {}
-        self._sync = Sync(self.gossip)
 
     def increment(self, name: bytes, by: int = 1) -> None:
         """Increment a counter; a negative amount decrements it."""
@@ -94,7 +91,7 @@ class Crdt(Protocol):
 
     def sync(self) -> Operation[None]:
         """Wait until gossip has made this replica equal to that of some peer."""
-        return self._sync.wait()
+        return self.gossip.syncing.wait()
 
     def merge(self, entries: Sequence[tuple[bytes, Version]]) -> None:
         """Merge the entries of another replica's store, such as a backup."""
@@ -117,7 +114,6 @@ class Crdt(Protocol):
 
     def receive(self, sender: Address, message: Any) -> None:
         """Pass a message to anti-entropy, and merge the deltas that it carries."""
-        self._sync.receive(sender, message)
         versions = message.versions if isinstance(message, Versions) else ()
         try:
             for _, version in versions:

@@ -5,8 +5,12 @@ Anti-entropy is silent whether peers agree or are down; a short-lived node must 
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from p2pkit.core import Address, Message, Operation, RequestTimeout
-from p2pkit.protocols.anti_entropy import AntiEntropy
+
+if TYPE_CHECKING:
+    from p2pkit.protocols.anti_entropy.replica import Replica
 
 MAX_ROUNDS = 100
 
@@ -22,9 +26,13 @@ class Sums(Message, frozen=True):
 class Sync:
     """Requests a peer's checksums each round while a `sync` call is pending."""
 
-    def __init__(self, gossip: AntiEntropy) -> None:
+    def __init__(self, gossip: Replica) -> None:
         self.gossip, self.ctx = gossip, gossip.ctx
         self.waiting: Operation[None] | None = None
+
+    @property
+    def is_pending(self) -> bool:
+        return self.waiting is not None and not self.waiting.done
 
     def wait(self) -> Operation[None]:
         if self.waiting is None or self.waiting.done:

@@ -1,0 +1,112 @@
+"""Epochs: push-sum restarts regularly, because a lost share is never recovered.
+
+A node that hears of a later epoch joins it with its own value and weight 1, and ignores
+shares of earlier ones. A changed value starts an epoch too: adding the difference to a
+sum whose weight has leaked away would give an arbitrarily large estimate.
+Source: Jelasity, Montresor, Babaoglu, "Gossip-based aggregation in large dynamic
+networks", ACM TOCS 23 (2005), section 4. Read first: ``push_sum.py``.
+"""
+
+from __future__ import annotations
+
+from msgspec import Struct, msgpack
+
+from p2pkit.core import Context, Dropped, RemoteProtocolError
+from p2pkit.protocols.averaging.messages import (
+    Epoch,
+    PushSumConfig,
+    Share,
+    check_number,
+    require_number,
+)
+from p2pkit.protocols.fixed_view import Rounds
+
+MIN_WEIGHT = 1e-200
+"""An epoch ends early below this weight, before halving underflows to zero."""
+
+TOLERANCE = 1e-4
+"""Largest difference, relative to the largest value seen, that counts as agreement."""
+
+UNCONVERGED = Dropped(
+    "a push-sum epoch before the estimates agreed, so they are inaccurate",
+    "raise epoch_rounds",
+)
+
+
+class SavedState(Struct, array_like=True):
+    """A node's persistent state."""
+
+    own: float
+    sum: float
+    weight: float
+    epoch: Epoch = (0, 0)
+    result: float | None = None
+
+
+class Epochs(Rounds):
+    """A node whose sum and weight belong to an epoch."""
+
+    config: PushSumConfig
+
+    def __init__(self, ctx: Context, config: PushSumConfig) -> None:
+        super().__init__(ctx, config)
+        self.own = 0.0
+        self.result: float | None = None  # of the last epoch, if no input has changed
+        self._epoch: Epoch = (0, 0)
+        self._enter(self._epoch)
+
+    def hold(self, value: float) -> None:
+        """Set this node's input to the average; may be called again to change it."""
+        own, self.own = self.own, require_number(value)
+        if self._epoch == (0, 0) and (self.sum, self.weight, self._age) == (own, 1, 0):
+            self.sum = self.own  # nothing has been shared yet
+        elif self.own != own:
+            self._enter((self._epoch[0] + 1, 0))
+
+    def save(self) -> bytes:
+        """Serialize input, sum and weight; losing them would change the totals."""
+        state = self.own, self.sum, self.weight, self._epoch, self.result
+        return msgpack.encode(state)
+
+    def restore(self, saved: bytes) -> None:
+        """Load what `save` returned."""
+        state = msgpack.decode(saved, type=SavedState)
+        self.own, self.sum, self.weight = state.own, state.sum, state.weight
+        self._epoch, self.result, self._age = state.epoch, state.result, 1
+        if self.weight < MIN_WEIGHT:
+            self._enter((self._epoch[0] + 1, 0))
+
+    def _admit(self, share: Share) -> bool:
+        """Validate a share, and return whether it counts; join its epoch if later."""
+        check_number(share.weight)
+        if share.weight <= 0:
+            raise RemoteProtocolError("a weight that is not positive")
+        check_number(share.sum / share.weight)
+        if share.epoch > self._epoch:
+            self._enter(share.epoch)
+        if share.epoch == self._epoch:
+            self._heard = self._age, share.sum / share.weight
+            self._scale = max(self._scale, abs(self._heard[1]))
+        return share.epoch == self._epoch
+
+    def _begin_round(self) -> Epoch:
+        """Start the next epoch if this one is over; return the current one."""
+        if self._age >= self.config.epoch_rounds or self.weight < MIN_WEIGHT:
+            age, heard = self._heard
+            agrees = abs(heard - self.sum / self.weight) <= TOLERANCE * self._scale
+            if not agrees and age > self._age / 2:
+                self.ctx.emit(UNCONVERGED)
+            self._enter((self._epoch[0], self._epoch[1] + 1))
+        self._age += 1
+        return self._epoch
+
+    def _enter(self, epoch: Epoch) -> None:
+        is_periodic = epoch == (self._epoch[0], self._epoch[1] + 1)
+        is_final = is_periodic and self._age > self.config.epoch_rounds / 2
+        self.result = self.sum / self.weight if is_final else None
+        self._epoch = epoch
+        self._age: int = 0  # in rounds
+        self._heard = 0, self.own  # the age at the last share, and that peer's estimate
+        self._scale: float = abs(self.own)
+        self.sum: float = self.own
+        self.weight: float = 1.0
