@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from p2pkit.core import Address, RemoteProtocolError, StreamContext, Timer
+from p2pkit.core import Address, Dropped, RemoteProtocolError, StreamContext, Timer
 from p2pkit.protocols.central_index import messages
 from p2pkit.protocols.central_index import messages as m
 from p2pkit.protocols.keywords import words as words
@@ -58,6 +58,8 @@ class Index:
             case m.Login():
                 self.on_login(stream, message)
             case m.Offer():
+                if self.catalog.lacks_room(stream, message.name):
+                    self.ctx.emit(Dropped("a peer's file", "raise max_files"))
                 self.catalog.list_file(stream, message.name, message.size_bytes)
             case m.Withdraw():
                 self.catalog.drop_file(stream, message.name)
@@ -75,6 +77,7 @@ class Index:
             if entry.address == address and other != stream:
                 self._close(other, LEFT)  # the peer has restarted
         if self.catalog.is_full and stream not in self.catalog.peers:
+            self.ctx.emit(Dropped("a peer: the index is full", "raise max_peers"))
             self.ctx.send(stream, m.Refusal("The index is full: try another."))
             self._close(stream, LEFT)
             return
@@ -91,9 +94,18 @@ class Index:
         """
         if stream not in self.catalog.peers:
             raise RemoteProtocolError("not logged in")
-        for found in self.catalog.find(find.text, min(find.most, self.config.max_hits)):
+        for found in self.find(find.text, find.most):
             self.ctx.send(stream, found)
         self.ctx.send(stream, m.FoundAll())
+
+    def find(self, text: str, want: int) -> list[m.Found]:
+        """Return up to `want` matches, and report those that `max_hits` cuts off."""
+        limit = self.config.max_hits
+        found = list(self.catalog.find(text, want if want < limit else limit + 1))
+        if len(found) > limit:
+            what = "matching files from its answer to a search"
+            self.ctx.emit(Dropped(what, "add words, or raise max_hits"))
+        return found[:limit]
 
     def _check_idle(self) -> None:
         """Ping idle peers and disconnect those that have timed out."""
@@ -147,6 +159,11 @@ class Catalog:
         """The number of listed files, counting each peer's copy."""
         return sum(len(entry.files) for entry in self.peers.values())
 
+    def lacks_room(self, stream: Address, name: str) -> bool:
+        """Return whether listing a file would exceed its peer's limit."""
+        files = self._entry(stream).files
+        return name not in files and len(files) >= self.max_files
+
     def list_file(self, stream: Address, name: str, size_bytes: int) -> None:
         """Add a peer's file to the catalog.
 
@@ -156,7 +173,7 @@ class Catalog:
         entry, found = self._entry(stream), words(name)
         if not found or len(name.encode()) > MAX_NAME_BYTES:
             raise RemoteProtocolError("no name of a file")
-        if name not in entry.files and len(entry.files) >= self.max_files:
+        if self.lacks_room(stream, name):
             raise RemoteProtocolError("too many files")
         entry.files[name] = size_bytes
         self._owners.setdefault(name, {})[stream] = None

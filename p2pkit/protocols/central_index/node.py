@@ -128,7 +128,7 @@ class CentralIndex(Protocol):
         want = int(min(want, self.config.max_hits))
         if self.index is not None:
             operation: Operation[list[peer.Source]] = Operation("search")
-            found = self.index.catalog.find(text, want)
+            found = self.index.find(text, want)
             operation.finish(
                 [peer.Source(o.name, o.size_bytes, o.nick, o.address) for o in found]
             )

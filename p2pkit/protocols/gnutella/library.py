@@ -17,6 +17,7 @@ from typing import NamedTuple
 from p2pkit.core import (
     Address,
     BothContext,
+    Dropped,
     LocalProtocolError,
     RemoteProtocolError,
     Timer,
@@ -169,7 +170,11 @@ class Responder:
             return [] if shared is None else [shared]
         if query.text == INDEX_QUERY and (query.ttl, query.hops) == (1, 0):
             return list(self.library.files.values())
-        return self.library.find(query.text, self.config.max_hits)
+        found = self.library.find(query.text, self.config.max_hits + 1)
+        if len(found) > self.config.max_hits:
+            what = "matching files from its answer to a search"
+            self.neighborhood.ctx.emit(Dropped(what, "add words, or raise max_hits"))
+        return found[: self.config.max_hits]
 
 
 def _result(one: SharedFile) -> messages.Result:

@@ -237,7 +237,7 @@ class Plumtree(HyParView):
 
     def save(self) -> bytes:
         """Return the subscriptions and the peers, for a restart."""
-        topics = msgspec.json.encode([*self.spreading.topics])
+        topics = msgspec.json.encode([*filter(None, self.spreading.topics)])
         return SAVED_TOPICS + topics + b"\n" + super().save()
 
     def restore(self, saved: bytes) -> None:

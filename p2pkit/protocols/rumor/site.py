@@ -71,7 +71,8 @@ class Site(Rounds):
         known, _, hot = saved.partition(HOT_MARKER)
         self.memory.restore(known)
         tells = msgpack.decode(hot, type=list[Tell]) if hot else []
-        self.hot = {rumor_id(one.body): HotRumor(one, self.round) for one in tells}
+        since = self.round - 1
+        self.hot = {rumor_id(one.body): HotRumor(one, since) for one in tells}
 
     def stop(self) -> None:
         """Stop gossiping, and report the rumors that exist only at this node."""

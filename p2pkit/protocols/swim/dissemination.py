@@ -83,6 +83,11 @@ class BroadcastQueue:
     def __len__(self) -> int:
         return len(self._updates) + len(self._user)
 
+    @property
+    def user_messages(self) -> int:
+        """The number of queued user messages."""
+        return len(self._user)
+
     def put(self, claim: Claim) -> None:
         """Queue an update, replacing any older one about the same member."""
         self._updates.pop(claim.node, None)

@@ -17,6 +17,7 @@ from p2pkit.core import (
     Address,
     Contact,
     Context,
+    Dropped,
     Edge,
     Joined,
     Message,
@@ -112,6 +113,7 @@ class Heartbeats(Protocol):
     def _add_members(self, known: tuple[Address, ...]) -> None:
         new = [one for one in known if one not in {self.ctx.me.address, *self.heard}]
         if len(self.heard) + len(new) >= self.config.max_members:
+            self.ctx.emit(Dropped("a new member", "raise max_members"))
             raise RemoteProtocolError("too many members")
         for address in new:
             self.heard[address] = self.ctx.now()

@@ -22,6 +22,7 @@ from msgspec import Meta, Raw
 
 from p2pkit.core import (
     Address,
+    Dropped,
     Event,
     LocalProtocolError,
     Operation,
@@ -236,7 +237,11 @@ class SerfDelegate(Delegate):
             case _:
                 raise RemoteProtocolError("state of serf on its own")
         if is_news:
-            self.node.gossip.queue.put_user(User(payload))
+            queue = self.node.gossip.queue
+            queue.put_user(User(payload))
+            if queue.user_messages > MAX_SEEN:  # peers will ignore the oldest
+                what = f"events or queries: more than {MAX_SEEN} were waiting"
+                self.node.ctx.emit(Dropped(what, "publish in smaller bursts"))
 
     def state(self) -> bytes:
         """Return the clocks, each member's join or leave time, and recent events."""

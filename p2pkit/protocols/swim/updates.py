@@ -16,7 +16,7 @@ import math
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from p2pkit.core import Address, Contact, Context, RemoteProtocolError
+from p2pkit.core import Address, Contact, Context, Dropped, RemoteProtocolError
 from p2pkit.protocols.swim.bodies import id_of
 from p2pkit.protocols.swim.members import Member, State, outweighs
 from p2pkit.protocols.swim.messages import (
@@ -78,6 +78,8 @@ class UpdateHandler:
         check_incarnation(claim, 0, self.node.config.max_jump)
         contact, now = Contact(id_of(claim.node), claim.address), self.node.ctx.now()
         member = Member(claim.node, contact, 0, State.DEAD, now)
+        if self.members.up >= self.members.limit:
+            self.node.ctx.emit(Dropped("a new member", "raise max_members"))
         self.members.add(member)
         self._on_alive(member, claim, is_new=True)
 

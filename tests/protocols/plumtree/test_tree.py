@@ -194,3 +194,13 @@ def test_a_stopped_node_leaves_no_timer(bench):
     bench.node.stop()
 
     assert bench.ctx.timers == 0
+
+
+def test_announcers_of_one_message_are_bounded():
+    bench = Bench(max_missing=2)
+
+    for peer in (bench.a, bench.b, bench.c):
+        bench.deliver(peer, m.IHave("", ((UNKNOWN_ID, 1),)))
+    bench.ctx.advance(3.0)
+
+    assert list(bench.sent(m.Graft)) == [bench.a, bench.b]

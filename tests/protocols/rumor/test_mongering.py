@@ -247,8 +247,8 @@ def test_pull_requests_per_round_are_limited(site):
     assert recipients(one) == [B]
 
 
-def test_oldest_hot_rumor_is_evicted_at_the_limit(site):
-    one = site(Rumor, max_hot=2)
+def test_forgotten_rumor_is_no_longer_spread(site):
+    one = site(Rumor, memory=2)
 
     ids = [one.node.publish(b"%d" % i) for i in range(3)]
 
