@@ -6,7 +6,7 @@ rumor mongering is faster.
 Source: Demers et al., "Epidemic Algorithms for Replicated Database Maintenance",
 PODC 1987, section 1.3. Simplified: deletions are kept for ever (their death
 certificates are not aged).
-Read next: ``store.py``; ``replica.py`` has the methods that users call.
+Read next: ``store.py``; ``replica.py`` has the clock and the limits.
 """
 
 from __future__ import annotations
@@ -15,7 +15,8 @@ from collections.abc import Iterable
 from itertools import chain, islice
 from typing import Any, ClassVar
 
-from p2pkit.core import Address, Context, MsgpackCodec, RemoteProtocolError
+from p2pkit.core import Address, Context, MsgpackCodec, Operation, RemoteProtocolError
+from p2pkit.core.context import done
 from p2pkit.protocols.anti_entropy.messages import (
     AntiEntropyConfig,
     Digest,
@@ -24,25 +25,69 @@ from p2pkit.protocols.anti_entropy.messages import (
     Want,
     paginate,
 )
-from p2pkit.protocols.anti_entropy.replica import Replica
-from p2pkit.protocols.anti_entropy.sync import GetSums, Sums
+from p2pkit.protocols.anti_entropy.replica import UNSENT, Replica
+from p2pkit.protocols.anti_entropy.sync import GetSums, Sums, Sync
+from p2pkit.protocols.fixed_view import Rounds
 
 MAX_RECENT_PEERS = 8
 """Number of recent peers whose digests are accepted, as a reply may take rounds."""
 
 
-class AntiEntropy(Replica):
+class AntiEntropy(Rounds):
     """A replica that converges with its peers by anti-entropy gossip."""
 
     codec: ClassVar[MsgpackCodec] = MsgpackCodec(
         Summary, Digest, Want, Versions, GetSums, Sums
     )
     Config = AntiEntropyConfig
+    config: AntiEntropyConfig
 
     def __init__(self, ctx: Context, config: AntiEntropyConfig) -> None:
         super().__init__(ctx, config)
+        self.replica, self.syncing = Replica(ctx, config), Sync(self)
+        self.store = self.replica.store
         self.calls = self.wants = 0  # answered in this round
         self.asked: list[Address] = []
+
+    def put(self, key: bytes, value: bytes) -> None:
+        """Write a value, replacing all versions of its key at this node."""
+        self.replica.write(key, value)
+
+    def delete(self, key: bytes) -> None:
+        """Delete a key, keeping a tombstone so that the deletion reaches all nodes."""
+        self.replica.write(key, None)
+
+    def get(self, key: bytes) -> tuple[bytes, ...]:
+        """Return a key's values: none, one, or several concurrent siblings."""
+        values = (one.value for one in self.store.current.get(key, ()))
+        return tuple(value for value in values if value is not None)
+
+    def sync(self) -> Operation[None]:
+        """Wait until this replica equals that of some peer, if it has peers."""
+        return self.syncing.wait() if self.view else done("sync")
+
+    def inspect(self) -> dict[str, Any]:
+        """Return the values by key in hexadecimal, including deleted keys."""
+        return {
+            "data": {
+                key.hex(): [version.value for version in standing]
+                for key, standing in sorted(self.store.current.items())
+            }
+        }
+
+    def save(self) -> bytes:
+        """Return the whole store, for a restart."""
+        return self.store.save()
+
+    def restore(self, saved: bytes) -> None:
+        """Load what `save` returned."""
+        self.replica.restore(saved)
+
+    def stop(self) -> None:
+        """Stop gossiping, and report the writes that exist only at this node."""
+        super().stop()
+        if self.replica.unsent and self.view:
+            self.ctx.emit(UNSENT)
 
     def receive(self, sender: Address, message: Any) -> None:
         """Handle one message."""
@@ -55,7 +100,7 @@ class AntiEntropy(Replica):
                 self._on_want(sender, message)
             case Versions():
                 for key, version in message.versions:
-                    self._merge_version(key, version, sender)
+                    self.replica.merge(key, version, sender)
             case _:
                 self.syncing.receive(sender, message)
 
@@ -101,4 +146,4 @@ class AntiEntropy(Replica):
     def _send_versions(self, peer: Address, keys: Iterable[bytes]) -> None:
         for page in islice(paginate(self.store.versions(keys)), self.config.max_pages):
             self.ctx.send(peer, Versions(page))
-            self._unsent.difference_update(key for key, _ in page)
+            self.replica.unsent.difference_update(key for key, _ in page)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from p2pkit.core import Address, Message, Operation, RequestTimeout
 
 if TYPE_CHECKING:
-    from p2pkit.protocols.anti_entropy.replica import Replica
+    from p2pkit.protocols.anti_entropy.node import AntiEntropy
 
 MAX_ROUNDS = 100
 
@@ -26,7 +26,7 @@ class Sums(Message, frozen=True):
 class Sync:
     """Requests a peer's checksums each round while a `sync` call is pending."""
 
-    def __init__(self, gossip: Replica) -> None:
+    def __init__(self, gossip: AntiEntropy) -> None:
         self.gossip, self.ctx = gossip, gossip.ctx
         self.waiting: Operation[None] | None = None
 

@@ -19,7 +19,6 @@ from p2pkit.protocols.averaging.messages import (
     check_number,
     require_number,
 )
-from p2pkit.protocols.fixed_view import Rounds
 
 MIN_WEIGHT = 1e-200
 """An epoch ends early below this weight, before halving underflows to zero."""
@@ -43,20 +42,18 @@ class SavedState(Struct, array_like=True):
     result: float | None = None
 
 
-class Epochs(Rounds):
-    """A node whose sum and weight belong to an epoch."""
-
-    config: PushSumConfig
+class Epochs:
+    """A node's input, and its sum and weight in the current epoch."""
 
     def __init__(self, ctx: Context, config: PushSumConfig) -> None:
-        super().__init__(ctx, config)
+        self.ctx, self.config = ctx, config
         self.own = 0.0
         self.result: float | None = None  # of the last epoch, if no input has changed
         self._epoch: Epoch = (0, 0)
         self._enter(self._epoch)
 
     def hold(self, value: float) -> None:
-        """Set this node's input to the average; may be called again to change it."""
+        """Set the input; a change starts a new epoch."""
         own, self.own = self.own, require_number(value)
         if self._epoch == (0, 0) and (self.sum, self.weight, self._age) == (own, 1, 0):
             self.sum = self.own  # nothing has been shared yet
@@ -64,7 +61,7 @@ class Epochs(Rounds):
             self._enter((self._epoch[0] + 1, 0))
 
     def save(self) -> bytes:
-        """Serialize input, sum and weight; losing them would change the totals."""
+        """Serialize the fields of `SavedState`."""
         state = self.own, self.sum, self.weight, self._epoch, self.result
         return msgpack.encode(state)
 
@@ -76,7 +73,7 @@ class Epochs(Rounds):
         if self.weight < MIN_WEIGHT:
             self._enter((self._epoch[0] + 1, 0))
 
-    def _admit(self, share: Share) -> bool:
+    def admit(self, share: Share) -> bool:
         """Validate a share, and return whether it counts; join its epoch if later."""
         check_number(share.weight)
         if share.weight <= 0:
@@ -89,7 +86,7 @@ class Epochs(Rounds):
             self._scale = max(self._scale, abs(self._heard[1]))
         return share.epoch == self._epoch
 
-    def _begin_round(self) -> Epoch:
+    def begin_round(self) -> Epoch:
         """Start the next epoch if this one is over; return the current one."""
         if self._age >= self.config.epoch_rounds or self.weight < MIN_WEIGHT:
             age, heard = self._heard

@@ -10,34 +10,54 @@ from __future__ import annotations
 
 from typing import Any, ClassVar
 
-from p2pkit.core import Address, MsgpackCodec
+from p2pkit.core import Address, Context, MsgpackCodec
 from p2pkit.protocols.averaging.epochs import Epochs
 from p2pkit.protocols.averaging.messages import PushSumConfig, Share
+from p2pkit.protocols.fixed_view import Rounds
 
 
-class PushSum(Epochs):
+class PushSum(Rounds):
     """A push-sum node: it estimates the global mean as its sum over its weight."""
 
     codec: ClassVar[MsgpackCodec] = MsgpackCodec(Share)
     Config = PushSumConfig
+    config: PushSumConfig
+
+    def __init__(self, ctx: Context, config: PushSumConfig) -> None:
+        super().__init__(ctx, config)
+        self.state = Epochs(ctx, config)
+
+    def hold(self, value: float) -> None:
+        """Set this node's input to the average; may be called again to change it."""
+        self.state.hold(value)
 
     def estimate(self) -> float:
         """Return this node's estimate of the mean of all values."""
-        return self.sum / self.weight if self.result is None else self.result
+        state = self.state
+        return state.sum / state.weight if state.result is None else state.result
 
     def inspect(self) -> dict[str, Any]:
         """Return the node's own value, and the sum and weight it holds."""
-        return {"own": self.own, "sum": self.sum, "weight": self.weight}
+        state = self.state
+        return {"own": state.own, "sum": state.sum, "weight": state.weight}
+
+    def save(self) -> bytes:
+        """Serialize input, sum and weight; losing them would change the totals."""
+        return self.state.save()
+
+    def restore(self, saved: bytes) -> None:
+        """Load what `save` returned."""
+        self.state.restore(saved)
 
     def receive(self, sender: Address, message: Share) -> None:
         """Add a peer's share to this node's sum and weight."""
-        if self._admit(message):
-            self.sum += message.sum
-            self.weight += message.weight
+        if self.state.admit(message):
+            self.state.sum += message.sum
+            self.state.weight += message.weight
 
     def on_round(self) -> None:
         """Send half of the sum and weight to a random peer."""
         if self.view:
-            epoch = self._begin_round()
-            self.sum, self.weight = self.sum / 2, self.weight / 2
-            self.ctx.send(self.pick(), Share(self.sum, self.weight, epoch))
+            state, epoch = self.state, self.state.begin_round()
+            state.sum, state.weight = state.sum / 2, state.weight / 2
+            self.ctx.send(self.pick(), Share(state.sum, state.weight, epoch))

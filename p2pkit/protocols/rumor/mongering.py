@@ -10,9 +10,17 @@ Read next: ``interest.py``; then ``naive.py``, the naive version, and the
 
 from __future__ import annotations
 
-from typing import ClassVar, assert_never
+from typing import Any, ClassVar, assert_never
 
-from p2pkit.core import Address, Context, Message, MsgpackCodec, RemoteProtocolError
+from p2pkit.core import (
+    Address,
+    Context,
+    Message,
+    MsgpackCodec,
+    Operation,
+    RemoteProtocolError,
+)
+from p2pkit.protocols.fixed_view import Rounds
 from p2pkit.protocols.rumor.messages import (
     RumorConfig,
     RumorId,
@@ -20,7 +28,7 @@ from p2pkit.protocols.rumor.messages import (
     require_body,
     rumor_id,
 )
-from p2pkit.protocols.rumor.site import Site
+from p2pkit.protocols.rumor.tables import Tables
 
 
 class Ask(Message, frozen=True, gc=False):
@@ -34,14 +42,17 @@ class Feedback(Message, frozen=True, gc=False):
     was_news: bool
 
 
-class Rumor(Site):
+class Rumor(Rounds):
     """A node (a site, in the paper) that spreads updates by rumor mongering."""
 
     codec: ClassVar[MsgpackCodec] = MsgpackCodec(Tell, Ask, Feedback)
     Config = RumorConfig
+    config: RumorConfig
 
     def __init__(self, ctx: Context, config: RumorConfig) -> None:
         super().__init__(ctx, config)
+        self.tables = Tables(self)
+        self.memory, self.hot = self.tables.memory, self.tables.hot
         self.asks = 0  # pull requests answered in this round
 
     def publish(self, body: bytes) -> bytes:
@@ -49,8 +60,33 @@ class Rumor(Site):
         require_body(body)
         rumor = rumor_id(body)
         if self.memory.add(rumor):
-            self._learn(rumor, Tell(body), None)
+            self.tables.learn(rumor, Tell(body), None)
         return rumor
+
+    def knows(self, rumor: bytes) -> bool:
+        """Return whether this node has received a rumor."""
+        return rumor in self.memory
+
+    def sync(self) -> Operation[None]:
+        """Wait until each rumor that this node has published has reached a peer."""
+        return self.tables.wait_until_heard()
+
+    def inspect(self) -> dict[str, Any]:
+        """Return the number of known rumors, and the ids of those being spread."""
+        return {"known": len(self.memory), "hot": list(self.hot)}
+
+    def save(self) -> bytes:
+        """Return the known and the hot rumors, for a restart."""
+        return self.tables.save()
+
+    def restore(self, saved: bytes) -> None:
+        """Load what `save` returned."""
+        self.tables.restore(saved)
+
+    def stop(self) -> None:
+        """Stop gossiping."""
+        super().stop()
+        self.tables.report_unsent()
 
     def receive(self, sender: Address, message: Tell | Ask | Feedback) -> None:
         """Handle one message."""
@@ -71,7 +107,7 @@ class Rumor(Site):
             return
         number, draw, hot = self.round, self.ctx.rng.random, self.hot.items()
         for rumor in [one for one, it in hot if it.cools(self.config, number, draw)]:
-            self._cool(rumor)
+            self.tables.cool(rumor)
         for _ in range(self.config.fanout if self.view else 0):
             peer = self.pick()
             if mode != "push":
@@ -81,7 +117,7 @@ class Rumor(Site):
 
     def _send_hot(self, peer: Address, number: int) -> None:
         """Send the hot rumors, except those learned in this round."""
-        for hot in self._next_to_send(number):
+        for hot in self.tables.next_to_send(number):
             hot.on_sent(peer)
             self.ctx.send(peer, hot.tell)
 
@@ -95,7 +131,7 @@ class Rumor(Site):
         rumor = rumor_id(message.body)
         was_news = self.memory.add(rumor)
         if was_news:
-            self._learn(rumor, message, sender)
+            self.tables.learn(rumor, message, sender)
         elif self.config.synchronous and (hot := self.hot.get(rumor)):
             was_news = hot.since == self.round  # unknown when this round began
         if self.config.feedback:

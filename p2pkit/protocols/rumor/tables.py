@@ -7,22 +7,23 @@ from __future__ import annotations
 
 from functools import partial
 from itertools import islice
-from typing import Any
+from typing import TYPE_CHECKING
 
 from msgspec import msgpack
 
-from p2pkit.core import Address, Context, Dropped, Operation, PeerUnreachable
-from p2pkit.protocols.fixed_view import Rounds
+from p2pkit.core import Address, Dropped, Operation, PeerUnreachable
 from p2pkit.protocols.rumor.interest import HotRumor
 from p2pkit.protocols.rumor.messages import (
     FORGOTTEN,
     Cooled,
     Learned,
     Memory,
-    RumorConfig,
     Tell,
     rumor_id,
 )
+
+if TYPE_CHECKING:
+    from p2pkit.protocols.rumor.mongering import Rumor
 
 HOT_MARKER = b"--hot rumors--\r\n"
 """Separates the ids of the known rumors from the hot rumors in the saved state."""
@@ -37,29 +38,19 @@ UNSENT = Dropped(
 )
 
 
-class Site(Rounds):
-    """A node that remembers rumors; a subclass spreads the hot ones."""
+class Tables:
+    """The rumors that one node knows, and those that it is spreading."""
 
-    config: RumorConfig
-
-    def __init__(self, ctx: Context, config: RumorConfig) -> None:
-        super().__init__(ctx, config)
-        self.memory = Memory(config.memory, self._on_forgotten)
+    def __init__(self, node: Rumor) -> None:
+        self.node, self.ctx, self.config = node, node.ctx, node.config
+        self.memory = Memory(node.config.memory, self._on_forgotten)
         self.hot: dict[bytes, HotRumor] = {}  # only known rumors, so it is bounded
 
-    def knows(self, rumor: bytes) -> bool:
-        """Return whether this node has received a rumor."""
-        return rumor in self.memory
-
-    def sync(self) -> Operation[None]:
-        """Wait until each rumor that this node has published has reached a peer."""
+    def wait_until_heard(self) -> Operation[None]:
+        """Check once per round whether peers have confirmed our own rumors."""
         operation: Operation[None] = Operation("sync")
         self._poll(operation, self._unheard())
         return operation
-
-    def inspect(self) -> dict[str, Any]:
-        """Return the number of known rumors, and the ids of those being spread."""
-        return {"known": len(self.memory), "hot": list(self.hot)}
 
     def save(self) -> bytes:
         """Save the ids of the known rumors, and the rumors being spread."""
@@ -71,20 +62,20 @@ class Site(Rounds):
         known, _, hot = saved.partition(HOT_MARKER)
         self.memory.restore(known)
         tells = msgpack.decode(hot, type=list[Tell]) if hot else []
-        since = self.round - 1
-        self.hot = {rumor_id(one.body): HotRumor(one, since) for one in tells}
+        since = self.node.round - 1
+        self.hot |= {rumor_id(one.body): HotRumor(one, since) for one in tells}
 
-    def stop(self) -> None:
-        """Stop gossiping, and report the rumors that exist only at this node."""
-        super().stop()
+    def report_unsent(self) -> None:
+        """Report the rumors that exist only at this node."""
         if self._unheard():
             self.ctx.emit(UNSENT)
 
-    def _learn(self, rumor: bytes, message: Tell, sender: Address | None) -> None:
+    def learn(self, rumor: bytes, message: Tell, sender: Address | None) -> None:
+        """Start spreading a new rumor."""
         self.ctx.emit(Learned(rumor, sender, message.hops))
-        self.hot[rumor] = HotRumor(message.onward, self.round)
+        self.hot[rumor] = HotRumor(message.onward, self.node.round)
 
-    def _next_to_send(self, number: int) -> list[HotRumor]:
+    def next_to_send(self, number: int) -> list[HotRumor]:
         """Return up to `max_hot` rumors from earlier rounds; more take turns."""
         ready = (one for one in self.hot.items() if one[1].since < number)
         chosen = dict(islice(ready, self.config.max_hot))
@@ -93,7 +84,8 @@ class Site(Rounds):
                 self.hot[rumor] = self.hot.pop(rumor)
         return list(chosen.values())
 
-    def _cool(self, rumor: bytes) -> None:
+    def cool(self, rumor: bytes) -> None:
+        """Stop spreading a rumor."""
         if self._is_unheard(self.hot.pop(rumor)):
             self.ctx.emit(UNHEARD)
         self.ctx.emit(Cooled(rumor))
@@ -101,12 +93,12 @@ class Site(Rounds):
     def _on_forgotten(self, rumor: bytes) -> None:
         self.ctx.emit(FORGOTTEN)
         if rumor in self.hot:
-            self._cool(rumor)
+            self.cool(rumor)
 
     def _is_unheard(self, hot: HotRumor) -> bool:
         """Return whether a rumor is ours and, as far as we know, no peer has it."""
         is_heard = hot.was_answered if self.config.feedback else bool(hot.waiting)
-        return hot.tell.hops == 1 and bool(self.view) and not is_heard
+        return hot.tell.hops == 1 and bool(self.node.view) and not is_heard
 
     def _unheard(self) -> list[HotRumor]:
         return list(filter(self._is_unheard, self.hot.values()))
