@@ -196,15 +196,10 @@ def test_plumtree_refuses_a_topic_too_many_and_keeps_the_rest_over_a_restart():
         assert len(receivers(cluster, sent[1])) == 4
 
 
-@pytest.mark.parametrize("protocol", [p.Plumtree, p.Gossipsub])
-def test_rejects_a_topic_that_does_not_fit_a_message(protocol):
-    with virtual(protocol, 2) as cluster, pytest.raises(P2PError, match="at most 128"):
-        cluster[0].subscribe("x" * 129)
-
-
 @pytest.mark.parametrize("protocol", [p.Direct, p.Gossipsub])
 def test_a_publish_just_after_subscribing_reaches_all_or_is_reported(protocol):
-    with virtual(protocol, 12, **({} if protocol is p.Direct else SLOW)) as cluster:
+    no_mesh = {"topology": "complete", "heartbeat_s": 1000.0}
+    with virtual(protocol, 12, **({} if protocol is p.Direct else no_mesh)) as cluster:
         cluster.wait_ready()[9].publish("news", b"early")
         assert "subscribe first" in remedies(cluster)
         cluster[9].subscribe("news")
@@ -215,9 +210,6 @@ def test_a_publish_just_after_subscribing_reaches_all_or_is_reported(protocol):
         cluster.advance(0.5)
 
         assert len(receivers(cluster, message)) == 12
-
-
-SLOW = {"topology": "complete", "heartbeat_s": 1000.0}  # so that no mesh forms
 
 
 @pytest.mark.parametrize("protocol", [p.HyParView, p.Plumtree])

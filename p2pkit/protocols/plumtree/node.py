@@ -93,6 +93,7 @@ class Trees:
 
     def subscribe(self, topic: str) -> None:
         """Subscribe to a topic, rejoining its tree if necessary."""
+        require_topic(topic)
         self._own_tree(topic)
         self.topics[topic] = None
 
@@ -174,7 +175,6 @@ class Trees:
     def _tree(self, topic: str, *, is_needed: bool = False) -> Tree:
         """Return a topic's tree; `is_needed` if this node publishes or subscribes."""
         if topic not in self.by_topic:
-            require_topic(topic)
             if len(self.by_topic) >= self.config.max_topics:
                 self._evict_tree(topic, is_needed)
             self.by_topic[topic] = Tree(self, topic)

@@ -102,7 +102,6 @@ class PubSub(Protocol):
         """Send `payload` to the subscribers of a topic; return the message's id."""
         require_topic(topic)
         require_payload(payload, self.config.max_payload_bytes)
-        require_topic(topic)
         has_peers = self.dialing.contacts or self.topics.had_neighbors
         if has_peers and not any(self.topics.peers(topic)):
             self.ctx.emit(NO_SUBSCRIBER)
@@ -209,7 +208,6 @@ class Topics:
         """Subscribe to a topic, and notify every neighbor."""
         if topic in self.subscribed:
             return
-        require_topic(topic)
         if len(self.subscribed) >= self.limit:
             reason = f"a node has at most {self.limit} topics: raise max_topics"
             raise LocalProtocolError(reason)
