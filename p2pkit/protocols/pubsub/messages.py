@@ -11,8 +11,8 @@ from typing import Annotated, Self
 from msgspec import Meta
 
 from p2pkit.core import Hello, Message, MsgpackCodec, Settings
-from p2pkit.protocols.peer_sampling.messages import PeerAddress
 from p2pkit.core.events import MAX_TOPIC_LENGTH
+from p2pkit.protocols.peer_sampling.messages import PeerAddress
 
 NONCE_BYTES = 8
 
