@@ -136,7 +136,8 @@ def _name_variants(path: Path, *parts: str) -> Iterator[str]:
     renamed = _load_renames().get(_module_of(path), {})
     for owner, dot, name in (one.rpartition(".") for one in parts):
         now = renamed.get(owner, owner) + dot
-        yield now + renamed.get(owner + dot + name, renamed.get(now + name, name))
+        new = renamed.get(owner + dot + name, renamed.get(now + name, name))
+        yield new if ":" in new else now + new
 
 
 def _definitions(path: Path, spellings: list[str]) -> Iterator[tuple[str, str]]:

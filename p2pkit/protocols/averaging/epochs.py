@@ -45,6 +45,11 @@ class SavedState(Struct, array_like=True):
 class Epochs:
     """A node's input, and its sum and weight in the current epoch."""
 
+    sum: float
+    weight: float
+    _age: int
+    _scale: float
+
     def __init__(self, ctx: Context, config: PushSumConfig) -> None:
         self.ctx, self.config = ctx, config
         self.own = 0.0
@@ -102,8 +107,7 @@ class Epochs:
         is_final = is_periodic and self._age > self.config.epoch_rounds / 2
         self.result = self.sum / self.weight if is_final else None
         self._epoch = epoch
-        self._age: int = 0  # in rounds
+        self._age = 0  # in rounds
         self._heard = 0, self.own  # the age at the last share, and that peer's estimate
-        self._scale: float = abs(self.own)
-        self.sum: float = self.own
-        self.weight: float = 1.0
+        self._scale = abs(self.own)
+        self.sum, self.weight = self.own, 1.0
