@@ -48,7 +48,8 @@ def keeps_values(run: Any) -> Verdict:
     """Check that values stored during and after the faults can be read back."""
     run[0].put(b"last")
     puts = [one for one in run.history if one.verb == "put" and one.outcome == "ok"]
-    asked = [(one % len(run), "get", (put.result,)) for one, put in enumerate(puts)]
+    alive = [index for index, node in enumerate(run) if node.state == "alive"]
+    asked = [(alive[i % len(alive)], "get", (x.result,)) for i, x in enumerate(puts)]
     got = run.call_many(asked, return_errors=True)
     wrong = [put for one, put in zip(got, puts, strict=True) if one != put.args[0]]
     detail = f"Gone is what this had stored: {wrong[0]}" if wrong else ""

@@ -280,6 +280,7 @@ WHOLE = {
         rate_hz=2.0,
         lasts_s=10.0,
         chaos=Chaos(kill=4, cut=2, at_once=2, lasts_s=9.0),
+        plan=[Step(1.0, "kill", (3,)), Step(1.0, "kill", (5,))],  # ring neighbors
         stabilize_s=0.5,
         fix_fingers_s=1.0,
         replicate_s=1.0,
