@@ -50,7 +50,7 @@ CLAIMS = {
 LINK = Link(latency=Uniform(0.005, 0.05))
 """The network in virtual time."""
 
-DEFAULT_NODES, MIN_NODES, MAX_WRITERS = 12, 6, 12
+DEFAULT_NODES, MIN_NODES, MAX_WRITERS = 10, 6, 12
 
 SPREAD_S = 20.0
 """Seconds that a write has to reach the other nodes of an undisturbed overlay."""
@@ -58,7 +58,8 @@ SPREAD_S = 20.0
 MAX_TIMER_S = 86_400.0
 """A setting of a day or more is not waited for while a cluster ages."""
 
-MAX_NEMESIS_ROUNDS, MAX_NEMESIS_WRITES = 10, 40
+MIN_NEMESIS_ROUNDS, MAX_NEMESIS_ROUNDS, MIN_FAULTS = 4, 100, 10
+"""A nemesis draws several rounds of faults, as the triggers of one may never occur."""
 
 
 class _Write(NamedTuple):
@@ -143,14 +144,15 @@ class _Cell:
 
     def work(self, seconds: float, nodes: Sequence[int] = (), writes: int = 8) -> None:
         """Let time pass while nodes, by default all, take turns to write and read."""
-        turns = cycle(nodes or self.alive())
-        for node in islice(turns, writes):
-            if self.contract.write is not None and self.cluster[node].state == "alive":
-                self.begin(self.write, node)
-                if self.contract.keeps_writes:  # a failed read must do no harm
-                    self.begin(
-                        partial(self._read, [self.rng.choice(self.writes)]), node
-                    )
+        contract = self.contract
+        for node in islice(cycle(nodes or self.alive()), writes):
+            # Reads and checks may fail now, but must do no lasting harm.
+            scripts = [contract.check, contract.write and self.write]
+            if contract.keeps_writes and self.writes:
+                scripts.append(partial(self._read, [self.rng.choice(self.writes)]))
+            for one in scripts:
+                if one and self.cluster[node].state == "alive":
+                    self.begin(one, node)
             self.cluster.advance(seconds / writes)
 
     def judge(self, spread_s: float) -> dict[str, Verdict]:
@@ -301,16 +303,17 @@ def _churn(cell: _Cell) -> None:
 
 
 def _nemesis(cell: _Cell) -> None:
-    cluster = cell.cluster
-    trial = _nemesis_trial(cluster.protocol_class, cell.contract, len(cluster))
-    for _ in range(MAX_NEMESIS_ROUNDS):  # a round's triggers may never occur
+    cluster, faults = cell.cluster, 0
+    protocol: Any = cluster.protocol_class
+    trial = _nemesis_trial(protocol, cell.contract, len(cluster))
+    for rounds in range(1, MAX_NEMESIS_ROUNDS + 1):
         mix, at_once = trial.mix(cell.rng.getrandbits(32)), (len(cluster) - 1) // 2
         injector = Injector(cluster.run, mix.aims, cell.rng, at_once, MAX_COPIES)
-        writes = min(MAX_NEMESIS_WRITES, 1 + int(mix.lasts_s * mix.rate_hz))
-        cell.work(mix.lasts_s, writes=writes)
-        if injector.steps:
+        cell.work(mix.lasts_s)
+        faults += sum(one.do != "latency" for one in injector.steps)
+        if rounds >= MIN_NEMESIS_ROUNDS and faults >= MIN_FAULTS:
             return
-    reason = f"the nemesis injected no fault in {MAX_NEMESIS_ROUNDS} rounds"
+    reason = f"the nemesis injected only {faults} faults in {MAX_NEMESIS_ROUNDS} rounds"
     raise P2PError(reason)
 
 
@@ -412,7 +415,7 @@ def check_contract(
                 DISTURBANCES[disturbance](cell)
                 found = cell.judge_within(contract.within_s, excuses)
         except P2PError as error:
-            found = {"error": Verdict("joins and leaves succeed", 0, 1, str(error))}
+            found = {"error": Verdict("the run completes", 0, 1, str(error))}
         if not (running := no_crash(cluster)):
             return running
     wrong = {claim: one for claim, one in found.items() if not one}

@@ -237,7 +237,7 @@ def require_contract(row, cell, **options):
 
 @pytest.mark.parametrize(("row", "cell"), list(cells(DISTURBANCES, COSTLY)))
 def test_keeps_the_contract(row, cell):
-    require_contract(row, cell, nodes=10)
+    require_contract(row, cell)
 
 
 @pytest.mark.sockets

@@ -151,7 +151,7 @@ DESCRIPTIONS = {
             options={"max_leaves": 10, "ultrapeers_per_leaf": 2},
         ),
         colors=("Query", "QueryHit", "RoutePatch"),
-        # Few leaves each, so that a dozen nodes need several ultrapeers
+        # Few leaves each, so that ten nodes need several ultrapeers
         contracts=(replace(_CONTRACT, options={"max_leaves": 6}),),
     ),
 }
