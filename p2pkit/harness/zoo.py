@@ -460,7 +460,7 @@ BUGS: dict[str, dict[str, Removal]] = {
         "tells newcomers its topics": disable("topics.on_up"),
     },
     "floodsub": {
-        "dials again": disable("dialing._on_round"),
+        "dials again": {"rejoin": False},
         "tells newcomers its topics": disable("topics.on_up"),
         "passes messages on": disable("spread"),
     },
@@ -469,12 +469,12 @@ BUGS: dict[str, dict[str, Removal]] = {
         "searches far enough": {"ttl": 2},
     },
     "gossipsub": {
-        "dials again": disable("dialing._on_round"),
+        "dials again": {"rejoin": False},
         "gossips": disable("gossip._announce"),
     },
     "hyparview": {
         "looks for new neighbors": disable("repair.begin"),
-        "calls lost neighbors": disable("healing.reconnect"),
+        "calls lost neighbors": {"rejoin": False},
         "looks after its views": disable("look_after"),
     },
     "kademlia": {
@@ -507,7 +507,7 @@ BUGS: dict[str, dict[str, Removal]] = {
     },
     "supernodes": {
         "sends its table anew": disable("tables.on_change"),
-        "looks for ultrapeers": disable("connector._dial_untried"),
+        "looks for ultrapeers": disable("connector.missing_links", lambda: 0),
     },
     "swim": {
         "objects when it is suspected": disable("own.hear"),

@@ -38,8 +38,8 @@ def test_search_can_stop_at_the_first_failing_seed() -> None:
 def test_duplicate_delivery_of_an_earlier_message_is_detected() -> None:
     forgetful = without("plumtree", "knows what it has seen")
 
-    assert WHOLE["plumtree"].play(1).holds
-    assert "came twice" in forgetful.play(1).verdicts[-1].detail
+    assert WHOLE["plumtree"].play(2).holds
+    assert "came twice" in forgetful.play(2).verdicts[-1].detail
 
 
 @pytest.mark.slow
