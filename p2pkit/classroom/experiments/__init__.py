@@ -18,7 +18,7 @@ from time import perf_counter
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from p2pkit.cluster import Cluster
-from p2pkit.core import Address, Record
+from p2pkit.core import Address, PeerUnreachable, Record
 from p2pkit.core.driver import seeded
 from p2pkit.core.libraries import load
 from p2pkit.faults import Constant, Link, Plan
@@ -255,7 +255,10 @@ def one_run(
 def _look_up(cluster: Cluster, node: Any, key: int) -> dict[str, Any]:
     """Run one lookup, and compare its result with the true k closest nodes."""
     before = _requests_sent(node)
-    found = [contact.id for contact in node.lookup(key)]
+    try:
+        found = [contact.id for contact in node.lookup(key)]
+    except PeerUnreachable:  # counted as inexact, with its time and requests
+        found = []
     sent = _requests_sent(node) - before
     others = [one.id for one in cluster.alive if one.id != node.id]
     truth = closest(others, key, cluster.config.k)
