@@ -100,6 +100,16 @@ class Method:
         self._hints = [one.annotation for one in self.parameters] if is_plain else None
         self._is_strict = str(getattr(function, "__module__", "")).startswith("p2pkit.")
         self._warned: set[str] = set()
+        self._keeps_text: set[str] = set()
+
+    def keep_text_like(self, others: Iterable[Any]) -> None:
+        """Do not encode text for a parameter that another method leaves unannotated.
+
+        Otherwise ``get(key)`` would not find what ``put(key: bytes)`` has stored.
+        """
+        for other in () if self._is_strict else filter(inspect.isfunction, others):
+            parameters = inspect.signature(other).parameters.values()
+            self._keeps_text |= {x.name for x in parameters if x.annotation is x.empty}
 
     def bind(
         self, args: tuple[Any, ...], kwargs: dict[str, Any], find_node: FindNode
@@ -118,7 +128,7 @@ class Method:
             else:
                 return args, kwargs, ()
         bound = self._signature.bind(*args, **kwargs)
-        converter, mismatches = _Converter(find_node, self._is_strict), []
+        mismatches = []
         for name, value in bound.arguments.items():
             parameter = self._signature.parameters[name]
             hint = parameter.annotation
@@ -128,6 +138,7 @@ class Method:
                 hint = tuple[hint, ...]  # type: ignore[valid-type]
             elif parameter.kind is parameter.VAR_KEYWORD:
                 hint = dict[str, hint]  # type: ignore[valid-type]
+            converter = _Converter(find_node, self._is_strict, name in self._keeps_text)
             try:
                 bound.arguments[name] = converter.convert(hint, value)
             except _WrongValue as wrong:
@@ -170,6 +181,7 @@ class _Converter(NamedTuple):
 
     find_node: FindNode
     is_strict: bool
+    keeps_text: bool = False
 
     def convert(self, hint: Any, value: Any) -> Any:
         """Return `value` as the type `hint`, or raise `_WrongValue`."""
@@ -194,7 +206,7 @@ class _Converter(NamedTuple):
         if hint is Contact or (kind is tuple and get_args(hint) == get_args(Address)):
             return self._peer(hint, value)
         if kind is bytes and isinstance(value, str):
-            return value.encode()
+            return value if self.keeps_text else value.encode()
         if kind in (bytes, str, int, float, bool, Id):
             if not self.is_strict and kind in (int, Id):
                 if not isinstance(value, Integral):

@@ -40,7 +40,10 @@ def method_of(protocol_class: type[Any], verb: str) -> Method:
     require_method(protocol_class, verb)
     declared = inspect.getattr_static(protocol_class, verb)
     has_self = not isinstance(declared, (staticmethod, classmethod))
-    return Method(getattr(protocol_class, verb), has_self)
+    method = Method(getattr(protocol_class, verb), has_self)
+    verbs = public_methods(protocol_class)
+    method.keep_text_like(getattr(protocol_class, one) for one in verbs)
+    return method
 
 
 def after_callbacks(reply: Future[Any]) -> Future[Any]:

@@ -96,8 +96,8 @@ def shut_down(run: Run, folder: Path | None, owner: int) -> None:
     results = run.results if run.results and run.results.is_claimed else None
     try:
         if results is not None:
-            with suppress(P2PError):  # its hosts may have exited
-                snapshot = run.snapshot(details=True)
+            with suppress(P2PError):  # a host has exited, or `neighbors` raises
+                snapshot = run.snapshot(details=True, is_final=True)
         run.close()
         if results is not None:
             log = folder and folder / "hosts.log"

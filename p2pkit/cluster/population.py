@@ -6,6 +6,7 @@ virtual time, so both backends behave the same.
 
 from __future__ import annotations
 
+import logging
 from collections import deque
 from collections.abc import Callable, Iterable
 from functools import cache, partial
@@ -218,23 +219,37 @@ class Population:
         """Set the rate of a node's clock."""
         self.nodes[name].set_pace(pace)
 
-    def do_snapshot(self, details: bool, names: list[str] | None = None) -> PackedHost:
+    def do_snapshot(
+        self, details: bool, names: list[str] | None = None, is_final: bool = False
+    ) -> PackedHost:
         """Return a snapshot of these nodes, or of all.
 
         A node whose `inspect` or `neighbors` raises is crashed, and appears as dead.
+        The final snapshot must not change the run, so it omits the details, or fails.
         """
-        maker = PackedHostBuilder()
+        maker, failure = PackedHostBuilder(), ""
         for name in list(self.nodes) if names is None else names:
             node = self.nodes[name]
+            edges = None
             if node.state != "dead":
                 try:
+                    edges = list(node.protocol.neighbors())
                     inside = self._copy(node.protocol.inspect()) if details else None
-                    edges = node.protocol.neighbors()
                     maker.add(name, str(node.state), edges, node.counters, inside)
                     continue
-                except Exception as error:  # noqa: BLE001  # a bug in its class
-                    node.crash(error)
-            maker.add(name, str(node.state), (), node.counters, None)
+                except Exception as error:  # a bug in its class
+                    if is_final and edges is None:
+                        reason = f"the overlay is not stored: {name} raised {error!r}"
+                        logging.getLogger("p2pkit").warning(reason)
+                        raise ClusterError(reason) from error
+                    if is_final:
+                        failure = f"inspect() of {name} raised {error!r}"
+                    else:
+                        node.crash(error)
+                        edges = None
+            maker.add(name, str(node.state), edges or (), node.counters, None)
+        if failure:
+            logging.getLogger("p2pkit").warning("details are not stored: %s", failure)
         return maker.build()
 
     def do_counters(self, names: list[str] | None = None) -> list[Counters]:

@@ -263,12 +263,12 @@ class Run:
         if programs:
             logging.getLogger("p2pkit").warning(reason)
 
-    def snapshot(self, details: bool) -> Snapshot:
-        """Return the current state of all nodes."""
+    def snapshot(self, details: bool, is_final: bool = False) -> Snapshot:
+        """Return the current state of all nodes; a final snapshot crashes none."""
         at_s = self.carrier.now()
         found = {}
         contacts = {one.name: (one.id, one.address) for one in self.records}
-        for reply in self.hosts.request_all("snapshot", details):
+        for reply in self.hosts.request_all("snapshot", details, None, is_final):
             found.update(unpack_host(reply, contacts))
         nodes = [found.get(one.name) or one.snapshot() for one in self.records]
         for seat in self.records if self.has_attackers else ():

@@ -16,12 +16,14 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Mapping
+from collections import Counter, OrderedDict
+from collections.abc import Mapping, MutableSequence, MutableSet, Set
+from contextlib import suppress
 from enum import Enum
 from functools import cache
 from inspect import getattr_static, isfunction, signature
 from types import NoneType, UnionType
-from typing import Any, Union, get_args, get_origin, get_type_hints
+from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
 
 import msgspec
 
@@ -46,6 +48,7 @@ OLD_LIMIT = 200_000
 """The number of records, and of calls, that these formats kept."""
 
 _SCALARS = (NoneType, bool, int, float, str, bytes)
+_CONCRETE: dict[Any, Any] = {Set: set, MutableSet: set, MutableSequence: list}
 _ABBREVIATED = re.compile(r"""b?(['"]).{16,160}\1\.\.\. [\d,]+ long, [0-9a-f]{1,8}""")
 _OBJECT_REPR = re.compile(r"[\w.]*[(\[{<].*[)\]}>]", re.DOTALL)
 _SCALAR_REPR = re.compile(r"""None|True|False|-?(\d[\d.e+j-]*|inf|nan)|b?(['"]).*\2""")
@@ -109,7 +112,8 @@ class LegacyReader:
         if type(call) is not Call or not (is_incomplete or self._version == 2):
             return call
         args, result = tuple(map(_mark_abbreviated, call.args)), call.result
-        if not args and type(text := stored[7]) is str:
+        text = stored[1 + Call.__struct_fields__.index("result")]  # after the name
+        if not args and type(text) is str:
             method = getattr_static(self._protocol, call.verb, None)
             is_known = isfunction(method)
             own = list(signature(method).parameters.values())[1:] if is_known else []
@@ -118,7 +122,9 @@ class LegacyReader:
             is_object = bool(_OBJECT_REPR.fullmatch(text))
             is_repr = is_object or _SCALAR_REPR.fullmatch(text)
             is_required = any(
-                x.default is x.empty and x.kind <= x.POSITIONAL_OR_KEYWORD for x in own
+                x.default is x.empty
+                and x.kind in (x.POSITIONAL_ONLY, x.POSITIONAL_OR_KEYWORD)
+                for x in own
             )
             lost_args = (is_repr and (own or not is_known)) or (is_ok and is_required)
             is_text = any(x is str for x in members) and set(members) <= set(_SCALARS)
@@ -156,8 +162,11 @@ class LegacyReader:
                 return self._build_struct(
                     kind, names, [value.get(one) for one in names]
                 )
-            keys, items = args if len(args) == 2 else (Any, Any)
-            return {self.read(k, keys): self.read(x, items) for k, x in value.items()}
+            keys, items = (*args, Any, Any)[:2]
+            found = {self.read(k, keys): self.read(x, items) for k, x in value.items()}
+            if kind is OrderedDict and len(found) > 1:  # the writer sorted its keys
+                return Unread("OrderedDict", (found,))
+            return kind(found) if kind in (Counter, OrderedDict) else found
         if not isinstance(value, (list, tuple)):
             return value
         if _is_subclass(kind, msgspec.Struct):
@@ -225,7 +234,15 @@ def _is_subclass(kind: Any, base: type) -> bool:
 
 @cache
 def _union_members(hint: Any) -> tuple[Any, ...]:
-    return get_args(hint) if get_origin(hint) in (Union, UnionType) else (hint,)
+    """Return the concrete types that an annotation allows."""
+    kind, args = get_origin(hint) or hint, get_args(hint)
+    if kind in (Union, UnionType, Literal):
+        members = map(type, args) if kind is Literal else args
+        return tuple(dict.fromkeys(x for one in members for x in _union_members(one)))
+    with suppress(NameError):  # an alias may use names that only checkers import
+        if inner := getattr(hint, "__supertype__", getattr(hint, "__value__", None)):
+            return _union_members(inner)  # a NewType or an alias
+    return (_CONCRETE[kind][args or Any] if kind in _CONCRETE else hint,)
 
 
 def _matches_type(value: Any, hint: Any) -> bool:

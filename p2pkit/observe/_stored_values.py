@@ -2,10 +2,9 @@
 
 A file is the msgpack array ``[types, numbers, value]``. Each type is ``[module,
 qualified name, field names]``, and an array that starts with ``-1 - n`` holds a value
-of type ``n``,
-counting from the first of `_COMMON_TYPES`. Any other array is a tuple. Ids and
-integers beyond 64 bits recur, so they are indexes into `numbers`, which holds their
-signed big-endian bytes.
+of type ``n``, counting from the first of `_COMMON_TYPES`. Any other array is a tuple.
+Ids and integers beyond 64 bits recur, so they are indexes into `numbers`, which holds
+their signed big-endian bytes.
 """
 
 from __future__ import annotations
@@ -16,6 +15,7 @@ import sys
 from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
+from copy import deepcopy
 from dataclasses import fields, is_dataclass
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
@@ -162,37 +162,47 @@ def as_json(value: Any, parents: tuple[int, ...] = ()) -> Any:
 
 def dump(whole: Any) -> bytes:
     """Encode a value; a part that is not data is stored as `Unread`."""
-    types = {one: number for number, one in enumerate(_COMMON_TYPES)}
-    numbers: dict[bytes, int] = {}
-    parents: set[int] = set()
-    seen: dict[int, Any] = {}  # holds the objects, so that no id is used twice
-    cyclic: set[int] = set()
-    budget = 0
+    encoder = _Encoder()
+    body = encoder.bounded(whole)
+    types = list(encoder.types)[len(_COMMON_TYPES) :]
+    return msgspec.msgpack.encode((types, list(encoder.numbers), body))
 
-    @cache
-    def layout(kind: type) -> tuple[int, tuple[str, ...] | None]:
+
+class _Encoder:
+    """Converts the values of one file to msgpack data, and collects its tables."""
+
+    def __init__(self) -> None:
+        self.types = {one: number for number, one in enumerate(_COMMON_TYPES)}
+        self.numbers: dict[bytes, int] = {}
+        self.parents: set[int] = set()
+        self.seen: dict[int, Any] = {}  # holds the objects, so that no id is used twice
+        self.cyclic: set[int] = set()
+        self.budget = 0
+        self.layout = cache(self._layout)
+
+    def _layout(self, kind: type) -> tuple[int, tuple[str, ...] | None]:
         names = field_names(kind)
         key = kind.__module__, kind.__qualname__, names or ()
-        return ~types.setdefault(key, len(types)), names
+        return ~self.types.setdefault(key, len(self.types)), names
 
-    def placeholder(value: Any, text: str = "...") -> Any:
-        return layout(Unread)[0], type(value).__qualname__, (text,)
+    def placeholder(self, value: Any, text: str = "...") -> Any:
+        return self.layout(Unread)[0], type(value).__qualname__, (text,)
 
-    def bounded(value: Any) -> Any:
+    def bounded(self, value: Any) -> Any:
         """Encode a value with a budget of its own for repeated parts."""
-        nonlocal seen, cyclic, budget
-        outer, seen, cyclic = (seen, cyclic, budget), {}, set()
-        budget = MAX_REPEATS
+        outer = self.seen, self.cyclic, self.budget
+        self.seen, self.cyclic, self.budget = {}, set(), MAX_REPEATS
         try:
-            return plain(value)
+            return self.plain(value)
         except _TooManyRepeatsError:
-            is_tuple = type(value) is tuple  # the arguments of a call stay a tuple
-            return tuple(map(placeholder, value)) if is_tuple else placeholder(value)
+            if type(value) is tuple:  # the arguments of a call stay a tuple
+                return tuple(map(self.placeholder, value))
+            return self.placeholder(value)
         finally:
-            seen, cyclic, budget = outer
+            self.seen, self.cyclic, self.budget = outer
 
-    def plain(value: Any) -> Any:
-        nonlocal budget
+    def plain(self, value: Any) -> Any:
+        """Encode any value, within the limits on depth and repeated parts."""
         if value is None or type(value) in (bool, float):
             return value
         if type(value) is int and -(2**63) <= value < 2**64:
@@ -200,40 +210,45 @@ def dump(whole: Any) -> bytes:
         if type(value) in (int, Id):
             data = value.to_bytes(value.bit_length() // 8 + 1, signed=True)
             is_shared = len(data) <= MAX_SHARED_BYTES
-            item = numbers.setdefault(data, len(numbers)) if is_shared else data
-            return layout(int if type(value) is int else Id)[0], item
+            item = (
+                self.numbers.setdefault(data, len(self.numbers)) if is_shared else data
+            )
+            return self.layout(int if type(value) is int else Id)[0], item
         items = len(value) if type(value) in _SIZED_TYPES else 0
         items //= 64 if type(value) in (str, bytes, bytearray) else 1
-        is_repeat = id(value) in seen  # an item costs far less time than an object
-        budget += -1 - items // 16 if is_repeat else (1 + items) * MAX_EXPANSION
-        seen[id(value)] = value
-        if budget < 0:
+        is_repeat = id(value) in self.seen  # an item costs far less time than an object
+        self.budget += -1 - items // 16 if is_repeat else (1 + items) * MAX_EXPANSION
+        self.seen[id(value)] = value
+        if self.budget < 0:
             raise _TooManyRepeatsError
         if type(value) is bytes:
             return value
-        if id(value) in parents:
-            cyclic.add(id(value))
-        if id(value) in cyclic or len(parents) >= MAX_DEPTH:
-            return placeholder(value)
-        parents.add(id(value))
+        if id(value) in self.parents:
+            self.cyclic.add(id(value))
+        if id(value) in self.cyclic or len(self.parents) >= MAX_DEPTH:
+            return self.placeholder(value)
+        self.parents.add(id(value))
         try:
-            return compound(value)
+            return self.compound(value)
         except (TypeError, AttributeError, UnicodeError):
-            return placeholder(value, _describe(value))
+            return self.placeholder(value, _describe(value))
         finally:
-            parents.remove(id(value))
+            self.parents.remove(id(value))
 
-    def compound(value: Any) -> Any:
+    def compound(self, value: Any) -> Any:
+        """Encode a string, collection or instance, or raise `TypeError`."""
         kind: Any = type(value)
         if kind is str:
             return value.encode().decode()  # msgpack has no lone surrogates
-        tag, names = layout(kind)
+        tag, names = self.layout(kind)
         if names is None and kind not in (*COLLECTIONS, *_MAPS, bytearray):
             base: Any
             for base in (*COLLECTIONS, dict, int, float, str, bytes, bytearray):
                 if isinstance(value, base):
-                    inner = plain(str.__str__(value) if base is str else base(value))
-                    unread = layout(Unread)[0], kind.__qualname__, (inner,)
+                    inner = self.plain(
+                        str.__str__(value) if base is str else base(value)
+                    )
+                    unread = self.layout(Unread)[0], kind.__qualname__, (inner,)
                     return inner if kind.__module__ == "numpy" else unread
             raise TypeError(kind)
         if (kind.__dictoffset__ or is_dataclass(kind)) and _has_other_state(
@@ -246,28 +261,25 @@ def dump(whole: Any) -> bytes:
                 raise TypeError(kind)
             return tag, text
         if names is not None:
-            is_outer = len(parents) <= _OUTER_DEPTH and isinstance(value, _OUTER_TYPES)
-            encode = bounded if is_outer else plain
+            is_outer = len(self.parents) <= _OUTER_DEPTH and isinstance(
+                value, _OUTER_TYPES
+            )
+            encode = self.bounded if is_outer else self.plain
             return tag, *[encode(getattr(value, one)) for one in names]
         if kind is bytearray:
             return tag, bytes(value)
         if kind in _MAPS:
-            pairs = [(plain(key), plain(one)) for key, one in value.items()]
+            pairs = [(self.plain(key), self.plain(one)) for key, one in value.items()]
             if kind is dict and len(found := dict(pairs)) == len(pairs):
                 return found
             factory = getattr(value, "default_factory", None)
             if factory is not None and _FACTORIES.get(factory.__name__) is not factory:
                 raise TypeError(kind)
             return tag, factory and factory.__name__, *map(_as_tuple, pairs)
-        items = [plain(one) for one in value]
+        items = [self.plain(one) for one in value]
         if isinstance(value, (set, frozenset)):
             items.sort(key=msgspec.msgpack.encode)
         return _as_tuple(items) if kind is tuple else (tag, *items)
-
-    body = bounded(whole)
-    return msgspec.msgpack.encode(
-        (list(types)[len(_COMMON_TYPES) :], list(numbers), body)
-    )
 
 
 def _is_tagged(array: Sequence[Any]) -> bool:
@@ -323,39 +335,53 @@ def build(kind: Any, name: str, names: Sequence[str], items: Sequence[Any]) -> A
         if kind is bytearray:
             return bytearray(memoryview(items[0]))
         if kind in (*COLLECTIONS, *_MAPS):
-            parts = items[1:] if kind in _MAPS else items  # after a default factory
-            first = [items[0] and _FACTORIES[items[0]]] if kind is defaultdict else []
-            found = kind(*first, dict(parts) if kind in _MAPS else parts)
-            return found if len(found) == len(parts) else Unread(name, tuple(parts))
-        values, own = dict(zip(names, items, strict=True)), field_names(kind)
-        if (
-            own
-            and kind.__module__.startswith("p2pkit.")
-            and (name, len(names)) in OLD_FIELD_COUNTS
-        ):
-            own = own[: len(names)]
-        if issubclass(kind, Enum):
-            found = kind(values["value"])
-            is_same = values.get("name", found.name) == found.name  # old runs have none
-            return found if is_same else Unread(name, tuple(items))
-        if own is None or set(own) != set(names):
-            return Unread(name, tuple(items))
-        if issubclass(kind, msgspec.Struct):
-            found = kind(**values)
-            if hasattr(kind, "__post_init__"):  # it must not convert the fields twice
-                for one in values.items():
-                    msgspec.structs.force_setattr(found, *one)
-            return found
-        if not hasattr(kind, "__del__"):
-            if kind in TEXT_TYPES:
-                return msgspec.convert(items[0], kind)
-            if issubclass(kind, tuple):
-                return tuple.__new__(kind, map(values.get, own))
-            found = object.__new__(kind)  # a dataclass; its __init__ is not run
-            for one in values.items():
-                object.__setattr__(found, *one)
+            return _build_collection(kind, name, items)
+        found = _build_instance(kind, name, dict(zip(names, items, strict=True)))
+        if found is not None:
             return found
     return Unread(name, tuple(items))
+
+
+def _build_collection(kind: Any, name: str, items: Sequence[Any]) -> Any:
+    """Return a collection, or `Unread` if some of its items have become equal."""
+    parts = items[1:] if kind in _MAPS else items  # after a default factory
+    first = [items[0] and _FACTORIES[items[0]]] if kind is defaultdict else []
+    found = kind(*first, dict(parts) if kind in _MAPS else parts)
+    return found if len(found) == len(parts) else Unread(name, tuple(parts))
+
+
+def _build_instance(kind: Any, name: str, values: dict[str, Any]) -> Any:
+    """Return an instance with exactly these fields; None if its class has changed."""
+    if issubclass(kind, Enum):
+        found = kind(values["value"])  # old runs have no name
+        return found if values.get("name", found.name) == found.name else None
+    own = field_names(kind)
+    if (
+        kind.__module__.startswith("p2pkit.")
+        and (name, len(values)) in OLD_FIELD_COUNTS
+    ):
+        own = own and own[: len(values)]
+    if own is None or set(own) != set(values):
+        return None
+    if issubclass(kind, msgspec.Struct):
+        if not hasattr(kind, "__post_init__"):
+            return kind(**values)
+        # The hook has run on these values already, and may change them in place.
+        found = kind(**deepcopy(values))
+        getattr(found, "__dict__", {}).clear()  # what it cached about the copies
+        for one in values.items():
+            msgspec.structs.force_setattr(found, *one)
+        return found
+    if hasattr(kind, "__del__"):
+        return None
+    if kind in TEXT_TYPES:
+        return msgspec.convert(values["value"], kind)
+    if issubclass(kind, tuple):
+        return tuple.__new__(kind, map(values.get, own))
+    found = object.__new__(kind)  # a dataclass; its __init__ is not run
+    for one in values.items():
+        object.__setattr__(found, *one)
+    return found
 
 
 def subclasses(base: type) -> list[Any]:
