@@ -57,7 +57,7 @@ class Friendless(Store):
     def neighbors(self):
         if self.is_broken:
             raise KeyError(self)
-        return ()
+        return super().neighbors()
 
 
 def test_post_init_does_not_change_loaded_fields_in_place():
