@@ -29,6 +29,7 @@ from p2pkit.core import (
     Contact,
     Counters,
     Crashed,
+    LocalProtocolError,
     Node,
     Operation,
     P2PError,
@@ -241,7 +242,7 @@ class Population:
                     if is_final and edges is None:
                         reason = f"the overlay is not stored: {name} raised {error!r}"
                         logging.getLogger("p2pkit").warning(reason)
-                        raise ClusterError(reason) from error
+                        raise LocalProtocolError(reason) from error
                     if is_final:
                         failure = f"inspect() of {name} raised {error!r}"
                     else:

@@ -59,8 +59,8 @@ class Student(Protocol):
     def unresolved(self, thing: "Missing", prose: "a count", data: bytes):  # noqa: F722, F821
         return thing, prose, data
 
-    def plain(self, value):
-        return value + 1
+    def plain(self, number):
+        return number + 1
 
     def add(self, amount: int):
         self.total += amount
