@@ -207,8 +207,11 @@ class LookupFailed(P2PError):
     """A lookup found no route to the owner of a key."""
 
     def __init__(self, key: int, id_bits: int) -> None:
-        super().__init__(
-            f"no route to {short(key, id_bits)}: its peers do not answer, or this node "
+        super().__init__(key, id_bits)  # as arguments, so that it can be unpickled
+
+    def __str__(self) -> str:
+        return (
+            f"no route to {short(*self.args)}: its peers do not answer, or this node "
             "is on no ring; wait for the ring to stabilize, or see with "
             "check.ring(cluster) where it is broken"
         )

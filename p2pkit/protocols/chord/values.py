@@ -45,8 +45,11 @@ class NotStored(P2PError):
     definite = False
 
     def __init__(self, key: int, id_bits: int) -> None:
-        super().__init__(
-            f"no peer stored {short(key, id_bits)}: its holders do not answer, or are "
+        super().__init__(key, id_bits)  # as arguments, so that it can be unpickled
+
+    def __str__(self) -> str:
+        return (
+            f"no peer stored {short(*self.args)}: its holders do not answer, or are "
             "full (max_keys); see whether the ring is whole with check.ring(cluster)"
         )
 

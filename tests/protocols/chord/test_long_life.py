@@ -140,6 +140,16 @@ def test_all_nodes_restart_on_real_sockets():
         assert [cluster[5].get(key) for key in keys] == [b"%d" % i for i in range(6)]
 
 
+def test_outage_on_real_sockets():
+    with Cluster(Chord, 4, processes=2, seed=3, replicas=2, seek_s=1.0) as cluster:
+        node = cluster.wait_ready()[0]
+        key = node.put(b"before")
+        with cluster.partition([[0], [1, 2, 3]]), pytest.raises(NotStored):
+            node.put(b"during")
+
+        assert cluster.wait_ready()[0].get(key) == b"before"
+
+
 @pytest.mark.parametrize("noticed_s", [0, 60])
 def test_isolated_node_reports_no_success(noticed_s):
     with Cluster(Chord, 6, carrier="virtual", seed=1) as cluster:

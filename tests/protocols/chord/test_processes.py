@@ -98,7 +98,16 @@ def test_rings_merge_automatically_after_a_partition() -> None:
 
 
 def _has_two_cycles(cluster: Cluster) -> bool:
-    return check.appendages(cluster).evidence["cycles"] >= 2
+    """Return whether each half is a ring; a put may fail while they still repair."""
+    nodes = cluster.snapshot().nodes
+    side = {node.address: index < 8 for index, node in enumerate(nodes)}
+    is_apart = all(
+        side[edge.to.address] == side[node.address]
+        for node in nodes
+        for edge in node.edges
+        if edge.kind != "finger"
+    )
+    return is_apart and check.appendages(cluster).evidence["cycles"] == 2
 
 
 def _holders(cluster: Cluster, key: int) -> set[str]:
