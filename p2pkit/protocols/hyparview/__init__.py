@@ -1,7 +1,7 @@
 """HyParView: membership with partial views that survives mass failures.
 
 ``node`` has the active and passive views, shuffling, and broadcast by flooding (the
-``plumtree`` package is more efficient). ``joining``, ``repair`` and ``healing`` keep
+``plumtree`` package is more efficient). ``joining`` and ``repair`` keep
 the overlay connected. ``messages`` has the messages and settings.
 """
 
