@@ -71,7 +71,7 @@ class Connector:
 
         def ended() -> None:
             linked = len(self.links.open())
-            if linked or not contacts:
+            if linked or not contacts or self._is_first():
                 self.ctx.emit(Joined(linked))
                 operation.finish(linked)
             else:
@@ -151,6 +151,10 @@ class Connector:
         """Dial a lost peer even with enough links, which may all be on our side."""
         if self._has_room() and peer not in self.links.backed_off:
             self.links.dial(peer)
+
+    def _is_first(self) -> bool:
+        """Return whether we have joined without a link, since nobody else is there."""
+        return False
 
     def _has_room(self) -> bool:
         """Return whether to add a link; unlimited, restarts would fill every slot."""

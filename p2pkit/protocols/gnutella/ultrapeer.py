@@ -179,6 +179,7 @@ class UltrapeerConnector(Connector):
     ) -> None:
         super().__init__(ctx, config, hosts, links)
         self._tried: Recent[Address, None] = Recent(MAX_TRIED)
+        self._is_referred = False  # whether a bootstrap node has answered
 
     def join(self, contacts: Sequence[Address]) -> Operation[int]:
         """Look for ultrapeers among the contacts and their referrals."""
@@ -210,6 +211,7 @@ class UltrapeerConnector(Connector):
 
     def on_down(self, link: Link) -> None:
         """Handle a closed or refused link, and look for a replacement."""
+        self._is_referred |= link.greeting.line == REFERRAL
         link.is_broken &= link.role != LEAF  # a lost leaf comes back by itself
         super().on_down(link)
         self._dial_untried()
@@ -232,6 +234,9 @@ class UltrapeerConnector(Connector):
     def missing_links(self) -> int:
         """Return how many links to ultrapeers are missing."""
         return self.election.missing_links() if self.config.grow else 0
+
+    def _is_first(self) -> bool:
+        return self._is_referred and self.election.is_ultrapeer
 
     def _has_room(self) -> bool:
         if self.election.is_ultrapeer:
