@@ -421,10 +421,16 @@ WHOLE["direct"] = WHOLE["floodsub"].of(kit.Direct, topology="complete")
 WHOLE["direct"].link = _FAST_LINK  # nothing compensates for a late subscription
 WHOLE["gossipsub"] = WHOLE["floodsub"].of(kit.Gossipsub, d=1, d_low=1, d_high=2)
 WHOLE["supernodes"] = WHOLE["gnutella"].of(kit.Supernodes, topology=None, degree=3)
-WHOLE["supernodes"].chaos = Chaos(kill=3, lasts_s=9.0)  # a partition may never heal
+WHOLE["supernodes"].chaos = Chaos(kill=3, lasts_s=9.0)
 WHOLE["plumtree"] = WHOLE["hyparview"].of(kit.Plumtree)
 WHOLE["plumtree"].claims = (_check_broadcast,)  # its views are HyParView's
 """A trial for each protocol, which it passes with all its safeguards."""
+
+
+def _stop_dialing(node: Any) -> None:
+    disable("connector._dial_untried")(node)
+    node.connector.rejoiner.is_on = False
+
 
 BUGS: dict[str, dict[str, Removal]] = {
     "anti-entropy": {
@@ -507,7 +513,7 @@ BUGS: dict[str, dict[str, Removal]] = {
     },
     "supernodes": {
         "sends its table anew": disable("tables.on_change"),
-        "looks for ultrapeers": disable("connector.missing_links", lambda: 0),
+        "looks for ultrapeers": _stop_dialing,
     },
     "swim": {
         "objects when it is suspected": disable("own.hear"),
