@@ -130,7 +130,6 @@ class Requests:
             self._timer = None
 
     def _on_due(self) -> None:
-        self._timer = None
         now, due = self.ctx.now(), self._due
         # A timer may fire slightly early, so allow a millisecond of tolerance.
         try:
@@ -140,7 +139,7 @@ class Requests:
                 if pending is not None:
                     self._resend_or_fail(tid, pending, now)
         finally:  # a callback may have raised, or set a timer that is no longer first
-            if self._timer is not None:
+            if self._timer is not None:  # canceling the one that fired does nothing
                 self._timer.cancel()
             wait_s = max(0.0, due[0][0] - now) if due else 0.0
             self._timer = self.ctx.after(wait_s, self._on_due) if due else None

@@ -97,8 +97,17 @@ class Walk:
         near = [*lookup.closest(), *self.overdue]
         near.sort(key=lambda peer: peer.contact.id ^ lookup.target)
         del near[lookup.k :]
-        overdue = len(self.overdue.intersection(near))
-        return overdue > 0 and (2 * overdue >= len(near) or self.is_missing())
+        asked_s = [peer.asked_s for peer in near if peer in self.overdue]
+        if not asked_s:
+            return False
+        if 2 * len(asked_s) >= len(near) or self.is_missing():
+            return True
+        # Slow responses may have lengthened the timeout since they became overdue.
+        ctx = self.node.ctx
+        left_s = max(asked_s) + self.node.peers.round_trips.timeout_s() - ctx.now()
+        if left_s > 1e-3:
+            ctx.after(left_s, self._step)
+        return left_s > 1e-3
 
     def _on_reply(self, peer: Candidate, reply: Reply) -> None:
         if self.ended:
