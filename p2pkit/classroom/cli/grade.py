@@ -137,7 +137,9 @@ def grade(
     if explain:
         _explain(folder, explain, lab or ())
         return
-    attempts = found.collect(submissions or (), lab or ())
+    # All labs enter the ledger, since each file is evidence of its download's lab.
+    everything = found.collect(submissions or ())
+    attempts = [one for one in everything if not lab or one.lab in lab]
     if submissions and not attempts and not found.remarks:
         places = printable(", ".join(map(str, submissions)))
         wanted = " or ".join(lab or ["any lab"])
@@ -147,7 +149,7 @@ def grade(
         for path, of_path in found.remarks_of.items()
     }
     _remember(options, out)
-    folder.take(attempts, remarks)
+    folder.take(everything, remarks)
     todo = [one for one in folder.todo(attempts) if not lab or one[0].slug in lab]
     caveats = _caveats(policy) if todo else caveats
     for line in caveats:
@@ -187,7 +189,7 @@ def grade(
 def _explain(folder: GradesFolder, student: str, only: Sequence[str]) -> None:
     from p2pkit.classroom.grading.feedback import explanation
 
-    keys = sorted({*folder.histories, *folder.overrides})
+    keys = sorted({*folder.histories, *folder.overrides, *folder.chooser.ignored})
     keys = [one for one in keys if one[0].casefold() == student.casefold()]
     keys = [one for one in keys if not only or one[1] in only]
     if not keys:
@@ -319,12 +321,19 @@ def _findings(
     from p2pkit.classroom.labs.lab import in_order
 
     seen = {one.lab for one in folder.ledger.attempts.values() if not one.students}
+    seen |= {slug for _, slug in folder.chooser.ignored}
     for slug in in_order(seen | {one.result.lab for one in grades}):
         of_lab = {one.result.student: one for one in grades if one.result.lab == slug}
         due, ids = group.settings.lab(slug).due, group.ids
         entries = {student: one.entry for student, one in of_lab.items()}
+        ignored = sorted(it for it, lab in folder.chooser.ignored if lab == slug)
         lists = {
-            "no submission from {}": [one for one in ids or () if one not in of_lab],
+            "no submission from {}": [
+                one for one in ids or () if one not in of_lab and one not in ignored
+            ],
+            "no grade, since their attempts are ignored under [attempts]: {}": [
+                one for one in ignored if one not in of_lab
+            ],
             "not on the roster: {}": [one for one in of_lab if ids and one not in ids],
             "submitted a notebook that was not released for them: {}; if that is most "
             "of the class, check the secret and the roster column": [
@@ -374,9 +383,9 @@ def _findings(
                 and not one.pending
             ):
                 yield f"{where}: {one.result.refused}"
-            for row, why in one.lapsed:
+            for row, why, is_movable in one.lapsed:
                 line = f"{where}: not applied: the override ({row}) {why}"
-                if why.startswith("was made for"):
+                if is_movable:
                     line += "; remove it, or set its attempt to "
                     line += one.entry.attempt or "all"
                 yield line

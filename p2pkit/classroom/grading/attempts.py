@@ -8,8 +8,8 @@ from __future__ import annotations
 import re
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from datetime import UTC, datetime
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from datetime import datetime
 from enum import IntEnum
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
@@ -18,37 +18,19 @@ import msgspec
 from msgspec import structs
 
 from p2pkit.classroom.grading.notebooks import Submission, digest
-from p2pkit.classroom.grading.platforms import COLUMNS, Label, parse_time
+from p2pkit.classroom.grading.platforms import COLUMNS, Label
 from p2pkit.classroom.grading.register import Register, Unassigned
 from p2pkit.classroom.grading.settings import Pairs, Settings
+from p2pkit.classroom.grading.times import AFTER_FILE, Timeline, unix_time
 from p2pkit.classroom.lab_files.tables import plain_word
 
 T = TypeVar("T")
 
 UNDECIDED = "it is unknown which attempt is the latest; choose one under [attempts]"
 
-STALE = (
-    "the worksheet has the same time for an earlier attempt; if it is older than the "
-    "download, download the worksheet again and run p2pkit grade"
-)
+SEVERAL_MARKED = 'several attempts are marked "counts" under [attempts]; keep one mark'
 
-REMOVED = (
-    "the worksheet lists no submission: it was removed, or the worksheet is older than "
-    "the download; renew the worksheet, or decide under [attempts]"
-)
-
-OUTDATED = "the worksheet has a later submission; grade a new download"
-
-AFTER_FILE = (
-    "the worksheet's time is later than the file's date, so it may be that of another "
-    "upload; grade a new download, and check the timezone"
-)
-
-NO_DATE_S = 347_155_200
-"""The start of 1981 in Unix time; a zip file without dates has 1980."""
-
-SAME_TIME_S = 120
-"""How far a file's date may be from its submission time, which has whole minutes."""
+SETTLE = 'to confirm or change this, mark an attempt "counts" under [attempts]'
 
 OTHER_TEAM = (
     "the team stays as it was first read, but the roster now has another; to confirm "
@@ -112,10 +94,7 @@ class Attempt(msgspec.Struct, frozen=True):
 
     @property
     def label(self) -> Label:
-        """The latest label; late only if the file's first upload was never on time."""
-        first = _highest([*self.sightings], lambda it: -int(it.label.attempt or 0))
-        is_late = all(one.label.is_late for one in first)
-        return self.sightings[-1].label._replace(is_late=is_late)
+        return self.sightings[-1].label
 
     @property
     def path(self) -> Path:
@@ -141,6 +120,7 @@ class History(NamedTuple):
     candidates: tuple[Attempt, ...] = ()  # the one that counts, or those that may
     earliest: datetime | None = None  # an earlier time that may be the right one
     original: Attempt | None = None  # an earlier upload of the file, whose time holds
+    is_late: bool = False  # whether Canvas marked the upload whose time holds
 
     def submission(self, student: str, path: Path) -> Submission:
         return Submission(path, student, self.attempts[0].lab, self.team)
@@ -185,7 +165,7 @@ def assigned(
     def exported(one: Attempt) -> Attempt:
         """Gradescope's members can change, so those of the newest export hold."""
         seen = [it for it in one.sightings if it.label.people]
-        newest = _highest(seen, lambda it: _unix(it.dated, settings))
+        newest = _highest(seen, lambda it: unix_time(it.dated, settings))
         try:
             lists = [register.students(it.label, one.lab) for it in newest]
         except Unassigned as error:
@@ -212,9 +192,8 @@ def assigned(
                 return structs.replace(one, problem=KEPT.format(error))
             return Attempt(one.lab, one.content, one.sightings, problem=str(error))
         if one.is_group and not register.has_groups(one.lab):
-            return structs.replace(
-                one, problem=OTHER_TEAM * ({*students} != {*one.students})
-            )
+            is_same = {*students} == {*one.students}
+            return structs.replace(one, problem="" if is_same else OTHER_TEAM)
         is_group = register.is_group(label, one.lab)
         return Attempt(one.lab, one.content, one.sightings, students, is_group=is_group)
 
@@ -226,8 +205,8 @@ class Chooser:
 
     `histories` has the decisions, and `unsettled` says by id why an attempt counts for
     nobody although no later one replaces it. `unassigned` has the labs with work of
-    an unknown student, and `pairs` the partners by lab. `undecided_times` has, by id,
-    the worksheet's times while it was unknown whether that attempt counts.
+    an unknown student, and `ignored` the attempts marked so, by student and lab.
+    `pairs` has the partners by lab; see `Timeline` for `undecided_times`.
     """
 
     def __init__(
@@ -239,30 +218,36 @@ class Chooser:
         undecided_times: Mapping[str, Sequence[str]] | None = None,
     ) -> None:
         self.register, self.settings = register, settings
-        self._undecided_times = undecided_times or {}
+        self.timeline = Timeline(register, settings, undecided_times or {})
+        self.ignored: dict[tuple[str, str], list[Attempt]] = {}
         self.unsettled: dict[str, str] = {}
         self.unassigned: set[str] = set()
         self._spellings: dict[str, str] = {}
-        self._attempts = [self._in_zone(one) for one in attempts]
+        self._attempts = [self.timeline.in_zone(one) for one in attempts]
         self._submitters: dict[str, dict[str, set[str]]] = defaultdict(dict)
         for one in self._attempts:
             for label in (it.label for it in one.sightings):
                 by_lab = self._submitters[_assignment(label)]
                 by_lab.setdefault(one.lab, set()).add(label.text)
         self._strays: dict[str, set[str]] = {}  # by id, uploads to other assignments
-        groups, by_submitter = defaultdict(list), defaultdict(list)
+        groups: dict[tuple[str, str], list[Attempt]] = {}
+        by_submitter = defaultdict(list)
         for one in map(self._fitting, self._attempts):
             by_submitter[one.lab, one.label.text].append(one)
-        timed = [it for one in by_submitter.values() for it in self._own_times(one)]
+        timed = [
+            it for one in by_submitter.values() for it in self.timeline.own_times(one)
+        ]
+        self._exported: dict[str, float] = defaultdict(float)  # the newest, by lab
         for one in sorted(timed, key=self._age):
-            if settings.attempts.get(one.id) == "ignore":
-                continue
-            if not one.students:
+            is_ignored = settings.attempts.get(one.id) == "ignore"
+            if self._fit(one) == Fit.YES:
+                newest = max(self._exported[one.lab], self._export_date(one))
+                self._exported[one.lab] = newest
+            if not (one.students or is_ignored):
                 self._unassign(one, one.problem)
-            for student in one.students:
-                # Ids that differ only in case share a folder on many systems.
-                same = self._spellings.setdefault(student.casefold(), student)
-                groups[same, one.lab].append(one)
+            # Ids that differ only in case share a folder on many systems.
+            for key in ((self.spelling(it), one.lab) for it in one.students):
+                (self.ignored if is_ignored else groups).setdefault(key, []).append(one)
         found = {key: self._history(key[0], group) for key, group in groups.items()}
         self.histories = {key: one for key, one in found.items() if one}
         for slug in pairs:
@@ -273,43 +258,15 @@ class Chooser:
         """Return an id as the attempts have it, whatever its case."""
         return self._spellings.setdefault(student.casefold(), student)
 
-    def times(self, attempt: Attempt) -> list[datetime]:
-        """Return an attempt's submission times, one for each copy of its file.
-
-        Moodle's worksheet has only the time of the newest upload, so an old download
-        that is read again gets a time that is too late: the earliest is the right one.
-        """
-        by_copy = defaultdict(list)
-        for one in attempt.sightings:
-            if when := self._parse(one.when):
-                by_copy[one.file_time, one.label.when].append(when)
-        return sorted(map(min, by_copy.values()))
-
-    def worksheet_time(self, attempt: Attempt) -> str | None:
-        """Return the time in today's worksheet; see `Register.time_of`."""
-        if not attempt.is_own and attempt.lab not in self.register.sheets:
-            return None  # the roster may be another assignment's worksheet
-        return self.register.time_of(attempt.label, attempt.students, attempt.lab)
-
     def last_date(self) -> float:
         """Return the latest date that a download gave, as Unix time: it has passed.
 
         A file's date may come from a student's clock, so one in the future is ignored.
         """
         seen = [one for attempt in self._attempts for one in attempt.sightings]
-        dates = [_unix(one.dated, self.settings) for one in seen]
-        times = [_unix(one.when, self.settings) for one in seen]
+        dates = [unix_time(one.dated, self.settings) for one in seen]
+        times = [unix_time(one.when, self.settings) for one in seen]
         return max([0.0, *times, *(one for one in dates if one <= time.time())])
-
-    def _in_zone(self, attempt: Attempt) -> Attempt:
-        """Return an attempt with its dates from zip files in the course's zone."""
-        seen = [
-            structs.replace(one, file_time=_unix(
-                date_text(one.file_time, is_zipped=True), self.settings
-            )) if one.is_zipped else one
-            for one in attempt.sightings
-        ]  # fmt: skip
-        return structs.replace(attempt, sightings=tuple(sorted(seen)))
 
     def _fitting(self, attempt: Attempt) -> Attempt:
         """Return an attempt without the uploads of its file to other assignments."""
@@ -318,63 +275,13 @@ class Chooser:
         self._strays[attempt.id] = {it.label.entry for it in fits if it not in kept}
         return structs.replace(attempt, sightings=kept)
 
-    def _own_times(self, attempts: list[Attempt]) -> list[Attempt]:
-        """Return one submitter's attempts without the times of each other's uploads.
-
-        A file gets the time of whichever worksheet is there when it is read. Of several
-        times, its own is later than that of the file before it.
-        """
-        copies: dict[tuple[float, str], set[datetime]] = defaultdict(set)
-        for attempt in (it for it in attempts if it.label.platform == "moodle"):
-            for one in attempt.sightings:
-                if one.file_time and (when := self._parse(one.when)):
-                    copies[one.file_time, attempt.content].add(when)
-        for (date, content), times in sorted(copies.items()):
-            others = [(at, it) for (at, of), it in copies.items() if of != content]
-            before = [min(it) for at, it in others if at < date]
-            after = {when for at, it in others if at > date for when in it}
-            own = times - {it for it in after if it.timestamp() > date + SAME_TIME_S}
-            fresh = {it for it in own or times if all(it > one for one in before)}
-            copies[date, content] = fresh or {max(own or times)}
-
-        def timed(one: Sighting, content: str) -> Sighting:
-            kept = copies.get((one.file_time, content))
-            is_own = not kept or self._parse(one.when) in kept
-            return one if is_own else structs.replace(one, when="")
-
-        return [
-            structs.replace(attempt, sightings=tuple(sorted(
-                timed(one, attempt.content) for one in attempt.sightings
-            )))
-            for attempt in attempts
-        ]  # fmt: skip
-
-    def _uploads(self, attempt: Attempt) -> Attempt:
-        """Return an attempt without the sightings that may be copies of its first.
-
-        A later one is an upload only if the platform dated it: in its name, or with a
-        file date that is the worksheet's time.
-        """
-        first = attempt.sightings[0].file_time
-        return structs.replace(attempt, sightings=tuple(
-            one for one in attempt.sightings
-            if one.file_time == first or one.label.when or (
-                (when := self._parse(one.when))
-                and abs(when.timestamp() - one.file_time) <= SAME_TIME_S
-            )
-        ))  # fmt: skip
-
-    def _date(self, attempt: Attempt) -> float:
-        """Return the date of an attempt's file; a repeated download leaves it as is."""
-        seen = self._uploads(attempt).sightings
-        return seen[0 if seen[-1].label.when else -1].file_time
-
-    def _parse(self, text: str) -> datetime | None:
-        when = parse_time(text)
-        return when and self.settings.local(when)
-
     def _age(self, one: Attempt) -> tuple[Any, ...]:
-        return self.times(one)[:1], _upload(one), self._date(one), one.id
+        return (
+            self.timeline.times(one)[:1],
+            _upload(one),
+            self.timeline.date(one),
+            one.id,
+        )
 
     def _fit(self, attempt: Attempt) -> Fit:
         return max(self._fits(attempt).values())
@@ -387,12 +294,15 @@ class Chooser:
             if labs := self._labs_of(label):
                 fit = Fit.YES if attempt.lab in labs else Fit.NO
             elif name := _assignment(label):
-                fit = Fit.among(attempt.lab, self._submitters[name])
+                by_lab = self._submitters[name]
+                # Unless the ledger has only a part of this download.
+                if len(set().union(*by_lab.values())) >= size:
+                    fit = Fit.among(attempt.lab, by_lab)
             # ILIAS's names and Moodle's groups are the same in all assignments.
             is_reused = label.platform == "ilias" or (
                 label.platform == "moodle" and not attempt.is_own
             )
-            upload_of[one] = label.entry, one.file_time * is_reused
+            upload_of[one] = label.entry, one.file_time if is_reused else 0.0
             uploads[upload_of[one]].append((size, fit))
         return {one: max(uploads[it])[1] for one, it in upload_of.items()}
 
@@ -406,27 +316,69 @@ class Chooser:
                 found.add(slug)
         return found
 
-    def _displaced(self, counts: Attempt, others: list[Attempt]) -> str:
-        """Return why an attempt may be wrong to count instead of some others."""
-        others = [one for one in others if one.content != counts.content]
-        if any([] < self.times(counts)[-1:] < self.times(it)[:1] for it in others):
-            return "an earlier attempt counts, as the student's own or the active one"
-        newest = _highest([*counts.sightings], lambda it: int(it.label.attempt or 0))
-        is_alone = all(one.submitters == 1 for one in newest)
-        name = _assignment(counts.label)
-        if not self._labs_of(counts.label) and any(
-            name != _assignment(one.label) if name else is_alone for one in others
-        ):
-            return (
-                "check that the attempt that counts was sent to this lab's assignment"
+    def _export_date(self, attempt: Attempt) -> float:
+        """Return the date of Gradescope's newest export with an attempt; else 0."""
+        dates = [one.dated for one in attempt.sightings if one.label.people]
+        return max((unix_time(one, self.settings) for one in dates), default=0.0)
+
+    def _is_assignment_unsure(self, counts: Attempt, others: list[Attempt]) -> bool:
+        """Return whether an attempt may have been sent to another lab's assignment."""
+        if self._labs_of(counts.label):
+            return False
+        if self._fit(counts) == Fit.UNKNOWN:
+            return True
+        if name := _assignment(counts.label):
+            names = {it for it, of in self._submitters.items() if counts.lab in of}
+            is_alone = len(self._submitters[name][counts.lab]) == 1
+            return (is_alone and bool(names - {name, ""})) or any(
+                name != _assignment(one.label) for one in others
             )
-        return ""
+        newest = _highest([*counts.sightings], lambda it: int(it.label.attempt or 0))
+        return bool(others) and all(one.submitters == 1 for one in newest)
+
+    def _assumptions(
+        self, counts: Attempt, left: list[Attempt], fitting: list[Attempt]
+    ) -> Iterator[str]:
+        """Yield each way in which an attempt counts on incomplete evidence.
+
+        `fitting` are the attempts at the lab's assignment, and `left` those of them
+        that were compared by time.
+        """
+        others = [one for one in fitting if one.content != counts.content]
+        rivals = [one for one in others if one in left]
+        if any(
+            self.timeline.is_before(counts, one)
+            or (one not in left and self._latest([one, counts])[0] != (counts,))
+            for one in others
+        ):
+            yield "an earlier attempt counts, as the student's own or the active one"
+        if self._is_assignment_unsure(counts, others):
+            yield "check that the attempt that counts was sent to this lab's assignment"
+        if self._latest(left)[1]:
+            yield (
+                "submission times are missing or equal, so the file whose first copy "
+                "is the newest counts"
+            )
+            yield from (
+                f"{one.id} was seen again later, and may have been resubmitted"
+                for one in rivals
+                if one.sightings[-1].file_time > self.timeline.date(counts)
+            )
+        if any({*one.students} != {*counts.students} for one in rivals):
+            yield "the student is in several teams, and the latest attempt counts"
+        exported = self._export_date(counts)
+        if exported and any(map(self._export_date, rivals)):
+            yield "exports of one date have different submissions; the latest counts"
+        if 0 < exported < self._exported[counts.lab]:
+            yield "it counts although Gradescope's newest export does not have it"
+        if len(_late_marks(counts, rivals)) > 1:
+            yield "only some downloads mark it LATE, so it is on time without late_days"
 
     def _history(self, student: str, group: list[Attempt]) -> History | None:
         labeled = {one.content for one in group if one.label.text}
         group = [one for one in group if one.label.text or one.content not in labeled]
-        left = [one for one in group if one.id in self.settings.attempts]
-        if not left:
+        left = marked = [one for one in group if one.id in self.settings.attempts]
+        if not marked:
             best = max(Fit.UNKNOWN, *map(self._fit, group))
             for one in group:
                 if self._fit(one) < best:
@@ -437,10 +389,7 @@ class Chooser:
             left = [one for one in group if self._fit(one) == best]
         fitting = left
         # Gradescope exports only the active submission, which may be an earlier one.
-        left = _highest(left, lambda it: max(
-            _unix(one.dated, self.settings) * bool(one.label.people)
-            for one in it.sightings
-        ))  # fmt: skip
+        left = marked or _highest(left, self._export_date)
         left = [one for one in left if one.is_own] or left
         if _are_namesakes(left):
             for one in left:
@@ -448,19 +397,27 @@ class Chooser:
             return None
         if not left:
             return None
-        candidates, doubt = self._latest(left)
+        candidates = tuple(marked and left) or self._latest(left)[0]
         if len({one.content for one in candidates}) > 1:
-            is_undated = not all(map(self._date, candidates))
-            doubt = UNDECIDED + ", or grade the earlier download again" * is_undated
+            doubt = SEVERAL_MARKED if marked else UNDECIDED
+            if not (marked or all(map(self.timeline.date, candidates))):
+                doubt += ", or grade the earlier download again"
             return History(tuple(group), None, doubt=doubt, candidates=candidates)
         counts = candidates[-1]
         if student in map(self.spelling, counts.disputed):
             return History(tuple(group), None, doubt=DISPUTED, candidates=candidates)
-        others = [self._uploads(it) for it in left if it.content != counts.content]
-        submitted, mismatch = self._submitted(counts, others)
-        file_date = self._earlier_date(counts, others, submitted)
-        doubts = [doubt, counts.problem, self._displaced(counts, fitting)]
-        if counts.id not in self.settings.attempts:
+        others = [
+            self.timeline.uploads(it) for it in left if it.content != counts.content
+        ]
+        ignored = self.ignored.get((student, counts.lab), ())
+        submitted, mismatch = self.timeline.submitted(counts, others, ignored)
+        file_date = self.timeline.earlier_date(counts, others, submitted)
+        doubts = [counts.problem]
+        if any(one.content != counts.content for one in marked):
+            doubts.append("of the marked attempts, the student's own counts")
+        if not marked:
+            if assumed := [*self._assumptions(counts, left, fitting)]:
+                doubts += [*assumed, SETTLE]
             doubts += [mismatch, AFTER_FILE if file_date else ""]
             doubts += [
                 f"left out: {entry} repeats {one.id} in a download for another lab"
@@ -470,97 +427,40 @@ class Chooser:
         history = History(
             tuple(group), counts, submitted, "; ".join(filter(None, doubts)), team,
             counts.is_own, candidates, file_date,
+            is_late=all(_late_marks(counts, [it for it in left if it != counts])),
         )  # fmt: skip
-        return _first_upload(self._widened(history), self._repeats(counts, fitting))
-
-    def _widened(self, history: History) -> History:
-        """Return a history with the later times that may also be its attempt's.
-
-        Moodle's times cannot be told apart for attempts that had no order.
-        """
-        counts, submitted = history.counts, history.submitted
-        if not (counts and submitted and counts.label.platform == "moodle"):
-            return history
-        texts = [*self._undecided_times.get(counts.id, ())]
-        if any(
-            one.content != counts.content
-            and self._date(one) == self._date(counts)
-            and submitted in self.times(one)
-            for one in history.attempts
-        ):
-            texts += [one.when for one in counts.sightings]
-            texts.append(self.worksheet_time(counts) or "")
-        latest = max([submitted, *filter(None, map(self._parse, texts))])
-        if latest == submitted:
-            return history
-        return history._replace(
-            submitted=latest, earliest=history.earliest or submitted
+        return _first_upload(
+            self.timeline.widened(history), self._repeats(counts, fitting)
         )
 
     def _repeats(self, counts: Attempt, attempts: list[Attempt]) -> list[History]:
         """Return the uploads of a file under other labels, since any other file."""
         others = [one for one in attempts if one.content != counts.content]
-        before = [when for one in others for when in self.times(one)]
+        before = [when for one in others for when in self.timeline.times(one)]
         return [
-            History((), one, when)
+            History((), one, when, is_late=all(_late_marks(one, others)))
             for one in attempts
             if one.content == counts.content and one != counts
             and all(_upload(one) >= _upload(it) for it in others)
-            for when in [*self.times(one)] or (None,)
+            for when in [*self.timeline.times(one)] or (None,)
             if when is None or all(when > it for it in before)
         ]  # fmt: skip
 
-    def _latest(self, attempts: list[Attempt]) -> tuple[tuple[Attempt, ...], str]:
-        """Return what may be the latest: by time, then upload number and file date."""
-        left = _highest(attempts, lambda it: self.times(self._uploads(it))[-1:])
-        left, doubt = _highest(left, _upload), ""
-        if len({one.content for one in left}) > 1:
-            doubt = "submission times are missing or equal, so the newest file counts"
-            left = _highest(left, self._date)
-        best = left[-1]
-        # Moodle's times are the worksheet's, so they may belong to another file.
+    def _latest(self, attempts: list[Attempt]) -> tuple[tuple[Attempt, ...], bool]:
+        """Return what may be the latest, and whether file dates had to decide.
+
+        The submission time decides first, and then Canvas's upload number.
+        """
+        line = self.timeline
+        left = _highest(attempts, lambda it: line.times(line.uploads(it))[-1:])
+        left = _highest(left, _upload)
+        if by_date := len({one.content for one in left}) > 1:
+            left = _highest(left, line.date)
         rivals = [
             one for one in attempts
-            if one not in left and one.label.platform == best.label.platform == "moodle"
-            and (0 < self._date(best) < self._date(one)
-                 or [] < self.times(best)[-1:] < self.times(one)[-1:])
+            if one not in left and line.contradicts(left[-1], one)
         ]  # fmt: skip
-        return (*rivals, *left), doubt
-
-    def _submitted(
-        self, counts: Attempt, others: list[Attempt]
-    ) -> tuple[datetime | None, str]:
-        """Return an attempt's time, and how the worksheet disagrees with it."""
-        text = self.worksheet_time(counts)
-        now = self._parse(text or "")
-        seen = [one.when for one in counts.sightings]
-        seen += self._undecided_times.get(counts.id, ())
-        times = sorted(filter(None, [*map(self._parse, seen), now]))
-        before = [when for one in others for when in self.times(one)]
-        later = [one for one in times if all(one > other for other in before)]
-        submitted = next(iter(later or times), None)
-        if text == "":
-            return submitted, REMOVED
-        if now and submitted and now > submitted and (
-            now not in self.times(counts)
-            or now.timestamp() > counts.sightings[-1].file_time + SAME_TIME_S
-        ):  # fmt: skip
-            return submitted, OUTDATED
-        is_stale = counts.label.platform == "moodle" and submitted in before
-        return submitted, STALE * is_stale
-
-    def _earlier_date(
-        self, counts: Attempt, others: list[Attempt], submitted: datetime | None
-    ) -> datetime | None:
-        """Return a Moodle file's date if the worksheet's time is later than that."""
-        since = max(map(self._date, others), default=0.0)
-        seen = [it for it in counts.sightings if it.file_time > since]
-        dates = [_unix(it.dated, self.settings) for it in seen or counts.sightings]
-        date = min((it for it in dates if it > NO_DATE_S), default=0.0)
-        if counts.label.platform != "moodle" or not (date and submitted):
-            return None
-        is_earlier = date + SAME_TIME_S < submitted.timestamp()
-        return datetime.fromtimestamp(date, UTC) if is_earlier else None
+        return (*rivals, *left), by_date
 
     def _share(self, slug: str, pair: Sequence[str]) -> None:
         """Give a pair's work to each partner who submitted none."""
@@ -568,6 +468,14 @@ class Chooser:
         handed = [found[one, slug] for one in pair if (one, slug) in found]
         for student in pair if handed else ():
             history = found.get((student, slug)) or handed[0]._replace(is_own=False)
+            if (student, slug) not in found and history.counts and any(
+                not one.counts or one.counts.content != history.counts.content
+                for one in handed
+            ):  # fmt: skip
+                history = history._replace(doubt=(
+                    "the partners submitted different files, and that of the first in "
+                    "the pair counts; to change this, reorder the lab's pairs"
+                ))  # fmt: skip
             team = tuple(sorted({*pair, *history.team}))
             found[student, slug] = _first_upload(history, handed)._replace(team=team)
 
@@ -577,12 +485,6 @@ class Chooser:
         if {*text} & {*',"'}:
             text = '"' + text.replace('"', '""') + '"'
         self.unsettled[attempt.id] = f"unassigned: {why}; add to --names: {text},ID"
-
-
-def date_text(file_time: float, *, is_zipped: bool) -> str:
-    """Return a file's date as text; one from a zip file has no zone."""
-    when = datetime.fromtimestamp(file_time, UTC)
-    return str(when.replace(tzinfo=None) if is_zipped else when)
 
 
 def _first_upload(history: History, others: Iterable[History]) -> History:
@@ -599,15 +501,20 @@ def _first_upload(history: History, others: Iterable[History]) -> History:
                 earliest=min((it for it in doubtful if it < submitted), default=None),
                 original=theirs if submitted < history.submitted else history.original,
             )
-        elif ours.label.is_late and not theirs.label.is_late:
+        elif history.is_late and not other.is_late:
+            on_time = history._replace(original=theirs, is_late=False)
             is_marked = theirs.label.platform == ours.label.platform
-            history = history._replace(original=theirs) if is_marked else history
+            history = on_time if is_marked else history
     return history
 
 
-def _unix(text: str, settings: Settings) -> float:
-    when = parse_time(text)
-    return settings.local(when).timestamp() if when else 0.0
+def _late_marks(attempt: Attempt, others: Iterable[Attempt]) -> set[bool]:
+    """Return Canvas's marks of a file's first upload since any other file."""
+    uploads = [_upload(one) for one in others if one.content != attempt.content]
+    since = max(uploads, default=0)
+    labels = [one.label for one in attempt.sightings]
+    labels = [one for one in labels if int(one.attempt or 0) > since] or labels
+    return {one.is_late for one in _highest(labels, lambda it: -int(it.attempt or 0))}
 
 
 def _group(attempt: Attempt) -> tuple[str, str]:

@@ -70,7 +70,7 @@ def page_html(title: str, body: Iterable[str], style: str = "") -> str:
 
 def explanation(grade: Grade) -> list[str]:
     """Return a student's attempts, each penalty and override, and the outcome."""
-    lapsed = [f"not applied: the override ({row}) {why}" for row, why in grade.lapsed]
+    lapsed = [f"not applied: the override ({it.row}) {it.why}" for it in grade.lapsed]
     return [*grade.attempts, *_grade_steps(grade), *lapsed, _total(grade.result)]
 
 
@@ -99,7 +99,9 @@ def _grade_steps(grade: Grade) -> list[str]:
     if (lines or grade.pending) and not entry.record.result.refused:
         lines.insert(0, f"the checks gave {entry.record.result.earned:g} points")
     if entry.team:
-        lines.insert(0, f"joint work of {' and '.join(entry.team)}")
+        team = " and ".join(entry.team)
+        apart = f"the partners {team} submitted different files, graded separately"
+        lines.insert(0, f"joint work of {team}" if grade.is_joint else apart)
     return lines
 
 

@@ -17,7 +17,7 @@ from p2pkit.classroom.grading import exports, spreadsheets
 from p2pkit.classroom.grading.attempts import Attempt, Chooser, History, assigned
 from p2pkit.classroom.grading.batch import Outcome
 from p2pkit.classroom.grading.feedback import feedback_html
-from p2pkit.classroom.grading.gradebook import Entry, Grade, grade_of
+from p2pkit.classroom.grading.gradebook import Entry, Grade, Lapse, grade_of
 from p2pkit.classroom.grading.ledger import Ledger
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.grading.overrides import EVERY_ATTEMPT, Override, Overrides
@@ -35,7 +35,7 @@ PAUSE_FACTOR = 20
 
 UNGRADED = "not graded yet: run p2pkit grade with its download"
 
-MADE_FOR = "was made for"
+INTERRUPTED = "reading it was interrupted, so attempts may be missing; grade it again"
 
 OUTPUTS = (
     "feedback/*/{}.html", "journal/*.{}.json", "import/{}.csv",
@@ -71,11 +71,20 @@ class GradesFolder:
     def take(self, attempts: Sequence[Attempt], remarks: dict[str, list[str]]) -> None:
         """Add the attempts and remarks of some downloads to the ledger."""
         ledger = self.ledger
-        remarks = ledger.index.remarks | remarks
-        remarks = {it: one for it, one in remarks.items() if one and Path(it).exists()}
-        ledger.save_index(overrides=self._made_for, remarks=remarks)
+        known = ledger.index.remarks
+        unread = {it: [f"{it}: {INTERRUPTED}"] for it in remarks}
+        ledger.save_index(overrides=self._made_for, remarks=known | unread)
         for one in attempts:
             ledger.add(one)
+        ledger.save_index(remarks={
+            it: one for it, one in (known | remarks).items()
+            if one and Path(it).exists()
+        })  # fmt: skip
+        self.notes += [
+            f"{path} belongs to no attempt, so a grade may be wrong: grade all "
+            "downloads again, or delete it"
+            for path in ledger.orphans()
+        ]
         if unknown := sorted(self.settings.attempts.keys() - ledger.attempts.keys()):
             self.notes.append(f"[attempts] names unknown ids: {', '.join(unknown)}")
         chosen = self._choose()
@@ -154,7 +163,9 @@ class GradesFolder:
         """Return a final grade: that of the attempt that counts, with its overrides."""
         history = self.histories.get((student, slug), History((), None))
         counts, rows = history.counts, self.overrides.get((student, slug), ())
-        why = "no submission; only points without a check can give a grade"
+        ignored = self.chooser.ignored.get((student, slug), ())
+        why = "its attempts are ignored" if ignored else "no submission"
+        why += "; only points without a check can give a grade"
         why = UNGRADED if counts else history.doubt or why
         record = counts and self.ledger.record(
             counts, history.submission(student, Path())
@@ -166,24 +177,19 @@ class GradesFolder:
             earliest=history.earliest,
         )  # fmt: skip
         if counts:
-            is_late = (history.original or counts).label.is_late
-            label = counts.label._replace(is_late=is_late)
+            label = counts.label._replace(is_late=history.is_late)
             entry = structs.replace(entry, label=label, attempt=counts.id)
-        reasons = [(one, self._why_lapsed(one, entry, history)) for one in rows]
-        for at, (row, why) in enumerate(reasons):
-            # The report offers to move a row that "was made for" another attempt.
-            if why.startswith(MADE_FOR) and any(
-                row.clashes(other) for n, (other, its) in enumerate(reasons)
-                if n > at or not its.startswith((MADE_FOR, "is for an"))
-            ):  # fmt: skip
-                text = why.replace(MADE_FOR, "is for")
-                reasons[at] = row, f"{text}, and another row sets the same value"
-        valid = [one for one, reason in reasons if not reason]
+        found = [self._lapse(at, rows, entry, history) for at in range(len(rows))]
+        valid = [row for row, lapse in zip(rows, found, strict=True) if not lapse]
         grade = grade_of(entry, self.settings, valid, self.course.written(slug))
+        team = [self.histories.get((one, slug), history).counts for one in history.team]
+        attempts = (*history.attempts, *ignored)
         return structs.replace(
             grade,
-            attempts=tuple(self._describe(one, history) for one in history.attempts),
-            lapsed=tuple(one for one in reasons if one[1]),
+            attempts=tuple(self._describe(one, history) for one in attempts),
+            lapsed=tuple(filter(None, found)),
+            is_joint=bool(counts and len(counts.students) > 1)
+            or len({one.content for one in team if one}) <= 1,
         )
 
     def finish(self) -> list[Grade]:
@@ -245,27 +251,18 @@ class GradesFolder:
 
     def _store_times(self) -> None:
         """Keep today's time of each attempt that may count: it may not stay listed."""
-        before, times = dict(self.ledger.attempts), self.ledger.index.undecided_times
-        for history in (one for one in self.histories.values() if not one.counts):
-            for one in history.candidates:
-                if when := self.chooser.worksheet_time(one):
-                    times[one.id] = tuple(sorted({*times.get(one.id, ()), when}))
-        for counts in (one.counts for one in self.histories.values()):
-            if counts and (when := self.chooser.worksheet_time(counts)):
-                stored, last = self.ledger.attempts[counts.id], counts.sightings[-1]
-                seen = tuple(
-                    structs.replace(one, when=when) for one in stored.sightings
-                    if (one.path, one.dated) == (last.path, last.dated)
-                )  # fmt: skip
-                sightings = tuple(sorted({*stored.sightings, *seen}))
-                self.ledger.put(structs.replace(stored, sightings=sightings))
+        ledger, timeline = self.ledger, self.chooser.timeline
+        before = dict(ledger.attempts)
+        ledger.save_index(undecided_times=timeline.undecided(self.histories.values()))
+        for counts in filter(None, (one.counts for one in self.histories.values())):
+            ledger.put(timeline.stamped(ledger.attempts[counts.id], counts))
         if self.ledger.attempts != before:
             self._choose()
 
     def _unconfirmed(self, grade: Grade) -> Iterator[str]:
         """Yield notes on applied rows whose effect depends on when they were added."""
         student, slug = key = grade.entry.key
-        lapsed = [row for row, _ in grade.lapsed]
+        lapsed = [one.row for one in grade.lapsed]
         rows = [it for it in self.overrides.get(key, ()) if it not in lapsed]
         attempt, history = grade.entry.attempt, self.histories.get(key)
         if history and history.counts and (
@@ -306,8 +303,30 @@ class GradesFolder:
                     )
                     raise LabError(reason)
 
-    def _why_lapsed(self, row: Override, entry: Entry, history: History) -> str:
-        """Return why an override is not applied; empty if it is."""
+    def _lapse(
+        self, at: int, rows: Sequence[Override], entry: Entry, history: History
+    ) -> Lapse | None:
+        """Return why one of a grade's overrides is not applied; None if it is."""
+        row = rows[at]
+        if other := self._other_attempt(row, entry, history):
+            # Of the rows for one value, only the last can be moved, and only if no
+            # row is for this attempt already.
+            if any(
+                row.clashes(one) for n, one in enumerate(rows)
+                if n > at or not self._other_attempt(one, entry, history)
+            ):  # fmt: skip
+                why = f"is for {other}, and another row sets the same value"
+                return Lapse(row, why)
+            return Lapse(row, f"was made for {other}", is_movable=True)
+        if history.attempts and not history.counts and not row.is_final:
+            return Lapse(row, "waits until it is decided which attempt counts")
+        is_refused = entry.record.result.refused not in ("", UNGRADED)
+        if history.counts and is_refused and row.check and row.points is not None:
+            return Lapse(row, "is for a check, but the attempt could not be graded")
+        return None
+
+    def _other_attempt(self, row: Override, entry: Entry, history: History) -> str:
+        """Describe the attempt that an override is for; empty if it may count."""
         contents = {one.id: one.content for one in history.attempts}
         # A row that was there before any attempt is about the first one.
         made_for = {*(self._made_for[row.key(*entry.key)] or self._first(history))}
@@ -321,23 +340,15 @@ class GradesFolder:
                     for one in self.ledger.attempts.values()
                 )
                 if is_ignored:
-                    return "was made for an attempt that is ignored"
-                return "was made for an attempt that is not this student's in this lab"
+                    return "an attempt that is ignored"
+                return "an attempt that is not this student's in this lab"
             if not made_for & {one.content for one in history.candidates}:
-                return "was made for another attempt"
-        if history.attempts and not history.counts and not row.is_final:
-            return "waits until it is decided which attempt counts"
-        is_refused = history.counts and entry.record.result.refused not in (
-            "",
-            UNGRADED,
-        )
-        if is_refused and row.check and row.points is not None:
-            return "is for a check, but the attempt could not be graded"
+                return "another attempt"
         return ""
 
     def _describe(self, attempt: Attempt, history: History) -> str:
         counts = attempt == history.counts
-        times = [history.submitted] if counts else self.chooser.times(attempt)
+        times = [history.submitted] if counts else self.chooser.timeline.times(attempt)
         when = f"at {times[0]:%Y-%m-%d %H:%M}" if any(times) else "at an unknown time"
         state = "it counts" if counts else "it does not count"
         if counts and history.original:
@@ -345,6 +356,8 @@ class GradesFolder:
             state += f", with the time of {first}, an earlier upload of the same file"
         if attempt.id in self.chooser.unsettled:
             state += ", since it came with another assignment"
+        if self.settings.attempts.get(attempt.id) == "ignore":
+            state += ", since the teacher marked it as ignored"
         who = " and ".join(attempt.students)
         return f"attempt {attempt.id}, submitted by {who} {when}: {state}"
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
+from typing import NamedTuple
 
 import msgspec
 from msgspec import structs
@@ -38,6 +39,14 @@ class Entry(msgspec.Struct, frozen=True):
         return self.record.result.student, self.record.result.lab
 
 
+class Lapse(NamedTuple):
+    """An override that is not applied."""
+
+    row: Override
+    why: str
+    is_movable: bool = False  # whether it would apply if it named another attempt
+
+
 class Grade(msgspec.Struct, frozen=True):
     """A final grade."""
 
@@ -48,7 +57,8 @@ class Grade(msgspec.Struct, frozen=True):
     comments: tuple[str, ...] = ()
     pending: tuple[str, ...] = ()  # the written answers that have no points yet
     attempts: tuple[str, ...] = ()  # a sentence on each
-    lapsed: tuple[tuple[Override, str], ...] = ()  # rows that are not applied, and why
+    lapsed: tuple[Lapse, ...] = ()
+    is_joint: bool = True  # false if the partners submitted different files
 
 
 def grade_of(

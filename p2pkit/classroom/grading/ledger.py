@@ -29,6 +29,8 @@ from p2pkit.core import LabError
 
 VERSION = 1
 
+RESTORE = "restore it from a backup, or grade all downloads into a new folder"
+
 
 class Index(msgspec.Struct):
     """The part of the ledger that is not an attempt."""
@@ -50,6 +52,7 @@ class Ledger:
         self.index, self.attempts = Index(), dict[str, Attempt]()
         self._migrated: dict[Path, Record] = {}  # by the path that it will have
         if not (self.folder / "index.json").is_file():
+            self._require_older(out)
             self._migrate(out)
             return
         self.index = _read(self.folder / "index.json", Index)
@@ -103,6 +106,21 @@ class Ledger:
         path = self.results(attempt, submission.team).path(submission.name)
         return _read(path, Record) if path.is_file() else self._migrated.get(path)
 
+    def orphans(self) -> list[Path]:
+        """Return the stored notebooks whose attempt is missing."""
+        known = {self._copy(one) for one in self.attempts.values()}
+        return sorted({*self.folder.glob("files/*.ipynb")} - known)
+
+    def _require_older(self, out: Path) -> None:
+        """Refuse to migrate a folder that had a ledger: its tables are final grades."""
+        for path in self.folder / "files", out / "term.csv", out / "term.xlsx":
+            if path.exists():
+                reason = (
+                    f"{self.folder / 'index.json'} is missing, although {path} shows "
+                    f"that there was a ledger: {RESTORE}"
+                )
+                raise LabError(reason)
+
     def _write(self, attempt: Attempt) -> None:
         path = self.folder / "attempts" / f"{attempt.id}.json"
         replace_file(path, msgspec.json.encode(attempt))
@@ -141,8 +159,5 @@ def _read(path: Path, kind: Any) -> Any:
     try:
         return msgspec.json.decode(path.read_bytes(), type=kind)
     except msgspec.MsgspecError as error:
-        reason = (
-            f"{path} is damaged ({error}): restore it from a backup, or grade all "
-            "downloads into a new folder"
-        )
+        reason = f"{path} is damaged ({error}): {RESTORE}"
         raise LabError(reason) from error

@@ -22,7 +22,6 @@ from p2pkit.classroom.grading.attempts import (
     Fit,
     Sighting,
     assigned,
-    date_text,
     merged,
 )
 from p2pkit.classroom.grading.downloads import (
@@ -47,6 +46,7 @@ from p2pkit.classroom.grading.platforms import (
 )
 from p2pkit.classroom.grading.register import Register, Unassigned, names_in
 from p2pkit.classroom.grading.settings import Settings
+from p2pkit.classroom.grading.times import date_text
 
 __all__ = ["Collection", "Register", "Remark", "found", "names_in"]
 
@@ -124,11 +124,8 @@ class Collection:
         self._candidates: dict[Path, _Candidate] = {}
         self._download = Path()  # the path that is being read
 
-    def collect(self, paths: Sequence[Path], only: Sequence[str] = ()) -> list[Attempt]:
-        """Return the attempts in notebooks, archives and folders, assigned or not.
-
-        `only` names the labs to collect; it never changes a download's lab.
-        """
+    def collect(self, paths: Sequence[Path]) -> list[Attempt]:
+        """Return the attempts in notebooks, archives and folders, assigned or not."""
         parents = Counter(one.absolute().parent for one in paths)
         for path in sorted({*paths}):
             self._download, before = path, len(self.remarks)
@@ -138,7 +135,7 @@ class Collection:
                 self._remark(path, "there is no such file or folder")
             self.remarks_of[path] = self.remarks[before:]
         attempts: dict[str, Attempt] = {}
-        for one in self._attempts(only):
+        for one in self._attempts():
             attempts[one.id] = merged(attempts.get(one.id), one)
         return list(attempts.values())
 
@@ -160,7 +157,7 @@ class Collection:
             self.remarks += [Remark(Path(it.path), text) for it in files]
         return works
 
-    def _attempts(self, only: Sequence[str]) -> Iterator[Attempt]:
+    def _attempts(self) -> Iterator[Attempt]:
         """Yield an attempt for each submission, and remark on its other files."""
         labs: dict[Path, dict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
         submissions, places = defaultdict(list), defaultdict(set)
@@ -170,8 +167,7 @@ class Collection:
                 labs[one.folder][one.slug].add(label.text)
             elif one.rank[0]:
                 places[one.download, one.slug, label.text.casefold()].add(one.folder)
-            if not only or one.slug in only:
-                submissions[one.folder, one.slug, label.text, label.when].append(one)
+            submissions[one.folder, one.slug, label.text, label.when].append(one)
         for files in submissions.values():
             best = max(files, key=lambda one: one.rank)
             label, fit = best.label, Fit.YES

@@ -1,0 +1,188 @@
+"""Incomplete evidence is reported, and options and interruptions change no grade."""
+
+from __future__ import annotations
+
+import re
+import shutil
+from datetime import datetime
+from itertools import count
+from pathlib import Path
+
+import pytest
+
+from p2pkit.classroom.grading import ledger
+from tests.classroom.grading.terms import LABS, Term, notebook
+from tests.classroom.grading.test_doubts import DUE, ROSTER, blackboard, export, upload
+
+SLUG, NEXT = LABS[:2]
+
+
+@pytest.fixture
+def term(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Term:
+    term = Term(tmp_path, monkeypatch)
+    term.write("course.toml", ROSTER + DUE)
+    term.write("r.csv", "id,name\nada,Ada L\nben,Ben M\ncy,Cy N\n")
+    return term
+
+
+def ids(term: Term, student: str = "ada") -> list[str]:
+    return re.findall(r"attempt (a\w{11}),", term.grade("--explain", student))
+
+
+def mark(term: Term, marks: dict[str, str]) -> str:
+    text = (term.folder / "course.toml").read_text().partition("[attempts]")[0]
+    rows = "".join(f'{id_} = "{one}"\n' for id_, one in marks.items())
+    term.write("course.toml", f"{text}[attempts]\n{rows}")
+    return term.grade()
+
+
+def with_stray(term: Term) -> list[str]:
+    """Return two downloads; in the second lab's, Ada sent the first lab's notebook."""
+    files = {f"{blackboard('Lab 2', 9)}{SLUG}.ipynb": notebook(5)}
+    for one in "ben", "cy":
+        name = blackboard("Lab 2", 9).replace("ada", one)
+        files[f"{name}{NEXT}.ipynb"] = notebook(1)
+    return [upload(term, blackboard(), 100), term.download("next.zip", files)]
+
+
+def test_the_lab_option_changes_no_table(term: Term) -> None:
+    term.grade(*with_stray(term), "--lab", SLUG)
+    assert (term.points(), term.runs) == ({"ada": 100}, 1)
+    assert [one["total"] for one in term.rows("term.csv")][1:] == ["", ""]
+
+    term.grade()
+    term.grade(*with_stray(term), "--out", "whole")
+    for name in "grades.csv", "term.csv":
+        assert term.read(name) == term.read(name, "whole")
+
+
+def test_a_ledger_with_part_of_a_download_keeps_its_fit(term: Term) -> None:
+    term.grade(*with_stray(term))
+    for path in term.folder.glob("grades/ledger/attempts/*"):
+        if NEXT in path.read_text():
+            path.unlink()
+    assert "belongs to no attempt" in term.grade()
+    assert term.points() == {"ada": 100}
+
+
+@pytest.mark.parametrize("lost", ["ledger/index.json", "ledger"])
+def test_final_grades_are_never_migrated(term: Term, lost: str) -> None:
+    term.grade(upload(term, blackboard(day=7), 100))
+    shutil.move(f"grades/{lost}", "lost")
+    assert "index.json is missing" in term.grade(status=1)
+    shutil.move("lost", f"grades/{lost}")
+    term.grade()
+    assert term.points() == {"ada": 80}
+
+
+@pytest.mark.parametrize("writes", range(5))
+def test_an_interrupted_reading_is_reported(term: Term, writes: int) -> None:
+    term.grade(upload(term, blackboard(day=3), 10))
+    names = blackboard(), blackboard().replace("ada", "ben")
+    term.download("a.zip", {f"{it}{SLUG}.ipynb": notebook(90, it) for it in names})
+    done, write = count(), ledger.replace_file
+
+    def interrupted(path: Path, data: bytes) -> None:
+        if next(done) > writes:
+            raise SystemExit(130)
+        write(path, data)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(ledger, "replace_file", interrupted)
+        term.grade("a.zip", status=130)
+    assert "a.zip: reading it was interrupted" in term.grade()
+    assert not re.search(r"interrupted,|no attempt", term.grade("a.zip"))
+    assert term.points() == {"ada": 90, "ben": 90}
+
+
+@pytest.mark.parametrize(("between", "points"), [(80, 80), (5, None)])
+def test_a_late_return_to_a_replaced_file_is_late(term: Term, between, points) -> None:
+    for name, one in ("11_500", 80), ("11_550", between), ("LATE_11_600", 80):
+        term.grade(upload(term, f"lada_{name}_", one))
+    assert term.points() == {"ada": points}
+
+
+def test_late_marks_that_differ_are_reported(term: Term) -> None:
+    term.grade(upload(term, "lada_11_500_", 80))
+    assert "only some downloads" in term.grade(upload(term, "lada_LATE_11_500_", 80))
+
+
+def test_two_marked_attempts_withhold_the_grade(term: Term) -> None:
+    term.grade(upload(term, blackboard(day=3), 90), upload(term, blackboard(), 10))
+    first, second = ids(term)
+    assert "keep one mark" in mark(term, {first: "counts", second: "counts"})
+    assert term.points() == {"ada": None}
+    mark(term, {first: "counts"})
+    assert term.points() == {"ada": 90}
+
+
+@pytest.mark.parametrize("folder", ["ada", "Submissions/L_Ada_ada_11"])
+def test_a_file_that_is_seen_again_is_reported(term: Term, folder: str) -> None:
+    for day, points in enumerate([50, 100, 50], 1):
+        files = {f"{folder}/{SLUG}.ipynb": notebook(points)}
+        said = term.grade(term.download(f"{day}.zip", files, day))
+    first = ids(term)[0]
+    assert f"{first} was seen again later" in said
+    assert "seen again" not in mark(term, {first: "counts"})
+    assert term.points() == {"ada": 50}
+
+
+def test_partners_with_different_files_are_told_so(term: Term) -> None:
+    term.write("course.toml", f'{ROSTER}pairs = [["ben", "ada", "cy"]]')
+    term.grade(upload(term, "ada/", 10))
+    assert "joint work" in term.grade("--explain", "ada")
+    assert f"cy.{SLUG}: the partners submitted" in term.grade(upload(term, "ben/", 90))
+    assert "graded separately" in term.grade("--explain", "ada")
+    assert term.points() == {"ada": 10, "ben": 90, "cy": 90}
+
+
+def test_ignored_attempts_are_explained(term: Term) -> None:
+    term.write("course.toml", f'{ROSTER}column = "ID number"\n')
+    for day in 1, 2:
+        term.worksheet("r.csv", 1, {"ada": ("", datetime(2026, 12, day))})
+        files = {f"Ada Li_1_assignsubmission_file/{SLUG}.ipynb": notebook(day)}
+        term.grade(term.download(f"{day}.zip", files, day))
+    first, second = ids(term)
+    assert "new download" not in mark(term, {second: "ignore"})
+    assert term.points() == {"ada": 1}
+
+    term.worksheet("r.csv", 1, {"ada": ("", datetime(2026, 12, 3))})
+    assert "new download" in term.grade()
+    said = mark(term, {first: "ignore", second: "ignore"})
+    assert "ignored under [attempts]: ada" in said
+    assert "no submission" not in said
+    assert term.grade("--explain", "ada").count("marked it as ignored") == 2
+
+
+@pytest.mark.parametrize(
+    ("day", "text"),
+    [(1, "ada.{}: exports of one date"), (2, "ben.{}: it counts although")],
+)
+def test_exports_that_differ_are_reported(term: Term, day: int, text: str) -> None:
+    term.grade(export(term, 1, (30, "ada ben", "03 10:00:00")))
+    said = term.grade(export(term, day, (40, "ada cy", "04 10:00:00")))
+    assert text.format(SLUG) in said
+
+
+def test_a_student_in_two_teams_is_reported(term: Term) -> None:
+    term.write("names.csv", "red_11,ada\nred_11,ben\nblue_12,ada\nblue_12,cy\n")
+    works = upload(term, "red_11_500_", 10), upload(term, "blue_12_600_", 90)
+    assert "in several teams" in term.grade(*works, "--names", "names.csv")
+
+
+def test_own_work_that_beats_a_groups_without_times_is_reported(term: Term) -> None:
+    term.write("r.csv", "id,name,Group\nada,Ada L,Red\nben,Ben M,Red\n")
+    works = upload(term, "lada_11_500_", 10), upload(term, "red_12_600_", 90)
+    assert f"ada.{SLUG}: an earlier attempt counts" in term.grade(*works)
+
+
+def test_a_download_of_two_labs_is_reported(term: Term) -> None:
+    files = {f"lada_11_5_{SLUG}.ipynb": notebook(1)}
+    files[f"mben_12_6_{NEXT}.ipynb"] = notebook(2)
+    assert "this lab's assignment" in term.grade(term.download("a.zip", files))
+
+
+def test_a_lone_file_under_another_title_is_reported(term: Term) -> None:
+    term.grade(upload(term, blackboard().replace("ada", "ben"), 90))
+    said = term.grade(upload(term, blackboard("Lab 2"), 10))
+    assert f"ada.{SLUG}: check that the attempt" in said
