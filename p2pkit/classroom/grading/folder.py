@@ -71,13 +71,13 @@ class GradesFolder:
     def take(self, attempts: Sequence[Attempt], remarks: dict[str, list[str]]) -> None:
         """Add the attempts and remarks of some downloads to the ledger."""
         ledger = self.ledger
-        known = ledger.index.remarks
+        earlier = ledger.index.remarks
         unread = {it: [f"{it}: {INTERRUPTED}"] for it in remarks}
-        ledger.save_index(overrides=self._made_for, remarks=known | unread)
+        ledger.save_index(overrides=self._made_for, remarks=earlier | unread)
         for one in attempts:
             ledger.add(one)
         ledger.save_index(remarks={
-            it: one for it, one in (known | remarks).items()
+            it: one for it, one in (earlier | remarks).items()
             if one and Path(it).exists()
         })  # fmt: skip
         self.notes += [
@@ -134,7 +134,9 @@ class GradesFolder:
                 is_named = any(one.id in ids for one in history.attempts)
                 record = self.ledger.record(counts, work)
                 is_refused = record and "--personal" in record.result.refused
-                if is_named or not record or (is_refused and self.settings.personal):
+                # A run that ends before `add` leaves a record without its rules.
+                is_done = record and record.rules
+                if is_named or not is_done or (is_refused and self.settings.personal):
                     yield work, self.ledger.results(counts, work.team).folder
 
     def add(self, outcome: Outcome, rules: str, caveats: Sequence[str]) -> Grade:

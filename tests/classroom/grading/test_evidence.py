@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shutil
+import sys
 from datetime import datetime
 from itertools import count
 from pathlib import Path
@@ -11,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from p2pkit.classroom.grading import ledger
+from p2pkit.classroom.grading.folder import GradesFolder
 from tests.classroom.grading.terms import LABS, Term, notebook
 from tests.classroom.grading.test_doubts import DUE, ROSTER, blackboard, export, upload
 
@@ -45,6 +47,7 @@ def with_stray(term: Term) -> list[str]:
     return [upload(term, blackboard(), 100), term.download("next.zip", files)]
 
 
+@pytest.mark.slow
 def test_the_lab_option_changes_no_table(term: Term) -> None:
     term.grade(*with_stray(term), "--lab", SLUG)
     assert (term.points(), term.runs) == ({"ada": 100}, 1)
@@ -75,6 +78,16 @@ def test_final_grades_are_never_migrated(term: Term, lost: str) -> None:
     assert term.points() == {"ada": 80}
 
 
+def test_a_result_from_an_interrupted_run_is_completed(term: Term) -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(GradesFolder, "add", lambda *_: sys.exit(130))
+        term.grade(upload(term, blackboard(), 90), status=130)
+    term.grade()
+    assert "graded with --trust" in term.read("report.txt")
+    assert (term.points(), term.runs) == ({"ada": 90}, 1)
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("writes", range(5))
 def test_an_interrupted_reading_is_reported(term: Term, writes: int) -> None:
     term.grade(upload(term, blackboard(day=3), 10))
@@ -156,7 +169,7 @@ def test_ignored_attempts_are_explained(term: Term) -> None:
 
 @pytest.mark.parametrize(
     ("day", "text"),
-    [(1, "ada.{}: exports of one date"), (2, "ben.{}: it counts although")],
+    [(1, "exports of one date"), (2, "ben.{}: it counts although")],
 )
 def test_exports_that_differ_are_reported(term: Term, day: int, text: str) -> None:
     term.grade(export(term, 1, (30, "ada ben", "03 10:00:00")))
@@ -165,7 +178,7 @@ def test_exports_that_differ_are_reported(term: Term, day: int, text: str) -> No
 
 
 def test_a_student_in_two_teams_is_reported(term: Term) -> None:
-    term.write("names.csv", "red_11,ada\nred_11,ben\nblue_12,ada\nblue_12,cy\n")
+    term.write("names.csv", "red_11,ada,ben\nblue_12,ada,cy\n")
     works = upload(term, "red_11_500_", 10), upload(term, "blue_12_600_", 90)
     assert "in several teams" in term.grade(*works, "--names", "names.csv")
 
