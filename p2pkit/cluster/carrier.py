@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, Protocol
 from p2pkit.cluster.live.telemetry import HostUpdate
 from p2pkit.cluster.processes.programs import SpawnedProgram
 from p2pkit.core import ClusterError, Crashed, Record, Timer
-from p2pkit.faults import Link, Rule
+from p2pkit.faults import Link, NetworkModel, Rule
 
 HONEST_KIND = 0
 """Index of the `NodeKind` of the honest nodes; attackers have the later ones."""
@@ -29,6 +29,7 @@ class HostConfig(NamedTuple):
     seed: int
     rules: tuple[Rule, ...]
     link: Link | None
+    network_model: NetworkModel | None = None
 
 
 class NodeKind(NamedTuple):

@@ -53,6 +53,7 @@ from p2pkit.cluster.options import (
     Topology,
     make_options,
     make_task,
+    needs_one_process,
     progress,
     require_condition,
     require_int,
@@ -89,7 +90,7 @@ from p2pkit.core import (
 )
 from p2pkit.core.context import is_public_method
 from p2pkit.core.driver import infrequent_gc
-from p2pkit.faults import Link, Rule
+from p2pkit.faults import Link, NetworkModel, Rule
 from p2pkit.faults.plan import Impairment
 from p2pkit.observe import Snapshot, Trace
 from p2pkit.observe.capture.packets import Packets
@@ -163,6 +164,9 @@ class Cluster:
         The protocol's settings.
     link : Link, optional
         The link model: latency, packet loss and so on; see `faults`.
+    network_model : NetworkModel, optional
+        Latency for each pair of nodes, and upload and download rates for each node.
+        Its latencies replace the default of `link`; a given `link` adds to them.
     faults : sequence of Rule
         Fault rules that apply from the start.
     bootstrap : sequence of str or Address
@@ -209,6 +213,7 @@ class Cluster:
         port: int | None = None,
         config: Any = None,
         link: Link | None = None,
+        network_model: NetworkModel | None = None,
         faults: Sequence[Rule] = (),
         bootstrap: Sequence[str | Address] = (),
         topology: Topology | None = None,
@@ -226,12 +231,17 @@ class Cluster:
             timeout_s = DEFAULT_TIMEOUT_S[
                 "virtual"
             ]  # each relayed path takes over a second
+        if needs_one_process(network_model, protocol_class, given):
+            processes = 1
+        if network_model and (network_model.latency_s or network_model.coordinates):
+            link = Link() if link is None else link
         default = getattr(protocol_class, "topology", None)
         options = make_options(
             nodes, processes, carrier, addresses, port, bootstrap, topology, default,
             run_folder, timeout_s, network, progress=progress, launcher=launcher,
         )  # fmt: skip
         task = make_task(protocol_class, seed, config, settings, faults, link, options)
+        task = task._replace(network_model=network_model)
         if hidden := [
             one for one in vars(Node) if is_public_method(protocol_class, one)
         ]:
@@ -674,7 +684,10 @@ class Cluster:
 
     @record_calls
     def slow_link(self, a: int | str, b: int | str, latency_s: float) -> InstalledRules:
-        """Set the latency between two nodes, both ways, until `heal`."""
+        """Set the latency of the link between two nodes, both ways, until `heal`.
+
+        A network model's latency is added to it.
+        """
         ends = (self.run.record_of(one).address for one in (a, b))
         rule = Impairment("latency", duration("latency_s", latency_s), *ends)
         return InstalledRules(self.run, [rule])
@@ -702,7 +715,7 @@ class Cluster:
 
     @record_calls
     def heal(self) -> None:
-        """Remove every rule added by `faults` and `partition`; the link model stays."""
+        """Remove every fault rule; the link and the network model stay."""
         heal(self.run)
 
     @record_calls

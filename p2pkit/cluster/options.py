@@ -41,7 +41,7 @@ from p2pkit.core import (
     parse_address,
     topologies,
 )
-from p2pkit.faults import Link, Rule
+from p2pkit.faults import Link, NetworkModel, Rule
 from p2pkit.observe import Snapshot, Trace
 from p2pkit.observe._stored_values import as_json
 from p2pkit.observe.history import Call
@@ -182,6 +182,29 @@ def make_task(
         config = kind()
     seed = secrets.randbits(32) if seed is None else seed
     return HostConfig(protocol_class, config, seed, require_rules(rules), link)
+
+
+def needs_one_process(model: Any, protocol_class: Any, given: dict[str, Any]) -> bool:
+    """Validate a network model; return whether its rates hold only in one process.
+
+    A process limits the datagrams that its nodes send, and the streams that they open.
+    """
+    if model is None:
+        return False
+    if not isinstance(model, NetworkModel):
+        reason = f"network_model is a p2pkit.faults.NetworkModel, not {brief(model)}"
+        raise ClusterError(reason)
+    has_streams = getattr(protocol_class, "carrier", None) in ("stream", "both")
+    is_shared = model.download_bytes_per_s or (has_streams and model.upload_bytes_per_s)
+    if not is_shared or given["carrier"] == "virtual":
+        return False
+    if given["processes"] not in (None, 1):
+        reason = (
+            "download rates, and upload rates on streams, cannot be enforced across "
+            f'{given["processes"]} processes: pass processes=1 or carrier="virtual"'
+        )
+        raise ClusterError(reason)
+    return True
 
 
 def require_protocol(kind: Any) -> None:
@@ -554,6 +577,7 @@ class RunFolder:
             "seed": task.seed,
             "rules": [repr(rule) for rule in task.rules],
             "link": repr(task.link),
+            **({"network_model": repr(model)} if (model := task.network_model) else {}),
             **as_json(facts),
             "versions": _versions(),
         }

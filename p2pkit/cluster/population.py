@@ -39,7 +39,7 @@ from p2pkit.core import (
     Targets,
 )
 from p2pkit.core.context import done
-from p2pkit.faults import Link, Plan, Rule
+from p2pkit.faults import Link, NetworkModel, Plan, Rule
 from p2pkit.faults.nat import Home, Internet
 
 MAX_CONCURRENT = 16
@@ -269,6 +269,10 @@ class Population:
         for rule in rules:
             self.plan.add(rule)
         self.plan.link = link or self._default_link
+
+    def do_place(self, model: NetworkModel | None, indices: dict[Address, int]) -> None:
+        """Add nodes to the network model; a `model` first replaces the current one."""
+        self.plan._place(model, indices)
 
     def do_route(self, homes: list[Home], public: list[Address], layer: Any) -> None:
         """Install the NAT model; with `layer` settings, add NAT traversal to nodes."""

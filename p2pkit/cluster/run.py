@@ -103,6 +103,7 @@ class Run:
         self.members = JoinedNodes()
         self._honest_count = 0  # number of nodes that are not attackers
         self.rules, self.link = task.rules, task.link
+        self.network_model = task.network_model
         self.spawned: list[
             SpawnedProgram
         ] = []  # programs that are not exempt from faults
@@ -200,7 +201,16 @@ class Run:
                     one.name, one.id, one.address, one.is_attacker
                 )
                 one.state = "alive"
+        self.place_nodes(None if len(seats) == len(self.records) else seats)
         self.update_targets()
+
+    def place_nodes(self, added: Sequence[NodeRecord] | None = None) -> None:
+        """Send the hosts the network model and all nodes, or only the `added` nodes."""
+        if self.network_model is not None:
+            model = self.network_model if added is None else None
+            nodes = self.records if added is None else added
+            indices = {one.address: one.index for one in nodes}
+            self.hosts.wait_for(self.hosts.broadcast("place", model, indices))
 
     def _has_own_process(self, seat: NodeRecord) -> bool:
         """Return whether a node is alone in its host process."""
@@ -344,6 +354,7 @@ class Run:
             self.carrier.restart_host(seat.host, self.current_task())
             for call in (self.watching.on_host_restarted, *self.on_host_restart):
                 call(seat.host)
+            self.place_nodes()
             self.update_targets()  # the new process needs the state of the old one
             kinds = {one.kind for one in self.records if one.host == seat.host} - {
                 HONEST_KIND

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec.structs import replace
 
 from p2pkit.cluster.packets.attackers import add_attackers
-from p2pkit.core import Address, LocalProtocolError, P2PError, RequestTimeout, brief
+from p2pkit.core import LocalProtocolError, P2PError, RequestTimeout, brief
 from p2pkit.core.description import (
     Attack,
     Call,
@@ -19,7 +19,7 @@ from p2pkit.core.description import (
     Stage,
     Status,
 )
-from p2pkit.faults.link import Chance, Link, Packet, Verdict
+from p2pkit.faults import Link, NetworkModel
 
 if TYPE_CHECKING:
     from p2pkit.cluster.options import Options
@@ -27,26 +27,6 @@ if TYPE_CHECKING:
 
 CALL_TIMEOUT_S = 120.0
 """Maximum time that a script waits for one call, in seconds on the run's clock."""
-
-
-class _PairwiseLatencyLink(Link, frozen=True, kw_only=True):
-    """A link that adds the latency between a packet's two nodes to its own."""
-
-    places: dict[Address, int]
-    between: Callable[[int, int], float]
-
-    @property
-    def fixed_delay_s(self) -> None:
-        return None
-
-    def judge(self, packet: Packet, rng: Chance) -> Verdict:
-        verdict = super().judge(packet, rng)
-        if packet.source not in self.places or packet.to not in self.places:
-            return verdict
-        more_s = self.between(self.places[packet.source], self.places[packet.to])
-        return replace(
-            verdict, deliveries=tuple(one + more_s for one in verdict.deliveries)
-        )
 
 
 class ScriptRunner:
@@ -153,9 +133,12 @@ class ScriptRunner:
                 case Status(label, text):
                     run.frame_builder.set_status(label, text)
                 case SetLatencies(between):
-                    places = {one.address: one.index for one in run.records}
-                    run.link = _PairwiseLatencyLink(places=places, between=between)
-                    run.apply_fault_plan()
+                    model = run.network_model or NetworkModel()
+                    if model.latency_s is None and model.coordinates is None:
+                        run.network_model = replace(model, latency_s=between)
+                        run.link = Link()
+                        run.place_nodes()
+                        run.apply_fault_plan()
                 case _:
                     reason = (
                         "a script yields a call such as node.get(key), a list of calls "

@@ -56,7 +56,7 @@ class Fault(NamedTuple):
 
 
 class SetLatencies(NamedTuple):
-    """A request to set the latency of every link; a script yields it."""
+    """A request to set all latencies, unless the cluster's network model has them."""
 
     between: Callable[[int, int], float]  # one-way seconds, by two node indexes
 

@@ -6,11 +6,12 @@ from p2pkit.faults.link import (  # isort: skip
     Bandwidth, Chance, Constant, Exponential, Latency, Link, LogNormal, Normal, Packet,
     Pareto, Rule, Uniform, Verdict, flip_one_bit,
 )  # fmt: skip
+from p2pkit.faults.model import NetworkModel
 from p2pkit.faults.plan import Flapping, Isolate, Loss, OneWayCut, Only, Partition, Plan
 
 __all__ = [
     "Always", "Bandwidth", "Chance", "Change", "Churn", "Constant", "Exponential",
     "Flapping", "HeavyTail", "Isolate", "Latency", "Link", "LogNormal", "Loss",
-    "Memoryless", "Normal", "OneWayCut", "Only", "Packet", "Pareto", "Partition",
-    "Plan", "Rule", "Uniform", "Verdict", "flip_one_bit",
+    "Memoryless", "NetworkModel", "Normal", "OneWayCut", "Only", "Packet", "Pareto",
+    "Partition", "Plan", "Rule", "Uniform", "Verdict", "flip_one_bit",
 ]  # fmt: skip

@@ -197,6 +197,10 @@ class Verdict(msgspec.Struct, frozen=True, gc=False):
     reason: str = ""
     corrupt: bool = False
 
+    def _delayed(self, by_s: float) -> Verdict:
+        delays_s = tuple([one + by_s for one in self.deliveries])
+        return Verdict(delays_s, self.reason, self.corrupt)
+
 
 class Rule(Protocol):
     """A fault rule: returns a verdict on a packet, or `None` to defer to the next."""
@@ -271,7 +275,7 @@ class Bandwidth:
 
 
 class Link(msgspec.Struct, frozen=True, kw_only=True):
-    """A link model; used as a rule, it decides every packet that reaches it.
+    """A link model; used as a rule, it replaces the default link.
 
     Parameters
     ----------

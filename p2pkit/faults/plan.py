@@ -19,17 +19,19 @@ from p2pkit.faults.link import (
     require_odds,
     resend_delay_s,
 )
+from p2pkit.faults.model import ModelState, NetworkModel
 from p2pkit.faults.nat import Internet
 
 _DIRECT = Link()
 
 
 class Plan:
-    """An ordered list of fault rules over a default link, which drivers apply.
+    """Fault rules on top of a default link and a network model, which drivers apply.
 
-    The first rule that returns a verdict wins; other packets go over `link`. A change
-    applies from the next packet. A plan copies its rules, so their state (such as a
-    full queue) does not leak between runs.
+    Any rule can drop a packet, wherever it is in the list. Otherwise the first rule
+    that delivers it, such as a `Link`, replaces `link`; later links add only their
+    loss. A change applies from the next packet. A plan copies its rules, so their state
+    (such as a full queue) does not leak between runs.
 
     Parameters
     ----------
@@ -67,6 +69,7 @@ class Plan:
         self._link = deepcopy(link)
         self.fixed_delay_s: float | None = None
         self.internet: Internet | None = None
+        self._model: ModelState | None = None
         self._refresh()
 
     @property
@@ -115,24 +118,57 @@ class Plan:
         self.internet = internet
         self._refresh()
 
+    def _place(self, model: NetworkModel | None, indices: dict[Address, int]) -> None:
+        """Add nodes to the network model; a `model` first replaces the current one."""
+        if model is not None:
+            self._model = ModelState(model)
+            self._refresh()
+        if self._model is not None:
+            self._model.indices |= indices
+
     def judge(self, packet: Packet, rng: Chance) -> Verdict:
-        """Return the first matching rule's verdict on `packet`, else the link's."""
+        """Return the verdict of the rules, the link and the model on `packet`."""
         if self.internet is not None:
             source, to = map(self.internet.node_at, (packet.source, packet.to))
             packet = Packet(source, to, packet.size, packet.at_s, packet.stream)
-        for rule in self._rules.values():
-            verdict = rule.judge(packet, rng)
-            if verdict is not None:
+        if self._rules:
+            verdict = self._apply_rules(packet, rng)
+        else:
+            verdict = (self._link or _DIRECT).judge(packet, rng)
+        if self._model is not None and verdict.deliveries:
+            return self._model.delay(packet, verdict)
+        return verdict
+
+    def _apply_rules(self, packet: Packet, rng: Chance) -> Verdict:
+        first: Link | Verdict | None = None  # what replaces the default link
+        resend_s = 0.0
+        for wrapped in self._rules.values():
+            rule: Rule | None = wrapped
+            while type(rule) is Only or type(rule) is Flapping:
+                rule = rule.rule if rule._applies(packet) else None
+            if isinstance(rule, Link):
+                first = first or rule
+                rule = Loss(rule.loss) if rule.loss and rule is not first else None
+            if rule is None or (verdict := rule.judge(packet, rng)) is None:
+                continue
+            if not verdict.deliveries:
                 return verdict
-        link = self._link or _DIRECT
-        if self._impairments:
-            link = _impair_link(link, self._impairments, packet)
-        return link.judge(packet, rng)
+            if isinstance(rule, Loss):
+                resend_s += verdict.deliveries[0]
+            else:
+                first = first or verdict
+        link = _DIRECT if isinstance(first, Verdict) else first or self._link or _DIRECT
+        verdict = _impair_link(link, self._impairments, packet).judge(packet, rng)
+        if isinstance(first, Verdict) and verdict.deliveries:
+            delays_s = (a + b for a in first.deliveries for b in verdict.deliveries)
+            verdict = Verdict(tuple(delays_s), "", first.corrupt or verdict.corrupt)
+        return verdict._delayed(resend_s) if resend_s else verdict
 
     def _refresh(self) -> None:
         self._impairments = [one for one in self.rules if isinstance(one, Impairment)]
         fixed_s = self._link.fixed_delay_s if self._link else 0.0
-        self.fixed_delay_s = None if self._rules or self.internet else fixed_s
+        varies = self._rules or self.internet or self._model
+        self.fixed_delay_s = None if varies else fixed_s
 
 
 # Rules: partitions, packet loss, and link models for selected packets.
@@ -239,8 +275,10 @@ class Flapping:
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
         """Apply the wrapped rule during the active intervals only."""
-        is_on = packet.at_s // self.every_s % 2 == 0
-        return self.rule.judge(packet, rng) if is_on else None
+        return self.rule.judge(packet, rng) if self._applies(packet) else None
+
+    def _applies(self, packet: Packet) -> bool:
+        return packet.at_s // self.every_s % 2 == 0
 
 
 class Only:
@@ -262,13 +300,14 @@ class Only:
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
         """Apply the wrapped rule to packets with a matching source and target."""
-        if _matches(packet, self._sources, self._targets):
-            return self.rule.judge(packet, rng)
-        return None
+        return self.rule.judge(packet, rng) if self._applies(packet) else None
+
+    def _applies(self, packet: Packet) -> bool:
+        return _matches(packet, self._sources, self._targets)
 
 
 class Impairment:
-    """Degrades one property of the plan's link. Unlike links, impairments combine.
+    """Degrades one property of a packet's link. Unlike links, impairments combine.
 
     Parameters
     ----------

@@ -1,0 +1,183 @@
+"""The network model: latency for each pair of nodes, and rates for each node."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from numbers import Real
+from typing import Any
+
+import msgspec
+
+from p2pkit.core import Address, LocalProtocolError, brief
+from p2pkit.faults.link import MAX_LATENCY_S, Packet, Verdict
+
+QUEUE_BYTES = 65_536
+"""The backlog at a node's access link beyond which datagrams are dropped."""
+
+
+class NetworkModel(msgspec.Struct, frozen=True, kw_only=True):
+    """The network without faults: faults apply on top, and healing leaves it alone.
+
+    Rows and list entries describe *sites*. Of n sites, node i is at site ``i % n``, so
+    the model also covers nodes that are added later.
+
+    Parameters
+    ----------
+    latency_s : square matrix or callable, optional
+        One-way latency in seconds, from the row's site to the column's; or a function
+        that returns it for the indices of two nodes.
+    coordinates : sequence of points, optional
+        Instead of `latency_s`: one-way latency is the Euclidean distance, in seconds.
+    upload_bytes_per_s, download_bytes_per_s : float or sequence of float, optional
+        The payload rate of each node's access link; ``math.inf`` is unlimited.
+
+    Examples
+    --------
+    >>> NetworkModel(coordinates=[(0, 0), (0.03, 0.04)]).between_s(0, 3)
+    0.05
+    """
+
+    latency_s: Any = None
+    coordinates: Any = None
+    upload_bytes_per_s: Any = None
+    download_bytes_per_s: Any = None
+
+    def __post_init__(self) -> None:
+        # Plain tuples can be compared, sent to hosts and written as Python source.
+        for name, value in msgspec.structs.asdict(self).items():
+            if value is not None and not (name == "latency_s" and callable(value)):
+                parse = _parse_rates if name.endswith("per_s") else _parse_rows
+                msgspec.structs.force_setattr(self, name, parse(name, value))
+        if self.latency_s is not None and self.coordinates is not None:
+            reason = "latency_s and coordinates both set the latency: give one"
+            raise LocalProtocolError(reason)
+        if points := self.coordinates:
+            axes = list(zip(*points, strict=True))
+            span_s = math.dist([*map(min, axes)], [*map(max, axes)])
+            _require_latency("the extent of the coordinates", span_s)
+        elif isinstance(rows := self.latency_s, tuple):
+            if len(rows) != len(rows[0]):
+                reason = f"latency_s must be square, not {len(rows)} by {len(rows[0])}"
+                raise LocalProtocolError(reason)
+            for number, row in enumerate(rows):
+                for value in min(row), max(row):
+                    _require_latency(f"an entry in row {number} of latency_s", value)
+
+    def between_s(self, source: int, target: int) -> float:
+        """Return the one-way latency between two nodes, given by index, in seconds."""
+        if points := self.coordinates:
+            return math.dist(points[source % len(points)], points[target % len(points)])
+        rows = self.latency_s
+        if callable(rows):
+            what = f"latency_s({source}, {target})"
+            return _require_latency(what, rows(source, target))
+        return float(rows[source % len(rows)][target % len(rows)]) if rows else 0.0
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> NetworkModel:
+        return self
+
+
+def _require_latency(what: str, value: Any) -> float:
+    if not (isinstance(value, Real) and 0.0 <= float(value) <= MAX_LATENCY_S):
+        reason = (
+            f"{what} is {brief(value)}: give one-way latencies in seconds, from 0 to "
+            f"{MAX_LATENCY_S:g}"
+        )
+        raise LocalProtocolError(reason)
+    return float(value)
+
+
+def _as_tuple(values: Any) -> tuple[Any, ...]:
+    """Return the items of a sequence, array or DataFrame; none for anything else."""
+    values = values.to_numpy() if hasattr(values, "to_numpy") else values
+    if isinstance(values, Mapping | set | frozenset | str | bytes):
+        return ()
+    try:
+        return tuple(values)
+    except TypeError:
+        return ()
+
+
+def _parse_rows(name: str, value: Any) -> tuple[tuple[float, ...], ...]:
+    rows = [_as_tuple(row) for row in _as_tuple(value)] or [()]
+    for number, row in enumerate(rows):
+        is_numeric = all(issubclass(kind, Real) for kind in set(map(type, row)))
+        is_finite = is_numeric and all(map(math.isfinite, row))
+        if not (row and is_finite and len(row) == len(rows[0])):
+            reason = (
+                f"{name} needs equally long rows of finite numbers, as in "
+                f"[[0, 0.08], [0.08, 0]], but row {number} is {brief(row or value)}"
+            )
+            raise LocalProtocolError(reason)
+    return tuple(tuple(map(float, row)) for row in rows)
+
+
+def _parse_rates(name: str, value: Any) -> tuple[float, ...]:
+    rates = _as_tuple(value) or (value,)
+    for rate in rates:
+        if not (isinstance(rate, Real) and float(rate) > 0):
+            reason = f"{name} is a number above 0, or a list of them, not {brief(rate)}"
+            raise LocalProtocolError(reason)
+    return tuple(map(float, rates))
+
+
+class AccessLinks:
+    """One direction of every node's access link, as the intervals when it is busy.
+
+    A packet reserves its time when it is sent. One from nearby may arrive before
+    another that was sent earlier, so it uses the gaps between reservations.
+    """
+
+    def __init__(self, rates: tuple[float, ...] | None) -> None:
+        self._rates = rates or (math.inf,)
+        self._busy: dict[int, list[tuple[float, float]]] = {}
+
+    def reserve(self, node: int, packet: Packet, after_s: float) -> float | None:
+        """Return the time that a packet takes here, if it arrives `after_s` from now.
+
+        Returns None for a datagram that finds the queue full.
+        """
+        rate = self._rates[node % len(self._rates)]
+        if rate == math.inf or not packet.size:
+            return 0.0
+        start_s = arrives_s = packet.at_s + after_s
+        end_s, waited_s = arrives_s + packet.size / rate, 0.0
+        earlier, later = [], []
+        for from_s, to_s in self._busy.get(node, ()):
+            if from_s > end_s:
+                later.append((from_s, to_s))
+            elif to_s >= arrives_s:  # wait for this interval, and merge with it
+                overlap_s = to_s - max(from_s, arrives_s)
+                start_s, end_s = min(start_s, from_s), end_s + overlap_s
+                waited_s += overlap_s
+            elif to_s > packet.at_s:
+                earlier.append((from_s, to_s))
+        if waited_s * rate > QUEUE_BYTES and not packet.stream:
+            return None
+        self._busy[node] = [*earlier, (start_s, end_s), *later]
+        return end_s - arrives_s
+
+
+class ModelState:
+    """A model in use: the index of the node at each address, and the nodes' queues."""
+
+    def __init__(self, model: NetworkModel) -> None:
+        self.model = model
+        self.indices: dict[Address, int] = {}
+        self._uploads = AccessLinks(model.upload_bytes_per_s)
+        self._downloads = AccessLinks(model.download_bytes_per_s)
+
+    def delay(self, packet: Packet, verdict: Verdict) -> Verdict:
+        """Add the model's delays to a verdict that delivers `packet`."""
+        source, to = self.indices.get(packet.source), self.indices.get(packet.to)
+        more_s = 0.0 if source is None else self._uploads.reserve(source, packet, 0.0)
+        if more_s is None:
+            return Verdict((), "upload queue full")
+        if to is not None:
+            more_s += 0.0 if source is None else self.model.between_s(source, to)
+            wait_s = self._downloads.reserve(to, packet, more_s + verdict.deliveries[0])
+            if wait_s is None:
+                return Verdict((), "download queue full")
+            more_s += wait_s
+        return verdict._delayed(more_s)
