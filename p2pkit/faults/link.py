@@ -169,8 +169,8 @@ class Packet(msgspec.Struct, frozen=True, gc=False):
         When it is sent, in seconds of the run.
     stream : bool
         Whether it travels on a stream, which never loses, duplicates or reorders: loss
-        appears as retransmission delay, and a verdict without deliveries breaks the
-        stream.
+        appears as retransmission delay, and a verdict without deliveries stalls the
+        stream until a retransmission passes, or it times out.
     """
 
     source: Address

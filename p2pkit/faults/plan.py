@@ -120,7 +120,7 @@ class Plan:
 
     def _place(self, model: NetworkModel | None, indices: dict[Address, int]) -> None:
         """Add nodes to the network model; a `model` first replaces the current one."""
-        if model is not None:
+        if model is not None and not (self._model and self._model.model == model):
             self._model = ModelState(model)
             self._refresh()
         if self._model is not None:

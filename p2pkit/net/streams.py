@@ -22,6 +22,7 @@ from p2pkit.core import (
     TransportError,
 )
 from p2pkit.core.driver import MAX_STREAMS, WRITE_QUEUE_BYTES
+from p2pkit.faults.retransmission import Retransmitter
 from p2pkit.net.datagrams import DatagramContext, DatagramNode
 from p2pkit.net.node import (
     SIOCINQ,
@@ -332,6 +333,7 @@ class DelayQueue:
         self._wheel, self._deliver = wheel, deliver
         self._waiting: deque[bytes | None] = deque()
         self.waiting_bytes = 0
+        self._due_s = 0.0  # of the last entry
 
     def put(self, delay_s: float, data: bytes | None) -> None:
         """Deliver `data` after `delay_s` seconds, and after all earlier data."""
@@ -341,7 +343,9 @@ class DelayQueue:
         self._waiting.append(data)
         self.waiting_bytes += len(data or b"")
         # Each timer releases the oldest entry, which preserves the order.
-        self._wheel.add(delay_s, self._release)
+        now_s = time.monotonic()
+        self._due_s = max(self._due_s, now_s + delay_s)
+        self._wheel.add(self._due_s - now_s, self._release)
 
     def _release(self) -> None:
         data = self._waiting.popleft()
@@ -374,6 +378,8 @@ class NetStream(asyncio.Protocol):
         self._requested_ns = time.time_ns()
         self._in = DelayQueue(node.network.wheel, self._on_payload)
         self._out = DelayQueue(node.network.wheel, self._write)
+        self._from_peer = self._retransmitter(self._in, self.peer, node.me.address)
+        self._to_peer = self._retransmitter(self._out, node.me.address, self.peer)
 
     @property
     def has_transport(self) -> bool:
@@ -417,13 +423,17 @@ class NetStream(asyncio.Protocol):
             self._reject(error.reason)
         else:
             for payload in payloads:
-                self._enqueue(self._in, self.peer, self.node.me.address, payload)
+                waiting = self._in.waiting_bytes + self._from_peer.held_bytes
+                if waiting > WRITE_QUEUE_BYTES:
+                    self.abort()
+                else:
+                    self._from_peer.put(payload)
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Notify the node of the close, once and after all earlier data."""
         if self.closed.is_set():
             return
-        self.is_open = False
+        is_closed_by_peer, self.is_open = self.is_open, False
         self._is_broken |= exc is not None
         self.node.totals.end(self._byte_counts())
         tap = self.node.network.wire_tap
@@ -431,24 +441,30 @@ class NetStream(asyncio.Protocol):
             tap.ended(self.local, self.peer, broken=self._is_broken)
         self.node.network.streams.discard(self)
         self.closed.set()
-        self._in.put(0.0, None)
+        if is_closed_by_peer:
+            self._from_peer.put(None)
+        else:
+            self._in.put(0.0, None)
 
     def send(self, data: bytes) -> None:
         """Write one framed message; abort the stream if the write queue is full."""
         transport = self._transport
         assert transport is not None
         waiting = self._unsent_bytes + self._out.waiting_bytes + len(data)
+        waiting += self._to_peer.held_bytes
         if waiting + transport.get_write_buffer_size() > WRITE_QUEUE_BYTES:
             self.node.counters.drop("write queue full")
             self.abort()
         else:
-            self._enqueue(self._out, self.node.me.address, self.peer, data)
+            self._to_peer.put(data)
 
     def close(self) -> None:
         """Close the stream once all written data is sent."""
         if self.is_open:
             self.is_open = self.is_delivering = False
-            self._out.put(0.0, None)
+            self._to_peer.put(None)
+            if self._to_peer.held:  # the protocol does not wait for a cut to heal
+                self.node.network.call_soon(partial(self._on_payload, None))
 
     def abort(self) -> None:
         self.is_open = self.is_delivering = False
@@ -480,16 +496,20 @@ class NetStream(asyncio.Protocol):
         if transport is not None and not transport.is_closing():
             (transport.resume_reading if is_reading else transport.pause_reading)()
 
-    def _enqueue(
-        self, lane: DelayQueue, source: Address, to: Address, data: bytes
-    ) -> None:
-        delay_s = (
-            self.node.link_delay_s(source, to, len(data)) if self.is_outgoing else 0.0
+    def _retransmitter(
+        self, lane: DelayQueue, source: Address, to: Address
+    ) -> Retransmitter:
+        def delay_s(size: int) -> float | None:
+            return self.node.link_delay_s(source, to, size) if self.is_outgoing else 0.0
+
+        return Retransmitter(
+            delay_s, lane.put, self.node.network.wheel.add, self._break
         )
-        if delay_s is None or lane.waiting_bytes > WRITE_QUEUE_BYTES:
-            self.abort()
-        else:
-            lane.put(delay_s, data)
+
+    def _break(self) -> None:
+        """Abort, and notify the node even if the connection has ended already."""
+        self.abort()
+        self._in.put(0.0, None)
 
     def _write(self, data: bytes | None) -> None:
         assert self._transport is not None

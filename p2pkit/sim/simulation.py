@@ -47,6 +47,7 @@ from p2pkit.core.driver import (
 )
 from p2pkit.core.hashing import stable_hash
 from p2pkit.faults import Constant, Link, Packet, Plan, flip_one_bit
+from p2pkit.faults.retransmission import Retransmitter
 from p2pkit.sim.storms import StormGuard
 
 DATAGRAM_OVERHEAD_BYTES = 700
@@ -655,6 +656,7 @@ class StreamEnd:
         "node",
         "other",
         "peer",
+        "retransmitter",
         "unread_bytes",
     )  # fmt: skip
 
@@ -669,6 +671,7 @@ class StreamEnd:
             -1
         )  # a write up to this size is known to be one message
         self.is_open = True
+        self.retransmitter: Retransmitter | None = None  # made when faults apply
 
     def pair_with(self, other: StreamEnd) -> None:
         """Pair with the other end, and decide whether its writes need splitting.
@@ -729,10 +732,28 @@ class StreamEnd:
 
     def close_remote(self) -> None:
         """Close this end without notifying its node; the other end closes later."""
-        other = self.other
         self.is_open = False
-        delay_s = self.node.delay_to_s(other.node.me.address, 0)
-        self._arrive_at(delay_s or 0.0, other.close_local)
+        self.transmit(None)
+
+    def transmit(self, data: bytes | None) -> None:
+        """Send data, or None for the end of the stream, subject to the fault plan."""
+        if self.retransmitter is None:
+            if (delay_s := self.node.sim.faults.fixed_delay_s) is not None:
+                self._send(delay_s, data)
+                return
+            clock = self.node.sim.scheduler
+            self.retransmitter = Retransmitter(
+                self._delay_s,
+                self._send,
+                lambda after_s, call: clock.call_at(clock.now_s + after_s, call),
+                self.abort,
+            )
+        self.retransmitter.put(data)
+
+    def abort(self) -> None:
+        """Close both ends at once."""
+        self.close_local()
+        self.other.close_local()
 
     def close_local(self) -> None:
         """Remove this end from its node, and notify the protocol once."""
@@ -743,11 +764,17 @@ class StreamEnd:
                 del node.streams[self.peer]
             node.call_soon(partial(node.notify_closed, self.peer))
 
-    def _arrive_at(self, delay_s: float, call: Callable[[], None]) -> None:
-        other = self.other
-        scheduler = self.node.sim.scheduler
+    def _delay_s(self, size: int) -> float | None:
+        return self.node.delay_to_s(self.other.node.me.address, size)
+
+    def _send(self, delay_s: float, data: bytes | None) -> None:
+        other, scheduler = self.other, self.node.sim.scheduler
         self.due_s = max(self.due_s, scheduler.now_s + delay_s)
-        scheduler.call_at(self.due_s, partial(other.node.run_or_defer, call))
+        if data is None:
+            close = partial(other.node.run_or_defer, other.close_local)
+            scheduler.call_at(self.due_s, close)
+        else:
+            scheduler.deliver_at(self.due_s, other, NO_ADDRESS, data)
 
 
 class SimStreamNode(SimNode):
@@ -786,7 +813,7 @@ class SimStreamNode(SimNode):
             self.on_stream_message = protocol.receive_stream
 
     def delay_to_s(self, to: Address, size: int) -> float | None:
-        """Return the delay of `size` bytes to `to`; None if they never arrive."""
+        """Return the delay of `size` bytes to `to`; None if the link is cut."""
         return self._link_delay_s(self.me.address, to, size)
 
     def run_or_defer(self, call: Callable[[], None]) -> None:
@@ -926,17 +953,15 @@ class SimStreamContext(SimContext):
             data.payload = payload
         other.unread_bytes += len(data)
         delay_s = self._faults.fixed_delay_s
-        if delay_s is None:
-            delay_s = node.delay_to_s(other.node.me.address, len(data))
-        if delay_s is None or other.unread_bytes > WRITE_QUEUE_BYTES:
-            if delay_s is not None:  # the peer is not reading: close the stream
-                node.counters.drop("write queue full")
-            end.close_local()
-            other.close_local()
-            return
-        if (due_s := scheduler.now_s + delay_s) > end.due_s:
-            end.due_s = due_s
-        scheduler.deliver_at(end.due_s, other, NO_ADDRESS, data)
+        if other.unread_bytes > WRITE_QUEUE_BYTES:  # the peer is not reading
+            node.counters.drop("write queue full")
+            end.abort()
+        elif delay_s is None or (end.retransmitter and end.retransmitter.held):
+            end.transmit(data)
+        else:
+            if (due_s := scheduler.now_s + delay_s) > end.due_s:
+                end.due_s = due_s
+            scheduler.deliver_at(end.due_s, other, NO_ADDRESS, data)
 
     def connect(self, to: Address) -> None:
         node: Any = self._node

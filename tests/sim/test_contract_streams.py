@@ -74,7 +74,55 @@ def test_packet_loss_appears_as_delay(bench, joined):
     assert began_s + 0.04 < bench.driver.now()
 
 
-def test_a_partition_closes_a_stream_at_both_ends(bench, joined):
+@pytest.mark.parametrize("sender", [0, 1], ids=["connecting end", "accepting end"])
+def test_a_stream_stalls_across_a_short_partition(bench, joined, sender):
+    one, two = joined[sender], joined[1 - sender]
+    (peer,) = one.protocol.peers()
+    handle = bench.faults.add(Partition([{one.me.address}, {two.me.address}]))
+    for number in range(3):
+        one.protocol.say(peer, number)
+    bench.turn()
+    assert two.protocol.heard == one.protocol.closed() == two.protocol.closed() == []
+
+    bench.faults.remove(handle)
+    one.protocol.say(peer, 3)
+
+    assert bench.until(lambda: len(two.protocol.heard) == 4, 30)
+    assert two.protocol.numbers() == [0, 1, 2, 3]
+    assert one.protocol.closed() == two.protocol.closed() == []
+
+
+@pytest.mark.parametrize("sender", [0, 1], ids=["connecting end", "accepting end"])
+def test_a_close_does_not_cross_a_partition(bench, joined, sender):
+    one, two = joined[sender], joined[1 - sender]
+    (peer,) = one.protocol.peers()
+    handle = bench.faults.add(Partition([{one.me.address}, {two.me.address}]))
+    one.protocol.say(peer, 1)
+    one.protocol.close(peer)
+    assert bench.until(one.protocol.closed)
+    bench.turn()
+    assert two.protocol.heard == two.protocol.closed() == []
+
+    bench.faults.remove(handle)
+
+    assert bench.until(two.protocol.closed, 30)
+    assert (two.protocol.numbers(), one.protocol.closed()) == ([1], [peer])
+
+
+def test_a_close_does_not_shorten_the_latency_of_earlier_messages(bench, joined):
+    one, two = joined
+    bench.faults.link = Link(latency=Constant(0.05))
+    began_s = bench.driver.now()
+
+    one.protocol.say(two.me.address, 1)
+    one.protocol.close(two.me.address)
+
+    assert bench.until(lambda: two.protocol.heard)
+    assert two.protocol.heard[0][0] - began_s >= 0.049
+
+
+def test_a_long_partition_closes_a_stream_at_both_ends(bench, joined, monkeypatch):
+    monkeypatch.setattr("p2pkit.faults.retransmission.INITIAL_RTO_S", 0.0005)
     one, two = joined
     bench.faults.add(Partition([{one.me.address}, {two.me.address}]))
 

@@ -94,6 +94,7 @@ def start_attackers(
     places = count, machines, others - before, before
     listen = run.addresses.of_attackers(*places)
     hosts = run.carrier.grow(processes, run.current_task())
+    run.place_nodes()
     run.is_confined = run.has_attackers = True
     run.update_targets()
     for host in hosts:

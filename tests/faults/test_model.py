@@ -1,0 +1,280 @@
+"""The network model, alone and under faults that are added in any order."""
+
+import math
+import random
+
+import numpy as np
+import pandas as pd
+import pytest
+
+from p2pkit import Cluster
+from p2pkit.cluster.live.as_python import as_python
+from p2pkit.core import ClusterError, LocalProtocolError, MsgpackCodec, Protocol
+from p2pkit.faults import (
+    Constant,
+    Flapping,
+    Isolate,
+    Link,
+    Loss,
+    NetworkModel,
+    OneWayCut,
+    Only,
+    Packet,
+    Plan,
+)
+from p2pkit.faults.model import AccessLinks
+from p2pkit.faults.plan import Impairment
+from p2pkit.harness import Trial
+from p2pkit.protocols import Gnutella, Kademlia
+from tests.support.contract_protocols import Say
+
+ONE, TWO = ("127.0.0.1", 1), ("127.0.0.2", 1)
+MATRIX = [[0.0, 0.03], [0.05, 0.001]]
+SLOW = pytest.mark.slow
+
+
+class Probe(Protocol):
+    """Records when each numbered datagram arrives."""
+
+    codec = MsgpackCodec(Say, max_bytes=2000)
+    topology = None  # so that nodes can be added
+
+    def __init__(self, ctx, config):
+        super().__init__(ctx, config)
+        self._arrivals = {}
+
+    def say(self, peers: list, number: int, size: int = 0):
+        sent_s = self.ctx.now()
+        for peer in peers:
+            self.ctx.send(tuple(peer), Say(number, bytes(size)))
+        return sent_s
+
+    def receive(self, sender, message):
+        self._arrivals[message.number] = self.ctx.now()
+
+    def arrivals(self):
+        return self._arrivals
+
+
+def probes(model, nodes, carrier="virtual", **options):
+    return Cluster(
+        Probe, nodes, carrier=carrier, seed=7, network_model=model, **options
+    )
+
+
+def measure(cluster, cut=(), first=0):
+    """Send a datagram over every link; return the delays of those that arrive."""
+    size = len(cluster)
+    sent_s = [cluster[a].say(cluster.addresses, first + a) for a in range(size)]
+
+    def delays_s():
+        return {
+            (number - first, b): at_s - sent_s[number - first]
+            for b in range(size)
+            for number, at_s in cluster[b].arrivals().items()
+            if number >= first
+        }
+
+    wanted = {(a, b) for a in range(size) for b in range(size)} - set(cut)
+    cluster.wait_until(lambda _: wanted <= delays_s().keys())
+    return delays_s()
+
+
+def assert_delays(cluster, found_s, wanted_s):
+    """Exact in virtual time; a real process may be late, but not early."""
+    assert found_s.keys() == wanted_s.keys()
+    if cluster.run.is_virtual:
+        assert found_s == pytest.approx(wanted_s, abs=1e-9)
+    else:
+        assert all(found_s[pair] >= wanted_s[pair] - 0.002 for pair in wanted_s)
+
+
+def inject(cluster, rng):
+    """Add a random fault; return the links that it cuts."""
+    everyone, at = range(len(cluster)), cluster.addresses
+    a, b = rng.sample(everyone, 2)
+    delay = Link(latency=Constant(0.01))
+    match rng.randrange(9):
+        case 0:
+            cluster.cut_link(a, b)
+            return {(a, b), (b, a)}
+        case 1:
+            cluster.faults(Isolate([at[a]]))
+            return {pair for x in everyone for pair in ((a, x), (x, a))}
+        case 2:
+            cluster.faults(OneWayCut([at[a]], [at[b]]))
+            return {(a, b)}
+        case 3:
+            cluster.faults(Loss(1.0, [at[a]]))
+            return {(a, x) for x in everyone}
+        case 4:
+            cluster.faults(Only(Link(loss=1.0), None, [at[b]]))
+            return {(x, b) for x in everyone}
+        case 5:
+            cluster.slow_link(a, b, 0.02)
+        case 6:
+            cluster.faults(Flapping(Only(delay, [at[a]]), 1000.0))
+        case 7:
+            cluster.faults(delay)
+        case _:
+            cluster.restart(a)
+    return set()
+
+
+@pytest.mark.parametrize(
+    ("carrier", "seed"),
+    [("virtual", seed) for seed in range(20)]
+    + [pytest.param("real", seed, marks=SLOW) for seed in range(3)],
+)
+def test_cuts_never_deliver_and_heal_restores_the_model(carrier, seed):
+    rng = random.Random(seed)
+    points = [(rng.uniform(0, 0.04), rng.uniform(0, 0.04)) for _ in range(3)]
+    matrix = [[math.dist(a, b) for b in points] for a in points]
+    if seed % 2:
+        matrix = [[rng.uniform(0.01, 0.05) for _ in points] for _ in points]
+    model = NetworkModel(
+        **{"latency_s": matrix} if seed % 2 else {"coordinates": points}
+    )
+    with probes(model, 3, carrier, processes=3) as cluster:
+        for first in (0, 100):
+            cut = set().union(*(inject(cluster, rng) for _ in range(6)))
+            assert not measure(cluster, cut, first).keys() & cut
+
+            cluster.heal()
+            cluster.add(1)
+
+            nodes = range(len(cluster))
+            wanted_s = {(a, b): matrix[a % 3][b % 3] for a in nodes for b in nodes}
+            assert_delays(cluster, measure(cluster, first=first + 50), wanted_s)
+            late = {(x - first, b) for b in nodes for x in cluster[b].arrivals()}
+            assert not late & cut
+
+
+@pytest.mark.parametrize("carrier", ["virtual", pytest.param("real", marks=SLOW)])
+@pytest.mark.parametrize("rate", ["upload_bytes_per_s", "download_bytes_per_s"])
+def test_a_rate_is_shared_by_all_peers_of_a_node(carrier, rate):
+    with probes(
+        NetworkModel(**{rate: [10_000, math.inf, math.inf]}), 3, carrier
+    ) as net:
+        pairs = [(0, 1), (0, 2)] if rate.startswith("up") else [(1, 0), (2, 0)]
+        sent_s = [
+            net[a].say([net[b].address], number, 1000)
+            for number, (a, b) in enumerate(pairs * 2)
+        ]
+
+        net.wait_until(lambda _: sum(len(one.arrivals()) for one in net) == 4)
+
+        took_s = max(x for one in net for x in one.arrivals().values()) - sent_s[0]
+        busy_s = 4 * len(Probe.codec.encode(Say(0, bytes(1000)))) / 10_000
+        assert took_s >= busy_s - 0.002
+        assert took_s == pytest.approx(busy_s + 0.01) or carrier == "real"
+
+
+def test_a_near_packet_does_not_wait_for_a_far_one_that_was_sent_earlier():
+    links, packet = AccessLinks((1000.0,)), Packet(ONE, TWO, 100, 0.0)
+
+    waits_s = [links.reserve(0, packet, after_s) for after_s in (1.0, 0.0, 0.95, 1.0)]
+
+    assert waits_s == pytest.approx([0.1, 0.1, 0.2, 0.25])
+
+
+def test_a_full_queue_drops_datagrams_but_not_stream_messages():
+    links = AccessLinks((1000.0,))
+
+    waits_s = [links.reserve(0, Packet(ONE, TWO, 1000, 0.0), 0.0) for _ in range(70)]
+
+    assert waits_s == [*range(1, 67), *[None] * 4]
+    assert links.reserve(0, Packet(ONE, TWO, 1000, 0.0, stream=True), 0.0) == 67
+
+
+def test_the_first_link_rule_counts_and_impairments_apply_to_it():
+    links = [Only(Link(latency=Constant(one))) for one in (0.1, 0.2)]
+    plan = Plan([*links, Impairment("duplication", 1.0)])
+
+    assert plan.judge(Packet(ONE, TWO, 1, 0.0), random.Random(0)).deliveries == (
+        0.1,
+        0.1,
+    )
+
+
+def test_a_retransmitted_stream_message_also_has_the_latency_of_the_link():
+    packet, link = Packet(ONE, TWO, 1, 0.0, stream=True), Link(latency=Constant(0.07))
+
+    (resend_s,) = Loss(1.0).judge(packet, random.Random(0)).deliveries
+
+    verdict = Plan([Loss(1.0)], link).judge(packet, random.Random(0))
+    assert verdict.deliveries == (resend_s + 0.07,)
+
+
+def test_arrays_and_data_frames_give_the_same_model_as_lists():
+    for matrix in np.array(MATRIX), pd.DataFrame(MATRIX):
+        assert NetworkModel(latency_s=matrix) == NetworkModel(latency_s=MATRIX)
+
+
+@pytest.mark.parametrize(
+    ("fields", "message"),
+    [
+        ({"latency_s": 0.1}, "rows of finite numbers"),
+        ({"latency_s": []}, "rows of finite numbers"),
+        ({"latency_s": [[0, math.nan], [0, 0]]}, "row 0"),
+        ({"latency_s": [[0, 1]]}, "square"),
+        ({"latency_s": [[0, 80], [80, 0]]}, "in seconds"),
+        ({"latency_s": [[-1]]}, "in seconds"),
+        ({"coordinates": [(0, 0), (1,)]}, "row 1"),
+        ({"coordinates": [(0, 0), (300, 400)]}, "in seconds"),
+        ({"coordinates": [(0, 0)], "latency_s": MATRIX}, "give one"),
+        ({"upload_bytes_per_s": {1: 1000}}, "above 0"),
+        ({"download_bytes_per_s": [1000, 0]}, "above 0"),
+    ],
+)
+def test_rejects_an_invalid_model(fields, message):
+    with pytest.raises(LocalProtocolError, match=message):
+        NetworkModel(**fields)
+
+
+def test_rejects_rates_that_several_processes_cannot_enforce():
+    with pytest.raises(ClusterError, match="processes=1"):
+        Cluster(Kademlia, 4, 2, network_model=NetworkModel(download_bytes_per_s=1e4))
+    with pytest.raises(ClusterError, match="processes=1"):
+        Cluster(Gnutella, 4, 2, network_model=NetworkModel(upload_bytes_per_s=1e4))
+
+
+def test_the_model_survives_rewind_and_copy_as_python():
+    model = NetworkModel(latency_s=np.array(MATRIX), upload_bytes_per_s=[1e5, math.inf])
+    with probes(model, 2) as cluster:
+        cluster.advance(1)
+        before_s = measure(cluster)
+        cluster.rewind(0.5)
+        assert measure(cluster) == pytest.approx(before_s)
+
+        names = {}
+        exec(as_python(cluster, 0, 0.0), names)
+
+        with names["cluster"] as copy:
+            assert [x.arrivals() for x in copy] == [x.arrivals() for x in cluster]
+
+
+def test_a_trial_runs_on_the_model():
+    class Pinger(Kademlia):
+        topology = "ring"
+
+        def bootstrap(self, peers):
+            self._peer = (*peers, self.ctx.me.address)[0]
+            return super().bootstrap(peers)
+
+        def probe(self):
+            return self.ping(self._peer)
+
+    model = NetworkModel(latency_s=[[0.1]])
+    trial = Trial(
+        Pinger,
+        {"probe": None},
+        [lambda cluster: True],
+        link=Link(),
+        network_model=model,
+    )
+
+    calls = trial.play(1).history
+
+    assert calls
+    assert {round(one.ended_s - one.began_s, 6) for one in calls} == {0.2}
