@@ -201,12 +201,12 @@ def test_stopped_node_is_removed_from_all_active_views():
 
 
 def partitioned_and_healed(seed, **settings):
-    """Partition 60 nodes for a minute; return the network a minute after healing."""
+    """Partition 60 nodes for 90 s; return the network a minute after healing."""
     network = Network(HyParView, 60, seed=seed, **settings)
     network.sim.advance(SETTLE_S)
     places = [node.me.address for node in network.nodes]
     cut = network.faults.add(Partition([places[:30], places[30:]]))
-    network.sim.advance(60)
+    network.sim.advance(90)  # streams stall for 25 s before they break
     assert views.connected(network).evidence["parts"] == 2
     network.faults.remove(cut)
     network.sim.advance(60)
