@@ -83,6 +83,7 @@ nav:
       - Writing a lecture: writing_lectures.md
   - How-to:
       - The live view: views.md
+      - Run an experiment: experiments.md
       - Fault injection: faults.md
       - Packet capture: packets.md
       - Attacks: attacks.md

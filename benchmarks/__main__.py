@@ -19,6 +19,7 @@ NAMES = (
     "imports",
     "messages",
     "seeds",
+    "sweep",
     "maelstrom",
     "asyncio_seeds",
     "churn",

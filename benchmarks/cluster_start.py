@@ -66,7 +66,7 @@ def measure(case: Case, seed: int) -> dict[str, Any]:
         processes=case.processes,
         carrier=case.carrier,
         seed=seed,
-        timeout_s=LIMIT_S,
+        cluster_timeout_s=LIMIT_S,
     )
     with cluster:
         joined = time.perf_counter()

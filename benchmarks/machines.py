@@ -20,7 +20,9 @@ def measure(rack: Rack, nodes: int, lookups: int) -> None:
     from p2pkit.protocols import Kademlia
 
     rng, launcher = random.Random(7), DaskLauncher(SCHEDULER)
-    with Cluster(Kademlia, nodes, seed=7, launcher=launcher, timeout_s=300) as cluster:
+    with Cluster(
+        Kademlia, nodes, seed=7, launcher=launcher, cluster_timeout_s=300
+    ) as cluster:
         joined = sum(one.joined for one in cluster.run.records)
         reached = f"{joined} in {cluster.now():.1f} s"
         figure("nodes joined", str(nodes), reached, ok=joined == nodes)

@@ -76,11 +76,14 @@ def real_cluster(cluster_seed: int) -> Iterator[MakeCluster]:
 
 def _cluster_factory(**defaults: Any) -> Iterator[MakeCluster]:
     from p2pkit import Cluster
+    from p2pkit.cluster.keywords import resolve, unambiguous
 
     with ExitStack() as stack:
 
         def make(protocol: type[Any], *args: Any, **options: Any) -> Cluster:
-            given = {"progress": "none", **defaults, **options}
+            given = {"progress": "none", **defaults}
+            given |= resolve(Cluster.__init__, protocol, options)
+            given = unambiguous(Cluster.__init__, protocol, given)
             return stack.enter_context(Cluster(protocol, *args, **given))
 
         yield make

@@ -22,6 +22,7 @@ from p2pkit.cluster import cells
 from p2pkit.cluster.calls import Call, CallBatch
 from p2pkit.cluster.external import is_external
 from p2pkit.cluster.joining import join, settle, topology_error
+from p2pkit.cluster.keywords import resolves_keywords
 from p2pkit.cluster.launch import make_run, require_server_options, shut_down
 from p2pkit.cluster.live import in_flight
 from p2pkit.cluster.live.frames import MARKS_HZ, Feed
@@ -185,12 +186,13 @@ class Cluster:
         Whether to show startup progress in a notebook or terminal.
     timeout_s : float, optional
         Timeout for startup, and the default for calls. Default: 60 s, or 600 s in
-        virtual time or with routers. Pass a protocol setting of the same name through
-        `config`, as in ``config=Kademlia.Config(timeout_s=2)``.
+        virtual time or with routers.
     launcher : DaskLauncher, optional
         Starts the host processes on several machines. Default: this machine.
     **settings
-        Changes to the protocol's settings, such as ``k=20``.
+        Changes to the protocol's settings, such as ``k=20``. If a setting is named like
+        an option above, say which you mean: ``protocol_timeout_s=2`` or
+        ``cluster_timeout_s=300``. The bare name sets the option and logs a warning.
 
     Raises
     ------
@@ -198,6 +200,7 @@ class Cluster:
         If an argument is invalid.
     """
 
+    @resolves_keywords
     def __init__(
         self,
         protocol_class: type[Any],
@@ -250,7 +253,7 @@ class Cluster:
                 f"hidden by cluster[0].{hidden[0]}, which every node has: "
                 "rename the method"
             )
-            warnings.warn(reason, stacklevel=2)
+            warnings.warn(reason, stacklevel=3)
         self._task, self._options = task, options
         if routers is not None and not getattr(protocol_class, "supports_nat", True):
             reason = f"{protocol_class.__name__} cannot run behind NATs: omit routers="

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn
 import msgspec
 
 from p2pkit.cluster.carrier import Adjacency, HostConfig
+from p2pkit.cluster.keywords import bare_settings
 from p2pkit.cluster.machines.dask import DaskLauncher
 from p2pkit.cluster.processes.addresses import (
     MAX_PORT,
@@ -172,7 +173,7 @@ def make_task(
         shared = options.addresses == "shared"
         config = config or kind().scaled(options.nodes)
         config = kind.of(config).fitted(links=links, one_host=shared)
-        config = kind.of(config, **settings)
+        config = kind.of(config, **bare_settings(protocol_class, settings))
     elif settings:
         reason = (
             f"{kind.__name__} is no Settings, so {sorted(settings)[0]!r} is unknown"

@@ -29,6 +29,8 @@ from .scenario import Act, Cut, Fate, NodeAt, ProtocolSpec, Scenario, seed_of, s
 from .search import Nemesis
 from .servers.server import Server
 from .subject import LocalSubject, NotWritten, StudentError, Subject, plain
+from .sweeps import SweepError, sweep
+from .sweeps.summary import intervals, plot_intervals
 from .trial import Broken, Case, Chaos, Inconclusive, Step, Trial, zipf
 from .verdict import (
     Bands,
@@ -55,10 +57,10 @@ __all__ = [
     "Entry", "Exchange", "Fate", "Finding", "Inconclusive", "Journal", "LocalSubject",
     "Model", "Nemesis", "NodeAt", "NotWritten", "OneNode", "Overlay", "Picture",
     "ProtocolSpec", "Rate", "Register", "Run", "Said", "Scenario", "Server", "Step",
-    "StudentError", "Subject", "Trial", "Verdict", "apart", "ask", "budget",
-    "check_contract", "converges", "empty_run", "evidence", "fewest", "last_write",
-    "linearizable", "listed", "mean_interval", "monotonic_reads", "plain", "play",
-    "play_on_sockets", "play_whole", "ramp", "read_your_writes", "require_whole",
-    "same_again", "seed_of", "seeds_of", "share_of", "shown", "try_often", "wilson",
-    "zipf",
+    "StudentError", "Subject", "SweepError", "Trial", "Verdict", "apart", "ask",
+    "budget", "check_contract", "converges", "empty_run", "evidence", "fewest",
+    "intervals", "last_write", "linearizable", "listed", "mean_interval",
+    "monotonic_reads", "plain", "play", "play_on_sockets", "play_whole",
+    "plot_intervals", "ramp", "read_your_writes", "require_whole", "same_again",
+    "seed_of", "seeds_of", "share_of", "shown", "sweep", "try_often", "wilson", "zipf",
 ]  # fmt: skip

@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from p2pkit.cluster import Cluster
+from p2pkit.cluster.keywords import resolve, unambiguous
 from p2pkit.cluster.scripts import ScriptRunner
 from p2pkit.core import CrashWarning, P2PError
 from p2pkit.core.context import is_public_method
@@ -465,7 +466,8 @@ def _cluster(
 ) -> Cluster:
     options: dict[str, Any] = {"seed": seed, "carrier": carrier, "progress": "none"}
     options |= {"link": LINK} if carrier == "virtual" else {"processes": 2}
-    return Cluster(protocol, nodes, **options | dict(contract.options))
+    options |= resolve(Cluster.__init__, protocol, contract.options)
+    return Cluster(protocol, nodes, **unambiguous(Cluster.__init__, protocol, options))
 
 
 def _find_contract(protocol: type[Any], name: str | None) -> Contract:

@@ -7,7 +7,6 @@ such as the lines of the protocol that ran, and embeds the case for the replay c
 from __future__ import annotations
 
 import linecache
-import os
 import shlex
 import sys
 from collections.abc import Iterable, Iterator
@@ -212,15 +211,7 @@ def check_determinism(trial: Trial, seed: int) -> Verdict:
 
 def _log_in_subprocess(trial: Trial, seed: int, hashes: int) -> list[Any]:
     """Return `_event_log` from a new process that has this hash seed."""
-    before = os.environ.get("PYTHONHASHSEED")
-    os.environ["PYTHONHASHSEED"] = str(hashes)
-    try:
-        [(_, story)] = map_parallel(partial(_event_log, trial), [seed])
-    finally:
-        if before is None:
-            del os.environ["PYTHONHASHSEED"]
-        else:
-            os.environ["PYTHONHASHSEED"] = before
+    [(_, story)] = map_parallel(partial(_event_log, trial), [seed], hash_seed=hashes)
     return story
 
 

@@ -6,7 +6,7 @@ import os
 import signal
 import sys
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from contextlib import ExitStack
 from functools import lru_cache
@@ -32,25 +32,27 @@ def map_parallel(
     most: int | None = None,
     *,
     here_too: bool = False,
-) -> Iterator[tuple[int, T]]:
+    hash_seed: int | None = None,
+) -> Generator[tuple[int, T], None, None]:
     """Yield the index and the result of each case, in order of completion.
 
     `most` limits the number of processes (default: one per processor). With `here_too`
     this process is one of them and works while the others start. Workers run the code
     that is loaded here, whether it comes from a cell or from a file edited since.
+    `hash_seed` is their ``PYTHONHASHSEED``.
     """
     packer = Packer()
     work = packer.pack(run, first=True)
     context = get_context("spawn")  # the caller may have threads
     reader, writer = context.Pipe(duplex=False)
-    others = max(1, min(most or os.cpu_count() or 1, len(cases)) - here_too)
+    others = max(1, min(most or _processors(), len(cases)) - here_too)
     pool = ProcessPoolExecutor(others, context, _init_worker, (reader,))
     left, running = deque(enumerate(cases)), dict[Future[bytes], int]()
     try:
         while left or running:
             while left and len(running) < min(3 * others, others + len(left) // 2):
                 index, case = left.popleft()
-                running[_submit(pool, work, packer.pack(case))] = index
+                running[_submit(pool, work, packer.pack(case), hash_seed)] = index
             if here_too and left:
                 wait(running, YIELD_S)
                 index, case = left.popleft()
@@ -65,7 +67,16 @@ def map_parallel(
         pool.shutdown(cancel_futures=True)
 
 
-def _submit(pool: ProcessPoolExecutor, work: bytes, case: bytes) -> Future[bytes]:
+def _processors() -> int:
+    """Return how many processors this process may use."""
+    if hasattr(os, "sched_getaffinity"):
+        return len(os.sched_getaffinity(0))
+    return os.cpu_count() or 1
+
+
+def _submit(
+    pool: ProcessPoolExecutor, work: bytes, case: bytes, hash_seed: int | None
+) -> Future[bytes]:
     """Submit a case, which may start a worker.
 
     The worker must not import the main script, which would run again, nor get Ctrl-C.
@@ -74,6 +85,11 @@ def _submit(pool: ProcessPoolExecutor, work: bytes, case: bytes) -> Future[bytes
         if sys.platform != "win32":
             mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
             undo.callback(signal.pthread_sigmask, signal.SIG_SETMASK, mask)
+        if hash_seed is not None:
+            if (before := os.environ.get("PYTHONHASHSEED")) is not None:
+                undo.callback(os.environ.update, PYTHONHASHSEED=before)
+            undo.callback(os.environ.pop, "PYTHONHASHSEED")
+            os.environ["PYTHONHASHSEED"] = str(hash_seed)
         undo.callback(sys.modules.__setitem__, "__main__", sys.modules["__main__"])
         sys.modules["__main__"] = ModuleType("__main__")
         return pool.submit(_run_case, work, case)

@@ -28,6 +28,7 @@ import msgspec
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.external import is_external
+from p2pkit.cluster.keywords import resolve, resolves_keywords, unambiguous
 from p2pkit.cluster.nemesis import Chaos, ScheduleRunner, Step, follow
 from p2pkit.cluster.run import Run
 from p2pkit.core import ClusterError, Counters, CrashWarning, LabError, Rng
@@ -144,7 +145,9 @@ class Trial:
         one virtual second, or are pending. By default 50,000 plus, for each node, 100
         times the number of nodes but at most 2,000.
     **settings
-        Settings of the protocol, and options of `Cluster`.
+        Settings of the protocol, and options of `Cluster`. If a setting is named like
+        an option, say which you mean: ``protocol_patience_s``, ``trial_patience_s``,
+        ``cluster_timeout_s``. The bare name sets the option and logs a warning.
 
     Examples
     --------
@@ -160,6 +163,7 @@ class Trial:
     is_repeatable: ClassVar[bool] = True  # whether a case always gives the same run
     usual_seeds: ClassVar[int] = 100
 
+    @resolves_keywords
     def __init__(
         self,
         protocol: type[Any],
@@ -208,7 +212,7 @@ class Trial:
         most_s = min(lasts_s, MAX_LATENCY_S)
         usual = Link(latency=Pareto(least_s=0.005, shape=1.0, most_s=most_s))
         self.link = link or usual
-        self._set_protocol(protocol, settings)
+        self._set_protocol(protocol, resolve(Cluster.__init__, protocol, settings))
 
     def __new__(cls, protocol: Any = None, *args: Any, **options: Any) -> Self:
         """Create a `ServerTrial`, which runs in real time, for an external server."""
@@ -236,7 +240,7 @@ class Trial:
 
     def of(self, protocol: type[Any], **settings: Any) -> Self:
         """Return the same trial for another protocol, or with other settings."""
-        other = copy(self)
+        other, settings = copy(self), resolve(Cluster.__init__, protocol, settings)
         other._set_protocol(protocol, self.settings | settings)
         return other
 
@@ -391,9 +395,9 @@ class Trial:
         if carrier == "virtual":
             link = LoggedLink(**msgspec.structs.asdict(link), book=book)
         options: dict[str, Any] = {"progress": "none", "carrier": carrier, "link": link}
-        cluster = Cluster(
-            self.protocol, case.nodes, seed=case.seed, **options | self.settings
-        )
+        options |= {"seed": case.seed, **self.settings}
+        options = unambiguous(Cluster.__init__, self.protocol, options)
+        cluster = Cluster(self.protocol, case.nodes, **options)
         with warnings.catch_warnings(), event_limit(self.max_events_hz):
             warnings.simplefilter("ignore", CrashWarning)  # it becomes a verdict
             try:

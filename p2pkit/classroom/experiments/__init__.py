@@ -12,17 +12,26 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
-from itertools import product
 from multiprocessing import parent_process
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from p2pkit.cluster import Cluster
+from p2pkit.cluster.keywords import refuses
 from p2pkit.core import Address, PeerUnreachable, Record
 from p2pkit.core.driver import seeded
 from p2pkit.core.libraries import load
 from p2pkit.faults import Constant, Link, Plan
 from p2pkit.harness.parallel import map_parallel
+from p2pkit.harness.sweeps.cells import (
+    Cell,
+    Grid,
+    Rows,
+    as_rows,
+    describe,
+    make_cells,
+    tabulate,
+)
 from p2pkit.observe.check import closest
 from p2pkit.observe.paths import operations
 from p2pkit.protocols import Kademlia
@@ -164,26 +173,34 @@ def _is_interactive() -> bool:
 
 
 def sweep_rows(
-    run: Callable[..., Iterable[Mapping[str, Any]]],
-    name: str,
-    values: Iterable[Any],
-    seeds: Iterable[int],
-    **conditions: Any,
+    run: Callable[..., Any], grid: Grid, seeds: Iterable[int], /, **conditions: Any
 ) -> pd.DataFrame:
-    """Call `run` per seed and value of parameter `name`; return all result rows."""
+    """Return the table of `harness.sweep`, with the cells run by `each`.
 
-    def one(case: tuple[Any, int]) -> list[dict[str, Any]]:
-        value, seed = case
-        rows = run(seed, **{**conditions, name: value})
-        return [{name: value, "seed": seed, **row} for row in rows]
+    A slider cannot wait for worker processes to start.
+    """
 
-    return data_frame(row for rows in each(one, product(values, seeds)) for row in rows)
+    def one(cell: Cell) -> Rows:
+        given = conditions | cell
+        token = refuses.set(given.__contains__)
+        try:
+            return as_rows(run(**given), cell)
+        except Exception as error:
+            error.add_note(f"in the run with {describe(cell)}")
+            raise
+        finally:
+            refuses.reset(token)
+
+    cells = make_cells(grid, seeds)
+    return tabulate(cells, dict(enumerate(each(one, cells))))
 
 
 def sweep(
     name: str, values: Iterable[Any], seeds: Iterable[int], **conditions: Any
 ) -> pd.DataFrame:
     """Repeat `one_run` for every value of one condition and for every seed.
+
+    For your own function or another protocol, use `p2pkit.harness.sweep`.
 
     Parameters
     ----------
@@ -202,7 +219,7 @@ def sweep(
     pandas.DataFrame
         One row per lookup, with the columns of `one_run`, and `name` and `seed`.
     """
-    return sweep_rows(one_run, name, values, seeds, **conditions)
+    return sweep_rows(one_run, {name: values}, seeds, **conditions)
 
 
 def one_run(

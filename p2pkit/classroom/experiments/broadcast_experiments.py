@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import networkx as nx
 
-from p2pkit.classroom.experiments import data_frame, each, settled_cluster
+from p2pkit.classroom.experiments import settled_cluster, sweep_rows
 from p2pkit.cluster import Cluster
 from p2pkit.core import Counters, topologies
 from p2pkit.core.driver import seeded
@@ -57,10 +57,7 @@ def repeat(
     run: Callable[..., dict[str, Any]], seeds: Iterable[int], **conditions: Any
 ) -> pd.DataFrame:
     """Run an experiment for each seed; return a table with one row per seed."""
-    rows = each(partial(run, **conditions), (seeds := list(seeds)))
-    return data_frame(
-        {"seed": seed, **row} for seed, row in zip(seeds, rows, strict=True)
-    )
+    return sweep_rows(lambda seed, **rest: run(seed, **rest), {}, seeds, **conditions)
 
 
 def overlay(
@@ -72,7 +69,7 @@ def overlay(
 ) -> Cluster:
     """Return a virtual cluster of a membership protocol, joined and settled."""
     cluster = settled_cluster(
-        PROTOCOLS[protocol], nodes, seed, timeout_s=600.0, **settings
+        PROTOCOLS[protocol], nodes, seed, cluster_timeout_s=600.0, **settings
     )
     cluster.advance(settle_s)
     return cluster

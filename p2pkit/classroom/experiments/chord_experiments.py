@@ -244,7 +244,7 @@ def churn_run(
     rng, seen, every_s = seeded(seed, "churn"), Counter[str](), 1.0 / lookups_hz
     with Cluster(
         Chord, nodes, processes, seed=seed, carrier=carrier, progress="none",
-        timeout_s=600.0, **settings,
+        cluster_timeout_s=600.0, **settings,
     ) as cluster:  # fmt: skip
         cluster.wait_ready()
         began_s = cluster.now()

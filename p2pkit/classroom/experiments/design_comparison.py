@@ -8,11 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from hashlib import sha1
-from itertools import product
 from statistics import fmean, median
 from typing import TYPE_CHECKING, Any
 
-from p2pkit.classroom.experiments import data_frame, each, settled_cluster
+from p2pkit.classroom.experiments import settled_cluster, sweep_rows
 from p2pkit.core import Id, LocalProtocolError, PeerUnreachable
 from p2pkit.core.driver import seeded
 from p2pkit.protocols import CentralIndex, Gnutella, Kademlia, Supernodes
@@ -40,11 +39,7 @@ def compare(
     designs: Iterable[str], seeds: Iterable[int], **conditions: Any
 ) -> pd.DataFrame:
     """Return a row of `workload` for each design and seed."""
-
-    def one(case: tuple[str, int]) -> dict[str, Any]:
-        return {"design": case[0], "seed": case[1], **workload(*case, **conditions)}
-
-    return data_frame(each(one, product(designs, seeds)))
+    return sweep_rows(workload, {"design": designs}, seeds, **conditions)
 
 
 def workload(

@@ -79,7 +79,7 @@ def one_run(
 
     rng, own = seeded(seed, "comparison"), (settings or {}).get(protocol.__name__, {})
     plan = {"seed": seed, "carrier": "virtual", "progress": "none", **own}
-    with Cluster(protocol, nodes, timeout_s=600.0, **plan) as cluster:
+    with Cluster(protocol, nodes, cluster_timeout_s=600.0, **plan) as cluster:
         cluster.wait_ready()
         cluster.advance(SETTLE_S)
         row: dict[str, Any] = {"nodes": nodes, "dead": dead}

@@ -9,10 +9,9 @@ nodes have announced themselves. The last uses random walks in a Cyclon overlay.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from itertools import product
 from typing import TYPE_CHECKING, Any
 
-from p2pkit.classroom.experiments import data_frame, each, settled_cluster
+from p2pkit.classroom.experiments import settled_cluster, sweep_rows
 from p2pkit.cluster import Cluster
 from p2pkit.core import Address, P2PError
 from p2pkit.core.driver import seeded
@@ -114,9 +113,10 @@ def compare(
     `seed`, `after` (the failures), `node`, `is_dead`, and `messages` (the cost of that
     use, divided among its addresses).
     """
+    methods = {way: (build, use) for way, build, use in METHODS}
 
-    def one(case: tuple[int, Method]) -> list[dict[str, Any]]:
-        seed, (way, build, use) = case
+    def one(way: str, seed: int) -> list[dict[str, Any]]:
+        build, use = methods[way]
         rows: list[dict[str, Any]] = []
         rng = seeded(seed, "discovery", way)
         with build(nodes, seed) as cluster:
@@ -126,13 +126,10 @@ def compare(
                     cluster.kill(rng.sample(victims, round(dead * len(victims))))
                 for _ in range(draws // 2):
                     found = _run_method(cluster, use, rng)
-                    labels = {"way": way, "seed": seed, "after": after}
-                    rows += [labels | row for row in found]
+                    rows += [{"after": after, **row} for row in found]
         return rows
 
-    return data_frame(
-        row for rows in each(one, product(seeds, METHODS)) for row in rows
-    )
+    return sweep_rows(one, {"way": list(methods)}, seeds)
 
 
 def _run_method(cluster: Cluster, use: Any, rng: Any) -> list[dict[str, Any]]:

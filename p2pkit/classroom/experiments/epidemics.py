@@ -201,4 +201,4 @@ def repeat(
         more = ("residue", "traffic", "redundancy")
         return [asdict(result) | {one: getattr(result, one) for one in more}]
 
-    return sweep_rows(rows_of, name, values, seeds, **conditions)
+    return sweep_rows(rows_of, {name: values}, seeds, **conditions)

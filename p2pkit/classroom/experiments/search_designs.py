@@ -9,10 +9,9 @@ adds; all other traffic is maintenance.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from itertools import product
 from typing import TYPE_CHECKING, Any
 
-from p2pkit.classroom.experiments import data_frame, each, settled_cluster
+from p2pkit.classroom.experiments import settled_cluster, sweep_rows
 from p2pkit.cluster import Cluster
 from p2pkit.core import PeerUnreachable
 from p2pkit.core.events import Finished
@@ -119,14 +118,10 @@ def compare(
     design.
     """
 
-    def one(case: tuple[int, str]) -> list[dict[str, Any]]:
-        seed, design = case
+    def one(design: str, seed: int) -> list[dict[str, Any]]:
         content = draw_content(nodes, files, budget, seed)
         changes = (settings or {}).get(design, {})
         with network(design, content, seed, **changes) as cluster:
-            answered = questions(cluster, content, count, seed)
-        return [{"design": design, "seed": seed, **row} for row in answered]
+            return questions(cluster, content, count, seed)
 
-    return data_frame(
-        row for rows in each(one, product(seeds, DESIGNS)) for row in rows
-    )
+    return sweep_rows(one, {"design": list(DESIGNS)}, seeds)

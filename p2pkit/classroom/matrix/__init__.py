@@ -41,7 +41,7 @@ def rows(variant: str | None = None, runs: int = 6, seed: int = 7) -> Iterator[C
     seeds = range(seed, seed + runs)
     jobs = [(i, *it) for i in indices for it in product(ATTACKS[i].cases, seeds)]
     found: dict[tuple[int, str, int], Outcome] = {}
-    with closing(map_parallel(_run, jobs, here_too=True)) as results:  # type: ignore[type-var]
+    with closing(map_parallel(_run, jobs, here_too=True)) as results:
         for number, index in enumerate(indices, 1):
             attack = ATTACKS[index]
             while any(job not in found for job in jobs if job[0] == index):

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from p2pkit.cluster.keywords import unambiguous
 from p2pkit.cluster.live.journal import (
     Entry,
     NodeName,
@@ -97,6 +98,7 @@ class _CellWriter:
             for name, value in given.items()
             if name not in usual or not _is_same(value, usual[name].default)
         }
+        differing = unambiguous(kind.__init__, first, differing)
         if not self._is_virtual:
             yield "# On real sockets the same steps repeat, but not their exact timing."
         constructor = self._call(self._import_name(kind), (first,), differing)

@@ -38,7 +38,8 @@ class Source(NamedTuple):
 class ModulePolicy:
     """Decides once per module whether to send it as source or pickle it by value."""
 
-    def __init__(self) -> None:
+    def __init__(self, prefers_value: bool = False) -> None:
+        self._prefers_value = prefers_value
         self._by_value: dict[str, bool] = {}
         self._sources: dict[str, dict[str, Source]] = {}
 
@@ -48,7 +49,8 @@ class ModulePolicy:
             self._by_value[name] = name == "__main__" or (
                 is_user_module(name)
                 and (
-                    not _is_findable(name)
+                    self._prefers_value
+                    or not _is_findable(name)
                     or any(map(is_newer, self.sources(name) or [name]))
                 )
             )

@@ -37,10 +37,13 @@ _registry_lock = threading.RLock()
 
 
 class Packer:
-    """Pickles values for one group of processes, such as the hosts of a cluster."""
+    """Pickles values for one group of processes, such as the hosts of a cluster.
 
-    def __init__(self) -> None:
-        self._modules = ModulePolicy()
+    With `by_value`, the user's modules are sent as they are in memory, if possible.
+    """
+
+    def __init__(self, *, by_value: bool = False) -> None:
+        self._modules = ModulePolicy(by_value)
         self._shared: set[str] = set()  # modules that every receiver has
         self._sent: set[type] = set()  # kept alive, because replies refer to them
 

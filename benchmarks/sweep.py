@@ -1,0 +1,44 @@
+"""A sweep of 40 cells of one processor second each: two workers, and the cache."""
+
+from __future__ import annotations
+
+import tempfile
+import time
+from typing import Any
+
+from benchmarks.report import figure
+from p2pkit.harness import sweep
+
+MIN_SPEEDUP, MAX_CACHED_S = 1.7, 1.0
+
+
+def compute(seed: int, k: int) -> int:
+    """Keep a processor busy for one second of its own time."""
+    until_s = time.process_time() + 1.0
+    while time.process_time() < until_s:
+        sum(range(10_000))
+    return seed * k
+
+
+def measure(**options: Any) -> float:
+    """Return the seconds that the sweep takes."""
+    began_s = time.perf_counter()
+    table = sweep(compute, {"k": range(4)}, 10, **options)
+    assert list(table.result) == [seed * k for k in range(4) for seed in range(10)]
+    return time.perf_counter() - began_s
+
+
+def main() -> None:
+    """Run the sweep with one worker, with two, and from the cache."""
+    with tempfile.TemporaryDirectory() as folder:
+        one_s, two_s = measure(workers=1), measure(workers=2, cache=folder)
+        cached_s = measure(cache=folder)
+    reached = f"{one_s / two_s:.2f} times ({one_s:.1f} s, {two_s:.1f} s)"
+    target, ok = f"at least {MIN_SPEEDUP} times", one_s >= MIN_SPEEDUP * two_s
+    figure("sweep on two cores against one", target, reached, ok=ok)
+    target, ok = f"under {MAX_CACHED_S:g} s", cached_s < MAX_CACHED_S
+    figure("sweep from its cache", target, f"{cached_s:.2f} s", ok=ok)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,94 @@
+"""Keywords that name both an option of `Cluster` or `Trial` and a protocol's setting.
+
+``cluster_NAME`` or ``trial_NAME`` is the option, and ``protocol_NAME`` the setting. The
+bare name of both means the option; it logs a warning, and is an error in a sweep.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Mapping
+from contextvars import ContextVar
+from functools import cache, wraps
+from inspect import signature
+from typing import Any, TypeVar, cast
+
+from p2pkit.core import ClusterError
+
+F = TypeVar("F", bound=Callable[..., None])
+
+refuses: ContextVar[Callable[[str], bool] | None] = ContextVar("refuses", default=None)
+"""Set by a sweep: whether an ambiguous keyword is an error rather than a warning."""
+
+
+def resolves_keywords(init: F) -> F:
+    """Make a constructor accept prefixed options, and report ambiguous ones."""
+    first = _parameters(init)[0]
+
+    @wraps(init)
+    def resolving(self: Any, /, *args: Any, **given: Any) -> None:
+        protocol = args[0] if args else given.get(first)
+        init(self, *args, **resolve(init, protocol, given))
+
+    return cast("F", resolving)
+
+
+def resolve(init: Any, protocol: Any, given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the keywords for a constructor, with bare names for its options."""
+    owner, options, fields = _owner(init), _parameters(init), _fields(protocol)
+    for name in given:
+        if name in options and name in fields:
+            reason = (
+                f"{name}= is ambiguous: it sets the {owner}'s option, and leaves "
+                f"{protocol.__name__}'s setting of that name unchanged. Write "
+                f"protocol_{name}= for the setting, or {owner}_{name}= for the option"
+            )
+            if (is_refused := refuses.get()) and is_refused(name):
+                raise ClusterError(reason)
+            logging.getLogger("p2pkit").warning(reason)
+    return _strip(f"{owner}_", options, fields, given)
+
+
+def unambiguous(init: Any, protocol: Any, given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the keywords for a constructor, with its prefix where one is needed."""
+    both = set(_parameters(init)).intersection(_fields(protocol))
+    return {f"{_owner(init)}_{k}" if k in both else k: v for k, v in given.items()}
+
+
+def bare_settings(protocol: Any, given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a protocol's settings without the prefix ``protocol_``."""
+    return _strip("protocol_", _fields(protocol), _fields(protocol), given)
+
+
+def _strip(
+    prefix: str,
+    names: tuple[str, ...],
+    fields: tuple[str, ...],
+    given: Mapping[str, Any],
+) -> dict[str, Any]:
+    found = {}
+    for key, value in given.items():
+        name = key.removeprefix(prefix)
+        # A setting may itself begin with the prefix, as ``cluster_port`` would.
+        name = name if name in names and key not in fields else key
+        if name != key and name in given:
+            reason = (
+                f"{name}= and {key}= are the same argument: give one, or write "
+                f"protocol_{name}= for a setting that is named like an option"
+            )
+            raise ClusterError(reason)
+        found[name] = value
+    return found
+
+
+def _owner(init: Any) -> str:
+    return str(init.__qualname__).partition(".")[0].lower()
+
+
+@cache
+def _parameters(init: Any) -> tuple[str, ...]:
+    return tuple(signature(init).parameters)[1:-1]  # without self and **settings
+
+
+def _fields(protocol: Any) -> tuple[str, ...]:
+    return getattr(getattr(protocol, "Config", None), "__struct_fields__", ())

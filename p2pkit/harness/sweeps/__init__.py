@@ -1,0 +1,141 @@
+"""Parameter sweeps: call a function for each cell of a grid, and tabulate the results.
+
+A *cell* is one combination of parameters with one seed. ``cells.py`` defines cells and
+their rows, ``workers.py`` runs them, and ``cache.py`` stores them.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Callable, Iterable
+from contextlib import closing
+from typing import TYPE_CHECKING, Any
+
+from p2pkit.cluster.options import ProgressMode
+from p2pkit.cluster.options import progress as progress_bar
+from p2pkit.core import P2PError
+from p2pkit.core.libraries import load
+from p2pkit.harness.arguments import require, require_counts
+from p2pkit.harness.sweeps.cache import Cache
+from p2pkit.harness.sweeps.cells import (
+    Grid,
+    Rows,
+    describe,
+    distinct_labels,
+    make_cells,
+    tabulate,
+)
+from p2pkit.harness.sweeps.workers import run_cells
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+MAX_FAILURES_SHOWN = 10
+
+
+class SweepError(P2PError):
+    """Cells of a sweep failed.
+
+    Attributes
+    ----------
+    table : pandas.DataFrame
+        The rows of the cells that finished.
+    failures : list of (dict, str)
+        The parameters and seed of each failed cell, and its traceback.
+    """
+
+    table: pd.DataFrame
+    failures: list[tuple[dict[str, Any], str]]
+
+
+def sweep(
+    function: Callable[..., Any],
+    grid: Grid,
+    seeds: int | Iterable[int] = 10,
+    *,
+    workers: int | None = None,
+    client: Any = None,
+    cache: str | os.PathLike[str] | None = None,
+    progress: ProgressMode = "auto",
+) -> pd.DataFrame:
+    """Call ``function(seed=seed, **parameters)`` for each cell of a grid, in parallel.
+
+    Each cell has its own process, so results do not depend on the number of workers.
+    Ctrl-C logs a warning and returns the cells that have finished.
+
+    Parameters
+    ----------
+    function : callable
+        Returns a number, a dict of measurements, or a list of such dicts. It may be
+        defined in a notebook.
+    grid : mapping of str to list, or list of such mappings
+        The values of each parameter; every combination is run.
+    seeds : int or iterable of int
+        How many seeds, starting at 0, or which ones.
+    workers : int, optional
+        Number of cells that run at a time; by default one per processor.
+    client : distributed.Client, optional
+        Runs the cells on Dask workers instead.
+    cache : path, optional
+        A folder that keeps finished cells for as long as their code is unchanged.
+    progress : {"auto", "none"}
+        Whether to show a progress bar in a notebook or terminal.
+
+    Returns
+    -------
+    pandas.DataFrame
+        The parameters, ``seed``, and the measurements, in the order of the grid. See
+        `intervals` and `plot_intervals`.
+
+    Raises
+    ------
+    SweepError
+        If cells fail, once the others have finished.
+    """
+    load("pandas", "view")  # fail before the work, not after it
+    require(callable(function), "the first argument must be a function", function)
+    is_client = client is None or (hasattr(client, "submit") and workers is None)
+    require(is_client, "client must be a Dask Client, without workers=", client)
+    require_counts(workers=1 if workers is None else workers)
+    cells, log = make_cells(grid, seeds), logging.getLogger("p2pkit")
+    labels, store = distinct_labels(cells), Cache(cache, function)
+    keys = [store.key(cell) for cell in cells]
+    done: dict[int, Rows] = {
+        i: rows for i, key in enumerate(keys) if (rows := store.get(key)) is not None
+    }
+    todo = {i: cell for i, cell in enumerate(cells) if i not in done}
+    failed: dict[int, str] = {}
+    try:
+        with (
+            closing(progress_bar(progress, "sweep", len(todo), "cell")) as bar,
+            closing(run_cells(function, todo, workers, client)) as outcomes,
+        ):
+            for index, outcome in outcomes:
+                if outcome.error:
+                    failed[index] = outcome.error
+                    if len(failed) == 1:  # the others may take hours
+                        cause = outcome.error.splitlines()[-1]
+                        log.warning("%s failed: %s", describe(cells[index]), cause)
+                else:
+                    done[index] = outcome.rows
+                    store.put(keys[index], outcome)
+                bar.update(1)
+    except KeyboardInterrupt:
+        log.warning(
+            "sweep interrupted: the table has only %d of %d cells; %d failed",
+            len(done), len(cells), len(failed),
+        )  # fmt: skip
+        return tabulate(labels, done)
+    if not failed:
+        return tabulate(labels, done)
+    failures = [(cells[index], failed[index]) for index in sorted(failed)]
+    lines = [f"  {describe(cell)}: {why.splitlines()[-1]}" for cell, why in failures]
+    error = SweepError(
+        f"{len(failed)} of {len(cells)} cells failed (all are in this error's "
+        "`failures`, and the others in its `table`: in a notebook, "
+        "sys.last_value.table):\n" + "\n".join(lines[:MAX_FAILURES_SHOWN])
+    )
+    error.add_note(f"\nThe first of them:\n{failures[0][1]}")
+    error.table, error.failures = tabulate(labels, done), failures
+    raise error

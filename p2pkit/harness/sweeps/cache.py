@@ -1,0 +1,160 @@
+"""The disk cache of a sweep: one JSON file per cell.
+
+A file's name is a digest of the function, the cell, and all code and values that they
+refer to. Its content lists the files that the cell read, which are checked on loading.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import logging
+import os
+import secrets
+import sys
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from p2pkit.core.events import LIBRARY_DIRS
+from p2pkit.harness.arguments import require
+from p2pkit.harness.sweeps.cells import Cell, Rows
+from p2pkit.harness.sweeps.fingerprint import fingerprint
+
+UNTRACKED = (
+    "subprocess.Popen", "os.system", "os.fork", "os.posix_spawn", "socket.connect",
+)  # fmt: skip
+"""Audit events after which a result may depend on anything."""
+
+READS = ("open", "os.listdir", "os.scandir", "sqlite3.connect")
+"""Audit events whose first argument is a path that a result may depend on."""
+
+
+class Outcome(NamedTuple):
+    """What running a cell gave, and what that depends on."""
+
+    rows: Rows
+    error: str
+    inputs: tuple[tuple[str, str], ...] = ()  # the path and digest of each file read
+    untracked: str = ""  # one of `UNTRACKED`, if it happened
+    package: str = ""  # the worker's `package_digest`
+
+
+class Cache:
+    """The stored cells of one function; without a `folder` it stores nothing."""
+
+    def __init__(self, folder: str | os.PathLike[str] | None, function: Any) -> None:
+        is_path = isinstance(folder, str | os.PathLike | None)
+        require(is_path, "cache must be the path of a folder", folder)
+        self._reported: set[str] = set()
+        self._base, self._digest = None, cache(_file_digest)
+        if folder is not None:
+            self._folder, self._package = Path(folder), package_digest.__wrapped__()
+            self._folder.mkdir(parents=True, exist_ok=True)
+            self._base = self._fingerprint(function, self._package, _libraries())
+
+    def key(self, cell: Cell) -> Path | None:
+        """Return the file of a cell, or None if it cannot be cached."""
+        name = self._base and self._fingerprint(self._base, sorted(cell.items()))
+        return self._folder / f"{name}.json" if name else None
+
+    def get(self, key: Path | None) -> Rows | None:
+        """Return the stored rows, unless they are missing, damaged or outdated."""
+        if key is not None:
+            with suppress(OSError, ValueError, TypeError):  # the cell runs again
+                inputs, rows = json.loads(key.read_bytes())
+                if all(self._digest(path) == digest for path, digest in inputs):
+                    return [dict(row) for row in rows]
+        return None
+
+    def put(self, key: Path | None, outcome: Outcome) -> None:
+        """Store a finished cell, or say why not."""
+        if key is None:
+            return
+        try:
+            text = json.dumps([outcome.inputs, outcome.rows], default=lambda _: None)
+            if outcome.untracked:
+                self._report(f"what other programs do is unknown ({outcome.untracked})")
+            elif outcome.package != self._package:
+                self._report("a worker has a different p2pkit")
+            elif repr(json.loads(text)[1]) != repr(outcome.rows):
+                self._report("results must be numbers, text, or lists of those")
+            else:
+                draft = key.with_suffix(f".{secrets.token_hex(4)}.tmp")
+                draft.write_text(text)
+                draft.replace(key)
+        except (OSError, TypeError, ValueError) as error:
+            self._report(str(getattr(error, "strerror", error)))
+
+    def _fingerprint(self, *values: Any) -> str | None:
+        try:
+            return fingerprint(values)
+        except Exception as error:  # noqa: BLE001  # pickling may raise anything
+            self._report(f"cannot tell whether the code has changed ({error})")
+            return None
+
+    def _report(self, reason: str) -> None:
+        if reason not in self._reported:
+            self._reported.add(reason)
+            logging.getLogger("p2pkit").warning("cells are not cached: %s", reason)
+
+
+class InputLog:
+    """Records which of the user's files this process reads from now on."""
+
+    def __init__(self) -> None:
+        self._inputs: dict[str, str] = {}
+        self._written: set[str] = set()
+        self._untracked, self._modules = "", set(sys.modules)
+        self._is_open = True
+        sys.addaudithook(self._on_event)
+
+    def _on_event(self, event: str, args: tuple[Any, ...]) -> None:
+        if event in UNTRACKED:
+            self._untracked = event
+        elif event in READS and self._is_open and not isinstance(args[0], int):
+            path = os.fsdecode(args[0] or ".")
+            if event == "open" and args[2] & (os.O_TRUNC | os.O_EXCL):
+                self._written.add(path)  # its earlier content does not matter
+            elif "importlib._bootstrap" not in sys._getframe(1).f_code.co_filename:
+                self._add(path)
+
+    def _add(self, path: str) -> None:
+        full = os.path.abspath(path)
+        is_system = full.startswith((*LIBRARY_DIRS, "/proc/", "/sys/", "/dev/"))
+        if not (is_system or path in self._inputs or path in self._written):
+            self._inputs[path] = ""  # computing the digest opens the file again
+            self._inputs[path] = _file_digest(path)
+
+    def close(self) -> tuple[tuple[tuple[str, str], ...], str]:
+        """Return the files and imported modules, and any event of `UNTRACKED`."""
+        self._is_open = False
+        for name in sys.modules.keys() - self._modules:
+            if file := getattr(sys.modules[name], "__dict__", {}).get("__file__"):
+                self._add(file)
+        return tuple(self._inputs.items()), self._untracked
+
+
+def _file_digest(path: str | Path) -> str:
+    """Return a digest of a file's content or a folder's names; empty if unreadable."""
+    with suppress(OSError):
+        if os.path.isdir(path):
+            return fingerprint(sorted(os.listdir(path)))
+        if os.path.isfile(path):
+            with open(path, "rb") as file:
+                return hashlib.file_digest(file, "sha256").hexdigest()
+    return ""
+
+
+@cache
+def package_digest() -> str:
+    """Return a digest of p2pkit's source, whose version number an edit leaves alone."""
+    files = sorted(Path(__file__).parents[2].rglob("*.py"))
+    return fingerprint([_file_digest(file) for file in files])
+
+
+def _libraries() -> list[Any]:
+    """Return the version of Python, and the name and age of each installed package."""
+    found = [one for path in sys.path for one in Path(path).glob("*.*-info")]
+    return [sys.version, *sorted({(x.name, x.stat().st_mtime_ns) for x in found})]

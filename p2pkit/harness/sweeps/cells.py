@@ -1,0 +1,108 @@
+"""The cells of a sweep, and the table of their results."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import product
+from numbers import Number
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from p2pkit.core.libraries import load
+from p2pkit.harness.arguments import require, seed_list
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+Grid = Mapping[str, Iterable[Any]] | Sequence[Mapping[str, Iterable[Any]]]
+Cell = dict[str, Any]
+Rows = list[dict[str, Any]]
+
+
+def make_cells(grid: Grid, seeds: int | Iterable[int]) -> list[Cell]:
+    """Return the keyword arguments of each call."""
+    numbers, cells = seed_list(seeds), list[Cell]()
+    parts: Any = grid if isinstance(grid, list | tuple) else [grid]
+    for part in parts:
+        require(isinstance(part, Mapping), 'a grid is a dict, as {"k": [4, 8]}', part)
+        require("seed" not in part, "seeds go in seeds=, not in the grid", part)
+        axes = [_values(name, values) for name, values in part.items()]
+        names = [*part, "seed"]
+        cells += [dict(zip(names, x, strict=True)) for x in product(*axes, numbers)]
+    require(bool(cells), "a sweep needs at least one grid", grid)
+    return cells
+
+
+def distinct_labels(cells: list[Cell]) -> list[Cell]:
+    """Return the cells as labels; equal ones would merge different conditions."""
+    labels = [_labels(cell) for cell in cells]
+    [(cell, count)] = Counter(frozenset(one.items()) for one in labels).most_common(1)
+    wanted = "each cell of a grid must occur once, and its values have distinct names"
+    require(count == 1, wanted, f"{count} times {describe(dict(sorted(cell)))}")
+    return labels
+
+
+def _values(name: str, values: Any) -> list[Any]:
+    is_list = isinstance(values, Iterable) and not isinstance(
+        values, str | bytes | Mapping
+    )
+    found = [_native(one) for one in values] if is_list else []
+    require(bool(found), f"{name} in the grid must be a list of values", values)
+    return found
+
+
+def _native(value: Any) -> Any:
+    """Convert a numpy scalar, which neither settings nor the cache accept."""
+    is_scalar = type(value).__module__ == "numpy" and getattr(value, "ndim", 1) == 0
+    return value.item() if is_scalar else value
+
+
+def _labels(cell: Cell) -> Cell:
+    """Return a cell as it appears in the table: numbers and text, to group rows by."""
+    return {
+        name: value
+        if isinstance(value, Number | str | None)
+        else getattr(value, "__name__", None) or repr(value)
+        for name, value in cell.items()
+    }
+
+
+def describe(cell: Cell) -> str:
+    """Return a cell's parameters and seed as text."""
+    return ", ".join(f"{name}={value!r}" for name, value in _labels(cell).items())
+
+
+def as_rows(result: Any, cell: Cell) -> Rows:
+    """Return the rows for what the user's function returned."""
+    if hasattr(result, "columns"):
+        result = result.to_dict("records")
+    rows = []
+    for one in result if isinstance(result, list) else [result]:
+        if isinstance(_native(one), Number):
+            one = {"result": one}
+        elif isinstance(one, msgspec.Struct):
+            one = msgspec.structs.asdict(one)
+        elif dataclasses.is_dataclass(one) and not isinstance(one, type):
+            one = dataclasses.asdict(one)
+        elif hasattr(one, "_asdict"):
+            one = one._asdict()
+        wanted = "the function must return a number, a dict, or a list of dicts"
+        require(hasattr(one, "items"), wanted, one)
+        row = {name: _native(value) for name, value in one.items()}
+        for name in row.keys() & cell.keys():
+            is_echo = row.pop(name) in (cell[name], _labels(cell)[name])
+            require(is_echo, "a measurement must not be named like a parameter", name)
+        rows.append(row)
+    return rows
+
+
+def tabulate(cells: list[Cell], done: Mapping[int, Rows]) -> pd.DataFrame:
+    """Return the rows of the finished cells: parameters, seed, then measurements."""
+    rows = [cells[i] | row for i in sorted(done) for row in done[i]]
+    first = [name for cell in cells for name in cell if name != "seed"]
+    columns = dict.fromkeys([*first, "seed", *(name for row in rows for name in row)])
+    table: pd.DataFrame = load("pandas", "view").DataFrame(rows, columns=list(columns))
+    return table

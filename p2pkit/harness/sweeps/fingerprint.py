@@ -1,0 +1,117 @@
+"""A digest of a value, including the user's code that it refers to.
+
+Unlike a pickle for another process, it is the same in every interpreter, and ignores
+comments, line numbers and the numbers of notebook cells.
+"""
+
+from __future__ import annotations
+
+import functools
+import hashlib
+import io
+import os
+import sys
+from types import CodeType, FunctionType, MemberDescriptorType, ModuleType
+from typing import Any, TypeVar
+
+import cloudpickle  # type: ignore[import-untyped]  # ships no types
+import msgspec
+
+from p2pkit.cluster.processes import classes, modules, pickling
+
+_CODE_FIELDS = (
+    "co_code", "co_consts", "co_names", "co_varnames", "co_freevars", "co_cellvars",
+    "co_argcount", "co_posonlyargcount", "co_kwonlyargcount", "co_exceptiontable",
+)  # fmt: skip
+_IGNORED = (
+    *classes._GENERATED, *pickling._SKIPPED_GLOBALS, "__firstlineno__", "__slotnames__",
+    "__warningregistry__", "__cached__",
+)  # fmt: skip
+"""Prefixes of attributes that Python maintains, and that do not affect behavior."""
+
+
+def fingerprint(value: Any) -> str:
+    """Return the digest; raises what pickling raises if a part cannot be inspected."""
+    file = io.BytesIO()
+    _Describer(file).dump(value)
+    return hashlib.sha256(file.getvalue()).hexdigest()
+
+
+class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
+    """Pickles data as usual, and a description in place of each piece of code."""
+
+    def __init__(self, file: io.BytesIO) -> None:
+        super().__init__(file)
+        self._seen: dict[int, tuple[int, Any]] = {}
+        self._homes: set[str] = set()
+
+    def persistent_id(self, value: Any) -> Any:
+        if type(value) is str:  # a pickle would show which equal strings are identical
+            return value.encode(errors="surrogatepass") + b"\0str"
+        if type(value) in (set, frozenset):
+            return [type(value), sorted(value, key=repr)]
+        if isinstance(value, CodeType):
+            return [getattr(value, one) for one in (*_CODE_FIELDS, "co_flags")]
+        if isinstance(value, TypeVar):
+            return [repr(value)]
+        if isinstance(value, functools.cached_property):
+            return [value.func]
+        kinds = (type, FunctionType, ModuleType, pickling._LRU_CACHE_TYPE)
+        if not isinstance(value, kinds):
+            return None
+        if id(value) in self._seen:
+            return [self._seen[id(value)][0]]
+        self._seen[id(value)] = len(self._seen), value
+        return self._describe(value)
+
+    def _describe(self, value: Any) -> list[Any]:
+        if isinstance(value, ModuleType):
+            name = value.__name__
+            if _is_library(name):
+                return [name, self._patches(name)]
+            return [name, _attributes(value)]
+        home, name = value.__module__ or "__main__", getattr(value, "__qualname__", "")
+        if _is_library(home) and (home == "builtins" or pickling._is_global(value)):
+            return [home, name, self._patches(home)]
+        if isinstance(value, type):
+            found = [name, type(value), value.__bases__, _attributes(value)]
+            found.append(classes._type_hints(value, {**value.__annotations__}))
+            if issubclass(value, msgspec.Struct):
+                found.append(classes._struct_shape(value))
+            return found
+        if pickling._is_dispatcher(value):
+            return [dict(value.registry)]
+        if not isinstance(value, FunctionType):
+            return [value.__wrapped__]
+        names, scope = pickling._names_in(value), value.__globals__
+        used = sorted(names & scope.keys())
+        return [
+            name, value.__code__, value.__defaults__, value.__kwdefaults__,
+            value.__closure__, vars(value),
+            [] if _is_library(scope.get("__name__")) else [(x, scope[x]) for x in used],
+            [sys.modules[one] for one in modules.imported_by(value)],
+            sorted(os.environ.items()) if names & {"environ", "getenv"} else [],
+        ]  # fmt: skip
+
+    def _patches(self, home: str) -> list[modules.Assignment]:
+        """Return the functions that the user has assigned into a built-in protocol."""
+        if home in self._homes:
+            return []
+        self._homes.add(home)
+        names = sorted(pickling._protocol_package(home))
+        return [one for name in names for one in modules.assignments(name)]
+
+
+def _is_library(name: Any) -> bool:
+    is_loaded = name != "__main__" and name in sys.modules
+    return is_loaded and not modules.is_user_module(name)
+
+
+def _attributes(owner: Any) -> list[tuple[str, Any]]:
+    fields = getattr(owner, "__struct_fields__", ())
+    return [
+        (name, value)
+        for name, value in vars(owner).items()
+        if not (name.startswith(_IGNORED) or name in fields)
+        and not isinstance(value, MemberDescriptorType)
+    ]

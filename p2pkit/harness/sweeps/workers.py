@@ -1,0 +1,159 @@
+"""Run each cell of a sweep in a new process, so that no state passes between cells.
+
+A local worker forks for each cell, which takes milliseconds. A Dask worker has threads,
+and modules of earlier sweeps, so it starts a new interpreter.
+"""
+
+from __future__ import annotations
+
+import importlib
+import os
+import pickle
+import subprocess
+import sys
+import traceback
+from collections.abc import Callable, Generator
+from concurrent.futures.process import BrokenProcessPool
+from contextlib import closing
+from functools import partial
+from multiprocessing import get_context, parent_process
+from multiprocessing.connection import Connection
+from threading import Thread
+from typing import Any
+
+from p2pkit.cluster.keywords import refuses
+from p2pkit.cluster.processes.pickling import Packer, pack_for_parent, unpack
+from p2pkit.core.libraries import load
+from p2pkit.harness.parallel import map_parallel
+from p2pkit.harness.sweeps.cache import InputLog, Outcome, package_digest
+from p2pkit.harness.sweeps.cells import Cell, as_rows
+
+PRELOADED = ("p2pkit", "numpy", "pandas", "scipy", "networkx")
+"""Packages that a worker imports once a cell has, which saves the next ones time."""
+
+
+def run_cells(
+    function: Callable[..., Any],
+    cells: dict[int, Cell],
+    workers: int | None,
+    client: Any,
+) -> Generator[tuple[int, Outcome], None, None]:
+    """Yield the key and the outcome of each cell, in order of completion."""
+    if not cells:
+        return
+    packer, keys, left = Packer(by_value=True), list(cells), set(cells)
+    work = packer.pack(function, first=True)
+    packed = [packer.pack(cell, first=True) for cell in cells.values()]
+    if client is None:
+        results = map_parallel(partial(_run_forked, work), packed, workers, hash_seed=0)
+    else:
+        results = _map_dask(client, work, packed)
+    try:
+        with closing(results):
+            for index, data in results:
+                left.remove(keys[index])
+                yield keys[index], unpack(data)
+    except BrokenProcessPool:
+        lost = Outcome([], "not finished, because a worker process was killed")
+        yield from ((key, lost) for key in left)
+
+
+def _run(work: bytes, packed: bytes) -> bytes:
+    """Run a cell in this process; return its pickled `Outcome`."""
+    import random  # noqa: TID251  # seeded below, for the user's function
+
+    import numpy.random
+
+    os.environ["TQDM_DISABLE"] = "1"  # the sweep has the only progress bar
+    refuses.set(lambda _: True)
+    try:
+        log = InputLog()
+        function, cell = unpack(work), unpack(packed)
+        random.seed(cell["seed"])
+        numpy.random.seed(cell["seed"] % 2**32)
+        rows = as_rows(function(**cell), cell)
+        return pack_for_parent(Outcome(rows, "", *log.close(), package_digest()))
+    except BaseException as error:  # noqa: BLE001  # reported with the cell
+        summary = " ".join(f"{type(error).__name__}: {error}".split())
+        text = traceback.format_exc().rstrip()
+        return _failure(text if text.endswith(f"\n{summary}") else f"{text}\n{summary}")
+
+
+def _failure(text: str) -> bytes:
+    return pickle.dumps(Outcome([], text))
+
+
+def _death(status: int | None) -> bytes:
+    return _failure(f"its process died with status {status}: a crash, or out of memory")
+
+
+def _run_forked(work: bytes, packed: bytes) -> bytes:
+    if not hasattr(os, "fork"):
+        return _run_spawned(work, packed)
+    package_digest()  # once for all cells
+    context = get_context("fork")
+    reader, writer = context.Pipe(duplex=False)
+    child = context.Process(target=_forked_main, args=(work, packed, writer))
+    child.start()
+    writer.close()
+    try:
+        data, modules = reader.recv()
+    except EOFError:
+        child.join()
+        return _death(child.exitcode)
+    child.kill()  # threads that the function left running would keep it alive
+    child.join()
+    for name in modules:
+        if name.partition(".")[0] in PRELOADED and name not in sys.modules:
+            importlib.import_module(name)
+    return bytes(data)
+
+
+def _forked_main(work: bytes, packed: bytes, writer: Connection) -> None:
+    _exit_after(parent_process().join)  # type: ignore[union-attr]
+    data = _run(work, packed)
+    sys.stdout.flush()
+    modules = [k for k, v in list(sys.modules.items()) if getattr(v, "__file__", None)]
+    writer.send((data, modules))
+
+
+def _exit_after(wait: Callable[[], object]) -> None:
+    Thread(target=lambda: (wait(), os._exit(1)), daemon=True).start()
+
+
+def _run_spawned(work: bytes, packed: bytes) -> bytes:
+    command = [sys.executable, "-c", f"import {__name__} as m; m._spawned_main()"]
+    env = {"PYTHONHASHSEED": "0", "PYTHONPATH": os.pathsep.join(sys.path)}
+    pipe = subprocess.PIPE
+    with subprocess.Popen(command, 0, None, pipe, pipe, env=os.environ | env) as child:
+        assert child.stdin is not None
+        assert child.stdout is not None
+        with open(child.stdin.fileno(), "wb", closefd=False) as file:
+            pickle.dump((work, packed), file)
+        return child.stdout.read() or _death(child.wait())
+
+
+def _spawned_main() -> None:
+    with open(os.dup(1), "wb") as results:
+        os.dup2(2, 1)  # what the function prints is not a result
+        work, packed = pickle.load(sys.stdin.buffer)
+        _exit_after(partial(os.read, 0, 1))
+        results.write(_run(work, packed))
+    sys.stdout.flush()
+    os._exit(0)
+
+
+def _map_dask(
+    client: Any, work: bytes, packed: list[bytes]
+) -> Generator[tuple[int, bytes], None, None]:
+    futures = client.map(partial(_run_spawned, work), packed, pure=False)
+    places = {future.key: index for index, future in enumerate(futures)}
+    try:
+        for future in load("distributed", "dask").as_completed(futures, client.loop):
+            try:
+                data = future.result()
+            except Exception as error:  # noqa: BLE001  # reported with the cell
+                data = _failure(f"Dask could not run it: {error!r}")
+            yield places[future.key], data
+    finally:
+        client.cancel(futures)

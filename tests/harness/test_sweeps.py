@@ -1,0 +1,231 @@
+"""Sweeps: the table, workers, failures, the cache, and confidence intervals."""
+
+import importlib
+import os
+import signal
+import sys
+import threading
+from pathlib import Path
+
+import numpy as np
+import pandas as pd
+import pytest
+from matplotlib.figure import Figure
+from scipy import stats
+
+from p2pkit import classroom
+from p2pkit.core import ClusterError, LabError
+from p2pkit.harness import SweepError, intervals, plot_intervals, sweep
+from p2pkit.harness.sweeps.cache import Cache
+from p2pkit.harness.sweeps.fingerprint import fingerprint
+
+
+def notebook(source, name="run"):
+    """Return a function as a notebook cell defines it."""
+    scope = {"__name__": "__main__"}
+    exec(compile(source, "<cell>", "exec", dont_inherit=True), scope)
+    return scope[name]
+
+
+LEAKY = """
+import random, numpy
+class Calls:
+    count = 0
+def run(seed, k):
+    print("not a result")
+    Calls.count += 1
+    return {"calls": Calls.count, "hash": hash("a"), "twice": numpy.int64(2 * k),
+            "draw": random.random() + numpy.random.rand()}
+"""
+
+
+@pytest.mark.slow
+def test_results_do_not_depend_on_the_workers():
+    one, two = (
+        sweep(notebook(LEAKY), {"k": np.array([5, 1])}, 3, workers=n) for n in (1, 2)
+    )
+
+    assert one.equals(two)
+    assert list(one.columns) == ["k", "seed", "calls", "hash", "twice", "draw"]
+    assert list(one.twice) == [10, 10, 10, 2, 2, 2]
+    assert (set(one.calls), one.draw.nunique()) == ({1}, 3)
+
+
+@pytest.mark.slow
+@pytest.mark.sockets
+def test_dask_gives_the_same_table_and_reports_a_dead_process():
+    distributed = pytest.importorskip("distributed")
+    local = {"processes": False, "dashboard_address": None, "n_workers": 1}
+    with distributed.Client(**local) as client:
+        table = sweep(notebook(LEAKY), {"k": [5]}, 2, client=client)
+        with pytest.raises(SweepError, match="seed=0: its process died with status 3"):
+            sweep(lambda seed: os._exit(3), {}, 1, client=client)
+
+    assert table.equals(sweep(notebook(LEAKY), {"k": [5]}, 2, workers=1))
+
+
+@pytest.mark.slow
+def test_failed_cells_are_reported_and_the_others_kept():
+    run = notebook("""
+import os
+from p2pkit import Cluster
+from p2pkit.protocols import Kademlia
+def run(seed, how):
+    if how == "die":
+        os.kill(os.getpid(), 9)
+    if how != "forget":
+        return Cluster(Kademlia, 2, **{how: 20}).config.timeout_s
+""")
+    ways = ["die", "timeout_s", "forget", "protocol_timeout_s"]
+    with pytest.raises(SweepError, match="3 of 4 cells failed") as caught:
+        sweep(run, {"how": ways}, [7], workers=1)
+
+    assert "how='die', seed=7: its process died with status -9" in str(caught.value)
+    assert "how='timeout_s', seed=7: ClusterError: timeout_s= is" in str(caught.value)
+    assert "must return a number" in caught.value.failures[2][1]
+    assert caught.value.table.to_numpy().tolist() == [["protocol_timeout_s", 7, 20]]
+
+
+def test_the_lectures_sweep_refuses_an_ambiguous_setting():
+    with pytest.raises(ClusterError, match="ambiguous") as caught:
+        classroom.sweep("timeout_s", [1, 20], [0], nodes=4)
+
+    assert caught.value.__notes__ == ["in the run with timeout_s=1, seed=0"]
+
+
+@pytest.mark.slow
+def test_ctrl_c_keeps_the_finished_cells(monkeypatch, caplog):
+    run = notebook("import signal\nrun = lambda seed: signal.pause() if seed else 5")
+    monkeypatch.setattr(Cache, "put", lambda *_: signal.raise_signal(signal.SIGINT))
+
+    assert list(sweep(run, {}, 3, workers=1).result) == [5]
+    assert "only 1 of 3 cells" in caplog.text
+
+
+@pytest.mark.parametrize(
+    "grid",
+    [{"k": 3}, {"k": "ab"}, {"k": []}, {"seed": [1]}, {"k": [1, 1]}, "k", [],
+     {"f": [lambda: 1, lambda: 2]}],
+)  # fmt: skip
+def test_rejects_a_grid_that_is_unclear(grid):
+    with pytest.raises(LabError, match="grid"):
+        sweep(dict, grid)
+
+
+CODE = """
+import dataclasses, enum, functools, msgspec, numpy
+from p2pkit.protocols import Kademlia
+TABLE, NAMES, ARRAY = {"a": [101]}, {"b", "102"}, numpy.array([103])
+class Kind(enum.Enum):
+    ONE = 104
+class Message(msgspec.Struct):
+    size: int = 105
+    more: list = msgspec.field(default_factory=lambda: [106])
+@dataclasses.dataclass
+class Data:
+    size: int = 107
+class Base(Kademlia):
+    limit = 108
+    @property
+    def size(self): return 109
+    @staticmethod
+    def other(): return 110
+class Mine(Base): pass
+@functools.cache
+def helper(n=111, *, m=112): return helper(113)
+def make(n): return lambda: n
+closure, bound = make(114), functools.partial(max, 115)
+def run(seed):
+    return [(TABLE, NAMES, ARRAY, Kind.ONE, Message, Data, Mine) for _ in range(116)
+            ], helper, closure, bound
+"""
+
+
+@pytest.mark.parametrize("number", range(101, 117))
+def test_any_edit_of_what_a_function_uses_changes_its_fingerprint(number):
+    edited = CODE.replace(str(number), "999")
+
+    assert fingerprint(notebook(edited)) != fingerprint(notebook(CODE))
+
+
+def test_comments_and_unused_code_leave_the_fingerprint():
+    edited = f"# a comment\nUNUSED = 1\n{CODE}"
+
+    assert fingerprint(notebook(edited)) == fingerprint(notebook(CODE))
+
+
+@pytest.mark.slow
+def test_the_cache_serves_a_cell_until_something_that_it_reads_changes(
+    tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.syspath_prepend(tmp_path)
+    Path("swept_early.py").write_text("VALUES = [1]")
+    Path("swept_late.py").write_text("VALUE = 10")
+    Path("data.txt").write_text("100")
+    monkeypatch.setitem(sys.modules, "swept_early", None)  # removed after the test
+    del sys.modules["swept_early"]
+    early = importlib.import_module("swept_early")
+    run = notebook("""
+import swept_early, time
+def run(seed):
+    import swept_late
+    total = swept_early.VALUES[0] + swept_late.VALUE + int(open("data.txt").read())
+    return {"total": total, "at": time.time_ns()}
+""")
+
+    def again():
+        return sweep(run, {}, 1, cache="cache")
+
+    assert again().equals(again())
+    early.VALUES[0] = 2
+    assert again().total[0] == 112
+    Path("swept_late.py").write_text("VALUE = 20  # edited")
+    assert again().total[0] == 122
+    Path("data.txt").write_text("200")
+    assert again().total[0] == 222
+    for file in Path("cache").iterdir():
+        file.write_text("[[], [")
+    assert again().total[0] == 222
+
+
+@pytest.mark.slow
+def test_the_cache_says_what_it_cannot_keep(tmp_path, caplog):
+    run = notebook(
+        "import os\nrun = lambda seed: os.system('true') if seed else {'pair': (1, 2)}"
+    )
+
+    assert len(sweep(run, {}, 2, workers=1, cache=tmp_path)) == 2
+    assert Cache(tmp_path, threading.Lock()).key({"seed": 0}) is None
+    assert not list(tmp_path.iterdir())
+    for reason in ("os.system", "must be numbers", "cannot tell"):
+        assert reason in caplog.text
+
+
+TABLE = pd.DataFrame(
+    {"way": way, "k": k, "seed": seed, "y": k * seed + extra, "note": "text"}
+    for way in ("a", None)
+    for k in (1, 2)
+    for seed in range(4)
+    for extra in range(seed + 1)
+)
+
+
+def test_intervals_are_students_t_over_the_means_of_seeds():
+    means = [2 * seed + seed / 2 for seed in range(4)]
+    expected = stats.ttest_1samp(means, 0).confidence_interval(0.9)
+
+    last = intervals(TABLE, 0.9).iloc[3]
+
+    assert (last.y_low, last.y_high) == pytest.approx(expected)
+    assert (last.k, last.y_seeds) == (2, 4)
+    assert intervals(TABLE[TABLE.seed == 1][["seed", "y"]]).y_low.isna().all()
+
+
+def test_the_plot_has_a_line_for_each_other_parameter():
+    ax = plot_intervals(TABLE, "k", "y", ax=Figure().subplots())
+
+    assert len(ax.containers) == 2
+    bars = ax.containers[0].lines[2][0].get_segments()
+    expected = intervals(TABLE)[["y_low", "y_high"]].to_numpy()[:2]
+    assert np.array(bars)[:, :, 1] == pytest.approx(expected)
