@@ -139,7 +139,8 @@ print(*{x.split(".")[2] for x in sys.modules if x.startswith("p2pkit.protocols."
 """
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True)
 
-    assert set(loaded.split()) == {"kademlia", "recovery", "registry", "scripts"}
+    shared = {"recovery", "registry", "rejoining", "scripts"}
+    assert set(loaded.split()) == {"kademlia", *shared}
 
 
 def test_the_trial_of_a_registered_protocol_runs_by_its_name(folder, capsys):
