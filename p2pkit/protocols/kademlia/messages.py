@@ -388,6 +388,38 @@ def encode_value(value: Bencodable) -> bytes:
     return encoded
 
 
+def check_item(item: Item) -> None:
+    """Raise `LocalProtocolError` unless a put can carry the item unchanged.
+
+    The signature is left to the receivers, so that their check can be tested.
+    """
+    fields = (item.encoded, item.public, item.signature, item.salt)
+    try:
+        is_encoded = type(item.encoded) is bytes and (
+            encode_value(item.value) == item.encoded
+        )
+    except (ValueError, RecursionError):
+        is_encoded = False
+    if not is_encoded:
+        reason = (
+            f"an item holds a bencoded value, such as b'5:hello', not "
+            f"{brief(item.encoded)}: use put for a plain value"
+        )
+        raise LocalProtocolError(reason)
+    if not (
+        all(type(one) is bytes for one in fields)
+        and (not item.public or (len(item.public), len(item.signature)) == (32, 64))
+        and len(item.salt) <= MAX_SALT_BYTES
+        and type(item.seq) is int
+        and 0 <= item.seq < 1 << 63
+    ):
+        reason = (
+            "a signed item has a public key of 32 bytes, a signature of 64, a salt of "
+            f"at most {MAX_SALT_BYTES}, and a seq from 0 to 2**63 - 1: use signed_item"
+        )
+        raise LocalProtocolError(reason)
+
+
 def signed_item(secret: bytes, value: Bencodable, seq: int, salt: bytes = b"") -> Item:
     """Make a mutable item, signed with a 32-byte Ed25519 secret.
 

@@ -42,6 +42,7 @@ from p2pkit.protocols.kademlia.messages import (
     KademliaConfig,
     Query,
     Reply,
+    check_item,
     encode_value,
     key_of,
     mutable_target,
@@ -139,7 +140,8 @@ class Kademlia(Protocol):
         salt : bytes
             Distinguishes several values under one key; at most 64 bytes.
         seq : int, optional
-            The sequence number, higher than the previous one. Default: found by a get.
+            The sequence number, higher than the previous one. Default: one more than
+            the highest that a get finds or that this node has published.
         """
         if seq is not None:
             return self._publish("put_mutable", signed_item(secret, value, seq, salt))
@@ -148,7 +150,8 @@ class Kademlia(Protocol):
 
         def end(read: Operation[int | None]) -> None:
             try:
-                number = 1 if read.result is None else read.result + 1
+                ours = self.replication.published.get(draft.target, draft)
+                number = max(read.result or 0, ours.seq) + 1
                 self._store(signed_item(secret, value, number, salt), operation)
             except (PeerUnreachable, LocalProtocolError) as error:  # or seq overflowed
                 operation.fail(error)
@@ -160,6 +163,7 @@ class Kademlia(Protocol):
 
     def put_item(self, item: Item) -> Operation[Id]:
         """Store an existing item unchanged; a signed one needs no secret key."""
+        check_item(item)
         return self._publish("put_item", item)
 
     def get_mutable(self, public: bytes, salt: bytes = b"") -> Operation[Item | None]:

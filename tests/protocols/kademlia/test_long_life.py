@@ -3,9 +3,10 @@
 import pytest
 
 from p2pkit import Cluster, check
-from p2pkit.core import Dropped, P2PError, PeerUnreachable
+from p2pkit.core import Dropped, LocalProtocolError, P2PError, PeerUnreachable
 from p2pkit.faults import Constant
 from p2pkit.protocols import Kademlia
+from p2pkit.protocols.kademlia.messages import Item, signed_item
 
 SECRET = bytes(range(32))
 SEEDS = [1, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(2, 9))]
@@ -211,3 +212,31 @@ def test_eviction_warns_and_a_restore_beyond_the_capacity_fails(tmp_path, caplog
             cluster.wait_ready().restore(tmp_path)
         assert any(isinstance(one.event, Dropped) for one in cluster.trace)
     assert "raise max_keys" in caplog.text
+
+
+def test_put_item_rejects_malformed_items_and_the_node_lives():
+    key, signature = bytes(32), bytes(64)
+    values = (b"hello", b"", b"i1ei2e", b"d1:bi1e1:ai1ee")
+    items = [Item(one) for one in (*values, "1:a", None, b"997:" + bytes(997))]
+    items += [Item(b"1:a", b"short", signature), Item(b"1:a", key), Item(b"1:a", 7)]
+    items += [Item(b"1:a", key, signature, salt) for salt in ("salt", bytes(65))]
+    items += [Item(b"1:a", key, signature, b"", seq) for seq in (-1, 2**63, "1", 1.5)]
+    with network(3) as cluster:
+        cluster.wait_ready()
+        for item in items:
+            with pytest.raises(LocalProtocolError):
+                cluster[1].put_item(item)
+        assert cluster[2].get(cluster[1].put_item(Item(b"5:hello"))) == b"hello"
+
+
+def test_a_writer_cut_off_from_the_holders_continues_its_sequence():
+    draft = signed_item(SECRET, b"", 0)
+    with network(12, k=4) as cluster:
+        cluster.wait_ready()
+        order = sorted(range(12), key=lambda i: cluster[i].id ^ draft.target)
+        writer = cluster[order[-1]]
+        for value in (b"v1", b"v2", b"v3"):
+            writer.put_mutable(SECRET, value)
+        cluster.partition([order[:4], order[4:]])
+        writer.put_mutable(SECRET, b"v4")
+        assert writer.get_mutable(draft.public).seq == 4
