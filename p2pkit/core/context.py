@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from hashlib import sha1
 from typing import Any, ClassVar
 from typing import Protocol as Interface
@@ -214,12 +215,11 @@ class Protocol:
             and not name.startswith("_")
             and isinstance(value, DATA_TYPES)
         }
-        plain: dict[str, Any] = msgspec.to_builtins(
-            public,
-            builtin_types=(bytes,),
-            enc_hook=lambda value: type(value).__name__,
-            order="deterministic",
-        )
+        convert = partial(msgspec.to_builtins, builtin_types=(bytes,), enc_hook=_shown)
+        try:
+            plain: dict[str, Any] = convert(public, order="deterministic")
+        except TypeError:  # keys or items that do not compare, such as None and "a"
+            plain = convert(_sorted_by_repr(public))
         return plain
 
     def save(self) -> bytes:
@@ -241,6 +241,24 @@ DATA_TYPES = (
     msgspec.Struct,
 )  # fmt: skip
 """The types that `Protocol.inspect` shows; excludes timers, generators and such."""
+
+
+def _shown(value: Any) -> Any:
+    """Return a numpy value as a Python value, and any other object's class name."""
+    is_numpy = type(value).__module__ == "numpy" and hasattr(value, "tolist")
+    return value.tolist() if is_numpy else type(value).__name__
+
+
+def _sorted_by_repr(value: Any) -> Any:
+    """Return nested data with its dicts and sets in an order that any types have."""
+    if isinstance(value, dict):
+        return {key: _sorted_by_repr(value[key]) for key in sorted(value, key=repr)}
+    if isinstance(value, (set, frozenset)):
+        value = sorted(value, key=repr)
+    if isinstance(value, (list, tuple)):
+        items = [_sorted_by_repr(one) for one in value]
+        return tuple(items) if isinstance(value, tuple) else items
+    return value
 
 
 def done(verb: str) -> Operation[None]:

@@ -18,7 +18,7 @@ import msgspec
 
 from p2pkit.core.addresses import Address, Contact
 from p2pkit.core.errors import LocalProtocolError, RemoteProtocolError
-from p2pkit.core.events import Crashed, Dropped, Event, Record
+from p2pkit.core.events import Crashed, Dropped, Event, Record, detached
 from p2pkit.core.message import Framing, LengthPrefix
 
 MAX_DATAGRAM_BYTES = 65_507
@@ -253,7 +253,8 @@ class Node:
             self._drops += (event,)
         self._counters.events += 1
         if self._driver.on_record is not None:
-            self._driver.on_record(Record(self._driver.now(), self.name, event))
+            record = Record(self._driver.now(), self.name, detached(event))
+            self._driver.on_record(record)
 
     def lose(self, peer: Address, data: bytes, reason: str) -> None:
         """Count and report a message dropped before it was sent or delivered."""

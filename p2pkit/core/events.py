@@ -5,8 +5,9 @@ from __future__ import annotations
 import os
 import sysconfig
 import traceback
-from collections import OrderedDict, deque
+from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterator
+from copy import copy
 from dataclasses import is_dataclass
 from hashlib import blake2b, sha256
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar
@@ -386,7 +387,6 @@ def require_topic(topic: str) -> None:
 
 # Traces: a bounded, ordered log of a run's events, comparable byte for byte.
 
-_encode = msgspec.msgpack.Encoder(order="deterministic").encode
 _BIG_INT_EXT = 1  # msgpack extension type for integers beyond 64 bits
 
 
@@ -511,6 +511,41 @@ def row(record: Record) -> dict[str, Any]:
     return fields
 
 
+MAX_COPY_DEPTH = 32
+_MUTABLE_TYPES = (list, dict, set, bytearray, deque, Counter, OrderedDict, defaultdict)
+
+
+def detached(event: Event) -> Event:
+    """Return an event with its own copies of the lists, dicts and sets in it.
+
+    A node may go on changing what it has emitted, which must not rewrite the trace.
+    """
+    try:
+        hash(event)
+    except TypeError:
+        event, copies = copy(event), dict[int, Any]()
+        for name in event.__struct_fields__:
+            value = _copy_containers(getattr(event, name), copies)
+            msgspec.structs.force_setattr(event, name, value)
+    return event
+
+
+def _copy_containers(value: Any, copies: dict[int, Any], depth: int = 0) -> Any:
+    """Copy nested containers; unlike `deepcopy`, call no constructor of a user's."""
+    if id(value) in copies or depth > MAX_COPY_DEPTH:
+        return copies.get(id(value), value)
+    if type(value) is tuple:
+        items = (_copy_containers(one, copies, depth + 1) for one in value)
+        return copies.setdefault(id(value), tuple(items))
+    if type(value) not in _MUTABLE_TYPES:
+        return value
+    new = copies[id(value)] = copy(value)
+    if isinstance(value, (list, dict)):
+        for key, one in value.items() if isinstance(value, dict) else enumerate(value):
+            new[key] = _copy_containers(one, copies, depth + 1)
+    return new
+
+
 def canonical(value: Any) -> bytes:
     """Return the canonical msgpack encoding of a record, an event, or plain data.
 
@@ -549,11 +584,24 @@ def _to_plain_data(value: Any) -> Any:
             return _to_plain_data(
                 {one: getattr(value, one) for one in value.__dataclass_fields__}
             )
-    return _to_plain_data(value.tolist()) if _is_numpy(value) else value
+    return _to_plain_data(_from_numpy(value)) if _is_numpy(value) else value
 
 
 def _is_numpy(value: Any) -> bool:
     return type(value).__module__ == "numpy" and hasattr(value, "tolist")
+
+
+def _from_numpy(value: Any) -> Any:
+    """Return the Python value of a numpy value; raise `TypeError` for any other."""
+    if not _is_numpy(value):
+        reason = f"cannot encode an object of type {type(value).__name__}"
+        raise TypeError(reason)
+    if isinstance(value, str):  # `tolist` strips trailing NULs
+        return str.__str__(value)
+    return bytes(memoryview(value)) if isinstance(value, bytes) else value.tolist()
+
+
+_encode = msgspec.msgpack.Encoder(enc_hook=_from_numpy, order="deterministic").encode
 
 
 def _encode_int(value: int) -> Any:

@@ -116,7 +116,7 @@ class Kept:
         self.about: dict[str, Any] = json.loads(about)
         version = self.about.get("format", 1)
         if version > FORMAT_VERSION:
-            reason = f"{path} was kept by a newer p2pkit: upgrade to open it"
+            reason = f"{path} was written by a newer p2pkit: upgrade to open it"
             raise ClusterError(reason)
         # Not for its class alone: this also imports the protocol's events.
         protocol = named(self.about["protocol"])
@@ -198,8 +198,8 @@ class Kept:
         """
         if self._snapshot is None:
             reason = (
-                "this run was kept without its overlay: its trace is there, and the "
-                f"same run may be had again with the seed {self.seed}"
+                "this run was stored without its overlay: read its trace, or "
+                f"repeat the run with the seed {self.seed}"
             )
             raise ClusterError(reason)
         return self._snapshot

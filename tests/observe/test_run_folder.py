@@ -46,7 +46,7 @@ def test_runs_of_the_first_release_open(name: str) -> None:
     assert len(kept.trace.of(Joined)) == len(kept)
     assert not kept.trace.of(Unread)
     assert all(one.event.ok for one in kept.trace.of(Finished))
-    with pytest.raises(ClusterError, match="kept without its overlay"):
+    with pytest.raises(ClusterError, match="stored without its overlay"):
         kept.graph()
 
 
@@ -70,7 +70,7 @@ def test_events_of_unknown_class_are_preserved(tmp_path: Path) -> None:
 def test_rejects_newer_format_version(tmp_path: Path) -> None:
     (tmp_path / "run.json").write_text('{"format": 99}')
 
-    with pytest.raises(ClusterError, match="kept by a newer p2pkit"):
+    with pytest.raises(ClusterError, match="written by a newer p2pkit"):
         Kept(tmp_path)
 
 

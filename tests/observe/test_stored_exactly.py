@@ -2,9 +2,11 @@
 
 from collections import Counter, OrderedDict
 from collections.abc import MutableSequence, Set
+from dataclasses import dataclass
 from enum import Enum
 from typing import Literal, NewType
 
+import numpy as np
 import pytest
 
 from p2pkit import Cluster
@@ -109,3 +111,49 @@ def test_closing_a_run_crashes_no_node(tmp_path, caplog, protocol, backend):
 def test_text_stays_text_if_another_method_leaves_that_parameter_unannotated():
     with Cluster(Store, nodes=1, carrier="virtual") as cluster:
         assert cluster.wait_ready()[0].echo("a", "b") == ("a", b"b")
+
+
+@dataclass
+class Summary:
+    mean: float
+    count: int
+
+
+class Noted(Event, frozen=True):
+    value: object
+
+
+class Statistician(Protocol):
+    codec = MsgpackCodec(Ping)
+
+    def receive(self, sender, message): ...
+    def summarize(self):
+        self.mean, self.votes = np.mean([1, 2]), {None: {1, "a"}, "b": [np.int64(2)]}
+        self.ctx.emit(Noted(Summary(self.mean, 2)))
+        self.ctx.emit(Noted(np.str_("a\0")))
+
+    def grow(self):
+        log = {"seen": [1]}
+        self.ctx.emit(Noted((log,)))
+        log["seen"].append(2)
+        self.ctx.emit(Noted((log,)))
+
+
+@pytest.mark.parametrize("backend", BACKENDS)
+def test_numpy_values_and_mixed_keys_are_stored_as_python_values(backend, tmp_path):
+    with Cluster(Statistician, 2, seed=1, run_folder=tmp_path, **backend) as cluster:
+        cluster.wait_ready()[0].summarize()
+
+    kept = Kept(tmp_path)
+
+    assert kept.trace.digest() == cluster.trace.digest()
+    assert kept[0].details == {"mean": 1.5, "votes": {"b": [2], None: ["a", 1]}}
+
+
+@pytest.mark.parametrize("backend", BACKENDS)
+def test_changing_an_emitted_value_does_not_rewrite_the_trace(backend):
+    with Cluster(Statistician, 2, seed=1, **backend) as cluster:
+        cluster.wait_ready()[0].grow()
+
+    values = [one.event.value for one in cluster.trace.of(Noted)]
+    assert values == [({"seen": [1]},), ({"seen": [1, 2]},)]
