@@ -12,7 +12,7 @@ import secrets
 import signal
 import socket
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, get_args, get_origin, get_type_hints
@@ -390,14 +390,34 @@ async def _call(
         )
         if sync:
             await network.run(sync(), timeout_s)
-        began = getattr(node.protocol, verb)(*args)
-        if isinstance(began, Operation):
-            began = await network.run(began, timeout_s)
+        # A member may have become the only holder of values, ours or those of others.
+        leave = (
+            _find_leave(node.protocol) if plan.bootstrap and verb != "leave" else None
+        )
+        try:
+            began = getattr(node.protocol, verb)(*args)
+            if isinstance(began, Operation):
+                began = await network.run(began, timeout_s)
+        except P2PError:
+            if leave:
+                with suppress(P2PError):  # the call's own error is reported
+                    await network.run(leave(), timeout_s)
+            raise
         if sync:
             await network.run(sync(), timeout_s)
         await asyncio.sleep(stay_s)
+        if leave:
+            await network.run(leave(), timeout_s)
         node.stop()
     return began
+
+
+def _find_leave(protocol: Any) -> Callable[[], Operation[Any]] | None:
+    """Return the protocol's ``leave()`` operation, if it has one without parameters."""
+    leave = getattr(protocol, "leave", None)
+    if not inspect.ismethod(leave) or inspect.signature(leave).parameters:
+        return None
+    return leave if returns_operation(leave) else None
 
 
 def _set_read_only(config: Any) -> Any:

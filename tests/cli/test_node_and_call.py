@@ -186,3 +186,17 @@ def test_file_sharing_errors_are_reported(p2pkit, tmp_path):
         done = p2pkit("node", protocol, *listen, "--share", absent)
         assert done.returncode != 0
         assert reason in done.stderr
+
+
+@pytest.mark.slow
+def test_a_call_hands_its_values_over_before_it_exits(start_node, p2pkit):
+    settings = ("--set", "replicas=1")
+    node = start_node(*settings, protocol="chord")
+    by = ("--bootstrap", node.listen, *settings)
+    # The key after the node's id belongs to the caller, whatever id that has.
+    key = f"{(int(node.ready['id'], 16) + 1) % 2**160:040x}"
+
+    put = p2pkit("call", "chord", "put", "kept", key, *by)
+    got = p2pkit("call", "chord", "get", key, *by)
+
+    assert (put.returncode, got.stdout.strip(), got.stderr) == (0, '"kept"', "")

@@ -106,6 +106,8 @@ class Membership:
                 in_place()
             else:
                 again = partial(self.join, addresses, Operation[int]("bootstrap"))
+                if pending := self.chord.timers.active.get("join"):
+                    pending.cancel()  # or each failed join adds a chain of retries
                 self.chord.timers.schedule_once("join", RETRY_S, again)
 
         in_place = partial(self._join_others, operation)

@@ -8,8 +8,10 @@ import pytest
 from p2pkit import Cluster, check
 from p2pkit.core import P2PError, PeerUnreachable
 from p2pkit.protocols import Chord
+from p2pkit.protocols.chord import messages as m
 from p2pkit.protocols.chord.lookup import LookupFailed
 from p2pkit.protocols.chord.values import NotStored
+from tests.protocols.chord.one_node import OnePosition, contact_for
 
 pytestmark = pytest.mark.slow
 
@@ -200,3 +202,17 @@ def test_full_nodes_fail_the_put_and_log_a_warning(caplog):
             cluster[0].put(b"second")
 
     assert "raise max_keys" in caplog.text
+
+
+def test_failed_joins_share_one_chain_of_retries(recorders):
+    one = OnePosition(recorders)
+    peer = contact_for(7).address
+    for _ in range(3):
+        joined = one.node.bootstrap([peer])
+        _, request = one.next_request(m.GetLinks)
+        one.deliver(peer, m.Refused(request.tid, bytes([7]), m.NOT_JOINED))
+        assert isinstance(joined.error, PeerUnreachable)
+    one.node.timers.stop()
+    one.ctx.advance(60)
+
+    assert not one.ctx.sent
