@@ -127,7 +127,12 @@ class Method:
                     break
             else:
                 return args, kwargs, ()
-        bound = self._signature.bind(*args, **kwargs)
+        try:
+            bound = self._signature.bind(*args, **kwargs)
+        except TypeError as error:
+            names = ", ".join(one.name for one in self.parameters)
+            reason = f"{self.name}({names}): {error}"
+            raise TypeError(reason) from None
         mismatches = []
         for name, value in bound.arguments.items():
             parameter = self._signature.parameters[name]
@@ -173,7 +178,8 @@ def _describe(hint: Any) -> str:
         return " or ".join(map(repr, get_args(hint)))
     known = (text for kind, text in EXPECTED.items() if kind == hint)
     name = getattr(hint, "__name__", hint)
-    return next(known, "a list" if name in ("Sequence", "Iterable") else f"a {name}")
+    name = "list" if name in ("Sequence", "Iterable") else str(name)
+    return next(known, f"{'an' if name[:1] in 'AEIOaeio' else 'a'} {name}")
 
 
 class _Converter(NamedTuple):

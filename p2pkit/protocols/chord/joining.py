@@ -18,6 +18,7 @@ from p2pkit.core import (
     Address,
     Contact,
     Context,
+    Dropped,
     Joined,
     LocalProtocolError,
     Operation,
@@ -46,6 +47,11 @@ MAX_SAVED_TRIED = 4
 
 MAX_LEAVE_TRIES = 4
 """Maximum passes over the successors to find one that takes our values."""
+
+LAST_MEMBER_LEFT = Dropped(
+    "its values from the ring: it left as the last member",
+    "call bootstrap on it to serve them again",
+)
 
 
 class Membership:
@@ -168,6 +174,7 @@ class Membership:
         def fixed() -> None:
             known = len(list(self.chord.neighbors()))
             self.chord.timers.start(self.chord.config)
+            self._schedule_relink()
             self.chord.ctx.emit(Joined(known))
             operation.finish(known)
 
@@ -177,6 +184,34 @@ class Membership:
         tasks = (fix_all, confirm)
         then = partial(run_tasks, tasks, self.positions, fixed)
         run_for_each(self.positions[1:], enter, then)
+
+    def _schedule_relink(self) -> None:
+        config = self.chord.config
+        if config.rejoin and len(self.positions) > 1:
+            self.chord.timers.schedule_once("relink", config.seek_s, self._relink)
+
+    def _relink(self) -> None:
+        """Merge the rings of our own positions, and join those that are on none.
+
+        Packet loss can cut off one position while the others keep its lost peers as
+        successors, so that the node does not count them as lost.
+        """
+        first, own = self.positions[0], self.chord.ctx.me.address
+
+        def found(one: Position, end: Found) -> None:
+            if (
+                first.joined
+                and not one.joined
+                and end.owner
+                and end.owner.id != one.me.id
+            ):
+                one.stabilizer.enter(end.owner, lambda: None)
+
+        self._schedule_relink()
+        self.merger.attempt(own)
+        for one in self.positions[1:]:
+            if not one.joined:
+                find_successor_via(one, own, partial(found, one))
 
     def check_id_clash(
         self, one: Position, operation: Operation[int], on_end: Call
@@ -230,6 +265,8 @@ class Membership:
 
         def hand_over(tries: int) -> None:
             if not left or not (self.lost_all or self.successors()):
+                if left:
+                    self.chord.ctx.emit(LAST_MEMBER_LEFT)
                 self.chord.timers.stop()
                 self.saved = [one.address for one in self.successors()]
                 self.merger.stop()

@@ -122,7 +122,8 @@ class Chord(RingNode):
         """Hand over our values and leave the ring; resolves to their number.
 
         The node then rejects requests until it joins again. If no successor takes the
-        values, the operation fails and the node stays.
+        values, the operation fails and the node stays. The last member of a ring leaves
+        with a warning and resolves to 0; it keeps its values for its next join.
         """
         operation: Operation[int] = self._begin("leave", self.ctx.me.id)
         self.members.leave(operation)

@@ -121,7 +121,10 @@ class Kademlia(Protocol):
         return self._publish("put", Item(encode_value(value)))
 
     def get(self, key: Id) -> Operation[Any]:
-        """Find the value stored under `key`; None if the closest peers lack it."""
+        """Find the value stored under `key`; None if the closest peers lack it.
+
+        A value with a salt can be verified only by `get_mutable`; here it is an error.
+        """
         operation = self._begin("get", key_of(key))
         self.values.get(operation, lambda item: item.value)
         return operation

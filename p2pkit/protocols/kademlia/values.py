@@ -23,6 +23,7 @@ from p2pkit.core import (
     Contact,
     Dropped,
     Id,
+    LocalProtocolError,
     Operation,
     PeerUnreachable,
     RemoteProtocolError,
@@ -167,42 +168,65 @@ class Values:
 
     def put(self, item: messages.Item, operation: Operation[Id]) -> None:
         """Look up the item's key and store it at the k closest nodes."""
+        conflicts: list[int] = []  # the sequence numbers that peers will not give up
+
+        def take(reply: messages.Reply) -> bool:
+            held = reply.item
+            if item.public and held and held.public == item.public:
+                is_fork = held.seq == item.seq and held.encoded != item.encoded
+                if is_fork or held.seq > item.seq:
+                    conflicts.append(held.seq)
+            return False
 
         def end(walk: Walk) -> None:
+            why = ""
+            if conflicts:
+                why = (
+                    f"peers hold seq {max(conflicts)}, and this value has seq "
+                    f"{item.seq}; use a higher one"
+                )
             now, storage = self.node.ctx.now(), self.node.storage
             we_hold = walk.holders()[1] and storage.error_for(item, None, now) is None
             if we_hold:
                 storage.add_item(item, 0, now)
             query = partial(self.put_query, item=item)
-            walk.publish(query, we_hold, operation, lambda _: Id(item.target))
+            walk.publish(query, we_hold, operation, lambda _: Id(item.target), why)
 
-        self.walk(item.target, end)
+        self.walk(item.target, end, take)
 
     def get(
         self,
         operation: Operation[Any],
         result: Callable[[messages.Item], Any],
-        salt: bytes = b"",
+        salt: bytes | None = None,
     ) -> None:
         """Look up an operation's key; finish with the `result` for its item, or None.
 
         An immutable item is verified by its hash, so the first one ends the lookup. For
         mutable items all k closest are queried, and the highest sequence number wins.
+        Replies omit the salt, so without `salt` a salted item fails the operation.
         """
         target = operation.target
         held = self.node.storage.item(target, self.node.ctx.now())
         best = held.item if held is not None else None
+        is_checked = self.node.config.check_values
+        needs_salt = False
+        if is_checked and salt is None and best and best.public and best.salt:
+            best, needs_salt = None, True
 
         def take(reply: messages.Reply) -> bool:
-            nonlocal best
+            nonlocal best, needs_salt
             item = reply.item
             if item is None:
                 return False
             item = messages.Item(
-                item.encoded, item.public, item.signature, salt, item.seq
+                item.encoded, item.public, item.signature, salt or b"", item.seq
             )
-            is_checked = self.node.config.check_values
-            if is_checked and (item.target != target or not item.is_valid()):
+            is_foreign = is_checked and item.target != target
+            if is_foreign and salt is None and not item.is_valid():
+                needs_salt = True
+                return False
+            if is_foreign or (is_checked and not item.is_valid()):
                 reason = "item that does not fit its key"
                 raise RemoteProtocolError(reason)
             if best is None or item.seq > best.seq:
@@ -210,7 +234,14 @@ class Values:
             return not item.public
 
         def end(walk: Walk) -> None:
-            walk.finish(operation, None if best is None else result(best))
+            if best is None and needs_salt:
+                reason = (
+                    f"the signed value under {Id(target)!r} cannot be verified without "
+                    "its salt: use get_mutable(public, salt)"
+                )
+                operation.fail(LocalProtocolError(reason))
+            else:
+                walk.finish(operation, None if best is None else result(best))
 
         if best is not None and not best.public:
             operation.finish(result(best))

@@ -213,10 +213,12 @@ class Walk:
         is_held: bool,
         operation: Operation[Any],
         result: Callable[[int], Any],
+        why: str = "",
     ) -> None:
         """Store at the `holders`; finish with the `result` for the number of copies.
 
-        Our own copy, `is_held`, is enough only if no peer should have one.
+        Our own copy, `is_held`, is enough only if no peer should have one. `why`
+        explains a failure, if the caller expects one.
         """
         near = self.holders()[0]
         operation.steps = self.lookup.steps()
@@ -225,7 +227,7 @@ class Walk:
             if taken or (is_held and not near and not self.is_cut_off):
                 operation.finish(result(taken + is_held))
             else:
-                operation.fail(NotStored(self.lookup.target))
+                operation.fail(NotStored(self.lookup.target, why))
 
         self.store(near, query, stored)
 
@@ -257,8 +259,9 @@ class NotStored(PeerUnreachable):
 
     definite = False
 
-    def __init__(self, target: int) -> None:
-        super().__init__(
-            f"no node near {Id(target)!r} took it: no peer answered, or all refused; "
+    def __init__(self, target: int, why: str = "") -> None:
+        why = why or (
+            "no peer answered, or all refused; "
             "check the network and that the node has joined, then try again"
         )
+        super().__init__(f"no node near {Id(target)!r} took it: {why}")

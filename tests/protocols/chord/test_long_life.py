@@ -216,3 +216,23 @@ def test_failed_joins_share_one_chain_of_retries(recorders):
     one.ctx.advance(60)
 
     assert not one.ctx.sent
+
+
+def test_last_member_warns_that_it_leaves_with_its_values(caplog):
+    with Cluster(Chord, 1, carrier="virtual", seed=1) as cluster:
+        key = cluster.wait_ready()[0].put(b"a")
+        assert cluster[0].leave() == 0
+        cluster[0].bootstrap([])
+        assert cluster[0].get(key) == b"a"
+    assert "left as the last member" in caplog.text
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_virtual_nodes_form_one_ring_after_heavy_loss(seed):
+    with Cluster(Chord, 3, carrier="virtual", seed=seed, virtual_nodes=3) as cluster:
+        cluster.wait_ready().link(loss=0.6)
+        cluster.advance(60)
+        cluster.link(loss=0)
+        cluster.advance(RECOVERY_S)
+
+        assert check.ring(cluster)

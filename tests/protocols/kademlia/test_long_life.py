@@ -240,3 +240,26 @@ def test_a_writer_cut_off_from_the_holders_continues_its_sequence():
         cluster.partition([order[:4], order[4:]])
         writer.put_mutable(SECRET, b"v4")
         assert writer.get_mutable(draft.public).seq == 4
+
+
+def test_get_of_a_salted_value_names_get_mutable_at_every_node():
+    with network(12, k=4) as cluster:
+        key = cluster.wait_ready()[0].put_mutable(SECRET, b"v", b"salt")
+        plain = cluster[0].put_mutable(SECRET, b"w")
+        for node in cluster:
+            with pytest.raises(LocalProtocolError, match="use get_mutable"):
+                node.get(key)
+            assert node.get(plain) == b"w"
+
+
+def test_errors_name_the_method_and_the_cause():
+    with network(4) as cluster:
+        node = cluster.wait_ready()[0]
+        node.put_mutable(SECRET, b"new", seq=5)
+        for seq in (3, 5):
+            with pytest.raises(P2PError, match="peers hold seq 5"):
+                node.put_mutable(SECRET, b"old", seq=seq)
+        with pytest.raises(TypeError, match="must be an Item"):
+            node.put_item(b"x")
+        with pytest.raises(TypeError, match=r"put\(value\): too many"):
+            node.put("key", "value")
