@@ -37,7 +37,10 @@ OTHER_TEAM = (
     "or change it, set the lab's gradebook to a table with its groups"
 )
 
-KEPT = "it stays assigned as it was first read, but now {}; settle it with --names"
+KEPT = (
+    "it stays assigned as it was first read, but now {}; correct the roster, give an "
+    'id from the roster in --names, or mark it "ignore" under [attempts]'
+)
 
 DISPUTED = (
     "exports of the same date disagree on the members of the submission; grade a new "
@@ -377,61 +380,89 @@ class Chooser:
     def _history(self, student: str, group: list[Attempt]) -> History | None:
         labeled = {one.content for one in group if one.label.text}
         group = [one for one in group if one.label.text or one.content not in labeled]
-        left = marked = [one for one in group if one.id in self.settings.attempts]
-        if not marked:
-            best = max(Fit.UNKNOWN, *map(self._fit, group))
-            for one in group:
-                if self._fit(one) < best:
-                    self.unsettled[one.id] = (
-                        "left out: its download is for another lab, or several; to "
-                        f'grade it, set {one.id} = "counts" under [attempts]'
-                    )
-            left = [one for one in group if self._fit(one) == best]
-        fitting = left
-        # Gradescope exports only the active submission, which may be an earlier one.
-        left = marked or _highest(left, self._export_date)
-        left = [one for one in left if one.is_own] or left
-        if _are_namesakes(left):
-            for one in left:
+        marked = [one for one in group if one.id in self.settings.attempts]
+        fitting = marked or self._best_fitting(group)
+        for one in group:
+            if not marked and one not in fitting:
+                self.unsettled[one.id] = (
+                    "left out: its download is for another lab, or several; to "
+                    f'grade it, set {one.id} = "counts" under [attempts]'
+                )
+        compared = _own_first(marked) or self._comparable(fitting)
+        if _are_namesakes(compared):
+            for one in compared:
                 self._unassign(one, f"several different submitters match {student}")
             return None
-        if not left:
+        if not compared:
             return None
-        candidates = tuple(marked and left) or self._latest(left)[0]
+        candidates = tuple(compared) if marked else self._latest(compared)[0]
+        history = History(tuple(group), counts=None, candidates=candidates)
         if len({one.content for one in candidates}) > 1:
             doubt = SEVERAL_MARKED if marked else UNDECIDED
             if not (marked or all(map(self.timeline.date, candidates))):
                 doubt += ", or grade the earlier download again"
-            return History(tuple(group), None, doubt=doubt, candidates=candidates)
+            return history._replace(doubt=doubt)
         counts = candidates[-1]
         if student in map(self.spelling, counts.disputed):
-            return History(tuple(group), None, doubt=DISPUTED, candidates=candidates)
-        others = [
-            self.timeline.uploads(it) for it in left if it.content != counts.content
-        ]
-        ignored = self.ignored.get((student, counts.lab), ())
-        submitted, mismatch = self.timeline.submitted(counts, others, ignored)
-        file_date = self.timeline.earlier_date(counts, others, submitted)
+            return history._replace(doubt=DISPUTED)
+        team = tuple(sorted(counts.students)) if len(counts.students) > 1 else ()
+        history, time_doubts = self._timed(
+            history._replace(counts=counts, team=team, is_own=counts.is_own),
+            self.ignored.get((student, counts.lab), []),
+        )
         doubts = [counts.problem]
         if any(one.content != counts.content for one in marked):
             doubts.append("of the marked attempts, the student's own counts")
         if not marked:
-            if assumed := [*self._assumptions(counts, left, fitting)]:
+            if assumed := [*self._assumptions(counts, compared, fitting)]:
                 doubts += [*assumed, SETTLE]
-            doubts += [mismatch, AFTER_FILE if file_date else ""]
+            doubts += time_doubts
             doubts += [
                 f"left out: {entry} repeats {one.id} in a download for another lab"
                 for one in group for entry in sorted(self._strays[one.id])
             ]  # fmt: skip
-        team = tuple(sorted(counts.students)) if len(counts.students) > 1 else ()
-        history = History(
-            tuple(group), counts, submitted, "; ".join(filter(None, doubts)), team,
-            counts.is_own, candidates, file_date,
-            is_late=all(_late_marks(counts, [it for it in left if it != counts])),
-        )  # fmt: skip
-        return _first_upload(
-            self.timeline.widened(history), self._repeats(counts, fitting)
+        return history._replace(doubt="; ".join(filter(None, doubts)))
+
+    def _best_fitting(self, attempts: list[Attempt]) -> list[Attempt]:
+        """Return the attempts that most likely went to their lab's assignment."""
+        best = max(Fit.UNKNOWN, *map(self._fit, attempts))
+        return [one for one in attempts if self._fit(one) == best]
+
+    def _comparable(self, attempts: list[Attempt]) -> list[Attempt]:
+        """Return the attempts of which the latest counts, if none is marked."""
+        # Gradescope exports only the active submission, which may be an earlier one.
+        return _own_first(_highest(attempts, self._export_date))
+
+    def _timed(
+        self, history: History, ignored: list[Attempt]
+    ) -> tuple[History, list[str]]:
+        """Return a history with its attempt's time, and the doubts about that time.
+
+        All uploads are evidence, whatever their marks: a mark only chooses a file.
+        """
+        line, counts = self.timeline, history.counts
+        assert counts is not None
+        fitting = self._best_fitting(
+            sorted([*history.attempts, *ignored], key=self._age)
         )
+        compared = self._comparable(fitting)
+        latest = self._latest(compared)[0] if compared else ()
+        is_latest = {one.content for one in latest} == {counts.content}
+        if not is_latest:  # it keeps the time that it had before it was replaced
+            fitting = line.until(counts, fitting)
+            compared = self._comparable([*fitting, counts])
+        others = [line.uploads(it) for it in compared if it.content != counts.content]
+        submitted, mismatch = line.submitted(counts, others, ignored)
+        if submitted and not is_latest:  # the worksheet's time may be a later file's
+            submitted = min([submitted, *line.times(line.uploads(counts))[-1:]])
+        file_date = line.earlier_date(counts, others, submitted)
+        history = history._replace(
+            submitted=submitted,
+            earliest=file_date,
+            is_late=all(_late_marks(counts, compared)),
+        )
+        history = _first_upload(line.widened(history), self._repeats(counts, fitting))
+        return history, [mismatch, AFTER_FILE if file_date else ""]
 
     def _repeats(self, counts: Attempt, attempts: list[Attempt]) -> list[History]:
         """Return the uploads of a file under other labels, since any other file."""
@@ -538,6 +569,11 @@ def _highest(items: list[T], key: Callable[[T], Any]) -> list[T]:
     """Drop the items that another one beats; those without a key stay."""
     best = max(filter(None, map(key, items)), default=None)
     return [one for one in items if not key(one) or key(one) == best]
+
+
+def _own_first(attempts: list[Attempt]) -> list[Attempt]:
+    """Return a student's own attempts, or else those of their groups."""
+    return [one for one in attempts if one.is_own] or attempts
 
 
 def _upload(attempt: Attempt) -> int:

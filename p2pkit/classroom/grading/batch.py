@@ -197,7 +197,8 @@ class Batch:
             )
         key = task.key(data)
         record = None if self.fresh else Store(task.store).get(submission, key)
-        if record is not None and _is_complete(record, task):
+        is_this_file = record and record.result.content == notebooks.digest(data)
+        if record and is_this_file and _is_complete(record, task):
             return Outcome(submission, record, was_kept=True)
         record = self._team_records.get(key) if submission.team else None
         if record is None:

@@ -18,6 +18,7 @@ from p2pkit.classroom.grading.attempts import Attempt, Chooser, History, assigne
 from p2pkit.classroom.grading.batch import Outcome
 from p2pkit.classroom.grading.feedback import feedback_html
 from p2pkit.classroom.grading.gradebook import Entry, Grade, Lapse, grade_of
+from p2pkit.classroom.grading.grader import needs_personal
 from p2pkit.classroom.grading.ledger import Ledger
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.grading.overrides import EVERY_ATTEMPT, Override, Overrides
@@ -33,7 +34,11 @@ from p2pkit.core import LabError
 PAUSE_FACTOR = 20
 """Pause between rewrites of the tables, as a multiple of the last write's time."""
 
-UNGRADED = "not graded yet: run p2pkit grade with its download"
+NOT_RUN = "not graded yet: run p2pkit grade without --lab; it needs no download"
+
+NO_FILE = "not graded yet: run p2pkit grade with its download"
+
+UNGRADED = NOT_RUN, NO_FILE
 
 INTERRUPTED = "reading it was interrupted, so attempts may be missing; grade it again"
 
@@ -85,6 +90,10 @@ class GradesFolder:
             "downloads again, or delete it"
             for path in ledger.orphans()
         ]
+        self.notes += [
+            f"{path} was changed or damaged, and is restored from its download"
+            for path in ledger.repaired
+        ]
         if unknown := sorted(self.settings.attempts.keys() - ledger.attempts.keys()):
             self.notes.append(f"[attempts] names unknown ids: {', '.join(unknown)}")
         chosen = self._choose()
@@ -133,7 +142,7 @@ class GradesFolder:
                 work = history.submission(student, path)
                 is_named = any(one.id in ids for one in history.attempts)
                 record = self.ledger.record(counts, work)
-                is_refused = record and "--personal" in record.result.refused
+                is_refused = record and needs_personal(record.result)
                 # A run that ends before `add` leaves a record without its rules.
                 is_done = record and record.rules
                 if is_named or not is_done or (is_refused and self.settings.personal):
@@ -168,7 +177,9 @@ class GradesFolder:
         ignored = self.chooser.ignored.get((student, slug), ())
         why = "its attempts are ignored" if ignored else "no submission"
         why += "; only points without a check can give a grade"
-        why = UNGRADED if counts else history.doubt or why
+        why = history.doubt or why
+        if counts:
+            why = NOT_RUN if self.ledger.has_file(counts) else NO_FILE
         record = counts and self.ledger.record(
             counts, history.submission(student, Path())
         )
@@ -322,7 +333,7 @@ class GradesFolder:
             return Lapse(row, f"was made for {other}", is_movable=True)
         if history.attempts and not history.counts and not row.is_final:
             return Lapse(row, "waits until it is decided which attempt counts")
-        is_refused = entry.record.result.refused not in ("", UNGRADED)
+        is_refused = entry.record.result.refused not in ("", *UNGRADED)
         if history.counts and is_refused and row.check and row.points is not None:
             return Lapse(row, "is for a check, but the attempt could not be graded")
         return None
@@ -360,8 +371,22 @@ class GradesFolder:
             state += ", since it came with another assignment"
         if self.settings.attempts.get(attempt.id) == "ignore":
             state += ", since the teacher marked it as ignored"
+        if uploads := self._uploads(attempt):
+            state += f"; this file was uploaded {' and '.join(uploads)}"
         who = " and ".join(attempt.students)
         return f"attempt {attempt.id}, submitted by {who} {when}: {state}"
+
+    def _uploads(self, attempt: Attempt) -> list[str]:
+        """Describe each upload of an attempt's file, if there were several."""
+        timeline = self.chooser.timeline
+        times = sorted({*timeline.times(timeline.uploads(attempt))})
+        labels = [one.label for one in attempt.sightings if one.label.attempt]
+        late = {int(one.attempt) for one in labels if one.is_late}
+        found = [f"at {one:%Y-%m-%d %H:%M}" for one in times] or [
+            f"as number {one}{' (LATE)' if one in late else ''}"
+            for one in sorted({int(it.attempt) for it in labels})
+        ]
+        return found if len(found) > 1 else []
 
     def _write_lab(self, slug: str, grades: Sequence[Grade]) -> None:
         sheet = self.register.sheets.get(slug, self.register.roster)
@@ -412,4 +437,4 @@ class GradesFolder:
 
 
 def _listed(grades: Sequence[Grade]) -> list[Grade]:
-    return [one for one in grades if one.result.refused != UNGRADED]
+    return [one for one in grades if one.result.refused not in UNGRADED]

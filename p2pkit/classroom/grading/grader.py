@@ -545,6 +545,8 @@ OPEN_CALL = re.compile(
     r'\.open\(globals\(\),\s*student="([\w.@\'+-]{0,64})",\s*ticket="(\w{1,64})"\)'
 )
 
+USE_PERSONAL = "grade it with --personal and the secret of its release"
+
 WRONG_TICKET = "this notebook was released for another student, or with another secret"
 """The start of the note for a notebook whose ticket is not the student's."""
 
@@ -570,11 +572,14 @@ def require_generic(notebook: Any) -> None:
     """
     student, ticket = parse_open_call(notebook)
     if ticket != GENERIC_TICKET:
-        reason = (
-            f"it is the personal notebook of {student or 'a student'}: grade it with "
-            "--personal and the secret of its release"
-        )
+        owner = student or "a student"
+        reason = f"it is the personal notebook of {owner}: {USE_PERSONAL}"
         raise Unreadable(reason)
+
+
+def needs_personal(result: Result) -> bool:
+    """Return whether `require_generic` refused a notebook; only its text is stored."""
+    return result.refused.endswith(USE_PERSONAL)
 
 
 def ticket_notes(notebook: Any, ticket: str) -> list[str]:

@@ -1,7 +1,8 @@
 """The ledger: every attempt that was ever read, and its automatic results.
 
 Each file is replaced atomically, and a notebook is stored before the attempt that names
-it, so an interrupted run leaves a valid ledger.
+it, so an interrupted run leaves a valid ledger. Whatever is named by a hash is checked
+against that hash when it is read.
 """
 
 from __future__ import annotations
@@ -50,6 +51,7 @@ class Ledger:
     def __init__(self, out: Path) -> None:
         self.folder = out / "ledger"
         self.index, self.attempts = Index(), dict[str, Attempt]()
+        self.repaired: list[Path] = []  # damaged copies that a download replaced
         self._migrated: dict[Path, Record] = {}  # by the path that it will have
         if not (self.folder / "index.json").is_file():
             self._require_older(out)
@@ -59,18 +61,24 @@ class Ledger:
         if self.index.version > VERSION:
             reason = f"{self.folder} was written by a newer p2pkit: upgrade this one"
             raise LabError(reason)
-        stored = sorted(self.folder.glob("attempts/*.json"))
-        self.attempts = {one.id: one for one in (_read(it, Attempt) for it in stored)}
+        for path in sorted(self.folder.glob("attempts/*.json")):
+            attempt = _read(path, Attempt)
+            if not attempt.sightings or attempt.id != path.stem:
+                reason = f"{path} is damaged (it does not match its id): {RESTORE}"
+                raise LabError(reason)
+            self.attempts[attempt.id] = attempt
 
     def add(self, attempt: Attempt) -> None:
-        """Store an attempt from a download, with its file."""
-        if not self._copy(attempt).is_file():
+        """Store an attempt from a download, with its file; repair a damaged copy."""
+        if not self._is_intact(attempt):
             with suppress(Unreadable):  # grading it reports why
-                data = content(attempt.path)
+                data, copy = content(attempt.path), self._copy(attempt)
                 if digest(data) != attempt.content:
                     reason = f"{attempt.path} changed while it was read: grade it again"
                     raise LabError(reason)
-                replace_file(self._copy(attempt), data)
+                if copy.exists():
+                    self.repaired.append(copy)
+                replace_file(copy, data)
         self.put(merged(self.attempts.get(attempt.id), attempt))
 
     def put(self, attempt: Attempt) -> None:
@@ -89,13 +97,28 @@ class Ledger:
         data = msgspec.json.encode(self.index, order="sorted")
         replace_file(self.folder / "index.json", data)
 
+    def has_file(self, attempt: Attempt) -> bool:
+        """Return whether an attempt can be graded without its download."""
+        is_unreadable = attempt.sightings[-1].path and not attempt.content
+        return bool(is_unreadable) or self._copy(attempt).exists()
+
     def file(self, attempt: Attempt) -> Path | None:
-        """Return the path to grade; None if only a migrated result is known."""
-        if self._copy(attempt).is_file():
-            return self._copy(attempt)
-        return (
-            attempt.path if attempt.sightings[-1].path and not attempt.content else None
-        )
+        """Return the path to grade; None if only a result is known.
+
+        Raises `LabError` if the stored copy is not the submitted file.
+        """
+        if not self.has_file(attempt):
+            return None
+        if not attempt.content:
+            return attempt.path
+        if not self._is_intact(attempt):
+            reason = (
+                f"{self._copy(attempt)} was changed or damaged, so it is not the file "
+                f"of attempt {attempt.id} ({attempt.label.text}, {attempt.lab}): grade "
+                "its download again, or restore it from a backup"
+            )
+            raise LabError(reason)
+        return self._copy(attempt)
 
     def results(self, attempt: Attempt, team: Sequence[str]) -> Store:
         """Return the results of a file; its team determines the parameters."""
@@ -103,8 +126,12 @@ class Ledger:
         return Store(self.folder / "results" / name)
 
     def record(self, attempt: Attempt, submission: Submission) -> Record | None:
+        """Return an attempt's result; None if it has none, or that of another file."""
         path = self.results(attempt, submission.team).path(submission.name)
-        return _read(path, Record) if path.is_file() else self._migrated.get(path)
+        record = _read(path, Record) if path.is_file() else self._migrated.get(path)
+        if record and attempt.content not in ("", record.result.content):
+            return None
+        return record
 
     def orphans(self) -> list[Path]:
         """Return the stored notebooks whose attempt is missing."""
@@ -124,6 +151,12 @@ class Ledger:
     def _write(self, attempt: Attempt) -> None:
         path = self.folder / "attempts" / f"{attempt.id}.json"
         replace_file(path, msgspec.json.encode(attempt))
+
+    def _is_intact(self, attempt: Attempt) -> bool:
+        try:
+            return digest(content(self._copy(attempt))) == attempt.content
+        except Unreadable:
+            return False
 
     def _copy(self, attempt: Attempt) -> Path:
         return self.folder / "files" / f"{attempt.content}.ipynb"

@@ -135,6 +135,23 @@ class Timeline:
             )
         ))  # fmt: skip
 
+    def until(self, last: Attempt, attempts: list[Attempt]) -> list[Attempt]:
+        """Return attempts without other files' uploads, unless before one's last."""
+        times = self.times(self.uploads(last))
+        number = max(int(one.label.attempt or 0) for one in last.sightings)
+
+        def is_earlier(one: Sighting) -> bool:
+            if times and (when := self._parse(one.when)):
+                return when < times[-1]
+            return 0 < int(one.label.attempt or 0) < number
+
+        cut = [
+            one if one.content == last.content
+            else structs.replace(one, sightings=(*filter(is_earlier, one.sightings),))
+            for one in attempts
+        ]  # fmt: skip
+        return [one for one in cut if one.sightings]
+
     def date(self, attempt: Attempt) -> float:
         """Return the date of an attempt's file; a repeated download leaves it as is."""
         seen = self.uploads(attempt).sightings

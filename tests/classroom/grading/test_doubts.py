@@ -155,7 +155,11 @@ def test_personal_is_remembered(term: Term, monkeypatch: pytest.MonkeyPatch) -> 
     assert "1 unchanged" in term.grade("50.zip")
 
     (path,) = term.folder.glob("grades/ledger/results/*/*.json")
-    path.write_text(path.read_text().replace('refused": "', 'refused": "--personal'))
+    why = (  # as existing ledgers have it
+        "it is the personal notebook of ada: grade it with --personal and the secret "
+        "of its release"
+    )
+    path.write_text(path.read_text().replace('refused": "', f'refused": "{why}'))
     monkeypatch.setattr(Batch, "_cached_outcome", lambda *_: None)
     term.grade()
     assert (term.points(), term.runs) == ({"ada": 50}, 2)

@@ -199,3 +199,82 @@ def test_a_lone_file_under_another_title_is_reported(term: Term) -> None:
     term.grade(upload(term, blackboard().replace("ada", "ben"), 90))
     said = term.grade(upload(term, blackboard("Lab 2"), 10))
     assert f"ada.{SLUG}: check that the attempt" in said
+
+
+def returned(term: Term) -> list[str]:
+    """Grade a file that is on time, a late one, and the first again; return the ids."""
+    for day, points in (3, 100), (6, 50), (8, 100):
+        term.grade(upload(term, blackboard(day=day), points))
+    return ids(term)
+
+
+@pytest.mark.slow
+def test_a_mark_changes_no_time(term: Term) -> None:
+    first, between = returned(term)
+    assert term.points() == {"ada": 70}
+    for marks in {between: "ignore"}, {first: "counts"}:
+        assert "LATE" in mark(term, marks)
+        assert term.points() == {"ada": 70}
+    term.grade(upload(term, blackboard(day=9), 10))
+    assert term.points() == {"ada": 70}
+    mark(term, {between: "counts"})
+    assert term.points() == {"ada": 40}
+
+
+@pytest.mark.slow
+def test_a_mark_keeps_canvas_late_mark(term: Term) -> None:
+    for name, one in ("11_500", 80), ("11_550", 5), ("LATE_11_600", 80):
+        term.grade(upload(term, f"lada_{name}_", one))
+    assert "number 500 and as number 600 (LATE)" in term.grade("--explain", "ada")
+    between, last = ids(term)
+    mark(term, {last: "counts"})
+    assert term.points() == {"ada": None}
+    mark(term, {between: "counts"})
+    assert term.points() == {"ada": 5}
+
+
+def test_every_upload_is_explained(term: Term) -> None:
+    returned(term)
+    said = term.grade("--explain", "ada")
+    assert re.search(r"uploaded at \S+-03 \S+ and at \S+-08 ", said)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("text", ["", notebook(100)])
+def test_a_changed_copy_is_refused_or_repaired(term: Term, text: str) -> None:
+    term.grade(download := upload(term, blackboard(day=3), 50))
+    (copy,) = term.folder.glob("grades/ledger/files/*")
+    copy.write_text(text)
+    assert "changed or damaged" in term.grade(status=1)
+    assert "restored from its download" in term.grade(download, "--fresh")
+    assert term.points() == {"ada": 50}
+
+
+def test_a_changed_attempt_is_refused(term: Term) -> None:
+    term.grade(upload(term, blackboard(day=3), 50))
+    (path,) = term.folder.glob("grades/ledger/attempts/*")
+    path.write_text(path.read_text().replace('"content":"', '"content":"0'))
+    assert "does not match its id" in term.grade(status=1)
+
+
+def test_a_result_for_another_file_is_graded_again(term: Term) -> None:
+    term.grade(upload(term, blackboard(day=3), 50))
+    (path,) = term.folder.glob("grades/ledger/results/*/*")
+    path.write_text(path.read_text().replace('"content": "', '"content": "0'))
+    term.grade()
+    assert (term.points(), term.runs) == ({"ada": 50}, 2)
+
+
+def test_work_of_a_student_who_left_can_be_ignored(term: Term) -> None:
+    term.grade(upload(term, blackboard(day=3), 50))
+    (id_,) = ids(term)
+    term.write("r.csv", "id,name\nben,Ben M\n")
+    assert 'mark it "ignore"' in term.grade()
+    assert "first read" not in mark(term, {id_: "ignore"})
+
+
+def test_a_download_is_asked_for_only_if_needed(term: Term) -> None:
+    assert "needs no download" in term.grade(*with_stray(term), "--lab", SLUG)
+    for path in term.folder.glob("grades/ledger/files/*"):
+        path.unlink()
+    assert "with its download" in term.grade()
