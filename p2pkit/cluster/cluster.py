@@ -192,7 +192,7 @@ class Cluster:
     **settings
         Changes to the protocol's settings, such as ``k=20``. If a setting is named like
         an option above, say which you mean: ``protocol_timeout_s=2`` or
-        ``cluster_timeout_s=300``. The bare name sets the option and logs a warning.
+        ``cluster_timeout_s=300``. The bare name sets the option and gives a warning.
 
     Raises
     ------

@@ -1,12 +1,13 @@
 """Keywords that name both an option of `Cluster` or `Trial` and a protocol's setting.
 
 ``cluster_NAME`` or ``trial_NAME`` is the option, and ``protocol_NAME`` the setting. The
-bare name of both means the option; it logs a warning, and is an error in a sweep.
+bare name of both means the option; it gives a warning, and is an error in a sweep.
 """
 
 from __future__ import annotations
 
 import logging
+import warnings
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from functools import cache, wraps
@@ -45,7 +46,10 @@ def resolve(init: Any, protocol: Any, given: Mapping[str, Any]) -> dict[str, Any
             )
             if (is_refused := refuses.get()) and is_refused(name):
                 raise ClusterError(reason)
-            logging.getLogger("p2pkit").warning(reason)
+            try:
+                warnings.warn(reason, stacklevel=3)
+            except UserWarning:  # old programs must run with warnings as errors too
+                logging.getLogger("p2pkit").warning(reason)
     return _strip(f"{owner}_", options, fields, given)
 
 

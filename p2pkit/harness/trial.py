@@ -147,7 +147,7 @@ class Trial:
     **settings
         Settings of the protocol, and options of `Cluster`. If a setting is named like
         an option, say which you mean: ``protocol_patience_s``, ``trial_patience_s``,
-        ``cluster_timeout_s``. The bare name sets the option and logs a warning.
+        ``cluster_timeout_s``. The bare name sets the option and gives a warning.
 
     Examples
     --------

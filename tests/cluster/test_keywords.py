@@ -36,6 +36,13 @@ def test_the_bare_name_sets_the_option_and_warns(caplog):
     assert "cluster_timeout_s=" in caplog.text
 
 
+def test_the_warning_names_the_line_of_the_caller():
+    with pytest.warns(UserWarning, match="protocol_timeout_s=") as shown:
+        Cluster(Kademlia, 2, carrier="virtual", timeout_s=20).close()
+
+    assert [one.filename for one in shown] == [__file__]
+
+
 def test_prefixes_say_which_is_meant(caplog):
     given = {"cluster_seed": 3, "protocol_seed": 4, "cluster_port": 5}
     with Cluster(Colliding, 2, carrier="virtual", **given) as cluster:
