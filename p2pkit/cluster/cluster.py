@@ -765,12 +765,13 @@ class Cluster:
         model: Model | str | os.PathLike[str],
         nodes: Iterable[int | str] | None = None,
     ) -> ChurnRunner:
-        """Return a context manager in which nodes leave and rejoin; see `faults.churn`.
+        """Return a context manager in which nodes leave and join; see `faults.churn`.
 
         Parameters
         ----------
-        model : Churn, path or pandas.DataFrame
-            How long nodes stay online and offline; or a trace of events, such as
+        model : Turnover, Churn, path or pandas.DataFrame
+            How long nodes stay online and offline: `Turnover` replaces them with new
+            nodes, and `Churn` restarts them. Or a trace of events, such as
             ``12.5 ann leave``, or of sessions; see `observe.read_churn`.
         nodes : iterable of int or str, optional
             The affected nodes. Default: those named in the trace, or else all but the
@@ -903,16 +904,12 @@ class Cluster:
 
     @property
     def counters(self) -> Counters:
-        """The counters of all nodes added up."""
+        """The counters of all nodes added up, dead ones too; they never decrease."""
         return self.run.counters()
 
     def counters_of(self, index: int) -> Counters:
-        """Return the counters of one node; they are lost when its process exits."""
-        seat = self.run.record_of(index)
-        found: list[Counters] | None = self.run.hosts.request_node(
-            seat, "counters", [seat.name]
-        )
-        return seat.snapshot().counters if found is None else found[0]
+        """Return the counters of one node, summed over its restarts."""
+        return self.run.counters_of(self.run.record_of(index))
 
     def frames(self, marks_hz: float = MARKS_HZ) -> Feed:
         """Return a feed of changes, starting with the full state; close it when done.

@@ -5,9 +5,12 @@ import threading
 from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Sequence
+from copy import copy
+from typing import Any
 
 from p2pkit.cluster.carrier import HONEST_KIND
 from p2pkit.core import Address, ClusterError, Counters, Crashed
+from p2pkit.faults import Plan
 from p2pkit.observe import NodeSnapshot
 
 
@@ -19,6 +22,13 @@ class NodeRecord:
     ) -> None:
         self.index, self.name, self.host, self.kind = index, name, host, kind
         self.id = self.restarts = 0
+        self.generation = 0  # how often churn has replaced it with a new node
+        self.counters = Counters()  # as last read; they outlive its process
+        # For captures: the wire counts of its process when it was paused or killed,
+        # their sum over killed processes, and how many processes exited without any
+        self.final_wire: Any = None
+        self.exited_wire: Any = None
+        self.uncounted_exits = 0
         self.address: Address = ("", 0)
         self._state, self._on_state = "dead", on_state
         self.disk: bytes | None = None  # the latest result of `save`
@@ -50,13 +60,37 @@ class NodeRecord:
             reason = f"{self.name} is {self.state}, and this needs it {wanted}"
             raise ClusterError(reason)
 
+    def on_process_exit(self) -> None:
+        """Mark the node as dead, and keep the final wire counts of its process."""
+        final, self.final_wire = self.final_wire, None
+        if final is None:
+            self.uncounted_exits += 1
+        else:
+            final.is_there = False
+            final.broken += bool(final.stream_sent or final.stream_received)
+            self.exited_wire = self.exited_wire + final if self.exited_wire else final
+        self.state, self.paused_snapshot = "dead", None
+
+    def update_counters(self, counters: Counters) -> None:
+        """Store counters, unless another thread has stored later ones."""
+        with _COUNTERS_LOCK:
+            self.counters = max(counters, self.counters, key=_sum_of_counts)
+
     def snapshot(self) -> NodeSnapshot:
         """Return what is known about the node without querying its host."""
         if self.paused_snapshot is not None:
             return self.paused_snapshot
         return NodeSnapshot(
-            self.name, self.id, self.address, self.state, (), Counters()
+            self.name, self.id, self.address, self.state, (), self.counters
         )
+
+
+_COUNTERS_LOCK = threading.Lock()
+
+
+def _sum_of_counts(one: Counters) -> int:
+    messages = sum(x.messages for x in (*one.sent.values(), *one.received.values()))
+    return messages + one.events + sum((*one.rejected.values(), *one.dropped.values()))
 
 
 class JoinedNodes:
@@ -86,6 +120,21 @@ class JoinedNodes:
         indices = self._indices[:]
         del indices[bisect_left(indices, but) : bisect_left(indices, but + 1)]
         return indices
+
+
+def readdress(value: Any, departed: dict[Address, NodeRecord]) -> Any:
+    """Return a copy of built-in fault rules that names departed nodes' successors."""
+    kind = type(value)
+    if kind is tuple and tuple(map(type, value)) == (str, int):
+        return departed[value].address if value in departed else value
+    if kind is tuple or kind is frozenset:
+        return kind(readdress(one, departed) for one in value)
+    if kind is dict:
+        return dict(readdress(item, departed) for item in value.items())
+    if kind.__module__ == Plan.__module__:
+        value = copy(value)
+        vars(value).update(readdress(vars(value), departed))
+    return value
 
 
 def group_by_host(seats: Iterable[NodeRecord]) -> dict[int, list[NodeRecord]]:

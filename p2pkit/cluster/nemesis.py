@@ -24,7 +24,7 @@ from p2pkit.cluster.run import Run
 from p2pkit.core import Address, ClusterError, P2PError, Rng, Timer, brief
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Flapping, Link, OneWayCut, Partition, Rule
-from p2pkit.faults.churn import KILL, Change, Measured
+from p2pkit.faults.churn import ARRIVE, KILL, Change, Measured, Turnover
 from p2pkit.faults.plan import Impairment
 from p2pkit.observe.calls import shown
 
@@ -617,6 +617,21 @@ def load_trace(
     return trace, list(range(1, len(names) + 1))
 
 
+def _require_open_membership(run: Run) -> None:
+    """Raise `ClusterError` unless a node at a new address can join this cluster."""
+    for is_fixed, what in (
+        (is_external(run.task.protocol_class), "external servers"),
+        (run.adjacency is not None, "a fixed topology"),
+        (run.routers is not None, "routers"),
+    ):
+        if is_fixed:
+            reason = (
+                f"Turnover adds nodes at new addresses, but this cluster has {what} "
+                "and so fixed addresses: use Churn, which restarts the same nodes"
+            )
+            raise ClusterError(reason)
+
+
 class ChurnRunner:
     """Applies churn inside the ``with`` block; created by `Cluster.churn`.
 
@@ -624,14 +639,18 @@ class ChurnRunner:
     is determined by the seed. It does not kill nodes that are already dead or paused,
     and nodes that are down at the end stay down.
 
-    `killed` and `restarted` count the changes applied so far.
+    `killed`, `restarted` and `arrived` count the changes applied so far.
     """
 
     def __init__(self, run: Run, model: Model, nodes: list[int]) -> None:
-        self.killed = self.restarted = 0
-        self._run, self._rng = run, seeded(run.task.seed, "churn", "via")
-        self._nodes = nodes
-        self._changes = model.changes(seeded(run.task.seed, "churn"), nodes, inf)
+        self.killed = self.restarted = self.arrived = 0
+        seed: tuple[object, ...] = run.task.seed, "churn"
+        if isinstance(model, Turnover):
+            _require_open_membership(run)
+            run.turnovers += 1  # or each block would remove the same nodes
+            seed += (run.turnovers,)
+        self._run, self._rng, self._nodes = run, seeded(*seed, "via"), nodes
+        self._changes = model.changes(seeded(*seed), nodes, inf)
 
     @record_calls
     def __enter__(self) -> Self:
@@ -654,6 +673,10 @@ class ChurnRunner:
         if change.what == KILL and record.state == "alive":
             self._run.kill(record)
             self.killed += 1
+        elif change.what == ARRIVE and record.state == "dead":
+            self._run.restart(record, keep_state=False, is_new=True)
+            self._run.begin_join(record, self._rng)
+            self.arrived += 1
         elif change.what != KILL and record.state == "dead":
             self._run.rejoin(record, self._rng)
             self.restarted += 1

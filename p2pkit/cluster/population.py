@@ -41,6 +41,7 @@ from p2pkit.core import (
 from p2pkit.core.context import done
 from p2pkit.faults import Link, NetworkModel, Plan, Rule
 from p2pkit.faults.nat import Home, Internet
+from p2pkit.observe.snapshot import total
 
 MAX_CONCURRENT = 16
 """Concurrent operations per batch: enough to keep a host's loop busy, few enough that
@@ -70,6 +71,7 @@ class Driver(Protocol):
         config: Any = None,
         node_id: int | None = None,
         saved: bytes | None = None,
+        _identity: str = "",
     ) -> Any:
         """Create a node and start listening."""
         ...
@@ -105,6 +107,7 @@ class Population:
         self.sampler_class = sampler_class
         self.kinds = {HONEST_KIND: NodeKind(protocol_class, config)}
         self.nodes: dict[str, Node] = {}
+        self._earlier: dict[str, Counters] = {}  # up to each node's latest restart
         self._waiting: dict[str, dict[Operation[Any], None]] = {}
         self._default_link = plan.link
 
@@ -127,10 +130,8 @@ class Population:
         if isinstance(record.event, Crashed):
             self._fail_pending(record.node, crash_error(record.node, record.event))
 
-    def do_add(
-        self, seats: Iterable[tuple[str, Address, bytes | None, int, int]]
-    ) -> list[tuple[int, Address]]:
-        """Construct nodes; return the id and the address of each."""
+    def do_add(self, seats: Iterable[tuple[Any, ...]]) -> list[tuple[int, Address]]:
+        """Construct nodes from the arguments of `_add`; return ids and addresses."""
         return [self._add(*spec) for spec in seats]
 
     def do_join(
@@ -236,7 +237,7 @@ class Population:
                 try:
                     edges = list(node.protocol.neighbors())
                     inside = self._copy(node.protocol.inspect()) if details else None
-                    maker.add(name, str(node.state), edges, node.counters, inside)
+                    maker.add(name, str(node.state), edges, self.count(name), inside)
                     continue
                 except Exception as error:  # a bug in its class
                     if is_final and edges is None:
@@ -248,14 +249,23 @@ class Population:
                     else:
                         node.crash(error)
                         edges = None
-            maker.add(name, str(node.state), edges or (), node.counters, None)
+            maker.add(name, str(node.state), edges or (), self.count(name), None)
         if failure:
             logging.getLogger("p2pkit").warning("details are not stored: %s", failure)
         return maker.build()
 
-    def do_counters(self, names: list[str] | None = None) -> list[Counters]:
-        """Return the counters of these nodes, or of all."""
-        return [self.nodes[one].counters for one in names or self.nodes]
+    def do_counters(self, names: list[str] | None = None) -> dict[str, Counters]:
+        """Return the counters of these nodes, or of all, by name."""
+        return {name: self.count(name) for name in names or self.nodes}
+
+    def count(self, name: str) -> Counters:
+        """Return a copy of a node's counters, summed over its restarts."""
+        earlier, counters = self._earlier.get(name), self.nodes[name].counters
+        return total([counters] if earlier is None else [earlier, counters])
+
+    def do_events_since_restart(self) -> dict[str, int]:
+        """Return how many events each node has emitted since it last started."""
+        return {name: node.counters.events for name, node in self.nodes.items()}
 
     def do_flush(self) -> None:
         """Do nothing: a host sends its pending reports before any reply."""
@@ -292,18 +302,25 @@ class Population:
         saved: bytes | None,
         number: int = HONEST_KIND,
         restarts: int = 0,
+        generation: int = 0,
+        earlier: Counters | None = None,  # what it counted in a process that exited
     ) -> tuple[int, Address]:
         kind = self.kinds[number]
+        identity = f"{name}#{generation}" if generation else ""
+        earlier = self.count(name) if name in self.nodes else earlier
         try:
             node = self.driver.add(
-                name, kind.protocol_class, listen, config=kind.config, saved=saved
-            )
+                name, kind.protocol_class, listen, config=kind.config, saved=saved,
+                _identity=identity,
+            )  # fmt: skip
         except P2PError:
             raise
         except Exception as error:  # noqa: BLE001  # a bug in the protocol's class
             raise bug_error(name, error) from None
         if restarts:
             node.reseed(restarts)
+        if earlier is not None:
+            self._earlier[name] = earlier
         self.nodes[name] = node
         return node.me.id, node.me.address
 
@@ -381,7 +398,7 @@ class Population:
         """Start reporting changes, sampling `sample` messages per batch."""
         if self.telemetry is None:
             tap = self.sampler_class(self.nodes, self.driver.now, sample)
-            self.telemetry = Telemetry(self.nodes, tap)
+            self.telemetry = Telemetry(self.nodes, tap, self._earlier)
             self.driver.tap = tap
         self.telemetry.sampler.sample = sample
 

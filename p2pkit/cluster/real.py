@@ -49,6 +49,8 @@ class RealCarrier:
     has exited.
     """
 
+    on_counters: Callable[[Any], object]
+
     def __init__(
         self,
         task: HostConfig,
@@ -67,6 +69,7 @@ class RealCarrier:
         self.epoch_s, self._began_s = time.time(), time.monotonic()
         self._up: set[int] = set()
         self._paused: set[int] = set()
+        self._exiting: set[int] = set()  # exited, but `on_gone` has not returned yet
         self._activity = threading.Event()
         self._is_open = False
         self._printed: list[str] = []
@@ -151,7 +154,7 @@ class RealCarrier:
             self._paused.discard(host)
         signaled = self._controller.launcher.signal(host, name)
         signaled.result(SIGNAL_WAIT_S + (self._fleet.silence_s if self._fleet else 0))
-        while name == "kill" and host in self._up:
+        while name == "kill" and (host in self._up or host in self._exiting):
             self.step()
 
     def restart_host(self, host: int, task: HostConfig) -> None:
@@ -251,6 +254,8 @@ class RealCarrier:
                 self._on_record(record)
             self._on_update(None)
             self._activity.set()
+        elif kind == "counters":
+            self.on_counters(value)
         elif kind == "printed":
             self._printed.append(value)
         elif kind == "warned":
@@ -263,6 +268,8 @@ class RealCarrier:
             self._on_update(telemetry.decode(value))
 
     def _on_host_exit(self, host: int) -> None:
+        self._exiting.add(host)
         self._up.discard(host)
         self._on_exit(host)
+        self._exiting.discard(host)
         self._activity.set()

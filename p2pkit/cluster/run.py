@@ -41,6 +41,7 @@ from p2pkit.cluster.members import (
     JoinedNodes,
     NodeRecord,
     group_by_host,
+    readdress,
     warn_of_failed_joins,
 )
 from p2pkit.cluster.processes.addresses import Addresses
@@ -49,6 +50,7 @@ from p2pkit.core import (
     Address,
     ClusterError,
     Contact,
+    ControlLost,
     Counters,
     Crashed,
     CrashWarning,
@@ -60,7 +62,7 @@ from p2pkit.core import (
     brief,
 )
 from p2pkit.core.driver import DropWarnings, LazyRng
-from p2pkit.faults import Flapping, Link, Partition
+from p2pkit.faults import Flapping, Link, Partition, Rule
 from p2pkit.observe import NodeSnapshot, Snapshot, Trace, blocks
 from p2pkit.observe.calls import History
 from p2pkit.observe.snapshot import total
@@ -103,6 +105,9 @@ class Run:
         self.members = JoinedNodes()
         self._honest_count = 0  # number of nodes that are not attackers
         self.rules, self.link = task.rules, task.link
+        # The addresses of departed nodes, and the records that their successors have
+        self.departed: dict[Address, NodeRecord] = {}
+        self.turnovers = 0  # number of `Turnover` models applied so far
         self.network_model = task.network_model
         self.spawned: list[
             SpawnedProgram
@@ -124,6 +129,7 @@ class Run:
         self._dialed: list[tuple[socket.socket, Address]] = []
         self._name_width = max(2, len(str(size - 1)))
         self.carrier = make_carrier(self._on_host_exit)
+        self.carrier.on_counters = self._store_counters
         self.hosts = Hosts(self.carrier, self.records, self._mark_reported)
         self.history = History(self.carrier.now)
         self.unreported_crashes: list[
@@ -247,12 +253,18 @@ class Run:
 
     def current_task(self) -> HostConfig:
         """Return the `HostConfig` for a new host, with the current fault plan."""
-        return self.task._replace(rules=self.rules, link=self.link)
+        return self.task._replace(rules=self._current_rules(), link=self.link)
 
     def apply_fault_plan(self) -> None:
         """Apply `rules` and `link` to every node."""
         self.warn_of_missed_programs()
-        self.hosts.wait_for(self.hosts.broadcast("plan", self.rules, self.link))
+        self.hosts.wait_for(
+            self.hosts.broadcast("plan", self._current_rules(), self.link)
+        )
+
+    def _current_rules(self) -> tuple[Rule, ...]:
+        """Return the rules, with each departed node replaced by its successor."""
+        return readdress(self.rules, self.departed) if self.departed else self.rules
 
     def warn_of_missed_programs(self) -> None:
         """Log a warning if network faults miss what spawned programs send.
@@ -280,6 +292,7 @@ class Run:
         contacts = {one.name: (one.id, one.address) for one in self.records}
         for reply in self.hosts.request_all("snapshot", details, None, is_final):
             found.update(unpack_host(reply, contacts))
+        self._store_counters({name: one.counters for name, one in found.items()})
         nodes = [found.get(one.name) or one.snapshot() for one in self.records]
         for seat in self.records if self.has_attackers else ():
             if seat.is_attacker:
@@ -288,13 +301,39 @@ class Run:
         return Snapshot(at_s, tuple(nodes))
 
     def counters(self) -> Counters:
-        """Return the counters of all nodes added up, except of exited processes."""
-        last = [
-            one.paused_snapshot.counters
-            for one in self.records
-            if one.paused_snapshot is not None
-        ]
-        return total([*itertools.chain(*self.hosts.request_all("counters")), *last])
+        """Return the counters of all nodes added up."""
+        found: dict[str, Counters] = {}
+        for reply in self.hosts.request_all("counters"):
+            found |= self._store_counters(reply)
+        return total(found.get(one.name, one.counters) for one in self.records)
+
+    def counters_of(self, seat: NodeRecord) -> Counters:
+        """Return a node's counters; the last known if its process cannot reply."""
+        with suppress(ControlLost):
+            if reply := self.hosts.request_node(seat, "counters", [seat.name]):
+                return self._store_counters(reply)[seat.name]
+        return total([seat.counters])
+
+    def _store_counters(self, found: dict[str, Counters]) -> dict[str, Counters]:
+        """Keep a copy of counters in case their process exits, and return them."""
+        if not self.is_virtual:
+            for name, counters in found.items():
+                self.by_name[name].update_counters(total([counters]))
+        return found
+
+    def _signal(self, seat: NodeRecord, name: str) -> None:
+        """Kill or pause a node's process, suspended so that its counters are final."""
+        if seat.state == "paused":
+            self.carrier.signal(seat.host, name)
+            return
+        try:
+            self.hosts.request(seat.host, "hold")
+            final = self.hosts.request(seat.host, "count").nodes[seat.name]
+            seat.final_wire = final.wire
+            seat.update_counters(final.counters)
+            self.carrier.signal(seat.host, name)
+        finally:
+            self.carrier.begin(seat.host, "release")
 
     # Node lifecycle. A node that is alone in its host process is killed with SIGKILL
     # and paused with SIGSTOP. Otherwise the driver acts on that node only.
@@ -309,7 +348,7 @@ class Run:
             if seat.state == "alive":
                 seat.disk = self.hosts.request(seat.host, "save", seat.name)
             self.frame_builder.begin_note(seat.name, f"{seat.name} killed")
-            self.carrier.signal(seat.host, "kill")
+            self._signal(seat, "kill")
         seat.state, seat.paused_snapshot = "dead", None
         self.update_targets()
 
@@ -328,8 +367,10 @@ class Run:
             # A stopped process cannot reply, so fetch its state first.
             seat.disk = self.hosts.request(seat.host, "save", seat.name)
             seen = self._snapshot_of(seat)
-            self.carrier.signal(seat.host, "pause")
-            seat.paused_snapshot = msgspec.structs.replace(seen, state="paused")
+            self._signal(seat, "pause")
+            seat.paused_snapshot = msgspec.structs.replace(
+                seen, state="paused", counters=seat.counters
+            )
         else:
             self.hosts.request(seat.host, "pause", seat.name)
         seat.state = "paused"
@@ -340,14 +381,19 @@ class Run:
         seat.require("paused")
         if self._has_own_process(seat):
             self.carrier.signal(seat.host, "resume")
-            seat.paused_snapshot = None
+            seat.paused_snapshot = seat.final_wire = None
         else:
             self.hosts.request(seat.host, "resume", seat.name)
         seat.state = "alive"
         self.frame_builder.end_note(seat.name)
 
-    def restart(self, seat: NodeRecord, keep_state: bool = True) -> None:
-        """Stop a node if it is running, and create it again; it has not joined yet."""
+    def restart(
+        self, seat: NodeRecord, keep_state: bool = True, *, is_new: bool = False
+    ) -> None:
+        """Stop a node if it is running, and create it again; it has not joined yet.
+
+        With `is_new`, another node takes its place, with a fresh id, keys and port.
+        """
         if seat.state != "dead":
             (self.stop if seat.state == "alive" else self.kill)(seat)
         if not self.carrier.is_up(seat.host):
@@ -362,13 +408,28 @@ class Run:
             self.register_kinds([(seat.host, kind) for kind in sorted(kinds)])
         saved = seat.disk if keep_state else None
         seat.restarts += 1
-        argument = [(seat.name, seat.address, saved, seat.kind, seat.restarts)]
-        self.hosts.request(seat.host, "add", argument)
+        listen = (seat.address[0], 0) if is_new else seat.address
+        past = seat.restarts, seat.generation + is_new, seat.counters
+        argument = [(seat.name, listen, saved, seat.kind, *past)]
+        (contact,) = self.hosts.request(seat.host, "add", argument)
+        if is_new:
+            self._register_arrival(seat, *contact)
         seat.state = "alive"
         self.update_targets()
         if seat.is_attacker:
             self.introduce_attackers()
         self.frame_builder.end_note(seat.name)
+
+    def _register_arrival(self, seat: NodeRecord, node_id: int, at: Address) -> None:
+        """Give a record to a new node, which inherits its place in the network."""
+        self.departed[seat.address] = seat
+        self.departed.pop(at, None)  # the system reuses ports eventually
+        seat.id, seat.address, seat.generation = node_id, at, seat.generation + 1
+        seat.disk, seat.crash, seat.joined = None, None, False
+        self.frame_builder.add_node(seat.name, node_id, at, seat.is_attacker)
+        self.place_nodes([seat])
+        if self.rules:
+            self.apply_fault_plan()
 
     def rejoin(self, seat: NodeRecord, rng: Rng, keep_state: bool = True) -> None:
         """Restart a node and start its bootstrap, without waiting for it."""
@@ -554,7 +615,7 @@ class Run:
             if one.host == host:
                 if one.state != "dead" and not self.frame_builder.is_active(one.name):
                     self.frame_builder.begin_note(one.name, f"{one.name} gone")
-                one.state, one.paused_snapshot = "dead", None
+                one.on_process_exit()
         self._retarget_nowait()
 
     def report(self) -> None:

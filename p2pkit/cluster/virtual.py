@@ -65,6 +65,7 @@ class VirtualCarrier:
     has_process_per_node = False
     default_link = DEFAULT_LINK
     epoch_s = 0.0
+    on_counters: Callable[[Any], object]  # never called: this host cannot exit
     is_paced = False  # whether its owner keeps it in step with the wall clock
 
     def __init__(self, task: HostConfig) -> None:

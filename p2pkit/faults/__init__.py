@@ -1,6 +1,6 @@
 """Fault injection: rules that drop, delay or corrupt packets; churn and NAT models."""
 
-from p2pkit.faults.churn import Always, Change, Churn, HeavyTail, Memoryless
+from p2pkit.faults.churn import Always, Change, Churn, HeavyTail, Memoryless, Turnover
 
 from p2pkit.faults.link import (  # isort: skip
     Bandwidth, Chance, Constant, Exponential, Latency, Link, LogNormal, Normal, Packet,
@@ -13,5 +13,5 @@ __all__ = [
     "Always", "Bandwidth", "Chance", "Change", "Churn", "Constant", "Exponential",
     "Flapping", "HeavyTail", "Isolate", "Latency", "Link", "LogNormal", "Loss",
     "Memoryless", "NetworkModel", "Normal", "OneWayCut", "Only", "Packet", "Pareto",
-    "Partition", "Plan", "Rule", "Uniform", "Verdict", "flip_one_bit",
+    "Partition", "Plan", "Rule", "Turnover", "Uniform", "Verdict", "flip_one_bit",
 ]  # fmt: skip

@@ -4,7 +4,9 @@ A model only draws times; it does not kill nodes. The caller takes the
 next event, waits until its time, and applies it to the cluster or simulation.
 Source: for exponential lifetimes I. Stoica et al., "Chord", ToN 2003, section 6.4; for
 heavy tails D. Stutzbach and R. Rejaie, "Understanding Churn in Peer-to-Peer Networks",
-IMC 2006: Weibull with a shape of 0.34 to 0.59.
+IMC 2006: Weibull with a shape of 0.34 to 0.59. A session that is in progress at a
+random moment has a residual time with density ``P(session > t) / mean`` (D. R. Cox,
+"Renewal Theory", 1962).
 """
 
 from __future__ import annotations
@@ -17,11 +19,11 @@ from typing import Annotated, NamedTuple, Protocol
 from msgspec import Meta
 
 from p2pkit._aliases import getattr_for
-from p2pkit.core import LocalProtocolError, Rng, Settings
+from p2pkit.core import LocalProtocolError, Rng, Settings, brief
 
 Seconds = Annotated[float, Meta(gt=0.0)]
-KILL, RESTART = "kill", "restart"
-"""The kinds of change, named after the cluster methods that apply them."""
+KILL, RESTART, ARRIVE = "kill", "restart", "arrive"
+"""The kinds of change: a node crashes, it returns, or a new node takes its index."""
 
 
 class Churn(Settings, frozen=True):
@@ -61,18 +63,82 @@ class Churn(Settings, frozen=True):
         one is yielded, so memory use is one entry per node.
         """
         coming = [Change(self.session.draw(rng), node, KILL) for node in nodes]
-        heapq.heapify(coming)
-        while coming and coming[0].at_s < until_s:
-            change = coming[0]
-            goes = change.what == KILL
-            wait_s = (self.downtime if goes else self.session).draw(rng)
-            what = RESTART if goes else KILL
-            heapq.heapreplace(coming, Change(change.at_s + wait_s, change.node, what))
-            yield change
+        return _alternate(self, rng, coming, RESTART, until_s)
+
+
+class Turnover(Settings, frozen=True):
+    """A churn model: nodes depart for good, and new nodes with fresh ids arrive.
+
+    Each arrival takes the index of a departed node. The process starts in its steady
+    state, so the rate of departures is the same from the first second on.
+
+    Parameters
+    ----------
+    session : Duration
+        The distribution of a node's lifetime.
+    downtime : Duration, optional
+        The time from a departure to the arrival that replaces it. By default there is
+        none, and the number of live nodes is constant.
+
+    Examples
+    --------
+    >>> from p2pkit.core.driver import seeded
+    >>> changes = Turnover(session=Always(mean_s=10.0)).changes(seeded(7), [3], 20.0)
+    >>> [one.what for one in changes]
+    ['kill', 'arrive', 'kill', 'arrive']
+    """
+
+    session: Always | Memoryless | HeavyTail
+    downtime: Always | Memoryless | HeavyTail | None = None
+
+    def __post_init__(self) -> None:
+        for one in (
+            self.session,
+            self.session if self.downtime is None else self.downtime,
+        ):
+            if getattr(one, "mean_s", inf) == inf or not hasattr(one, "_residual"):
+                reason = (
+                    "session and downtime are distributions with a finite mean, such "
+                    f"as Memoryless(mean_s=3600), not {brief(one)}"
+                )
+                raise LocalProtocolError(reason)
+
+    def changes(
+        self, rng: Rng, nodes: Iterable[int], until_s: float
+    ) -> Iterator[Change]:
+        """Yield the departures and arrivals until `until_s`, in time order.
+
+        With a downtime, the long-run fraction of nodes that are down departs at 0.
+        """
+        session, down = self.session, self.downtime
+        coming = []
+        for node in dict.fromkeys(nodes):
+            if down and rng.random() * (session.mean_s + down.mean_s) < down.mean_s:
+                coming.append(Change(down._residual(rng), node, ARRIVE))
+                if until_s > 0:
+                    yield Change(0.0, node, KILL)
+            else:
+                coming.append(Change(session._residual(rng), node, KILL))
+        yield from _alternate(self, rng, coming, ARRIVE, until_s)
+
+
+def _alternate(
+    model: Churn | Turnover, rng: Rng, coming: list[Change], join: str, until_s: float
+) -> Iterator[Change]:
+    """Yield each node's first change from `coming`, then sessions and downtimes."""
+    heapq.heapify(coming)
+    while coming and coming[0].at_s < until_s:
+        change = coming[0]
+        wait, what = (
+            (model.downtime, join) if change.what == KILL else (model.session, KILL)
+        )
+        at_s = change.at_s + (wait.draw(rng) if wait else 0.0)
+        heapq.heapreplace(coming, Change(at_s, change.node, what))
+        yield change
 
 
 class Change(NamedTuple):
-    """A departure or join: its time, the node's index, and ``kill`` or ``restart``."""
+    """A ``kill``, ``restart`` or ``arrive``, with its time and the node's index."""
 
     at_s: float
     node: int
@@ -108,6 +174,9 @@ class Always(_Time, frozen=True, tag=True):
         """Return the duration, without drawing a random number."""
         return self.mean_s
 
+    def _residual(self, rng: Rng) -> float:
+        return rng.random() * self.mean_s
+
 
 class Memoryless(_Time, frozen=True, tag=True):
     """Exponentially distributed durations: uptime does not predict departure."""
@@ -115,6 +184,8 @@ class Memoryless(_Time, frozen=True, tag=True):
     def draw(self, rng: Rng) -> float:
         """Return one duration in seconds."""
         return rng.expovariate(1.0 / self.mean_s)
+
+    _residual = draw
 
 
 class HeavyTail(_Time, frozen=True, tag=True):
@@ -126,6 +197,12 @@ class HeavyTail(_Time, frozen=True, tag=True):
         """Return one duration in seconds."""
         scale_s = self.mean_s / gamma(1.0 + 1.0 / self.shape)
         return rng.weibullvariate(scale_s, self.shape)
+
+    def _residual(self, rng: Rng) -> float:
+        # (residual / scale) ** shape has the gamma distribution of shape 1 / shape.
+        power = 1.0 / self.shape
+        scale_s = self.mean_s / gamma(1.0 + power)
+        return float(scale_s * rng.gammavariate(power, 1.0) ** power)
 
 
 class Session(NamedTuple):

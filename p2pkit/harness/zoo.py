@@ -9,6 +9,7 @@ Read next: ``docs/testing.md``.
 
 from __future__ import annotations
 
+from collections import ChainMap
 from collections.abc import Mapping
 from contextlib import suppress
 from itertools import permutations
@@ -76,7 +77,8 @@ def _check_publish(run: Any) -> Verdict:
 def _check_delivery(run: Any, number: bytes) -> Verdict:
     """Check that all nodes get a message, and none gets a duplicate per incarnation."""
     # Count only events since a node's last start; it may forget earlier messages.
-    remaining = {one.name: one.counters.events for one in run.alive}
+    events = ChainMap(*run.run.hosts.request_all("events_since_restart"))
+    remaining = {one.name: events[one.name] for one in run.alive}
     received: dict[str, set[bytes]] = {name: set() for name in remaining}
     twice, trace = set[str](), run.trace
     scanned = trace.let_go + len(trace)

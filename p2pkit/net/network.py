@@ -151,6 +151,7 @@ class Network:
         config: Any = None,
         node_id: int | None = None,
         saved: bytes | None = None,
+        _identity: str = "",  # seeds its id and keys in place of the name
     ) -> NetNode:
         """Add a node; port 0 picks a free port.
 
@@ -174,10 +175,12 @@ class Network:
         try:
             address = address_of(socks[0])
             if node_id is None:
-                rng = seeded(self.seed, name, "id")
+                rng = seeded(self.seed, _identity or name, "id")
                 node_id = protocol_class.choose_id(rng, address, config)
             me = Contact(node_id, address)
             node, context = _make_node(self, name, protocol_class, me, socks)
+            if _identity:
+                node.rng.seed(f"{self.seed}/{_identity}")
             node.protocol = protocol_class(context, config)
             if saved is not None:
                 node.protocol.restore(saved)

@@ -125,6 +125,7 @@ class Simulation:
         config: Any = None,
         node_id: int | None = None,
         saved: bytes | None = None,
+        _identity: str = "",  # seeds its id and keys in place of the name
     ) -> SimNode:
         """Add a node; port 0 picks a free port.
 
@@ -138,10 +139,12 @@ class Simulation:
         address = _claim_address(self, name, listen, listening)
         config = protocol_class.Config() if config is None else config
         if node_id is None:
-            rng = LazyRng(self.seed, name, "id")
+            rng = LazyRng(self.seed, _identity or name, "id")
             node_id = protocol_class.choose_id(rng, address, config)
         me = Contact(node_id, address)
         node, context = _make_node(self, name, protocol_class, me)
+        if _identity:
+            node.rng.seed(f"{self.seed}/{_identity}")
         node.run(protocol_class(context, config))
         if saved is not None:
             node.protocol.restore(saved)

@@ -2,11 +2,14 @@
 
 import random
 from itertools import pairwise
+from math import exp
+from typing import Any
 
 import pytest
 
 from p2pkit.core import LocalProtocolError
-from p2pkit.faults import Always, Churn, HeavyTail, Memoryless
+from p2pkit.core.driver import seeded
+from p2pkit.faults import Always, Churn, HeavyTail, Memoryless, Turnover
 from p2pkit.observe.inputs.readers import read_trace
 
 
@@ -66,3 +69,37 @@ def test_trace_replay_assumes_all_nodes_start_alive():
         LocalProtocolError, match="has 2 nodes: give as many, and not 1"
     ):
         list(trace.changes(random.Random(7), [4], 10.0))
+
+
+@pytest.mark.parametrize(
+    ("session", "survival"),
+    [
+        (Always(mean_s=2.0), lambda t: max(0.0, 1 - t / 2)),
+        (Memoryless(mean_s=2.0), lambda t: exp(-t / 2)),
+        (HeavyTail(mean_s=2.0, shape=0.5), lambda t: (1 + t**0.5) * exp(-(t**0.5))),
+    ],
+)
+def test_turnover_starts_with_residual_sessions(session: Any, survival: Any) -> None:
+    first: dict[int, float] = {}
+    for one in Turnover(session=session).changes(seeded(1), range(4000), 8.0):
+        first.setdefault(one.node, one.at_s)
+    for at_s in 0.1, 0.5, 1.5, 4.0, 8.0:  # the margin is 3.8 standard deviations
+        left = 1 - sum(one < at_s for one in first.values()) / 4000
+        assert left == pytest.approx(survival(at_s), abs=0.03)
+
+
+def test_turnover_has_its_long_run_rate_and_size_from_the_start() -> None:
+    model = Turnover(session=HeavyTail(30.0, 0.4), downtime=HeavyTail(10.0, 0.6))
+    changes = list(model.changes(seeded(1), range(10_000), 20.0))
+    assert [one.at_s for one in changes] == sorted(one.at_s for one in changes)
+    for at_s in 0.0, 4.0, 16.0:  # each margin is about 4 standard deviations
+        down = sum(1 if x.what == "kill" else -1 for x in changes if x.at_s <= at_s)
+        assert down == pytest.approx(2500, abs=175)
+        kills = sum(x.what == "kill" and at_s < x.at_s <= at_s + 4 for x in changes)
+        assert kills == pytest.approx(1000, abs=160)
+
+
+@pytest.mark.parametrize("wrong", [60, None, Memoryless(mean_s=float("inf"))])
+def test_turnover_rejects_what_is_not_a_distribution(wrong: Any) -> None:
+    with pytest.raises(LocalProtocolError, match="Memoryless"):
+        Turnover(session=wrong)

@@ -374,6 +374,10 @@ class OverlayTracker:
             member = self._members[one.name]
             if one.is_fresh:
                 self._unlink_all(member)
+            # A process that crashed may have reported more than its successor knows.
+            if (last := member.last_update) is not None:
+                for field in "sent", "sent_bytes", "received", "received_bytes":
+                    setattr(one, field, max(getattr(one, field), getattr(last, field)))
             member.last_update = one
             self._changed[one.name] = None
         for name, kind, contact in news.edges(news.unlinked):

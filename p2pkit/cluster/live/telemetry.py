@@ -15,8 +15,8 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.core import Address, Contact, Counters, Edge, Node, Sighting
-from p2pkit.core.driver import NodeState, Tallies
+from p2pkit.core import Address, Contact, Counters, Edge, Node, Sighting, Tally
+from p2pkit.core.driver import NodeState
 from p2pkit.observe import NodeSnapshot
 from p2pkit.observe.frames import DownloadProgress, Fields, fields_of
 
@@ -263,11 +263,13 @@ class Telemetry:
 
     `nodes` is the driver's live mapping of nodes by name, and `sampler` observes their
     messages. `sent` counts the messages sent since watching began, as of the last time
-    the counters were read.
+    the counters were read. `earlier` has the counters up to each node's latest restart.
     """
 
-    def __init__(self, nodes: Mapping[str, Node], sampler: Sampler) -> None:
-        self.sampler = sampler
+    def __init__(
+        self, nodes: Mapping[str, Node], sampler: Sampler, earlier: dict[str, Counters]
+    ) -> None:
+        self.sampler, self._earlier = sampler, earlier
         self._nodes = nodes
         self._reported: dict[str, ReportedState] = {}
         self._builder = UpdateBuilder()
@@ -275,7 +277,6 @@ class Telemetry:
         self._active_at = self._idle_at = 0  # where each sweep resumes
         self._has_role: dict[type, bool] = {}  # by class, after its first inspect
         self._totals: dict[str, Totals] = {}
-        self._counted: dict[str, tuple[Node, int]] = {}
         self.sent = 0
         self._update_totals()
         self.sent = self._reported_sent = 0  # ignore messages sent before watching
@@ -311,14 +312,11 @@ class Telemetry:
     def _update_totals(self) -> None:
         """Update the totals from the nodes' own counters, which are exact."""
         for name, node in self._nodes.items():
-            totals = (*_sum_tallies(node.sent), *_sum_tallies(node.received))
-            before, sent = self._counted.get(name, (node, 0))
-            if before is not node:  # restarted: read the old incarnation one last time
-                self.sent += _sum_tallies(before.sent)[0] - sent
-                sent = 0
-            self.sent += totals[0] - sent
-            self._counted[name] = node, totals[0]
-            self._totals[name] = totals
+            old = self._earlier.get(name, _NO_TRAFFIC)
+            sent = sum_tallies(node.sent, old.sent)
+            known = self._totals.get(name)
+            self.sent += sent[0] - (known or sum_tallies(old.sent))[0]
+            self._totals[name] = (*sent, *sum_tallies(node.received, old.received))
 
     def _is_active(self, name: str) -> bool:
         """Return whether a node is new, has sent or received a message, or died."""
@@ -388,12 +386,16 @@ class Telemetry:
         return edges, role, has
 
 
-def _sum_tallies(tallies: Tallies) -> tuple[int, int]:
+_NO_TRAFFIC = Counters()
+
+
+def sum_tallies(*groups: Mapping[Any, Tally]) -> tuple[int, int]:
     """Return the total messages and bytes of the tallies."""
     messages = payload_bytes = 0
-    for one in tallies.values():
-        messages += one.messages
-        payload_bytes += one.payload_bytes
+    for tallies in groups:
+        for one in tallies.values():
+            messages += one.messages
+            payload_bytes += one.payload_bytes
     return messages, payload_bytes
 
 

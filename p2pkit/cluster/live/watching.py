@@ -10,7 +10,7 @@ import msgspec
 
 from p2pkit.cluster.hosts import Hosts
 from p2pkit.cluster.live.frames import Feed, FrameBuilder
-from p2pkit.cluster.live.telemetry import TICK_S, NodeUpdate, UpdateBuilder
+from p2pkit.cluster.live.telemetry import TICK_S, NodeUpdate, UpdateBuilder, sum_tallies
 from p2pkit.cluster.members import NodeRecord
 from p2pkit.core import ClusterError, Codec, Sighting
 from p2pkit.observe.frames import DownloadProgress, MessageTransit, pair
@@ -106,22 +106,14 @@ class Watchers:
         )
 
     def _report_paused(self) -> None:
-        """Report the last snapshot of each node whose process is paused."""
+        """Report the last snapshot of each node whose process cannot reply."""
         for record in self._hosts.records:
-            if record.paused_snapshot is not None:
-                self.frame_builder.apply_update(
-                    _as_update(record, record.paused_snapshot)
-                )
+            if record.paused_snapshot or not self._hosts.carrier.is_up(record.host):
+                self.frame_builder.apply_update(_as_update(record, record.snapshot()))
 
 
 def _as_update(record: NodeRecord, seen: NodeSnapshot) -> Any:
-    sent, received = seen.counters.sent.values(), seen.counters.received.values()
-    totals = (
-        sum(one.messages for one in sent),
-        sum(one.payload_bytes for one in sent),
-        sum(one.messages for one in received),
-        sum(one.payload_bytes for one in received),
-    )
+    totals = (*sum_tallies(seen.counters.sent), *sum_tallies(seen.counters.received))
     details, maker = seen.details or {}, UpdateBuilder()
     role, has = str(details.get("role", "")), DownloadProgress.of(details)
     if has is not None:

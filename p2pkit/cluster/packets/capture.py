@@ -17,7 +17,6 @@ from msgspec.structs import replace
 from p2pkit.cluster.options import Options, require_int
 from p2pkit.cluster.packets.suspension import (
     FLUSH_S,
-    HostCounts,
     NodeCounts,
     SuspendedHosts,
     suspend_hosts,
@@ -116,7 +115,7 @@ class Capture:
             reason = f"{self.packets.path} cannot be written: {error.strerror}"
             raise CaptureError(reason) from error
         try:
-            with suspend_hosts(self._run) as held:
+            with self._run.carrier.lock, suspend_hosts(self._run) as held:
                 self._accounting.begin(held)
                 self._source.begin(held)
         except BaseException:
@@ -126,10 +125,12 @@ class Capture:
     def __exit__(self, kind: Any, error: BaseException | None, trace: Any) -> None:
         source, accounting = self._source, self._accounting
         try:
-            with suspend_hosts(self._run) as held:
+            with self._run.carrier.lock, suspend_hosts(self._run) as held:
                 source.stop(held)
                 accounting.end(held)
-            report = source.finish(accounting.names(self._spec.nodes))
+            report = source.finish(
+                accounting.names(accounting.departed() | self._spec.nodes)
+            )
         except BaseException:
             source.close()
             raise
@@ -149,6 +150,7 @@ class Capture:
             balance=balance,
             names={name: format_address(at) for at, name in nodes.items()},
             ends=_source_names(accounting.names(nodes)),
+            departed={format_address(at): x for at, x in accounting.departed().items()},
             protocol=f"{protocol.__module__}.{protocol.__qualname__}",
             carrier=protocol.carrier,
             network=self._spec.network,
@@ -198,64 +200,65 @@ class CaptureAccounting:
     def __init__(self, run: Run) -> None:
         self._run = run
         self.began_s = self.ended_s = 0.0
-        self._before: list[HostCounts] = []
-        self._after: list[HostCounts] = []
-        self._names_before: set[str] = set()
+        self._before: dict[str, NodeCounts] = {}
+        self._after: dict[str, NodeCounts] = {}
+        self._ends: dict[Address, str] = {}
+        self._exits_before: dict[str, int] = {}
 
     def begin(self, held: SuspendedHosts) -> None:
         self.began_s = self._run.carrier.now()
-        self._before = held.request_all("count", 1)
-        self._names_before = {one.name for one in self._run.records}
+        self._before = self._count(held, 1)
+        self._exits_before = {x.name: x.uncounted_exits for x in self._run.records}
 
     def end(self, held: SuspendedHosts) -> None:
         self.ended_s = self._run.carrier.now()
-        self._after = held.request_all("count", -1)
+        self._after = self._count(held, -1)
 
     def names(self, nodes: Mapping[Address, str]) -> Names:
         """Return node names by address, including the source ports of streams."""
-        ends: dict[Address, str] = {}
-        for one in (*self._before, *self._after):
-            ends |= one.ends
+        ends = self._ends
         if self._run.routers is not None:
             ends = self._run.routers.outsides
             nodes = {**nodes, **ends}
         return Names(nodes, ends)
 
+    def departed(self) -> dict[Address, str]:
+        """Return the addresses of departed nodes, with their successors' names."""
+        return {at: one.name for at, one in self._run.departed.copy().items()}
+
     def balance(self, report: Report) -> Balance:
         """Reconcile the captured packets with the change in the counters."""
         names = {one.name for one in self._run.records}
-        before = {name: one.wire for name, one in _counts_by_node(self._before).items()}
-        after = {name: one.wire for name, one in _counts_by_node(self._after).items()}
-        for name in names - self._names_before:
+        before = {name: one.wire for name, one in self._before.items()}
+        after = {name: one.wire for name, one in self._after.items()}
+        for name in names - self._exits_before.keys():
             before[name] = NO_COUNTS
-        for name in self._respawned_nodes():
-            after.pop(name)  # the counts of its previous process are lost
+        for one in self._run.records:
+            if one.uncounted_exits != self._exits_before.get(one.name, 0):
+                after.pop(one.name, None)  # its process crashed, and lost its counts
         return compute_balance(report, before, after, names)
 
     @property
     def counters_before(self) -> dict[str, Counters]:
-        return {
-            name: one.counters for name, one in _counts_by_node(self._before).items()
-        }
+        return {name: one.counters for name, one in self._before.items()}
 
     @property
     def counters_after(self) -> dict[str, Counters]:
-        return {
-            name: one.counters for name, one in _counts_by_node(self._after).items()
-        }
+        return {name: one.counters for name, one in self._after.items()}
 
-    def _respawned_nodes(self) -> list[str]:
-        before = {name: one.process for one in self._before for name in one.nodes}
-        return [
-            name
-            for one in self._after
-            for name in one.nodes
-            if before.get(name, one.process) != one.process
-        ]
-
-
-def _counts_by_node(hosts: list[HostCounts]) -> dict[str, NodeCounts]:
-    return {name: weight for one in hosts for name, weight in one.nodes.items()}
+    def _count(self, held: SuspendedHosts, captures: int) -> dict[str, NodeCounts]:
+        """Return the counts of nodes that reply or have no process, by name."""
+        found: dict[str, NodeCounts] = {}
+        for host in held.request_all("count", captures):
+            found |= host.nodes
+            self._ends |= host.ends
+        for one in self._run.records:
+            earlier = one.exited_wire or NO_COUNTS
+            if (now := found.get(one.name)) is not None:
+                found[one.name] = NodeCounts(earlier + now.wire, now.counters)
+            elif not self._run.carrier.is_up(one.host):
+                found[one.name] = NodeCounts(earlier, one.counters)
+        return found
 
 
 # Capture sources, tried in order.

@@ -95,7 +95,6 @@ class NodeCounts(msgspec.Struct, frozen=True):
 class HostCounts(msgspec.Struct, frozen=True):
     """The counts of all nodes of one host process at an instant."""
 
-    process: int  # the process id; counts are lost with the process
     nodes: dict[str, NodeCounts]  # what each node counted, by name
     # Node names by the source address of their outgoing streams
     ends: dict[Address, str]
@@ -120,12 +119,14 @@ class SocketPopulation(Population):
 
     def do_count(self, captures: int = 0) -> HostCounts:
         """Return node counters; `captures` is 1 as a capture starts, -1 as it ends."""
+        if self.tap_file is not None:  # a SIGKILL may follow
+            self.tap_file.flush()
         self.driver.captures = max(0, self.driver.captures + captures)
         nodes = {
-            name: NodeCounts(self.driver.wire_count(name), node.counters)
-            for name, node in self.nodes.items()
+            name: NodeCounts(self.driver.wire_count(name), self.count(name))
+            for name in self.nodes
         }
-        return HostCounts(os.getpid(), nodes, self.driver.ends)
+        return HostCounts(nodes, self.driver.ends)
 
     def do_tap(self, folder: str, limit_bytes: int, inside: str) -> None:
         """Start recording the nodes' traffic into a file of this process.

@@ -29,7 +29,7 @@ from p2pkit.core import ClusterError, ControlLost, SpawnFailed
 POLL_MS = 250
 """Polling interval for what raises no event: some host exits, and reconnections."""
 
-REPORT_KINDS = ("records", "news", "printed", "warned", "notes")
+REPORT_KINDS = ("records", "news", "printed", "warned", "notes", "counters")
 """The kinds of message that hosts send without a request."""
 
 LOG_LINES = 12

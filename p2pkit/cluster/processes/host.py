@@ -26,7 +26,7 @@ from p2pkit.cluster.population import Population, import_error
 from p2pkit.cluster.processes import wire
 from p2pkit.cluster.processes.pickling import unpack
 from p2pkit.cluster.processes.sockets import connect_dealer
-from p2pkit.core import ClusterError, Crashed, Operation, Record
+from p2pkit.core import ClusterError, Counters, Crashed, Operation, Record
 from p2pkit.core.driver import infrequent_gc
 from p2pkit.faults import Plan
 from p2pkit.net import Network
@@ -37,8 +37,12 @@ DISCONNECT_GRACE_S = 5.0
 BATCH_S = 0.05
 """How long records are collected before they are sent."""
 
+COUNTERS_S, COUNTED_NODES_HZ = 1.0, 250
+"""A host reports its counters this often, in case it crashes; a large one less often,
+so that reporting takes under 1 % of its time."""
+
 SUSPENDED_COMMANDS = frozenset({"count", "tap", "tap_remotely", "untap"})
-"""Commands that a host executes while it is suspended for a capture."""
+"""Commands that a host executes while it is suspended."""
 
 MAX_STDOUT_CHARS = 65_536
 """Maximum characters that a host's nodes may print per batch of records."""
@@ -112,7 +116,15 @@ class Host:
             self._population = kind(network, protocol_class, config, plan)
             self._population.send_notes = self._send_tap_records
             self._send(wire.pack_reply("done", call, os.getpid()))
-            await self._loop.create_future()
+            await self._report_counters(self._population)
+
+    async def _report_counters(self, population: Population) -> None:
+        """Send the controller the nodes' counters periodically, forever."""
+        reported: dict[str, Counters] = {}
+        while True:
+            await asyncio.sleep(max(COUNTERS_S, len(reported) / COUNTED_NODES_HZ))
+            if (counters := population.do_counters()) != reported:
+                self._send(wire.pack_reply("counters", 0, reported := counters))
 
     def _listen(
         self, socket: zmq.Socket[bytes], on_frames: Callable[[list[bytes]], None]

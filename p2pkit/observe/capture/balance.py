@@ -48,7 +48,7 @@ class Balance(msgspec.Struct, frozen=True, kw_only=True):
     broken: int = 0  # aborted streams, whose in-flight bytes are unknown
     # Number of nodes that reported their counters; 0 in a capture without a cluster
     asked: int = 0
-    # Nodes that did not report: their process had exited, or was paused or busy
+    # Nodes that did not report: their process crashed, or was paused or busy
     unasked: list[str] = []
 
     @property

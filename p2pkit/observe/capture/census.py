@@ -60,7 +60,9 @@ class StreamNames:
     """Resolves a stream endpoint's address to a node name."""
 
     def __init__(self, names: Names) -> None:
-        hosts = Counter(host for host, _ in names.nodes)
+        hosts = Counter(
+            host for host, _ in {(at[0], x) for at, x in names.nodes.items()}
+        )
         # A node with a unique host address opens streams from any port on it; 127.0.0.1
         # is shared by all.
         self._hosts = {

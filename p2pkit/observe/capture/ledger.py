@@ -351,7 +351,8 @@ def _node_mask(messages: Messages, note: Note | None) -> Mask:
     ends = messages.reading.endpoints
     if note is None or not note.names:
         return np.ones(max(len(ends.texts), 1), np.bool_)
-    listening = {note.names[name] for name in _counted_nodes(note)}
+    counted = set(_counted_nodes(note))
+    listening = {text for text, name in note.listening.items() if name in counted}
     hosts = {host_of(text) for text in listening}
     streams = {end for one in messages.streams for end in one.ends}
     found = [

@@ -357,7 +357,7 @@ class Packets:
             some = read_records(self.path, max_rings) if max_rings else self.records
             return Reading(some, self.protocol)
         protocol = self.protocol or note.protocol or None
-        names = note.ends | {where: name for name, where in note.names.items()}
+        names = note.ends | note.listening
         began_ns = round(note.epoch_s * 1e9) if note.epoch_s else None
         return Reading(self.records, protocol, names, began_ns)
 
@@ -432,6 +432,13 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
     # Each node's counters at those two times, by name; unreachable nodes are omitted
     before: dict[str, Counters] = {}
     after: dict[str, Counters] = {}
+    # Node names by the addresses that they had before churn replaced them
+    departed: dict[str, str] = {}
+
+    @property
+    def listening(self) -> dict[str, str]:
+        """Node names by every address that they listened at."""
+        return self.departed | {where: name for name, where in self.names.items()}
 
 
 def metadata_path(path: Path) -> Path:

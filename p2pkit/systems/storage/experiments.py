@@ -170,7 +170,6 @@ def under_churn(
         for second in range(1, seconds + 1):
             for node in cluster:
                 if rng.random() < -expm1(-1 / lifetime_s):
-                    moved += moved_by(node)  # a restart resets its counters
                     node.restart(keep_state=False)
             left = fragments_left(cluster)
             fragments.append([left[key] for key in stored])

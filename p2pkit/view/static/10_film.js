@@ -74,7 +74,7 @@ class Scene {
     this.nodes.set(node.name, node);
   }
 
-  // Counters are totals; a restarted node counts from 0 again.
+  // Counters are totals; they fall only when the run is rewound.
   measure(before, node) {
     const was = this.rates.get(node.name);
     const rate = { at_s: this.at_s, load: 0, traffic: 0 };

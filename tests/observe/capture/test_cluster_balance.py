@@ -104,7 +104,7 @@ def test_capture_matches_node_counters_when_nodes_die_and_join(cluster, source):
 
 
 @pytest.mark.slow
-def test_capture_reconciliation_lists_nodes_of_dead_or_paused_processes(source):
+def test_capture_reconciliation_counts_killed_processes_and_lists_paused_ones(source):
     with Cluster(Chatter, 4, 4, seed=7, progress="none") as cluster:
         with cluster.capture(source=source) as packets:
             cluster[0].burst(cluster[1].address, 10)
@@ -115,8 +115,8 @@ def test_capture_reconciliation_lists_nodes_of_dead_or_paused_processes(source):
         cluster.resume(2)
 
     found = packets.balance
-    assert found.unasked == ["n01", "n02"]
-    assert "not asked: n01, n02" in str(found)
+    assert found.unasked == ["n02"]
+    assert "not asked: n02" in str(found)
     assert found.closes
     assert ("2 host processes ended or stood still" in str(found)) == (source == "tap")
 

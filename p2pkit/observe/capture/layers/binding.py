@@ -292,5 +292,5 @@ def _bind_capture(packets: Packets) -> Binding | None:
     """Bind the layers of a capture's protocol; return None if it is unknown."""
     if packets.note is None or (protocol := protocol_of(packets.note)) is None:
         return None
-    ports = {parse_address(one)[1] for one in packets.note.names.values()}
+    ports = {parse_address(one)[1] for one in packets.note.listening}
     return bind_for_owner(packets, ports, _known_layers(protocol) or Layers(Raw, Raw))
