@@ -119,12 +119,13 @@ def test_merkle_trees_fetch_only_the_key_that_differs():
         cluster.kill(2)
         cluster[0].put(b"7", b"new")
         cluster.advance(10)
+        before = cluster[2].counters.sent["Compare"].messages
 
         cluster.restart(2)
         cluster.wait_until(lambda _: "n02" in holders(cluster, b"7", b"new"))
 
         sent = cluster[2].counters.sent
-        assert (sent["Compare"].messages, sent["Read"].messages) == (4, 1)
+        assert (sent["Compare"].messages - before, sent["Read"].messages) == (4, 1)
 
 
 def test_keys_survive_replacing_all_nodes():
