@@ -23,10 +23,10 @@ def test_every_p2p_protocol_has_a_trial_and_a_seeded_bug() -> None:
 
 
 def test_floodsub_loses_a_message_without_redialing() -> None:
-    seeds = range(9, 12)
+    seeds = range(9, 16)
 
     assert WHOLE["floodsub"].seeds(seeds).failed == []
-    assert without("floodsub", "dials again").seeds(seeds).failed == [10, 11]
+    assert without("floodsub", "dials again").seeds(seeds).failed == [10, 15]
 
 
 def test_search_can_stop_at_the_first_failing_seed() -> None:
