@@ -153,8 +153,19 @@ class Method:
         return bound.args[: len(args)], kwargs, tuple(mismatches)
 
     def positional(self, args: tuple[Any, ...], kwargs: Any) -> tuple[Any, ...]:
-        """Return the arguments that a history shows: all that can be positional."""
-        return self._signature.bind(*args, **kwargs).args if kwargs else args
+        """Return the arguments that a history shows: all that can be positional.
+
+        A parameter that was skipped before a named one shows its default.
+        """
+        if not kwargs:
+            return args
+        bound = self._signature.bind(*args, **kwargs)
+        count = len(bound.args)
+        for index, one in enumerate(self._signature.parameters.values()):
+            if one.kind is one.POSITIONAL_OR_KEYWORD and one.name in kwargs:
+                count = index + 1
+        bound.apply_defaults()
+        return bound.args[:count]
 
     def _mismatch(self, name: str, value: Any, hint: Any, item: Any) -> Mismatch:
         """Raise `InvalidArgument`, or warn once if the method may accept the value."""
