@@ -3,6 +3,7 @@
 There a struct is an array of its bare class name and its fields, just like a list that
 starts with a string. Type annotations tell the two apart; without one, what could be
 either is `Unread`. A collection without an annotation is read as a tuple.
+A value is also `Unread` if its annotation is of no form that `_is_handled` lists.
 
 Their writers also lost data without a mark, and this module marks it:
 
@@ -16,19 +17,20 @@ from __future__ import annotations
 
 import re
 import sys
-from collections import Counter, OrderedDict
+from collections import Counter, OrderedDict, abc, defaultdict
 from collections.abc import Mapping, MutableSequence, MutableSet, Set
 from contextlib import suppress
 from enum import Enum
 from functools import cache
 from inspect import getattr_static, isfunction, signature
 from types import NoneType, UnionType
-from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
+from typing import Any, Final, Literal, Union, get_args, get_origin, is_typeddict
 
 import msgspec
 
-from p2pkit.core import Delivered, Event, Id, Joined, Operation, Record
+from p2pkit.core import Delivered, Event, Id, Joined, Record
 from p2pkit.core.events import canonical, decode_big_int
+from p2pkit.observe._annotations import Unresolved, call_hints, field_hints, substitute
 from p2pkit.observe._stored_values import (
     COLLECTIONS,
     OLD_FIELD_COUNTS,
@@ -49,6 +51,12 @@ OLD_LIMIT = 200_000
 
 _SCALARS = (NoneType, bool, int, float, str, bytes)
 _CONCRETE: dict[Any, Any] = {Set: set, MutableSet: set, MutableSequence: list}
+_UNTYPED = (Any, object, abc.Hashable)
+_HANDLED = (
+    *_UNTYPED, *_SCALARS, *COLLECTIONS, Id, bytearray, dict, Counter, OrderedDict,
+    defaultdict, Mapping, abc.MutableMapping, abc.Sequence, abc.Collection,
+    abc.Iterable,
+)  # fmt: skip
 _ABBREVIATED = re.compile(r"""b?(['"]).{16,160}\1\.\.\. [\d,]+ long, [0-9a-f]{1,8}""")
 _OBJECT_REPR = re.compile(r"[\w.]*[(\[{<].*[)\]}>]", re.DOTALL)
 _SCALAR_REPR = re.compile(r"""None|True|False|-?(\d[\d.e+j-]*|inf|nan)|b?(['"]).*\2""")
@@ -117,7 +125,7 @@ class LegacyReader:
             method = getattr_static(self._protocol, call.verb, None)
             is_known = isfunction(method)
             own = list(signature(method).parameters.values())[1:] if is_known else []
-            hint = _call_hints(self._protocol, call.verb, 0).get("result", Any)
+            hint = call_hints(self._protocol, call.verb, 0).get("result", Any)
             is_ok, members = call.outcome == "ok", _union_members(hint)
             is_object = bool(_OBJECT_REPR.fullmatch(text))
             is_repr = is_object or _SCALAR_REPR.fullmatch(text)
@@ -149,8 +157,35 @@ class LegacyReader:
         if lost and not fitting and isinstance(value, dict | list):
             # Inside a dataclass, a struct was stored without its class name.
             return Unread(lost[0].__name__, (self.read(value),))
-        hint = fitting[0] if len(fitting) == 1 else Any
+        if len(fitting) > 1:
+            return self._read_ambiguous(value, fitting)
+        if not fitting and isinstance(value, dict | list | tuple):
+            return Unread("mismatch", (self.read(value),))  # such as a subclass
+        return self._read_as(value, fitting[0] if fitting else Any)
+
+    def _read_ambiguous(self, value: Any, hints: list[Any]) -> Any:
+        """Return a value that fits several types, if they all read it alike."""
+        if value is None and NoneType in hints:
+            return None
+        if any(one in _UNTYPED for one in hints):
+            return self.read(value)
+        found = []
+        for hint in hints:
+            one, kind = self._read_as(value, hint), get_origin(hint) or hint
+            # An enum rejects other values, and a struct other class names.
+            if type(one) is not Unread or not _is_subclass(kind, Enum | msgspec.Struct):
+                found.append(one)
+        if found and all(_is_alike(one, found[0]) for one in found[1:]):
+            return value if type(value) is int and int in hints else found[0]
+        plain = self.read(value)
+        return plain if type(plain) is Unread else Unread("ambiguous", (plain,))
+
+    def _read_as(self, value: Any, hint: Any) -> Any:
+        """Return a value as a type that is no union, and that it fits."""
         kind, args = get_origin(hint) or hint, get_args(hint)
+        if not _is_handled(kind):
+            return Unread(getattr(kind, "__name__", "Unresolved"), (self.read(value),))
+        kind = Any if kind in _UNTYPED else kind
         if kind is Id and type(value) is int:
             return Id(value)
         if kind is bytearray and type(value) is bytes:
@@ -158,10 +193,14 @@ class LegacyReader:
         if _is_subclass(kind, Enum) or (kind in TEXT_TYPES and type(value) is str):
             return build(kind, kind.__name__, ["value"], [self.read(value)])
         if isinstance(value, dict):
-            if names := _is_subclass(kind, object) and field_names(kind):  # a dataclass
+            if is_typeddict(kind):
+                hints = field_hints(hint)
+                return {k: self.read(x, hints.get(k, Any)) for k, x in value.items()}
+            if (names := field_names(kind)) is not None:  # a dataclass
                 return self._build_struct(
-                    kind, names, [value.get(one) for one in names]
+                    hint, names, [value.get(one) for one in names]
                 )
+            args = args if _is_subclass(kind, Mapping) else args[:1]
             keys, items = (*args, Any, Any)[:2]
             found = {self.read(k, keys): self.read(x, items) for k, x in value.items()}
             if kind is OrderedDict and len(found) > 1:  # the writer sorted its keys
@@ -170,9 +209,9 @@ class LegacyReader:
         if not isinstance(value, (list, tuple)):
             return value
         if _is_subclass(kind, msgspec.Struct):
-            return self._struct(value, kind)
-        if _is_subclass(kind, tuple) and (names := field_names(kind)):
-            return self._build_struct(kind, names, value)
+            return self._struct(value, hint)
+        if _is_subclass(kind, tuple) and (names := field_names(kind)) is not None:
+            return self._build_struct(hint, names, value)
         name = value[0] if kind is Any and value and isinstance(value[0], str) else ""
         if any(self._layout(value, one) for one in self._all.get(name, ())) or (
             # Possibly a class in the protocol's module, which is not imported.
@@ -180,11 +219,12 @@ class LegacyReader:
         ):
             return self._as_unread(value)
         if kind is not tuple or ... in args or len(args) != len(value):
-            args = (args[:1] if kind is not tuple or ... in args else ()) or (Any,)
-            args *= len(value)
+            is_uniform = kind is not tuple or ... in args or not args
+            args = ((*args, Any)[0] if is_uniform else Unresolved,) * len(value)
         return (kind if kind in COLLECTIONS else tuple)(map(self.read, value, args))
 
-    def _struct(self, value: Any, base: Any) -> Any:
+    def _struct(self, value: Any, hint: Any) -> Any:
+        base = get_origin(hint) or hint
         kinds = [base] if base.__name__ == value[0] else []
         for table in (self._own, self._others):
             kinds = kinds or [x for x in table.get(value[0], ()) if issubclass(x, base)]
@@ -192,7 +232,7 @@ class LegacyReader:
         if len(found) != 1:
             return self._as_unread(value)
         kind, names = found[0]
-        return self._build_struct(kind, names[1:], value[1:])
+        return self._build_struct(hint if kind is base else kind, names[1:], value[1:])
 
     def _layout(self, value: Any, kind: Any) -> tuple[str, ...]:
         """Return the class name and stored fields; empty if `value` is no `kind`."""
@@ -204,17 +244,19 @@ class LegacyReader:
         fits = len(names) == len(value) - 1 and all(
             any(
                 _matches_type(one, hint)
-                for hint in _union_members(_hints(kind).get(name, Any))
+                for hint in _union_members(field_hints(kind).get(name, Any))
             )
             for name, one in zip(names, value[1:], strict=True)
             if is_ours  # nothing enforces the annotations of a user's class
         )
         return (value[0], *names) if fits else ()
 
-    def _build_struct(self, kind: Any, names: Any, items: Any) -> Any:
-        hints = _hints(kind)
+    def _build_struct(self, hint: Any, names: Any, items: Any) -> Any:
+        kind, hints = get_origin(hint) or hint, field_hints(hint)
         if kind is Call:
-            hints = hints | _call_hints(self._protocol, items[1], len(items[2]))
+            hints = hints | call_hints(self._protocol, items[1], len(items[2]))
+            if items[names.index("outcome")] != "ok":
+                hints["result"] = Any  # an error message, or None
         items = list(map(self.read, items, [hints.get(one, Any) for one in names]))
         return build(kind, kind.__name__, names, items)
 
@@ -228,7 +270,20 @@ def _mark_abbreviated(value: Any) -> Any:
     return value
 
 
-def _is_subclass(kind: Any, base: type) -> bool:
+def _is_alike(one: Any, other: Any) -> bool:
+    """Return whether two readings are equal and of one type; an id is an integer."""
+    kinds = {type(one), type(other)}
+    return (len(kinds) == 1 or kinds == {int, Id}) and (one is other or one == other)
+
+
+@cache
+def _is_handled(kind: Any) -> bool:
+    """Return whether `LegacyReader` can restore the values of a type."""
+    is_data = _is_subclass(kind, object) and field_names(kind) is not None
+    return is_data or kind in _HANDLED or is_typeddict(kind)
+
+
+def _is_subclass(kind: Any, base: Any) -> bool:
     return kind is not Any and isinstance(kind, type) and issubclass(kind, base)
 
 
@@ -236,12 +291,13 @@ def _is_subclass(kind: Any, base: type) -> bool:
 def _union_members(hint: Any) -> tuple[Any, ...]:
     """Return the concrete types that an annotation allows."""
     kind, args = get_origin(hint) or hint, get_args(hint)
-    if kind in (Union, UnionType, Literal):
+    if args and kind in (Union, UnionType, Literal, Final):
         members = map(type, args) if kind is Literal else args
         return tuple(dict.fromkeys(x for one in members for x in _union_members(one)))
     with suppress(NameError):  # an alias may use names that only checkers import
         if inner := getattr(hint, "__supertype__", getattr(hint, "__value__", None)):
-            return _union_members(inner)  # a NewType or an alias
+            own = getattr(kind, "__type_params__", ())  # a NewType or an alias
+            return _union_members(substitute(inner, dict(zip(own, args, strict=False))))
     return (_CONCRETE[kind][args or Any] if kind in _CONCRETE else hint,)
 
 
@@ -260,7 +316,7 @@ def _matches_type(value: Any, hint: Any) -> bool:
     if (
         _is_subclass(kind, object)
         and not _is_subclass(kind, Enum)
-        and (names := field_names(kind))
+        and (names := field_names(kind)) is not None
     ):
         is_map = isinstance(value, dict) and set(value) == set(names)
         return (
@@ -268,28 +324,8 @@ def _matches_type(value: Any, hint: Any) -> bool:
             if _is_subclass(kind, tuple)
             else is_map
         )
+    if kind is bytearray:
+        return type(value) is bytes
     if _is_subclass(kind, Mapping):
         return isinstance(value, dict)
     return is_array or kind not in COLLECTIONS
-
-
-@cache
-def _hints(owner: Any) -> dict[str, Any]:
-    try:
-        return get_type_hints(owner)
-    except (NameError, TypeError, AttributeError, SyntaxError):  # for checkers only
-        return {}
-
-
-def _call_hints(protocol: Any, verb: str, count: int) -> dict[str, Any]:
-    """Return the types of a call's arguments and result, as its method declares."""
-    method = getattr_static(protocol, verb, None)
-    if not isfunction(method):
-        return {}
-    hints, names = _hints(method), list(signature(method).parameters)[1 : count + 1]
-    result = hints.get("return", Any)
-    for base in (result, *getattr(result, "__orig_bases__", ())):
-        if get_origin(base) is Operation:
-            (result,) = get_args(base)
-    args: Any = tuple(hints.get(one, Any) for one in names)
-    return {"args": tuple[args], "result": result}

@@ -1,0 +1,102 @@
+"""Resolves the annotations of imported classes and methods, one at a time."""
+
+from __future__ import annotations
+
+import sys
+from collections import ChainMap
+from collections.abc import Iterator
+from functools import cache
+from inspect import get_annotations, getattr_static, isfunction, signature, unwrap
+from typing import Any, TypeVar, get_args, get_origin, get_type_hints
+
+from p2pkit.core import Operation
+
+
+class Unresolved:
+    """Stands for an annotation, or a name in one, that cannot be evaluated."""
+
+
+def _resolve(hint: Any, module: dict[str, Any], owner: Any) -> Any:
+    """Evaluate one annotation; a name that only checkers import is `Unresolved`."""
+    holder = type("Holder", (), {"__annotations__": {"hint": hint}})
+    missing: dict[str, Any] = {}
+    names: Any = ChainMap(missing, module)
+    while True:
+        try:
+            return get_type_hints(holder, dict(vars(owner)), names)["hint"]
+        except NameError as error:
+            if not error.name or error.name in missing:
+                return Unresolved
+            missing[error.name] = Unresolved
+        except (TypeError, ValueError, AttributeError, LookupError, SyntaxError):
+            return Unresolved
+
+
+def substitute(hint: Any, variables: dict[Any, Any]) -> Any:
+    """Return an annotation with its type variables replaced."""
+    if isinstance(hint, TypeVar):
+        return variables.get(hint, hint)
+    own = getattr(hint, "__parameters__", ()) if get_origin(hint) else ()
+    try:
+        return hint[tuple(variables.get(one, one) for one in own)] if own else hint
+    except TypeError:
+        return Unresolved
+
+
+def _ancestors(hint: Any) -> Iterator[tuple[Any, dict[Any, Any]]]:
+    """Yield a class and its bases, each with the values of its type variables."""
+    kind = get_origin(hint) or hint
+    if not isinstance(kind, type):
+        return
+    own = vars(kind).get("__parameters__", ())
+    own = own if type(own) is tuple else ()  # UnionType has a descriptor there
+    args = get_args(hint) or [getattr(one, "__bound__", None) or Any for one in own]
+    is_simple = len(args) == len(own)  # not so with a TypeVarTuple
+    variables = dict(zip(own, args, strict=True)) if is_simple else {}
+    yield kind, variables
+    for base in vars(kind).get("__orig_bases__", kind.__bases__):
+        yield from _ancestors(substitute(base, variables))
+
+
+@cache
+def field_hints(hint: Any) -> dict[str, Any]:
+    """Return the types of the fields of a class, which may have type arguments."""
+    kind, variables = get_origin(hint) or hint, dict(_ancestors(hint))
+    # A TypedDict repeats the annotations of its bases, which are not in its MRO.
+    owners = [*reversed(kind.__mro__), *(x for x in variables if x not in kind.__mro__)]
+    found = {}
+    for owner in owners:
+        module = getattr(sys.modules.get(owner.__module__), "__dict__", {})
+        for name, one in get_annotations(owner).items():
+            resolved = _resolve(one, module, owner)
+            found[name] = substitute(resolved, variables.get(owner, {}))
+    return found
+
+
+@cache
+def _method_hints(protocol: Any, verb: str, method: Any) -> dict[str, Any]:
+    owner = next((one for one in protocol.__mro__ if verb in vars(one)), protocol)
+    module = getattr(unwrap(method), "__globals__", {})
+    variables = dict(_ancestors(protocol)).get(owner, {})
+    return {
+        name: substitute(_resolve(one, module, owner), variables)
+        for name, one in get_annotations(method).items()
+    }
+
+
+def call_hints(protocol: Any, verb: str, count: int) -> dict[str, Any]:
+    """Return the types of a call's arguments and result, as its method declares."""
+    method = getattr_static(protocol, verb, None)
+    if not isfunction(method):
+        return {}
+    hints = _method_hints(protocol, verb, method)
+    result = hints.get("return", Any)
+    for base, variables in _ancestors(result):
+        if base is Operation:
+            result = next(iter(variables.values()), Unresolved)
+    types = []
+    for one in list(signature(method).parameters.values())[1:]:
+        repeats = count if one.kind is one.VAR_POSITIONAL else 1
+        types += [hints.get(one.name, Any)] * repeats
+    args: Any = (*types, *[Any] * count)[:count]
+    return {"args": tuple[args], "result": result}
