@@ -57,10 +57,16 @@ class _VersionHeader(msgspec.Struct):
 class _Manifest(_VersionHeader):
     protocol: str
     disks: list[_Entry]
+    date_s: float = 0.0  # Unix time on the nodes' clocks, if known
 
 
 def write_backup(
-    folder: Path, protocol: type, disks: Sequence[SavedState], *, overwrite: bool
+    folder: Path,
+    protocol: type,
+    disks: Sequence[SavedState],
+    *,
+    overwrite: bool,
+    date_s: float = 0.0,
 ) -> None:
     """Write the nodes' saved states to a folder, leaving unrelated files alone."""
     if not any(one.data for one in disks):
@@ -70,7 +76,9 @@ def write_backup(
         )
         raise BackupError(reason)
     entries = [_Entry(d.node, d.address, sha256(d.data).hexdigest()) for d in disks]
-    manifest = msgspec.json.encode(_Manifest(VERSION, protocol.__name__, entries))
+    manifest = msgspec.json.encode(
+        _Manifest(VERSION, protocol.__name__, entries, date_s)
+    )
     try:
         if (folder / MANIFEST).exists() and not overwrite:
             reason = f"{folder} has a backup: choose another, or say overwrite=True"
@@ -114,6 +122,11 @@ def read_backup(folder: Path, protocol: type) -> list[SavedState]:
             raise BackupError(reason)
         disks.append(SavedState(entry.node, entry.address, data))
     return disks
+
+
+def backup_date_s(folder: Path) -> float:
+    """Return the Unix time at which a backup was written; 0 if it does not say."""
+    return _manifest(folder / MANIFEST).date_s
 
 
 def _manifest(path: Path) -> _Manifest:

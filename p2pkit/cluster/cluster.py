@@ -822,7 +822,10 @@ class Cluster:
         disks = [
             SavedState(s.name, s.address, self.call(s.index, "save")) for s in seats
         ]
-        write_backup(Path(folder), self.protocol_class, disks, overwrite=overwrite)
+        carrier: Any = self.run.carrier
+        date_s = (carrier.epoch_s or carrier.simulation.epoch_s) + carrier.now()
+        kind = self.protocol_class
+        write_backup(Path(folder), kind, disks, overwrite=overwrite, date_s=date_s)
 
     @record_calls
     def restore(
@@ -832,7 +835,8 @@ class Cluster:
 
         The data of `Storage`, `Dynamo`, `Crdt`, `Kademlia` and `Chord` is added to what
         is there, and the cluster may have another size and other settings. With other
-        protocols each node restarts from the saved disk of the same name.
+        protocols each node restarts from the saved disk of the same name, and in
+        virtual time the date (not `now`) moves forward to that of the backup.
 
         Parameters
         ----------
@@ -847,7 +851,7 @@ class Cluster:
             If the backup is damaged or incompatible; nothing is changed. Or if a part
             could not be restored; the rest is restored.
         """
-        from p2pkit.cluster.backup import read_backup, replay
+        from p2pkit.cluster.backup import backup_date_s, read_backup, replay
         from p2pkit.protocols.recovery import recovery_of
 
         disks = read_backup(Path(folder), self.protocol_class)
@@ -870,6 +874,12 @@ class Cluster:
                     "like the one that was saved"
                 )
                 raise ClusterError(reason)
+        if (
+            run.is_virtual
+        ):  # all runs begin on one date, so the disks may be dated later
+            simulation = cast("Any", run.carrier).simulation
+            epoch_s = backup_date_s(Path(folder)) - run.carrier.now()
+            simulation.epoch_s = max(simulation.epoch_s, epoch_s)
         for disk in disks:
             if run.by_name[disk.node].state != "dead":
                 self.kill(disk.node)

@@ -147,6 +147,8 @@ def group_by_host(seats: Iterable[NodeRecord]) -> dict[int, list[NodeRecord]]:
 
 def warn_of_failed_joins(errors: Sequence[str]) -> None:
     """Log one warning for these errors, each of the form ``name: reason``."""
+    # A join that a kill or a stop has ended did not fail.
+    errors = [one for one in errors if not one.endswith(("was killed", "was stopped"))]
     if errors:
         more = f"; and {len(errors) - 3} more" if len(errors) > 3 else ""
         logging.getLogger("p2pkit").warning(

@@ -444,8 +444,7 @@ class Run:
             failed = None if future.exception() else future.result()
             self.set_joined(seat, failed is not None and not failed)
             for name, why in failed or ():
-                if why not in (f"{name} was killed", f"{name} was stopped"):
-                    warn_of_failed_joins([f"{name}: {why}"])
+                warn_of_failed_joins([f"{name}: {why}"])
 
         argument = [(seat.name, self._bootstrap_peers(seat, rng))]
         self.carrier.begin(seat.host, "join", argument).add_done_callback(on_done)

@@ -309,6 +309,13 @@ ID_BYTES = 16
 
 MAX_TOPIC_LENGTH = 128
 
+MAX_HOPS = 65_535
+
+
+def next_hop(hops: int) -> int:
+    """Count one more hop; at `MAX_HOPS` the count stops, but the message goes on."""
+    return min(hops + 1, MAX_HOPS)
+
 
 class Delivered(Heard, frozen=True):
     """A message was delivered to an intended recipient for the first time.

@@ -9,20 +9,20 @@ through the `contracts` of its description. Read next: ``docs/contract.md``.
 from __future__ import annotations
 
 import warnings
-from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Generator, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from functools import cache, partial
 from itertools import count, cycle, islice
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 import msgspec
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.keywords import resolve, unambiguous
 from p2pkit.cluster.scripts import ScriptRunner
-from p2pkit.core import CrashWarning, P2PError
+from p2pkit.core import CrashWarning, P2PError, brief
 from p2pkit.core.context import is_public_method
-from p2pkit.core.description import Actor, Contract, Script, Stage
+from p2pkit.core.description import Actor, Call, Contract, Script, Stage
 from p2pkit.core.driver import infrequent_gc, seeded
 from p2pkit.faults.churn import Churn, Memoryless
 from p2pkit.faults.link import Link, Uniform
@@ -71,12 +71,61 @@ class _Write(NamedTuple):
     receipt: Any
 
 
+class _Node(Actor):
+    """A node that records its calls, so that a forgotten ``yield`` is noticed."""
+
+    def __init__(self, stage: Stage, index: int) -> None:
+        super().__init__(stage, stage.seats[index])
+        self.unyielded: dict[int, Call] = {}
+
+    def __getattr__(self, verb: str) -> Callable[..., Call]:
+        make = super().__getattr__(verb)
+
+        def record(*args: Any, **kwargs: Any) -> Call:
+            call = make(*args, **kwargs)
+            return self.unyielded.setdefault(id(call), call)
+
+        return record
+
+
+class _Runner(ScriptRunner):
+    """Runs a script of a `_Node`."""
+
+    node: _Node
+
+    def _begin(self, request: Any) -> Future[Any]:
+        self.node.unyielded.pop(id(request), None)
+        return super()._begin(request)
+
+
+def _run(contract: Contract, part: str, node: Actor, *args: Any) -> Script:
+    """Run a script of the contract; raise `TypeError` if it cannot be trusted."""
+    script, what = getattr(contract, part)(node, *args), f"the contract's {part}"
+    if not isinstance(script, Generator):
+        reason = f"{what} returned {brief(script)}: write a script, which yields calls"
+        raise TypeError(reason)
+    unyielded = cast("_Node", node).unyielded
+    unyielded.clear()  # of an earlier script that an error ended
+    result = yield from script
+    for call in unyielded.values():
+        reason = f"{what} never ran node.{call.what}(...): put yield before the call"
+        raise TypeError(reason)
+    if part in ("read", "check") and result and result != True:  # noqa: E712  # NumPy
+        reason = f"{what} returned {brief(result)}: return True or False"
+        raise TypeError(reason)
+    if part == "check" and result is not None and not result:
+        reason = f"its check returned {brief(result)}"
+        raise P2PError(reason)
+    return result
+
+
 class _Cell:
     """One run: a cluster, its workload, and the writes that were acknowledged."""
 
     def __init__(self, cluster: Cluster, contract: Contract) -> None:
         self.cluster, self.contract = cluster, contract
         self.rng = seeded(cluster.seed, "contract")
+        self.check = partial(_run, contract, "check")
         self.writes: list[_Write] = []
         self._numbers = count()
         self._scripts: list[Future[Any]] = []
@@ -109,8 +158,10 @@ class _Cell:
         config, now = run.task.config, run.carrier.now
         stage = Stage(run.records, config, self.rng, 0, {}, now, records)
         with run.carrier.lock:
-            options = self.cluster._options
-            ScriptRunner(run, options, stage, script(stage[node]), on_end).resume()
+            actor, options = _Node(stage, node), self.cluster._options
+            runner = _Runner(run, options, stage, script(actor), on_end)
+            runner.node = actor
+            runner.resume()
         self._scripts.append(future)
         return future
 
@@ -131,15 +182,15 @@ class _Cell:
     def set_up(self, nodes: Iterable[int]) -> None:
         """Prepare new nodes."""
         if self.contract.setup is not None:
-            for result in self.at_each(self.contract.setup, nodes).values():
+            setup = partial(_run, self.contract, "setup")
+            for result in self.at_each(setup, nodes).values():
                 if isinstance(result, P2PError):
                     raise result
 
     def write(self, node: Actor) -> Script:
         """Write a new text, and record it once it is acknowledged."""
-        assert self.contract.write is not None
         text = f"w{next(self._numbers):04}x"  # no text is a part of another
-        receipt = yield from self.contract.write(node, text)
+        receipt = yield from _run(self.contract, "write", node, text)
         self.writes.append(_Write(node.index, text, receipt))
         return self.writes[-1]
 
@@ -148,7 +199,7 @@ class _Cell:
         contract = self.contract
         for node in islice(cycle(nodes or self.alive()), writes):
             # Reads and checks may fail now, but must do no lasting harm.
-            scripts = [contract.check, contract.write and self.write]
+            scripts = [contract.check and self.check, contract.write and self.write]
             if contract.keeps_writes and self.writes:
                 scripts.append(partial(self._read, [self.rng.choice(self.writes)]))
             for one in scripts:
@@ -162,7 +213,7 @@ class _Cell:
         self._first_record = trace.let_go + len(trace)
         found = {"connected": check.connected(self.cluster)}
         if contract.check is not None:
-            results = self.at_each(contract.check, self.alive())
+            results = self.at_each(self.check, self.alive())
             wrong = [
                 f"{self.cluster[node].name}: {one}"
                 for node, one in sorted(results.items())
@@ -222,12 +273,11 @@ class _Cell:
 
     def _read(self, writes: list[_Write], node: Actor) -> Script:
         """Read writes one after the other; return a message for each that fails."""
-        assert self.contract.read is not None
         wrong = []
         for one in writes:
             what = f"{one.text} of {node.stage[one.node]}"
             try:
-                if not (yield from self.contract.read(node, one.text, one.receipt)):
+                if not (yield from _run(self.contract, "read", node, *one[1:])):
                     wrong.append(f"{node} does not find {what}")
             except P2PError as error:
                 wrong.append(f"{node} cannot read {what}: {error}")

@@ -104,6 +104,7 @@ class Simulation:
         on_record: OnRecord | None = None,
     ) -> None:
         self.seed, self.on_record = seed, on_record
+        self.epoch_s = 1_735_689_600.0  # a run begins on 1 January 2025
         self.faults = Plan() if faults is None else faults
         if self.faults.link is None:
             self.faults.link = DEFAULT_LINK
@@ -585,8 +586,6 @@ class SimContext:
         "_address", "_encode", "_faults", "_node", "_scheduler", "_sent", "me", "rng",
     )  # fmt: skip
 
-    epoch_s = 1_735_689_600.0  # every run begins on 1 January 2025
-
     def __init__(self, node: SimNode, encode: Callable[[Any], bytes]) -> None:
         self.me = node.me
         self.rng = node.rng
@@ -596,6 +595,10 @@ class SimContext:
         self._node = node
         self._scheduler = node.sim.scheduler
         self._sent: Tallies = node.sent
+
+    @property
+    def epoch_s(self) -> float:
+        return self._node.sim.epoch_s
 
     def now(self) -> float:
         """Return the virtual time in seconds, according to the node's clock."""

@@ -18,7 +18,7 @@ from p2pkit.core import (
 from p2pkit.core.description import Contract, Description, Inherent
 from p2pkit.harness import check_contract
 from p2pkit.harness.contract import CLAIMS, DISTURBANCES, ON_SOCKETS
-from p2pkit.protocols import PROTOCOLS, Cyclon, Gnutella, HyParView, Swim
+from p2pkit.protocols import PROTOCOLS, Cyclon, Gnutella, HyParView, NaiveGossip, Swim
 from p2pkit.protocols.fixed_view import FixedView
 from p2pkit.protocols.registry import describe
 
@@ -245,3 +245,49 @@ def test_keeps_the_contract(row, cell):
 @pytest.mark.parametrize(("row", "cell"), list(cells(ON_SOCKETS, SOCKETS_IN_CI)))
 def test_keeps_the_contract_on_sockets(row, cell):
     require_contract(row, cell, nodes=6, carrier="real")
+
+
+def returns_a_call(node, *_):
+    yield 0.1
+    return node.inspect()
+
+
+def compares_a_call(node, *_):
+    yield 0.1
+    return node.inspect() is not None
+
+
+def returns_data(node, *_):
+    return [(yield node.inspect())]
+
+
+def is_no_script(node, *_):
+    return True
+
+
+@pytest.mark.parametrize("part", ["read", "check"])
+@pytest.mark.parametrize(
+    "script", [returns_a_call, compares_a_call, returns_data, is_no_script]
+)
+def test_rejects_a_script_that_cannot_fail(script, part):
+    parts = {part: script} | ({"write": returns_data} if part == "read" else {})
+
+    class Untested(NaiveGossip):
+        description = Description(contracts=[Contract(**parts)])
+
+    with pytest.raises(TypeError, match=f"the contract's {part}"):
+        check_contract(Untested, "short-outage", nodes=6)
+
+
+@pytest.mark.parametrize("result", [None, True, False])
+def test_a_check_that_returns_false_fails(result):
+    def check(node):
+        yield node.inspect()
+        return result
+
+    class Checked(NaiveGossip):
+        description = Description(contracts=[Contract(check=check)])
+
+    assert bool(check_contract(Checked, "short-outage", nodes=6)) == (
+        result is not False
+    )

@@ -11,10 +11,14 @@ from msgspec import msgpack
 from p2pkit import Cluster
 from p2pkit import protocols as p
 from p2pkit.core import Delivered, Dropped, LocalProtocolError, P2PError
+from p2pkit.faults import Link
+from p2pkit.faults.link import Uniform
 from p2pkit.protocols.anti_entropy import VersionVectors
 from p2pkit.protocols.anti_entropy import messages as m
 from p2pkit.protocols.averaging.messages import Share
+from p2pkit.protocols.swim.serf import UserEvent
 from tests.protocols.one_gossip_node import PEERS
+from tests.support.recorder import Recorder
 
 
 def virtual(protocol, nodes, **settings):
@@ -262,3 +266,220 @@ def test_a_replica_reports_the_keys_that_it_has_no_room_for():
         cluster.advance(1)
 
         assert "max_keys" in remedies(cluster)
+
+
+@pytest.mark.parametrize("settings", [{}, {"feedback": False}, {"mode": "pull"}])
+def test_sync_fails_until_a_peer_has_the_rumor(settings):
+    with virtual(p.Rumor, 3, max_rounds=5, **settings) as cluster:
+        with cluster.partition([[0], [1, 2]]):
+            rumor = cluster[0].publish(b"v")
+            for _ in range(3):
+                with pytest.raises(P2PError, match="no peer has confirmed"):
+                    cluster[0].sync()
+                cluster.restart(0)
+        cluster[0].sync()
+
+        assert cluster[1].knows(rumor) or cluster[2].knows(rumor)
+
+
+def test_publishing_again_restarts_only_an_unconfirmed_rumor():
+    with virtual(p.Rumor, 2, max_rounds=5) as cluster:
+        with cluster.partition([[0], [1]]):
+            rumor = cluster[0].publish(b"v")
+            cluster.advance(5)
+        cluster[0].publish(b"v")
+        cluster.advance(5)
+        cluster[0].publish(b"v")
+
+        assert cluster[1].knows(rumor)
+        assert not cluster[0].inspect()["hot"]
+
+
+def test_sync_reports_an_unconfirmed_rumor_that_was_forgotten():
+    with virtual(p.Rumor, 2, memory=1) as cluster:
+        cluster[0].publish(b"a")
+        cluster[0].publish(b"b")
+
+        with pytest.raises(P2PError, match="raise memory"):
+            cluster[0].sync()
+
+
+def serf_receivers(cluster, name):
+    return sorted(x.node for x in cluster.trace.of(UserEvent) if x.event.name == name)
+
+
+def test_serf_keeps_clocks_and_answers_and_catches_up_after_a_restart():
+    with virtual(p.Serf, 3) as cluster:
+        cluster.wait_ready()[1].publish("again")
+        cluster[1].answer("version", b"2")
+        cluster.advance(5)
+        cluster.kill(1)
+        cluster[0].publish("missed")
+        cluster.advance(5)
+        with cluster.partition([[1], [0, 2]]):
+            cluster.restart(1)
+            cluster[1].publish("again")
+        cluster.advance(100)
+
+        everyone = [node.name for node in cluster]
+        assert serf_receivers(cluster, "again") == sorted(2 * everyone)
+        assert serf_receivers(cluster, "missed") == everyone
+        assert list(cluster[0].query("version").values()) == [b"2"]
+        assert not remedies(cluster)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("events", "is_lossy"), [(400, False), (700, True)])
+def test_serf_delivers_or_reports_the_events_of_a_partition(events, is_lossy):
+    with virtual(p.Serf, 4) as cluster:
+        with cluster.wait_ready().partition([[0, 1], [2, 3]]):
+            cluster[0].publish("one")
+            for _ in range(events):
+                cluster[2].publish("many")
+                cluster.advance(0.2)
+        cluster.advance(200)
+
+        assert len(serf_receivers(cluster, "one")) == 4
+        assert (len(serf_receivers(cluster, "many")) < 4 * events) == is_lossy
+        assert bool(remedies(cluster)) == is_lossy
+
+
+def test_serf_reports_an_event_before_its_join_or_just_before_its_stop():
+    with virtual(p.Serf, 3) as cluster:
+        cluster.wait_ready()[2].publish("spread")
+        cluster.advance(5)
+        cluster.stop(2)
+        assert not remedies(cluster)
+        with cluster.partition([[0], [1]]):
+            cluster.restart(1, keep_state=False)
+            cluster[1].publish("early")
+            cluster[0].publish("late")
+            cluster.stop(0)
+
+        assert "once the node has joined" in remedies(cluster)
+        assert "keep it running" in remedies(cluster)
+
+
+def test_a_write_under_a_fast_clock_does_not_shift_the_clock_at_a_restart():
+    with virtual(p.AntiEntropy, 2, round_s=5.0) as cluster:
+        cluster.wait_ready().at(0, "clock", 1, 100, lasts_s=5)
+        cluster.advance(4)
+        cluster[1].put(b"fast", b"v")
+        cluster.advance(10)
+        cluster.restart(1)
+        cluster[1].put(b"right", b"v")
+        cluster.advance(20)
+
+        assert cluster[0].get(b"right") == (b"v",)
+
+
+def test_all_clocks_agree_after_restoring_a_later_backup(tmp_path):
+    with virtual(p.AntiEntropy, 3, round_s=5.0) as cluster:
+        cluster.advance(500)
+        cluster[0].put(b"old", b"v")
+        cluster.backup(tmp_path)
+    with virtual(p.AntiEntropy, 3) as cluster:
+        cluster.restore(tmp_path)
+        cluster.restart(1, keep_state=False)
+        with cluster.partition([[0, 2], [1]]):
+            cluster[0].put(b"k", b"first")
+            cluster.advance(1)
+            cluster[1].put(b"k", b"second")
+        cluster.advance(5)
+
+        assert {x.get(b"old") + x.get(b"k") for x in cluster} == {(b"v", b"second")}
+        assert not remedies(cluster)
+
+
+@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("topics", [5, 12])
+def test_plumtree_evicts_the_trees_of_abandoned_topics(topics, seed):
+    rng = random.Random(seed)
+    with Cluster(p.Plumtree, 12, carrier="virtual", seed=seed, max_topics=4) as cluster:
+        nodes = list(cluster.wait_ready())
+        for number in range(30):
+            topic, (sender, *some) = f"t{number % topics}", rng.sample(nodes, 3)
+            for node in some:
+                node.subscribe(topic)
+            cluster.advance(1.5)
+            message = sender.multicast(topic, b"v")
+            cluster.advance(3)
+            assert len(receivers(cluster, message)) == 2
+            for node in some:
+                node.unsubscribe(topic)
+
+        assert not remedies(cluster)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("protocol", [p.Floodsub, p.Gossipsub])
+def test_a_message_travels_more_than_a_thousand_hops(protocol):
+    line = [(one, one + 1) for one in range(1009)]
+    with virtual(
+        protocol, 1010, topology=line, link=Link(latency=Uniform(0.001, 0.002))
+    ) as cluster:
+        for node in cluster:
+            node.subscribe("t")
+        cluster.advance(2)
+        message = cluster[0].publish("t", b"v")
+        cluster.advance(3)
+
+        assert len(receivers(cluster, message)) == 1010
+
+
+@pytest.mark.parametrize(
+    ("pause_s", "is_reported"), [(0.1, True), (0.6, True), (12, False)]
+)
+def test_push_sum_reports_inputs_that_change_too_often(pause_s, is_reported):
+    with virtual(p.PushSum, 8) as cluster:
+        for number in range(30):
+            cluster[number % 3].hold(number + 1.0)
+            cluster.advance(pause_s)
+
+        assert ("hold()" in remedies(cluster)) == is_reported
+
+
+def test_a_supernode_keeps_its_chosen_role_over_a_restart():
+    with virtual(p.Supernodes, 6) as cluster:
+        cluster.wait_ready()[5].take_role("bootstrap")
+        cluster.restart(5)
+
+        assert cluster[5].inspect()["role"] == "bootstrap"
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "AntiEntropy",
+        "CentralIndex",
+        "Cyclon",
+        "Floodsub",
+        "Gnutella",
+        "HyParView",
+        "PairwiseAveraging",
+        "Plumtree",
+        "PushSum",
+        "Rumor",
+        "Serf",
+        "Supernodes",
+        "Swim",
+        "Vivaldi",
+    ],
+)
+def test_truncated_state_is_refused(name):
+    protocol = getattr(p, name)
+    with virtual(protocol, 3) as cluster:
+        saved = cluster.wait_ready()[1].save()
+
+    with pytest.raises(LocalProtocolError, match="damaged"):
+        protocol(Recorder(), protocol.Config()).restore(saved[:-1])
+
+
+def test_a_join_that_a_kill_ends_is_no_failure(caplog):
+    with virtual(p.Serf, 3) as cluster:
+        cluster.wait_ready().kill(1)
+        cluster.at(0.0001, "kill", 1)
+        cluster.restart(1)
+
+        assert cluster[1].state == "dead"
+        assert "failed to join" not in caplog.text

@@ -81,7 +81,7 @@ class AntiEntropy(Rounds):
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""
-        self.replica.restore(saved)
+        self.store.restore(saved)
 
     def stop(self) -> None:
         """Stop gossiping, and report the writes that exist only at this node."""

@@ -36,22 +36,12 @@ class Replica:
 
     def __init__(self, ctx: Context, config: AntiEntropyConfig) -> None:
         self.ctx, self.config = ctx, config
-        self._ahead_s = 0.0  # see `restore`
         self.unsent: set[bytes] = set()  # keys written here and sent to no peer yet
         # A node that restarts without its saved state has not seen its earlier writes,
         # so it must write under a new writer id.
         name = b"%d/%r" % (ctx.me.id, self._date_s())
         writer = blake2b(name, digest_size=WRITER_BYTES).digest()
         self.store = Store(merge_rule_for(config, ctx.emit), writer, config.max_keys)
-
-    def restore(self, saved: bytes) -> None:
-        """Load a saved store."""
-        self.store.restore(saved)
-        # A backup from another run may be dated later than this run's clock.
-        times = (latest(self.store.clock(key)) for key in self.store.current)
-        ahead_s = max(times, default=0) / MICROSECONDS - self._date_s()
-        if ahead_s > self.config.max_skew_s:
-            self._ahead_s += ahead_s
 
     def merge(self, key: bytes, version: Version, sender: Address) -> None:
         """Merge a peer's version, unless it exceeds a limit."""
@@ -75,4 +65,4 @@ class Replica:
 
     def _date_s(self) -> float:
         """Return the Unix time: uptimes of different processes cannot be compared."""
-        return getattr(self.ctx, "epoch_s", 0.0) + self.ctx.now() + self._ahead_s
+        return getattr(self.ctx, "epoch_s", 0.0) + self.ctx.now()

@@ -11,9 +11,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from hashlib import blake2b
 from typing import Protocol
 
-from msgspec import msgpack
-
 from p2pkit.core import Dropped, LocalProtocolError
+from p2pkit.protocols._saved import load
 from p2pkit.protocols.anti_entropy.messages import (
     BUCKETS,
     CHECKSUM_BYTES,
@@ -89,7 +88,7 @@ class Store:
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""
-        self.writer, held = msgpack.decode(saved, type=SavedState)
+        self.writer, held = load(saved, SavedState)
         for key, version in held:
             self.merge_version(key, version)
 

@@ -9,9 +9,12 @@ networks", ACM TOCS 23 (2005), section 4. Read first: ``push_sum.py``.
 
 from __future__ import annotations
 
+from math import nan
+
 from msgspec import Struct, msgpack
 
 from p2pkit.core import Context, Dropped, RemoteProtocolError
+from p2pkit.protocols._saved import load
 from p2pkit.protocols.averaging.messages import (
     Epoch,
     PushSumConfig,
@@ -29,6 +32,14 @@ TOLERANCE = 1e-4
 UNCONVERGED = Dropped(
     "a push-sum epoch before the estimates agreed, so they are inaccurate",
     "raise epoch_rounds",
+)
+
+MAX_INTERRUPTED = 10
+"""Epochs in a row that changed inputs may end before agreement, as during a set-up."""
+
+INTERRUPTED = Dropped(
+    "push-sum epochs because inputs keep changing, so the estimates are inaccurate",
+    "call hold() less often, lower round_s, or use PairwiseAveraging",
 )
 
 
@@ -55,6 +66,7 @@ class Epochs:
         self.own = 0.0
         self.result: float | None = None  # of the last epoch, if no input has changed
         self._epoch: Epoch = (0, 0)
+        self._interrupted = 0
         self._enter(self._epoch)
 
     def hold(self, value: float) -> None:
@@ -72,7 +84,7 @@ class Epochs:
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""
-        state = msgpack.decode(saved, type=SavedState)
+        state = load(saved, SavedState)
         self.own, self.sum, self.weight = state.own, state.sum, state.weight
         self._epoch, self.result, self._age = state.epoch, state.result, 1
         if self.weight < MIN_WEIGHT:
@@ -94,20 +106,27 @@ class Epochs:
     def begin_round(self) -> Epoch:
         """Start the next epoch if this one is over; return the current one."""
         if self._age >= self.config.epoch_rounds or self.weight < MIN_WEIGHT:
-            age, heard = self._heard
-            agrees = abs(heard - self.sum / self.weight) <= TOLERANCE * self._scale
-            if not agrees and age > self._age / 2:
+            if not self._agrees() and self._heard[0] > self._age / 2:
                 self.ctx.emit(UNCONVERGED)
             self._enter((self._epoch[0], self._epoch[1] + 1))
         self._age += 1
         return self._epoch
 
+    def _agrees(self) -> bool:
+        """Return whether the last share of this epoch matches our estimate."""
+        return abs(self._heard[1] - self.sum / self.weight) <= TOLERANCE * self._scale
+
     def _enter(self, epoch: Epoch) -> None:
+        if epoch != self._epoch and self._age and self.weight:
+            is_cut = epoch[0] > self._epoch[0] and not self._agrees()
+            self._interrupted = self._interrupted + 1 if is_cut else 0
+            if self._interrupted >= MAX_INTERRUPTED:
+                self.ctx.emit(INTERRUPTED)
         is_periodic = epoch == (self._epoch[0], self._epoch[1] + 1)
         is_final = is_periodic and self._age > self.config.epoch_rounds / 2
         self.result = self.sum / self.weight if is_final else None
         self._epoch = epoch
         self._age = 0  # in rounds
-        self._heard = 0, self.own  # the age at the last share, and that peer's estimate
+        self._heard = 0, nan  # the age at the last share, and that peer's estimate
         self._scale = abs(self.own)
         self.sum, self.weight = self.own, 1.0

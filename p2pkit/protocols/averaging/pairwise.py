@@ -24,6 +24,7 @@ from p2pkit.core import (
     Recent,
     RemoteProtocolError,
 )
+from p2pkit.protocols._saved import load
 from p2pkit.protocols.averaging.messages import (
     UNSETTLED,
     Offer,
@@ -82,7 +83,7 @@ class PairwiseAveraging(Rounds):
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""
-        self.own, self.value = msgpack.decode(saved, type=tuple[float, float])
+        self.own, self.value = load(saved, tuple[float, float])
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
         """Keep `contacts` as the view, and act from the next round on."""

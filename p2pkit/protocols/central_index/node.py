@@ -35,6 +35,7 @@ from p2pkit.core import (
     format_address,
     parse_address,
 )
+from p2pkit.protocols._saved import load
 from p2pkit.protocols.central_index import messages as m
 from p2pkit.protocols.central_index import peer
 from p2pkit.protocols.central_index.index import Index
@@ -233,14 +234,9 @@ class CentralIndex(Protocol):
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned; an index server restarts with no files listed."""
-        lines, _, files = saved.partition(b"\0")
-        try:
-            role, *known = lines.decode().split("\n")
-            if files:
-                self.shelf.files |= msgspec.msgpack.decode(files, type=dict[str, bytes])
-        except (UnicodeDecodeError, msgspec.MsgspecError) as error:
-            reason = f"the saved state of {self.ctx.me} is damaged: restart it without"
-            raise LocalProtocolError(reason) from error
+        lines, marker, files = saved.partition(b"\0")
+        role, *known = load(lines, str, lambda data, **_: data.decode()).split("\n")
+        self.shelf.files |= load(files, dict[str, bytes]) if marker else {}
         if role == "index":
             self.index = Index(self.ctx, self.config)
         self.membership.known |= dict.fromkeys(map(parse_address, known))

@@ -26,9 +26,10 @@ from p2pkit.core import (
     Rng,
     format_address,
 )
+from p2pkit.protocols._saved import load
 from p2pkit.protocols.gnutella import links, wire
 from p2pkit.protocols.gnutella import messages as m
-from p2pkit.protocols.gnutella.config import GnutellaConfig
+from p2pkit.protocols.gnutella.config import GnutellaConfig, Role
 from p2pkit.protocols.gnutella.files import Downloads, PushHandler, Uploads
 from p2pkit.protocols.gnutella.flooding import Coin, Everybody
 from p2pkit.protocols.gnutella.host_cache import HostCache, read_hosts
@@ -165,13 +166,8 @@ class Gnutella(Protocol):
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned; plain text is a host cache alone."""
-        state = SavedState(saved, [], [])
-        try:
-            if not saved.isascii():
-                state = msgspec.msgpack.decode(saved, type=SavedState)
-        except msgspec.MsgspecError as error:
-            reason = f"the saved state of {self.ctx.me} is damaged: restart it without"
-            raise LocalProtocolError(reason) from error
+        is_plain = saved.isascii()
+        state = SavedState(saved, [], []) if is_plain else load(saved, SavedState)
         self.connector.restore(state.hosts)
         self.connector.saved_peers = state.peers
         self.library.restore(state.files)
@@ -280,6 +276,7 @@ class SavedState(msgspec.Struct, frozen=True):
     hosts: bytes
     peers: list[Address]
     files: list[tuple[int, str, bytes]]
+    role: Role | None = None  # what `Supernodes.take_role` chose
 
 
 # Crawling: connect to a servent, get its peer list, and disconnect.

@@ -14,6 +14,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, ClassVar
 
+from msgspec import msgpack, structs
+
 from p2pkit.core import (
     Address,
     BothContext,
@@ -22,6 +24,7 @@ from p2pkit.core import (
     Operation,
     Recent,
 )
+from p2pkit.protocols._saved import load
 from p2pkit.protocols.gnutella import dynamic_query, messages
 from p2pkit.protocols.gnutella.config import (
     ROLES,
@@ -51,7 +54,7 @@ from p2pkit.protocols.gnutella.query_tables import QueryTables
 from p2pkit.protocols.gnutella.random_walk import Walker
 from p2pkit.protocols.gnutella.router import Router
 from p2pkit.protocols.gnutella.rules import Courses, Rule
-from p2pkit.protocols.gnutella.servent import Gnutella
+from p2pkit.protocols.gnutella.servent import Gnutella, SavedState
 
 # The handshake of ultrapeers and leaves: declaring roles and admitting peers.
 #
@@ -343,6 +346,19 @@ class Supernodes(Gnutella):
         """Stop sharing a file."""
         super().unshare(number)
         self.tables.on_change()
+
+    def save(self) -> bytes:
+        """Return a servent's state, and the role if it differs from the setting."""
+        mode, state = self.election.mode, load(super().save(), SavedState)
+        role = None if mode == self.config.role else mode
+        return msgpack.encode(structs.replace(state, role=role))
+
+    def restore(self, saved: bytes) -> None:
+        """Load what `save` returned."""
+        if not saved.isascii() and (role := load(saved, SavedState).role):
+            self.election.mode = role
+            self.election.begin()
+        super().restore(saved)
 
     def take_role(self, role: Role) -> str:
         """Become an ultrapeer, a leaf or a bootstrap node, or enter the election.

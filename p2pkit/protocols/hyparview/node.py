@@ -26,7 +26,6 @@ from p2pkit.core import (
     Dropped,
     Edge,
     Links,
-    LocalProtocolError,
     Message,
     MsgpackCodec,
     Operation,
@@ -38,6 +37,8 @@ from p2pkit.core import (
     message_id,
     require_payload,
 )
+from p2pkit.core.events import MAX_HOPS, next_hop
+from p2pkit.protocols._saved import load
 from p2pkit.protocols.hyparview.joining import Joining
 from p2pkit.protocols.hyparview.messages import (
     Disconnect,
@@ -147,7 +148,7 @@ class Flooded(Message, frozen=True):
     """A broadcast message; `hops` counts the links that it has crossed."""
 
     nonce: Annotated[bytes, Meta(max_length=NONCE_BYTES)]
-    hops: Annotated[int, Meta(ge=1, le=1_000)]
+    hops: Annotated[int, Meta(ge=1, le=MAX_HOPS)]
     payload: bytes
 
 
@@ -193,7 +194,7 @@ class FloodBroadcast:
         self.seen.put(number, None)
         hops = message.hops if sender is not None else 0
         self.node.ctx.emit(Delivered(number, sender, hops))
-        further = Flooded(message.nonce, hops + 1, message.payload)
+        further = Flooded(message.nonce, next_hop(hops), message.payload)
         for peer in self.node.views.active:
             if peer != sender:
                 self.node.links.send(peer, further)
@@ -310,11 +311,7 @@ class HyParView(Protocol):
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned: peers to join through."""
-        try:
-            self.saved_peers = msgspec.json.decode(saved, type=list[PeerAddress])
-        except msgspec.MsgspecError as error:
-            reason = f"the saved peers of {self.ctx.me} are damaged: restart it without"
-            raise LocalProtocolError(reason) from error
+        self.saved_peers = load(saved, list[PeerAddress], msgspec.json.decode)
 
     def stop(self) -> None:
         """Notify the neighbors, close every link and cancel the timers."""

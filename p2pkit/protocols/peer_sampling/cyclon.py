@@ -24,7 +24,6 @@ from p2pkit.core import (
     Context,
     Edge,
     Joined,
-    LocalProtocolError,
     MsgpackCodec,
     Operation,
     PeerUnreachable,
@@ -35,6 +34,7 @@ from p2pkit.core import (
     Timer,
     format_address,
 )
+from p2pkit.protocols._saved import load
 from p2pkit.protocols.peer_sampling import messages as m
 from p2pkit.protocols.peer_sampling.messages import (
     CyclonConfig,
@@ -138,7 +138,7 @@ class Cyclon(Protocol):
 
     def restore(self, saved: bytes) -> None:
         """Load the peers saved by `save`, to use as introducers."""
-        self.saved_peers = AgingView.restore(saved)
+        self.saved_peers = load(saved, list[PeerAddress], msgspec.json.decode)
 
     def stop(self) -> None:
         """Cancel the timers; our entries age out of other nodes' views."""
@@ -239,19 +239,6 @@ class AgingView:
     def save(self, others: Iterable[Address] = ()) -> bytes:
         """Return the peers, without their ages, and `others` as JSON."""
         return msgspec.json.encode([*self.ages, *others])
-
-    @staticmethod
-    def restore(saved: bytes) -> list[Address]:
-        """Decode the peers saved by `save`.
-
-        Raises `LocalProtocolError` if the data is not in that format.
-        """
-        try:
-            peers: list[Address] = msgspec.json.decode(saved, type=list[PeerAddress])
-        except msgspec.MsgspecError as error:
-            reason = "the saved peers are damaged: restart the node without its state"
-            raise LocalProtocolError(reason) from error
-        return peers
 
 
 class Joiner:

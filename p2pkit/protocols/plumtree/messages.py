@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from p2pkit.core import Address, Message, Timer
-from p2pkit.core.events import MAX_TOPIC_LENGTH
+from p2pkit.core.events import MAX_HOPS, MAX_TOPIC_LENGTH
 from p2pkit.protocols.hyparview.messages import HyParViewConfig
 
 if TYPE_CHECKING:
@@ -20,8 +20,6 @@ if TYPE_CHECKING:
 
 
 NONCE_BYTES = 8
-
-MAX_HOPS = 1_000
 
 MAX_ANNOUNCED = 256
 

@@ -32,7 +32,8 @@ from p2pkit.core import (
     message_id,
     require_payload,
 )
-from p2pkit.core.events import require_topic
+from p2pkit.core.events import next_hop, require_topic
+from p2pkit.protocols._saved import load
 from p2pkit.protocols.hyparview.messages import codec_with
 from p2pkit.protocols.hyparview.node import HyParView, warn_if_isolated
 from p2pkit.protocols.plumtree import messages as m
@@ -71,7 +72,11 @@ class Trees:
         self.seen = Recent[bytes, None](node.config.memory)
         self.cache = MessageCache(node.config.keep_bytes, node.config.memory)
         self.announcements = Announcements(node)
-        self._has_evicted = False
+        self._used_s: dict[str, float] = {}  # by topic, the least recently used first
+        # Neighbors remember for a while that we left a topic, even if we evicted its
+        # tree: until when they may, and the trees created since that have not rejoined.
+        self._forgotten_until_s = 0.0
+        self._unsure: set[str] = set()
         self.send, self.announce = node.links.send, self.announcements.put
 
     @property
@@ -119,6 +124,7 @@ class Trees:
                 for number, hops in message.news:
                     tree.on_ihave(sender, number, hops)
             case m.Graft():
+                self._rejoin(tree)
                 tree.on_graft(sender)
                 self._resend(sender, message.missing)
             case m.Prune():
@@ -152,7 +158,7 @@ class Trees:
         for number, message in self.cache.since(since_s):
             known = self.by_topic.get(message.topic)
             if known and known.left_until_s is None:
-                self.announce(peer, message.topic, number, message.hops + 1)
+                self.announce(peer, message.topic, number, next_hop(message.hops))
 
     def on_down(self, peer: Address) -> None:
         """Remove a departed neighbor from all trees."""
@@ -168,7 +174,7 @@ class Trees:
     def _resend(self, peer: Address, number: bytes | None) -> None:
         found = None if number is None else self.cache.get(number)
         if found is not None:
-            self.send(peer, msgspec.structs.replace(found, hops=found.hops + 1))
+            self.send(peer, msgspec.structs.replace(found, hops=next_hop(found.hops)))
         elif number in self.seen:
             self.ctx.emit(NOT_CACHED)
 
@@ -178,28 +184,43 @@ class Trees:
             if len(self.by_topic) >= self.config.max_topics:
                 self._evict_tree(topic, is_needed)
             self.by_topic[topic] = Tree(self, topic)
+            if self.ctx.now() < self._forgotten_until_s:
+                self._unsure.add(topic)
+        self._used_s.pop(topic, None)
+        self._used_s[topic] = self.ctx.now()
         return self.by_topic[topic]
 
     def _own_tree(self, topic: str) -> Tree:
         """Return the tree to publish or subscribe on, rejoining it if necessary."""
-        # Neighbors may remember that an evicted tree had left the topic.
-        may_have_left = self._has_evicted and topic not in self.by_topic
         tree = self._tree(topic, is_needed=True)
-        if may_have_left:
-            tree.eager.clear()
-        if may_have_left or tree.left_until_s is not None:
+        self._rejoin(tree)
+        if tree.left_until_s is not None:
             tree.rejoin()
         return tree
 
+    def _rejoin(self, tree: Tree) -> None:
+        """Graft all neighbors if they may think that we left before an eviction."""
+        if tree.topic in self._unsure:
+            self._unsure.remove(tree.topic)
+            tree.eager.clear()
+            tree.rejoin()
+
     def _evict_tree(self, topic: str, is_needed: bool) -> None:
         """Make room for `topic`; an evicted tree regrows from the next message."""
-        trees = self.by_topic
-        spare = [one for one, tree in trees.items() if tree.left_until_s is not None]
+        trees, now, config = self.by_topic, self.ctx.now(), self.config
+        others = [one for one in self._used_s if one not in self.topics]
+        idle_since_s = now - config.recall_s - config.graft_s  # no message is under way
+        spare = [one for one in others if trees[one].left_until_s is not None]
+        spare += [one for one in others if self._used_s[one] < idle_since_s]
         if is_needed or topic == BROADCAST_TOPIC:
-            spare += [one for one in trees if one not in self.topics]
+            spare += others
         if spare:
-            trees.pop(spare[0]).missing.stop()
-            self._has_evicted = True
+            tree = trees.pop(spare[0])
+            tree.missing.stop()
+            if tree.left_until_s is not None or tree.topic in self._unsure:
+                self._forgotten_until_s = now + 2 * config.away_s  # with a margin
+            del self._used_s[tree.topic]
+            self._unsure.discard(tree.topic)
         elif topic == BROADCAST_TOPIC:
             return  # exceeds the limit by one: every node must get broadcasts
         elif is_needed:
@@ -244,7 +265,7 @@ class Plumtree(HyParView):
         """Load what `save` returned."""
         if saved.startswith(SAVED_TOPICS):
             topics, _, saved = saved.removeprefix(SAVED_TOPICS).partition(b"\n")
-            for topic in msgspec.json.decode(topics, type=list[str]):
+            for topic in load(topics, list[str], msgspec.json.decode):
                 self.subscribe(topic)
         super().restore(saved)
 

@@ -16,6 +16,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from p2pkit.core import Address
+from p2pkit.core.events import next_hop
 from p2pkit.protocols.plumtree.messages import (
     Gossip,
     Graft,
@@ -76,7 +77,9 @@ class Tree:
         for peer in [one for one, s in self.left_peers.items() if s <= self.ctx.now()]:
             del self.left_peers[peer]
             self.eager[peer] = None
-        further = Gossip(self.topic, message.nonce, message.hops + 1, message.payload)
+        further = Gossip(
+            self.topic, message.nonce, next_hop(message.hops), message.payload
+        )
         for peer in self.eager:
             if peer != sender:
                 self.send(peer, further)

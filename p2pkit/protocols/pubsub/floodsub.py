@@ -12,6 +12,7 @@ from __future__ import annotations
 import msgspec
 
 from p2pkit.core import Address
+from p2pkit.core.events import next_hop
 from p2pkit.protocols.pubsub.messages import Publish
 from p2pkit.protocols.pubsub.node import PubSub
 
@@ -21,7 +22,7 @@ class Floodsub(PubSub):
 
     def spread(self, number: bytes, message: Publish, sender: Address | None) -> None:
         """Send a message to each subscribed neighbor except its sender."""
-        hops = 1 if sender is None else message.hops + 1
+        hops = 1 if sender is None else next_hop(message.hops)
         further = msgspec.structs.replace(message, hops=hops)
         for peer in self.topics.peers(message.topic):
             if peer != sender:

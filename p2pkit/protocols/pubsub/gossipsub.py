@@ -28,6 +28,7 @@ from p2pkit.core import (
     StreamContext,
     Timer,
 )
+from p2pkit.core.events import next_hop
 from p2pkit.protocols.pubsub import messages
 from p2pkit.protocols.pubsub.node import PubSub
 from p2pkit.protocols.pubsub.score import Scores
@@ -110,7 +111,7 @@ class Gossipsub(PubSub):
         else:
             self.scores.delivered(sender, message.topic, is_first=True)
             peers = list(self.mesh.links.get(message.topic, ()))
-            message = msgspec.structs.replace(message, hops=message.hops + 1)
+            message = msgspec.structs.replace(message, hops=next_hop(message.hops))
         for peer in peers:
             if peer != sender:
                 self.links.send(peer, message)
@@ -356,7 +357,7 @@ class Gossip:
             self._resent[key] = self._resent.get(key, 0) + 1
             if self._resent[key] > self.config.max_resends:
                 raise RemoteProtocolError("asked too often")
-            further = msgspec.structs.replace(found, hops=found.hops + 1)
+            further = msgspec.structs.replace(found, hops=next_hop(found.hops))
             self.node.links.send(sender, further)
 
     def heartbeat(self) -> None:

@@ -11,7 +11,7 @@ from typing import Annotated, Self
 from msgspec import Meta
 
 from p2pkit.core import Hello, Message, MsgpackCodec, Settings
-from p2pkit.core.events import MAX_TOPIC_LENGTH
+from p2pkit.core.events import MAX_HOPS, MAX_TOPIC_LENGTH
 from p2pkit.protocols.peer_sampling.messages import PeerAddress
 
 NONCE_BYTES = 8
@@ -40,7 +40,7 @@ class Publish(Message, frozen=True):
 
     topic: Topic
     nonce: Annotated[bytes, Meta(max_length=NONCE_BYTES)]
-    hops: Annotated[int, Meta(ge=1, le=1_000)]
+    hops: Annotated[int, Meta(ge=1, le=MAX_HOPS)]
     payload: bytes
 
 

@@ -35,6 +35,7 @@ from p2pkit.core import (
     require_payload,
 )
 from p2pkit.core.events import require_topic
+from p2pkit.protocols._saved import load
 from p2pkit.protocols.pubsub import messages as m
 from p2pkit.protocols.pubsub.messages import PubSubConfig, Subscriptions
 from p2pkit.protocols.rejoining import Rejoiner
@@ -136,11 +137,7 @@ class PubSub(Protocol):
 
     def restore(self, saved: bytes) -> None:
         """Restore the subscriptions and neighbors that `save` returned."""
-        try:
-            state = msgspec.json.decode(saved, type=SavedState)
-        except msgspec.MsgspecError as error:
-            reason = f"the saved state of {self.ctx.me} is damaged: restart it without"
-            raise LocalProtocolError(reason) from error
+        state = load(saved, SavedState, msgspec.json.decode)
         for topic in state.topics:
             self.subscribe(topic)
         self.dialing.saved_peers = state.neighbors

@@ -22,15 +22,11 @@ class HotRumor:
     starts in the next one.
     """
 
-    __slots__ = (
-        "count", "since", "tell", "useful", "useless", "waiting", "was_answered",
-        "was_sent",
-    )  # fmt: skip
+    __slots__ = ("count", "since", "tell", "useful", "useless", "waiting", "was_sent")
 
     def __init__(self, tell: Tell, since: int) -> None:
         self.tell, self.since = tell, since
         self.was_sent = False  # in this round
-        self.was_answered = False  # ever
         self.useful = self.useless = 0  # contacts that needed it; that did not
         self.count = 0  # rounds that count against it
         self.waiting: dict[Address, int] = {}  # sends awaiting feedback, per peer
@@ -47,7 +43,6 @@ class HotRumor:
         left = self.waiting.pop(peer, 0) - 1
         if left < 0:
             return False
-        self.was_answered = True
         if left:
             self.waiting[peer] = left
         if was_news:

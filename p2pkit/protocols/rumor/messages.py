@@ -24,6 +24,7 @@ from p2pkit.core import (
     brief,
 )
 from p2pkit.core.aliases import OddsAliases
+from p2pkit.core.events import MAX_HOPS, next_hop
 from p2pkit.protocols.fixed_view import RoundsConfig
 
 ID_BYTES = 16
@@ -31,7 +32,6 @@ ID_BYTES = 16
 MAX_BODY_BYTES = 1000
 """Maximum rumor size: with headers, a `Tell` fits 1200 bytes, and so any path MTU."""
 
-MAX_HOPS = 65_535
 RumorId = Annotated[bytes, Meta(min_length=ID_BYTES, max_length=ID_BYTES)]
 Body = Annotated[bytes, Meta(max_length=MAX_BODY_BYTES)]
 Hops = Annotated[int, Meta(ge=0, le=MAX_HOPS)]
@@ -46,7 +46,19 @@ class Tell(Message, frozen=True, gc=False):
     @property
     def onward(self) -> Tell:
         """A copy for forwarding, with the hop count incremented."""
-        return Tell(self.body, min(self.hops + 1, MAX_HOPS))
+        return Tell(self.body, next_hop(self.hops))
+
+
+class Confirm(Message, frozen=True, gc=False):
+    """A publisher's rumor, sent during `sync`; the receiver always acknowledges it."""
+
+    body: Body
+
+
+class Confirmed(Message, frozen=True, gc=False):
+    """The reply to a `Confirm`."""
+
+    rumor: RumorId
 
 
 class Learned(Heard, frozen=True):
@@ -118,6 +130,8 @@ class Memory:
 
     def restore(self, saved: bytes) -> None:
         """Replace the known rumor ids with those that `save` returned."""
+        if len(saved) % ID_BYTES:
+            raise LocalProtocolError("the saved ids are damaged: restart without them")
         self._ids.clear()
         for at in range(0, len(saved), ID_BYTES):
             self._ids.put(saved[at : at + ID_BYTES], None)

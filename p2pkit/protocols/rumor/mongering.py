@@ -10,7 +10,7 @@ Read next: ``interest.py``; then ``naive.py``, the naive version, and the
 
 from __future__ import annotations
 
-from typing import Any, ClassVar, assert_never
+from typing import Any, ClassVar
 
 from p2pkit.core import (
     Address,
@@ -22,6 +22,8 @@ from p2pkit.core import (
 )
 from p2pkit.protocols.fixed_view import Rounds
 from p2pkit.protocols.rumor.messages import (
+    Confirm,
+    Confirmed,
     RumorConfig,
     RumorId,
     Tell,
@@ -45,7 +47,9 @@ class Feedback(Message, frozen=True, gc=False):
 class Rumor(Rounds):
     """A node (a site, in the paper) that spreads updates by rumor mongering."""
 
-    codec: ClassVar[MsgpackCodec] = MsgpackCodec(Tell, Ask, Feedback)
+    codec: ClassVar[MsgpackCodec] = MsgpackCodec(
+        Tell, Ask, Feedback, Confirm, Confirmed
+    )
     Config = RumorConfig
     config: RumorConfig
 
@@ -56,12 +60,9 @@ class Rumor(Rounds):
         self.asks = 0  # pull requests answered in this round
 
     def publish(self, body: bytes) -> bytes:
-        """Start a rumor and return its id; a known rumor is not restarted."""
+        """Start a rumor and return its id; one that has spread is not restarted."""
         require_body(body)
-        rumor = rumor_id(body)
-        if self.memory.add(rumor):
-            self.tables.learn(rumor, Tell(body), None)
-        return rumor
+        return self.tables.publish(body)
 
     def knows(self, rumor: bytes) -> bool:
         """Return whether this node has received a rumor."""
@@ -88,7 +89,7 @@ class Rumor(Rounds):
         super().stop()
         self.tables.report_unsent()
 
-    def receive(self, sender: Address, message: Tell | Ask | Feedback) -> None:
+    def receive(self, sender: Address, message: Message) -> None:
         """Handle one message."""
         match message:
             case Tell():
@@ -98,7 +99,7 @@ class Rumor(Rounds):
             case Ask():
                 self._on_ask(sender)
             case _:
-                assert_never(message)
+                self.tables.receive(sender, message)
 
     def on_round(self) -> None:
         """Stop spreading rumors that we lost interest in; contact random peers."""
@@ -130,6 +131,7 @@ class Rumor(Rounds):
     def _on_tell(self, sender: Address, message: Tell) -> None:
         rumor = rumor_id(message.body)
         was_news = self.memory.add(rumor)
+        self.tables.unheard.pop(rumor, None)
         if was_news:
             self.tables.learn(rumor, message, sender)
         elif self.config.synchronous and (hot := self.hot.get(rumor)):
@@ -142,3 +144,4 @@ class Rumor(Rounds):
         # Late feedback on a rumor that has cooled is not a protocol violation.
         if hot is not None and not hot.on_feedback(sender, message.was_news):
             raise RemoteProtocolError("feedback on what it was not told")
+        self.tables.unheard.pop(message.rumor, None)

@@ -11,10 +11,13 @@ from typing import TYPE_CHECKING
 
 from msgspec import msgpack
 
-from p2pkit.core import Address, Dropped, Operation, PeerUnreachable
+from p2pkit.core import Address, Dropped, Message, Operation, PeerUnreachable
+from p2pkit.protocols._saved import load
 from p2pkit.protocols.rumor.interest import HotRumor
 from p2pkit.protocols.rumor.messages import (
     FORGOTTEN,
+    Confirm,
+    Confirmed,
     Cooled,
     Learned,
     Memory,
@@ -45,29 +48,55 @@ class Tables:
         self.node, self.ctx, self.config = node, node.ctx, node.config
         self.memory = Memory(node.config.memory, self._on_forgotten)
         self.hot: dict[bytes, HotRumor] = {}  # only known rumors, so it is bounded
+        # The texts of our own rumors that no peer is known to have, hot or not
+        self.unheard: dict[bytes, bytes] = {}
+        self._has_lost = False  # one of those was forgotten, and `sync` has not said so
+
+    def publish(self, body: bytes) -> bytes:
+        """Start a rumor, or restart one that cooled before any peer confirmed it."""
+        rumor = rumor_id(body)
+        if self.memory.add(rumor):
+            self.learn(rumor, Tell(body), None)
+            self.unheard[rumor] = body
+        elif rumor in self.unheard and rumor not in self.hot:
+            self.hot[rumor] = HotRumor(Tell(body).onward, self.node.round)
+        return rumor
 
     def wait_until_heard(self) -> Operation[None]:
-        """Check once per round whether peers have confirmed our own rumors."""
+        """Send our unconfirmed rumors to a peer each round, until all are confirmed."""
         operation: Operation[None] = Operation("sync")
-        self._poll(operation, self._unheard())
+        rounds = self.config.max_rounds + 2  # until a rumor of this round has cooled
+        self._poll(operation, list(self.unheard), rounds)
         return operation
 
+    def receive(self, sender: Address, message: Message) -> None:
+        """Handle the messages of `sync`."""
+        if isinstance(message, Confirmed):
+            self.unheard.pop(message.rumor, None)
+        elif isinstance(message, Confirm):
+            if self.memory.add(rumor := rumor_id(message.body)):
+                self.learn(rumor, Tell(message.body).onward, sender)
+            self.ctx.send(sender, Confirmed(rumor))
+
     def save(self) -> bytes:
-        """Save the ids of the known rumors, and the rumors being spread."""
+        """Save the ids of the known rumors, the hot ones, and the unconfirmed ones."""
         tells = [hot.tell for hot in self.hot.values()]
+        tells += map(Tell, self.unheard.values())  # only these have 0 hops
         return self.memory.save() + HOT_MARKER + msgpack.encode(tells)
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""
-        known, _, hot = saved.partition(HOT_MARKER)
+        known, marker, hot = saved.partition(HOT_MARKER)
         self.memory.restore(known)
-        tells = msgpack.decode(hot, type=list[Tell]) if hot else []
-        since = self.node.round - 1
-        self.hot |= {rumor_id(one.body): HotRumor(one, since) for one in tells}
+        for one in load(hot, list[Tell]) if marker else ():
+            if one.hops:
+                self.hot[rumor_id(one.body)] = HotRumor(one, self.node.round - 1)
+            else:
+                self.unheard[rumor_id(one.body)] = one.body
 
     def report_unsent(self) -> None:
         """Report the rumors that exist only at this node."""
-        if self._unheard():
+        if any(map(self._is_unheard, self.unheard)):
             self.ctx.emit(UNSENT)
 
     def learn(self, rumor: bytes, message: Tell, sender: Address | None) -> None:
@@ -86,29 +115,35 @@ class Tables:
 
     def cool(self, rumor: bytes) -> None:
         """Stop spreading a rumor."""
-        if self._is_unheard(self.hot.pop(rumor)):
+        if self._is_unheard(rumor):
             self.ctx.emit(UNHEARD)
+        del self.hot[rumor]
         self.ctx.emit(Cooled(rumor))
 
     def _on_forgotten(self, rumor: bytes) -> None:
         self.ctx.emit(FORGOTTEN)
         if rumor in self.hot:
             self.cool(rumor)
+        self._has_lost |= self.unheard.pop(rumor, None) is not None
 
-    def _is_unheard(self, hot: HotRumor) -> bool:
-        """Return whether a rumor is ours and, as far as we know, no peer has it."""
-        is_heard = hot.was_answered if self.config.feedback else bool(hot.waiting)
-        return hot.tell.hops == 1 and bool(self.node.view) and not is_heard
+    def _is_unheard(self, rumor: bytes) -> bool:
+        """Return whether to warn of a rumor; without feedback, only if never sent."""
+        hot = self.hot.get(rumor)
+        is_due = self.config.feedback or (hot is not None and not hot.waiting)
+        return rumor in self.unheard and bool(self.node.view) and is_due
 
-    def _unheard(self) -> list[HotRumor]:
-        return list(filter(self._is_unheard, self.hot.values()))
-
-    def _poll(self, operation: Operation[None], waiting: list[HotRumor]) -> None:
-        waiting = list(filter(self._is_unheard, waiting))
-        if not waiting:
-            operation.finish(None)
-        elif any(rumor_id(one.tell.body) not in self.hot for one in waiting):
-            reason = f"no peer has confirmed a published rumor: {UNHEARD.remedy}"
-            operation.fail(PeerUnreachable(reason))
+    def _poll(self, sync: Operation[None], rumors: list[bytes], rounds: int) -> None:
+        rumors = [one for one in rumors if one in self.unheard]
+        if not self.node.view or not (rumors or self._has_lost):
+            sync.finish(None)
+        elif self._has_lost or not rounds:
+            remedy = "raise memory" if self._has_lost else UNHEARD.remedy
+            reason = f"no peer has confirmed a published rumor: {remedy}"
+            self._has_lost = False
+            sync.fail(PeerUnreachable(reason))
         else:
-            self.ctx.after(self.config.round_s, partial(self._poll, operation, waiting))
+            peer = self.node.pick()
+            for one in rumors[: self.config.max_hot]:
+                self.ctx.send(peer, Confirm(self.unheard[one]))
+            again = partial(self._poll, sync, rumors, rounds - 1)
+            self.ctx.after(self.config.round_s, again)

@@ -37,7 +37,7 @@ from p2pkit.protocols.swim.health import Health
 from p2pkit.protocols.swim.members import Members, State
 from p2pkit.protocols.swim.messages import Ack, IndirectPing, Nack, Ping
 from p2pkit.protocols.swim.refutation import LocalMember
-from p2pkit.protocols.swim.sync import Joiner, Sync
+from p2pkit.protocols.swim.sync import Joiner, Sync, load_table
 from p2pkit.protocols.swim.updates import UpdateHandler
 from p2pkit.protocols.swim.wire import MemberlistCodec, MemberlistFraming
 
@@ -342,4 +342,4 @@ class Swim(Protocol):
 
     def restore(self, saved: bytes) -> None:
         """Load the incarnation number and the addresses to rejoin through."""
-        self.joining.restore(self.codec.decode(saved))
+        self.joining.restore(load_table(saved))

@@ -14,11 +14,13 @@ Read first: ``node.py``.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from hashlib import blake2b
 from itertools import chain
 from typing import Annotated, Any, Final
 
 import msgspec
 from msgspec import Meta, Raw
+from msgspec.structs import replace
 
 from p2pkit.core import (
     Address,
@@ -30,6 +32,7 @@ from p2pkit.core import (
     RemoteProtocolError,
 )
 from p2pkit.core.context import BothContext
+from p2pkit.protocols._saved import load
 from p2pkit.protocols.swim.bodies import (
     MAX_NAME_BYTES,
     NIL,
@@ -47,6 +50,7 @@ from p2pkit.protocols.swim.memberlist import decoder_for
 from p2pkit.protocols.swim.members import State
 from p2pkit.protocols.swim.messages import SwimConfig, User
 from p2pkit.protocols.swim.node import Delegate, Swim
+from p2pkit.protocols.swim.sync import load_table
 
 # serf's messages, carried in memberlist's `User` messages and push/pull user state.
 #
@@ -155,7 +159,10 @@ MAX_REPLY_BYTES: Final = 800
 """Maximum response payload; with its header and the longest name it fits a message."""
 
 MAX_SEEN: Final = 512
-"""Maximum events, and queries, remembered for deduplication."""
+"""Maximum recent events in a push/pull; serf's event buffer."""
+
+MAX_REMEMBERED: Final = 8192
+"""Maximum events, and queries, remembered as hashes for deduplication."""
 
 MAX_CLOCK_JUMP: Final = 65_536
 """Maximum jump of a Lamport time; a forged one would make all others look stale."""
@@ -164,6 +171,24 @@ NO_INTENT: Final = (0, False)
 
 QUERY_TIMEOUT_MULT: Final = 16
 """Query timeout in gossip rounds, multiplied by the digits of the cluster size."""
+
+
+TOO_OLD = Dropped(
+    f"an event or query from before the last {MAX_REMEMBERED}, as a possible duplicate",
+    "publish it again",
+)
+MISSED = Dropped(
+    f"events that it may have missed: its peers keep only the last {MAX_SEEN}",
+    "publish fewer while members are down or cut off, or publish them again",
+)
+NOT_JOINED = Dropped(
+    "an event or query that it sent while out of touch, which members may never handle",
+    "send it again once the node has joined",
+)
+UNCONFIRMED = Dropped(
+    "an event that it published by stopping before any member had passed it on",
+    "restart it with its state, or keep it running for a few gossip rounds",
+)
 
 
 class UserEvent(Event, frozen=True):
@@ -187,11 +212,10 @@ class SerfDelegate(Delegate):
 
     def __init__(self, node: Swim) -> None:
         self.node = node
-        self.intents, self.events, self.queries = (
-            LamportClock(),
-            LamportClock(),
-            LamportClock(),
-        )
+        self.intents, self.events, self.queries = (LamportClock() for _ in range(3))
+        self.recent = Recent[tuple[int, str, bytes], bool](MAX_SEEN)
+        """The latest events, each with whether it is ours and unconfirmed."""
+        self.is_synced = False  # whether our clocks have ever met a member's
         # The latest intent of each member: its Lamport time, and whether it is a leave.
         self.last_intents = Recent[str, tuple[int, bool]](node.config.max_members)
         self.replies: dict[str, bytes] = {}
@@ -208,6 +232,13 @@ class SerfDelegate(Delegate):
             )
             raise LocalProtocolError(reason)
         self.on_message(message)
+
+    def publish(self, name: str, payload: bytes) -> None:
+        time = self.events.time
+        self.broadcast(EventBody(to_raw(name.encode()), to_raw(payload), time))
+        self.recent[time, name, payload] = True
+        if not self.is_synced and self.node.rejoiner.contacts:
+            self.node.ctx.emit(NOT_JOINED)
 
     def announce(self) -> None:
         self.broadcast(JoinBody(self.intents.time, to_raw(self.node.name.encode())))
@@ -257,7 +288,7 @@ class SerfDelegate(Delegate):
         packed = b"".join((b"\xdf", len(pairs).to_bytes(4, "big"), *chain(*pairs)))
         recent = [
             EventsBody(time, [PayloadBody(to_raw(name.encode()), to_raw(payload))])
-            for time, (name, payload) in self.events.seen
+            for time, name, payload in self.recent
         ]
         clocks = self.intents.time, self.events.time, self.queries.time
         gone = [to_raw(name.encode()) for name in left]
@@ -276,11 +307,17 @@ class SerfDelegate(Delegate):
         left = {decode_text(one, MAX_NAME_BYTES) for one in remote.left_members or ()}
         for name, time in read_times(bytes(remote.status_l_times)).items():
             self._on_intent(name, time, leaves=name in left)
-        if joining:
-            self.events.min_time = max(self.events.min_time, remote.event_l_time)
-        for events in filter(None, remote.events or ()):
-            for event in events.events or ():
-                self._on_event(events.l_time, event)
+        if joining and not self.is_synced:
+            self.events.first_time = remote.event_l_time
+        self.is_synced = True
+        window = [
+            (x.l_time, y) for x in remote.events or () if x for y in x.events or ()
+        ]
+        are_new = [self._on_event(time, event) for time, event in window]
+        if len(window) >= MAX_SEEN and (
+            are_new[0] or self.events.has_gap(window[0][0])
+        ):
+            self.node.ctx.emit(MISSED)
 
     def close(self, number: int) -> None:
         """Finish one of our queries with the responses received so far."""
@@ -298,18 +335,25 @@ class SerfDelegate(Delegate):
         self.last_intents.put(name, (time, leaves))
         return True
 
+    def _is_new(self, clock: LamportClock, time: int, said: Any) -> bool:
+        if clock.first_time <= time < clock.min_time:
+            self.node.ctx.emit(TOO_OLD)
+        return clock.is_new(time, said)
+
     def _on_event(self, time: int, body: PayloadBody) -> bool:
         name, payload = (
             decode_text(body.name, MAX_BYTES),
             from_raw(body.payload, MAX_BYTES),
         )
-        is_news = self.events.is_new(time, (name, payload))
+        is_news = self._is_new(self.events, time, (name, payload))
+        if is_news or (time, name, payload) in self.recent:
+            self.recent.put((time, name, payload), False)
         if is_news:
             self.node.ctx.emit(UserEvent(name, payload, time))
         return is_news
 
     def _on_query(self, query: QueryBody) -> bool:
-        if not self.queries.is_new(query.l_time, query.id):
+        if not self._is_new(self.queries, query.l_time, query.id):
             return False
         node, asker = self.node, (decode_host(query.addr), query.port)
         # Respond only to members, or a query could make all of them flood a victim.
@@ -382,8 +426,7 @@ class Serf(Swim):
 
     def publish(self, name: str, payload: bytes = b"") -> None:
         """Broadcast an event to every member, as ``serf event`` does."""
-        time = self.delegate.events.time
-        self.delegate.broadcast(EventBody(to_raw(name.encode()), to_raw(payload), time))
+        self.delegate.publish(name, payload)
 
     def query(self, name: str, payload: bytes = b"") -> Operation[dict[str, bytes]]:
         """Query every member, as ``serf query`` does.
@@ -408,6 +451,8 @@ class Serf(Swim):
         self.delegate.open_queries[number] = operation, {}
         self.ctx.after(timeout_s, lambda: self.delegate.close(number))
         self.delegate.broadcast(query)
+        if self.size == 1 and (self.rejoiner.contacts or self.rejoiner.lost):
+            self.ctx.emit(NOT_JOINED)
         return operation
 
     def answer(self, name: str, reply: bytes) -> None:
@@ -417,8 +462,35 @@ class Serf(Swim):
             raise LocalProtocolError(reason)
         self.delegate.replies[name] = reply
 
+    def save(self) -> bytes:
+        """Return the membership list, with serf's state in place of the user state."""
+        it = self.delegate
+        clocks, recent = (it.intents, it.events, it.queries), [*it.recent.items()]
+        state = encode(SavedState(clocks, recent, it.replies, it.is_synced))
+        return self.codec.encode(replace(self.sync.table(), user_state=state))
 
-class LamportClock:
+    def restore(self, saved: bytes) -> None:
+        """Load what `save` returned."""
+        super().restore(saved)
+        it, data = self.delegate, load_table(saved).user_state
+        if data[:1] == bytes((TYPE_IDS[StateBody],)):  # only a push/pull's state
+            old = unpack(data)
+            it.events.time = it.events.first_time = old.event_l_time
+            it.intents.time, it.queries.time = old.l_time, old.query_l_time
+        elif data:
+            state = load(data, SavedState)
+            it.intents, it.events, it.queries = state.clocks
+            it.replies, it.is_synced = state.replies, state.is_synced
+            it.recent.update(state.recent)
+
+    def stop(self) -> None:
+        """Leave, and report our events that no member is known to have."""
+        if any(self.delegate.recent.values()) and any(self.members):
+            self.ctx.emit(UNCONFIRMED)
+        super().stop()
+
+
+class LamportClock(msgspec.Struct):
     """A Lamport clock, with the most recent messages for deduplication.
 
     Examples
@@ -428,10 +500,10 @@ class LamportClock:
     (True, False, 8)
     """
 
-    def __init__(self) -> None:
-        self.time = 1  # Lamport time of the next message
-        self.min_time = 0  # older messages are ignored
-        self.seen: dict[tuple[int, Any], None] = {}
+    time: int = 1  # Lamport time of the next message
+    first_time: int = 0  # older messages are from before we joined
+    min_time: int = 0  # older messages may have been forgotten
+    seen: dict[tuple[int, bytes], None] = {}  # msgspec copies it
 
     def catch_up(self, time: int) -> None:
         self.time = max(self.time, time)
@@ -445,11 +517,28 @@ class LamportClock:
     def is_new(self, time: int, said: Any) -> bool:
         """Record a message at a Lamport time; return whether it is new."""
         self.witness(time)
-        if time < self.min_time or (time, said) in self.seen:
+        key = time, blake2b(repr(said).encode(), digest_size=8).digest()
+        if time < max(self.first_time, self.min_time) or key in self.seen:
             return False
-        self.seen[time, said] = None
-        if len(self.seen) > MAX_SEEN:
-            oldest = min(self.seen)
-            del self.seen[oldest]
-            self.min_time = oldest[0] + 1  # or a repeat would count as new
+        self.seen[key] = None
+        if len(self.seen) > MAX_REMEMBERED:
+            del self.seen[oldest := next(iter(self.seen))]
+            self.min_time = max(
+                self.min_time, oldest[0] + 1
+            )  # or a repeat would be new
         return True
+
+    def has_gap(self, end: int) -> bool:
+        """Return whether we lack a time before `end`; each belongs to some message."""
+        times = {time for time, _ in self.seen}
+        start = max(1, self.first_time, self.min_time)
+        return any(time not in times for time in range(start, end))
+
+
+class SavedState(msgspec.Struct):
+    """What a member keeps over a restart, besides the membership list."""
+
+    clocks: tuple[LamportClock, LamportClock, LamportClock]
+    recent: list[tuple[tuple[int, str, bytes], bool]]
+    replies: dict[str, bytes]
+    is_synced: bool

@@ -25,8 +25,10 @@ from p2pkit.core import (
     Timer,
     format_address,
 )
+from p2pkit.protocols._saved import load
 from p2pkit.protocols.rejoining import Rejoiner
 from p2pkit.protocols.swim import messages
+from p2pkit.protocols.swim.memberlist import read_push_pull
 from p2pkit.protocols.swim.members import STATES, State
 
 if TYPE_CHECKING:
@@ -191,6 +193,12 @@ def update_of(entry: messages.Entry, by: str) -> messages.Claim:
             return messages.Suspect(number, name, by)
 
 
+def load_table(saved: bytes) -> messages.PushPull:
+    """Decode a saved member list."""
+    table: messages.PushPull = load(saved, None, lambda x, **_: read_push_pull(x[1:]))
+    return table
+
+
 def period_s(base_s: float, size: int) -> float:
     """Return the push/pull interval for a cluster of `size` members, in seconds.
 
@@ -222,9 +230,8 @@ class Joiner:
             interval_s=node.config.dead_probe_s,
         )
 
-    def restore(self, table: Any) -> None:
+    def restore(self, table: messages.PushPull) -> None:
         """Load live members and our next incarnation from a saved member list."""
-        assert isinstance(table, messages.PushPull), "our own saved table"
         for entry in table.entries:
             if entry.node == self.node.name:
                 self.node.own.incarnation = entry.incarnation + 1

@@ -28,6 +28,7 @@ from p2pkit.core import (
     RequestTimeout,
     format_address,
 )
+from p2pkit.protocols._saved import load
 from p2pkit.protocols.fixed_view import Rounds
 from p2pkit.protocols.vivaldi.coordinate import (
     Coordinate,
@@ -98,7 +99,7 @@ class Vivaldi(Rounds):
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned; reject state saved with other settings."""
-        coordinate = msgpack.decode(saved, type=Coordinate)
+        coordinate = load(saved, Coordinate)
         try:
             validate(coordinate, self.config)
         except RemoteProtocolError as error:

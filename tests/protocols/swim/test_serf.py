@@ -204,17 +204,20 @@ def test_rejects_forged_lamport_time_far_ahead(member):
     assert events_of(member, s.UserEvent) == [s.UserEvent("deploy", b"1.2", 1)]
 
 
+@pytest.mark.slow
 def test_events_are_not_redelivered_after_the_buffer_wraps(member):
     def hear_all():
-        for number in range(s.MAX_SEEN + 9):
+        for number in range(s.MAX_REMEMBERED + 9):
             body = w.EventBody(to_raw(b"%d" % number), l_time=number)
             member.deliver(at(1), m.User(w.pack(body)))
 
     hear_all()
     hear_all()
 
-    assert len(events_of(member, s.UserEvent)) == s.MAX_SEEN + 9
-    assert len(member.node.delegate.events.seen) == s.MAX_SEEN
+    assert len(events_of(member, s.UserEvent)) == s.MAX_REMEMBERED + 9
+    assert len(member.node.delegate.events.seen) == s.MAX_REMEMBERED
+    assert len(member.node.delegate.recent) == s.MAX_SEEN
+    assert s.TOO_OLD in member.ctx.events
 
 
 @pytest.mark.parametrize(
