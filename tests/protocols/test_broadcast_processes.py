@@ -109,7 +109,7 @@ def test_coverage_hops_and_payloads_agree_with_virtual_time(real: Cluster) -> No
 
 def test_a_partition_through_the_middle_heals(real: Cluster) -> None:
     with real.partition([range(N // 2), range(N // 2, N)]):
-        until(lambda: views.connected(real).share == 0.5, 20)
+        until(lambda: views.connected(real).share == 0.5, 45)  # streams stall for 25 s
         number = real[1].broadcast(b"only one half hears")
         real.wait_until(lambda c: len(reached(c, number)) == N // 2, 20)
 
