@@ -86,16 +86,22 @@ def _method_hints(protocol: Any, verb: str, method: Any) -> dict[str, Any]:
 
 def call_hints(protocol: Any, verb: str, count: int) -> dict[str, Any]:
     """Return the types of a call's arguments and result, as its method declares."""
-    method = getattr_static(protocol, verb, None)
-    if not isfunction(method):
+    attribute = getattr_static(protocol, verb, None)
+    if attribute is None:
         return {}
+    # Static, class and cached methods name their function in `__wrapped__`.
+    method = attribute if isfunction(attribute) else unwrap(attribute)
+    if not isfunction(method):
+        unknown: Any = (Unresolved,) * count
+        return {"args": tuple[unknown], "result": Unresolved}
     hints = _method_hints(protocol, verb, method)
     result = hints.get("return", Any)
     for base, variables in _ancestors(result):
         if base is Operation:
             result = next(iter(variables.values()), Unresolved)
     types = []
-    for one in list(signature(method).parameters.values())[1:]:
+    first = 0 if isinstance(attribute, staticmethod) else 1
+    for one in list(signature(method).parameters.values())[first:]:
         repeats = count if one.kind is one.VAR_POSITIONAL else 1
         types += [hints.get(one.name, Any)] * repeats
     args: Any = (*types, *[Any] * count)[:count]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import dataclass
 from enum import Enum
+from functools import cache, partialmethod
 from typing import TYPE_CHECKING, Final, Generic, NotRequired, TypedDict, TypeVar
 
 import pytest
@@ -95,6 +96,34 @@ def test_marks_what_an_annotation_does_not_restore(annotation, value):
 
 def test_error_message_is_not_read_as_the_result_type():
     assert read_result("Decimal", "no price", "failed") == "no price"
+
+
+class Decorated:
+    @staticmethod
+    def static(role: Role) -> list[Role]: ...
+    @classmethod
+    def of_class(cls, role: Role) -> list[Role]: ...
+    @cache  # noqa: B019  # never called
+    def cached(self, role: Role) -> list[Role]: ...
+
+    partial = partialmethod(cached)
+
+
+def read_decorated(verb):
+    call = Call(0, verb, (Role.LEADER,), 0.0, 1.0, "ok", [Role.LEADER])
+    reader = LegacyReader(3, Decorated, __name__)
+    return reader.read_call(decode(canonical(call)), is_incomplete=False)
+
+
+@pytest.mark.parametrize("verb", ["static", "of_class", "cached"])
+def test_uses_the_annotations_of_a_decorated_method(verb):
+    call = read_decorated(verb)
+
+    assert (call.args, call.result) == ((Role.LEADER,), [Role.LEADER])
+
+
+def test_marks_the_result_of_a_method_whose_annotations_are_hidden():
+    assert has_unread(read_decorated("partial").result)
 
 
 class Hello(Message, frozen=True): ...
