@@ -309,6 +309,12 @@ class Link(msgspec.Struct, frozen=True, kw_only=True):
     def __post_init__(self) -> None:
         for name in ("loss", "duplication", "reordering", "corruption"):
             require_odds(name, getattr(self, name))
+        if not hasattr(self.latency, "sample"):
+            reason = (
+                f"latency is a distribution, not {brief(self.latency)}: "
+                "write Constant(0.05) for a fixed delay of 50 ms"
+            )
+            raise LocalProtocolError(reason)
 
     @property
     def fixed_delay_s(self) -> float | None:

@@ -123,3 +123,8 @@ def test_corruption_flips_exactly_one_bit():
         changed = int.from_bytes(flip_one_bit(b"\0\0\0", rng), "big")
         assert changed.bit_count() == 1
     assert flip_one_bit(b"", rng) == b""
+
+
+def test_rejects_a_number_as_latency():
+    with pytest.raises(LocalProtocolError, match=r"not 0\.001: write Constant"):
+        Link(latency=0.001)
