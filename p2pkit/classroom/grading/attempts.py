@@ -251,6 +251,7 @@ class Chooser:
             # Ids that differ only in case share a folder on many systems.
             for key in ((self.spelling(it), one.lab) for it in one.students):
                 (self.ignored if is_ignored else groups).setdefault(key, []).append(one)
+        self._groups = groups
         found = {key: self._history(key[0], group) for key, group in groups.items()}
         self.histories = {key: one for key, one in found.items() if one}
         for slug in pairs:
@@ -445,7 +446,7 @@ class Chooser:
         fitting = self._best_fitting(
             sorted([*history.attempts, *ignored], key=self._age)
         )
-        compared = self._comparable(fitting)
+        compared, everything = self._comparable(fitting), fitting
         latest = self._latest(compared)[0] if compared else ()
         is_latest = {one.content for one in latest} == {counts.content}
         if not is_latest:  # it keeps the time that it had before it was replaced
@@ -461,7 +462,8 @@ class Chooser:
             earliest=file_date,
             is_late=all(_late_marks(counts, compared)),
         )
-        history = _first_upload(line.widened(history), self._repeats(counts, fitting))
+        history = line.widened(history, everything)
+        history = _first_upload(history, self._repeats(counts, fitting))
         return history, [mismatch, AFTER_FILE if file_date else ""]
 
     def _repeats(self, counts: Attempt, attempts: list[Attempt]) -> list[History]:
@@ -508,7 +510,30 @@ class Chooser:
                     "the pair counts; to change this, reorder the lab's pairs"
                 ))  # fmt: skip
             team = tuple(sorted({*pair, *history.team}))
-            found[student, slug] = _first_upload(history, handed)._replace(team=team)
+            same = [it for one in pair for it in self._same_file(history, one, slug)]
+            found[student, slug] = _first_upload(history, same)._replace(team=team)
+
+    def _same_file(self, history: History, partner: str, slug: str) -> list[History]:
+        """Return a partner's upload of the file that counts, whatever is marked.
+
+        It is left out if the partner replaced it before the upload that counts.
+        """
+        key, counts, line = (partner, slug), history.counts, self.timeline
+        attempts = [*self._groups.get(key, ()), *self.ignored.get(key, ())]
+        if not (counts and attempts) or counts in attempts:
+            return []
+        attempts = self._best_fitting(sorted(attempts, key=self._age))
+        same = [one for one in attempts if one.content == counts.content]
+        if not same:
+            return []
+        theirs, _ = self._timed(History(tuple(attempts), same[-1]), [])
+        first, last = theirs.submitted, history.submitted
+        is_replaced = any(
+            _upload(same[-1]) < _upload(one) < _upload(counts)
+            or (first and last and any(first < it < last for it in line.times(one)))
+            for one in attempts if one not in same
+        )  # fmt: skip
+        return [] if is_replaced else [theirs]
 
     def _unassign(self, attempt: Attempt, why: str) -> None:
         self.unassigned.add(attempt.lab)

@@ -183,7 +183,7 @@ class GradesFolder:
         record = counts and self.ledger.record(
             counts, history.submission(student, Path())
         )
-        blank = Result(student, slug, "", find(slug).points, refused=why)
+        blank = Result(student, slug, "", self._points(slug), refused=why)
         entry = Entry(
             record or Record("", blank),
             submitted=history.submitted, team=history.team, is_own=history.is_own,
@@ -215,7 +215,7 @@ class GradesFolder:
         for name, table in {
             "grades": spreadsheets.grades_table(_listed(grades), roster),
             "term": spreadsheets.term_table(
-                in_term, roster, self.settings, unassigned, last_date
+                in_term, roster, self.settings, unassigned, last_date, self._team
             ),
         }.items():
             self._write(f"{name}.csv", spreadsheets.csv_of(table).encode())
@@ -246,6 +246,27 @@ class GradesFolder:
         own = {slug: lab.pairs for slug, lab in labs if lab.pairs is not None}
         new = {one.lab: self.settings.pairs for one in self.ledger.attempts.values()}
         return new | self.ledger.index.pairs | own
+
+    def _team(self, student: str, slug: str) -> set[str]:
+        """Return a student with the partners that their submission would have."""
+        teams = [{*one} for one in self._pairs().get(slug, ()) if student in one]
+        attempts = (it for it in self.ledger.attempts.values() if it.lab == slug)
+        if self.register.has_groups(slug) or any(it.is_group for it in attempts):
+            teams.append(self.register.group_of(student, slug))
+        return {student}.union(*teams)
+
+    def _points(self, slug: str) -> float:
+        """Return a lab's maximum; raise `LabError` if the course no longer has it."""
+        try:
+            return find(slug).points
+        except LabError as error:
+            reason = (
+                f"the ledger {self.ledger.folder} has attempts at {slug}, but {error}: "
+                f"put the lab back into {self.settings.course} (weight = 0 under "
+                f"[labs.{slug}] leaves it out of the total), or grade the other labs' "
+                "downloads into a new folder with --out"
+            )
+            raise LabError(reason) from error
 
     def _choose(self) -> list[Attempt]:
         attempts = assigned(

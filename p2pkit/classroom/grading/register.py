@@ -137,6 +137,11 @@ class Register:
         """Return whether a lab's own table lists groups."""
         return bool(self._groups.get(slug))
 
+    def group_of(self, student: str, slug: str) -> set[str]:
+        """Return the members of a student's group in a lab's table, or the roster."""
+        groups = self._groups.get(slug) or self._groups[""]
+        return {it for one in groups.values() if student in one for it in one}
+
     def assignments(self, label: Label) -> set[str]:
         """Return the labs whose own worksheet has a Moodle label's name and number."""
         named = self._by_name(label.name) if label.platform == "moodle" else set()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import csv
 import io
 import re
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from xml.etree import ElementTree
 
 from p2pkit.classroom.grading.gradebook import Grade
@@ -73,11 +73,13 @@ def term_table(
     settings: Settings,
     unassigned: Collection[str],
     last_date: float,
+    team_of: Callable[[str, str], Iterable[str]],
 ) -> Table:
     """Return a row for each student: points by lab, and the weighted total in percent.
 
     A missing submission counts as 0, unless its lab is among the `unassigned` or is due
     after `last_date`, a Unix time. While a grade is open, there is no total.
+    `team_of` returns who shares a student's due date for a lab.
     """
     results = {one.entry.key: one.result for one in grades}
     slugs = in_order({*unassigned, *(it for _, it in results)})
@@ -88,7 +90,7 @@ def term_table(
         own = {it: results[student, it] for it in weights if (student, it) in results}
         why = {it: one.refused for it, one in own.items() if one.refused}
         for slug in (it for it in weights if it not in own):
-            due = settings.due(slug, [student])
+            due = settings.due(slug, team_of(student, slug))
             if slug in unassigned:
                 why[slug] = "no submission, but there is unassigned work"
             elif due and due.timestamp() > last_date:

@@ -197,15 +197,48 @@ class Timeline:
         is_earlier = date + SAME_TIME_S < submitted.timestamp()
         return datetime.fromtimestamp(date, UTC) if is_earlier else None
 
-    def widened(self, history: History) -> History:
+    def _possible(self, counts: Attempt, attempts: list[Attempt]) -> list[str]:
+        """Return the worksheet's times, stored or today's, that may be a file's.
+
+        It was uploaded by the date of its first copy since any other file. A time up
+        to then is ruled out only by another file that has exactly that date.
+        """
+
+        def date(one: Sighting) -> float:
+            return unix_time(one.dated, self.settings) or one.file_time
+
+        others = [it for it in attempts if it.content != counts.content]
+        seen = [one for it in others for one in it.sightings]
+        dates = [*map(date, counts.sightings)]
+        since = max((it for it in map(date, seen) if it < max(dates)), default=-1.0)
+        copied = min(it for it in dates if it > since)
+
+        def is_possible(text: str) -> bool:
+            if not (when := self._parse(text)):
+                return False
+            theirs = [date(one) for one in seen if self._parse(one.when) == when]
+            if copied <= NO_DATE_S:
+                return not theirs
+            if abs(when.timestamp() - copied) <= SAME_TIME_S:
+                return True
+            return when.timestamp() < copied and all(
+                abs(when.timestamp() - it) > SAME_TIME_S for it in theirs
+            )
+
+        texts = [one.when for one in counts.sightings]
+        return [*filter(is_possible, [*texts, self.worksheet_time(counts) or ""])]
+
+    def widened(self, history: History, attempts: list[Attempt]) -> History:
         """Return a history with the later times that may also be its attempt's.
 
+        The grade is withheld if the first and the last give different penalties.
         Moodle's times cannot be told apart for attempts that had no order.
         """
         counts, submitted = history.counts, history.submitted
         if not (counts and submitted and counts.label.platform == "moodle"):
             return history
-        texts = [*self._undecided_times.get(counts.id, ())]
+        texts = self._possible(counts, attempts)
+        texts += self._undecided_times.get(counts.id, ())
         if any(
             one.content != counts.content
             and self.date(one) == self.date(counts)

@@ -28,6 +28,7 @@ FILE = f"{SLUG}.ipynb"
 ADA = f"{moodle_prefix('Ada Li', 11)}/{FILE}"
 BEN = f"{moodle_prefix('Ben Li', 12)}/{FILE}"
 ON_TIME, LATE = datetime(2026, 11, 5, 21), datetime(2026, 11, 6, 8)
+AFTER_DOWNLOAD = datetime(2026, 12, 2)
 SETTINGS = f"""\
 roster = "sheet.csv"
 column = "ID number"
@@ -80,7 +81,7 @@ def test_attempts_without_an_order_wait_for_the_teacher(term: Term) -> None:
 
 def test_a_worksheet_that_is_newer_than_the_download_is_reported(term: Term) -> None:
     term.grade(term.download("old.zip", {ADA: notebook(10)}))
-    resubmit(term)
+    term.worksheet("sheet.csv", 11, {"ada": ("", AFTER_DOWNLOAD)})
 
     assert "the worksheet has a later submission" in term.grade("old.zip")
     assert term.points() == {"ada": 10}
@@ -147,7 +148,7 @@ def test_a_team_stays_when_groups_are_mixed_anew(term: Term, group, partner) -> 
     term.grade(
         term.download("a.zip", {f"{moodle_prefix(group, 13)}/{FILE}": notebook(8)})
     )
-    term.worksheet("sheet.csv", 21, dict.fromkeys(rows, (group, LATE)))
+    term.worksheet("sheet.csv", 21, dict.fromkeys(rows, (group, AFTER_DOWNLOAD)))
 
     assert "the team stays" in term.grade("a.zip")
     assert term.points() == dict.fromkeys(["ada", "ben"][: 1 + partner], 8)
