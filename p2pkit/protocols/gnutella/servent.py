@@ -205,8 +205,6 @@ class Gnutella(Protocol):
         self.streams.acceptor = self.links
         self.links.on_up, self.links.on_down = self.on_up, self.on_down
         self.links.on_http = self.on_http
-        self.on_connected = self.streams.on_connected
-        self.on_closed = self.streams.on_closed
         self.handlers: dict[type, Callable[[links.Link, Any], None]] = {
             m.Ping: self.pongs.on_ping,
             m.Pong: self.pongs.on_pong,
@@ -221,6 +219,14 @@ class Gnutella(Protocol):
     def choose_id(rng: Rng, address: Address, config: GnutellaConfig) -> int:
         """Return the servent's id, derived from its address."""
         return int.from_bytes(servent_guid(address), "big")
+
+    def on_connected(self, stream: Address) -> None:
+        """Handle a stream that has opened."""
+        self.streams.on_connected(stream)
+
+    def on_closed(self, stream: Address) -> None:
+        """Handle a stream that has closed or could not be opened."""
+        self.streams.on_closed(stream)
 
     def receive(self, sender: Address, message: Any) -> None:
         """Handle a datagram: a walker asking whether to continue, or the reply."""

@@ -224,12 +224,18 @@ class HyParView(Protocol):
         self.views = Views(ctx, self.config, self.links, up, down)
         self.joining, self.repair = Joining(self), Repair(self)
         self.shuffling, self.healing = Shuffler(self), Healing(self)
-        self.on_connected = self.links.on_connected
-        self.on_closed = self.links.on_closed
         self._handlers: dict[type, Callable[[Address, Any], None]] = (
             self.joining.handlers() | self.repair.handlers() | self.shuffling.handlers()
         )
         self.saved_peers: list[Address] = []  # peers saved before a restart
+
+    def on_connected(self, stream: Address) -> None:
+        """Handle a stream that has opened."""
+        self.links.on_connected(stream)
+
+    def on_closed(self, stream: Address) -> None:
+        """Handle a stream that has closed or could not be opened."""
+        self.links.on_closed(stream)
 
     def receive(self, stream: Address, message: Any) -> None:
         """Handle one message; calls never overlap."""

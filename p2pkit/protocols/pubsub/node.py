@@ -61,11 +61,17 @@ class PubSub(Protocol):
     def __init__(self, ctx: StreamContext, config: PubSubConfig | None = None) -> None:
         self.ctx, self.config = ctx, self.Config.of(config)
         self.links = Links(ctx, self._on_down, self.config.max_links, self._on_up)
-        self.on_connected = self.links.on_connected
-        self.on_closed = self.links.on_closed
         self.dialing = Dialer(ctx, self.links, self.config)
         self.seen = SeenCache(ctx, self.config.seen_s, self.config.memory)
         self.topics = Topics(self.links, self.config.max_topics)
+
+    def on_connected(self, stream: Address) -> None:
+        """Handle a stream that has opened."""
+        self.links.on_connected(stream)
+
+    def on_closed(self, stream: Address) -> None:
+        """Handle a stream that has closed or could not be opened."""
+        self.links.on_closed(stream)
 
     def receive(self, stream: Address, message: Any) -> None:
         """Handle one message; calls never overlap."""

@@ -192,7 +192,6 @@ class Swim(Protocol):
         self.beliefs, self.detector = UpdateHandler(self), Detector(self)
         self.sync, self.joining = Sync(self), Joiner(self)
         self.rejoiner = self.joining.rejoiner
-        self.on_connected, self.on_closed = self.sync.on_connected, self.sync.on_closed
         self.delegate = Delegate()
 
     @staticmethod
@@ -221,6 +220,14 @@ class Swim(Protocol):
         self.rejoiner.start(contacts)
         self.joining.join(contacts, operation)
         return operation
+
+    def on_connected(self, stream: Address) -> None:
+        """Handle a stream that has opened."""
+        self.sync.on_connected(stream)
+
+    def on_closed(self, stream: Address) -> None:
+        """Handle a stream that has closed or could not be opened."""
+        self.sync.on_closed(stream)
 
     def receive(self, sender: Address, message: Message) -> None:
         """Handle one datagram, checking its sender's membership first."""

@@ -51,7 +51,6 @@ class Ipfs(Protocol):
         super().__init__(ctx, config)
         self.blocks = Blocks(config.max_bytes)
         self.host = Host(ctx, VERSIONS, self._on_up, self._on_down)
-        self.on_connected, self.on_closed = self.host.on_connected, self.host.on_closed
         self.wants = Wants(ctx, config, self.host)
         self.ledgers: dict[str, Ledger] = {}
         self._peering: dict[Address, Multiaddress] = {}  # peers to stay connected to
@@ -138,6 +137,14 @@ class Ipfs(Protocol):
     def restore(self, saved: bytes) -> None:
         for cid, block in car.CarReader(BytesIO(saved)):
             self.blocks.put(cid, block)
+
+    def on_connected(self, stream: Address) -> None:
+        """Handle a stream that has opened."""
+        self.host.on_connected(stream)
+
+    def on_closed(self, stream: Address) -> None:
+        """Handle a stream that has closed or could not be opened."""
+        self.host.on_closed(stream)
 
     def receive(
         self, sender: Address, message: multistream.Select | multistream.Noise
