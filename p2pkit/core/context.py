@@ -244,7 +244,10 @@ DATA_TYPES = (
 
 
 def _shown(value: Any) -> Any:
-    """Return a numpy value as a Python value, and any other object's class name."""
+    """Return an id or a numpy value as a plain value, and else the class's name."""
+    for base in (int, float, bytes, str):
+        if isinstance(value, base):
+            return str.__str__(value) if isinstance(value, str) else base(value)
     is_numpy = type(value).__module__ == "numpy" and hasattr(value, "tolist")
     return value.tolist() if is_numpy else type(value).__name__
 

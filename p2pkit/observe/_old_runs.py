@@ -273,7 +273,14 @@ def _mark_abbreviated(value: Any) -> Any:
 def _is_alike(one: Any, other: Any) -> bool:
     """Return whether two readings are equal and of one type; an id is an integer."""
     kinds = {type(one), type(other)}
-    return (len(kinds) == 1 or kinds == {int, Id}) and (one is other or one == other)
+    if not (len(kinds) == 1 or kinds == {int, Id}):
+        return False
+    if one is other or one != other:
+        return one is other
+    if isinstance(one, dict):
+        one, other = list(one.items()), list(other.items())
+    is_nested = isinstance(one, (list, tuple, set, frozenset))
+    return not is_nested or all(map(_is_alike, one, other))
 
 
 @cache

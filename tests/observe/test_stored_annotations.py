@@ -87,6 +87,7 @@ def test_restores_an_annotated_value(annotation, value):
         (deque[int], [1]),
         ("Role | str", Role.LEADER),
         ("set[int] | list[int]", {1}),
+        ("list[bytes] | list[bytearray]", [bytearray(b"a")]),
         ("Box[Role]", RoleBox([], None, Role.LEADER)),
     ],
 )

@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.core import ClusterError, Event, Message, MsgpackCodec, Protocol
+from p2pkit.core import ClusterError, Event, Id, Message, MsgpackCodec, Protocol
 from p2pkit.observe import Kept
 from p2pkit.observe._stored_values import Unread, dump, load
 from tests.observe.test_stored_losses import old_history
@@ -132,6 +132,9 @@ class Statistician(Protocol):
         self.ctx.emit(Noted(Summary(self.mean, 2)))
         self.ctx.emit(Noted(np.str_("a\0")))
 
+    def remember(self):
+        self.store, self.leader = {Id(1): "a", Id(2**100): "b"}, Id(7)
+
     def grow(self):
         log = {"seen": [1]}
         self.ctx.emit(Noted((log,)))
@@ -157,3 +160,11 @@ def test_changing_an_emitted_value_does_not_rewrite_the_trace(backend):
 
     values = [one.event.value for one in cluster.trace.of(Noted)]
     assert values == [({"seen": [1]},), ({"seen": [1, 2]},)]
+
+
+@pytest.mark.parametrize("backend", BACKENDS)
+def test_ids_in_a_node_s_state_keep_their_values(backend, tmp_path):
+    with Cluster(Statistician, 1, seed=1, run_folder=tmp_path, **backend) as cluster:
+        cluster.wait_ready()[0].remember()
+
+    assert Kept(tmp_path)[0].details == {"leader": 7, "store": {1: "a", 2**100: "b"}}
