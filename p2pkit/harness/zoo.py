@@ -511,7 +511,7 @@ BUGS: dict[str, dict[str, Removal]] = {
     },
     "serf": {
         "exchanges past events": disable("delegate.merge", lambda *_, **__: None),
-        "knows what it has seen": disable("delegate.events.is_new", lambda *_: True),
+        "knows what it has seen": disable("delegate._is_new", lambda *_: True),
     },
     "supernodes": {
         "sends its table anew": disable("tables.on_change"),
