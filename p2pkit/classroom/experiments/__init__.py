@@ -191,7 +191,7 @@ def sweep_rows(
         finally:
             refuses.reset(token)
 
-    cells = make_cells(grid, seeds)
+    cells = make_cells({name: list(values) for name, values in grid.items()}, seeds)
     return tabulate(cells, dict(enumerate(each(one, cells))))
 
 
