@@ -180,11 +180,15 @@ def test_reading_a_grade_ledger_executes_no_code(tmp_path, monkeypatch, name):
     (seen,) = json.loads(attempt.read_text())["sightings"]
     edit(attempt, problem=name, sightings=[seen | {"path": name, "when": name}])
     edit(folder / "index.json", overrides={name: [name]}, remarks={name: [name]})
-    (copy,) = folder.glob("files/*")
-    copy.write_bytes(PICKLE)
 
     assert "50 of 100" in term.grade("--explain", "ada")
     assert name in term.grade()
 
+    (copy,) = folder.glob("files/*")
+    intact = copy.read_bytes()
+    copy.write_bytes(PICKLE)
+    assert "was changed or damaged" in term.grade(status=1)
+
+    copy.write_bytes(intact)
     edit(attempt, lab=name)
-    assert name in term.grade(status=1)
+    assert "does not match its id" in term.grade(status=1)
