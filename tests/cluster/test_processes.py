@@ -99,7 +99,8 @@ def test_no_process_outlives_a_killed_controller(extra: str) -> None:
 
 
 def test_no_process_outlives_a_killed_supervisor(each_alone: Cluster) -> None:
-    (supervisor,) = psutil.Process().children()
+    # Earlier tests may leave helpers of `multiprocessing`, which live until exit.
+    supervisor = max(psutil.Process().children(), key=psutil.Process.create_time)
     hosts = supervisor.children()
 
     supervisor.kill()

@@ -51,8 +51,9 @@ def test_process_started_by_a_node_exits_with_the_cluster() -> None:
 
 
 def test_supervisor_survives_running_out_of_descriptors() -> None:
+    before = set(psutil.Process().children())
     with Cluster(Pinger, nodes=1, seed=7) as cluster:
-        (supervisor,) = psutil.Process().children()
+        (supervisor,) = set(psutil.Process().children()) - before
         soft, hard = supervisor.rlimit(psutil.RLIMIT_NOFILE)
         supervisor.rlimit(psutil.RLIMIT_NOFILE, (supervisor.num_fds(), hard))
 
