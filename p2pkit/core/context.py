@@ -245,6 +245,7 @@ DATA_TYPES = (
 
 def _shown(value: Any) -> Any:
     """Return an id or a numpy value as a plain value, and else the class's name."""
+    base: Any
     for base in (int, float, bytes, str):
         if isinstance(value, base):
             return str.__str__(value) if isinstance(value, str) else base(value)

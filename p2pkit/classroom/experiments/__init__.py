@@ -25,7 +25,6 @@ from p2pkit.faults import Constant, Link, Plan
 from p2pkit.harness.parallel import map_parallel
 from p2pkit.harness.sweeps.cells import (
     Cell,
-    Grid,
     Rows,
     as_rows,
     describe,
@@ -173,7 +172,11 @@ def _is_interactive() -> bool:
 
 
 def sweep_rows(
-    run: Callable[..., Any], grid: Grid, seeds: Iterable[int], /, **conditions: Any
+    run: Callable[..., Any],
+    grid: Mapping[str, Iterable[Any]],
+    seeds: Iterable[int],
+    /,
+    **conditions: Any,
 ) -> pd.DataFrame:
     """Return the table of `harness.sweep`, with the cells run by `each`.
 
