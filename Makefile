@@ -11,6 +11,8 @@ BIN := $(VENV)/bin
 PIP_INSTALL := $(BIN)/python -m pip -qq --disable-pip-version-check install --no-compile -c constraints.txt
 SITE := $(BIN)/python -c 'import sysconfig; print(sysconfig.get_path("purelib"))'
 COMPILE := $(BIN)/python -m compileall -qq -j 0 -x 'site-packages/.*/tests/'
+# deno.json names the files. Without the variable, Deno asks its site for a newer version.
+DENO := DENO_NO_UPDATE_CHECK=1 $(BIN)/deno
 
 # Sixty-four host processes would each compile every module again.
 unexport PYTHONDONTWRITEBYTECODE
@@ -53,7 +55,7 @@ help:
 	@echo "make test-all     the rest: mypy, the tests marked slow, and make course"
 	@echo "make course       the lectures and lab notebooks that make test leaves out"
 	@echo "make thorough     large sizes and more seeds, before a release"
-	@echo "make lint         ruff, mypy and the repository's conventions; make fmt formats"
+	@echo "make lint         ruff, Deno, mypy and the repository's conventions; make fmt formats"
 	@echo "make notebooks    run the lectures, store their outputs, redraw the README's pictures"
 	@echo "make docs         the site, in site/"
 	@echo "make image        the Docker image; make docker-test tests it"
@@ -138,6 +140,8 @@ lint: style types conventions
 style: env
 	$(BIN)/ruff check
 	$(BIN)/ruff format --check
+	$(DENO) lint --quiet
+	$(DENO) fmt --quiet --check
 
 types: env
 	$(BIN)/mypy
@@ -148,6 +152,7 @@ conventions: env
 fmt: env
 	$(BIN)/ruff check --fix --exit-zero
 	$(BIN)/ruff format
+	$(DENO) fmt --quiet
 
 # --- slower targets ---------------------------------------------------------------
 

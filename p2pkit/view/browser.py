@@ -1,8 +1,9 @@
 """Browser assets: the JavaScript module, HTML pages, and vis-network data models.
 
-The page and the widget use the same module. Its source files have no imports and are
-concatenated in name order; there is no build step. The copy of vis-network that pyvis
-ships is embedded in compressed form, so nothing is fetched from another host.
+The page and the widget use the same module, and there is no build step. The numbered
+files of ``static`` share one scope and are concatenated in name order. The ES modules
+of ``static/modules`` and the copy of vis-network that pyvis ships are embedded as text,
+so nothing is fetched from another host.
 """
 
 from __future__ import annotations
@@ -31,8 +32,10 @@ from p2pkit.view.picture import (
 
 STATIC = Path(__file__).parent / "static"
 
-PICTURE_FILES = ("30_stage.js", "50_dom.js", "85_picture.js")
+PICTURE_FILES = ("00_modules.js", "30_stage.js", "85_picture.js")
 """The JavaScript files that a static picture needs."""
+
+_IMPORT = re.compile(r'^import (\{[^}]*\}) from "\./modules/([\w-]+\.js)";', re.M)
 
 
 @cache
@@ -43,8 +46,14 @@ def module(*names: str) -> str:
     as default what anywidget calls: `initialize` and `render`.
     """
     paths = [STATIC / name for name in names] or sorted(STATIC.glob("*.js"))
-    parts = [path.read_text("utf-8") for path in paths]
-    return "\n".join([f'const LIBRARY = "{library()}";', *parts])
+    script = "\n".join(path.read_text("utf-8") for path in paths)
+    # `var`, because several files of the one scope may import the same name.
+    script = _IMPORT.sub(r'var \1 = await import(moduleUrl("\2"));', script)
+    sources = {
+        x.name: x.read_text("utf-8") for x in sorted(STATIC.glob("modules/*.js"))
+    }
+    embedded = json.dumps(sources).replace("<", "\\u003c")
+    return f'const LIBRARY = "{library()}";\nconst MODULES = {embedded};\n{script}'
 
 
 @cache
@@ -86,8 +95,7 @@ def page(
 def csp_header(nonce: str, connect: str) -> str:
     """Return a Content-Security-Policy that allows only our scripts and no other host.
 
-    Blobs are allowed because vis-network is decompressed in the page and imported as
-    one.
+    Blobs are allowed because vis-network and our modules are imported as blobs.
     """
     return (
         f"default-src 'none'; script-src 'nonce-{nonce}' blob:; "

@@ -1,6 +1,8 @@
 // View: one overlay in one element. It keeps the film, so time can be scrubbed without
 // a request; it sends what was clicked to its port, and receives frames from it.
 
+import { Theme } from "./modules/theme.js";
+
 const CHROME_MS = 200; // between two updates of what stands around the drawing
 const RESTYLE_MS = 500; // between two colorings by a quantity that always changes
 const HELLO_MS = 1000; // between two requests for the whole film
@@ -14,6 +16,7 @@ class View {
     this.calls = new Map();
     this.changed = { nodes: new Set(), pairs: new Set(), all: true };
     this.isVisible = true;
+    this.scale = 1; // what canvases multiply type, markers and line widths by; more when presenting
     this.chromeAt = this.restyledAt = this.askedAt = 0;
     this.selection = {}; // {node}, {link: [a, b]} or {message}
     this.pointed = [];

@@ -1,8 +1,10 @@
 // Theme: light or dark, as JupyterLab, VS Code, an embedding site or the system has it.
 
+const { document, getComputedStyle, matchMedia, MutationObserver } = globalThis;
+
 const INKS = ["ink", "muted", "paper", "edge", "accent", "danger", "well", "side-a", "side-b", "side-c"];
 
-class Theme {
+export class Theme {
   constructor(root, changed) {
     this.root = root;
     this.chosen = null;
@@ -21,7 +23,9 @@ class Theme {
     root.dataset.theme = this.inherited();
   }
 
-  get isDark() { return this.root.dataset.theme === "dark"; }
+  get isDark() {
+    return this.root.dataset.theme === "dark";
+  }
 
   inherited() {
     const { dataset, classList } = this.body;

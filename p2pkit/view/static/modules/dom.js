@@ -1,6 +1,8 @@
 // Elements: plain ones, with the labels that keyboards and screen readers need.
 
-function make(tag, properties = {}, ...children) {
+const { document } = globalThis;
+
+export function make(tag, properties = {}, ...children) {
   const element = document.createElement(tag);
   for (const [name, value] of Object.entries(properties)) {
     if (name.startsWith("on")) element.addEventListener(name.slice(2), value);
@@ -11,23 +13,23 @@ function make(tag, properties = {}, ...children) {
   return element;
 }
 
-function button(text, title, act, properties = {}) {
+export function button(text, title, act, properties = {}) {
   return make("button", { type: "button", textContent: text, title, onclick: act, ...properties });
 }
 
 // A choice among [value, text] pairs, inside its label.
-function choice(text, options, value, act) {
+export function choice(text, options, value, act) {
   const select = make("select", { "aria-label": text, onchange: () => act(select.value) });
   fillChoice(select, options, value);
   return make("label", {}, make("span", { textContent: text }), select);
 }
 
-function fillChoice(select, options, value) {
+export function fillChoice(select, options, value) {
   select.replaceChildren(...options.map(([one, shown]) => make("option", { value: one, textContent: shown })));
   select.value = value;
 }
 
-function box(text, checked, act, swatch) {
+export function box(text, checked, act, swatch) {
   const input = make("input", { type: "checkbox", checked, onchange: () => act(input.checked) });
   const mark = swatch ? make("span", { className: "p2p-swatch", "aria-hidden": "true" }) : null;
   if (mark) mark.style.background = swatch;
@@ -35,39 +37,46 @@ function box(text, checked, act, swatch) {
 }
 
 // A slider from 0 with its value beside it; `act` is called when it is released.
-function slider(text, max, step, shown, act) {
+export function slider(text, max, step, shown, act) {
   const output = make("span");
   const write = (value) => input.setAttribute("aria-valuetext", output.textContent = shown(value));
-  const input = make("input", { type: "range", min: 0, max, step, "aria-label": text,
-    oninput: () => write(input.value), onchange: () => act(Number(input.value)) });
+  const input = make("input", {
+    type: "range",
+    min: 0,
+    max,
+    step,
+    "aria-label": text,
+    oninput: () => write(input.value),
+    onchange: () => act(Number(input.value)),
+  });
   const label = make("label", { className: "p2p-slider" }, make("span", { textContent: text }), input, output);
   label.show = (value) => write(input.value = value);
   return label;
 }
 
-function section(title, open, ...children) {
+export function section(title, open, ...children) {
   return make("details", { open }, make("summary", { textContent: title }), ...children);
 }
 
 // The little picture of a row of the legend; `mark` is one or more words of the style sheet.
-function swatch(mark, color) {
+export function swatch(mark, color) {
   const className = ["p2p-mark", ...mark.split(" ").map((word) => `p2p-mark-${word}`)].join(" ");
   const element = make("span", { className, "aria-hidden": "true" });
   element.style.setProperty("--fill", color.includes(",") ? `linear-gradient(to right, ${color})` : color);
   return element;
 }
 
-function setText(element, text) {
+export function setText(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
 
 // Whether a value differs from the one that this owner gave last time.
-function hasChanged(owner, value) {
+export function hasChanged(owner, value) {
   const before = owner.shown;
   owner.shown = JSON.stringify(value);
   return owner.shown !== before;
 }
 
-const seconds = (value) => `${value.toFixed(value < 100 ? 2 : 1)} s`;
-const precise = (value) => `${value.toFixed(3)} s`;
-const milliseconds = (value) => `${Number((1000 * value).toFixed(1))} ms`;
+export const seconds = (value) => `${value.toFixed(value < 100 ? 2 : 1)} s`;
+export const precise = (value) => `${value.toFixed(3)} s`;
+export const milliseconds = (value) => `${Number((1000 * value).toFixed(1))} ms`;
