@@ -152,6 +152,7 @@ class EclipseScene(SwitchableKademlia):
     """An honest node of the scene."""
 
     description: ClassVar[Description] = Description(
+        topic="Security and privacy",
         title="Eclipse attack",
         summary="Honest Kademlia nodes keep reading one value. Sybils that take all k "
         "places next to its key make it disappear, unless a defense keeps them out.",

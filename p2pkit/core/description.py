@@ -292,6 +292,8 @@ class Description:
     title, summary : str
         The page's heading, and one sentence on what it shows. By default the class's
         name and the first line of its docstring.
+    topic : str
+        The group of its scene in the menu of ``p2pkit demo``, such as ``Gossip``.
     hints : sequence of str
         Two or three things to try.
     actions : sequence of function or str, optional
@@ -324,6 +326,7 @@ class Description:
 
     title: str = ""
     summary: str = ""
+    topic: str = field(default="Other protocols", kw_only=True)
     hints: Sequence[str] = ()
     actions: Sequence[Callable[..., Any] | str] | None = None
     scene: Scene = Scene()

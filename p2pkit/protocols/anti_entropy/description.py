@@ -63,6 +63,7 @@ _CONTRACT = Contract(
 
 DESCRIPTIONS = {
     AntiEntropy: Description(
+        topic="Gossip",
         title="Anti-entropy",
         summary="Each round, every node compares its replica with a random peer's and "
         "they exchange what differs, so a write reaches all in O(log n) rounds.",

@@ -32,6 +32,7 @@ def _tables(node: PairwiseAveraging) -> Iterator[PanelTable]:
 
 DESCRIPTIONS = {
     PairwiseAveraging: Description(
+        topic="Gossip",
         title="Gossip averaging",
         summary="Random pairs of nodes replace their estimates by their average, so "
         "every estimate converges to the mean of all values.",

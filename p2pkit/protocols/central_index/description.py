@@ -56,6 +56,7 @@ def _tables(node: CentralIndex) -> Iterator[PanelTable]:
 
 DESCRIPTIONS = {
     CentralIndex: Description(
+        topic="Unstructured search",
         title="Central index (Napster)",
         summary="Peers list their files with one index server and search there; the "
         "files themselves go directly from peer to peer.",

@@ -60,6 +60,7 @@ def _recover(disks: Sequence[bytes]) -> Iterator[RestoreCall]:
 
 DESCRIPTIONS = {
     Chord: Description(
+        topic="Distributed hash tables",
         title="Chord",
         summary="A distributed hash table on a ring: each key belongs to its "
         "successor, and fingers halve the distance to it at each hop.",

@@ -112,6 +112,7 @@ _CONTRACT = Contract(
 _SCENE = Scene(_search, lambda stage: share_songs(stage.alive), latency_s=0.1)
 
 _GNUTELLA = Description(
+    topic="Unstructured search",
     title="Gnutella",
     summary="An unstructured overlay: a query floods from neighbor to neighbor "
     "until its TTL runs out, and hits return along the reverse path.",

@@ -26,6 +26,7 @@ SMALL_VIEWS = {"active": 4, "passive": 8}
 
 DESCRIPTIONS = {
     HyParView: Description(
+        topic="Membership",
         title="HyParView",
         summary="Broadcasts flood over a small active view of open connections; a "
         "larger passive view replaces neighbors that fail.",

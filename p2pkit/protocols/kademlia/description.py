@@ -61,6 +61,7 @@ def _recover(disks: Sequence[bytes]) -> Iterator[RestoreCall]:
 
 DESCRIPTIONS = {
     Kademlia: Description(
+        topic="Distributed hash tables",
         title="Kademlia",
         summary="A distributed hash table: nodes store and fetch values with iterative "
         "lookups that get closer to the key, by XOR distance, at each step.",

@@ -42,6 +42,7 @@ def _check_view(node: Actor) -> Script:
 
 DESCRIPTIONS = {
     Cyclon: Description(
+        topic="Membership",
         title="Cyclon",
         summary="Peer sampling: nodes keep swapping entries of their small views, so "
         "the overlay stays a random graph and dead peers age out.",

@@ -22,6 +22,7 @@ def _tables(node: Plumtree) -> Iterator[PanelTable]:
 
 DESCRIPTIONS = {
     Plumtree: Description(
+        topic="Broadcast",
         title="Plumtree",
         summary="Payloads travel along a spanning tree of eager links; lazy links "
         "carry only message ids and repair the tree when a branch fails.",

@@ -88,6 +88,7 @@ def _publish_text(node: Actor, text: str) -> Script:
 _SCENE = Scene(random_workload(publish), _subscribe_all, latency_s=0.1, nodes=24)
 
 _FLOODSUB = Description(
+    topic="Broadcast",
     title="Floodsub",
     summary="Publish/subscribe by flooding: every subscriber forwards each new "
     "message to all neighbors that subscribe to its topic.",

@@ -68,6 +68,7 @@ _CONTRACT = Contract(
 
 DESCRIPTIONS = {
     Rumor: Description(
+        topic="Gossip",
         title="Rumor mongering",
         summary="Nodes push a hot rumor to random peers and lose interest after k "
         "peers already knew it, so a few nodes may never hear it.",

@@ -97,6 +97,7 @@ def _check_members(node: Actor) -> Script:
 
 
 _SWIM = Description(
+    topic="Membership",
     title="SWIM",
     summary="Failure detection: each node probes one member per period, asks "
     "others to probe if it gets no answer, and gossips suspicions. The scene keeps "

@@ -120,6 +120,7 @@ def _nat_options(nodes: int) -> dict[str, Any]:
 
 DESCRIPTIONS = {
     Turn: Description(
+        topic="The underlying network",
         title="STUN and TURN server",
         summary=(
             "It reports to clients their public address and relays for those that "
@@ -137,6 +138,7 @@ DESCRIPTIONS = {
         layers="scapy.packet:Raw",
     ),
     Phone: Description(
+        topic="The underlying network",
         title="NAT traversal with STUN and TURN",
         summary="Nodes behind simulated NATs call each other: by hole punching where "
         "their NATs allow it, and through a TURN relay where they do not.",

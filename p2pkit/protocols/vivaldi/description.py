@@ -59,6 +59,7 @@ def _tables(node: Vivaldi) -> Iterator[PanelTable]:
 
 DESCRIPTIONS = {
     Vivaldi: Description(
+        topic="The underlying network",
         title="Vivaldi",
         summary="Network coordinates: each ping moves a node like a spring, until "
         "distances between coordinates predict round-trip times.",

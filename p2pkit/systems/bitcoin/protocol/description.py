@@ -77,6 +77,7 @@ def _tables(node: Bitcoin) -> Iterator[PanelTable]:
 
 DESCRIPTIONS = {
     Bitcoin: Description(
+        topic="Storage and computing",
         title="Bitcoin",
         summary="Transactions flood into every mempool; miners put them into blocks, "
         "and every node follows the chain with the most work.",

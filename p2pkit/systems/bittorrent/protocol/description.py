@@ -177,6 +177,7 @@ def _tracker_tables(node: Tracker) -> Iterator[PanelTable]:
 
 
 _TRACKER = Description(
+    topic="Content distribution",
     title="BitTorrent tracker",
     summary="Peers announce their torrents to the tracker, n00, over UDP and "
     "receive the addresses of other peers in each swarm.",
@@ -194,6 +195,7 @@ _TRACKER = Description(
 
 DESCRIPTIONS = {
     BitTorrent: Description(
+        topic="Content distribution",
         title="BitTorrent",
         summary="Leechers trade the pieces of a file, rarest first, and upload to the "
         "peers that upload to them; n00 is the first seeder.",

@@ -66,6 +66,7 @@ def _tables(node: Boinc) -> Iterator[PanelTable]:
 
 DESCRIPTIONS = {
     Boinc: Description(
+        topic="Storage and computing",
         title="BOINC",
         summary="Volunteer computing: the project, n00, sends each work unit to two "
         "volunteers and accepts a result when they agree.",

@@ -132,6 +132,7 @@ def _tables(node: Edonkey) -> Iterator[PanelTable]:
 
 
 _PEER = Description(
+    topic="Content distribution",
     title="eDonkey",
     summary="Peers search and find sources at the server, n00, then queue at each "
     "source for parts; a peer with a low id is reached by a callback.",

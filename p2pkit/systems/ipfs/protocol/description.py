@@ -63,6 +63,7 @@ def _tables(node: Ipfs) -> Iterator[PanelTable]:
 
 DESCRIPTIONS = {
     Ipfs: Description(
+        topic="Content distribution",
         title="IPFS",
         summary="Content addressing: a node asks its peers for a CID with Bitswap and "
         "verifies every block against its hash. The connections are encrypted.",

@@ -75,6 +75,7 @@ def _relay_tables(node: Onion) -> Iterator[PanelTable]:
 
 DESCRIPTIONS = {
     Dandelion: Description(
+        topic="Security and privacy",
         title="Dandelion",
         summary="A rumor travels along one path, the stem, before it is diffused, so "
         "it seems to start at another node.",
@@ -95,6 +96,7 @@ DESCRIPTIONS = {
         colors=("Stem", "Tell"),
     ),
     Onion: Description(
+        topic="Security and privacy",
         title="Onion routing",
         summary="A message passes three relays, and each removes one layer of "
         "encryption, so no relay learns both the sender and the destination.",

@@ -70,6 +70,7 @@ def _recover(disks: Sequence[bytes]) -> Iterator[RestoreCall]:
 
 DESCRIPTIONS = {
     Crdt: Description(
+        topic="Storage and computing",
         title="CRDTs",
         summary="Conflict-free replicated data types: any node updates a counter or a "
         "set locally, and gossip merges the replicas into the same state.",

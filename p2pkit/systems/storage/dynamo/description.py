@@ -65,6 +65,7 @@ def _recover(disks: Sequence[bytes]) -> Iterator[RestoreCall]:
 
 DESCRIPTIONS = {
     Dynamo: Description(
+        topic="Storage and computing",
         title="Dynamo",
         summary="A replicated key-value store: each key lives on N nodes, and reads "
         "and writes wait for quorums of R and W.",

@@ -54,6 +54,7 @@ def _recover(disks: Sequence[bytes]) -> Iterator[RestoreCall | str]:
 
 DESCRIPTIONS = {
     Storage: Description(
+        topic="Storage and computing",
         title="Erasure-coded storage",
         summary="Each value is coded into n fragments on n nodes; any k of them "
         "rebuild it, and lost fragments are repaired.",

@@ -61,6 +61,7 @@ def _tables(node: Stream) -> Iterator[PanelTable]:
 
 DESCRIPTIONS = {
     Stream: Description(
+        topic="Content distribution",
         title="Live streaming",
         summary="The source, n00, sends one segment a second; viewers exchange buffer "
         "maps and pull the chunks they lack from each other before playback needs "

@@ -68,6 +68,7 @@ def _tables(node: Updates) -> Iterator[PanelTable]:
 
 DESCRIPTIONS = {
     Updates: Description(
+        topic="Content distribution",
         title="Software updates",
         summary="The publisher, n00, signs a release; machines verify the signature "
         "and fetch its blocks from each other, not all from the publisher.",
