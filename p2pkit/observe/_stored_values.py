@@ -15,7 +15,6 @@ import sys
 from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
-from copy import deepcopy
 from dataclasses import fields, is_dataclass
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
@@ -31,6 +30,7 @@ from p2pkit._aliases import resolve
 from p2pkit.core import Event, Id, Record, brief
 from p2pkit.observe.calls import Call
 from p2pkit.observe.snapshot import NodeSnapshot
+from p2pkit.observe.values import restore_struct
 from p2pkit.protocols.registry import named
 
 MAX_DEPTH = 100
@@ -366,12 +366,7 @@ def _build_instance(kind: Any, name: str, values: dict[str, Any]) -> Any:
     if issubclass(kind, msgspec.Struct):
         if not hasattr(kind, "__post_init__"):
             return kind(**values)
-        # The hook has run on these values already, and may change them in place.
-        found = kind(**deepcopy(values))
-        getattr(found, "__dict__", {}).clear()  # what it cached about the copies
-        for one in values.items():
-            msgspec.structs.force_setattr(found, *one)
-        return found
+        return restore_struct(kind, values)
     if hasattr(kind, "__del__"):
         return None
     if kind in TEXT_TYPES:

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import copyreg
+import io
 import pickle
-from collections.abc import Hashable, Mapping, Set
+from collections.abc import Callable, Hashable, Mapping, Set
 from contextlib import suppress
 from copy import deepcopy
 from dataclasses import fields, is_dataclass
 from enum import Enum
+from operator import methodcaller
+from types import FunctionType
 from typing import Any
 
 import msgspec
@@ -16,6 +20,57 @@ from p2pkit.core import ClusterError, brief
 
 ATOMIC_TYPES = frozenset({type(None), bool, int, float, str, bytes})
 """Immutable scalar types, whose values need no copy."""
+
+
+def restore_struct(
+    kind: type[Any], values: dict[str, Any], attributes: dict[str, Any] | None = None
+) -> Any:
+    """Return a struct with exactly these fields, whatever its `__post_init__` does.
+
+    msgspec always runs that hook. It has run on these values already and may change
+    them again, so it gets copies that are then discarded.
+    """
+    found = kind(**deepcopy(values))
+    for one in values.items():
+        msgspec.structs.force_setattr(found, *one)
+    if hasattr(found, "__dict__"):
+        vars(found).clear()  # what it cached about the copies
+        vars(found).update(attributes or {})
+    return found
+
+
+def struct_reducer(kind: type[Any]) -> Callable[[Any], Any] | None:
+    """Return how to pickle a user's struct that has a `__post_init__`, else None."""
+    if (
+        not issubclass(kind, msgspec.Struct)
+        or not hasattr(kind, "__post_init__")
+        or kind.__module__.startswith("p2pkit.")  # ours only validate
+        or kind.__reduce__ is not msgspec.Struct.__reduce__
+    ):
+        return None
+    return lambda one: (
+        restore_struct,
+        (kind, msgspec.structs.asdict(one), getattr(one, "__dict__", None)),
+    )
+
+
+class _Reducers(dict[type, Callable[[Any], Any]]):
+    """A pickler's dispatch table, which examines each struct class once."""
+
+    def __missing__(self, kind: type) -> Callable[[Any], Any]:
+        if not issubclass(kind, msgspec.Struct) or kind in copyreg.dispatch_table:
+            return copyreg.dispatch_table[kind]
+        self[kind] = struct_reducer(kind) or methodcaller("__reduce_ex__", 5)
+        return self[kind]
+
+
+def pickled(value: Any) -> bytes:
+    """Return a pickle in which structs keep the fields that they have now."""
+    file = io.BytesIO()
+    pickler = pickle.Pickler(file, protocol=5)
+    pickler.dispatch_table = _Reducers()
+    pickler.dump(value)
+    return file.getvalue()
 
 
 def copied(value: Any) -> Any:
@@ -38,8 +93,10 @@ def copied(value: Any) -> Any:
         return value
     # Pickling runs user code, which may raise anything.
     with suppress(Exception):
-        return pickle.loads(pickle.dumps(value, protocol=5))
+        return pickle.loads(pickled(value))
     with suppress(Exception):  # classes and functions that cannot be imported
+        return _copied_in_process(value)
+    with suppress(Exception):  # objects that only define `__deepcopy__`
         return deepcopy(value)
     import cloudpickle  # type: ignore[import-untyped]  # ships no types
 
@@ -51,6 +108,28 @@ def copied(value: Any) -> Any:
             "methods are passed by value; use plain data"
         )
         raise ClusterError(reason) from error
+
+
+def _copied_in_process(value: Any) -> Any:
+    """Copy through a pickle that refers to classes and functions by identity."""
+    shared: list[Any] = []
+
+    class Writer(pickle.Pickler):
+        dispatch_table = _Reducers()
+
+        def persistent_id(self, one: Any) -> int | None:
+            if not isinstance(one, type | FunctionType):
+                return None
+            shared.append(one)
+            return len(shared) - 1
+
+    class Reader(pickle.Unpickler):
+        def persistent_load(self, index: int) -> Any:
+            return shared[index]
+
+    file = io.BytesIO()
+    Writer(file, protocol=5).dump(value)
+    return Reader(io.BytesIO(file.getvalue())).load()
 
 
 def frozen(value: Any) -> Hashable:

@@ -26,6 +26,7 @@ import cloudpickle  # type: ignore[import-untyped]  # ships no types
 
 from p2pkit.cluster.processes import classes, modules
 from p2pkit.cluster.processes.modules import ModulePolicy, Source
+from p2pkit.observe.values import pickled, struct_reducer
 from p2pkit.protocols.registry import package_of
 
 unpack = pickle.loads
@@ -85,7 +86,7 @@ def pack_for_parent(value: Any) -> bytes:
     """Pickle a value for the process that this one has received its code from."""
     if not classes.received:
         try:
-            return pickle.dumps(value, protocol=5)
+            return pickled(value)
         except (pickle.PicklingError, AttributeError, TypeError):
             pass  # a lambda or a local class, which must go by value
     return Pickler(None, set()).pack(value)
@@ -162,7 +163,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
                 {"attrname": value.attrname},
             )
         if not isinstance(value, (type, FunctionType, _LRU_CACHE_TYPE, typing.NewType)):
-            return NotImplemented
+            reducer = struct_reducer(type(value))
+            return reducer(value) if reducer else NotImplemented
         if (
             self._policy is None
             and isinstance(value, type)
