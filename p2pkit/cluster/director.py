@@ -19,6 +19,7 @@ from p2pkit.cluster.live.journal import record_calls
 from p2pkit.cluster.scripts import CALL_TIMEOUT_S, ScriptRunner
 from p2pkit.cluster.tables import with_names
 from p2pkit.core import (
+    Address,
     Crashed,
     Finished,
     Heard,
@@ -29,6 +30,7 @@ from p2pkit.core import (
 )
 from p2pkit.core.description import Script, Stage
 from p2pkit.core.driver import seeded
+from p2pkit.faults import Partition
 from p2pkit.protocols.registry import describe
 
 if TYPE_CHECKING:
@@ -209,7 +211,17 @@ class Director:
             partial(trace.since, first),
         )
         config, now = run.task.config, run.carrier.now
-        return Stage(run.records, config, rng, number, self._memory, now, records)
+        memory, is_separated = self._memory, self._is_separated
+        return Stage(
+            run.records, config, rng, number, memory, now, records, is_separated
+        )
+
+    def _is_separated(self, a: Address, b: Address) -> bool:
+        return any(
+            sum(a in group or b in group for group in rule.groups) > 1
+            for rule in self._run.rules
+            if isinstance(rule, Partition)
+        )
 
     def _run_script(
         self, purpose: str, name: str, stage: Stage, script: Script, node: str = ""

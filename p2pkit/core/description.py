@@ -145,6 +145,8 @@ class Stage:
     memory: dict[str, Any]  # shared by all scripts of the cluster
     now: Callable[[], float]
     records: Callable[[], Iterable[Record]]  # since this script began
+    # Whether a partition lies between two addresses
+    is_separated: Callable[[Address, Address], bool] = lambda a, b: False
 
     def __getitem__(self, index: int) -> Actor:
         return Actor(self, self.seats[index])
@@ -153,6 +155,10 @@ class Stage:
     def alive(self) -> list[Actor]:
         """The running nodes, in order."""
         return [Actor(self, one) for one in self.seats if one.state == "alive"]
+
+    def side_of(self, node: Actor) -> list[Actor]:
+        """Return the running nodes that no partition separates from `node`."""
+        return [x for x in self.alive if not self.is_separated(node.address, x.address)]
 
     def pick(self, among: Iterable[Actor] | None = None) -> Actor:
         """Return a random running node, from `among` if given."""

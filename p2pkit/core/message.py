@@ -260,7 +260,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
         try:
             return msgspec.convert(fields, cls)
         except msgspec.ValidationError as error:
-            reason = f"{cls.__name__} has an invalid setting: {error}"
+            reason = f"{cls.__name__} has an invalid setting: {explain(error, fields)}"
             raise LocalProtocolError(reason) from error
 
     def fitted(self, *, links: int, one_host: bool) -> Self:
@@ -278,3 +278,15 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     def scaled(self, nodes: int) -> Self:
         """Return the defaults for a cluster with this many initial nodes."""
         return self
+
+
+_BOUNDS = {">=": "at least", "<=": "at most", ">": "above", "<": "below"}
+
+
+def explain(error: msgspec.ValidationError, fields: dict[str, Any]) -> str:
+    """Return a validation error's text, as a sentence if a number is out of range."""
+    found = re.fullmatch(r"Expected `\w+` ([<>]=?) (\S+) - at `\$\.(\w+)`", str(error))
+    if found is None or found[3] not in fields:
+        return str(error)
+    relation, bound, name = found.groups()
+    return f"{name} must be {_BOUNDS[relation]} {bound}, not {fields[name]}"

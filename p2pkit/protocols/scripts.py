@@ -140,15 +140,33 @@ def share_songs(nodes: Sequence[Actor]) -> Script:
     yield 0.5  # let indexes and query routing tables update
 
 
-def await_agreement(stage: Stage, what: str, read: Callable[[Actor], Call]) -> Script:
-    """Wait until `read` gives the same result at every running node; return it."""
+def await_agreement(
+    stage: Stage, what: str, read: Callable[[Actor], Call], near: Actor | None = None
+) -> Script:
+    """Wait until `read` gives the same result at every running node; return it.
+
+    With `near`, only the nodes on that node's side of a partition must agree.
+    """
 
     def results() -> Script:
-        first, *others = yield [read(one) for one in stage.alive]
+        nodes = stage.alive if near is None else stage.side_of(near)
+        first, *others = yield [read(one) for one in nodes or stage.alive]
         return [first] if all(one == first for one in others) else None
 
     (result,) = yield from stage.until(results, f"the replicas to agree on {what}")
     return result
+
+
+def on_its_side(node: Actor) -> str:
+    """Return the words that limit a claim about all nodes during a partition."""
+    is_whole = len(node.stage.side_of(node)) == len(node.stage.alive)
+    return "" if is_whole else " on its side of the partition"
+
+
+def require_between(name: str, value: float, least: float, most: float) -> None:
+    """Fail the running script unless a number that the user typed is in range."""
+    reason = f"{name} must be between {least:,} and {most:,}, not {value}"
+    expect(least <= value <= most, reason)
 
 
 def star(nodes: int) -> list[tuple[int, int]]:

@@ -16,6 +16,7 @@ from p2pkit.cluster.live.as_python import as_python
 from p2pkit.cluster.live.in_flight import in_flight, wait_for_send
 from p2pkit.cluster.live.journal import decimal_steps
 from p2pkit.core import LocalProtocolError, RequestTimeout
+from p2pkit.core.message import explain
 from p2pkit.view import panels
 from p2pkit.view.controller import Controller
 
@@ -113,7 +114,11 @@ class Add(Change, frozen=True):
         )
 
     def apply(self, desk: Controller) -> str:
-        return f"Added {desk.cluster.add()[0].name}."
+        text = f"Added {desk.cluster.add()[0].name}."
+        partitions = (x for x in desk.run.rules if isinstance(x, faults.Partition))
+        if any(sum(map(len, one.groups)) > 2 for one in partitions):  # not a cut link
+            text += " It is on neither side of the partition, so it connects the two."
+        return text
 
 
 class Act(Change, frozen=True):
@@ -222,7 +227,8 @@ class Latency(Change, frozen=True):
 
     def apply(self, desk: Controller) -> str:
         desk.cluster.link(desk.run.link, latency=faults.Constant(self.value))
-        return f"Set latency to {1000 * self.value:g} ms."
+        more = ", on top of the network model's" if desk.run.network_model else ""
+        return f"Set latency to {1000 * self.value:g} ms{more}."
 
 
 class Churn(Change, frozen=True):
@@ -430,7 +436,7 @@ def run_command(session: Session, name: str, arguments: Any) -> Reply:
     try:
         command = msgspec.convert({**given, "name": name}, COMMANDS[name])
     except msgspec.ValidationError as error:
-        reason = f"invalid arguments for {name}: {error}"
+        reason = f"invalid arguments for {name}: {explain(error, given)}"
         raise LocalProtocolError(reason) from error
     if not command.is_supported(session):
         reason = f"this view cannot {name}; it can {', '.join(commands_for(session))}"

@@ -14,14 +14,14 @@ from p2pkit.core.description import (
     Script,
 )
 from p2pkit.protocols.anti_entropy.node import AntiEntropy
-from p2pkit.protocols.scripts import await_agreement
+from p2pkit.protocols.scripts import await_agreement, on_its_side
 
 
 def put(node: Actor, key: str = "color", value: str = "blue") -> Script:
     """Write a value at this node and wait until every replica has it."""
     yield node.put(key.encode(), value.encode())
     yield from _converge(node, key)
-    return f"{node} set {key} to {value!r}, and all replicas agree."
+    return f"{node} set {key} to {value!r}, and all replicas{on_its_side(node)} agree."
 
 
 def get(node: Actor, key: str = "color") -> Script:
@@ -34,11 +34,11 @@ def delete(node: Actor, key: str = "color") -> Script:
     """Delete a key; a tombstone spreads in its place."""
     yield node.delete(key.encode())
     yield from _converge(node, key)
-    return f"{node} deleted {key}, and all replicas agree."
+    return f"{node} deleted {key}, and all replicas{on_its_side(node)} agree."
 
 
 def _converge(node: Actor, key: str) -> Script:
-    yield from await_agreement(node.stage, key, lambda one: one.get(key.encode()))
+    yield from await_agreement(node.stage, key, lambda one: one.get(key.encode()), node)
 
 
 def _tables(node: AntiEntropy) -> Iterator[PanelTable]:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from p2pkit.core.description import Actor, Description, PanelTable, Scene, Script
 from p2pkit.protocols.averaging.pairwise import PairwiseAveraging
+from p2pkit.protocols.scripts import on_its_side, require_between
 
 TOLERANCE = 0.5
 """Maximum difference between estimates that count as converged."""
@@ -13,15 +14,17 @@ TOLERANCE = 0.5
 
 def hold(node: Actor, value: float = 100.0) -> Script:
     """Change this node's own value and wait until the estimates converge."""
+    require_between("value", value, -(10**9), 10**9)
     stage = node.stage
     yield node.hold(value)
 
     def converged() -> Script:
-        estimates = yield [one.estimate() for one in stage.alive]
+        estimates = yield [one.estimate() for one in stage.side_of(node)]
         return estimates if max(estimates) - min(estimates) <= TOLERANCE else None
 
     estimates = yield from stage.until(converged, "the estimates to converge", 60)
-    return f"{node} now holds {value:g}; all estimate a mean near {estimates[0]:.1f}."
+    mean = f"all{on_its_side(node)} estimate a mean near {estimates[0]:.1f}"
+    return f"{node} now holds {value:g}; {mean}."
 
 
 def _tables(node: PairwiseAveraging) -> Iterator[PanelTable]:

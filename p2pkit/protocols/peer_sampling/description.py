@@ -15,10 +15,12 @@ from p2pkit.core.description import (
     expect,
 )
 from p2pkit.protocols.peer_sampling.cyclon import Cyclon
+from p2pkit.protocols.scripts import require_between
 
 
 def sample(node: Actor, count: int = 1) -> Script:
     """Find random nodes, each at the end of a random walk."""
+    require_between("count", count, 1, 100)
     found = yield node.sample(count)
     expect(found, f"no random walk of {node} returned")
     return f"{node} sampled {', '.join(node.stage.name_of(one) for one in found)}."

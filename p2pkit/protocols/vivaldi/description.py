@@ -15,6 +15,7 @@ from p2pkit.core.description import (
     SetLatencies,
     Stage,
 )
+from p2pkit.protocols.scripts import require_between
 from p2pkit.protocols.vivaldi.node import Vivaldi
 
 
@@ -32,6 +33,7 @@ def measure(node: Actor, peer: Actor | None = None) -> Script:
 
 def nearest(node: Actor, count: int = 3) -> Script:
     """List the peers with the shortest predicted round trips."""
+    require_between("count", count, 1, 100)
     names = [node.stage.name_of(one) for one in (yield node.nearest(count))]
     return f"Nearest to {node}: {', '.join(names) or 'it has met no peer yet'}."
 

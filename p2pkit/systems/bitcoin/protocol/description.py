@@ -13,7 +13,7 @@ from p2pkit.core.description import (
     Script,
     Stage,
 )
-from p2pkit.protocols.scripts import await_agreement
+from p2pkit.protocols.scripts import await_agreement, require_between
 from p2pkit.systems.bitcoin.protocol import COIN
 from p2pkit.systems.bitcoin.protocol.encoding import to_hex
 from p2pkit.systems.bitcoin.protocol.node import Bitcoin
@@ -30,12 +30,14 @@ BLOCK_ROUNDS = 4
 
 def mine(node: Actor, blocks: int = 1) -> Script:
     """Mine blocks on this node's best chain."""
+    require_between("blocks", blocks, 1, 200)
     tip = yield node.mine(blocks)
     return f"{node} mined up to height {tip.height}."
 
 
 def pay(node: Actor, to: Actor | None = None, coins: float = 1.0) -> Script:
     """Pay coins to a node; a random one if none is chosen."""
+    require_between("coins", coins, 1 / COIN, 21_000_000)
     stage = node.stage
     to = to or stage.pick(one for one in stage.alive if one.index != node.index)
     address = yield to.wallet_address()

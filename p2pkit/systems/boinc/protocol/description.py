@@ -13,7 +13,7 @@ from p2pkit.core.description import (
     Script,
     expect,
 )
-from p2pkit.protocols.scripts import random_workload
+from p2pkit.protocols.scripts import random_workload, require_between
 from p2pkit.systems.boinc.protocol.node import Boinc
 
 PROGRAM = b"compute = lambda data: data[::-1]"
@@ -24,6 +24,7 @@ Behavior = Literal["honest", "slow", "lying", "colluding", "vanishing", "greedy"
 
 def submit(node: Actor, text: str = "hello", units: int = 2) -> Script:
     """Have the project send work units to volunteers and validate their results."""
+    require_between("units", units, 1, 100)
     stage, project = node.stage, node.stage[0]
     inputs = [f"{text} {number}".encode() for number in range(units)]
     batch = yield project.submit(PROGRAM, inputs)

@@ -17,16 +17,20 @@ from p2pkit.core.description import (
 )
 from p2pkit.protocols.anti_entropy.store import SavedState
 from p2pkit.protocols.recovery import RestoreCall
-from p2pkit.protocols.scripts import await_agreement
+from p2pkit.protocols.scripts import await_agreement, on_its_side, require_between
 from p2pkit.systems.storage.crdt.node import Crdt
 
 
 def increment(node: Actor, counter: str = "likes", by: int = 1) -> Script:
     """Add to a counter; concurrent increments all count."""
-    name = counter.encode()
+    require_between("by", by, -(10**9), 10**9)
+    stage, name = node.stage, counter.encode()
     yield node.increment(name, by)
-    total = yield from await_agreement(node.stage, counter, lambda one: one.count(name))
-    return f"{node} added {by} to {counter}; every replica counts {total}."
+    total = yield from await_agreement(
+        stage, counter, lambda one: one.count(name), node
+    )
+    replicas = f"every replica{on_its_side(node)}"
+    return f"{node} added {by} to {counter}; {replicas} counts {total}."
 
 
 def add(node: Actor, element: str = "milk", to: str = "cart") -> Script:
@@ -43,10 +47,10 @@ def remove(node: Actor, element: str = "milk", of: str = "cart") -> Script:
 
 def _elements(node: Actor, name: str) -> Script:
     held = yield from await_agreement(
-        node.stage, name, lambda one: one.elements(name.encode())
+        node.stage, name, lambda one: one.elements(name.encode()), node
     )
     elements = b", ".join(held).decode(errors="replace")
-    return f"{name} is {{{elements}}} at every replica"
+    return f"{name} is {{{elements}}} at every replica{on_its_side(node)}"
 
 
 def _update(stage: Stage) -> Script:
