@@ -275,7 +275,7 @@ class Bandwidth:
 
 
 class Link(msgspec.Struct, frozen=True, kw_only=True):
-    """A link model; used as a rule, it replaces the default link.
+    """A link model; as a rule, it replaces the default latency and adds its faults.
 
     Parameters
     ----------

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from copy import deepcopy
+from functools import reduce
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -28,17 +30,18 @@ _DIRECT = Link()
 class Plan:
     """Fault rules on top of a default link and a network model, which drivers apply.
 
-    Any rule can drop a packet, wherever it is in the list. Otherwise the first rule
-    that delivers it, such as a `Link`, replaces `link`; later links add only their
-    loss. A change applies from the next packet. A plan copies its rules, so their state
-    (such as a full queue) does not leak between runs.
+    Any rule can drop a packet, wherever it is in the list. The first `Link` rule that
+    matches replaces the latency and bandwidth of `link`; the loss, duplication,
+    reordering and corruption of all links combine. A change applies from the next
+    packet. A plan copies its rules, so their state (such as a full queue) does not leak
+    between runs.
 
     Parameters
     ----------
     rules : iterable of Rule
         The initial rules.
     link : Link, optional
-        The link for all other packets. Default: the driver's, with no delay on real
+        The link under the rules. Default: the driver's, with no delay on real
         sockets and 10 ms in virtual time.
 
     Attributes
@@ -79,7 +82,7 @@ class Plan:
 
     @property
     def link(self) -> Link | None:
-        """The link for packets that no rule decides; a change applies at once."""
+        """The link that the rules apply on top of; a change applies at once."""
         return self._link
 
     @link.setter
@@ -140,28 +143,29 @@ class Plan:
         return verdict
 
     def _apply_rules(self, packet: Packet, rng: Chance) -> Verdict:
-        first: Link | Verdict | None = None  # what replaces the default link
+        links: list[Link] = []
+        verdicts: list[Verdict] = []  # of other rules that deliver the packet
         resend_s = 0.0
         for wrapped in self._rules.values():
             rule: Rule | None = wrapped
             while type(rule) is Only or type(rule) is Flapping:
                 rule = rule.rule if rule._applies(packet) else None
             if isinstance(rule, Link):
-                first = first or rule
-                rule = Loss(rule.loss) if rule.loss and rule is not first else None
-            if rule is None or (verdict := rule.judge(packet, rng)) is None:
-                continue
-            if not verdict.deliveries:
-                return verdict
-            if isinstance(rule, Loss):
-                resend_s += verdict.deliveries[0]
-            else:
-                first = first or verdict
-        link = _DIRECT if isinstance(first, Verdict) else first or self._link or _DIRECT
+                links.append(rule)
+            elif rule is not None and (verdict := rule.judge(packet, rng)) is not None:
+                if not verdict.deliveries:
+                    return verdict
+                if isinstance(rule, Loss):
+                    resend_s += verdict.deliveries[0]
+                else:
+                    verdicts.append(verdict)
+        if verdicts and not links:
+            links.append(_DIRECT)  # their delay replaces the default latency
+        link = reduce(_overlay_link, [*links, self._link or _DIRECT])
         verdict = _impair_link(link, self._impairments, packet).judge(packet, rng)
-        if isinstance(first, Verdict) and verdict.deliveries:
-            delays_s = (a + b for a in first.deliveries for b in verdict.deliveries)
-            verdict = Verdict(tuple(delays_s), "", first.corrupt or verdict.corrupt)
+        for one in verdicts if verdict.deliveries else ():
+            delays_s = (a + b for a in one.deliveries for b in verdict.deliveries)
+            verdict = Verdict(tuple(delays_s), "", one.corrupt or verdict.corrupt)
         return verdict._delayed(resend_s) if resend_s else verdict
 
     def _refresh(self) -> None:
@@ -333,6 +337,21 @@ class Impairment:
 
     def judge(self, packet: Packet, rng: Chance) -> None:
         """Defer to the next rule: an impairment is applied at the link."""
+
+
+def _overlay_link(top: Link, below: Link) -> Link:
+    """Return `top` with the faults of `below`, and with the limits that it lacks."""
+    changes: dict[str, Any] = {}
+    for name in ("loss", "duplication", "reordering", "corruption"):
+        if added := getattr(below, name):
+            changes[name] = added + (1.0 - added) * getattr(top, name)
+    if below.reordering and not top.reordering:
+        changes["reordering_s"] = below.reordering_s
+    if below.bandwidth and not top.bandwidth:
+        changes["bandwidth"] = below.bandwidth
+    if top.bandwidth and top.latency == _DIRECT.latency:
+        changes["latency"] = below.latency
+    return replace(top, **changes) if changes else top
 
 
 def _impair_link(link: Link, impairments: list[Impairment], packet: Packet) -> Link:

@@ -11,6 +11,7 @@ from p2pkit import Cluster
 from p2pkit.cluster.live.as_python import as_python
 from p2pkit.core import ClusterError, LocalProtocolError, MsgpackCodec, Protocol
 from p2pkit.faults import (
+    Bandwidth,
     Constant,
     Flapping,
     Isolate,
@@ -21,6 +22,7 @@ from p2pkit.faults import (
     Only,
     Packet,
     Plan,
+    Verdict,
 )
 from p2pkit.faults.model import AccessLinks
 from p2pkit.faults.plan import Impairment
@@ -56,14 +58,37 @@ class Probe(Protocol):
         return self._arrivals
 
 
-def probes(model, nodes, carrier="virtual", **options):
+class StreamProbe(Probe):
+    """A `Probe` that sends on the streams that it has opened."""
+
+    carrier = "stream"
+
+    def __init__(self, ctx, config):
+        super().__init__(ctx, config)
+        self._open = set()
+
+    def dial(self, peers: list):
+        for peer in peers:
+            self.ctx.connect(tuple(peer))
+
+    def on_connected(self, peer):
+        self._open.add(peer)
+
+    def on_closed(self, peer):
+        self._open.discard(peer)
+
+    def is_connected(self, peers: list):
+        return self._open >= set(map(tuple, peers))
+
+
+def probes(model, nodes, carrier="virtual", protocol=Probe, **options):
     return Cluster(
-        Probe, nodes, carrier=carrier, seed=7, network_model=model, **options
+        protocol, nodes, carrier=carrier, seed=7, network_model=model, **options
     )
 
 
 def measure(cluster, cut=(), first=0):
-    """Send a datagram over every link; return the delays of those that arrive."""
+    """Send a message over every link; return the delays of those that arrive."""
     size = len(cluster)
     sent_s = [cluster[a].say(cluster.addresses, first + a) for a in range(size)]
 
@@ -89,12 +114,12 @@ def assert_delays(cluster, found_s, wanted_s):
         assert all(found_s[pair] >= wanted_s[pair] - 0.002 for pair in wanted_s)
 
 
-def inject(cluster, rng):
+def inject(cluster, rng, kinds=range(9)):
     """Add a random fault; return the links that it cuts."""
     everyone, at = range(len(cluster)), cluster.addresses
     a, b = rng.sample(everyone, 2)
     delay = Link(latency=Constant(0.01))
-    match rng.randrange(9):
+    match rng.choice(kinds):
         case 0:
             cluster.cut_link(a, b)
             return {(a, b), (b, a)}
@@ -121,20 +146,27 @@ def inject(cluster, rng):
     return set()
 
 
-@pytest.mark.parametrize(
+def draw_model(rng, seed):
+    """Return a random model of three sites, and its latencies."""
+    points = [(rng.uniform(0, 0.04), rng.uniform(0, 0.04)) for _ in range(3)]
+    if seed % 2:
+        matrix = [[rng.uniform(0.01, 0.05) for _ in points] for _ in points]
+        return NetworkModel(latency_s=matrix), matrix
+    matrix = [[math.dist(a, b) for b in points] for a in points]
+    return NetworkModel(coordinates=points), matrix
+
+
+on_both_backends = pytest.mark.parametrize(
     ("carrier", "seed"),
     [("virtual", seed) for seed in range(20)]
     + [pytest.param("real", seed, marks=SLOW) for seed in range(3)],
 )
+
+
+@on_both_backends
 def test_cuts_never_deliver_and_heal_restores_the_model(carrier, seed):
     rng = random.Random(seed)
-    points = [(rng.uniform(0, 0.04), rng.uniform(0, 0.04)) for _ in range(3)]
-    matrix = [[math.dist(a, b) for b in points] for a in points]
-    if seed % 2:
-        matrix = [[rng.uniform(0.01, 0.05) for _ in points] for _ in points]
-    model = NetworkModel(
-        **{"latency_s": matrix} if seed % 2 else {"coordinates": points}
-    )
+    model, matrix = draw_model(rng, seed)
     with probes(model, 3, carrier, processes=3) as cluster:
         for first in (0, 100):
             cut = set().union(*(inject(cluster, rng) for _ in range(6)))
@@ -148,6 +180,96 @@ def test_cuts_never_deliver_and_heal_restores_the_model(carrier, seed):
             assert_delays(cluster, measure(cluster, first=first + 50), wanted_s)
             late = {(x - first, b) for b in nodes for x in cluster[b].arrivals()}
             assert not late & cut
+
+
+@on_both_backends
+def test_cut_streams_stall_and_heal_restores_the_model(carrier, seed):
+    rng = random.Random(seed)
+    model, matrix = draw_model(rng, seed)
+    wanted_s = {(a, b): matrix[a][b] for a in range(3) for b in range(3)}
+    cuts_and_delays = (0, 1, 2, 5, 6, 7)  # on a stream, loss is only a delay
+    with probes(model, 3, carrier, StreamProbe, processes=3) as cluster:
+        for node in cluster:
+            node.dial(cluster.addresses)
+        cluster.wait_until(
+            lambda _: all(node.is_connected(cluster.addresses) for node in cluster)
+        )
+        for first in (0, 100):
+            cut = set().union(*(inject(cluster, rng, cuts_and_delays) for _ in "1234"))
+            measure(cluster, cut, first)
+            cluster.advance(0.3)  # past the first retransmission
+
+            def arrived(first=first):
+                pairs = {
+                    (x - first, b) for b in range(3) for x in cluster[b].arrivals()
+                }
+                return pairs & wanted_s.keys()
+
+            assert arrived() == wanted_s.keys() - cut
+
+            cluster.heal()
+
+            cluster.wait_until(lambda _: arrived() == wanted_s.keys())
+            assert_delays(cluster, measure(cluster, first=first + 50), wanted_s)
+
+
+class Delay:
+    """A latency rule that is not a `Link`."""
+
+    def judge(self, packet, rng):
+        return Verdict((0.08,))
+
+
+class Corrupt:
+    """A fault that is not a `Link`."""
+
+    def judge(self, packet, rng):
+        return Verdict((0.0,), corrupt=True)
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [Only(Link(latency=Constant(0.08))), Link(bandwidth=Bandwidth(1e6)), Delay()],
+    ids=["latency", "bandwidth", "custom"],
+)
+@pytest.mark.parametrize("place", ["link", "rule"])
+def test_no_latency_or_bandwidth_rule_hides_a_later_fault(rule, place):
+    def judge(*more, **fault):
+        link = Link(**fault)
+        plan = (
+            Plan([rule, *more], link) if place == "link" else Plan([rule, link, *more])
+        )
+        return plan.judge(Packet(ONE, TWO, 100, 0.0), random.Random(0))
+
+    (base_s,) = judge().deliveries
+
+    assert judge(loss=1.0).deliveries == ()
+    assert judge(duplication=1.0).deliveries == (base_s, base_s)
+    assert judge(corruption=1.0).corrupt
+    assert judge(Corrupt()).corrupt
+    late = judge(reordering=1.0, reordering_s=2.0)
+    assert late.deliveries == pytest.approx([base_s + 2.0])
+
+
+def test_a_latency_and_a_bandwidth_combine_in_either_order():
+    far, narrow = Link(latency=Constant(0.08)), Link(bandwidth=Bandwidth(1000))
+    plans = [Plan([far], narrow), Plan([narrow], far), Plan([narrow, far])]
+    both = Plan(link=Link(latency=far.latency, bandwidth=narrow.bandwidth))
+
+    def delays_s(plan):
+        packet = Packet(ONE, TWO, 1000, 0.0)
+        return [plan.judge(packet, random.Random(0)).deliveries for _ in range(20)]
+
+    assert [delays_s(plan) for plan in plans] == [delays_s(both)] * 3
+
+
+def test_the_loss_of_the_cluster_link_applies_under_a_latency_rule():
+    with probes(None, 2) as cluster:
+        cluster.faults(Only(Link(latency=Constant(0.08))))
+        cluster.link(loss=1.0)
+        cluster[0].say([cluster[1].address], 1)
+        cluster.advance(1)
+        assert cluster[1].arrivals() == {}
 
 
 @pytest.mark.parametrize("carrier", ["virtual", pytest.param("real", marks=SLOW)])
