@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import shutil
 import socket
@@ -109,6 +110,8 @@ class Capture:
     def _begin(self) -> None:
         self.packets.protocol = self._run.wire_class
         self._run.captured = weakref.ref(self.packets)
+        self._first_nodes = self._spec.nodes
+        self._first_departed = self._accounting.departed()
         try:
             self._source = open_source(self._spec, self._source_name)
         except OSError as error:
@@ -135,10 +138,29 @@ class Capture:
             source.close()
             raise
         balance = accounting.balance(report)
+        if gap := self._describe_filter_gap():
+            logging.getLogger("p2pkit").warning(gap)
+            trouble = "; ".join(filter(None, (balance.trouble, gap)))
+            balance = replace(balance, trouble=trouble)
         save_and_report(self.packets, self._metadata(balance))
-        if self._strict and error is None and not (balance.closes and not balance.lost):
+        is_complete = balance.closes and not balance.lost and not gap
+        if self._strict and error is None and not is_complete:
             reason = f"packets were lost, or are not accounted for: {balance}"
             raise CaptureError(reason)
+
+    def _describe_filter_gap(self) -> str:
+        """Return a message if nodes arrived on ports that the kernel's filter lacks."""
+        if not self._source.filter or self._run.addresses.kind == "own":
+            return ""
+        departed = self._accounting.departed().keys() - self._first_departed.keys()
+        late = (departed | self._spec.nodes.keys()) - self._first_nodes.keys()
+        if not late:
+            return ""
+        return (
+            f"the capture is incomplete: its filter lacks the ports of {len(late)} "
+            'nodes that arrived after it began; use capture(source="tap"), or a '
+            'cluster with addresses="own"'
+        )
 
     def _metadata(self, balance: Balance) -> Note:
         source, accounting, run = self._source, self._accounting, self._run
