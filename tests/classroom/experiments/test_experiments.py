@@ -1,7 +1,9 @@
 import os
+from functools import partial
 
 import pytest
 
+from p2pkit import harness
 from p2pkit.classroom import experiments, one_run, sweep
 
 pytest.importorskip("pandas")
@@ -43,6 +45,13 @@ def test_sweep_has_a_row_for_each_value_seed_and_lookup():
     assert set(table["alpha"]) == {1, 3}
     assert set(table["seed"]) == {0, 1}
     assert (table["asked"] == 8).all()
+
+
+@pytest.mark.slow
+def test_sweep_gives_the_table_of_the_general_sweep():
+    general = harness.sweep(partial(one_run, **SMALL), {"alpha": [1, 3]}, 2, workers=1)
+
+    assert sweep("alpha", [1, 3], range(2), **SMALL).equals(general)
 
 
 @pytest.mark.slow
