@@ -218,7 +218,7 @@ class Protocol:
         convert = partial(msgspec.to_builtins, builtin_types=(bytes,), enc_hook=_shown)
         try:
             plain: dict[str, Any] = convert(public, order="deterministic")
-        except TypeError:  # keys or items that do not compare, such as None and "a"
+        except TypeError:  # struct keys, or items that do not compare: None and "a"
             plain = convert(_sorted_by_repr(public))
         return plain
 
@@ -256,13 +256,23 @@ def _shown(value: Any) -> Any:
 def _sorted_by_repr(value: Any) -> Any:
     """Return nested data with its dicts and sets in an order that any types have."""
     if isinstance(value, dict):
-        return {key: _sorted_by_repr(value[key]) for key in sorted(value, key=repr)}
+        keys = sorted(value, key=repr)
+        return {_plain_key(key): _sorted_by_repr(value[key]) for key in keys}
     if isinstance(value, (set, frozenset)):
         value = sorted(value, key=repr)
     if isinstance(value, (list, tuple)):
         items = [_sorted_by_repr(one) for one in value]
         return tuple(items) if isinstance(value, tuple) else items
     return value
+
+
+def _plain_key(key: Any) -> Any:
+    """Return a key, or its `repr` if its plain form is a dict, as a struct's is."""
+    try:
+        msgspec.to_builtins({key: None}, builtin_types=(bytes,), enc_hook=_shown)
+    except TypeError:
+        return repr(key)
+    return key
 
 
 def done(verb: str) -> Operation[None]:

@@ -21,6 +21,10 @@ class Stamped(Event, frozen=True):
         self.stamps.append("seen")
 
 
+class Key(msgspec.Struct, frozen=True):
+    number: int
+
+
 class Teller(Protocol):
     codec = MsgpackCodec(Doubled)
 
@@ -51,3 +55,15 @@ def test_post_init_is_applied_once(carrier):
         assert (read.args[0].amount, local.args[0].amount) == (6, 8)
         events = [one.event for one in cluster.trace if type(one.event) is Stamped]
         assert [one.stamps for one in events] == [["seen"]]
+
+
+def test_default_inspect_shows_struct_keys_as_text():
+    class Counting(Teller):
+        def count(self):
+            self.seen = {Key(2): 1.0, Key(1): 2.0, None: 3.0}
+
+    with Cluster(Counting, nodes=1, carrier="virtual") as cluster:
+        cluster[0].count()
+        assert cluster[0].inspect() == {
+            "seen": {"Key(number=1)": 2.0, "Key(number=2)": 1.0, None: 3.0}
+        }
