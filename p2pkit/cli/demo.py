@@ -17,8 +17,9 @@ from p2pkit.cli.node import returns_operation
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.director import director
 from p2pkit.cluster.scenes import SCENES, find_scene, start_scene
-from p2pkit.core import Address, format_address
-from p2pkit.protocols.registry import PROTOCOLS, find
+from p2pkit.core import Address, P2PError, format_address
+from p2pkit.core.description import Description
+from p2pkit.protocols.registry import PROTOCOLS, describe, find
 from p2pkit.view import LiveView, watch
 from p2pkit.view.live import has_display
 
@@ -103,9 +104,12 @@ class SceneSwitcher:
             cluster.close()
             raise
         _show(view, cluster)
-        names = {name: name for name in sorted(self._cli_names, key=str.lower)}
-        view.offer(names, self._first, self._switch)
         _announce(cluster, self._first, self._cli_names[self._first], view.url)
+        # Last, because it imports every protocol.
+        scenes = _by_topic(self._cli_names)
+        titles = {name: one.title for name, one in scenes.items()}
+        topics = {name: one.topic for name, one in scenes.items()}
+        view.offer(titles, self._first, self._switch, topics)
         return view
 
     def close(self) -> None:
@@ -138,6 +142,18 @@ class SceneSwitcher:
     def _end(self, cluster: Cluster) -> None:
         self.counts.update(director(cluster).counts)
         cluster.close()
+
+
+def _by_topic(cli_names: Mapping[str, str]) -> dict[str, Description]:
+    """Return the description of each scene, sorted by topic and title."""
+    found = {}
+    for name, typed in cli_names.items():
+        try:
+            found[name] = describe(find_scene(typed)[1])
+        except P2PError:  # a broken add-on; choosing it in the menu shows the error
+            found[name] = Description(title=name)
+    order = sorted(found, key=lambda x: (found[x].topic, found[x].title.lower()))
+    return {name: found[name] for name in order}
 
 
 def _show(view: LiveView, cluster: Cluster) -> None:

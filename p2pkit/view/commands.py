@@ -17,7 +17,7 @@ from p2pkit.cluster.live.in_flight import in_flight, wait_for_send
 from p2pkit.cluster.live.journal import decimal_steps
 from p2pkit.core import LocalProtocolError, RequestTimeout
 from p2pkit.core.message import explain
-from p2pkit.view import panels
+from p2pkit.view import panels, recording
 from p2pkit.view.controller import Controller
 
 if TYPE_CHECKING:
@@ -386,6 +386,16 @@ class Python(Command, frozen=True):
         return {"value": as_python(desk.cluster, desk.first_call, desk.start_s)}
 
 
+class Recording(Command, frozen=True):
+    """Return the run so far as an HTML page that needs no server."""
+
+    needs: ClassVar[str] = "cluster"
+
+    def execute(self, session: Session) -> Reply:
+        session.catch_up()
+        return {"value": recording.as_page(session, autoplay=False)}
+
+
 class Tidy(Command, frozen=True):
     """Lay the overlay out again."""
 
@@ -416,7 +426,7 @@ COMMANDS: dict[str, type[Command]] = {
     for one in (
         Kill, Restart, Pause, Resume, Add, Act, Work, Partition, Heal, Link, Loss,
         Latency, Churn, Drop, Run, Step, Rewind, Details, Traffic, Message, Python,
-        Tidy, Switch,
+        Recording, Tidy, Switch,
     )
 }  # fmt: skip
 """Every command, by name."""

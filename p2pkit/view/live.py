@@ -199,6 +199,7 @@ class LiveView:
         titles: Mapping[str, str],
         current: str,
         switch: Callable[[str, bool], object],
+        topics: Mapping[str, str] | None = None,
     ) -> None:
         """Add a menu of protocols, and a choice between sockets and virtual time.
 
@@ -211,9 +212,12 @@ class LiveView:
         switch : callable
             Called in a worker thread with a name and whether to use virtual time. It
             starts a cluster and calls `attach`; any exception is shown in the view.
+        topics : mapping of str to str, optional
+            The heading under which the menu lists each protocol name.
         """
         if self._session is not None:
-            self._session.offer(ProtocolMenu(dict(titles), current, switch))
+            menu = ProtocolMenu(dict(titles), current, switch, dict(topics or {}))
+            self._session.offer(menu)
 
     @property
     def widget(self) -> Any:
@@ -321,7 +325,7 @@ class LiveView:
                 session.catch_up()
             elif self._path is not None:
                 session.play(self._path, None)
-            recording.save(session, path, autoplay=autoplay)
+            path.write_text(recording.as_page(session, autoplay=autoplay), "utf-8")
         finally:
             if session is not self._session:
                 session.close()
@@ -453,14 +457,21 @@ class CellOutput:
 def has_front_end(shell: Any) -> bool:
     """Return whether the notebook has an interactive front end.
 
-    As measured: JupyterLab and Notebook 7 put the cell id in each request's metadata,
-    and VS Code defines a variable in the user namespace. nbclient, and therefore nbval
-    and nbconvert, does neither.
+    JupyterLab and Notebook 7 put the cell id in each request's metadata, nbclassic
+    offers to answer ``input()``, and VS Code defines a variable in the user namespace.
+    nbclient, and therefore nbval and nbconvert, does none of these. A widget's callback
+    runs for a comm message. Once found, a front end counts for the kernel's life, since
+    threads and tasks run without any request.
     """
-    if "__vsc_ipynb_file__" in shell.user_ns:
-        return True
-    request = shell.get_parent() if hasattr(shell, "get_parent") else {}
-    return "cellId" in (request or {}).get("metadata", {})
+    request = (shell.get_parent() if hasattr(shell, "get_parent") else None) or {}
+    if (
+        "__vsc_ipynb_file__" in shell.user_ns
+        or "cellId" in request.get("metadata", {})
+        or request.get("content", {}).get("allow_stdin")
+        or request.get("msg_type") == "comm_msg"
+    ):
+        shell._p2pkit_has_front_end = True
+    return hasattr(shell, "_p2pkit_has_front_end")
 
 
 def has_display() -> bool:

@@ -7,14 +7,16 @@ import html
 import secrets
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from p2pkit.observe.frames import Frame
 from p2pkit.view import panels
 from p2pkit.view.browser import csp_header, page
 from p2pkit.view.frame_store import MAX_INITIAL_ITEMS
 from p2pkit.view.messages import encode_json
-from p2pkit.view.session import Session
+
+if TYPE_CHECKING:
+    from p2pkit.view.session import Session
 
 FOLDER = "P2PKIT_RECORDINGS"
 """The environment variable that names a folder for recordings in place of stills."""
@@ -26,22 +28,21 @@ MAX_NODES = 100
 """Maximum cluster size for which a page holds every node's tables."""
 
 
-def save(session: Session, path: Path, *, autoplay: bool) -> None:
-    """Save a session's most recent frames as a page; see `LiveView.save`."""
+def as_page(session: Session, *, autoplay: bool) -> str:
+    """Return a session's most recent frames as an HTML page; see `LiveView.save`."""
     frames = session.frame_store.last_frames()
     hello = session.hello(live=False, frames=frames)
     hello["about"]["autoplay"] = autoplay
     nearest_first = frames if autoplay else frames[::-1]
-    _write(
-        path, hello | _node_tables(session) | _message_contents(session, nearest_first)
-    )
+    hello |= _node_tables(session) | _message_contents(session, nearest_first)
+    return _page(hello)
 
 
-def _write(path: Path, hello: dict[str, Any]) -> None:
+def _page(hello: dict[str, Any]) -> str:
     hello["about"] = hello["about"] | {"flights": None, "ticker": None}
     rules = csp_header("p2pkit", connect="'none'")
     start = "mount(document.body, filePort(opening))"
-    path.write_text(page(start, rules, "p2pkit", encode_json(hello)), "utf-8")
+    return page(start, rules, "p2pkit", encode_json(hello))
 
 
 def _node_tables(session: Session) -> dict[str, Any]:
@@ -77,7 +78,7 @@ class Recorder:
         folder.mkdir(parents=True, exist_ok=True)
         self.path, self.session = folder / f"{secrets.token_hex(6)}.html", session
         self._initial = session.hello(live=False) | _node_tables(session)
-        _write(self.path, self._initial)
+        self.path.write_text(_page(self._initial), "utf-8")
         session.subscribe(self)
         session.start()
         atexit.register(self.close)
@@ -112,4 +113,5 @@ class Recorder:
         hello["places"] = last["places"] | self._initial["places"]
         if len(frames) > 1:
             hello["settings"] = hello["settings"] | {"at_s": frames[0].at_s}
-        _write(self.path, hello | _message_contents(self.session, frames))
+        hello |= _message_contents(self.session, frames)
+        self.path.write_text(_page(hello), "utf-8")

@@ -60,6 +60,7 @@ class ProtocolMenu(NamedTuple):
     titles: dict[str, str]
     current: str
     switch: Callable[[str, bool], object]
+    topics: Mapping[str, str] = {}
 
 
 class Session:
@@ -383,7 +384,8 @@ class Session:
             and self.controller.run is not None,
             "paced": self.controller.is_paced,
             "can": commands.commands_for(self) if live else [],
-            "menu": menu and {"titles": menu.titles, "current": menu.current},
+            "menu": menu
+            and {"titles": menu.titles, "topics": menu.topics, "current": menu.current},
         }
 
     def _run_feed(self) -> None:

@@ -3,7 +3,7 @@ import shlex
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.cli.demo import example_call, join_command
+from p2pkit.cli.demo import _by_topic, example_call, join_command
 from p2pkit.cli.node import NodePlan, run_call
 from p2pkit.protocols import PROTOCOLS
 from tests.support.sizes import large
@@ -64,3 +64,14 @@ def test_example_call_falls_back_to_neighbors():
             return ()
 
     assert example_call(Mute) == ["neighbors"]
+
+
+def test_menu_is_sorted_by_topic_and_lists_a_scene_that_cannot_load():
+    scenes = _by_topic({x: x for x in ("rumor", "missing", "kademlia", "chord")})
+
+    assert [(one.topic, one.title) for one in scenes.values()] == [
+        ("Distributed hash tables", "Chord"),
+        ("Distributed hash tables", "Kademlia"),
+        ("Gossip", "Rumor mongering"),
+        ("Other protocols", "missing"),
+    ]

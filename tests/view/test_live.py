@@ -11,6 +11,7 @@ from p2pkit import Cluster
 from p2pkit.core import LocalProtocolError
 from p2pkit.protocols import Rumor
 from p2pkit.view import live, still, watch
+from p2pkit.view.live import has_front_end
 
 
 def test_watching_a_graph_gives_a_static_picture(overlay, lookup):
@@ -151,3 +152,30 @@ def test_recordings_folder_saves_each_view_as_a_page(tmp_path, monkeypatch):
         assert {node["state"] for node in first["nodes"]} == {"alive"}
         assert "dead" in {node["state"] for one in later for node in one["nodes"]}
         assert bool(opening["play"]["hops"]) is has_path
+
+
+class Shell:
+    """The parts of a kernel's shell that tell which request it is running."""
+
+    def __init__(self, request):
+        self.user_ns, self.request = {}, request
+
+    def get_parent(self):
+        return self.request
+
+
+@pytest.mark.parametrize(
+    ("first", "expected"),
+    [
+        pytest.param({"metadata": {"cellId": "a"}}, True, id="JupyterLab"),
+        pytest.param({"content": {"allow_stdin": True}}, True, id="nbclassic"),
+        pytest.param({"msg_type": "comm_msg"}, True, id="callback"),
+        pytest.param({"content": {"allow_stdin": False}}, False, id="nbclient"),
+    ],
+)
+def test_front_end_is_remembered_outside_a_request(first, expected):
+    shell = Shell(first)
+    assert has_front_end(shell) is expected
+
+    shell.request = {}
+    assert has_front_end(shell) is expected

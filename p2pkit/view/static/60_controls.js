@@ -1,42 +1,4 @@
-// Controls: the heading, the toolbar, and the sections of the side panel that are always there.
-
-class Header {
-  constructor(view) {
-    const { about, port } = view;
-    this.view = view;
-    this.protocol = choice("Protocol", [], "", () => this.switch());
-    this.backend = choice("Runs on", [["", "real sockets"], ["yes", "virtual time"]], "", () => this.switch());
-    const theme = port.isPage ? button("◐", "Switch between light and dark", () => view.theme.toggle(), { "aria-label": "Switch theme", className: "p2p-icon" }) : null;
-    this.badge = make("span", { className: "p2p-badge" });
-    const title = make("div", { className: "p2p-title" }, make(port.isPage ? "h1" : "h2", { textContent: about.title }), this.badge);
-    this.element = make("header", { className: "p2p-head" }, title,
-      make("div", { className: "p2p-row" }, this.protocol, this.backend, theme),
-      about.summary ? make("p", { textContent: about.summary }) : null);
-    if (port.isPage) document.title = `${about.title} · p2pkit`;
-  }
-
-  update() {
-    const { menu, live, virtual, paced, sockets } = this.view.about;
-    this.protocol.hidden = this.backend.hidden = !menu || !live;
-    this.badge.hidden = Boolean(menu) && live;
-    setText(this.badge, !live ? "recording" : virtual ? "virtual time" : paced ? "real time" : sockets ? "real sockets" : "capture");
-    if (!menu || this.pending || !hasChanged(this, [menu, virtual])) return;
-    fillChoice(this.protocol.control, Object.entries(menu.titles), menu.current);
-    this.backend.control.value = virtual ? "yes" : "";
-  }
-
-  // Arrow keys change a select at every step, so only the last choice is started.
-  switch() {
-    clearTimeout(this.pending);
-    const pending = this.pending = setTimeout(async () => {
-      const { view, protocol: { control } } = this;
-      view.say(`Starting ${control.selectedOptions[0].textContent}…`);
-      await view.command("switch", { protocol: control.value, virtual: Boolean(this.backend.control.value) });
-      if (this.pending === pending) this.pending = this.shown = null;
-      view.chrome();
-    }, 400);
-  }
-}
+// Controls: the toolbar, and the sections of the side panel that are always there.
 
 class Toolbar {
   constructor(view) {
@@ -47,9 +9,8 @@ class Toolbar {
       partition: button("Partition…", "Select nodes and separate them from the others", () => view.picker.toggle()),
       heal: button("Heal", "Remove every partition, and restore every link", () => view.command("heal")),
       work: button("", "The scene's own operations", () => view.command("work", { on: !view.about.is_working })),
-      python: button("Copy as Python", "Copy a notebook cell that repeats this run", () => view.history.copy(), { className: "p2p-last" }),
     };
-    this.element = make("div", { className: "p2p-bar", role: "group", "aria-label": "Cluster" }, this.node, ...Object.values(this.buttons));
+    this.element = make("div", { className: "p2p-row p2p-tools", role: "group", "aria-label": "Cluster" }, this.node, ...Object.values(this.buttons));
   }
 
   update() {
@@ -190,7 +151,8 @@ class Display {
     const fit = button("Fit", "Show the whole overlay", () => { view.isMoved = false; view.stage.fit(); });
     this.tidy = button("Tidy", "Lay the overlay out again", () => view.command("tidy"));
     this.element = section("Display", false, this.color, this.size, this.kinds,
-      make("div", { className: "p2p-row" }, this.dead, this.physics), make("div", { className: "p2p-row" }, fit, this.tidy));
+      make("div", { className: "p2p-row" }, this.dead, this.physics), make("div", { className: "p2p-row" }, fit, this.tidy),
+      make("p", { className: "p2p-note", textContent: "Ctrl and the mouse wheel zoom; dragging moves the drawing." }));
   }
 
   update() {

@@ -1,6 +1,7 @@
 // View: one overlay in one element. It keeps the film, so time can be scrubbed without
 // a request; it sends what was clicked to its port, and receives frames from it.
 
+import { Presentation } from "./modules/presentation.js";
 import { Theme } from "./modules/theme.js";
 
 const CHROME_MS = 200; // between two updates of what stands around the drawing
@@ -25,6 +26,7 @@ class View {
     this.root.view = this; // for tests, benchmarks and the curious
     element.append(this.root);
     this.theme = new Theme(this.root, () => this.retheme());
+    this.presentation = new Presentation(this);
     this.observer = new IntersectionObserver((entries) => this.see(entries.at(-1).isIntersecting));
     this.observer.observe(this.root);
     port.onMessage((message) => this.receive(message));

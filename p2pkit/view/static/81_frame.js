@@ -1,6 +1,10 @@
 // What stands around the drawing: built when the film and vis-network are there, and again
 // for another cluster.
 
+import { Header } from "./modules/header.js";
+import { leaveWheelToPage } from "./modules/wheel.js";
+
+const LASTING_CLASSES = ["p2pkit", "p2p-presenting", "p2p-with-side"]; // the others belong to one scene
 const RECORDING_HINTS = ["Press Play, or drag the time slider.", "Press Step to read one message after the other.", "Click a node to see its tables."];
 
 Object.assign(View.prototype, {
@@ -31,18 +35,19 @@ Object.assign(View.prototype, {
   arrange() {
     this.hintList = make("ol", { className: "p2p-hints" });
     this.hints = section("Try this", true, this.hintList);
+    this.hints.className = "p2p-try";
     this.legend = make("div", { className: "p2p-legend" });
     this.caption = make("span", { className: "p2p-caption" });
     this.status = make("p", { className: "p2p-status", role: "status" });
     this.ticker = make("p", { className: "p2p-ticker" });
     this.faults = make("div", { className: "p2p-faults" });
     this.place.append(this.faults);
-    this.side = make("div", { className: "p2p-side" }, this.panel.head, this.hints, this.actions.element, this.panel.tables.element,
+    this.side = make("div", { className: "p2p-side" }, this.hints, this.toolbar.element, this.panel.head, this.actions.element, this.panel.tables.element,
       this.panel.flights.element, this.history.element, this.conditions.element, this.display.element);
     const stage = make("div", { className: "p2p-stage" }, this.place, this.pieces.element, this.bars.element, this.blocks.element);
     const story = make("div", { className: "p2p-story" }, this.picker.element, this.player.element, this.ticker, this.status);
     const foot = make("div", { className: "p2p-foot" }, this.legend, this.caption);
-    this.root.replaceChildren(this.header.element, this.toolbar.element, this.meters.element,
+    this.root.replaceChildren(this.header.element, this.meters.element,
       make("div", { className: "p2p-middle" }, stage, story, this.timeline.element, this.side, foot));
   },
 
@@ -82,6 +87,7 @@ Object.assign(View.prototype, {
     network.on("afterDrawing", () => { this.labels.paint(); this.wake(); });
     network.on("zoom", () => { this.isMoved = true; });
     network.on("dragEnd", ({ nodes }) => { this.isMoved ||= !nodes.length; });
+    leaveWheelToPage(this.place);
     holder.addEventListener("keydown", (event) => this.onKey(event));
     holder.addEventListener("pointermove", ({ offsetX: x, offsetY: y }) => {
       holder.style.cursor = stage.hovered || this.pulses.hit({ x, y }) ? "pointer" : "";
@@ -136,7 +142,7 @@ Object.assign(View.prototype, {
     const { ticker, live } = this.about;
     const hints = live ? this.about.hints ?? [] : RECORDING_HINTS;
     if (hasChanged(this.hintList, hints)) this.hintList.replaceChildren(...hints.map((textContent) => make("li", { textContent })));
-    this.hints.hidden = !this.panel.head.hidden || !hints.length;
+    this.hints.hidden = !hints.length;
     this.ticker.hidden = !this.player.element.hidden || this.picker.isOn;
     setText(this.ticker, ticker && live && this.isLive ? `Workload: ${ticker.ok ? "" : "failed: "}${ticker.text}` : "");
     this.describe();
@@ -181,13 +187,14 @@ Object.assign(View.prototype, {
     this.stage?.network.destroy();
     this.stage = this.building = this.labels = null;
     this.isMoved = false;
-    this.root.className = "p2pkit";
+    this.root.classList.remove(...[...this.root.classList].filter((name) => !LASTING_CLASSES.includes(name)));
     delete this.root.dataset.drawn;
   },
 
   close() {
     this.observer.disconnect();
     this.theme.close();
+    this.presentation.close();
     this.takeDown();
   },
 });

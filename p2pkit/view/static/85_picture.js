@@ -1,5 +1,7 @@
 // A picture that stays as it is: nodes, edges, legend and caption, to drag and zoom.
 
+import { leaveWheelToPage } from "./modules/wheel.js";
+
 async function showPicture(element, model) {
   const vis = await loadVis(LIBRARY);
   const holder = make("div", { className: "p2p-canvas", role: "img", "aria-label": model.caption });
@@ -9,6 +11,7 @@ async function showPicture(element, model) {
   const foot = make("div", { className: "p2p-foot" }, legend, caption);
   const root = make("main", { className: "p2pkit" }, stage, foot);
   element.append(root);
+  leaveWheelToPage(stage);
   const network = new vis.Network(holder, { nodes: model.nodes, edges: model.edges }, model.options);
   network.fit({ animation: false });
   network.once("afterDrawing", () => { root.dataset.drawn = "yes"; });

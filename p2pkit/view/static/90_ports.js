@@ -1,33 +1,6 @@
 // Ports: how a view receives and sends. The messages are the same everywhere.
 
-// The page: events of the server down, POST up.
-function pagePort(token) {
-  const query = `?token=${encodeURIComponent(token)}`;
-  let source, receive;
-  const fail = ({ from, call }, why) => receive({ type: "reply", to: from, call, ok: false, error: `The cluster did not receive this command: ${why}.` });
-  let sent = Promise.resolve();
-  return {
-    isPage: true,
-    send(message) {
-      // A new stream begins with the whole state.
-      if (message.type === "hello") return source.reopen();
-      const request = { method: "POST", body: JSON.stringify(message), headers: { "Content-Type": "application/json" } };
-      // One after the other, so that commands arrive in the order of their clicks.
-      sent = sent.then(() => fetch(`say${query}`, request)).then((answer) => answer.ok || fail(message, `status ${answer.status}`), (error) => fail(message, error.message));
-      return sent;
-    },
-    onMessage(handler) {
-      receive = handler;
-      const open = () => {
-        const events = new EventSource(`events${query}`);
-        events.onmessage = (event) => handler(JSON.parse(event.data));
-        events.onerror = () => handler({ type: "lost", text: "No answer from the cluster; it may have ended." });
-        source = { reopen: () => { events.close(); open(); } };
-      };
-      open();
-    },
-  };
-}
+import { pagePort } from "./modules/page_port.js";
 
 // A saved page: what it was given is all there is.
 function filePort(opening) {

@@ -1,0 +1,110 @@
+"""The page around the drawing: tabs, the wheel, the menu, presenting and saving."""
+
+import pytest
+from PIL import Image
+
+from p2pkit import Cluster, watch
+from p2pkit.protocols import Kademlia
+from tests.support.browser import Visitor
+
+pytestmark = [pytest.mark.browser, pytest.mark.slow]
+
+ZOOM = "(view) => view.stage.network.getScale()"
+
+
+@pytest.fixture
+def view():
+    with (
+        Cluster(Kademlia, nodes=4, carrier="virtual", seed=5) as cluster,
+        watch(cluster.wait_ready(), where="browser", show=False) as view,
+    ):
+        yield view
+
+
+def test_more_tabs_than_connections_all_work_after_the_first_closes(browser, view):
+    with browser.new_context(viewport={"width": 700, "height": 400}) as window:
+        first, *others = [Visitor(window.new_page()).open(view.url) for _ in range(7)]
+
+        others[-1].click("Add node")
+        for one in (first, *others):
+            one.until("(view) => view.film.latest.nodes.size === 5")
+        first.tab.close()
+        view.cluster.add()
+
+        for one in others:
+            one.until("(view) => view.film.latest.nodes.size === 6")
+            assert one.errors == []
+
+
+def test_wheel_scrolls_a_long_page_and_zooms_with_ctrl(visitor, view):
+    tab = visitor.open(view.url).tab
+    tab.evaluate("document.body.style.paddingBottom = '2000px'")
+    tab.hover(".p2p-canvas")
+    before = visitor.evaluate(ZOOM)
+
+    tab.mouse.wheel(0, 50)
+    visitor.until("() => scrollY > 0")
+    assert visitor.evaluate(ZOOM) == before
+
+    tab.keyboard.down("Control")
+    tab.mouse.wheel(0, 50)
+    visitor.until(f"(view, before) => ({ZOOM})(view) < before", before)
+
+
+def test_menu_groups_scenes_by_topic_and_hints_stay(visitor, view):
+    titles = {"a": "First", "b": "Second", "c": "Third"}
+    view.offer(titles, "c", lambda *_: None, {"a": "One", "b": "Two", "c": "One"})
+    view.selected = "n01"
+    tab = visitor.open(view.url).tab
+
+    visitor.wait_for(".p2p-panel", "n01")
+    options = tab.locator("optgroup[label=One] option").all_text_contents()
+    assert options == ["First", "Third"]
+    assert tab.get_by_label("Protocol").input_value() == "c"
+    assert tab.is_visible(".p2p-hints")
+
+
+def test_presentation_enlarges_type_and_is_driven_by_keys(visitor, view):
+    visitor.tab.set_viewport_size({"width": 1920, "height": 1080})
+    tab = visitor.open(view.url).tab
+    small = tab.locator(".p2p-caption").bounding_box()["height"]
+    view.cluster.begin(0, "lookup", 42)
+    began_s = view.cluster.now()
+
+    visitor.click("Present")
+    visitor.until("(view) => document.fullscreenElement === view.root")
+    assert tab.locator(".p2p-caption").bounding_box()["height"] >= 2 * small
+    assert not tab.is_visible(".p2p-side")
+
+    tab.keyboard.press("PageDown")
+    visitor.until("(view, began_s) => view.about.now_s > began_s", began_s)
+    for is_running in (True, False):
+        tab.keyboard.press("Space")
+        visitor.until("(view, on) => view.about.is_running === on", is_running)
+    tab.keyboard.press("s")
+    assert tab.is_visible(".p2p-side")
+
+    tab.keyboard.press("Escape")
+    visitor.until("(view) => view.scale === 1 && !document.fullscreenElement")
+    assert visitor.errors == []
+
+
+def test_buttons_save_a_picture_and_a_recording_that_opens(visitor, view, tmp_path):
+    tab = visitor.open(view.url).tab
+    for name in ("Save picture", "Save recording"):
+        with tab.expect_download() as download:
+            visitor.click(name)
+        download.value.save_as(tmp_path / download.value.suggested_filename)
+
+    drawing = tab.locator(".p2p-stage").bounding_box()
+    with Image.open(tmp_path / "kademlia.png") as picture:
+        width, height = picture.size
+        legend_top = height - 2 * tab.locator(".p2p-foot").bounding_box()["height"]
+        for top, bottom in ((100, legend_top), (legend_top, height)):
+            assert len(picture.crop((0, top, width, bottom)).getcolors(2**24)) > 10
+    assert width == 2 * drawing["width"]
+
+    assert visitor.errors == []
+    visitor.open((tmp_path / "kademlia.html").as_uri())
+    visitor.wait_for(".p2p-caption", "4 nodes")
+    assert not tab.get_by_role("button", name="Save recording").is_visible()
