@@ -56,7 +56,7 @@ help:
 	@echo "make course       the lectures and lab notebooks that make test leaves out"
 	@echo "make thorough     large sizes and more seeds, before a release"
 	@echo "make lint         ruff, Deno, mypy and the repository's conventions; make fmt formats"
-	@echo "make notebooks    run the lectures, store their outputs, redraw the README's pictures"
+	@echo "make notebooks    run the lectures, store their outputs, redraw the README's and the gallery's pictures"
 	@echo "make docs         the site, in site/"
 	@echo "make image        the Docker image; make docker-test tests it"
 	@echo "make wheel-test   install the wheel into an empty environment and try it"
@@ -164,7 +164,7 @@ notebooks: env
 		--ClearMetadataPreprocessor.preserve_cell_metadata_mask="{'tags', 'jupyter'}" \
 		--ClearMetadataPreprocessor.preserve_nb_metadata_mask="{('language_info', 'name'), 'kernelspec'}" \
 		$(NOTEBOOKS)
-	$(BIN)/python docs/pictures.py
+	$(BIN)/python -m docs.pictures
 	$(BIN)/pytest -n 2 --dist worksteal $(LECTURE_TESTS)
 
 browser: env

@@ -1,44 +1,168 @@
-"""Record the README's GIF of the live view in Chromium; run by ``make notebooks``."""
+"""Draw the README's animation and the gallery's thumbnails in Chromium.
 
+``python -m docs.pictures`` draws both and rewrites the grid in gallery.md. See
+``--help`` for drawing only some. Pages play on a stepped clock, so a busy machine
+skips no frames.
+"""
+
+from __future__ import annotations
+
+import argparse
 import io
 import shutil
 import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from html import escape
+from itertools import groupby
 from pathlib import Path
 
 from PIL import Image
-from playwright.sync_api import sync_playwright
+from playwright.sync_api import Browser, Page, sync_playwright
 
-from p2pkit import watch
-from p2pkit.cluster.scenes import start_scene
+from docs.book.scenes import record, scenes_by_topic
 
-FRAMES, FRAME_MS = 48, 125
+DOCS = Path(__file__).parent
+THUMBNAILS = DOCS / "thumbnails"
+
+ANIMATED_SCENE = "kademlia"
+ANIMATION_WINDOW_PX = (880, 560)
+FRAMES, FRAME_MS = 40, 125
+GIF_COLORS = 96
+
+THUMBNAIL_WINDOW_PX = (720, 540)
+THUMBNAIL_PX = (400, 300)  # twice the size at which the gallery shows it
+THUMBNAIL_QUALITY = 50
+LEAD_S = 1.0
+"""Seconds that a recording plays before its thumbnail, so that messages are in it."""
+
+COLUMNS = 4
+GRID_MARK = "<!-- The rest is written by: python -m docs.pictures -->\n"
+
+WITHOUT_CONTROLS = """
+.p2pkit :is(.p2p-side, .p2p-time, .p2p-head :is(p, .p2p-row, .p2p-badge)),
+.p2pkit .p2p-path button { display: none !important; }
+.p2pkit .p2p-story { min-height: 0 !important; }
+.p2pkit .p2p-middle { grid-template-columns: minmax(0, 1fr) 0 !important; }
+"""
+ONLY_DRAWING = """
+.p2pkit :is(.p2p-head, .p2p-meters, .p2p-story, .p2p-foot) { display: none !important; }
+"""
+PLAY_THE_END = """(root, seconds) => {
+  const { timeline, film } = root.view;
+  timeline.scrub(Math.max(film.first_s, timeline.last_s - seconds));
+  timeline.toggle();
+}"""
+
+
+@contextmanager
+def playing(
+    browser: Browser, scene: str, size: tuple[int, int], style: str, seconds: float
+) -> Iterator[Page]:
+    """Yield a tab that starts to play the last `seconds` of a scene's recording."""
+    viewport = {"width": size[0], "height": size[1]}
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        browser.new_page(viewport=viewport) as tab,
+    ):
+        errors: list[Exception] = []
+        tab.on("pageerror", lambda error: errors.append(error))
+        tab.clock.install(time=0)
+        tab.clock.pause_at(1)
+        tab.goto(record(scene, Path(folder)).as_uri())
+        tab.wait_for_selector(".p2p-stage")
+        tab.add_style_tag(content=style)
+        tab.screenshot()  # lays the page out, which the stepped clock does not
+        tab.clock.run_for(100)
+        tab.eval_on_selector(".p2pkit", PLAY_THE_END, seconds)
+        yield tab
+        if errors:
+            reason = f"the page of {scene} raised {errors[0]}"
+            raise RuntimeError(reason)
+
+
+def screenshot(tab: Page, after_ms: int) -> Image.Image:
+    """Advance the tab's clock, and return what it shows."""
+    tab.clock.run_for(after_ms)
+    return Image.open(io.BytesIO(tab.screenshot())).convert("RGB")
+
+
+def draw_animation(browser: Browser, scene: str) -> None:
+    """Save the end of a scene's recording as live.gif."""
+    seconds = (FRAMES + 1) * FRAME_MS / 1000
+    with playing(browser, scene, ANIMATION_WINDOW_PX, WITHOUT_CONTROLS, seconds) as tab:
+        frames = [screenshot(tab, FRAME_MS) for _ in range(FRAMES)]
+    # With one palette for all frames, the file holds only what changes between them.
+    width, height = ANIMATION_WINDOW_PX
+    strip = Image.new("RGB", (width, height * FRAMES))
+    for index, frame in enumerate(frames):
+        strip.paste(frame, (0, height * index))
+    strip = strip.quantize(GIF_COLORS, Image.Quantize.FASTOCTREE)
+    first, *rest = (
+        strip.crop((0, top, width, top + height))
+        for top in range(0, strip.height, height)
+    )
+    first.save(
+        DOCS / "live.gif", save_all=True, append_images=rest, duration=FRAME_MS, loop=0
+    )
+
+
+def draw_thumbnail(browser: Browser, scene: str) -> None:
+    """Save a scene's drawing, shortly before the end of its recording."""
+    style = WITHOUT_CONTROLS + ONLY_DRAWING
+    with playing(browser, scene, THUMBNAIL_WINDOW_PX, style, 1.2 * LEAD_S) as tab:
+        picture = screenshot(tab, round(1000 * LEAD_S))
+    THUMBNAILS.mkdir(exist_ok=True)
+    small = picture.resize(THUMBNAIL_PX, Image.Resampling.LANCZOS)
+    small.save(THUMBNAILS / f"{scene}.webp", quality=THUMBNAIL_QUALITY, method=6)
+
+
+def grid() -> str:
+    """Return a heading and a table of thumbnails for each topic."""
+    lines = []
+    for topic, scenes in groupby(scenes_by_topic().items(), lambda x: x[1].topic):
+        cells = [
+            f'<td><img src="thumbnails/{name}.webp" width="{THUMBNAIL_PX[0] // 2}" '
+            f'alt="The scene of {escape(about.title)}"><br>'
+            f"{escape(about.title)}<br><code>{name}</code></td>"
+            for name, about in scenes
+        ]
+        lines += ["", f"## {topic}", "", '<table class="gallery">']
+        for first in range(0, len(cells), COLUMNS):
+            lines += ["<tr>", *cells[first : first + COLUMNS], "</tr>"]
+        lines.append("</table>")
+    return "\n".join(lines) + "\n"
+
+
+def write_gallery() -> None:
+    """Rewrite the grid, and delete the thumbnails of scenes that are gone."""
+    page, scenes = DOCS / "gallery.md", scenes_by_topic()
+    introduction = page.read_text("utf-8").partition(GRID_MARK)[0]
+    page.write_text(introduction + GRID_MARK + grid(), "utf-8")
+    for path in THUMBNAILS.iterdir():
+        if path.stem not in scenes:
+            path.unlink()
 
 
 def main() -> None:
-    """Record Kademlia's scene, play it on a stepped clock, and save the frames."""
-    with tempfile.TemporaryDirectory() as folder, sync_playwright() as playwright:
-        with (
-            start_scene("kademlia", carrier="virtual") as cluster,
-            watch(cluster, where="browser", show=False) as view,
-        ):
-            cluster.advance(10)
-            page = view.save(Path(folder, "run.html"), autoplay=True)
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"))
-        tab = browser.new_page(viewport={"width": 880, "height": 640})
-        tab.clock.install(time=0)
-        tab.clock.pause_at(1)
-        tab.goto(page.as_uri())
-        tab.clock.run_for(1500)
-        frames = []
-        for _ in range(FRAMES):
-            tab.clock.run_for(FRAME_MS)
-            frames.append(Image.open(io.BytesIO(tab.screenshot())).convert("RGB"))
-    palette = frames[-1].quantize(128)
-    first, *rest = (
-        one.quantize(palette=palette, dither=Image.Dither.NONE) for one in frames
-    )
-    gif = Path(__file__).with_name("live.gif")
-    first.save(gif, save_all=True, append_images=rest, duration=FRAME_MS, loop=0)
+    """Draw the pictures that the command line names, or all."""
+    scenes = list(scenes_by_topic())
+    parser = argparse.ArgumentParser("python -m docs.pictures")
+    parser.add_argument("--animation", metavar="SCENE", choices=scenes)
+    parser.add_argument("--thumbnails", metavar="SCENE", choices=scenes, nargs="*")
+    asked = parser.parse_args()
+    if asked.animation is None and asked.thumbnails is None:
+        asked.animation, asked.thumbnails = ANIMATED_SCENE, scenes
+    with sync_playwright() as playwright:
+        browser = playwright.chromium.launch(
+            executable_path=shutil.which("chromium"), args=["--disable-gpu"]
+        )
+        if asked.animation is not None:
+            draw_animation(browser, asked.animation)
+        if asked.thumbnails is not None:
+            for scene in asked.thumbnails or scenes:
+                draw_thumbnail(browser, scene)
+            write_gallery()
 
 
 if __name__ == "__main__":

@@ -21,20 +21,11 @@ from nbclient import NotebookClient
 from tqdm import tqdm
 
 from docs.book import BUILT, ROOT
-from p2pkit import watch
+from docs.book.scenes import record
 from p2pkit.classroom.lectures.course import without_checks
-from p2pkit.cluster.director import director
-from p2pkit.cluster.scenes import SCENES, start_scene
+from p2pkit.cluster.scenes import SCENES
 from p2pkit.protocols import PROTOCOLS
 from tests.notebooks import lectures
-
-SCENE_S = 12.0
-"""Virtual seconds of each recording in the gallery."""
-
-ACTIONS = {
-    "eclipse": [("start_attack", {}), ("set_defenses", {"one_per_subnet": True})]
-}
-"""For a scene that waits for its user: the actions to record, `SCENE_S` apart."""
 
 CELL_TIMEOUT_S = 600
 
@@ -82,25 +73,16 @@ def texts(cell: nbformat.NotebookNode) -> dict[str, str]:
     return dict(found)
 
 
-def record(name: str) -> None:
-    """Save a scene as a page that plays by itself."""
-    with (
-        start_scene(name, carrier="virtual") as cluster,
-        watch(cluster, where="browser", show=False) as view,
-    ):
-        cluster.advance(2 if name in ACTIONS else SCENE_S)
-        for action, arguments in ACTIONS.get(name, ()):
-            director(cluster).act(action, **arguments)
-            cluster.advance(SCENE_S)
-        view.save(GALLERY / f"{name}.html", autoplay=True)
-
-
 @cache
 def code_digest() -> bytes:
     """Return a hash of the package and of the code that executes lectures."""
     kinds = (".py", ".js", ".css", ".html", ".toml")
     code = sorted(one for one in ROOT.glob("p2pkit/**/*") if one.suffix in kinds)
-    code += [Path(__file__), Path(lectures.__file__)]
+    code += [
+        Path(__file__),
+        Path(__file__).with_name("scenes.py"),
+        Path(lectures.__file__),
+    ]
     return sha1(b"\0".join(path.read_bytes() for path in code)).digest()
 
 
@@ -125,7 +107,7 @@ def build(job: Path | str) -> None:
     if isinstance(job, Path):
         execute(job)
     else:
-        record(job)
+        record(job, GALLERY)
     mark.write_text(built_from)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import sys
 from pathlib import Path
 from typing import Any
@@ -15,8 +16,6 @@ sys.path.insert(0, str(Path(__file__).parents[2]))
 from docs.book import BUILT, ROOT, reference
 from docs.book.notebooks import Page
 from p2pkit.classroom.lectures.course import PARTS, numbered_paths, rewrite_links
-from p2pkit.cluster.scenes import SCENES, find_scene
-from p2pkit.protocols import PROTOCOLS, describe
 
 LECTURES = list(numbered_paths(ROOT / "notebooks"))
 LABS = sorted(
@@ -33,6 +32,8 @@ MOVED = {
     "SECURITY.md": "docs/security.md",
 }
 """Repository files, mapped to their page paths under docs/."""
+
+THUMBNAIL = re.compile(r'<img src="thumbnails/([\w-]+)\.webp"[^>]*>')
 
 SEARCH_BOOSTS = {"course": 1.5, "labs": 0.5, "reference": 0.2}
 """By folder: a search for a term should find the lecture that explains it first."""
@@ -74,7 +75,9 @@ def on_files(files: Files, config: Any) -> None:
             texts[path] = rewrite_links(
                 (ROOT / old).read_text("utf-8"), old, new, MOVED
             )
-    texts["gallery.md"] += "".join(map(_gallery_entry, [*PROTOCOLS, *SCENES]))
+    texts["gallery.md"] = THUMBNAIL.sub(
+        r'<a href="gallery/\1.html">\g<0></a>', texts["gallery.md"]
+    )
     texts["reference/commands.md"] = "\n\n".join(reference.command_line())
     for path, text in reference.filled(texts).items():
         boost = SEARCH_BOOSTS.get(path.partition("/")[0], 1)
@@ -103,12 +106,3 @@ def _label(name: str) -> str:
     title = "".join(_read(f"notebooks/{name}.ipynb")["cells"][0]["source"])
     subject = title.removeprefix("# ").partition("\n")[0].partition(":")[0]
     return f"{LECTURES.index(name) + 1}. {subject}"
-
-
-def _gallery_entry(name: str) -> str:
-    about = describe(find_scene(name)[1])
-    return (
-        f"\n## {about.title}\n\n{about.summary} Run it: `p2pkit demo {name}`.\n\n"
-        f'<iframe class="recording" loading="lazy" src="gallery/{name}.html" '
-        f'title="A recording of {about.title}"></iframe>\n'
-    )

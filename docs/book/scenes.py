@@ -1,0 +1,39 @@
+"""The scenes of the gallery: their order, and a recording of each."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from p2pkit import watch
+from p2pkit.cli.demo import _by_topic
+from p2pkit.cluster.director import director
+from p2pkit.cluster.scenes import SCENES, start_scene
+from p2pkit.core.description import Description
+from p2pkit.protocols import PROTOCOLS
+
+SCENE_S = 12.0
+"""Virtual seconds of each recording in the gallery."""
+
+ACTIONS = {
+    "eclipse": [("start_attack", {}), ("set_defenses", {"one_per_subnet": True})]
+}
+"""For a scene that waits for its user: the actions to record, `SCENE_S` apart."""
+
+
+def scenes_by_topic() -> dict[str, Description]:
+    """Return the description of every scene, in the order of the demo's menu."""
+    return _by_topic({name: name for name in (*PROTOCOLS, *SCENES)})
+
+
+def record(name: str, folder: Path) -> Path:
+    """Save a scene in `folder` as a page that plays by itself."""
+    with (
+        start_scene(name, carrier="virtual") as cluster,
+        watch(cluster, where="browser", show=False) as view,
+    ):
+        view.kinds = list(director(cluster).description.scene.edges) or None
+        cluster.advance(2 if name in ACTIONS else SCENE_S)
+        for action, arguments in ACTIONS.get(name, ()):
+            director(cluster).act(action, **arguments)
+            cluster.advance(SCENE_S)
+        return view.save(folder / f"{name}.html", autoplay=True)
