@@ -142,7 +142,9 @@ class Run:
         self.honest_hosts = (
             self.carrier.hosts
         )  # hosts of honest nodes; attackers get more
-        self.frame_builder = FrameBuilder(self.carrier.now)
+        self.frame_builder = FrameBuilder(
+            self.carrier.now, task.protocol_class, getattr(task.config, "id_bits", 160)
+        )
         self.watching = Watchers(self.hosts, self.frame_builder)
 
     def open(self, nodes: int) -> list[NodeRecord]:

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple, TypeVar, get_args
 from typing import Protocol as Interface
 
 from p2pkit.core.addresses import Address
@@ -286,6 +286,110 @@ class PanelTable(NamedTuple):
     rows: Iterable[Sequence[Any]]
 
 
+# The picture of a protocol's state. A *color* is a category, which the legend lists, or
+# a `Hue`. A *peer* is a contact, an id, an address or a node's name. An *id* is an int,
+# or a float from 0 to 1 for that fraction of the id space.
+
+Hue = Literal[
+    "blue", "orange", "green", "purple", "red", "cyan", "yellow", "pink", "gray"
+]
+ChartKind = Literal["colors", "total", "mean", "nodes", "bars"]
+
+
+class Key(NamedTuple):
+    """A marker in the id space, joined to all nodes whose looks list it."""
+
+    id: float
+    label: str = ""
+    color: str = "red"
+
+
+class Range(NamedTuple):
+    """A part of the id space, clockwise from `first` to `last`."""
+
+    first: float
+    last: float
+    label: str = ""
+    color: str = "blue"
+
+
+class Trail(NamedTuple):
+    """Arrows from each peer to the next."""
+
+    peers: Sequence[Any]
+    label: str = ""
+    color: str = "orange"
+    dashed: bool = False
+
+
+class Look(NamedTuple):
+    """How one node is drawn at one moment."""
+
+    color: str | float = ""  # a number is shown on a color scale
+    badge: str = ""  # a few characters
+    values: float | Mapping[str, float] = {}  # for the chart, by curve or bar
+    position: tuple[float, float] | None = None  # about -1 to 1; y points down
+    group: str = ""  # nodes of one group share a box with this label
+    cells: Sequence[str] = ()  # colors of a strip of squares; "" is an empty one
+    rings: Sequence[str] = ()  # colors of circles around the node, from the inside
+    trails: Sequence[Trail] = ()
+    keys: Sequence[Key] = ()
+    # Only the viewer's `ranges` and `sees` are drawn. The viewer is the selected node,
+    # else one with `is_viewer`, else the first that has either.
+    ranges: Sequence[Range] = ()
+    sees: Mapping[Any, str] | None = None  # colors by peer, in place of their own
+    is_viewer: bool = False
+    id: float | None = None  # its place in the id space, if that is not its node id
+    data: Any = None  # not drawn: plain data for `Drawing.combine`
+
+
+class Overview(NamedTuple):
+    """The whole cluster, as `Drawing.combine` receives it."""
+
+    looks: dict[str, Look]  # of the nodes that are not dead, by name
+    ids: dict[str, int]  # of the same nodes
+    records: Sequence[Record]  # the latest events since watching began, oldest first
+    now_s: float
+
+
+class Chart(NamedTuple):
+    """A live chart: curves over the last 30 seconds, or bars.
+
+    ``colors`` stacks the number of nodes in each category. The other kinds show the
+    looks' `values`: their ``total`` or ``mean`` by name, one curve for each of the
+    ``nodes``, or the current totals as ``bars``.
+    """
+
+    title: str
+    kind: ChartKind = "colors"
+
+
+@dataclass(frozen=True)
+class Drawing:
+    """How the views draw a protocol's state. Its functions must change nothing."""
+
+    look: Callable[[Any], Look] | None = None  # of a protocol; runs in its process
+    chart: Chart | None = None
+    # The hue of each category, in the legend's order; others get a free one
+    colors: Mapping[str, Hue] = field(default_factory=dict)
+    scale: str = ""  # what a number as a color means
+    # By kind of edge: a hue, ``faint``, or ``selected`` for only the selected node's
+    edges: Mapping[str, str] = field(default_factory=dict)
+    # Returns the looks to replace, by name, for what no single node knows
+    combine: Callable[[Overview], Mapping[str, Look]] | None = None
+
+    def __post_init__(self) -> None:
+        hues = get_args(Hue)
+        for given, known in (
+            (self.colors.values(), hues),
+            (self.edges.values(), (*hues, "faint", "selected")),
+            ([self.chart.kind] if self.chart else [], get_args(ChartKind)),
+        ):
+            if wrong := [one for one in given if one not in known]:
+                reason = f"cannot draw {wrong[0]!r}: choose from {', '.join(known)}"
+                raise LocalProtocolError(reason)
+
+
 @dataclass(frozen=True)
 class Description:
     """What a protocol declares about itself; assign it to the class's `description`.
@@ -328,6 +432,8 @@ class Description:
         Turns saved disks into calls that refill a cluster, see `protocols.recovery`.
     contracts : sequence of Contract
         What it promises after outages, partitions, restarts and churn.
+    drawing : Drawing
+        The nodes' colors, badges and positions, and a live chart.
     """
 
     title: str = ""
@@ -345,3 +451,4 @@ class Description:
     trial: Any = None
     recovery: Any = None
     contracts: Sequence[Contract] = ()
+    drawing: Drawing = Drawing()

@@ -37,6 +37,58 @@ MAX_NOTES = 1_000
 """Maximum notes in a scene or a merged frame; the oldest are evicted first."""
 
 
+CHART_S, CHART_STEP_S = 30.0, 0.1
+"""The period that a chart shows, and its resolution, in seconds of the run."""
+
+Samples = tuple[tuple[float, dict[str, float]], ...]
+"""A chart's values by name, at each time at which they changed."""
+
+
+class NodeLook(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A `core.description.Look`, with names for peers and fractions for ids."""
+
+    at: float  # its place in the id space, from 0 to 1
+    color: str | float = ""
+    badge: str = ""
+    position: tuple[float, float] | None = None
+    group: str = ""
+    cells: tuple[str, ...] = ()
+    rings: tuple[str, ...] = ()
+    keys: tuple[tuple[float, str, str], ...] = ()
+    ranges: tuple[tuple[float, float, str, str], ...] = ()
+    trails: tuple[tuple[tuple[str, ...], str, str, bool], ...] = ()
+    sees: dict[str, str] | None = None
+    is_viewer: bool = False
+    values: dict[str, float] = {}
+
+    def colors(self) -> list[str]:
+        """Return the color of every part that has a category or a hue."""
+        found = [self.color] if isinstance(self.color, str) else []
+        found += (*self.cells, *self.rings, *(self.sees or {}).values())
+        found += [one[-1] for one in (*self.keys, *self.ranges)]
+        return found + [one[2] for one in self.trails]
+
+
+class Legend(msgspec.Struct, frozen=True):
+    """What the looks of all nodes share; see `core.description.Drawing`."""
+
+    colors: dict[str, str] = {}  # of the categories
+    hues: dict[str, str] = {}
+    edges: dict[str, str] = {}
+    scale: tuple[str, float, float] | None = None  # label, lowest and highest so far
+    chart: tuple[str, str] | None = None  # title and kind
+    error: str = ""  # of a function of the drawing
+
+
+def _extended(samples: Samples, more: Samples) -> Samples:
+    """Append samples; keep the last of each step, and what `CHART_S` needs."""
+    if not more:
+        return samples
+    kept = list({one[0] // CHART_STEP_S: one for one in samples + more}.values())
+    older = sum(at_s < kept[-1][0] - CHART_S for at_s, _ in kept)
+    return tuple(kept[max(older - 1, 0) :])
+
+
 class NodeFrame(msgspec.Struct, frozen=True):
     """The current state of one node."""
 
@@ -136,6 +188,9 @@ class Frame(msgspec.Struct, frozen=True, kw_only=True):
     # Exact number of messages since the previous frame that `marks` omits
     let_go: int = 0
     meters: tuple[Meter, ...] | None = None  # all of them, if one has changed
+    looks: dict[str, NodeLook] = {}  # by node, those that are new or changed
+    legend: Legend | None = None  # if it has changed
+    samples: Samples = ()  # new ones
 
     @property
     def items(self) -> int:
@@ -144,7 +199,9 @@ class Frame(msgspec.Struct, frozen=True, kw_only=True):
             self.nodes, self.gone, self.linked, self.unlinked, self.marks, self.notes,
             self.holdings, self.blocks, self.tips, self.meters or (),
         )  # fmt: skip
-        return 1 + sum(map(len, parts))
+        drawn = sum(1 + len(one.colors()) for one in self.looks.values())
+        drawn += sum(1 + len(values) for _, values in self.samples)
+        return 1 + sum(map(len, parts)) + drawn + (self.legend is not None)
 
 
 class Scene:
@@ -154,6 +211,7 @@ class Scene:
     `notes`: the latest `MAX_NOTES` notes, by start time and text. `holdings`: the
     download progress of nodes that share a file, by name. `blocks`, `tips`: the block
     tree by hash, and each node's chain tip. `meters`: those of an attack, if any.
+    `looks`, `legend`, `samples`: the protocol's own drawing and its chart.
     `number`: the last frame's number; 0 before the first. `at_s`: that frame's time, in
     seconds of the run.
     """
@@ -166,6 +224,9 @@ class Scene:
         self.blocks: dict[str, BlockFrame] = {}
         self.tips: dict[str, str] = {}
         self.meters: tuple[Meter, ...] = ()
+        self.looks: dict[str, NodeLook] = {}
+        self.legend = Legend()
+        self.samples: Samples = ()
         self.number, self.at_s = 0, 0.0
 
     def apply(self, frame: Frame) -> None:
@@ -174,11 +235,15 @@ class Scene:
         self.nodes.update((one.name, one) for one in frame.nodes)
         for name in frame.gone:
             self.nodes.pop(name, None)
+            self.looks.pop(name, None)
         for edge in frame.unlinked:
             self.edges.pop(edge, None)
         self.edges.update(dict.fromkeys(frame.linked))
         self.holdings.update(frame.holdings)
         self.tips.update(frame.tips)
+        self.looks.update(frame.looks)
+        self.legend = frame.legend or self.legend
+        self.samples = _extended(self.samples, frame.samples)
         if frame.meters is not None:
             self.meters = frame.meters
         if frame.blocks:
@@ -187,6 +252,10 @@ class Scene:
         while len(self.notes) > MAX_NOTES:
             del self.notes[next(iter(self.notes))]
 
+    def living_looks(self) -> dict[str, NodeLook]:
+        """Return the looks of the nodes that are not dead."""
+        return {k: x for k, x in self.looks.items() if self.nodes[k].state != "dead"}
+
     def copy(self) -> Scene:
         """Return an independent copy of the scene."""
         twin = Scene()
@@ -194,6 +263,8 @@ class Scene:
         twin.notes, twin.holdings = dict(self.notes), dict(self.holdings)
         twin.blocks, twin.tips = dict(self.blocks), dict(self.tips)
         twin.number, twin.at_s, twin.meters = self.number, self.at_s, self.meters
+        twin.looks, twin.legend = dict(self.looks), self.legend
+        twin.samples = self.samples
         return twin
 
     def frame(self) -> Frame:
@@ -208,6 +279,9 @@ class Scene:
             blocks=dict(self.blocks),
             tips=dict(self.tips),
             meters=self.meters,
+            looks=dict(self.looks),
+            legend=self.legend if self.looks else None,
+            samples=self.samples,
         )
 
     def __eq__(self, other: object) -> bool:
@@ -220,6 +294,7 @@ class Scene:
             and self.holdings == other.holdings
             and (self.blocks, self.tips) == (other.blocks, other.tips)
             and self.meters == other.meters
+            and (self.looks, self.legend) == (other.looks, other.legend)
         )
 
     __hash__ = None  # type: ignore[assignment]  # it changes
@@ -265,6 +340,9 @@ def merged(older: Frame, newer: Frame, most_marks: int) -> Frame:
         blocks=_latest(older.blocks | newer.blocks),
         tips=older.tips | newer.tips,
         meters=older.meters if newer.meters is None else newer.meters,
+        looks=older.looks | newer.looks,
+        legend=newer.legend or older.legend,
+        samples=_extended(older.samples, newer.samples),
         let_go=older.let_go + newer.let_go + messages,
     )
 

@@ -121,22 +121,25 @@ class FrameStore:
         is_open = self._layouter.layout is None and bool(frame.linked)
         if self._layouter.awaits_tree:
             is_open |= any(edge[2] == EAGER for edge in frame.linked)
-        known = self._layouter.places
+        known, ids = self._layouter.places, self._layouter.ids
         return (
             is_open
             or bool(frame.gone)
+            or any(ids.get(name) != look.at for name, look in frame.looks.items())
             or any(node.name not in known for node in frame.nodes)
         )
 
     def relayout(self, layout: str | None) -> dict[str, Any]:
         """Recompute the layout; return the message that sends the new positions."""
         moved = self._layouter.relayout(layout)
-        return {"type": "places", "places": {**moved, **self.key_position()}}
+        places = {**moved, **self.key_position()}
+        return {"type": "places", "places": places, "is_free": self._layouter.is_free}
 
     def initial_state(self, frames: Sequence[Frame]) -> dict[str, Any]:
         """Return a view's initial state: frames, positions and the pyvis model."""
         return {
             "film": [plain_frame(frame) for frame in frames],
+            "is_free": self._layouter.is_free,
             "limit": MAX_HISTORY_ITEMS,
             "places": self.places,
             "colors": self.colors,

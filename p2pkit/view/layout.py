@@ -12,7 +12,7 @@ import threading
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Mapping
 from itertools import pairwise
-from math import atan2, cos, isqrt, pi, sin
+from math import atan2, cos, hypot, isqrt, pi, sin
 from typing import TYPE_CHECKING, Any
 
 import networkx as nx
@@ -50,7 +50,8 @@ def places(graph: Overlay, layout: str | Mapping[str, Position] | None) -> Posit
     """Return the position of each node.
 
     `layout` is ``circle`` (by rank of id), ``id-circle`` or ``ring`` (by id), ``loop``
-    (by name), ``prefix-tree``, ``tree``, ``radial``, ``grid``, ``force``, or a mapping
+    (by name), ``id-ring`` (by id, without overlaps), ``id-tree`` (leaves in a row),
+    ``prefix-tree``, ``tree``, ``radial``, ``grid``, ``force``, or a mapping
     from name to position. By default `choose_layout` picks one. Raises
     `LocalProtocolError` if there is no such layout, or a node is missing from the
     mapping.
@@ -119,6 +120,9 @@ def key_position(
     name = layout_name(layout) or choose_layout(graph)
     if name == "prefix-tree":
         return prefix_position(graph, key)
+    if name in ID_LAYOUTS and len(graph):
+        axis = IdAxis({_id_fraction(graph, one): where[one] for one in graph})
+        return axis.point(key / (1 << id_bits(graph)), -0.16 if axis.is_ring else 0.1)
     if name == "id-circle":
         turn = key / (1 << id_bits(graph))
     elif name == "circle" and len(graph):
@@ -148,6 +152,56 @@ def id_circle(graph: Overlay) -> Positions:
     """Place nodes on a circle exactly where their ids lie in the id space."""
     space = 1 << id_bits(graph)
     return {name: on_circle(id_of(graph, name) / space) for name in graph}
+
+
+def id_ring(graph: Overlay) -> Positions:
+    """Place nodes on a circle as near to their ids as they can be without overlaps."""
+    there = sorted((_id_fraction(graph, name), name) for name in graph)
+    gaps = [min(0.03, 0.7 / len(there)) for _ in there]
+    turns = spread_on_circle([at for at, _ in there], gaps) if there else []
+    pairs = zip(there, turns or (), strict=True)
+    return {name: on_circle(turn) for (_, name), turn in pairs}
+
+
+def id_tree(graph: Overlay) -> Positions:
+    """Place nodes in one row by id; a view draws the trie of their ids above it."""
+    names = sorted(graph, key=lambda name: (_id_fraction(graph, name), name))
+    return {name: ((2 * i + 1) / len(names) - 1, 0.0) for i, name in enumerate(names)}
+
+
+def _id_fraction(graph: Overlay, name: str) -> float:
+    look = graph.graph.get("looks", {}).get(name)
+    if look is not None:
+        return float(look.at)
+    bits = graph.graph.get("id_bits") or id_bits(graph)
+    return float(id_of(graph, name) / (1 << bits))
+
+
+class IdAxis:
+    """Places any id between the nodes around it, given their positions by id fraction.
+
+    `is_ring` and `is_row` tell whether the nodes lie in the order of their ids on the
+    unit circle or on the x axis. ``static/modules/axis.js`` does the same in a page.
+    """
+
+    def __init__(self, where: Mapping[float, Position]) -> None:
+        self.ids = sorted(where)
+        points = [where[at] for at in self.ids]
+        turns = [angle_in_turns(one) for one in points]
+        stops = [turns[0] + (turn - turns[0]) % 1 for turn in turns]
+        is_round = all(abs(hypot(*one) - 1) < 0.01 for one in points)
+        self.is_ring = is_round and stops == sorted(stops)
+        self.is_row = points == sorted(points) and not any(y for _, y in points)
+        self._ids, self._stops = [0.0, *self.ids, 1.0], [-1, *(x for x, _ in points), 1]
+        if self.is_ring:
+            self._ids = [self.ids[-1] - 1, *self.ids, self.ids[0] + 1]
+            self._stops = [stops[-1] - 1, *stops, stops[0] + 1]
+
+    def point(self, at: float, inset: float = 0.0) -> Position:
+        """Return an id's position, `inset` inside the ring or below the row."""
+        stop = float(np.interp(at % 1, self._ids, self._stops))
+        x, y = on_circle(stop)
+        return (x * (1 - inset), y * (1 - inset)) if self.is_ring else (stop, inset)
 
 
 def loop(graph: Overlay) -> Positions:
@@ -218,9 +272,13 @@ def round_point(point: Any) -> Position:
     return round(float(point[0]), 4), round(float(point[1]), 4)
 
 
+ID_LAYOUTS = {"id-ring": id_ring, "id-tree": id_tree}
+"""Layouts in which nodes move aside for a new one."""
+
 LAYOUTS: dict[str, Callable[[Overlay], Positions]] = {
     "circle": circle,
     "id-circle": id_circle,
+    **ID_LAYOUTS,
     "loop": loop,
     "prefix-tree": prefix_tree,
     "tree": tree,
@@ -256,6 +314,7 @@ class Layouter:
     ) -> None:
         self.places: Positions = {}
         self.layout: str | None = None
+        self.ids: dict[str, float] = {}  # places in the id space, from the looks
         if isinstance(layout, Mapping):
             self._pinned: Mapping[str, Position] = layout
             self._requested = None
@@ -277,6 +336,10 @@ class Layouter:
             for name in [name for name in self.places if name not in shown.nodes]:
                 del self.places[name]
             newcomers = [name for name in shown.nodes if name not in self.places]
+            ids = {k: x.at for k, x in getattr(shown, "looks", {}).items()}
+            has_moved, self.ids = ids != self.ids, ids
+            if self._requested in ID_LAYOUTS and (newcomers or has_moved):
+                return self._arrange(self._graph(shown, is_bare=True))
             is_open = self.layout is None and not self._pinned and bool(shown.edges)
             if self.awaits_tree and _has_eager_edges(shown):
                 is_open = _has_tree(self._graph(shown))
@@ -293,10 +356,14 @@ class Layouter:
             return self._add_nodes(graph, newcomers)
 
     @property
+    def is_free(self) -> bool:
+        """Whether no layout was asked for, so that nodes may choose their positions."""
+        return self._requested is None and not self._pinned
+
+    @property
     def awaits_tree(self) -> bool:
         """Whether a broadcast tree that forms later would change the layout."""
-        is_free = self._requested is None and not self._pinned
-        return is_free and self.layout in ("force", "loop")
+        return self.is_free and self.layout in ("force", "loop")
 
     def relayout(self, layout: str | None = None) -> Positions:
         """Recompute all positions, switching to `layout` if it is given.
@@ -424,6 +491,50 @@ def angle_in_turns(place: Position) -> float:
     return atan2(place[0], -place[1]) / (2 * pi) % 1
 
 
+def spread_on_circle(turns: list[float], gaps: list[float]) -> list[float] | None:
+    """Move points on a circle apart, with the least possible displacement.
+
+    `turns` are the sorted angles, from 0 to 1, and `gaps` each point's minimum distance
+    to the next. Returns the new angles in the same order, or None if they do not fit.
+
+    Examples
+    --------
+    >>> spread_on_circle([0.1, 0.1, 0.8], [0.1, 0.1, 0.1])
+    [0.05, 0.15, 0.8]
+    """
+    if sum(gaps) > 1:
+        return None
+    count = len(turns)
+    # Unroll the circle at the widest gap, which no point needs to cross.
+    wide = max(range(count), key=lambda i: (turns[i] - turns[i - 1]) % 1 or i == 0)
+    order = [*range(wide, count), *range(wide)]
+    line = [turns[i] + (i < wide) for i in order]
+    needs = [0.0]
+    for i in order[:-1]:
+        needs.append(needs[-1] + gaps[i])
+    level = _isotonic_fit([a - need for a, need in zip(line, needs, strict=True)])
+    apart = [flat + need for flat, need in zip(level, needs, strict=True)]
+    if apart[-1] + gaps[order[-1]] > apart[0] + 1:  # the ends meet: fill the circle
+        shift = sum(line) / count - sum(needs) / count / sum(gaps)
+        apart = [shift + need / sum(gaps) for need in needs]
+    moved = [0.0] * count
+    for i, place in zip(order, apart, strict=True):
+        moved[i] = round(place - (i < wide), 6)
+    return moved
+
+
+def _isotonic_fit(values: list[float]) -> list[float]:
+    """Return the closest non-decreasing sequence (pool adjacent violators)."""
+    pools: list[tuple[float, int]] = []
+    for value in values:
+        mean, size = value, 1
+        while pools and pools[-1][0] > mean:
+            other, many = pools.pop()
+            mean, size = (mean * size + other * many) / (size + many), size + many
+        pools.append((mean, size))
+    return [mean for mean, size in pools for _ in range(size)]
+
+
 def _space_evenly(names: list[str]) -> Positions:
     return {name: on_circle(i / len(names)) for i, name in enumerate(names)}
 
@@ -450,17 +561,24 @@ def prefix_position(graph: Overlay, key: int) -> Position | None:
     return x, KEY_Y
 
 
-def prefix_branches(graph: Overlay) -> tuple[tuple[Position, Position], ...]:
+def prefix_branches(
+    graph: Overlay, is_row: bool = False
+) -> tuple[tuple[Position, Position], ...]:
     """Return the branches of the tree whose leaves `prefix_tree` places.
 
     Branches lead from each shared prefix to the two longer prefixes that it splits
-    into. A chain of prefixes without a split is drawn as one branch.
+    into. A chain of prefixes without a split is drawn as one branch. With
+    `is_row`, they end at the nodes of `id_tree`.
     """
     ids, bits = sorted({id_of(graph, name) for name in graph}), id_bits(graph)
     if len(ids) < 2 or len(ids) < len(graph):
         return ()
     depths = prefix_depths(ids, bits)
     spot = _tree_coordinates(len(ids), max(depths))
+    if is_row:
+        spot = lambda i, depth: ((2 * i + 1) / len(ids) - 1, 0.6 * (depth / deep - 1))  # noqa: E731
+        deep = max(depths)
+        depths = [deep] * len(ids)
     found = []
     parts: list[tuple[int, int, Position | None]] = [(0, len(ids), None)]
     while parts:
@@ -668,7 +786,7 @@ def _snapshot_graph(snapshot: Snapshot) -> Overlay:
 
 
 def _scene_graph(scene: Scene, edges: Iterable[Link]) -> Overlay:
-    graph: Overlay = nx.DiGraph(at_s=scene.at_s)
+    graph: Overlay = nx.DiGraph(at_s=scene.at_s, looks=scene.looks)
     for node in scene.nodes.values():
         graph.add_node(
             node.name, id=node.id, address=format_address(node.address),

@@ -19,9 +19,11 @@ from p2pkit.core import (
     parse_address,
     short,
 )
+from p2pkit.observe.frames import NodeLook, Scene
 from p2pkit.observe.meters import ATTACKER
 from p2pkit.observe.paths import Hop, hops_of
 from p2pkit.view.layout import (
+    ID_LAYOUTS,
     Position,
     choose_layout,
     id_bits,
@@ -108,7 +110,7 @@ class Picture(NamedTuple):
 
     `edges` are pairs of names, and `strands` the same pairs grouped by kind. `target`
     is the key's position. `layout` is the layout's name, empty if positions were given.
-    `backdrop` holds the branches of a prefix tree.
+    `backdrop` holds the branches of a prefix tree, and `scene` the protocol's looks.
     """
 
     dots: tuple[NodeMarker, ...]
@@ -120,6 +122,7 @@ class Picture(NamedTuple):
     edge_groups: tuple[EdgeGroup, ...] = ()
     layout: str = "circle"
     backdrop: tuple[tuple[Position, Position], ...] = ()
+    scene: Scene | None = None
 
     @property
     def is_circular(self) -> bool:
@@ -138,11 +141,16 @@ def picture(
     kinds: Sequence[str] | None = None,
 ) -> Picture:
     """Compose the picture of an overlay; the parameters are those of `still`."""
+    scene: Scene | None = graph.graph.get("scene")
+    if scene and layout is None and any(x.position for x in scene.looks.values()):
+        layout = _own_positions(graph, scene)
     if not isinstance(layout, Mapping):
         layout = layout_name(layout) or choose_layout(graph)
     where = places(graph, layout)
     hops = [] if path is None else path_hops(graph, path, trace, source)
     lines = hop_lines(graph, hops)
+    if scene and kinds is None:
+        kinds = _shown_kinds(scene, isinstance(layout, str) and layout in ID_LAYOUTS)
     strands, edge_caption = _edge_groups(graph, kinds)
     key = key_of(path)
     target = None
@@ -155,6 +163,8 @@ def picture(
     dots, legend = _node_markers(
         graph, where, color_by, size_by, _node_borders(hops, lines)
     )
+    if scene and color_by == "state":
+        dots, legend = _own_colors(scene, dots, legend, lines)
     legend += _edge_legend(strands) + path_legend(hops, lines)
     if key is not None and target is not None:
         legend += (Swatch("cross", KEY_COLOR, f"key {short(key, id_bits(graph))}"),)
@@ -162,8 +172,76 @@ def picture(
     caption = f"{nodes:,} nodes, {edge_caption}{_path_caption(hops, lines)}"
     edges = tuple(pair for strand in strands for pair in strand.pairs)
     name = layout if isinstance(layout, str) else ""
-    backdrop = prefix_branches(graph) if layout == "prefix-tree" else ()
-    return Picture(dots, edges, lines, target, legend, caption, strands, name, backdrop)
+    is_tree = name in ("prefix-tree", "id-tree")
+    backdrop = prefix_branches(graph, name == "id-tree") if is_tree else ()
+    if scene and scene.legend.error:
+        caption += f"; the drawing failed in {scene.legend.error}"
+    return Picture(
+        dots, edges, lines, target, legend, caption, strands, name, backdrop, scene
+    )
+
+
+# What the protocol's `Drawing` declares; `view.decorations` draws the rest of it.
+
+MIN_COMPLETE_NODES, COMPLETE_SHARE = 6, 0.8
+"""From this size and share of all possible edges, a kind of edge is not drawn."""
+
+
+def look_color(scene: Scene, color: str | float) -> str | None:
+    """Return the color of a category, a hue or a number; None if it has none."""
+    if isinstance(color, str):
+        return scene.legend.colors.get(color) or scene.legend.hues.get(color)
+    _, low, high = scene.legend.scale or ("", 0, 1)
+    return ramp_color((color - low) / (high - low or 1), SPREAD_RAMP)
+
+
+def viewer_of(scene: Scene, path: Sequence[Line]) -> NodeLook | None:
+    """Return the look of the node whose ranges and view of its peers are drawn."""
+    if path:
+        return scene.looks.get(path[0].source)
+    able = (x for x in scene.living_looks().values() if x.ranges or x.sees is not None)
+    return max(able, key=lambda look: look.is_viewer, default=None)
+
+
+def _own_positions(graph: Overlay, scene: Scene) -> dict[str, Position]:
+    found = {name: x.position for name, x in scene.looks.items() if x.position}
+    reach = 1.1 * max(abs(part) for place in found.values() for part in place) or 1
+    scaled = {name: (x / reach, y / reach) for name, (x, y) in found.items()}
+    return places(graph, "circle") | scaled
+
+
+def _shown_kinds(scene: Scene, is_by_id: bool) -> list[str]:
+    count = len(scene.living_looks())
+    return [
+        kind
+        for kind, edges in Counter(kind for *_, kind in scene.edges).items()
+        if count < MIN_COMPLETE_NODES or edges < COMPLETE_SHARE * count * (count - 1)
+        if not (is_by_id and scene.legend.edges.get(kind) == "selected")
+    ]
+
+
+def _own_colors(
+    scene: Scene,
+    dots: Sequence[NodeMarker],
+    legend: Sequence[Swatch],
+    path: Sequence[Line],
+) -> tuple[tuple[NodeMarker, ...], tuple[Swatch, ...]]:
+    viewer = viewer_of(scene, path)
+    sees = viewer.sees if viewer else None
+    fills = {
+        name: look_color(scene, (sees or {}).get(name, look.color))
+        for name, look in (
+            scene.living_looks() if sees is None else scene.looks
+        ).items()
+        if scene.nodes[name].role != ATTACKER
+    }
+    dots = tuple(dot._replace(fill=fills.get(dot.name) or dot.fill) for dot in dots)
+    used = {dot.fill for dot in dots}
+    own = [Swatch("dot", color, name) for name, color in scene.legend.colors.items()]
+    if scene.legend.scale:
+        label = "{} {:,.4g} to {:,.4g}".format(*scene.legend.scale)
+        own.append(Swatch("wave", ",".join(SPREAD_RAMP), label))
+    return dots, (*own, *(x for x in legend if x.text != "alive" or x.color in used))
 
 
 def key_of(path: Any) -> int | None:
@@ -330,6 +408,9 @@ def _edge_groups(
         drawn = [drawn[i * len(pairs) // MAX_EDGES] for i in range(MAX_EDGES)]
         label += f"; {MAX_EDGES:,} of them are drawn"
     looks = [(kind, *_edge_style(i, len(order))) for i, kind in enumerate(order)]
+    if scene := graph.graph.get("scene"):
+        styles, hues = scene.legend.edges, scene.legend.hues | {"faint": EDGE_COLOR}
+        looks = [(kind, hues.get(styles.get(kind), x), y) for kind, x, y in looks]
     found = [
         EdgeGroup(*look, tuple(pair for pair in drawn if pairs[pair] == i))
         for i, look in enumerate([*looks, (POISONED_LABEL, ATTACKER_COLOR, "")])

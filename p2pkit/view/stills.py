@@ -17,6 +17,7 @@ from p2pkit.core import Record
 from p2pkit.observe.blocks import BlockTree
 from p2pkit.observe.frames import Scene
 from p2pkit.observe.meters import Meter
+from p2pkit.protocols.registry import find_description
 from p2pkit.view.browser import vis_model, write_page
 from p2pkit.view.layout import Position, overlay_of
 from p2pkit.view.picture import ColorBy, Picture, picture
@@ -57,7 +58,8 @@ def still(
     trace : iterable of Record, optional
         The trace with a rumor's other events; by default the cluster's.
     kinds : sequence of str, optional
-        The kinds of edges to draw; all if not given.
+        The kinds of edges to draw; by default all, except those of a complete graph
+        whose protocol has a `Drawing`.
 
     Raises
     ------
@@ -72,6 +74,9 @@ def still(
     }:
         graph = graph.copy()
         graph.graph["tips"] = tips
+    if (scene := _scene_with_looks(overlay)).looks:
+        graph = graph.copy()
+        graph.graph.update(scene=scene, looks=scene.looks)
     drawn = picture(
         graph, path, layout, color_by, source, size_by, events if path is not None
         else (), kinds,
@@ -82,6 +87,18 @@ def still(
         if x.share is not None
     )
     return Still(drawn._replace(caption="; ".join([drawn.caption, *meter_labels])))
+
+
+def _scene_with_looks(overlay: Any) -> Scene:
+    """Return the scene that holds the protocol's own drawing, or an empty one."""
+    scene = overlay if isinstance(overlay, Scene) else Scene()
+    if isinstance(overlay, Cluster) and not overlay.run.watching.is_closed:
+        drawing = find_description(overlay.run.task.protocol_class)[1].drawing
+        if drawing.look or drawing.combine:
+            with overlay.frames(marks_hz=0) as feed:
+                for frame in feed.take():
+                    scene.apply(frame)
+    return scene
 
 
 def _attack_meters(overlay: Any) -> tuple[Meter, ...]:

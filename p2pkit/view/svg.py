@@ -11,7 +11,8 @@ from typing import Any, NamedTuple
 
 from p2pkit.core import LocalProtocolError
 from p2pkit.core.libraries import load
-from p2pkit.view.layout import Position, angle_in_turns
+from p2pkit.view import decorations
+from p2pkit.view.layout import Position, angle_in_turns, spread_on_circle
 from p2pkit.view.picture import KEY_COLOR, EdgeGroup, Line, NodeMarker, Picture, Swatch
 from p2pkit.view.text import escape
 
@@ -71,6 +72,8 @@ class Drawing:
         reach = CIRCLE_RADIUS if self._is_round else HALF_WIDTH
         self._scale = reach
         usual = max(2.5, min(9.0, 300 / max(len(picture.dots), 1)))
+        if picture.layout == "id-tree":
+            usual = min(usual, 0.8 * reach / max(len(picture.dots), 1))
         self.points = {dot.name: self.point(dot.place) for dot in picture.dots}
         self.radii = {dot.name: usual * dot.size for dot in picture.dots}
         self._repeats = _repeat_counts(picture.path)
@@ -80,6 +83,11 @@ class Drawing:
         self.top = -ceil(max(0.0, *(-box[1] + 4 for box in boxes)))
         right = ceil(max(SIZE, *(box[2] + 4 for box in boxes)))
         floor = ceil(max(SIZE - 14, *(box[3] + 8 for box in boxes))) + 14
+        if picture.layout == "id-tree":  # a row, with a tree above and arcs below
+            self.top, floor = 120, 450
+        self.chart_y = floor
+        if picture.scene and picture.scene.samples:
+            floor += decorations.CHART_HEIGHT
         self.legend, self.caption_y = self._legend(floor)
         self.width = right - self.left
         self.height = self.caption_y + 12 - self.top
@@ -96,7 +104,14 @@ class Drawing:
         aside_x, aside_y = self._parallel_offset(line)
         x = CENTER + (x - CENTER) * (1 - bend) + aside_x
         y = CENTER + (y - CENTER) * (1 - bend) + aside_y
+        if self.picture.layout == "id-tree":
+            y += 0.5 * (dist(start, end) * self._scale) ** 0.5
         return start, (x, y), end
+
+    def arc(self, source: str, target: str) -> list[Position]:
+        """Return points along the curve that a hop between two nodes would take."""
+        curve = self.curve(Line(source, target, "", 0, False, -1, ""))
+        return [_point_on_curve(curve, i / 24) for i in range(25)]
 
     def _parallel_offset(self, line: Line) -> Position:
         """Return a hop's sideways offset from earlier hops between the same nodes.
@@ -265,50 +280,6 @@ def labels_on_circle(
     return found
 
 
-def spread_on_circle(turns: list[float], gaps: list[float]) -> list[float] | None:
-    """Move points on a circle apart, with the least possible displacement.
-
-    `turns` are the sorted angles, from 0 to 1, and `gaps` each point's minimum distance
-    to the next. Returns the new angles in the same order, or None if they do not fit.
-
-    Examples
-    --------
-    >>> spread_on_circle([0.1, 0.1, 0.8], [0.1, 0.1, 0.1])
-    [0.05, 0.15, 0.8]
-    """
-    if sum(gaps) > 1:
-        return None
-    count = len(turns)
-    # Unroll the circle at the widest gap, which no point needs to cross.
-    wide = max(range(count), key=lambda i: (turns[i] - turns[i - 1]) % 1 or i == 0)
-    order = [*range(wide, count), *range(wide)]
-    line = [turns[i] + (i < wide) for i in order]
-    needs = [0.0]
-    for i in order[:-1]:
-        needs.append(needs[-1] + gaps[i])
-    level = _isotonic_fit([a - need for a, need in zip(line, needs, strict=True)])
-    apart = [flat + need for flat, need in zip(level, needs, strict=True)]
-    if apart[-1] + gaps[order[-1]] > apart[0] + 1:  # the ends meet: fill the circle
-        shift = sum(line) / count - sum(needs) / count / sum(gaps)
-        apart = [shift + need / sum(gaps) for need in needs]
-    moved = [0.0] * count
-    for i, place in zip(order, apart, strict=True):
-        moved[i] = round(place - (i < wide), 6)
-    return moved
-
-
-def _isotonic_fit(values: list[float]) -> list[float]:
-    """Return the closest non-decreasing sequence (pool adjacent violators)."""
-    pools: list[tuple[float, int]] = []
-    for value in values:
-        mean, size = value, 1
-        while pools and pools[-1][0] > mean:
-            other, many = pools.pop()
-            mean, size = (mean * size + other * many) / (size + many), size + many
-        pools.append((mean, size))
-    return [mean for mean, size in pools for _ in range(size)]
-
-
 def _label_angle(turn: float, text: str, radius: float) -> float:
     """Return the angle in turns that a label needs, by its height or its width."""
     wide, high = CHAR_WIDTH * len(text) + 4, LINE_HEIGHT + 2
@@ -382,6 +353,7 @@ def write_svg(picture: Picture) -> str:
     """Return the picture as a self-contained SVG element."""
     drawing = Drawing(picture)
     left, top, width = drawing.left, drawing.top, drawing.width
+    scene = picture.scene
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="{left} {top} {width} '
         f'{drawing.height}" width="{width}" height="{drawing.height}" '
@@ -391,9 +363,12 @@ def write_svg(picture: Picture) -> str:
         'fill="#ffffff"/>',
         _branches_svg(drawing),
         *(_edge_group(strand, drawing) for strand in picture.edge_groups),
+        *(decorations.below_nodes(drawing, scene) if scene else ()),
         *(_hop_svg(line, drawing) for line in picture.path),
         *(_leader_line(label) for label in drawing.labels),
         *(_node_svg(dot, drawing) for dot in picture.dots),
+        *(decorations.above_nodes(drawing, scene) if scene else ()),
+        *(decorations.chart(scene, drawing.chart_y) if scene else ()),
         *(_hop_number_svg(line, at) for line, at in drawing.numbers()),
         "" if picture.target is None
         else _cross_svg(drawing.point(picture.target), 7, KEY_COLOR, 3),

@@ -17,7 +17,9 @@ from typing import Any, Self
 import msgspec
 
 from p2pkit.cluster.live import telemetry
+from p2pkit.cluster.live.looks import LookTracker
 from p2pkit.core import Address, ClusterError, Contact, Finished, Record, format_address
+from p2pkit.core.description import Drawing
 from p2pkit.faults.plan import Impairment, Partition
 from p2pkit.observe.blocks import BlockTree
 from p2pkit.observe.epidemic import receipt_of
@@ -33,6 +35,7 @@ from p2pkit.observe.frames import (
 )
 from p2pkit.observe.meters import ATTACKER, MEASURED_METHODS, AttackMeters, Meter
 from p2pkit.observe.paths import forwarder
+from p2pkit.protocols.registry import find_description
 
 MAX_MARKS = 4_000
 """Maximum message animations buffered for the next frame; the rest are counted."""
@@ -43,10 +46,17 @@ class FrameBuilder:
 
     `now` returns the seconds since the run began. `feeds` and `windows` are the open
     feeds and message windows. `names` maps ids and addresses to node names. `scene` is
-    the state as of the last frame, and `meters` holds the attack meters.
+    the state as of the last frame, and `meters` holds the attack meters. The
+    description of `protocol_class` says how nodes are drawn; ids have `id_bits`.
     """
 
-    def __init__(self, now: Callable[[], float]) -> None:
+    def __init__(
+        self,
+        now: Callable[[], float],
+        protocol_class: type = object,
+        id_bits: int = 160,
+    ) -> None:
+        self._protocol_class, self._id_bits = protocol_class, id_bits
         self.names, self.scene, self.meters = Names(), Scene(), AttackMeters()
         self.feeds: list[Feed] = []
         self.windows: list[Callable[[list[Any]], None]] = []
@@ -58,6 +68,7 @@ class FrameBuilder:
         self._marks: list[Mark] = []
         self._notes: list[Note] = []
         self._tree = BlockTree()
+        self._looks = LookTracker(Drawing(), id_bits, self.names)
 
     def add_node(
         self, name: str, node_id: int, address: Address, is_attacker: bool = False
@@ -94,6 +105,7 @@ class FrameBuilder:
         """Record that a node is now alive, paused or dead, and emit a frame at once."""
         with self._lock:
             if self._graph.set_state(name, state):
+                self._looks.is_stale = True
                 self.emit_frame()
 
     def begin_note(self, key: object, text: str) -> None:
@@ -156,6 +168,8 @@ class FrameBuilder:
         """Apply an update from a host."""
         with self._lock:
             self._graph.apply_update(news)
+            for name, look in news.looks.items():
+                self._looks.report(name, look)
             self._unsampled += news.let_go
             for mark in news.marks:
                 self._mark_message(mark)
@@ -165,6 +179,7 @@ class FrameBuilder:
     def on_record(self, record: Record) -> None:
         """Queue animations for an operation's steps or for a hop of a broadcast."""
         with self._lock:
+            self._looks.on_record(record)
             if isinstance(record.event, Finished):
                 self._mark_steps(record.node, record.event)
             elif (heard := receipt_of(record.event)) and heard.sender is not None:
@@ -204,6 +219,8 @@ class FrameBuilder:
         """Reset the view's state to what is known locally; host updates follow."""
         with self._lock:
             self._is_watched, self.scene = True, Scene()
+            drawing = find_description(self._protocol_class)[1].drawing
+            self._looks = LookTracker(drawing, self._id_bits, self.names)
             self._graph.clear()
             self._marks, self._unsampled = [], 0
             self._notes = [*self._tree.notes.values(), *self._active_notes.values()]
@@ -235,6 +252,7 @@ class FrameBuilder:
             tips={k: x for k, x in tree.tips.items() if scene.tips.get(k) != x},
             meters=None if meters == scene.meters else meters,
             **self._graph.changes(),
+            **self._looks.changes(self._graph.members, scene, self._now()),
         )
         self._marks, self._notes, self._unsampled = [], [], 0
         return frame
@@ -341,7 +359,7 @@ class OverlayTracker:
 
     def __init__(self, names: Names) -> None:
         self.names = names
-        self._members = Members()
+        self.members = Members()
         self._external: dict[str, ExternalPeer] = {}
         self._changed: dict[str, None] = {}
         self._removed: dict[str, None] = {}
@@ -353,13 +371,13 @@ class OverlayTracker:
     ) -> None:
         """Register a node; it counts as dead until its state is set."""
         self.names.add(name, node_id, address)
-        member = self._members[name]
+        member = self.members[name]
         member.id, member.address, member.is_attacker = node_id, address, is_attacker
         self._changed[name] = None
 
     def set_state(self, name: str, state: str) -> bool:
         """Set a node's state; return whether it changed. Death removes its edges."""
-        member = self._members.get(name)
+        member = self.members.get(name)
         if member is None or member.state == state:
             return False
         member.state = state
@@ -371,7 +389,7 @@ class OverlayTracker:
     def apply_update(self, news: telemetry.HostUpdate) -> None:
         """Apply a host's update of its nodes and edges."""
         for one in news.nodes:
-            member = self._members[one.name]
+            member = self.members[one.name]
             if one.is_fresh:
                 self._unlink_all(member)
             # A process that crashed may have reported more than its successor knows.
@@ -381,15 +399,15 @@ class OverlayTracker:
             member.last_update = one
             self._changed[one.name] = None
         for name, kind, contact in news.edges(news.unlinked):
-            self._unlink(self._members[name], kind, contact)
+            self._unlink(self.members[name], kind, contact)
         for name, kind, contact in news.edges(news.linked):
-            self._link(self._members[name], kind, contact)
+            self._link(self.members[name], kind, contact)
         self._holdings.update(news.holdings)
 
     def name_or_add(self, address: Address) -> str:
         """Return the name of the node at an address, adding it if it is external."""
         name = self.names.of_address(address)
-        if name not in self._members:
+        if name not in self.members:
             self._add_external(name, Contact(0, address))
         return name
 
@@ -408,15 +426,15 @@ class OverlayTracker:
 
     def clear(self) -> None:
         """Discard the hosts' updates, and mark all nodes as changed."""
-        for member in self._members.values():
+        for member in self.members.values():
             member.last_update, member.edge_counts = None, {}
         self._external.clear()
         self.changes()
-        self._changed = dict.fromkeys(self._members)
+        self._changed = dict.fromkeys(self.members)
 
     def _node_frame(self, name: str) -> NodeFrame | None:
-        if name in self._members:
-            return self._members[name].frame()
+        if name in self.members:
+            return self.members[name].frame()
         if name in self._external:
             contact = self._external[name].contact
             return NodeFrame(name, contact.id, contact.address, "foreign")
@@ -426,7 +444,7 @@ class OverlayTracker:
         name = self.names.of_contact(contact)
         if name == member.name:
             return
-        if name not in self._members and not self._add_external(name, contact):
+        if name not in self.members and not self._add_external(name, contact):
             return
         edge = (member.name, name, kind)
         uses = member.edge_counts[edge] = member.edge_counts.get(edge, 0) + 1

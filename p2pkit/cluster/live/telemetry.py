@@ -11,14 +11,17 @@ import time
 from array import array
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import cache
 from typing import Any
 
 import msgspec
 
+from p2pkit.cluster.live.looks import read_look
 from p2pkit.core import Address, Contact, Counters, Edge, Node, Sighting, Tally
 from p2pkit.core.driver import NodeState
 from p2pkit.observe import NodeSnapshot
 from p2pkit.observe.frames import DownloadProgress, Fields, fields_of
+from p2pkit.protocols.registry import find_description
 
 # Updates: the changes at a host's nodes, as sent to the frame builder.
 #
@@ -68,6 +71,7 @@ class HostUpdate(msgspec.Struct, array_like=True):
     let_go: int = 0
     sightings: list[Sighting] = []
     holdings: dict[str, DownloadProgress] = {}
+    looks: dict[str, bytes] = {}  # from `read_look`
 
     def edges(self, flat: bytes) -> Iterator[tuple[str, str, Contact]]:
         """Yield (node name, edge kind, contact) for each index triple in `flat`."""
@@ -92,6 +96,7 @@ class UpdateBuilder:
         self._kinds: dict[str, int] = {}
         self._linked, self._unlinked = array("I"), array("I")
         self.holdings: dict[str, DownloadProgress] = {}
+        self.looks: dict[str, bytes] = {}
 
     def add(
         self, node: NodeUpdate, linked: Iterable[Edge], unlinked: Iterable[Edge]
@@ -109,7 +114,7 @@ class UpdateBuilder:
         self, marks: list[SampledMessage], let_go: int, sightings: list[Sighting]
     ) -> HostUpdate | None:
         """Return the collected update; None if it is empty."""
-        if not (self._nodes or marks or let_go or sightings):
+        if not (self._nodes or self.looks or marks or let_go or sightings):
             return None
         contacts = [(_id_bytes(one.id), *one.address) for one in self._contacts]
         return HostUpdate(
@@ -122,6 +127,7 @@ class UpdateBuilder:
             let_go,
             sightings,
             self.holdings,
+            self.looks,
         )
 
 
@@ -248,12 +254,12 @@ Totals = tuple[int, int, int, int]
 class ReportedState:
     """The last reported state of one node."""
 
-    __slots__ = ("edges", "holding", "node", "role", "totals")
+    __slots__ = ("edges", "holding", "look", "node", "role", "totals")
 
     def __init__(self, node: Node) -> None:
         self.node = node
         self.edges: list[Edge] = []
-        self.role = ""
+        self.role, self.look = "", b""
         self.holding: DownloadProgress | None = None
         self.totals: Totals = (-1, 0, 0, 0)  # impossible, to force a first report
 
@@ -276,6 +282,7 @@ class Telemetry:
         self._visited: set[str] = set()  # each node appears once per update
         self._active_at = self._idle_at = 0  # where each sweep resumes
         self._has_role: dict[type, bool] = {}  # by class, after its first inspect
+        self._look_of = cache(lambda kind: find_description(kind)[1].drawing.look)
         self._totals: dict[str, Totals] = {}
         self.sent = 0
         self._update_totals()
@@ -347,6 +354,11 @@ class Telemetry:
         is_fresh = reported is None or reported.node is not node
         if reported is None or is_fresh:
             reported = self._reported[name] = ReportedState(node)
+        function = self._look_of(type(node.protocol))
+        if function is not None and node.state is not NodeState.DEAD:
+            look = read_look(function, node.protocol)
+            if look != reported.look:
+                self._builder.looks[name] = reported.look = look
         totals, (edges, role, has) = (
             self._totals[name],
             self._read_state(node, reported),

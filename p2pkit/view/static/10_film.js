@@ -1,5 +1,7 @@
 // Film: the run so far, as a base scene and the frames since; the same fold as in Python.
 
+import { extended } from "./modules/chart.js";
+
 const RATE_S = 1; // seconds over which a rate per second is smoothed
 const MAX_BLOCKS = 500; // of a chain; the oldest go first
 
@@ -23,6 +25,9 @@ class Scene {
     this.blocks = new Map(); // hash -> {parent, height, lane, number, first}
     this.tips = new Map(); // name -> hash
     this.meters = []; // {label, text, share, is_harm}: those of an attack
+    this.looks = new Map(); // name -> how its protocol wants it drawn
+    this.legend = { colors: {}, hues: {}, edges: {} };
+    this.samples = []; // of the chart: [at_s, {name: value}]
     this.number = 0;
     this.at_s = 0;
   }
@@ -32,6 +37,9 @@ class Scene {
     other.at_s = this.at_s;
     other.number = this.number;
     other.meters = this.meters;
+    other.legend = this.legend;
+    other.samples = this.samples;
+    other.looks = new Map(this.looks);
     other.notes = new Map(this.notes);
     other.holdings = new Map(this.holdings);
     other.bars = new Map(this.bars);
@@ -50,8 +58,12 @@ class Scene {
     this.at_s = frame.at_s;
     this.number = frame.number;
     this.meters = frame.meters ?? this.meters;
+    this.legend = frame.legend ?? this.legend;
+    this.samples = extended(this.samples, frame.samples ?? []);
+    for (const entry of Object.entries(frame.looks ?? {})) this.looks.set(...entry);
+    if (frame.legend || Object.keys(frame.looks ?? {}).length) this.lookedAt = frame.number;
     for (const node of frame.nodes) this.putNode(node);
-    for (const name of frame.gone) this.nodes.delete(name);
+    for (const name of frame.gone) for (const byName of [this.nodes, this.looks]) byName.delete(name);
     for (const [source, target, kind] of frame.unlinked) this.unlink(source, target, kind);
     for (const [source, target, kind] of frame.linked) this.link(source, target, kind);
     for (const note of frame.notes) this.notes.set(`${note.at_s} ${note.text}`, note);
@@ -230,4 +242,6 @@ class Film {
 }
 
 const weight = (frame) => 1 + frame.nodes.length + frame.linked.length +
-  frame.unlinked.length + frame.marks.length;
+  frame.unlinked.length + frame.marks.length +
+  [...Object.values(frame.looks ?? {}).flatMap(Object.values), ...(frame.samples ?? []).map(([, values]) => values)]
+    .reduce((sum, part) => sum + (typeof part === "object" ? Object.keys(part).length : 1), 0);

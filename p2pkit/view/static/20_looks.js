@@ -63,6 +63,8 @@ class Looks {
   }
 
   fill(scene, node, settings) {
+    const own = settings.color_by === "state" && node.role !== ATTACKER && this.drawing.fill(node);
+    if (own) return own;
     if (node.state === "dead") return this.colors.states.dead;
     if (settings.color_by === "state" || node.state === "foreign") {
       if (node.role === ATTACKER && node.state === "alive") return this.colors.attacker;
@@ -77,7 +79,7 @@ class Looks {
 
   // In eight steps, so that a value that hardly changes does not redraw everything.
   size(scene, node, settings, count) {
-    const usual = Math.max(3, Math.min(scene.tips.size || count <= 40 ? 16 : 11, 1000 / Math.max(count, 1)));
+    const usual = Math.min(this.drawing.maxRadius, Math.max(3, Math.min(scene.tips.size || count <= 40 ? this.drawing.radius : 11, 1000 / Math.max(count, 1))));
     if (!settings.size_by || settings.size_by === "state") return usual;
     const share = this.share("size", scene.quantity(node.name, settings.size_by));
     return usual * (0.6 + 1.8 * Math.round(7 * share) / 7);
@@ -111,9 +113,10 @@ class Looks {
   // The fewer edges of a kind there are, the stronger each is drawn.
   edge(scene, kind, isCut) {
     const count = this.counts.get(kind) ?? 1, isSparse = count < 400 && count < 8 * scene.nodes.size;
-    const strength = isCut ? 0.12 : isSparse ? 0.75 : clamp(8 / Math.sqrt(count), 0.25, 0.6);
+    const style = scene.legend.edges[kind], isFaint = isCut || style === "faint";
+    const strength = isCut ? 0.12 : isFaint ? 0.22 : style ? 0.9 : isSparse ? 0.75 : clamp(8 / Math.sqrt(count), 0.25, 0.6);
     const color = (isCut ? this.inks.danger : this.kindColor(kind)) + Math.round(255 * strength).toString(16).padStart(2, "0");
-    return { color: { color, hover: color, highlight: color }, width: isSparse && !isCut ? 2 : 1, dashes: isCut };
+    return { color: { color, hover: color, highlight: color }, width: isFaint || !isSparse ? 1 : style ? 3 : 2, dashes: isCut };
   }
 
   poisonedEdge() {
@@ -129,7 +132,7 @@ class Looks {
     for (const [kind, count] of scene.counts) {
       if (count && !(Math.abs(Math.log2(count / this.counts.get(kind))) < 0.6)) this.counts.set(kind, count);
     }
-    return hasChanged(this, this.kindOrder.map((kind) => this.edge(scene, kind, false)));
+    return hasChanged(this, this.kindOrder.map((kind) => this.drawing.isLocal(kind) || this.edge(scene, kind, false)));
   }
 
   sideColor(side) {
@@ -141,6 +144,8 @@ class Looks {
   }
 
   kindColor(kind) {
+    const { hues, edges: styles } = this.drawing.view.scene.legend;
+    if (styles[kind]) return hues[styles[kind]] ?? (styles[kind] === "faint" ? this.inks.edge : this.inks.accent);
     const place = this.kindOrder.indexOf(kind), { edges } = this.colors;
     return place > 0 ? edges[1 + ((place - 1) % (edges.length - 1))] : this.inks.edge;
   }
@@ -167,7 +172,7 @@ class Looks {
 
   // Rows of [mark, color, text].
   legend(scene, settings) {
-    const rows = [];
+    const rows = this.drawing.legend();
     const present = new Set();
     const roles = new Set();
     for (const node of scene.nodes.values()) {
@@ -177,12 +182,13 @@ class Looks {
     for (const state of Object.keys(this.colors.states)) {
       if (!present.has(state) || (state === "dead" && !settings.show_dead)) continue;
       if (settings.color_by !== "state" && state === "alive") continue;
+      if (state === "alive" && this.drawing.colorsAll) continue;
       if (state === "alive" && roles.size > Number(roles.has(ATTACKER))) continue;
       const mark = state === "dead" ? "ghost" : SHAPES[state];
       const color = settings.color_by === "state" || state === "foreign" ? this.colors.states[state] : this.inks.muted;
       rows.push([mark, color, STATES[state]]);
     }
-    const alive = settings.color_by === "state" && !scene.tips.size ? this.colors.states.alive : this.inks.muted;
+    const alive = settings.color_by === "state" && !scene.tips.size && !this.drawing.colorsAll ? this.colors.states.alive : this.inks.muted;
     for (const role of this.roles.filter((one) => roles.has(one))) {
       rows.push([this.shape({ state: "alive", role }), role === ATTACKER ? this.colors.attacker : alive, role]);
     }
@@ -193,7 +199,7 @@ class Looks {
       rows.push(["sizes", "#999999", this.span("size", settings.size_by)]);
     }
     const kinds = scene.kinds().filter((kind) => settings.kinds?.includes(kind) ?? true);
-    for (const kind of kinds) rows.push(["line", this.kindColor(kind), kind]);
+    for (const kind of kinds) rows.push(this.drawing.isLocal(kind) ? ["line", this.inks.accent, `${kind} (of the selected node)`] : ["line", this.kindColor(kind), kind]);
     if (this.roles.includes(ATTACKER)) {
       const honest = [...scene.edges.values()].filter(([source]) => !scene.isAttacker(source));
       const poisoned = honest.filter((edge) => scene.isPoisoned(edge)).length;

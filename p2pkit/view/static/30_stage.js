@@ -41,7 +41,7 @@ class Stage {
     this.places = new Map();
     this.moving = new Map(); // name -> {x, y, from_x, from_y, began}
     this.hovered = null;
-    this.draws = 0;
+    this.draws = this.placings = 0;
     this.network = new vis.Network(holder, { nodes: this.nodes, edges: this.edges }, { ...model.options, autoResize: false });
     this.network.on("afterDrawing", () => { this.draws += 1; });
     this.network.on("dragEnd", (event) => this.keepDragged(event.nodes));
@@ -49,6 +49,7 @@ class Stage {
 
   // Of nodes, and of the key of a path, which some layouts have no place for.
   setPlaces(places) {
+    if (Object.keys(places).length) this.placings += 1;
     for (const [name, place] of Object.entries(places)) {
       if (!place) {
         this.places.delete(name);
@@ -160,15 +161,18 @@ class Stage {
   }
 
   fit() {
-    const places = [...this.places].filter(([name]) => name !== THE_KEY).map(([, place]) => place);
+    const { drawing } = this.looks;
+    const places = [...this.places].filter(([name]) => name !== THE_KEY).map(([, place]) => place).concat(drawing.corners());
     if (!this.hasSize || !places.length) return;
-    const sizes = [this.holder.clientWidth, this.holder.clientHeight], position = {};
-    const scales = ["x", "y"].map((axis, i) => {
-      const [low, high] = places.reduce(([a, b], one) => [Math.min(a, one[axis]), Math.max(b, one[axis])], [Infinity, -Infinity]);
-      position[axis] = (low + high) / 2;
-      return (sizes[i] - 2 * Math.min(MARGIN_PX[i], sizes[i] / 8)) / Math.max(high - low, 1);
-    });
-    this.network.moveTo({ position, scale: Math.min(...scales, 1.2) });
+    const spans = ["x", "y"].map((axis) => places.reduce(([a, b], one) => [Math.min(a, one[axis]), Math.max(b, one[axis])], [Infinity, -Infinity]));
+    const sizes = [this.holder.clientWidth, this.holder.clientHeight];
+    const scaleBeside = (taken) => Math.min(drawing.axis ? 2.5 : 1.2, ...spans.map(([low, high], i) =>
+      (sizes[i] - taken[i] - 2 * Math.min(MARGIN_PX[i], sizes[i] / 8)) / Math.max(high - low, 1)));
+    // The chart is in the lower right corner: the graph goes beside it or above it.
+    const [wide, high] = drawing.chartSize(...sizes);
+    const taken = scaleBeside([wide, 0]) >= scaleBeside([0, high]) ? [wide, 0] : [0, high], scale = scaleBeside(taken);
+    const [x, y] = spans.map(([low, high], i) => (low + high + taken[i] / scale) / 2);
+    this.network.moveTo({ position: { x, y }, scale });
   }
 }
 

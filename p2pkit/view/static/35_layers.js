@@ -1,5 +1,7 @@
 // Layers: canvases over the drawing, so that what changes often does not redraw the graph.
 
+import { curve } from "./modules/shapes.js";
+
 const THE_KEY = "the key"; // its name among the places
 
 class Layer {
@@ -74,6 +76,7 @@ class Labels extends Layer {
     const { view, stage, looks: { inks } } = this;
     const context = this.begin(), { node, link } = view.selection;
     const pointed = [...view.pointed].filter((name) => stage.shown.nodes.has(name));
+    view.drawing.paint(context, this);
     this.paintNeighbors(context, stage.hovered ?? (pointed.length || view.player.hops.length ? null : node));
     if (link) this.paintLines(context, [link], `${inks.accent}88`, 7);
     for (const fault of view.scene.faults().filter(isLinkFault)) this.paintFault(context, fault);
@@ -101,7 +104,10 @@ class Labels extends Layer {
     Object.assign(context, { strokeStyle: color, lineWidth: width });
     for (const [a, b] of pairs) {
       const ends = this.ends(a, b);
-      if (ends) line(context, shortened(ends, this.radius(a), this.radius(b)));
+      if (!ends) continue;
+      const bent = this.view.drawing.bend(this, ends);
+      if (!bent) line(context, shortened(ends, this.radius(a), this.radius(b)));
+      else context.stroke(curve(ends, bent, this.radius(a), this.radius(b)).path);
     }
   }
 
@@ -120,8 +126,8 @@ class Labels extends Layer {
   name(context, name, taken, always) {
     const { x, y } = this.stage.at(name);
     const far = Math.hypot(x, y);
-    const [across, down] = far ? [x / far, y / far] : [0, 1];
-    const away = this.radius(name) + 8;
+    const [across, down] = this.view.drawing.nameSide(name) ?? (far ? [x / far, y / far] : [0, 1]);
+    const away = this.view.drawing.reach(this, name) + (this.view.drawing.axis?.isRow ? 4 : 8);
     context.font = `${always ? "700 12px" : "11px"} ${FONT}`;
     const wide = context.measureText(name).width;
     const [left, top] = this.at(name);

@@ -108,6 +108,7 @@ class Player {
 
   // Inward on a circle, as in stills, or neighbors would hide it.
   bend(layer, [x1, y1, x2, y2]) {
+    if (this.view.drawing.axis) return this.view.drawing.bend(layer, [x1, y1, x2, y2]);
     const [middle_x, middle_y] = layer.toPage({ x: 0, y: 0 }), rim = SCALE * layer.scale;
     const isOnRim = (x, y) => Math.abs(Math.hypot(x - middle_x, y - middle_y) - rim) < 1;
     const bend = isOnRim(x1, y1) && isOnRim(x2, y2) ? BEND * Math.min(1, Math.hypot(x2 - x1, y2 - y1) / rim) : 0;

@@ -43,6 +43,7 @@ class View {
     if (this.about && this.about.scene !== message.about.scene) this.takeDown();
     this.about = message.about;
     this.model = message.model;
+    this.isFree = message.is_free;
     this.saved = { tables: message.tables, contents: message.contents };
     this.message = null;
     this.film = new Film(message.film, message.limit);
@@ -96,8 +97,9 @@ class View {
     if (this.stage) this.player.play(message);
   }
 
-  onPlaces({ places }) {
+  onPlaces({ places, is_free }) {
     if (!this.film) return;
+    this.isFree = is_free ?? this.isFree;
     Object.assign(this.places, places);
     this.stage?.setPlaces(places);
     this.fit();
@@ -266,6 +268,7 @@ class View {
     if (!this.stage) return;
     this.timeline.advance(now);
     this.restyle(now);
+    this.drawing.update();
     if (this.changed.all || (this.changed.pairs.size && this.looks.rank(this.scene))) this.drawAll();
     else if (this.changed.nodes.size || this.changed.pairs.size) this.drawChanged();
     this.changed = { nodes: new Set(), pairs: new Set(), all: false };
@@ -288,6 +291,7 @@ class View {
   }
 
   drawAll() {
+    this.drawing.update();
     for (const node of this.scene.nodes.values()) this.looks.shape(node); // all roles, before any is drawn
     this.looks.measure(this.scene, this.settings);
     this.looks.rank(this.scene);
@@ -330,7 +334,7 @@ class View {
   // The rarest of a pair's kinds that is shown, which says most.
   kindOf(key) {
     const edges = [...(this.scene.pairs.get(key) ?? [])].map((one) => this.scene.edges.get(one)[2]);
-    const kinds = edges.filter((kind) => this.isKindShown(kind));
+    const kinds = edges.filter((kind) => this.isKindShown(kind) && !this.drawing.isLocal(kind));
     return this.looks.kindOrder.findLast((kind) => kinds.includes(kind)) ?? kinds[0];
   }
 }

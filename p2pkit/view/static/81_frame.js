@@ -1,6 +1,7 @@
 // What stands around the drawing: built when the film and vis-network are there, and again
 // for another cluster.
 
+import { Drawing } from "./modules/drawing.js";
 import { Header } from "./modules/header.js";
 import { leaveWheelToPage } from "./modules/wheel.js";
 
@@ -10,6 +11,7 @@ const RECORDING_HINTS = ["Press Play, or drag the time slider.", "Press Step to 
 Object.assign(View.prototype, {
   build(vis) {
     this.looks = new Looks(this.about.palette, this.theme, this.colors);
+    this.drawing = this.looks.drawing = new Drawing(this);
     this.holder = make("div", { className: "p2p-canvas", tabIndex: 0, role: "img" });
     this.place = make("div", { className: "p2p-place" }, this.holder);
     const parts = {

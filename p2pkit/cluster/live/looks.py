@@ -1,0 +1,208 @@
+"""Evaluates a protocol's `Drawing`: reads the nodes' looks, and prepares them to draw.
+
+`read_look` runs in a node's host, and `LookTracker` in the frame builder. An exception
+in a function of the user becomes a line in the picture, and affects no node.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import pickle
+from collections import Counter, deque
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any
+
+from msgspec.structs import replace
+
+from p2pkit.core import Contact, Record
+from p2pkit.core.description import Drawing, Look, Overview
+from p2pkit.observe.frames import Legend, NodeLook, Scene
+
+if TYPE_CHECKING:
+    from p2pkit.cluster.live.frames import Member, Names
+
+HUES = {
+    "blue": "#3b82d6", "orange": "#f08a24", "green": "#1fa67a", "purple": "#9b62d9",
+    "red": "#e0424f", "cyan": "#4cc3e0", "yellow": "#e3c01c", "pink": "#ee86b7",
+    "gray": "#9aa3b0",
+}  # fmt: skip
+"""The named colors; each is legible on a light and on a dark background."""
+
+MAX_RECORDS = 2_000
+"""Maximum recent events in an `Overview`."""
+
+MAX_CURVES = 40
+"""Maximum curves or bars of a chart."""
+
+
+def read_look(function: Callable[[Any], Look], protocol: Any) -> bytes:
+    """Return a node's pickled look, or the pickled text of the function's error."""
+    try:
+        return pickle.dumps(_checked(function(protocol)))
+    except Exception as error:  # noqa: BLE001  # the picture shows it
+        return pickle.dumps(f"{type(error).__name__}: {error}")
+
+
+def _checked(look: Look) -> Look:
+    if not isinstance(look, Look):
+        reason = f"expected a Look, such as Look(color='done'), not {look!r:.60}"
+        raise TypeError(reason)
+    return look
+
+
+def _finite(number: float) -> float:
+    if not math.isfinite(number):
+        reason = f"cannot draw the number {number}"
+        raise ValueError(reason)
+    return float(number)
+
+
+class LookTracker:
+    """Turns the looks that hosts report into the parts of frames."""
+
+    def __init__(self, drawing: Drawing, id_bits: int, names: Names) -> None:
+        self._drawing, self._id_space, self._names = drawing, 1 << id_bits, names
+        self._reported: dict[str, Look] = {}
+        self._resolved: dict[str, tuple[Look, int]] = {}  # with the node's id
+        self._records: deque[Record] = deque(maxlen=MAX_RECORDS)
+        self._errors: dict[str, str] = {}  # of the look function, by node
+        self._low, self._high = math.inf, -math.inf
+        self._has_warned = False
+        self.is_stale = True
+
+    def report(self, name: str, data: bytes) -> None:
+        """Take a result of `read_look`."""
+        try:
+            look = pickle.loads(data)
+        except Exception as error:  # noqa: BLE001  # a class that only the host has
+            look = f"{type(error).__name__}: {error}"
+        self._errors.pop(name, None)
+        if isinstance(look, str):
+            self._errors[name], look = look, Look()
+        self._reported[name], self.is_stale = look, True
+
+    def on_record(self, record: Record) -> None:
+        if self._drawing.combine is not None:
+            self._records.append(record)
+            self.is_stale = True
+
+    def changes(
+        self, members: Mapping[str, Member], scene: Scene, now_s: float
+    ) -> dict[str, Any]:
+        """Return what differs from `scene`, as the parts of a frame."""
+        if not self.is_stale or self._drawing == Drawing():
+            return {}
+        self.is_stale = False
+        ids = {k: x.id for k, x in members.items() if x.address and x.state != "dead"}
+        blank, combine = Look(), self._drawing.combine
+        looks = {name: self._reported.get(name, blank) for name in ids}
+        errors = [f"look at {k}: {x}" for k, x in self._errors.items() if k in ids]
+        try:
+            if combine is not None and looks:
+                looks |= combine(Overview(dict(looks), ids, self._records, now_s))
+        except Exception as error:  # noqa: BLE001  # the picture shows it
+            errors.append(f"combine: {type(error).__name__}: {error}")
+        changed = {}
+        for name, look in looks.items():
+            try:
+                if self._resolved.get(name) != (pair := (look, members[name].id)):
+                    new = self._resolve(_checked(look), pair[1])
+                    self._resolved[name] = pair
+                    if new != scene.looks.get(name):
+                        changed[name] = new
+            except Exception as error:  # noqa: BLE001  # the picture shows it
+                errors.append(f"look at {name}: {type(error).__name__}: {error}")
+        shown = scene.looks | changed
+        legend = self._legend(scene.legend, shown, errors[0] if errors else "")
+        sample = self._sample({name: shown[name] for name in ids if name in shown})
+        is_new = sample != (scene.samples[-1][1] if scene.samples else {})
+        return {
+            "looks": changed,
+            "legend": None if legend == scene.legend else legend,
+            "samples": ((now_s, sample),) if is_new else (),
+        }
+
+    def _resolve(self, look: Look, node_id: int) -> NodeLook:
+        """Return a look as plain data, with names for peers and fractions for ids."""
+        color, values, name = look.color, look.values, self._name_of
+        if isinstance(color, (str, bool)):
+            color = str(color)
+        else:
+            color = _finite(color)
+            self._low, self._high = min(self._low, color), max(self._high, color)
+        if not isinstance(values, Mapping):
+            values = {"": values}
+        position, sees = None, None
+        if look.position is not None:
+            x, y = look.position
+            position = round(_finite(x), 3), round(_finite(y), 3)
+        if look.sees is not None:
+            sees = {name(peer): str(one) for peer, one in look.sees.items()}
+        at = self._fraction
+        return NodeLook(
+            at(node_id if look.id is None else look.id),
+            color,
+            str(look.badge),
+            position,
+            str(look.group),
+            tuple(map(str, look.cells)),
+            tuple(map(str, look.rings)),
+            tuple((at(x.id), str(x.label), str(x.color)) for x in look.keys),
+            tuple(
+                (at(x.first), at(x.last), str(x.label), str(x.color))
+                for x in look.ranges
+            ),
+            tuple(
+                (tuple(map(name, x.peers)), str(x.label), str(x.color), bool(x.dashed))
+                for x in look.trails
+            ),
+            sees,
+            bool(look.is_viewer),
+            {str(key): _finite(value) for key, value in values.items()},
+        )
+
+    def _fraction(self, key: float) -> float:
+        return _finite(key / self._id_space if isinstance(key, int) else key)
+
+    def _name_of(self, peer: Any) -> str:
+        if isinstance(peer, Contact):
+            return self._names.of_contact(peer)
+        if isinstance(peer, int):
+            return self._names.of_id(peer) or ""
+        return peer if isinstance(peer, str) else self._names.of_address(tuple(peer))
+
+    def _legend(self, old: Legend, looks: Mapping[str, NodeLook], error: str) -> Legend:
+        """Return the legend: declared categories, then the others that are in use."""
+        it = self._drawing
+        used = dict.fromkeys(x for look in looks.values() for x in look.colors())
+        colors = {name: HUES[hue] for name, hue in it.colors.items()}
+        colors = colors | {k: x for k, x in old.colors.items() if k in used} | colors
+        for name in used:
+            if name and name not in colors and name not in HUES:
+                counts = Counter(colors.values())
+                colors[name] = min(HUES.values(), key=counts.__getitem__)
+        if error and not self._has_warned:
+            self._has_warned = True
+            logging.getLogger("p2pkit").warning("the drawing failed in %s", error)
+        legend = Legend(colors, HUES, dict(it.edges), error=error)
+        if self._low <= self._high:
+            legend = replace(legend, scale=(it.scale, self._low, self._high))
+        if it.chart is not None:
+            legend = replace(legend, chart=(it.chart.title, it.chart.kind))
+        return legend
+
+    def _sample(self, looks: Mapping[str, NodeLook]) -> dict[str, float]:
+        """Return the chart's current value for each curve or bar."""
+        if self._drawing.chart is None:
+            return {}
+        kind, lists = self._drawing.chart.kind, dict[str, list[float]]()
+        for name, look in looks.items():
+            is_counted = isinstance(look.color, str) and look.color
+            counted = {str(look.color): 1.0} if is_counted else {}
+            for key, value in (counted if kind == "colors" else look.values).items():
+                lists.setdefault(name if kind == "nodes" else key, []).append(value)
+        return {
+            key: sum(values) / (len(values) if kind in ("mean", "nodes") else 1)
+            for key, values in list(lists.items())[:MAX_CURVES]
+        }

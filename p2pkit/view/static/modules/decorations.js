@@ -1,0 +1,211 @@
+// The parts of the nodes' looks: groups, the id space, trails, and what is on a node.
+// Each function takes the tools that `Drawing.paint` prepares.
+
+import { arrowTip, circle, curve, font, inkOn, pill, polygon } from "./shapes.js";
+
+const MAX_DECORATED = 250; // nodes up to which badges, cells and rings are legible
+const MAX_LABELED_KEYS = 12;
+const CELLS_PER_ROW = 8;
+const KEY_LANES = 3;
+
+export function paintGroups({ context, layer, inks, px, drawing }, looks) {
+  const boxes = new Map();
+  for (const [name, { group }] of looks) {
+    const at = group && layer.at(name);
+    if (!at) continue;
+    const pad = drawing.reach(layer, name) + 2 * px, [x, y] = at;
+    const [left, top, right, bottom] = boxes.get(group) ?? [x, y, x, y];
+    boxes.set(group, [
+      Math.min(left, x - pad),
+      Math.min(top, y - pad),
+      Math.max(right, x + pad),
+      Math.max(bottom, y + pad),
+    ]);
+  }
+  for (const [group, [left, top, right, bottom]] of boxes) {
+    const color = drawing.color(group) ?? inks.edge;
+    Object.assign(context, { fillStyle: `${color}18`, strokeStyle: color, lineWidth: 1.5 });
+    context.beginPath();
+    context.roundRect(left, top, right - left, bottom - top, 10);
+    context.fill();
+    context.stroke();
+    pill(context, group, [(left + right) / 2, top], color, inks, px);
+  }
+}
+
+export function paintIdSpace(tools, axis) {
+  const { viewer, living } = tools.drawing, keys = new Map();
+  for (const [, look] of living) {
+    for (const key of look.keys ?? []) {
+      if (!keys.has(String(key))) keys.set(String(key), { key, holders: [] });
+      keys.get(String(key)).holders.push(look.at);
+    }
+  }
+  if (axis.isRow) paintTree(tools, axis);
+  else if (keys.size || living.some(([, look]) => look.ranges)) paintRing(tools, axis);
+  for (const range of viewer?.ranges ?? []) (axis.isRow ? paintSubtree : paintArc)(tools, axis, range);
+  if (viewer?.ranges) tools.layer.ring(tools.context, viewer.name, tools.inks.ink, 2.5);
+  [...keys.values()].sort((a, b) => a.key[0] - b.key[0])
+    .forEach((one, i) => paintKey(tools, axis, one, i % KEY_LANES, keys.size <= MAX_LABELED_KEYS));
+}
+
+// The branches to the viewer are strong.
+function paintTree({ context, layer, inks, px, point, unit, drawing }, axis) {
+  const own = axis.ids.indexOf(drawing.viewer?.at, 1),
+    radius = drawing.living.length && layer.radius(drawing.living[0][0]);
+  for (const isOwn of [false, true]) {
+    Object.assign(context, {
+      strokeStyle: isOwn ? inks.ink : inks.edge,
+      lineWidth: isOwn ? 3 : 1.3,
+      lineJoin: "round",
+    });
+    context.beginPath();
+    for (const fork of axis.forks) {
+      if (!fork.parent || (fork.first <= own && own <= fork.last) !== isOwn) continue;
+      const [x, y] = point([fork.x, axis.forkY(fork)]), from = point([fork.parent.x, axis.forkY(fork.parent)]);
+      context.moveTo(...from);
+      context.lineTo(x, from[1]);
+      context.lineTo(x, fork.level === Infinity ? y - radius : y);
+    }
+    context.stroke();
+  }
+  Object.assign(context, { font: font(px, 400), textAlign: "center" });
+  for (const { x, parent, bit } of axis.forks) {
+    if (!parent || Math.abs(x - parent.x) * unit < 1.6 * px) continue;
+    const [across, down] = point([(x + parent.x) / 2, axis.forkY(parent)]);
+    layer.write(context, bit, across, down - 0.65 * px, inks.muted);
+  }
+}
+
+function paintRing({ context, layer, inks, px, point, unit }, axis) {
+  Object.assign(context, { strokeStyle: `${inks.edge}30`, lineWidth: 0.06 * unit });
+  context.save();
+  // The nodes are on the canvas below.
+  const [x, y] = point([0, 0]);
+  circle(context, [x, y], 2 * unit);
+  for (const name of layer.stage.shown.nodes.size <= MAX_DECORATED ? layer.stage.shown.nodes.keys() : []) {
+    const [across, down] = layer.at(name);
+    context.moveTo(across + layer.radius(name), down);
+    context.arc(across, down, layer.radius(name), 0, 2 * Math.PI);
+  }
+  context.clip("evenodd");
+  circle(context, [x, y], unit);
+  context.stroke();
+  context.restore();
+  Object.assign(context, { font: font(px, 400), textAlign: "center" });
+  layer.write(context, "id 0", ...point(axis.point(axis.stop(0), -0.1 - 1.6 * px / unit)), inks.muted);
+}
+
+function paintSubtree({ context, inks, px, point, drawing }, axis, [first, last, label, name]) {
+  const found = axis.subtree(first, last), color = drawing.color(name) ?? inks.edge;
+  if (!found) return;
+  const [left, top] = point([found.left, axis.forkY(found.top)]), [right, bottom] = point([found.right, axis.gap / 2]);
+  const y = found.top.parent ? point([0, axis.forkY(found.top.parent)])[1] + 5 : top - px;
+  Object.assign(context, { fillStyle: `${color}26`, strokeStyle: color, lineWidth: 1.5 });
+  context.beginPath();
+  context.roundRect(left + 1, y, Math.max(1, right - left - 2), bottom - y, 7);
+  context.fill();
+  context.stroke();
+  context.font = font(px);
+  if (label && context.measureText(label).width < right - left) {
+    pill(context, label, [(left + right) / 2, y + 0.3 * px], color, inks, px);
+  }
+}
+
+// Clockwise along the ring, or along the row, between two stops.
+function trace({ context, point }, axis, from, to, inset) {
+  polygon(context, Array.from({ length: 49 }, (_, i) => point(axis.point(from + (to - from) * i / 48, inset))));
+  context.stroke();
+}
+
+function paintArc(tools, axis, [first, last, label, name]) {
+  const { context, inks, px, point, unit, drawing } = tools, color = drawing.color(name) ?? inks.edge;
+  const from = axis.stop(first), to = from + ((axis.stop(last) - from + 1) % 1 || 1);
+  Object.assign(context, { strokeStyle: `${color}80`, lineWidth: 0.06 * unit });
+  trace(tools, axis, from, to, 0);
+  const [x, y] = axis.point((from + to) / 2, -0.08 - 2.4 * px / unit);
+  if (label) pill(context, label, point([x, y]), color, inks, px, Math.max(-1, Math.min(1, 1.5 * x)));
+}
+
+// A diamond at the key, on a line with a dot at each node that holds it.
+function paintKey(tools, axis, { key: [at, label, name], holders }, lane, isLabeled) {
+  const { context, inks, px, point, unit, drawing } = tools, color = drawing.color(name) ?? inks.ink;
+  const inset = axis.isRow ? axis.gap / 2 + (2 + 0.8 * lane) * px / unit : 0.08 + (0.5 + 0.9 * lane) * px / unit;
+  const stop = axis.stop(at), [x, y] = point(axis.point(stop, inset)), size = 0.65 * px;
+  // On a ring, holders usually follow their key.
+  const stops = holders.map((one) => axis.stop(one)).map((
+    one,
+  ) => (axis.isRow ? one : stop + (one - stop + 2.2) % 1 - 0.2));
+  Object.assign(context, { strokeStyle: color, fillStyle: color, lineWidth: 2.5 });
+  trace(tools, axis, Math.min(stop, ...stops), Math.max(stop, ...stops), inset);
+  for (const one of stops) {
+    circle(context, point(axis.point(one, inset)), 0.34 * px);
+    context.fill();
+    if (axis.isRow) continue;
+    polygon(context, [inset, 0.05].map((far) => point(axis.point(one, far))));
+    context.stroke();
+  }
+  polygon(context, [[x - size, y], [x, y - size], [x + size, y], [x, y + size]]);
+  context.fill();
+  const spot = axis.point(stop, inset + 1.5 * px / unit);
+  if (label && isLabeled) pill(context, label, point(spot), color, inks, px, axis.isRow ? 0 : -spot[0]);
+}
+
+export function paintTrails({ context, layer, inks, px, drawing }) {
+  const labels = [];
+  for (const [names, label, name, isDashed] of drawing.living.flatMap(([, look]) => look.trails ?? [])) {
+    const color = drawing.color(name) ?? inks.ink;
+    let last;
+    Object.assign(context, { strokeStyle: color, fillStyle: color, lineWidth: 0.24 * px });
+    context.setLineDash(isDashed ? [6, 5] : []);
+    for (let i = 1; i < names.length; i++) {
+      const [from, to] = [names[i - 1], names[i]], ends = from !== to && layer.ends(from, to);
+      if (!ends) continue;
+      // To one side, so that the way back does not cover the way there.
+      const [x1, y1, x2, y2] = ends, aside = [(x1 + x2) / 2 + 0.1 * (y2 - y1), (y1 + y2) / 2 - 0.1 * (x2 - x1)];
+      last = curve(
+        ends,
+        drawing.bend(layer, ends) ?? aside,
+        drawing.reach(layer, from),
+        drawing.reach(layer, to) + 0.5 * px,
+      );
+      context.stroke(last.path);
+      arrowTip(context, last.end, last.angle, px);
+    }
+    if (label && last) labels.push([label, last.middle, color]);
+  }
+  context.setLineDash([]);
+  for (const label of labels) pill(context, ...label, inks, px);
+}
+
+export function paintNodeParts({ context, layer, inks, px, drawing }) {
+  if (drawing.living.length > MAX_DECORATED) return;
+  for (const [name, { badge, cells = [], rings = [] }] of drawing.living) {
+    const at = layer.at(name), body = layer.stage.network.body.nodes[name];
+    if (!at || !body) continue;
+    const [x, y] = at, radius = layer.radius(name), reach = drawing.reach(layer, name);
+    rings.forEach((color, i) => {
+      Object.assign(context, { strokeStyle: drawing.color(color) ?? inks.edge, lineWidth: 2.8 });
+      circle(context, at, radius + 4 * i + 3);
+      context.stroke();
+    });
+    const side = 0.75 * px, left = x - side * Math.min(cells.length, CELLS_PER_ROW) / 2;
+    cells.forEach((color, i) => {
+      context.fillStyle = drawing.color(color) ?? `${inks.edge}40`;
+      context.fillRect(
+        left + side * (i % CELLS_PER_ROW),
+        y + reach + 3 + side * Math.floor(i / CELLS_PER_ROW),
+        side - 1,
+        side - 1,
+      );
+    });
+    if (!badge) continue;
+    Object.assign(context, { font: font(px, 700), textAlign: "center", textBaseline: "middle" });
+    if (Math.max(context.measureText(badge).width, px) > 2 * radius - 2) {
+      pill(context, badge, [x + 0.4 * reach, y - 0.8 * reach], inks.edge, inks, px - 1, 1);
+    } else {
+      context.fillStyle = inkOn(body.options.color.background);
+      context.fillText(badge, x, y + 0.5);
+    }
+  }
+}

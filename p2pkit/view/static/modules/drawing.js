@@ -1,0 +1,175 @@
+// What a protocol's `Drawing` declares: the nodes' colors and positions, decorations and chart.
+
+import { axisOf } from "./axis.js";
+import { paintChart } from "./chart.js";
+import { paintGroups, paintIdSpace, paintNodeParts, paintTrails } from "./decorations.js";
+import { brief, font } from "./shapes.js";
+
+const SCALE = 400; // units of vis-network in one of the layout
+const MIN_COMPLETE_NODES = 6;
+const COMPLETE_SHARE = 0.8; // of all possible edges, from which they are only a gray disc
+const MAX_LEGEND_ROWS = 12;
+
+export class Drawing {
+  constructor(view) {
+    this.view = view;
+    this.fills = new Map(); // name -> the color that its look gives it
+    this.axis = this.viewer = null;
+    this.maxRadius = Infinity;
+    this.radius = 16;
+    this.complete = [];
+  }
+
+  // Follows the scene and the selection; call it before drawing.
+  update() {
+    const { view, view: { scene, stage, changed } } = this;
+    const inputs = [scene, scene.number, view.selection.node, view.player.hops, view.looks.colors, stage.placings];
+    if (inputs.every((one, i) => one === this.inputs?.[i])) return;
+    const isNewFilm = this.film !== view.film, isPlaced = stage.placings !== this.inputs?.at(-1);
+    const framing = () => JSON.stringify([this.radius, this.maxRadius, this.complete, this.chart, this.corners()]);
+    const before = framing();
+    this.film = view.film;
+    this.findComplete();
+    this.chart = scene.legend.chart;
+    this.living = [...scene.looks].filter(([name]) => (scene.nodes.get(name)?.state ?? "dead") !== "dead");
+    if (isNewFilm || isPlaced || scene.looks.size !== this.lookCount) this.findAxis();
+    this.lookCount = scene.looks.size;
+    if (this.living.some(([, look]) => look.badge)) this.radius = 21;
+    this.findViewer();
+    this.findFills();
+    this.move();
+    this.inputs = [...inputs.slice(0, -1), stage.placings];
+    if (framing() !== before) {
+      changed.all = true;
+      view.fit();
+    }
+    if (scene.looks.size && (this.chart || scene.lookedAt !== this.lookedAt || changed.all)) view.labels.paint();
+    this.lookedAt = scene.lookedAt;
+  }
+
+  findComplete() {
+    const { scene } = this.view, count = scene.names("alive").length, kinds = scene.kinds();
+    const most = count < MIN_COMPLETE_NODES ? Infinity : COMPLETE_SHARE * count * (count - 1);
+    const edges = (kind) => (kinds.length === 1 ? 2 * scene.pairs.size : scene.counts.get(kind));
+    this.complete = kinds.filter((kind) => edges(kind) >= most);
+  }
+
+  // Whether edges of a kind are drawn only for the selected node.
+  isLocal(kind) {
+    const style = this.view.scene.legend.edges[kind];
+    return !this.showsAllEdges && (style ? style === "selected" : this.complete.includes(kind));
+  }
+
+  findAxis() {
+    const { scene, places } = this.view, looks = [...scene.looks].filter(([name]) => places[name]);
+    const isMoving = this.view.isFree && looks.some(([, look]) => look.position);
+    this.axis = isMoving ? null : axisOf(looks.map(([name, look]) => [look.at, places[name]]));
+    this.maxRadius = this.axis ? Math.max(2, Math.floor(0.42 * SCALE * this.axis.gap)) : Infinity;
+  }
+
+  findViewer() {
+    const { selection, player } = this.view, able = this.living.filter(([, look]) => look.sees || look.ranges);
+    const chosen = selection.node ?? player.hops[0]?.source;
+    const found = chosen ? able.find(([name]) => name === chosen) : able.find(([, look]) => look.is_viewer) ?? able[0];
+    this.viewer = found ? { name: found[0], ...found[1] } : null;
+  }
+
+  findFills() {
+    const { scene, changed } = this.view, sees = this.viewer?.sees;
+    for (const [name, look] of scene.looks) {
+      const isSeen = sees || scene.nodes.get(name)?.state !== "dead";
+      const fill = isSeen ? this.color(sees?.[name] ?? look.color) : undefined;
+      if (fill !== this.fills.get(name)) changed.nodes.add(name);
+      this.fills.set(name, fill);
+    }
+    this.colorsAll = this.living.length > 0 && this.living.every(([name]) => this.fills.get(name));
+  }
+
+  fill(node) {
+    return this.view.scene.looks.has(node.name) ? this.fills.get(node.name) : undefined;
+  }
+
+  // Of a category, a hue or a number; undefined for none.
+  color(color) {
+    const { colors, hues, scale } = this.view.scene.legend, { wave } = this.view.looks.colors;
+    if (typeof color !== "number") return colors[color] ?? hues[color];
+    const share = (color - scale[1]) / (scale[2] - scale[1] || 1);
+    return wave[Math.max(0, Math.min(wave.length - 1, Math.floor(share * wave.length)))];
+  }
+
+  move() {
+    const { view, view: { stage } } = this;
+    const moved = [...view.scene.looks].filter(([name, { position }]) => {
+      const place = stage.places.get(name);
+      return position && (place?.x !== position[0] * SCALE || place.y !== position[1] * SCALE);
+    });
+    if (!view.isFree || !moved.length) return;
+    stage.setPlaces(Object.fromEntries(moved.map(([name, look]) => [name, look.position])));
+    view.fit();
+  }
+
+  corners() {
+    return (this.axis?.corners() ?? []).map(([x, y]) => ({ x: x * SCALE, y: y * SCALE }));
+  }
+
+  // In pixels, with its margin.
+  chartSize(wide, high) {
+    if (!this.chart) return [0, 0];
+    const across = Math.min(Math.max(0.29 * wide, 210), 460);
+    return [across, Math.min(0.66 * across, (this.axis?.isRow ? 0.27 : 0.45) * high)];
+  }
+
+  // The control point of a curve between two nodes of a ring or a row; else null.
+  bend(layer, [x1, y1, x2, y2]) {
+    if (!this.axis) return null;
+    const [x, y] = [(x1 + x2) / 2, (y1 + y2) / 2], long = Math.hypot(x2 - x1, y2 - y1), unit = SCALE * layer.scale;
+    if (this.axis.isRow) return [x, y + 0.42 * Math.sqrt(long * unit)];
+    const [middle_x, middle_y] = layer.toPage({ x: 0, y: 0 }), share = 0.55 * Math.min(1, Math.sqrt(long / unit));
+    return [x + (middle_x - x) * share, y + (middle_y - y) * share];
+  }
+
+  // The direction from a node to its name, if that is not outward.
+  nameSide(name) {
+    if (this.axis?.isRow) return [0, 1];
+    return this.view.scene.looks.get(name)?.cells ? [0, -1] : undefined;
+  }
+
+  // A node's radius with its rings, in pixels.
+  reach(layer, name) {
+    return layer.radius(name) + 4 * (this.view.scene.looks.get(name)?.rings?.length ?? 0);
+  }
+
+  paint(context, layer) {
+    const { scene, looks: { inks }, player } = this.view, [wide, high] = [2 * layer.half.x, 2 * layer.half.y];
+    if (!scene.looks.size || !this.living) return;
+    const px = Math.round(Math.min(Math.max(Math.min(wide / 75, high / 42), 11), 20));
+    const point = ([x, y]) => layer.toPage({ x: x * SCALE, y: y * SCALE });
+    const tools = { context, layer, inks, px, point, unit: SCALE * layer.scale, drawing: this };
+    context.save();
+    paintGroups(tools, scene.looks);
+    if (this.axis) paintIdSpace(tools, this.axis);
+    if (!player.hops.length) paintTrails(tools);
+    paintNodeParts(tools);
+    const [across, down] = this.chartSize(wide, high);
+    if (across) paintChart(context, [wide - across, high - down, across - 10, down - 6], scene, inks, px);
+    Object.assign(context, { font: font(px), textAlign: "right" });
+    if (this.viewer?.sees) layer.ring(context, this.viewer.name, inks.ink, 2.5);
+    const { error } = scene.legend, note = this.viewer?.sees ? `as ${this.viewer.name} sees it` : "";
+    layer.write(
+      context,
+      error ? `The drawing failed in ${error}` : note,
+      wide - 12,
+      14,
+      error ? inks.danger : inks.ink,
+    );
+    context.restore();
+  }
+
+  // Rows of [mark, color, text].
+  legend() {
+    const { scene: { legend: { colors, scale } }, settings, looks } = this.view;
+    const rows = Object.entries(colors).slice(0, MAX_LEGEND_ROWS).map(([name, color]) => ["dot", color, name]);
+    if (!scale || settings.color_by !== "state") return rows;
+    return [["ramp", looks.colors.wave.join(","), `${scale[0]} ${brief(scale[1])} to ${brief(scale[2])}`], ...rows];
+  }
+}
