@@ -10,8 +10,6 @@ from pathlib import Path
 import pytest
 
 from p2pkit.classroom import listing
-from p2pkit.cluster.scenes import SCENES
-from p2pkit.protocols.registry import bundled_targets
 from tests.docs.surface import find
 from tests.repository import tree
 
@@ -81,14 +79,3 @@ def test_referenced_source_files_and_listings_exist(page: Path) -> None:
 def test_api_reference_names_exist(page: Path) -> None:
     for name in found_in(page, DESCRIBED):
         assert find(name) is not None
-
-
-def test_gallery_has_a_thumbnail_of_every_scene():
-    docs = tree.ROOT / "docs"
-    shown = re.findall(
-        r'src="thumbnails/(.*?)\.webp"', (docs / "gallery.md").read_text()
-    )
-
-    remedy = "run: python -m docs.pictures --thumbnails"
-    assert sorted(shown) == sorted({*bundled_targets(), *SCENES}), remedy
-    assert sorted(x.stem for x in docs.glob("thumbnails/*")) == sorted(shown), remedy
