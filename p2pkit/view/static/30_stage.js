@@ -160,19 +160,20 @@ class Stage {
     if (this.hasSize) this.network.setSize("100%", "100%");
   }
 
-  fit() {
+  // Margins and the chart are in the pixels of layers, which `magnified` enlarges.
+  fit(magnified) {
     const { drawing } = this.looks;
     const places = [...this.places].filter(([name]) => name !== THE_KEY).map(([, place]) => place).concat(drawing.corners());
     if (!this.hasSize || !places.length) return;
     const spans = ["x", "y"].map((axis) => places.reduce(([a, b], one) => [Math.min(a, one[axis]), Math.max(b, one[axis])], [Infinity, -Infinity]));
-    const sizes = [this.holder.clientWidth, this.holder.clientHeight];
+    const sizes = [this.holder.clientWidth / magnified, this.holder.clientHeight / magnified];
     const scaleBeside = (taken) => Math.min(drawing.axis ? 2.5 : 1.2, ...spans.map(([low, high], i) =>
       (sizes[i] - taken[i] - 2 * Math.min(MARGIN_PX[i], sizes[i] / 8)) / Math.max(high - low, 1)));
     // The chart is in the lower right corner: the graph goes beside it or above it.
     const [wide, high] = drawing.chartSize(...sizes);
     const taken = scaleBeside([wide, 0]) >= scaleBeside([0, high]) ? [wide, 0] : [0, high], scale = scaleBeside(taken);
     const [x, y] = spans.map(([low, high], i) => (low + high + taken[i] / scale) / 2);
-    this.network.moveTo({ position: { x, y }, scale });
+    this.network.moveTo({ position: { x, y }, scale: scale * magnified });
   }
 }
 

@@ -13,9 +13,10 @@ class Layer {
     view.place.append(this.canvas);
   }
 
-  // Sizes itself to the drawing, and looks where that has moved.
+  // Sizes itself to the drawing, and looks where that has moved. A layer's pixel is
+  // `view.scale` CSS pixels, so all that is painted on it grows in a presentation.
   begin() {
-    const { canvas, stage } = this;
+    const { canvas, stage } = this, { scale } = this.view;
     const { clientWidth: wide, clientHeight: high } = stage.holder;
     const dense = globalThis.devicePixelRatio || 1;
     if (canvas.width !== Math.round(wide * dense) || canvas.height !== Math.round(high * dense)) {
@@ -23,11 +24,11 @@ class Layer {
       canvas.height = Math.round(high * dense);
     }
     const context = canvas.getContext("2d");
-    context.setTransform(dense, 0, 0, dense, 0, 0);
+    context.setTransform(dense * scale, 0, 0, dense * scale, 0, 0);
     context.clearRect(0, 0, wide, high);
-    this.scale = stage.network.getScale();
+    this.scale = stage.network.getScale() / scale;
     this.middle = stage.network.getViewPosition();
-    this.half = { x: wide / 2, y: high / 2 };
+    this.half = { x: wide / 2 / scale, y: high / 2 / scale };
     return context;
   }
 

@@ -148,7 +148,7 @@ class Display {
     this.dead = box("Show dead nodes", true, (on) => view.set({ show_dead: on }));
     this.kinds = make("fieldset", { className: "p2p-kinds" }, make("legend", { textContent: "Edges" }));
     this.physics = box("Spring layout", false, (on) => view.stage.setPhysics(on));
-    const fit = button("Fit", "Show the whole overlay", () => { view.isMoved = false; view.stage.fit(); });
+    const fit = button("Fit", "Show the whole overlay", () => { view.isMoved = false; view.fit(); });
     this.tidy = button("Tidy", "Lay the overlay out again", () => view.command("tidy"));
     this.element = section("Display", false, this.color, this.size, this.kinds,
       make("div", { className: "p2p-row" }, this.dead, this.physics), make("div", { className: "p2p-row" }, fit, this.tidy),

@@ -63,7 +63,7 @@ class Picker {
     this.from = null;
     this.box.hidden = true;
     for (const name of clicked === false ? stage.shown.nodes.keys() : []) {
-      const [x, y] = labels.at(name);
+      const [x, y] = labels.at(name).map((px) => px * this.view.scale);
       if (x >= left && x <= left + width && y >= top && y <= top + height) this.names.add(name);
     }
     this.flip(clicked);

@@ -18,7 +18,7 @@ class Pieces {
   }
 
   nameAt({ offsetY }) {
-    return this.names[Math.floor((offsetY - HEAD_PX) / this.high)];
+    return this.names[Math.floor((offsetY / this.view.scale - HEAD_PX) / this.high)];
   }
 
   tell(event) {
@@ -60,7 +60,7 @@ class Pieces {
   }
 
   draw(scene) {
-    const scale = globalThis.devicePixelRatio || 1;
+    const scale = (globalThis.devicePixelRatio || 1) * this.view.scale;
     Object.assign(this.canvas, { width: this.wide * scale, height: this.tall * scale });
     const paper = this.paper = this.canvas.getContext("2d");
     paper.scale(scale, scale);

@@ -14,7 +14,7 @@ class Blocks {
   }
 
   tell({ offsetX, offsetY }) {
-    const near = [...this.shown].find(([, { x, y }]) => Math.hypot(x - offsetX, y - offsetY) < 14);
+    const near = [...this.shown].find(([, { x, y }]) => Math.hypot(x - offsetX / this.view.scale, y - offsetY / this.view.scale) < 14);
     return near ? `block ${near[0].slice(0, 8)} at height ${near[1].height}, first at ${near[1].first}` : "";
   }
 
@@ -42,7 +42,7 @@ class Blocks {
   }
 
   draw(wide, tall, side, tips) {
-    const scale = globalThis.devicePixelRatio || 1, followed = new Set(), { shown } = this;
+    const scale = (globalThis.devicePixelRatio || 1) * this.view.scale, followed = new Set(), { shown } = this;
     Object.assign(this.canvas, { width: wide * scale, height: tall * scale });
     const paper = this.canvas.getContext("2d");
     paper.scale(scale, scale);

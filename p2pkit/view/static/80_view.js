@@ -17,7 +17,7 @@ class View {
     this.calls = new Map();
     this.changed = { nodes: new Set(), pairs: new Set(), all: true };
     this.isVisible = true;
-    this.scale = 1; // what canvases multiply type, markers and line widths by; more when presenting
+    this.scale = 1; // magnifies type and markers when presenting; a Layer applies it by itself
     this.chromeAt = this.restyledAt = this.askedAt = 0;
     this.selection = {}; // {node}, {link: [a, b]} or {message}
     this.pointed = [];

@@ -66,7 +66,7 @@ Object.assign(View.prototype, {
   },
 
   fit() {
-    if (!this.isMoved) this.stage?.fit();
+    if (!this.isMoved) this.stage?.fit(this.scale);
   },
 
   retheme() {
@@ -92,7 +92,7 @@ Object.assign(View.prototype, {
     leaveWheelToPage(this.place);
     holder.addEventListener("keydown", (event) => this.onKey(event));
     holder.addEventListener("pointermove", ({ offsetX: x, offsetY: y }) => {
-      holder.style.cursor = stage.hovered || this.pulses.hit({ x, y }) ? "pointer" : "";
+      holder.style.cursor = stage.hovered || this.messageAt({ x, y }) ? "pointer" : "";
     });
     this.sizes = new ResizeObserver(() => {
       stage.resize();
@@ -102,15 +102,19 @@ Object.assign(View.prototype, {
     this.sizes.observe(holder);
   },
 
+  messageAt({ x, y }, reach) {
+    return this.pulses.hit({ x: x / this.scale, y: y / this.scale }, reach);
+  },
+
   // A message that flies over a node does not take the node's click.
   onClick({ nodes, edges, pointer, event }) {
-    const { picker, pulses, timeline, scene } = this;
+    const { picker, timeline, scene } = this;
     this.stage.network.unselectAll();
     if (nodes.length && event.srcEvent.shiftKey && this.about.can.includes("partition")) {
       picker.toggle();
       return picker.names.has(nodes[0]) || picker.flip(nodes[0]);
     }
-    const message = nodes.length && timeline.isMoving ? null : pulses.hit(pointer.DOM, nodes.length ? 4 : undefined);
+    const message = nodes.length && timeline.isMoving ? null : this.messageAt(pointer.DOM, nodes.length ? 4 : undefined);
     if (message) return this.selectMessage(message);
     return this.select(nodes[0] ?? (scene.pairs.has(edges[0]) ? edges[0].replace(APART, " ") : null));
   },

@@ -1,6 +1,6 @@
 // Presentation mode: the view on the whole screen, in large type, driven by keys.
 //
-// It sets `view.scale`, which canvases multiply their sizes by, and the same number as
+// It sets `view.scale`, by which canvases magnify what they draw, and the same number as
 // `--p2p-scale` for the style sheet.
 
 import { button, make } from "./dom.js";

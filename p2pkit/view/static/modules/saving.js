@@ -2,7 +2,7 @@
 
 import { make } from "./dom.js";
 
-const { getComputedStyle, Image, XMLSerializer } = globalThis;
+const { document, getComputedStyle, Image, XMLSerializer } = globalThis;
 
 const DENSITY = 2; // pixels of a picture for each CSS pixel
 const TITLE_PX = 36; // height of a picture's heading
@@ -13,8 +13,9 @@ export async function savePicture(view) {
   const { root, scale } = view, { paper, ink } = view.theme.inks();
   const parts = [".p2p-stage", ".p2p-foot"].map((selector) => root.querySelector(selector));
   const boxes = parts.map((part) => part.getBoundingClientRect());
+  const wide = Math.max(...boxes.map((box) => box.width));
   const canvas = make("canvas", {
-    width: DENSITY * Math.max(...boxes.map((box) => box.width)),
+    width: DENSITY * wide,
     height: DENSITY * boxes.reduce((sum, box) => sum + box.height, TITLE_PX * scale),
   });
   const context = canvas.getContext("2d");
@@ -30,9 +31,9 @@ export async function savePicture(view) {
     context.drawImage(layer, left - boxes[0].left, tops[0] + top - boxes[0].top, width, height);
   }
   try {
-    const images = await Promise.all(parts.map(toImage));
+    const images = await Promise.all(parts.map((part) => toImage(root, part, wide)));
     context.globalCompositeOperation = "destination-over";
-    images.forEach((image, i) => context.drawImage(image, 0, tops[i], boxes[i].width, boxes[i].height));
+    images.forEach((image, i) => context.drawImage(image, 0, tops[i], wide, boxes[i].height));
     context.fillStyle = paper;
     context.fillRect(0, 0, canvas.width, canvas.height);
     download(view, await new Promise((resolve) => canvas.toBlob(resolve)), "png");
@@ -48,17 +49,15 @@ export async function saveRecording(view) {
   else view.say(answer.error, true);
 }
 
-// An element without its canvases. An image sees no style sheet, so styles are copied in.
-async function toImage(element) {
-  const copy = element.cloneNode(true), { width, height } = element.getBoundingClientRect();
-  const copies = [copy, ...copy.querySelectorAll("*")];
-  [element, ...element.querySelectorAll("*")].forEach((original, i) => {
-    const style = getComputedStyle(original);
-    for (const name of style) copies[i].style.setProperty(name, style.getPropertyValue(name));
-    // Computed widths are rounded, and the last word would no longer fit.
-    if (original.getClientRects().length === 1 && original.matches("span")) copies[i].style.whiteSpace = "nowrap";
-  });
-  const markup = new XMLSerializer().serializeToString(copy);
+// An element without the content of its canvases, in a copy of the view's root.
+async function toImage(root, element, width) {
+  const copy = element.cloneNode(true), { height } = element.getBoundingClientRect();
+  const computed = getComputedStyle(element);
+  Object.assign(copy.style, { width: computed.width, height: computed.height });
+  const wrapper = root.cloneNode(false);
+  wrapper.style.cssText += `display: block; border: 0; background: none; width: ${root.clientWidth}px`;
+  wrapper.append(make("style", { textContent: ownStyles() }), copy);
+  const markup = new XMLSerializer().serializeToString(wrapper);
   const image = new Image();
   image.src = "data:image/svg+xml," + encodeURIComponent(
     `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}">` +
@@ -66,6 +65,13 @@ async function toImage(element) {
   );
   await image.decode();
   return image;
+}
+
+// An image sees no style sheet of the page. Those of other origins are neither ours nor readable.
+function ownStyles() {
+  const sheets = [...document.styleSheets].filter(({ href }) => !href || new URL(href).origin === location.origin);
+  const rules = sheets.flatMap((sheet) => [...sheet.cssRules].map((rule) => rule.cssText));
+  return rules.filter((rule) => rule.includes(".p2pkit")).join("\n");
 }
 
 function download(view, blob, extension) {
