@@ -647,8 +647,9 @@ class ChurnRunner:
         seed: tuple[object, ...] = run.task.seed, "churn"
         if isinstance(model, Turnover):
             _require_open_membership(run)
-            run.turnovers += 1  # or each block would remove the same nodes
-            seed += (run.turnovers,)
+        run.churns += 1
+        if run.churns > 1 or isinstance(model, Turnover):
+            seed += (run.churns,)  # or each block would remove the same nodes
         self._run, self._rng, self._nodes = run, seeded(*seed, "via"), nodes
         self._changes = model.changes(seeded(*seed), nodes, inf)
 

@@ -107,7 +107,7 @@ class Run:
         self.rules, self.link = task.rules, task.link
         # The addresses of departed nodes, and the records that their successors have
         self.departed: dict[Address, NodeRecord] = {}
-        self.turnovers = 0  # number of `Turnover` models applied so far
+        self.churns = 0  # number of churn models applied so far
         self.network_model = task.network_model
         self.spawned: list[
             SpawnedProgram

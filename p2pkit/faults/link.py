@@ -242,7 +242,7 @@ class Bandwidth:
         queue_bytes: int = 65_536,
         per: Literal["link", "source", "target"] = "source",
     ) -> None:
-        if bytes_per_s <= 0 or burst_bytes < 0 or queue_bytes < 0:
+        if not (bytes_per_s > 0 and burst_bytes >= 0 and queue_bytes >= 0):
             reason = (
                 f"a bandwidth needs a rate above 0 and sizes from 0, not "
                 f"{bytes_per_s:g} bytes/s, {burst_bytes} and {queue_bytes} bytes"
@@ -255,23 +255,19 @@ class Bandwidth:
 
     def wait_s(self, packet: Packet) -> float | None:
         """Return the queueing delay of `packet`; None if the queue is full."""
-        key = self._key(packet)
+        ends = {"source": packet.source, "target": packet.to}
+        key = ends.get(self.per) or (packet.source, packet.to)
         rate, free = self.bytes_per_s, self._free_s
         started_s = max(
             packet.at_s - self.burst_bytes / rate, free.pop(key, -MAX_LATENCY_S)
         )
         wait_s = max(0.0, started_s + packet.size / rate - packet.at_s)
-        waiting_bytes = round(wait_s * rate)
+        waiting_bytes = round(wait_s * rate) if wait_s else 0
         if waiting_bytes > self.queue_bytes + packet.size and not packet.stream:
             free.put(key, started_s)
             return None
         free.put(key, started_s + packet.size / rate)
         return wait_s
-
-    def _key(self, packet: Packet) -> Address | tuple[Address, Address]:
-        if self.per == "source":
-            return packet.source
-        return packet.to if self.per == "target" else (packet.source, packet.to)
 
 
 class Link(msgspec.Struct, frozen=True, kw_only=True):
@@ -309,7 +305,10 @@ class Link(msgspec.Struct, frozen=True, kw_only=True):
     def __post_init__(self) -> None:
         for name in ("loss", "duplication", "reordering", "corruption"):
             require_odds(name, getattr(self, name))
-        if not hasattr(self.latency, "sample"):
+        if not (self.bandwidth is None or hasattr(self.bandwidth, "wait_s")):
+            reason = f"bandwidth is a Bandwidth(rate), not {brief(self.bandwidth)}"
+            raise LocalProtocolError(reason)
+        if isinstance(self.latency, type) or not hasattr(self.latency, "sample"):
             reason = (
                 f"latency is a distribution, not {brief(self.latency)}: "
                 "write Constant(0.05) for a fixed delay of 50 ms"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
-from numbers import Real
+from numbers import Integral, Real
 from typing import Any
 
 import msgspec
@@ -20,7 +20,7 @@ class NetworkModel(msgspec.Struct, frozen=True, kw_only=True):
     """The network without faults: faults apply on top, and healing leaves it alone.
 
     Rows and list entries describe *sites*. Of n sites, node i is at site ``i % n``, so
-    the model also covers nodes that are added later.
+    the model also covers nodes that are added later. Labels of pandas are matched.
 
     Parameters
     ----------
@@ -45,7 +45,7 @@ class NetworkModel(msgspec.Struct, frozen=True, kw_only=True):
 
     def __post_init__(self) -> None:
         # Plain tuples can be compared, sent to hosts and written as Python source.
-        for name, value in msgspec.structs.asdict(self).items():
+        for name, value in _align(msgspec.structs.asdict(self)).items():
             if value is not None and not (name == "latency_s" and callable(value)):
                 parse = _parse_rates if name.endswith("per_s") else _parse_rows
                 msgspec.structs.force_setattr(self, name, parse(name, value))
@@ -86,6 +86,26 @@ def _require_latency(what: str, value: Any) -> float:
         )
         raise LocalProtocolError(reason)
     return float(value)
+
+
+def _align(fields: dict[str, Any]) -> dict[str, Any]:
+    """Put the labeled axes of pandas objects in one order, that of the first."""
+    sites: list[Any] = []
+    for name, value in fields.items():
+        axes = getattr(value, "axes", ())[: 2 if name == "latency_s" else 1]
+        for axis, labels in enumerate(map(list, axes)):
+            if labels == list(range(len(labels))):
+                continue
+            sites = sites or labels
+            # Other integers could be node indices, or left over from a filter.
+            if isinstance(labels[0], Integral) or {*labels} != {*sites}:
+                reason = (
+                    f"{name} has the labels {brief(labels)}: use the same site names "
+                    "everywhere, or 0, 1, ... in order, or to_numpy() to go by position"
+                )
+                raise LocalProtocolError(reason)
+            fields[name] = fields[name].reindex(sites, axis=axis)
+    return fields
 
 
 def _as_tuple(values: Any) -> tuple[Any, ...]:
@@ -169,12 +189,14 @@ class ModelState:
         self._downloads = AccessLinks(model.download_bytes_per_s)
 
     def delay(self, packet: Packet, verdict: Verdict) -> Verdict:
-        """Add the model's delays to a verdict that delivers `packet`."""
+        """Add the model's delays to a verdict; a lost datagram is uploaded too."""
+        if packet.stream and not verdict.deliveries:
+            return verdict  # a stalled stream holds its data back
         source, to = self.indices.get(packet.source), self.indices.get(packet.to)
         more_s = 0.0 if source is None else self._uploads.reserve(source, packet, 0.0)
         if more_s is None:
             return Verdict((), "upload queue full")
-        if to is not None:
+        if to is not None and verdict.deliveries:
             more_s += 0.0 if source is None else self.model.between_s(source, to)
             wait_s = self._downloads.reserve(to, packet, more_s + verdict.deliveries[0])
             if wait_s is None:

@@ -138,30 +138,32 @@ class Plan:
             verdict = self._apply_rules(packet, rng)
         else:
             verdict = (self._link or _DIRECT).judge(packet, rng)
-        if self._model is not None and verdict.deliveries:
-            return self._model.delay(packet, verdict)
-        return verdict
+        return self._model.delay(packet, verdict) if self._model else verdict
 
     def _apply_rules(self, packet: Packet, rng: Chance) -> Verdict:
         links: list[Link] = []
         verdicts: list[Verdict] = []  # of other rules that deliver the packet
-        resend_s = 0.0
+        resend_s, lost = 0.0, None
         for wrapped in self._rules.values():
             rule: Rule | None = wrapped
             while type(rule) is Only or type(rule) is Flapping:
                 rule = rule.rule if rule._applies(packet) else None
             if isinstance(rule, Link):
                 links.append(rule)
-            elif rule is not None and (verdict := rule.judge(packet, rng)) is not None:
+            elif rule is not None and not lost and (verdict := rule.judge(packet, rng)):
                 if not verdict.deliveries:
-                    return verdict
-                if isinstance(rule, Loss):
+                    lost = verdict
+                elif isinstance(rule, Loss):
                     resend_s += verdict.deliveries[0]
                 else:
                     verdicts.append(verdict)
         if verdicts and not links:
             links.append(_DIRECT)  # their delay replaces the default latency
         link = reduce(_overlay_link, [*links, self._link or _DIRECT])
+        if lost:
+            if link.bandwidth and link.bandwidth.per != "target" and not packet.stream:
+                link.bandwidth.wait_s(packet)  # it is sent before it is lost
+            return lost
         verdict = _impair_link(link, self._impairments, packet).judge(packet, rng)
         for one in verdicts if verdict.deliveries else ():
             delays_s = (a + b for a in one.deliveries for b in verdict.deliveries)

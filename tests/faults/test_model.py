@@ -11,12 +11,15 @@ from p2pkit import Cluster
 from p2pkit.cluster.live.as_python import as_python
 from p2pkit.core import ClusterError, LocalProtocolError, MsgpackCodec, Protocol
 from p2pkit.faults import (
+    Always,
     Bandwidth,
+    Churn,
     Constant,
     Flapping,
     Isolate,
     Link,
     Loss,
+    Memoryless,
     NetworkModel,
     OneWayCut,
     Only,
@@ -400,3 +403,70 @@ def test_a_trial_runs_on_the_model():
 
     assert calls
     assert {round(one.ended_s - one.began_s, 6) for one in calls} == {0.2}
+
+
+both_carriers = pytest.mark.parametrize(
+    "carrier", ["virtual", pytest.param("real", marks=SLOW)]
+)
+BIG_S = len(Probe.codec.encode(Say(0, bytes(1000)))) / 1000  # at 1000 bytes/s
+
+
+@both_carriers
+@pytest.mark.parametrize("limit", ["model", "link"])
+@pytest.mark.parametrize("fault", ["loss", "cut"])
+def test_lost_datagrams_use_the_upload_rate(carrier, limit, fault):
+    model = NetworkModel(upload_bytes_per_s=100_000) if limit == "model" else None
+    with probes(model, 3, carrier, processes=1) as net:
+        if limit == "link":
+            net.link(bandwidth=Bandwidth(100_000, burst_bytes=0))
+        if fault == "loss":
+            net.faults(Loss(1.0, None, [net[2].address]))
+        else:
+            net.cut_link(0, 2)
+
+        sent_s = net[0].say([net[2].address] * 30 + [net[1].address], 1, 1000)
+
+        net.wait_until(lambda _: net[1].arrivals())
+        took_s = net[1].arrivals()[1] - sent_s
+        wanted_s = 31 * BIG_S / 100 + 0.01 * (carrier == "virtual")
+        assert_delays(net, {0: took_s}, {0: wanted_s})
+
+
+def test_labeled_inputs_are_matched_by_label():
+    matrix = pd.DataFrame(MATRIX, ["us", "eu"], ["us", "eu"])
+    rates = pd.Series({"eu": 2.0, "us": 1.0})
+
+    model = NetworkModel(latency_s=matrix[["eu", "us"]], upload_bytes_per_s=rates)
+
+    assert model == NetworkModel(latency_s=MATRIX, upload_bytes_per_s=[1, 2])
+
+
+@pytest.mark.parametrize(
+    ("make", "message"),
+    [
+        (
+            lambda: NetworkModel(latency_s=pd.DataFrame(MATRIX, [*"ab"], [*"ac"])),
+            "labels",
+        ),
+        (lambda: NetworkModel(upload_bytes_per_s=pd.Series({1: 5, 0: 9})), "labels"),
+        (lambda: NetworkModel(upload_bytes_per_s=math.nan), "above 0"),
+        (lambda: Link(bandwidth=125_000), "Bandwidth"),
+        (lambda: Link(latency=Constant), "distribution"),
+        (lambda: Bandwidth(math.nan), "above 0"),
+    ],
+)
+def test_rejects_arguments_that_would_be_misread(make, message):
+    with pytest.raises(LocalProtocolError, match=message):
+        make()
+
+
+def test_each_churn_block_has_its_own_departures():
+    model = Churn(session=Memoryless(mean_s=30), downtime=Always(mean_s=1000))
+    with probes(None, 20) as net:
+        survivors = set()
+        for _ in range(3):
+            with net.churn(model):
+                net.advance(10)
+            survivors.add(tuple(one.name for one in net.alive))
+            net.restart(range(20))
+        assert len(survivors) == 3

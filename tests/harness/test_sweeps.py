@@ -17,6 +17,7 @@ from p2pkit import classroom
 from p2pkit.core import ClusterError, LabError
 from p2pkit.harness import SweepError, intervals, plot_intervals, sweep
 from p2pkit.harness.sweeps.cache import Cache
+from p2pkit.harness.sweeps.cells import distinct_labels, make_cells, tabulate
 from p2pkit.harness.sweeps.fingerprint import fingerprint
 
 
@@ -229,3 +230,35 @@ def test_the_plot_has_a_line_for_each_other_parameter():
     bars = ax.containers[0].lines[2][0].get_segments()
     expected = intervals(TABLE)[["y_low", "y_high"]].to_numpy()[:2]
     assert np.array(bars)[:, :, 1] == pytest.approx(expected)
+
+
+def table_of(grid, measure):
+    """Return the table of a sweep, without starting processes."""
+    cells = make_cells(grid, 2)
+    done = {i: [measure(**cell)] for i, cell in enumerate(cells)}
+    return tabulate(distinct_labels(cells), done)
+
+
+def test_none_nan_and_an_absent_parameter_are_different_conditions():
+    grid = [{"ttl": [None, np.nan, 1]}, {}]
+    table = table_of(grid, lambda seed, ttl=55: {"y": len(str(ttl))})
+
+    assert list(intervals(table).y) == [4, 3, 1, 2]
+
+
+def test_a_boolean_measurement_with_gaps_is_averaged():
+    table = table_of({"k": [0, 1]}, lambda seed, k: {"ok": seed > 0} if k else {})
+
+    assert intervals(table).ok[1] == 0.5
+
+
+@pytest.mark.parametrize(
+    "values", [[None, 1, 2], ["auto", 1, 2], [None, "b", "a"], [8, np.inf, 1]]
+)
+def test_the_plot_shows_values_that_are_not_all_numbers_as_categories(values):
+    table = table_of({"k": values}, lambda seed, k: {"y": values.index(k)})
+
+    ax = plot_intervals(table, "k", "y", ax=Figure().subplots())
+
+    assert ax.lines[0].get_xydata().tolist() == [[0, 0], [1, 1], [2, 2]]
+    assert ax.get_xticklabels()[1].get_text().startswith(str(values[1]))

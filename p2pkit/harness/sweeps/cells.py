@@ -39,6 +39,12 @@ def make_cells(grid: Grid, seeds: int | Iterable[int]) -> list[Cell]:
 def distinct_labels(cells: list[Cell]) -> list[Cell]:
     """Return the cells as labels; equal ones would merge different conditions."""
     labels = [_labels(cell) for cell in cells]
+    for name in {name for one in labels for name in one}:
+        # pandas has one missing value for None, NaN and an absent parameter.
+        gaps = [x for x in labels if (value := x.get(name)) is None or value != value]
+        if len({str(one.get(name, "")) for one in gaps}) > 1:
+            for one in gaps:
+                one |= {name: str(one[name])} if name in one else {}
     [(cell, count)] = Counter(frozenset(one.items()) for one in labels).most_common(1)
     wanted = "each cell of a grid must occur once, and its values have distinct names"
     require(count == 1, wanted, f"{count} times {describe(dict(sorted(cell)))}")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from math import isfinite
+from numbers import Real
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.core.libraries import load
@@ -24,6 +26,9 @@ def intervals(table: pd.DataFrame, confidence: float = 0.95) -> pd.DataFrame:
     """
     require(0 < confidence < 1, "confidence must be between 0 and 1", confidence)
     names, student = _parameters(table), load("scipy.stats", "view").t
+    for name in table.columns[len(names) + 1 :]:  # booleans with gaps have dtype object
+        if all(isinstance(x, Real) for x in table[name].dropna()):
+            table = table.astype({name: float})
     runs = table.groupby([*names, "seed"], dropna=False, sort=False)
     means = runs.mean(numeric_only=True).reset_index()
     points = means.groupby(names or (lambda _: 0), dropna=False, sort=False)
@@ -54,6 +59,11 @@ def plot_intervals(
     lines = [n for n in names if n != x and table[n].nunique(dropna=False) > 1]
     lines = lines if x in names else [by] if by else []
     ax = ax or axes()
+    if x in names and not all(isinstance(v, Real) and isfinite(v) for v in summary[x]):
+        ticks = summary[x].astype(object).where(summary[x].notna(), "not set")
+        texts = [escape_mathtext(str(one)) for one in ticks]
+        ax.xaxis.update_units(texts)  # categories, in the order of the grid
+        summary[x] = ax.xaxis.convert_units(texts)
     groups = summary.groupby(lines or (lambda _: 0), dropna=False, sort=False)
     for number, (key, points) in enumerate(groups, len(ax.containers)):
         points = points.sort_values(x)
