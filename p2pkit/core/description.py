@@ -350,6 +350,7 @@ class Overview(NamedTuple):
     ids: dict[str, int]  # of the same nodes
     records: Sequence[Record]  # the latest events since watching began, oldest first
     now_s: float
+    id_bits: int = 160
 
 
 class Chart(NamedTuple):

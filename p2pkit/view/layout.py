@@ -177,6 +177,13 @@ def _id_fraction(graph: Overlay, name: str) -> float:
     return float(id_of(graph, name) / (1 << bits))
 
 
+def _fork_between(low: float, high: float) -> float:
+    """Return the first id of the subtree that has `high` and not `low`."""
+    a, b = int(low * 2**52), int(high * 2**52)
+    shift = max((a ^ b).bit_length() - 1, 0)
+    return (b >> shift << shift) / 2**52
+
+
 class IdAxis:
     """Places any id between the nodes around it, given their positions by id fraction.
 
@@ -193,7 +200,14 @@ class IdAxis:
         self.is_ring = is_round and stops == sorted(stops)
         self.is_row = points == sorted(points) and not any(y for _, y in points)
         self._ids, self._stops = [0.0, *self.ids, 1.0], [-1, *(x for x, _ in points), 1]
-        if self.is_ring:
+        if self.is_row:  # an id stays on its own side of the fork between two leaves
+            forks = [_fork_between(a, b) for a, b in pairwise(self.ids)]
+            middles = [(a + b) / 2 for (a, _), (b, _) in pairwise(points)]
+            self._ids, self._stops = (
+                sorted(self._ids + forks),
+                sorted(self._stops + middles),
+            )
+        elif self.is_ring:
             self._ids = [self.ids[-1] - 1, *self.ids, self.ids[0] + 1]
             self._stops = [stops[-1] - 1, *stops, stops[0] + 1]
 

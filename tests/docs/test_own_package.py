@@ -18,7 +18,7 @@ FILES = dict(re.findall(r'```\w+ title="(.+?)"\n(.*?)```', PAGE, re.S))
 LINES = [shlex.split(line) for line in re.findall(r"^p2pkit .*", PAGE, re.M)]
 COMMANDS = {
     "player" if "player" in line else line[1]: [sys.executable, "-m", *line]
-    for line in LINES
+    for line in reversed(LINES)
 }
 
 pytestmark = [pytest.mark.slow, pytest.mark.sockets, pytest.mark.timeout(300)]

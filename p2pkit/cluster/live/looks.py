@@ -62,7 +62,7 @@ class LookTracker:
     """Turns the looks that hosts report into the parts of frames."""
 
     def __init__(self, drawing: Drawing, id_bits: int, names: Names) -> None:
-        self._drawing, self._id_space, self._names = drawing, 1 << id_bits, names
+        self._drawing, self._id_bits, self._names = drawing, id_bits, names
         self._reported: dict[str, Look] = {}
         self._resolved: dict[str, tuple[Look, int]] = {}  # with the node's id
         self._records: deque[Record] = deque(maxlen=MAX_RECORDS)
@@ -100,7 +100,8 @@ class LookTracker:
         errors = [f"look at {k}: {x}" for k, x in self._errors.items() if k in ids]
         try:
             if combine is not None and looks:
-                looks |= combine(Overview(dict(looks), ids, self._records, now_s))
+                whole = Overview(dict(looks), ids, self._records, now_s, self._id_bits)
+                looks |= combine(whole)
         except Exception as error:  # noqa: BLE001  # the picture shows it
             errors.append(f"combine: {type(error).__name__}: {error}")
         changed = {}
@@ -163,7 +164,7 @@ class LookTracker:
         )
 
     def _fraction(self, key: float) -> float:
-        return _finite(key / self._id_space if isinstance(key, int) else key)
+        return _finite(key / (1 << self._id_bits) if isinstance(key, int) else key)
 
     def _name_of(self, peer: Any) -> str:
         if isinstance(peer, Contact):

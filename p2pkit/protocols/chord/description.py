@@ -8,10 +8,30 @@ from itertools import groupby
 from msgspec import msgpack
 
 from p2pkit.core import Id, short
-from p2pkit.core.description import Actor, Description, PanelTable, Scene, Script
+from p2pkit.core.description import (
+    Actor,
+    Chart,
+    Description,
+    Drawing,
+    Look,
+    Overview,
+    PanelTable,
+    Range,
+    Scene,
+    Script,
+    Stage,
+)
 from p2pkit.protocols.chord.member import Chord, SavedState
+from p2pkit.protocols.lookup_drawing import (
+    MAX_SMALL_NODES,
+    ROUTE,
+    Distance,
+    draw_lookup,
+    put_then_get_from_afar,
+    recent_keys,
+)
 from p2pkit.protocols.recovery import RestoreCall
-from p2pkit.protocols.scripts import DHT_CONTRACT, put, put_then_get
+from p2pkit.protocols.scripts import DHT_CONTRACT, put
 
 
 def _key(node: Chord, word: str) -> Id:
@@ -29,6 +49,32 @@ def get(node: Actor, value: str = "hello") -> Script:
     """Fetch the value stored under the hash of this text."""
     found = yield node.get((yield node.apply(_key, value)))
     return f"{node} found {'no value' if found is None else repr(value)}."
+
+
+def _clockwise(bits: int) -> Distance:
+    return lambda node_id, key: (key - node_id) % (1 << bits) / (1 << bits)
+
+
+def _workload(stage: Stage) -> Script:
+    return put_then_get_from_afar(stage, _clockwise(stage.config.id_bits))
+
+
+def _options(nodes: int) -> dict[str, int]:
+    return {"successors": 3, "replicas": 3} if nodes <= MAX_SMALL_NODES else {}
+
+
+def _look(node: Chord) -> Look:
+    ranges = [
+        Range(one.predecessor.id, one.me.id, color="keys that it owns")
+        for one in node.positions
+        if one.predecessor is not None
+    ]
+    keys = [key for one in node.positions for key in recent_keys(one.storage.items)]
+    return Look(ranges=ranges, data=keys)
+
+
+def _combine(overview: Overview) -> dict[str, Look]:
+    return draw_lookup(overview, _clockwise(overview.id_bits), keys=3)
 
 
 def _tables(node: Chord) -> Iterator[PanelTable]:
@@ -70,7 +116,19 @@ DESCRIPTIONS = {
             "Kill a node and watch its predecessor switch to the next successor.",
         ),
         actions=(lookup, put, get),
-        scene=Scene(put_then_get, latency_s=0.05),
+        scene=Scene(_workload, period_s=2, latency_s=0.05, options=_options),
+        layout="id-ring",
+        drawing=Drawing(
+            _look,
+            Chart("Distance left to the key (%)", "bars"),
+            colors={ROUTE: "red", "keys that it owns": "orange"},
+            edges={
+                "finger": "selected",
+                "successor": "selected",
+                "predecessor": "gray",
+            },
+            combine=_combine,
+        ),
         tables=_tables,
         colors=("FindSuccessor", "Nearer", "Store", "Fetch"),
         recovery=_recover,

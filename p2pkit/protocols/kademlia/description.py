@@ -5,12 +5,33 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from p2pkit.core import Id, short
-from p2pkit.core.description import Actor, Description, PanelTable, Peer, Scene, Script
+from p2pkit.core.description import (
+    Actor,
+    Chart,
+    Description,
+    Drawing,
+    Look,
+    PanelTable,
+    Peer,
+    Range,
+    Scene,
+    Script,
+    Stage,
+)
 from p2pkit.core.libraries import bdecode
 from p2pkit.protocols.kademlia.messages import Item, encode_value
 from p2pkit.protocols.kademlia.node import Kademlia
+from p2pkit.protocols.lookup_drawing import (
+    MAX_SMALL_NODES,
+    ROUTE,
+    draw_lookup,
+    put_then_get_from_afar,
+    recent_keys,
+)
 from p2pkit.protocols.recovery import RestoreCall
-from p2pkit.protocols.scripts import DHT_CONTRACT, put, put_then_get
+from p2pkit.protocols.scripts import DHT_CONTRACT, put
+
+BUCKET_HUES = ("orange", "green", "purple", "cyan", "pink", "yellow")
 
 
 def _key(value: str) -> Id:
@@ -29,6 +50,31 @@ def get(node: Actor, value: str = "hello") -> Script:
     found = yield node.get(_key(value))
     what = "no value" if found is None else repr(value)
     return f"{node} found {what} under key {short(_key(value))}."
+
+
+def _distance(node_id: int, key: int) -> float:
+    return (node_id ^ key) / 2**160
+
+
+def _workload(stage: Stage) -> Script:
+    return put_then_get_from_afar(stage, _distance)
+
+
+def _options(nodes: int) -> dict[str, int]:
+    return {"k": 2, "alpha": 1} if nodes <= MAX_SMALL_NODES else {}
+
+
+def _look(node: Kademlia) -> Look:
+    """Draw bucket i as the subtree of the ids that share exactly i bits with ours."""
+    table, ranges = node.peers.table, []
+    for index in range(len(table.buckets)):
+        is_last = index == len(table.buckets) - 1  # it covers our own subtree too
+        bits = index if is_last else index + 1
+        prefix = (table.own >> (160 - bits)) ^ (not is_last)
+        ends = prefix / 2**bits, (prefix + 1) / 2**bits
+        hue = BUCKET_HUES[index % len(BUCKET_HUES)]
+        ranges.append(Range(*ends, f"bucket {index}", hue))
+    return Look(ranges=ranges, data=recent_keys(node.storage.items))
 
 
 def _tables(node: Kademlia) -> Iterator[PanelTable]:
@@ -71,7 +117,15 @@ DESCRIPTIONS = {
             "Put a value, kill the nodes closest to it one by one, and get it again.",
         ),
         actions=(lookup, put, get),
-        scene=Scene(put_then_get, latency_s=0.05),
+        scene=Scene(_workload, period_s=2, latency_s=0.05, options=_options),
+        layout="id-tree",
+        drawing=Drawing(
+            _look,
+            Chart("XOR distance to the key (%)", "bars"),
+            colors={ROUTE: "red"},
+            edges={"bucket": "selected"},
+            combine=lambda overview: draw_lookup(overview, _distance, keys=1),
+        ),
         tables=_tables,
         colors=("Get", "Put", "FindNode", "Reply"),
         wire="p2pkit.observe.capture.wires.krpc:WIRE",

@@ -125,6 +125,10 @@ class Scene {
     if (!left.size) this.pairs.delete(pair);
   }
 
+  hasEdge(source, target) {
+    return [...(this.pairs.get(pairKey(source, target)) ?? [])].some((key) => this.edges.get(key)[0] === source);
+  }
+
   kinds() {
     return [...this.counts.keys()].filter((kind) => this.counts.get(kind)).sort();
   }

@@ -199,7 +199,7 @@ class Looks {
       rows.push(["sizes", "#999999", this.span("size", settings.size_by)]);
     }
     const kinds = scene.kinds().filter((kind) => settings.kinds?.includes(kind) ?? true);
-    for (const kind of kinds) rows.push(this.drawing.isLocal(kind) ? ["line", this.inks.accent, `${kind} (of the selected node)`] : ["line", this.kindColor(kind), kind]);
+    for (const kind of kinds) rows.push(this.drawing.isLocal(kind) ? ["line", this.drawing.localColor(kind), `${kind} (of one node)`] : ["line", this.kindColor(kind), kind]);
     if (this.roles.includes(ATTACKER)) {
       const honest = [...scene.edges.values()].filter(([source]) => !scene.isAttacker(source));
       const poisoned = honest.filter((edge) => scene.isPoisoned(edge)).length;

@@ -48,6 +48,20 @@ class Layer {
     return a && b ? [...a, ...b] : null;
   }
 
+  // A point on the way between two nodes, which is a curve if they lie on a ring or in a row.
+  along(ends, share) {
+    const [x1, y1, x2, y2] = ends, [x, y] = this.view.drawing.bend(this, ends) ?? [(x1 + x2) / 2, (y1 + y2) / 2];
+    const mix = (from, by, to) => (1 - share) ** 2 * from + 2 * (1 - share) * share * by + share ** 2 * to;
+    return [mix(x1, x, x2), mix(y1, y, y2)];
+  }
+
+  // Strokes that way, from the rim of one node to the rim of the other.
+  join(context, a, b) {
+    const ends = this.ends(a, b), bent = ends && this.view.drawing.bend(this, ends);
+    if (bent) context.stroke(curve(ends, bent, this.radius(a), this.radius(b)).path);
+    else if (ends) line(context, shortened(ends, this.radius(a), this.radius(b)));
+  }
+
   radius(name) {
     return (this.stage.network.body.nodes[name]?.options.size ?? 5) * this.scale;
   }
@@ -77,8 +91,9 @@ class Labels extends Layer {
     const { view, stage, looks: { inks } } = this;
     const context = this.begin(), { node, link } = view.selection;
     const pointed = [...view.pointed].filter((name) => stage.shown.nodes.has(name));
+    const { axis, viewer } = view.drawing, onRing = axis && !axis.isRow ? viewer?.name : null;
+    this.paintNeighbors(context, stage.hovered ?? (pointed.length ? null : view.player.hops.length ? onRing : node ?? onRing));
     view.drawing.paint(context, this);
-    this.paintNeighbors(context, stage.hovered ?? (pointed.length || view.player.hops.length ? null : node));
     if (link) this.paintLines(context, [link], `${inks.accent}88`, 7);
     for (const fault of view.scene.faults().filter(isLinkFault)) this.paintFault(context, fault);
     if (node) this.paintLines(context, pointed.map((name) => [node, name]), inks.accent, 2.5);
@@ -97,19 +112,13 @@ class Labels extends Layer {
     if (!shown.nodes.has(name)) return;
     const edges = [...scene.edges.values()].filter(([source, target, kind]) =>
       source === name && shown.nodes.has(target) && this.view.isKindShown(kind));
-    this.paintLines(context, edges, `${this.looks.inks.accent}99`, 1.5);
+    for (const edge of edges) this.paintLines(context, [edge], `${this.view.drawing.localColor(edge[2])}99`, 1.5);
     this.paintLines(context, edges.filter((edge) => scene.isPoisoned(edge)), this.looks.colors.attacker, 2.5);
   }
 
   paintLines(context, pairs, color, width) {
     Object.assign(context, { strokeStyle: color, lineWidth: width });
-    for (const [a, b] of pairs) {
-      const ends = this.ends(a, b);
-      if (!ends) continue;
-      const bent = this.view.drawing.bend(this, ends);
-      if (!bent) line(context, shortened(ends, this.radius(a), this.radius(b)));
-      else context.stroke(curve(ends, bent, this.radius(a), this.radius(b)).path);
-    }
+    for (const [a, b] of pairs) this.join(context, a, b);
   }
 
   paintFault(context, { groups: [[a], [b]], latency_s }) {

@@ -139,14 +139,14 @@ class Pulses extends Layer {
       Object.assign(context, { strokeStyle: color, fillStyle: color, lineWidth: isOther ? 1 : 1.5, globalAlpha: 0.45 });
       context.beginPath();
       for (const [, ends, share] of some) {
-        context.moveTo(...between(ends, Math.max(0, share - 0.14)));
-        context.lineTo(...between(ends, share));
+        context.moveTo(...this.along(ends, Math.max(0, share - 0.14)));
+        context.lineTo(...this.along(ends, share));
       }
       context.stroke();
       context.globalAlpha = 1;
       context.beginPath();
       for (const [message, ends, share] of some) {
-        const [x, y] = between(ends, share);
+        const [x, y] = this.along(ends, share);
         outline(context, message.ok || share < 0.6 ? shape : "cross", x, y, isOther ? 2.5 : size);
         this.dots.push({ message, x, y });
       }
@@ -161,9 +161,9 @@ class Pulses extends Layer {
     const { color, shape } = this.looks.message(message.label), { inks } = this.looks;
     const isChosen = chosen === message || (message.id !== undefined && chosen?.id === message.id);
     const angle = Math.atan2(ends[3] - ends[1], ends[2] - ends[0]), aside = 12 * lane * Math.sin(Math.PI * share);
-    const [along, over] = between(ends, share), [x, y] = [along - Math.sin(angle) * aside, over + Math.cos(angle) * aside];
+    const [along, over] = this.along(ends, share), [x, y] = [along - Math.sin(angle) * aside, over + Math.cos(angle) * aside];
     Object.assign(context, { strokeStyle: color, fillStyle: color, lineWidth: isChosen ? 3 : 1.5, globalAlpha: isChosen ? 0.9 : 0.5 });
-    line(context, shortened(ends, this.radius(message.source), this.radius(message.target)));
+    this.join(context, message.source, message.target);
     context.globalAlpha = 1;
     arrowhead(context, x + 16 * Math.cos(angle), y + 16 * Math.sin(angle), angle, 7);
     context.beginPath();
@@ -183,7 +183,7 @@ class Pulses extends Layer {
       if (!ends) continue;
       Object.assign(context, { globalAlpha: 0.8 * (1 - share), lineWidth: 2, strokeStyle: mark.ok ? this.looks.inks.accent : this.looks.colors.failed });
       context.setLineDash(mark.ok ? [] : [5, 4]);
-      line(context, shortened(ends, this.radius(mark.source), this.radius(mark.target)));
+      this.join(context, mark.source, mark.target);
       context.beginPath();
       context.arc(ends[2], ends[3], this.radius(mark.target) + 9 * share, 0, 7);
       context.stroke();

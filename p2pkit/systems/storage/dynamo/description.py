@@ -3,23 +3,37 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from heapq import nlargest
 
 from msgspec import msgpack
 
+from p2pkit.core import format_address
 from p2pkit.core.description import (
     SAMPLE_WORDS,
     Actor,
+    Chart,
     Description,
+    Drawing,
+    Key,
+    Look,
+    Overview,
     PanelTable,
     Peer,
     Scene,
     Script,
     Stage,
+    Trail,
     expect,
 )
+from p2pkit.protocols.hashing import hash_of
 from p2pkit.protocols.recovery import RestoreCall
 from p2pkit.systems.storage.dynamo.node import Dynamo, SavedState
 from p2pkit.systems.storage.protocol.description import members
+
+SHOWN_KEYS = 5
+"""How many of the keys that were written last are drawn."""
+
+FRESH, HANDOFF = "has the latest write", "hinted handoff"
 
 
 def put(node: Actor, key: str = "cart", value: str = "milk") -> Script:
@@ -43,6 +57,38 @@ def _write_then_read(stage: Stage) -> Script:
     reading = yield reader.get(key.encode())
     expect(value.encode() in reading.values, f"{reader} did not read {value!r}")
     return f"{writer} wrote {value!r} to {key} and {reader} read it."
+
+
+def _look(node: Dynamo) -> Look:
+    """Report the latest writes; a node with a single token is drawn at that token."""
+    me, held = node.members.me, node.replica.data
+    writes = ((x.versions[-1].time_us, key) for key, x in held.items() if x.versions)
+    homes = sorted({one for some in node.replica.hints.values() for one in some})
+    token = hash_of(f"{format_address(me)}/0") / 2**64
+    return Look(
+        badge=str(len(held)),
+        trails=[Trail((me, home), "", HANDOFF, dashed=True) for home in homes],
+        id=token if node.config.virtual_nodes == 1 else None,
+        data=nlargest(SHOWN_KEYS, writes),
+    )
+
+
+def _combine(overview: Overview) -> dict[str, Look]:
+    """Draw the latest keys at their replicas: on the ring, or else as cells."""
+    writes = sorted(one for look in overview.looks.values() for one in look.data or ())
+    latest = list(dict.fromkeys(key for _, key in reversed(writes)))[:SHOWN_KEYS]
+    labels = {key: key.decode(errors="replace")[:12] for key in latest}
+    looks = {}
+    for name, look in overview.looks.items():
+        held = sorted(key for _, key in look.data or () if key in labels)
+        keys = [Key(hash_of(x) / 2**64, labels[x], labels[x]) for x in held]
+        looks[name] = look._replace(
+            color=FRESH if look.data and writes[-1] in look.data else "",
+            keys=() if look.id is None else keys,
+            cells=[labels[key] for key in held] if look.id is None else (),
+            values={name: float(look.badge or 0)},
+        )
+    return looks
 
 
 def _tables(node: Dynamo) -> Iterator[PanelTable]:
@@ -74,7 +120,21 @@ DESCRIPTIONS = {
             "Kill one replica of a key, then two, and read the key each time.",
         ),
         actions=(put, get),
-        scene=Scene(_write_then_read, nodes=10, min_nodes=3),
+        scene=Scene(
+            _write_then_read,
+            nodes=10,
+            min_nodes=3,
+            latency_s=0.05,
+            options={"virtual_nodes": 1},  # so that a node is one point of the ring
+        ),
+        layout="id-ring",
+        drawing=Drawing(
+            _look,
+            Chart("Keys stored", "bars"),
+            colors={FRESH: "orange", HANDOFF: "blue"},
+            edges={"member": "selected"},
+            combine=_combine,
+        ),
         tables=_tables,
         colors=("Write", "Read", "State", "Stamp"),
         service="p2pkit.systems.storage.cli:prepare",

@@ -101,12 +101,14 @@ class MemberConfig(Settings, frozen=True, kw_only=True):
     resend_s: Seconds = 0.5  # until a request is sent again
     answer_s: Seconds = 4.0  # until a request times out
     read_only: bool = False  # a guest: it puts and gets, but stores nothing
+    # Points of each member on the ring; all members must have the same number
+    virtual_nodes: Annotated[int, Meta(ge=1, le=1024)] = VIRTUAL_NODES
 
 
 @lru_cache(maxsize=16)
-def _ring(members: frozenset[Address]) -> tuple[Ring, dict[str, Address]]:
+def _ring(members: frozenset[Address], points: int) -> tuple[Ring, dict[str, Address]]:
     named = {format_address(one): one for one in members}
-    return Ring(named, VIRTUAL_NODES), named
+    return Ring(named, points), named
 
 
 class Members:
@@ -139,7 +141,7 @@ class Members:
         """Return the first `count` successors of a key, whether up or down."""
         if not self.ring:
             return []
-        ring, named = _ring(self.ring)
+        ring, named = _ring(self.ring, self.config.virtual_nodes)
         return [named[one] for one in ring.owners(key, count)]
 
     def walk(self, key: bytes) -> Iterator[Address]:
@@ -280,7 +282,9 @@ class Member(Protocol):
 
     def __init__(self, ctx: Context, config: Any = None) -> None:
         super().__init__(ctx, self.Config.of(config))
-        terms = (f"{one}={getattr(self.config, one)}" for one in self.shared_settings)
+        terms = [f"{one}={getattr(self.config, one)}" for one in self.shared_settings]
+        if self.config.virtual_nodes != VIRTUAL_NODES:  # older nodes omit the default
+            terms.append(f"virtual_nodes={self.config.virtual_nodes}")
         self.members = Members(ctx, self.config, " ".join(terms), self._handle_request)
         self._timer: Timer | None = None
         self._operations = 0

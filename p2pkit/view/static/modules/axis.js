@@ -1,7 +1,7 @@
 // The id space as a ring or a row: where any id lies between the nodes. As `IdAxis` in
 // layout.py. Positions are in the layout's units, from -1 to 1.
 
-const TREE_HEIGHT = 0.5;
+const TREE_HEIGHT = 0.56;
 const MAX_DEPTH = 50; // bits of an id that a fraction holds
 
 const turnOf = ([x, y]) => (Math.atan2(x, -y) / (2 * Math.PI) + 1) % 1;
@@ -41,6 +41,7 @@ class Axis {
     this.deepest = Math.max(this.deepest, fork.level + 1);
     let middle = first;
     while (prefix(middle, fork.depth + 1) % 2 === 0) middle++;
+    fork.middle = middle;
     fork.x = (this.split(first, middle - 1, fork, "0").x + this.split(middle, last, fork, "1").x) / 2;
     return fork;
   }
@@ -60,6 +61,12 @@ class Axis {
   stop(at) {
     const { ids, stops } = this;
     const i = Math.max(1, ids.findIndex((id) => id >= at));
+    // In a tree, an id stays on its own side of the fork between two leaves.
+    const fork = this.forks.find((one) => one.middle === i);
+    if (fork) {
+      const border = Math.floor(ids[i] * 2 ** (fork.depth + 1)) / 2 ** (fork.depth + 1), k = at < border ? i - 1 : i;
+      return stops[k] + ((stops[i - 1] + stops[i]) / 2 - stops[k]) * (at - ids[k]) / (border - ids[k] || 1);
+    }
     return stops[i - 1] + (stops[i] - stops[i - 1]) * (at - ids[i - 1]) / (ids[i] - ids[i - 1] || 1);
   }
 
@@ -71,6 +78,6 @@ class Axis {
 
   // What must be in sight besides the nodes: the tree above a row, and the arcs below it.
   corners() {
-    return this.isRow ? [[-0.96, -TREE_HEIGHT], [0.96, 0.27]] : [[-1, -1], [1, 1]];
+    return this.isRow ? [[-0.96, -TREE_HEIGHT], [0.96, 0.24]] : [[-1, -1], [1, 1]];
   }
 }

@@ -36,7 +36,7 @@ export function paintGroups({ context, layer, inks, px, drawing }, looks) {
 export function paintIdSpace(tools, axis) {
   const { viewer, living } = tools.drawing, keys = new Map();
   for (const [, look] of living) {
-    for (const key of look.keys ?? []) {
+    for (const key of tools.drawing.isAboutAnother ? [] : look.keys ?? []) {
       if (!keys.has(String(key))) keys.set(String(key), { key, holders: [] });
       keys.get(String(key)).holders.push(look.at);
     }
@@ -71,7 +71,8 @@ function paintTree({ context, layer, inks, px, point, unit, drawing }, axis) {
   }
   Object.assign(context, { font: font(px, 400), textAlign: "center" });
   for (const { x, parent, bit } of axis.forks) {
-    if (!parent || Math.abs(x - parent.x) * unit < 1.6 * px) continue;
+    if (!parent || Math.abs(x - parent.x) * unit < 1.2 * px) continue;
+    if (own > 0 && (own < parent.first || own > parent.last)) continue;
     const [across, down] = point([(x + parent.x) / 2, axis.forkY(parent)]);
     layer.write(context, bit, across, down - 0.65 * px, inks.muted);
   }
@@ -79,21 +80,25 @@ function paintTree({ context, layer, inks, px, point, unit, drawing }, axis) {
 
 function paintRing({ context, layer, inks, px, point, unit }, axis) {
   Object.assign(context, { strokeStyle: `${inks.edge}30`, lineWidth: 0.06 * unit });
-  context.save();
-  // The nodes are on the canvas below.
-  const [x, y] = point([0, 0]);
-  circle(context, [x, y], 2 * unit);
-  for (const name of layer.stage.shown.nodes.size <= MAX_DECORATED ? layer.stage.shown.nodes.keys() : []) {
-    const [across, down] = layer.at(name);
-    context.moveTo(across + layer.radius(name), down);
-    context.arc(across, down, layer.radius(name), 0, 2 * Math.PI);
-  }
-  context.clip("evenodd");
-  circle(context, [x, y], unit);
+  circle(context, point([0, 0]), unit);
   context.stroke();
+  Object.assign(context, { strokeStyle: inks.muted, lineWidth: 1.5, font: font(px, 400), textAlign: "center" });
+  polygon(context, [-0.03, 0.06].map((inset) => point(axis.point(axis.stop(0), inset))));
+  context.stroke();
+  layer.write(context, "id 0", ...point(axis.point(axis.stop(0), 0.06 + px / unit)), inks.muted);
+}
+
+// The nodes are on the canvas below: this uncovers them again.
+export function uncoverNodes({ context, layer }) {
+  const { nodes } = layer.stage.shown;
+  if (nodes.size > MAX_DECORATED) return;
+  context.save();
+  Object.assign(context, { globalCompositeOperation: "destination-out", fillStyle: "#000000" });
+  for (const name of nodes.keys()) {
+    circle(context, layer.at(name), layer.radius(name));
+    context.fill();
+  }
   context.restore();
-  Object.assign(context, { font: font(px, 400), textAlign: "center" });
-  layer.write(context, "id 0", ...point(axis.point(axis.stop(0), -0.1 - 1.6 * px / unit)), inks.muted);
 }
 
 function paintSubtree({ context, inks, px, point, drawing }, axis, [first, last, label, name]) {
@@ -107,9 +112,9 @@ function paintSubtree({ context, inks, px, point, drawing }, axis, [first, last,
   context.fill();
   context.stroke();
   context.font = font(px);
-  if (label && context.measureText(label).width < right - left) {
-    pill(context, label, [(left + right) / 2, y + 0.3 * px], color, inks, px);
-  }
+  // A narrow box gets only the last word, such as a number.
+  const text = [label, label.split(" ").at(-1)].find((one) => context.measureText(one).width + 10 < right - left);
+  if (text) pill(context, text, [(left + right) / 2, y + 0.5 * px], color, inks, px);
 }
 
 // Clockwise along the ring, or along the row, between two stops.

@@ -2,7 +2,7 @@
 
 import { axisOf } from "./axis.js";
 import { paintChart } from "./chart.js";
-import { paintGroups, paintIdSpace, paintNodeParts, paintTrails } from "./decorations.js";
+import { paintGroups, paintIdSpace, paintNodeParts, paintTrails, uncoverNodes } from "./decorations.js";
 import { brief, font } from "./shapes.js";
 
 const SCALE = 400; // units of vis-network in one of the layout
@@ -71,6 +71,9 @@ export class Drawing {
     const { selection, player } = this.view, able = this.living.filter(([, look]) => look.sees || look.ranges);
     const chosen = selection.node ?? player.hops[0]?.source;
     const found = chosen ? able.find(([name]) => name === chosen) : able.find(([, look]) => look.is_viewer) ?? able[0];
+    // A path is played, and the keys and the chart are those of some other operation.
+    this.isAboutAnother = player.hops.length > 0 &&
+      able.some(([name, look]) => look.is_viewer && name !== player.hops[0].source);
     this.viewer = found ? { name: found[0], ...found[1] } : null;
   }
 
@@ -78,11 +81,25 @@ export class Drawing {
     const { scene, changed } = this.view, sees = this.viewer?.sees;
     for (const [name, look] of scene.looks) {
       const isSeen = sees || scene.nodes.get(name)?.state !== "dead";
-      const fill = isSeen ? this.color(sees?.[name] ?? look.color) : undefined;
+      const fill = isSeen ? this.color(sees?.[name] ?? look.color ?? this.rangeColor(name, look)) : undefined;
       if (fill !== this.fills.get(name)) changed.nodes.add(name);
       this.fills.set(name, fill);
     }
     this.colorsAll = this.living.length > 0 && this.living.every(([name]) => this.fills.get(name));
+  }
+
+  // A neighbor of the viewer takes the color of the range that it is in.
+  rangeColor(name, { at }) {
+    const { viewer, view: { scene } } = this;
+    const range = this.axis?.isRow && viewer?.ranges?.find(([first, last]) => first <= at && at < last);
+    return range && scene.hasEdge(viewer.name, name) ? range[3] : undefined;
+  }
+
+  // Of an edge that is drawn for one node only: the first such kind stands out.
+  localColor(kind) {
+    const { scene: { legend: { edges } }, looks: { inks } } = this.view;
+    const first = Object.keys(edges).find((one) => edges[one] === "selected");
+    return edges[kind] !== "selected" || kind === first ? inks.accent : inks.muted;
   }
 
   fill(node) {
@@ -116,14 +133,14 @@ export class Drawing {
   chartSize(wide, high) {
     if (!this.chart) return [0, 0];
     const across = Math.min(Math.max(0.29 * wide, 210), 460);
-    return [across, Math.min(0.66 * across, (this.axis?.isRow ? 0.27 : 0.45) * high)];
+    return [across, Math.min(0.66 * across, (this.axis?.isRow ? 0.25 : 0.45) * high)];
   }
 
   // The control point of a curve between two nodes of a ring or a row; else null.
   bend(layer, [x1, y1, x2, y2]) {
     if (!this.axis) return null;
     const [x, y] = [(x1 + x2) / 2, (y1 + y2) / 2], long = Math.hypot(x2 - x1, y2 - y1), unit = SCALE * layer.scale;
-    if (this.axis.isRow) return [x, y + 0.42 * Math.sqrt(long * unit)];
+    if (this.axis.isRow) return [x, y + 0.5 * Math.sqrt(long * unit)];
     const [middle_x, middle_y] = layer.toPage({ x: 0, y: 0 }), share = 0.55 * Math.min(1, Math.sqrt(long / unit));
     return [x + (middle_x - x) * share, y + (middle_y - y) * share];
   }
@@ -148,13 +165,16 @@ export class Drawing {
     context.save();
     paintGroups(tools, scene.looks);
     if (this.axis) paintIdSpace(tools, this.axis);
+    uncoverNodes(tools);
     if (!player.hops.length) paintTrails(tools);
     paintNodeParts(tools);
     const [across, down] = this.chartSize(wide, high);
-    if (across) paintChart(context, [wide - across, high - down, across - 10, down - 6], scene, inks, px);
+    if (across && !this.isAboutAnother) {
+      paintChart(context, [wide - across, high - down, across - 10, down - 6], scene, inks, px);
+    }
     Object.assign(context, { font: font(px), textAlign: "right" });
     if (this.viewer?.sees) layer.ring(context, this.viewer.name, inks.ink, 2.5);
-    const { error } = scene.legend, note = this.viewer?.sees ? `as ${this.viewer.name} sees it` : "";
+    const { error } = scene.legend, note = this.viewer ? `as ${this.viewer.name} sees it` : "";
     layer.write(
       context,
       error ? `The drawing failed in ${error}` : note,
@@ -168,7 +188,16 @@ export class Drawing {
   // Rows of [mark, color, text].
   legend() {
     const { scene: { legend: { colors, scale } }, settings, looks } = this.view;
-    const rows = Object.entries(colors).slice(0, MAX_LEGEND_ROWS).map(([name, color]) => ["dot", color, name]);
+    const has = (part, name) => this.living?.some(([, look]) => look[part]?.some((one) => one[2] === name));
+    const mark = (name) => (has("trails", name) ? "line" : has("keys", name) ? "diamond" : "dot");
+    const rows = Object.entries(colors).slice(0, MAX_LEGEND_ROWS).map(([name, color]) => [mark(name), color, name]);
+    if (this.axis?.isRow && this.viewer?.ranges) {
+      rows.push([
+        "ramp",
+        [0, -1].map((i) => this.color(this.viewer.ranges.at(i)[3])).join(","),
+        `known to ${this.viewer.name}`,
+      ]);
+    }
     if (!scale || settings.color_by !== "state") return rows;
     return [["ramp", looks.colors.wave.join(","), `${scale[0]} ${brief(scale[1])} to ${brief(scale[2])}`], ...rows];
   }

@@ -1,0 +1,89 @@
+"""What the scenes of the DHTs share: long lookups, and a drawing of the latest."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import islice, pairwise
+from typing import Any
+
+from p2pkit.core import Finished, Step
+from p2pkit.core.description import Key, Look, Overview, Script, Stage, Trail, expect
+
+ROUTE = "route: each node names the next"
+"""The category of a lookup's arrows. In an iterative lookup, they are not messages."""
+
+MAX_SMALL_NODES = 64
+"""Up to this size a scene has small tables, or most lookups would take one hop."""
+
+RECENT_KEYS = 16
+"""How many of its newest keys a node reports."""
+
+Distance = Callable[[int, int], float]
+"""From a node's id to a key, as a fraction of the id space."""
+
+
+def put_then_get_from_afar(stage: Stage, distance: Distance) -> Script:
+    """Store a value, and fetch it at a node that is half the id space away."""
+    writer, value = stage.pick(), stage.word()
+    key = yield writer.put(value.encode())
+    yield 0.5
+    reader = stage.pick([x for x in stage.alive if distance(x.id, key) >= 0.5] or None)
+    found = yield reader.get(key)
+    expect(found == value.encode(), f"{reader} did not find {value!r}")
+    return f"{writer} stored {value!r} and {reader} found it."
+
+
+def recent_keys(items: dict[int, Any]) -> tuple[int, ...]:
+    """Return the keys that a node has stored last, for `Look.data`."""
+    return tuple(islice(reversed(items), RECENT_KEYS))
+
+
+def _route(done: Finished, distance: Distance) -> list[int]:
+    """Return the chain of referrals to the closest peer that answered."""
+    answered = [one for one in done.steps if one.outcome == "answered"]
+    step: Step | None = min(
+        answered, key=lambda one: distance(one.peer, done.target), default=None
+    )
+    route: list[int] = []
+    while step is not None:
+        route.insert(0, step.peer)
+        earlier = [x for x in answered if x.hop < step.hop and step.peer in x.returned]
+        step = max(earlier, key=lambda one: one.hop, default=None)
+    return route
+
+
+def draw_lookup(overview: Overview, distance: Distance, keys: int) -> dict[str, Look]:
+    """Return looks with the latest lookup's route and the latest `keys` keys.
+
+    The node that made the lookup becomes the viewer, and its values are the distance to
+    the key at each hop, in percent.
+    """
+    latest: dict[int, tuple[str, Finished]] = {}
+    for record in reversed(overview.records):
+        done = record.event
+        if isinstance(done, Finished) and done.verb in ("get", "lookup") and done.steps:
+            latest.setdefault(done.target, (record.node, done))
+            if len(latest) == keys:
+                break
+    if not latest:
+        return {}
+    source, done = next(iter(latest.values()))
+    marks = {key: Key(key, "", "key and its replicas") for key in latest}
+    marks[done.target] = Key(done.target, "key", "red")
+    looks = {
+        name: look._replace(keys=[marks[key] for key in look.data if key in marks])
+        for name, look in overview.looks.items()
+        if look.data and not marks.keys().isdisjoint(look.data)
+    }
+    if source in overview.ids:
+        route = [overview.ids[source], *_route(done, distance)]
+        hops = enumerate(pairwise(route), 1)
+        looks[source] = looks.get(source, overview.looks[source])._replace(
+            is_viewer=True,
+            trails=[Trail(pair, str(number), ROUTE) for number, pair in hops],
+            values={
+                f"hop {number}" if number else "start": 100 * distance(one, done.target)
+                for number, one in enumerate(route)
+            },
+        )
+    return looks
