@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from weakref import WeakKeyDictionary
 
 from p2pkit.cluster.actions import actions_of
+from p2pkit.cluster.live.following import Follower
 from p2pkit.cluster.live.journal import record_calls
 from p2pkit.cluster.scripts import CALL_TIMEOUT_S, ScriptRunner
 from p2pkit.cluster.tables import with_names
@@ -22,7 +23,6 @@ from p2pkit.core import (
     Address,
     Crashed,
     Finished,
-    Heard,
     LocalProtocolError,
     P2PError,
     Record,
@@ -31,6 +31,7 @@ from p2pkit.core import (
 from p2pkit.core.description import Script, Stage
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Partition
+from p2pkit.observe.epidemic import receipt_of
 from p2pkit.protocols.registry import describe
 
 if TYPE_CHECKING:
@@ -66,6 +67,8 @@ class Director:
         The most recent ones, oldest first.
     listeners : list of function
         Each is called with every `Outcome`, from a timer; it must not block.
+    follower : Follower or None
+        Has the messages of the latest action that began while the cluster was watched.
     """
 
     def __init__(self, run: Run, options: Options) -> None:
@@ -75,6 +78,7 @@ class Director:
         self.is_paused = self.has_workload = False
         self.outcomes: deque[Outcome] = deque(maxlen=MAX_OUTCOMES)
         self.listeners: list[Callable[[Outcome], object]] = []
+        self.follower: Follower | None = None
         self._memory: dict[str, Any] = {}
         self._started = {"action": 0, "setup": 0, "workload": 0}
         self._completed = self._failed = self._in_progress = 0
@@ -230,6 +234,11 @@ class Director:
             reason = f"{name} is not a script: yield its calls, as in yield node.ping()"
             raise LocalProtocolError(reason)
         self._started[purpose] += 1
+        follower = None
+        if purpose == "action" and self._run.watching.is_active:
+            # Receipts have positive numbers, and the lowest bit is `VIA_TIMER`.
+            title, cause = name.replace("_", " "), -2 * self._started[purpose]
+            follower = self.follower = Follower(self._run, title, cause)
         future, began_s = Future[Outcome](), stage.now()
 
         def on_end(text: Any, error: Exception | None) -> None:
@@ -239,6 +248,8 @@ class Director:
             path = _last_path(stage, node)
             ok, text = error is None, str(text or "")
             outcome = Outcome(name, ok, text, began_s, stage.now(), path)
+            if follower is not None:
+                follower.ended_s = outcome.ended_s
             if purpose != "setup":
                 self._completed += ok
                 self._failed += not ok
@@ -247,7 +258,8 @@ class Director:
                     listener(outcome)
             future.set_result(outcome)
 
-        ScriptRunner(self._run, self._options, stage, script, on_end).resume()
+        cause = follower.cause if follower else 0
+        ScriptRunner(self._run, self._options, stage, script, on_end, cause).resume()
         return future
 
 
@@ -257,14 +269,14 @@ def _run_round(workload: Callable[[Stage], Script], stage: Stage) -> Script:
 
 
 def _last_path(stage: Stage, node: str) -> Record | None:
-    """Return the last lookup or broadcast that a node began during a script."""
-    for record in reversed(list(stage.records()) if node else []):
-        event = record.event
-        is_lookup = isinstance(event, Finished) and event.steps
-        is_origin = isinstance(event, Heard) and event.sender is None
-        if record.node == node and (is_lookup or is_origin):
-            return record
-    return None
+    """Return the last broadcast that a node began during a script, or else lookup.
+
+    A search by flooding is both, but its steps are only the hits.
+    """
+    own = [one for one in stage.records() if one.node == node] if node else []
+    origins = [x for x in own if (it := receipt_of(x.event)) and it.sender is None]
+    lookups = [x for x in own if isinstance(x.event, Finished) and x.event.steps]
+    return next(reversed(origins or lookups), None)
 
 
 _DIRECTORS: WeakKeyDictionary[Cluster, Director] = WeakKeyDictionary()

@@ -10,11 +10,13 @@ import logging
 from collections import deque
 from collections.abc import Callable, Iterable
 from functools import cache, partial
+from itertools import count
 from sys import intern
 from typing import Any, Protocol
 
 from p2pkit.cluster.arguments import InvalidArgument, Mismatch
 from p2pkit.cluster.carrier import HONEST_KIND, NodeCrashed, NodeKind
+from p2pkit.cluster.live.causes import CauseLog, LogEntry
 from p2pkit.cluster.live.telemetry import (
     HostUpdate,
     LossSampler,
@@ -110,6 +112,8 @@ class Population:
         self._earlier: dict[str, Counters] = {}  # up to each node's latest restart
         self._waiting: dict[str, dict[Operation[Any], None]] = {}
         self._default_link = plan.link
+        self._logs: dict[int, CauseLog] = {}  # at most one, by the cause it follows
+        self._receipt_numbers = count(2, 2)
 
     def do(self, command: str, *args: Any) -> Operation[Any]:
         """Execute one command; the operation carries its result or its error."""
@@ -127,6 +131,8 @@ class Population:
 
     def on_record(self, record: Record) -> None:
         """Handle a driver's record: a crash fails the node's pending operations."""
+        for log in self._logs.values():
+            log.on_record(record)
         if isinstance(record.event, Crashed):
             self._fail_pending(record.node, crash_error(record.node, record.event))
 
@@ -153,9 +159,10 @@ class Population:
         args: tuple[Any, ...],
         kwargs: dict[str, Any],
         mismatches: tuple[Mismatch, ...] = (),
+        cause: int = 0,
     ) -> Any:
         """Call a public method of a node; arguments and result pass by value."""
-        call, copy = getattr(self._protocol(name), verb), self._copy
+        call, copy = getattr(self._protocol(name, cause), verb), self._copy
         value = self._call_guarded(
             name, call, args and copy(args), kwargs and copy(kwargs), mismatches
         )
@@ -166,11 +173,11 @@ class Population:
         return self._track(name, value)
 
     def do_apply(
-        self, name: str, function: Callable[..., Any], args: tuple[Any, ...]
+        self, name: str, function: Callable[..., Any], args: tuple[Any, ...], cause: int = 0
     ) -> Any:
         """Return ``function(protocol, *args)``; an error does not crash the node."""
         try:
-            value = function(self._protocol(name), *args)
+            value = function(self._protocol(name, cause), *args)
         except P2PError:
             raise
         except Exception as error:
@@ -327,11 +334,12 @@ class Population:
     def _maintain(self, name: str) -> Operation[Any]:
         return _as_operation("maintain", self._protocol(name).maintain())
 
-    def _protocol(self, name: str) -> Any:
+    def _protocol(self, name: str, cause: int = 0) -> Any:
         node = self.nodes[name]
         if node.state == "dead":
             reason = f"{name} is dead: restart it before calling it"
             raise ClusterError(reason)
+        node.cause = cause
         return node.protocol
 
     def _call_guarded(
@@ -405,6 +413,22 @@ class Population:
     def do_unwatch(self) -> None:
         """Stop reporting changes."""
         self.telemetry = self.driver.tap = None
+        self._logs = {}
+
+    def do_follow(self, cause: int) -> None:
+        """Log the cause of every message, in place of any earlier log."""
+        sampler, now = self._active_telemetry.sampler, self.driver.now
+        self.driver.tap = log = CauseLog(self.nodes, now, self._receipt_numbers, sampler)
+        self._logs = {cause: log}
+
+    def do_causes(self, cause: int) -> list[LogEntry]:
+        """Return the new entries of a log; none if it has been replaced."""
+        return self._logs[cause].take() if cause in self._logs else []
+
+    def do_unfollow(self, cause: int) -> None:
+        """Stop a log, unless it has been replaced."""
+        if cause in self._logs:
+            self.driver.tap = self._logs.pop(cause).behind
 
     def do_listen(self, limit: int) -> int:
         """Record the next `limit` messages; return how many were sent so far."""

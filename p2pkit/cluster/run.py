@@ -478,7 +478,7 @@ class Run:
     # Calls of the nodes' methods.
 
     def call(
-        self, index: int, verb: str, args: tuple[Any, ...], kwargs: dict[str, Any]
+        self, index: int, verb: str, args: tuple[Any, ...], kwargs: dict[str, Any], cause: int = 0
     ) -> Future[Any]:
         """Start a call of a node's public method, and record it in the history.
 
@@ -498,7 +498,7 @@ class Run:
             if verb not in READ_ONLY_METHODS:
                 self.history.refuse(seat.index, verb, bound, reason)
             raise ClusterError(reason)
-        command = seat.name, verb, args, kwargs, mismatches
+        command = seat.name, verb, args, kwargs, mismatches, cause
         if verb in READ_ONLY_METHODS:
             return self.carrier.begin(seat.host, "call", *command)
         call = self.history.invoke(seat.index, verb, bound, self.carrier.now())

@@ -32,7 +32,8 @@ CALL_TIMEOUT_S = 120.0
 class ScriptRunner:
     """A script in progress; `on_end` receives its result or its error, once.
 
-    The script resumes from a timer, never from inside a node's own call.
+    The script resumes from a timer, never from inside a node's own call. Its calls
+    have the given `cause`, see `live.causes`.
     """
 
     def __init__(
@@ -42,9 +43,10 @@ class ScriptRunner:
         stage: Stage,
         script: Script,
         on_end: Callable[[Any, Exception | None], None],
+        cause: int = 0,
     ) -> None:
         self._run, self._stage, self._script, self._on_end = run, stage, script, on_end
-        self._options = options
+        self._options, self._cause = options, cause
         self._timer: Any = None
         self._step = 0  # callbacks from an earlier step must not resume the script
 
@@ -116,11 +118,11 @@ class ScriptRunner:
         try:
             match request:
                 case Call(node, str(verb), args, kwargs):
-                    return run.call(node, verb, args, dict(kwargs))
+                    return run.call(node, verb, args, dict(kwargs), self._cause)
                 case Call(node, function, args):
                     seat = run.record_of(node)
                     return run.carrier.begin(
-                        seat.host, "apply", seat.name, function, args
+                        seat.host, "apply", seat.name, function, args, self._cause
                     )
                 case Fault(node, "kill"):
                     run.kill(run.record_of(node))

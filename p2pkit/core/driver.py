@@ -36,6 +36,9 @@ WRITE_QUEUE_BYTES = 4 << 20
 MAX_STREAMS = 1024
 """Maximum streams per node, incoming and outgoing together."""
 
+VIA_TIMER = 1
+"""The bit of a node's `cause` that is set while a timer's callback runs."""
+
 OnRecord = Callable[[Record], None]
 
 
@@ -102,6 +105,7 @@ class NodeTimer(msgspec.Struct, eq=False):
 
     _call: Callable[[], None] | None
     _node: Node | None
+    _cause: int = 0  # the node's when it set the timer
 
     @property
     def is_canceled(self) -> bool:
@@ -121,7 +125,7 @@ class NodeTimer(msgspec.Struct, eq=False):
         if node is None:
             call()
         elif node.state is ALIVE:
-            self._call = None
+            self._call, node.cause = None, self._cause | VIA_TIMER
             node.guard(call)
         elif node.state is NodeState.PAUSED:
             node.held_timers.append(self)
@@ -145,11 +149,14 @@ class Node:
         driver's time ``t``; see `set_pace`.
     sent, received : Tallies
         The drivers' fast access to `counters`.
+    cause : int
+        The call or receipt that the node is handling, see `cluster.live.causes`.
     """
 
     __slots__ = (
-        "_counters", "_driver", "_drops", "ahead_s", "fault_rng", "held_timers", "me",
-        "name", "pace", "protocol", "received", "rng", "sent", "sockets", "state",
+        "_counters", "_driver", "_drops", "ahead_s", "cause", "fault_rng",
+        "held_timers", "me", "name", "pace", "protocol", "received", "rng", "sent",
+        "sockets", "state",
     )  # fmt: skip
 
     def __init__(self, driver: Driver, name: str, me: Contact) -> None:
@@ -157,6 +164,7 @@ class Node:
         self.protocol: Any = None
         self.state = NodeState.ALIVE
         self.pace, self.ahead_s = 1.0, 0.0
+        self.cause = 0
         self.held_timers: list[NodeTimer] = []  # timers that expired during a pause
         self.sockets: tuple[Node, ...] = ()  # see `bind`
         self.rng = seeded(driver.seed, name)  # for its protocol

@@ -33,6 +33,7 @@ class PendingRequest(Struct):
     sends: int | None
     early_s: float | None = None
     resends: int = 0
+    cause: int = 0  # one timer serves all requests, so each keeps its own cause
 
 
 class Requests:
@@ -58,6 +59,7 @@ class Requests:
         self._due: list[tuple[float, int, bytes]] = []
         self._order = count()
         self._timer: Timer | None = None
+        self._node: Any = None  # the driver's node, known once a timer is set
 
     def __len__(self) -> int:
         return len(self._pending)
@@ -103,7 +105,7 @@ class Requests:
             tid = ctx.rng.getrandbits(32).to_bytes(4, "big")
         message = make(tid)
         deadline_s = now + self.timeout_s
-        self._pending[tid] = PendingRequest(
+        pending = self._pending[tid] = PendingRequest(
             to, message, deadline_s, on_reply, on_failure, on_slow, sends, early_s
         )
         first_s = min(early_s or self.resend_s, self.timeout_s)
@@ -112,6 +114,9 @@ class Requests:
             if self._timer is not None:
                 self._timer.cancel()
             self._timer = ctx.after(first_s, self._on_due)
+            self._node = self._node or getattr(self._timer, "_node", None)
+        if self._node is not None:
+            pending.cause = self._node.cause
         ctx.send(to, message)
 
     def settle(self, sender: Address, tid: bytes) -> PendingRequest | None:
@@ -145,6 +150,8 @@ class Requests:
             self._timer = self.ctx.after(wait_s, self._on_due) if due else None
 
     def _resend_or_fail(self, tid: bytes, pending: PendingRequest, now: float) -> None:
+        if self._node is not None:
+            self._node.cause = pending.cause
         if now + 1e-3 >= pending.deadline_s:
             del self._pending[tid]
             pending.on_failure()

@@ -121,7 +121,7 @@ class NetContext:
 
     def after(self, delay_s: float, call: Callable[[], None]) -> NodeTimer:
         """Schedule `call` in `delay_s` seconds; it never runs before this returns."""
-        timer = NodeTimer(call, self._node)
+        timer = NodeTimer(call, self._node, self._node.cause)
         if delay_s <= 0:
             self._network.call_soon(timer.fire)
         else:

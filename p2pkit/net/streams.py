@@ -52,7 +52,10 @@ ACCEPT_BACKOFF_S = 0.1
 class StreamNode(NetNode):
     """One node that listens for streams and opens them."""
 
-    __slots__ = ("_codec", "_connecting", "_held_calls", "framing", "streams", "totals")
+    __slots__ = (
+        "_codec", "_connect_causes", "_connecting", "_held_calls", "framing", "streams",
+        "totals",
+    )  # fmt: skip
 
     def __init__(
         self,
@@ -67,6 +70,7 @@ class StreamNode(NetNode):
         self._codec, self.framing = codec, framing
         self.streams: dict[Address, NetStream] = {}
         self._connecting: set[Address] = set()
+        self._connect_causes: dict[Address, int] = {}
         self._held_calls: deque[Callable[[], None]] = deque()
         self.totals = StreamTotals()
 
@@ -80,6 +84,7 @@ class StreamNode(NetNode):
         if to in self.streams or to in self._connecting:
             return
         self._connecting.add(to)
+        self._connect_causes[to] = self.cause
         there_s = self.link_delay_s(self.me.address, to, 0)
         back_s = self.link_delay_s(to, self.me.address, 0)
         refused = partial(self.run_or_defer, partial(self._on_refused, to))
@@ -124,7 +129,7 @@ class StreamNode(NetNode):
         stream.is_delivering = False
         if self.streams.get(stream.peer) is stream:
             del self.streams[stream.peer]
-            self.guard(self.protocol.on_closed, stream.peer)
+            self._notify(self.protocol.on_closed, stream.peer)
 
     def on_payload(self, stream: NetStream, payload: bytes) -> None:
         """Decode one message and deliver it to the protocol."""
@@ -249,11 +254,15 @@ class StreamNode(NetNode):
 
     def _on_refused(self, to: Address) -> None:
         self._connecting.discard(to)
-        self.guard(self.protocol.on_closed, to)
+        self._notify(self.protocol.on_closed, to)
 
     def _notify_connected(self, stream: NetStream) -> None:
         if stream.is_delivering:
-            self.guard(self.protocol.on_connected, stream.peer)
+            self._notify(self.protocol.on_connected, stream.peer)
+
+    def _notify(self, call: Callable[[Address], None], peer: Address) -> None:
+        self.cause = self._connect_causes.pop(peer, 0)
+        self.guard(call, peer)
 
     def _release_address(self, *, abrupt: bool) -> None:
         super()._release_address(abrupt=abrupt)

@@ -38,6 +38,9 @@ __all__ = [
 ANSWERED = "answered"
 """The outcome of a lookup request that the peer answered."""
 
+UNANSWERED = "unanswered"
+"""The outcome of a request that the lookup no longer needed; not a timeout."""
+
 MAX_NAMED = 3
 """Maximum contacts that a caption names; the rest are only counted."""
 
@@ -188,6 +191,12 @@ class Hop(msgspec.Struct, frozen=True, gc=False):
         What happens, such as ``n03 asks n00; n00 returns n20 and n08``.
     returned : tuple of str
         Names of the contacts in the reply.
+    role : str
+        ``unneeded`` for a request that was still open when its lookup ended. For a
+        message of a followed action also ``lost``, ``duplicate``, ``edge`` if the
+        receiver does not forward it, or ``back`` if it goes to an earlier node.
+    size_bytes : int
+        The payload of such a message; otherwise 0.
     """
 
     at_s: float
@@ -200,6 +209,8 @@ class Hop(msgspec.Struct, frozen=True, gc=False):
     depth: int = 0
     caption: str = ""
     returned: tuple[str, ...] = ()
+    role: str = ""
+    size_bytes: int = 0
 
 
 def labels(snapshot: Snapshot) -> dict[Any, str]:
@@ -273,7 +284,8 @@ def _hops(finished: Finished, source: str, named: Mapping[Any, str]) -> list[Hop
         ok, depth = step.outcome == ANSWERED, max(step.hop, 1)
         hop = (step.asked_s, took_s, sender, peer, finished.verb, ok, number, depth)
         returned = tuple(name_of(one, named) for one in step.returned)
-        found.append(Hop(*hop, text, returned))
+        role = "unneeded" if step.outcome == UNANSWERED else ""
+        found.append(Hop(*hop, text, returned, role))
     return found
 
 
@@ -306,9 +318,7 @@ def _is_forwarded_by(step: Step, steps: tuple[Step, ...]) -> bool:
 
 def _describe_reply(step: Step, named: Mapping[Any, str]) -> str:
     if step.outcome != ANSWERED:
-        return (
-            "times out" if step.outcome == "failed" else "has not answered by the end"
-        )
+        return "is no longer needed" if step.outcome == UNANSWERED else "times out"
     shown = [name_of(one, named) for one in step.returned[:MAX_NAMED]]
     if len(step.returned) > MAX_NAMED:
         shown.append(f"{len(step.returned) - MAX_NAMED} more")

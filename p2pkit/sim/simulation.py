@@ -338,7 +338,7 @@ class Scheduler:
         self, at_s: float, call: Callable[[], None], node: SimNode | None = None
     ) -> NodeTimer:
         """Schedule `call` at `at_s`, which must not be in the past; return a timer."""
-        timer = NodeTimer(call, node)
+        timer = NodeTimer(call, node, 0 if node is None else node.cause)
         heappush(self._heap, (at_s, next(self._order), timer, NO_ADDRESS, None))
         return timer
 
@@ -787,6 +787,7 @@ class SimStreamNode(SimNode):
     """One node whose protocol runs on streams, in virtual time."""
 
     __slots__ = (
+        "_connect_causes",
         "_held_calls",
         "connecting",
         "framing",
@@ -807,6 +808,7 @@ class SimStreamNode(SimNode):
         self.framing = framing
         self.streams: dict[Address, StreamEnd] = {}
         self.connecting: set[Address] = set()
+        self._connect_causes: dict[Address, int] = {}
         self._held_calls: deque[Callable[[], None]] = deque()
         self.on_stream_message: Any = (
             None  # replaces `hear` if the node also has datagrams
@@ -847,6 +849,7 @@ class SimStreamNode(SimNode):
             self._counters.drop("too many streams")
             there_s = None
         self.connecting.add(to)
+        self._connect_causes[to] = self.cause
         if there_s is None:
             self.call_soon(partial(self._on_refused, to))
         else:
@@ -856,9 +859,11 @@ class SimStreamNode(SimNode):
     def notify_connected(self, end: StreamEnd) -> None:
         """Call the protocol's `on_connected`, unless the stream has closed since."""
         if end.is_open:
+            self.cause = self._connect_causes.pop(end.peer, 0)
             self.guard(self.protocol.on_connected, end.peer)
 
     def notify_closed(self, peer: Address) -> None:
+        self.cause = self._connect_causes.pop(peer, 0)
         self.guard(self.protocol.on_closed, peer)
 
     def _link_delay_s(self, source: Address, to: Address, size: int) -> float | None:

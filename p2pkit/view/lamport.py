@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 
 from p2pkit.core import Codec, Finished, LocalProtocolError, Record
 from p2pkit.observe.frames import MessageTransit, Note, decoded
-from p2pkit.observe.paths import ANSWERED, hops_of, labels, name_of
+from p2pkit.observe.paths import ANSWERED, UNANSWERED, hops_of, labels, name_of
 from p2pkit.view.layout import natural_key
 from p2pkit.view.picture import KEY_COLOR, message_colors
 from p2pkit.view.svg import Point, save, svg_image
@@ -181,7 +181,8 @@ def arrows_of(
         found = [
             Arrow(
                 hop.at_s, hop.at_s + hop.took_s, hop.source, hop.target, hop.label,
-                "" if hop.ok else "no answer", f"hop {hop.depth}" if hop.depth else "",
+                "" if hop.ok or hop.role == "unneeded" else "no answer",
+                f"hop {hop.depth}" if hop.depth else "",
             )
             for hop in hops_of(what, trace, named)
         ]  # fmt: skip
@@ -209,7 +210,8 @@ def _step_arrows(
         half_s = (step.asked_s + step.ended_s) / 2
         ways = (asker, peer, finished.verb)
         if step.outcome != ANSWERED:
-            found.append(Arrow(step.asked_s, None, *ways, "no answer", step.outcome))
+            lost = "" if step.outcome == UNANSWERED else "no answer"
+            found.append(Arrow(step.asked_s, None, *ways, lost, step.outcome))
             continue
         found.append(Arrow(step.asked_s, half_s, *ways, "", f"hop {step.hop}. {guess}"))
         back = f"named {len(step.returned)} contacts"

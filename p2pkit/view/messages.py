@@ -7,11 +7,12 @@ A view receives ``hello`` (the whole state), ``frames``, ``set``, ``reply``, ``p
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgspec
 
+from p2pkit.cluster.live.following import Follower, Report
 from p2pkit.core import LocalProtocolError, P2PError, brief, format_address, short
 from p2pkit.observe.frames import Frame, NodeFrame
 from p2pkit.observe.paths import Hop
@@ -59,12 +60,40 @@ def encode_json(message: Mapping[str, Any]) -> str:
     return msgspec.json.encode(message, enc_hook=str).decode()
 
 
+PLAY_S = 4.0
+"""Default playback duration of a path, whose real duration is often milliseconds."""
+
+
 def play_message(
-    hops: Iterable[Hop], speed: float, title: str, *, step: bool
+    hops: Sequence[Hop], speed: float | None, title: str, *, step: bool
 ) -> dict[str, Any]:
-    """Return the message that makes a view play a path."""
+    """Return the message that makes a view play a path; by default in `PLAY_S`."""
+    if speed is None:
+        first_s = min((hop.at_s for hop in hops), default=0.0)
+        last_s = max((hop.at_s + hop.took_s for hop in hops), default=0.0)
+        speed = (last_s - first_s) / PLAY_S
+    speed = max(speed, 1e-6)
     rows = [msgspec.to_builtins(hop) for hop in hops]
     return {"type": "play", "hops": rows, "speed": speed, "title": title, "step": step}
+
+
+MAX_DRAWN_HOPS = 1_500
+"""Maximum messages of an operation that a view draws; its cost counts them all."""
+
+
+def operation_message(follower: Follower, report: Report) -> dict[str, Any]:
+    """Return the fields that make a path a followed operation: its cost and notes."""
+    hops, notes, began_s = report.hops, report.notes, follower.began_s
+    if len(hops) > MAX_DRAWN_HOPS:
+        notes = [f"Only the first {MAX_DRAWN_HOPS:,} are drawn.", *notes]
+    cost = {
+        "messages": len(hops),
+        "bytes": sum(one.size_bytes for one in hops),
+        "hops": max((one.depth for one in hops if one.ok), default=0),
+        "last_s": max((x.at_s + x.took_s for x in hops), default=began_s) - began_s,
+        "result_s": None if follower.ended_s is None else follower.ended_s - began_s,
+    }
+    return {"cost": cost, "notes": notes, "is_complete": report.is_complete}
 
 
 def error_message(error: BaseException) -> str:

@@ -554,7 +554,7 @@ def hop_lines(graph: Overlay, hops: Sequence[Hop]) -> tuple[Line, ...]:
         Line(
             hop.source,
             hop.target,
-            colors[i] if hop.ok else FAILED_COLOR,
+            OTHER_COLOR if hop.role == "unneeded" else colors[i] if hop.ok else FAILED_COLOR,
             thin * (max(1.4, 3.4 - 0.5 * hop.depth) if hop.depth else 1.8),
             not hop.ok,
             hop.number,
@@ -573,6 +573,7 @@ def _hop_title(hop: Hop) -> str:
     depth = f", hop {hop.depth}" if hop.depth else ""
     took = f" after {hop.took_s * 1000:.1f} ms" if hop.took_s else ""
     outcome = "" if hop.ok and not took else ", arrived" if hop.ok else ", no answer"
+    outcome = ", no longer needed" if hop.role == "unneeded" else outcome
     begin = f"{hop.number}: {hop.source} to {hop.target}, {hop.label}{depth}"
     return f"{begin} at {hop.at_s:.3f} s{outcome}{took}"
 

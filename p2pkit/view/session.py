@@ -29,17 +29,14 @@ MARKS_HZ = 600.0
 TIMEOUT_S = 5.0
 """Maximum seconds for the thread to end, or for the first scene to arrive."""
 
-DEFAULT_PLAY_S = 4.0
-"""Default playback duration of a path, whose real duration is often milliseconds."""
-
 MAX_IN_FLIGHT_SPEED = 0.1
 """Maximum virtual-time speed at which in-flight messages are drawn."""
 
 MAX_NODES_IN_FLIGHT = 2_000
 """Maximum cluster size for drawing in-flight messages, which are slow to list."""
 
-QUIET_S = 1.5
-"""Seconds of the run without a new receiver after which a broadcast is drawn."""
+FOLLOW_S = 0.3
+"""Seconds of the run between two updates of the action that a view follows."""
 
 ENDED_TEXT = "The cluster is closed; this is its recording."
 
@@ -121,7 +118,9 @@ class Session:
         self._playing = NO_PATH | {"number": self._playing["number"] + 1}
         self._state: dict[str, Any] = self.controller.state()
         self._flights_key: Any = None  # when the flights in `_state` were listed
-        self._spreading: tuple[Any, int, float] | None = None
+        # The action being followed, when it was last polled, and its messages by then
+        self._followed: tuple[Any, float, int] = None, 0.0, 0
+        self._dismiss()
 
     def start(self) -> None:
         """Start the threads that read the cluster's frames and run commands."""
@@ -255,6 +254,7 @@ class Session:
             case {"type": "command"} if not self.has_ended:
                 self._workers.submit(message, answer)
             case {"type": "clear"}:
+                self._dismiss()
                 self._show_path(None, NO_PATH)
             case _:
                 pass  # the port itself answers ``hello``
@@ -281,29 +281,23 @@ class Session:
 
     def play(self, what: Any, speed: float | None, *, step: bool = False) -> int:
         """Play a path in every view; return its number of hops."""
-        hops = self._hops(what)
+        trace = getattr(self.cluster, "trace", ())
+        hops = hops_of(what, trace, self.frame_store.node_names())
         if not hops:
             reason = "this path has no hops to play: the node sent no request"
             raise LocalProtocolError(reason)
-        first_s = min(hop.at_s for hop in hops)
-        span_s = max(hop.at_s + hop.took_s for hop in hops) - first_s
-        factor = speed if speed is not None else span_s / DEFAULT_PLAY_S
-        message = messages.play_message(
-            hops, max(factor, 1e-6), hops[0].label, step=step
-        )
-        self._show_path(what, message)
+        self._dismiss()
+        message = messages.play_message(hops, speed, hops[0].label, step=step)
+        self._show_path(what, message, key_of(what))
         return len(hops)
 
-    def _hops(self, what: Any) -> list[Hop]:
-        return hops_of(
-            what, getattr(self.cluster, "trace", ()), self.frame_store.node_names()
-        )
-
-    def _show_path(self, path: Any, message: dict[str, Any]) -> None:
+    def _show_path(
+        self, path: Any, message: dict[str, Any], key: int | None = None
+    ) -> None:
         """Set or clear the animated path in all current and future views."""
         with self._lock:
-            self.path, self.frame_store.key = path, key_of(path)
-            number, key = self._playing["number"] + 1, self.frame_store.key
+            self.path, self.frame_store.key = path, key
+            number = self._playing["number"] + 1
             label = "" if key is None else f"key {short(key, self._id_bits)}"
             self._playing = {**message, "number": number, "key": label}
             self.broadcast(
@@ -354,21 +348,31 @@ class Session:
             return {"flights": flights, "message_colors": self.frame_store.colors}
 
     def _show_outcomes(self) -> None:
-        """Add finished actions to the history, and animate their message paths."""
+        """Add finished actions to the history, and show the latest one's messages."""
         desk = self.controller
         for outcome in desk.take_outcomes():
             desk.history.append(HistoryLine(outcome.ended_s, outcome.text, outcome.ok))
-            self._spreading = (outcome.path, -1, -QUIET_S) if outcome.path else None
-        if self._spreading is None:
+        follower = desk.director and desk.director.follower
+        if not follower or follower is self._dismissed:
             return
-        (path, before, at_s), now_s = self._spreading, desk.run.carrier.now()
-        if now_s >= at_s + QUIET_S:
-            count = len(self._hops(path))
-            self._spreading = path, count, now_s
-            if count == before or isinstance(path.event, Finished):
-                self._spreading = None
-                if count:
-                    self.play(path, None)
+        now_s, (shown, polled_s, count) = desk.run.carrier.now(), self._followed
+        is_stepping = desk.clock is not None and not desk.clock.is_running
+        if follower is shown and now_s <= polled_s + (0 if is_stepping else FOLLOW_S):
+            return
+        report = follower.report()
+        self._followed = follower, now_s, len(report.hops)
+        if follower is not shown or len(report.hops) != count or report.is_complete:
+            hops = report.hops[: messages.MAX_DRAWN_HOPS]
+            message = messages.play_message(hops, None, follower.title, step=False)
+            message |= messages.operation_message(follower, report)
+            self._show_path(hops or None, message, key_of(report.lookup))
+        if report.is_complete:
+            self._dismiss()
+
+    def _dismiss(self) -> None:
+        """Show no more of the latest action."""
+        director = self.controller.director
+        self._dismissed = director and director.follower
 
     def _metadata(self, *, live: bool) -> dict[str, Any]:
         menu = self.menu if live else None

@@ -34,7 +34,7 @@ from p2pkit.observe.frames import (
     merged,
 )
 from p2pkit.observe.meters import ATTACKER, MEASURED_METHODS, AttackMeters, Meter
-from p2pkit.observe.paths import forwarder
+from p2pkit.observe.paths import UNANSWERED, forwarder
 from p2pkit.protocols.registry import find_description
 
 MAX_MARKS = 4_000
@@ -279,7 +279,8 @@ class FrameBuilder:
             before = forwarder(step, event.steps)
             source = name if before is None else self.names.of_id(before)
             target = self.names.of_id(step.peer)
-            if source is not None and target is not None:
+            # A request that was no longer needed must not look like a timeout.
+            if source and target and step.outcome != UNANSWERED:
                 took_s, ok = step.ended_s - step.asked_s, step.outcome == "answered"
                 flight = step.asked_s, took_s, 0, ok
                 self._mark(Mark("step", source, target, event.verb, *flight))

@@ -642,9 +642,14 @@ class ArrivalSampler(Sampler):
     def _matches(self, mark: SampledMessage, peer: Address, here: Address) -> bool:
         """Return whether a sampled message goes from `peer` to `here`.
 
-        On a stream, one of the two ends is identified by its host only.
+        On a stream, one of the two ends is identified by its host only. Behind a NAT,
+        both may be translated.
         """
-        source = self._nodes[mark.source].me.address
+        node: Any = self._nodes[mark.source]
+        source, internet = node.me.address, node.sim.faults.internet
+        if internet is not None:
+            ends = (mark.to, here), (peer, source)
+            return all(internet.public_host(a) == internet.public_host(b) for a, b in ends)
         return (mark.to == here and source[0] == peer[0]) or (
             source == peer and mark.to[0] == here[0]
         )

@@ -1,0 +1,258 @@
+"""Follows one operation: joins the hosts' cause logs into its messages and its cost.
+
+A message belongs to the operation if one of its calls, or the receipt of one of its
+messages, caused it. Gossip waits for a periodic timer, which breaks that chain, so a
+message also belongs to it if it carries a broadcast that the operation began.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections import defaultdict
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from msgspec.structs import replace
+
+from p2pkit.cluster.live.causes import LogEntry
+from p2pkit.core import Address, Record
+from p2pkit.core.driver import VIA_TIMER
+from p2pkit.observe.frames import MAX_SKEW_S
+from p2pkit.observe.paths import Hop, hops_of
+
+if TYPE_CHECKING:
+    from p2pkit.cluster.run import Run
+
+QUIET_S = 1.5
+"""Seconds without a message, after its result, after which an operation is over."""
+
+MAX_TAIL_S = 15.0
+"""Maximum seconds that an operation is followed after its result."""
+
+MIN_ID_BYTES = 8
+"""A shorter id of a broadcast could occur in an unrelated payload by chance."""
+
+
+class Report(NamedTuple):
+    """The messages of an operation so far, in the order sent."""
+
+    hops: list[Hop]
+    notes: list[str]  # in which ways the count may be inexact
+    lookup: Record | None  # its last lookup
+    is_complete: bool
+
+
+@dataclass(eq=False)
+class _Message:
+    sent: LogEntry
+    target: str
+    heard: LogEntry | None = None
+    lost: str = ""
+    is_ambiguous: bool = False  # an equal message was in flight on the same link
+    effects: list[_Message] = field(default_factory=list)
+    # The nodes on the chain of its causes, with the type of message that each sent
+    chain: dict[str, str] = field(default_factory=dict)
+    depth: int = 1
+    is_back: bool = False  # it goes to an earlier node of its chain, as a reply does
+
+
+class Follower:
+    """Makes the hosts log causes, for the operation whose calls have this `cause`."""
+
+    def __init__(self, run: Run, title: str, cause: int) -> None:
+        self._run, self.title, self.cause = run, title, cause
+        self.ended_s: float | None = None  # when the operation had its result
+        self._log: list[LogEntry] = []
+        self._last: Report | None = None
+        self._lock = threading.Lock()  # several views may show one cluster
+        run.watching.request_all("follow", cause)
+        self.began_s = run.carrier.now()
+
+    def report(self) -> Report:
+        """Return what is known so far; once that is complete, the hosts stop."""
+        run, now_s, ended_s = self._run, self._run.carrier.now(), self.ended_s
+        with self._lock:
+            if self._last is None or not self._last.is_complete:
+                for entries in run.watching.request_all("causes", self.cause):
+                    self._log += entries
+                self._log.sort(key=lambda one: one.at_s)
+                self._last = _Operation(run, self._log, self.cause, ended_s).report(now_s)
+                if self._last.is_complete:
+                    self._log = []
+                    run.hosts.broadcast("unfollow", self.cause)
+            return self._last
+
+
+def _pair(log: list[LogEntry], run: Run) -> list[_Message]:
+    """Return every sent message with its receipt or loss, matched by payload."""
+    name_of = run.frame_builder.names.of_address
+    listening = {one.address for one in run.records}
+    waiting: dict[Any, list[_Message]] = defaultdict(list)
+    messages = []
+
+    def fit(address: Address, name: str) -> int:
+        # The address of a stream, a NAT or a relay may belong to any node.
+        return 1 if name_of(address) == name else -2 * (address in listening)
+
+    # Receipts count as later, since the clocks of two hosts differ slightly.
+    skew_s = 0.0 if run.is_virtual else MAX_SKEW_S
+    for one in sorted(log, key=lambda x: x.at_s + skew_s * (x.way == "heard")):
+        if one.way == "sent":
+            messages.append(_Message(one, name_of(one.peer)))
+            waiting[one.what].append(messages[-1])
+        elif one.way == "lost":
+            for message in reversed(waiting[one.what]):
+                if (message.sent.node, message.sent.peer) == (one.node, one.peer):
+                    message.lost = one.kind
+                    waiting[one.what].remove(message)
+                    break
+        elif one.way == "heard" and (equal := waiting[one.what]):
+            fits = [fit(x.sent.peer, one.node) + fit(one.peer, x.sent.node) for x in equal]
+            if (most := max(fits)) >= 0:
+                best = [x for x, it in zip(equal, fits, strict=True) if it == most]
+                best[0].heard, best[0].target = one, one.node
+                equal.remove(best[0])
+                for message in best if len({x.sent.cause for x in best}) > 1 else ():
+                    message.is_ambiguous = True
+    return messages
+
+
+class _Operation:
+    """The messages of a log that descend from the calls with the cause `root`."""
+
+    def __init__(
+        self, run: Run, log: list[LogEntry], root: int, ended_s: float | None
+    ) -> None:
+        self._log, self._root = log, root
+        self._names = {one.id: one.name for one in run.records}
+        self._ours: list[_Message] = []
+        self._by_receipt: dict[tuple[str, int], _Message] = {}
+        self._others = self._carried = 0
+        self._is_cut_off = False
+        self._end_s = float("inf") if ended_s is None else ended_s + QUIET_S
+        messages = _pair(log, run)
+        self._find_broadcasts(messages)
+        self._select(messages, self._end_s - QUIET_S + MAX_TAIL_S)
+
+    def _find_broadcasts(self, messages: list[_Message]) -> None:
+        """Find the operation's broadcasts, and the first receipt at each node."""
+        origins = [x for x in self._log if x.way == "origin" and self._is_root(x)]
+        ours = {(one.kind, one.what) for one in origins}
+        ids = (what for _, what in ours if isinstance(what, bytes))
+        self._ids = [one for one in ids if len(one) >= MIN_ID_BYTES]
+        first = {(one.node, one.what): one for one in origins}
+        for one in self._log:
+            if one.way == "receipt" and (one.kind, one.what) in ours:
+                first.setdefault((one.node, one.what), one)
+        causes = {(one.node, one.cause) for one in first.values()}
+        self._firsts = {
+            x for x in messages if x.heard and (x.target, x.heard.cause) in causes
+        }
+        self._carriers = {one.sent.kind for one in self._firsts}
+
+    def _is_root(self, entry: LogEntry) -> bool:
+        return entry.cause & ~VIA_TIMER == self._root
+
+    def _cause_of(self, entry: LogEntry) -> _Message | None:
+        return self._by_receipt.get((entry.node, entry.cause & ~VIA_TIMER))
+
+    def _select(self, messages: list[_Message], last_s: float) -> None:
+        reached: dict[str, _Message] = {}  # each node's first receipt of a broadcast
+        involved: set[str] = set()
+        for one in messages:
+            sent = one.sent
+            if sent.at_s > self._end_s:
+                break
+            parent = self._cause_of(sent)
+            is_caused = parent is not None or self._is_root(sent)
+            carries = one in self._firsts or (
+                sent.kind in self._carriers and any(x in sent.what[0] for x in self._ids)
+            )
+            if not (is_caused or carries):
+                self._others += sent.node in involved
+                continue
+            if sent.at_s > last_s:
+                self._is_cut_off, self._end_s = True, last_s
+                break
+            self._carried += not is_caused
+            # A periodic round forwards what its node received first.
+            if carries and (not is_caused or sent.cause & VIA_TIMER):
+                parent = reached.get(sent.node)
+            if parent is not None:
+                parent.effects.append(one)
+                one.is_back = parent.chain.get(one.target, sent.kind) != sent.kind
+                one.chain, one.depth = parent.chain, parent.depth + (not one.is_back)
+            one.chain = {sent.node: sent.kind} | one.chain
+            # The answer to a periodic round may concern anything that it carried.
+            if one.heard is not None and (is_caused or one in self._firsts):
+                self._by_receipt[one.target, one.heard.cause] = one
+            if one in self._firsts:
+                reached[one.target] = one
+            involved |= {sent.node, one.target}
+            self._ours.append(one)
+            self._end_s = max(self._end_s, (one.heard or sent).at_s + QUIET_S)
+
+    def report(self, now_s: float) -> Report:
+        lookups = [
+            Record(one.at_s, one.node, one.what)
+            for one in self._log
+            if one.way == "lookup" and (self._is_root(one) or self._cause_of(one))
+        ]
+        steps = defaultdict(list)
+        for lookup in [] if self._carriers else lookups:
+            for step in hops_of(lookup, named=self._names):
+                steps[step.source, step.target].append(step)
+        is_complete, hops = now_s >= self._end_s, []
+        for number, one in enumerate(self._ours, start=1):
+            hop, due = self._hop(one, number, is_complete), steps[one.sent.node, one.target]
+            # A lookup's own record says more about its requests.
+            if due and hop.at_s >= due[0].at_s - MAX_SKEW_S and (step := due.pop(0)):
+                for each in one, *one.effects:
+                    each.depth = step.depth
+                hop = replace(hop, depth=step.depth)
+                if one.heard is not None:
+                    said = {"caption": step.caption, "returned": step.returned}
+                    hop = replace(hop, role=step.role, **said)
+            hops.append(hop)
+        return Report(hops, self._notes(), lookups[-1] if lookups else None, is_complete)
+
+    def _hop(self, one: _Message, number: int, is_complete: bool) -> Hop:
+        sent, target, role, text = one.sent, one.target, "", ""
+        if one.lost:
+            role, text = "lost", f"; it is lost ({one.lost})"
+        elif one.heard is None and is_complete:
+            role, text = "lost", "; it was not seen to arrive"
+        elif one in self._firsts:
+            text = f" at hop {one.depth}"
+            if is_complete and all(x.sent.kind != sent.kind for x in one.effects):
+                role, text = "edge", f"{text}; {target} does not forward it"
+        elif one.heard is not None and sent.kind in self._carriers:
+            role, text = "duplicate", f"; {target} has seen it before"
+        elif one.is_back:
+            role = "back"
+        way = "back to" if role == "back" else "to"
+        took_s = max(0.0, (one.heard or sent).at_s - sent.at_s)
+        return Hop(
+            sent.at_s, took_s, sent.node, target, sent.kind, role != "lost", number,
+            one.depth, f"{sent.node} sends {sent.kind} {way} {target}{text}",
+            role=role, size_bytes=sent.what[1],
+        )  # fmt: skip
+
+    def _notes(self) -> list[str]:
+        timed = sum(one.sent.cause & VIA_TIMER for one in self._ours) - self._carried
+        unsure = sum(one.is_ambiguous for one in self._ours)
+        is_full = any(x.way == "full" and x.at_s < self._end_s for x in self._log)
+        notes = {
+            "Incomplete: there was too much traffic to record.": is_full,
+            f"Incomplete: it still sent messages {MAX_TAIL_S:g} s after its result.": (
+                self._is_cut_off
+            ),
+            f"Sent in periodic rounds, possibly with other data: {self._carried:,}.": (
+                self._carried
+            ),
+            f"Sent by its timers, which may also serve other work: {timed:,}.": timed > 0,
+            f"Matched by order, since equal messages were in flight: {unsure:,}.": unsure,
+            f"Other messages of these nodes, not counted: {self._others:,}; whether "
+            "they carry its effects is not known.": self._others,
+        }
+        return [text for text, applies in notes.items() if applies]

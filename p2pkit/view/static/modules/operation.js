@@ -1,0 +1,44 @@
+// A followed operation: how its hops look, its cost in words, and the dimming of all else.
+
+const DIMMING = 0.72; // opacity of the background color over what is not involved
+
+// By `Hop.role`; `legend` is the mark and the text of its row in the legend.
+const ROLES = {
+  back: { dashes: [6, 3], width: 0.7, legend: ["dash", "going back"] },
+  duplicate: { width: 0.4, isMuted: true, legend: ["line", "duplicate"] },
+  edge: { legend: ["ghost", "not forwarded"] },
+  unneeded: { dashes: [2, 4], width: 0.7, isMuted: true, legend: ["dash", "no longer needed"] },
+  lost: { dashes: [5, 4], isFailed: true, legend: ["dash", "lost"] },
+  failed: { dashes: [5, 4], isFailed: true, legend: ["dash", "timed out"] },
+};
+
+export const styleOf = ({ role, ok }) => ({ dashes: [], width: 1, ...ROLES[role || (ok ? "" : "failed")] });
+
+export function duration(span_s) {
+  return span_s < 1 ? `${Number((1000 * span_s).toPrecision(3))} ms` : `${Number(span_s.toPrecision(3))} s`;
+}
+
+const counted = (count, noun) => `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`;
+
+export function costText({ messages, bytes, hops, last_s, result_s }, isComplete) {
+  const amounts = [counted(messages, "message"), counted(bytes, "byte"), counted(hops, "hop"), duration(last_s)];
+  const result = result_s === null ? "" : `; result after ${duration(result_s)}`;
+  return `${isComplete ? "Cost" : "So far"}: ${messages ? amounts.join(", ") : "no messages of its own"}${result}`;
+}
+
+// Covers the drawing, except for the nodes with these names.
+export function dimOthers(context, layer, names, paper) {
+  context.save();
+  Object.assign(context, { fillStyle: paper, globalAlpha: DIMMING });
+  context.fillRect(0, 0, 2 * layer.half.x, 2 * layer.half.y);
+  Object.assign(context, { globalCompositeOperation: "destination-out", globalAlpha: 1 });
+  context.beginPath();
+  for (const name of names) {
+    const at = layer.at(name);
+    if (!at) continue;
+    context.moveTo(...at);
+    context.arc(...at, 1.2 * layer.radius(name) + 1, 0, 2 * Math.PI);
+  }
+  context.fill();
+  context.restore();
+}
