@@ -173,7 +173,11 @@ class Population:
         return self._track(name, value)
 
     def do_apply(
-        self, name: str, function: Callable[..., Any], args: tuple[Any, ...], cause: int = 0
+        self,
+        name: str,
+        function: Callable[..., Any],
+        args: tuple[Any, ...],
+        cause: int = 0,
     ) -> Any:
         """Return ``function(protocol, *args)``; an error does not crash the node."""
         try:
@@ -418,7 +422,9 @@ class Population:
     def do_follow(self, cause: int) -> None:
         """Log the cause of every message, in place of any earlier log."""
         sampler, now = self._active_telemetry.sampler, self.driver.now
-        self.driver.tap = log = CauseLog(self.nodes, now, self._receipt_numbers, sampler)
+        self.driver.tap = log = CauseLog(
+            self.nodes, now, self._receipt_numbers, sampler
+        )
         self._logs = {cause: log}
 
     def do_causes(self, cause: int) -> list[LogEntry]:

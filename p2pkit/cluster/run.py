@@ -478,7 +478,12 @@ class Run:
     # Calls of the nodes' methods.
 
     def call(
-        self, index: int, verb: str, args: tuple[Any, ...], kwargs: dict[str, Any], cause: int = 0
+        self,
+        index: int,
+        verb: str,
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any],
+        cause: int = 0,
     ) -> Future[Any]:
         """Start a call of a node's public method, and record it in the history.
 

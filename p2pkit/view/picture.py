@@ -554,7 +554,11 @@ def hop_lines(graph: Overlay, hops: Sequence[Hop]) -> tuple[Line, ...]:
         Line(
             hop.source,
             hop.target,
-            OTHER_COLOR if hop.role == "unneeded" else colors[i] if hop.ok else FAILED_COLOR,
+            OTHER_COLOR
+            if hop.role == "unneeded"
+            else colors[i]
+            if hop.ok
+            else FAILED_COLOR,
             thin * (max(1.4, 3.4 - 0.5 * hop.depth) if hop.depth else 1.8),
             not hop.ok,
             hop.number,

@@ -10,9 +10,9 @@ import threading
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple, Protocol
 
-from p2pkit.core import ClusterError, Finished, LocalProtocolError, P2PError, short
+from p2pkit.core import ClusterError, LocalProtocolError, P2PError, short
 from p2pkit.observe.frames import Frame
-from p2pkit.observe.paths import Hop, hops_of
+from p2pkit.observe.paths import hops_of
 from p2pkit.view import commands, messages, panels
 from p2pkit.view.controller import Controller, HistoryLine
 from p2pkit.view.frame_store import FrameStore

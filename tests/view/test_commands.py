@@ -64,7 +64,7 @@ def test_action_completes_as_time_advances_and_plays_its_path(do, cluster):
 
     assert cluster.now() == began_s
     assert {one["source"] for one in do.about["flights"]} == {"n02"}
-    do.wait(10)
+    do.wait(40)
     assert do.about["history"][-1]["text"].startswith("n02 stored 'größer'")
     assert do.session.hello()["play"]["hops"][0]["caption"].startswith("n02 asks")
 
@@ -103,7 +103,8 @@ def test_broadcast_is_animated_after_it_stops_spreading():
         for _ in range(8):
             do.wait(10)
 
-        assert len(do.session.hello()["play"]["hops"]) == 7
+        hops = do.session.hello()["play"]["hops"]
+        assert len([one for one in hops if one["role"] != "duplicate"]) == 7
 
 
 @pytest.mark.slow

@@ -8,7 +8,7 @@ message also belongs to it if it carries a broadcast that the operation began.
 from __future__ import annotations
 
 import threading
-from collections import defaultdict
+from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -32,6 +32,16 @@ MAX_TAIL_S = 15.0
 MIN_ID_BYTES = 8
 """A shorter id of a broadcast could occur in an unrelated payload by chance."""
 
+NOTES = {
+    "full": "Incomplete: there was too much traffic to record.",
+    "late": f"Incomplete: it still sent messages {MAX_TAIL_S:g} s after its result.",
+    "carried": "Sent in periodic rounds, possibly with other data: {:,}.",
+    "timed": "Sent by its timers, which may also serve other work: {:,}.",
+    "ambiguous": "Matched by order, since equal messages were in flight: {:,}.",
+    "other": "Not counted: {:,} with other causes, which may carry its effects.",
+}
+"""What a view says about the ways in which a count of messages may be inexact."""
+
 
 class Report(NamedTuple):
     """The messages of an operation so far, in the order sent."""
@@ -49,11 +59,21 @@ class _Message:
     heard: LogEntry | None = None
     lost: str = ""
     is_ambiguous: bool = False  # an equal message was in flight on the same link
-    effects: list[_Message] = field(default_factory=list)
+    is_continued: bool = False  # it led to a message that is not a reply
     # The nodes on the chain of its causes, with the type of message that each sent
     chain: dict[str, str] = field(default_factory=dict)
+    parent: _Message | None = None
     depth: int = 1
-    is_back: bool = False  # it goes to an earlier node of its chain, as a reply does
+    is_return: bool = False  # it goes to an earlier node of its chain, as a reply does
+
+    def descend_from(self, parent: _Message | None) -> None:
+        self.parent, kind = parent, self.sent.kind
+        self.chain = dict(parent.chain if parent else {})
+        # A walker or a flood that meets an earlier node again is not a reply.
+        self.is_return = self.chain.get(self.target, kind) != kind
+        self.chain.setdefault(self.sent.node, kind)
+        while parent and not parent.is_continued and not self.is_return:
+            parent.is_continued, parent = True, parent.parent
 
 
 class Follower:
@@ -76,7 +96,9 @@ class Follower:
                 for entries in run.watching.request_all("causes", self.cause):
                     self._log += entries
                 self._log.sort(key=lambda one: one.at_s)
-                self._last = _Operation(run, self._log, self.cause, ended_s).report(now_s)
+                self._last = _Operation(run, self._log, self.cause, ended_s).report(
+                    now_s
+                )
                 if self._last.is_complete:
                     self._log = []
                     run.hosts.broadcast("unfollow", self.cause)
@@ -107,7 +129,9 @@ def _pair(log: list[LogEntry], run: Run) -> list[_Message]:
                     waiting[one.what].remove(message)
                     break
         elif one.way == "heard" and (equal := waiting[one.what]):
-            fits = [fit(x.sent.peer, one.node) + fit(one.peer, x.sent.node) for x in equal]
+            fits = [
+                fit(x.sent.peer, one.node) + fit(one.peer, x.sent.node) for x in equal
+            ]
             if (most := max(fits)) >= 0:
                 best = [x for x, it in zip(equal, fits, strict=True) if it == most]
                 best[0].heard, best[0].target = one, one.node
@@ -127,8 +151,7 @@ class _Operation:
         self._names = {one.id: one.name for one in run.records}
         self._ours: list[_Message] = []
         self._by_receipt: dict[tuple[str, int], _Message] = {}
-        self._others = self._carried = 0
-        self._is_cut_off = False
+        self._counts = Counter[str]()  # for `NOTES`
         self._end_s = float("inf") if ended_s is None else ended_s + QUIET_S
         messages = _pair(log, run)
         self._find_broadcasts(messages)
@@ -156,65 +179,68 @@ class _Operation:
     def _cause_of(self, entry: LogEntry) -> _Message | None:
         return self._by_receipt.get((entry.node, entry.cause & ~VIA_TIMER))
 
+    def _carries(self, one: _Message) -> bool:
+        """Return whether a message carries one of the operation's broadcasts."""
+        payload, is_carrier = one.sent.what[0], one.sent.kind in self._carriers
+        return one in self._firsts or (
+            is_carrier and any(x in payload for x in self._ids)
+        )
+
     def _select(self, messages: list[_Message], last_s: float) -> None:
         reached: dict[str, _Message] = {}  # each node's first receipt of a broadcast
-        involved: set[str] = set()
         for one in messages:
-            sent = one.sent
+            sent, parent = one.sent, self._cause_of(one.sent)
             if sent.at_s > self._end_s:
                 break
-            parent = self._cause_of(sent)
             is_caused = parent is not None or self._is_root(sent)
-            carries = one in self._firsts or (
-                sent.kind in self._carriers and any(x in sent.what[0] for x in self._ids)
-            )
-            if not (is_caused or carries):
-                self._others += sent.node in involved
+            if self._carries(one) and (not is_caused or sent.cause & VIA_TIMER):
+                parent = reached.get(sent.node)  # a timer forwards what came first
+            elif not is_caused:
+                self._counts["other"] += 1
                 continue
             if sent.at_s > last_s:
-                self._is_cut_off, self._end_s = True, last_s
+                self._counts["late"], self._end_s = 1, last_s
                 break
-            self._carried += not is_caused
-            # A periodic round forwards what its node received first.
-            if carries and (not is_caused or sent.cause & VIA_TIMER):
-                parent = reached.get(sent.node)
-            if parent is not None:
-                parent.effects.append(one)
-                one.is_back = parent.chain.get(one.target, sent.kind) != sent.kind
-                one.chain, one.depth = parent.chain, parent.depth + (not one.is_back)
-            one.chain = {sent.node: sent.kind} | one.chain
+            self._counts["timed"] += is_caused and sent.cause & VIA_TIMER
+            self._counts["carried"] += not is_caused
+            self._counts["ambiguous"] += one.is_ambiguous
+            one.descend_from(parent)
             # The answer to a periodic round may concern anything that it carried.
             if one.heard is not None and (is_caused or one in self._firsts):
                 self._by_receipt[one.target, one.heard.cause] = one
             if one in self._firsts:
                 reached[one.target] = one
-            involved |= {sent.node, one.target}
             self._ours.append(one)
             self._end_s = max(self._end_s, (one.heard or sent).at_s + QUIET_S)
 
     def report(self, now_s: float) -> Report:
+        log = [one for one in self._log if one.at_s <= self._end_s]
+        self._counts["full"] = sum(one.way == "full" for one in log)
         lookups = [
             Record(one.at_s, one.node, one.what)
-            for one in self._log
+            for one in log
             if one.way == "lookup" and (self._is_root(one) or self._cause_of(one))
         ]
         steps = defaultdict(list)
         for lookup in [] if self._carriers else lookups:
             for step in hops_of(lookup, named=self._names):
                 steps[step.source, step.target].append(step)
-        is_complete, hops = now_s >= self._end_s, []
-        for number, one in enumerate(self._ours, start=1):
-            hop, due = self._hop(one, number, is_complete), steps[one.sent.node, one.target]
+        is_complete = now_s >= self._end_s
+        hops: list[Hop] = []
+        for one in self._ours:
+            if one.parent is not None:
+                one.depth = one.parent.depth + (not one.is_return)
+            hop = self._hop(one, len(hops) + 1, is_complete)
             # A lookup's own record says more about its requests.
-            if due and hop.at_s >= due[0].at_s - MAX_SKEW_S and (step := due.pop(0)):
-                for each in one, *one.effects:
-                    each.depth = step.depth
-                hop = replace(hop, depth=step.depth)
-                if one.heard is not None:
-                    said = {"caption": step.caption, "returned": step.returned}
-                    hop = replace(hop, role=step.role, **said)
+            due = steps[hop.source, hop.target]
+            if due and hop.ok and hop.at_s >= due[0].at_s - MAX_SKEW_S:
+                step = due.pop(0)
+                one.depth = step.depth
+                hop = replace(hop, depth=step.depth, role=step.role)
+                hop = replace(hop, caption=step.caption, returned=step.returned)
             hops.append(hop)
-        return Report(hops, self._notes(), lookups[-1] if lookups else None, is_complete)
+        notes = [x.format(self._counts[k]) for k, x in NOTES.items() if self._counts[k]]
+        return Report(hops, notes, lookups[-1] if lookups else None, is_complete)
 
     def _hop(self, one: _Message, number: int, is_complete: bool) -> Hop:
         sent, target, role, text = one.sent, one.target, "", ""
@@ -224,11 +250,11 @@ class _Operation:
             role, text = "lost", "; it was not seen to arrive"
         elif one in self._firsts:
             text = f" at hop {one.depth}"
-            if is_complete and all(x.sent.kind != sent.kind for x in one.effects):
+            if is_complete and not one.is_continued:
                 role, text = "edge", f"{text}; {target} does not forward it"
         elif one.heard is not None and sent.kind in self._carriers:
             role, text = "duplicate", f"; {target} has seen it before"
-        elif one.is_back:
+        elif one.is_return and sent.node != next(iter(one.chain)):
             role = "back"
         way = "back to" if role == "back" else "to"
         took_s = max(0.0, (one.heard or sent).at_s - sent.at_s)
@@ -237,22 +263,3 @@ class _Operation:
             one.depth, f"{sent.node} sends {sent.kind} {way} {target}{text}",
             role=role, size_bytes=sent.what[1],
         )  # fmt: skip
-
-    def _notes(self) -> list[str]:
-        timed = sum(one.sent.cause & VIA_TIMER for one in self._ours) - self._carried
-        unsure = sum(one.is_ambiguous for one in self._ours)
-        is_full = any(x.way == "full" and x.at_s < self._end_s for x in self._log)
-        notes = {
-            "Incomplete: there was too much traffic to record.": is_full,
-            f"Incomplete: it still sent messages {MAX_TAIL_S:g} s after its result.": (
-                self._is_cut_off
-            ),
-            f"Sent in periodic rounds, possibly with other data: {self._carried:,}.": (
-                self._carried
-            ),
-            f"Sent by its timers, which may also serve other work: {timed:,}.": timed > 0,
-            f"Matched by order, since equal messages were in flight: {unsure:,}.": unsure,
-            f"Other messages of these nodes, not counted: {self._others:,}; whether "
-            "they carry its effects is not known.": self._others,
-        }
-        return [text for text, applies in notes.items() if applies]

@@ -648,8 +648,9 @@ class ArrivalSampler(Sampler):
         node: Any = self._nodes[mark.source]
         source, internet = node.me.address, node.sim.faults.internet
         if internet is not None:
-            ends = (mark.to, here), (peer, source)
-            return all(internet.public_host(a) == internet.public_host(b) for a, b in ends)
+            nats = [(internet.nat_of(x), x[0]) for x in (mark.to, source, here, peer)]
+            hosts = [nat.home.outside if nat else host for nat, host in nats]
+            return hosts[:2] == hosts[2:]
         return (mark.to == here and source[0] == peer[0]) or (
             source == peer and mark.to[0] == here[0]
         )

@@ -26,13 +26,11 @@ class ServerPopulation(SocketPopulation):
             del os.environ[name]  # no proxy is reachable from a private network
         return super().do_add(seats)
 
-    def do_call(
-        self, name: str, verb: str, args: Any, kwargs: Any, mismatches: Any = ()
-    ) -> Any:
+    def do_call(self, name: str, verb: str, args: Any, kwargs: Any, *more: Any) -> Any:
         """Call a client method in a thread, or a base `Protocol` method directly."""
         server = self._protocol(name)
         if hasattr(Protocol, verb) or not isinstance(server, Server):
-            return super().do_call(name, verb, args, kwargs, mismatches)
+            return super().do_call(name, verb, args, kwargs, *more)
         method = partial(getattr(server, verb), *args, **kwargs)
         return self._track(name, server._machine.call(verb, method))
 

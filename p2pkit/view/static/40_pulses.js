@@ -108,9 +108,9 @@ class Pulses extends Layer {
     const context = this.begin();
     this.blank = blank;
     this.dots = [];
-    view.player.paint(context, this, now);
-    this.paintLines(context, passing.filter(([mark]) => mark.kind !== "message"));
+    if (!view.player.isFollowing) this.paintLines(context, passing.filter(([mark]) => mark.kind !== "message"));
     this.paintMessages(context, passing.filter(([mark]) => mark.kind === "message" && mark !== chosen));
+    view.player.paint(context, this, now); // dims what is painted so far
     for (const one of flights) this.paintLarge(context, one.message, one.share, one.lane, flights.length <= MAX_NAMED);
     if (chosen && chosen.id === undefined) this.paintLarge(context, chosen, 0.5, 0, true);
   }

@@ -1,5 +1,9 @@
 // Player: a path on the overlay, step by step or in its own time, with a caption for each step.
 
+import { costText, dimOthers, styleOf } from "./modules/operation.js";
+import { SpaceTime } from "./modules/space_time.js";
+
+const HOVER_PX = 7; // how near the pointer must be to a hop
 const SHORTEST_HOP_MS = 250;
 const MAX_NUMBERED = 40; // hops up to which each has its number on it
 const BEND = 0.45; // how far a hop bends toward the middle of a circle
@@ -12,22 +16,67 @@ class Player {
     this.path = []; // the hops that are drawn, with their times on the page's clock
     this.counter = make("span", { className: "p2p-badge" });
     this.caption = make("span", { className: "p2p-told" });
+    this.diagram = new SpaceTime(this);
+    this.costLine = make("strong", { className: "p2p-cost" });
+    this.noteLine = make("span", { className: "p2p-note" });
     const small = (text, title, act) => button(text, title, act, { "aria-label": title, className: "p2p-small" });
     this.element = make("div", { className: "p2p-row p2p-path", role: "group", "aria-label": "Path", hidden: true },
       small("‹", "Previous step of the path", () => this.step(-1)), small("›", "Next step of the path", () => this.step(1)),
-      this.counter, this.caption, small("Replay", "Replay the path", () => this.begin()), small("Clear", "Clear the path", () => this.clear()));
+      this.counter, this.caption, this.opener = small("Diagram", "Show the space-time diagram", () => this.openDiagram(this.diagram.element.hidden)),
+      small("Replay", "Replay the path", () => this.begin()), small("Clear", "Clear the path", () => this.clear()),
+      this.summary = make("p", { className: "p2p-summary" }, this.costLine, " ", this.noteLine));
+    view.holder.addEventListener("pointermove", (event) => this.point(this.hopAt(event.offsetX, event.offsetY)));
+    view.holder.addEventListener("pointerleave", () => this.point(null));
   }
 
   get isBusy() { return this.path.some((hop) => hop.moving); }
 
-  // A path without hops clears the last one.
-  play({ hops, speed, title, step, key }) {
-    Object.assign(this, { hops, speed, title, key, path: [] });
-    this.element.hidden = !hops.length;
+  // Whether everything else is dimmed.
+  get isFollowing() { return Boolean(this.cost) && this.hops.length > 0; }
+
+  // A path without hops clears the last one. With a cost it is an action's messages, which
+  // grow until it is complete, and are then replayed.
+  play({ hops, speed, title, step, key, cost, notes = [], is_complete = true }) {
+    const isNew = !this.hops.length || !this.isGrowing;
+    Object.assign(this, { hops, speed, title, key, cost, path: [], pointed: null, isGrowing: !is_complete });
+    this.involved = new Set(hops.flatMap((hop) => [hop.source, hop.target]));
+    this.element.hidden = !hops.length && !cost;
+    this.summary.hidden = !cost;
+    setText(this.costLine, cost ? `${costText(cost, is_complete)}.` : "");
+    setText(this.noteLine, is_complete ? notes.join(" ") : "");
     this.view.looks.deepest = hops.reduce((most, hop) => Math.max(most, hop.depth), 1);
-    if (hops.length) step ? this.show(0) : this.begin();
+    if (step || !is_complete) this.show(step ? 0 : hops.length, false, Boolean(step));
+    else this.begin();
+    this.openDiagram(hops.length > 0 && (isNew || !cost ? Boolean(cost) : !this.diagram.element.hidden));
     this.view.labels.paint();
     this.view.wake();
+  }
+
+  openDiagram(isOpen) {
+    this.diagram.element.hidden = !isOpen;
+    this.opener.setAttribute("aria-pressed", isOpen);
+    this.diagram.draw();
+  }
+
+  // Highlights a hop, by its number, in the graph and in the diagram.
+  point(number) {
+    if (number === this.pointed) return;
+    this.pointed = number;
+    this.say(this.count);
+    this.view.wake();
+  }
+
+  hopAt(x, y) {
+    const layer = this.view.pulses;
+    let found = null, reach = HOVER_PX;
+    for (const hop of layer.half && !this.view.stage.hovered ? this.path : []) {
+      const ends = layer.ends(hop.source, hop.target), samples = ends ? Math.hypot(ends[2] - ends[0], ends[3] - ends[1]) / HOVER_PX : 0;
+      for (let sample = 1; sample < samples; sample++) {
+        const [along, over] = this.along(layer, ends, sample / samples), far = Math.hypot(along - x, over - y);
+        if (far < reach) [found, reach] = [hop.number, far];
+      }
+    }
+    return found;
   }
 
   begin() {
@@ -50,31 +99,35 @@ class Player {
     this.show(this.count + by > this.hops.length ? 1 : Math.max(this.count + by, 0), by > 0);
   }
 
-  show(count, moves) {
+  show(count, moves, isStepping = true) {
     const now = performance.now();
     this.caption.setAttribute("role", "status");
     this.path = this.hops.slice(0, count).map((hop, place) => this.drawn(hop, moves && place === count - 1 ? now : now - 1e6, 400));
-    this.isStepping = true;
+    this.isStepping = isStepping;
     this.say(count);
     this.view.wake();
   }
 
   say(count) {
-    const hop = this.hops[count - 1];
+    const step = this.pointed ?? count, hop = this.hops[step - 1];
     this.count = count;
-    setText(this.counter, `${this.title}: step ${count} of ${this.hops.length}`);
+    setText(this.counter, this.hops.length ? `${this.title}: step ${step} of ${this.hops.length}` : this.title ?? "");
     setText(this.caption, hop ? hop.caption || `${hop.source} to ${hop.target}` : "");
   }
 
   paint(context, layer, now) {
     const begun = this.path.filter((hop) => now >= hop.began), { looks } = this.view;
     if (!this.isStepping && this.path.length && begun.length !== this.count) this.say(begun.length);
-    const current = this.isStepping ? this.path.at(-1) : null;
-    for (const hop of begun) {
+    const current = this.pointed ? this.drawn(this.hops[this.pointed - 1], -Infinity, 1) : this.isStepping ? this.path.at(-1) : null;
+    this.diagram.mark(begun.length, current?.number, current ? [current.source, current.target] : [this.view.stage.hovered]);
+    if (this.isFollowing) dimOthers(context, layer, this.involved, looks.inks.paper);
+    const [muted, others] = [true, false].map((is) => begun.filter((hop) => Boolean(styleOf(hop).isMuted) === is));
+    for (const hop of [...muted, ...others, ...(current ? [current] : [])]) {
       const ends = layer.ends(hop.source, hop.target), share = Math.min(1, (now - hop.began) / hop.lasts_ms);
       hop.moving = share < 1;
-      context.globalAlpha = current && hop !== current ? 0.4 : 1;
-      if (ends) this.paintHop(context, layer, hop, ends, share);
+      context.globalAlpha = current && hop !== current ? 0.3 : styleOf(hop).isMuted && !current ? 0.55 : 1;
+      if (ends) this.paintHop(context, layer, hop, ends, share, hop === current);
+      if (hop.role === "edge" && share === 1) layer.ring(context, hop.target, looks.inks.muted, 1.5, [3, 2]);
     }
     context.globalAlpha = 1;
     for (const name of current?.returned ?? []) layer.ring(context, name, this.color(current), 2.5, [4, 3]);
@@ -88,16 +141,19 @@ class Player {
   }
 
   color(hop) {
-    return hop.ok ? this.view.looks.hopColor(hop.depth) : this.view.looks.colors.failed;
+    const { looks } = this.view, { isFailed, isMuted } = styleOf(hop);
+    if (isFailed || isMuted) return isFailed ? looks.colors.failed : looks.inks.muted;
+    return hop.role === "back" ? looks.inks.ink : looks.hopColor(hop.depth);
   }
 
-  paintHop(context, layer, hop, ends, share) {
+  paintHop(context, layer, hop, ends, share, isCurrent) {
+    const { dashes, width } = styleOf(hop);
     const [x1, y1, x2, y2] = ends, [bent_x, bent_y] = this.bend(layer, ends);
     const reach = share * Math.max(0.5, 1 - (layer.radius(hop.target) + 3) / Math.hypot(x2 - x1, y2 - y1));
     const [x, y] = this.along(layer, ends, reach), by = between([x1, y1, bent_x, bent_y], reach);
     context.strokeStyle = context.fillStyle = this.color(hop);
-    context.lineWidth = this.hops.length > MAX_NUMBERED ? 1.5 : 2.5;
-    context.setLineDash(hop.ok ? [] : [5, 4]);
+    context.lineWidth = isCurrent ? 3.5 : width * (this.hops.length > 4 * MAX_NUMBERED ? 1.5 : 2.5);
+    context.setLineDash(dashes);
     context.beginPath();
     context.moveTo(x1, y1);
     context.quadraticCurveTo(...by, x, y);
@@ -132,7 +188,7 @@ class Player {
 
   paintNumber(context, layer, hop) {
     const ends = layer.ends(hop.source, hop.target), { inks } = this.view.looks;
-    if (!ends || hop.moving) return;
+    if (!ends || hop.moving || hop.role === "back") return;
     const [x, y] = this.along(layer, ends, 0.72);
     Object.assign(context, { fillStyle: inks.paper, strokeStyle: this.color(hop), lineWidth: 1.5 });
     context.beginPath();
@@ -145,8 +201,10 @@ class Player {
 
   legend() {
     const { looks } = this.view;
-    const depths = [...new Set(this.path.filter((hop) => hop.ok).map((hop) => hop.depth))].sort((a, b) => a - b);
-    const others = this.path.some((hop) => !hop.ok) ? [["dash", looks.colors.failed, "no answer"]] : [];
+    const depths = [...new Set(this.path.filter((hop) => hop.ok && ["", "edge"].includes(hop.role ?? "")).map((hop) => hop.depth))].sort((a, b) => a - b);
+    const styled = new Map(this.path.map((hop) => [styleOf(hop).legend, hop]));
+    styled.delete(undefined);
+    const others = [...styled].map(([[mark, text], hop]) => [mark, hop.role === "edge" ? "transparent" : this.color(hop), text]);
     if (this.hops.length && this.key) others.push(["cross", looks.colors.key, this.key]);
     if (depths.length > 5) return [["ramp", looks.colors.wave.join(","), `hops 1 to ${depths.at(-1)}`], ...others];
     return [...depths.map((depth) => ["line", looks.hopColor(depth), `hop ${depth}`]), ...others];

@@ -46,7 +46,7 @@ Object.assign(View.prototype, {
     this.place.append(this.faults);
     this.side = make("div", { className: "p2p-side" }, this.hints, this.toolbar.element, this.panel.head, this.actions.element, this.panel.tables.element,
       this.panel.flights.element, this.history.element, this.conditions.element, this.display.element);
-    const stage = make("div", { className: "p2p-stage" }, this.place, this.pieces.element, this.bars.element, this.blocks.element);
+    const stage = make("div", { className: "p2p-stage" }, this.place, this.pieces.element, this.bars.element, this.blocks.element, this.player.diagram.element);
     const story = make("div", { className: "p2p-story" }, this.picker.element, this.player.element, this.ticker, this.status);
     const foot = make("div", { className: "p2p-foot" }, this.legend, this.caption);
     this.root.replaceChildren(this.header.element, this.meters.element,
@@ -72,6 +72,7 @@ Object.assign(View.prototype, {
   retheme() {
     if (!this.stage) return;
     this.looks.retheme();
+    this.player.diagram.draw();
     this.changed.all = true;
     this.stage.redraw();
     this.chrome();

@@ -45,7 +45,11 @@ export class SpaceTime {
 
     this.lanes = new Map(names.map((name) => {
       const y = rows.get(name), size = Math.min(12, Math.max(lane_px, MIN_NAMED_LANE_PX));
-      const label = shape("text", { x: MARGIN.left - 5, y: y + size / 3, "text-anchor": "end", "font-size": size }, name);
+      const label = shape(
+        "text",
+        { x: MARGIN.left - 5, y: y + size / 3, "text-anchor": "end", "font-size": size },
+        name,
+      );
       const className = lane_px < MIN_NAMED_LANE_PX ? "p2p-lane p2p-unnamed" : "p2p-lane";
       return [name, shape("g", { class: className }, shape("path", { d: `M${MARGIN.left} ${y}H${right}` }), label)];
     }));

@@ -1,0 +1,274 @@
+"""What a view draws for an action agrees with the wire and with the trace."""
+
+from collections import Counter
+
+import pytest
+
+from p2pkit import Cluster
+from p2pkit.cluster.actions import actions_of
+from p2pkit.cluster.director import director
+from p2pkit.cluster.live import causes
+from p2pkit.cluster.scenes import SCENES, start_scene
+from p2pkit.core import Finished, Message, MsgpackCodec, P2PError, Protocol, Requests
+from p2pkit.faults import Constant
+from p2pkit.observe.paths import hops_of, labels
+from p2pkit.protocols import PROTOCOLS
+from p2pkit.protocols.registry import describe
+from tests.view.test_commands import CommandRunner
+
+
+def follow(do, action, node="n03", **values):
+    """Run an action until the view has its cost; return what the view is sent."""
+    do("act", action=action, node=node, values=values)
+    return await_cost(do)
+
+
+def await_cost(do):
+    cluster = do.session.cluster
+    deadline_s = cluster.now() + 150
+    while not (played := do.session.hello()["play"])["is_complete"]:
+        assert cluster.now() < deadline_s
+        cluster.advance(0.5)
+        do.session.refresh()
+    return played
+
+
+def count(played, **fields):
+    return sum(fields.items() <= hop.items() for hop in played["hops"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", [*PROTOCOLS, *SCENES])
+def test_paths_losses_captions_and_cost_of_every_scene_agree_with_the_trace(name):
+    with start_scene(name, 8, carrier="virtual") as cluster:
+        do = CommandRunner(cluster)
+        do("loss", value=0.05)
+        with cluster.frames(1e5) as feed, cluster.messages(100_000) as window:
+            played = follow(do, do.about["actions"][0]["name"])
+            marks = [one for frame in feed.take(0) for one in frame.marks]
+        outcome = next(x for x in director(cluster).outcomes if x.name != "workload")
+        named, trace = labels(cluster.snapshot()), list(cluster.trace)
+        do.session.close()
+
+    sent = [one for one in window.flights if one.sent_s is not None]
+    wire = Counter((x.sent_s, x.source, x.kind, len(x.data), not x.lost) for x in sent)
+    hops, fields = played["hops"], ("at_s", "source", "label", "size_bytes", "ok")
+    # A NAT drops a datagram without telling its sender.
+    arrived = {(x.heard_s, x.target, x.kind) for x in window.flights if x.heard_s}
+    arrived = {(round(at_s, 9), *rest) for at_s, *rest in arrived}
+    unseen = [one for one in hops if "not seen to arrive" in one["caption"]]
+    drawn = Counter(tuple(x[k] for k in fields) for x in hops if x not in unseen)
+    assert not drawn - wire
+    assert not unseen or name == "turn"
+    for hop in hops:
+        end = round(hop["at_s"] + hop["took_s"], 9), hop["target"], hop["label"]
+        assert end in arrived or not hop["ok"]
+        assert hop["caption"].startswith((hop["source"], hop["target"]))
+        assert hop["target"] in hop["caption"]
+        assert hop["at_s"] >= outcome.began_s
+
+    lost = Counter((x.sent_s, x.source, x.kind) for x in sent if x.heard_s is None)
+    crosses = [one for one in marks if one.kind == "message" and not one.ok]
+    assert not Counter((x.at_s, x.source, x.label) for x in crosses) - lost
+
+    cost = played["cost"]
+    assert cost["messages"] == len(hops)
+    assert cost["bytes"] == sum(key[3] * n for key, n in drawn.items()) + sum(
+        one["size_bytes"] for one in unseen
+    )
+    assert cost["result_s"] == pytest.approx(outcome.ended_s - outcome.began_s)
+    assert bool(played["notes"]) or len(hops) == len(sent)
+
+    if outcome.path is not None and not isinstance(outcome.path.event, Finished):
+        spread = hops_of(outcome.path, trace, named)
+        links = {(one["source"], one["target"]) for one in hops if one["ok"]}
+        assert {one.target for one in spread} <= {target for _, target in links}
+
+
+def test_a_flood_shows_its_waves_duplicates_edge_and_hits():
+    with start_scene("gnutella", 16, carrier="virtual") as cluster:
+        do = CommandRunner(cluster)
+        cluster.advance(2)  # other floods are under way
+        played = follow(do, "search", "n12", ttl="2")
+        path = next(x.path for x in director(cluster).outcomes if x.name == "search")
+        spread = hops_of(path, cluster.trace, labels(cluster.snapshot()))
+
+    queries = [one for one in played["hops"] if one["label"] == "Query"]
+    firsts = [one for one in queries if one["role"] != "duplicate"]
+    assert {(x["source"], x["target"], x["depth"]) for x in firsts} == {
+        (x.source, x.target, x.depth) for x in spread
+    }
+    assert len(queries) > len(firsts)
+    assert count(played, role="edge") == sum(one.depth == 2 for one in spread) > 0
+    assert count(played, label="QueryHit", role="back") == (
+        len(played["hops"]) - len(queries)
+    )
+    assert played["cost"]["hops"] == 2
+
+
+def test_requests_that_a_lookup_no_longer_needed_are_not_failures():
+    with start_scene("kademlia", 24, carrier="virtual") as cluster:
+        director(cluster).pause()
+        director(cluster).act("put", 5)
+        do = CommandRunner(cluster)
+        with cluster.frames() as feed:
+            played = follow(do, "get", "n20")
+            marks = [one for frame in feed.take(0) for one in frame.marks]
+        steps = director(cluster).outcomes[-1].path.event.steps
+
+    unneeded = sum(step.outcome == "unanswered" for step in steps)
+    assert count(played, role="unneeded") == unneeded > 0
+    assert count(played, ok=True) == len(played["hops"]) == 2 * len(steps)
+    assert all(one.ok for one in marks)
+
+
+class Ask(Message, frozen=True):
+    tid: bytes
+    tag: bytes
+
+
+class Pass(Message, frozen=True):
+    tag: bytes
+
+
+class Bye(Message, frozen=True):
+    tag: bytes
+
+
+class Tick(Message, frozen=True):
+    pass
+
+
+class Relay(Protocol):
+    """Chains requests, a timer and a stream; a tag's length shows in each message."""
+
+    carrier, codec = "both", MsgpackCodec(Ask, Pass, Bye, Tick)
+
+    def __init__(self, ctx, config):
+        super().__init__(ctx, config)
+        self.requests = Requests(ctx, resend_s=0.1, timeout_s=5)
+        self.peer, self.tags = None, []
+
+    def link(self, peer):
+        self.peer = peer
+        self._tick()
+
+    def _tick(self):
+        self.ctx.send(self.peer, Tick())
+        self.ctx.after(0.03, self._tick)
+
+    def tell(self, tag: bytes):
+        """Send a request three times, since it is never answered."""
+        nothing = lambda *_: None  # noqa: E731
+        self.requests.ask(self.peer, lambda x: Ask(x, tag), nothing, nothing, sends=3)
+
+    def receive(self, sender, message):
+        if isinstance(message, Ask):
+            self.ctx.after(0.05, lambda: self.ctx.send(self.peer, Pass(message.tag)))
+        elif isinstance(message, Pass) and len(message.tag) > 50 and not self.tags:
+            self.tags.append(message.tag)
+            self.ctx.connect(self.peer)
+
+    def on_connected(self, peer):
+        if peer == self.peer:
+            self.ctx.send_stream(peer, Bye(self.tags[0]))
+
+    def receive_stream(self, sender, message):
+        pass
+
+    def on_closed(self, peer):
+        pass
+
+
+def start_relays(cluster):
+    cluster.link(latency=Constant(0.04))
+    for index, node in enumerate(cluster):
+        node.link(cluster[(index + 1) % len(cluster)].address)
+    do = CommandRunner(cluster)
+    cluster[0].tell(b"earlier")  # its timer also serves the action's request
+    do("act", action="tell", node="n00", values={"tag": "x" * 100})
+    cluster[0].tell(b"later")
+    return do
+
+
+@pytest.mark.parametrize(
+    "backend",
+    [{"carrier": "virtual"}, pytest.param({"processes": 2}, marks=pytest.mark.sockets)],
+    ids=["virtual", "sockets"],
+)
+def test_only_the_messages_that_an_action_caused_are_counted(backend):
+    with Cluster(Relay, 4, seed=1, **backend) as cluster:
+        do = start_relays(cluster)
+        played = await_cost(do)
+        do.session.close()
+
+    hops = played["hops"]
+    assert Counter(
+        (x["source"], x["target"], x["label"], x["depth"]) for x in hops
+    ) == {
+        ("n00", "n01", "Ask", 1): 3,
+        ("n01", "n02", "Pass", 2): 3,
+        ("n02", "n03", "Bye", 3): 1,
+    }
+    assert all(one["size_bytes"] > 100 and one["ok"] for one in hops)
+    assert "Sent by its timers, which may also serve other work: 3." in played["notes"]
+
+
+def test_a_count_that_exceeds_the_log_is_called_incomplete(monkeypatch):
+    monkeypatch.setattr(causes, "MAX_ENTRIES", 30)
+    with Cluster(Relay, 4, seed=1, carrier="virtual") as cluster:
+        played = await_cost(start_relays(cluster))
+
+    assert played["notes"][0].startswith("Incomplete")
+
+
+def test_following_does_not_change_a_run():
+    digests = set()
+    for is_followed in False, True:
+        with start_scene("kademlia", 8, carrier="virtual") as cluster:
+            do = CommandRunner(cluster) if is_followed else None
+            director(cluster).begin("put", 3)
+            for _ in range(6):
+                cluster.advance(0.5)
+                do and do.session.refresh()
+            digests.add((cluster.run.carrier.state(), cluster.trace.digest()))
+
+    assert len(digests) == 1
+
+
+@pytest.mark.parametrize(
+    ("name", "action"),
+    [("crdt", "increment"), ("anti-entropy", "put"), ("averaging", "hold")],
+)
+def test_an_update_succeeds_on_its_side_of_a_partition(name, action):
+    with start_scene(name, 6, carrier="virtual") as cluster:
+        director(cluster).pause()
+        cluster.partition([range(3), range(3, 6)])
+
+        assert "on its side of the partition" in director(cluster).act(action, 1)
+
+
+def test_adding_a_node_says_if_it_bridges_a_partition():
+    with start_scene("kademlia", 4, carrier="virtual") as cluster:
+        do = CommandRunner(cluster)
+        do("link", a="n00", b="n01", cut=True)
+        assert do("add")["said"] == "Added n04."
+        do("partition", nodes=["n00", "n01"])
+        assert "neither side" in do("add")["said"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", PROTOCOLS)
+def test_every_number_field_refuses_an_absurd_value_in_plain_words(name):
+    actions = actions_of(PROTOCOLS[name], describe(PROTOCOLS[name])).values()
+    fields = [
+        (action.name, one.name)
+        for action in actions
+        for one in action.parameters
+        if one.annotation in (int, float)
+    ]
+    for action, field in fields:
+        with start_scene(name, 4, carrier="virtual") as cluster:
+            for value in 10**30, -(10**30):
+                with pytest.raises(P2PError, match=f"not -?({10**30}|1e\\+30)$"):
+                    director(cluster).act(action, 3, **{field: value})
