@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Mapping
+from math import inf
 from typing import Any, NamedTuple, Protocol
 
+from p2pkit.cluster.live.following import Follower
 from p2pkit.core import ClusterError, LocalProtocolError, P2PError, short
 from p2pkit.observe.frames import Frame
-from p2pkit.observe.paths import hops_of
+from p2pkit.observe.paths import Hop, hops_of
 from p2pkit.view import commands, messages, panels
 from p2pkit.view.controller import Controller, HistoryLine
 from p2pkit.view.frame_store import FrameStore
@@ -118,8 +120,8 @@ class Session:
         self._playing = NO_PATH | {"number": self._playing["number"] + 1}
         self._state: dict[str, Any] = self.controller.state()
         self._flights_key: Any = None  # when the flights in `_state` were listed
-        # The action being followed, when it was last polled, and its messages by then
-        self._followed: tuple[Any, float, int] = None, 0.0, 0
+        # The action being followed, when it was last polled, and what was shown
+        self._followed: tuple[Any, float, Any] = None, 0.0, None
         self._dismiss()
 
     def start(self) -> None:
@@ -281,8 +283,7 @@ class Session:
 
     def play(self, what: Any, speed: float | None, *, step: bool = False) -> int:
         """Play a path in every view; return its number of hops."""
-        trace = getattr(self.cluster, "trace", ())
-        hops = hops_of(what, trace, self.frame_store.node_names())
+        hops = self._hops(what)
         if not hops:
             reason = "this path has no hops to play: the node sent no request"
             raise LocalProtocolError(reason)
@@ -290,6 +291,11 @@ class Session:
         message = messages.play_message(hops, speed, hops[0].label, step=step)
         self._show_path(what, message, key_of(what))
         return len(hops)
+
+    def _hops(self, what: Any) -> list[Hop]:
+        return hops_of(
+            what, getattr(self.cluster, "trace", ()), self.frame_store.node_names()
+        )
 
     def _show_path(
         self, path: Any, message: dict[str, Any], key: int | None = None
@@ -350,24 +356,32 @@ class Session:
     def _show_outcomes(self) -> None:
         """Add finished actions to the history, and show the latest one's messages."""
         desk = self.controller
+        follower = desk.director.follower if desk.director else None
         for outcome in desk.take_outcomes():
             desk.history.append(HistoryLine(outcome.ended_s, outcome.text, outcome.ok))
-        follower = desk.director and desk.director.follower
-        if not follower or follower is self._dismissed:
-            return
-        now_s, (shown, polled_s, count) = desk.run.carrier.now(), self._followed
-        is_stepping = desk.clock is not None and not desk.clock.is_running
-        if follower is shown and now_s <= polled_s + (0 if is_stepping else FOLLOW_S):
+            # It began before the view or a rewind, so only the trace has its path.
+            if follower is None and outcome.path and self._hops(outcome.path):
+                self.play(outcome.path, None)
+        if follower is not None:
+            self._follow(follower)
+
+    def _follow(self, follower: Follower) -> None:
+        """Poll an action until it is complete, which also ends the hosts' logging."""
+        desk, (before, polled_s, shown) = self.controller, self._followed
+        now_s, is_stepping = (
+            desk.run.carrier.now(),
+            desk.clock and not desk.clock.is_running,
+        )
+        if follower is before and now_s <= polled_s + (0 if is_stepping else FOLLOW_S):
             return
         report = follower.report()
-        self._followed = follower, now_s, len(report.hops)
-        if follower is not shown or len(report.hops) != count or report.is_complete:
+        summary = messages.operation_message(follower, report)
+        state = follower, summary["cost"], report.is_complete
+        self._followed = follower, inf if report.is_complete else now_s, state
+        if state != shown and follower is not self._dismissed:
             hops = report.hops[: messages.MAX_DRAWN_HOPS]
             message = messages.play_message(hops, None, follower.title, step=False)
-            message |= messages.operation_message(follower, report)
-            self._show_path(hops or None, message, key_of(report.lookup))
-        if report.is_complete:
-            self._dismiss()
+            self._show_path(hops or None, message | summary, key_of(report.lookup))
 
     def _dismiss(self) -> None:
         """Show no more of the latest action."""

@@ -28,7 +28,7 @@ def await_cost(do):
     deadline_s = cluster.now() + 150
     while not (played := do.session.hello()["play"])["is_complete"]:
         assert cluster.now() < deadline_s
-        cluster.advance(0.5)
+        cluster.advance(1)
         do.session.refresh()
     return played
 
@@ -51,15 +51,14 @@ def test_paths_losses_captions_and_cost_of_every_scene_agree_with_the_trace(name
         do.session.close()
 
     sent = [one for one in window.flights if one.sent_s is not None]
-    wire = Counter((x.sent_s, x.source, x.kind, len(x.data), not x.lost) for x in sent)
+    wire = Counter(
+        (x.sent_s, x.source, x.kind, len(x.data), bool(x.heard_s)) for x in sent
+    )
     hops, fields = played["hops"], ("at_s", "source", "label", "size_bytes", "ok")
-    # A NAT drops a datagram without telling its sender.
     arrived = {(x.heard_s, x.target, x.kind) for x in window.flights if x.heard_s}
     arrived = {(round(at_s, 9), *rest) for at_s, *rest in arrived}
-    unseen = [one for one in hops if "not seen to arrive" in one["caption"]]
-    drawn = Counter(tuple(x[k] for k in fields) for x in hops if x not in unseen)
+    drawn = Counter(tuple(one[name] for name in fields) for one in hops)
     assert not drawn - wire
-    assert not unseen or name == "turn"
     for hop in hops:
         end = round(hop["at_s"] + hop["took_s"], 9), hop["target"], hop["label"]
         assert end in arrived or not hop["ok"]
@@ -67,22 +66,20 @@ def test_paths_losses_captions_and_cost_of_every_scene_agree_with_the_trace(name
         assert hop["target"] in hop["caption"]
         assert hop["at_s"] >= outcome.began_s
 
-    lost = Counter((x.sent_s, x.source, x.kind) for x in sent if x.heard_s is None)
+    # Equal payloads are interchangeable, so losses are compared by sender and type.
+    lost = Counter((x.source, x.kind) for x in sent if x.heard_s is None)
     crosses = [one for one in marks if one.kind == "message" and not one.ok]
-    assert not Counter((x.at_s, x.source, x.label) for x in crosses) - lost
+    assert not Counter((x.source, x.label) for x in crosses) - lost
 
     cost = played["cost"]
     assert cost["messages"] == len(hops)
-    assert cost["bytes"] == sum(key[3] * n for key, n in drawn.items()) + sum(
-        one["size_bytes"] for one in unseen
-    )
+    assert cost["bytes"] == sum(key[3] * n for key, n in drawn.items())
     assert cost["result_s"] == pytest.approx(outcome.ended_s - outcome.began_s)
     assert bool(played["notes"]) or len(hops) == len(sent)
 
-    if outcome.path is not None and not isinstance(outcome.path.event, Finished):
-        spread = hops_of(outcome.path, trace, named)
-        links = {(one["source"], one["target"]) for one in hops if one["ok"]}
-        assert {one.target for one in spread} <= {target for _, target in links}
+    if outcome.path is not None:
+        reached = {one.target for one in hops_of(outcome.path, trace, named) if one.ok}
+        assert reached <= {one["target"] for one in hops if one["ok"]}
 
 
 def test_a_flood_shows_its_waves_duplicates_edge_and_hits():
@@ -107,14 +104,17 @@ def test_a_flood_shows_its_waves_duplicates_edge_and_hits():
 
 
 def test_requests_that_a_lookup_no_longer_needed_are_not_failures():
-    with start_scene("kademlia", 24, carrier="virtual") as cluster:
-        director(cluster).pause()
-        director(cluster).act("put", 5)
+    with Cluster(PROTOCOLS["kademlia"], 24, carrier="virtual", seed=7) as cluster:
+        director(cluster.wait_ready()).act("put", 5)
+        holds = [x.counters.received.get("Put") for x in cluster.snapshot().nodes]
+        reader = cluster[holds.index(None, 6)].name
         do = CommandRunner(cluster)
         with cluster.frames() as feed:
-            played = follow(do, "get", "n20")
+            played = follow(do, "get", reader)
             marks = [one for frame in feed.take(0) for one in frame.marks]
-        steps = director(cluster).outcomes[-1].path.event.steps
+        steps = [x for x in cluster.trace.of(Finished) if x.node == reader][
+            -1
+        ].event.steps
 
     unneeded = sum(step.outcome == "unanswered" for step in steps)
     assert count(played, role="unneeded") == unneeded > 0
@@ -222,6 +222,20 @@ def test_a_count_that_exceeds_the_log_is_called_incomplete(monkeypatch):
     assert played["notes"][0].startswith("Incomplete")
 
 
+def test_a_slow_message_is_awaited_and_a_dropped_one_is_lost():
+    with Cluster(Relay, 3, carrier="virtual", seed=1) as cluster:
+        cluster[0].link(cluster[1].address)
+        cluster[1].link(cluster[2].address)
+        cluster.slow_link(0, 1, 4.0)
+        cluster.cut_link(1, 2)
+        played = follow(CommandRunner(cluster), "tell", "n00", tag="x")
+
+    assert {one["target"]: one["ok"] for one in played["hops"]} == {
+        "n01": True,
+        "n02": False,
+    }
+
+
 def test_following_does_not_change_a_run():
     digests = set()
     for is_followed in False, True:
@@ -268,7 +282,7 @@ def test_every_number_field_refuses_an_absurd_value_in_plain_words(name):
         if one.annotation in (int, float)
     ]
     for action, field in fields:
-        with start_scene(name, 4, carrier="virtual") as cluster:
+        with start_scene(name, 6, carrier="virtual") as cluster:
             for value in 10**30, -(10**30):
                 with pytest.raises(P2PError, match=f"not -?({10**30}|1e\\+30)$"):
                     director(cluster).act(action, 3, **{field: value})

@@ -10,11 +10,13 @@ from __future__ import annotations
 import threading
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
+from functools import cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from msgspec.structs import replace
 
 from p2pkit.cluster.live.causes import LogEntry
+from p2pkit.cluster.live.telemetry import FLIGHT_TIMEOUT_S
 from p2pkit.core import Address, Record
 from p2pkit.core.driver import VIA_TIMER
 from p2pkit.observe.frames import MAX_SKEW_S
@@ -82,7 +84,7 @@ class Follower:
     def __init__(self, run: Run, title: str, cause: int) -> None:
         self._run, self.title, self.cause = run, title, cause
         self.ended_s: float | None = None  # when the operation had its result
-        self._log: list[LogEntry] = []
+        self._log = _JoinedLog(run)
         self._last: Report | None = None
         self._lock = threading.Lock()  # several views may show one cluster
         run.watching.request_all("follow", cause)
@@ -93,69 +95,92 @@ class Follower:
         run, now_s, ended_s = self._run, self._run.carrier.now(), self.ended_s
         with self._lock:
             if self._last is None or not self._last.is_complete:
-                for entries in run.watching.request_all("causes", self.cause):
-                    self._log += entries
-                self._log.sort(key=lambda one: one.at_s)
+                taken = run.watching.request_all("causes", self.cause)
+                self._log.extend([one for some in taken for one in some], now_s)
                 self._last = _Operation(run, self._log, self.cause, ended_s).report(
                     now_s
                 )
                 if self._last.is_complete:
-                    self._log = []
+                    self._log = _JoinedLog(run)  # frees the entries
                     run.hosts.broadcast("unfollow", self.cause)
             return self._last
 
 
-def _pair(log: list[LogEntry], run: Run) -> list[_Message]:
-    """Return every sent message with its receipt or loss, matched by payload."""
-    name_of = run.frame_builder.names.of_address
-    listening = {one.address for one in run.records}
-    waiting: dict[Any, list[_Message]] = defaultdict(list)
-    messages = []
+class _JoinedLog:
+    """The logs of all hosts: `messages` with their receipts or losses, and `events`."""
 
-    def fit(address: Address, name: str) -> int:
+    def __init__(self, run: Run) -> None:
+        self.messages: list[_Message] = []
+        self.events: list[LogEntry] = []
+        self._name_of = cache(run.frame_builder.names.of_address)
+        self._listening = {one.address for one in run.records}
+        self._skew_s = 0.0 if run.is_virtual else MAX_SKEW_S
+        self._in_flight: dict[Any, list[_Message]] = defaultdict(list)  # by payload
+        self._later: list[LogEntry] = []
+
+    def extend(self, entries: list[LogEntry], until_s: float) -> None:
+        """Add entries; all hosts have reported up to `until_s`, so later ones wait."""
+
+        def due_s(one: LogEntry) -> float:
+            # Clocks differ slightly, and a receipt must come after its send.
+            return one.at_s + self._skew_s * (one.way == "heard")
+
+        entries, self._later = sorted(self._later + entries, key=due_s), []
+        for one in entries:
+            if due_s(one) > until_s and self._skew_s:
+                self._later.append(one)
+            elif one.way == "sent":
+                self.messages.append(_Message(one, self._name_of(one.peer)))
+                self._in_flight[one.what].append(self.messages[-1])
+            elif one.way == "heard":
+                self._on_heard(one, self._in_flight[one.what])
+            elif one.way == "lost":
+                self._on_lost(one, self._in_flight[one.what])
+            else:
+                self.events.append(one)
+
+    def _on_lost(self, loss: LogEntry, equal: list[_Message]) -> None:
+        for one in reversed(equal):
+            if (one.sent.node, one.sent.peer) == (loss.node, loss.peer):
+                one.lost = loss.kind
+                equal.remove(one)
+                return
+
+    def _on_heard(self, heard: LogEntry, equal: list[_Message]) -> None:
+        """Match a receipt with the oldest equal message whose two ends fit best."""
+        fit = self._fit
+        fits = [
+            fit(x.sent.peer, heard.node) + fit(heard.peer, x.sent.node) for x in equal
+        ]
+        if (most := max(fits, default=-1)) >= 0:
+            best = [one for one, it in zip(equal, fits, strict=True) if it == most]
+            best[0].heard, best[0].target = heard, heard.node
+            equal.remove(best[0])
+            for one in best if len({x.sent.cause for x in best}) > 1 else ():
+                one.is_ambiguous = True
+
+    def _fit(self, address: Address, name: str) -> int:
         # The address of a stream, a NAT or a relay may belong to any node.
-        return 1 if name_of(address) == name else -2 * (address in listening)
-
-    # Receipts count as later, since the clocks of two hosts differ slightly.
-    skew_s = 0.0 if run.is_virtual else MAX_SKEW_S
-    for one in sorted(log, key=lambda x: x.at_s + skew_s * (x.way == "heard")):
-        if one.way == "sent":
-            messages.append(_Message(one, name_of(one.peer)))
-            waiting[one.what].append(messages[-1])
-        elif one.way == "lost":
-            for message in reversed(waiting[one.what]):
-                if (message.sent.node, message.sent.peer) == (one.node, one.peer):
-                    message.lost = one.kind
-                    waiting[one.what].remove(message)
-                    break
-        elif one.way == "heard" and (equal := waiting[one.what]):
-            fits = [
-                fit(x.sent.peer, one.node) + fit(one.peer, x.sent.node) for x in equal
-            ]
-            if (most := max(fits)) >= 0:
-                best = [x for x, it in zip(equal, fits, strict=True) if it == most]
-                best[0].heard, best[0].target = one, one.node
-                equal.remove(best[0])
-                for message in best if len({x.sent.cause for x in best}) > 1 else ():
-                    message.is_ambiguous = True
-    return messages
+        return (
+            1 if self._name_of(address) == name else -2 * (address in self._listening)
+        )
 
 
 class _Operation:
     """The messages of a log that descend from the calls with the cause `root`."""
 
     def __init__(
-        self, run: Run, log: list[LogEntry], root: int, ended_s: float | None
+        self, run: Run, log: _JoinedLog, root: int, ended_s: float | None
     ) -> None:
-        self._log, self._root = log, root
+        self._log, self._root = log.events, root
         self._names = {one.id: one.name for one in run.records}
+        self._dead = {one.name for one in run.records if one.state == "dead"}
         self._ours: list[_Message] = []
         self._by_receipt: dict[tuple[str, int], _Message] = {}
         self._counts = Counter[str]()  # for `NOTES`
         self._end_s = float("inf") if ended_s is None else ended_s + QUIET_S
-        messages = _pair(log, run)
-        self._find_broadcasts(messages)
-        self._select(messages, self._end_s - QUIET_S + MAX_TAIL_S)
+        self._find_broadcasts(log.messages)
+        self._select(log.messages, self._end_s - QUIET_S + MAX_TAIL_S)
 
     def _find_broadcasts(self, messages: list[_Message]) -> None:
         """Find the operation's broadcasts, and the first receipt at each node."""
@@ -211,7 +236,9 @@ class _Operation:
             if one in self._firsts:
                 reached[one.target] = one
             self._ours.append(one)
-            self._end_s = max(self._end_s, (one.heard or sent).at_s + QUIET_S)
+            is_due = not (one.heard or one.lost or one.target in self._dead)
+            wait_s = FLIGHT_TIMEOUT_S if is_due else QUIET_S
+            self._end_s = max(self._end_s, (one.heard or sent).at_s + wait_s)
 
     def report(self, now_s: float) -> Report:
         log = [one for one in self._log if one.at_s <= self._end_s]
