@@ -222,7 +222,7 @@ def test_lookup_steps_appear_in_the_feed_as_marks(carrier: str) -> None:
 def test_live_feed_markers_of_a_recursive_lookup_form_a_chain(carrier: str) -> None:
     config = Chord.Config(lookup="recursive", successors=1)
     with Cluster(Chord, 12, 2, seed=7, carrier=carrier, config=config) as cluster:
-        viewer = Viewer(cluster.wait_ready())
+        viewer = Viewer(cluster.wait_ready(), marks_hz=1e5)  # none is thinned out
         ids, own = [node.id for node in cluster], cluster[3].id
         cluster[3].lookup(max(ids, key=lambda one: (one - own) % 2**160))
 
