@@ -39,6 +39,17 @@ MAX_STREAMS = 1024
 VIA_TIMER = 1
 """The bit of a node's `cause` that is set while a timer's callback runs."""
 
+_CAPACITY_REMEDIES = {
+    "write queue full": f"over {WRITE_QUEUE_BYTES >> 20} MiB waited for one peer, so "
+    "the stream was closed: send smaller bursts, and let time pass between them",
+    "too many streams": f"a node has at most {MAX_STREAMS}: use a sparser topology",
+    "receive buffer full": "send smaller bursts, or pause the node for less time",
+    "send buffer full": "send smaller bursts",
+    "too many delayed": "send smaller bursts, or lower the injected latency",
+    "too long for a datagram": "send smaller messages, or use streams",
+}
+"""What to do about each drop at a limit of the drivers, by its reason in `Counters`."""
+
 OnRecord = Callable[[Record], None]
 
 
@@ -264,9 +275,15 @@ class Node:
             record = Record(self._driver.now(), self.name, detached(event))
             self._driver.on_record(record)
 
+    def count_drop(self, reason: str) -> None:
+        """Count a drop; one at a limit of the driver also emits `Dropped`."""
+        self._counters.drop(reason)
+        if remedy := _CAPACITY_REMEDIES.get(reason):
+            self.emit(Dropped(f"traffic: {reason}", remedy))
+
     def lose(self, peer: Address, data: bytes, reason: str) -> None:
         """Count and report a message dropped before it was sent or delivered."""
-        self._counters.drop(reason)
+        self.count_drop(reason)
         self.report_lost(peer, data, reason)
 
     def refuse(self, peer: Address, data: bytes, reason: str) -> None:

@@ -17,6 +17,7 @@ from msgspec import Meta
 from p2pkit.core.addresses import Address
 from p2pkit.core.context import StreamContext
 from p2pkit.core.errors import RemoteProtocolError
+from p2pkit.core.events import Dropped
 from p2pkit.core.message import Message
 
 MAX_HANDSHAKES = 32
@@ -92,6 +93,9 @@ class Links:
         self.open(peer)
         if len(self._waiting[peer]) < MAX_WAITING:
             self._waiting[peer].append(message)
+        else:
+            what = f"a message: {MAX_WAITING} were already waiting for a link to open"
+            self.ctx.emit(Dropped(what, "send smaller bursts"))
 
     def close(self, peer: Address) -> None:
         """Close a link after its sent data is flushed; `on_down` is not called."""

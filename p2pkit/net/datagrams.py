@@ -106,10 +106,14 @@ class DatagramNode(NetNode):
     @property
     def counters(self) -> Counters:
         """The node's counters, including datagrams dropped by the kernel."""
+        self._count_kernel_drops()
+        return self._counters
+
+    def _count_kernel_drops(self) -> None:
         drops = kernel_drops(self.sock)
         if drops > self._kernel_drops:
+            self.count_drop("receive buffer full")
             self._kernel_drops = self._counters.dropped["receive buffer full"] = drops
-        return self._counters
 
     def apply_wire_tap(self) -> None:
         """Route sends and receives through the wire tap, if there is one."""
@@ -159,13 +163,15 @@ class DatagramNode(NetNode):
                 data, sender = recvfrom(max_bytes)
             except BlockingIOError:
                 self._single_until_s = now_s + SINGLE_READ_S if taken <= 1 else 0.0
-                return
+                break
             except OSError as error:
                 self.on_receive_error(error)
                 return
             take(data, sender)
             if self.state is not ALIVE:
                 return
+        if taken > 1:  # a backlog, so the buffer may have overflowed
+            self._count_kernel_drops()
 
     def arrive(self, data: bytes, sender: Any) -> None:
         """Decode one datagram and hand it to the protocol."""

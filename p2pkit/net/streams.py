@@ -92,7 +92,7 @@ class StreamNode(NetNode):
         gate, streams = self.network.gate, len(self.streams) + len(self._connecting)
         there = gate.admit(to)
         if there is None or streams > MAX_STREAMS:
-            self._counters.drop("too many streams" if there else gate.drop_reason)
+            self.count_drop("too many streams" if there else gate.drop_reason)
             self.network.call_soon(refused)
         elif there_s is None or back_s is None:
             self.network.call_soon(refused)
@@ -178,7 +178,7 @@ class StreamNode(NetNode):
 
     def _accept(self, sock: socket.socket) -> None:
         if len(self.streams) >= MAX_STREAMS:
-            self._counters.drop("too many streams")
+            self.count_drop("too many streams")
             sock.close()
             return
         if not self.network.can_open_socket():
@@ -463,7 +463,7 @@ class NetStream(asyncio.Protocol):
         waiting = self._unsent_bytes + self._out.waiting_bytes + len(data)
         waiting += self._to_peer.held_bytes
         if waiting + transport.get_write_buffer_size() > WRITE_QUEUE_BYTES:
-            self.node.counters.drop("write queue full")
+            self.node.count_drop("write queue full")
             self.abort()
         else:
             self._to_peer.put(data)

@@ -846,7 +846,7 @@ class SimStreamNode(SimNode):
             self._counters.drop(OUTSIDE_CLUSTER)
             there_s = None
         if len(self.streams) + len(self.connecting) >= MAX_STREAMS:
-            self._counters.drop("too many streams")
+            self.count_drop("too many streams")
             there_s = None
         self.connecting.add(to)
         self._connect_causes[to] = self.cause
@@ -889,6 +889,8 @@ class SimStreamNode(SimNode):
             or back_s is None
             or len(listener.streams) >= MAX_STREAMS
         ):
+            if listener is not None and len(listener.streams) >= MAX_STREAMS:
+                listener.count_drop("too many streams")
             refused = partial(self._on_refused, to)
             scheduler.call_at(at_s, partial(self.run_or_defer, refused))
             return
@@ -965,7 +967,7 @@ class SimStreamContext(SimContext):
         other.unread_bytes += len(data)
         delay_s = self._faults.fixed_delay_s
         if other.unread_bytes > WRITE_QUEUE_BYTES:  # the peer is not reading
-            node.counters.drop("write queue full")
+            node.count_drop("write queue full")
             end.abort()
         elif delay_s is None or (end.retransmitter and end.retransmitter.held):
             end.transmit(data)
